@@ -190,6 +190,12 @@ type Settings struct {
 	ManyMachines bool `json:"many_machines,omitzero"`
 	// ReplicaLabels are the names of the labels by which replicas differ that send the same series, each on a line.
 	ReplicaLabels string `json:"replica_labels,omitzero"`
+	// Bucket reports whether the cluster keeps its history in object storage. It is false below
+	// LevelOwnership.
+	Bucket bool `json:"bucket,omitzero"`
+	// BucketRetention is the age at which a majority of all voters would expire blocks in object
+	// storage. 0 keeps them permanently, and is the value below LevelOwnership.
+	BucketRetention time.Duration `json:"bucket_retention_ns,omitzero"`
 }
 
 // TakenOff are the names of the labels that writers take off, for they only tell which of several replicas has sent a series. None until all nodes know what

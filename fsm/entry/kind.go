@@ -13,7 +13,12 @@ import (
 // raised whenever the log may hold something that older binaries cannot read: a
 // new kind of entry, or a new meaning of an old one. What a cluster may use is
 // Settings.MinVersion, which its leader raises once every member knows it.
-const Level = 8
+const Level = 9
+
+// LevelOwnership is the first level at which the bucket catalog records the owner of each block,
+// Settings carries the values that a majority of the voters agrees on, and the retention cutoff
+// can be lowered.
+const LevelOwnership = 9
 
 // LevelLoneExemplars is from where on an append keeps exemplars of series that have no samples of late: a restored backup has
 // those.
