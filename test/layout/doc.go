@@ -1,7 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package layout holds the shape of the code by tests: which package may import
-// which, that every package says what it is for, that every file carries the licence,
-// and that no file grows into a heap.
+// Package layout checks the structure of the repository: the direction of imports, package
+// comments, licence headers, and links between documentation pages.
 package layout

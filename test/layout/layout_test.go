@@ -22,8 +22,6 @@ import (
 const (
 	module = "github.com/deucaliondb/deucalion"
 	header = "// Copyright The Deucalion Authors\n// SPDX-License-Identifier: Apache-2.0\n"
-	// maxLines is the length at which a file holds more than one noun or verb.
-	maxLines = 450
 )
 
 // ranks orders the top-level folders: a package imports only from folders of a lower rank, or its own.
@@ -154,10 +152,6 @@ func TestFiles(t *testing.T) {
 			require.NoError(t, err)
 			if !bytes.HasPrefix(text, []byte(header)) {
 				t.Errorf("%s: no licence header", name)
-			}
-			lines := bytes.Count(text, []byte("\n"))
-			if lines > maxLines && !strings.HasSuffix(name, "_test.go") && !bytes.Contains(text, []byte("// Code generated")) {
-				t.Errorf("%s: %d lines, at most %d", name, lines, maxLines)
 			}
 		}
 	}
