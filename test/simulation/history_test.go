@@ -37,12 +37,8 @@ const (
 
 // TestHistory lets days pass in which the nodes keep hours. The rest is in an object storage that misbehaves as much as they do.
 func TestHistory(t *testing.T) {
-	n := 0
-	for seed := range seeds(t) {
-		if n%longer == 0 {
-			inWorld(t, seed, historyRounds, (*world).liveLong)
-		}
-		n++
+	for seed := range seedsOfLongLives(t, longer) {
+		inWorld(t, seed, historyRounds, (*world).liveLong)
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"regexp"
@@ -23,6 +22,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/testseed"
 )
 
 const (
@@ -41,12 +42,7 @@ const (
 
 // TestLife is one life, which TestLives gives a process of its own.
 func TestLife(t *testing.T) {
-	seed, faults := rand.Uint64N(1e9), list(20)
-	if s := os.Getenv(envSeed); s != "" {
-		var err error
-		seed, err = strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err, envSeed)
-	}
+	seed, faults := testseed.List(t, envSeed, 1)[0], list(20)
 	if s := os.Getenv(envFaults); s != "" {
 		faults = nil
 		for _, f := range strings.Split(s, ",") {
@@ -61,24 +57,31 @@ func TestLife(t *testing.T) {
 	live(t, seed, faults)
 }
 
-// seeds are those of the lives that a test plays one after the other, until one fails.
-func seeds(t *testing.T) iter.Seq[uint64] {
+// lifeCount returns the number of lives that a test runs.
+func lifeCount(t *testing.T) int {
 	t.Helper()
-	seed, lives := rand.Uint64N(1e9), 2
-	if s := os.Getenv(envSeed); s != "" {
-		var err error
-		seed, err = strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err, envSeed)
-		lives = 1
-	} else if s := os.Getenv(envLives); s != "" {
-		var err error
-		lives, err = strconv.Atoi(s)
+	if s := os.Getenv(envLives); s != "" {
+		lives, err := strconv.Atoi(s)
 		require.NoError(t, err, envLives)
+		return lives
 	}
+	if testing.Short() {
+		return 1
+	}
+	return 2
+}
+
+// seeds yields the seeds of the lives that a test runs one after the other, until one fails.
+func seeds(t *testing.T) iter.Seq[uint64] { return seedsOfLongLives(t, 1) }
+
+// seedsOfLongLives is like seeds for a test whose life takes as long as cost ordinary lives.
+func seedsOfLongLives(t *testing.T, cost int) iter.Seq[uint64] {
+	t.Helper()
+	all := testseed.List(t, envSeed, (lifeCount(t)+cost-1)/cost)
 	return func(yield func(uint64) bool) {
-		for i := range uint64(lives) {
-			t.Logf("seed %d", seed+i)
-			if !yield(seed+i) || t.Failed() {
+		for _, seed := range all {
+			t.Logf("seed %d", seed)
+			if !yield(seed) || t.Failed() {
 				return
 			}
 		}
@@ -93,7 +96,7 @@ func list(n int) (out []int) {
 	return out
 }
 
-// TestLives runs lives with new seeds, as many at once as there are processors.
+// TestLives runs many lives, as many at once as there are processors.
 func TestLives(t *testing.T) { manyLives(t, lifeFaults) }
 
 // TestOutages does so with lives in which the majority is lost again and again.
@@ -104,15 +107,7 @@ func TestOutages(t *testing.T) {
 
 func manyLives(t *testing.T, faults int) {
 	t.Helper()
-	lives := 2
-	if testing.Short() {
-		lives = 1
-	}
-	if s := os.Getenv(envLives); s != "" {
-		var err error
-		lives, err = strconv.Atoi(s)
-		require.NoError(t, err, envLives)
-	}
+	all := testseed.List(t, envSeed, lifeCount(t))
 	var wait sync.WaitGroup
 	work := make(chan uint64)
 	for range runtime.NumCPU() {
@@ -126,12 +121,11 @@ func manyLives(t *testing.T, faults int) {
 			}
 		})
 	}
-	first := rand.Uint64N(1e9)
-	for i := range lives {
+	for _, seed := range all {
 		if t.Failed() {
 			break
 		}
-		work <- first + uint64(i)
+		work <- seed
 	}
 	close(work)
 	wait.Wait()
