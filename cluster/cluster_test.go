@@ -98,6 +98,14 @@ func (n *testNode) start() {
 	n.fsm, err = fsm.Open(fsm.Options{Dir: n.cfg.Dir, Logger: n.cfg.Logger, Storage: n.storage, Level: n.level}, "")
 	require.NoError(n.t, err)
 	require.NoError(n.t, s.Restore(n.fsm))
+	limits := n.t.retention
+	if limits == nil {
+		limits = func(string) (time.Duration, int64) { return 0, 0 }
+	}
+	n.cfg.Retention = func() cluster.Retention {
+		age, size := limits(n.cfg.NodeID)
+		return cluster.Retention{Time: age, Size: size}
+	}
 	n.Node, err = cluster.Open(n.cfg, n.fsm, s)
 	require.NoError(n.t, err)
 	n.Importer, err = imports.New(n.cfg.Dir, n.Node, n.fsm, n.cfg.Logger, n.cfg.Registerer)
@@ -107,10 +115,6 @@ func (n *testNode) start() {
 		interval = -1
 	}
 	n.Comparer = digest.New(digest.Options{Cluster: n.Node, FSM: n.fsm, Interval: interval, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer})
-	limits := n.t.retention
-	if limits == nil {
-		limits = func(string) (time.Duration, int64) { return 0, 0 }
-	}
 	retention.Keep(n.Node, n.fsm, func() (time.Duration, int64) { return limits(n.cfg.NodeID) }, nil, slog.New(slog.DiscardHandler), n.cfg.Registerer)
 	require.NoError(n.t, n.Node.Start())
 	n.down = false

@@ -93,9 +93,12 @@ type Config struct {
 	// MaxStaleness: a node that has not been confirmed as fresh for longer is not ready (default 10 s).
 	MaxStaleness time.Duration
 
-	// Settings returns what the configuration file wants; the leader proposes it when it differs from the
-	// replicated settings. ClusterID is kept, MinVersion never lowered. nil: the settings are left alone.
+	// Settings returns the replicated settings as this node is configured, including Bucket and
+	// BucketRetention. The leader replicates the values that a majority of all voters agrees on.
+	// ClusterID is kept and MinVersion is never lowered. nil leaves the settings unchanged.
 	Settings func() entry.Settings
+	// Retention returns this node's vote for Node.AgreedRetention. nil keeps everything.
+	Retention func() Retention
 	// Now is the wall clock (default time.Now).
 	Now func() time.Time
 

@@ -10,28 +10,12 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 )
-
-func TestMergeLabels(t *testing.T) {
-	ls := labels.FromStrings
-	for name, test := range map[string]struct{ own, other, inForce, want labels.Labels }{
-		"first":               {ls("replica", "b"), ls("replica", "c"), ls(), ls("replica", "b")},
-		"another leader":      {ls("replica", "b"), ls("replica", "c"), ls("replica", "a"), ls("replica", "a")},
-		"changed":             {ls("zone", "us"), ls("zone", "us"), ls("zone", "eu"), ls("zone", "us")},
-		"changed, not on all": {ls("zone", "us"), ls("zone", "eu"), ls("zone", "eu"), ls("zone", "eu")},
-		"removed":             {ls(), ls(), ls("zone", "eu"), ls()},
-		"removed, not on all": {ls(), ls("zone", "eu"), ls("zone", "eu"), ls("zone", "eu")},
-		"one of two changed":  {ls("replica", "b", "zone", "us"), ls("replica", "c", "zone", "us"), ls("replica", "a", "zone", "eu"), ls("replica", "a", "zone", "us")},
-	} {
-		require.Equal(t, test.want, mergeLabels(test.own, test.inForce, []labels.Labels{test.own, test.other}), name)
-	}
-}
 
 func TestMachineAt(t *testing.T) {
 	for address, want := range map[string]string{

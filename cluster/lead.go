@@ -143,14 +143,18 @@ func (l *leadership) checkStuck(since *time.Time, err error) {
 	}
 }
 
-// nameCluster gives a new cluster its id, with the settings of the first leader's configuration file.
+// nameCluster gives a new cluster its id, and its first settings.
 func (l *leadership) nameCluster(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		// The no-op has been applied, so what the log says of the id is known here.
 		if l.clusterID() != "" {
 			return true
 		}
-		s := l.wantedSettings()
+		s, err := l.wantedSettings(l.fsm.Settings(), l.table.Ask(ctx, l.otherVoters()...))
+		if err != nil {
+			Sleep(ctx, retryMin)
+			continue
+		}
 		s.ClusterID = identity.Random(8)
 		l.logger.Info("Naming the new cluster", "cluster_id", s.ClusterID)
 		if _, err := l.proposer.ProposeHere(ctx, entry.EncodeSettings(s)); err != nil {

@@ -12,19 +12,21 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 const (
-	settingsEvery = 30 * time.Second
+	// settingsEvery is short because the check only reads cached peer reports.
+	settingsEvery = time.Second
 
 	callReload = "reload"
-	toldLabels = "external_labels" // those of a node's configuration file
 )
 
-// ApplySettings has the leader do at once what depends on the configuration files (Duty.OnReload), and returns when what has
-// changed is in force on this node. It works on any node, and is for after a change of what Config.Settings returns. Bounded by
-// ctx, 10 s if it has no deadline.
+// ApplySettings makes the leader poll the voters and run the duties that depend on their
+// configuration (Duty.OnReload). It returns when the resulting changes are in effect on this node;
+// a value that has no majority yet is not an error. Call it on any node after the result of
+// Config.Settings or Config.Retention has changed. The default timeout is 10 s.
 func (l *leadership) ApplySettings(ctx context.Context) error {
 	ctx, cancel := WithTimeout(ctx, defaultTimeout)
 	defer cancel()
@@ -49,6 +51,7 @@ func (l *leadership) reloadHere(ctx context.Context, _ change) (index uint64, er
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(sameLeader, cancel)()
+	l.table.Ask(ctx, l.otherVoters()...) // The cached reports may predate the reload.
 	for _, d := range l.duties {
 		if !d.OnReload {
 			continue
@@ -85,79 +88,42 @@ func (l *leadership) compareSettings() {
 	}
 }
 
-// keepSettings is the leader's duty to propose what the replicated settings should be, if they are not.
+// keepSettings is the leader's duty to replicate the settings that the voters agree on.
 func (l *leadership) keepSettings(ctx context.Context) error {
-	want := l.wantedSettings()
-	want.ExternalLabels = l.agreeOnLabels(ctx, want.ExternalLabels)
-	if want == l.fsm.Settings() {
-		return nil
+	have := l.fsm.Settings()
+	want, err := l.wantedSettings(have, l.Reports())
+	if err != nil || want == have {
+		return err
 	}
-	l.logger.Info("Proposing the settings of this node's configuration file and the level that all members know", "settings", fmt.Sprintf("%+v", want))
-	_, err := l.proposer.ProposeHere(ctx, entry.EncodeSettings(want))
+	l.logger.Info("Proposing new cluster-wide settings", "settings", fmt.Sprintf("%+v", want))
+	_, err = l.proposer.ProposeHere(ctx, entry.EncodeSettings(want))
 	return err
 }
 
-// wantedSettings are the configuration file's settings, with what is not the file's to decide.
-func (l *leadership) wantedSettings() entry.Settings {
-	have := l.fsm.Settings()
+// wantedSettings returns the settings that should replace have, given fresh reports of the other
+// nodes. It returns errNotLeader if no majority has responded, so that callers retry.
+func (l *leadership) wantedSettings(have entry.Settings, fresh map[string]peers.Report) (entry.Settings, error) {
 	want := have
+	want.MinVersion = max(have.MinVersion, l.commonLevel())
 	if l.cfg.Settings != nil {
-		want = l.cfg.Settings()
+		poll := l.poll(fresh)
+		if !poll.HasQuorum() {
+			return have, errNotLeader
+		}
+		want = poll.Decide(have, max(want.MinVersion, l.cfg.Settings().MinVersion))
 	}
-	want.ClusterID = have.ClusterID
 	_, want.ManyMachines = l.Machines()
-	want.MinVersion = max(want.MinVersion, have.MinVersion, l.commonLevel())
-	want.OutOfOrderWindow = want.OutOfOrderWindow.Truncate(time.Millisecond) // as it will come back
-	if want.MinVersion < entry.LevelPairs {
-		want.ReplicaLabels = "" // older nodes would not know them, and their digests would be others
-	}
-	return want
+	return want, nil
 }
 
-// ExternalLabels returns the external labels in force, given those of this node's configuration file. They are the same on
-// all nodes of a cluster, see agreeOnLabels; a node that is alone lives by its own file.
+// ExternalLabels returns the external labels in effect, given those of this node's configuration
+// file. They are the same on all nodes; a single-node cluster uses its own file.
 func (l *leadership) ExternalLabels(own labels.Labels) labels.Labels {
 	inForce := l.fsm.Settings()
 	if inForce.ClusterID == "" || len(l.servers()) == 1 {
 		return own
 	}
 	return inForce.ExternalLabels
-}
-
-// agreeOnLabels returns the external labels that should be in force, given those of this leader's configuration file.
-// Alerts and the series of remote stores are told apart by them, so a change of the leader must not change one. Hence a
-// label changes when a majority of the nodes has answered and their files agree on its value. Until then it stays. A label
-// that is new comes from the leader's file.
-func (l *leadership) agreeOnLabels(ctx context.Context, own labels.Labels) labels.Labels {
-	inForce := l.fsm.Settings().ExternalLabels
-	if labels.Equal(own, inForce) {
-		return inForce
-	}
-	files := []labels.Labels{own}
-	others := l.others()
-	for _, r := range l.table.Ask(ctx, others...) {
-		theirs := labels.EmptyLabels()
-		r.Hear(toldLabels, &theirs)
-		files = append(files, theirs)
-	}
-	if 2*len(files) <= len(others)+1 {
-		return inForce
-	}
-	return mergeLabels(own, inForce, files)
-}
-
-// mergeLabels is agreeOnLabels with the labels of all files that are known.
-func mergeLabels(own, inForce labels.Labels, files []labels.Labels) labels.Labels {
-	out := labels.NewBuilder(own)
-	inForce.Range(func(l labels.Label) {
-		for _, f := range files {
-			if f.Get(l.Name) != own.Get(l.Name) {
-				out.Set(l.Name, l.Value)
-				return
-			}
-		}
-	})
-	return out.Labels()
 }
 
 // Machines returns on which machine each node of the cluster is, by node id, also of those that are away. Nodes that

@@ -23,27 +23,17 @@ func TestExternalLabelsOutliveTheLeader(t *testing.T) {
 	simulate(t, func(t *sim) {
 		var zone atomic.Value
 		zone.Store("eu")
-		exemplars := int64(10)
 		nodes := startCluster(t, func(c *cluster.Config) {
-			exemplars++ // tells whose settings are in force
-			id, mark := c.NodeID, exemplars
+			id := c.NodeID
 			c.Settings = func() entry.Settings {
-				return entry.Settings{MaxExemplars: mark, ExternalLabels: labels.FromStrings("zone", zone.Load().(string), "replica", id)}
+				return entry.Settings{ExternalLabels: labels.FromStrings("zone", zone.Load().(string), "replica", id)}
 			}
 		})
-		// inForce awaits that the settings are those of the leader, and returns the external labels.
+		// inForce returns the external labels after the leader has had time to change them.
 		inForce := func() labels.Labels {
-			var out labels.Labels
-			require.Eventually(t, func() bool {
-				leader, _ := leaderOf(t, nodes)
-				for _, n := range nodes {
-					if n.fsm.Settings().MaxExemplars != leader.cfg.Settings().MaxExemplars {
-						return false
-					}
-				}
-				out = leader.ExternalLabels(leader.cfg.Settings().ExternalLabels)
-				return true
-			}, 60*time.Second, 10*time.Millisecond)
+			leader, _ := leaderOf(t, nodes)
+			time.Sleep(3 * time.Second)
+			out := leader.ExternalLabels(leader.cfg.Settings().ExternalLabels)
 			for _, n := range nodes {
 				require.Equal(t, out, n.ExternalLabels(labels.FromStrings("own", "x")), "the same on all nodes")
 			}
@@ -126,13 +116,8 @@ func TestApplySettings(t *testing.T) {
 func TestRetentionSizeOfAMajority(t *testing.T) {
 	simulate(t, func(t *sim) {
 		var sizes [3]atomic.Int64
-		i := 0
 		t.retention = func(node string) (time.Duration, int64) { return 0, sizes[node[1]-'0'].Load() }
-		nodes := startCluster(t, func(c *cluster.Config) {
-			own := i
-			i++
-			c.Settings = func() entry.Settings { return entry.Settings{MaxExemplars: int64(100 + own)} }
-		})
+		nodes := startCluster(t, nil)
 		nodes[0].writeMany(0, 50)
 		for _, n := range nodes {
 			n.waitCount(50)
@@ -142,7 +127,7 @@ func TestRetentionSizeOfAMajority(t *testing.T) {
 		lead := func(own int) {
 			n := nodes[own]
 			n.eventually("it leads", func() bool { return n.TransferLeadership(t.Context(), n.ID()) == nil })
-			n.eventually("it does its duties", func() bool { return n.fsm.Settings().MaxExemplars == int64(100+own) })
+			require.NoError(t, n.ApplySettings(t.Context()))
 		}
 		lead(2)
 		sizes[0].Store(1)

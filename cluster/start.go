@@ -89,6 +89,9 @@ func (n *Node) Start() (err error) {
 	if err := n.startGossip(); err != nil {
 		return err
 	}
+	// Before the first report is served, because peers read a missing attribute as a vote.
+	n.Tell(attrSettings, func() any { return n.ownValues() })
+	n.Tell(attrLabels, func() any { return n.ownSettings().ExternalLabels })
 	n.handleCalls()
 	n.calls.Serve()
 	n.registerGauges(n.cfg.Registerer)
@@ -152,9 +155,6 @@ func (n *Node) startLoops() {
 	n.Show("elections", func() any { return n.elections.List() })
 	n.Show("snapshot_time", func() any { return n.core.snapshots.NewestTime() })
 	n.Show("blocks_bytes", func() any { return n.fsm.Storage().BlocksSize() })
-	if n.cfg.Settings != nil {
-		n.Tell(toldLabels, func() any { return n.cfg.Settings().ExternalLabels })
-	}
 	n.Tell(toldRepair, func() any {
 		if n.repairs.Load() {
 			return true

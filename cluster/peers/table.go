@@ -140,11 +140,15 @@ func (t *Table) Answers(id string) bool {
 }
 
 // Get returns the newest report of a node, and whether it is not older than Lost. Not to be changed.
-func (t *Table) Get(id string) (r Report, fresh bool) {
+func (t *Table) Get(id string) (r Report, fresh bool) { return t.Within(id, Lost) }
+
+// Within returns the newest report of a node and reports whether it is at most maxAge old. The
+// caller must not modify the report.
+func (t *Table) Within(id string, maxAge time.Duration) (r Report, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.nodes[id]
-	return e.report, time.Since(e.at) <= Lost
+	return e.report, time.Since(e.at) <= maxAge
 }
 
 // Fresh returns the reports of those nodes that have answered lately.

@@ -131,7 +131,7 @@ func hashFiles(path string, patterns []string, external labels.Labels) (string, 
 	return hex.EncodeToString(h.Sum(nil))[:16], nil
 }
 
-// settings are what all nodes have to agree on. The leader's file wins, but see cluster.Node.ExternalLabels.
+// settings returns the replicated settings that the configuration file determines.
 func (c *configuration) settings() entry.Settings {
 	s := entry.Settings{MaxExemplars: defaultMaxExemplars, ExternalLabels: c.labels}
 	s.OutOfOrderWindow = time.Duration(c.file.StorageConfig.TSDBConfig.OutOfOrderTimeWindow) * time.Millisecond

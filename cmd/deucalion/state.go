@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,7 +23,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/island"
 )
@@ -69,11 +67,7 @@ func (n *node) startCluster() (err error) {
 	c.Version = version.Version
 	c.LogSegmentBytes = int(o.logSegmentBytes)
 	c.MaxStaleness = o.api.Reads.MaxStaleness
-	c.Settings = func() entry.Settings {
-		s := n.config.config().settings()
-		s.ReplicaLabels = strings.Join(o.replicaLabels, "\n")
-		return s
-	}
+	c.Settings, c.Retention = n.ownSettings, n.ownRetention
 	if !o.minFreeSet { // the default is less on a small file system
 		c.MinFree = min(c.MinFree, diskspace.DefaultMinFree(o.dataDir))
 	}

@@ -39,6 +39,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/active"
 	"github.com/deucaliondb/deucalion/internal/simdisk"
 	"github.com/deucaliondb/deucalion/internal/simnet"
@@ -148,6 +149,8 @@ func (p *process) start(logger *slog.Logger) error {
 		LogSegmentBytes: 64 << 10, SnapshotEntries: 400, TrailingLogBytes: 1, MinFree: 1 << 20,
 		Now:    func() time.Time { return time.Now().Add(time.Duration(m.ahead.Load())) },
 		Logger: logger, Registerer: p.registry, OnFatal: func(err error) { p.fatal.CompareAndSwap(nil, &err) },
+		Settings:  func() entry.Settings { return entry.Settings{Bucket: m.w.cloud != nil} },
+		Retention: func() cluster.Retention { return cluster.Retention{Time: m.w.keeps} },
 		Hooks: cluster.Hooks{
 			Network: p.host, LogFiles: m.disk, CommitTimeout: 100 * time.Millisecond,
 			BeforeWrite: func() { time.Sleep(500*time.Microsecond + time.Duration(m.lag.Load())) },

@@ -1,0 +1,176 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package agreement derives the cluster-wide settings from the values that each voter is
+// configured with, so that one misconfigured node changes nothing, even while it leads.
+//
+// A majority always means a majority of all voters, not of those that responded.
+package agreement
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// Values are the cluster-wide settings as one node's flags and configuration file give them.
+// A retention of 0 means no limit.
+type Values struct {
+	RetentionTime       time.Duration `json:"retention_time_ns"`
+	RetentionSize       int64         `json:"retention_size_bytes"`
+	RetentionPercentage float64       `json:"retention_percentage,omitzero"`
+	Bucket              bool          `json:"bucket"`
+	BucketRetention     time.Duration `json:"bucket_retention_ns"`
+	OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
+	MaxExemplars        int64         `json:"max_exemplars"`
+	ReplicaLabels       []string      `json:"replica_labels,omitempty"`
+}
+
+// Poll is one node's view of the voters' configuration.
+type Poll struct {
+	// Voters is the number of voters in the Raft configuration.
+	Voters int
+	// Values has one element per voter with a fresh report. Releases before
+	// entry.LevelOwnership report none.
+	Values []Values
+	// Labels has the external labels of every voter with a fresh report, whatever its release.
+	Labels []labels.Labels
+	// Restarting has the last values of the voters that stopped responding only recently.
+	Restarting []Values
+}
+
+func (p Poll) majority() int { return peers.Majority(p.Voters) }
+
+// HasQuorum reports whether a majority has responded.
+func (p Poll) HasQuorum() bool { return len(p.Labels) >= p.majority() }
+
+// Retention returns the shortest age at which a majority would drop local samples, or 0 if there
+// is no such age.
+func (p Poll) Retention() time.Duration {
+	return lowestLimit(p.Values, p.majority(), func(v Values) time.Duration { return v.RetentionTime }).RetentionTime
+}
+
+// Decide returns current with the settings that the voters agree on at the log level given. A
+// setting without a majority keeps its value. A new cluster has no value to keep, so it takes that
+// of the first element of Values, which callers make the leader's.
+func (p Poll) Decide(current entry.Settings, level uint32) entry.Settings {
+	next, isNew := current, current.ClusterID == ""
+	next.MinVersion = level
+	next.OutOfOrderWindow = elect(p, current.OutOfOrderWindow, isNew, func(v Values) time.Duration { return v.OutOfOrderWindow })
+	next.MaxExemplars = elect(p, current.MaxExemplars, isNew, func(v Values) int64 { return v.MaxExemplars })
+	next.ExternalLabels = p.externalLabels(current.ExternalLabels, isNew)
+	// Older nodes drop the fields that they do not know, so their digests would differ.
+	if level >= entry.LevelPairs {
+		next.ReplicaLabels = p.replicaLabels(current.ReplicaLabels, isNew)
+	}
+	if level >= entry.LevelOwnership {
+		next.Bucket = p.bucket(current)
+		next.BucketRetention = p.bucketRetention(current.BucketRetention)
+	}
+	return next
+}
+
+// replicaLabels compares the names as sets. It keeps a voter's order instead of sorting, because
+// the order determines the stored names of the senders.
+func (p Poll) replicaLabels(current string, isNew bool) string {
+	set := func(v Values) string { return sortedNames(v.ReplicaLabels) }
+	currentSet := sortedNames(SplitNames(current))
+	elected := elect(p, currentSet, isNew, set)
+	if elected == currentSet {
+		return current
+	}
+	i := slices.IndexFunc(p.Values, func(v Values) bool { return set(v) == elected })
+	return strings.Join(p.Values[i].ReplicaLabels, "\n")
+}
+
+// SplitNames splits the value of entry.Settings.ReplicaLabels.
+func SplitNames(lines string) []string {
+	return strings.FieldsFunc(lines, func(r rune) bool { return r == '\n' })
+}
+
+func sortedNames(names []string) string {
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ")
+}
+
+func (p Poll) bucket(current entry.Settings) bool {
+	has := func(v Values) bool { return v.Bucket }
+	fallback := current.Bucket
+	if current.MinVersion < entry.LevelOwnership {
+		// Nothing is recorded yet. Assuming a bucket is the safe side of a tie, because local
+		// retention then waits for uploads.
+		fallback = slices.ContainsFunc(p.Values, has)
+	}
+	return elect(p, fallback, false, has)
+}
+
+// bucketRetention shortens the retention on fresh reports only. A restarting voter still supports
+// the current value, so that a restart does not revoke and repeat deletion marks.
+func (p Poll) bucketRetention(current time.Duration) time.Duration {
+	age := func(values []Values) time.Duration {
+		return lowestLimit(values, p.majority(), Values.bucketRetention).bucketRetention()
+	}
+	fresh := age(p.Values)
+	if compareLimits(fresh, current) <= 0 {
+		return fresh
+	}
+	if recent := age(slices.Concat(p.Values, p.Restarting)); compareLimits(recent, current) > 0 {
+		return recent
+	}
+	return current
+}
+
+// bucketRetention is 0 for a node without a bucket, which would expire nothing.
+func (v Values) bucketRetention() time.Duration {
+	if !v.Bucket {
+		return 0
+	}
+	return v.BucketRetention
+}
+
+// elect returns the value of a majority. Without one it returns current, or the first voter's
+// value if isNew is set.
+func elect[T comparable](p Poll, current T, isNew bool, field func(Values) T) T {
+	votes := make([]T, len(p.Values))
+	for i, v := range p.Values {
+		votes[i] = field(v)
+	}
+	if winner, ok := majorityValue(votes, p.majority()); ok {
+		return winner
+	}
+	if isNew && len(votes) > 0 {
+		return votes[0]
+	}
+	return current
+}
+
+func majorityValue[T comparable](votes []T, majority int) (winner T, ok bool) {
+	counts := make(map[T]int)
+	for _, v := range votes {
+		if counts[v]++; counts[v] >= majority {
+			return v, true
+		}
+	}
+	return winner, false
+}
+
+// lowestLimit returns the values of the voter with the lowest limit that a majority is at or
+// below, or zero Values if too few have reported.
+func lowestLimit[T ~int64](values []Values, majority int, limit func(Values) T) Values {
+	if len(values) < majority {
+		return Values{}
+	}
+	byLimit := func(a, b Values) int { return compareLimits(limit(a), limit(b)) }
+	return slices.SortedStableFunc(slices.Values(values), byLimit)[majority-1]
+}
+
+// compareLimits orders 0, which means no limit, after all other limits.
+func compareLimits[T ~int64](a, b T) int {
+	return cmp.Compare(cmp.Or(a, math.MaxInt64), cmp.Or(b, math.MaxInt64))
+}

@@ -1,0 +1,164 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package agreement
+
+import (
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+type ages = []time.Duration
+
+// valuesOf returns voters with a bucket whose local and bucket retention are the ages given.
+func valuesOf(of ages) (values []Values) {
+	for _, age := range of {
+		values = append(values, Values{RetentionTime: age, Bucket: true, BucketRetention: age})
+	}
+	return values
+}
+
+// running returns s as the settings of an existing, fully upgraded cluster.
+func running(s entry.Settings) entry.Settings {
+	s.ClusterID, s.MinVersion = "c", entry.Level
+	return s
+}
+
+func TestRetention(t *testing.T) {
+	for name, test := range map[string]struct {
+		voters   int
+		reported ages
+		want     time.Duration
+	}{
+		"single node":           {1, ages{5}, 5},
+		"two voters":            {2, ages{1, 5}, 5},
+		"one too short":         {3, ages{1, 5, 5}, 5},
+		"one too long":          {3, ages{5, 0, 5}, 5},
+		"all differ":            {3, ages{9, 1, 5}, 5},
+		"absent voter keeps":    {3, ages{9, 1}, 9},
+		"majority has no limit": {3, ages{0, 1, 0}, 0},
+		"majority absent":       {5, ages{1, 1}, 0},
+		"half is no majority":   {4, ages{1, 1, 5, 5}, 5},
+	} {
+		require.Equal(t, test.want, Poll{Voters: test.voters, Values: valuesOf(test.reported)}.Retention(), name)
+	}
+}
+
+func TestBucketRetention(t *testing.T) {
+	for name, test := range map[string]struct {
+		current           time.Duration
+		fresh, restarting ages
+		want              time.Duration
+	}{
+		"majority sets it":                    {0, ages{5, 5, 0}, nil, 5},
+		"one too short":                       {5, ages{1, 5, 5}, nil, 5},
+		"restarting voter does not set it":    {0, ages{1, 0}, ages{1}, 0},
+		"restarting voter does not shorten":   {5, ages{1, 5}, ages{1}, 5},
+		"restarting voter sustains it":        {5, ages{5, 0}, ages{5}, 5},
+		"absent voter keeps":                  {5, ages{5, 0}, nil, 0},
+		"grows despite a restarting voter":    {5, ages{9, 9}, ages{5}, 9},
+		"grows as far as the last reports go": {5, ages{7, 0}, ages{5}, 7},
+	} {
+		p := Poll{Voters: 3, Values: valuesOf(test.fresh), Restarting: valuesOf(test.restarting)}
+		got := p.Decide(running(entry.Settings{Bucket: true, BucketRetention: test.current}), entry.Level)
+		require.Equal(t, test.want, got.BucketRetention, name)
+	}
+	p := Poll{Voters: 3, Values: append(valuesOf(ages{1, 5}), Values{BucketRetention: 1})}
+	require.EqualValues(t, 5, p.Decide(running(entry.Settings{}), entry.Level).BucketRetention, "a node without a bucket keeps")
+}
+
+func TestBucket(t *testing.T) {
+	with, without := Values{Bucket: true, BucketRetention: time.Hour}, Values{}
+	on, off := running(entry.Settings{Bucket: true}), running(entry.Settings{})
+	upgrading := entry.Settings{ClusterID: "c", MinVersion: entry.LevelOwnership - 1}
+	for name, test := range map[string]struct {
+		current entry.Settings
+		values  []Values
+		want    bool
+	}{
+		"leader lacks it":        {on, []Values{without, with, with}, true},
+		"only the leader has it": {off, []Values{with, without, without}, false},
+		"tie stays on":           {on, []Values{without, with}, true},
+		"tie stays off":          {off, []Values{with, without}, false},
+		"turned on":              {off, []Values{without, with, with}, true},
+		"turned off":             {on, []Values{with, without, without}, false},
+		"tie during the upgrade": {upgrading, []Values{without, with}, true},
+		"upgrade without bucket": {upgrading, []Values{without, without, with}, false},
+	} {
+		require.Equal(t, test.want, Poll{Voters: 3, Values: test.values}.Decide(test.current, entry.Level).Bucket, name)
+	}
+	p := Poll{Voters: 3, Values: []Values{with, with, with}}
+	require.Equal(t, upgrading, p.Decide(upgrading, upgrading.MinVersion), "older nodes do not know the fields")
+}
+
+func TestExactMajority(t *testing.T) {
+	values := func(n int64, names ...string) Values {
+		return Values{OutOfOrderWindow: time.Duration(n), MaxExemplars: n, ReplicaLabels: names}
+	}
+	settings := func(n int64, names string) entry.Settings {
+		return running(entry.Settings{OutOfOrderWindow: time.Duration(n), MaxExemplars: n, ReplicaLabels: names})
+	}
+	none, one, two := values(0), values(1, "b", "a"), values(2, "c")
+	current := settings(1, "a\nb")
+	for name, test := range map[string]struct {
+		voters int
+		values []Values
+		want   entry.Settings
+	}{
+		"leader differs":         {3, []Values{none, one, one}, current},
+		"majority changes":       {3, []Values{one, two, two}, settings(2, "c")},
+		"majority removes":       {3, []Values{one, none, none}, settings(0, "")},
+		"all differ":             {3, []Values{none, two, one}, current},
+		"other voters are older": {3, []Values{two}, current},
+		"one of two":             {2, []Values{two, one}, current},
+		"majority of responses":  {5, []Values{two, two, one}, current},
+		"single node":            {1, []Values{two}, settings(2, "c")},
+	} {
+		require.Equal(t, test.want, Poll{Voters: test.voters, Values: test.values}.Decide(current, entry.Level), name)
+	}
+	bootstrap := func(values ...Values) entry.Settings {
+		return running(Poll{Voters: 3, Values: values}.Decide(entry.Settings{}, entry.Level))
+	}
+	require.Equal(t, settings(2, "c"), bootstrap(one, two, two))
+	require.Equal(t, settings(1, "b\na"), bootstrap(one, two, none), "without a majority the first leader decides")
+}
+
+func TestExternalLabels(t *testing.T) {
+	label := func(value string) labels.Labels {
+		return labels.NewBuilder(labels.FromStrings("cluster", "eu")).Set("x", value).Labels()
+	}
+	for name, test := range map[string]struct {
+		current  string
+		reported []string
+		want     string
+	}{
+		"only the leader has it":         {"", []string{"a", "", ""}, ""},
+		"added by a majority":            {"", []string{"", "a", "a"}, "a"},
+		"leader has a typo":              {"", []string{"b", "a", "a"}, "a"},
+		"typo while a voter is absent":   {"", []string{"b", "a"}, ""},
+		"typo during a rolling reload":   {"", []string{"b", "a", ""}, ""},
+		"per-node label added":           {"", []string{"b", "a", "c"}, "b"},
+		"per-node label, another leader": {"a", []string{"b", "a", "c"}, "a"},
+		"per-node label, owner absent":   {"a", []string{"b", "c"}, "a"},
+		"changed":                        {"a", []string{"b", "b", "b"}, "b"},
+		"changed despite a typo":         {"a", []string{"c", "b", "b"}, "b"},
+		"changed while a voter is down":  {"a", []string{"b", "b"}, "b"},
+		"changed, not on all":            {"a", []string{"b", "b", "a"}, "a"},
+		"removed":                        {"a", []string{"", "", ""}, ""},
+		"removed, not on all":            {"a", []string{"", "", "a"}, "a"},
+	} {
+		p := Poll{Voters: 3}
+		for _, value := range test.reported {
+			p.Labels = append(p.Labels, label(value))
+		}
+		got := p.Decide(running(entry.Settings{ExternalLabels: label(test.current)}), entry.Level)
+		require.Equal(t, label(test.want), got.ExternalLabels, name)
+	}
+	p := Poll{Voters: 3, Labels: []labels.Labels{label("b"), label("a")}}
+	require.Equal(t, label("b"), p.Decide(entry.Settings{}, entry.Level).ExternalLabels, "a new cluster does not wait for an absent voter")
+}
