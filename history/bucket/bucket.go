@@ -8,6 +8,7 @@ package bucket
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"regexp"
 	"strings"
@@ -15,18 +16,24 @@ import (
 	"github.com/go-kit/log"
 	"github.com/thanos-io/objstore"
 	"github.com/thanos-io/objstore/providers/azure"
-	"github.com/thanos-io/objstore/providers/filesystem"
-	"github.com/thanos-io/objstore/providers/s3"
 	"go.yaml.in/yaml/v2"
+
+	"github.com/deucaliondb/deucalion/history/bucket/internal/provider"
 )
 
-// Open opens what text tells of, the YAML that the components of Thanos take. For some types it needs the network; then the error is a
-// net.Error if that is down.
-func Open(text []byte) (objstore.Bucket, error) {
+// Open opens the bucket that text describes, in the YAML format of Thanos. Some providers need the
+// network to open a bucket, and return a net.Error if it is down. Settings that are valid but
+// probably mistakes are logged to the default logger.
+//
+// On every provider, errors name the operation and the object, and deleting a missing object
+// succeeds.
+func Open(text []byte) (objstore.Bucket, error) { return openConfig(text, slog.Default()) }
+
+func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 	var c struct {
-		Type   string `yaml:"type"`
-		Config any    `yaml:"config"`
-		Prefix string `yaml:"prefix"`
+		Type   string         `yaml:"type"`
+		Config map[string]any `yaml:"config"`
+		Prefix string         `yaml:"prefix"`
 	}
 	text, err := expand(text)
 	if err == nil {
@@ -39,26 +46,33 @@ func Open(text []byte) (objstore.Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+	warnUnexpanded(logger, "prefix", c.Prefix)
+	for name, value := range c.Config {
+		warnUnexpanded(logger, "config."+name, value)
+	}
+	const component = "deucalion"
 	var b objstore.Bucket
 	switch kind := strings.ToUpper(c.Type); kind {
 	case string(objstore.S3):
-		b, err = s3.NewBucket(log.NewNopLogger(), config, "deucalion", nil)
+		b, err = provider.NewS3(config, component, logger)
 	case string(objstore.AZURE):
-		b, err = azure.NewBucket(log.NewNopLogger(), config, "deucalion", nil)
+		b, err = azure.NewBucket(log.NewNopLogger(), config, component, nil)
 	case string(objstore.FILESYSTEM):
-		b, err = filesystem.NewBucketFromConfig(config)
+		// The prefix is part of the root directory, so that a broken prefix does not look empty.
+		b, err = provider.NewFilesystemFromConfig(config, c.Prefix, logger)
+		c.Prefix = ""
 	default:
 		return nil, fmt.Errorf("type of object storage %q is not one of S3, AZURE and FILESYSTEM", c.Type)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("object storage of type %s: %w", c.Type, err)
 	}
-	return objstore.NewPrefixedBucket(b, c.Prefix), nil
+	return objstore.NewPrefixedBucket(provider.Uniform(b), c.Prefix), nil
 }
 
 var reference = regexp.MustCompile(`\$\(([a-zA-Z_0-9]+)\)`)
 
-// expand puts the values of the environment where $(NAME) stands, as Thanos does.
+// expand replaces each $(NAME) with the value of that environment variable, as Thanos does.
 func expand(text []byte) (out []byte, err error) {
 	out = reference.ReplaceAllFunc(text, func(found []byte) []byte {
 		name := string(found[2 : len(found)-1])
@@ -71,14 +85,30 @@ func expand(text []byte) (out []byte, err error) {
 	return out, err
 }
 
-// OpenPath opens a directory, which need not exist, or what the file at path tells of.
+var shellReference = regexp.MustCompile(`\$\{[a-zA-Z_][a-zA-Z_0-9]*(:?[-=?+][^}]*)?\}`)
+
+// warnUnexpanded warns of a value that contains ${NAME}. Expanding it would move an existing bucket,
+// and rejecting it would stop a node that works. The value is not logged, because it may be secret.
+func warnUnexpanded(logger *slog.Logger, setting string, value any) {
+	if text, ok := value.(string); ok && shellReference.MatchString(text) {
+		logger.Warn("The object storage configuration contains ${NAME}, which is used literally. "+
+			"Write $(NAME) for an environment variable; if that changes the location, move the existing objects first", "setting", setting)
+	}
+}
+
+// OpenPath opens the bucket that the file at path describes, or else the directory at path, which
+// need not exist.
 func OpenPath(path string) (objstore.Bucket, error) {
 	text, err := os.ReadFile(path)
 	if err == nil {
 		return Open(text)
 	}
-	if info, e := os.Stat(path); e == nil && info.IsDir() || errors.Is(err, os.ErrNotExist) {
-		return filesystem.NewBucket(path)
+	if info, e := os.Stat(path); (e != nil || !info.IsDir()) && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
 	}
-	return nil, err
+	b, err := provider.NewFilesystem(path, "")
+	if err != nil {
+		return nil, err
+	}
+	return provider.Uniform(b), nil
 }
