@@ -5,7 +5,9 @@ package bucket
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -96,7 +98,8 @@ func TestUpload(t *testing.T) {
 	all, err := List(t.Context(), mem, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	require.Len(t, all, 1)
-	require.Equal(t, []File{{"index", 4}, {"chunks/000001", 4}, {"meta.json", 0}}, all[0].Thanos.Files)
+	sum := Hash{"SHA256", fmt.Sprintf("%x", sha256.Sum256([]byte("some")))}
+	require.Equal(t, []File{{"index", 4, sum}, {"chunks/000001", 4, sum}, {Path: "meta.json"}}, all[0].Thanos.Files)
 	var objects []string
 	for object := range mem.Objects() {
 		objects = append(objects, strings.TrimPrefix(object, name.String()+"/"))

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -25,6 +24,8 @@ type Contents struct {
 	Whole  []*Meta              // by name
 	Marked []*Meta              // about to be deleted
 	Parts  map[ulid.ULID]string // those without a meta.json, each with one of its objects
+	// Unreadable are the unmarked blocks whose meta.json is invalid.
+	Unreadable map[ulid.ULID]error
 }
 
 // List returns the blocks that are whole and not about to be deleted, by name. A meta.json that says nothing concerns its block alone: others write into the
@@ -37,71 +38,93 @@ func List(ctx context.Context, b objstore.BucketReader, logger *slog.Logger) ([]
 	return c.Whole, nil
 }
 
-// Read is List with the rest. It asks for the meta.json only of blocks that are not in known, and adds them there, also when it fails: there may be hundreds, and
-// each attempt must get further.
+// Read is List with the remaining blocks. It fetches meta.json only for blocks that are not in
+// known, and adds them to known even if it fails, so that each attempt makes progress.
 func Read(ctx context.Context, b objstore.BucketReader, known map[ulid.ULID]*Meta, logger *slog.Logger) (*Contents, error) {
-	c := &Contents{Parts: map[ulid.ULID]string{}}
-	whole, marked := map[ulid.ULID]bool{}, map[ulid.ULID]bool{}
-	err := b.Iter(ctx, "", func(name string) error {
-		dir, file, _ := strings.Cut(name, objstore.DirDelim)
-		id, err := ulid.ParseStrict(dir)
-		if err != nil || file == "" {
-			return nil //nolint:nilerr // it is of somebody else
-		}
-		c.Parts[id] = name
-		whole[id] = whole[id] || file == metaFile
-		marked[id] = marked[id] || file == deletionMark
-		return nil
-	}, objstore.WithRecursiveIter())
+	ids, err := IDs(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	ids := slices.SortedFunc(maps.Keys(whole), ulid.ULID.Compare)
-	found := make([]*Meta, len(ids))
+	type entry struct {
+		meta    *Meta
+		objects []string
+		bad     error
+	}
+	found := make([]entry, len(ids))
 	var work errgroup.Group
 	work.SetLimit(atOnce)
 	for i, id := range ids {
-		if !whole[id] {
-			continue
-		}
-		delete(c.Parts, id)
-		if found[i] = known[id]; found[i] != nil {
-			continue
-		}
 		work.Go(func() (err error) {
-			found[i], err = read(ctx, b, id.String())
-			if errors.Is(err, errMeta) {
-				logger.Warn("A block in the object storage is left out", "block", id, "err", err)
-				err = nil
+			e := &found[i]
+			if e.objects, err = objects(ctx, b, id.String()); err != nil || !slices.Contains(e.objects, path.Join(id.String(), metaFile)) {
+				return err
+			}
+			if e.meta = known[id]; e.meta == nil {
+				e.meta, err = read(ctx, b, id.String())
+			}
+			if errors.Is(err, ErrBadMeta) {
+				e.bad, err = err, nil
 			}
 			return err
 		})
 	}
 	err = work.Wait()
-	for _, m := range found {
-		if m != nil {
-			known[m.ULID] = m
+	c := &Contents{Parts: map[ulid.ULID]string{}, Unreadable: map[ulid.ULID]error{}}
+	for i, e := range found {
+		id := ids[i]
+		marked := slices.Contains(e.objects, path.Join(id.String(), deletionMark))
+		switch {
+		case e.bad != nil && !marked:
+			logger.Warn("Block in object storage is left out", "block", id, "err", e.bad)
+			c.Unreadable[id] = e.bad
+		case e.meta == nil && len(e.objects) > 0:
+			c.Parts[id] = e.objects[len(e.objects)-1]
+		case e.meta == nil:
+		case marked:
+			known[id], c.Marked = e.meta, append(c.Marked, e.meta)
+		default:
+			known[id], c.Whole = e.meta, append(c.Whole, e.meta)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range found {
-		switch {
-		case m == nil:
-		case marked[m.ULID]:
-			c.Marked = append(c.Marked, m)
-		default:
-			c.Whole = append(c.Whole, m)
-		}
-	}
 	return c, nil
+}
+
+// IDs returns the sorted names of the top-level directories that are named like a block. It does
+// not descend into any directory, because a shared bucket may hold millions of other objects.
+func IDs(ctx context.Context, b objstore.BucketReader) (all []ulid.ULID, err error) {
+	err = b.Iter(ctx, "", func(name string) error {
+		dir, isDir := strings.CutSuffix(name, objstore.DirDelim)
+		if id, err := ulid.ParseStrict(dir); err == nil && isDir && id.String() == dir {
+			all = append(all, id)
+		}
+		return nil
+	})
+	slices.SortFunc(all, ulid.ULID.Compare)
+	return all, err
+}
+
+// objects returns the full names of the objects of a block.
+func objects(ctx context.Context, b objstore.BucketReader, id string) (names []string, err error) {
+	err = b.Iter(ctx, id+objstore.DirDelim, func(name string) error {
+		names = append(names, name)
+		return nil
+	}, objstore.WithRecursiveIter())
+	return names, err
+}
+
+// LoadMeta returns the meta.json of a block, or nil if there is none. The error wraps ErrBadMeta
+// if the object exists but is invalid.
+func LoadMeta(ctx context.Context, b objstore.BucketReader, id ulid.ULID) (*Meta, error) {
+	return read(ctx, b, id.String())
 }
 
 // ReadMeta returns nil if there is no such block, or if its meta.json says nothing.
 func ReadMeta(ctx context.Context, b objstore.BucketReader, id ulid.ULID) (*Meta, error) {
 	m, err := read(ctx, b, id.String())
-	if errors.Is(err, errMeta) {
+	if errors.Is(err, ErrBadMeta) {
 		err = nil
 	}
 	return m, err
@@ -109,43 +132,42 @@ func ReadMeta(ctx context.Context, b objstore.BucketReader, id ulid.ULID) (*Meta
 
 // read returns nil for a block that does not count.
 func read(ctx context.Context, b objstore.BucketReader, id string) (*Meta, error) {
-	r, err := b.Get(ctx, path.Join(id, metaFile))
-	if err != nil {
-		if b.IsObjNotFoundErr(err) {
-			err = nil
-		}
-		return nil, err
-	}
-	defer r.Close()
-	text, err := io.ReadAll(r)
-	if err != nil {
+	text, found, err := Get(ctx, b, path.Join(id, metaFile))
+	if !found {
 		return nil, err
 	}
 	var m Meta
 	if err := json.Unmarshal(text, &m); err != nil {
-		return nil, fmt.Errorf("%w: %w", errMeta, err)
+		return nil, fmt.Errorf("%w: %w", ErrBadMeta, err)
 	}
 	if m.ULID.String() != id {
-		return nil, fmt.Errorf("%w: it is of block %s", errMeta, m.ULID)
+		return nil, fmt.Errorf("%w: it is of block %s", ErrBadMeta, m.ULID)
+	}
+	if m.Version > 1 || m.Thanos.Version > 1 {
+		return nil, fmt.Errorf("%w: unknown version %d (Thanos section: %d)", ErrBadMeta, m.Version, m.Thanos.Version)
 	}
 	return &m, nil
 }
 
-var errMeta = errors.New(metaFile + " cannot be read")
+// ErrBadMeta is wrapped by errors about a meta.json that is invalid or has an unknown version.
+var ErrBadMeta = errors.New(metaFile + " cannot be read")
 
-// readJSON leaves x as it is if there is no such object, or if it says nothing.
-func readJSON(ctx context.Context, b objstore.BucketReader, name string, x any) error {
+// maxSmallObject bounds the objects that are read into memory.
+const maxSmallObject = 64 << 20
+
+// Get returns the content of a small object. found is false if the object does not exist or if
+// there is an error.
+func Get(ctx context.Context, b objstore.BucketReader, name string) (text []byte, found bool, err error) {
 	r, err := b.Get(ctx, name)
 	if err != nil {
 		if b.IsObjNotFoundErr(err) {
 			err = nil
 		}
-		return err
+		return nil, false, err
 	}
 	defer r.Close()
-	text, err := io.ReadAll(r)
-	if err == nil {
-		_ = json.Unmarshal(text, x)
+	if text, err = io.ReadAll(io.LimitReader(r, maxSmallObject)); err != nil {
+		return nil, false, fmt.Errorf("read %s: %w", name, err)
 	}
-	return err
+	return text, true, nil
 }

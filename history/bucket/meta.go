@@ -48,6 +48,37 @@ type Origin struct {
 	Terms   snapshot.Terms `json:"terms"` // by which that log is known
 	// Imported is that of catalog.Block.
 	Imported bool `json:"imported,omitempty"`
+
+	// Version is OriginVersion, or 0 for blocks written before log level 9. The fields below are
+	// not set in those blocks.
+	Version int `json:"version,omitempty"`
+	// Time is when the samples were read, in Unix milliseconds.
+	Time int64 `json:"time,omitempty"`
+	// Mirror reports that every sample came from the local storage of the cluster.
+	Mirror bool `json:"mirror,omitempty"`
+	// Adopted reports that the block is a rewrite of an adopted block.
+	Adopted bool `json:"adopted,omitempty"`
+}
+
+// OriginVersion is the current Origin.Version.
+const OriginVersion = 1
+
+// Origin returns the cluster state from which the block was written, or nil if another program
+// wrote it. Thanos Compact copies the extensions of its inputs, so the source must match too.
+func (m *Meta) Origin() *Origin {
+	if m.Thanos.Source != source {
+		return nil
+	}
+	return m.Thanos.Extensions.Origin
+}
+
+// Sources returns the blocks whose samples went into this one. Before log level 9 a cluster also
+// named blocks that it had replaced without reading them, so such a block vouches only for itself.
+func (m *Meta) Sources() []ulid.ULID {
+	if o := m.Origin(); o != nil && o.Version == 0 {
+		return []ulid.ULID{m.ULID}
+	}
+	return m.Compaction.Sources
 }
 
 // SegmentFile is the nth segment of the chunks of a block, from 1 on.
@@ -57,6 +88,13 @@ func SegmentFile(n int) string { return fmt.Sprintf("chunks/%06d", n) }
 type File struct {
 	Path string `json:"rel_path"`
 	Size int64  `json:"size_bytes,omitempty"`
+	Hash Hash   `json:"hash,omitzero"`
+}
+
+// Hash is the checksum of an object, in the format of Thanos.
+type Hash struct {
+	Func  string `json:"hashFunc"`
+	Value string `json:"value"` // hexadecimal
 }
 
 // WithoutCopies leaves out each block that went into another one, as Thanos does: by the sources, of which a compacted block has those of all that
@@ -64,15 +102,15 @@ type File struct {
 // have all samples.
 func WithoutCopies(all []*Meta) (out []*Meta) {
 	slices.SortFunc(all, func(a, b *Meta) int {
-		return cmp.Or(len(b.Compaction.Sources)-len(a.Compaction.Sources), a.ULID.Compare(b.ULID))
+		return cmp.Or(len(b.Sources())-len(a.Sources()), a.ULID.Compare(b.ULID))
 	})
 	in := map[ulid.ULID]int{} // how many sources the largest block has with this one
 	for _, m := range all {
-		n := len(m.Compaction.Sources)
-		if n == 0 || slices.ContainsFunc(m.Compaction.Sources, func(source ulid.ULID) bool { return in[source] <= n }) {
+		n := len(m.Sources())
+		if n == 0 || slices.ContainsFunc(m.Sources(), func(source ulid.ULID) bool { return in[source] <= n }) {
 			out = append(out, m)
 		}
-		for _, source := range m.Compaction.Sources {
+		for _, source := range m.Sources() {
 			in[source] = max(in[source], n)
 		}
 	}

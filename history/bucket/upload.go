@@ -30,6 +30,8 @@ const (
 	metaFile = "meta.json"
 	// IndexFile is the index of a block.
 	IndexFile = "index"
+	// noCompactMark excludes a block from compaction and rewriting, as in Thanos.
+	noCompactMark = "no-compact-mark.json"
 	// deletionMark is what Thanos puts beside a block that it is about to delete.
 	deletionMark = "deletion-mark.json"
 	// source is what meta.json names as the writer. Some versions of Thanos know a fixed set of names only.
@@ -70,61 +72,98 @@ func dataFiles(dir string) (files []string, err error) {
 	return files, err
 }
 
-// Upload puts the block in dir into the bucket, unless it is there. m is what TSDB notes of it, with the external labels; what Upload returns has the rest: the Name,
-// which follows from the samples and at, the sizes of the files, and the sources. The block replaces others.
+// Upload stores the block in dir under its Name and returns its meta.json. m holds TSDB's metadata
+// and the external labels. If the block is already there, Upload verifies and repairs it.
 func Upload(ctx context.Context, b objstore.Bucket, dir string, m Meta, at int64, replaces ...*Meta) (*Meta, error) {
-	var err error
-	if m.ULID, err = Name(dir, at); err != nil {
-		return nil, err
-	}
-	m.Compaction = tsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{m.ULID}}
-	for _, old := range replaces { // by their sources, see WithoutCopies
-		m.Compaction.Level = max(m.Compaction.Level, old.Compaction.Level+1)
-		m.Compaction.Sources = append(m.Compaction.Sources, old.Compaction.Sources...)
-	}
-	slices.SortFunc(m.Compaction.Sources, ulid.ULID.Compare)
-	m.Compaction.Sources = slices.Compact(m.Compaction.Sources)
-	m.Thanos.Version, m.Thanos.Source, m.Thanos.UploadTime = 1, source, time.Now().UTC()
-	files, err := dataFiles(dir)
+	id, err := Name(dir, at)
 	if err != nil {
 		return nil, err
 	}
+	if err := m.Describe(dir); err != nil {
+		return nil, err
+	}
+	m.SetID(id, replaces...)
+	// The same samples may have been stored and deleted before.
+	if err := Unmark(ctx, b, id); err != nil {
+		return &m, err
+	}
+	// The block's own files are overwritten rather than deleted, because a delayed delete request
+	// could hit the objects of a concurrent upload.
+	if err := clean(ctx, b, id.String(), m.Thanos.Files...); err != nil {
+		return &m, fmt.Errorf("remove leftovers of an earlier upload: %w", err)
+	}
+	return &m, Put(ctx, b, dir, &m)
+}
+
+// Describe fills in the Thanos section for the block in dir, with the size and checksum of each file.
+func (m *Meta) Describe(dir string) error {
+	files, err := dataFiles(dir)
+	if err != nil {
+		return err
+	}
+	m.Thanos.Version, m.Thanos.Source, m.Thanos.UploadTime = 1, source, time.Now().UTC()
+	m.Thanos.Files, m.Thanos.SegmentFiles = nil, nil
 	for _, name := range files {
-		info, err := os.Stat(filepath.Join(dir, name))
+		f, err := os.Open(filepath.Join(dir, name))
 		if err != nil {
-			return nil, err
+			return err
 		}
-		m.Thanos.Files = append(m.Thanos.Files, File{name, info.Size()})
+		file, err := measure(name, f)
+		if err := errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+		m.Thanos.Files = append(m.Thanos.Files, file)
 		if segment, ok := strings.CutPrefix(name, "chunks/"); ok {
 			m.Thanos.SegmentFiles = append(m.Thanos.SegmentFiles, segment)
 		}
 	}
 	m.Thanos.Files = append(m.Thanos.Files, File{Path: metaFile})
-	return &m, upload(ctx, b, dir, &m)
+	return nil
 }
 
-func upload(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
+// SetID names the block and records the blocks that it replaces as its sources.
+func (m *Meta) SetID(id ulid.ULID, replaces ...*Meta) {
+	m.ULID = id
+	m.Compaction = tsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}
+	for _, old := range replaces {
+		m.Compaction.Level = max(m.Compaction.Level, old.Compaction.Level+1)
+		m.Compaction.Sources = append(m.Compaction.Sources, old.Sources()...)
+	}
+	slices.SortFunc(m.Compaction.Sources, ulid.ULID.Compare)
+	m.Compaction.Sources = slices.Compact(m.Compaction.Sources)
+}
+
+// Put uploads the block in dir that m describes. It reads every object back, and writes meta.json
+// only after all checksums matched. Objects that are already correct are not sent again.
+func Put(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
 	id := m.ULID.String()
-	if err := Unmark(ctx, b, m.ULID); err != nil { // the same samples may have been there before, and deleted
-		return err
-	}
-	if old, err := read(ctx, b, id); old != nil || err != nil && !errors.Is(err, errMeta) {
-		return err
-	}
-	// Its own files are written over and not removed: that request of a leader whose term is over might come late, and hit what the next one has put there.
-	if err := clean(ctx, b, id, m.Thanos.Files...); err != nil {
-		return fmt.Errorf("remove what an earlier attempt has left: %w", err)
-	}
-	for _, f := range m.Thanos.Files[:len(m.Thanos.Files)-1] {
-		if err := objstore.UploadFile(ctx, log.NewNopLogger(), b, filepath.Join(dir, f.Path), path.Join(id, f.Path)); err != nil {
+	for _, f := range m.dataFiles() {
+		err := verifyFile(ctx, b, m.ULID, f)
+		if errors.Is(err, ErrCorrupt) {
+			if err = objstore.UploadFile(ctx, log.NewNopLogger(), b, filepath.Join(dir, f.Path), path.Join(id, f.Path)); err == nil {
+				err = verifyFile(ctx, b, m.ULID, f)
+			}
+		}
+		if err != nil {
 			return err
 		}
+	}
+	stored, err := read(ctx, b, id)
+	if err != nil && !errors.Is(err, ErrBadMeta) || stored != nil && slices.Equal(stored.Thanos.Files, m.Thanos.Files) {
+		return err
 	}
 	text, err := json.MarshalIndent(m, "", "\t")
 	if err != nil {
 		return err
 	}
-	return b.Upload(ctx, path.Join(id, metaFile), bytes.NewReader(text))
+	want, err := measure(metaFile, bytes.NewReader(text))
+	if err == nil {
+		err = b.Upload(ctx, path.Join(id, metaFile), bytes.NewReader(text))
+	}
+	if err != nil {
+		return err
+	}
+	return verifyFile(ctx, b, m.ULID, want)
 }
 
 // Download makes the new directory dir a copy of a block.
