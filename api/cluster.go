@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/table"
@@ -78,6 +79,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			warnings = append(warnings, why)
 		}
 	}
+	warnings = append(warnings, cluster.SettingsWarnings(nodes)...)
 	respond(w, ClusterStatus{leader, settings.ClusterID, max(settings.MinVersion, 1), q, seriesUse(a.cfg.FSM), sendersOf(a.cfg.FSM), nodes}, warnings...)
 }
 

@@ -5,7 +5,7 @@
             description: Answers without a leader, too. warnings say what is wrong and what to do.
             operationId: cluster
             responses:
-                "200": {description: 'data has leader, cluster_id, level, voters, series (used, limit, limited_by, short, top), senders (name, newest, series) and nodes, each with its role, addresses, index, lag, disk, clock, last_end, held_back and history.'}
+                "200": {description: 'data has leader, cluster_id, level, voters, series (used, limit, limited_by, short, top), senders (name, newest, series) and nodes, each with its role, addresses, index, lag, disk, clock, settings, settings_differences (setting, value, in_effect), last_end, held_back and history.'}
     /admin/cluster/transfer_leader:
         post:
             tags: [cluster]

@@ -79,7 +79,9 @@ func startNodeWith(t *sim, cfg cluster.Config, level uint32, so storage.Options,
 		cfg.Hooks.CommitTimeout = 100 * time.Millisecond                      // else most of the work are messages without anything in them
 		cfg.Hooks.BeforeWrite = func() { time.Sleep(500 * time.Microsecond) } // else a busy node leaves no time for anything
 	}
-	cfg.Logger = testLogger(t, cfg.NodeID)
+	if cfg.Logger == nil {
+		cfg.Logger = testLogger(t, cfg.NodeID)
+	}
 	cfg.Registerer = prometheus.NewRegistry()
 	if cfg.OnFatal == nil {
 		cfg.OnFatal = func(err error) { t.Errorf("fatal: %v", err) }

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/internal/durable"
 )
@@ -37,6 +38,7 @@ type metrics struct {
 
 	refusedConns   prometheus.Counter
 	badCredentials prometheus.Gauge
+	settingDiffers *prometheus.GaugeVec
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -58,6 +60,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	gauge := func(name, help string) prometheus.Gauge {
 		return f.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
+	settingDiffers := f.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "deucalion_cluster_setting_differs",
+		Help: "1 if this node is configured with another value for a cluster-wide setting than the one in effect.",
+	}, []string{"setting"})
+	for _, name := range agreement.Names {
+		settingDiffers.WithLabelValues(name)
+	}
 	return &metrics{
 		fatal:         counter("deucalion_cluster_fatal_errors_total", "Errors after which the process must exit."),
 		snapshots:     vec("deucalion_raft_snapshots_total", "Raft snapshots attempted on this node, by result.", "result", "ok", "error"),
@@ -78,6 +87,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"what", raftlog.PartLog, raftlog.PartStable, partSnapshot),
 		refusedConns:   counter("deucalion_cluster_connections_refused_total", "Connections to the port between nodes that were not let in."),
 		badCredentials: gauge("deucalion_cluster_credentials_invalid", "1 while the files of the key or the certificates for the other nodes are not valid. What was valid before goes on."),
+		settingDiffers: settingDiffers,
 	}
 }
 

@@ -37,7 +37,6 @@ func (l *leadership) ApplySettings(ctx context.Context) error {
 	if err := l.fsm.Wait(ctx, index); err != nil {
 		return fmt.Errorf("wait for index %d: %w", index, err)
 	}
-	l.compareSettings()
 	return nil
 }
 
@@ -72,20 +71,6 @@ func (l *leadership) reloadHere(ctx context.Context, _ change) (index uint64, er
 		}
 	}
 	return l.raft.CommitIndex(), nil
-}
-
-// compareSettings tells when this node's file is not the one in force.
-func (l *leadership) compareSettings() {
-	if l.cfg.Settings == nil {
-		return
-	}
-	own, inForce := l.cfg.Settings(), l.fsm.Settings()
-	if own.OutOfOrderWindow.Truncate(time.Millisecond) != inForce.OutOfOrderWindow || own.MaxExemplars != inForce.MaxExemplars || inForce.MinVersion >= entry.LevelPairs && own.ReplicaLabels != inForce.ReplicaLabels {
-		l.logger.Warn("The settings of the leader's configuration file and flags are in force, and this node has others. Reload the leader too, or restart it",
-			"out_of_order_time_window", inForce.OutOfOrderWindow, "in_file", own.OutOfOrderWindow,
-			"max_exemplars", inForce.MaxExemplars, "max_exemplars_in_file", own.MaxExemplars,
-			"replica_labels", strings.Fields(inForce.ReplicaLabels), "replica_labels_here", strings.Fields(own.ReplicaLabels))
-	}
 }
 
 // keepSettings is the leader's duty to replicate the settings that the voters agree on.

@@ -155,6 +155,7 @@ func (n *Node) startLoops() {
 	n.Show("elections", func() any { return n.elections.List() })
 	n.Show("snapshot_time", func() any { return n.core.snapshots.NewestTime() })
 	n.Show("blocks_bytes", func() any { return n.fsm.Storage().BlocksSize() })
+	n.Show(fieldDifferences, n.differencesStatus)
 	n.Tell(toldRepair, func() any {
 		if n.repairs.Load() {
 			return true
@@ -177,6 +178,7 @@ func (n *Node) startLoops() {
 	n.Go(n.fetcher.Run)
 	n.Go(n.watchFSM)
 	n.Go(n.watchDamage)
+	n.Go(n.watchSettings)
 }
 
 // rejoin gives a node that recovers its vote back.

@@ -143,14 +143,14 @@ func (o *options) webFlags(app *kingpin.Application) {
 	all := remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	app.Flag("web.remote-write-receiver.accepted-protobuf-messages", fmt.Sprintf("List of the remote write protobuf messages to accept when receiving the remote writes. Supported values: %v", all.String())).
 		Default(all.Strings()...).SetValue(&messageTypes{&o.api.Write.Accept})
-	app.Flag("web.remote-write-receiver.replica-label", "Name of a label by which two Prometheus servers or agents differ that send the same series, such as prometheus_replica. It is taken off, and the two become one series without gaps. May be repeated. Must be the same on all nodes.").
+	app.Flag("web.remote-write-receiver.replica-label", "Name of a label by which two Prometheus servers or agents differ that send the same series, such as prometheus_replica. It is taken off, and the two become one series without gaps. May be repeated. Cluster-wide: the labels of a majority of the voters apply.").
 		PlaceHolder("<name>").SetValue((*labelNames)(&o.replicaLabels))
 }
 
 func (o *options) storageFlags(app *kingpin.Application) {
 	app.Flag("storage.tsdb.path", "Base path of everything that this node stores.").
 		Default("data/").StringVar(&o.dataDir)
-	app.Flag("storage.tsdb.retention.time", "How long to retain samples in storage. If neither this flag nor \"storage.tsdb.retention.size\" is set, the retention time defaults to 15d. Units Supported: y, w, d, h, m, s, ms. Must be the same on all nodes.").
+	app.Flag("storage.tsdb.retention.time", "How long to retain samples in storage. If neither this flag nor \"storage.tsdb.retention.size\" is set, the retention time defaults to 15d. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: samples are dropped once a majority of the voters would drop them.").
 		SetValue(&o.retentionTime)
 	app.Flag("storage.tsdb.retention.size", "Maximum number of bytes that can be stored for blocks. A unit is required, supported units: B, KB, MB, GB, TB, PB, EB. Ex: \"512MB\". Based on powers-of-2, so 1KB is 1024B. The oldest samples are dropped once a majority of the nodes has more. Must be the same on all nodes.").
 		BytesVar(&o.retentionSize)
@@ -162,7 +162,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		Default("auto").SetValue(&o.maxSeries)
 	app.Flag("objstore.config-file", "Path to the YAML file of the object storage that finished blocks go to, in the format of Thanos. Types: S3, AZURE and FILESYSTEM. All nodes need it.").
 		PlaceHolder("<file-path>").StringVar(&o.objstoreFile)
-	app.Flag("objstore.retention", "How long the object storage keeps history. 0: for ever. Units Supported: y, w, d, h, m, s, ms.").
+	app.Flag("objstore.retention", "How long the object storage keeps history. 0 keeps it permanently. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: blocks expire once a majority of the voters would expire them.").
 		Default("0s").SetValue(&o.objstoreRetention)
 	app.Flag("objstore.cache-size", "Room on the disk for parts of the object storage, from which queries are answered that reach beyond the retention of the nodes. 0: they are not. Units Supported: B, KB, MB, GB, TB, PB, EB.").
 		Default("10GiB").BytesVar(&o.objstoreCache)

@@ -63,13 +63,14 @@ func (r *reloader) followLabels() {
 	}
 }
 
-// shareSettings brings what the nodes have in common into force: the leader does it, from its own file.
+// shareSettings waits until the leader has counted this node's new values for the cluster-wide
+// settings. A value that has no majority yet is not an error.
 func (r *reloader) shareSettings() error {
 	ctx, cancel := context.WithTimeout(context.Background(), shareTimeout)
 	defer cancel()
 	if err := r.share(ctx); err != nil {
 		err = fmt.Errorf("this node has the new configuration, but the settings that all nodes share (out-of-order window, exemplars, retention, external labels) "+
-			"are not in force yet. The leader applies them within 30 s once there is one: %w", err)
+			"are not in force yet. They take effect once there is a leader and a majority of the voters has them: %w", err)
 		r.logger.Error("Error sharing the settings of the config", "err", err)
 		return err
 	}

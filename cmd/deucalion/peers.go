@@ -49,6 +49,9 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 	if why := peers.QuorumOf(a.Nodes).Warning(); why != "" {
 		fmt.Fprintf(w, "warning: %s\n", why)
 	}
+	for _, why := range cluster.SettingsWarnings(a.Nodes) {
+		fmt.Fprintf(w, "warning: %s\n", why)
+	}
 }
 
 // peerNotes tells what is not as it should be.

@@ -396,6 +396,14 @@ groups:
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} have {{ $value }} different configurations.'
       description: 'Rules change with the leader. config_hash and external_labels in /api/v1/cluster tell which node has which. Give all nodes the same configuration, rule and scrape files and the same environment variables in external_labels, and reload them.'
+  - alert: DeucalionSettingDiffers
+    expr: deucalion_cluster_setting_differs == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} is configured with another {{ $labels.setting }} than its cluster uses.'
+      description: 'Cluster-wide settings follow a majority of the voters, so this value has no effect now, but it takes effect once a majority has it. settings_differences in /api/v1/cluster and the log of the node show both values. Configure all nodes alike, then reload or restart them.'
   - alert: DeucalionConfigurationReloadFailed
     expr: prometheus_config_last_reload_successful == 0 and on (job, instance) deucalion_raft_voters
     for: 5m

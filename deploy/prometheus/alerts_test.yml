@@ -468,6 +468,21 @@ tests:
     exp_samples:
     - {labels: '{alertname="DeucalionRemoteWriteLosing"}', value: 1}
 
+- name: a differing setting fires, a rolling change does not
+  interval: 1m
+  input_series:
+  - series: deucalion_cluster_setting_differs{job="d",instance="a",setting="objstore.retention"}
+    values: 1x30
+  - series: deucalion_cluster_setting_differs{job="d",instance="a",setting="storage.tsdb.retention.time"}
+    values: 0x30
+  - series: deucalion_cluster_setting_differs{job="d",instance="b",setting="objstore.retention"}
+    values: 0x9 1x10 0x10
+  promql_expr_test:
+  - expr: count by (instance, setting) (ALERTS{alertstate="firing",alertname="DeucalionSettingDiffers"})
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{instance="a",setting="objstore.retention"}', value: 1}
+
 - name: too much for the memory of a node
   interval: 1m
   input_series:

@@ -235,6 +235,7 @@ test('one time line tells what the nodes and the object storage have', async () 
   const history = {
     local: [{ from: day(90), to: end }], until: day(99), blocks: 45, bytes: 2 ** 40, ranges: [{ from: day(0), to: day(60) }, { from: day(66), to: day(99) }],
     changes: 3, changed: [{ from: day(10), to: day(12) }], missing: [{ from: day(20), to: day(30) }], err: 'access <b>denied</b>',
+    foreign_blocks: 7, awaiting_adoption: 1, warnings: ['another <b>writer</b>'],
   };
   await page.route('**/api/v1/cluster', async (route) => {
     const response = await route.fetch();
@@ -250,6 +251,9 @@ test('one time line tells what the nodes and the object storage have', async () 
   await page.getByText('The newest 1d 0h are on the nodes alone').waitFor();
   await page.getByText(`no samples here: ${text(day(60))} to ${text(day(66))}.`).waitFor();
   await page.getByText('access <b>denied</b>').waitFor();
+  await page.getByText('7 foreign blocks are read-only until deucalion bucket adopt is run.').waitFor();
+  await page.getByText('wait for the adoption of 1 block.').waitFor();
+  await page.getByText('another <b>writer</b>').waitFor();
   const at = async (name, mark) => {
     const [bar, part] = await Promise.all([lane(name).locator('.bar').boundingBox(), lane(name).locator(`.bar .${mark}`).first().boundingBox()]);
     return [part.x - bar.x, part.x + part.width - bar.x].map((x) => Math.round((x / bar.width) * 100));
@@ -285,6 +289,22 @@ test('senders are listed, and marked if one alone is silent', async () => {
   await accessible(page, 'senders');
   senders = senders.map((s) => ({ ...s, newest: now - 36e5 })); // so it is not one of them
   await until('nobody is marked', async () => (await table.getByText('silent').count()) === 0);
+  await page.context().close();
+});
+
+test('a node whose settings differ is named', async () => {
+  const page = await open('cluster', { viewport: { width: 390, height: 800 } });
+  await page.getByText(/All 3 nodes are well/).waitFor();
+  await page.route('**/api/v1/cluster', async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    json.data.nodes.find((n) => n.id === 'n2').settings_differences = [{ setting: 'web.remote-write-receiver.replica-label', value: 'not set', in_effect: 'replica' }];
+    await route.fulfill({ response, json });
+  });
+  await page.getByText('n2 differs from the cluster-wide settings in web.remote-write-receiver.replica-label.').waitFor();
+  await page.getByRole('article', { name: 'Node n2' }).getByText('not set here, replica in effect').waitFor();
+  assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
+  await accessible(page, 'settings');
   await page.context().close();
 });
 

@@ -149,6 +149,8 @@ export interface ClusterNode {
   blocks_bytes: number;
   level: number;
   config_hash?: string;
+  /** Cluster-wide settings for which this node is configured with another value than the one in effect. */
+  settings_differences?: { setting: string; value: string; in_effect: string }[];
   recovering?: string;
   disk?: string;
   clock_offset_seconds: number;
@@ -190,6 +192,11 @@ export interface History {
   /** How many deletes and imports are not in the blocks yet, and where. */
   changes?: number;
   changed?: Range[];
+  /** Blocks that another writer uploaded. They are read-only until they are adopted. */
+  foreign_blocks?: number;
+  /** Blocks for which deletes or retention wait for adoption. */
+  awaiting_adoption?: number;
+  warnings?: string[];
   // These only the leader knows.
   missing?: Range[];
   err?: string;

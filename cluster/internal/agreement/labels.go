@@ -36,6 +36,18 @@ func (p Poll) externalLabels(current labels.Labels, isNew bool) labels.Labels {
 	return next.Labels()
 }
 
+// sharedLabels returns ls without the per-node labels, in which nodes are expected to differ.
+func (p Poll) sharedLabels(ls labels.Labels) labels.Labels {
+	shared := labels.NewBuilder(ls)
+	ls.Range(func(l labels.Label) {
+		votes := p.labelValues(l.Name)
+		if _, agreed := majorityValue(votes, p.majority()); !agreed && !slices.Contains(votes, "") {
+			shared.Del(l.Name)
+		}
+	})
+	return shared.Labels()
+}
+
 // labelValues returns each responding voter's value of a label, "" for a voter that lacks it.
 func (p Poll) labelValues(name string) []string {
 	values := make([]string, len(p.Labels))

@@ -54,8 +54,10 @@ func (p Poll) HasQuorum() bool { return len(p.Labels) >= p.majority() }
 // Retention returns the shortest age at which a majority would drop local samples, or 0 if there
 // is no such age.
 func (p Poll) Retention() time.Duration {
-	return lowestLimit(p.Values, p.majority(), func(v Values) time.Duration { return v.RetentionTime }).RetentionTime
+	return lowestLimit(p.Values, p.majority(), Values.retentionTime).RetentionTime
 }
+
+func (v Values) retentionTime() time.Duration { return v.RetentionTime }
 
 // Decide returns current with the settings that the voters agree on at the log level given. A
 // setting without a majority keeps its value. A new cluster has no value to keep, so it takes that

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { bytes, count } from '../format';
+import { bytes, count, plural } from '../format';
 import type { Tone } from '../parts';
 import type { Cluster, ClusterNode } from '../types';
 
@@ -24,7 +24,7 @@ const slow = 5000;
 /** The tone of one node, for its dot. */
 export function tone(n: ClusterNode): Tone {
   if (n.role === 'unreachable' || n.err || n.damaged || n.disk === 'critical') return 'bad';
-  if (n.catch_up || n.recovering || n.disk || Math.abs(n.clock_offset_seconds) > 10 || !n.voter || n.lag > slow) return 'warn';
+  if (n.catch_up || n.recovering || n.disk || Math.abs(n.clock_offset_seconds) > 10 || !n.voter || n.lag > slow || n.settings_differences?.length) return 'warn';
   return 'ok';
 }
 
@@ -58,6 +58,10 @@ export function judge(c: Cluster): Finding[] {
     if (Math.abs(n.clock_offset_seconds) > 10) {
       add('bad', `The clock of ${n.id} is ${Math.abs(n.clock_offset_seconds).toFixed(0)} s ${n.clock_offset_seconds > 0 ? 'ahead' : 'behind'}.`, 'Set it right and run NTP.');
     }
+    if (n.settings_differences?.length) {
+      const settings = n.settings_differences.map((d) => ({ id: d.setting }));
+      add('warn', `${n.id} differs from the cluster-wide settings in ${names(settings)}.`, 'Settings follow a majority of the voters. Configure all nodes alike, then reload or restart them.');
+    }
     if (n.catch_up) {
       const { fetch_bytes: all, fetched_bytes: got } = n.catch_up;
       add('info', `${n.id} fetches what it has missed${all ? `: ${bytes(got)} of ${bytes(all)}` : ''}.`, n.catch_up.err ? `Its last attempt failed: ${n.catch_up.err}` : 'Nothing is to be done.');
@@ -81,6 +85,9 @@ export function judge(c: Cluster): Finding[] {
     add('bad', 'Blocks are missing in the object storage: queries that need them fail.', 'The page Storage says which. Find out what deletes them, and bring them back from a copy.');
   }
   if (history?.err) add('warn', `The object storage cannot be brought up to date: ${history.err}`, 'It is tried again all the time. Queries of what the nodes do not keep may fail meanwhile.');
+  if (history?.awaiting_adoption) {
+    add('warn', `Deletes or retention wait for the adoption of ${plural(history.awaiting_adoption, 'block')} in the object storage.`, 'Run deucalion bucket adopt if these blocks belong to this cluster.');
+  }
   const { used = 0, limit, limited_by, short, top } = c.series ?? {};
   const growing = top?.length ? ` Most belong to ${top[0].metric}${top[0].label ? `, by the label ${top[0].label}` : ''}.` : '';
   if (short) {

@@ -7,6 +7,7 @@ import * as f from '../format';
 import { useData, useNow } from '../hooks';
 import { Badge, Dialog, Notice, Time, Waiting, type Tone } from '../parts';
 import type { ClusterNode, Role } from '../types';
+import { SettingsDifferences } from './differences';
 import { judge, tone, type Finding } from './judge';
 import { pulse } from './pulse';
 import { Senders } from './senders';
@@ -137,6 +138,7 @@ function NodeCard({ node: n, head, here, all, onAsk }: CardProps) {
         <Fact name="Compared" value={n.digest ? <DigestOf node={n} /> : 'not yet'} tone={n.digest?.differing ? 'bad' : undefined} />
         <Fact name="Address" value={<span class="mono">{n.http_address || n.raft_address}</span>} />
       </dl>
+      <SettingsDifferences node={n} />
       <footer class="row">
         {!here && !gone && n.http_address && <a href={`${location.protocol}//${n.http_address}${location.pathname}`}>Open its page</a>}
         {onAsk && n.role === 'leader' && all.length > 1 && (

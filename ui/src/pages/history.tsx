@@ -73,6 +73,21 @@ export function History({ nodes }: { nodes: ClusterNode[] }) {
               Blocks are missing in the object storage, and queries that need them fail: <Ranges of={h.missing} />
             </Finding>
           )}
+          {h.warnings?.map((text) => (
+            <Finding key={text} tone="warn">
+              {text}
+            </Finding>
+          ))}
+          {!!h.awaiting_adoption && (
+            <Finding tone="warn">
+              Deletes or retention wait for the adoption of {f.plural(h.awaiting_adoption, 'block')}. Queries hide the affected samples, but they remain in the object storage.
+            </Finding>
+          )}
+          {!!h.foreign_blocks && (
+            <Finding tone="info">
+              {f.plural(h.foreign_blocks, 'foreign block is', 'foreign blocks are')} read-only until <code>deucalion bucket adopt</code> is run.
+            </Finding>
+          )}
           {unused && <Finding tone="info">Queries are answered from the nodes alone, because --objstore.cache-size is 0.</Finding>}
           {h.changes && (
             <Finding kind="changed">

@@ -1,0 +1,105 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package agreement
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/alecthomas/units"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// Settings are named after their flag or their key in the configuration file.
+const (
+	nameRetentionTime   = "storage.tsdb.retention.time"
+	nameRetentionSize   = "storage.tsdb.retention.size"
+	nameBucket          = "objstore.config-file"
+	nameBucketRetention = "objstore.retention"
+	nameWindow          = "storage.tsdb.out_of_order_time_window"
+	nameExemplars       = "storage.exemplars.max_exemplars"
+	nameReplicaLabels   = "web.remote-write-receiver.replica-label"
+	nameExternalLabels  = "global.external_labels"
+
+	unlimited = "unlimited"
+)
+
+// Names lists every possible Difference.Setting.
+var Names = []string{
+	nameRetentionTime, nameRetentionSize, nameBucket, nameBucketRetention,
+	nameWindow, nameExemplars, nameReplicaLabels, nameExternalLabels,
+}
+
+// Difference is a setting whose value on a node is not the one in effect. The values are formatted
+// for operators.
+type Difference struct {
+	Setting  string `json:"setting"`
+	Value    string `json:"value"`
+	InEffect string `json:"in_effect"`
+}
+
+// Differences compares one node's values and external labels with the settings in effect. It skips
+// the settings that older nodes keep the cluster from agreeing on.
+func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.Settings) (out []Difference) {
+	compare := func(setting, value, inEffect string) {
+		if value != inEffect {
+			out = append(out, Difference{setting, value, inEffect})
+		}
+	}
+	// Restarting voters count, so that a restart does not make another node look misconfigured.
+	if known := slices.Concat(p.Values, p.Restarting); len(known) >= p.majority() {
+		byTime := lowestLimit(known, p.majority(), Values.retentionTime)
+		bySize := lowestLimit(known, p.majority(), func(v Values) int64 { return v.RetentionSize })
+		compare(nameRetentionTime, formatAge(node.RetentionTime), formatAge(byTime.RetentionTime))
+		compare(nameRetentionSize, node.formatSize(), bySize.formatSize())
+	}
+	if current.MinVersion >= entry.LevelOwnership {
+		compare(nameBucket, formatSet(node.Bucket), formatSet(current.Bucket))
+		if node.Bucket && current.Bucket {
+			compare(nameBucketRetention, formatAge(node.BucketRetention), formatAge(current.BucketRetention))
+		}
+	}
+	compare(nameWindow, model.Duration(node.OutOfOrderWindow).String(), model.Duration(current.OutOfOrderWindow).String())
+	compare(nameExemplars, strconv.FormatInt(node.MaxExemplars, 10), strconv.FormatInt(current.MaxExemplars, 10))
+	if current.MinVersion >= entry.LevelPairs {
+		compare(nameReplicaLabels, formatNames(node.ReplicaLabels), formatNames(SplitNames(current.ReplicaLabels)))
+	}
+	if !labels.Equal(p.sharedLabels(nodeLabels), p.sharedLabels(current.ExternalLabels)) {
+		compare(nameExternalLabels, nodeLabels.String(), current.ExternalLabels.String())
+	}
+	return out
+}
+
+func formatAge(d time.Duration) string {
+	if d == 0 {
+		return unlimited
+	}
+	return model.Duration(d).String()
+}
+
+// formatSize prefers the percentage, which is equal on equally configured nodes whatever the size
+// of their disks.
+func (v Values) formatSize() string {
+	switch {
+	case v.RetentionPercentage > 0:
+		return strconv.FormatFloat(v.RetentionPercentage, 'f', -1, 64) + "%"
+	case v.RetentionSize > 0:
+		return units.Base2Bytes(v.RetentionSize).String()
+	}
+	return unlimited
+}
+
+func formatSet(set bool) string {
+	if set {
+		return "set"
+	}
+	return "not set"
+}
+
+func formatNames(names []string) string { return cmp.Or(sortedNames(names), formatSet(false)) }

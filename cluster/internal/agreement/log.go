@@ -1,0 +1,53 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package agreement
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+)
+
+// Log logs each difference once, and once more when it is resolved. It is not safe for concurrent
+// use.
+type Log struct {
+	logger *slog.Logger
+	nodes  map[string]logState
+}
+
+type logState struct {
+	seen   []Difference // at the previous observation
+	logged []Difference
+}
+
+// NewLog returns a Log that writes to logger.
+func NewLog(logger *slog.Logger) *Log {
+	return &Log{logger: logger, nodes: make(map[string]logState)}
+}
+
+// Observe records a node's current differences. They are logged when they are observed twice in a
+// row, because every node differs for a moment while a change is being replicated.
+func (l *Log) Observe(node string, now []Difference) {
+	state := l.nodes[node]
+	if slices.Equal(now, state.seen) {
+		for _, d := range now {
+			if !slices.Contains(state.logged, d) {
+				l.logger.Warn("A node's setting differs from the cluster-wide value and has no effect. Configure all nodes alike, then reload or restart them",
+					"id", node, "setting", d.Setting, "value", d.Value, "in_effect", d.InEffect)
+			}
+		}
+		if len(now) == 0 && len(state.logged) > 0 {
+			l.logger.Info("A node's settings match the cluster-wide values again", "id", node)
+		}
+		state.logged = now
+	}
+	state.seen = now
+	l.nodes[node] = state
+}
+
+// ForgetOthers drops the state of all other nodes, so that their differences are logged again when
+// they are next observed.
+func (l *Log) ForgetOthers(self string) {
+	maps.DeleteFunc(l.nodes, func(node string, _ logState) bool { return node != self })
+}
