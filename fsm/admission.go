@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
@@ -124,26 +123,10 @@ func (f *FSM) applyClockBack(index uint64, t int64) error {
 	f.storedTo = max(f.storedTo, f.maxT.Load())
 	f.maxT.Store(min(f.maxT.Load(), t))
 	f.table.Load().LowerTimes(t)
-	if cutoff := f.store.Cutoff(); cutoff > t-minHorizon && cutoff != storage.NoTime {
-		if err := f.deleteBelow(index, cutoff); err != nil {
-			return err
-		}
-		f.store.LowerCutoff(t - minHorizon)
-		f.values.keepFrom(cutoff)
+	if err := f.lowerCutoff(index, t-minHorizon); err != nil {
+		return err
 	}
 	f.minValidTime = f.lowestValidTime()
 	f.stampedTo.Store(min(f.stampedTo.Load(), t))
 	return nil
-}
-
-// deleteBelow keeps what the retention has dropped from coming back when its limit comes down: each node removes it in its own time.
-func (f *FSM) deleteBelow(index uint64, cutoff int64) error {
-	all := []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}
-	_, payload, err := entry.Open(entry.EncodeDelete(entry.Delete{Selectors: [][]*labels.Matcher{all}, Mint: storage.NoTime, Maxt: cutoff - 1}))
-	if err != nil {
-		return err
-	}
-	f.deletes.add(index, payload)
-	defer f.erased.Add(1)
-	return f.store.Delete(storage.NoTime, cutoff-1, all)
 }

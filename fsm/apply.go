@@ -56,6 +56,10 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 		f.applyClean(string(x))
 	case entry.Cutoff:
 		f.applyCutoff(int64(x))
+	case entry.GuardedCutoff:
+		f.applyGuardedCutoff(x)
+	case entry.LowerCutoff:
+		err = f.lowerCutoff(index, int64(x))
 	case entry.ClockBack:
 		err = f.applyClockBack(index, int64(x))
 	case entry.UserSnapshot:
@@ -161,16 +165,6 @@ func mayPass(err error, waited time.Duration) bool {
 		return true
 	}
 	return err != nil && durable.Refused(err) && !errors.Is(err, syscall.EIO) && waited < refusedPatience
-}
-
-func (f *FSM) applyCutoff(t int64) {
-	f.store.SetCutoff(t)
-	f.erased.Add(1)
-	f.minValidTime = f.lowestValidTime()
-	f.metadataMap.expire(f.maxT.Load())
-	f.values.forgetSlots(f.minValidTime)
-	f.forget(f.table.Load().Drop(func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }))
-	f.table.Load().Senders.Forget(f.minValidTime)
 }
 
 func (f *FSM) applySettings(s entry.Settings) error {

@@ -147,6 +147,11 @@ func FuzzDigest(f *testing.F) {
 	})
 }
 
+func FuzzGuardedCutoff(f *testing.F) {
+	seeds(f, "guarded-cutoff", payloadOf)
+	fuzzKind(f, entry.KindGuardedCutoff, entry.EncodeGuardedCutoff, func(*testing.T, entry.GuardedCutoff) {})
+}
+
 func FuzzShipped(f *testing.F) {
 	seeds(f, "shipped", payloadOf)
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})    // 2^64-1 names

@@ -203,6 +203,9 @@ func TestGoldenOtherKinds(t *testing.T) {
 		require.EqualValues(t, at, goldenKind[entry.Cutoff](t, name, entry.KindCutoff, entry.EncodeCutoff(at)))
 	}
 	require.EqualValues(t, base, goldenKind[entry.ClockBack](t, "clock-back", entry.KindClockBack, entry.EncodeClockBack(base)))
+	require.EqualValues(t, base, goldenKind[entry.LowerCutoff](t, "lower-cutoff", entry.KindLowerCutoff, entry.EncodeLowerCutoff(base)))
+	guarded := entry.GuardedCutoff{To: base, Seen: 300}
+	require.Equal(t, guarded, goldenKind[entry.GuardedCutoff](t, "guarded-cutoff", entry.KindGuardedCutoff, entry.EncodeGuardedCutoff(guarded)))
 	s := entry.UserSnapshot{ID: "snapshot-1", Name: "20260101T000000Z-1"}
 	require.Equal(t, s, goldenKind[entry.UserSnapshot](t, "snapshot", entry.KindUserSnapshot, entry.EncodeUserSnapshot(s)))
 	common := entry.UserSnapshot{ID: "snapshot-1", Name: "20260101T000000Z-1", Common: true}

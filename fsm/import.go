@@ -54,6 +54,7 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 		return fmt.Errorf("files of import %s: %w", x.ID, err)
 	}
 	f.noteImport(index, x)
+	f.recordImport(index)
 	f.imports.forget(x.ID) // from before a Restore
 	job := f.imports.begin(x.ID, importMemory)
 	err = f.untilAllowed(index, func() error {

@@ -16,10 +16,11 @@ import (
 
 // The numbers are on disk and on the wire.
 func TestLevels(t *testing.T) {
-	require.EqualValues(t, 8, entry.Level)
+	require.EqualValues(t, 9, entry.Level)
 	for k, want := range map[entry.Kind]uint32{
 		0: 0, entry.KindAppend: 1, entry.KindDelete: 1, entry.KindClean: 1, entry.KindCutoff: 1, entry.KindUserSnapshot: 1, entry.KindNoop: 1, entry.KindSettings: 1,
-		entry.KindDigest: 2, entry.KindShipped: 3, entry.KindImport: 5, entry.KindClockBack: 6, entry.KindCommonSnapshot: 7, entry.KindCommonSnapshot + 1: 0, 255: 0,
+		entry.KindDigest: 2, entry.KindShipped: 3, entry.KindImport: 5, entry.KindClockBack: 6, entry.KindCommonSnapshot: 7,
+		entry.KindLowerCutoff: 9, entry.KindGuardedCutoff: 9, entry.KindGuardedCutoff + 1: 0, 255: 0,
 	} {
 		require.Equal(t, want, k.Level(), k)
 		require.Equal(t, want, entry.KindOf([]byte{entryVersion, byte(k)}).Level())

@@ -363,7 +363,7 @@ func stateText(t *testing.T, f *FSM) string {
 	tab := f.table.Load()
 	fmt.Fprintf(&sb, "index %d term %d max_time %d cutoff %d drop_horizon %d next_id %d requests %v\n",
 		index, term, f.MaxTime(), f.Cutoff(), f.storedTo, tab.NextID, f.requests.order)
-	settings := strings.Replace(fmt.Sprintf("%+v", f.Settings()), " ReplicaLabels:}", "}", 1) // older versions have none
+	settings := strings.Replace(fmt.Sprintf("%+v", f.Settings()), " ReplicaLabels: Bucket:false BucketRetention:0s}", "}", 1) // older versions have none of them
 	fmt.Fprintf(&sb, "settings %s\n", settings)
 	all, _ := tab.Copy().List()
 	for _, s := range all {

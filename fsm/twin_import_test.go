@@ -6,6 +6,7 @@ package fsm
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"math"
@@ -195,6 +196,10 @@ func (l listed) Type() chunkenc.ValueType {
 // addBlocks adds what is not there.
 func (m *twinModel) addBlocks(blocks []map[int]map[int64]storage.Sample) {
 	m.happened["blocks imported"]++
+	if m.settings.MinVersion >= entry.LevelOwnership {
+		m.lastImport = uint64(m.index)
+		m.values[lastImportKey] = binary.AppendUvarint(nil, m.lastImport)
+	}
 	for _, b := range blocks {
 		for s, xs := range b {
 			for t, x := range xs {
@@ -227,6 +232,9 @@ func (m *twinModel) importSample(s int, t int64, v string) {
 	case t < m.cutoff:
 		m.happened["imported sample below the cutoff"]++
 	case !there:
+		if t < m.expiredTo {
+			m.happened["imported below a former cutoff"]++
+		}
 		if m.samples[s] == nil {
 			m.samples[s], m.lives[s] = map[int64]string{}, map[int64][]life{}
 		}

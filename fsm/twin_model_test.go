@@ -41,6 +41,8 @@ type twinModel struct {
 	ids        map[int]uint64 // as a proposer knows them, perhaps dropped
 	maxT       int64
 	cutoff     int64
+	expiredTo  int64  // the highest cutoff that was lowered again
+	lastImport uint64 // log index
 	settings   entry.Settings
 	exemplars  []modelExemplar                // oldest first
 	young, old map[string][]metadata.Metadata // metadata written since described, and in the time before
@@ -81,7 +83,7 @@ type modelExemplar struct {
 func newModel() *twinModel {
 	m := &twinModel{
 		samples: map[int]map[int64]string{}, lives: map[int]map[int64][]life{}, lastT: map[int]int64{}, table: map[int]*modelSeries{},
-		ids: map[int]uint64{}, nextID: 1, storedTo: storage.NoTime, maxT: storage.NoTime, cutoff: storage.NoTime,
+		ids: map[int]uint64{}, nextID: 1, storedTo: storage.NoTime, maxT: storage.NoTime, cutoff: storage.NoTime, expiredTo: storage.NoTime,
 		young: map[string][]metadata.Metadata{}, old: map[string][]metadata.Metadata{}, described: storage.NoTime, shipped: map[string]uint64{}, values: map[string][]byte{}, imported: map[[2]int64]bool{},
 	}
 	m.senders.Reset(nil, 0)
@@ -359,6 +361,16 @@ func (m *twinModel) retain(cutoff int64) {
 		}
 	}
 	m.senders.Forget(floor)
+}
+
+// lowerCutoff changes no sample, because retain has removed the expired ones.
+func (m *twinModel) lowerCutoff(t int64) {
+	if t < m.cutoff {
+		m.happened["cutoff lowered"]++
+		m.expiredTo, m.cutoff = max(m.expiredTo, m.cutoff), t
+		// The times of a dropped series may be admitted again, and it then starts as a new one.
+		maps.DeleteFunc(m.lastT, func(s int, _ int64) bool { return m.table[s] == nil })
+	}
 }
 
 // clockBack lets all go on at t.

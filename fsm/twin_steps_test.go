@@ -41,7 +41,9 @@ func (w *twin) step() {
 		t := w.now
 		w.model.next(w, func(m *twinModel) { m.clockBack(t) })
 		w.apply(entry.EncodeClockBack(t), nil, false)
-	case k < 26 && w.previous != nil:
+	case k < 23:
+		w.stepLowerCutoff()
+	case k < 28 && w.previous != nil:
 		w.stepAppend(slices.Clone(w.previous)) // a client sends a request again
 	default:
 		w.now += between(w, 0, 10*minute)
@@ -76,8 +78,37 @@ func (w *twin) stepCutoff() {
 	if w.chance(50) {
 		t = w.now - 400*minute - between(w, 0, 100*minute)
 	}
-	w.model.next(w, func(m *twinModel) { m.retain(t) })
-	w.apply(entry.EncodeCutoff(t), nil, false)
+	if w.chance(70) {
+		w.model.next(w, func(m *twinModel) { m.retain(t) })
+		w.apply(entry.EncodeCutoff(t), nil, false)
+		return
+	}
+	c := entry.GuardedCutoff{To: t, Seen: uint64(max(0, len(w.log)-between(w, 0, 30)))}
+	if w.model.lastImport <= c.Seen {
+		w.model.next(w, func(m *twinModel) { m.retain(t) })
+	} else {
+		w.happened["cutoff overtaken by an import"]++
+	}
+	w.apply(entry.EncodeGuardedCutoff(c), nil, false)
+}
+
+// stepLowerCutoff mostly raises the cutoff into the newest samples first, so that the replicas hold
+// expired samples in different tiers, and often imports old blocks afterwards.
+func (w *twin) stepLowerCutoff() {
+	if w.chance(70) {
+		t := w.now - between(w, 30*minute, 200*minute)
+		w.model.next(w, func(m *twinModel) { m.retain(t) })
+		w.apply(entry.EncodeCutoff(t), nil, false)
+		for _, r := range w.replicas {
+			w.disturb(r)
+		}
+	}
+	t := oneOf(w, []int64{storage.NoTime, w.now - between(w, 200*minute, 800*minute)})
+	w.model.next(w, func(m *twinModel) { m.lowerCutoff(t) })
+	w.apply(entry.EncodeLowerCutoff(t), nil, false)
+	if w.chance(50) {
+		w.stepImport()
+	}
 }
 
 func (w *twin) stepSettings() {

@@ -85,7 +85,7 @@ var rareEvents = []string{
 	"chain of snapshots borrowed", "older snapshot restored",
 	"own blocks kept", "foreign series not ended", "entry of a term that is over",
 	"blocks imported", "old block imported", "newest sample of a series imported", "imported sample deleted",
-	"twin left out", "floats of known series alone",
+	"twin left out", "floats of known series alone", "cutoff lowered",
 }
 
 // rarestEvents happen in half to three quarters of the logs of 120 entries, or, as a look that begins and ends within a
@@ -93,6 +93,7 @@ var rareEvents = []string{
 var rarestEvents = []string{
 	"stale marker of no series", "series dropped by a delete", "exemplar of a dropped series", "missed deletes applied to own blocks", "window widened after a drop", "imported sample lost to another value",
 	"imported sample below the cutoff", "metadata expired", "write refused for an imported sample", "watched during a restore", "hole filled by what stood by", "deleted what stood by", "retry with another start timestamp",
+	"imported below a former cutoff", "cutoff overtaken by an import",
 }
 
 func envInt(name string, def int) int {

@@ -60,6 +60,8 @@ const (
 	KindImport         Kind = 10
 	KindClockBack      Kind = 11
 	KindCommonSnapshot Kind = 12 // a UserSnapshot that is Common
+	KindLowerCutoff    Kind = 13
+	KindGuardedCutoff  Kind = 14
 )
 
 // kinds tells the name of each kind, which is the value of a metrics label, the
@@ -82,6 +84,8 @@ var kinds = [...]struct {
 	KindImport:         {"import", 5, as(decodeImport)},
 	KindCommonSnapshot: {"common_snapshot", 7, short(func(d *encoding.Decbuf) any { return UserSnapshot{ReadString(d), ReadString(d), true} })},
 	KindClockBack:      {"clock_back", 6, short(func(d *encoding.Decbuf) any { return ClockBack(d.Varint64()) })},
+	KindLowerCutoff:    {"lower_cutoff", LevelOwnership, short(func(d *encoding.Decbuf) any { return LowerCutoff(d.Varint64()) })},
+	KindGuardedCutoff:  {"guarded_cutoff", LevelOwnership, short(func(d *encoding.Decbuf) any { return GuardedCutoff{d.Varint64(), d.Uvarint64()} })},
 }
 
 // as forgets the type of what decode returns.

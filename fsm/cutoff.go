@@ -1,0 +1,70 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"encoding/binary"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// lastImportKey is the key of the value that holds the log index of the newest import.
+const lastImportKey = "import/last"
+
+// applyCutoff raises the retention cutoff to t, and drops idle series and old metadata.
+func (f *FSM) applyCutoff(t int64) {
+	f.store.SetCutoff(t)
+	f.erased.Add(1)
+	f.minValidTime = f.lowestValidTime()
+	f.metadataMap.expire(f.maxT.Load())
+	f.values.forgetSlots(f.minValidTime)
+	f.forget(f.table.Load().Drop(func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }))
+	f.table.Load().Senders.Forget(f.minValidTime)
+}
+
+// applyGuardedCutoff raises the cutoff, unless the proposer has missed an import.
+func (f *FSM) applyGuardedCutoff(c entry.GuardedCutoff) {
+	if last, _ := binary.Uvarint(f.Value(lastImportKey)); last <= c.Seen {
+		f.applyCutoff(c.To)
+	}
+}
+
+// recordImport records the log index of an import for applyGuardedCutoff.
+func (f *FSM) recordImport(index uint64) {
+	if f.Settings().MinVersion >= entry.LevelOwnership {
+		f.values.put(map[string][]byte{lastImportKey: binary.AppendUvarint(nil, index)})
+	}
+}
+
+// lowerCutoff lowers the retention cutoff to t, if it is above t.
+//
+// The cutoff only hides samples; each node removes them whenever a whole block has expired. So the
+// range below the old cutoff is deleted first, or every node would reveal different leftovers.
+// The delete is not recorded as a history change, because the bucket keeps those samples.
+func (f *FSM) lowerCutoff(index uint64, t int64) error {
+	old := f.store.Cutoff()
+	if t >= old {
+		return nil
+	}
+	all := [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}}
+	_, payload, err := entry.Open(entry.EncodeDelete(entry.Delete{Selectors: all, Mint: storage.NoTime, Maxt: old - 1}))
+	if err != nil {
+		return err
+	}
+	f.deletes.add(index, payload) // a node that catches up applies it to the blocks that it keeps
+	defer f.erased.Add(1)
+	if err := f.store.Delete(storage.NoTime, old-1, all...); err != nil {
+		return err
+	}
+	// Readers load the cutoff before HistoryKept. In this order, none of them can conclude that the
+	// nodes have the samples below the old cutoff.
+	f.values.keepFrom(old)
+	f.store.LowerCutoff(t)
+	f.minValidTime = f.lowestValidTime()
+	return nil
+}
