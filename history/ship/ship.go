@@ -78,8 +78,8 @@ type shipper struct {
 	settled  map[[2]int64]uint64 // ranges, and a log index up to which nothing has to be written anew of them
 	found    found
 
-	failures, lost, foreign prometheus.Counter
-	missing                 prometheus.Gauge
+	failures, foreign prometheus.Counter
+	missing           prometheus.Gauge
 }
 
 // Start begins, and ends with the cluster's node. An error tells of a wrong configuration; an object storage that is out of reach is none.
@@ -91,7 +91,6 @@ func Start(o Options) error {
 	s := &shipper{
 		opts: o, known: map[ulid.ULID]*bucket.Meta{}, settled: map[[2]int64]uint64{},
 		failures: counter("deucalion_ship_failures_total", "Failed attempts to bring the object storage up to date."),
-		lost:     counter("deucalion_ship_lost_seconds_total", "History that was dropped before it got into object storage."),
 		foreign:  counter("deucalion_ship_foreign_changes_total", "Blocks of this cluster in the object storage that something else has joined or was about to delete. Thanos Compact must not run beside this cluster."),
 		missing: metrics.NewGauge(prometheus.GaugeOpts{
 			Name: "deucalion_ship_missing_blocks", Help: "Blocks that should be in the object storage and are not, as far as this node has looked while it led.",
@@ -215,7 +214,6 @@ func (s *shipper) next(term context.Context, oldest int64) (more bool, err error
 				return false, err
 			}
 			cutoff := s.opts.FSM.Cutoff()
-			s.lost.Add(float64(cutoff-lost) / 1000)
 			s.opts.Logger.Error("History was dropped before it got into the object storage", "from", time.UnixMilli(lost).UTC(), "to", time.UnixMilli(cutoff).UTC())
 			return true, nil
 		}

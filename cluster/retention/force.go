@@ -1,0 +1,104 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// forcedCutoff returns how far the safety limits allow the cutoff to pass samples that are not
+// uploaded, and the reason. It returns storage.NoTime if no limit is reached.
+func (k *keeper) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64, reason string) {
+	s, decided := k.stall, k.fsm.Decided()
+	if s.SizeWaiting && v.disksLow() {
+		return bySize, "the retention size is exceeded and a majority of the nodes is low on disk space"
+	}
+	cutoff = storage.NoTime
+	if s.Limit > 0 && s.Duration >= s.Limit {
+		cutoff = rangeStart(min(byTime-s.Limit.Milliseconds(), decided))
+		reason = "uploads have stalled for longer than the retention time allows"
+	}
+	if s.SizeWaiting && s.SizeDuration >= sizeStall {
+		if c := min(bySize, rangeStart(decided)); c > cutoff {
+			return c, "the retention size is exceeded and uploads have stalled"
+		}
+	}
+	return cutoff, reason
+}
+
+// force drops samples that are not uploaded if a safety limit is reached, and accounts for the loss.
+//
+// Needed only reports the oldest range that is not uploaded, and later ones may be. So force drops
+// one range at a time and asks again, which keeps uploaded ranges out of the loss.
+func (k *keeper) force(ctx context.Context, v votes, byTime, bySize int64) error {
+	target, reason := k.forcedCutoff(v, byTime, bySize)
+	start := k.fsm.Cutoff()
+	var lost time.Duration
+	defer func() {
+		if lost > 0 {
+			k.logger.Error("Dropped samples that were never uploaded to object storage; restore access to the bucket to stop further loss",
+				"reason", reason, "lost", lost, "stalled", k.stall.Duration.Round(time.Second),
+				"previous_cutoff", formatCutoff(start), "cutoff", formatCutoff(k.fsm.Cutoff()))
+		}
+	}()
+	for k.fsm.Cutoff() < target {
+		u := k.uploads(v)
+		if u.position > k.stall.Position && !v.disksLow() {
+			return nil // uploads have resumed
+		}
+		to, loss := k.nextDrop(ctx, max(u.hold, k.fsm.Cutoff()), target)
+		err := k.raise(ctx, to, u)
+		if k.fsm.Cutoff() < to {
+			return err // nil if an import has overtaken the entry
+		}
+		lost += loss
+		k.lost.Add(loss.Seconds())
+		k.stall.Position = k.uploads(v).position // a drop is no progress
+	}
+	return nil
+}
+
+// nextDrop returns the next cutoff on the way to target, given that the samples at from are not
+// uploaded, and how much time with samples that loses.
+func (k *keeper) nextDrop(ctx context.Context, from, target int64) (to int64, loss time.Duration) {
+	if from >= target {
+		return target, 0
+	}
+	to = min(rangeEnd(from), target)
+	if k.hasSamples(ctx, from, to) {
+		oldest, _ := k.fsm.StartTime() // never fails
+		span := min(to, k.fsm.MaxTime()+1) - max(from, oldest)
+		return to, time.Duration(max(span, 0)) * time.Millisecond
+	}
+	// Skip the gap with a binary search, because it may span years.
+	for from, to = to, target; from < to && k.hasSamples(ctx, from, to); {
+		if rangeEnd(from) >= to {
+			return from, 0
+		}
+		if middle := max(rangeStart(from+(to-from)/2), rangeEnd(from)); k.hasSamples(ctx, from, middle) {
+			to = middle
+		} else {
+			from = middle
+		}
+	}
+	return to, 0
+}
+
+// hasSamples reports whether there are local samples in [from, to). A range that cannot be read
+// counts as having samples, so that a corrupt block does not hide a loss.
+func (k *keeper) hasSamples(ctx context.Context, from, to int64) bool {
+	q, err := k.fsm.ExactQueryable().Querier(from, to-1)
+	if err != nil {
+		return true
+	}
+	defer q.Close()
+	set := q.Select(ctx, false, nil, labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*"))
+	return set.Next() || set.Err() != nil
+}

@@ -1,0 +1,170 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+const day = 24 * time.Hour
+
+// fake is a cluster with a real state machine and scripted voters, in simulated time.
+type fake struct {
+	*testing.T
+	f        *fsm.FSM
+	index    uint64
+	entries  map[entry.Kind]int
+	start    time.Time // midnight
+	skew     time.Duration
+	votes    votes
+	needed   func() int64
+	leader   *keeper
+	registry *prometheus.Registry
+	lost     prometheus.Counter
+}
+
+func simulate(t *testing.T, test func(*fake)) {
+	synctest.Test(t, func(t *testing.T) {
+		f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, "")
+		require.NoError(t, err)
+		defer f.Close()
+		c := &fake{T: t, f: f, entries: map[entry.Kind]int{}, start: time.Now(), registry: prometheus.NewRegistry()}
+		c.lost = registerMetrics(c.registry, f, func() (time.Duration, int64) { return 0, 0 })
+		c.uploadedTo(math.MaxInt64)
+		c.setWindow(0)
+		c.elect()
+		test(c)
+	})
+}
+
+func (c *fake) AgreedRetention(context.Context) time.Duration {
+	p := agreement.Poll{Voters: len(c.votes)}
+	for _, v := range c.votes {
+		if v.Known {
+			p.Values = append(p.Values, agreement.Values{RetentionTime: v.Retention.Time})
+		}
+	}
+	return p.Retention()
+}
+
+func (c *fake) RetentionVotes(context.Context) []cluster.RetentionVote { return c.votes }
+
+func (c *fake) Newest() (sure, never time.Time) {
+	now := time.Now().Add(peers.MaxAhead)
+	return now.Add(min(c.skew, 0)), now.Add(max(c.skew, 0))
+}
+
+func (c *fake) ProposeHere(_ context.Context, b []byte) (fsm.Result, error) {
+	c.index++
+	c.entries[entry.KindOf(b)]++
+	r := c.f.Apply(c.index, 1, b)
+	c.f.Publish(c.index, 1)
+	return r, c.f.Err()
+}
+
+func (c *fake) Propose(ctx context.Context, b []byte) (fsm.Result, error) {
+	return c.ProposeHere(ctx, b)
+}
+func (c *fake) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
+
+// elect replaces the leader with one that knows only the replicated state.
+func (c *fake) elect() {
+	c.leader = &keeper{
+		cluster: c, fsm: c.f, needed: func() int64 { return c.needed() },
+		logger: slog.New(slog.DiscardHandler), lost: c.lost, lastEntry: time.Now(),
+	}
+	c.leader.beginTerm()
+}
+
+func (c *fake) setWindow(window time.Duration) {
+	_, err := c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level, OutOfOrderWindow: window}))
+	require.NoError(c, err)
+}
+
+func (c *fake) uploadedTo(t int64) { c.needed = func() int64 { return t } }
+
+// ago returns a timestamp before the start of the test.
+func (c *fake) ago(d time.Duration) int64 { return c.start.Add(-d).UnixMilli() }
+
+// write adds a sample every hour of a closed range before the start of the test.
+func (c *fake) write(from, to time.Duration) {
+	b := c.f.NewBatch()
+	defer b.Release()
+	b.Series(labels.FromStrings("__name__", "m"))
+	for d := from; d >= to; d -= time.Hour {
+		b.Add(storage.Sample{T: c.ago(d), V: 1})
+	}
+	_, err := b.Commit(c.Context(), c)
+	require.NoError(c, err)
+}
+
+// run runs the duty at once, and then at its interval for d.
+func (c *fake) run(d time.Duration) {
+	for end := time.Now().Add(d); ; time.Sleep(every) {
+		require.NoError(c, c.leader.move(c.Context()))
+		if !time.Now().Before(end) {
+			return
+		}
+	}
+}
+
+func (c *fake) requireCutoff(ago time.Duration, why string) {
+	c.Helper()
+	require.Equal(c, formatCutoff(c.ago(ago)), formatCutoff(c.f.Cutoff()), why)
+}
+
+func (c *fake) metric(name string) float64 {
+	families, err := c.registry.Gather()
+	require.NoError(c, err)
+	for _, family := range families {
+		if m := family.GetMetric()[0]; family.GetName() == name {
+			return m.GetCounter().GetValue() + m.GetGauge().GetValue()
+		}
+	}
+	require.FailNow(c, "no such metric", name)
+	return 0
+}
+
+func (c *fake) lostTime() time.Duration {
+	return time.Duration(c.metric("deucalion_ship_lost_seconds_total")) * time.Second
+}
+
+// absent is a voter that does not respond.
+var absent cluster.RetentionVote
+
+// voter returns a vote with the given limits.
+func voter(age time.Duration, size int64) cluster.RetentionVote {
+	return cluster.RetentionVote{Responded: true, Known: true, Retention: cluster.Retention{Time: age, Size: size}}
+}
+
+func withBucket(v cluster.RetentionVote) cluster.RetentionVote {
+	v.Bucket = true
+	return v
+}
+
+// exceeding makes a voter ask for a cutoff because of its size limit.
+func exceeding(v cluster.RetentionVote, cutoff int64) cluster.RetentionVote {
+	v.Report.Told = map[string]json.RawMessage{attrSizeCutoff: fmt.Append(nil, cutoff)}
+	return v
+}
+
+func three(v cluster.RetentionVote) votes { return votes{v, v, v} }

@@ -1,0 +1,85 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"context"
+	"time"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// sizeLimit records the last cutoff that the size limit asked for, and the limit at that time.
+// After a drop the blocks are within the limit again, so without the record the leader would lower
+// the cutoff after every drop.
+type sizeLimit struct {
+	Cutoff int64 `json:"cutoff"`
+	Bytes  int64 `json:"bytes"`
+}
+
+// binds reports whether the size limit has set the cutoff and has not been raised since. A limit
+// that is a percentage of the disk varies slightly on some file systems, hence the margin of 1%.
+func (s sizeLimit) binds(cutoff, bytes int64) bool {
+	return s.Cutoff >= cutoff && bytes <= s.Bytes+s.Bytes/100
+}
+
+// recordSizeLimit keeps the sizeLimit record current. It runs before the cutoff is raised, so that
+// a leader change between the two entries does not lose the record.
+func (k *keeper) recordSizeLimit(ctx context.Context, v votes) error {
+	bytes := v.supportedLimit(retentionSize)
+	if k.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == unlimited {
+		return nil
+	}
+	record := sizeLimit{Cutoff: v.sizeCutoff(), Bytes: bytes}
+	if record.Cutoff == storage.NoTime {
+		if _, ok := load[sizeLimit](k.fsm, sizeLimitKey); ok {
+			return nil
+		}
+		// Older releases did not record which limit set the cutoff.
+		if k.fsm.Storage().BlocksSize() > bytes/2 {
+			record.Cutoff = k.fsm.Cutoff()
+		}
+	}
+	return k.store(ctx, sizeLimitKey, record)
+}
+
+// lower lowers the cutoff if a majority has reported a retention that reaches further back.
+func (k *keeper) lower(ctx context.Context, v votes) error {
+	have, age := k.fsm.Cutoff(), v.supportedLimit(retentionTime)
+	if have == storage.NoTime || age <= 0 || v.sizeCutoff() != storage.NoTime ||
+		k.fsm.Settings().MinVersion < entry.KindLowerCutoff.Level() {
+		return nil
+	}
+	want := storage.NoTime
+	if age != unlimited {
+		// timeCutoff uses the earlier of this node's and the cluster's clock. Using the later one
+		// here keeps a wrong clock from moving the cutoff back and forth.
+		_, never := k.cluster.Newest()
+		want = min(k.fsm.MaxTime(), never.UnixMilli()) - time.Duration(age).Milliseconds()
+	}
+	if want+cutoffStep.Milliseconds() > have {
+		return nil
+	}
+	size, recorded := load[sizeLimit](k.fsm, sizeLimitKey)
+	if recorded && size.binds(have, v.supportedLimit(retentionSize)) {
+		return nil
+	}
+	if _, err := k.cluster.ProposeHere(ctx, entry.EncodeLowerCutoff(want)); err != nil {
+		return err
+	}
+	k.logger.Info("Lowered the retention cutoff because the retention was raised; older blocks can be imported again",
+		"from", formatCutoff(have), "to", formatCutoff(want))
+	if !recorded {
+		return nil
+	}
+	return k.store(ctx, sizeLimitKey, sizeLimit{Cutoff: storage.NoTime})
+}
+
+func formatCutoff(t int64) string {
+	if t == storage.NoTime {
+		return "none"
+	}
+	return time.UnixMilli(t).UTC().Format(time.RFC3339)
+}

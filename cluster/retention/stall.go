@@ -1,0 +1,113 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+const (
+	// minTimeStall is the shortest stall after which the time limit forces a drop. A longer
+	// retention time extends it.
+	minTimeStall = 24 * time.Hour
+	// sizeStall is how long an exceeded size limit waits for stalled uploads.
+	sizeStall = time.Hour
+	// recordAfter is the shortest stall that is replicated. Shorter ones are ordinary uploads.
+	recordAfter = time.Minute
+)
+
+// uploads is the state of the uploads at one log index.
+type uploads struct {
+	index uint64
+	// hold is the highest cutoff that drops only uploaded samples. It is math.MaxInt64 if the
+	// cluster has no bucket.
+	hold int64
+	// position is the start of the oldest local samples that are not uploaded.
+	position int64
+	// due reports whether the two-hour range at position can be uploaded, which requires that it
+	// has left the out-of-order window.
+	due bool
+}
+
+// uploads reads the state of the uploads.
+func (k *keeper) uploads(v votes) uploads {
+	index, _ := k.fsm.Applied() // first, so that the rest reflects at least this index
+	needed := k.needed()
+	if needed == math.MaxInt64 {
+		if v.noBucket(k.fsm.Value(fsm.HistoryBlocks) != nil) {
+			return uploads{index: index, hold: math.MaxInt64, position: math.MaxInt64}
+		}
+		// The other voters may have a bucket that Settings does not record yet.
+		needed = math.MinInt64
+	}
+	// Time without local samples needs no upload. Letting the cutoff pass it sends imports of old
+	// blocks straight to the bucket.
+	decided := k.fsm.Decided()
+	oldest, _ := k.fsm.StartTime() // never fails
+	u := uploads{index: index, hold: max(needed, min(oldest, decided)), position: max(needed, oldest)}
+	u.due = u.position < decided && rangeEnd(u.position) <= decided
+	return u
+}
+
+// rangeStart and rangeEnd return the bounds of the two-hour upload range that contains t.
+func rangeStart(t int64) int64 { return plan.Window(t, plan.Partition) * plan.Partition }
+func rangeEnd(t int64) int64   { return rangeStart(t) + plan.Partition }
+
+// stall is the replicated record of uploads that make no progress.
+type stall struct {
+	// Position is the last uploads.position. Only a higher one counts as progress.
+	Position int64 `json:"position"`
+	// Duration is how long an upload has been due without progress.
+	Duration time.Duration `json:"duration_ns"`
+	// Limit is the Duration at which the time limit may force a drop, or 0 without a time limit.
+	Limit time.Duration `json:"limit_ns"`
+	// SizeWaiting reports whether the size limit is exceeded and waits for uploads.
+	SizeWaiting bool `json:"size_waiting"`
+	// SizeDuration is the part of Duration during which SizeWaiting was set.
+	SizeDuration time.Duration `json:"size_duration_ns"`
+}
+
+// stallTimer measures a stall by adding up the monotonic time between the runs of the duty. So no
+// wall clock is involved, and time without a leader does not count.
+type stallTimer struct {
+	stall
+	lastDue time.Time // of the previous run in this term, if an upload was due then
+}
+
+func (t *stallTimer) observe(u uploads, age time.Duration, sizeWaiting bool) {
+	switch {
+	case !u.due || u.position > t.Position:
+		t.stall = stall{}
+	case !t.lastDue.IsZero():
+		elapsed := min(time.Since(t.lastDue), 2*every) // the process may have been suspended
+		t.Duration += elapsed
+		if sizeWaiting && t.SizeWaiting {
+			t.SizeDuration += elapsed
+		}
+	}
+	t.Position, t.SizeWaiting, t.Limit, t.lastDue = u.position, sizeWaiting, 0, time.Time{}
+	if age > 0 {
+		t.Limit = max(age, minTimeStall)
+	}
+	if u.due {
+		t.lastDue = time.Now()
+	}
+}
+
+// recordStall replicates the stall for the next leader and for the metrics of all nodes.
+func (k *keeper) recordStall(ctx context.Context) error {
+	if k.fsm.Settings().MinVersion < entry.LevelHistory {
+		return nil
+	}
+	if k.stall.Duration < recordAfter && !k.stall.SizeWaiting {
+		return k.store(ctx, stallKey, nil)
+	}
+	return k.store(ctx, stallKey, k.stall.stall)
+}

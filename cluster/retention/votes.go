@@ -1,0 +1,124 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+const (
+	// attrSizeCutoff is the peer attribute with the lowest cutoff that brings a node's blocks within
+	// its size limit. A node that is within its limit does not publish it.
+	attrSizeCutoff = "size_cutoff"
+	watchEvery     = 500 * time.Millisecond
+	// unlimited stands for a limit of 0, so that limits can be compared.
+	unlimited = math.MaxInt64
+)
+
+// votes has one element per voter. An absent voter supports no change in either direction.
+type votes []cluster.RetentionVote
+
+// poll returns the agreed retention time and the votes. The two polls run concurrently, because
+// each waits a second for an unresponsive voter.
+func (k *keeper) poll(ctx context.Context) (age time.Duration, v votes) {
+	var wg sync.WaitGroup
+	wg.Go(func() { age = k.cluster.AgreedRetention(ctx) })
+	v = k.cluster.RetentionVotes(ctx)
+	wg.Wait()
+	return age, v
+}
+
+// watchVotes runs the retention duty as soon as the votes change, so that the cutoff does not wait
+// for the next interval after a start, a restart with other flags, or an upgrade.
+func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
+	last := ""
+	for term.Err() == nil {
+		cluster.Sleep(term, watchEvery)
+		now := fmt.Sprint(f.Settings().MinVersion)
+		for _, v := range n.CachedRetentionVotes() {
+			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Bucket, v.Report.Disk)
+		}
+		if now != last {
+			last = now
+			n.RunDuty(term, dutyName)
+		}
+	}
+}
+
+// atLeast returns the highest value that a majority of the voters reaches or exceeds.
+func (v votes) atLeast(value func(cluster.RetentionVote) int64) int64 {
+	if len(v) == 0 {
+		return math.MinInt64
+	}
+	values := make([]int64, len(v))
+	for i, vote := range v {
+		values[i] = value(vote)
+	}
+	slices.Sort(values)
+	return values[len(v)-peers.Majority(len(v))]
+}
+
+// majority reports whether a majority of the voters satisfies the condition.
+func (v votes) majority(condition func(cluster.RetentionVote) bool) bool {
+	count := 0
+	for _, vote := range v {
+		if condition(vote) {
+			count++
+		}
+	}
+	return count >= peers.Majority(len(v))
+}
+
+// sizeCutoff returns the highest cutoff that a majority needs to get within its size limit, or
+// storage.NoTime. The same samples take more space on a node that cannot compact its blocks, and
+// that is no reason to drop them everywhere.
+func (v votes) sizeCutoff() int64 {
+	return v.atLeast(func(vote cluster.RetentionVote) int64 {
+		cutoff := storage.NoTime
+		vote.Report.Hear(attrSizeCutoff, &cutoff)
+		return cutoff
+	})
+}
+
+// supportedLimit returns the highest limit that a majority is known to have: unlimited for no
+// limit, and at most 0 if too few have reported theirs.
+func (v votes) supportedLimit(limit func(cluster.Retention) int64) int64 {
+	return v.atLeast(func(vote cluster.RetentionVote) int64 {
+		if !vote.Known {
+			return 0
+		}
+		return cmp.Or(limit(vote.Retention), unlimited)
+	})
+}
+
+func retentionTime(r cluster.Retention) int64 { return int64(r.Time) }
+func retentionSize(r cluster.Retention) int64 { return r.Size }
+
+// disksLow reports whether a majority has less free space than --storage.min-free. The cluster
+// then rejects writes.
+func (v votes) disksLow() bool {
+	return v.majority(func(vote cluster.RetentionVote) bool { return vote.Report.Disk != "" })
+}
+
+// noBucket reports whether a majority confirms that it has no bucket. Older releases do not report
+// that, but their leader creates the bucket catalog as soon as it has one.
+func (v votes) noBucket(hasCatalog bool) bool {
+	return v.majority(func(vote cluster.RetentionVote) bool {
+		if vote.Known {
+			return !vote.Bucket
+		}
+		return vote.Responded && !hasCatalog
+	})
+}
