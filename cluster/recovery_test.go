@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/survivor"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/testseed"
 )
 
 const shortWait = time.Second // for Config.RecoveryWait
@@ -225,7 +226,8 @@ func TestRecoveryFormingUnderKills(t *testing.T) {
 		if testing.Short() {
 			rounds = 2
 		}
-		for round := range rounds {
+		for round, seed := range testseed.List(t, "DEUCALION_RECOVERY_SEED", rounds) {
+			rng := rand.New(rand.NewPCG(seed, 0))
 			var nodes []*testNode
 			for i := range 3 {
 				cfg := cluster.Config{NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: 3, RecoveryWait: shortWait}
@@ -235,8 +237,8 @@ func TestRecoveryFormingUnderKills(t *testing.T) {
 				nodes = append(nodes, startNode(t, cfg))
 			}
 			for range 3 {
-				time.Sleep(time.Duration(rand.IntN(500)) * time.Millisecond) // any moment is as good
-				for _, i := range rand.Perm(3)[:1+rand.IntN(3)] {
+				time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond) // any moment is as good
+				for _, i := range rng.Perm(3)[:1+rng.IntN(3)] {
 					nodes[i].crash()
 				}
 				for _, n := range nodes {

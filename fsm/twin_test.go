@@ -4,10 +4,8 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -29,6 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/hints"
+	"github.com/deucaliondb/deucalion/internal/testseed"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -44,15 +43,11 @@ func TestTwin(t *testing.T) {
 	if testing.Short() {
 		runs, entries = envInt("DEUCALION_TWIN_RUNS", 1), envInt("DEUCALION_TWIN_ENTRIES", 60)
 	}
-	seed := envInt("DEUCALION_TWIN_SEED", 0)
-	if seed != 0 {
-		runs = envInt("DEUCALION_TWIN_RUNS", 1) // with the seeds that follow
-	}
+	seeds := testseed.List(t, "DEUCALION_TWIN_SEED", runs)
 	// Each flush and merge allocates buffers of megabytes for a few hundred samples.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	happened := map[string]int{}
-	first := cmp.Or(seed, 1+rand.IntN(math.MaxInt32))
-	for seed := first; seed < first+runs; seed++ {
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
 			t.Cleanup(func() {
@@ -72,7 +67,7 @@ func TestTwin(t *testing.T) {
 		names []string
 	}{{600, rareEvents}, {3000, rarestEvents}} {
 		for _, what := range events.names {
-			if !t.Failed() && runs*entries >= events.least {
+			if !t.Failed() && len(seeds)*entries >= events.least {
 				require.NotZero(t, happened[what], "never happened: %s", what)
 			}
 		}
@@ -160,9 +155,9 @@ type twin struct {
 	watchers []*watcher
 }
 
-func newTwin(t *testing.T, seed int) *twin {
+func newTwin(t *testing.T, seed uint64) *twin {
 	dir := t.TempDir()
-	w := &twin{T: t, rng: rand.New(rand.NewPCG(uint64(seed), 0)), dir: dir, model: newModel(), now: 10_000 * minute, happened: map[string]int{}, imports: importFiles(filepath.Join(dir, "imports"))}
+	w := &twin{T: t, rng: rand.New(rand.NewPCG(seed, 0)), dir: dir, model: newModel(), now: 10_000 * minute, happened: map[string]int{}, imports: importFiles(filepath.Join(dir, "imports"))}
 	require.NoError(t, os.Mkdir(string(w.imports), 0o777))
 	w.model.happened = w.happened
 	for _, s := range schedules {
@@ -170,7 +165,7 @@ func newTwin(t *testing.T, seed int) *twin {
 		r.f = w.open(r, "")
 		w.replicas = append(w.replicas, r)
 	}
-	w.watchers = w.startWatchers()
+	w.watchers = w.startWatchers(seed)
 	t.Cleanup(func() {
 		for _, x := range w.watchers {
 			x.stop()

@@ -28,6 +28,7 @@ import (
 type watcher struct {
 	w      *twin
 	r      *replica
+	rng    *rand.Rand
 	kicks  chan struct{}
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -38,13 +39,13 @@ type watcher struct {
 	during   int // looks while one was under way
 }
 
-func (w *twin) startWatchers() (out []*watcher) {
-	for _, r := range w.replicas {
+func (w *twin) startWatchers(seed uint64) (out []*watcher) {
+	for i, r := range w.replicas {
 		if !r.watch {
 			continue
 		}
 		ctx, cancel := context.WithCancel(context.Background())
-		x := &watcher{w: w, r: r, kicks: make(chan struct{}, 1), cancel: cancel}
+		x := &watcher{w: w, r: r, rng: rand.New(rand.NewPCG(seed, uint64(1+i))), kicks: make(chan struct{}, 1), cancel: cancel}
 		x.wg.Go(func() { x.run(ctx) })
 		out = append(out, x)
 	}
@@ -93,11 +94,11 @@ func (x *watcher) look(ctx context.Context) error {
 	defer x.r.mu.RUnlock()
 	f := x.r.f
 	mint, maxt := int64(-1<<50), int64(1<<50)
-	if rand.IntN(2) == 0 {
+	if x.rng.IntN(2) == 0 {
 		maxt = f.MaxTime() + minute
-		mint = maxt - rand.Int64N(400*minute)
+		mint = maxt - x.rng.Int64N(400*minute)
 	}
-	way := ways[rand.IntN(len(ways))]
+	way := ways[x.rng.IntN(len(ways))]
 
 	restores := x.r.restores.Load()
 	applied, _ := f.Applied()

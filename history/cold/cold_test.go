@@ -41,11 +41,12 @@ const (
 // far is a bucket of which some requests fail.
 type far struct {
 	objstore.Bucket
-	fail atomic.Int64 // of a hundred
+	fail  atomic.Int64 // of a hundred
+	calls atomic.Uint64
 }
 
 func (f *far) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
-	if rand.Int64N(100) < f.fail.Load() {
+	if rand.New(rand.NewPCG(f.calls.Add(1), 0)).Int64N(100) < f.fail.Load() {
 		return nil, errors.New("slow down")
 	}
 	return f.Bucket.GetRange(ctx, name, off, length)

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/fault"
+	"github.com/deucaliondb/deucalion/internal/testseed"
 	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/harness"
 	"github.com/deucaliondb/deucalion/test/ledger"
@@ -41,9 +42,10 @@ var (
 )
 
 // TestCrashPoints is what the package comment describes.
-func TestCrashPoints(t *testing.T) {
+func TestCrashPoints(t *testing.T) { testseed.Run(t, "DEUCALION_CRASH_SEED", crashAtPoints) }
+
+func crashAtPoints(t *testing.T, seed uint64) {
 	rounds := int(harness.Number(t, "DEUCALION_CRASH_ROUNDS", 4))
-	seed := harness.Number(t, "DEUCALION_CRASH_SEED", rand.Uint64())
 	t.Logf("DEUCALION_CRASH_ROUNDS=%d DEUCALION_CRASH_SEED=%d", rounds, seed)
 	conf := filepath.Join(t.TempDir(), "deucalion.yml")
 	require.NoError(t, os.WriteFile(conf, []byte("storage:\n  tsdb: {out_of_order_time_window: 1h}\n"+

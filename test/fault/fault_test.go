@@ -6,7 +6,6 @@ package fault_test
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"regexp"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/testseed"
 	"github.com/deucaliondb/deucalion/test/fault"
 	"github.com/deucaliondb/deucalion/test/harness"
 )
@@ -23,11 +23,11 @@ import (
 // seconds is how long a run lasts when the environment does not say.
 const seconds = 30
 
-// options reads DEUCALION_FAULT_SECONDS, DEUCALION_FAULT_SEED, DEUCALION_FAULT_FAULTS (how many at most) and
+// options reads DEUCALION_FAULT_SECONDS, DEUCALION_FAULT_FAULTS (how many at most) and
 // DEUCALION_FAULT_ONLY (a regular expression for their names).
-func options(t *testing.T) fault.Options {
+func options(t *testing.T, seed uint64) fault.Options {
 	o := fault.Options{
-		Seed:   harness.Number(t, "DEUCALION_FAULT_SEED", rand.Uint64N(1e9)),
+		Seed:   seed,
 		Time:   time.Duration(harness.Number(t, "DEUCALION_FAULT_SECONDS", seconds)) * time.Second,
 		Faults: int(harness.Number(t, "DEUCALION_FAULT_FAULTS", 0)),
 		Logf:   t.Logf,
@@ -35,7 +35,6 @@ func options(t *testing.T) fault.Options {
 	if o.Time >= 2*time.Minute { // in a shorter run a few long faults may be all there is
 		o.Floor = 0.15
 	}
-	t.Logf("seed %d", o.Seed)
 	only, err := regexp.Compile(os.Getenv("DEUCALION_FAULT_ONLY"))
 	require.NoError(t, err)
 	o.Kinds = slices.DeleteFunc(fault.Faults(), func(f fault.Fault) bool { return !only.MatchString(f.Name) })
@@ -58,9 +57,13 @@ func TestNamespaces(t *testing.T) {
 	if testing.Short() && os.Getenv("DEUCALION_FAULT_SECONDS") == "" {
 		t.Skip("make faults runs it")
 	}
+	testseed.Run(t, "DEUCALION_FAULT_SEED", faultsInNamespaces)
+}
+
+func faultsInNamespaces(t *testing.T, seed uint64) {
 	clusters := int(harness.Number(t, "DEUCALION_FAULT_CLUSTERS", 1))
 	net := int(harness.Number(t, "DEUCALION_FAULT_NET", 1))
-	first := options(t)
+	first := options(t, seed)
 	reports, errs := make([]*fault.Report, clusters), make([]error, clusters)
 	var wg sync.WaitGroup
 	for i := range clusters {

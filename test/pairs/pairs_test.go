@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/testseed"
 	"github.com/deucaliondb/deucalion/test/harness"
 	"github.com/deucaliondb/deucalion/test/local"
 )
@@ -36,12 +37,13 @@ func length(t *testing.T) time.Duration {
 	return d
 }
 
-func TestPair(t *testing.T) {
+func TestPair(t *testing.T) { testseed.Run(t, "DEUCALION_PAIRS_SEED", pairUnderFaults) }
+
+func pairUnderFaults(t *testing.T, seed uint64) {
 	bin := harness.BuildStock(t)
 	for i, protocol := range []string{"1.0", "2.0"} {
 		t.Run(protocol, func(t *testing.T) {
 			t.Parallel() // they mostly wait
-			seed := harness.Number(t, "DEUCALION_PAIRS_SEED", 1)
 			c, f := start(t, ""), startFarm(t)
 			still := f.startSender(t, bin, "undisturbed", nil, "")
 			a := f.startSender(t, bin, "a", startLink(t, "a", c.Nodes, 0), protocol)
