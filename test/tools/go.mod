@@ -1,15 +1,17 @@
-// The tools of "make lint" and "make check". They have a module of their own, so that the product's lists what it is made of.
+// The tools of "make lint", "make check" and "make compatibility". They have a module of their own, so that the product's lists what it is made of.
 module github.com/deucaliondb/deucalion/test/tools
 
 go 1.26.0
 
 tool (
+	golang.org/x/exp/cmd/apidiff
 	honnef.co/go/tools/cmd/staticcheck
 	mvdan.cc/gofumpt
 )
 
 require (
 	github.com/BurntSushi/toml v1.4.1-0.20240526193622-a339e1f7089c // indirect
+	golang.org/x/exp v0.0.0-20260611194520-c48552f49976 // indirect
 	golang.org/x/exp/typeparams v0.0.0-20231108232855-2478ac86f678 // indirect
 	golang.org/x/mod v0.41.0 // indirect
 	golang.org/x/sync v0.23.0 // indirect

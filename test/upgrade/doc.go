@@ -8,4 +8,7 @@
 // testdata holds one archive a release, of a node that was killed, so that there is a
 // snapshot and a log to replay, and beside it what the node answered before. They are
 // made by test/scripts/fixture.sh and never made anew.
+//
+// TestSurface compares this version with testdata/*/surface.json: the flags, commands, routes,
+// metrics, alerts and JSON fields of each release. v0.1 is commit febe96c.
 package upgrade

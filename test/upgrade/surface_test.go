@@ -8,9 +8,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -26,14 +28,18 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// surfaceFile has what the first release offered to programs. It is never made anew: what stands there works in every later version.
-const surfaceFile = "testdata/v0.1/surface.json"
+// recordEnv names the release whose surface TestSurface records, in testdata/NAME/surface.json.
+const recordEnv = "DEUCALION_RECORD_SURFACE"
 
-// surface is what programs are written against.
+// surface is the part of a release that users' scripts, dashboards and alert routes depend on.
+// Later versions may add to it, but may not remove or change anything.
 type surface struct {
-	Flags   map[string]string   `json:"flags"`   // defaults, by name
-	Metrics map[string][]string `json:"metrics"` // labels, by name
-	API     map[string][]string `json:"api"`     // parameters, by method and path
+	Flags    map[string]string   `json:"flags"`    // defaults, by name
+	Commands map[string][]string `json:"commands"` // flags, by subcommand
+	Metrics  map[string][]string `json:"metrics"`  // labels, by name
+	API      map[string][]string `json:"api"`      // parameters, by method and path
+	Alerts   map[string][]string `json:"alerts"`   // labels, by name
+	JSON     map[string][]string `json:"json"`     // fields and their types, by response, file or Go type
 }
 
 // ownFlags are those that these tests set.
@@ -45,7 +51,12 @@ var ownFlags = []string{
 func offered(t *testing.T) (of func() surface) {
 	t.Helper()
 	dir := t.TempDir()
-	target := httptest.NewServer(nil)
+	mux := http.NewServeMux()
+	mux.HandleFunc("/metrics", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
+		fmt.Fprint(w, "# HELP scraped A gauge.\n# TYPE scraped gauge\nscraped 1\n")
+	})
+	target := httptest.NewServer(mux)
 	t.Cleanup(target.Close)
 	file := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -71,7 +82,64 @@ scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: 
 	_, err := c.Snapshot(t.Context())
 	require.NoError(t, err)
 	_ = digest(t, c)
-	return func() surface { return surface{flagsOf(t, c), metricsOf(t, c), apiOf(t, c)} }
+	commands, alerts, fields := commandsOf(t), shippedAlerts(t), declaredFields(t)
+	maps.Copy(fields, membershipFields(t))
+	return func() surface {
+		maps.Copy(fields, adminFields(t, c))
+		maps.Copy(fields, responseFields(t, c))
+		return surface{flagsOf(t, c), commands, metricsOf(t, c), apiOf(t, c), alerts, fields}
+	}
+}
+
+var (
+	commandLine = regexp.MustCompile(`(?m)^\s+deucalion ([a-z-]+)  `)
+	flagLine    = regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?(--[\w.\[\]-]+)`)
+)
+
+// commandsOf returns the flags that the help of each subcommand lists.
+func commandsOf(t *testing.T) map[string][]string {
+	t.Helper()
+	names := []string{"backup verify"}
+	for _, m := range commandLine.FindAllStringSubmatch(command(t, "--help"), -1) {
+		names = append(names, m[1])
+	}
+	out := map[string][]string{}
+	for _, name := range names {
+		for _, m := range flagLine.FindAllStringSubmatch(command(t, append(strings.Fields(name), "--help")...), -1) {
+			out[name] = append(out[name], m[1])
+		}
+	}
+	return out
+}
+
+// shippedAlerts returns the labels of the alerts in deploy/prometheus. Alertmanager routes and
+// silences match on them and on the names.
+func shippedAlerts(t *testing.T) map[string][]string {
+	t.Helper()
+	files, err := filepath.Glob("../../deploy/prometheus/*.yml")
+	require.NoError(t, err)
+	out := map[string][]string{}
+	for _, name := range files {
+		b, err := os.ReadFile(name)
+		require.NoError(t, err)
+		var file struct {
+			Groups []struct {
+				Rules []struct {
+					Alert  string
+					Labels map[string]string
+				}
+			}
+		}
+		require.NoError(t, yaml.Unmarshal(b, &file), name)
+		for _, group := range file.Groups {
+			for _, rule := range group.Rules {
+				if rule.Alert != "" {
+					out[rule.Alert] = slices.Sorted(maps.Keys(rule.Labels))
+				}
+			}
+		}
+	}
+	return out
 }
 
 func flagsOf(t *testing.T, c *client.Client) (flags map[string]string) {
@@ -125,45 +193,69 @@ func apiOf(t *testing.T, c *client.Client) map[string][]string {
 	return out
 }
 
-// TestSurface holds that programs written for the first release find all that they know.
+// TestSurface checks that this version still offers the surface of every release.
 func TestSurface(t *testing.T) {
 	of := offered(t)
-	if os.Getenv(fixtureEnv) != "" {
-		time.Sleep(5 * time.Second)
-		b, err := json.MarshalIndent(of(), "", " ")
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(surfaceFile, b, 0o666))
+	if release := os.Getenv(recordEnv); release != "" {
+		time.Sleep(5 * time.Second) // Scrapes, rules and notifications create metrics and fields.
+		of().record(t, release)
 		return
 	}
-	b, err := os.ReadFile(surfaceFile)
+	files, err := filepath.Glob("testdata/*/surface.json")
 	require.NoError(t, err)
-	var want surface
-	require.NoError(t, json.Unmarshal(b, &want))
-	require.Greater(t, min(len(want.Flags), len(want.Metrics), len(want.API)), 20)
-	var missing []string
-	for end := time.Now().Add(deadline); ; time.Sleep(200 * time.Millisecond) {
-		if missing = want.lacking(of()); len(missing) == 0 || time.Now().After(end) {
-			break
+	require.NotEmpty(t, files)
+	end := time.Now().Add(deadline)
+	for _, file := range files {
+		b, err := os.ReadFile(file)
+		require.NoError(t, err)
+		var want surface
+		require.NoError(t, json.Unmarshal(b, &want), file)
+		require.Greater(t, min(len(want.Flags), len(want.Metrics), len(want.API)), 20, file)
+		missing := want.lacking(of())
+		for ; len(missing) > 0 && time.Now().Before(end); missing = want.lacking(of()) {
+			time.Sleep(200 * time.Millisecond)
+		}
+		if len(missing) > 0 {
+			t.Errorf("released in %s, but removed or changed:\n%s", file, strings.Join(missing, "\n"))
 		}
 	}
-	require.Empty(t, missing)
 }
 
-// lacking lists what is not in got.
+// record writes the surface of a release. It never replaces an earlier recording.
+func (want surface) record(t *testing.T, release string) {
+	t.Helper()
+	file := filepath.Join("testdata", release, "surface.json")
+	require.NoFileExists(t, file)
+	b, err := json.MarshalIndent(want, "", " ")
+	require.NoError(t, err)
+	require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o777))
+	require.NoError(t, os.WriteFile(file, append(b, '\n'), 0o666))
+}
+
+// lacking lists the parts of want that got does not have.
 func (want surface) lacking(got surface) (out []string) {
 	for name, value := range want.Flags {
 		if now, ok := got.Flags[name]; !ok || now != value {
 			out = append(out, fmt.Sprintf("--%s=%s, now %q", name, value, now))
 		}
 	}
-	for kind, maps := range map[string][2]map[string][]string{"metric": {want.Metrics, got.Metrics}, "route": {want.API, got.API}} {
-		for name, parts := range maps[0] {
-			now, ok := maps[1][name]
-			for _, part := range parts {
-				ok = ok && slices.Contains(now, part)
-			}
+	for kind, pair := range map[string][2]map[string][]string{
+		"command": {want.Commands, got.Commands},
+		"metric":  {want.Metrics, got.Metrics},
+		"route":   {want.API, got.API},
+		"alert":   {want.Alerts, got.Alerts},
+		"JSON of": {want.JSON, got.JSON},
+	} {
+		for name, parts := range pair[0] {
+			now, ok := pair[1][name]
 			if !ok {
-				out = append(out, fmt.Sprintf("%s %s %v, now %v", kind, name, parts, now))
+				out = append(out, fmt.Sprintf("%s %s", kind, name))
+				continue
+			}
+			for _, part := range parts {
+				if !slices.Contains(now, part) {
+					out = append(out, fmt.Sprintf("%s %s: %s", kind, name, part))
+				}
 			}
 		}
 	}

@@ -1,0 +1,174 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"encoding/json"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/capacity"
+	clusterdigest "github.com/deucaliondb/deucalion/cluster/digest"
+	clusterimports "github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	clustersnapshots "github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/history/backup"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	historyclient "github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/active"
+)
+
+// declaredFields returns the JSON fields that the code can produce. A healthy node omits many of
+// them, such as the progress of a catch-up or the cause of a crash.
+func declaredFields(t *testing.T) map[string][]string {
+	t.Helper()
+	out := declaredInSource(t)
+	for name, value := range map[string]any{
+		"/cluster":                   new(api.ClusterStatus),
+		"/admin/cluster/digest":      new(clusterdigest.Report),
+		"/admin/cluster/remove_peer": new(cluster.Removal),
+		"/admin/tsdb/import":         new(clusterimports.Report),
+		"/admin/tsdb/partitions":     new(historyclient.History),
+		"attribute adopting":         new(adopt.Progress),
+		"attribute capacity":         new(capacity.Offer),
+		"attribute catch_up":         new(clustersnapshots.Progress),
+		"attribute digest":           new(clusterdigest.Status),
+		"attribute elections":        new(peers.Election),
+		"attribute held_back":        new(suspects.Held),
+		"attribute history":          new(ship.Status),
+		"attribute last_end":         new(active.End),
+		"backup manifest":            new(backup.Backup),
+		"meta.json in a bucket":      new(bucket.Meta),
+	} {
+		fill(reflect.ValueOf(value).Elem())
+		b, err := json.Marshal(value)
+		require.NoError(t, err, name)
+		out["type of "+name] = jsonFields(t, b)
+	}
+	return out
+}
+
+// fill sets v and all its exported fields to non-zero values, so that none is omitted from its JSON.
+func fill(v reflect.Value) {
+	switch kind := v.Kind(); {
+	case kind == reflect.Struct && v.Type() != reflect.TypeFor[time.Time]():
+		for i := range v.NumField() {
+			fill(v.Field(i))
+		}
+	case !v.CanSet():
+	case kind == reflect.Struct:
+		v.Set(reflect.ValueOf(time.Unix(1, 0)))
+	case v.Type() == reflect.TypeFor[json.RawMessage]():
+		v.SetBytes([]byte("null"))
+	case kind == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fill(v.Elem())
+	case kind == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		fill(v.Index(0))
+	case kind == reflect.Map:
+		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		fill(key)
+		fill(value)
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(key, value)
+	case kind == reflect.String:
+		v.SetString("*")
+	case kind == reflect.Bool:
+		v.SetBool(true)
+	case v.CanInt(), v.CanUint(), v.CanFloat():
+		v.Set(reflect.ValueOf(1).Convert(v.Type()))
+	}
+}
+
+// declaredInSource returns the names that reflection cannot reach: those of the node attributes in
+// /api/v1/cluster, and the fields of the attribute "island", whose type is unexported.
+func declaredInSource(t *testing.T) map[string][]string {
+	t.Helper()
+	packages := map[string][]*ast.File{}
+	for _, top := range []string{"api", "cluster", "cmd", "history", "monitor"} {
+		require.NoError(t, filepath.WalkDir("../../"+top, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+			packages[filepath.Dir(path)] = append(packages[filepath.Dir(path)], file)
+			return err
+		}))
+	}
+	var names []string
+	for _, files := range packages {
+		names = append(names, attributeNames(files)...)
+	}
+	slices.Sort(names)
+	return map[string][]string{
+		"attribute names":          names,
+		"type of attribute island": jsonNames(packages["../../monitor/island"], "told"),
+	}
+}
+
+// attributeNames returns the literals and constants that a package passes to Tell and Show as names.
+func attributeNames(files []*ast.File) (names []string) {
+	constants := map[string]ast.Expr{}
+	var args []ast.Expr
+	for _, file := range files {
+		for node := range ast.Preorder(file) {
+			switch node := node.(type) {
+			case *ast.ValueSpec:
+				for i, value := range node.Values {
+					constants[node.Names[i].Name] = value
+				}
+			case *ast.CallExpr:
+				method, ok := node.Fun.(*ast.SelectorExpr)
+				if ok && (method.Sel.Name == "Tell" || method.Sel.Name == "Show") && len(node.Args) == 2 {
+					args = append(args, node.Args[0])
+				}
+			}
+		}
+	}
+	for _, arg := range args {
+		if name, ok := arg.(*ast.Ident); ok {
+			arg = constants[name.Name]
+		}
+		if literal, ok := arg.(*ast.BasicLit); ok {
+			names = append(names, strings.Trim(literal.Value, `"`))
+		}
+	}
+	return names
+}
+
+// jsonNames returns the names in the JSON tags of a struct type.
+func jsonNames(files []*ast.File, typeName string) (names []string) {
+	for _, file := range files {
+		for node := range ast.Preorder(file) {
+			spec, ok := node.(*ast.TypeSpec)
+			if !ok || spec.Name.Name != typeName {
+				continue
+			}
+			for node := range ast.Preorder(spec.Type) {
+				if field, ok := node.(*ast.Field); ok && field.Tag != nil {
+					tag := reflect.StructTag(strings.Trim(field.Tag.Value, "`"))
+					name, _, _ := strings.Cut(tag.Get("json"), ",")
+					names = append(names, name)
+				}
+			}
+		}
+	}
+	return names
+}
