@@ -5,7 +5,9 @@ package harness
 
 import (
 	"os"
+	"os/exec"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -45,4 +47,12 @@ func ReadAll(t *testing.T, n *local.Server) client.Data {
 	data, err := cl.ReadAll(t.Context())
 	require.NoError(t, err, "data of %s", n.Name)
 	return data
+}
+
+// HasFlag reports whether a server binary, usually that of an earlier release, lists flag in its help.
+func HasFlag(t *testing.T, bin, flag string) bool {
+	t.Helper()
+	help, err := exec.CommandContext(t.Context(), bin, "--help").CombinedOutput()
+	require.NoError(t, err, "%s", help)
+	return strings.Contains(string(help), flag)
 }

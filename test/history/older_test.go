@@ -34,10 +34,14 @@ func TestHistoryOfEarlierVersion(t *testing.T) {
 	last := end.Add(-time.Hour).Truncate(2 * time.Hour)
 	want := feed(t, c.Nodes, end.Add(-5*24*time.Hour), end)
 	awaitShipped(t, c, last)
+	queriesBucket, oldestOnDisk := harness.HasFlag(t, old, "--objstore.cache-size"), "prometheus_tsdb_lowest_timestamp_seconds"
+	if queriesBucket {
+		oldestOnDisk = "deucalion_ship_local_timestamp_seconds"
+	}
 	var oldest time.Time
 	harness.Await(t, 2*time.Minute, "the retention", func(ctx context.Context) error {
 		m, err := c.Nodes[0].Client().Metrics(ctx)
-		oldest = time.Unix(int64(m.Sum("prometheus_tsdb_lowest_timestamp_seconds")), 0)
+		oldest = time.Unix(int64(m.Sum(oldestOnDisk)), 0)
 		if err == nil && oldest.Before(end.Add(-26*time.Hour)) {
 			err = errors.New("old samples are still there")
 		}
@@ -50,7 +54,11 @@ func TestHistoryOfEarlierVersion(t *testing.T) {
 	c = harness.Prepare(t, o)
 	harness.Start(t, c)
 	for key, samples := range want {
-		if strings.Contains(key, `i="3"`) {
+		switch {
+		case !strings.Contains(key, `i="3"`):
+		case queriesBucket:
+			delete(want, key)
+		default: // A version that does not query the bucket deletes only the samples on its disk.
 			want[key] = before(client.Data{key: samples}, oldest)[key]
 		}
 	}

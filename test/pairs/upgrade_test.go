@@ -19,8 +19,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// While nodes of an earlier version are there, the label is stored, whatever the flags of the others say. DEUCALION_PREVIOUS_BIN names a binary of that
-// version.
+const replicaLabelFlag = "--web.remote-write-receiver.replica-label"
+
+// TestUpgrade replaces the nodes of the binary DEUCALION_PREVIOUS_BIN one by one while an HA pair
+// writes. If that version deduplicates, deduplication never pauses. If it does not, the replica
+// label is stored until its last node is gone, regardless of the flags of the upgraded nodes.
 func TestUpgrade(t *testing.T) {
 	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
 	if previous == "" {
@@ -28,7 +31,12 @@ func TestUpgrade(t *testing.T) {
 	}
 	start := filepath.Join(t.TempDir(), "deucalion")
 	require.NoError(t, os.Symlink(previous, start))
-	c := harness.Prepare(t, local.ClusterOptions{Bin: start})
+	const flag = replicaLabelFlag + "=replica"
+	options, newFlag, series := local.ClusterOptions{Bin: start}, flag, 2
+	if harness.HasFlag(t, previous, replicaLabelFlag) {
+		options.Flags, newFlag, series = []string{flag}, "", 1
+	}
+	c := harness.Prepare(t, options)
 	harness.Start(t, c)
 	nodes := harness.Clients(t, c.Nodes)
 
@@ -47,14 +55,34 @@ func TestUpgrade(t *testing.T) {
 		harness.Await(t, time.Minute, "a write", func(ctx context.Context) error { // a node that has just come may not know the leader
 			data, err := write(ctx, name)
 			if err == nil {
-				require.Len(t, data, 2, "%s: the label is stored", name)
+				require.Len(t, data, series, name)
 			}
 			return err
 		})
 	}
+	// deduplicated waits until a write of both senders yields one series, and returns its name.
+	tries := 0
+	deduplicated := func() (name string) {
+		t.Helper()
+		harness.Await(t, time.Minute, "one series of both", func(ctx context.Context) error {
+			tries++
+			name = fmt.Sprint("deduplicated_", tries)
+			data, err := write(ctx, name)
+			if err == nil && len(data) != 1 {
+				err = errNotYet
+			}
+			return err
+		})
+		return name
+	}
+	early := client.Labels("__name__", "before", "replica", "a")
+	if series == 1 {
+		deduplicated() // The leader must have replicated the setting.
+		early = client.Labels("__name__", "before")
+	}
 	both("before")
 	require.NoError(t, os.Remove(start))
-	require.NoError(t, os.WriteFile(start, []byte("#!/bin/sh\nexec \"$DEUCALION_BIN\" \"$@\" --web.remote-write-receiver.replica-label=replica\n"), 0o700))
+	require.NoError(t, os.WriteFile(start, []byte("#!/bin/sh\nexec \"$DEUCALION_BIN\" \"$@\" "+newFlag+"\n"), 0o700))
 	for i, n := range c.Nodes {
 		if i > 0 {
 			both("with_" + c.Nodes[i-1].Name)
@@ -63,20 +91,14 @@ func TestUpgrade(t *testing.T) {
 		require.NoError(t, n.Start())
 		harness.WaitReady(t, n)
 	}
-	name, tries := "", 0
-	harness.Await(t, time.Minute, "one series of both", func(ctx context.Context) error {
-		tries++
-		name = fmt.Sprint("after_", tries)
-		data, err := write(ctx, name)
-		if err == nil && len(data) != 1 {
-			err = errNotYet
-		}
-		return err
-	})
+	if series == 1 {
+		both("with_all")
+	}
+	name := deduplicated()
 	for _, n := range c.Nodes {
 		data := harness.ReadAll(t, n)
 		require.Len(t, data[client.Key(client.Labels("__name__", name))], 1)
-		require.Len(t, data[client.Key(client.Labels("__name__", "before", "replica", "a"))], 1, "what was there stays")
+		require.Len(t, data[client.Key(early)], 1, "earlier samples stay")
 	}
 	harness.Same(t, c)
 }

@@ -2,18 +2,26 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# upgrade.sh REF: builds the binary of an earlier commit, and upgrades a cluster of it to this tree, node by node under
-# load.
+# upgrade.sh REF: builds the binary of an earlier commit and upgrades clusters from it to this tree:
+# node by node under load, with HA senders, and with history in a bucket.
 set -euo pipefail
 
 ref=$1
 cd "$(dirname "$0")/../.."
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-mkdir "$dir/src"
-git archive --format=tar "$ref" | tar -x -C "$dir/src"
-(cd "$dir/src" && go build -buildvcs=false -tags remove_all_sd -o "$dir/deucalion" ./cmd/deucalion)
-export DEUCALION_PREVIOUS_BIN=$dir/deucalion
-go test -timeout 20m -count 1 -v -run '^TestRollingUpgrade$' ./test/compose
-go test -timeout 20m -count 1 -v -run '^TestUpgrade$' ./test/pairs
-go test -timeout 20m -count 1 -v -run '^TestHistoryOfEarlierVersion$' ./test/history
+export DEUCALION_PREVIOUS_BIN=$dir/previous DEUCALION_BIN=$dir/current
+
+test/scripts/checkout.sh "$ref" "$dir/src"
+# With -trimpath the build cache ignores the directory, so only changed packages are compiled.
+go -C "$dir/src" build -buildvcs=false -trimpath -tags remove_all_sd -o "$DEUCALION_PREVIOUS_BIN" ./cmd/deucalion
+go build -buildvcs=false -trimpath -tags remove_all_sd -o "$DEUCALION_BIN" ./cmd/deucalion
+
+tests='TestRollingUpgrade|TestUpgrade|TestHistoryOfEarlierVersion'
+go test -tags remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($tests)\$" ./test/compose ./test/pairs ./test/history | tee "$dir/out"
+for name in ${tests//|/ }; do
+  if ! grep -q -- "^--- PASS: $name " "$dir/out"; then
+    echo "$name was skipped or no longer exists" >&2
+    exit 1
+  fi
+done
