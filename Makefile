@@ -46,6 +46,8 @@ DEUCALION_SIDEBYSIDE_TIME ?= 10m
 DEUCALION_PAIRS_TIME     ?= 5m
 FUZZTIME                 ?= 10s
 BENCH_FLAGS              ?=
+# The newest release. "make upgrade" and "make compatibility" compare this tree with it.
+PREVIOUS                 ?= 4d3667767c33c86f9da805389e30e08ec7fc70ad
 
 # The web page needs Node.js 20.19 or newer. Without it everything else is built, and the page says what is missing.
 PAGE := ui/embedded/dist/index.html
@@ -53,7 +55,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster check format test test-all long processes race fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs twin image image-root release release-test upgrade chart root-test page-test clean
+.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes race fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs recovery twin image image-root release release-test upgrade chart root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -109,6 +111,21 @@ test: check ## the essential tests, in less than 10 minutes on two cores
 test-all: ## all tests and suites, 35 minutes on two cores once all is compiled; what they need is installed
 	test/scripts/test-all.sh
 
+# Each suite has a make of its own, so that the others still run after one has failed.
+EXPLORED := twin simulation recovery crash pairs faults fuzz
+explore: ## the randomized suites with new seeds, and fuzzing, as root; EXPLORED chooses suites
+	@failed=; for suite in $(EXPLORED); do \
+	  DEUCALION_EXPLORE=1 $(MAKE) --no-print-directory $$suite || failed="$$failed $$suite"; \
+	done; \
+	[ -z "$$failed" ] || { echo "FAILED:$$failed. Add the seeds to internal/testseed/fixed.go, see CONTRIBUTING.md."; exit 1; }
+
+tidy: ## check that go.mod and go.sum of every module are tidy
+	test/scripts/tidy.sh
+
+compatibility: ## check that the released Go API, flags, routes, metrics, alerts and JSON fields are still there
+	test/scripts/apidiff.sh $(PREVIOUS)
+	$(GO) test -tags remove_all_sd -timeout 10m -count 1 -run '^TestSurface$$' ./test/upgrade
+
 long: ## the tests that "make test" shortens, in full, but for those of "make twin"
 	TMPDIR=$(UNITTMP) $(GO) test -timeout 25m $(PARALLEL) -run "^($$($(SHORTENED) | paste -sd '|'))$$" ./cluster ./cluster/raftlog ./cmd/deucalion
 
@@ -127,7 +144,7 @@ race: ## the tests of the packages under the race detector, shortened; RUN choos
 	CGO_ENABLED=1 TMPDIR=$(UNITTMP) $(GO) test -race -short -tags remove_all_sd -timeout 35m -parallel 3 -run '$(RUN)' \
 	  -skip '^(TestCatchUp[FNRSW]|TestImportTidied)' $$($(UNIT))
 
-fuzz: ## every fuzz test for FUZZTIME (10s)
+fuzz: ## every fuzz test with new inputs for FUZZTIME (10s); "make check" runs their corpus
 	TMPDIR=$(UNITTMP) test/scripts/fuzz.sh $(FUZZTIME)
 
 # stdmethods wants every Seek to be that of io.Seeker; Prometheus's chunkenc.Iterator, which we implement, has another.
@@ -183,8 +200,10 @@ simulation: ## a whole cluster lives for LIVES (4) hours in simulated time, with
 	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./test/simulation \
 	  -run '$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,^(TestLives|TestOutages|TestDisksGoBack|TestHistory)$$)'
 
-upgrade: ## a cluster of the commit PREVIOUS is upgraded to this tree under load, node by node
-	test/scripts/upgrade.sh $(or $(PREVIOUS),$(error PREVIOUS names a commit))
+upgrade: ## a cluster of the commit PREVIOUS (the newest release) is upgraded to this tree under load, node by node
+	test/scripts/debian-haproxy.sh
+	test/scripts/debian-prometheus.sh
+	test/scripts/upgrade.sh $(PREVIOUS)
 
 chart: ## the Helm chart against the manifests of deploy/kubernetes, the Compose file, and what the Prometheus Operator makes of the guide
 	cd test/manifests && $(GO) vet ./... && $(GO) test -count 1 ./...
@@ -192,6 +211,9 @@ chart: ## the Helm chart against the manifests of deploy/kubernetes, the Compose
 
 plants: ## switches on planted defects one by one and shows the suite that finds each
 	test/scripts/plants.sh
+
+recovery: ## nodes are killed at random moments while they form a cluster
+	TMPDIR=$(UNITTMP) $(GO) test -tags remove_all_sd -timeout 25m -count 1 -v -run '^TestRecoveryFormingUnderKills$$' ./cluster
 
 twin: ## the tests of the state machine in full, its twin test with DEUCALION_TWIN_RUNS (100) random logs
 	TMPDIR=$(UNITTMP) DEUCALION_TWIN_RUNS=$(DEUCALION_TWIN_RUNS) DEUCALION_TWIN_ENTRIES=$(DEUCALION_TWIN_ENTRIES) $(GO) test -timeout 120m -count 1 -v ./fsm

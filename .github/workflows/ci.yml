@@ -7,10 +7,16 @@ permissions: {contents: read}
 jobs:
   all:
     runs-on: ubuntu-latest
-    container: golang:trixie
+    container:
+      image: golang:trixie
+      options: --privileged # for the network namespaces and mounts of the fault suites
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with: {fetch-depth: 0} # the upgrade and compatibility checks build the last release
+      - uses: actions/setup-node@v4
+        with: {node-version: 22}
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run
   vulnerabilities:
     runs-on: ubuntu-latest

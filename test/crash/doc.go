@@ -9,7 +9,7 @@
 // never sent, and the digests of all data must be equal.
 //
 // DEUCALION_CRASH_ROUNDS says how many points are hit (4 by default, "make crash" has
-// 100; the points take turns in random order), DEUCALION_CRASH_SEED repeats the choices
-// of an earlier run, which prints its seed, DEUCALION_CRASH_POINTS lists the points to
+// 100; the points take turns in random order), DEUCALION_CRASH_SEED replaces the fixed
+// seeds of internal/testseed, DEUCALION_CRASH_POINTS lists the points to
 // choose from (all by default), and DEUCALION_RACE=1 runs nodes with the race detector.
 package crash

@@ -3,13 +3,16 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # All checks, one after the other, on a Debian machine with Go. It installs what they need, and ends with a summary.
+# The first failure ends the run, unless DEUCALION_KEEP_GOING is set.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# The same logs for each commit, so that a failure is one of the change. "make twin" draws new ones.
-export DEUCALION_TWIN_SEED=${DEUCALION_TWIN_SEED:-1373247301}
+# Every suite uses the seeds of internal/testseed/fixed.go, so that a failure is caused by the change
+# under test. Fuzz tests run their corpus only, as part of "make test". See "make explore".
+unset DEUCALION_EXPLORE
 
 summary=()
+failures=0
 finish() {
   code=$?
   jobs -p | xargs -r kill 2>/dev/null || true
@@ -17,22 +20,31 @@ finish() {
   echo "== summary ($((SECONDS / 60)) min $((SECONDS % 60)) s)"
   printf '%s\n' "${summary[@]}"
   if [ "$code" -ne 0 ]; then
-    echo "FAILED: ${current:-start} (exit code $code)"
+    echo "FAILED (exit code $code)"
   else
     echo "all green"
   fi
 }
 trap finish EXIT
 
-# step NAME COMMAND...: runs a command with a deadline of 45 minutes, and notes how long it took.
+# record NAME CODE TIME: adds a result to the summary.
+record() {
+  if [ "$2" -eq 0 ]; then
+    summary+=("$(printf '%-32s ok     %s' "$1" "$3")")
+    return
+  fi
+  summary+=("$(printf '%-32s FAILED %s' "$1" "$3")")
+  failures=$((failures + 1))
+  [ -n "${DEUCALION_KEEP_GOING:-}" ] || exit "$2"
+}
+
+# step NAME COMMAND...: runs a command with a deadline of 45 minutes.
 step() {
-  current=$1
+  local name=$1 start=$SECONDS result=0
   shift
-  echo
-  echo "== $current: $*"
-  local start=$SECONDS
-  timeout --kill-after=30 45m "$@"
-  summary+=("$(printf '%-28s ok %5d s' "$current" $((SECONDS - start)))")
+  printf '\n== %s: %s\n' "$name" "$*"
+  timeout --kill-after=30 45m "$@" || result=$?
+  record "$name" "$result" "$((SECONDS - start)) s"
 }
 
 # suite NAME TARGET [VARIABLE=VALUE...]
@@ -44,13 +56,16 @@ step "debian's network tools" test/scripts/debian-netns.sh
 DEUCALION_MINIO=$(test/scripts/minio.sh) || echo "The tests go without an S3 server"
 export DEUCALION_MINIO
 step "modules" go mod download
+suite "tidy modules" tidy
 suite "build" build
+suite "compatibility" compatibility
+suite "upgrade" upgrade
 suite "debian package" release-test
 suite "test" test
 # What only needs processors, and no clock, runs beside suites that mostly wait, with the time that these leave. The race
 # detector's packages are compiled there, too.
 log=$(mktemp)
-nice -n 19 timeout --kill-after=30 45m make --no-print-directory lint chart race RUN=none simulation LIVES=4 fuzz FUZZTIME=5s \
+nice -n 19 timeout --kill-after=30 45m make --no-print-directory --keep-going lint chart race RUN=none simulation LIVES=4 \
   twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120 >"$log" 2>&1 &
 suite "web page" page-test
 suite "processes" processes SHORT=-short
@@ -58,14 +73,13 @@ suite "end to end" e2e
 DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS=10
 DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
 start=$SECONDS
-current="lint, chart, simulation, fuzz, twin"
-printf '\n== %s\n' "$current"
+background="lint, chart, simulation, twin"
+printf '\n== %s\n' "$background"
 result=0
 wait $! || result=$?
 cat "$log"
 rm "$log"
-[ "$result" -eq 0 ]
-summary+=("$(printf '%-28s ok %5d s more than the suites above' "$current" $((SECONDS - start)))")
+record "$background" "$result" "$((SECONDS - start)) s more than the suites above"
 suite "race" race
 suite "long tests" long
 suite "planted defects" plants
@@ -76,3 +90,4 @@ if [ "$(id -u)" -ne 0 ]; then
   step "tests of root" "${root[@]}" make --no-print-directory root-test
 fi
 step "faults" "${root[@]}" make --no-print-directory faults DEUCALION_FAULT_SECONDS=120
+[ "$failures" -eq 0 ]
