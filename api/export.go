@@ -41,6 +41,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (outcome, erro
 	}
 	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}
 	h.Index, _ = a.cfg.FSM.Applied()
+	h.Terms = a.cfg.FSM.Terms()
 	all := a.cfg.FSM.Partitions(since)
 	for _, w := range slices.Sorted(maps.Keys(all)) {
 		h.Partitions = append(h.Partitions, client.Partition{Start: w * plan.Partition, End: (w + 1) * plan.Partition, Changed: all[w]})

@@ -5,80 +5,172 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"slices"
+	"text/tabwriter"
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/backup"
-	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-const placeHelp = "A directory, or the YAML file of an object storage, in the format of Thanos."
-
 func runBackup(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	if len(args) > 0 && args[0] == "verify" {
-		return runVerify(ctx, args[1:], stdout, stderr)
+	if len(args) > 0 {
+		switch args[0] {
+		case "list":
+			return runBackupList(ctx, args[1:], stdout, stderr)
+		case "verify":
+			return runBackupVerify(ctx, args[1:], stdout, stderr)
+		case "delete":
+			return runBackupDelete(ctx, args[1:], stdout, stderr)
+		}
 	}
-	app := kingpin.New("deucalion backup", "Copy all data of a cluster up to this moment. What an earlier backup has is not copied again. "+
-		"The server must run with --web.enable-admin-api. \"deucalion backup verify\" reads a backup and checks it.")
-	to := app.Flag("to", "Where to. "+placeHelp).Required().String()
-	keep := app.Flag("keep", "Remove all but so many of the newest backups afterwards. 0: remove none.").Default("0").Int()
+	app := kingpin.New("deucalion backup", "Back up all data on the nodes of a cluster. Blocks of earlier backups are verified, and reused or repaired. "+
+		"The server must run with --web.enable-admin-api. See also \"deucalion backup list\", \"deucalion backup verify\" and \"deucalion backup delete\".")
+	to := app.Flag("to", "Destination. "+locationHelp).Required().String()
+	keep := app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup. 0 keeps all.").Default("0").Int()
+	tempDir := tempDirFlag(app)
 	base := nodeURL(app)
 	return runCommand(ctx, app, args, stdout, stderr, "making a backup", func(ctx context.Context) error {
-		b, err := bucket.OpenPath(*to)
+		if *keep < 0 {
+			return errors.New("--keep must not be negative; 0 keeps all backups")
+		}
+		b, err := openDestination(*to)
 		if err != nil {
 			return err
 		}
-		made, err := backup.Take(ctx, b, *base, commandLogger(stderr))
+		temp, err := tempDir()
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(stdout, "backup %s of cluster %s at log index %d: %s\n", made.Name(), made.ClusterID, made.Index, contents(made))
-		if *keep > 0 {
-			return backup.Prune(ctx, b, *keep)
+		repo := backup.NewRepository(b, temp, commandLogger(stderr))
+		made, err := repo.Take(ctx, *base)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(stdout, "backup %s of cluster %s at log index %d: %s\n", made.Name(), made.ClusterID, made.Index, backupSize(made))
+		if *keep == 0 {
+			return nil
+		}
+		removed, err := repo.Prune(ctx, made, *keep)
+		for _, name := range removed {
+			commandLogger(stderr).Info("Removed an old backup", "name", name)
+		}
+		if err != nil {
+			return fmt.Errorf("the backup is complete, but removing old backups failed: %w", err)
 		}
 		return nil
 	})
 }
 
-func contents(b *backup.Backup) string {
-	bytes := int64(0)
-	for _, x := range b.Blocks {
-		bytes += x.Bytes
-	}
-	return fmt.Sprintf("%d blocks, %.1f MiB", len(b.Blocks), float64(bytes)/(1<<20))
+func backupSize(b *backup.Backup) string {
+	return fmt.Sprintf("%d blocks, %.1f MiB", len(b.Blocks), float64(b.Bytes())/(1<<20))
 }
 
-func runVerify(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion backup verify", "Read a backup and check that it is what was stored.")
-	from := app.Flag("from", "Where the backup is. "+placeHelp).Required().String()
-	name := app.Flag("backup", "Name of the backup. Default: the newest.").String()
-	return runCommand(ctx, app, args, stdout, stderr, "checking the backup", func(ctx context.Context) error {
-		b, err := bucket.OpenPath(*from)
+// clusterFlags adds the flags that select one of several clusters in a backup location.
+func clusterFlags(app *kingpin.Application) func() backup.Selector {
+	external := app.Flag("external-label", "Select the cluster with exactly these external labels, as name=value. Repeat for each label.").StringMap()
+	id := app.Flag("cluster-id", "Select the cluster with this ID, as shown by \"deucalion backup list\".").String()
+	return func() backup.Selector { return backup.Selector{ClusterID: *id, Labels: labels.FromMap(*external)} }
+}
+
+func runBackupList(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	app := kingpin.New("deucalion backup list", "List backups, oldest first.")
+	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
+	selector := clusterFlags(app)
+	return runCommand(ctx, app, args, stdout, stderr, "listing backups", func(ctx context.Context) error {
+		b, err := openSource(*from)
 		if err != nil {
 			return err
 		}
-		good, err := backup.Verify(ctx, b, *name, progress(stderr, "checked"))
-		if err == nil {
-			fmt.Fprintf(stdout, "backup %s is good: %s\n", good.Name(), contents(good))
+		l, err := backup.NewRepository(b, "", commandLogger(stderr)).List(ctx)
+		if err != nil {
+			return err
+		}
+		w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(w, "NAME\tCLUSTER\tLABELS\tFROM\tTO\tBLOCKS\tSIZE")
+		for _, b := range l.Backups {
+			if !selector().Matches(b) {
+				continue
+			}
+			start, end := "-", "-"
+			if n := len(b.Blocks); n > 0 {
+				start, end = readable(b.Blocks[0].MinTime), readable(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli()))
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%.1f MiB\n", b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), float64(b.Bytes())/(1<<20))
+		}
+		for _, name := range slices.Sorted(maps.Keys(l.Unreadable)) {
+			fmt.Fprintf(w, "%s\tunreadable\t-\t-\t-\t-\t-\n", name)
+			fmt.Fprintf(stderr, "warning: %s\n", l.Unreadable[name])
+		}
+		return w.Flush()
+	})
+}
+
+func runBackupVerify(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	app := kingpin.New("deucalion backup verify", "Read a backup and compare it with its checksums.")
+	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
+	name := app.Flag("backup", "Name of the backup. Default: the newest backup of each cluster.").String()
+	selector := clusterFlags(app)
+	tempDir := tempDirFlag(app)
+	return runCommand(ctx, app, args, stdout, stderr, "checking the backup", func(ctx context.Context) error {
+		b, err := openSource(*from)
+		if err != nil {
+			return err
+		}
+		temp, err := tempDir()
+		if err != nil {
+			return err
+		}
+		repo, s := backup.NewRepository(b, temp, commandLogger(stderr)), selector()
+		s.Name = *name
+		selected, err := repo.Select(ctx, s)
+		for _, b := range selected {
+			if failure := repo.Verify(ctx, b, progress(stderr, "checked")); failure != nil {
+				err = errors.Join(err, failure)
+				continue
+			}
+			fmt.Fprintf(stdout, "backup %s is good: %s, cluster %s %s\n", b.Name(), backupSize(b), b.ClusterID, labels.FromMap(b.Labels))
+		}
+		return err
+	})
+}
+
+func runBackupDelete(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	app := kingpin.New("deucalion backup delete", "Delete one backup of any cluster, and the blocks that no other backup needs.")
+	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
+	name := app.Flag("backup", "Name of the backup.").Required().String()
+	return runCommand(ctx, app, args, stdout, stderr, "deleting the backup", func(ctx context.Context) error {
+		b, err := openSource(*from)
+		if err != nil {
+			return err
+		}
+		deleted, err := backup.NewRepository(b, "", commandLogger(stderr)).Delete(ctx, *name)
+		if deleted != "" {
+			fmt.Fprintf(stdout, "deleted backup %s\n", deleted)
 		}
 		return err
 	})
 }
 
 func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion restore", "Fill a new cluster from a backup, and from the blocks that a cluster has put into object storage, or a Thanos sidecar. "+
-		"At the end all nodes compare what they have with the blocks. The server must run with --web.enable-admin-api.")
+	app := kingpin.New("deucalion restore", "Fill a new cluster from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to the same bucket. "+
+		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
 	r := &backup.Restore{Logger: commandLogger(stderr), Progress: progress(stderr, "restored")}
-	from := app.Flag("from", "Where the data are. "+placeHelp).Required().String()
-	app.Flag("backup", "Name of the backup. Default: the newest.").StringVar(&r.Name)
-	until := app.Flag("until", "Leave out samples after this time (RFC 3339).").String()
-	external := app.Flag("external-label", "Take the blocks of the cluster with these external labels, name=value. Can be repeated. Needed if there are those of several.").StringMap()
+	r.Planned = func(p backup.Plan) { printRestorePlan(stdout, p) }
+	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
+	app.Flag("backup", "Name of the backup. Default: the newest backup of the source cluster.").StringVar(&r.Name)
+	until := app.Flag("until", "Skip samples after this time (RFC 3339).").String()
+	selector := clusterFlags(app)
+	tempDir := tempDirFlag(app)
 	base := nodeURL(app)
 	return runCommand(ctx, app, args, stdout, stderr, "restoring", func(ctx context.Context) (err error) {
 		if *until != "" {
@@ -86,10 +178,13 @@ func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) in
 				return fmt.Errorf("--until: %w", err)
 			}
 		}
-		if r.From, err = bucket.OpenPath(*from); err != nil {
+		if r.From, err = openSource(*from); err != nil {
 			return err
 		}
-		r.To, r.Labels = *base, labels.FromMap(*external)
+		if r.TempDir, err = tempDir(); err != nil {
+			return err
+		}
+		r.To, r.Labels, r.ClusterID = *base, selector().Labels, selector().ClusterID
 		if err = r.Run(ctx); err == nil {
 			fmt.Fprintln(stdout, "All nodes have what the blocks have.")
 		}
@@ -97,9 +192,22 @@ func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) in
 	})
 }
 
+func printRestorePlan(w io.Writer, p backup.Plan) {
+	if p.Backup != nil {
+		fmt.Fprintf(w, "restoring %s: %d blocks\n", p.Backup, p.BackupBlocks)
+	}
+	if p.BucketBlocks > 0 {
+		fmt.Fprintf(w, "restoring long-term storage of %s: %d blocks\n", p.Labels, p.BucketBlocks)
+	}
+	if p.Expired > 0 {
+		fmt.Fprintf(w, "warning: skipping %d blocks that are older than the retention of the target cluster (%s); "+
+			"to get them, raise --storage.tsdb.retention.time and restore again\n", p.Expired, model.Duration(p.Retention))
+	}
+}
+
 func commandLogger(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, nil)) }
 
-// progress makes a meter once it is known how much there is to do.
+// progress returns a function that starts a progress meter once the total is known.
 func progress(w io.Writer, what string) func(total int64) client.Progress {
 	return func(total int64) client.Progress {
 		m := newMeter(w, what)

@@ -29,7 +29,7 @@ type command struct {
 
 func commands() []command {
 	return []command{
-		{"backup", "copy all data to a directory or to object storage", runBackup},
+		{"backup", "back up to a directory or object storage; list, verify or delete backups", runBackup},
 		{"digest", "compare the data of all nodes", runDigest},
 		{"healthcheck", "ask a node whether it is ready", runHealthcheck},
 		{"import", "import blocks of Prometheus or Thanos", runImport},

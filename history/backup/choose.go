@@ -12,94 +12,192 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// part is what a restore takes of a block: the samples from mint to maxt, or, if it is whole, later ones too.
+// part is the range of a block that a restore imports.
 type part struct {
-	in         objstore.Bucket
-	id         ulid.ULID
-	mint, maxt int64
-	whole      bool
-	bytes      int64
-	named      int64 // not 0: the name follows from the samples and this time, see bucket.Name
+	block      Block
+	shipped    bool  // the block is from long-term storage, not from the backup
+	mint, maxt int64 // inclusive
 }
 
-// choose lists what is to be restored, in order of time: the blocks of the backup, and what lies outside of its time, before and
-// after, of those that the cluster has shipped.
-func (r *Restore) choose(ctx context.Context) (parts []part, b *Backup, err error) {
-	backups := objstore.NewPrefixedBucket(r.From, folder)
-	if b, err = Latest(ctx, backups, r.Name); err != nil {
-		return nil, nil, err
-	}
-	first, last := int64(math.MaxInt64), int64(math.MinInt64)
-	if b != nil {
-		last = b.Time.UnixMilli()
-		for _, x := range b.Blocks {
-			first = min(first, x.MinTime)
-			parts = append(parts, part{backups, x.ULID, x.MinTime, min(x.MaxTime-1, last), true, x.Bytes, x.MaxTime})
-		}
-	}
-	shipped, err := r.shipped(ctx, b)
+func wholePart(x Block, shipped bool) part { return part{x, shipped, x.MinTime, x.MaxTime - 1} }
+
+func (p part) whole() bool { return p.mint == p.block.MinTime && p.maxt == p.block.MaxTime-1 }
+
+func (p part) cut(mint, maxt int64) part {
+	p.mint, p.maxt = max(p.mint, mint), min(p.maxt, maxt)
+	return p
+}
+
+// choose selects the backup, if any, and the long-term storage blocks of the same cluster.
+func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []*bucket.Meta, err error) {
+	target, err := client.Get[client.History](ctx, r.To, partitionsPath, nil)
 	if err != nil {
 		return nil, nil, err
 	}
+	contents, err := bucket.Read(ctx, r.From, map[ulid.ULID]*bucket.Meta{}, r.Logger)
+	if err != nil {
+		return nil, nil, err
+	}
+	shipped = slices.DeleteFunc(contents.Whole, func(m *bucket.Meta) bool { return m.Thanos.Downsample.Resolution != 0 })
+	s := Selector{Name: r.Name, ClusterID: r.ClusterID, Labels: r.Labels}
+	var want labels.Labels
+	if s.Name != "" {
+		b, err = r.repo.named(ctx, s)
+	} else {
+		b, want, err = r.chooseCluster(ctx, s, target, shipped)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if b != nil {
+		want = labels.FromMap(b.Labels)
+	}
+	// The labels of these blocks are unknown, so they may be this cluster's.
+	for _, id := range slices.SortedFunc(maps.Keys(contents.Unreadable), ulid.ULID.Compare) {
+		r.skipped = append(r.skipped, fmt.Errorf("block %s, of an unknown cluster: %w", id, contents.Unreadable[id]))
+	}
+	for id := range contents.Parts {
+		if mark, _ := bucket.ReadMark(ctx, r.From, id); mark == nil { // a failed read only adds a warning
+			r.Logger.Warn("Ignoring a block without meta.json; its upload is incomplete, or the file was lost", "block", id)
+		}
+	}
+	shipped = slices.DeleteFunc(shipped, func(m *bucket.Meta) bool { return !labels.Equal(want, labels.FromMap(m.Thanos.Labels)) })
+	r.plan.Backup, r.plan.Labels = b, want
+	return b, bucket.WithoutCopies(shipped), nil
+}
+
+// chooseCluster returns the newest backup of the one cluster that the operator can mean, or only
+// its external labels if it has no backup. It fails rather than guess, because a restore cannot be
+// undone.
+func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client.History, shipped []*bucket.Meta) (b *Backup, ls labels.Labels, err error) {
+	l, err := r.repo.List(ctx)
+	if err != nil {
+		return nil, ls, err
+	}
+	explicit := s.ClusterID != "" || !s.Labels.IsEmpty()
+	if !explicit && hasPredecessor(target, l.Backups, shipped) {
+		s.Labels = labels.FromMap(target.Labels)
+	}
+
+	var readableSince time.Time
+	switch newest := l.newest(s); {
+	case len(newest) > 1:
+		return nil, ls, errAmbiguous(newest)
+	case len(newest) == 1:
+		b, ls = newest[0], labels.FromMap(newest[0].Labels)
+		// If the target itself made this backup, any unreadable one may be that of the lost cluster.
+		if b.ClusterID != target.ClusterID || s.ClusterID != "" {
+			readableSince = b.Time
+		}
+	case s.ClusterID != "":
+		err = fmt.Errorf("%w for cluster %s%s", errNoBackup, s.ClusterID, l.describe())
+	default:
+		if ls, err = chooseLabels(shipped, s.Labels); err != nil {
+			err = fmt.Errorf("%w%s", err, l.describe())
+		}
+	}
+	if err := cmp.Or(r.repo.checkUnreadable(l, readableSince), err); err != nil {
+		return nil, ls, err
+	}
+	if !explicit && conflicts(ls, target.Labels) {
+		return nil, ls, fmt.Errorf("the target cluster has the external labels %s, but the source has only data of %s; to restore it anyway, pass %s",
+			labels.FromMap(target.Labels), ls, labelFlags(ls))
+	}
+	if b != nil {
+		b, err = readManifest(ctx, r.repo.objects, b.Name()) // with exemplars and metadata
+	}
+	return b, ls, err
+}
+
+// hasPredecessor reports whether another cluster with the target's external labels has left a
+// backup or a block. The target's own data does not count: a replacement cluster may already have
+// backed itself up.
+func hasPredecessor(target *client.History, backups []*Backup, shipped []*bucket.Meta) bool {
+	return slices.ContainsFunc(backups, func(b *Backup) bool {
+		return maps.Equal(b.Labels, target.Labels) && b.ClusterID != target.ClusterID
+	}) || slices.ContainsFunc(shipped, func(m *bucket.Meta) bool {
+		origin := m.Thanos.Extensions.Origin
+		return maps.Equal(m.Thanos.Labels, target.Labels) && (origin == nil || origin.Cluster != target.ClusterID)
+	})
+}
+
+// chooseLabels picks one of the label sets in long-term storage.
+func chooseLabels(shipped []*bucket.Meta, want labels.Labels) (labels.Labels, error) {
+	inBucket := map[string]labels.Labels{}
 	for _, m := range shipped {
-		p := part{in: r.From, id: m.ULID, mint: m.MinTime, maxt: m.MaxTime - 1, whole: true, bytes: m.Bytes()}
+		ls := labels.FromMap(m.Thanos.Labels)
+		inBucket[ls.String()] = ls
+	}
+	names := slices.Sorted(maps.Keys(inBucket))
+	_, found := inBucket[want.String()]
+	switch {
+	case !want.IsEmpty() && found:
+		return want, nil
+	case len(names) == 0 && want.IsEmpty():
+		return want, errors.New("found neither a backup nor a block; check --from")
+	case len(names) == 0:
+		return want, fmt.Errorf("found neither a backup nor a block with the external labels %s", want)
+	case !want.IsEmpty():
+		return want, fmt.Errorf("found neither a backup nor a block with the external labels %s, only blocks of %s", want, strings.Join(names, ", "))
+	case len(names) > 1:
+		return want, fmt.Errorf("found blocks of several clusters; choose one with --external-label: %s", strings.Join(names, ", "))
+	}
+	return inBucket[names[0]], nil
+}
+
+// conflicts reports whether a label has different values in the two sets.
+func conflicts(source labels.Labels, target map[string]string) bool {
+	for name, value := range target {
+		if source.Has(name) && source.Get(name) != value {
+			return true
+		}
+	}
+	return false
+}
+
+func labelFlags(ls labels.Labels) string {
+	var flags []string
+	ls.Range(func(l labels.Label) { flags = append(flags, fmt.Sprintf("--external-label=%s=%s", l.Name, l.Value)) })
+	return strings.Join(flags, " ")
+}
+
+// partsOf returns the blocks of the backup, which may be nil, and the ranges of shipped blocks
+// before and after it, sorted by time.
+func partsOf(b *Backup, shipped []*bucket.Meta, until time.Time) (parts []part) {
+	first := int64(math.MaxInt64)
+	if b != nil {
+		for _, x := range b.Blocks {
+			first = min(first, x.MinTime)
+			parts = append(parts, wholePart(x, false))
+		}
+	}
+	for _, m := range shipped {
+		// A foreign block may not record its size, but must still count as progress.
+		p := wholePart(Block{m.ULID, m.MinTime, m.MaxTime, max(m.Bytes(), 1)}, true)
 		if p.mint < first {
 			parts = append(parts, p.cut(p.mint, first-1))
 		}
-		if b != nil && p.maxt > last { // written after the backup, so it knows more of the partition in which that was made
-			parts = append(parts, p.cut(plan.Window(last, plan.Partition)*plan.Partition, p.maxt))
+		if b != nil && p.maxt >= first && p.maxt > b.Time.UnixMilli() {
+			// The block has all of the partition that was still open during the backup.
+			parts = append(parts, p.cut(plan.Window(b.Time.UnixMilli(), plan.Partition)*plan.Partition, p.maxt))
 		}
 	}
-	if !r.Until.IsZero() {
+	if !until.IsZero() {
 		for i, p := range parts {
-			parts[i] = p.cut(p.mint, r.Until.UnixMilli())
+			parts[i] = p.cut(p.mint, until.UnixMilli())
 		}
 	}
 	parts = slices.DeleteFunc(parts, func(p part) bool { return p.mint > p.maxt })
 	slices.SortStableFunc(parts, func(a, b part) int { return cmp.Compare(a.mint, b.mint) })
-	return parts, b, nil
-}
-
-func (p part) cut(mint, maxt int64) part {
-	if mint > p.mint || maxt < p.maxt {
-		p.mint, p.maxt, p.whole = max(p.mint, mint), min(p.maxt, maxt), false
-	}
-	return p
-}
-
-// shipped are the blocks of one cluster in the layout of Thanos, without downsampled ones and copies.
-func (r *Restore) shipped(ctx context.Context, b *Backup) (out []*bucket.Meta, err error) {
-	all, err := bucket.List(ctx, r.From, r.Logger)
-	if err != nil {
-		return nil, err
-	}
-	want := r.Labels
-	if want.IsEmpty() && b != nil {
-		want = labels.FromMap(b.Labels)
-	}
-	clusters := map[string]bool{}
-	for _, m := range all {
-		ls := labels.FromMap(m.Thanos.Labels)
-		if m.Thanos.Downsample.Resolution != 0 || !want.IsEmpty() && !labels.Equal(ls, want) {
-			continue
-		}
-		clusters[ls.String()] = true
-		out = append(out, m)
-	}
-	switch {
-	case len(clusters) > 1:
-		return nil, fmt.Errorf("there are blocks of several clusters, name the external labels of one: %s", strings.Join(slices.Sorted(maps.Keys(clusters)), ", "))
-	case len(out) == 0 && b == nil:
-		return nil, errors.New("there is neither a backup nor a block of this cluster")
-	}
-	return bucket.WithoutCopies(out), nil
+	return parts
 }

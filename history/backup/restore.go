@@ -4,189 +4,237 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math"
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
-	"github.com/golang/snappy"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// batchBytes is how much of the blocks is imported at once, and lies on the disk of this machine for it.
+// batchBytes is roughly how much is staged on the local disk and imported at once.
 const batchBytes = 1 << 30
 
-// Restore fills a new cluster from backups, and from what the old one has shipped. What is there already wins.
+// Restore fills a new cluster from a backup, and from the blocks that the old cluster uploaded to
+// long-term storage in the same bucket. Samples that the new cluster already has are kept.
 type Restore struct {
 	From objstore.Bucket
-	To   *url.URL // of any node; needs its admin API
-	// Name is the backup to take; "": the newest.
+	To   *url.URL // of any node; needs the admin API
+	// Name selects the backup. If it is empty, the newest backup of the source cluster is used.
 	Name string
-	// Until leaves out younger samples, unless it is zero.
+	// Labels and ClusterID select the source cluster if From has data of several.
+	Labels    labels.Labels
+	ClusterID string
+	// Until excludes later samples, unless it is zero.
 	Until time.Time
-	// Labels are the external labels of the cluster whose blocks count, if there are those of several.
-	Labels labels.Labels
-	// Progress is given the number of bytes to restore.
+	// TempDir is where blocks are staged. If it is empty, the system's default is used.
+	TempDir string
+	// Planned, if set, is called before anything is imported.
+	Planned func(Plan)
+	// Progress is called with the number of bytes to restore.
 	Progress func(total int64) client.Progress
 	Logger   *slog.Logger
-
-	age      time.Duration // for which the cluster keeps samples; 0: for ever
-	expected []digest.Range
 }
 
-// Run returns when all nodes have the data, and hold what was in the blocks.
+// Plan describes what a restore is about to import.
+type Plan struct {
+	Backup *Backup       // nil if the source cluster has none
+	Labels labels.Labels // external labels of the source cluster
+	// BackupBlocks and BucketBlocks count the blocks from the backup and from long-term storage.
+	BackupBlocks, BucketBlocks int
+	// Retention is that of the target cluster, or 0 if it has no time limit.
+	Retention time.Duration
+	// Expired counts the blocks that are skipped because they are older than Retention.
+	Expired int
+}
+
+// restorer holds the state of a running restore.
+type restorer struct {
+	*Restore
+	repo *Repository
+	plan Plan
+	// These failures are reported at the end, so that as much as possible is restored.
+	skipped, unconfirmed []error
+}
+
+// Run restores the data. It succeeds only if the samples on every node match the source.
 func (r *Restore) Run(ctx context.Context) error {
-	parts, b, err := r.choose(ctx)
+	return (&restorer{Restore: r, repo: NewRepository(r.From, r.TempDir, r.Logger)}).run(ctx)
+}
+
+func (r *restorer) run(ctx context.Context) error {
+	parts, err := r.prepare(ctx)
 	if err != nil {
-		return err
+		return errors.Join(err, errors.Join(r.skipped...))
 	}
-	if parts, err = r.keep(ctx, parts); err != nil {
-		return err
+	if r.Planned != nil {
+		r.Planned(r.plan)
 	}
-	total := int64(0)
-	for _, p := range parts {
-		total += p.bytes
-	}
-	progress := r.Progress(total)
+	progress := r.Progress(bytesOf(parts))
 	for len(parts) > 0 {
+		// Overlapping parts go into one batch, because they can only be compared together.
 		n, size, end := 0, int64(0), int64(math.MinInt64)
-		for n < len(parts) && (size < batchBytes || parts[n].mint <= end) { // those of one time together, or their digest would be wrong
-			size, end = size+parts[n].bytes, max(end, parts[n].maxt)
+		for n < len(parts) && (size < batchBytes || parts[n].mint <= end) {
+			size, end = size+parts[n].block.Bytes, max(end, parts[n].maxt)
 			n++
 		}
-		if err := r.bring(ctx, parts[:n], end, progress); err != nil {
+		if err := r.importBatch(ctx, parts[:n], progress); err != nil {
 			return err
 		}
 		parts = parts[n:]
 	}
-	if b != nil {
-		if err := r.bringRest(ctx, b); err != nil {
-			return err
-		}
+	if r.plan.Backup != nil {
+		err = r.writeExemplarsAndMetadata(ctx, r.plan.Backup)
 	}
-	return r.compare(ctx)
+	if len(r.skipped) > 0 {
+		err = errors.Join(err, fmt.Errorf("%d blocks could not be read, and all others were imported; "+
+			"repair them or choose another backup with --backup, then restore again:\n%w", len(r.skipped), errors.Join(r.skipped...)))
+	}
+	return errors.Join(err, errors.Join(r.unconfirmed...))
 }
 
-// keep leaves out what the retention of the cluster would drop at once.
-func (r *Restore) keep(ctx context.Context, parts []part) (out []part, err error) {
+// prepare fills in the plan and returns the parts to import.
+func (r *restorer) prepare(ctx context.Context) ([]part, error) {
+	b, shipped, err := r.choose(ctx)
+	if err != nil {
+		return nil, err
+	}
+	parts := partsOf(b, shipped, r.Until)
+	if len(parts) == 0 && len(partsOf(b, shipped, time.Time{})) > 0 {
+		return nil, errors.New("all samples are later than --until")
+	}
+	if r.plan.Retention, err = r.retention(ctx); err != nil {
+		return nil, err
+	}
+	all, cutoff := len(parts), r.cutoff()
+	parts = slices.DeleteFunc(parts, func(p part) bool { return p.maxt <= cutoff })
+	if r.plan.Expired = all - len(parts); all > 0 && len(parts) == 0 {
+		return nil, fmt.Errorf("all samples are older than the retention of the target cluster (%s); raise --storage.tsdb.retention.time first",
+			model.Duration(r.plan.Retention))
+	}
+	for _, p := range parts {
+		if p.shipped {
+			r.plan.BucketBlocks++
+		} else {
+			r.plan.BackupBlocks++
+		}
+	}
+	return parts, nil
+}
+
+// retention returns the retention time of the target cluster, or 0 if it has none.
+func (r *restorer) retention(ctx context.Context) (time.Duration, error) {
 	info, err := client.Get[struct {
 		Retention string `json:"storageRetention"`
 	}](ctx, r.To, "api/v1/status/runtimeinfo", nil)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	var retention string
-	_, _ = fmt.Sscan(info.Retention, &retention) // "15d or 10GiB"
-	age, err := model.ParseDuration(retention)
-	if err != nil || age == 0 { // it has a size only
-		return parts, nil
-	}
-	r.age = time.Duration(age)
-	for _, p := range parts {
-		if p.maxt > r.oldest() {
-			out = append(out, p)
-		}
-	}
-	switch {
-	case len(out) == 0 && len(parts) > 0:
-		return nil, fmt.Errorf("the server keeps samples for %s, and all are older: give it a longer --storage.tsdb.retention.time first", retention)
-	case len(out) < len(parts):
-		r.Logger.Warn("Blocks are left out that are older than what the server keeps", "blocks", len(parts)-len(out), "storage.tsdb.retention.time", retention)
-	}
-	return out, nil
+	var first string
+	_, _ = fmt.Sscan(info.Retention, &first) // "15d or 10GiB"
+	age, _ := model.ParseDuration(first)     // fails if there is only a size
+	return time.Duration(age), nil
 }
 
-// oldest is from when on the cluster keeps samples now.
-func (r *Restore) oldest() int64 {
-	if r.age == 0 {
+// cutoff returns the timestamp before which the target cluster drops samples at this moment.
+func (r *restorer) cutoff() int64 {
+	if r.plan.Retention == 0 {
 		return math.MinInt64
 	}
-	return time.Now().Add(-r.age).UnixMilli()
+	return time.Now().Add(-r.plan.Retention).UnixMilli()
 }
 
-// bring imports some blocks, whose samples reach to end, and notes what must be there afterwards.
-func (r *Restore) bring(ctx context.Context, parts []part, end int64, progress client.Progress) (err error) {
-	dir, err := os.MkdirTemp("", "deucalion-restore-")
+func bytesOf(parts []part) (n int64) {
+	for _, p := range parts {
+		n += p.block.Bytes
+	}
+	return n
+}
+
+// importBatch downloads, imports and compares some parts.
+func (r *restorer) importBatch(ctx context.Context, parts []part, progress client.Progress) (err error) {
+	work, err := os.MkdirTemp(r.TempDir, "deucalion-restore-")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	var blocks []string
+	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
+	var dirs []string
+	var staged []part
 	for i, p := range parts {
-		block := filepath.Join(dir, fmt.Sprint(i))
-		if err := p.fetch(ctx, block); err != nil {
-			return fmt.Errorf("block %s: %w", p.id, err)
-		}
-		if !p.whole { // maybe nothing is left, and the server refuses empty blocks
-			left, err := digestOf(ctx, []string{block}, entry.TimeRange{Mint: p.mint, Maxt: p.maxt})
-			if err != nil {
-				return fmt.Errorf("block %s: %w", p.id, err)
+		dir := filepath.Join(work, strconv.Itoa(i))
+		found, err := r.stage(ctx, p, dir)
+		if err != nil {
+			err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, at(p.block.MinTime), at(p.block.MaxTime), err)
+			if !errors.Is(err, bucket.ErrCorrupt) {
+				return err
 			}
-			if left.Samples == 0 {
-				continue
-			}
+			r.skipped = append(r.skipped, err)
+		} else if found { // the server rejects empty blocks
+			dirs, staged = append(dirs, dir), append(staged, p)
 		}
-		blocks = append(blocks, block)
 	}
-	if len(blocks) == 0 {
+	// The upload also contains meta.json and tombstones, which the total does not include.
+	remaining := bytesOf(parts)
+	advance := func(n int64) {
+		n = min(n, remaining)
+		remaining -= n
+		progress(n)
+	}
+	if len(dirs) == 0 {
+		advance(remaining)
 		return nil
 	}
-	x := entry.TimeRange{Mint: parts[0].mint, Maxt: end}
-	checked := x
-	if r.age > 0 { // what expires before the end cannot be compared
-		checked.Mint = max(x.Mint, r.oldest()+plan.Partition)
-	}
-	if checked.Mint <= checked.Maxt {
-		have, err := digestOf(ctx, blocks, checked)
-		if err != nil {
-			return err
-		}
-		r.expected = append(r.expected, have)
-	}
-	report, err := client.SendBlocks(ctx, r.To, blocks, progress)
+	report, err := client.SendBlocks(ctx, r.To, dirs, advance)
 	if err != nil {
 		return err
 	}
-	r.Logger.Info("Restored", "from", time.UnixMilli(x.Mint).UTC(), "to", time.UnixMilli(x.Maxt).UTC(), "samples", report.Samples, "there_already", report.Duplicates)
+	advance(remaining)
+	for _, warning := range report.Warnings {
+		r.Logger.Warn("Import returned a warning", "warning", warning)
+	}
+	r.Logger.Info("Imported blocks", "blocks", len(dirs), "samples", report.Samples, "already_present", report.Duplicates)
+	if err := r.compare(ctx, dirs, staged); err != nil {
+		r.unconfirmed = append(r.unconfirmed, err)
+	}
 	return nil
 }
 
-// fetch makes dir the block, without the samples that do not count.
-func (p part) fetch(ctx context.Context, dir string) (err error) {
-	if err := bucket.Download(ctx, p.in, p.id, dir); err != nil {
-		return err
+// stage downloads a block to dir, deletes the samples outside the part, and reports whether any
+// samples remain.
+func (r *restorer) stage(ctx context.Context, p part, dir string) (found bool, err error) {
+	if p.shipped {
+		err = bucket.Download(ctx, r.From, p.block.ULID, dir)
+	} else {
+		err = r.repo.download(ctx, p.block, dir)
 	}
-	if p.named != 0 {
-		if name, err := bucket.Name(dir, p.named); err != nil || name != p.id {
-			return errors.Join(errors.New("its files are not what was stored"), err)
-		}
+	if err != nil || !p.shipped && p.whole() {
+		return err == nil, err
 	}
-	if p.whole {
-		return nil
+	// Decoding checks TSDB's own checksums, which are all that a foreign block may have.
+	d, err := digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.mint, Maxt: p.maxt})
+	if err != nil && ctx.Err() == nil {
+		err = fmt.Errorf("%w: %w", bucket.ErrCorrupt, err)
+	}
+	if err != nil || p.whole() {
+		return d.Samples > 0, err
 	}
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
@@ -196,66 +244,5 @@ func (p part) fetch(ctx context.Context, dir string) (err error) {
 	if b.MaxTime() > p.maxt && err == nil {
 		err = b.Delete(ctx, p.maxt+1, b.MaxTime(), all)
 	}
-	return err
-}
-
-// requestSeries bounds the series of one request.
-const requestSeries = 2000
-
-// bringRest writes exemplars and metadata, which are in no block, as a sender of remote write does.
-func (r *Restore) bringRest(ctx context.Context, b *Backup) error {
-	var series []prompb.TimeSeries
-	for _, x := range b.Exemplars {
-		s := prompb.TimeSeries{Labels: pbLabels(x.SeriesLabels)}
-		for _, e := range x.Exemplars {
-			s.Exemplars = append(s.Exemplars, prompb.Exemplar{Labels: pbLabels(e.Labels), Value: float64(e.Value), Timestamp: int64(e.Timestamp)})
-		}
-		series = append(series, s)
-	}
-	for some := range slices.Chunk(series, requestSeries) {
-		if err := r.write(ctx, &prompb.WriteRequest{Timeseries: some}); err != nil {
-			return fmt.Errorf("restore exemplars: %w", err)
-		}
-	}
-	var known []prompb.MetricMetadata
-	for family, all := range b.Metadata {
-		for _, m := range all {
-			known = append(known, prompb.MetricMetadata{
-				MetricFamilyName: family, Help: m.Help, Unit: m.Unit, Type: prompb.FromMetadataType(model.MetricType(m.Type)),
-			})
-		}
-	}
-	if len(known) == 0 {
-		return nil
-	}
-	if err := r.write(ctx, &prompb.WriteRequest{Metadata: known}); err != nil {
-		return fmt.Errorf("restore metadata: %w", err)
-	}
-	return nil
-}
-
-func pbLabels(set model.LabelSet) (out []prompb.Label) {
-	for name, value := range set {
-		out = append(out, prompb.Label{Name: string(name), Value: string(value)})
-	}
-	slices.SortFunc(out, func(a, b prompb.Label) int { return strings.Compare(a.Name, b.Name) })
-	return out
-}
-
-func (r *Restore) write(ctx context.Context, w *prompb.WriteRequest) error {
-	raw, err := w.Marshal()
-	if err != nil {
-		return err
-	}
-	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
-	resp, err := client.Do(ctx, r.To, http.MethodPost, "api/v1/write", header, bytes.NewReader(snappy.Encode(nil, raw)))
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
-		return fmt.Errorf("%s: %s", resp.Status, text)
-	}
-	return nil
+	return d.Samples > 0, err
 }

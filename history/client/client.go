@@ -20,6 +20,7 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
 // maxAnswer bounds what is read of an answer in JSON.
@@ -136,6 +137,8 @@ type History struct {
 	ClusterID string            `json:"cluster_id"`
 	Index     uint64            `json:"index"` // log index of the state that this was read from
 	Labels    map[string]string `json:"external_labels"`
+	// Terms identify the log that Index refers to. A disk rollback or clone reuses indexes.
+	Terms snapshot.Terms `json:"terms,omitempty"`
 	// Partitions are the spans of two hours that may have samples, in order.
 	Partitions []Partition `json:"partitions"`
 }

@@ -1,0 +1,112 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/alecthomas/kingpin/v2"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+)
+
+const (
+	locationHelp = "A directory, or an object storage configuration file in the Thanos format."
+	// locationRemedy ends the errors for values that were probably meant as object storage.
+	locationRemedy = "pass a local directory, or the path of a YAML file that configures the object storage, " +
+		"such as {type: S3, config: {bucket: NAME, endpoint: HOST}, prefix: PATH}"
+)
+
+var (
+	// urlLike also matches s3:/bucket, which is what is left after a script has cleaned the path.
+	urlLike = regexp.MustCompile(`^[^/]*:/|://`)
+	// remoteLike matches user@host:path, host:9000/bucket, arn:aws:s3:::bucket and inline YAML, but
+	// not a name with a time of day.
+	remoteLike = regexp.MustCompile(`^[^/:]*:(\D|\d{3}|$)`)
+	configLike = regexp.MustCompile(`(?i)\.(ya?ml|json|conf|config|cfg|toml|ini)$`)
+)
+
+// openDestination opens the location in --to. A directory is created when it is first written to.
+func openDestination(location string) (objstore.Bucket, error) {
+	info, err := statLocation("--to", location)
+	if err != nil {
+		return nil, err
+	}
+	// Docker creates a directory when the source of a bind mount is missing.
+	if info != nil && info.IsDir() && configLike.MatchString(location) {
+		return nil, fmt.Errorf("--to: %s is a directory, but is named like a configuration file; put the file there, or add a trailing slash to use the directory", location)
+	}
+	return bucket.OpenPath(location)
+}
+
+// openSource opens the location in --from, which must exist.
+func openSource(location string) (objstore.Bucket, error) {
+	info, err := statLocation("--from", location)
+	if err != nil {
+		return nil, err
+	}
+	if info == nil {
+		return nil, fmt.Errorf("--from: %s does not exist; %s", location, locationRemedy)
+	}
+	return bucket.OpenPath(location)
+}
+
+// statLocation rejects values that would silently become a local directory although the operator
+// meant something else. It returns nil for a plausible directory that does not exist yet.
+func statLocation(flag, location string) (fs.FileInfo, error) {
+	// The value is not echoed in these errors, because it may contain credentials.
+	if urlLike.MatchString(location) {
+		return nil, fmt.Errorf("%s does not take a URL; %s", flag, locationRemedy)
+	}
+	info, err := os.Stat(location)
+	switch {
+	case err == nil:
+		return info, nil
+	case location == "":
+		return nil, fmt.Errorf("%s is empty; %s", flag, locationRemedy)
+	case remoteLike.MatchString(location):
+		return nil, fmt.Errorf("%s does not take a remote address or inline configuration; %s", flag, locationRemedy)
+	case !errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("%s: %w", flag, err)
+	case configLike.MatchString(location):
+		return nil, fmt.Errorf("%s: configuration file %s does not exist; %s", flag, location, locationRemedy)
+	case strings.HasPrefix(location, "~"), strings.HasPrefix(location, "$"):
+		return nil, fmt.Errorf("%s: %s was not expanded by the shell; pass an absolute path", flag, location)
+	}
+	if target, err := os.Readlink(filepath.Clean(location)); err == nil {
+		return nil, fmt.Errorf("%s: %s is a symbolic link to %s, which does not exist; create or mount it first", flag, location, target)
+	}
+	return nil, nil
+}
+
+// tempDirFlag adds --temp-dir, and returns a function that resolves it to a writable directory.
+func tempDirFlag(app *kingpin.Application) func() (string, error) {
+	dir := app.Flag("temp-dir", "Directory for temporary copies of blocks. Default: the first writable one of $TMPDIR, /tmp, /data and the working directory.").String()
+	return func() (string, error) {
+		if *dir != "" {
+			return firstWritable(*dir)
+		}
+		// The container image has no /tmp, and usually runs read-only except for its /data volume.
+		return firstWritable(os.TempDir(), "/tmp", "/data", ".")
+	}
+}
+
+func firstWritable(dirs ...string) (string, error) {
+	var failures []error
+	for _, dir := range dirs {
+		probe, err := os.MkdirTemp(dir, "deucalion-")
+		if err == nil {
+			return dir, os.Remove(probe)
+		}
+		failures = append(failures, err)
+	}
+	return "", fmt.Errorf("no writable directory for temporary files; set --temp-dir to one:\n%w", errors.Join(failures...))
+}

@@ -1,0 +1,93 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestBackupLocations(t *testing.T) {
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.MkdirAll("s3:/bucket", 0o777)) // left behind by an earlier release
+	require.NoError(t, os.Mkdir("mounted.yml", 0o777))
+	require.NoError(t, os.Symlink("unmounted", "link"))
+	for location, want := range map[string]string{
+		"s3://bucket":                 "does not take a URL",
+		"s3:/bucket":                  "does not take a URL",
+		"gs://bucket/x":               "does not take a URL",
+		"https://me:hunter2@host/x":   "does not take a URL",
+		"file:///backups":             "does not take a URL",
+		"me@host:backups":             "remote address",
+		"minio:9000/bucket":           "remote address",
+		"{type: S3, config: hunter2}": "inline configuration",
+		"etc/bucket.yml":              "does not exist",
+		"BUCKET.YAML":                 "does not exist",
+		"mounted.yml":                 "is a directory",
+		"~/backups":                   "not expanded",
+		"link":                        "symbolic link",
+		"":                            "is empty",
+		"backups":                     "",
+		"a/b/backups.d":               "",
+		"backup-2026-01-02T03:04:05Z": "",
+		"mounted.yml/":                "",
+		"./s3:/bucket":                "",
+		t.TempDir():                   "",
+	} {
+		if _, err := openDestination(location); want == "" {
+			require.NoError(t, err, location)
+		} else {
+			require.ErrorContains(t, err, want, location)
+			require.NotContains(t, err.Error(), "hunter2")
+		}
+	}
+	_, err := openSource("backups")
+	require.ErrorContains(t, err, "does not exist")
+	_, err = openSource("mounted.yml")
+	require.NoError(t, err, "backups that went there by mistake stay readable")
+}
+
+func TestTempDirFallback(t *testing.T) {
+	dir := t.TempDir()
+	missing := filepath.Join(dir, "missing")
+	got, err := firstWritable(missing, dir)
+	require.NoError(t, err)
+	require.Equal(t, dir, got)
+	_, err = firstWritable(missing)
+	require.ErrorContains(t, err, "--temp-dir")
+}
+
+// A replacement cluster backs itself up before anybody has restored the lost one.
+func TestRestoreAfterTotalLoss(t *testing.T) {
+	dir := t.TempDir()
+	cli := func(code int, args ...string) string {
+		t.Helper()
+		var out bytes.Buffer
+		require.Equal(t, code, run(t.Context(), args, &out, &out), "%s", &out)
+		return out.String()
+	}
+	lost, replacement := launch(t, t.TempDir(), "--web.enable-admin-api"), launch(t, t.TempDir(), "--web.enable-admin-api")
+	write(t, lost.ready(t), "kept", 42)
+	made := regexp.MustCompile(`backup (\S+) of cluster (\S+)`).FindStringSubmatch(cli(exitOK, "backup", "--to="+dir, "--url="+lost.ready(t)))
+	name, id, url := made[1], made[2], "--url="+replacement.ready(t)
+	cli(exitOK, "backup", "--to="+dir, "--keep=1", url)
+
+	require.Regexp(t, `(?m)^`+name+` +`+id+` +\{\} .* 1 +0.0 MiB$`, cli(exitOK, "backup", "list", "--from="+dir))
+	require.Contains(t, cli(exitOK, "backup", "verify", "--from="+dir), "backup "+name+" is good")
+	require.Contains(t, cli(exitFailed, "restore", "--from="+dir, url), name)
+	out := cli(exitOK, "restore", "--from="+dir, "--cluster-id="+id, url)
+	require.Contains(t, out, "restoring backup "+name)
+	require.Regexp(t, `restored 100% of \S+ MiB\n[^%]*$`, out)
+	_, text, err := get(replacement.ready(t) + "/api/v1/query?query=kept")
+	require.NoError(t, err)
+	require.Contains(t, text, `"42"`)
+
+	cli(exitOK, "backup", "delete", "--from="+dir, "--backup="+name)
+	require.NotContains(t, cli(exitOK, "backup", "list", "--from="+dir), name)
+}

@@ -1,0 +1,81 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/golang/snappy"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+// requestSeries bounds the number of series in one request.
+const requestSeries = 2000
+
+// writeExemplarsAndMetadata uses remote write, because blocks hold neither.
+func (r *Restore) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
+	var series []prompb.TimeSeries
+	for _, x := range b.Exemplars {
+		s := prompb.TimeSeries{Labels: pbLabels(x.SeriesLabels)}
+		for _, e := range x.Exemplars {
+			s.Exemplars = append(s.Exemplars, prompb.Exemplar{Labels: pbLabels(e.Labels), Value: float64(e.Value), Timestamp: int64(e.Timestamp)})
+		}
+		series = append(series, s)
+	}
+	for some := range slices.Chunk(series, requestSeries) {
+		if err := r.write(ctx, &prompb.WriteRequest{Timeseries: some}); err != nil {
+			return fmt.Errorf("restore exemplars: %w", err)
+		}
+	}
+	var known []prompb.MetricMetadata
+	for family, all := range b.Metadata {
+		for _, m := range all {
+			known = append(known, prompb.MetricMetadata{
+				MetricFamilyName: family, Help: m.Help, Unit: m.Unit, Type: prompb.FromMetadataType(model.MetricType(m.Type)),
+			})
+		}
+	}
+	if len(known) == 0 {
+		return nil
+	}
+	if err := r.write(ctx, &prompb.WriteRequest{Metadata: known}); err != nil {
+		return fmt.Errorf("restore metadata: %w", err)
+	}
+	return nil
+}
+
+func pbLabels(set model.LabelSet) (out []prompb.Label) {
+	for name, value := range set {
+		out = append(out, prompb.Label{Name: string(name), Value: string(value)})
+	}
+	slices.SortFunc(out, func(a, b prompb.Label) int { return strings.Compare(a.Name, b.Name) })
+	return out
+}
+
+func (r *Restore) write(ctx context.Context, w *prompb.WriteRequest) error {
+	raw, err := w.Marshal()
+	if err != nil {
+		return err
+	}
+	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
+	resp, err := client.Do(ctx, r.To, http.MethodPost, "api/v1/write", header, bytes.NewReader(snappy.Encode(nil, raw)))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode/100 != 2 {
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
+		return fmt.Errorf("%s: %s", resp.Status, text)
+	}
+	return nil
+}

@@ -1,0 +1,255 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"archive/tar"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
+
+	report "github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+var quiet = slog.New(slog.DiscardHandler)
+
+func noProgress(int64) client.Progress { return func(int64) {} }
+
+// fakeCluster serves the API calls of backup and restore. Each partition has one series, with
+// samples at the timestamps 0 to samples-1 after its start.
+type fakeCluster struct {
+	t   *testing.T
+	url *url.URL
+	client.History
+	partitions []fakePartition
+	exports    int
+	retention  string
+	imported   []string // block directories
+
+	beforeExport func(partition int)
+	editDigest   func(*report.Report)
+}
+
+type fakePartition struct {
+	metric    string
+	samples   int
+	changedAt uint64
+}
+
+// newCluster returns a cluster with the external label cluster=name, or none if name is empty.
+func newCluster(t *testing.T, id, name string, metrics ...string) *fakeCluster {
+	c := &fakeCluster{t: t, History: client.History{ClusterID: id, Index: 1, Terms: snapshot.Terms{{Index: 1, Term: 1}}}}
+	if name != "" {
+		c.Labels = map[string]string{"cluster": name}
+	}
+	for i, metric := range metrics {
+		c.set(i, metric)
+	}
+	s := httptest.NewServer(c)
+	t.Cleanup(s.Close)
+	c.url, _ = url.Parse(s.URL)
+	return c
+}
+
+// set replaces or appends a partition.
+func (c *fakeCluster) set(partition int, metric string) {
+	c.Index++
+	if partition == len(c.partitions) {
+		c.partitions = append(c.partitions, fakePartition{})
+	}
+	c.partitions[partition] = fakePartition{metric, 10, c.Index}
+}
+
+func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var data any = map[string]any{}
+	switch filepath.Base(r.URL.Path) {
+	case "partitions":
+		since, _ := strconv.ParseUint(r.FormValue("since"), 10, 64)
+		h := c.History
+		for i, p := range c.partitions {
+			start := int64(i) * plan.Partition
+			h.Partitions = append(h.Partitions, client.Partition{Start: start, End: start + plan.Partition, Changed: p.changedAt > since})
+		}
+		data = h
+	case "export":
+		i := int(millis(r.FormValue("start")) / plan.Partition)
+		if c.exports++; c.beforeExport != nil {
+			c.beforeExport(i)
+		}
+		assert.NoError(c.t, client.Pack(w, writeBlock(c.t, i, c.partitions[i].metric, c.partitions[i].samples)))
+		return
+	case "query_exemplars":
+		data = []any{}
+	case "runtimeinfo":
+		data = map[string]string{"storageRetention": c.retention}
+	case "import":
+		c.unpack(r.Body)
+		data = imports.Report{}
+	case "digest":
+		data = c.digest(r)
+	}
+	assert.NoError(c.t, json.NewEncoder(w).Encode(map[string]any{"data": data}))
+}
+
+func (c *fakeCluster) unpack(body io.Reader) {
+	root := c.t.TempDir()
+	for in := tar.NewReader(body); ; {
+		h, err := in.Next()
+		if err != nil {
+			return
+		}
+		text, err := io.ReadAll(in)
+		assert.NoError(c.t, err)
+		name := filepath.Join(root, h.Name)
+		assert.NoError(c.t, os.MkdirAll(filepath.Dir(name), 0o777))
+		assert.NoError(c.t, os.WriteFile(name, text, 0o666))
+		if filepath.Base(name) == "meta.json" {
+			c.imported = append(c.imported, filepath.Dir(name))
+		}
+	}
+}
+
+func (c *fakeCluster) digest(r *http.Request) *report.Report {
+	assert.NoError(c.t, r.ParseForm())
+	result := &fsm.DigestResult{}
+	for i, start := range r.Form["start"] {
+		d, err := digestOf(r.Context(), c.imported, entry.TimeRange{Mint: millis(start), Maxt: millis(r.Form["end"][i])})
+		assert.NoError(c.t, err)
+		result.Ranges = append(result.Ranges, d)
+	}
+	out := &report.Report{Nodes: []report.Node{{ID: "n1", Result: result}}}
+	if c.editDigest != nil {
+		c.editDigest(out)
+	}
+	return out
+}
+
+// restored returns the sorted metric names of the imported blocks.
+func (c *fakeCluster) restored() string {
+	var names []string
+	for _, dir := range c.imported {
+		b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+		require.NoError(c.t, err)
+		index, err := b.Index()
+		require.NoError(c.t, err)
+		values, err := index.LabelValues(c.t.Context(), "__name__", nil)
+		require.NoError(c.t, err)
+		names = append(names, strings.Clone(values[0]))
+		require.NoError(c.t, index.Close())
+		require.NoError(c.t, b.Close())
+	}
+	slices.Sort(names)
+	return strings.Join(names, " ")
+}
+
+func (c *fakeCluster) backUp(b objstore.Bucket) *Backup {
+	c.t.Helper()
+	made, err := NewRepository(b, "", quiet).Take(c.t.Context(), c.url)
+	require.NoError(c.t, err)
+	return made
+}
+
+// backUpAndPrune is "deucalion backup --keep".
+func (c *fakeCluster) backUpAndPrune(b objstore.Bucket, keep int) *Backup {
+	c.t.Helper()
+	made := c.backUp(b)
+	_, err := NewRepository(b, "", quiet).Prune(c.t.Context(), made, keep)
+	require.NoError(c.t, err)
+	return made
+}
+
+func (c *fakeCluster) restore(b objstore.Bucket, r Restore) error {
+	r.From, r.To, r.Logger = b, c.url, quiet
+	if r.Progress == nil {
+		r.Progress = noProgress
+	}
+	return r.Run(c.t.Context())
+}
+
+func millis(seconds string) int64 {
+	f, _ := strconv.ParseFloat(seconds, 64)
+	return int64(math.Round(f * 1000))
+}
+
+func writeBlock(t *testing.T, partition int, metric string, samples int) string {
+	dir, start := filepath.Join(t.TempDir(), "block"), int64(partition)*plan.Partition
+	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + plan.Partition}, func() storage.SeriesSet {
+		return &oneSeries{series: storage.NewListSeries(labels.FromStrings("__name__", metric), chunks.GenerateSamples(int(start), samples)), SeriesSet: storage.EmptySeriesSet()}
+	})
+	assert.NoError(t, err)
+	return dir
+}
+
+type oneSeries struct {
+	storage.SeriesSet
+	series storage.Series
+	calls  int
+}
+
+func (s *oneSeries) Next() bool         { s.calls++; return s.calls == 1 }
+func (s *oneSeries) At() storage.Series { return s.series }
+
+func put(t *testing.T, b objstore.Bucket, object, text string) {
+	t.Helper()
+	require.NoError(t, b.Upload(t.Context(), object, strings.NewReader(text)))
+}
+
+// edit rewrites an object, and fails unless that changes it.
+func edit(t *testing.T, b objstore.Bucket, object string, f func(string) string) {
+	t.Helper()
+	text, err := readObject(t.Context(), b, object)
+	require.NoError(t, err)
+	require.NotEqual(t, string(text), f(string(text)))
+	put(t, b, object, f(string(text)))
+}
+
+func flipBit(s string) string {
+	b := []byte(s)
+	b[len(b)/2] ^= 1
+	return string(b)
+}
+
+func truncate(s string) string { return s[:len(s)/2] }
+
+func blockObject(b *Backup, i int, file string) string {
+	return folder + "/" + b.Blocks[i].ULID.String() + "/" + file
+}
+
+func manifestObject(b *Backup) string { return folder + "/" + b.Name() + manifestSuffix }
+
+func verifyBackup(t *testing.T, in objstore.Bucket, b *Backup) error {
+	_, err := Verify(t.Context(), in, b.Name(), noProgress)
+	return err
+}
+
+// topLevel returns the number of entries in backup/: manifests, blocks, leases and garbage lists.
+func topLevel(t *testing.T, b objstore.Bucket) (n int) {
+	require.NoError(t, b.Iter(t.Context(), folder+"/", func(string) error { n++; return nil }))
+	return n
+}

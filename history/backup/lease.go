@@ -1,0 +1,196 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+)
+
+// Leases keep a prune from removing blocks that a running backup needs, without conditional writes:
+//
+//   - A backup adds a block to its lease, waits until no prune holds a lease, and then uses the block.
+//   - A prune takes its lease, reads the leases of backups, reads the manifests, and then deletes.
+//
+// Each side writes before it reads, so at least one sees the other. A backup writes its manifest
+// before it releases its lease, so the prune finds each block in one of the two.
+const (
+	runningSuffix = ".running"
+	pruningSuffix = ".pruning"
+
+	// leaseTTL is how long the lease of a killed process stays in effect.
+	leaseTTL     = 5 * time.Minute
+	leaseRenewal = 30 * time.Second
+	// pruneWait bounds how long a backup waits for a prune.
+	pruneWait = 30 * time.Minute
+)
+
+// lease is an object that lists blocks and is rewritten until it is released.
+type lease struct {
+	repo   *Repository
+	object string
+	cancel context.CancelFunc
+	done   chan struct{}
+
+	mu      sync.Mutex // protects the following, and orders writes of the object
+	blocks  []ulid.ULID
+	renewed time.Time
+	lapsed  bool
+}
+
+func (r *Repository) acquire(ctx context.Context, object string) (*lease, error) {
+	l := &lease{repo: r, object: object, done: make(chan struct{})}
+	if err := l.renew(ctx); err != nil {
+		return nil, err
+	}
+	ctx, l.cancel = context.WithCancel(ctx)
+	go func() {
+		defer close(l.done)
+		for sleep(ctx, leaseRenewal) == nil {
+			if err := l.renew(ctx); err != nil && ctx.Err() == nil {
+				r.logger.Warn("Failed to renew lease, will retry", "err", err)
+			}
+		}
+	}()
+	return l, nil
+}
+
+// renew adds blocks to the lease and rewrites its object.
+func (l *lease) renew(ctx context.Context, blocks ...ulid.ULID) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, leaseTTL/4)
+	defer cancel()
+	l.blocks = append(l.blocks, blocks...)
+	start := time.Now().Round(0) // the monotonic clock stops while the machine is suspended
+	if err := l.repo.writeBlockList(ctx, l.object, l.blocks); err != nil {
+		return err
+	}
+	l.lapsed = l.lapsedLocked()
+	l.renewed = start
+	return nil
+}
+
+// held reports whether other processes have seen the lease as valid all the time.
+func (l *lease) held() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.lapsedLocked()
+}
+
+func (l *lease) lapsedLocked() bool {
+	return l.lapsed || !l.renewed.IsZero() && time.Since(l.renewed) > leaseTTL/2
+}
+
+// release removes the lease, even if ctx is canceled. With discard its blocks become garbage.
+func (l *lease) release(ctx context.Context, discard bool) {
+	l.cancel()
+	<-l.done
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseRenewal)
+	defer cancel()
+	var err error
+	if discard && len(l.blocks) > 0 {
+		err = l.repo.writeBlockList(ctx, l.object+garbageSuffix, l.blocks)
+	}
+	if err == nil {
+		err = l.repo.deleteObject(ctx, l.object)
+	}
+	if err != nil {
+		l.repo.logger.Warn("Failed to release lease; it will expire", "object", l.object, "after", leaseTTL, "err", err)
+	}
+}
+
+// others returns the names of the valid and the expired leases of one kind. Ages are measured
+// against l's own object, so only the clock of the object storage matters.
+func (l *lease) others(ctx context.Context, suffix string) (valid, expired []string, err error) {
+	objects := l.repo.objects
+	names, err := listNames(ctx, objects, suffix)
+	if err != nil || len(names) == 0 {
+		return nil, nil, err
+	}
+	own, err := objects.Attributes(ctx, l.object)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read lease %s: %w", l.object, err)
+	}
+	for _, name := range names {
+		other, err := objects.Attributes(ctx, name+suffix)
+		switch {
+		case l.repo.notFound(err): // released since the listing
+		case err != nil:
+			return nil, nil, fmt.Errorf("read lease %s: %w", name+suffix, err)
+		case own.LastModified.Sub(other.LastModified) > leaseTTL:
+			expired = append(expired, name+suffix)
+		default:
+			valid = append(valid, name+suffix)
+		}
+	}
+	return valid, expired, nil
+}
+
+// protect returns once no prune can remove these blocks any more.
+func (l *lease) protect(ctx context.Context, blocks ...ulid.ULID) error {
+	if err := l.renew(ctx, blocks...); err != nil {
+		return err
+	}
+	deadline := time.Now().Add(pruneWait)
+	for first := true; ; first = false {
+		prunes, _, err := l.others(ctx, pruningSuffix)
+		switch {
+		case err != nil || len(prunes) == 0:
+			return err
+		case time.Now().After(deadline):
+			return fmt.Errorf("another process has been pruning for %s (%s/%s); try again when it has finished", pruneWait, folder, prunes[0])
+		case first:
+			l.repo.logger.Info("Waiting for another process to finish pruning", "lease", prunes[0], "expires_if_killed", leaseTTL)
+		}
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *Repository) writeBlockList(ctx context.Context, object string, blocks []ulid.ULID) error {
+	text, err := json.Marshal(blocks)
+	if err == nil {
+		err = r.objects.Upload(ctx, object, bytes.NewReader(text))
+	}
+	if err != nil {
+		return fmt.Errorf("write %s/%s: %w", folder, object, err)
+	}
+	return nil
+}
+
+// readBlockList returns no blocks if the object does not exist.
+func (r *Repository) readBlockList(ctx context.Context, object string) (blocks []ulid.ULID, err error) {
+	text, err := readObject(ctx, r.objects, object)
+	if err == nil {
+		err = json.Unmarshal(text, &blocks)
+	}
+	if err != nil && !r.notFound(err) {
+		return nil, fmt.Errorf("read %s/%s: %w", folder, object, err)
+	}
+	return blocks, nil
+}
+
+// deleteObject succeeds if the object does not exist.
+func (r *Repository) deleteObject(ctx context.Context, object string) error {
+	if err := r.objects.Delete(ctx, object); err != nil && !r.notFound(err) {
+		return fmt.Errorf("delete %s/%s: %w", folder, object, err)
+	}
+	return nil
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,163 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	v1 "github.com/prometheus/client_golang/api/prometheus/v1"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
+)
+
+const (
+	manifestSuffix = ".json"
+	version        = 1
+	// timeLayout starts the name of a backup, so that names sort by time.
+	timeLayout = "20060102T150405Z"
+	// checksumField is the last field of a manifest. It covers all bytes before it.
+	checksumField = `,"sha256":"`
+)
+
+// Backup is the manifest of one backup.
+type Backup struct {
+	Version int `json:"version"`
+	// Time is when the backup began. It contains every write acknowledged before then.
+	Time      time.Time `json:"time"`
+	ClusterID string    `json:"cluster_id"`
+	Index     uint64    `json:"index"` // of the Raft log
+	// Terms identify the log that Index refers to. Older manifests have none.
+	Terms     snapshot.Terms    `json:"terms,omitempty"`
+	Labels    map[string]string `json:"external_labels"`
+	Blocks    []Block           `json:"blocks"` // in order of time
+	Exemplars []Exemplars       `json:"exemplars,omitempty"`
+	// Metadata is keyed by metric family.
+	Metadata map[string][]v1.Metadata `json:"metadata,omitempty"`
+
+	name string
+}
+
+// Block is one block of a backup. Times are in milliseconds, and MaxTime is exclusive.
+type Block struct {
+	ULID    ulid.ULID `json:"ulid"`
+	MinTime int64     `json:"min_time"`
+	MaxTime int64     `json:"max_time"`
+	Bytes   int64     `json:"bytes"`
+}
+
+// Exemplars are the exemplars of one series, as /api/v1/query_exemplars returns them.
+type Exemplars = v1.ExemplarQueryResult
+
+// newName returns a name that is unique even if several backups start in the same second.
+func newName(t time.Time) string { return t.UTC().Format(timeLayout) + "-" + identity.Random(4) }
+
+// Name identifies the backup in its repository.
+func (b *Backup) Name() string {
+	if b.name == "" {
+		return b.Time.UTC().Format(timeLayout)
+	}
+	return b.name
+}
+
+// String names the backup and its cluster.
+func (b *Backup) String() string {
+	return fmt.Sprintf("backup %s of cluster %s %s", b.Name(), b.ClusterID, labels.FromMap(b.Labels))
+}
+
+// Bytes returns the total size of the backup's blocks.
+func (b *Backup) Bytes() (n int64) {
+	for _, x := range b.Blocks {
+		n += x.Bytes
+	}
+	return n
+}
+
+func (b *Backup) blockIDs() (ids []ulid.ULID) {
+	for _, x := range b.Blocks {
+		ids = append(ids, x.ULID)
+	}
+	return ids
+}
+
+// follows reports whether b shows the same cluster as old, in the same or a later state. This is
+// the definition of ownership. Neither the labels nor the cluster ID suffice: a replacement cluster
+// has the labels of the lost one, and a disk clone has its ID too, but a log that diverges.
+func (b *Backup) follows(old *Backup) bool {
+	switch {
+	case !maps.Equal(b.Labels, old.Labels):
+		return false
+	case b.ClusterID != old.ClusterID:
+		return identity.Replaces(b.ClusterID, old.ClusterID)
+	case b.Index < old.Index:
+		return false
+	}
+	return len(old.Terms) == 0 || b.Terms.Shared(old.Index, old.Terms) == old.Index
+}
+
+func checksumTrailer(body []byte) []byte {
+	return fmt.Appendf(nil, `%s%x"}`, checksumField, sha256.Sum256(body))
+}
+
+func (r *Repository) writeManifest(ctx context.Context, b *Backup) error {
+	text, err := json.Marshal(b)
+	if err != nil {
+		return err
+	}
+	body := bytes.TrimSuffix(text, []byte("}"))
+	return r.objects.Upload(ctx, b.Name()+manifestSuffix, bytes.NewReader(append(body, checksumTrailer(body)...)))
+}
+
+func readManifest(ctx context.Context, in objstore.BucketReader, name string) (*Backup, error) {
+	text, err := readObject(ctx, in, name+manifestSuffix)
+	var b *Backup
+	if err == nil {
+		b, err = parseManifest(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read manifest of backup %s: %w", name, err)
+	}
+	b.name = name
+	return b, nil
+}
+
+func parseManifest(text []byte) (*Backup, error) {
+	var m struct {
+		Backup
+		Checksum string `json:"sha256"` // absent from older manifests
+	}
+	if err := json.Unmarshal(text, &m); err != nil {
+		return nil, err
+	}
+	if m.Version > version {
+		return nil, fmt.Errorf("format version %d needs a newer release of deucalion", m.Version)
+	}
+	if m.Version < 1 || m.Time.IsZero() {
+		return nil, errors.New("version or time is missing")
+	}
+	if i := bytes.LastIndex(text, []byte(checksumField)); m.Checksum != "" && i >= 0 && !bytes.HasPrefix(text[i:], checksumTrailer(text[:i])) {
+		return nil, errors.New("checksum mismatch")
+	}
+	return &m.Backup, nil
+}
+
+func readObject(ctx context.Context, in objstore.BucketReader, name string) ([]byte, error) {
+	r, err := in.Get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	return io.ReadAll(r)
+}

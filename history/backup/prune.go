@@ -1,0 +1,167 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+)
+
+// garbageSuffix marks a list of blocks that their backup has given up. Only blocks on such a list,
+// or in an expired lease, are ever removed. A block that merely has no manifest stays, because it
+// may belong to a lost manifest or to a running backup of an older release.
+const garbageSuffix = ".garbage"
+
+// Prune keeps newest and the keep-1 backups before it, and removes the older backups of the same
+// cluster. It returns the names of the removed backups.
+func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (removed []string, err error) {
+	if keep < 1 {
+		return nil, errors.New("at least one backup must be kept")
+	}
+	l, err := r.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	older := slices.DeleteFunc(l.Backups, func(b *Backup) bool { return b.Name() == newest.Name() || !newest.follows(b) })
+	// The ID of a recovered cluster sorts after the IDs that it replaces.
+	slices.SortStableFunc(older, func(a, b *Backup) int {
+		return cmp.Or(cmp.Compare(a.ClusterID, b.ClusterID), cmp.Compare(a.Index, b.Index))
+	})
+	for _, b := range older[:max(0, len(older)-(keep-1))] {
+		// Two concurrent runs on an idle cluster follow each other, and must not both remove the other.
+		if b.follows(newest) && cmp.Or(b.Time.Compare(newest.Time), cmp.Compare(b.Name(), newest.Name())) > 0 {
+			continue
+		}
+		if err := r.discard(ctx, b); err != nil {
+			return removed, err
+		}
+		removed = append(removed, b.Name())
+	}
+	return removed, r.collectGarbage(ctx)
+}
+
+// Delete removes one backup of any cluster, even if its manifest is unreadable, and returns its
+// full name.
+func (r *Repository) Delete(ctx context.Context, name string) (string, error) {
+	names, err := listNames(ctx, r.objects, manifestSuffix)
+	if err == nil {
+		name, err = resolveName(names, name)
+	}
+	if err != nil {
+		return "", err
+	}
+	b, err := readManifest(ctx, r.objects, name)
+	if err != nil {
+		r.logger.Warn("Blocks that only this backup used will stay, because its manifest is unreadable", "err", err)
+		b = &Backup{name: name}
+	}
+	if err := r.discard(ctx, b); err != nil {
+		return "", err
+	}
+	return name, r.collectGarbage(ctx)
+}
+
+// discard removes a manifest. It records the blocks first, so that an interrupted prune can resume.
+func (r *Repository) discard(ctx context.Context, b *Backup) error {
+	if err := r.writeBlockList(ctx, b.Name()+garbageSuffix, b.blockIDs()); err != nil {
+		return err
+	}
+	return r.deleteObject(ctx, b.Name()+manifestSuffix)
+}
+
+// collectGarbage removes the discarded blocks that no backup of any cluster needs.
+func (r *Repository) collectGarbage(ctx context.Context) error {
+	own, err := r.acquire(ctx, newName(time.Now())+pruningSuffix)
+	if err != nil {
+		return err
+	}
+	defer own.release(ctx, false)
+
+	running, lists, err := r.pending(ctx, own)
+	if err != nil || len(lists) == 0 {
+		return err
+	}
+	needed, err := r.readBlockLists(ctx, running)
+	if err != nil {
+		return err
+	}
+	l, err := r.List(ctx)
+	if err != nil {
+		return err
+	}
+	for _, err := range l.Unreadable {
+		r.logger.Warn("Not removing any blocks, because a backup with an unreadable manifest may need them; "+
+			"repair the manifest or remove it with \"deucalion backup delete\"", "err", err)
+	}
+	if len(l.Unreadable) > 0 {
+		return nil
+	}
+	for _, b := range l.Backups {
+		for _, x := range b.Blocks {
+			needed[x.ULID] = true
+		}
+		// Another process may be between the two steps of discard.
+		lists = slices.DeleteFunc(lists, func(object string) bool { return object == b.Name()+garbageSuffix })
+	}
+	garbage := map[ulid.ULID]bool{}
+	for _, object := range lists {
+		blocks, err := r.readBlockList(ctx, object)
+		if err != nil {
+			r.logger.Warn("Ignoring an unreadable list of discarded blocks; these blocks will stay", "err", err)
+		}
+		for _, id := range blocks {
+			garbage[id] = !needed[id]
+		}
+	}
+	if err := bucket.Remove(ctx, r.objects, func(id ulid.ULID) bool { return garbage[id] && own.held() }); err != nil {
+		return fmt.Errorf("remove unused blocks: %w", err)
+	}
+	if !own.held() {
+		return errors.New("the lease expired while unused blocks were being removed; the next prune will continue")
+	}
+	for _, object := range lists {
+		err = errors.Join(err, r.deleteObject(ctx, object))
+	}
+	return err
+}
+
+// pending returns the leases of running backups, and the objects that list discarded blocks, which
+// include the leases of killed processes.
+func (r *Repository) pending(ctx context.Context, own *lease) (running, discarded []string, err error) {
+	running, killedBackups, err := own.others(ctx, runningSuffix)
+	if err != nil {
+		return nil, nil, err
+	}
+	_, killedPrunes, err := own.others(ctx, pruningSuffix)
+	if err != nil {
+		return nil, nil, err
+	}
+	names, err := listNames(ctx, r.objects, garbageSuffix)
+	for _, name := range names {
+		discarded = append(discarded, name+garbageSuffix)
+	}
+	return running, slices.Concat(discarded, killedBackups, killedPrunes), err
+}
+
+func (r *Repository) readBlockLists(ctx context.Context, objects []string) (map[ulid.ULID]bool, error) {
+	all := map[ulid.ULID]bool{}
+	for _, object := range objects {
+		blocks, err := r.readBlockList(ctx, object)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range blocks {
+			all[id] = true
+		}
+	}
+	return all, nil
+}

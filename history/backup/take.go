@@ -1,0 +1,221 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	v1 "github.com/prometheus/client_golang/api/prometheus/v1"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/storage/blocks"
+)
+
+const partitionsPath = "api/v1/admin/tsdb/partitions"
+
+// Take backs up the cluster that node belongs to. Blocks that the repository already has are read
+// back, and uploaded again if they are missing or corrupt.
+func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err error) {
+	t := &taker{Repository: r, node: node, backup: &Backup{Version: version, Time: time.Now().UTC()}}
+	t.backup.name = newName(t.backup.Time)
+	partitions, reusable, err := t.plan(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if t.lease, err = r.acquire(ctx, t.backup.name+runningSuffix); err != nil {
+		return nil, err
+	}
+	defer func() { t.lease.release(ctx, err != nil) }()
+	if err := t.lease.protect(ctx, reusable.blockIDs()...); err != nil {
+		return nil, err
+	}
+	for _, p := range partitions {
+		if err := t.add(ctx, p, reusable); err != nil {
+			return nil, fmt.Errorf("samples from %s: %w", at(p.Start), err)
+		}
+	}
+	if err := t.addExemplarsAndMetadata(ctx); err != nil {
+		return nil, err
+	}
+	if err := t.commit(ctx); err != nil {
+		return nil, err
+	}
+	return t.backup, nil
+}
+
+// taker holds the state of a running backup.
+type taker struct {
+	*Repository
+	node   *url.URL
+	backup *Backup
+	lease  *lease
+}
+
+// plan returns the cluster's partitions, and the base backup that their Changed flags refer to.
+// The base is empty if there is no suitable backup.
+func (t *taker) plan(ctx context.Context) (_ []client.Partition, base *Backup, err error) {
+	l, err := t.List(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, err := range l.Unreadable {
+		t.logger.Warn("Ignoring a backup with an unreadable manifest", "err", err)
+	}
+	partitions, err := t.readPartitions(ctx, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, b := range slices.Backward(l.Backups) {
+		if !t.canBuildOn(b) {
+			continue
+		}
+		if partitions, err = t.readPartitions(ctx, b.Index); err != nil || t.canBuildOn(b) {
+			return partitions, b, err
+		}
+		break
+	}
+	return partitions, &Backup{}, nil
+}
+
+// canBuildOn reports whether base.Index is a position in the cluster's present log. If the manifest
+// has no terms to prove that, all partitions are exported, but existing blocks are still reused.
+func (t *taker) canBuildOn(base *Backup) bool {
+	return t.backup.ClusterID == base.ClusterID && t.backup.follows(base) && (len(base.Terms) > 0 || len(t.backup.Terms) == 0)
+}
+
+// readPartitions also records the cluster's identity and log position in the backup.
+func (t *taker) readPartitions(ctx context.Context, since uint64) ([]client.Partition, error) {
+	h, err := client.Get[client.History](ctx, t.node, partitionsPath, url.Values{"since": {strconv.FormatUint(since, 10)}})
+	if err != nil {
+		return nil, err
+	}
+	t.backup.ClusterID, t.backup.Index, t.backup.Terms, t.backup.Labels = h.ClusterID, h.Index, h.Terms, h.Labels
+	return h.Partitions, nil
+}
+
+// add adds the block of one partition to the backup, unless the partition has no samples.
+func (t *taker) add(ctx context.Context, p client.Partition, base *Backup) error {
+	if i := slices.IndexFunc(base.Blocks, func(x Block) bool { return x.MinTime == p.Start }); i >= 0 && !p.Changed {
+		err := t.checkBlock(ctx, base.Blocks[i])
+		if err == nil {
+			t.backup.Blocks = append(t.backup.Blocks, base.Blocks[i])
+		}
+		if !errors.Is(err, bucket.ErrCorrupt) {
+			return err
+		}
+		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", at(p.Start), "err", err)
+	}
+	work, err := os.MkdirTemp(t.tempDir, "deucalion-backup-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(work)
+	dir := filepath.Join(work, "block")
+	found, err := client.Fetch(ctx, t.node, p, t.backup.Index, dir)
+	if err != nil || !found {
+		return err
+	}
+	return t.store(ctx, dir, p)
+}
+
+// store uploads the exported block in dir.
+func (t *taker) store(ctx context.Context, dir string, p client.Partition) error {
+	m, err := blocks.ReadMeta(dir)
+	if err != nil {
+		return err
+	}
+	// The checksums start here, so they would not reveal an export that was damaged on its way.
+	got, err := digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.Start, Maxt: p.End - 1})
+	if err != nil {
+		return fmt.Errorf("read exported block: %w", err)
+	}
+	if got.Samples != m.Stats.NumSamples {
+		return fmt.Errorf("exported block has %d samples instead of %d", got.Samples, m.Stats.NumSamples)
+	}
+	x := Block{MinTime: p.Start, MaxTime: p.End}
+	if x.ULID, err = bucket.Name(dir, p.End); err != nil {
+		return err
+	}
+	if err := t.lease.protect(ctx, x.ULID); err != nil {
+		return err
+	}
+	present, err := t.prepareUpload(ctx, x)
+	if err != nil {
+		return err
+	}
+	put, err := bucket.Upload(ctx, t.objects, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: t.backup.Labels}}, p.End)
+	if err != nil {
+		return err
+	}
+	x.Bytes = put.Bytes()
+	if !present {
+		t.logger.Info("Stored a block", "block", x.ULID, "from", at(p.Start), "bytes", x.Bytes)
+	}
+	t.backup.Blocks = append(t.backup.Blocks, x)
+	return nil
+}
+
+// prepareUpload reports whether the repository already has all objects of a block. It removes a
+// wrong meta.json, because bucket.Upload repairs only the index and chunks in every case.
+func (t *taker) prepareUpload(ctx context.Context, x Block) (present bool, err error) {
+	meta := x.ULID.String() + "/meta.json"
+	if exists, err := t.objects.Exists(ctx, meta); err != nil || !exists {
+		return false, err
+	}
+	if err = t.checkPresent(ctx, x); !errors.Is(err, bucket.ErrCorrupt) {
+		return err == nil, err
+	}
+	t.logger.Warn("Repairing a corrupt block", "err", err)
+	return false, t.deleteObject(ctx, meta)
+}
+
+func (t *taker) addExemplarsAndMetadata(ctx context.Context) error {
+	exemplars, err := client.Get[[]Exemplars](ctx, t.node, "api/v1/query_exemplars", url.Values{
+		"query": {`{__name__=~".+"}`}, "start": {"0"}, "end": {strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)},
+	})
+	if err != nil {
+		return fmt.Errorf("read exemplars: %w", err)
+	}
+	metadata, err := client.Get[map[string][]v1.Metadata](ctx, t.node, "api/v1/metadata", nil)
+	if err != nil {
+		return fmt.Errorf("read metadata: %w", err)
+	}
+	t.backup.Exemplars, t.backup.Metadata = *exemplars, *metadata
+	return nil
+}
+
+// commit writes the manifest and confirms that the backup is complete. Lifecycle rules and older
+// releases ignore the lease, so they may have removed a block since it was checked.
+func (t *taker) commit(ctx context.Context) error {
+	if !t.lease.held() {
+		// A prune that has seen the lease expire may still be deleting.
+		if err := t.lease.protect(ctx); err != nil {
+			return err
+		}
+	}
+	if err := t.writeManifest(ctx, t.backup); err != nil {
+		return fmt.Errorf("write manifest: %w", err)
+	}
+	_, err := readManifest(ctx, t.objects, t.backup.name)
+	for _, x := range t.backup.Blocks {
+		if err == nil {
+			err = t.checkPresent(ctx, x)
+		}
+	}
+	if err != nil {
+		err = fmt.Errorf("final check failed, run the backup again: %w", err)
+		return errors.Join(err, t.deleteObject(ctx, t.backup.name+manifestSuffix))
+	}
+	return nil
+}

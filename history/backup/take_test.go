@@ -1,0 +1,123 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/history/bucket"
+)
+
+func TestBackupRepairsBlocks(t *testing.T) {
+	for name, c := range map[string]struct {
+		file string
+		edit func(string) string // nil removes the object
+	}{
+		"lost meta":       {"meta.json", nil},
+		"lost index":      {"index", nil},
+		"lost chunks":     {"chunks/000001", nil},
+		"truncated meta":  {"meta.json", truncate},
+		"truncated index": {"index", truncate},
+		"empty chunks":    {"chunks/000001", func(string) string { return "" }},
+		"flipped index":   {"index", flipBit},
+		"flipped chunks":  {"chunks/000001", flipBit},
+		"wrong time":      {"meta.json", func(s string) string { return strings.Replace(s, `"minTime": 0`, `"minTime": 5`, 1) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, cluster := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0", "m1")
+			first := cluster.backUp(b)
+			for _, changed := range []bool{false, true} {
+				if object := blockObject(first, 0, c.file); c.edit == nil {
+					require.NoError(t, b.Delete(t.Context(), object))
+				} else {
+					edit(t, b, object, c.edit)
+				}
+				require.ErrorIs(t, verifyBackup(t, b, first), bucket.ErrCorrupt)
+				if changed {
+					cluster.set(0, "m0")
+				}
+				cluster.exports = 0
+				require.NoError(t, verifyBackup(t, b, cluster.backUp(b)))
+				require.NoError(t, verifyBackup(t, b, first))
+				require.Equal(t, 1, cluster.exports, "the intact block is not exported again")
+			}
+		})
+	}
+}
+
+func TestBackupFailsIfABlockVanishesMeanwhile(t *testing.T) {
+	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
+	first := c.backUp(b)
+	c.set(1, "m1")
+	c.beforeExport = func(int) { _ = b.Delete(t.Context(), blockObject(first, 0, "index")) }
+	_, err := Take(t.Context(), b, c.url, quiet)
+	require.ErrorIs(t, err, bucket.ErrCorrupt)
+	l, err := NewRepository(b, "", quiet).List(t.Context())
+	require.NoError(t, err)
+	require.Len(t, l.Backups, 1, "the failed backup must not become the newest")
+
+	c.beforeExport = nil
+	c.set(1, "other")
+	c.backUpAndPrune(b, 1)
+	require.Equal(t, 3, topLevel(t, b), "one manifest and two blocks; the failed backup's block is gone")
+}
+
+// After a disk rollback the log reuses indexes, so "unchanged since index N" proves nothing.
+func TestBackupAfterRollback(t *testing.T) {
+	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "lost")
+	before := c.backUp(b)
+	c.Index, c.Terms = 1, append(c.Terms, snapshot.Term{Index: 2, Term: 2})
+	c.set(0, "new")
+	after := c.backUpAndPrune(b, 1)
+	require.Equal(t, before.Index, after.Index)
+	require.NotEqual(t, before.Blocks, after.Blocks)
+	require.NoError(t, verifyBackup(t, b, before), "it has the only copy of the lost samples")
+}
+
+// Earlier releases wrote plain timestamps as names, and neither terms nor checksums.
+func TestBackupOfEarlierRelease(t *testing.T) {
+	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0", "m1")
+	old := c.backUp(b)
+	require.NoError(t, b.Delete(t.Context(), manifestObject(old)))
+	old.name, old.Terms, old.Time = "", nil, ulid.Time(1e12)
+	text, err := json.Marshal(old)
+	require.NoError(t, err)
+	put(t, b, "backup/20010909T014640Z.json", string(text))
+	for i := range old.Blocks {
+		edit(t, b, blockObject(old, i, "meta.json"), func(s string) string { return strings.ReplaceAll(s, `"hash"`, `"ignored"`) })
+	}
+	require.NoError(t, verifyBackup(t, b, old))
+
+	edit(t, b, blockObject(old, 0, "chunks/000001"), flipBit)
+	require.ErrorIs(t, verifyBackup(t, b, old), bucket.ErrCorrupt)
+	require.Equal(t, old.Blocks, c.backUp(b).Blocks)
+	require.NoError(t, verifyBackup(t, b, old))
+
+	c.backUpAndPrune(b, 1)
+	require.Equal(t, 3, topLevel(t, b))
+}
+
+func TestManifestCorruption(t *testing.T) {
+	for name, f := range map[string]func(string) string{
+		"truncated":     truncate,
+		"empty object":  func(string) string { return "{}" },
+		"changed digit": func(s string) string { return strings.Replace(s, `"min_time":0`, `"min_time":1`, 1) },
+		"newer format":  func(s string) string { return strings.Replace(s, `"version":1`, `"version":2`, 1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
+			first := c.backUp(b)
+			edit(t, b, manifestObject(first), f)
+			require.ErrorContains(t, verifyBackup(t, b, first), "read manifest of backup "+first.Name())
+			require.NoError(t, verifyBackup(t, b, c.backUp(b)))
+		})
+	}
+}

@@ -1,0 +1,106 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/prometheus/prometheus/tsdb"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+// Verify downloads every block of a backup, compares it with its checksum and decodes its samples.
+// The error names all blocks that are missing or corrupt.
+func (r *Repository) Verify(ctx context.Context, b *Backup, progress func(total int64) client.Progress) error {
+	advance := progress(b.Bytes())
+	var corrupt []error
+	for _, x := range b.Blocks {
+		err := r.withBlock(ctx, x, func(dir string) error {
+			_, err := digestOf(ctx, []string{dir}, entry.TimeRange{Mint: x.MinTime, Maxt: x.MaxTime - 1})
+			return err
+		})
+		if errors.Is(err, bucket.ErrCorrupt) {
+			corrupt = append(corrupt, err)
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", b, err)
+		}
+		advance(x.Bytes)
+	}
+	if len(corrupt) > 0 {
+		return fmt.Errorf("%s: %d of %d blocks are missing or corrupt; a new backup repairs those whose samples the cluster still has:\n%w",
+			b, len(corrupt), len(b.Blocks), errors.Join(corrupt...))
+	}
+	return nil
+}
+
+// checkBlock reads a block the way a restore does.
+func (r *Repository) checkBlock(ctx context.Context, x Block) error {
+	return r.withBlock(ctx, x, func(string) error { return nil })
+}
+
+// withBlock calls f with a temporary, verified copy of a block.
+func (r *Repository) withBlock(ctx context.Context, x Block, f func(dir string) error) (err error) {
+	work, err := os.MkdirTemp(r.tempDir, "deucalion-verify-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
+	dir := filepath.Join(work, "block")
+	if err = r.download(ctx, x, dir); err == nil {
+		err = f(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("block %s (%s to %s): %w", x.ULID, at(x.MinTime), at(x.MaxTime), err)
+	}
+	return nil
+}
+
+// download copies a block to dir and verifies it. It relies on the hash in the ULID, because older
+// blocks have no checksums in their meta.json. The error wraps bucket.ErrCorrupt only if the stored
+// block is at fault, and not the transfer.
+func (r *Repository) download(ctx context.Context, x Block, dir string) error {
+	if err := r.checkPresent(ctx, x); err != nil {
+		return err
+	}
+	if err := bucket.Download(ctx, r.objects, x.ULID, dir); err != nil {
+		return err
+	}
+	id, err := bucket.Name(dir, x.MaxTime)
+	if err != nil {
+		return err
+	}
+	if id != x.ULID {
+		return fmt.Errorf("%w: index or chunks do not match their checksum", bucket.ErrCorrupt)
+	}
+	// Backups have no tombstones, and the hash does not cover them.
+	if err := os.RemoveAll(filepath.Join(dir, "tombstones")); err != nil {
+		return err
+	}
+	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	if err != nil {
+		return err
+	}
+	return b.Close()
+}
+
+// checkPresent checks a block's meta.json and the sizes of its objects, without reading them.
+func (r *Repository) checkPresent(ctx context.Context, x Block) error {
+	m, err := bucket.ReadMeta(ctx, r.objects, x.ULID)
+	switch {
+	case err != nil:
+		return err
+	case m == nil:
+		return fmt.Errorf("%w: %s/meta.json is missing or unreadable", bucket.ErrCorrupt, x.ULID)
+	case m.Version != 1 || m.MinTime != x.MinTime || m.MaxTime != x.MaxTime || m.Thanos.Downsample.Resolution != 0:
+		return fmt.Errorf("%w: %s/meta.json does not match the manifest", bucket.ErrCorrupt, x.ULID)
+	}
+	return bucket.Check(ctx, r.objects, m)
+}
