@@ -13,14 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
-const (
-	// fieldDifferences is the status field that lists the settings in which a node differs.
-	fieldDifferences = "settings_differences"
-
-	// differencesEvery is longer than the leader needs to replicate a new majority value, so that
-	// agreement.Log does not see a change in progress twice.
-	differencesEvery = 2 * settingsEvery
-)
+// fieldDifferences is the status field that lists the settings in which a node differs.
+const fieldDifferences = "settings_differences"
 
 // SettingsWarnings returns one sentence for each setting in which a member's configuration differs
 // from the cluster-wide value. The members are those that Node.Nodes returns.
@@ -62,7 +56,7 @@ func (c *core) differencesStatus() any {
 // those of the other members.
 func (c *core) watchSettings(ctx context.Context) {
 	log := agreement.NewLog(c.logger)
-	for tick := time.Tick(differencesEvery); ; {
+	for tick := time.Tick(settingsEvery); ; {
 		select {
 		case <-ctx.Done():
 			return

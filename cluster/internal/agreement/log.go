@@ -9,6 +9,10 @@ import (
 	"slices"
 )
 
+// stableObservations is how often in a row differences must be observed before they are logged,
+// because every node differs for a moment while a change is being replicated.
+const stableObservations = 3
+
 // Log logs each difference once, and once more when it is resolved. It is not safe for concurrent
 // use.
 type Log struct {
@@ -18,6 +22,7 @@ type Log struct {
 
 type logState struct {
 	seen   []Difference // at the previous observation
+	count  int          // of consecutive observations equal to seen
 	logged []Difference
 }
 
@@ -26,11 +31,13 @@ func NewLog(logger *slog.Logger) *Log {
 	return &Log{logger: logger, nodes: make(map[string]logState)}
 }
 
-// Observe records a node's current differences. They are logged when they are observed twice in a
-// row, because every node differs for a moment while a change is being replicated.
+// Observe records a node's current differences, and logs them once they are stable.
 func (l *Log) Observe(node string, now []Difference) {
 	state := l.nodes[node]
-	if slices.Equal(now, state.seen) {
+	if !slices.Equal(now, state.seen) {
+		state.seen, state.count = now, 0
+	}
+	if state.count++; state.count == stableObservations {
 		for _, d := range now {
 			if !slices.Contains(state.logged, d) {
 				l.logger.Warn("A node's setting differs from the cluster-wide value and has no effect. Configure all nodes alike, then reload or restart them",
@@ -42,7 +49,6 @@ func (l *Log) Observe(node string, now []Difference) {
 		}
 		state.logged = now
 	}
-	state.seen = now
 	l.nodes[node] = state
 }
 
