@@ -268,7 +268,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The blocks of {{ $labels.instance }} take {{ $value | humanizePercentage }} of its retention size.'
-      description: 'Old samples are dropped only when a majority of the nodes is above the limit. This one holds the same samples in more room, mostly because it could not merge its blocks (deucalion_storage_merge_failures_total, deucalion_storage_disk_low), or has a lower limit than the others.'
+      description: 'Old samples are dropped only when a majority of the nodes is above the limit. This one holds the same samples in more room, mostly because it could not merge its blocks (deucalion_storage_merge_failures_total, deucalion_storage_disk_low), or has a lower limit than the others. If all nodes are above it, the oldest samples wait for their upload: see DeucalionHistoryDropPending.'
   - alert: DeucalionFlushFailing
     expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
     labels:
@@ -319,14 +319,31 @@ groups:
 
 - name: deucalion-history
   rules:
+  # Every node exports the stall, also while the leader has no bucket and attempts no upload. Samples
+  # that are still inside the out-of-order window are not due, so a long window is no stall.
   - alert: DeucalionHistoryNotShipped
-    expr: (time() - deucalion_ship_until_timestamp_seconds > 30 * 3600 and deucalion_ship_until_timestamp_seconds > 0) or increase(deucalion_ship_failures_total[1h]) > 10 or increase(deucalion_ship_lost_seconds_total[1h]) > 0
+    expr: deucalion_retention_upload_stall_seconds > 15 * 60 or increase(deucalion_ship_failures_total[1h]) > 10
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: 'History of {{ $labels.instance }} does not get into the object storage.'
-      description: 'Retention waits for it for up to twice its time, and the disks fill up meanwhile; then history is dropped that is nowhere else. The page Storage and the log of the leader say why: no access, a wrong configuration, external_labels that are missing, a block that is missing. With an out_of_order_time_window of more than a day it always takes that long; then raise the limit of this alert.'
+      summary: 'Uploads of {{ $labels.instance }} to object storage are stalled or failing.'
+      description: 'Retention keeps the samples that are not uploaded, so the disks fill up; DeucalionHistoryDropPending fires before it gives up. The Storage page and the log of the leader name the cause: no access to the bucket, a leader without --objstore.config-file, missing external_labels, or a missing block.'
+  - alert: DeucalionHistoryDropPending
+    expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
+    for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
+      description: 'Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. The retention size must also hold the out-of-order window.'
+  - alert: DeucalionHistoryLost
+    expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} dropped about {{ $value | humanizeDuration }} of samples that were never uploaded to object storage.'
+      description: 'The log of {{ $labels.instance }} names the time range and the limit that forced the drop. Only a backup can restore the samples. The loss continues until uploads work again or the retention is raised.'
   - alert: DeucalionHistoryUnreadable
     expr: increase(deucalion_history_fetch_failures_total[5m]) > 0
     for: 10m

@@ -437,6 +437,52 @@ tests:
     - {labels: '{alertname="DeucalionHistoryForeignChanges",instance="a"}', value: 1}
     - {labels: '{alertname="DeucalionHistoryCacheFailing",instance="b"}', value: 1}
 
+- name: stalled uploads alert before and after the retention time forces a drop
+  interval: 5m
+  input_series:
+  # The leader has no bucket, so there are no deucalion_ship_failures_total.
+  - series: deucalion_retention_upload_stall_seconds{job="d",instance="a"}
+    values: 0+300x300
+  - series: deucalion_retention_upload_stall_limit_seconds{job="d",instance="a"}
+    values: 86400x300
+  - series: deucalion_ship_lost_seconds_total{job="d",instance="a"}
+    values: 0x288 7200x11
+  promql_expr_test:
+  - expr: ALERTS{alertstate="firing"}
+    eval_time: 25m
+    exp_samples: []
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 40m
+    exp_samples:
+    - {labels: '{alertname="DeucalionHistoryNotShipped"}', value: 1}
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 13h
+    exp_samples:
+    - {labels: '{alertname="DeucalionHistoryNotShipped"}', value: 1}
+    - {labels: '{alertname="DeucalionHistoryDropPending"}', value: 1}
+  - expr: count by (alertname) (ALERTS{alertstate="firing",alertname="DeucalionHistoryLost"})
+    eval_time: 24h10m
+    exp_samples:
+    - {labels: '{alertname="DeucalionHistoryLost"}', value: 1}
+
+- name: a retention size that waits for uploads alerts, an ordinary upload does not
+  interval: 1m
+  input_series:
+  - series: deucalion_retention_size_waiting_for_upload{job="size",instance="a"}
+    values: 1x60
+  - series: deucalion_retention_size_waiting_for_upload{job="slow",instance="a"}
+    values: 0x60
+  # An upload that takes ten minutes.
+  - series: deucalion_retention_upload_stall_seconds{job="slow",instance="a"}
+    values: 0+60x10 0x50
+  - series: deucalion_retention_upload_stall_limit_seconds{job="slow",instance="a"}
+    values: 86400x10 Inf Inf Inf Inf Inf
+  promql_expr_test:
+  - expr: count by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1h]))
+    eval_time: 50m
+    exp_samples:
+    - {labels: '{alertname="DeucalionHistoryDropPending",job="size"}', value: 1}
+
 - name: configurations and remote stores
   interval: 1m
   input_series:

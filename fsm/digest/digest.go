@@ -45,6 +45,10 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 	if ls := c.Settings.ExternalLabels; !ls.IsEmpty() { // else the hash is that of versions which do not know them
 		h.labels(ls)
 	}
+	if c.Settings.Bucket { // false below entry.LevelOwnership, so older releases get the same hash
+		h.str("bucket")
+		h.i64(int64(c.Settings.BucketRetention))
+	}
 	h.u64(uint64(len(c.Requests)))
 	for _, id := range c.Requests {
 		h.str(id)
