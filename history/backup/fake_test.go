@@ -49,8 +49,9 @@ type fakeCluster struct {
 	client.History
 	partitions []fakePartition
 	exports    int
-	retention  string
 	imported   []string // block directories
+
+	retention, majorityRetention string
 
 	beforeExport func(partition int)
 	editDigest   func(*report.Report)
@@ -108,6 +109,10 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		data = []any{}
 	case "runtimeinfo":
 		data = map[string]string{"storageRetention": c.retention}
+	case "cluster":
+		if c.majorityRetention != "" {
+			data = json.RawMessage(`{"nodes":[{"settings_differences":[{"setting":"storage.tsdb.retention.time","in_effect":"` + c.majorityRetention + `"}]}]}`)
+		}
 	case "import":
 		c.unpack(r.Body)
 		data = imports.Report{}

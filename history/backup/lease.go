@@ -14,10 +14,10 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// Leases keep a prune from removing blocks that a running backup needs, without conditional writes:
+// Leases keep a prune from removing the blocks of a running backup, without conditional writes:
 //
-//   - A backup adds a block to its lease, waits until no prune holds a lease, and then uses the block.
-//   - A prune takes its lease, reads the leases of backups, reads the manifests, and then deletes.
+//   - A backup adds a block to its lease, waits until no prune holds a lease, and then uses it.
+//   - A prune takes its lease, reads the leases of backups, then the manifests, and then deletes.
 //
 // Each side writes before it reads, so at least one sees the other. A backup writes its manifest
 // before it releases its lease, so the prune finds each block in one of the two.

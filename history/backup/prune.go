@@ -31,7 +31,14 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 	if err != nil {
 		return nil, err
 	}
-	older := slices.DeleteFunc(l.Backups, func(b *Backup) bool { return b.Name() == newest.Name() || !newest.follows(b) })
+	// A concurrent run may have written its manifest and still be checking it.
+	running, err := listNames(ctx, r.objects, runningSuffix)
+	if err != nil {
+		return nil, err
+	}
+	older := slices.DeleteFunc(l.Backups, func(b *Backup) bool {
+		return b.Name() == newest.Name() || !newest.follows(b) || slices.Contains(running, b.Name())
+	})
 	// The ID of a recovered cluster sorts after the IDs that it replaces.
 	slices.SortStableFunc(older, func(a, b *Backup) int {
 		return cmp.Or(cmp.Compare(a.ClusterID, b.ClusterID), cmp.Compare(a.Index, b.Index))
@@ -90,7 +97,7 @@ func (r *Repository) collectGarbage(ctx context.Context) error {
 	if err != nil || len(lists) == 0 {
 		return err
 	}
-	needed, err := r.readBlockLists(ctx, running)
+	leased, err := r.readBlockLists(ctx, running)
 	if err != nil {
 		return err
 	}
@@ -105,6 +112,7 @@ func (r *Repository) collectGarbage(ctx context.Context) error {
 	if len(l.Unreadable) > 0 {
 		return nil
 	}
+	needed := map[ulid.ULID]bool{}
 	for _, b := range l.Backups {
 		for _, x := range b.Blocks {
 			needed[x.ULID] = true
@@ -112,14 +120,25 @@ func (r *Repository) collectGarbage(ctx context.Context) error {
 		// Another process may be between the two steps of discard.
 		lists = slices.DeleteFunc(lists, func(object string) bool { return object == b.Name()+garbageSuffix })
 	}
+	return r.sweep(ctx, own, lists, needed, leased)
+}
+
+// sweep removes the listed blocks that are neither needed by a manifest nor leased, and then the
+// lists that are finished.
+func (r *Repository) sweep(ctx context.Context, own *lease, lists []string, needed, leased map[ulid.ULID]bool) (err error) {
 	garbage := map[ulid.ULID]bool{}
+	var finished []string
 	for _, object := range lists {
 		blocks, err := r.readBlockList(ctx, object)
 		if err != nil {
-			r.logger.Warn("Ignoring an unreadable list of discarded blocks; these blocks will stay", "err", err)
+			r.logger.Warn("Dropping an unreadable list of discarded blocks; these blocks will stay", "err", err)
 		}
 		for _, id := range blocks {
-			garbage[id] = !needed[id]
+			garbage[id] = !needed[id] && !leased[id]
+		}
+		// A running backup may end up not using a leased block, so the next prune must look again.
+		if !slices.ContainsFunc(blocks, func(id ulid.ULID) bool { return leased[id] && !needed[id] }) {
+			finished = append(finished, object)
 		}
 	}
 	if err := bucket.Remove(ctx, r.objects, func(id ulid.ULID) bool { return garbage[id] && own.held() }); err != nil {
@@ -128,7 +147,7 @@ func (r *Repository) collectGarbage(ctx context.Context) error {
 	if !own.held() {
 		return errors.New("the lease expired while unused blocks were being removed; the next prune will continue")
 	}
-	for _, object := range lists {
+	for _, object := range finished {
 		err = errors.Join(err, r.deleteObject(ctx, object))
 	}
 	return err

@@ -149,6 +149,22 @@ func TestLeases(t *testing.T) {
 		})
 	})
 
+	t.Run("a leased block that is not used is removed later", func(t *testing.T) {
+		b := objstore.NewInMemBucket()
+		r := NewRepository(b, "", quiet)
+		put(t, b, block, "x")
+		l, err := r.acquire(t.Context(), "x"+runningSuffix)
+		require.NoError(t, err)
+		require.NoError(t, l.protect(t.Context(), id))
+		require.NoError(t, r.discard(t.Context(), &Backup{name: "base", Blocks: []Block{{ULID: id}}}))
+		require.NoError(t, r.collectGarbage(t.Context()))
+		require.Contains(t, b.Objects(), block)
+
+		l.release(t.Context(), false)
+		require.NoError(t, r.collectGarbage(t.Context()))
+		require.Empty(t, b.Objects())
+	})
+
 	t.Run("a backup waits for a prune", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := NewRepository(objstore.NewInMemBucket(), "", quiet)

@@ -136,6 +136,16 @@ func (r *restorer) prepare(ctx context.Context) ([]part, error) {
 	return parts, nil
 }
 
+// clusterStatus is the part of /api/v1/cluster that a restore needs.
+type clusterStatus struct {
+	Nodes []struct {
+		Differences []struct {
+			Setting  string `json:"setting"`
+			InEffect string `json:"in_effect"`
+		} `json:"settings_differences"`
+	} `json:"nodes"`
+}
+
 // retention returns the retention time of the target cluster, or 0 if it has none.
 func (r *restorer) retention(ctx context.Context) (time.Duration, error) {
 	info, err := client.Get[struct {
@@ -144,9 +154,21 @@ func (r *restorer) retention(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+	// That is one node's configuration. If any node differs, the status has the majority's value.
+	status, err := client.Get[clusterStatus](ctx, r.To, "api/v1/cluster", nil)
+	if err != nil {
+		return 0, err
+	}
+	for _, n := range status.Nodes {
+		for _, d := range n.Differences {
+			if d.Setting == "storage.tsdb.retention.time" {
+				info.Retention = d.InEffect
+			}
+		}
+	}
 	var first string
 	_, _ = fmt.Sscan(info.Retention, &first) // "15d or 10GiB"
-	age, _ := model.ParseDuration(first)     // fails if there is only a size
+	age, _ := model.ParseDuration(first)     // fails if there is no time limit
 	return time.Duration(age), nil
 }
 

@@ -166,6 +166,13 @@ func TestRestoreCompares(t *testing.T) {
 		require.ErrorContains(t, target.restore(b, Restore{}), "older than the retention")
 	})
 
+	t.Run("one node has a wrong retention", func(t *testing.T) {
+		target := newCluster(t, "new", "eu")
+		target.retention, target.majorityRetention = "12m", "200y"
+		require.NoError(t, target.restore(b, Restore{}))
+		require.Equal(t, "m0 m1", target.restored())
+	})
+
 	t.Run("expired samples are not compared", func(t *testing.T) {
 		target := newCluster(t, "new", "eu")
 		target.retention = time.Since(time.UnixMilli(plan.Partition * 3 / 2)).Truncate(time.Second).String()

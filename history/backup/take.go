@@ -150,34 +150,35 @@ func (t *taker) store(ctx context.Context, dir string, p client.Partition) error
 	if err := t.lease.protect(ctx, x.ULID); err != nil {
 		return err
 	}
-	present, err := t.prepareUpload(ctx, x)
+	stored, err := t.reuse(ctx, x)
 	if err != nil {
 		return err
 	}
-	put, err := bucket.Upload(ctx, t.objects, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: t.backup.Labels}}, p.End)
-	if err != nil {
-		return err
+	if stored == nil {
+		stored, err = bucket.Upload(ctx, t.objects, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: t.backup.Labels}}, p.End)
+		// The read-back also fails if a concurrent backup has written its meta.json for this block.
+		if err != nil && (!errors.Is(err, bucket.ErrCorrupt) || stored == nil || t.checkBlock(ctx, x) != nil) {
+			return err
+		}
+		t.logger.Info("Stored a block", "block", x.ULID, "from", at(p.Start), "bytes", stored.Bytes())
 	}
-	x.Bytes = put.Bytes()
-	if !present {
-		t.logger.Info("Stored a block", "block", x.ULID, "from", at(p.Start), "bytes", x.Bytes)
-	}
+	x.Bytes = stored.Bytes()
 	t.backup.Blocks = append(t.backup.Blocks, x)
 	return nil
 }
 
-// prepareUpload reports whether the repository already has all objects of a block. It removes a
-// wrong meta.json, because bucket.Upload repairs only the index and chunks in every case.
-func (t *taker) prepareUpload(ctx context.Context, x Block) (present bool, err error) {
-	meta := x.ULID.String() + "/meta.json"
-	if exists, err := t.objects.Exists(ctx, meta); err != nil || !exists {
-		return false, err
+// reuse returns the meta.json of a block if the repository has an intact copy, and otherwise nil.
+// It removes the meta.json of a corrupt copy, because bucket.Upload might keep a wrong one.
+func (t *taker) reuse(ctx context.Context, x Block) (*bucket.Meta, error) {
+	m, err := bucket.ReadMeta(ctx, t.objects, x.ULID)
+	if m == nil {
+		return nil, err
 	}
-	if err = t.checkPresent(ctx, x); !errors.Is(err, bucket.ErrCorrupt) {
-		return err == nil, err
+	if err = t.checkBlock(ctx, x); !errors.Is(err, bucket.ErrCorrupt) {
+		return m, err
 	}
 	t.logger.Warn("Repairing a corrupt block", "err", err)
-	return false, t.deleteObject(ctx, meta)
+	return nil, t.deleteObject(ctx, x.ULID.String()+"/meta.json")
 }
 
 func (t *taker) addExemplarsAndMetadata(ctx context.Context) error {

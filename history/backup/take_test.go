@@ -4,7 +4,9 @@
 package backup
 
 import (
+	"context"
 	"encoding/json"
+	"io"
 	"strings"
 	"testing"
 
@@ -68,6 +70,44 @@ func TestBackupFailsIfABlockVanishesMeanwhile(t *testing.T) {
 	c.set(1, "other")
 	c.backUpAndPrune(b, 1)
 	require.Equal(t, 3, topLevel(t, b), "one manifest and two blocks; the failed backup's block is gone")
+}
+
+// hookBucket calls a function after each upload.
+type hookBucket struct {
+	objstore.Bucket
+	uploaded func(object string)
+}
+
+func (b hookBucket) Upload(ctx context.Context, object string, r io.Reader, options ...objstore.ObjectUploadOption) error {
+	defer b.uploaded(object)
+	return b.Bucket.Upload(ctx, object, r, options...)
+}
+
+func TestConcurrentBackupsOfOneCluster(t *testing.T) {
+	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
+	made := c.backUp(hookBucket{b, func(object string) {
+		switch {
+		case strings.HasSuffix(object, "/meta.json"): // the other run uploads the same block
+			edit(t, b, object, func(s string) string { return s + "\n" })
+		case strings.HasSuffix(object, manifestSuffix): // and finishes first
+			c.backUpAndPrune(b, 1)
+		}
+	}})
+	require.NoError(t, verifyBackup(t, b, made))
+}
+
+func TestBackupFailsIfTheStorageCorruptsUploads(t *testing.T) {
+	for _, suffix := range []string{"/index", "/000001", manifestSuffix} {
+		b := objstore.NewInMemBucket()
+		_, err := Take(t.Context(), hookBucket{b, func(object string) {
+			if strings.HasSuffix(object, suffix) && !strings.HasSuffix(object, "/meta.json") {
+				edit(t, b, object, flipBit)
+			}
+		}}, newCluster(t, "a", "eu", "m0").url, quiet)
+		require.Error(t, err, suffix)
+		_, err = Verify(t.Context(), b, "", noProgress)
+		require.ErrorIs(t, err, errNoBackup)
+	}
 }
 
 // After a disk rollback the log reuses indexes, so "unchanged since index N" proves nothing.
