@@ -51,7 +51,7 @@
                 content:
                     application/x-tar: {schema: {type: string, format: binary}}
             responses:
-                "200": {description: data has what was imported.}
+                "200": {description: "data has what was imported. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks."}
                 "400": {description: A block holds what cannot be stored. Nothing was imported.}
                 "503": {description: 'No majority, or no room on a disk. Try again.'}
     /admin/tsdb/partitions:

@@ -49,7 +49,9 @@ var (
 type Report struct {
 	Index   uint64  `json:"index"` // log index at which it became visible
 	Blocks  []Block `json:"blocks"`
-	Samples uint64  `json:"samples"` // in all blocks
+	Samples uint64  `json:"samples"` // in all blocks, without the expired ones
+	// Expired is the number of samples that were left out because they are older than the retention.
+	Expired uint64 `json:"expired,omitempty"`
 	// Duplicates of them had no effect: there was a sample of that series at that time.
 	Duplicates int64 `json:"duplicates"`
 	// Warnings tell what of the blocks was left out.
@@ -126,10 +128,10 @@ func (m *Importer) Import(ctx context.Context, tarball io.Reader) (*Report, erro
 	return m.run(ctx, source{bring: func(ctx context.Context, dir string) (int, error) { return m.unpack(ctx, dir, tarball) }})
 }
 
-// ImportBlocks is Import for blocks that a server on this machine has made, in these directories on the file system of the data
-// directory. They stay as they are.
+// ImportBlocks is Import for blocks that a server on this machine has made. It follows symbolic
+// links, hard-links the files where it can and copies them otherwise. The originals do not change.
 func (m *Importer) ImportBlocks(ctx context.Context, dirs ...string) (*Report, error) {
-	return m.run(ctx, linkBlocks(dirs))
+	return m.run(ctx, m.localBlocks(dirs))
 }
 
 func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
@@ -147,7 +149,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	report, err := m.take(ctx, &x, from, before)
+	report, installs, err := m.take(ctx, &x, from, before)
 	if err == nil && len(x.Blocks) == 0 { // all is old
 		if report.Index, err = m.catchUp(ctx); err == nil {
 			_, err = m.cluster.AwaitAll(ctx, report.Index, "")
@@ -177,6 +179,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	if err == nil {
 		err = m.keepRest(ctx, x, before)
 	}
+	err = errors.Join(err, m.reportExpired(ctx, report, installs))
 	if st, err := m.fsm.ImportOutcome(ctx, x.ID); err == nil {
 		report.Duplicates = st.Refused
 	}

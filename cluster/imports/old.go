@@ -21,10 +21,9 @@ func (m *Importer) KeepOld(put func(ctx context.Context, dir string, before int6
 // oldBefore is up to when samples are old now: the members drop them soon. All that is committed is applied here then, so what was deleted
 // before the import does not concern it.
 func (m *Importer) oldBefore(ctx context.Context) (int64, error) {
-	if m.old != nil {
-		if _, err := m.catchUp(ctx); err != nil {
-			return 0, err
-		}
+	// Catch up even without a bucket: a stale cutoff may be higher than the current one.
+	if _, err := m.catchUp(ctx); err != nil {
+		return 0, err
 	}
 	return m.fsm.Cutoff() + oldMargin.Milliseconds(), nil
 }

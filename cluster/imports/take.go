@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"os"
 	"path"
@@ -44,8 +43,8 @@ type source struct {
 	trusted bool // see storage.PrepareImport
 }
 
-// take makes x.Blocks of what comes from a source, without what is old.
-func (m *Importer) take(ctx context.Context, x *entry.Import, from source, before int64) (*Report, error) {
+// take prepares the blocks of a source, and lists in x.Blocks those that reach past the cutoff.
+func (m *Importer) take(ctx context.Context, x *entry.Import, from source, before int64) (r *Report, installs []kept, err error) {
 	up := m.path(x.ID) + uploadSuffix
 	defer func() {
 		if err := os.RemoveAll(up); err != nil {
@@ -54,13 +53,13 @@ func (m *Importer) take(ctx context.Context, x *entry.Import, from source, befor
 	}()
 	n, err := from.bring(ctx, up)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := os.Mkdir(m.path(x.ID), 0o755); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	sure, never := m.cluster.Newest()
-	r := &Report{}
+	r = &Report{}
 	leaveOut := func(format string, args ...any) {
 		r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 		m.logger.Warn("A block is not imported", "id", x.ID, "reason", r.Warnings[len(r.Warnings)-1])
@@ -74,28 +73,33 @@ func (m *Importer) take(ctx context.Context, x *entry.Import, from source, befor
 		}
 		p, err := m.prepare(ctx, src, m.path(x.ID), never, from.trusted)
 		if errors.Is(err, storage.ErrImport) {
-			return nil, fmt.Errorf("%w: %w", ErrRefused, err)
+			return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if p.MaxTime-1 > sure.UnixMilli() {
-			return nil, fmt.Errorf("%w, and block %s is in the future by one of the clocks: try again, or another node", cluster.ErrClockOff, p.ULID)
+			return nil, nil, fmt.Errorf("%w, and block %s is in the future by one of the clocks: try again, or another node", cluster.ErrClockOff, p.ULID)
 		}
 		cutoff := m.fsm.Cutoff()
 		dir := filepath.Join(m.path(x.ID), p.ULID.String())
 		before = max(before, cutoff+oldMargin.Milliseconds()) // it may have taken hours until here
+		if err := m.checkBucket(foreign.ULID, p.MinTime, cutoff); err != nil {
+			return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
+		}
 		if m.old != nil && p.MinTime < before {
 			if err := m.old(ctx, dir, before); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 		if p.MaxTime > cutoff {
 			x.Blocks = append(x.Blocks, p.Files)
+			installs = append(installs, kept{name: foreign.ULID, dir: dir, report: len(r.Blocks), cutoff: cutoff})
 		} else if err := os.RemoveAll(dir); err != nil {
-			return nil, err
+			return nil, nil, err
 		} else if m.old == nil {
-			leaveOut("block %s is left out: it ends before %s, which is as far as the retention reaches", foreign.ULID, time.UnixMilli(cutoff).UTC().Format(time.RFC3339))
+			leaveOut("block %s is left out: it ends before %s, which is as far as the retention reaches; %s", foreign.ULID, formatTime(cutoff), raiseRetention)
+			r.Expired += p.Samples
 			continue
 		}
 		r.Samples += p.Samples
@@ -106,12 +110,12 @@ func (m *Importer) take(ctx context.Context, x *entry.Import, from source, befor
 		}
 	}
 	if len(r.Blocks) == 0 {
-		return nil, fmt.Errorf("%w: %s", ErrRefused, strings.Join(r.Warnings, "; "))
+		return nil, nil, fmt.Errorf("%w: %s", ErrRefused, strings.Join(r.Warnings, "; "))
 	}
 	if len(x.Blocks) == 0 {
-		return r, os.RemoveAll(m.path(x.ID))
+		return r, installs, os.RemoveAll(m.path(x.ID))
 	}
-	return r, m.finish(*x)
+	return r, installs, m.finish(*x)
 }
 
 // prepare takes the panics that TSDB has for some broken files as refusals, so that nothing is left behind.
@@ -150,41 +154,6 @@ func (m thanosMeta) labels(own labels.Labels) labels.Labels {
 		}
 	})
 	return labels.FromMap(m.Thanos.Labels)
-}
-
-// linkBlocks makes a source of the blocks in these directories, which are on the file system of the data directory. Only links to
-// their files are changed.
-func linkBlocks(dirs []string) source {
-	return source{trusted: true, bring: func(ctx context.Context, to string) (int, error) {
-		for i, dir := range dirs {
-			files, err := BlockFiles(dir)
-			if err != nil {
-				return 0, err
-			}
-			for _, file := range files {
-				link := filepath.Join(to, strconv.Itoa(i), file)
-				if err := os.MkdirAll(filepath.Dir(link), 0o755); err != nil {
-					return 0, err
-				}
-				if err := errors.Join(os.Link(filepath.Join(dir, file), link), ctx.Err()); err != nil {
-					return 0, err
-				}
-			}
-		}
-		return len(dirs), nil
-	}}
-}
-
-// BlockFiles lists the files of the block in dir, below it. Others that lie there do not count.
-func BlockFiles(dir string) (files []string, err error) {
-	for _, pattern := range []string{"meta.json", "index", "tombstones", "chunks/[0-9][0-9][0-9][0-9][0-9][0-9]"} {
-		names, err := fs.Glob(os.DirFS(dir), pattern)
-		if err != nil {
-			return nil, err
-		}
-		files = append(files, names...)
-	}
-	return files, nil
 }
 
 // unpack puts the n blocks of the tar into directories named 0 to n-1.

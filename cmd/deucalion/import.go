@@ -5,6 +5,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -23,13 +24,13 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	base := nodeURL(app)
 	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a Prometheus that is stopped; its write-ahead log is read too.").Required().ExistingDir()
 	return runCommand(ctx, app, args, stdout, stderr, "importing blocks", func(ctx context.Context) error {
-		dirs, remove, err := blocksOf(*dir, stderr)
-		defer remove()
-		if err != nil {
+		var set importSet
+		defer func() { _ = os.RemoveAll(set.work) }()
+		if err := set.collect(ctx, *dir, stderr); err != nil {
 			return err
 		}
-		m := newMeter(stderr, "sent", dirs...)
-		report, err := client.SendBlocks(ctx, *base, dirs, func(n int64) {
+		m := newMeter(stderr, "sent", set.dirs...)
+		report, err := client.SendBlocks(ctx, *base, set.dirs, func(n int64) {
 			m.add(n)
 			if m.done == m.total {
 				fmt.Fprintln(stderr, "checking the blocks and giving them to all nodes")
@@ -45,35 +46,53 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, readable(b.MinTime), readable(b.MaxTime), b.Series, b.Samples)
 		}
 		fmt.Fprintf(stdout, "imported at log index %d: %d samples, of them %d were there already\n", report.Index, report.Samples, report.Duplicates)
+		if report.Expired > 0 {
+			fmt.Fprintf(stdout, "left out: %d samples that are older than the retention\n", report.Expired)
+		}
+		if len(set.leftOut) > 0 {
+			return fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.leftOut...))
+		}
 		return nil
 	})
 }
 
 func readable(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
-// blocksOf are the directories of the blocks in dir, which may be one itself, oldest first, with those made of a write-ahead log.
-// remove takes away what was made, also after an error.
-func blocksOf(dir string, progress io.Writer) (dirs []string, remove func(), err error) {
-	remove = func() {}
+// importSet holds the blocks that the import command sends.
+type importSet struct {
+	dirs    []string // oldest first
+	leftOut []error  // data that exists but cannot be read
+	work    string   // temporary directory, if any
+}
+
+// collect finds the blocks in dir, which may be a block itself, and turns a write-ahead log into
+// blocks. The caller removes s.work, also after an error.
+func (s *importSet) collect(ctx context.Context, dir string, progress io.Writer) (err error) {
 	if _, err := os.Stat(filepath.Join(dir, "meta.json")); err == nil {
-		return []string{dir}, remove, nil
+		s.dirs = []string{dir}
+		return nil
 	}
-	dirs = adopt.Blocks(dir)
-	if adopt.HasHead(dir) {
+	found := adopt.Scan(dir)
+	s.dirs, s.leftOut = found.Blocks, found.Unreadable
+	if found.HasHead() {
 		fmt.Fprintln(progress, "reading the write-ahead log")
-		work, err := os.MkdirTemp(dir, "import-")
-		if err != nil {
-			return nil, remove, fmt.Errorf("the write-ahead log is read in a directory beside it: %w", err)
+		if s.work, err = os.MkdirTemp("", "deucalion-import-"); err != nil {
+			var besideErr error // A container may lack /tmp.
+			if s.work, besideErr = os.MkdirTemp(dir, "import-"); besideErr != nil {
+				return fmt.Errorf("reading the write-ahead log needs a temporary directory; set TMPDIR to a writable one: %w", err)
+			}
 		}
-		remove = func() { _ = os.RemoveAll(work) }
-		newest, err := adopt.ReadHead(dir, work)
+		head, err := adopt.ReplayHead(ctx, dir, filepath.Join(s.work, "head"))
 		if err != nil {
-			return nil, remove, err
+			return err
 		}
-		dirs = append(dirs, newest...)
+		s.dirs = append(s.dirs, head.Blocks...)
+		if head.Corruption != nil {
+			s.leftOut = append(s.leftOut, head.Corruption)
+		}
 	}
-	if len(dirs) == 0 {
-		return nil, remove, fmt.Errorf("no blocks in %s", dir)
+	if len(s.dirs) == 0 {
+		return errors.Join(append([]error{fmt.Errorf("no blocks in %s", dir)}, s.leftOut...)...)
 	}
-	return dirs, remove, nil
+	return nil
 }

@@ -1,13 +1,17 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package adopt lets people move in by changing the binary. When a node starts on the data directory of a Prometheus, it imports what
-// lies there, so that all nodes have it: first the write-ahead log, which has the newest hours, then one block after the other, the
-// newest first. Several nodes may each bring a history of their own.
+// Package adopt migrates a Prometheus data directory. A node that starts on such a directory imports
+// its samples into the cluster: first the write-ahead log, then the blocks, newest first. Several
+// nodes may each migrate a directory of their own.
 //
-// The old files are only read, and going back to the old binary is possible as long as they are there. What is done is noted in the
-// replicated state, beside the samples: after a crash the rest follows, and a cluster that has lost the samples has lost the note too.
-// An import that is done twice adds nothing.
+// The old files are only read, so Prometheus can be started on them again. The node compares each
+// source with the cluster after importing it, and says that the files can be deleted only if every
+// sample is present and within the retention. While the files exist, it watches the retention, and
+// imports the older samples when the retention is raised.
+//
+// The progress is stored in the replicated state, beside the samples. So a migration resumes after a
+// crash, and a cluster that has lost the samples has lost the record of them too.
 package adopt
 
 import (
@@ -28,16 +32,16 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 const (
-	// Attribute is how a node tells the others of its Progress, while there is some.
+	// Attribute is the node attribute that holds the Progress of a running migration.
 	Attribute = "adopting"
-	// notePrefix and the node id are the key of its note.
-	notePrefix = "adopt/"
+
 	readyEvery = 100 * time.Millisecond
+	// watchEvery is how often the retention and the old files are checked after the migration.
+	watchEvery = time.Second
 	tryAgain   = 5 * time.Second
 )
 
@@ -47,12 +51,12 @@ type Options struct {
 	Cluster    *cluster.Node
 	FSM        *fsm.FSM
 	Imports    *imports.Importer
-	Appendable *appender.Appendable // takes the note
+	Appendable *appender.Appendable // replicates the state
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Progress is what a node tells of its work.
+// Progress is the state of a running migration, as a node publishes it.
 type Progress struct {
 	Blocks  int    `json:"blocks"` // the write-ahead log counts as one
 	Done    int    `json:"done"`
@@ -62,39 +66,55 @@ type Progress struct {
 	Newest bool `json:"newest"`
 }
 
-// Adopter brings in what a Prometheus has left in the data directory of a node.
+// Adopter migrates the Prometheus data in the data directory of a node.
 type Adopter struct {
 	opts     Options
 	logger   *slog.Logger
 	failures prometheus.Counter
+	leftOut  *prometheus.GaugeVec
 
 	known    chan struct{}            // closed when it is known whether there is anything to do
-	progress atomic.Pointer[Progress] // nil: nothing is done
+	progress atomic.Pointer[Progress] // nil while nothing is being migrated
+
+	// The following fields belong to the goroutine of run.
+	state        state
+	savedHorizon int64
+	failed       map[string]bool // sources with a logged problem
+	abandoned    map[string]bool // sources that are not tried again before a restart
+	reported     *outcome
 }
 
-// note is what has been adopted of a directory.
-type note struct {
-	Blocks []string `json:"blocks,omitempty"` // names
-	Head   string   `json:"head,omitempty"`   // see headMark
-}
-
-// Start begins in the background, if there is anything. It ends with the cluster's node.
+// Start migrates in the background if the directory has Prometheus data. It stops with the node.
 func Start(o Options) *Adopter {
-	a := &Adopter{opts: o, logger: o.Logger, known: make(chan struct{}), failures: promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
-		Name: "deucalion_adopt_failures_total", Help: "Failed attempts to import what a Prometheus has left in the data directory.",
-	})}
+	metrics := promauto.With(o.Registerer)
+	a := &Adopter{
+		opts: o, logger: o.Logger, known: make(chan struct{}), failed: map[string]bool{}, abandoned: map[string]bool{},
+		failures: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_adopt_failures_total", Help: "Failed attempts to import what a Prometheus has left in the data directory.",
+		}),
+		leftOut: metrics.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "deucalion_adopt_incomplete_blocks",
+			Help: "Prometheus blocks in the data directory with samples that the cluster lacks, because of an error or the retention. The write-ahead log counts as one block.",
+		}, []string{"reason"}),
+	}
+	a.clearLeftOut()
 	o.Cluster.Tell(Attribute, func() any {
 		if p := a.progress.Load(); p != nil {
 			return p
 		}
 		return nil
 	})
-	if blocks, head := Blocks(o.Dir), headMark(o.Dir); len(blocks) > 0 || head != "" {
-		o.Cluster.Go(func(ctx context.Context) { a.run(ctx, blocks, head) })
+	if d := Scan(o.Dir); !d.empty() {
+		o.Cluster.Go(func(ctx context.Context) { a.run(ctx, d) })
 	} else {
 		close(a.known)
 	}
 	return a
+}
+
+func (a *Adopter) clearLeftOut() {
+	a.leftOut.WithLabelValues("error").Set(0)
+	a.leftOut.WithLabelValues("retention").Set(0)
 }
 
 // AwaitNewest returns when all nodes have brought in the newest hours of what they adopt, or ctx ends.
@@ -116,122 +136,96 @@ func (a *Adopter) AwaitNewest(ctx context.Context) {
 	}
 }
 
-func (a *Adopter) run(ctx context.Context, blocks []string, head string) {
-	defer os.RemoveAll(a.work()) // a crash may have left it, too
-	for a.opts.Cluster.Ready() != nil && ctx.Err() == nil {
-		cluster.Sleep(ctx, readyEvery)
+// run migrates d, and then follows the retention until the old files are deleted or ctx is done.
+func (a *Adopter) run(ctx context.Context, d Directory) {
+	_ = os.RemoveAll(a.work()) // Left by a crash. migrate reports it if the directory is unusable.
+	a.resume(a.awaitReady(ctx))
+	if d.HasHead() && d.head != a.state.Head { // Prometheus has run again.
+		delete(a.state.Sources, walName)
 	}
-	key := notePrefix + a.opts.Cluster.ID()
-	var done note
-	if b := a.opts.FSM.Value(key); b != nil {
-		if err := json.Unmarshal(b, &done); err != nil {
-			a.logger.Warn("The note of what was adopted is unreadable, beginning anew", "err", err)
-		}
-	}
-	blocks = slices.DeleteFunc(blocks, func(dir string) bool { return slices.Contains(done.Blocks, filepath.Base(dir)) })
-	p := Progress{Blocks: len(blocks), Newest: head == "" || head == done.Head}
-	if !p.Newest {
-		p.Blocks++
-	}
-	if p.Blocks > 0 {
-		a.tell(p)
+	a.state.observe(a.horizon(), time.Now().UnixMilli(), a.savedHorizon)
+	if pending := a.pending(d); len(pending) > 0 {
+		a.publish(Progress{Blocks: len(pending), Newest: !d.HasHead() || a.state.Sources[walName] != nil})
+		a.logger.Info("Found the data of a Prometheus: bringing it into the cluster",
+			"dir", a.opts.Dir, "blocks", len(d.Blocks), "write_ahead_log", slices.Contains(pending, walName))
 	}
 	close(a.known)
-	if p.Blocks > 0 {
-		a.logger.Info("Found the data of a Prometheus: bringing it into the cluster", "dir", a.opts.Dir, "blocks", len(blocks), "write_ahead_log", !p.Newest)
-		a.adoptAll(ctx, &p, key, done, blocks, head)
+	a.save(ctx)
+	for _, err := range d.Unreadable {
+		a.reportFailure(err)
 	}
-	if ctx.Err() != nil {
-		return
-	}
-	a.progress.Store(nil)
-	if p.Refused == 0 {
-		a.logger.Info("The cluster has all data that a Prometheus has left here. Its files are needed only to go back to it: delete them when you like",
-			"dir", a.opts.Dir, "files", append([]string{"01*"}, headParts...))
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, watchEvery) {
+		if d = d.remaining(a.opts.Dir); d.empty() {
+			a.progress.Store(nil)
+			a.clearLeftOut()
+			return
+		}
+		a.observeHorizon(ctx)
+		for pending := a.pending(d); len(pending) > 0 && ctx.Err() == nil; pending = a.pending(d) {
+			a.migrateAll(ctx, d, pending)
+		}
+		if ctx.Err() == nil {
+			a.progress.Store(nil)
+			a.reportOutcome(d)
+		}
 	}
 }
 
-func (a *Adopter) adoptAll(ctx context.Context, p *Progress, key string, done note, blocks []string, head string) {
-	step := func(what string, bring func() (*imports.Report, error), did func()) {
-		report, err := a.persist(ctx, what, bring)
+// sources returns the names of the sources in d, newest first.
+func sources(d Directory) (names []string) {
+	if d.HasHead() {
+		names = append(names, walName)
+	}
+	for _, dir := range slices.Backward(d.Blocks) {
+		names = append(names, filepath.Base(dir))
+	}
+	return names
+}
+
+// pending returns the sources that have samples to import or to verify.
+func (a *Adopter) pending(d Directory) []string {
+	return slices.DeleteFunc(sources(d), func(name string) bool {
+		r := a.state.Sources[name]
+		return a.abandoned[name] || r != nil && !r.hasGap(a.state.Horizon) && (r.Verified || a.failed[name])
+	})
+}
+
+func (a *Adopter) migrateAll(ctx context.Context, d Directory, names []string) {
+	p := Progress{Blocks: len(names), Newest: names[0] != walName || a.state.Sources[walName] != nil}
+	for _, name := range names {
+		a.publish(p)
+		samples, err := a.migrate(ctx, name, d.head)
 		if ctx.Err() != nil {
 			return
 		}
-		p.Done++
-		if err != nil {
+		p.Done, p.Samples, p.Newest = p.Done+1, p.Samples+samples, true
+		if a.failed[name] = err != nil; err != nil {
 			p.Refused++
-		} else {
-			did()
-			if report != nil {
-				p.Samples += report.Samples
-			}
-			_, _ = a.persist(ctx, "note", func() (*imports.Report, error) { return nil, a.save(ctx, key, done) })
+			a.abandoned[name] = errors.Is(err, imports.ErrRefused)
+			a.reportFailure(fmt.Errorf("%s: %w", name, err))
 		}
-		a.tell(*p)
-	}
-	if !p.Newest {
-		var read []string
-		step("write-ahead log", func() (*imports.Report, error) { return a.bringHead(ctx, &read) }, func() { done.Head = head })
-		p.Newest = true
-		a.tell(*p)
-	}
-	for _, dir := range slices.Backward(blocks) {
-		step(filepath.Base(dir), func() (*imports.Report, error) { return a.opts.Imports.ImportBlocks(ctx, dir) },
-			func() { done.Blocks = append(done.Blocks, filepath.Base(dir)) })
+		a.observeHorizon(ctx)
 	}
 }
 
-// persist tries until it succeeds, or ctx ends, or what is there is refused.
-func (a *Adopter) persist(ctx context.Context, what string, try func() (*imports.Report, error)) (*imports.Report, error) {
+// retry calls try until it succeeds, its error wraps imports.ErrRefused, or ctx is done.
+func (a *Adopter) retry(ctx context.Context, name string, try func() error) error {
 	for {
-		report, err := try()
+		err := try()
 		switch {
-		case err == nil:
-			if report != nil {
-				a.logger.Info("Adopted", "what", what, "samples", report.Samples, "there_already", report.Duplicates)
-			}
-			return report, nil
+		case err == nil, errors.Is(err, imports.ErrRefused):
+			return err
 		case ctx.Err() != nil:
-			return nil, ctx.Err()
-		case errors.Is(err, imports.ErrBusy):
-		case errors.Is(err, imports.ErrRefused):
+			return ctx.Err()
+		case !errors.Is(err, imports.ErrBusy):
 			a.failures.Inc()
-			a.logger.Error("This cannot be adopted and is left out", "what", what, "err", err)
-			return nil, err
-		default:
-			a.failures.Inc()
-			a.logger.Warn("Could not adopt this, trying again", "what", what, "err", err, "wait", tryAgain)
+			a.logger.Warn("Migration step failed; will retry", "what", name, "err", err, "wait", tryAgain)
 		}
 		cluster.Sleep(ctx, tryAgain)
 	}
 }
 
-// work is where the write-ahead log becomes blocks.
+// work returns the directory for temporary blocks.
 func (a *Adopter) work() string { return filepath.Join(a.opts.Dir, Attribute) }
 
-// bringHead imports what is in no block yet. It keeps in read what it has made of the write-ahead log, for the next attempt.
-func (a *Adopter) bringHead(ctx context.Context, read *[]string) (*imports.Report, error) {
-	if len(*read) == 0 {
-		blocks, err := ReadHead(a.opts.Dir, a.work())
-		if err != nil || len(blocks) == 0 {
-			return nil, err
-		}
-		*read = blocks
-	}
-	return a.opts.Imports.ImportBlocks(ctx, *read...)
-}
-
-func (a *Adopter) save(ctx context.Context, key string, done note) error {
-	b, err := json.Marshal(done)
-	if err != nil {
-		return err
-	}
-	claim := entry.Claim{Values: map[string][]byte{key: b}}
-	if err := a.opts.Appendable.AppenderV2(appender.WithClaim(ctx, claim)).Commit(); err != nil {
-		return fmt.Errorf("note what was adopted: %w", err)
-	}
-	return nil
-}
-
-// tell lets the others know how far this is.
-func (a *Adopter) tell(p Progress) { a.progress.Store(&p) }
+func (a *Adopter) publish(p Progress) { a.progress.Store(&p) }

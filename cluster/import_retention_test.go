@@ -1,0 +1,103 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/filetest"
+)
+
+// startWithCutoff starts a node that rejects the first ten samples of blockOf.
+func startWithCutoff(t *sim, s entry.Settings) *testNode {
+	n := startNode(t, cluster.Config{NodeID: "n0", BootstrapExpect: 1, Settings: func() entry.Settings { return s }})
+	n.waitReady()
+	waitLevel(t, []*testNode{n})
+	require.Eventually(t, func() bool { return n.fsm.Settings().Bucket == s.Bucket }, time.Minute, 10*time.Millisecond)
+	_, err := n.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
+	require.NoError(t, err)
+	return n
+}
+
+func TestImportReportsExpiredSamples(t *testing.T) {
+	simulate(t, func(t *sim) {
+		n := startWithCutoff(t, entry.Settings{})
+		dir := t.TempDir()
+		writeBlock(t, dir, 0, 4)
+		writeBlock(t, dir, 4, 25)
+		r := n.take(packDir(t, dir))
+		require.EqualValues(t, 15, r.Samples)
+		require.EqualValues(t, 10, r.Expired)
+		require.Len(t, r.Blocks, 1)
+		require.EqualValues(t, 15, r.Blocks[0].Samples)
+		require.Len(t, r.Warnings, 2)
+		require.Contains(t, r.Warnings[1], "only partly imported: 6 of its 21 samples")
+		require.Equal(t, 15, n.count())
+	})
+}
+
+func TestImportWarnsOfPendingRetention(t *testing.T) {
+	simulate(t, func(t *sim) {
+		t.retention = func(string) (time.Duration, int64) { return time.Hour, 0 }
+		n := startNode(t, cluster.Config{NodeID: "n0"})
+		n.waitReady()
+		waitLevel(t, []*testNode{n})
+		require.Eventually(t, func() bool { return n.Importer.Retention().Known }, time.Minute, 10*time.Millisecond)
+		r := n.take(blockOf(t, 0, 5))
+		require.Len(t, r.Warnings, 1)
+		require.Contains(t, r.Warnings[0], "the retention is about to drop")
+	})
+}
+
+func TestImportOfOldSamplesNeedsTheBucket(t *testing.T) {
+	simulate(t, func(t *sim) {
+		n := startWithCutoff(t, entry.Settings{Bucket: true})
+		for _, to := range []int{5, 25} {
+			_, err := n.Import(t.Context(), blockOf(t, 0, to))
+			require.ErrorIs(t, err, imports.ErrRefused)
+			require.ErrorIs(t, err, imports.ErrNoBucket)
+		}
+		require.Empty(t, n.importDirs())
+		require.Empty(t, n.take(blockOf(t, 10, 25)).Warnings)
+	})
+}
+
+// The imported block does not depend on the original, whether that is a link or on another mount.
+func TestImportBlocksOwnsItsFiles(t *testing.T) {
+	for _, name := range []string{"same mount", "other mount"} {
+		t.Run(name, func(t *testing.T) {
+			written, dir := t.TempDir(), t.TempDir()
+			if name == "other mount" {
+				filetest.Mount(t, dir, "size=16m")
+			}
+			writeBlock(t, written, 0, 5)
+			require.NoError(t, os.CopyFS(dir, os.DirFS(written)))
+			blocks, err := filepath.Glob(filepath.Join(dir, "*"))
+			require.NoError(t, err)
+			require.NoError(t, os.Rename(filepath.Join(blocks[0], "index"), filepath.Join(dir, "index")))
+			require.NoError(t, os.Symlink(filepath.Join(dir, "index"), filepath.Join(blocks[0], "index")))
+			simulate(t, func(t *sim) {
+				n := startNode(t, cluster.Config{NodeID: "n0"})
+				n.waitReady()
+				waitLevel(t, []*testNode{n})
+				_, err := n.ImportBlocks(t.Context(), blocks[0])
+				require.NoError(t, err)
+				require.NoError(t, os.Remove(filepath.Join(dir, "index")))
+				for _, file := range filetest.Below(t, filepath.Join(n.cfg.Dir, "imports")) {
+					info, err := os.Lstat(file)
+					require.True(t, os.IsNotExist(err) || info.Mode().IsRegular(), file)
+				}
+				require.Equal(t, 5, n.count())
+			})
+		})
+	}
+}

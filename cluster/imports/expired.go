@@ -1,0 +1,71 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package imports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/samplecount"
+)
+
+// ErrNoBucket means that an import has samples for the cluster's object storage, which this node
+// is not configured to use.
+var ErrNoBucket = errors.New("the cluster keeps old samples in object storage, but this node has no --objstore.config-file")
+
+// checkBucket fails if a block that starts at minTime has samples that only the object storage can
+// keep, and this node cannot upload them.
+func (m *Importer) checkBucket(block string, minTime, cutoff int64) error {
+	if m.old != nil || minTime >= cutoff || !m.fsm.Settings().Bucket {
+		return nil
+	}
+	return fmt.Errorf("block %s has samples before %s: %w; set the flag and restart the node, or import through another node",
+		block, formatTime(cutoff), ErrNoBucket)
+}
+
+// kept is a block of an import that the nodes install.
+type kept struct {
+	name   string // in the source
+	dir    string
+	report int   // index in Report.Blocks
+	cutoff int64 // when the block was prepared
+}
+
+// reportExpired corrects the report of a committed import for the samples that the retention hides.
+func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []kept) error {
+	if m.old != nil {
+		return nil
+	}
+	now := m.Retention()
+	for _, k := range blocks {
+		// Lowering the cutoff deletes the samples below it, so the higher of the two values applies.
+		b, cutoff := &r.Blocks[k.report], max(k.cutoff, now.Cutoff)
+		if err := m.checkBucket(k.name, b.MinTime, cutoff); err != nil {
+			return err
+		}
+		switch {
+		case b.MinTime < cutoff:
+			expired, err := samplecount.Count(ctx, k.dir, math.MinInt64, cutoff-1)
+			if err != nil {
+				return fmt.Errorf("count the expired samples of block %s: %w", k.name, err)
+			}
+			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s is only partly imported: %d of its %d samples are older than the retention, which reaches back to %s; %s",
+				k.name, expired.Samples, b.Samples, formatTime(cutoff), raiseRetention))
+			r.Expired += expired.Samples
+			r.Samples -= expired.Samples
+			b.Samples -= expired.Samples
+			b.MinTime = min(cutoff, b.MaxTime)
+		case b.MinTime < now.Expected && !m.fsm.Settings().Bucket:
+			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the retention is about to drop its samples before %s; %s", k.name, formatTime(now.Expected), raiseRetention))
+		}
+	}
+	return nil
+}
+
+const raiseRetention = "to keep these samples, raise the retention on all nodes and import again"
+
+func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

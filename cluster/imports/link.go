@@ -1,0 +1,82 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package imports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+)
+
+// localBlocks returns a source of the blocks in dirs. The import never changes their files.
+func (m *Importer) localBlocks(dirs []string) source {
+	return source{trusted: true, bring: func(ctx context.Context, to string) (int, error) {
+		for i, dir := range dirs {
+			files, err := BlockFiles(dir)
+			if err != nil {
+				return 0, err
+			}
+			for _, file := range files {
+				if err := errors.Join(m.linkOrCopy(filepath.Join(dir, file), filepath.Join(to, strconv.Itoa(i), file)), ctx.Err()); err != nil {
+					return 0, err
+				}
+			}
+		}
+		return len(dirs), nil
+	}}
+}
+
+// linkOrCopy makes to a hard link to from. It copies the file if the kernel rejects the link, as it
+// does across mounts and for files of other users.
+func (m *Importer) linkOrCopy(from, to string) error {
+	// A hard link to a symbolic link would leave the cluster's block dependent on the old file.
+	from, err := filepath.EvalSymlinks(from)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+		return err
+	}
+	if os.Link(from, to) == nil {
+		return nil
+	}
+	src, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	info, err := src.Stat()
+	if err != nil {
+		return err
+	}
+	if err := m.cluster.Fits(m.dir, info.Size()); err != nil {
+		return fmt.Errorf("copy %s: %w", from, err)
+	}
+	dst, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	if _, err = io.Copy(dst, src); err == nil {
+		err = dst.Sync() // The copy becomes a file of the imported block.
+	}
+	return errors.Join(err, dst.Close())
+}
+
+// BlockFiles lists the files of the block in dir, relative to dir. It follows symbolic links, and
+// omits files that are not part of a block.
+func BlockFiles(dir string) (files []string, err error) {
+	for _, pattern := range []string{"meta.json", "index", "tombstones", "chunks/[0-9][0-9][0-9][0-9][0-9][0-9]"} {
+		names, err := fs.Glob(os.DirFS(dir), pattern)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, names...)
+	}
+	return files, nil
+}

@@ -1,0 +1,63 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package imports
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+)
+
+// Retention describes how far back the nodes keep imported samples. The replicated cutoff alone
+// does not show that, because it lags behind the configuration, above all in a new cluster.
+//
+// Times are in milliseconds, and math.MinInt64 means no limit. Each can decrease when the retention
+// is raised.
+type Retention struct {
+	// Cutoff is the replicated cutoff: the nodes drop older samples at once.
+	Cutoff int64
+	// Agreed is the cutoff once the retention time of a majority of all voters has taken effect.
+	Agreed int64
+	// Expected is a cautious estimate of the next cutoff. It also considers size limits, and ignores
+	// voters whose configuration is unknown.
+	Expected int64
+	// Known reports whether the configuration of a majority of the voters is known.
+	Known bool
+	// Uploads reports whether this node uploads samples older than Cutoff to object storage.
+	Uploads bool
+}
+
+// Retention returns the current limits. It does not block.
+func (m *Importer) Retention() Retention {
+	cutoff := m.fsm.Cutoff()
+	r := Retention{Cutoff: cutoff, Agreed: cutoff, Expected: cutoff, Uploads: m.old != nil}
+	votes := m.cluster.CachedRetentionVotes()
+	var byAge, sizes []int64
+	for _, v := range votes {
+		if !v.Known {
+			continue
+		}
+		t := int64(math.MinInt64)
+		if v.Retention.Time > 0 {
+			t = time.Now().Add(-v.Retention.Time).UnixMilli()
+		}
+		byAge, sizes = append(byAge, t), append(sizes, cmp.Or(v.Retention.Size, math.MaxInt64))
+	}
+	if len(byAge) == 0 {
+		return r
+	}
+	slices.Sort(byAge)
+	slices.Sort(sizes)
+	if majority := peers.Majority(len(votes)); len(byAge) >= majority {
+		r.Known, r.Agreed = true, max(cutoff, byAge[len(byAge)-majority])
+	}
+	r.Expected = max(cutoff, byAge[len(byAge)/2])
+	if bySize, exceeded := m.fsm.Storage().CutoffForSize(sizes[(len(sizes)-1)/2]); exceeded {
+		r.Expected = max(r.Expected, bySize)
+	}
+	return r
+}

@@ -1,0 +1,98 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bytes"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/history/adopt"
+)
+
+const oldFilesCanGo = "delete them when you like"
+
+func awaitLogLine(t *testing.T, p *process, text string) {
+	t.Helper()
+	require.Eventually(t, func() bool { return strings.Contains(p.log.String(), text) }, 30*time.Second, 20*time.Millisecond, "%q in\n%s", text, p.log)
+}
+
+func requireOldSamples(t *testing.T, base, want string) {
+	t.Helper()
+	_, answer, err := get(base + "/api/v1/query?query=count_over_time(old[1d])")
+	require.NoError(t, err)
+	require.Contains(t, answer, `"`+want+`"]`)
+}
+
+// Raising the retention brings in the older samples, but not those that were deleted on purpose.
+func TestMigrationFollowsTheRetention(t *testing.T) {
+	dir := t.TempDir()
+	leaveOldData(t, dir, "old", 9)
+	before := tree(t, dir)
+	p := launch(t, dir, "--storage.tsdb.retention.time=4h", "--web.enable-admin-api")
+	base := p.ready(t)
+	awaitLogLine(t, p, "older than the retention are left out")
+	require.Eventually(t, func() bool {
+		_, answer, err := get(base + "/api/v1/query?query=count_over_time(old[1d])<250")
+		return err == nil && strings.Contains(answer, "value")
+	}, 30*time.Second, 20*time.Millisecond)
+	// An hour has 60 samples, because the range is closed and a millisecond shorter.
+	from := time.Now().Add(-3 * time.Hour).UTC().Truncate(time.Second)
+	resp, err := http.Post(base+"/api/v1/admin/tsdb/delete_series?match[]=old&start="+from.Format(time.RFC3339Nano)+
+		"&end="+from.Add(time.Hour-time.Millisecond).Format(time.RFC3339Nano), "", nil)
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	require.Equal(t, http.StatusNoContent, resp.StatusCode)
+	require.NoError(t, p.cmd.Process.Signal(syscall.SIGKILL))
+	p.exitCode(t)
+	require.NotContains(t, p.log.String(), oldFilesCanGo)
+
+	p = launch(t, dir, "--storage.tsdb.retention.time=1d")
+	base = p.ready(t)
+	awaitLogLine(t, p, oldFilesCanGo)
+	requireOldSamples(t, base, "480")
+	require.Equal(t, before, tree(t, dir))
+}
+
+// A corrupt block does not hold up the others, and neither the node nor the import command hides it.
+func TestMigrationReportsUnreadableData(t *testing.T) {
+	dir := t.TempDir()
+	leaveOldData(t, dir, "old", 7)
+	block := adopt.Blocks(dir)[0]
+	index, err := os.ReadFile(filepath.Join(block, "index"))
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(block, "index"), index[:len(index)/2], 0o666))
+	p := launch(t, dir, "--web.enable-admin-api")
+	base := p.ready(t)
+	awaitLogLine(t, p, "The migration from Prometheus is incomplete")
+	require.Contains(t, p.log.String(), `err="`+filepath.Base(block))
+	require.NotContains(t, p.log.String(), oldFilesCanGo)
+	_, metrics, err := get(base + "/metrics")
+	require.NoError(t, err)
+	require.Contains(t, metrics, `deucalion_adopt_incomplete_blocks{reason="error"} 1`)
+
+	// The command reads a directory that consists of symbolic links, and does not write to it.
+	require.NoError(t, os.WriteFile(filepath.Join(block, "index"), index, 0o666))
+	links := t.TempDir()
+	for _, target := range append(adopt.Blocks(dir), filepath.Join(dir, "wal"), filepath.Join(dir, "unmounted", "01ARZ3NDEKTSV4RRFFQ69G5FAV")) {
+		require.NoError(t, os.Symlink(target, filepath.Join(links, filepath.Base(target))))
+	}
+	modified := time.Unix(1, 0)
+	require.NoError(t, os.Chtimes(links, modified, modified))
+	var out bytes.Buffer
+	require.NotZero(t, run(t.Context(), []string{"import", "--url=" + base, links}, &out, &out))
+	require.Contains(t, out.String(), "the import is incomplete")
+	require.Contains(t, out.String(), "01ARZ3NDEKTSV4RRFFQ69G5FAV is a symbolic link")
+	requireOldSamples(t, base, "420")
+	info, err := os.Stat(links)
+	require.NoError(t, err)
+	require.True(t, info.ModTime().Equal(modified))
+}

@@ -1,0 +1,91 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package adopt
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/imports"
+)
+
+const (
+	// replayPoll is how often the cutoff is read while the node replays its log.
+	replayPoll = 5 * time.Millisecond
+	// votesWait bounds the wait for the retention of the other voters, which earlier releases do not
+	// publish.
+	votesWait = 3 * time.Second
+)
+
+// hasBucket reports whether samples older than the cutoff belong in object storage.
+func (a *Adopter) hasBucket(r imports.Retention) bool {
+	return r.Uploads || a.opts.FSM.Settings().Bucket
+}
+
+// horizon returns the time before which the cluster keeps no samples, neither on the nodes nor in
+// object storage. It ignores a pending size limit, because that estimate moves in both directions.
+func (a *Adopter) horizon() int64 {
+	r := a.opts.Imports.Retention()
+	if a.hasBucket(r) {
+		return min(r.Agreed, a.bucketHorizon())
+	}
+	return r.Agreed
+}
+
+func (a *Adopter) bucketHorizon() int64 {
+	if age := a.opts.FSM.Settings().BucketRetention; age > 0 {
+		return time.Now().Add(-age).UnixMilli()
+	}
+	return math.MinInt64
+}
+
+// observeHorizon saves the state if the horizon has changed significantly.
+func (a *Adopter) observeHorizon(ctx context.Context) {
+	if a.state.observe(a.horizon(), time.Now().UnixMilli(), a.savedHorizon) {
+		a.save(ctx)
+	}
+}
+
+// sighting is a value of the cutoff, and the last log index at which it was seen.
+type sighting struct {
+	cutoff int64
+	index  uint64
+}
+
+// awaitReady waits until the node is ready and knows the retention, and returns the peaks of the
+// cutoff up to then. After a restart with a longer retention, the leader may lower the cutoff before
+// the migration resumes.
+func (a *Adopter) awaitReady(ctx context.Context) (peaks []sighting) {
+	last := sighting{cutoff: math.MinInt64}
+	notReadyAt := time.Now()
+	for done := false; !done && ctx.Err() == nil; cluster.Sleep(ctx, replayPoll) {
+		if a.opts.Cluster.Ready() != nil {
+			notReadyAt = time.Now()
+		} else {
+			done = a.opts.Imports.Retention().Known || time.Since(notReadyAt) > votesWait
+		}
+		index, _ := a.opts.FSM.Applied()
+		cutoff := a.opts.FSM.Cutoff()
+		if cutoff < last.cutoff {
+			peaks = append(peaks, last)
+		}
+		last = sighting{cutoff, index}
+	}
+	return append(peaks, last)
+}
+
+// resume loads the state, and accounts for the samples that expired after it was saved.
+func (a *Adopter) resume(peaks []sighting) {
+	a.load()
+	if a.hasBucket(a.opts.Imports.Retention()) {
+		return
+	}
+	for _, p := range peaks {
+		if p.index > a.state.Index {
+			a.state.expire(p.cutoff)
+		}
+	}
+}

@@ -1,0 +1,180 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package adopt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb"
+
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/samplecount"
+)
+
+var (
+	// errMissing means that the cluster lacks samples that were imported.
+	errMissing = errors.New("samples are missing in the cluster")
+	// errUnverified means that samples are in object storage, if anywhere, without a verified upload.
+	errUnverified = errors.New("cannot confirm that its samples before the local retention reached the object storage")
+)
+
+// source is a block, or the write-ahead log in the form of blocks.
+type source struct {
+	name string
+	dirs []string
+	// corruption is set if only a part of the source could be read.
+	corruption error
+}
+
+// migrate imports the samples of a source that the cluster has not received yet, compares the
+// source with the cluster, and saves the result. It returns the number of imported samples, and an
+// error if the cluster lacks samples for a reason other than the retention.
+func (a *Adopter) migrate(ctx context.Context, name, head string) (imported uint64, err error) {
+	defer os.RemoveAll(a.work())
+	s := source{name: name, dirs: []string{filepath.Join(a.opts.Dir, name)}}
+	if name == walName {
+		err = a.retry(ctx, name, func() error {
+			h, err := ReplayHead(ctx, a.opts.Dir, filepath.Join(a.work(), "head"))
+			s.dirs, s.corruption = h.Blocks, h.Corruption
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	r := record{From: math.MaxInt64}
+	known := a.state.Sources[name]
+	if known != nil {
+		r = *known
+	}
+	var problem error
+	err = a.retry(ctx, name, func() error {
+		n, err := a.importGap(ctx, s, &r)
+		if imported += n; err == nil && (n > 0 || !r.Verified) {
+			problem, err = a.verify(ctx, s, r, known)
+			r.Verified = err == nil && problem == nil && s.corruption == nil
+		}
+		return err
+	})
+	if err != nil {
+		return imported, err
+	}
+	a.state.Sources[name] = &r
+	if name == walName {
+		a.state.Head = head
+	} else if !slices.Contains(a.state.Blocks, name) {
+		a.state.Blocks = append(a.state.Blocks, name)
+	}
+	a.save(ctx)
+	return imported, errors.Join(s.corruption, problem)
+}
+
+// importGap imports the samples of s before r.From, as far back as the cluster accepts them, and
+// updates r.
+func (a *Adopter) importGap(ctx context.Context, s source, r *record) (uint64, error) {
+	retention := a.opts.Imports.Retention()
+	from := retention.Cutoff
+	if a.hasBucket(retention) {
+		from = math.MinInt64
+	}
+	var dirs []string
+	want, newest := uint64(0), int64(math.MinInt64)
+	r.MinTime, r.MaxTime = math.MaxInt64, math.MinInt64
+	for _, dir := range s.dirs {
+		all, err := samplecount.Count(ctx, dir, math.MinInt64, math.MaxInt64)
+		if err != nil {
+			return 0, markPermanent(err)
+		}
+		r.MinTime, r.MaxTime = min(r.MinTime, all.MinTime), max(r.MaxTime, all.MaxTime)
+		if max(from, all.MinTime) >= r.From || from > all.MaxTime || all.Samples == 0 {
+			continue
+		}
+		if all.MaxTime >= r.From {
+			if dir, all, err = a.trim(ctx, dir, from, r.From); err != nil {
+				return 0, err
+			}
+		}
+		if all.Samples > 0 {
+			dirs, want, newest = append(dirs, dir), want+all.Samples, max(newest, all.MaxTime)
+		}
+	}
+	report := &imports.Report{}
+	if len(dirs) > 0 {
+		var err error
+		if report, err = a.opts.Imports.ImportBlocks(ctx, dirs...); err != nil {
+			if a.opts.FSM.Cutoff() > newest && !a.hasBucket(retention) {
+				return a.importGap(ctx, s, r) // The samples expired in the meantime, so this skips them.
+			}
+			return 0, err
+		}
+		if got := report.Samples + report.Expired; got != want {
+			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRefused, got, want)
+		}
+		a.logger.Info("Adopted", "what", s.name, "samples", report.Samples, "there_already", report.Duplicates, "expired", report.Expired)
+	}
+	r.From = min(r.From, from)
+	return report.Samples, nil
+}
+
+// trim returns a view of the block in dir that has only the samples in [from, to).
+func (a *Adopter) trim(ctx context.Context, dir string, from, to int64) (view string, s samplecount.Stats, err error) {
+	view = filepath.Join(a.work(), "trimmed", filepath.Base(dir))
+	if err := errors.Join(os.RemoveAll(view), mirror(dir, view)); err != nil {
+		return "", s, markPermanent(err)
+	}
+	b, err := tsdb.OpenBlock(nil, view, nil, nil)
+	if err != nil {
+		return "", s, markPermanent(err)
+	}
+	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
+	if err = b.Delete(ctx, to, math.MaxInt64, all); err == nil && from > b.MinTime() {
+		err = b.Delete(ctx, math.MinInt64, from-1, all)
+	}
+	if err = errors.Join(err, b.Close()); err == nil {
+		s, err = samplecount.Count(ctx, view, math.MinInt64, math.MaxInt64)
+	}
+	return view, s, markPermanent(err)
+}
+
+// verify looks up the samples of s in this node's replica, and returns a problem if some are not
+// there. It skips the samples that the previous record, if any, has verified. Samples older than the
+// cutoff are not on the nodes; an import verifies their upload.
+func (a *Adopter) verify(ctx context.Context, s source, r record, previous *record) (problem, err error) {
+	to := r.MaxTime
+	if previous != nil && previous.Verified {
+		to = min(to, previous.From-1)
+	}
+	from, missing := max(r.From, r.MinTime), uint64(0)
+	if from > to {
+		return nil, nil
+	}
+	q, err := a.opts.FSM.ChunkQuerier(from, to)
+	if err != nil {
+		return nil, err
+	}
+	defer q.Close()
+	retention := a.opts.Imports.Retention() // After the querier, which hides samples by an older cutoff.
+	for _, dir := range s.dirs {
+		n, err := samplecount.Missing(ctx, dir, max(from, retention.Cutoff), to, q)
+		if err != nil {
+			return nil, fmt.Errorf("compare the samples with the cluster: %w", err)
+		}
+		missing += n
+	}
+	switch {
+	case missing > 0:
+		return fmt.Errorf("%d of its %w", missing, errMissing), nil
+	case previous != nil && !previous.Verified && a.hasBucket(retention) && max(previous.From, r.MinTime) < retention.Cutoff:
+		return errUnverified, nil
+	}
+	return nil, nil
+}

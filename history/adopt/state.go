@@ -1,0 +1,140 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package adopt
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+)
+
+// statePrefix and the node ID are the key of a node's state among the replicated values.
+const statePrefix = "adopt/"
+
+// state records how much of one node's directory the cluster has imported. Times are Unix
+// milliseconds.
+type state struct {
+	// Blocks names the imported blocks, and Head is the headMark of the imported log. Earlier
+	// releases read and write only these two fields.
+	Blocks []string `json:"blocks,omitempty"`
+	Head   string   `json:"head,omitempty"`
+
+	// Sources has a record for each block, by its name, and one for walName.
+	Sources map[string]*record `json:"sources,omitempty"`
+	// Horizon is the time before which the cluster kept no samples when it was last observed, at
+	// ObservedAt. A lower horizon shows that the retention was raised.
+	Horizon    int64 `json:"horizon,omitempty"`
+	ObservedAt int64 `json:"observed_at,omitempty"`
+	// Index is the log index that this node had applied when it saved the state.
+	Index uint64 `json:"index,omitempty"`
+}
+
+// record describes one source: a block or the write-ahead log.
+type record struct {
+	// MinTime and MaxTime are the timestamps of its first and last sample. If it has no samples,
+	// MinTime is the greater.
+	MinTime int64 `json:"min_time"`
+	MaxTime int64 `json:"max_time"`
+	// From is the time from which its samples were imported. Only older samples are ever imported
+	// again, so that samples which a user has deleted since stay deleted.
+	From int64 `json:"from"`
+	// Verified reports whether all of its samples since From were found in the cluster.
+	Verified bool `json:"verified,omitempty"`
+}
+
+// hasGap reports whether the source has samples since horizon that have not been imported.
+func (r *record) hasGap(horizon int64) bool {
+	return max(horizon, r.MinTime) < r.From && horizon <= r.MaxTime
+}
+
+// expire records that the retention may have dropped all samples before t.
+func (s *state) expire(t int64) {
+	for _, r := range s.Sources {
+		r.From = max(r.From, t)
+	}
+}
+
+// observe records the current horizon, and reports whether the state must be saved. A horizon that
+// merely follows the clock is saved only while it moves through the samples of the directory.
+func (s *state) observe(horizon, now, saved int64) (changed bool) {
+	previous, elapsed := s.Horizon, max(now-s.ObservedAt, 0)
+	s.Horizon, s.ObservedAt = horizon, now
+	if horizon < previous && horizon+horizonJitter.Milliseconds() < previous {
+		// The horizon may have followed the clock for a while before it was lowered.
+		s.expire(previous + elapsed)
+		return true
+	}
+	if horizon < saved+horizonStep.Milliseconds() {
+		return false
+	}
+	for _, r := range s.Sources {
+		if r.MinTime < horizon && saved <= r.MaxTime {
+			return true
+		}
+	}
+	return false
+}
+
+const (
+	// horizonJitter is the decrease of the horizon that a corrected clock may explain.
+	horizonJitter = time.Minute
+	// horizonStep is how far the horizon advances before it is saved, which takes a log entry.
+	horizonStep = 10 * time.Minute
+)
+
+// upgrade adds an unverified record for each source that an earlier release has imported. Those
+// releases recorded neither the samples that they left out nor the cutoff.
+func (s *state) upgrade() {
+	if s.Sources == nil {
+		s.Sources = map[string]*record{}
+	}
+	names := slices.Clone(s.Blocks)
+	if s.Head != "" {
+		names = append(names, walName)
+	}
+	for _, name := range names {
+		if s.Sources[name] == nil {
+			s.Sources[name] = &record{MinTime: math.MinInt64, MaxTime: math.MaxInt64, From: math.MinInt64}
+		}
+	}
+}
+
+func (a *Adopter) stateKey() string { return statePrefix + a.opts.Cluster.ID() }
+
+func (a *Adopter) load() {
+	if b := a.opts.FSM.Value(a.stateKey()); b != nil {
+		if err := json.Unmarshal(b, &a.state); err != nil {
+			a.logger.Warn("The record of the migration is unreadable; starting over", "err", err)
+			a.state = state{}
+		}
+	}
+	if a.state.ObservedAt == 0 {
+		a.state.Horizon = math.MinInt64
+	}
+	a.savedHorizon = a.state.Horizon
+	a.state.upgrade()
+}
+
+// save replicates the state. It retries until it succeeds or ctx is done.
+func (a *Adopter) save(ctx context.Context) {
+	_ = a.retry(ctx, "migration record", func() error {
+		a.state.Index, _ = a.opts.FSM.Applied()
+		b, err := json.Marshal(a.state)
+		if err != nil {
+			return err
+		}
+		claim := entry.Claim{Values: map[string][]byte{a.stateKey(): b}}
+		if err := a.opts.Appendable.AppenderV2(appender.WithClaim(ctx, claim)).Commit(); err != nil {
+			return fmt.Errorf("record the progress of the migration: %w", err)
+		}
+		a.savedHorizon = a.state.Horizon
+		return nil
+	})
+}

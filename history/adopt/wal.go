@@ -1,0 +1,190 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package adopt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/wlog"
+
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// walName stands for the write-ahead log where blocks have their ULID.
+const walName = "write-ahead log"
+
+// ErrCorruptWAL means that only a part of a write-ahead log could be read.
+var ErrCorruptWAL = errors.New("the write-ahead log is corrupt")
+
+// Head holds the samples of a Prometheus that were in no block yet.
+type Head struct {
+	// Blocks are the directories of new blocks with these samples.
+	Blocks []string
+	// Corruption wraps ErrCorruptWAL if Blocks lack some of the samples, and is nil otherwise.
+	Corruption error
+}
+
+// ReadHead is ReplayHead for callers that do not need to know whether the log was corrupt.
+func ReadHead(dir, work string) (blocks []string, err error) {
+	head, err := ReplayHead(context.Background(), dir, work)
+	return head.Blocks, err
+}
+
+// ReplayHead turns the write-ahead log of a stopped Prometheus in dir into blocks. It writes them
+// below work, which it empties first and the caller removes. It only reads dir, and needs the time
+// and memory that Prometheus needed to start. Errors that a retry cannot cure wrap
+// imports.ErrRefused.
+func ReplayHead(ctx context.Context, dir, work string) (Head, error) {
+	head, err := replayHead(ctx, dir, work)
+	return head, markPermanent(err)
+}
+
+// markPermanent wraps imports.ErrRefused around an error in reading old files, unless the cause is
+// transient, such as a full disk.
+func markPermanent(err error) error {
+	transient := []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, context.Canceled, context.DeadlineExceeded}
+	if err == nil || slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) }) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", imports.ErrRefused, err)
+}
+
+func replayHead(ctx context.Context, dir, work string) (head Head, err error) {
+	if err := os.RemoveAll(work); err != nil {
+		return Head{}, err
+	}
+	for _, part := range headParts {
+		if err := mirror(filepath.Join(dir, part), filepath.Join(work, part)); err != nil {
+			return Head{}, err
+		}
+	}
+	// The replay skips the samples that existing blocks contain. An unreadable block would keep TSDB
+	// from opening, and without that block the replay merely yields more samples.
+	var existing []string
+	for _, block := range Blocks(dir) {
+		name := filepath.Base(block)
+		if mirror(block, filepath.Join(work, name)) == nil && opens(filepath.Join(work, name)) {
+			existing = append(existing, name)
+		} else if err := os.RemoveAll(filepath.Join(work, name)); err != nil {
+			return Head{}, err
+		}
+	}
+	db, losses, err := openRepaired(work)
+	if err != nil {
+		return Head{}, fmt.Errorf("replay the write-ahead log: %w", err)
+	}
+	if len(losses) > 0 {
+		head.Corruption = fmt.Errorf("%w: %s", ErrCorruptWAL, strings.Join(losses, "; "))
+	}
+	if err := errors.Join(writeHead(ctx, db), db.Close()); err != nil {
+		return Head{}, err
+	}
+	head.Blocks = slices.DeleteFunc(Blocks(work), func(block string) bool { return slices.Contains(existing, filepath.Base(block)) })
+	for _, block := range head.Blocks { // Without start timestamps, older versions of Prometheus can read them.
+		if err := storage.Reencode(ctx, block, true); err != nil {
+			return Head{}, err
+		}
+	}
+	return head, nil
+}
+
+func opens(block string) (ok bool) {
+	defer func() { _ = recover() }() // TSDB panics on some corrupt files.
+	b, err := tsdb.OpenBlock(nil, block, nil, nil)
+	return err == nil && b.Close() == nil
+}
+
+// openRepaired opens the TSDB in dir, and describes the samples that it could not replay.
+func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
+	o := tsdb.DefaultOptions()
+	o.RetentionDuration, o.NoLockfile = 0, true
+	// Keep everything that the log may hold: start timestamps and out-of-order samples.
+	o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
+	o.OutOfOrderTimeWindow = (100 * 365 * 24 * time.Hour).Milliseconds()
+	// TSDB truncates a corrupt log and opens successfully. It reveals the position only in a warning.
+	position := "at an unknown position"
+	logger := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if err, ok := a.Value.Any().(error); ok {
+			if c, ok := errors.AsType[*wlog.CorruptionErr](err); ok {
+				position = fmt.Sprintf("at byte %d of %s (%v)", c.Offset, wlog.SegmentName(filepath.Base(c.Dir), c.Segment), c.Err)
+			}
+		}
+		return a
+	}}))
+	for {
+		metrics := prometheus.NewRegistry()
+		if db, err = tsdb.Open(dir, logger, metrics, o, nil); err != nil {
+			return nil, nil, err
+		}
+		db.DisableCompactions()
+		corruptions, orphans, err := replayCounters(metrics)
+		if err == nil && corruptions == 0 {
+			if orphans > 0 {
+				losses = append(losses, fmt.Sprintf("%.0f samples belong to series whose labels are missing", orphans))
+			}
+			return db, losses, nil
+		}
+		// After repairing the WAL, TSDB skips the out-of-order log until it is opened again.
+		losses = append(losses, "the samples are unreadable starting "+position)
+		if err := errors.Join(err, db.Close()); err != nil {
+			return nil, nil, err
+		}
+		if len(losses) > 2 { // Each of the two logs needs at most one repair.
+			return nil, nil, fmt.Errorf("%w: %s", ErrCorruptWAL, strings.Join(losses, "; "))
+		}
+	}
+}
+
+// replayCounters returns the number of repairs, and of samples that refer to an unknown series.
+func replayCounters(metrics prometheus.Gatherer) (corruptions, orphans float64, err error) {
+	families, err := metrics.Gather()
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			switch family.GetName() {
+			case "prometheus_tsdb_wal_corruptions_total":
+				corruptions += m.GetCounter().GetValue()
+			case "prometheus_tsdb_wal_replay_unknown_refs_total":
+				if kind := m.GetLabel()[0].GetValue(); kind == "samples" || kind == "histograms" {
+					orphans += m.GetCounter().GetValue()
+				}
+			}
+		}
+	}
+	return corruptions, orphans, err
+}
+
+// writeHead writes the samples in memory to new blocks in the directory of db.
+func writeHead(ctx context.Context, db *tsdb.DB) error {
+	if err := db.CompactOOOHead(ctx); err != nil {
+		return fmt.Errorf("write the out-of-order samples: %w", err)
+	}
+	head := db.Head()
+	if head.NumSeries() == 0 || head.MinTime() > head.MaxTime() {
+		return nil
+	}
+	// DB.CompactHead would also write a checkpoint of the log, which nothing reads.
+	c, err := tsdb.NewLeveledCompactorWithOptions(ctx, nil, slog.New(slog.DiscardHandler), []int64{tsdb.DefaultBlockDuration}, nil,
+		tsdb.LeveledCompactorOptions{FloatChunkEncoding: func() chunkenc.Encoding { return chunkenc.EncXOR2 }})
+	if err != nil {
+		return err
+	}
+	if _, err := c.Write(db.Dir(), tsdb.NewRangeHead(head, head.MinTime(), head.MaxTime()), head.MinTime(), head.MaxTime()+1, nil); err != nil {
+		return fmt.Errorf("write the samples of the write-ahead log: %w", err)
+	}
+	return nil
+}

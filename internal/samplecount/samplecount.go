@@ -1,0 +1,137 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package samplecount counts the samples of a TSDB block, and checks that a storage contains them.
+// Deleted samples do not count. Time ranges are closed, in milliseconds.
+package samplecount
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+)
+
+var allSeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
+
+// Stats describes a set of samples. The times are meaningless if there are none.
+type Stats struct {
+	Samples          uint64
+	MinTime, MaxTime int64
+}
+
+// Count describes the samples between mint and maxt of the block in dir.
+func Count(ctx context.Context, dir string, mint, maxt int64) (Stats, error) {
+	s := Stats{MinTime: math.MaxInt64, MaxTime: math.MinInt64}
+	err := eachSeries(ctx, dir, mint, maxt, func(_ labels.Labels, it chunks.Iterator) error {
+		for it.Next() {
+			c := it.At()
+			s = Stats{s.Samples + uint64(c.Chunk.NumSamples()), min(s.MinTime, c.MinTime), max(s.MaxTime, c.MaxTime)}
+		}
+		return it.Err()
+	})
+	return s, err
+}
+
+// Missing returns the number of samples between mint and maxt of the block in dir for which q has
+// no sample with the same labels and timestamp. Values are not compared, because the first write
+// wins.
+func Missing(ctx context.Context, dir string, mint, maxt int64, q storage.ChunkQuerier) (missing uint64, err error) {
+	stored := q.Select(ctx, true, nil, allSeries)
+	more := stored.Next()
+	err = eachSeries(ctx, dir, mint, maxt, func(ls labels.Labels, wanted chunks.Iterator) error {
+		for more && labels.Compare(stored.At().Labels(), ls) < 0 {
+			more = stored.Next()
+		}
+		have := cursor{chunks: storage.NewListChunkSeriesIterator()}
+		if more && labels.Equal(stored.At().Labels(), ls) {
+			have.chunks = stored.At().Iterator(nil)
+		}
+		for wanted.Next() {
+			n, err := have.missing(wanted.At())
+			if err != nil {
+				return err
+			}
+			missing += n
+		}
+		return errors.Join(wanted.Err(), have.chunks.Err())
+	})
+	return missing, errors.Join(err, stored.Err())
+}
+
+// cursor moves forward through the chunks of one series.
+type cursor struct {
+	chunks  chunks.Iterator
+	current chunks.Meta
+	samples chunkenc.Iterator // of current; nil until it is decoded
+	done    bool
+}
+
+// seek moves to the first chunk that ends at or after t, and reports whether there is one.
+func (c *cursor) seek(t int64) bool {
+	for !c.done && (c.current.Chunk == nil || c.current.MaxTime < t) {
+		if c.done = !c.chunks.Next(); !c.done {
+			c.current, c.samples = c.chunks.At(), nil
+		}
+	}
+	return !c.done
+}
+
+// missing returns the number of timestamps in want that the series lacks.
+func (c *cursor) missing(want chunks.Meta) (n uint64, err error) {
+	// An imported chunk usually stays as it is, so most chunks need no decoding.
+	if c.seek(want.MinTime) && c.current.MinTime == want.MinTime && c.current.MaxTime == want.MaxTime &&
+		c.current.Chunk.NumSamples() == want.Chunk.NumSamples() {
+		return 0, nil
+	}
+	it := want.Chunk.Iterator(nil)
+	for it.Next() != chunkenc.ValNone {
+		if !c.seek(it.AtT()) {
+			n++
+			continue
+		}
+		if c.samples == nil {
+			c.samples = c.current.Chunk.Iterator(nil)
+		}
+		if c.samples.Seek(it.AtT()) == chunkenc.ValNone || c.samples.AtT() != it.AtT() {
+			n++
+		}
+		if err := c.samples.Err(); err != nil {
+			return n, err
+		}
+	}
+	return n, it.Err()
+}
+
+// eachSeries calls f for each series of the block in dir, in the order of their labels.
+func eachSeries(ctx context.Context, dir string, mint, maxt int64, f func(labels.Labels, chunks.Iterator) error) (err error) {
+	defer func() {
+		if r := recover(); r != nil { // TSDB panics on some corrupt files.
+			err = fmt.Errorf("corrupt block: %v", r)
+		}
+	}()
+	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.Close()) }()
+	q, err := tsdb.NewBlockChunkQuerier(b, mint, maxt)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, q.Close()) }()
+	set := q.Select(ctx, true, nil, allSeries)
+	for set.Next() {
+		if err := errors.Join(f(set.At().Labels(), set.At().Iterator(nil)), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return set.Err()
+}
