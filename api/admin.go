@@ -19,6 +19,8 @@ type AdminOptions struct {
 	Enable  bool
 	Imports Importer
 	Digests Comparer
+	// Bucket is nil on a node without object storage.
+	Bucket BucketAdmin
 	// ChangesFull tells that deletes must wait for the object storage; nil if there is none.
 	ChangesFull func() bool
 }
@@ -44,6 +46,9 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT", "/admin/tsdb/import", a.serve(a.importBlocks))
 	handle("GET", "/admin/tsdb/partitions", a.serve(a.partitions))
 	handle("GET", "/admin/tsdb/export", a.guard(a.export))
+	handle("GET", "/admin/bucket/blocks", a.serve(a.withBucket(a.bucketBlocks)))
+	handle("POST PUT", "/admin/bucket/adopt", a.serve(a.withBucket(a.bucketAdopt)))
+	handle("POST PUT", "/admin/bucket/verify", a.serve(a.withBucket(a.bucketVerify)))
 	handle("POST PUT", "/admin/cluster/digest", a.serve(a.digest))
 	handle("POST PUT", "/admin/cluster/transfer_leader", a.serve(a.transferLeader))
 	handle("POST PUT", "/admin/cluster/remove_peer", a.serve(a.removePeer))

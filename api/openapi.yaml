@@ -40,6 +40,39 @@
                 - {name: end, in: query, required: false, schema: {type: string}, description: End of the range.}
             responses:
                 "200": {description: 'data tells what each node found at one index of the log, and whether they are equal.'}
+    /admin/bucket/blocks:
+        get:
+            tags: [admin]
+            summary: List the blocks in object storage
+            operationId: bucketBlocks
+            responses:
+                "200": {description: 'data has the owner, time range, labels and state of each block.'}
+                "400": {description: This node has no object storage.}
+    /admin/bucket/adopt:
+        post:
+            tags: [admin]
+            summary: Let the cluster rewrite and delete blocks of other writers
+            description: Without block and match, it adopts all read-only blocks that the cluster reads.
+            operationId: bucketAdopt
+            parameters:
+                - {name: block, in: query, required: false, schema: {type: array, items: {type: string}}, description: ULIDs of the blocks to adopt.}
+                - {name: match, in: query, required: false, schema: {type: string}, description: A selector on the external labels of the blocks to adopt.}
+                - {name: discard_deletes, in: query, required: false, schema: {type: boolean}, description: Discard the deletes inherited from earlier clusters instead of confirming them.}
+                - {name: dry_run, in: query, required: false, schema: {type: boolean}, description: Return the plan and change nothing.}
+                - {name: plan, in: query, required: false, schema: {type: string}, description: The id from a dry run. The call fails if the plan has changed since.}
+            responses:
+                "200": {description: data has the plan.}
+                "400": {description: 'A block cannot be adopted, or the plan has changed. Nothing was adopted.'}
+    /admin/bucket/verify:
+        post:
+            tags: [admin]
+            summary: Check one block against its checksums
+            operationId: bucketVerify
+            parameters:
+                - {name: block, in: query, required: true, schema: {type: string}, description: ULID of the block.}
+            responses:
+                "200": {description: 'data.fault describes the corruption, and is absent for an intact block.'}
+                "503": {description: The block could not be read. Try again.}
     /admin/tsdb/import:
         post:
             tags: [admin]

@@ -177,6 +177,9 @@ func (f *FSM) applySettings(s entry.Settings) error {
 	if f.Settings().MinVersion < entry.LevelTerms && s.MinVersion >= entry.LevelTerms {
 		f.terms.reset(firstSum, nil)
 	}
+	if f.Settings().MinVersion < entry.LevelOwnership && s.MinVersion >= entry.LevelOwnership {
+		f.savePastDeletes()
+	}
 	f.settings.Store(&s)
 	f.Ring.Resize(s.MaxExemplars)
 	f.minValidTime = f.lowestValidTime()

@@ -30,6 +30,7 @@ type command struct {
 func commands() []command {
 	return []command{
 		{"backup", "back up to a directory or object storage; list, verify or delete backups", runBackup},
+		{"bucket", "list, verify or adopt the blocks in object storage", runBucket},
 		{"digest", "compare the data of all nodes", runDigest},
 		{"healthcheck", "ask a node whether it is ready", runHealthcheck},
 		{"import", "import blocks of Prometheus or Thanos", runImport},

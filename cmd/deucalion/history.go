@@ -42,11 +42,33 @@ func (n *node) awaitNewest(ctx context.Context) {
 	n.adopter.AwaitNewest(ctx)
 }
 
-// openHistory has the object storage that the flag names answer for what the nodes do not keep any more.
-func (n *node) openHistory(near storage.SampleAndChunkQueryable) (storage.SampleAndChunkQueryable, error) {
-	n.exact = n.fsm.ExactQueryable()
+// openHistory adds object storage to local, the source of queries.
+func (n *node) openHistory(local storage.SampleAndChunkQueryable) (storage.SampleAndChunkQueryable, error) {
+	store, err := n.openStore()
+	if err != nil {
+		return nil, err
+	}
+	n.catalog = catalog.NewReader(n.fsm)
+	exact := ship.NewSamples(n.fsm, n.fsm.ExactQueryable(), store, true)
+	queries := ship.NewSamples(n.fsm, local, store, false)
+	n.exact = exact
+	if store == nil {
+		return queries, nil
+	}
+	n.history = exact
+	n.untilStop(exact.Run)
+	n.imports.KeepOld((&ship.Old{Open: n.bucket.Open, FSM: n.fsm, Appendable: n.appender, Labels: n.externalLabels, Dir: store.Dir}).Put)
+	if n.opts.objstoreCache == 0 {
+		n.exact = n.fsm.ExactQueryable()
+		queries.Disabled = "samples in object storage are left out of this result because this node runs with --objstore.cache-size=0"
+	}
+	return queries, nil
+}
+
+// openStore returns nil without --objstore.config-file.
+func (n *node) openStore() (*cold.Store, error) {
 	if n.opts.objstoreFile == "" {
-		return near, nil
+		return nil, nil
 	}
 	text, err := os.ReadFile(n.opts.objstoreFile)
 	if err != nil {
@@ -60,22 +82,10 @@ func (n *node) openHistory(near storage.SampleAndChunkQueryable) (storage.Sample
 	if room == 0 {
 		room = workRoom
 	}
-	store, err := cold.Open(cold.Options{
+	return cold.Open(cold.Options{
 		Bucket: n.bucket, Dir: filepath.Join(n.opts.dataDir, "objstore-cache"), Bytes: room, Logger: n.logger.With("component", "history"), Registerer: n.registry,
 		Room: func(bytes int64) bool { return n.cluster.Fits(n.opts.dataDir, bytes) == nil },
 	})
-	if err != nil {
-		return nil, err
-	}
-	list := func() (catalog.Catalog, error) { return catalog.Of(n.fsm) }
-	n.history = &cold.Samples{SampleAndChunkQueryable: n.exact, Store: store, Exact: true, Catalog: list}
-	n.untilStop(n.history.Run)
-	n.imports.KeepOld((&ship.Old{Open: n.bucket.Open, FSM: n.fsm, Appendable: n.appender, Labels: n.externalLabels, Dir: store.Dir}).Put)
-	if n.opts.objstoreCache == 0 {
-		return near, nil
-	}
-	n.exact = n.history
-	return &cold.Samples{SampleAndChunkQueryable: near, Store: store, Catalog: list}, nil
 }
 
 // externalLabels are those in force.
@@ -97,7 +107,7 @@ func (n *node) oldest() int64 {
 	if n.bucket == nil || n.opts.objstoreCache == 0 {
 		return t
 	}
-	if c, err := catalog.Of(n.fsm); err == nil && len(c.Blocks) > 0 {
+	if c, err := n.catalog.Get(); err == nil && len(c.Blocks) > 0 {
 		t = min(t, c.Blocks[0].MinTime)
 	}
 	return t
@@ -111,15 +121,16 @@ func (n *node) shipHistory() error {
 	if n.bucket == nil {
 		return nil
 	}
-	err := ship.Start(ship.Options{
+	o := ship.Options{
 		Open: n.bucket.Open, Cluster: n.cluster, FSM: n.fsm, Appendable: n.appender,
 		Labels:     n.externalLabels,
 		FileLabels: func() labels.Labels { return n.config.config().labels },
-		Samples:    n.history, Retention: time.Duration(n.opts.objstoreRetention), Incomplete: n.incomplete, Logger: n.logger.With("component", "ship"), Registerer: n.registry,
-	})
-	if err != nil {
+		Samples:    n.history, Incomplete: n.incomplete, Logger: n.logger.With("component", "ship"), Registerer: n.registry,
+	}
+	if err := ship.Start(o); err != nil {
 		return fmt.Errorf("--objstore.config-file=%s: %w", n.opts.objstoreFile, err)
 	}
+	n.bucketAdmin = ship.NewAdmin(o)
 	return nil
 }
 
@@ -136,16 +147,7 @@ func (n *node) incomplete(term context.Context) error {
 	return nil
 }
 
-// notShipped tells retention what must get into the object storage first.
+// notShipped returns the time from which retention must keep local samples for their upload.
 func (n *node) notShipped() retention.Needed {
-	if n.opts.objstoreFile == "" {
-		return nil
-	}
-	return func() int64 {
-		c, err := catalog.Of(n.fsm)
-		if err != nil {
-			return 0
-		}
-		return min(ship.Until(n.fsm), c.Needed())
-	}
+	return func() int64 { return ship.NotUploaded(n.fsm, n.opts.objstoreFile != "") }
 }

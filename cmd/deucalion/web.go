@@ -80,8 +80,9 @@ func (n *node) newHandler() error {
 	}
 	c.Admin.Imports = n.imports
 	c.Admin.Digests = n.digests
-	if n.bucket != nil {
-		c.Admin.ChangesFull = n.fsm.ChangesFull
+	c.Admin.ChangesFull = func() bool { return (n.bucket != nil || n.fsm.Settings().Bucket) && n.fsm.ChangesFull() }
+	if n.bucketAdmin != nil {
+		c.Admin.Bucket = n.bucketAdmin
 	}
 	c.Lifecycle.Reload = n.config.reload
 	c.Lifecycle.Quit = func() { close(n.quit) }

@@ -30,7 +30,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/active"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/reads"
@@ -55,6 +57,8 @@ type node struct {
 	source      promstorage.SampleAndChunkQueryable // this node's state and the remote_read stores
 	bucket      *bucket.Later                       // nil without --objstore.config-file, like the next one
 	history     *cold.Samples                       // every sample as it is stored, here and in the object storage
+	catalog     *catalog.Reader
+	bucketAdmin *ship.Admin                         // nil without --objstore.config-file
 	exact       promstorage.SampleAndChunkQueryable // see api.Config
 	budget      *reads.Budget                       // of memory, for all reads
 	engine      *reads.Engine

@@ -149,7 +149,7 @@ func Put(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
 		}
 	}
 	stored, err := read(ctx, b, id)
-	if err != nil && !errors.Is(err, ErrBadMeta) || stored != nil && slices.Equal(stored.Thanos.Files, m.Thanos.Files) {
+	if err != nil && !errors.Is(err, ErrBadMeta) || stored != nil && stored.MinTime == m.MinTime && stored.MaxTime == m.MaxTime && slices.Equal(stored.Thanos.Files, m.Thanos.Files) {
 		return err
 	}
 	text, err := json.MarshalIndent(m, "", "\t")

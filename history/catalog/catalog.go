@@ -1,198 +1,222 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package catalog is the list of the blocks in the object storage that count. It is in the replicated state, and the leader alone changes it. So all nodes answer
-// alike, whatever a listing of the object storage says, and what a former leader still uploads does not count.
+// Package catalog is the replicated record of a cluster's history in object storage: the blocks,
+// their owners, the deletes that mask them, and the ranges that still have to be uploaded. Queries
+// use the catalog instead of a bucket listing, so all nodes return the same results.
+//
+// Only the leader rewrites the lists. Other nodes add keys that the leader folds in later.
 package catalog
 
 import (
-	"cmp"
-	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/tsdb/encoding"
-	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Block is a block in the object storage.
-type Block struct {
-	ULID             ulid.ULID
-	MinTime, MaxTime int64 // MaxTime is exclusive
-	// Index is a log index: all deletes and imports up to it are in the block, if they concern it.
-	Index uint64
-	// Imported tells that the samples are of an import alone. What other blocks have of the same times was there first, however often those were written anew.
-	Imported bool
-	// Sizes are those of the index and of each segment of chunks.
-	Sizes []int64
-}
+// Keys in the replicated state, besides those in package fsm.
+const (
+	// Added is the prefix of keys that hold a list of imported or adopted blocks. Any node may write
+	// them. For a block that is already in the catalog, only the owner changes.
+	Added = fsm.HistoryPrefix + "added/"
+	// Uploading is the prefix of keys that record the intent to upload the block of that ULID.
+	Uploading = fsm.HistoryPrefix + "uploading/"
+	// Suspect is the prefix of keys that ask the leader to verify the block of that ULID.
+	Suspect = fsm.HistoryPrefix + "suspect/"
 
-// Overlaps tells whether the block has a part of the closed range.
-func (b Block) Overlaps(mint, maxt int64) bool { return b.MinTime <= maxt && mint < b.MaxTime }
+	RetiredKey   = fsm.HistoryPrefix + "retired"   // an encoded list
+	StateKey     = fsm.HistoryPrefix + "state"     // a State as JSON
+	InheritedKey = fsm.HistoryPrefix + "inherited" // a []Mask as JSON
+	ReviewKey    = fsm.HistoryPrefix + "review"    // a Review as JSON
 
-// Rank decides which sample counts where two blocks have one at the same time: that of the lower rank.
-func (b Block) Rank() uint64 {
-	if b.Imported {
-		return b.Index | 1<<63
-	}
-	return b.Index
-}
+	maskPrefix = fsm.HistoryPrefix + "mask/"
+)
 
-// Bytes is the size of the block.
-func (b Block) Bytes() (n int64) {
-	for _, size := range b.Sizes {
-		n += size
-	}
-	return n
-}
-
-// Added begins the keys of blocks that other nodes than the leader have put there. They end with the name of the block, and count like those of the list.
-const Added = fsm.HistoryPrefix + "added/"
-
-// Catalog is the list as it was at one moment. It must not be changed.
+// Catalog is the catalog at one moment. It must not be changed.
 type Catalog struct {
-	// Blocks are in order of time.
+	// Blocks are queried. They are ordered by time.
 	Blocks []Block
-	// Added are those of the blocks that are not in the list yet.
+	// Retired blocks have a Proof. They are not queried, and stay listed until they are deleted.
+	Retired []Block
+	// Added are the ULIDs of the Added keys that are included in Blocks and Retired.
 	Added []ulid.ULID
-	// Changes are the deletes and imports that are not in all blocks yet, in the order of the log.
+	// Uploading and Suspects are the ULIDs of the Uploading and Suspect keys.
+	Uploading, Suspects []ulid.ULID
+	// Changes are the deletes and imports that the leader has not yet turned into Masks and Dirty
+	// ranges. Both Changes and Masks are in log order.
 	Changes []fsm.Change
-	// Kept is a time from which on the nodes have all samples, in milliseconds. What the blocks have of later times does not count.
+	Masks   []Mask
+	// InheritedMasks are the deletes of earlier clusters with the same labels, unless discarded.
+	InheritedMasks []Mask
+	Review         Review
+	State
+	// Kept is the time, in milliseconds, from which local storage has all samples of Mirror blocks.
 	Kept int64
-	// First is Kept without what the retention has dropped since. Imports may have brought samples from before it, down to Cutoff.
+	// First is Kept without the effect of retention. Imports may have added local samples before
+	// it, down to Cutoff.
 	First, Cutoff int64
 }
 
-// Of returns that of the state.
-func Of(f *fsm.FSM) (c Catalog, err error) {
-	c.Cutoff = f.Cutoff() // before the rest: a time that is kept in no place would be missing
-	values := f.Values(fsm.HistoryPrefix)
-	if c.Blocks, err = Decode(values[fsm.HistoryBlocks]); err != nil {
-		return c, err
-	}
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		switch {
-		case strings.HasPrefix(key, fsm.HistoryChange):
-			change, err := fsm.DecodeChange(key, values[key])
-			if err != nil {
-				return c, err
-			}
-			c.Changes = append(c.Changes, change)
-		case strings.HasPrefix(key, Added):
-			more, err := Decode(values[key])
-			if err != nil {
-				return c, err
-			}
-			for _, b := range more {
-				c.Added = append(c.Added, b.ULID)
-			}
-			c.Blocks = append(c.Blocks, more...)
+// Of returns the catalog in the state of f.
+func Of(f *fsm.FSM) (Catalog, error) { return NewReader(f).Get() }
+
+// Reader returns the current catalog, and decodes it only after a change. It is goroutine-safe.
+type Reader struct {
+	fsm *fsm.FSM
+
+	mu      sync.Mutex // protects the following
+	values  map[string][]byte
+	decoded Catalog
+}
+
+// NewReader returns a Reader for the state of f.
+func NewReader(f *fsm.FSM) *Reader { return &Reader{fsm: f} }
+
+// Get returns the current catalog.
+func (r *Reader) Get() (Catalog, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// The cutoff is read first: a range is listed as uploaded before the cutoff passes it.
+	cutoff := r.fsm.Cutoff()
+	values := r.fsm.Values(fsm.HistoryPrefix)
+	// Stored values are immutable, so the same memory means the same content.
+	same := func(a, b []byte) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
+	if r.values == nil || !maps.EqualFunc(r.values, values, same) {
+		c, err := decode(values)
+		if err != nil {
+			return Catalog{}, err
 		}
+		r.values, r.decoded = values, c
 	}
-	slices.SortFunc(c.Blocks, order)
-	c.First = math.MaxInt64
-	if text := values[fsm.HistoryKept]; text != nil {
-		if c.First, err = strconv.ParseInt(string(text), 10, 64); err != nil {
-			return c, fmt.Errorf("%s: %w", fsm.HistoryKept, err)
-		}
-	}
-	c.Kept = max(c.First, c.Cutoff)
+	c := r.decoded
+	c.Cutoff, c.Kept = cutoff, max(c.First, cutoff)
 	return c, nil
 }
 
-func order(a, b Block) int {
-	return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), cmp.Compare(a.MaxTime, b.MaxTime), a.ULID.Compare(b.ULID))
-}
-
-// Deletes are deletes that a block does not know yet.
-type Deletes []storage.Deletion
-
-// Hidden returns the times of the closed range at which they hide samples of a series.
-func (d Deletes) Hidden(ls labels.Labels, mint, maxt int64) tombstones.Intervals {
-	return storage.Hidden(d, ls, mint, maxt)
-}
-
-// Pending returns those that concern a block.
-func (c Catalog) Pending(b Block) (out Deletes) {
-	for _, x := range c.Changes {
-		if x.Index > b.Index && len(x.Selectors) > 0 && b.Overlaps(x.Mint, x.Maxt) {
-			out = append(out, x.Deletion)
+func decode(values map[string][]byte) (c Catalog, err error) {
+	c.First = math.MaxInt64
+	if c.Blocks, err = Decode(values[fsm.HistoryBlocks]); err != nil {
+		return c, err
+	}
+	if c.Retired, err = Decode(values[RetiredKey]); err != nil {
+		return c, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if err := c.decodeValue(key, values[key]); err != nil {
+			return c, fmt.Errorf("decode %s: %w", key, err)
 		}
 	}
-	return out
+	c.InheritedMasks = slices.DeleteFunc(c.InheritedMasks, func(m Mask) bool { return slices.Contains(c.Review.Discarded, m.Record) })
+	slices.SortFunc(c.Blocks, order)
+	return c, nil
 }
 
-// Needed is the time from which on the object storage still needs samples of the nodes, because of imports.
+func (c *Catalog) decodeValue(key string, value []byte) (err error) {
+	addID := func(to *[]ulid.ULID) error {
+		id, err := ulid.ParseStrict(key[strings.LastIndexByte(key, '/')+1:])
+		*to = append(*to, id)
+		return err
+	}
+	switch {
+	case key == fsm.HistoryKept:
+		c.First, err = strconv.ParseInt(string(value), 10, 64)
+	case key == StateKey:
+		err = json.Unmarshal(value, &c.State)
+	case key == InheritedKey:
+		err = json.Unmarshal(value, &c.InheritedMasks)
+	case key == ReviewKey:
+		err = json.Unmarshal(value, &c.Review)
+	case strings.HasPrefix(key, maskPrefix):
+		c.Masks = append(c.Masks, Mask{})
+		err = json.Unmarshal(value, &c.Masks[len(c.Masks)-1])
+	case strings.HasPrefix(key, fsm.HistoryChange):
+		var change fsm.Change
+		change, err = fsm.DecodeChange(key, value)
+		c.Changes = append(c.Changes, change)
+	case strings.HasPrefix(key, Uploading):
+		err = addID(&c.Uploading)
+	case strings.HasPrefix(key, Suspect):
+		err = addID(&c.Suspects)
+	case strings.HasPrefix(key, Added):
+		var more []Block
+		if more, err = Decode(value); err == nil {
+			err = addID(&c.Added)
+		}
+		for _, b := range more {
+			if known := c.find(b.ULID); known == nil {
+				c.Blocks = append(c.Blocks, b)
+			} else if b.Owner != Unclassified {
+				known.Owner, known.Scope = b.Owner, b.Scope
+			}
+		}
+	}
+	return err
+}
+
+func (c *Catalog) find(id ulid.ULID) *Block {
+	for _, list := range [][]Block{c.Blocks, c.Retired} {
+		for i := range list {
+			if list[i].ULID == id {
+				return &list[i]
+			}
+		}
+	}
+	return nil
+}
+
+// Find returns a listed or retired block.
+func (c Catalog) Find(id ulid.ULID) (Block, bool) {
+	if b := c.find(id); b != nil {
+		return *b, true
+	}
+	return Block{}, false
+}
+
+// Needed returns the oldest time before the upload position whose local samples are not recorded
+// as uploaded, or math.MaxInt64 if there is none.
 func (c Catalog) Needed() int64 {
+	if c.Upgraded && !c.Listed {
+		return c.Cutoff
+	}
 	needed := int64(math.MaxInt64)
 	for _, x := range c.Changes {
 		if len(x.Selectors) == 0 && x.Maxt >= c.Cutoff {
 			needed = min(needed, max(x.Mint, c.Cutoff))
 		}
 	}
+	for _, r := range c.Dirty {
+		if r.To > c.Cutoff {
+			needed = min(needed, max(r.From, c.Cutoff))
+		}
+	}
 	return needed
 }
 
-// Values are those that make blocks the list, given what it was.
+// Values returns the writes that replace both lists with blocks. Those with a Proof are retired.
 func (c Catalog) Values(blocks []Block) map[string][]byte {
-	out := map[string][]byte{fsm.HistoryBlocks: Encode(blocks)}
+	var listed, retired []Block
+	for _, b := range blocks {
+		if b.Proof == 0 {
+			listed = append(listed, b)
+		} else {
+			retired = append(retired, b)
+		}
+	}
+	out := map[string][]byte{fsm.HistoryBlocks: Encode(listed)}
+	if len(retired)+len(c.Retired) > 0 {
+		out[RetiredKey] = Encode(retired)
+	}
 	for _, id := range c.Added {
 		out[Added+id.String()] = nil
 	}
 	return out
-}
-
-// Encode makes the value of a list.
-func Encode(list []Block) []byte {
-	list = slices.SortedFunc(slices.Values(list), order)
-	b := binary.AppendUvarint(nil, uint64(len(list)))
-	for _, x := range list {
-		b = append(b, x.ULID[:]...)
-		b = binary.AppendVarint(binary.AppendVarint(b, x.MinTime), x.MaxTime)
-		imported := byte(0)
-		if x.Imported {
-			imported = 1
-		}
-		b = binary.AppendUvarint(append(binary.AppendUvarint(b, x.Index), imported), uint64(len(x.Sizes)))
-		for _, size := range x.Sizes {
-			b = binary.AppendUvarint(b, uint64(size))
-		}
-	}
-	return b
-}
-
-// Decode reads a value that Encode has made. No value is an empty list.
-func Decode(value []byte) (list []Block, err error) {
-	if value == nil {
-		return nil, nil
-	}
-	d := encoding.Decbuf{B: value}
-	for n := d.Uvarint64(); n > 0 && d.Err() == nil; n-- {
-		var b Block
-		id := d.B
-		if d.Skip(len(b.ULID)); d.Err() != nil {
-			break
-		}
-		copy(b.ULID[:], id)
-		b.MinTime, b.MaxTime, b.Index = d.Varint64(), d.Varint64(), d.Uvarint64()
-		b.Imported = d.Byte() == 1
-		for k := d.Uvarint64(); k > 0 && d.Err() == nil; k-- {
-			b.Sizes = append(b.Sizes, int64(d.Uvarint64()))
-		}
-		list = append(list, b)
-	}
-	if err := entry.Done(&d); err != nil {
-		return nil, fmt.Errorf("list of the blocks in the object storage: %w", err)
-	}
-	return list, nil
 }

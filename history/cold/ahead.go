@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/index"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/pages"
 	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 const (
@@ -39,6 +41,21 @@ func (r *reader) fetchAhead(p index.Postings, withChunks bool) index.Postings {
 		a.begin(0)
 	}
 	return a
+}
+
+// prefetch loads the index entries and chunks of all matching series into the cache.
+func (r *reader) prefetch(s *view.Source, ms []*labels.Matcher) error {
+	p, err := tsdb.PostingsForMatchers(r.ctx, s.Index, slices.Clone(ms)...) // it sorts the matchers
+	if err != nil {
+		return err
+	}
+	refs, err := index.ExpandPostings(p)
+	for err == nil && len(refs) > 0 {
+		var n int
+		n, err = r.fetch(refs[:min(len(refs), aheadSeries)], true)
+		refs = refs[n:]
+	}
+	return err
 }
 
 type aheadPostings struct {

@@ -112,7 +112,7 @@ func (b *block) drop() bool {
 func (b *block) openLocked(ctx context.Context) (err error) {
 	defer catch(&err)
 	if b.index == nil || b.index.Size < tocSize {
-		return fmt.Errorf("%w: the list of blocks does not tell the size of its index", pages.ErrDamaged)
+		return fmt.Errorf("%w: its index was missing when the bucket was last listed", pages.ErrDamaged)
 	}
 	for attempt := range 2 { // a header that an earlier process has left may be damaged
 		x := &indexText{window: newWindow(b.cache, b.index, indexPages)}

@@ -37,9 +37,6 @@ func (c *charged) Next() bool {
 	return c.err == nil
 }
 
-// At implements storage.SeriesSet.
-func (c *charged) At() storage.Series { return farSeries{c.SeriesSet.At()} }
-
 // Err implements storage.SeriesSet.
 func (c *charged) Err() error {
 	if c.err != nil {

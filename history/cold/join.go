@@ -4,35 +4,57 @@
 package cold
 
 import (
+	"context"
 	"errors"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// farSeries is of the object storage.
-type farSeries struct{ storage.Series }
-
-// merge returns how a series of the object storage and the same one of the nodes become one. Mostly the one ends where the other begins. If the nodes may lack samples of
-// their own time, or have older ones, both count, and what is in the object storage was there first.
-func merge(c catalog.Catalog) storage.VerticalSeriesMergeFunc {
-	return func(both ...storage.Series) storage.Series {
-		if len(both) == 1 {
-			return both[0]
-		}
-		far, near := both[0], both[1]
-		if _, ok := far.(farSeries); !ok {
-			far, near = near, far
-		}
-		if c.First > c.Cutoff {
-			return view.Overlay(far, near)
-		}
-		return sequence{far, near, c.Kept}
-	}
+// join returns a querier that merges two others. combine gets a series that both have.
+func join(first, second storage.Querier, combine combineFunc) storage.Querier {
+	return storage.NewMergeQuerier([]storage.Querier{tagQuerier{first, true}, tagQuerier{second, false}}, nil, combine.merge)
 }
+
+// joinSets is join for sorted series sets.
+func joinSets(first, second storage.SeriesSet, combine combineFunc) storage.SeriesSet {
+	return storage.NewMergeSeriesSet([]storage.SeriesSet{tagSet{first, true}, tagSet{second, false}}, 0, combine.merge)
+}
+
+type combineFunc func(first, second storage.Series) storage.Series
+
+func (f combineFunc) merge(both ...storage.Series) storage.Series {
+	switch {
+	case len(both) == 1:
+		return both[0]
+	case both[0].(tagged).first:
+		return f(both[0], both[1])
+	}
+	return f(both[1], both[0])
+}
+
+// tagged records on which side of a join a series is, because Prometheus passes them in any order.
+type tagged struct {
+	storage.Series
+	first bool
+}
+
+type tagQuerier struct {
+	storage.Querier
+	first bool
+}
+
+func (q tagQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	return tagSet{q.Querier.Select(ctx, sorted, hints, ms...), q.first}
+}
+
+type tagSet struct {
+	storage.SeriesSet
+	first bool
+}
+
+func (s tagSet) At() storage.Series { return tagged{s.SeriesSet.At(), s.first} }
 
 // sequence is a series whose later part begins at a time.
 type sequence struct {

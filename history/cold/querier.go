@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
@@ -23,19 +22,33 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// blocksAtOnce bounds the blocks that one query opens at once: each waits for the object storage several times.
-const blocksAtOnce = 128
+const (
+	// blocksAtOnce bounds the blocks that one query opens concurrently.
+	blocksAtOnce = 128
+	// outageWait is how long a query that may be partial waits for a bucket that is known to be down.
+	outageWait = time.Second
+)
 
-// Querier returns a querier for the closed range. Exact is that of view.Querier.
+var errNoStore = errors.New("the cluster keeps history in object storage, but this node has no --objstore.config-file")
+
+// Querier returns a querier of the blocks of c for the closed range. Exact is that of view.Querier.
 func (s *Store) Querier(c catalog.Catalog, mint, maxt int64, exact bool) storage.Querier {
-	return &querier{store: s, catalog: c, mint: mint, maxt: maxt, exact: exact}
+	return &querier{store: s, catalog: c, blocks: c.Blocks, mint: mint, maxt: maxt, exact: exact}
 }
 
 type querier struct {
 	store      *Store
-	catalog    catalog.Catalog
+	catalog    catalog.Catalog // supplies the deletes
+	blocks     []catalog.Block
 	mint, maxt int64
 	exact      bool
+	// partial replaces the error for an unreadable block by a warning. partialLabels does so for
+	// label and series calls only.
+	partial, partialLabels bool
+	// internal returns errors as they are, for callers other than the API.
+	internal bool
+	// keepReplicas turns off the deduplication of HA pairs.
+	keepReplicas bool
 
 	mu   sync.Mutex // protects the following
 	open []*reader
@@ -50,61 +63,116 @@ func (q *querier) Close() error {
 	return nil
 }
 
-// note ends the read for which samples are missing, and says of which time.
-func (q *querier) note(ctx context.Context, err error) error {
-	if err == nil || ctx.Err() != nil {
+// fail aborts the read, so that it cannot return an incomplete result.
+func (q *querier) fail(ctx context.Context, err error) error {
+	if err == nil || ctx.Err() != nil || q.internal {
 		return err
 	}
 	err = fmt.Errorf("history before %s is not available: %w", time.UnixMilli(q.maxt+1).UTC().Format(time.RFC3339), err)
 	return reads.Missing(ctx, err, !errors.Is(err, pages.ErrDamaged))
 }
 
-// each calls f for each block of the range, at once.
-func (q *querier) each(ctx context.Context, mint, maxt int64, f func(b catalog.Block, s *view.Source) error) error {
+// each opens the blocks of the closed range concurrently and calls f for each. With partial, a block
+// that fails is left out and reported in a warning.
+func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f func(i int, r *reader, s *view.Source) error) (warnings annotations.Annotations, err error) {
+	opening := ctx
+	if partial && q.store != nil && q.store.pages.Unavailable() {
+		// Requests outlive this deadline, so the first one that succeeds ends the outage.
+		var cancel context.CancelFunc
+		opening, cancel = context.WithTimeoutCause(ctx, outageWait, pages.ErrUnavailable)
+		defer cancel()
+	}
+	errs := make([]error, len(q.blocks))
 	var work errgroup.Group
 	work.SetLimit(blocksAtOnce)
-	for _, b := range q.catalog.Blocks {
+	for i, b := range q.blocks {
 		if !b.Overlaps(mint, maxt) {
 			continue
 		}
-		work.Go(func() error {
-			r, err := q.store.block(b).read(ctx, mint, maxt)
-			if err != nil {
-				return err
-			}
-			q.mu.Lock()
-			q.open = append(q.open, r)
-			q.mu.Unlock()
-			return f(b, r.source(b, q.catalog.Pending(b)))
-		})
+		if deletes := append(q.catalog.Pending(b), q.catalog.Inherited(b)...); !deletes.Wipe(b) {
+			work.Go(func() error {
+				errs[i] = q.visit(ctx, opening, b, mint, maxt, func(r *reader) error { return f(i, r, r.source(b, deletes)) })
+				return errs[i]
+			})
+		}
 	}
-	return work.Wait()
+	if err = work.Wait(); err == nil || !partial || ctx.Err() != nil {
+		return nil, q.fail(ctx, err)
+	}
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	return warnings.Add(fmt.Errorf("%d blocks in object storage are left out of this result: %w", len(errs), errs[0])), nil
+}
+
+// visit opens a block until Close and calls f. Both are canceled when opening ends first.
+func (q *querier) visit(ctx, opening context.Context, b catalog.Block, mint, maxt int64, f func(*reader) error) error {
+	if q.store == nil {
+		return errNoStore
+	}
+	r, err := q.store.block(b).read(ctx, opening, mint, maxt)
+	if err != nil {
+		return err
+	}
+	q.mu.Lock()
+	q.open = append(q.open, r)
+	q.mu.Unlock()
+	if opening == ctx {
+		return f(r)
+	}
+	stop := context.AfterFunc(opening, r.cancel)
+	if err = f(r); !stop() {
+		return context.Cause(opening)
+	}
+	return err
 }
 
 // Select implements storage.Querier.
 func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	mint, maxt := q.mint, q.maxt
+	mint, maxt, partial := q.mint, q.maxt, q.partial
 	if hints != nil {
 		mint, maxt = max(mint, hints.Start), min(maxt, hints.End)
+		partial = partial || q.partialLabels && hints.Func == "series"
 	}
-	var mu sync.Mutex
-	found := map[ulid.ULID]*view.Source{}
-	err := q.each(ctx, mint, maxt, func(b catalog.Block, s *view.Source) error {
-		mu.Lock()
-		defer mu.Unlock()
-		found[b.ULID] = s
-		return nil
+	if mint > maxt {
+		return storage.EmptySeriesSet()
+	}
+	from, to := widen(mint, maxt)
+	pair := !q.keepReplicas && hasReplicas(q.blocks, from, to)
+	if !pair {
+		from, to = mint, maxt
+	}
+	sources := make([]*view.Source, len(q.blocks)) // in the same order on all nodes
+	warnings, err := q.each(ctx, from, to, partial, func(i int, r *reader, s *view.Source) (err error) {
+		if partial { // An error while iterating would come too late for a warning.
+			err = r.prefetch(s, ms)
+		}
+		if err == nil {
+			sources[i] = s
+		}
+		return err
 	})
 	if err != nil {
-		return storage.ErrSeriesSet(q.note(ctx, err))
+		return storage.ErrSeriesSet(err)
 	}
-	all := &view.Querier{MinTime: mint, MaxTime: maxt, Exact: q.exact, Note: func(err error) error { return q.note(ctx, err) }}
-	for _, b := range q.catalog.Blocks { // in one order on all nodes
-		if s := found[b.ULID]; s != nil {
+	note := func(err error) error { return q.fail(ctx, err) }
+	all := &view.Querier{MinTime: mint, MaxTime: maxt, Exact: q.exact, Note: note}
+	replicas := map[string][]*view.Source{}
+	opened := int64(0)
+	for i, s := range sources {
+		if s == nil {
+			continue
+		}
+		opened++
+		if name := q.blocks[i].Replica; pair && name != "" {
+			replicas[name] = append(replicas[name], s)
+		} else {
 			all.Sources = append(all.Sources, s)
 		}
 	}
-	return &charged{SeriesSet: all.Select(ctx, true, hints, ms...), ctx: ctx, each: partBytes * int64(len(found))}
+	set := all.Select(ctx, true, hints, ms...)
+	if len(replicas) > 0 {
+		set = joinSets(selectReplicas(ctx, replicas, mint, maxt, note, ms), set, view.Overlay)
+	}
+	return warnSet{&charged{SeriesSet: set, ctx: ctx, each: partBytes * opened}, warnings}
 }
 
 // LabelValues implements storage.Querier.
@@ -124,7 +192,7 @@ func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms 
 func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, ask func(*view.Querier) ([]string, annotations.Annotations, error)) ([]string, annotations.Annotations, error) {
 	var mu sync.Mutex
 	var found []string
-	err := q.each(ctx, q.mint, q.maxt, func(_ catalog.Block, s *view.Source) error {
+	warnings, err := q.each(ctx, q.mint, q.maxt, q.partial || q.partialLabels, func(_ int, _ *reader, s *view.Source) error {
 		some, _, err := ask(&view.Querier{Sources: []*view.Source{s}, MinTime: q.mint, MaxTime: q.maxt, Note: func(err error) error { return err }})
 		mu.Lock()
 		defer mu.Unlock()
@@ -132,12 +200,12 @@ func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, ask fu
 		return err
 	})
 	if err != nil {
-		return nil, nil, q.note(ctx, err)
+		return nil, nil, err
 	}
 	slices.Sort(found)
 	found = slices.Compact(found)
 	if hints != nil && hints.Limit > 0 && len(found) > hints.Limit {
 		found = found[:hints.Limit]
 	}
-	return found, nil, nil
+	return found, warnings, nil
 }

@@ -34,8 +34,9 @@ type reader struct {
 	ahead      sync.WaitGroup // what is fetched before it is asked for
 }
 
-func (b *block) read(ctx context.Context, mint, maxt int64) (*reader, error) {
-	x, err := b.use(ctx)
+// read opens the block within the context opening, for a query that ends with ctx.
+func (b *block) read(ctx, opening context.Context, mint, maxt int64) (*reader, error) {
+	x, err := b.use(opening)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,6 @@ package cold
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -22,12 +21,23 @@ const (
 	youngest = time.Hour
 )
 
-// Samples answers from what the nodes have, and for earlier times from the object storage.
+// Samples merges local storage with the blocks of the catalog.
 type Samples struct {
-	storage.SampleAndChunkQueryable // what the nodes have
-	Store                           *Store
-	Exact                           bool // see view.Querier
-	Catalog                         func() (catalog.Catalog, error)
+	storage.SampleAndChunkQueryable // local storage
+	// Store is nil on a node that has no object storage although its cluster has.
+	Store *Store
+	// Exact is that of view.Querier. Exact results go to programs that cannot show a warning, so
+	// they are complete or fail.
+	Exact   bool
+	Catalog func() (catalog.Catalog, error)
+	// Oldest returns the time of the oldest local sample. If it is nil, only Catalog.Kept decides
+	// whether a query lies within the local retention.
+	Oldest func() int64
+	// Disabled, if it is not empty, is the warning that a query gets instead of the samples in
+	// object storage.
+	Disabled string
+	// Warnings returns the reasons why a query for the closed range may lack samples. It may be nil.
+	Warnings func(c catalog.Catalog, mint, maxt int64) []string
 }
 
 // Run keeps the files of the Store in order until ctx ends.
@@ -39,50 +49,34 @@ func (s *Samples) Run(ctx context.Context) {
 	}
 }
 
-// far is a querier of what the object storage has in the closed range, nil if there is nothing, and how its series and those of the nodes become one.
-func (s *Samples) far(mint, maxt int64) (storage.Querier, storage.VerticalSeriesMergeFunc, error) {
-	end := time.Now().Add(-youngest).UnixMilli()
-	if mint >= end {
-		return nil, nil, nil
-	}
-	c, err := s.Catalog()
-	end = min(maxt, c.Kept-1, end)
-	if err != nil || !slices.ContainsFunc(c.Blocks, func(b catalog.Block) bool { return b.Overlaps(mint, end) }) {
-		return nil, nil, err
-	}
-	return s.Store.Querier(c, mint, end, s.Exact), merge(c), nil
-}
-
 // Querier implements storage.Queryable.
 func (s *Samples) Querier(mint, maxt int64) (storage.Querier, error) {
-	near, err := s.SampleAndChunkQueryable.Querier(mint, maxt)
+	local, err := s.SampleAndChunkQueryable.Querier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
-	far, merge, err := s.far(mint, maxt) // after near: the retention may move on, and samples may come twice but must not be missing
+	// The plan is made after the local querier: if the cutoff moves in between, samples are read
+	// twice rather than not at all.
+	p, err := s.plan(mint, maxt)
 	if err != nil {
-		return nil, errors.Join(err, near.Close())
+		return nil, errors.Join(err, local.Close())
 	}
-	if far == nil {
-		return near, nil
-	}
-	return storage.NewMergeQuerier([]storage.Querier{near, far}, nil, merge), nil
+	return s.execute(p, local), nil
 }
 
 // ChunkQuerier implements storage.ChunkQueryable.
 func (s *Samples) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
-	near, err := s.SampleAndChunkQueryable.ChunkQuerier(mint, maxt)
+	local, err := s.SampleAndChunkQueryable.ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
-	far, _, err := s.far(mint, maxt)
-	if far == nil && err == nil {
-		return near, nil
+	p, err := s.plan(mint, maxt)
+	if err == nil && len(p.blocks)+len(p.imports)+len(p.warnings) == 0 {
+		return local, nil
 	}
-	if err = errors.Join(err, near.Close()); err != nil {
+	if err = errors.Join(err, local.Close()); err != nil {
 		return nil, err
 	}
-	_ = far.Close() // it has not begun
 	q, err := s.Querier(mint, maxt)
 	if err != nil {
 		return nil, err

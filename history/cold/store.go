@@ -87,7 +87,7 @@ func (s *Store) block(of catalog.Block) *block {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.blocks[of.ULID]
-	if b == nil {
+	if b == nil || b.index == nil { // A block without an index may have been repaired since.
 		b = newBlock(s.pages, s.headers(), of)
 		s.blocks[of.ULID] = b
 	}

@@ -7,37 +7,78 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// WriteBlock writes, for Thanos and other readers of the object storage,  what queries find from m.MinTime to before m.MaxTime as a block into a new directory, which the caller removes. It returns m with the statistics
-// of the block; if there are no samples there is no block.
+// Compact writes the samples of the input blocks, minus the deletes of c, as a block into a new
+// directory, which the caller removes. It reads nothing but the inputs. It returns m with the
+// statistics of the block; if there are no samples there is no block.
+func (s *Store) Compact(ctx context.Context, c catalog.Catalog, inputs []catalog.Block, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
+	c.InheritedMasks = nil
+	return s.write(ctx, &querier{store: s, catalog: c, blocks: inputs, mint: m.MinTime, maxt: m.MaxTime - 1, exact: true, internal: true}, m)
+}
+
+// WriteBlock is Store.Compact for the samples that a query finds from m.MinTime to before m.MaxTime.
+//
+// Deprecated: The result may include samples of other writers. Use Store.Compact.
 func (s *Samples) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
-	if dir, err = os.MkdirTemp(s.Store.Dir, blockDir); err != nil {
-		return "", m, err
-	}
 	q, err := s.Querier(m.MinTime, m.MaxTime-1)
 	if err != nil {
-		return dir, m, err
+		return "", m, err
 	}
-	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
-	m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return view.WithoutStarts(q.Select(ctx, true, nil, all)) })
+	return s.Store.write(ctx, q, m)
+}
+
+// write closes q.
+func (s *Store) write(ctx context.Context, q storage.Querier, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
+	if dir, err = s.TempDir(); err == nil {
+		m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return view.WithoutStarts(q.Select(ctx, true, nil, everySeries)) })
+	}
 	return dir, m, errors.Join(err, q.Close())
 }
 
-// Affected tells whether deletes concern samples of a block. It may say so though they are gone already.
+// TempDir creates a directory for one block. The caller removes it, or Open does after a crash.
+func (s *Store) TempDir() (string, error) { return os.MkdirTemp(s.Dir, blockDir) }
+
+var everySeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
+
+// Contains reports whether the blocks of c have a sample wherever b has one, deletes aside.
+func (s *Store) Contains(ctx context.Context, c catalog.Catalog, b catalog.Block) (bool, error) {
+	count := func(of []catalog.Block) (n int, err error) {
+		q := &querier{store: s, blocks: of, mint: b.MinTime, maxt: b.MaxTime - 1, exact: true, internal: true, keepReplicas: true}
+		set := q.Select(ctx, true, nil, everySeries)
+		var it chunkenc.Iterator
+		for err == nil && set.Next() {
+			for it = set.At().Iterator(it); it.Next() != chunkenc.ValNone; {
+				n++
+			}
+			err = it.Err()
+		}
+		return n, errors.Join(err, set.Err(), q.Close())
+	}
+	without, err := count(c.Blocks)
+	if err != nil {
+		return false, err
+	}
+	with, err := count(append(slices.Clone(c.Blocks), b))
+	return with == without, err
+}
+
+// Affected reports whether the deletes match any sample of a block.
 func (s *Store) Affected(ctx context.Context, b catalog.Block, dels catalog.Deletes) (bool, error) {
 	for _, d := range dels {
 		for _, ms := range d.Selectors {
-			q := s.Querier(catalog.Catalog{Blocks: []catalog.Block{b}}, max(d.Mint, b.MinTime), min(d.Maxt, b.MaxTime-1), false)
+			q := &querier{store: s, blocks: []catalog.Block{b}, mint: max(d.Mint, b.MinTime), maxt: min(d.Maxt, b.MaxTime-1), exact: true, internal: true}
 			found := q.Select(ctx, true, nil, ms...)
 			has := found.Next()
 			if err := errors.Join(found.Err(), q.Close()); has || err != nil {

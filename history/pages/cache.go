@@ -20,6 +20,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -98,6 +99,7 @@ type Cache struct {
 	requests     sync.WaitGroup
 	ctx          context.Context // of requests, ends with Close
 	cancel       context.CancelFunc
+	unavailable  atomic.Bool
 
 	mu     sync.Mutex // protects the following; nobody who holds it waits
 	slots  []slot
@@ -308,6 +310,7 @@ func (c *Cache) request(o *Object, off int64, buf []byte) error {
 	}
 	c.metrics.duration.Observe(time.Since(start).Seconds())
 	if err == nil {
+		c.unavailable.Store(false)
 		c.metrics.fetched.Add(float64(len(buf)))
 		return nil
 	}
@@ -316,5 +319,9 @@ func (c *Cache) request(o *Object, off int64, buf []byte) error {
 	if a, e := c.Bucket.Attributes(ctx, o.Name); e == nil && a.Size != o.Size || e != nil && c.Bucket.IsObjNotFoundErr(e) {
 		kind = ErrDamaged
 	}
+	c.unavailable.Store(kind == ErrUnavailable)
 	return fmt.Errorf("%w: %s: %w", kind, o.Name, err)
 }
+
+// Unavailable reports whether the most recent request ended with ErrUnavailable.
+func (c *Cache) Unavailable() bool { return c.unavailable.Load() }

@@ -4,6 +4,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// Old puts what is imported and older than what the nodes keep into the object storage, on any node. The leader joins it with what is there, which wins.
+// Old uploads imported samples that are older than the local retention. It runs on any node.
+// Samples that are already in the bucket take precedence.
 type Old struct {
 	Open       func() (objstore.Bucket, error)
 	FSM        *fsm.FSM
@@ -45,7 +47,7 @@ func (o *Old) Put(ctx context.Context, dir string, before int64) error {
 	end = (plan.Window(end-1, plan.Partition) + 1) * plan.Partition
 	for from := plan.Window(b.MinTime(), window) * window; from < end; from += window {
 		if err := o.put(ctx, b, from, min(from+window, end)); err != nil {
-			return fmt.Errorf("put old samples into the object storage: %w", err)
+			return fmt.Errorf("upload old samples: %w", err)
 		}
 	}
 	return nil
@@ -72,10 +74,23 @@ func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error
 	if err != nil {
 		return err
 	}
-	put, err := upload(ctx, bucket.Patient{Bucket: in}, dir, m, o.Labels(), origin)
+	c, err := catalog.Of(o.FSM)
 	if err != nil {
 		return err
 	}
-	claim := entry.Claim{Values: map[string][]byte{catalog.Added + put.ULID.String(): catalog.Encode([]catalog.Block{*put})}}
-	return o.Appendable.AppenderV2(appender.WithClaim(ctx, claim)).Commit()
+	u := uploader{bucket.Patient{Bucket: in}, o.Appendable, catalog.ScopeOf(o.Labels())}
+	if c.Record != "" {
+		if found, err := u.store.Exists(ctx, c.Record); err != nil || !found {
+			return cmp.Or(err, fmt.Errorf("this node's bucket lacks the cluster's owner record %s; check its --objstore.config-file", c.Record))
+		}
+	}
+	block, err := u.upload(ctx, c, dir, newMeta(m, o.Labels(), origin), nil)
+	if err != nil {
+		return err
+	}
+	if o.FSM.Settings().MinVersion < entry.LevelOwnership {
+		block.Owner = catalog.Unclassified // Older nodes must be able to decode it.
+	}
+	id := block.ULID.String()
+	return put(ctx, o.Appendable, map[string][]byte{catalog.Added + id: catalog.Encode([]catalog.Block{*block}), catalog.Uploading + id: nil})
 }

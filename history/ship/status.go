@@ -5,12 +5,14 @@ package ship
 
 import (
 	"cmp"
-	"errors"
+	"maps"
+	"math"
 	"slices"
-	"sync"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -20,25 +22,29 @@ type Range struct {
 	To   int64 `json:"to"`
 }
 
-// Status is what a node shows of all history in the status of the cluster.
+// Status is the history section of a node's entry in the cluster status.
 type Status struct {
-	Local []Range `json:"local"` // that the node has itself
+	Local []Range `json:"local"` // ranges in this node's storage
 
-	// The following is of the object storage.
+	// The remaining fields describe object storage.
 
 	Blocks int     `json:"blocks"`
 	Bytes  int64   `json:"bytes"`
 	Ranges []Range `json:"ranges"`
-	// Until is up to when the samples of the nodes are there, 0 before the first range.
+	// Until is the end of the last uploaded range, or 0.
 	Until int64 `json:"until"`
-	// Changes is the number of deletes and imports that are not in the blocks yet, and Changed where they are.
+	// Changes counts the deletes and imports that the blocks do not reflect yet. Changed has their ranges.
 	Changes int     `json:"changes,omitempty"`
 	Changed []Range `json:"changed,omitempty"`
-
-	// The rest is known to the leader alone.
-
-	Missing []Range `json:"missing,omitempty"` // ranges of blocks that are not in the bucket
-	Err     string  `json:"err,omitempty"`     // why the newest attempt to bring the bucket up to date has failed
+	// Missing are the ranges of blocks whose samples cannot be read.
+	Missing []Range `json:"missing,omitempty"`
+	// ForeignBlocks counts the read-only blocks among Blocks.
+	ForeignBlocks int `json:"foreign_blocks,omitempty"`
+	// AwaitingAdoption counts the read-only blocks that a delete or the retention would change.
+	AwaitingAdoption int      `json:"awaiting_adoption,omitempty"`
+	Warnings         []string `json:"warnings,omitempty"`
+	// Err is the error of a task that is failing. Only the leader sets it.
+	Err string `json:"err,omitempty"`
 }
 
 // local are the ranges that may have samples here, to within two hours.
@@ -53,21 +59,69 @@ func local(f *fsm.FSM) []Range {
 	return joined(all)
 }
 
-// summary has what all nodes know of the object storage.
-func summary(c catalog.Catalog, until int64) Status {
-	s := Status{Blocks: len(c.Blocks), Ranges: rangesOf(c.Blocks), Until: until, Changes: len(c.Changes)}
-	first, last := c.Kept, until
+// summary returns the part of the status that follows from the catalog.
+func summary(c catalog.Catalog, scope catalog.Scope, until int64) Status {
+	changes := pendingChanges(c, scope)
+	s := Status{Blocks: len(c.Blocks), Ranges: rangesOf(c.Blocks), Until: until, Changes: len(changes), AwaitingAdoption: awaitingAdoption(c, scope)}
+	first, last := int64(math.MaxInt64), until
 	for _, b := range c.Blocks {
 		s.Bytes += b.Bytes()
 		first, last = min(first, b.MinTime), max(last, b.MaxTime)
+		if readOnly(b, scope) {
+			s.ForeignBlocks++
+		}
 	}
-	for _, x := range c.Changes { // a delete may be of all times
+	for _, x := range changes { // A delete may be unbounded.
 		if from, to := max(x.Mint, first), min(x.Maxt, last-1)+1; from < to {
 			s.Changed = append(s.Changed, Range{from, to})
 		}
 	}
 	s.Changed = joined(s.Changed)
+	if lost := slices.DeleteFunc(faulty(c), catalog.Block.Readable); len(lost) > 0 {
+		s.Missing = rangesOf(lost)
+	}
+	s.Warnings = warnings(c, math.MinInt64, math.MaxInt64)
+	if len(c.ExtraLabels) > 0 {
+		s.Warnings = append(s.Warnings, extraLabelsWarning(c.ExtraLabels))
+	}
+	if fenced(c) {
+		s.Warnings = append(s.Warnings, "another copy of this cluster has written to the bucket; compaction and deletion are paused until "+formatTime(c.FencedUntil))
+	}
 	return s
+}
+
+func readOnly(b catalog.Block, scope catalog.Scope) bool {
+	return b.Owner != catalog.Unclassified && !b.Writable(scope)
+}
+
+// pendingChanges returns the deletes and imports for which the leader still has blocks to write.
+func pendingChanges(c catalog.Catalog, scope catalog.Scope) (out []storage.Deletion) {
+	for _, x := range c.Changes {
+		out = append(out, x.Deletion)
+	}
+	for _, m := range c.Masks {
+		if slices.ContainsFunc(c.Blocks, func(b catalog.Block) bool { return b.Predates(m.Change) && rewritable(b, scope) }) {
+			out = append(out, m.Deletion)
+		}
+	}
+	for _, r := range c.Dirty {
+		out = append(out, storage.Deletion{Mint: r.From, Maxt: r.To - 1})
+	}
+	return out
+}
+
+// faulty returns the blocks that failed their last check, unless an operator has given them up.
+func faulty(c catalog.Catalog) []catalog.Block {
+	return slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool { return b.Health == catalog.Healthy || c.Pending(b).Wipe(b) })
+}
+
+func awaitingAdoption(c catalog.Catalog, scope catalog.Scope) (n int) {
+	for _, b := range slices.Concat(c.Blocks, c.Retired) {
+		if readOnly(b, scope) && (b.Masked || b.Proof != 0) {
+			n++
+		}
+	}
+	return n
 }
 
 func rangesOf(blocks []catalog.Block) []Range {
@@ -92,49 +146,37 @@ func joined(all []Range) []Range {
 	return out
 }
 
-// found is what the leader has seen last.
-type found struct {
-	mu      sync.Mutex // protects the following
-	missing []catalog.Block
-	err     string
-}
-
-// tried notes how a step has ended.
-func (f *found) tried(err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.err = ""; err != nil && !errors.Is(err, errChanged) {
-		f.err = err.Error()
+func (s *shipper) setError(task string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		delete(s.errs, task)
+	} else {
+		s.errs[task] = err
 	}
 }
 
-// looked notes which blocks were not in the bucket when the list was compared with it.
-func (s *shipper) looked() {
-	c, err := catalog.Of(s.opts.FSM)
-	if err != nil {
-		return // the next step tells
-	}
-	missing := slices.DeleteFunc(c.Blocks, func(b catalog.Block) bool { return s.known[b.ULID] != nil })
-	s.found.mu.Lock()
-	defer s.found.mu.Unlock()
-	s.found.missing = missing
+func (s *shipper) clearErrors() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.errs)
 }
 
-// status is for cluster.Node.Show.
+// status returns the Status of this node.
 func (s *shipper) status() any {
-	c, err := catalog.Of(s.opts.FSM)
+	c, err := s.catalog.Get()
 	if err != nil {
 		return Status{Err: err.Error()}
 	}
-	st := summary(c, Until(s.opts.FSM))
+	st := summary(c, catalog.ScopeOf(s.opts.Labels()), Until(s.opts.FSM))
 	st.Local = local(s.opts.FSM)
-	if leader, _ := s.opts.Cluster.Leader(); leader == s.opts.Cluster.ID() {
-		s.found.mu.Lock()
-		defer s.found.mu.Unlock()
-		st.Err = s.found.err
-		st.Missing = rangesOf(slices.DeleteFunc(c.Blocks, func(b catalog.Block) bool { // some may have been given up since
-			return !slices.ContainsFunc(s.found.missing, func(lost catalog.Block) bool { return lost.ULID == b.ULID })
-		}))
+	if s.opts.FSM.Settings().MinVersion < entry.LevelOwnership {
+		st.Warnings = append(st.Warnings, "upgraded nodes upload nothing until all nodes are upgraded")
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if tasks := slices.Sorted(maps.Keys(s.errs)); len(tasks) > 0 {
+		st.Err = tasks[0] + ": " + s.errs[tasks[0]].Error()
 	}
 	return st
 }

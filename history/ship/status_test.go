@@ -27,13 +27,13 @@ func TestSummary(t *testing.T) {
 		{Deletion: storage.Deletion{Mint: 20, Maxt: 29}},
 		{Deletion: storage.Deletion{Mint: 30, Maxt: 39}},
 	}
-	s := summary(c, 10000)
+	s := summary(c, 0, 10000)
 	require.Equal(t, Status{
 		Blocks: 999, Bytes: 2997, Ranges: []Range{{0, 3000}, {3010, 10000}}, Until: 10000,
 		Changes: 3, Changed: []Range{{20, 40}, {9990, 10000}},
 	}, s)
 
 	c.Changes = []fsm.Change{{Deletion: storage.Deletion{Mint: math.MinInt64, Maxt: math.MaxInt64}}}
-	require.Equal(t, []Range{{0, 10000}}, summary(c, 10000).Changed)
-	require.Equal(t, Status{Ranges: []Range{}, Changes: 1}, summary(catalog.Catalog{Kept: math.MaxInt64, Changes: c.Changes}, 0))
+	require.Equal(t, []Range{{0, 10000}}, summary(c, 0, 10000).Changed)
+	require.Equal(t, Status{Ranges: []Range{}, Changes: 1}, summary(catalog.Catalog{Kept: math.MaxInt64, Changes: c.Changes}, 0, 0))
 }

@@ -32,6 +32,7 @@ const (
 	VoteWithoutMemory   = false // vote-without-memory: a node that has lost its log votes
 	BlindDigest         = false // blind-digest: a digest leaves the values out
 	IgnoreLogChecksum   = false // ignore-log-checksum: checksums of the Raft log are not compared
+	HideForeignBlocks   = false // hide-foreign-blocks: local samples hide the blocks of other writers for the same time
 )
 
 // Deadly ends the process when it is the chosen work that begins.

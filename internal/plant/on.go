@@ -40,6 +40,7 @@ var (
 	VoteWithoutMemory   = is("vote-without-memory")
 	BlindDigest         = is("blind-digest")
 	IgnoreLogChecksum   = is("ignore-log-checksum")
+	HideForeignBlocks   = is("hide-foreign-blocks")
 )
 
 func init() {

@@ -1,0 +1,95 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/ship"
+)
+
+// BucketAdmin inspects and adopts the blocks in object storage. *ship.Admin implements it.
+type BucketAdmin interface {
+	Inventory(ctx context.Context) (*ship.Inventory, error)
+	Adopt(ctx context.Context, r ship.AdoptRequest) (*ship.AdoptPlan, error)
+	Verify(ctx context.Context, id ulid.ULID) (*ship.Verdict, error)
+}
+
+// withBucket adapts a call that needs object storage.
+func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
+	return func(_ http.ResponseWriter, r *http.Request) (outcome, error) {
+		if a.cfg.Admin.Bucket == nil {
+			return outcome{}, badData(errors.New("this node runs without --objstore.config-file"))
+		}
+		data, err := call(r)
+		if errors.Is(err, ship.ErrInvalid) {
+			err = badData(err)
+		}
+		return outcome{data: data}, err
+	}
+}
+
+func (a admin) bucketBlocks(r *http.Request) (any, error) {
+	return a.cfg.Admin.Bucket.Inventory(r.Context())
+}
+
+func (a admin) bucketVerify(r *http.Request) (any, error) {
+	id, err := parseBlockID(r.FormValue("block"))
+	if err != nil {
+		return nil, err
+	}
+	return a.cfg.Admin.Bucket.Verify(r.Context(), id)
+}
+
+func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
+	// A misspelt dry_run or block must not turn into the adoption of everything.
+	known := []string{"block", "match", "discard_deletes", "dry_run", "plan"}
+	for name, values := range r.Form {
+		if !slices.Contains(known, name) || name != "block" && len(values) > 1 {
+			return nil, badData(fmt.Errorf("unknown or repeated parameter %q; the parameters are %v", name, known))
+		}
+	}
+	request := ship.AdoptRequest{Plan: r.FormValue("plan")}
+	for _, text := range r.Form["block"] {
+		id, err := parseBlockID(text)
+		if err != nil {
+			return nil, err
+		}
+		request.Blocks = append(request.Blocks, id)
+	}
+	if r.Form.Has("match") {
+		if request.Match, err = a.cfg.Parser.ParseMetricSelector(r.FormValue("match")); err == nil && len(request.Match) == 0 {
+			err = errors.New("it has no matcher")
+		}
+		if err != nil {
+			return nil, badData(fmt.Errorf(`invalid parameter "match", expected a selector such as {cluster="eu1"}: %w`, err))
+		}
+	}
+	for name, to := range map[string]*bool{"dry_run": &request.DryRun, "discard_deletes": &request.DiscardDeletes} {
+		if r.Form.Has(name) {
+			if *to, err = strconv.ParseBool(r.FormValue(name)); err != nil {
+				return nil, badData(fmt.Errorf("invalid parameter %q: %w", name, err))
+			}
+		}
+	}
+	if !request.DryRun {
+		a.logger.Info("Asked to adopt blocks in object storage", "client", r.RemoteAddr)
+	}
+	return a.cfg.Admin.Bucket.Adopt(r.Context(), request)
+}
+
+func parseBlockID(text string) (ulid.ULID, error) {
+	id, err := ulid.ParseStrict(text)
+	if err != nil {
+		return id, badData(fmt.Errorf("invalid block %q, expected a ULID as `deucalion bucket ls` shows it", text))
+	}
+	return id, nil
+}

@@ -1,0 +1,102 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/tsdb/encoding"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+const (
+	flagMirror = 1 << iota
+	flagMasked
+	flagNoCompact
+)
+
+// Encode returns the stored form of a list. The fields of entry.LevelOwnership follow in a second
+// section. It is left out if all blocks are Unclassified, so that older nodes can read the list.
+func Encode(list []Block) []byte {
+	list = slices.SortedFunc(slices.Values(list), order)
+	b := binary.AppendUvarint(nil, uint64(len(list)))
+	for _, x := range list {
+		b = append(b, x.ULID[:]...)
+		b = binary.AppendVarint(binary.AppendVarint(b, x.MinTime), x.MaxTime)
+		b = binary.AppendUvarint(append(binary.AppendUvarint(b, x.Index), bit(x.Imported, 1)), uint64(len(x.Sizes)))
+		for _, size := range x.Sizes {
+			b = binary.AppendUvarint(b, uint64(size))
+		}
+	}
+	if !slices.ContainsFunc(list, func(x Block) bool { return x.Owner != Unclassified }) {
+		return b
+	}
+	for _, x := range list {
+		flags := bit(x.Mirror, flagMirror) | bit(x.Masked, flagMasked) | bit(x.NoCompact, flagNoCompact)
+		b = append(b, byte(x.Owner), flags, byte(x.Health), byte(x.Proof))
+		b = binary.BigEndian.AppendUint64(b, uint64(x.Scope))
+		b = binary.AppendUvarint(binary.AppendVarint(b, x.Written), x.Checked)
+		b = entry.AppendString(b, x.Replica)
+		if x.Proof == Superseded {
+			b = append(b, x.Successor[:]...)
+		}
+	}
+	return b
+}
+
+func bit(set bool, flag byte) byte {
+	if set {
+		return flag
+	}
+	return 0
+}
+
+// Decode is the inverse of Encode. A nil value is an empty list.
+func Decode(value []byte) (list []Block, err error) {
+	if value == nil {
+		return nil, nil
+	}
+	d := encoding.Decbuf{B: value}
+	for n := d.Uvarint64(); n > 0 && d.Err() == nil; n-- {
+		b := Block{ULID: decodeULID(&d)}
+		b.MinTime, b.MaxTime, b.Index = d.Varint64(), d.Varint64(), d.Uvarint64()
+		b.Imported = d.Byte() == 1
+		for k := d.Uvarint64(); k > 0 && d.Err() == nil; k-- {
+			b.Sizes = append(b.Sizes, int64(d.Uvarint64()))
+		}
+		list = append(list, b)
+	}
+	if d.Len() > 0 {
+		for i := range list {
+			list[i].decodeOwnership(&d)
+		}
+	}
+	if err := entry.Done(&d); err != nil {
+		return nil, fmt.Errorf("decode the bucket catalog: %w", err)
+	}
+	return list, nil
+}
+
+func (b *Block) decodeOwnership(d *encoding.Decbuf) {
+	b.Owner = Owner(d.Byte())
+	flags := d.Byte()
+	b.Mirror, b.Masked, b.NoCompact = flags&flagMirror != 0, flags&flagMasked != 0, flags&flagNoCompact != 0
+	b.Health, b.Proof, b.Scope = Health(d.Byte()), Proof(d.Byte()), Scope(d.Be64())
+	b.Written, b.Checked, b.Replica = d.Varint64(), d.Uvarint64(), entry.ReadString(d)
+	if b.Proof == Superseded {
+		b.Successor = decodeULID(d)
+	}
+}
+
+func decodeULID(d *encoding.Decbuf) (id ulid.ULID) {
+	rest := d.B
+	if d.Skip(len(id)); d.Err() == nil {
+		copy(id[:], rest)
+	}
+	return id
+}

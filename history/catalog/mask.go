@@ -1,0 +1,136 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// Mask is a recorded delete. It hides samples of every block that was written before it. It
+// outlives the rewrite of those blocks, because read-only blocks are never rewritten and a
+// superseded block can be put back into service.
+type Mask struct {
+	fsm.Change
+	Time  int64 // when it was recorded, in Unix milliseconds
+	Scope Scope // the external labels at that time
+	// Record names the owner record from which the mask was inherited.
+	Record string
+}
+
+// MaskKey returns the key of the mask for the delete at a log index.
+func MaskKey(index uint64) string { return fmt.Sprintf("%s%016x", maskPrefix, index) }
+
+// storedMask holds the selectors in the log's encoding, which is exact for any label value.
+type storedMask struct {
+	Index  uint64 `json:"index"`
+	Time   int64  `json:"time"`
+	Scope  Scope  `json:"scope,string"`
+	Record string `json:"record,omitempty"`
+	Delete []byte `json:"delete"`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (m Mask) MarshalJSON() ([]byte, error) {
+	_, payload, err := entry.Open(entry.EncodeDelete(entry.Delete{Mint: m.Mint, Maxt: m.Maxt, Selectors: m.Selectors}))
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(storedMask{m.Index, m.Time, m.Scope, m.Record, payload})
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (m *Mask) UnmarshalJSON(text []byte) (err error) {
+	var s storedMask
+	if err := json.Unmarshal(text, &s); err != nil {
+		return err
+	}
+	m.Time, m.Scope, m.Record = s.Time, s.Scope, s.Record
+	m.Change, err = fsm.DecodeChange(fsm.ChangeKey(s.Index), s.Delete)
+	return err
+}
+
+// Covers reports whether the mask hides everything that an earlier mask hides.
+func (m Mask) Covers(earlier Mask) bool {
+	same := func(a, b *labels.Matcher) bool { return a.Type == b.Type && a.Name == b.Name && a.Value == b.Value }
+	return m.Index > earlier.Index && m.Scope == earlier.Scope && m.Mint <= earlier.Mint && earlier.Maxt <= m.Maxt &&
+		slices.EqualFunc(m.Selectors, earlier.Selectors, func(a, b []*labels.Matcher) bool { return slices.EqualFunc(a, b, same) })
+}
+
+// Deletes are deletes that a block does not reflect.
+type Deletes []storage.Deletion
+
+// Hidden returns the intervals of the closed range in which they hide samples of a series.
+func (d Deletes) Hidden(ls labels.Labels, mint, maxt int64) tombstones.Intervals {
+	return storage.Hidden(d, ls, mint, maxt)
+}
+
+// Wipe reports whether one of the deletes covers every series over the whole block. Such a block
+// need not be read, which lets an operator give up a lost block.
+func (d Deletes) Wipe(b Block) bool {
+	everySeries := func(ms []*labels.Matcher) bool {
+		return len(ms) == 1 && ms[0].Name == model.MetricNameLabel && ms[0].Type == labels.MatchRegexp && (ms[0].Value == ".+" || ms[0].Value == ".*")
+	}
+	return slices.ContainsFunc(d, func(x storage.Deletion) bool {
+		return x.Mint <= b.MinTime && b.MaxTime-1 <= x.Maxt && slices.ContainsFunc(x.Selectors, everySeries)
+	})
+}
+
+// Predates reports whether the block may hold samples that a delete removes.
+func (b Block) Predates(x fsm.Change) bool {
+	return x.Index > max(b.Index, b.Checked) && len(x.Selectors) > 0 && b.Overlaps(x.Mint, x.Maxt)
+}
+
+// Pending returns the deletes of this cluster that a block does not reflect.
+func (c Catalog) Pending(b Block) (out Deletes) {
+	for _, m := range c.Masks {
+		if b.Predates(m.Change) {
+			out = append(out, m.Deletion)
+		}
+	}
+	for _, x := range c.Changes {
+		if b.Predates(x) {
+			out = append(out, x.Deletion)
+		}
+	}
+	return out
+}
+
+// Inherits reports whether the block may hold samples that an earlier cluster's delete removes.
+func (b Block) Inherits(m Mask) bool {
+	return b.Owner != Own && b.Written < m.Time && b.Overlaps(m.Mint, m.Maxt)
+}
+
+// Inherited returns the deletes of earlier clusters that a block does not reflect. They hide
+// samples but never remove any, because the earlier cluster may have been a trial.
+func (c Catalog) Inherited(b Block) (out Deletes) {
+	for _, m := range c.InheritedMasks {
+		if b.Inherits(m) {
+			out = append(out, m.Deletion)
+		}
+	}
+	return out
+}
+
+// NewestDelete returns the log index of the newest recorded delete, or 0.
+func (c Catalog) NewestDelete() (index uint64) {
+	if len(c.Masks) > 0 {
+		index = c.Masks[len(c.Masks)-1].Index
+	}
+	for _, x := range c.Changes {
+		if len(x.Selectors) > 0 {
+			index = max(index, x.Index)
+		}
+	}
+	return index
+}

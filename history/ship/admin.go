@@ -1,0 +1,233 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+// ErrInvalid is wrapped by the errors of Admin that a retry does not resolve.
+var ErrInvalid = errors.New("invalid request")
+
+// Admin serves `deucalion bucket`. It works on any node.
+type Admin struct{ opts Options }
+
+// NewAdmin returns the Admin for the options that Start got.
+func NewAdmin(o Options) *Admin { return &Admin{o} }
+
+// Inventory describes all blocks in the bucket, and those of the catalog that are missing there.
+type Inventory struct {
+	Labels   string      `json:"labels"` // the cluster's external labels
+	Blocks   []BlockInfo `json:"blocks"` // ordered by time
+	Warnings []string    `json:"warnings,omitempty"`
+}
+
+// BlockInfo describes one block. Its times and labels are empty if they cannot be read.
+type BlockInfo struct {
+	ULID    ulid.ULID `json:"ulid"`
+	MinTime int64     `json:"min_time"`
+	MaxTime int64     `json:"max_time"`
+	Bytes   int64     `json:"bytes"`
+	Labels  string    `json:"labels"`
+	// Owner is "own", "adopted", "foreign" (read-only), or "other" for a block that the cluster ignores.
+	Owner string `json:"owner"`
+	State string `json:"state"`
+	// Needed reports that the block is, or may be, part of the cluster's history.
+	Needed bool `json:"needed"`
+	// Writer is the ID of the Deucalion cluster that wrote the block, or else its Thanos source.
+	Writer string `json:"writer"`
+}
+
+// survey is a fresh look at the whole bucket.
+type survey struct {
+	catalog  catalog.Catalog
+	identity identity
+	seen     map[ulid.ULID]*observation
+	ids      []ulid.ULID
+}
+
+// survey examines the bucket. wanted selects further blocks that need a complete examination.
+func (a *Admin) survey(ctx context.Context, wanted func(*bucket.Meta) bool) (*survey, error) {
+	c, store, err := a.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &survey{catalog: c, identity: identityOf(a.opts, c, a.opts.Labels())}
+	if s.ids, err = bucket.IDs(ctx, store); err != nil {
+		return nil, err
+	}
+	for _, b := range slices.Concat(c.Blocks, c.Retired) {
+		s.ids = append(s.ids, b.ULID)
+	}
+	slices.SortFunc(s.ids, ulid.ULID.Compare)
+	s.ids = slices.Compact(s.ids)
+	s.seen = prober{store, c, func(m *bucket.Meta) bool {
+		_, readable := s.identity.classify(m)
+		return readable || wanted(m)
+	}}.probeAll(ctx, s.ids)
+	return s, ctx.Err()
+}
+
+// open returns the bucket, and a catalog that has every change committed before the call.
+func (a *Admin) open(ctx context.Context) (c catalog.Catalog, store bucket.Patient, err error) {
+	wait, cancel := context.WithTimeout(ctx, retryInterval)
+	defer cancel()
+	index, err := a.opts.Cluster.ReadIndex(wait)
+	if err == nil {
+		err = a.opts.FSM.Wait(wait, index)
+	}
+	if err == nil {
+		c, err = catalog.Of(a.opts.FSM)
+	}
+	if err == nil {
+		store.Bucket, err = a.opts.Open()
+	}
+	return c, store, err
+}
+
+// Inventory lists the bucket.
+func (a *Admin) Inventory(ctx context.Context) (*Inventory, error) {
+	s, err := a.survey(ctx, func(*bucket.Meta) bool { return false })
+	if err != nil {
+		return nil, err
+	}
+	out := &Inventory{Labels: s.identity.labels.String(), Blocks: []BlockInfo{}, Warnings: summary(s.catalog, s.identity.scope, 0).Warnings}
+	for _, id := range s.ids {
+		out.Blocks = append(out.Blocks, s.describe(id))
+	}
+	sortByTime(out.Blocks, func(b BlockInfo) BlockInfo { return b })
+	return out, nil
+}
+
+func sortByTime[T any](list []T, info func(T) BlockInfo) {
+	slices.SortStableFunc(list, func(a, b T) int { return cmp.Compare(info(a).MinTime, info(b).MinTime) })
+}
+
+func (s *survey) describe(id ulid.ULID) BlockInfo {
+	o := s.seen[id]
+	b, listed := s.catalog.Find(id)
+	readable := listed
+	info := BlockInfo{ULID: id, Owner: "other"}
+	if m := o.meta; m != nil {
+		if !listed {
+			b, readable = s.identity.classify(m)
+		}
+		info.Labels, info.Writer, info.Bytes = labels.FromMap(m.Thanos.Labels).String(), m.Thanos.Source, m.Bytes()
+		if origin := m.Origin(); origin != nil {
+			info.Writer = origin.Cluster
+		}
+	}
+	info.MinTime, info.MaxTime = b.MinTime, b.MaxTime
+	info.Bytes = cmp.Or(info.Bytes, b.Bytes(), catalog.Block{Sizes: o.sizes}.Bytes())
+	if readable {
+		if info.Owner = b.Owner.String(); readOnly(b, s.identity.scope) {
+			info.Owner = catalog.Foreign.String()
+		}
+	}
+	if info.State = s.unlistedState(id, readable); listed {
+		info.State = s.listedState(b)
+	}
+	info.Needed = listed && b.Proof == 0 && !s.catalog.Pending(b).Wipe(b) || !listed && !o.marked() && (readable || o.badMeta != nil || o.err != nil)
+	return info
+}
+
+func (s *survey) listedState(b catalog.Block) string {
+	o := s.seen[b.ULID]
+	switch {
+	case o.err != nil:
+		return "unreachable: " + o.err.Error()
+	case b.Proof != 0 && !b.Writable(s.identity.scope):
+		return b.Proof.String() + ", awaits adoption"
+	case b.Proof != 0 && o.marked():
+		return b.Proof.String() + ", removal after " + formatTime(o.mark.DeletionTime*1000+gracePeriod.Milliseconds())
+	case b.Proof != 0:
+		return b.Proof.String()
+	case o.gone:
+		return "missing"
+	case o.broken != nil:
+		return o.broken.Error()
+	case b.Health == catalog.Corrupt:
+		return b.Health.String()
+	case o.meta == nil:
+		return catalog.NoMeta.String()
+	case b.Masked && !b.Writable(s.identity.scope):
+		return "ok, deletes await adoption"
+	case o.noCompact:
+		return "ok, no-compact mark"
+	case b.Masked:
+		return "ok, deletes pending"
+	}
+	return "ok"
+}
+
+func (s *survey) unlistedState(id ulid.ULID, readable bool) string {
+	o := s.seen[id]
+	switch {
+	case o.err != nil:
+		return "unreachable: " + o.err.Error()
+	case slices.ContainsFunc(s.catalog.Gaps, func(g catalog.Gap) bool { return g.ULID == id && g.Disputed }):
+		return "disputed: marked for deletion, but has samples that no other block has"
+	case o.meta == nil && o.marked():
+		return "deleted"
+	case o.marked():
+		return "marked for deletion"
+	case o.badMeta != nil:
+		return o.badMeta.Error()
+	case o.meta == nil:
+		return "partial: no meta.json"
+	case o.meta.Thanos.Downsample.Resolution != 0:
+		return "downsampled"
+	case !readable:
+		return "other labels"
+	case s.isCopy(o.meta):
+		return "duplicate of other blocks"
+	}
+	return "new: queried after the next listing"
+}
+
+// isCopy reports whether all sources of a block went into blocks that are queried.
+func (s *survey) isCopy(m *bucket.Meta) bool {
+	sources := slices.Clone(m.Sources())
+	for _, b := range s.catalog.Blocks {
+		if other := s.seen[b.ULID].meta; other != nil && b.Overlaps(m.MinTime, m.MaxTime-1) {
+			sources = slices.DeleteFunc(sources, func(id ulid.ULID) bool { return slices.Contains(other.Sources(), id) })
+		}
+	}
+	return len(sources) == 0 && len(m.Sources()) > 0
+}
+
+// Verdict is the result of verifying one block.
+type Verdict struct {
+	// Fault describes the corruption. It is empty for an intact block.
+	Fault string `json:"fault,omitempty"`
+}
+
+// Verify reads a block and compares it with its checksums. If the result contradicts the catalog,
+// the leader checks the block too, and repairs it from local samples where it can.
+func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
+	c, store, err := a.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var v Verdict
+	if err := verifyBlock(ctx, store, a.opts.Samples.Store, id); errors.Is(err, bucket.ErrCorrupt) || errors.Is(err, bucket.ErrBadMeta) {
+		v.Fault = err.Error()
+	} else if err != nil {
+		return nil, fmt.Errorf("block %s: %w", id, err)
+	}
+	if b, listed := c.Find(id); listed && (b.Health == catalog.Healthy) != (v.Fault == "") {
+		err = put(ctx, a.opts.Appendable, map[string][]byte{catalog.Suspect + id.String(): {1}})
+	}
+	return &v, err
+}

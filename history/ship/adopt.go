@@ -1,0 +1,219 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+// listingWait bounds how long Adopt waits for the first listing of a cluster that has just started.
+const listingWait = 30 * time.Second
+
+// AdoptRequest selects blocks for adoption. Without Blocks and Match it selects all read-only blocks
+// that the cluster reads.
+type AdoptRequest struct {
+	Blocks []ulid.ULID
+	Match  []*labels.Matcher // on the external labels of blocks
+	// DiscardDeletes rejects the deletes inherited from earlier clusters instead of confirming them.
+	DiscardDeletes bool
+	DryRun         bool
+	// Plan, if it is set, must equal the ID of the resulting plan.
+	Plan string
+}
+
+// AdoptPlan is what an adoption does.
+type AdoptPlan struct {
+	// ID changes whenever the blocks, their effects or the deletes do.
+	ID        string      `json:"id"`
+	Labels    string      `json:"labels"`    // the cluster's external labels
+	Retention string      `json:"retention"` // of the bucket; empty if blocks never expire
+	Blocks    []AdoptItem `json:"blocks"`
+	// Deletes describe the inherited deletes that are confirmed or discarded.
+	Deletes  []string `json:"deletes,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// AdoptItem is a block and the effect of its adoption.
+type AdoptItem struct {
+	BlockInfo
+	// Effect is "keep", "rewrite" (recorded deletes remove samples), "delete" (they remove all
+	// samples) or "expire".
+	Effect string `json:"effect"`
+}
+
+// Adopt makes blocks writable for the cluster, so that its deletes and retention remove their samples.
+func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
+	if err := a.awaitListing(ctx); err != nil {
+		return nil, err
+	}
+	s, err := a.survey(ctx, r.selects)
+	if err != nil {
+		return nil, err
+	}
+	plan := &AdoptPlan{Labels: s.identity.labels.String(), Blocks: []AdoptItem{}}
+	if retention := a.opts.FSM.Settings().BucketRetention; retention > 0 {
+		plan.Retention = model.Duration(retention).String()
+	}
+	blocks, err := s.adoptable(r)
+	if err != nil {
+		return nil, err
+	}
+	horizon := expiryHorizon(a.opts)
+	for _, b := range blocks {
+		plan.Blocks = append(plan.Blocks, AdoptItem{s.describe(b.ULID), effectOn(s.catalog, b, horizon)})
+	}
+	sortByTime(plan.Blocks, func(b AdoptItem) BlockInfo { return b.BlockInfo })
+	review := s.reviewInherited(plan, r.DiscardDeletes)
+	plan.Warnings = s.activeWriters(blocks)
+	h := sha256.New()
+	fmt.Fprintln(h, plan.Labels, plan.Retention, plan.Deletes)
+	for _, b := range plan.Blocks {
+		fmt.Fprintln(h, b.ULID, b.Effect)
+	}
+	plan.ID = fmt.Sprintf("%x", h.Sum(nil)[:8])
+	if r.Plan != "" && r.Plan != plan.ID {
+		return nil, fmt.Errorf("%w: the plan has changed since it was shown; nothing was adopted, run the command again", ErrInvalid)
+	}
+	values := map[string][]byte{}
+	if len(blocks) > 0 {
+		values[catalog.Added+ulid.Make().String()] = catalog.Encode(blocks)
+	}
+	if len(plan.Deletes) > 0 {
+		if values[catalog.ReviewKey], err = json.Marshal(review); err != nil {
+			return nil, err
+		}
+	}
+	if r.DryRun || len(values) == 0 {
+		return plan, nil
+	}
+	if err := put(ctx, a.opts.Appendable, values); err != nil {
+		return nil, err
+	}
+	a.opts.Logger.Info("Adopted blocks in object storage", "blocks", len(blocks), "inherited_deletes", len(plan.Deletes), "discarded", r.DiscardDeletes)
+	return plan, nil
+}
+
+func (a *Admin) awaitListing(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, listingWait)
+	defer cancel()
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, pollInterval/4) {
+		if c, err := catalog.Of(a.opts.FSM); err != nil || c.Listed && c.InheritedFor == catalog.ScopeOf(a.opts.Labels()) {
+			return err
+		}
+	}
+	return errors.New("the leader has not listed the bucket yet; a majority of the nodes needs --objstore.config-file, and all need this version")
+}
+
+// selects reports whether the request names a block explicitly.
+func (r AdoptRequest) selects(m *bucket.Meta) bool {
+	return slices.Contains(r.Blocks, m.ULID) ||
+		len(r.Match) > 0 && !slices.ContainsFunc(r.Match, func(x *labels.Matcher) bool { return !x.Matches(m.Thanos.Labels[x.Name]) })
+}
+
+// adoptable returns the catalog entries of the selected blocks as they are after the adoption.
+func (s *survey) adoptable(r AdoptRequest) (blocks []catalog.Block, err error) {
+	for _, id := range r.Blocks {
+		if o := s.seen[id]; o == nil || o.err == nil && (o.meta == nil || o.meta.Thanos.Downsample.Resolution != 0) {
+			return nil, fmt.Errorf("%w: block %s does not exist, has no readable meta.json, or is downsampled", ErrInvalid, id)
+		}
+	}
+	explicit := len(r.Blocks)+len(r.Match) > 0
+	for _, id := range s.ids {
+		o, named := s.seen[id], slices.Contains(r.Blocks, id)
+		b, listed := s.catalog.Find(id)
+		if o.err != nil && (listed || named || o.meta != nil) {
+			return nil, fmt.Errorf("block %s: %w", id, o.err)
+		}
+		if o.meta == nil || explicit && !r.selects(o.meta) || b.Writable(s.identity.scope) {
+			continue
+		}
+		if !listed {
+			var readable bool
+			b, readable = s.identity.classify(o.meta)
+			b.Sizes, b.Health, b.NoCompact = o.sizes, o.health(), o.noCompact
+			// A marked block may hold deleted samples, so it must be named.
+			if !explicit && (!readable || b.Writable(s.identity.scope)) || o.marked() && !named || o.meta.Thanos.Downsample.Resolution != 0 {
+				continue
+			}
+		}
+		if b.Scope = s.identity.scope; b.Owner != catalog.Own {
+			b.Owner = catalog.Adopted
+		}
+		blocks = append(blocks, b)
+	}
+	if len(blocks) == 0 && len(r.Match) > 0 {
+		return nil, fmt.Errorf("%w: the selector matches no block that could be adopted; `deucalion bucket ls` shows the labels", ErrInvalid)
+	}
+	return blocks, nil
+}
+
+func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
+	switch pending := c.Pending(b); {
+	case b.MaxTime <= horizon:
+		return "expire"
+	case b.NoCompact:
+		return "keep"
+	case pending.Wipe(b):
+		return "delete"
+	case len(pending) > 0:
+		return "rewrite"
+	}
+	return "keep"
+}
+
+// reviewInherited adds the inherited deletes that need a decision to the plan, and returns it.
+func (s *survey) reviewInherited(plan *AdoptPlan, discard bool) catalog.Review {
+	old := s.catalog.Review
+	review := catalog.Review{Confirmed: slices.Clone(old.Confirmed), Discarded: slices.Clone(old.Discarded)}
+	decided := &review.Confirmed
+	if discard {
+		decided = &review.Discarded
+	}
+	for _, m := range s.catalog.InheritedMasks {
+		if !discard && slices.Contains(old.Confirmed, m.Record) {
+			continue
+		}
+		if !slices.Contains(*decided, m.Record) {
+			*decided = append(*decided, m.Record)
+		}
+		var selectors []string
+		for _, matchers := range m.Selectors {
+			var parts []string
+			for _, x := range matchers {
+				parts = append(parts, x.String())
+			}
+			selectors = append(selectors, "{"+strings.Join(parts, ", ")+"}")
+		}
+		plan.Deletes = append(plan.Deletes, fmt.Sprintf("%s from %s to %s, deleted at %s", strings.Join(selectors, " or "), formatTime(max(m.Mint, 0)), formatTime(m.Maxt), formatTime(m.Time)))
+	}
+	return review
+}
+
+// activeWriters warns of writers of the blocks that may still be running.
+func (s *survey) activeWriters(blocks []catalog.Block) (out []string) {
+	for _, b := range blocks {
+		m := s.seen[b.ULID].meta
+		if b.Owner == catalog.Adopted && time.Since(m.Thanos.UploadTime) < 3*time.Hour {
+			out = append(out, fmt.Sprintf("%s uploaded blocks with the labels %s within the last three hours; make sure that it is stopped",
+				s.describe(b.ULID).Writer, labels.FromMap(m.Thanos.Labels)))
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}

@@ -1,0 +1,113 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+const (
+	// pruneMasksAbove is the number of masks beyond which those that no block needs are dropped.
+	pruneMasksAbove = 1024
+	// maxMasks bounds the masks. Further deletes queue up until FSM.ChangesFull rejects them.
+	maxMasks = 16384
+)
+
+// initialize creates the catalog's state, and follows the cluster ID through a forced recovery.
+func (l *leader) initialize(term context.Context) error {
+	id := l.opts.FSM.Settings().ClusterID
+	if c, err := l.catalog.Get(); err != nil || slices.Contains(c.Clusters, id) && !l.uncertain {
+		return err
+	}
+	return l.update(term, func(e *edit) error {
+		if !slices.Contains(e.state.Clusters, id) {
+			e.state.Clusters = append(slices.Clone(e.state.Clusters), id)
+		}
+		if e.state.Created != 0 {
+			return nil
+		}
+		e.state.Created = time.Now().UnixMilli()
+		e.state.Upgraded = l.opts.FSM.Value(fsm.HistoryBlocks) != nil || e.until != 0
+		if l.opts.FSM.Value(fsm.HistoryKept) == nil {
+			e.values[fsm.HistoryKept] = number(e.base.Cutoff)
+		}
+		return nil
+	})
+}
+
+// foldChanges turns the notes that the FSM keeps of deletes and imports into masks and dirty ranges.
+func (l *leader) foldChanges(term context.Context, c catalog.Catalog) (bool, error) {
+	if len(c.Changes) == 0 {
+		return false, nil
+	}
+	return false, l.update(term, func(e *edit) error {
+		masks := e.pruneMasks()
+		for _, x := range e.base.Changes {
+			if len(x.Selectors) == 0 {
+				e.markDirty(x.Mint, x.Maxt)
+				e.values[fsm.ChangeKey(x.Index)] = nil
+				continue
+			}
+			if len(masks) >= maxMasks {
+				continue
+			}
+			m := l.maskOf(e, x)
+			masks = append(e.dropMasks(masks, m.Covers), m)
+			if err := e.putMask(m); err != nil {
+				return err
+			}
+			e.values[fsm.ChangeKey(x.Index)] = nil
+		}
+		return nil
+	})
+}
+
+// maskOf limits a delete to the samples that can exist by now. A delete without an end would
+// otherwise hide everything that a sidecar uploads later.
+func (l *leader) maskOf(e *edit, x fsm.Change) catalog.Mask {
+	m := catalog.Mask{Change: x, Time: time.Now().UnixMilli(), Scope: l.scope}
+	newest := m.Time
+	for _, b := range e.blocks {
+		newest = max(newest, b.MaxTime)
+		// A later cluster compares times, and must not mask a block that was written after the delete.
+		if b.Owner == catalog.Own && b.Index >= x.Index && b.Written > 0 {
+			m.Time = min(m.Time, b.Written)
+		}
+	}
+	m.Maxt = min(m.Maxt, newest)
+	return m
+}
+
+func (e *edit) putMask(m catalog.Mask) (err error) {
+	e.values[catalog.MaskKey(m.Index)], err = json.Marshal(m)
+	return err
+}
+
+// pruneMasks returns the masks that remain. A mask stays while any block that predates it exists,
+// and for the grace period, in which an upload that began before it may still turn up.
+func (e *edit) pruneMasks() []catalog.Mask {
+	masks := slices.Clone(e.base.Masks)
+	if len(masks) <= pruneMasksAbove {
+		return masks
+	}
+	return e.dropMasks(masks, func(m catalog.Mask) bool {
+		return time.Since(time.UnixMilli(m.Time)) > gracePeriod && !slices.ContainsFunc(e.blocks, func(b catalog.Block) bool { return b.Predates(m.Change) })
+	})
+}
+
+func (e *edit) dropMasks(masks []catalog.Mask, drop func(catalog.Mask) bool) []catalog.Mask {
+	return slices.DeleteFunc(masks, func(m catalog.Mask) bool {
+		if !drop(m) {
+			return false
+		}
+		e.values[catalog.MaskKey(m.Index)] = nil
+		return true
+	})
+}

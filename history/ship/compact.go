@@ -1,0 +1,258 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+const (
+	// window is the range of a fully compacted block. Thanos has a level of two days as well.
+	window = 24 * plan.Partition
+	// taskSlice bounds how long a task over many blocks keeps the other tasks waiting.
+	taskSlice = 5 * time.Second
+)
+
+// blockTask is the key under which a task's retry for one block is delayed.
+type blockTask struct {
+	task  string
+	block ulid.ULID
+}
+
+// matchDeletes finds out, for each block, whether pending deletes match any of its samples.
+func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more bool, failed error) {
+	newest := c.NewestDelete()
+	if newest == 0 || !c.Listed {
+		return false, nil
+	}
+	affected := map[ulid.ULID]bool{}
+	start := time.Now()
+	for _, b := range c.Blocks {
+		key := blockTask{"match", b.ULID}
+		if b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable() || !l.due(key) {
+			continue
+		}
+		deletes := c.Pending(b)
+		if len(deletes) == 0 {
+			continue
+		}
+		matches, err := true, error(nil)
+		if !deletes.Wipe(b) {
+			matches, err = l.opts.Samples.Store.Affected(term, b, deletes)
+		}
+		if err != nil {
+			failed = l.blockFailed(term, key, fmt.Errorf("block %s: %w", b.ULID, err), b)
+		} else {
+			affected[b.ULID] = matches
+		}
+		if more = time.Since(start) > taskSlice; more {
+			break
+		}
+	}
+	if len(affected) == 0 {
+		return false, failed
+	}
+	err := l.update(term, func(e *edit) error {
+		for id, matches := range affected {
+			if b := e.block(id); b != nil && matches {
+				b.Masked = true
+			} else if b != nil {
+				b.Checked = newest
+			}
+		}
+		return nil
+	})
+	return more && err == nil, cmp.Or(err, failed)
+}
+
+// blockFailed delays the retry of a task, and has its blocks verified if one seems to be corrupt.
+func (l *leader) blockFailed(term context.Context, key blockTask, err error, blocks ...catalog.Block) error {
+	if l.delay(key, retryInterval); !mayBeCorrupt(err) || term.Err() != nil {
+		return err
+	}
+	l.delay(key, listInterval) // A verification downloads the blocks.
+	suspects := map[string][]byte{}
+	for _, b := range blocks {
+		suspects[catalog.Suspect+b.ULID.String()] = []byte{1}
+	}
+	return errors.Join(err, put(term, l.opts.Appendable, suspects))
+}
+
+// mayBeCorrupt reports whether a read failed for another reason than an unreachable bucket.
+func mayBeCorrupt(err error) bool {
+	var read readError
+	return errors.Is(err, pages.ErrDamaged) || errors.As(err, &read) && !errors.Is(err, pages.ErrUnavailable)
+}
+
+// readError is a failure to build a block from its inputs.
+type readError struct{ error }
+
+func (e readError) Unwrap() error { return e.error }
+
+// span is a set of blocks that becomes one block for a range.
+type span struct {
+	from, to int64
+	blocks   []catalog.Block
+}
+
+// spans groups blocks that are ordered by time. Overlapping blocks form a span, and so does a window
+// that is uploaded completely, unless a block reaches beyond it.
+func spans(blocks []catalog.Block, until int64) (out []span) {
+	var groups []span
+	for _, b := range blocks {
+		if last := len(groups) - 1; last >= 0 && b.MinTime < groups[last].to {
+			groups[last].to = max(groups[last].to, b.MaxTime)
+			groups[last].blocks = append(groups[last].blocks, b)
+		} else {
+			groups = append(groups, span{b.MinTime, b.MaxTime, []catalog.Block{b}})
+		}
+	}
+	crossed := map[int64]bool{}
+	for _, g := range groups {
+		if first, last := floor(g.from, window), floor(g.to-1, window); first != last {
+			crossed[first], crossed[last] = true, true
+		}
+	}
+	for _, g := range groups {
+		if w := floor(g.from, window); !crossed[w] && w+window <= until {
+			g.from, g.to = w, w+window
+		}
+		if last := len(out) - 1; last >= 0 && out[last].from == g.from {
+			out[last].blocks = append(out[last].blocks, g.blocks...)
+		} else {
+			out = append(out, g)
+		}
+	}
+	return out
+}
+
+// rewritable reports whether compaction may read and replace a block.
+func rewritable(b catalog.Block, scope catalog.Scope) bool {
+	return b.Writable(scope) && !b.NoCompact && (b.Health == catalog.Healthy || b.Health == catalog.NoMeta && b.Owner == catalog.Own)
+}
+
+// compactions returns the spans that need a new block. Adopted blocks are only ever rewritten singly,
+// because merging the blocks of an HA pair would interleave their samples.
+func compactions(c catalog.Catalog, scope catalog.Scope, until int64) (out []span) {
+	var own []catalog.Block
+	for _, b := range c.Blocks {
+		switch {
+		case !rewritable(b, scope):
+		case b.Owner == catalog.Own:
+			own = append(own, b)
+		case b.Masked:
+			out = append(out, span{b.MinTime, b.MaxTime, []catalog.Block{b}})
+		}
+	}
+	for _, x := range spans(own, until) {
+		first := x.blocks[0]
+		// A merged import loses its lower precedence, so local samples must be uploaded before it.
+		mixed := slices.ContainsFunc(x.blocks, func(b catalog.Block) bool { return b.Imported != first.Imported })
+		if c.Dirty.Overlaps(catalog.Range{From: x.from, To: x.to}) || mixed && x.to > until {
+			continue
+		}
+		if len(x.blocks) > 1 || first.Masked || first.Health == catalog.NoMeta {
+			out = append(out, x)
+		}
+	}
+	return out
+}
+
+// compact replaces the blocks of one span.
+func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, err error) {
+	if !l.mayRetire(c) || slices.ContainsFunc(c.Changes, func(x fsm.Change) bool { return len(x.Selectors) == 0 }) {
+		return false, nil
+	}
+	wiped := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
+		return !b.Writable(l.scope) || b.NoCompact || b.Readable() && !b.Masked || !c.Pending(b).Wipe(b)
+	})
+	if len(wiped) > 0 {
+		err := l.update(term, func(e *edit) error { e.replace(wiped, nil); return nil })
+		return err == nil, err
+	}
+	for _, x := range compactions(c, l.scope, Until(l.opts.FSM)) {
+		key := blockTask{"compact", x.blocks[0].ULID}
+		if !l.due(key) {
+			continue
+		}
+		if err := l.rewrite(term, x); err != nil {
+			return true, l.blockFailed(term, key, fmt.Errorf("range from %s: %w", formatTime(x.from), err), x.blocks...)
+		}
+		return true, nil
+	}
+	return false, nil
+}
+
+// rewrite builds one block by reading the blocks of a span, and retires them once it is verified.
+func (l *leader) rewrite(term context.Context, x span) (err error) {
+	inputs, err := l.loadMetas(term, x.blocks)
+	if err != nil {
+		return err
+	}
+	first, external := x.blocks[0], l.labels
+	origin := originOf(l.opts.FSM) // before the catalog, which must have all deletes up to it
+	origin.Imported = !slices.ContainsFunc(x.blocks, func(b catalog.Block) bool { return !b.Imported })
+	origin.Mirror = !slices.ContainsFunc(x.blocks, func(b catalog.Block) bool { return !b.Mirror })
+	if origin.Adopted = first.Owner == catalog.Adopted; origin.Adopted {
+		if len(inputs) == 0 {
+			return fmt.Errorf("block %s has lost its meta.json", first.ULID)
+		}
+		external = labels.FromMap(inputs[0].Thanos.Labels)
+	}
+	c, err := l.catalog.Get()
+	if err != nil {
+		return err
+	}
+	dir, m, err := l.opts.Samples.Store.Compact(term, c, x.blocks, tsdb.BlockMeta{MinTime: x.from, MaxTime: x.to})
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	if err != nil {
+		return readError{err}
+	}
+	var b *catalog.Block
+	if m.Stats.NumSamples > 0 {
+		if b, err = l.uploader().upload(term, c, dir, newMeta(m, external, origin), inputs); err != nil {
+			return err
+		}
+		if origin.Adopted {
+			b.Owner, b.Replica, b.Written = catalog.Adopted, first.Replica, first.Written
+		}
+	}
+	if err := l.update(term, func(e *edit) error { e.replace(x.blocks, b); return nil }); err != nil {
+		return err
+	}
+	l.opts.Logger.Info("Compacted blocks in object storage", "inputs", len(x.blocks), "from", formatTime(x.from), "to", formatTime(x.to), "samples", m.Stats.NumSamples)
+	return nil
+}
+
+// loadMetas returns the meta.json of those blocks that have one.
+func (l *leader) loadMetas(ctx context.Context, blocks []catalog.Block) ([]*bucket.Meta, error) {
+	for _, b := range blocks {
+		if o := l.listing.seen[b.ULID]; o != nil && (o.meta != nil || o.err == nil) {
+			continue
+		}
+		m, err := bucket.ReadMeta(ctx, l.store, b.ULID)
+		if err != nil {
+			return nil, err
+		}
+		// It is kept, so that a retry needs fewer requests. The next listing completes it.
+		l.listing.seen[b.ULID] = &observation{meta: m}
+	}
+	return l.knownMetas(blocks), nil
+}

@@ -1,0 +1,65 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+// Times are in hours.
+func TestCompactions(t *testing.T) {
+	const hour, scope = plan.Partition / 2, catalog.Scope(7)
+	type option = func(*catalog.Block)
+	block := func(from, to int64, options ...option) catalog.Block {
+		b := catalog.Block{MinTime: from * hour, MaxTime: to * hour, Owner: catalog.Own, Scope: scope}
+		for _, o := range options {
+			o(&b)
+		}
+		return b
+	}
+	var (
+		masked    = func(b *catalog.Block) { b.Masked = true }
+		foreign   = func(b *catalog.Block) { b.Owner = catalog.Foreign }
+		adopted   = func(b *catalog.Block) { b.Owner = catalog.Adopted }
+		relabeled = func(b *catalog.Block) { b.Scope++ }
+		imported  = func(b *catalog.Block) { b.Imported = true }
+		noCompact = func(b *catalog.Block) { b.NoCompact = true }
+		corrupt   = func(b *catalog.Block) { b.Health = catalog.Corrupt }
+		noMeta    = func(b *catalog.Block) { b.Health = catalog.NoMeta }
+	)
+	type blocks = []catalog.Block
+	for name, x := range map[string]struct {
+		blocks blocks
+		dirty  catalog.Ranges
+		until  int64
+		want   string // ranges, each with the number of its inputs
+	}{
+		"unfinished window":       {blocks{block(48, 50), block(50, 52)}, nil, 52, ""},
+		"finished window":         {blocks{block(48, 50), block(50, 52), block(94, 96)}, nil, 96, "48-96:3"},
+		"overlap":                 {blocks{block(48, 50), block(48, 50), block(50, 52)}, nil, 52, "48-50:2"},
+		"block of many windows":   {blocks{block(0, 336), block(336, 338), block(338, 340)}, nil, 384, "336-384:2"},
+		"block across two":        {blocks{block(40, 60), block(60, 62), block(62, 64, masked)}, nil, 96, "62-64:1"},
+		"lost meta.json":          {blocks{block(48, 96, noMeta)}, nil, 96, "48-96:1"},
+		"foreign":                 {blocks{block(48, 50, foreign, masked), block(50, 52, foreign), block(50, 52)}, nil, 96, ""},
+		"other labels":            {blocks{block(48, 50, relabeled, masked), block(50, 52, relabeled)}, nil, 96, ""},
+		"adopted only singly":     {blocks{block(48, 50, adopted, masked), block(48, 50, adopted), block(48, 50)}, nil, 96, "48-50:1"},
+		"excluded inputs":         {blocks{block(48, 50, noCompact, masked), block(50, 52, corrupt), block(52, 54), block(54, 56)}, nil, 96, "48-96:2"},
+		"upload pending":          {blocks{block(48, 50), block(50, 52)}, catalog.Ranges{{From: 60 * hour, To: 62 * hour}}, 96, ""},
+		"import ahead of uploads": {blocks{block(48, 50), block(48, 54, imported)}, nil, 50, ""},
+	} {
+		c := catalog.Catalog{Blocks: x.blocks, State: catalog.State{Dirty: x.dirty}}
+		var have []string
+		for _, s := range compactions(c, scope, x.until*hour) {
+			have = append(have, fmt.Sprintf("%d-%d:%d", s.from/hour, s.to/hour, len(s.blocks)))
+		}
+		require.Equal(t, x.want, strings.Join(have, " "), name)
+	}
+}

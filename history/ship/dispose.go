@@ -1,0 +1,164 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+// gracePeriod is the time between a deletion mark and the deletion, as in Thanos. Other readers may
+// have an older listing, and an operator can still correct a wrong retention.
+const gracePeriod = 48 * time.Hour
+
+// sweep calls dispose for the retired blocks and the abandoned uploads that are due.
+func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, failed error) {
+	if !l.mayRetire(c) {
+		return false, nil
+	}
+	var ids, deleted []ulid.ULID
+	for _, b := range c.Retired {
+		if b.Writable(l.scope) {
+			ids = append(ids, b.ULID)
+		}
+	}
+	start := time.Now()
+	for _, id := range append(ids, c.Uploading...) {
+		key := blockTask{"dispose", id}
+		if !l.due(key) {
+			continue
+		}
+		wait, err := l.dispose(term, c, id)
+		switch {
+		case err != nil:
+			failed = fmt.Errorf("block %s: %w", id, err)
+			l.delay(key, retryInterval)
+		case wait > 0:
+			l.delay(key, min(wait, probeInterval))
+		default:
+			deleted = append(deleted, id)
+		}
+		if more = time.Since(start) > taskSlice; more {
+			break
+		}
+	}
+	if len(deleted) == 0 {
+		return more, failed
+	}
+	err := l.update(term, func(e *edit) error {
+		for _, id := range deleted {
+			if b := e.block(id); b != nil && b.Proof != 0 {
+				e.remove(id)
+			}
+			e.values[catalog.Uploading+id.String()] = nil
+			delete(l.listing.seen, id)
+		}
+		return nil
+	})
+	return more && err == nil, errors.Join(failed, err)
+}
+
+// dispose is the only function that marks or deletes a block of the cluster's history. It accepts a
+// retired block whose proof still holds, or a partial upload whose intent the cluster recorded. It
+// returns how long to wait before the next call, or 0 once nothing is left to do.
+func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (wait time.Duration, err error) {
+	b, listed := c.Find(id)
+	if !listed {
+		if wait, abandoned, err := l.abandoned(ctx, id); !abandoned {
+			return wait, err
+		}
+		return 0, bucket.Delete(ctx, l.store, id, false)
+	}
+	if b.Proof == 0 || !b.Writable(l.scope) {
+		return 0, nil // The upload has succeeded, and only its intent is left.
+	}
+	mark, err := bucket.ReadMark(ctx, l.store, id)
+	if err != nil {
+		return 0, err
+	}
+	ours := mark != nil && mark.Valid() && mark.Proof != nil && slices.Contains(c.Clusters, mark.Proof.Cluster)
+	if ours {
+		if wait = time.Unix(mark.DeletionTime, 0).Add(gracePeriod).Sub(now(l.opts.Cluster)); wait > 0 {
+			return wait, nil
+		}
+	}
+	m, err := bucket.ReadMeta(ctx, l.store, id)
+	if err != nil {
+		return 0, err
+	}
+	// A deletion that has begun is finished in any case, because its remainder is of no use.
+	if begun := ours && m == nil && !b.Readable(); !begun {
+		if holds, err := l.proofHolds(ctx, c, b, ours); !holds {
+			return listInterval, err
+		}
+	}
+	if !ours {
+		return gracePeriod, l.mark(ctx, b, m)
+	}
+	if err := bucket.Delete(ctx, l.store, id, b.Proof == catalog.Deleted); err != nil {
+		return 0, err
+	}
+	l.opts.Logger.Info("Deleted block from object storage", "block", id, "reason", b.Proof)
+	return 0, nil
+}
+
+// abandoned reports whether an upload of this cluster was never completed and will not be resumed.
+func (l *leader) abandoned(ctx context.Context, id ulid.ULID) (wait time.Duration, abandoned bool, err error) {
+	if wait = id.Timestamp().Add(gracePeriod).Sub(now(l.opts.Cluster)); wait > 0 {
+		return wait, false, nil
+	}
+	if string(l.opts.FSM.Value(catalog.Uploading+id.String())) != string(number(int64(l.scope))) {
+		return 0, false, nil // A relabelled clone has copied the intent.
+	}
+	m, err := bucket.ReadMeta(ctx, l.store, id)
+	return 0, m == nil && err == nil, err
+}
+
+// proofHolds checks the proof of a retired block again. With final, the successor of a superseded
+// block is examined in the bucket instead of in the catalog.
+func (l *leader) proofHolds(ctx context.Context, c catalog.Catalog, b catalog.Block, final bool) (bool, error) {
+	switch b.Proof {
+	case catalog.Deleted:
+		return true, nil
+	case catalog.Expired:
+		return b.MaxTime <= expiryHorizon(l.opts), nil
+	case catalog.Superseded:
+		successor, listed := c.Find(b.Successor)
+		if !listed || successor.Proof != 0 {
+			return true, nil // It was retired in turn, with a proof of its own.
+		}
+		if !successor.Readable() || !final {
+			return successor.Readable(), nil
+		}
+		err := bucket.CheckSizes(ctx, l.store, successor.ULID, successor.Sizes)
+		return err == nil, err
+	}
+	return false, nil
+}
+
+// mark starts the grace period of a block. m is nil if the block has lost its meta.json.
+func (l *leader) mark(ctx context.Context, b catalog.Block, m *bucket.Meta) error {
+	mark := bucket.DeletionMark{
+		ID: b.ULID, DeletionTime: time.Now().Unix(), Details: b.Proof.String(),
+		Proof: &bucket.Proof{Cluster: l.opts.FSM.Settings().ClusterID, Reason: b.Proof.String()},
+	}
+	switch b.Proof {
+	case catalog.Superseded:
+		mark.Details = "superseded by block " + b.Successor.String()
+	case catalog.Deleted:
+		if mark.Details = bucket.Emptied; m != nil {
+			mark.Proof.Sources = m.Sources()
+		}
+	}
+	delete(l.listing.seen, b.ULID) // If the block is revived, the next listing must see the mark.
+	return bucket.WriteMark(ctx, l.store, mark)
+}

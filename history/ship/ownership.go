@@ -1,0 +1,113 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+// usualReplicaLabels are the names by which Thanos users commonly distinguish the servers of a pair.
+var usualReplicaLabels = []string{"replica", "prometheus_replica", "__replica__"}
+
+// originOf returns the current position in the cluster's log.
+func originOf(f *fsm.FSM) bucket.Origin {
+	o := bucket.Origin{Version: bucket.OriginVersion, Cluster: f.Settings().ClusterID, Time: time.Now().UnixMilli()}
+	o.Index, _ = f.Applied()
+	for _, t := range f.Terms() {
+		if t.Index <= o.Index {
+			o.Terms = append(o.Terms, t)
+		}
+	}
+	return o
+}
+
+// sharedIndex returns the index up to which the log of an origin equals this cluster's. past is
+// false if the logs diverge: the origin is then a clone, or a state that a rollback has discarded.
+func sharedIndex(f *fsm.FSM, o *bucket.Origin) (index uint64, past bool) {
+	applied, _ := f.Applied()
+	index = min(applied, f.Terms().Shared(o.Index, o.Terms))
+	return index, index == o.Index
+}
+
+// written returns catalog.Block.Written for a block.
+func written(m *bucket.Meta) int64 {
+	switch o := m.Origin(); {
+	case o == nil || o.Adopted:
+		return 0
+	case o.Version == 0:
+		return m.Thanos.UploadTime.UnixMilli()
+	default:
+		return o.Time
+	}
+}
+
+// identity decides which blocks belong to a cluster.
+type identity struct {
+	clusters []string // see catalog.State.Clusters
+	labels   labels.Labels
+	scope    catalog.Scope
+	replica  []string // labels that a block may have in addition
+	shared   func(*bucket.Origin) (index uint64, past bool)
+}
+
+func identityOf(o Options, c catalog.Catalog, external labels.Labels) identity {
+	id := identity{
+		clusters: c.Clusters, labels: external, scope: catalog.ScopeOf(external),
+		replica: slices.Concat(usualReplicaLabels, o.FSM.Settings().TakenOff()),
+		shared:  func(origin *bucket.Origin) (uint64, bool) { return sharedIndex(o.FSM, origin) },
+	}
+	// A label of this node's file that is not in effect differs between the nodes.
+	o.FileLabels().Range(func(l labels.Label) { id.replica = append(id.replica, l.Name) })
+	return id
+}
+
+// extraLabels returns the labels of a block that are neither the cluster's nor replica labels. ok is
+// false if the block lacks one of the cluster's labels.
+func (id identity) extraLabels(m *bucket.Meta) (extra []string, ok bool) {
+	ok = true
+	id.labels.Range(func(l labels.Label) { ok = ok && m.Thanos.Labels[l.Name] == l.Value })
+	for name := range m.Thanos.Labels {
+		if !id.labels.Has(name) && !slices.Contains(id.replica, name) {
+			extra = append(extra, name)
+		}
+	}
+	return extra, ok
+}
+
+// replicaOf returns catalog.Block.Replica for a block of another writer.
+func (id identity) replicaOf(m *bucket.Meta) string {
+	b := labels.NewBuilder(labels.FromMap(m.Thanos.Labels))
+	id.labels.Range(func(l labels.Label) { b.Del(l.Name) })
+	if rest := b.Labels(); !rest.IsEmpty() {
+		return rest.String()
+	}
+	return ""
+}
+
+// classify returns the catalog entry for a block, without its sizes and health. readable is false
+// if the block is not part of the cluster's history.
+func (id identity) classify(m *bucket.Meta) (b catalog.Block, readable bool) {
+	b = catalog.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime, Written: written(m)}
+	o := m.Origin()
+	b.Imported = o != nil && o.Imported
+	if o != nil && !o.Adopted && slices.Contains(id.clusters, o.Cluster) {
+		index, past := id.shared(o)
+		// A diverged log under other labels is a relabelled clone, and so another cluster.
+		if scope := catalog.ScopeOf(labels.FromMap(m.Thanos.Labels)); past || scope == id.scope {
+			b.Owner, b.Scope, b.Index = catalog.Own, scope, index
+			b.Mirror = past && (o.Mirror || o.Version == 0 && !o.Imported)
+			return b, true
+		}
+	}
+	b.Owner, b.Scope, b.Replica = catalog.Foreign, id.scope, id.replicaOf(m)
+	extra, ok := id.extraLabels(m)
+	return b, ok && len(extra) == 0 && m.Thanos.Downsample.Resolution == 0
+}

@@ -1,0 +1,106 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/thanos-io/objstore"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+// probesAtOnce bounds the blocks that are examined concurrently.
+const probesAtOnce = 32
+
+// observation is the state of one block in the bucket. It comes from requests for single objects,
+// because a listing may be stale.
+type observation struct {
+	at time.Time
+	// err is set if a request failed. The other fields are then incomplete.
+	err error
+	// meta is nil if meta.json is missing, or invalid as badMeta says.
+	meta    *bucket.Meta
+	badMeta error
+	mark    *bucket.DeletionMark // nil if there is none
+	// The remaining fields are only set for blocks that the cluster reads.
+	noCompact bool
+	sizes     []int64
+	broken    error // why the index or the chunks are incomplete
+	gone      bool  // neither meta.json nor the index exists
+}
+
+// conclusive reports whether the block was examined completely.
+func (o *observation) conclusive() bool { return o != nil && o.err == nil }
+
+// marked reports whether the block has a valid deletion mark.
+func (o *observation) marked() bool { return o.mark != nil && o.mark.Valid() }
+
+func (o *observation) health() catalog.Health {
+	switch {
+	case o.broken != nil:
+		return catalog.Incomplete
+	case o.meta == nil:
+		return catalog.NoMeta
+	}
+	return catalog.Healthy
+}
+
+// prober examines blocks.
+type prober struct {
+	store   objstore.BucketReader
+	catalog catalog.Catalog
+	// wanted reports whether a block that is not in the catalog needs more than its meta.json.
+	wanted func(*bucket.Meta) bool
+}
+
+func (p prober) probeAll(ctx context.Context, ids []ulid.ULID) map[ulid.ULID]*observation {
+	found := make(map[ulid.ULID]*observation, len(ids))
+	var work errgroup.Group
+	work.SetLimit(probesAtOnce)
+	for _, id := range ids {
+		o := &observation{at: time.Now()}
+		found[id] = o
+		work.Go(func() error {
+			o.err = p.probe(ctx, id, o)
+			return nil
+		})
+	}
+	_ = work.Wait() // Errors are per block.
+	return found
+}
+
+func (p prober) probe(ctx context.Context, id ulid.ULID, o *observation) (err error) {
+	known, listed := p.catalog.Find(id)
+	if o.meta, err = bucket.LoadMeta(ctx, p.store, id); errors.Is(err, bucket.ErrBadMeta) {
+		o.badMeta = err
+	} else if err != nil || o.meta != nil && !listed && !p.wanted(o.meta) {
+		return err
+	}
+	if o.mark, err = bucket.ReadMark(ctx, p.store, id); err != nil || o.meta == nil && !listed {
+		return err
+	}
+	if o.noCompact, err = bucket.NoCompact(ctx, p.store, id); err != nil {
+		return err
+	}
+	if o.sizes = known.Sizes; len(o.sizes) < 2 && o.meta != nil {
+		if o.sizes, err = o.meta.Sizes(ctx, p.store); err != nil && !p.store.IsObjNotFoundErr(err) {
+			return err
+		}
+	}
+	if err = bucket.CheckSizes(ctx, p.store, id, o.sizes); !errors.Is(err, bucket.ErrCorrupt) {
+		return err
+	}
+	if o.broken = err; o.meta != nil || o.badMeta != nil {
+		return nil
+	}
+	hasIndex, err := p.store.Exists(ctx, id.String()+"/"+bucket.IndexFile)
+	o.gone = !hasIndex
+	return err
+}

@@ -1,0 +1,66 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/cold"
+)
+
+// maxGapWarnings bounds the warnings about single blocks in one result.
+const maxGapWarnings = 5
+
+// NewSamples returns a queryable over local storage and the blocks in the catalog of f. store is nil
+// on a node without object storage: if the cluster has a bucket, queries that need it then fail.
+func NewSamples(f *fsm.FSM, local storage.SampleAndChunkQueryable, store *cold.Store, exact bool) *cold.Samples {
+	reader := catalog.NewReader(f)
+	oldest := func() int64 {
+		t, _ := f.StartTime() // It never fails.
+		return t
+	}
+	return &cold.Samples{
+		SampleAndChunkQueryable: local, Store: store, Exact: exact, Oldest: oldest,
+		Catalog: func() (catalog.Catalog, error) {
+			if store == nil && !f.Settings().Bucket {
+				return catalog.Catalog{}, nil
+			}
+			return reader.Get()
+		},
+		Warnings: func(c catalog.Catalog, mint, maxt int64) []string {
+			if f.Settings().Bucket && !c.Listed && len(c.Blocks) == 0 && mint < oldest() {
+				return []string{"object storage has not been listed yet, so this result may lack older samples"}
+			}
+			return warnings(c, mint, maxt)
+		},
+	}
+}
+
+// warnings returns the reasons why a query for the closed range may lack samples of the bucket.
+func warnings(c catalog.Catalog, mint, maxt int64) (out []string) {
+	for _, g := range c.Gaps {
+		if g.From <= maxt && mint < g.To && len(out) < maxGapWarnings {
+			out = append(out, g.Warning())
+		}
+	}
+	if slices.ContainsFunc(c.InheritedMasks, func(m catalog.Mask) bool {
+		return !slices.Contains(c.Review.Confirmed, m.Record) && slices.ContainsFunc(c.Blocks, func(b catalog.Block) bool {
+			return b.Inherits(m) && b.Overlaps(max(mint, m.Mint), min(maxt, m.Maxt)) && m.Mint <= maxt && mint <= m.Maxt
+		})
+	}) {
+		out = append(out, "deletes of an earlier cluster with the same external labels hide samples in object storage; confirm or discard them with `deucalion bucket adopt`")
+	}
+	return out
+}
+
+func extraLabelsWarning(names []string) string {
+	return fmt.Sprintf("blocks in object storage are not queried because they have the additional external labels %s; if these only distinguish the servers "+
+		"of an HA pair, name them in --web.remote-write-receiver.replica-label, or run `deucalion bucket adopt --match`", strings.Join(names, ", "))
+}

@@ -1,0 +1,202 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+const (
+	// listInterval is how often the bucket is listed, and how often a block is examined while local
+	// samples could still repair it.
+	listInterval = 10 * time.Minute
+	// probeInterval is how often other blocks are examined.
+	probeInterval = time.Hour
+)
+
+// listingState is what the leader knows of the bucket.
+type listingState struct {
+	at     time.Time // of the last complete listing
+	inputs listingInputs
+	// applied reports that the catalog reflects a listing with these inputs.
+	applied bool
+	seen    map[ulid.ULID]*observation
+	// reported are the blocks of Thanos Compact that have been logged.
+	reported map[ulid.ULID]bool
+}
+
+// listingInputs are the values whose change triggers a listing.
+type listingInputs struct {
+	scope         catalog.Scope
+	retention     time.Duration
+	replicaLabels string
+}
+
+// expiryHorizon returns the time up to which a majority of the voters would expire blocks.
+func expiryHorizon(o Options) int64 {
+	if retention := o.FSM.Settings().BucketRetention; retention > 0 {
+		return now(o.Cluster).Add(-retention).UnixMilli()
+	}
+	return math.MinInt64
+}
+
+// reconcile brings the catalog in line with the bucket. An error for one block affects no other.
+func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error) {
+	settings := l.opts.FSM.Settings()
+	inputs := listingInputs{l.scope, settings.BucketRetention, settings.ReplicaLabels}
+	if inputs != l.listing.inputs {
+		l.listing = listingState{inputs: inputs, seen: map[ulid.ULID]*observation{}, reported: map[ulid.ULID]bool{}}
+	}
+	if l.record.read.IsZero() || time.Since(l.listing.at) < listInterval && len(c.Added) == 0 {
+		return false, nil
+	}
+	if err := l.checkSameBucket(); err != nil {
+		return false, err
+	}
+	id := identityOf(l.opts, c, l.labels)
+	if err := l.observe(term, c, id); err != nil {
+		return false, err
+	}
+	var inherited []byte
+	if c.InheritedFor != l.scope {
+		masks, err := l.loadInherited(term, c)
+		if err == nil {
+			inherited, err = json.Marshal(masks)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	r := &review{identity: id, seen: l.listing.seen, horizon: expiryHorizon(l.opts), logger: l.opts.Logger}
+	err := l.update(term, func(e *edit) error {
+		if r.edit = e; inherited != nil {
+			e.values[catalog.InheritedKey], e.state.InheritedFor = inherited, l.scope
+		}
+		if err := l.upgradeCatalog(r); err != nil {
+			return err
+		}
+		r.run()
+		e.state.Listed = true
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	l.listing.applied = true
+	l.reportForeignChanges(r)
+	if err := errors.Join(l.removeMarks(term, r.unmark), l.settleDisputes(term, r.disputed), l.probeErrors()); err != nil {
+		return false, err
+	}
+	l.listing.at = time.Now()
+	return false, nil
+}
+
+// observe refreshes the observations that are due.
+func (l *leader) observe(ctx context.Context, c catalog.Catalog, id identity) error {
+	p := prober{l.store, c, func(m *bucket.Meta) bool { _, readable := id.classify(m); return readable }}
+	seen := l.listing.seen
+	present := map[ulid.ULID]bool{}
+	probe := func(ids []ulid.ULID) {
+		var due []ulid.ULID
+		for _, id := range ids {
+			if !present[id] && p.due(id, seen[id]) {
+				due = append(due, id)
+			}
+			present[id] = true
+		}
+		maps.Copy(seen, p.probeAll(ctx, due))
+	}
+	// Known blocks come before the listing: a compactor uploads its result before it marks the
+	// inputs, so whenever a mark is seen, the listing includes the replacement.
+	var known []ulid.ULID
+	for _, b := range slices.Concat(c.Blocks, c.Retired) {
+		known = append(known, b.ULID)
+	}
+	probe(known)
+	listed, err := bucket.IDs(ctx, l.store)
+	if err != nil {
+		return err
+	}
+	probe(listed)
+	maps.DeleteFunc(seen, func(id ulid.ULID, _ *observation) bool { return !present[id] })
+	return ctx.Err()
+}
+
+// due reports whether an observation must be refreshed.
+func (p prober) due(id ulid.ULID, o *observation) bool {
+	if !o.conclusive() || o.at.IsZero() {
+		return true
+	}
+	b, listed := p.catalog.Find(id)
+	switch {
+	case listed && o.sizes == nil && o.broken == nil: // It was adopted since.
+		return true
+	case !listed && o.meta != nil && !p.wanted(o.meta):
+		return false // It belongs to another cluster, and meta.json does not change.
+	case !listed && o.meta == nil && !o.marked(), listed && b.Proof == 0 && (b.MaxTime > p.catalog.Cutoff || b.Health != catalog.Healthy):
+		return time.Since(o.at) >= listInterval
+	}
+	return time.Since(o.at) >= probeInterval
+}
+
+func (l *leader) probeErrors() (err error) {
+	failed := 0
+	for id, o := range l.listing.seen {
+		if o.err != nil {
+			failed, err = failed+1, fmt.Errorf("block %s: %w", id, o.err)
+		}
+	}
+	if failed > 1 {
+		err = fmt.Errorf("%w (and %d more blocks)", err, failed-1)
+	}
+	return err
+}
+
+func (l *leader) removeMarks(ctx context.Context, ids []ulid.ULID) (failed error) {
+	for _, id := range ids {
+		if err := bucket.Unmark(ctx, l.store, id); err != nil {
+			failed = err
+			continue
+		}
+		l.listing.seen[id].mark = nil
+		l.opts.Logger.Info("Removed the deletion mark of a block that is still needed", "block", id)
+	}
+	return failed
+}
+
+// reportForeignChanges logs what another program has done to the cluster's blocks.
+func (l *leader) reportForeignChanges(r *review) {
+	compacted := slices.DeleteFunc(r.compacted, func(id ulid.ULID) bool { return l.listing.reported[id] })
+	for _, id := range compacted {
+		l.listing.reported[id] = true
+	}
+	for action, ids := range map[string][]ulid.ULID{"marked for deletion": r.markedByOthers, "compacted": compacted} {
+		if len(ids) > 0 {
+			l.metrics.foreign.Add(float64(len(ids)))
+			l.opts.Logger.Error("Another program changes this cluster's blocks in object storage; exclude them from Thanos Compact", "action", action, "blocks", len(ids), "first", ids[0])
+		}
+	}
+}
+
+// knownMetas returns the meta.json of those blocks for which the last listing found one.
+func (l *leader) knownMetas(blocks []catalog.Block) (metas []*bucket.Meta) {
+	for _, b := range blocks {
+		if o := l.listing.seen[b.ULID]; o != nil && o.meta != nil {
+			metas = append(metas, o.meta)
+		}
+	}
+	return metas
+}

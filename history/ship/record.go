@@ -1,0 +1,182 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+const (
+	recordDir     = "deucalion/"
+	recordVersion = 1
+	// fenceTime is how long nothing is marked or deleted after another copy of the cluster wrote
+	// the record. Two live copies overwrite each other's record, so both stay fenced. After a
+	// rollback nobody else writes, and the fence expires.
+	fenceTime = time.Hour
+)
+
+// ownerRecord is the object that a cluster keeps in the bucket for each set of external labels.
+type ownerRecord struct {
+	Version int               `json:"version"`
+	Labels  map[string]string `json:"labels"`
+	Created int64             `json:"created"` // catalog.State.Created
+	// Origin is the state of the writer. One that is not in the reader's past reveals a clone.
+	Origin bucket.Origin `json:"origin"`
+	// Deletes lets a replacement cluster hide the samples that read-only blocks still hold.
+	Deletes []catalog.Mask `json:"deletes,omitempty"`
+	// Discarded names the records whose deletes an operator rejected.
+	Discarded []string `json:"discarded,omitempty"`
+}
+
+func recordPrefix(scope catalog.Scope) string { return fmt.Sprintf("%s%016x-", recordDir, scope) }
+
+// recordName uses the first cluster ID, so that a recovered copy and its original share a record.
+func recordName(c catalog.Catalog, scope catalog.Scope) string {
+	return recordPrefix(scope) + c.Clusters[0] + ".json"
+}
+
+// recordState is what the leader knows of the owner record.
+type recordState struct {
+	read    time.Time // when it was last read
+	written time.Time
+	content recordContent
+	// unconfirmed is since when no majority has found the record, or zero.
+	unconfirmed time.Time
+}
+
+// recordContent identifies the changes after which the record is written at once.
+type recordContent struct {
+	name       string
+	newestMask uint64
+	discarded  int
+}
+
+// syncRecord checks the owner record for a second writer, and then overwrites it.
+func (l *leader) syncRecord(term context.Context, c catalog.Catalog) (bool, error) {
+	content := recordContent{name: recordName(c, l.scope), discarded: len(c.Review.Discarded)}
+	if len(c.Masks) > 0 {
+		content.newestMask = c.Masks[len(c.Masks)-1].Index
+	}
+	if content == l.record.content && time.Since(l.record.written) < listInterval {
+		return false, nil
+	}
+	text, found, err := bucket.Get(term, l.store, content.name)
+	if err != nil {
+		return false, err
+	}
+	l.setSighting(sighting{content.name, found})
+	if err := l.checkSameBucket(); err != nil {
+		return false, err
+	}
+	var old ownerRecord
+	if found && json.Unmarshal(text, &old) == nil {
+		if _, past := sharedIndex(l.opts.FSM, &old.Origin); !past {
+			if err := l.fence(term); err != nil {
+				return false, err
+			}
+		}
+	}
+	l.record.read = time.Now()
+	record := ownerRecord{
+		Version: recordVersion, Labels: l.labels.Map(), Created: c.Created, Origin: originOf(l.opts.FSM), Discarded: c.Review.Discarded,
+		Deletes: slices.DeleteFunc(slices.Clone(c.Masks), func(m catalog.Mask) bool { return m.Scope != l.scope }),
+	}
+	if text, err = json.Marshal(record); err != nil {
+		return false, err
+	}
+	if err := l.store.Upload(term, content.name, bytes.NewReader(text)); err != nil {
+		return false, err
+	}
+	l.setSighting(sighting{content.name, true})
+	if err := l.update(term, func(e *edit) error { e.state.Record = content.name; return nil }); err != nil {
+		return false, err
+	}
+	l.record.written, l.record.content = time.Now(), content
+	return false, nil
+}
+
+func (l *leader) fence(term context.Context) error {
+	until := time.Now().Add(fenceTime)
+	err := l.update(term, func(e *edit) error { e.state.FencedUntil = until.UnixMilli(); return nil })
+	if err == nil {
+		l.opts.Logger.Warn("Another copy of this cluster has written to the bucket; compaction and deletion are paused. "+
+			"This is expected once after a disk rollback. If a clone is running, stop it or change its external labels", "until", until.UTC())
+	}
+	return err
+}
+
+func fenced(c catalog.Catalog) bool { return time.Now().UnixMilli() < c.FencedUntil }
+
+// loadInherited returns the deletes of the clusters that this one replaces.
+func (l *leader) loadInherited(ctx context.Context, c catalog.Catalog) ([]catalog.Mask, error) {
+	var names []string
+	err := l.store.Iter(ctx, recordDir, func(name string) error {
+		if strings.HasPrefix(name, recordPrefix(l.scope)) && strings.HasSuffix(name, ".json") && name != recordName(c, l.scope) {
+			names = append(names, name)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	records := map[string]ownerRecord{}
+	for _, name := range names {
+		switch record, err := readRecord(ctx, l.store, name); {
+		case errors.Is(err, errBadRecord):
+			l.metrics.failures.Inc()
+			l.opts.Logger.Error("Ignoring the owner record of an earlier cluster; samples that it deleted may be visible again", "err", err)
+		case err != nil:
+			return nil, err
+		default:
+			records[name] = record
+		}
+	}
+	return inheritedMasks(records, c.Created), nil
+}
+
+// inheritedMasks returns the deletes in the records that precede the creation of a cluster. It leaves
+// out those of a trial: a cluster beside which another one ran, and which that one outlived.
+func inheritedMasks(records map[string]ownerRecord, created int64) (masks []catalog.Mask) {
+	all := slices.Collect(maps.Values(records))
+	for _, name := range slices.Sorted(maps.Keys(records)) {
+		for _, m := range records[name].Deletes {
+			rejects := func(other ownerRecord) bool {
+				return slices.Contains(other.Discarded, name) || other.Created < m.Time && other.Origin.Time > records[name].Origin.Time
+			}
+			if m.Record = name; m.Time < created && !slices.ContainsFunc(all, rejects) {
+				masks = append(masks, m)
+			}
+		}
+	}
+	return masks
+}
+
+var errBadRecord = errors.New("invalid owner record")
+
+func readRecord(ctx context.Context, b objstore.BucketReader, name string) (r ownerRecord, err error) {
+	text, found, err := bucket.Get(ctx, b, name)
+	if !found {
+		return r, err
+	}
+	if err = json.Unmarshal(text, &r); err == nil && r.Version != recordVersion {
+		err = fmt.Errorf("unknown version %d", r.Version)
+	}
+	if err != nil {
+		return r, fmt.Errorf("%w %s: %w", errBadRecord, name, err)
+	}
+	return r, nil
+}

@@ -1,0 +1,304 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/plant"
+)
+
+// review derives the next catalog from observations of the bucket. It makes no requests.
+type review struct {
+	*edit
+	identity
+	seen    map[ulid.ULID]*observation
+	horizon int64 // see expiryHorizon
+	logger  *slog.Logger
+
+	// Results that the caller acts on after the commit.
+	unmark         []ulid.ULID
+	markedByOthers []ulid.ULID
+	compacted      []ulid.ULID     // blocks that Thanos Compact made of the cluster's blocks
+	disputed       []catalog.Block // blocks with an unproven mark that have not been compared yet
+}
+
+func (r *review) run() {
+	r.blocks = slices.DeleteFunc(r.blocks, r.noLongerForeign)
+	for i := range r.blocks {
+		r.refresh(&r.blocks[i])
+	}
+	r.dropCopies(r.discover())
+	r.dropVanished()
+	r.reviveInputs()
+	for i := range r.blocks {
+		r.expire(&r.blocks[i])
+		r.protect(r.blocks[i])
+	}
+}
+
+// noLongerForeign reports whether a foreign block has left the cluster's history, because the
+// labels have changed or because its owner has marked or deleted it.
+func (r *review) noLongerForeign(b catalog.Block) bool {
+	o := r.seen[b.ULID]
+	switch {
+	case b.Owner != catalog.Foreign:
+		return false
+	case b.Scope != r.scope:
+		return true
+	case !o.conclusive():
+		return false
+	case o.gone && !o.marked():
+		r.logger.Warn("A read-only block has disappeared from object storage", "block", b.ULID, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime))
+		return true
+	case o.marked() && (o.meta == nil || !r.overruled(o.mark)):
+		return true
+	case o.meta == nil:
+		return false
+	}
+	_, readable := r.classify(o.meta)
+	return !readable
+}
+
+// refresh copies an observation into a catalog entry.
+func (r *review) refresh(b *catalog.Block) {
+	o := r.seen[b.ULID]
+	if !o.conclusive() || o.sizes == nil && o.broken == nil {
+		return
+	}
+	b.NoCompact, b.Sizes = o.noCompact, o.sizes
+	health := o.health()
+	if b.Health == catalog.Corrupt || b.Health == health { // Only a checksum can clear a corruption.
+		return
+	}
+	if r.setHealth(b, health); health != catalog.Healthy && b.Proof == 0 {
+		r.logger.Error("A block in object storage has lost objects", "block", b.ULID, "owner", b.Owner, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime), "state", health, "err", o.broken)
+	}
+}
+
+// discover adds the readable blocks that are not in the catalog and returns their ULIDs. It records
+// the blocks that had to be left out.
+func (r *review) discover() (added map[ulid.ULID]bool) {
+	added = map[ulid.ULID]bool{}
+	listed := map[ulid.ULID]bool{}
+	for _, b := range r.blocks {
+		listed[b.ULID] = true
+	}
+	var gaps []catalog.Gap
+	var redundant []ulid.ULID
+	extra := map[string]bool{}
+	for _, id := range slices.SortedFunc(maps.Keys(r.seen), ulid.ULID.Compare) {
+		o := r.seen[id]
+		if listed[id] {
+			continue
+		}
+		if o.meta == nil {
+			if (o.err != nil || o.badMeta != nil) && !o.marked() && !slices.Contains(r.base.Uploading, id) {
+				// A block is created after its samples, so its name bounds their time.
+				gaps = append(gaps, catalog.Gap{ULID: id, Range: catalog.Range{From: math.MinInt64, To: int64(id.Time())}})
+			}
+			continue
+		}
+		b, readable := r.classify(o.meta)
+		earlier := slices.IndexFunc(r.state.Gaps, func(g catalog.Gap) bool { return g.ULID == id && g.Disputed })
+		switch unproven := o.marked() && o.mark.Unproven() && !r.overruled(o.mark); {
+		case !readable:
+			if names, ok := r.extraLabels(o.meta); ok {
+				for _, name := range names {
+					extra[name] = true
+				}
+			}
+		case slices.Contains(r.state.Redundant, id) && b.Owner != catalog.Own && (unproven || o.err != nil):
+			redundant = append(redundant, id)
+		case earlier >= 0 && (unproven || o.err != nil):
+			gaps = append(gaps, r.state.Gaps[earlier])
+		case o.err != nil:
+			gaps = append(gaps, catalog.Gap{ULID: id, Range: catalog.Range{From: b.MinTime, To: b.MaxTime}})
+		case unproven && !slices.Contains(r.state.Redundant, id):
+			if b.Sizes = o.sizes; o.broken == nil {
+				r.disputed = append(r.disputed, b)
+			}
+		case b.Owner == catalog.Own || !o.marked() || r.overruled(o.mark):
+			if o.marked() && r.markedByUs(o.mark) && o.mark.Details == bucket.Emptied {
+				b.Proof = catalog.Deleted // in a state that a rollback has discarded
+			}
+			r.refresh(&b)
+			r.blocks, added[id] = append(r.blocks, b), true
+			r.values[catalog.Uploading+id.String()] = nil
+		}
+	}
+	r.recordLeftOut(gaps, redundant, slices.Sorted(maps.Keys(extra)))
+	return added
+}
+
+func (r *review) recordLeftOut(gaps []catalog.Gap, redundant []ulid.ULID, extra []string) {
+	for _, g := range gaps {
+		if o := r.seen[g.ULID]; o.badMeta != nil && !slices.Contains(r.state.Gaps, g) {
+			r.logger.Error("A block in object storage is left out of queries", "block", g.ULID, "err", o.badMeta)
+		}
+	}
+	if len(extra) > 0 && !slices.Equal(extra, r.state.ExtraLabels) {
+		r.logger.Warn(extraLabelsWarning(extra))
+	}
+	r.state.Gaps, r.state.Redundant, r.state.ExtraLabels = gaps, redundant, extra
+}
+
+func (r *review) markedByUs(m *bucket.DeletionMark) bool {
+	return m.Proof != nil && slices.Contains(r.clusters, m.Proof.Cluster)
+}
+
+// sound returns the meta.json of a block if it is in service and complete, else nil.
+func (r *review) sound(b catalog.Block) *bucket.Meta {
+	if o := r.seen[b.ULID]; o != nil && b.Proof == 0 && b.Health == catalog.Healthy {
+		return o.meta
+	}
+	return nil
+}
+
+// dropCopies takes the blocks out of service whose samples went into other blocks. This is the case
+// for the inputs of a compaction until their writer has marked them.
+func (r *review) dropCopies(added map[ulid.ULID]bool) {
+	var metas []*bucket.Meta
+	ownSource := map[ulid.ULID]ulid.ULID{} // source to the largest own block that was built from it
+	size := map[ulid.ULID]int{}
+	for _, b := range r.blocks {
+		m := r.sound(b)
+		if m == nil {
+			continue
+		}
+		metas, size[b.ULID] = append(metas, m), len(m.Sources())
+		for _, source := range m.Sources() {
+			if b.Owner == catalog.Own && size[b.ULID] > size[ownSource[source]] {
+				ownSource[source] = b.ULID
+			}
+		}
+	}
+	needed := map[ulid.ULID]bool{}
+	for _, m := range bucket.WithoutCopies(metas) {
+		needed[m.ULID] = true
+	}
+	for i, b := range r.blocks {
+		if successor, ok := ownSource[b.ULID]; ok && successor != b.ULID && added[b.ULID] && b.Owner == catalog.Own {
+			r.blocks[i].Proof, r.blocks[i].Successor = catalog.Superseded, successor
+		}
+	}
+	r.blocks = slices.DeleteFunc(r.blocks, func(b catalog.Block) bool {
+		m := r.sound(b)
+		if b.Owner != catalog.Foreign || m == nil || len(m.Sources()) == 0 {
+			return false
+		}
+		ours := slices.DeleteFunc(slices.Clone(m.Sources()), func(id ulid.ULID) bool { _, ok := ownSource[id]; return !ok })
+		if len(ours) > 0 && m.Thanos.Source == "compactor" {
+			r.compacted = append(r.compacted, b.ULID)
+			return len(ours) == len(m.Sources())
+		}
+		return !needed[b.ULID]
+	})
+}
+
+// dropVanished forgets deleted blocks that nobody misses: retired ones, and those that a state which
+// was since rolled back has compacted or emptied.
+func (r *review) dropVanished() {
+	accounted := map[ulid.ULID]bool{}
+	for id, o := range r.seen {
+		if o.marked() && o.mark.Details == bucket.Emptied {
+			accounted[id] = true
+			if o.mark.Proof != nil {
+				for _, source := range o.mark.Proof.Sources {
+					accounted[source] = true
+				}
+			}
+		}
+	}
+	for _, b := range r.blocks {
+		if m := r.sound(b); m != nil {
+			for _, source := range m.Compaction.Sources {
+				accounted[source] = true
+			}
+		}
+	}
+	r.blocks = slices.DeleteFunc(r.blocks, func(b catalog.Block) bool {
+		o := r.seen[b.ULID]
+		if !o.conclusive() || !o.gone {
+			return false
+		}
+		if b.Proof != 0 {
+			return o.mark == nil || !b.Writable(r.scope) // Otherwise dispose has objects left to delete.
+		}
+		return accounted[b.ULID]
+	})
+}
+
+// reviveInputs puts superseded blocks back into service if their successor is unreadable. If they
+// are all still there, they replace it.
+func (r *review) reviveInputs() {
+	for i := range r.blocks {
+		broken := &r.blocks[i]
+		if broken.Readable() || broken.Proof != 0 {
+			continue
+		}
+		sources := map[ulid.ULID]bool{broken.ULID: true}
+		var revived ulid.ULID
+		for k, b := range r.blocks {
+			if b.Proof == catalog.Superseded && b.Successor == broken.ULID && r.revive(&r.blocks[k], "its successor is unreadable") {
+				revived = b.ULID
+				if m := r.sound(r.blocks[k]); m != nil {
+					for _, source := range m.Sources() {
+						sources[source] = true
+					}
+				}
+			}
+		}
+		if o := r.seen[broken.ULID]; !revived.IsZero() && o != nil && o.meta != nil && !slices.ContainsFunc(o.meta.Sources(), func(id ulid.ULID) bool { return !sources[id] }) {
+			broken.Proof, broken.Successor = catalog.Superseded, revived
+		}
+	}
+}
+
+// revive puts a retired block back into service, unless its samples are no longer readable.
+func (r *review) revive(b *catalog.Block, reason string) bool {
+	if !r.seen[b.ULID].conclusive() || !b.Readable() {
+		return false
+	}
+	b.Proof, b.Successor = 0, ulid.ULID{}
+	r.logger.Info("Block is back in service", "block", b.ULID, "reason", reason)
+	return true
+}
+
+func (r *review) expire(b *catalog.Block) {
+	switch expired := b.MaxTime <= r.horizon; {
+	case expired && b.Proof == 0:
+		b.Proof = catalog.Expired
+	case !expired && b.Proof == catalog.Expired:
+		r.revive(b, "the retention has grown")
+	}
+	if plant.HideForeignBlocks && b.Owner == catalog.Foreign && b.MinTime >= r.base.Kept {
+		b.Mirror = true
+	}
+}
+
+// protect schedules the removal of a deletion mark that must not take effect.
+func (r *review) protect(b catalog.Block) {
+	o := r.seen[b.ULID]
+	switch {
+	case !o.conclusive() || o.mark == nil || o.gone:
+	case b.Writable(r.scope):
+		if b.Proof != 0 {
+			return
+		}
+		r.unmark = append(r.unmark, b.ULID)
+		if o.marked() && !r.markedByUs(o.mark) && !o.mark.Unproven() {
+			r.markedByOthers = append(r.markedByOthers, b.ULID)
+		}
+	case o.marked() && r.markedBeforeUpgrade(o.mark):
+		r.unmark = append(r.unmark, b.ULID)
+	}
+}

@@ -1,0 +1,135 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+// Below entry.LevelOwnership, a cluster treated every block with its labels as its own. It skipped
+// the upload of ranges for which such a block existed, and marked blocks for deletion without having
+// read them. This file migrates that catalog and reviews those marks.
+
+// upgradeCatalog classifies the blocks that an earlier version listed. At the first listing it also
+// restores the finished deletes as masks, and schedules the ranges that were skipped.
+func (l *leader) upgradeCatalog(r *review) error {
+	var finished []fsm.Change
+	if !r.state.Listed {
+		deletes, complete, keys, err := l.opts.FSM.PastDeletes()
+		if err != nil {
+			return err
+		}
+		for _, key := range keys {
+			r.values[key] = nil
+		}
+		r.state.AllDeletesKnown = complete
+		finished = slices.DeleteFunc(deletes, func(x fsm.Change) bool {
+			return slices.ContainsFunc(r.base.Masks, func(m catalog.Mask) bool { return m.Index <= x.Index }) ||
+				slices.ContainsFunc(r.base.Changes, func(c fsm.Change) bool { return c.Index == x.Index })
+		})
+	}
+	for i, b := range r.blocks {
+		if b.Owner != catalog.Unclassified {
+			continue
+		}
+		if r.blocks[i] = r.classifyListed(b); len(finished) > 0 {
+			r.blocks[i].Checked = finished[len(finished)-1].Index
+		}
+	}
+	for _, x := range finished {
+		if err := r.putMask(l.maskOf(r.edit, x)); err != nil {
+			return err
+		}
+	}
+	if r.state.Upgraded && !r.state.Listed {
+		r.markSkipped(l.opts.FSM.Storage().Partitions(0))
+	}
+	return nil
+}
+
+// classifyListed finds the owner of a block that an earlier version listed. Being listed does not
+// make a block adopted.
+func (r *review) classifyListed(old catalog.Block) catalog.Block {
+	if o := r.seen[old.ULID]; o != nil && o.meta != nil {
+		b, _ := r.classify(o.meta) // noLongerForeign drops the unreadable ones.
+		b.Sizes = old.Sizes
+		return b
+	}
+	// Only the cluster's own blocks were listed with a log index.
+	old.Owner, old.Scope = catalog.Foreign, r.scope
+	if old.Index > 0 {
+		old.Owner, old.Mirror = catalog.Own, !old.Imported
+	}
+	return old
+}
+
+// markSkipped schedules the upload of the local partitions that none of the cluster's blocks holds.
+func (r *review) markSkipped(partitions map[int64]bool) {
+	for p := range partitions {
+		from, to := p*plan.Partition, (p+1)*plan.Partition
+		if !slices.ContainsFunc(r.blocks, func(b catalog.Block) bool { return b.Mirror && b.MinTime <= from && to <= b.MaxTime }) {
+			r.markDirty(from, to-1)
+		}
+	}
+}
+
+// markedBeforeUpgrade reports whether this cluster set a mark while it ran an earlier version.
+func (r *review) markedBeforeUpgrade(m *bucket.DeletionMark) bool {
+	if !m.Unproven() || !r.state.Upgraded || time.Unix(m.DeletionTime, 0).After(time.UnixMilli(r.state.Created).Add(time.Minute)) {
+		return false
+	}
+	successor, _ := m.Replacement()
+	if o := r.seen[successor]; o != nil && o.meta != nil && o.meta.Origin() != nil {
+		return slices.Contains(r.clusters, o.meta.Origin().Cluster)
+	}
+	return true
+}
+
+// overruled reports whether a marked block can be queried without bringing deleted samples back:
+// it was only expired, or the masks hold every delete for which it may have been replaced.
+func (r *review) overruled(m *bucket.DeletionMark) bool {
+	return m.UnprovenExpiry() || r.state.AllDeletesKnown && r.markedBeforeUpgrade(m)
+}
+
+// settleDisputes compares blocks with an unproven mark against the listed blocks. Samples that only
+// the marked block has were either deleted on purpose or lost, which only an operator can decide.
+func (l *leader) settleDisputes(term context.Context, disputed []catalog.Block) (failed error) {
+	for _, b := range disputed {
+		c, err := l.catalog.Get()
+		if err != nil {
+			return err
+		}
+		redundant, err := l.opts.Samples.Store.Contains(term, c, b)
+		if err != nil {
+			failed = fmt.Errorf("compare marked block %s: %w", b.ULID, err)
+			continue
+		}
+		gap := catalog.Gap{ULID: b.ULID, Range: catalog.Range{From: b.MinTime, To: b.MaxTime}, Disputed: true}
+		err = l.update(term, func(e *edit) error {
+			if redundant {
+				e.state.Redundant = append(slices.Clone(e.state.Redundant), b.ULID)
+			} else {
+				e.state.Gaps = append(slices.Clone(e.state.Gaps), gap)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		if !redundant {
+			l.opts.Logger.Error("An earlier version marked a block for deletion, but no other block has all its samples. "+
+				"Run `deucalion bucket adopt --block` to keep it, or remove it from the bucket if its samples were deleted on purpose",
+				"block", b.ULID, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime))
+		}
+	}
+	return failed
+}
