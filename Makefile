@@ -198,7 +198,7 @@ alerts: ## leaders killed every 20 s while a real Alertmanager counts, for DEUCA
 
 simulation: ## a whole cluster lives for LIVES (4) hours in simulated time, with 250 faults in each; DEUCALION_SIMULATION_SEED repeats one
 	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./test/simulation \
-	  -run '$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,^(TestLives|TestOutages|TestDisksGoBack|TestHistory)$$)'
+	  -run '$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,^(TestLives|TestOutages|TestDisksGoBack|TestHistory|TestOwnership|TestBucket.*)$$)'
 
 upgrade: ## a cluster of the commit PREVIOUS (the newest release) is upgraded to this tree under load, node by node
 	test/scripts/debian-haproxy.sh

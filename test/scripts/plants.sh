@@ -39,6 +39,7 @@ stale-linearizable    test/simulation TestLife                    $life
 skip-log-fsync        test/simulation TestLife                    $life
 apply-twice           test/simulation TestLife                    $life
 stale-series-ref      test/simulation TestLife                    $life
+hide-foreign-blocks   test/simulation TestOwnership               DEUCALION_SIMULATION_SEED=1
 ignore-staleness      test/fault  TestNamespaces                  $faults
 "
 

@@ -6,6 +6,7 @@
 package simulation_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/ship"
@@ -51,6 +51,7 @@ func (s *scribe) look(m *machine, mint, maxt int64, x *labels.Matcher) error {
 			s.errors.Add(1)
 			return err
 		}
+		maps.DeleteFunc(got, func(key string, _ []sample) bool { return strings.Contains(key, trialPod) })
 		for key, row := range got { // a sample that has just come may be later; PromQL leaves it out
 			got[key] = slices.DeleteFunc(row, func(x sample) bool { return x.t > maxt })
 		}
@@ -62,44 +63,37 @@ func (s *scribe) look(m *machine, mint, maxt int64, x *labels.Matcher) error {
 	})
 }
 
-// settle holds that all is right soon after the last fault: on the nodes, and in the object storage.
+// settle checks that the nodes and the object storage are right soon after the last fault.
 func (s *scribe) settle() {
 	s.w.awaitWell()
-	decided := plan.Window(s.to-time.Hour.Milliseconds()-scrapeEvery.Milliseconds(), plan.Partition) * plan.Partition
 	var c catalog.Catalog
 	var until int64
-	s.w.within(wellAfter, func() error {
+	check := func() error {
 		for _, m := range s.w.machines {
 			err := m.use(func(p *process) (err error) {
-				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-				defer cancel()
-				if err := p.catchUp(ctx); err != nil {
-					return err
-				}
-				if until = ship.Until(p.fsm); until < decided {
-					return fmt.Errorf("shipped until %s, not %s", clock(until), clock(decided))
-				}
-				if n := len(p.fsm.Values(fsm.HistoryChange)); n > 0 {
-					return fmt.Errorf("%d changes are not in the object storage", n)
-				}
-				if c, err = catalog.Of(p.fsm); err == nil && len(c.Blocks) > 0 {
-					for i, b := range c.Blocks[1:] {
-						if b.MinTime < c.Blocks[i].MaxTime {
-							return fmt.Errorf("block %s is not joined with the one before", b.ULID)
-						}
-					}
-				}
+				c, until, err = s.uploaded(p)
 				return err
 			})
-			if err != nil {
-				return fmt.Errorf("%s: %w", m.id, err)
+			if err == nil {
+				err = s.look(m, s.from, s.to, everything)
 			}
-			if err := s.look(m, s.from, s.to, everything); err != nil {
+			if err != nil {
 				return fmt.Errorf("%s: %w", m.id, err)
 			}
 		}
 		return nil
+	}
+	fence := func() time.Duration { return time.Until(time.UnixMilli(c.FencedUntil)) }
+	s.w.within(wellAfter, func() error {
+		if err := check(); fence() <= 0 {
+			return err
+		}
+		return nil
 	})
+	if fence() > 0 { // Compaction is paused after a rollback or a clone.
+		s.w.switchOff(fence())
+		s.w.within(wellAfter, check)
+	}
 	if s.w.Failed() {
 		return
 	}
@@ -108,11 +102,55 @@ func (s *scribe) settle() {
 		s.w.Error(err)
 		return
 	}
-	if a, b := textOf(s.now(s.from, until)), textOf(got); a != b {
+	want := s.now(s.from, until)
+	maps.DeleteFunc(want, func(key string, _ []sample) bool { return strings.Contains(key, sidecarPod) })
+	if a, b := textOf(want), textOf(got); a != b {
 		s.w.Errorf("the object storage has not what it should: %s", difference(a, b))
 	}
 	s.settled, s.shipped = time.Now(), until
 	s.w.Logf("%s settled: %d blocks, %d series, until %s", time.Now().Format(time.DateTime), len(c.Blocks), len(got), clock(until))
+}
+
+// uploaded returns the catalog, and an error unless all uploads and compactions are done.
+func (s *scribe) uploaded(p *process) (c catalog.Catalog, until int64, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := p.catchUp(ctx); err != nil {
+		return c, 0, err
+	}
+	until = ship.Until(p.fsm)
+	if c, err = catalog.Of(p.fsm); err != nil {
+		return c, 0, err
+	}
+	if decided := plan.Window(s.to-time.Hour.Milliseconds()-scrapeEvery.Milliseconds(), plan.Partition) * plan.Partition; until < decided {
+		return c, 0, fmt.Errorf("shipped until %s, not %s", clock(until), clock(decided))
+	}
+	if n := p.metric("deucalion_ship_pending_changes") + p.metric("deucalion_ship_missing_blocks"); n > 0 {
+		return c, 0, fmt.Errorf("%v changes are pending or blocks are missing", n)
+	}
+	own := ownBlocks(c)
+	for i := 1; i < len(own); i++ {
+		// An import beyond the upload position waits for the local samples of its time.
+		if own[i].MinTime < own[i-1].MaxTime && max(own[i].MaxTime, own[i-1].MaxTime) <= until {
+			return c, 0, fmt.Errorf("block %s is not compacted with the one before", own[i].ULID)
+		}
+	}
+	return c, until, nil
+}
+
+func ownBlocks(c catalog.Catalog) []catalog.Block {
+	return slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool { return b.Owner != catalog.Own })
+}
+
+// switchOff stops all nodes for a while, which takes no real time.
+func (w *world) switchOff(d time.Duration) {
+	for _, m := range w.machines {
+		if m.running.Load() != nil {
+			m.stop()
+		}
+	}
+	time.Sleep(d)
+	w.awaitWell()
 }
 
 // onlyListed holds that the object storage has nothing but the blocks that count, when time has passed.
@@ -131,6 +169,9 @@ func (s *scribe) onlyListed() {
 			}
 			left := s.w.cloud.Objects()
 			maps.DeleteFunc(left, func(_ string, text []byte) bool { return strings.Contains(string(text), bucket.Emptied) }) // these marks stay
+			for _, name := range append(s.forgotten, c.Record) {
+				delete(left, name)
+			}
 			for _, b := range c.Blocks {
 				for object := range left {
 					if strings.HasPrefix(object, b.ULID.String()) && !strings.Contains(object, "deletion-mark") {
@@ -146,10 +187,12 @@ func (s *scribe) onlyListed() {
 	})
 }
 
-// plain reads the blocks that count as TSDB does, up to before end: they may have a part of later times.
+// plain reads the cluster's own blocks as TSDB does, up to before end: they may have a part of later times.
 func (s *scribe) plain(c catalog.Catalog, end int64) (map[string][]sample, error) {
 	out := map[string][]sample{}
-	for _, b := range c.Blocks {
+	own := ownBlocks(c)
+	slices.SortStableFunc(own, func(a, b catalog.Block) int { return cmp.Compare(a.Rank(), b.Rank()) })
+	for _, b := range own {
 		dir, err := os.MkdirTemp(s.w.dir, "plain-")
 		if err != nil {
 			return nil, err
@@ -171,8 +214,9 @@ func (s *scribe) plain(c catalog.Catalog, end int64) (map[string][]sample, error
 			out[key] = append(out[key], row...)
 		}
 	}
-	for _, row := range out {
-		slices.SortFunc(row, func(a, b sample) int { return int(a.t - b.t) })
+	for key, row := range out {
+		slices.SortStableFunc(row, func(a, b sample) int { return int(a.t - b.t) })
+		out[key] = slices.CompactFunc(row, func(a, b sample) bool { return a.t == b.t })
 	}
 	return out, nil
 }

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -81,14 +82,10 @@ func (w *world) liveLong() {
 		}
 		s.night(rng, round == historyRounds-1)
 	}
-	for range 2 { // a block of which the mark was lost gets another one
+	for range 3 { // for the fence, for a block whose mark was lost, and for the grace period
 		w.awaitWell()
 		time.Sleep(time.Minute)
-		for _, m := range w.machines {
-			m.stop()
-		}
-		time.Sleep(replacedStays)
-		w.revive()
+		w.switchOff(replacedStays)
 	}
 	s.onlyListed()
 	w.Logf("%d answers, %d errors", s.answers.Load(), s.errors.Load())
@@ -105,6 +102,12 @@ func (s *scribe) night(rng *rand.Rand, last bool) {
 		s.w.cloud.mood.Store(&mood{})
 		s.putBack()
 		time.Sleep(long)
+		objects := s.w.cloud.Objects()
+		for name := range objects {
+			if dir, _, _ := strings.Cut(name, "/"); objects[dir+"/meta.json"] == nil {
+				s.forgotten = append(s.forgotten, name)
+			}
+		}
 		s.recall()
 		s.quiet.Store(false)
 		return

@@ -6,6 +6,7 @@
 package simulation_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -348,7 +349,8 @@ func samplesOf(ctx context.Context, from storage.Queryable, mint, maxt int64, ms
 		}
 		out[set.At().Labels().String()] = row
 	}
-	return out, set.Err()
+	// A result with a warning may be incomplete, so it is not judged.
+	return out, cmp.Or(set.Err(), errors.Join(set.Warnings().AsErrors()...))
 }
 
 // upTo is a random part of d.

@@ -6,6 +6,7 @@
 package simulation_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,6 +63,7 @@ type machine struct {
 	dir   string // data of the present life, or of the next
 	disk  *simdisk.Disk
 	lives int
+	odd   *storageFlags // replaces those of the world at the next start
 
 	ahead atomic.Int64 // how many nanoseconds its clock is ahead
 	lag   atomic.Int64 // how long a write to its log takes
@@ -76,6 +78,7 @@ type process struct {
 	host *simnet.Host
 	dir  string
 	life int
+	storageFlags
 
 	fsm      *fsm.FSM
 	cluster  *cluster.Node
@@ -123,6 +126,7 @@ func (m *machine) start() {
 	m.lives++
 	m.disk = simdisk.New()
 	p := &process{m: m, dir: m.dir, life: m.lives, registry: prometheus.NewRegistry(), host: m.w.net.Host(m.id, m.ip)}
+	p.storageFlags = *cmp.Or(m.odd, &m.w.storageFlags)
 	if err := p.start(m.w.logger.With("node", m.id, "life", m.lives)); err != nil {
 		m.w.Fatalf("life %d of %s does not begin: %v", m.lives, m.id, err)
 	}
@@ -145,12 +149,12 @@ func (p *process) start(logger *slog.Logger) error {
 		return err
 	}
 	p.cluster, err = cluster.Open(cluster.Config{
-		Dir: p.dir, NodeID: m.id, ListenAddress: m.address(), Peers: m.w.addresses(), BootstrapExpect: m.expect,
+		Dir: p.dir, NodeID: m.id, ListenAddress: m.address(), Peers: m.w.peers(), BootstrapExpect: m.expect,
 		LogSegmentBytes: 64 << 10, SnapshotEntries: 400, TrailingLogBytes: 1, MinFree: 1 << 20,
 		Now:    func() time.Time { return time.Now().Add(time.Duration(m.ahead.Load())) },
 		Logger: logger, Registerer: p.registry, OnFatal: func(err error) { p.fatal.CompareAndSwap(nil, &err) },
-		Settings:  func() entry.Settings { return entry.Settings{Bucket: m.w.cloud != nil} },
-		Retention: func() cluster.Retention { return cluster.Retention{Time: m.w.keeps} },
+		Settings:  func() entry.Settings { return entry.Settings{Bucket: p.cloud != nil, BucketRetention: p.bucketKeeps} },
+		Retention: func() cluster.Retention { return cluster.Retention{Time: p.keeps} },
 		Hooks: cluster.Hooks{
 			Network: p.host, LogFiles: m.disk, CommitTimeout: 100 * time.Millisecond,
 			BeforeWrite: func() { time.Sleep(500*time.Microsecond + time.Duration(m.lag.Load())) },
@@ -170,7 +174,7 @@ func (p *process) start(logger *slog.Logger) error {
 		return err
 	}
 	p.digests = digest.New(digest.Options{Cluster: p.cluster, FSM: p.fsm, Interval: 5 * time.Minute, Logger: logger, Registerer: p.registry})
-	retention.Keep(p.cluster, p.fsm, func() (time.Duration, int64) { return m.w.keeps, 0 }, p.notShipped, logger, p.registry)
+	retention.Keep(p.cluster, p.fsm, func() (time.Duration, int64) { return p.keeps, 0 }, p.notShipped, logger, p.registry)
 	if err := p.cluster.Start(); err != nil {
 		return err
 	}

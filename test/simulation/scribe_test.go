@@ -32,13 +32,15 @@ type scribe struct {
 	rng     *rand.Rand
 	from    int64 // the time of the first sample
 	to      int64 // all before it is written
-	deletes int
+	deletes []own.Deletion
 	imports int
 
 	settled time.Time // when all was in the object storage up to
 	shipped int64
 	saved   time.Time // when the disks were, zero if they were not
 	nodes   []string  // that were on them
+	// forgotten are the objects of partial uploads whose recorded intent a rollback has discarded.
+	forgotten []string
 
 	answers, errors atomic.Int64 // of reads
 	quiet           atomic.Bool  // nobody reads
@@ -174,11 +176,14 @@ var asked = []*labels.Matcher{
 var everything = labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+")
 
 func (s *scribe) remove() {
-	mint, maxt, m := s.ask(s.rng, s.to)
+	s.removeRange(s.ask(s.rng, s.to))
+}
+
+func (s *scribe) removeRange(mint, maxt int64, m *labels.Matcher) {
 	x := &change{deletes: true, since: time.Now()}
 	n := s.chronicle.remove(x, mint, maxt, m)
-	s.deletes++
-	e := entry.EncodeDelete(entry.Delete{ID: fmt.Sprint("delete-", s.deletes), Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}})
+	s.deletes = append(s.deletes, own.Deletion{Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}})
+	e := entry.EncodeDelete(entry.Delete{ID: fmt.Sprint("delete-", len(s.deletes)), Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}})
 	s.w.Logf("%s delete %s from %s to %s: %d samples", time.Now().Format(time.TimeOnly), m, clock(mint), clock(maxt), n)
 	s.commit(x, func(ctx context.Context, p *process) (uint64, error) {
 		r, err := p.cluster.Propose(ctx, e)

@@ -6,55 +6,67 @@
 package simulation_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
-// clusterLabels are the external ones.
-var clusterLabels = labels.FromStrings("cluster", "sim")
+// storageFlags configure the retention and the object storage of a node.
+type storageFlags struct {
+	cloud       *cloud        // nil: there is no object storage
+	keeps       time.Duration // local retention; 0 keeps everything
+	bucketKeeps time.Duration // bucket retention; 0 keeps everything
+	name        string        // the value of the external label "cluster"; "" stands for "sim"
+}
+
+func (f storageFlags) externalLabels() labels.Labels {
+	return labels.FromStrings("cluster", cmp.Or(f.name, "sim"))
+}
 
 // cacheBytes is less than the indexes of a life, so that pages come and go.
 const cacheBytes = 1 << 20
 
-// history is what a process has of the object storage, put together as in cmd/deucalion/history.go.
+// history is a process's access to object storage, wired as in cmd/deucalion/history.go.
 type history struct {
-	all   *cold.Samples // what queries are answered from
+	all   *cold.Samples // the source of queries
+	admin *ship.Admin
 	store *cold.Store
 	tidy  sync.WaitGroup
 	stop  context.CancelFunc
 }
 
 func (p *process) openHistory(appendable *appender.Appendable, logger *slog.Logger) (err error) {
-	objects := bucket.OpenLater(func() (objstore.Bucket, error) { return access{p.m.w.cloud, &p.dead}, nil })
+	if p.cloud == nil {
+		p.all = ship.NewSamples(p.fsm, p.island.Source(), nil, false)
+		return nil
+	}
+	objects := bucket.OpenLater(func() (objstore.Bucket, error) { return access{p.cloud, &p.dead}, nil })
 	p.store, err = cold.Open(cold.Options{
 		Bucket: objects, Dir: filepath.Join(p.dir, "objstore-cache"), Bytes: cacheBytes, Logger: logger, Registerer: p.registry,
 	})
 	if err != nil {
 		return err
 	}
-	list := func() (catalog.Catalog, error) { return catalog.Of(p.fsm) }
-	exact := &cold.Samples{SampleAndChunkQueryable: p.fsm.ExactQueryable(), Store: p.store, Exact: true, Catalog: list}
-	p.all = &cold.Samples{SampleAndChunkQueryable: p.island.Source(), Store: p.store, Catalog: list}
+	exact := ship.NewSamples(p.fsm, p.fsm.ExactQueryable(), p.store, true)
+	p.all = ship.NewSamples(p.fsm, p.island.Source(), p.store, false)
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stop = cancel
 	p.tidy.Go(func() { exact.Run(ctx) })
-	external := func() labels.Labels { return clusterLabels }
-	p.imports.KeepOld((&ship.Old{Open: objects.Open, FSM: p.fsm, Appendable: appendable, Labels: external, Dir: p.store.Dir}).Put)
-	return ship.Start(ship.Options{
-		Open: objects.Open, Cluster: p.cluster, FSM: p.fsm, Appendable: appendable, Labels: external, FileLabels: external,
+	p.imports.KeepOld((&ship.Old{Open: objects.Open, FSM: p.fsm, Appendable: appendable, Labels: p.externalLabels, Dir: p.store.Dir}).Put)
+	o := ship.Options{
+		Open: objects.Open, Cluster: p.cluster, FSM: p.fsm, Appendable: appendable, Labels: p.externalLabels, FileLabels: p.externalLabels,
 		Samples: exact, Logger: logger, Registerer: p.registry,
 		Incomplete: func(term context.Context) error {
 			if !p.island.Settled(term) {
@@ -62,20 +74,13 @@ func (p *process) openHistory(appendable *appender.Appendable, logger *slog.Logg
 			}
 			return nil
 		},
-	})
+	}
+	p.admin = ship.NewAdmin(o)
+	return ship.Start(o)
 }
 
-// notShipped tells retention what must get into the object storage first.
-func (p *process) notShipped() int64 {
-	if p.m.w.cloud == nil {
-		return math.MaxInt64
-	}
-	c, err := catalog.Of(p.fsm)
-	if err != nil {
-		return 0
-	}
-	return min(ship.Until(p.fsm), c.Needed())
-}
+// notShipped returns the time from which retention must keep samples for their upload.
+func (p *process) notShipped() int64 { return ship.NotUploaded(p.fsm, p.cloud != nil) }
 
 // closeHistory follows the end of the leadership and of all queries.
 func (p *process) closeHistory() error {

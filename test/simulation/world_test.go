@@ -53,8 +53,7 @@ type world struct {
 	noRoom   []time.Time       // when all disks were full: what a rule cannot record then is lost, as it is with one Prometheus
 	alone    []time.Time       // when the majority was lost
 	back     bool              // disks go back to earlier states
-	cloud    *cloud            // nil: there is no object storage
-	keeps    time.Duration     // what the nodes keep; 0: all
+	storageFlags
 }
 
 // live lets a cluster live through some faults of a seed.
@@ -123,6 +122,14 @@ func (w *world) addresses() (out []string) {
 	return out
 }
 
+// peers returns the addresses that a node is started with: none for a single node.
+func (w *world) peers() []string {
+	if len(w.machines) == 1 {
+		return nil
+	}
+	return w.addresses()
+}
+
 func (w *world) live(faults []int) {
 	x := &weather{w: w}
 	defer x.serve()()
@@ -163,12 +170,14 @@ func (w *world) live(faults []int) {
 }
 
 // begin forms a cluster of three.
-func (w *world) begin() {
+func (w *world) begin() { w.beginWith(3) }
+
+func (w *world) beginWith(nodes int) {
 	if w.config == "" {
 		w.writeConfig()
 	}
-	for i := range 3 {
-		w.machines = append(w.machines, &machine{w: w, ip: fmt.Sprintf("10.0.0.%d", i+1), expect: 3})
+	for i := range nodes {
+		w.machines = append(w.machines, &machine{w: w, ip: fmt.Sprintf("10.0.0.%d", i+1), expect: nodes})
 	}
 	for _, m := range w.machines {
 		w.born++
@@ -263,7 +272,7 @@ func (w *world) ill() string {
 			if n := len(p.cluster.Servers()); n != len(w.machines) {
 				return fmt.Errorf("the cluster has %d members", n)
 			}
-			if !slices.Contains(p.cluster.Voters(), m.id) || len(said[m.id]) == 0 || !said[m.id][0].Votes() {
+			if !slices.Contains(p.cluster.Voters(), m.id) || len(w.machines) > 1 && (len(said[m.id]) == 0 || !said[m.id][0].Votes()) {
 				return errors.New("it has no vote")
 			}
 			return nil

@@ -1,0 +1,232 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build simulation
+
+package simulation_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/ship"
+	own "github.com/deucaliondb/deucalion/storage"
+)
+
+const ownershipRounds = 4
+
+// TestOwnership checks one invariant: a sample that was ever acknowledged or present in the bucket
+// stays queryable unless a delete covers it. Besides the faults of TestHistory, the cluster shares
+// its bucket with a sidecar, a trial cluster and clones of itself, and one node is misconfigured in
+// each round. In the end a new cluster replaces it and restores old data.
+func TestOwnership(t *testing.T) {
+	for seed := range seedsOfLongLives(t, longer) {
+		inWorld(t, seed, ownershipRounds, (*world).liveShared)
+	}
+}
+
+// sharing is a life in a shared bucket.
+type sharing struct {
+	*scribe
+	neighbors []*world
+	foreign   map[ulid.ULID]map[string][]byte // the objects of the blocks that must not change
+}
+
+func (w *world) liveShared() {
+	w.storageFlags = storageFlags{cloud: newCloud(w.rng(5, 0)), keeps: historyKeeps, bucketKeeps: 365 * 24 * time.Hour}
+	w.config = "global: {external_labels: {cluster: sim}}"
+	w.begin()
+	defer w.end()
+	w.awaitWell()
+	start := time.Now().Add(-12 * time.Hour).UnixMilli()
+	s := &sharing{
+		scribe:  &scribe{w: w, chronicle: chronicle{series: map[string]*annals{}}, rng: w.rng(6, 0), from: start, to: start},
+		foreign: map[ulid.ULID]map[string][]byte{},
+	}
+	ctx, cancel := context.WithCancel(w.Context())
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	defer cancel()
+	for i, m := range w.machines {
+		readers.Go(func() { s.read(ctx, m, w.rng(7, i)) })
+	}
+	// Each life meets every kind of neighbor and misconfiguration, in an order of its own.
+	neighbors, mistakes := w.rng(10, 0).Perm(ownershipRounds), w.rng(11, 0).Perm(ownershipRounds)
+	for round := range ownershipRounds {
+		rng := w.rng(8, round)
+		s.day(rng, round, mistakes[round])
+		if w.Failed() {
+			return
+		}
+		s.sharedNight(rng, neighbors[round])
+	}
+	s.outlastGracePeriod()
+	cancel()
+	readers.Wait()
+	w.end()
+	s.replaceCluster()
+	w.Logf("%d answers, %d errors", s.answers.Load(), s.errors.Load())
+}
+
+// day writes, deletes and imports under faults, while a misconfigured node leads for a while.
+func (s *sharing) day(rng *rand.Rand, round, mistake int) {
+	w := s.w
+	flags := w.storageFlags
+	switch mistake {
+	case 0:
+		flags.keeps = 12 * time.Minute
+	case 1:
+		flags.bucketKeeps = 12 * time.Minute
+	case 2:
+		flags.cloud = nil
+	case 3:
+		flags.cloud = newCloud(w.rng(5, 1)) // an unmounted directory
+	}
+	odd := w.machines[rng.IntN(len(w.machines))]
+	w.Logf("%s round %d: %s has mistake %d", time.Now().Format(time.DateTime), round, odd.id, mistake)
+	odd.stop()
+	odd.odd = &flags
+	w.awaitWell()
+	w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, odd.id) })
+	var writer sync.WaitGroup
+	writer.Go(func() { s.write(time.Now().Add(-time.Minute).UnixMilli()) })
+	time.Sleep(70 * time.Second) // two runs of the retention duty
+	w.cloud.draw(rng)
+	for i := range 2 {
+		w.strike(10*round + i)
+	}
+	w.cloud.mood.Store(&mood{})
+	w.awaitWell()
+	odd.stop()
+	odd.odd = nil
+	w.awaitWell()
+	writer.Wait()
+	s.settle()
+}
+
+// sharedNight stops the cluster, lets a sidecar upload, and has one kind of neighbor use the bucket.
+func (s *sharing) sharedNight(rng *rand.Rand, kind int) {
+	w := s.w
+	for _, m := range w.machines {
+		m.kill(false)
+	}
+	time.Sleep(2*time.Hour + upTo(rng, 8*time.Hour))
+	ids, uploaded := s.sidecar(rng)
+	var other *world
+	misuse := func() { other.wipe(asked[rng.IntN(3)]) }
+	switch kind {
+	case 0:
+		other = w.neighbor("trial", storageFlags{bucketKeeps: time.Hour})
+		misuse = func() {
+			other.wipe(everything)
+			other.push(labels.FromStrings("__name__", "m", "pod", trialPod), scraped(time.Now().Add(-5*time.Hour).UnixMilli(), time.Now().UnixMilli()))
+		}
+	case 1:
+		other = w.clone(storageFlags{name: "staging", keeps: time.Hour, bucketKeeps: time.Hour})
+	case 2:
+		other = w.clone(w.storageFlags)
+	}
+	if rng.IntN(2) == 0 { // Otherwise the neighbor has the bucket to itself.
+		w.awaitWell()
+	}
+	w.Logf("%s neighbor of kind %d, cluster running: %t", time.Now().Format(time.DateTime), kind, w.machines[0].running.Load() != nil)
+	if other != nil {
+		if len(other.machines) == 0 {
+			other.beginWith(1)
+		}
+		other.visit(misuse)
+		s.neighbors = append(s.neighbors, other)
+	}
+	w.switchOff(0) // A new leader lists the bucket at once.
+	w.awaitCatalog("the sidecar's blocks", func(c catalog.Catalog) bool {
+		return !slices.ContainsFunc(ids, func(id ulid.ULID) bool { _, listed := c.Find(id); return !listed })
+	})
+	s.commit(uploaded, func(ctx context.Context, p *process) (uint64, error) { return p.cluster.ReadIndex(ctx) })
+	if kind == 3 {
+		s.checkForeignUnchanged()
+		w.must(func(ctx context.Context, p *process) error {
+			_, err := p.admin.Adopt(ctx, ship.AdoptRequest{Match: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "replica", "a")}})
+			return err
+		})
+		clear(s.foreign)
+	}
+	s.settle()
+}
+
+// sidecar uploads one block for a time that the nodes still keep, and one for any time.
+func (s *sharing) sidecar(rng *rand.Rand) (ids []ulid.ULID, x *change) {
+	x = &change{since: time.Now()}
+	const length = int64(2 * time.Hour / time.Millisecond)
+	for i, begin := range []int64{s.to - length, s.from + rng.Int64N(s.to-length-s.from)} {
+		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(1+rng.IntN(4)), "pod", fmt.Sprint(sidecarPod, x.since.Unix(), i))
+		// An earlier delete also hides the samples of a block that arrives later.
+		row := slices.DeleteFunc(scraped(begin, begin+length), func(x sample) bool { return len(own.Hidden(s.deletes, ls, x.t, x.t)) > 0 })
+		if len(row) > 0 {
+			s.chronicle.write(x, ls, row)
+			id := s.w.sidecarUpload("a", ls, row)
+			ids, s.foreign[id] = append(ids, id), s.w.cloud.objectsOf(id)
+		}
+	}
+	return ids, x
+}
+
+func (s *sharing) checkForeignUnchanged() {
+	for id, objects := range s.foreign {
+		require.Equal(s.w, objects, s.w.cloud.objectsOf(id), "block %s was changed without adoption", id)
+	}
+}
+
+// outlastGracePeriod gives every cluster the chance to delete the blocks that it has marked.
+func (s *sharing) outlastGracePeriod() {
+	s.w.switchOff(replacedStays)
+	s.settle()
+	for _, other := range s.neighbors {
+		other.visit(func() {})
+	}
+	s.w.switchOff(0)
+	s.settle()
+	s.checkForeignUnchanged()
+}
+
+// replaceCluster starts a new cluster on the bucket. Its first data is a restore of the oldest hours.
+func (s *sharing) replaceCluster() {
+	w := s.w.neighbor("replacement", s.w.storageFlags)
+	w.beginWith(1)
+	defer w.end()
+	w.awaitWell()
+	for key, row := range s.now(s.from, s.from+(4*time.Hour).Milliseconds()) {
+		dir := w.blockOf(s.series[key].labels, row)
+		w.must(func(ctx context.Context, p *process) error { _, err := p.imports.ImportBlocks(ctx, dir); return err })
+	}
+	w.push(labels.FromStrings("__name__", "m", "pod", trialPod), scraped(time.Now().Add(-time.Minute).UnixMilli(), time.Now().UnixMilli()))
+	w.must(func(ctx context.Context, p *process) error {
+		_, err := p.admin.Adopt(ctx, ship.AdoptRequest{})
+		return err
+	})
+	time.Sleep(time.Minute)
+	w.must(func(ctx context.Context, p *process) error {
+		got, err := samplesOf(ctx, p.all, s.from, s.shipped-1, labels.MustNewMatcher(labels.MatchNotEqual, "pod", trialPod))
+		if err != nil {
+			return err
+		}
+		for key, row := range got {
+			if got[key] = slices.DeleteFunc(row, func(x sample) bool { return x.t >= s.shipped }); len(got[key]) == 0 {
+				delete(got, key)
+			}
+		}
+		if a, b := textOf(s.now(s.from, s.shipped)), textOf(got); a != b {
+			w.Errorf("the replacement cluster has another history: %s", difference(a, b))
+		}
+		return nil
+	})
+}
