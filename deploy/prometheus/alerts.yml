@@ -352,22 +352,39 @@ groups:
     annotations:
       summary: 'Queries on {{ $labels.instance }} do not get what they need from the object storage.'
       description: 'Queries of old history get an error, 503 or 422; those of what the nodes keep go on. The error and the log of the node say why: no way to the object storage, an access key that has expired, a missing object. It goes on by itself.'
-  # A node that does not lead any more has the number of its last look.
+  # All nodes report the next three gauges. The leader's value stands for the cluster.
   - alert: DeucalionHistoryBlocksMissing
     expr: deucalion_ship_missing_blocks > 0 and on (job, instance) deucalion_raft_is_leader == 1
     for: 15m
     labels:
       severity: critical
     annotations:
-      summary: '{{ $value }} blocks of cluster {{ $labels.job }} are missing in the object storage.'
-      description: 'Something else has deleted them, and may delete more: a lifecycle rule of the bucket, Thanos Compact, a person. Stop it first. The page Storage and the log of the leader say which they are. Queries of their time fail, and answer again once the objects are back from a version or a copy of the bucket. docs/how-to/long-history.md has what to do when there is none.'
+      summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or left out.'
+      description: 'Queries of their time fail or carry a warning. `deucalion bucket ls` names them. If something else deletes objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket; see docs/how-to/long-history.md.'
+  - alert: DeucalionHistoryAwaitsAdoption
+    expr: deucalion_ship_blocks_awaiting_adoption > 0 and on (job, instance) deucalion_raft_is_leader == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Deletes or the retention of cluster {{ $labels.job }} wait for the adoption of {{ $value }} blocks.'
+      description: 'The samples are hidden from queries, but stay in object storage because this cluster did not write the blocks. If no other server needs them, run `deucalion bucket adopt`.'
+  # A disk rollback fences the cluster for one hour, which does not alert.
+  - alert: DeucalionHistorySecondWriter
+    expr: deucalion_ship_fenced == 1 and on (job, instance) deucalion_raft_is_leader == 1
+    for: 75m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'A copy of cluster {{ $labels.job }} writes to the same object storage.'
+      description: 'A clone of the disks runs with the same external labels. Both copies upload blocks, but neither compacts or deletes any. Stop the clone, or change its external labels.'
   - alert: DeucalionHistoryForeignChanges
     expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
     labels:
       severity: warning
     annotations:
       summary: 'Something else changes the blocks of cluster {{ $labels.job }} in the object storage.'
-      description: 'Mostly this is Thanos Compact, which must not run beside the cluster: stop it, or leave out the external labels of this cluster there (--selector.relabel-config). The leader has undone what it has found, and its log names the blocks.'
+      description: 'This is usually Thanos Compact: stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log names the blocks.'
   - alert: DeucalionHistoryCacheFailing
     expr: increase(deucalion_history_cache_failures_total[15m]) > 0
     for: 15m

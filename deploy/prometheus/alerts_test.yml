@@ -437,6 +437,30 @@ tests:
     - {labels: '{alertname="DeucalionHistoryForeignChanges",instance="a"}', value: 1}
     - {labels: '{alertname="DeucalionHistoryCacheFailing",instance="b"}', value: 1}
 
+- name: blocks that await adoption and a lasting fence alert once for the cluster
+  interval: 5m
+  input_series:
+  - series: deucalion_raft_is_leader{job="d",instance="a"}
+    values: 1x30
+  - series: deucalion_raft_is_leader{job="d",instance="b"}
+    values: 0x30
+  - series: deucalion_raft_is_leader{job="rolled-back",instance="c"}
+    values: 1x30
+  - series: deucalion_ship_blocks_awaiting_adoption{job="d",instance="a"}
+    values: 3x30
+  - series: deucalion_ship_blocks_awaiting_adoption{job="d",instance="b"}
+    values: 3x30
+  - series: deucalion_ship_fenced{job="d",instance="a"}
+    values: 1x30
+  - series: deucalion_ship_fenced{job="rolled-back",instance="c"}
+    values: 1x12 0x17
+  promql_expr_test:
+  - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing",alertname=~"DeucalionHistory.*"}[2h]))
+    eval_time: 2h
+    exp_samples:
+    - {labels: '{alertname="DeucalionHistoryAwaitsAdoption",instance="a"}', value: 1}
+    - {labels: '{alertname="DeucalionHistorySecondWriter",instance="a"}', value: 1}
+
 - name: stalled uploads alert before and after the retention time forces a drop
   interval: 5m
   input_series:

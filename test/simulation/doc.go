@@ -15,6 +15,9 @@
 // TestHistory lets days pass. The nodes keep hours, and the rest is in an object storage that fails, too. All answers are held against what was written and deleted,
 // also when all disks went back by days.
 //
+// TestOwnership adds other writers of the bucket and misconfigured nodes. The TestBucket tests are
+// fixed scenarios for lost objects, expiry and the grace period.
+//
 // What must hold: what was acknowledged is there, and nothing that was never sent; reads are linearizable; a term has one leader; the
 // nodes have the same data; an alert is told once; rules miss no slot and targets are scraped, but for a moment when the majority is
 // lost; some minutes after the last fault all is well.
