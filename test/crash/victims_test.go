@@ -37,6 +37,8 @@ type victims struct {
 	next int
 	live []victim
 	want client.Data // what must be there
+
+	attempts int // of writes
 }
 
 type victim struct {
@@ -115,6 +117,11 @@ func (v *victims) write(ctx context.Context) {
 	}
 	for _, half := range [][]prompb.Sample{samples[victimSamples/2:], samples[:victimSamples/2]} {
 		v.until(ctx, func(ctx context.Context, c *client.Client) error {
+			// The cluster quarantines a write for ten minutes if it was running when nodes crashed, which
+			// this suite causes by chance. The user agent is part of a write's identity, so vary it.
+			v.attempts++
+			c = c.At("")
+			c.Header.Set("User-Agent", fmt.Sprint("victims/", v.attempts))
 			return c.Write(ctx, []prompb.TimeSeries{{Labels: ls, Samples: half}})
 		})
 	}
