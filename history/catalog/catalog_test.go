@@ -58,3 +58,39 @@ func TestPending(t *testing.T) {
 	require.EqualValues(t, 39, ivs[0].Maxt)
 	require.Empty(t, c.Pending(Block{MinTime: 20, MaxTime: 40}).Hidden(labels.FromStrings("a", "c"), 20, 39))
 }
+
+func TestEncodeOwnership(t *testing.T) {
+	list := []Block{
+		{ULID: ulid.ULID{1}, MaxTime: 5, Owner: Own, Scope: 1 << 63, Mirror: true, Written: 1 << 41, Proof: Superseded, Successor: ulid.ULID{2}},
+		{ULID: ulid.ULID{2}, MaxTime: 6, Owner: Adopted, Replica: `{replica="ü"}`, Checked: 9, Masked: true, Health: Corrupt},
+		{ULID: ulid.ULID{3}, MaxTime: 7, Owner: Foreign, NoCompact: true, Proof: Expired},
+		{ULID: ulid.ULID{4}, MaxTime: 8},
+	}
+	b := Encode(list)
+	have, err := Decode(b)
+	require.NoError(t, err)
+	require.Equal(t, list, have)
+	_, err = Decode(b[:len(b)-1])
+	require.Error(t, err)
+}
+
+// An adoption that races with the leader's rewrite of the lists changes the owner and nothing else.
+func TestAddedChangesOnlyTheOwner(t *testing.T) {
+	listed, retired, imported := Block{ULID: ulid.ULID{1}, Owner: Foreign, Checked: 4}, Block{ULID: ulid.ULID{2}, Owner: Foreign, Proof: Expired}, Block{ULID: ulid.ULID{3}, Owner: Own}
+	values := Catalog{}.Values([]Block{listed, retired})
+	values[Added+ulid.ULID{9}.String()] = Encode([]Block{{ULID: listed.ULID, Owner: Adopted, Scope: 7}, {ULID: retired.ULID, Owner: Adopted, Scope: 7}, imported})
+	c, err := decode(values)
+	require.NoError(t, err)
+	listed.Owner, listed.Scope, retired.Owner, retired.Scope = Adopted, 7, Adopted, 7
+	require.Equal(t, []Block{listed, imported}, c.Blocks)
+	require.Equal(t, []Block{retired}, c.Retired)
+}
+
+func TestRanges(t *testing.T) {
+	all := Ranges{}.Add(Range{6, 8}).Add(Range{0, 2}).Add(Range{2, 3}).Add(Range{5, 5})
+	require.Equal(t, Ranges{{0, 3}, {6, 8}}, all)
+	require.Equal(t, Ranges{{0, 1}, {2, 3}, {6, 8}}, all.Remove(Range{1, 2}))
+	require.Equal(t, Ranges{{7, 8}}, all.Remove(Range{-1, 7}))
+	require.False(t, all.Overlaps(Range{3, 6}))
+	require.True(t, all.Overlaps(Range{3, 7}))
+}

@@ -31,6 +31,8 @@ var errCloud = errors.New("the object storage fails")
 type cloud struct {
 	*objstore.InMemBucket
 	mood atomic.Pointer[mood]
+	// refuse, if it is set, is a suffix of the names whose upload fails.
+	refuse atomic.Pointer[string]
 
 	mu      sync.Mutex // protects the following
 	rng     *rand.Rand
@@ -194,6 +196,9 @@ func (a access) Upload(ctx context.Context, name string, r io.Reader, o ...objst
 	text, err := io.ReadAll(r)
 	if err != nil {
 		return err
+	}
+	if suffix := a.refuse.Load(); suffix != nil && strings.HasSuffix(name, *suffix) {
+		return errCloud
 	}
 	return a.change(ctx, func() error { return a.store(ctx, name, text, o...) })
 }

@@ -32,6 +32,8 @@ import (
 // wellAfter is how long after the last fault all nodes must be ready.
 const wellAfter = 3 * time.Minute
 
+var simulationStart = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+
 // TestMain looks a name up: else package net keeps a channel of the bubble that does so first.
 func TestMain(m *testing.M) {
 	_, _ = net.LookupHost("localhost")
@@ -80,7 +82,7 @@ func inWorld(t *testing.T, seed uint64, faults int, play func(w *world)) {
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // a bubble begins in the year 2000
+		time.Sleep(time.Until(simulationStart)) // a bubble begins in the year 2000
 		start := time.Now()
 		level := slog.LevelError + 4
 		if os.Getenv("DEUCALION_SIMULATION_LOG") != "" {
