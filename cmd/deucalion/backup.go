@@ -25,7 +25,7 @@ import (
 func runBackup(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if len(args) > 0 {
 		switch args[0] {
-		case "list":
+		case "list", "ls":
 			return runBackupList(ctx, args[1:], stdout, stderr)
 		case "verify":
 			return runBackupVerify(ctx, args[1:], stdout, stderr)
@@ -72,7 +72,7 @@ func runBackup(ctx context.Context, args []string, stdout, stderr io.Writer) int
 }
 
 func backupSize(b *backup.Backup) string {
-	return fmt.Sprintf("%d blocks, %.1f MiB", len(b.Blocks), float64(b.Bytes())/(1<<20))
+	return fmt.Sprintf("%d blocks, %s", len(b.Blocks), formatBytes(b.Bytes()))
 }
 
 // clusterFlags adds the flags that select one of several clusters in a backup location.
@@ -105,11 +105,14 @@ func runBackupList(ctx context.Context, args []string, stdout, stderr io.Writer)
 			if n := len(b.Blocks); n > 0 {
 				start, end = readable(b.Blocks[0].MinTime), readable(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli()))
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%.1f MiB\n", b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), float64(b.Bytes())/(1<<20))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), formatBytes(b.Bytes()))
 		}
 		for _, name := range slices.Sorted(maps.Keys(l.Unreadable)) {
 			fmt.Fprintf(w, "%s\tunreadable\t-\t-\t-\t-\t-\n", name)
 			fmt.Fprintf(stderr, "warning: %s\n", l.Unreadable[name])
+		}
+		if !slices.ContainsFunc(l.Backups, selector().Matches) {
+			fmt.Fprintf(stderr, "No backup matches; the location has %d. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
 		}
 		return w.Flush()
 	})
@@ -175,7 +178,7 @@ func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) in
 	return runCommand(ctx, app, args, stdout, stderr, "restoring", func(ctx context.Context) (err error) {
 		if *until != "" {
 			if r.Until, err = time.Parse(time.RFC3339, *until); err != nil {
-				return fmt.Errorf("--until: %w", err)
+				return fmt.Errorf("--until: %q is not a time such as 2026-12-24T18:00:00Z", *until)
 			}
 		}
 		if r.From, err = openSource(*from); err != nil {

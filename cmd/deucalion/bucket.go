@@ -35,7 +35,7 @@ Commands, each with a --help of its own:
 func runBucket(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if len(args) > 0 {
 		switch args[0] {
-		case "ls":
+		case "ls", "list":
 			return runBucketList(ctx, args[1:], stdout, stderr)
 		case "verify":
 			return runBucketVerify(ctx, args[1:], stdout, stderr)
@@ -45,6 +45,7 @@ func runBucket(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			fmt.Fprint(stdout, bucketUsage)
 			return exitOK
 		}
+		fmt.Fprintf(stderr, "Error: unknown command %q\n", args[0])
 	}
 	fmt.Fprint(stderr, bucketUsage)
 	return exitUsage
@@ -75,7 +76,7 @@ func blockColumns(b ship.BlockInfo) string {
 		return b.ULID.String() + "\t-\t-\t-\t-"
 	}
 	at := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
-	return fmt.Sprintf("%s\t%s\t%s\t%.1f MiB\t%s", b.ULID, at(b.MinTime), at(b.MaxTime), float64(b.Bytes)/(1<<20), b.Labels)
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, at(b.MinTime), at(b.MaxTime), formatBytes(b.Bytes), b.Labels)
 }
 
 func printWarnings(w io.Writer, warnings []string) {
@@ -119,7 +120,7 @@ func runBucketVerify(ctx context.Context, args []string, stdout, stderr io.Write
 			}
 		}
 		if failed > 0 {
-			return fmt.Errorf("%d of %d blocks are corrupt or could not be read", failed, len(*blocks))
+			return fmt.Errorf("%d of %d blocks did not pass", failed, len(*blocks))
 		}
 		fmt.Fprintf(stdout, "Verified %d blocks.\n", len(*blocks))
 		return nil
@@ -181,6 +182,7 @@ func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {
 	for _, x := range [][2]string{
 		{"expire", "are older than the retention of " + plan.Retention + " and will be DELETED after 48 hours"},
 		{"delete", "are covered by an earlier delete and will be DELETED after 48 hours"},
+		{"clean up", "were already replaced or emptied by their writer and will be deleted after 48 hours"},
 		{"rewrite", "will be rewritten if earlier deletes match their samples"},
 	} {
 		if n := effects[x[0]]; n > 0 {

@@ -80,6 +80,15 @@ func nodeURL(app *kingpin.Application) **url.URL {
 	return app.Flag("url", "Address of any node.").Default("http://localhost:9090").URL()
 }
 
+// formatBytes returns a size in the largest binary unit that fits.
+func formatBytes(n int64) string {
+	size, units := float64(n)/1024, []string{"KiB", "MiB", "GiB", "TiB"}
+	for ; size >= 1024 && len(units) > 1; size /= 1024 {
+		units = units[1:]
+	}
+	return fmt.Sprintf("%.1f %s", size, units[0])
+}
+
 // meter shows how much is done: as a bar on a terminal, elsewhere by a line for each tenth.
 type meter struct {
 	out         io.Writer

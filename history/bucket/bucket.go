@@ -29,12 +29,15 @@ import (
 // succeeds.
 func Open(text []byte) (objstore.Bucket, error) { return openConfig(text, slog.Default()) }
 
+// configFile is the top level of the configuration. YAML errors print its name.
+type configFile struct {
+	Type   string         `yaml:"type"`
+	Config map[string]any `yaml:"config"`
+	Prefix string         `yaml:"prefix"`
+}
+
 func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
-	var c struct {
-		Type   string         `yaml:"type"`
-		Config map[string]any `yaml:"config"`
-		Prefix string         `yaml:"prefix"`
-	}
+	var c configFile
 	text, err := expand(text)
 	if err == nil {
 		err = yaml.UnmarshalStrict(text, &c)
@@ -54,6 +57,9 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 	var b objstore.Bucket
 	switch kind := strings.ToUpper(c.Type); kind {
 	case string(objstore.S3):
+		if endpoint, _ := c.Config["endpoint"].(string); strings.Contains(endpoint, "://") {
+			return nil, errors.New("the S3 endpoint must be HOST or HOST:PORT without a scheme; for plain HTTP, set insecure: true")
+		}
 		b, err = provider.NewS3(config, component, logger)
 	case string(objstore.AZURE):
 		b, err = azure.NewBucket(log.NewNopLogger(), config, component, nil)

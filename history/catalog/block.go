@@ -42,6 +42,8 @@ type Block struct {
 	// NoCompact reports that the block has Thanos's no-compact mark.
 	NoCompact bool
 	Health    Health
+	// Inputs is the number of blocks that were compacted into this one, or 0.
+	Inputs int
 	// Proof says why a block of Catalog.Retired is no longer needed.
 	Proof Proof
 	// Successor is the block that supersedes this one.

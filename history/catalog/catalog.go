@@ -152,9 +152,12 @@ func (c *Catalog) decodeValue(key string, value []byte) (err error) {
 			err = addID(&c.Added)
 		}
 		for _, b := range more {
-			if known := c.find(b.ULID); known == nil {
+			switch known := c.find(b.ULID); {
+			case known == nil && b.Proof != 0:
+				c.Retired = append(c.Retired, b)
+			case known == nil:
 				c.Blocks = append(c.Blocks, b)
-			} else if b.Owner != Unclassified {
+			case b.Owner != Unclassified:
 				known.Owner, known.Scope = b.Owner, b.Scope
 			}
 		}

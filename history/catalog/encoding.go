@@ -41,7 +41,7 @@ func Encode(list []Block) []byte {
 		b = append(b, byte(x.Owner), flags, byte(x.Health), byte(x.Proof))
 		b = binary.BigEndian.AppendUint64(b, uint64(x.Scope))
 		b = binary.AppendUvarint(binary.AppendVarint(b, x.Written), x.Checked)
-		b = entry.AppendString(b, x.Replica)
+		b = entry.AppendString(binary.AppendUvarint(b, uint64(x.Inputs)), x.Replica)
 		if x.Proof == Superseded {
 			b = append(b, x.Successor[:]...)
 		}
@@ -87,7 +87,7 @@ func (b *Block) decodeOwnership(d *encoding.Decbuf) {
 	flags := d.Byte()
 	b.Mirror, b.Masked, b.NoCompact = flags&flagMirror != 0, flags&flagMasked != 0, flags&flagNoCompact != 0
 	b.Health, b.Proof, b.Scope = Health(d.Byte()), Proof(d.Byte()), Scope(d.Be64())
-	b.Written, b.Checked, b.Replica = d.Varint64(), d.Uvarint64(), entry.ReadString(d)
+	b.Written, b.Checked, b.Inputs, b.Replica = d.Varint64(), d.Uvarint64(), d.Uvarint(), entry.ReadString(d)
 	if b.Proof == Superseded {
 		b.Successor = decodeULID(d)
 	}

@@ -23,6 +23,9 @@ type State struct {
 	Dirty Ranges `json:"dirty,omitempty"`
 	// Record is the name of the owner record that the cluster has written to the bucket.
 	Record string `json:"record,omitempty"`
+	// RecordToken is the random token in that record. It distinguishes the bucket from others in which
+	// a misconfigured leader has left a record of the same name.
+	RecordToken string `json:"record_token,omitempty"`
 	// FencedUntil is the time, in Unix milliseconds, before which nothing is marked or deleted,
 	// because another copy of this cluster wrote to the bucket.
 	FencedUntil int64 `json:"fenced_until,omitempty"`
@@ -41,7 +44,7 @@ type Gap struct {
 	ULID ulid.ULID `json:"ulid"`
 	Range
 	// Disputed reports that the block has an unproven deletion mark and samples that no other block
-	// has. Otherwise its metadata cannot be read, and Range may be an estimate.
+	// has. Otherwise the block could not be examined, and Range may be an estimate.
 	Disputed bool `json:"disputed,omitempty"`
 }
 
@@ -50,7 +53,7 @@ func (g Gap) Warning() string {
 	if g.Disputed {
 		return "block " + g.ULID.String() + " in object storage is left out: an earlier version marked it for deletion, but no other block has all its samples; see `deucalion bucket ls`"
 	}
-	return "block " + g.ULID.String() + " in object storage is left out: its metadata cannot be read; see `deucalion bucket ls`"
+	return "block " + g.ULID.String() + " in object storage is left out: it has an invalid meta.json or could not be examined yet; see `deucalion bucket ls`"
 }
 
 // Review is an operator's decision on the deletes that were inherited from earlier clusters.

@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
+	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
@@ -123,7 +124,6 @@ func fill(t *testing.T, count int) (f *far, known catalog.Catalog, local storage
 }
 
 type listSet struct {
-	storage.SeriesSet
 	list []storage.Series
 	at   int
 }
@@ -131,6 +131,8 @@ type listSet struct {
 func (s *listSet) Next() bool         { s.at++; return s.at < len(s.list) }
 func (s *listSet) At() storage.Series { return s.list[s.at] }
 func (*listSet) Err() error           { return nil }
+
+func (*listSet) Warnings() annotations.Annotations { return nil }
 
 func openStore(t *testing.T, f *far, dir string, bytes int64) *Store {
 	t.Helper()

@@ -43,7 +43,9 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 	}
 	p.catalog, p.disjoint = c, c.First <= c.Cutoff
 	if s.Warnings != nil {
-		p.warnings = s.Warnings(c, p.mint, p.maxt)
+		if p.warnings = s.Warnings(c, p.mint, p.maxt); s.Exact && len(p.warnings) > 0 {
+			return p, errors.New(p.warnings[0])
+		}
 	}
 	for _, b := range c.Blocks {
 		// The blocks of an HA pair are read a little beyond the range, see selectReplicas.

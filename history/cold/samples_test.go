@@ -154,9 +154,9 @@ func TestBucketDown(t *testing.T) {
 
 		q, err := f.samples.Querier(math.MinInt64, math.MaxInt64)
 		require.NoError(t, err)
-		_, annotations, err := q.LabelNames(t.Context(), nil)
+		_, notes, err := q.LabelNames(t.Context(), nil)
 		require.NoError(t, err)
-		require.Len(t, annotations, 1)
+		require.Len(t, notes, 1)
 		require.NoError(t, q.Close())
 
 		f.samples.Exact = true

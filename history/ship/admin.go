@@ -190,21 +190,26 @@ func (s *survey) unlistedState(id ulid.ULID, readable bool) string {
 		return "downsampled"
 	case !readable:
 		return "other labels"
-	case s.isCopy(o.meta):
+	case !s.successorOf(o.meta).IsZero():
 		return "duplicate of other blocks"
 	}
 	return "new: queried after the next listing"
 }
 
-// isCopy reports whether all sources of a block went into blocks that are queried.
-func (s *survey) isCopy(m *bucket.Meta) bool {
-	sources := slices.Clone(m.Sources())
-	for _, b := range s.catalog.Blocks {
-		if other := s.seen[b.ULID].meta; other != nil && b.Overlaps(m.MinTime, m.MaxTime-1) {
-			sources = slices.DeleteFunc(sources, func(id ulid.ULID) bool { return slices.Contains(other.Sources(), id) })
+// successorOf returns an intact block of the catalog that was built from all sources of m, or the
+// zero ULID.
+func (s *survey) successorOf(m *bucket.Meta) ulid.ULID {
+	for _, b := range slices.Concat(s.catalog.Blocks, s.catalog.Retired) {
+		o := s.seen[b.ULID]
+		if !b.Overlaps(m.MinTime, m.MaxTime-1) || !o.conclusive() || o.health() != catalog.Healthy || !b.Readable() {
+			continue
+		}
+		sources := o.meta.Sources()
+		if n := len(m.Sources()); n > 0 && n < len(sources) && !slices.ContainsFunc(m.Sources(), func(id ulid.ULID) bool { return !slices.Contains(sources, id) }) {
+			return b.ULID
 		}
 	}
-	return len(sources) == 0 && len(m.Sources()) > 0
+	return ulid.ULID{}
 }
 
 // Verdict is the result of verifying one block.
@@ -219,6 +224,11 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
 	c, store, err := a.open(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if _, listed := c.Find(id); !listed {
+		if ids, err := bucket.IDs(ctx, store); err != nil || !slices.Contains(ids, id) {
+			return nil, cmp.Or(err, fmt.Errorf("%w: there is no block %s", ErrInvalid, id))
+		}
 	}
 	var v Verdict
 	if err := verifyBlock(ctx, store, a.opts.Samples.Store, id); errors.Is(err, bucket.ErrCorrupt) || errors.Is(err, bucket.ErrBadMeta) {

@@ -53,7 +53,7 @@ type AdoptPlan struct {
 type AdoptItem struct {
 	BlockInfo
 	// Effect is "keep", "rewrite" (recorded deletes remove samples), "delete" (they remove all
-	// samples) or "expire".
+	// samples), "expire", or "clean up" (its writer had already replaced or emptied it).
 	Effect string `json:"effect"`
 }
 
@@ -147,9 +147,14 @@ func (s *survey) adoptable(r AdoptRequest) (blocks []catalog.Block, err error) {
 			var readable bool
 			b, readable = s.identity.classify(o.meta)
 			b.Sizes, b.Health, b.NoCompact = o.sizes, o.health(), o.noCompact
-			// A marked block may hold deleted samples, so it must be named.
-			if !explicit && (!readable || b.Writable(s.identity.scope)) || o.marked() && !named || o.meta.Thanos.Downsample.Resolution != 0 {
+			if !explicit && (!readable || b.Writable(s.identity.scope)) || o.meta.Thanos.Downsample.Resolution != 0 {
 				continue
+			}
+			// A marked block may hold deleted samples, so only naming it puts it back into service.
+			if !named {
+				if b.Proof, b.Successor = s.leftoverProof(o); b.Proof == 0 && o.marked() {
+					continue
+				}
 			}
 		}
 		if b.Scope = s.identity.scope; b.Owner != catalog.Own {
@@ -163,8 +168,31 @@ func (s *survey) adoptable(r AdoptRequest) (blocks []catalog.Block, err error) {
 	return blocks, nil
 }
 
+// leftoverProof returns the proof for a block that its stopped writer would have deleted, or 0.
+func (s *survey) leftoverProof(o *observation) (catalog.Proof, ulid.ULID) {
+	id := o.meta.ULID
+	if successor := s.successorOf(o.meta); !successor.IsZero() || slices.Contains(s.catalog.Redundant, id) {
+		return catalog.Superseded, successor
+	}
+	if !o.marked() || o.mark.Proof == nil {
+		return 0, ulid.ULID{}
+	}
+	if o.mark.Proof.Reason == catalog.Expired.String() {
+		return catalog.Expired, ulid.ULID{} // It is revived unless this cluster's retention agrees.
+	}
+	// The mark on an emptied block names the block itself and all that were compacted into it.
+	for _, other := range s.seen {
+		if other.marked() && other.mark.Proof != nil && slices.Contains(other.mark.Proof.Sources, id) {
+			return catalog.Deleted, ulid.ULID{}
+		}
+	}
+	return 0, ulid.ULID{}
+}
+
 func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
 	switch pending := c.Pending(b); {
+	case b.Proof == catalog.Superseded || b.Proof == catalog.Deleted:
+		return "clean up"
 	case b.MaxTime <= horizon:
 		return "expire"
 	case b.NoCompact:

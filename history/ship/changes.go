@@ -58,7 +58,7 @@ func (l *leader) foldChanges(term context.Context, c catalog.Catalog) (bool, err
 			if len(masks) >= maxMasks {
 				continue
 			}
-			m := l.maskOf(e, x)
+			m := l.maskOf(e.blocks, x)
 			masks = append(e.dropMasks(masks, m.Covers), m)
 			if err := e.putMask(m); err != nil {
 				return err
@@ -69,19 +69,21 @@ func (l *leader) foldChanges(term context.Context, c catalog.Catalog) (bool, err
 	})
 }
 
-// maskOf limits a delete to the samples that can exist by now. A delete without an end would
-// otherwise hide everything that a sidecar uploads later.
-func (l *leader) maskOf(e *edit, x fsm.Change) catalog.Mask {
+// maskOf limits a delete to the samples that could exist when it was made. A delete without an end
+// would otherwise hide everything that a sidecar uploads later.
+func (l *leader) maskOf(blocks []catalog.Block, x fsm.Change) catalog.Mask {
 	m := catalog.Mask{Change: x, Time: time.Now().UnixMilli(), Scope: l.scope}
-	newest := m.Time
-	for _, b := range e.blocks {
-		newest = max(newest, b.MaxTime)
-		// A later cluster compares times, and must not mask a block that was written after the delete.
+	var newest int64
+	for _, b := range blocks {
+		// The log has no clock, but a block that reflects the delete was written after it.
 		if b.Owner == catalog.Own && b.Index >= x.Index && b.Written > 0 {
 			m.Time = min(m.Time, b.Written)
 		}
+		if b.Predates(x) {
+			newest = max(newest, b.MaxTime)
+		}
 	}
-	m.Maxt = min(m.Maxt, newest)
+	m.Maxt = min(m.Maxt, max(newest, m.Time))
 	return m
 }
 

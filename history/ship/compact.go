@@ -44,9 +44,13 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 	}
 	affected := map[ulid.ULID]bool{}
 	start := time.Now()
-	for _, b := range c.Blocks {
+	unmatched := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
+		return b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable()
+	})
+	slices.SortStableFunc(unmatched, func(a, b catalog.Block) int { return l.inTurn(a.ULID, b.ULID) })
+	for _, b := range unmatched {
 		key := blockTask{"match", b.ULID}
-		if b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable() || !l.due(key) {
+		if !l.due(key) {
 			continue
 		}
 		deletes := c.Pending(b)
@@ -67,7 +71,7 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 		}
 	}
 	if len(affected) == 0 {
-		return false, failed
+		return more, failed
 	}
 	err := l.update(term, func(e *edit) error {
 		for id, matches := range affected {
@@ -84,6 +88,7 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 
 // blockFailed delays the retry of a task, and has its blocks verified if one seems to be corrupt.
 func (l *leader) blockFailed(term context.Context, key blockTask, err error, blocks ...catalog.Block) error {
+	l.failedAt[key.block] = time.Now()
 	if l.delay(key, retryInterval); !mayBeCorrupt(err) || term.Err() != nil {
 		return err
 	}
@@ -94,6 +99,9 @@ func (l *leader) blockFailed(term context.Context, key blockTask, err error, blo
 	}
 	return errors.Join(err, put(term, l.opts.Appendable, suspects))
 }
+
+// inTurn orders blocks by their last failure, so that blocks whose requests hang starve no others.
+func (l *leader) inTurn(a, b ulid.ULID) int { return l.failedAt[a].Compare(l.failedAt[b]) }
 
 // mayBeCorrupt reports whether a read failed for another reason than an unreachable bucket.
 func mayBeCorrupt(err error) bool {
@@ -187,7 +195,9 @@ func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, er
 		err := l.update(term, func(e *edit) error { e.replace(wiped, nil); return nil })
 		return err == nil, err
 	}
-	for _, x := range compactions(c, l.scope, Until(l.opts.FSM)) {
+	all := compactions(c, l.scope, Until(l.opts.FSM))
+	slices.SortStableFunc(all, func(a, b span) int { return l.inTurn(a.blocks[0].ULID, b.blocks[0].ULID) })
+	for _, x := range all {
 		key := blockTask{"compact", x.blocks[0].ULID}
 		if !l.due(key) {
 			continue
@@ -230,7 +240,7 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 		if b, err = l.uploader().upload(term, c, dir, newMeta(m, external, origin), inputs); err != nil {
 			return err
 		}
-		if origin.Adopted {
+		if b.Inputs = len(x.blocks); origin.Adopted {
 			b.Owner, b.Replica, b.Written = catalog.Adopted, first.Replica, first.Written
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
@@ -31,8 +32,10 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 			ids = append(ids, b.ULID)
 		}
 	}
+	ids = append(ids, c.Uploading...)
+	slices.SortStableFunc(ids, l.inTurn)
 	start := time.Now()
-	for _, id := range append(ids, c.Uploading...) {
+	for _, id := range ids {
 		key := blockTask{"dispose", id}
 		if !l.due(key) {
 			continue
@@ -41,6 +44,7 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 		switch {
 		case err != nil:
 			failed = fmt.Errorf("block %s: %w", id, err)
+			l.failedAt[id] = time.Now()
 			l.delay(key, retryInterval)
 		case wait > 0:
 			l.delay(key, min(wait, probeInterval))
@@ -61,6 +65,7 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 			}
 			e.values[catalog.Uploading+id.String()] = nil
 			delete(l.listing.seen, id)
+			delete(l.failedAt, id)
 		}
 		return nil
 	})
@@ -147,8 +152,9 @@ func (l *leader) proofHolds(ctx context.Context, c catalog.Catalog, b catalog.Bl
 
 // mark starts the grace period of a block. m is nil if the block has lost its meta.json.
 func (l *leader) mark(ctx context.Context, b catalog.Block, m *bucket.Meta) error {
+	_, later := l.opts.Cluster.Newest() // A clock that is behind must not shorten the grace period.
 	mark := bucket.DeletionMark{
-		ID: b.ULID, DeletionTime: time.Now().Unix(), Details: b.Proof.String(),
+		ID: b.ULID, DeletionTime: later.Add(-peers.MaxAhead).Unix(), Details: b.Proof.String(),
 		Proof: &bucket.Proof{Cluster: l.opts.FSM.Settings().ClusterID, Reason: b.Proof.String()},
 	}
 	switch b.Proof {

@@ -80,7 +80,7 @@ func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error
 	}
 	u := uploader{bucket.Patient{Bucket: in}, o.Appendable, catalog.ScopeOf(o.Labels())}
 	if c.Record != "" {
-		if found, err := u.store.Exists(ctx, c.Record); err != nil || !found {
+		if found, err := findRecord(ctx, u.store, c); err != nil || !found {
 			return cmp.Or(err, fmt.Errorf("this node's bucket lacks the cluster's owner record %s; check its --objstore.config-file", c.Record))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	nodeidentity "github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
@@ -98,16 +99,28 @@ func (id identity) classify(m *bucket.Meta) (b catalog.Block, readable bool) {
 	b = catalog.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime, Written: written(m)}
 	o := m.Origin()
 	b.Imported = o != nil && o.Imported
-	if o != nil && !o.Adopted && slices.Contains(id.clusters, o.Cluster) {
-		index, past := id.shared(o)
-		// A diverged log under other labels is a relabelled clone, and so another cluster.
-		if scope := catalog.ScopeOf(labels.FromMap(m.Thanos.Labels)); past || scope == id.scope {
-			b.Owner, b.Scope, b.Index = catalog.Own, scope, index
-			b.Mirror = past && (o.Mirror || o.Version == 0 && !o.Imported)
-			return b, true
-		}
-	}
+	extra, matches := id.extraLabels(m)
+	readable = matches && len(extra) == 0 && m.Thanos.Downsample.Resolution == 0
 	b.Owner, b.Scope, b.Replica = catalog.Foreign, id.scope, id.replicaOf(m)
-	extra, ok := id.extraLabels(m)
-	return b, ok && len(extra) == 0 && m.Thanos.Downsample.Resolution == 0
+	if o == nil || !id.is(o.Cluster) {
+		return b, readable
+	}
+	index, past := id.shared(o)
+	switch scope := catalog.ScopeOf(labels.FromMap(m.Thanos.Labels)); {
+	case o.Adopted:
+		if readable {
+			b.Owner, b.Index = catalog.Adopted, index
+		}
+	// A diverged log under other labels is a relabelled clone, and so another cluster.
+	case past || scope == id.scope:
+		b.Owner, b.Scope, b.Index, b.Replica = catalog.Own, scope, index, ""
+		b.Mirror = past && (o.Mirror || o.Version == 0 && !o.Imported)
+		return b, true
+	}
+	return b, readable
+}
+
+// is reports whether this cluster has had an ID, or was recovered from a cluster that had it.
+func (id identity) is(cluster string) bool {
+	return slices.ContainsFunc(id.clusters, func(own string) bool { return own == cluster || nodeidentity.Replaces(own, cluster) })
 }

@@ -38,6 +38,9 @@ func NewSamples(f *fsm.FSM, local storage.SampleAndChunkQueryable, store *cold.S
 			if f.Settings().Bucket && !c.Listed && len(c.Blocks) == 0 && mint < oldest() {
 				return []string{"object storage has not been listed yet, so this result may lack older samples"}
 			}
+			if exact { // Inherited deletes hide samples on purpose, which must not fail a read.
+				c.InheritedMasks = nil
+			}
 			return warnings(c, mint, maxt)
 		},
 	}

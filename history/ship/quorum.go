@@ -25,8 +25,8 @@ const (
 
 // sighting is the result of a node's latest search for an owner record.
 type sighting struct {
-	Record string `json:"record"`
-	Found  bool   `json:"found"`
+	Token string `json:"token"` // of the record that was sought
+	Found bool   `json:"found"`
 }
 
 func (s *shipper) sighting() sighting {
@@ -43,24 +43,24 @@ func (s *shipper) setSighting(x sighting) {
 
 // watchRecord keeps this node's sighting up to date.
 func (s *shipper) watchRecord(ctx context.Context) {
-	var name string
+	var token string
 	var next time.Time
 	for ; ctx.Err() == nil; cluster.Sleep(ctx, pollInterval) {
 		c, err := s.catalog.Get()
-		if err != nil || c.Record == "" || c.Record == name && time.Now().Before(next) {
+		if err != nil || c.Record == "" || c.RecordToken == token && time.Now().Before(next) {
 			continue
 		}
-		name = c.Record
+		token = c.RecordToken
 		found := false
 		b, err := s.open()
 		if err == nil {
-			found, err = b.Exists(ctx, name)
+			found, err = findRecord(ctx, b, c)
 		}
 		if next = time.Now().Add(retryInterval); found {
 			next = time.Now().Add(sightingInterval)
 		}
 		if err == nil {
-			s.setSighting(sighting{name, found})
+			s.setSighting(sighting{token, found})
 		} else if ctx.Err() == nil {
 			s.metrics.failures.Inc()
 			s.opts.Logger.Warn("Cannot read the cluster's owner record in object storage, will retry", "err", err)
@@ -88,43 +88,51 @@ func (s *shipper) majorityHasBucket() bool {
 	return len(all) >= majority
 }
 
-// agreement reports whether a majority shares this node's sighting, and names a node that
-// contradicts it.
-func (s *shipper) agreement() (agreed bool, dissenter string) {
-	own := s.sighting()
-	all, majority := s.sightings()
+// sameBucket reports whether a majority shares this node's sighting of the current record. It returns
+// an error once the other nodes have had time to look.
+func (l *leader) sameBucket(c catalog.Catalog) (bool, error) {
+	own := l.sighting()
+	all, missing := l.sightings()
+	dissenter := ""
 	for id, x := range all {
-		if x == own {
-			majority--
-		} else if x.Record == own.Record {
+		if x.Token == c.RecordToken && x == own {
+			missing--
+		} else if x.Token == c.RecordToken && own.Token == c.RecordToken {
 			dissenter = max(dissenter, id)
 		}
 	}
-	return majority <= 0, dissenter
-}
-
-// checkSameBucket returns an error if this node's bucket may not be the majority's.
-func (s *shipper) checkSameBucket() error {
-	if agreed, dissenter := s.agreement(); !agreed && dissenter != "" {
-		return fmt.Errorf("this node and node %s use different buckets: only one of them finds %s; compare their --objstore.config-file and mounts", dissenter, s.sighting().Record)
-	}
-	return nil
-}
-
-// mayWrite reports whether a majority has found the owner record in the bucket.
-func (l *leader) mayWrite(c catalog.Catalog) (bool, error) {
-	agreed, _ := l.agreement()
-	if agreed && l.sighting() == (sighting{recordName(c, l.scope), true}) {
+	if missing <= 0 {
 		l.record.unconfirmed = time.Time{}
 		return true, nil
 	}
 	if l.record.unconfirmed.IsZero() {
 		l.record.unconfirmed = time.Now()
 	}
-	if time.Since(l.record.unconfirmed) < sightingInterval { // The other nodes need a moment.
-		return false, nil
+	switch waited := time.Since(l.record.unconfirmed); {
+	case dissenter != "" && waited > retryInterval:
+		return false, fmt.Errorf("this node and node %s use different buckets: only one of them finds the owner record %s; compare their --objstore.config-file and mounts", dissenter, c.Record)
+	case waited > sightingInterval:
+		return false, errors.New("fewer than a majority of the nodes can read the cluster's owner record; check their --objstore.config-file and credentials")
 	}
-	return false, errors.New("fewer than a majority of the nodes find the cluster's owner record in the bucket; check their --objstore.config-file and credentials")
+	return false, nil
+}
+
+// mayList reports whether this node's view of the bucket may change the catalog. Without a record, as
+// with read-only credentials, there is nothing to compare.
+func (l *leader) mayList(c catalog.Catalog) (bool, error) {
+	if l.record.read.IsZero() || c.Record != recordName(c, l.scope) {
+		return !l.record.read.IsZero(), nil
+	}
+	return l.sameBucket(c)
+}
+
+// mayWrite reports whether a majority has found the owner record in this node's bucket.
+func (l *leader) mayWrite(c catalog.Catalog) (bool, error) {
+	if c.Record != recordName(c, l.scope) {
+		return false, nil // syncRecord reports why.
+	}
+	ok, err := l.sameBucket(c)
+	return ok && l.sighting().Found, err
 }
 
 // mayRetire is mayWrite for tasks that replace or delete blocks. They also need a recent listing

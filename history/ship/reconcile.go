@@ -11,6 +11,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -34,6 +35,8 @@ type listingState struct {
 	// applied reports that the catalog reflects a listing with these inputs.
 	applied bool
 	seen    map[ulid.ULID]*observation
+	// disputed are the blocks with an unproven mark that settleDispute has yet to compare.
+	disputed []catalog.Block
 	// reported are the blocks of Thanos Compact that have been logged.
 	reported map[ulid.ULID]bool
 }
@@ -60,10 +63,10 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 	if inputs != l.listing.inputs {
 		l.listing = listingState{inputs: inputs, seen: map[ulid.ULID]*observation{}, reported: map[ulid.ULID]bool{}}
 	}
-	if l.record.read.IsZero() || time.Since(l.listing.at) < listInterval && len(c.Added) == 0 {
+	if time.Since(l.listing.at) < listInterval && len(c.Added) == 0 {
 		return false, nil
 	}
-	if err := l.checkSameBucket(); err != nil {
+	if ok, err := l.mayList(c); !ok {
 		return false, err
 	}
 	id := identityOf(l.opts, c, l.labels)
@@ -74,6 +77,12 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 	if c.InheritedFor != l.scope {
 		masks, err := l.loadInherited(term, c)
 		if err == nil {
+			// Adopted blocks stay in service under new labels, and so do the deletes confirmed with them.
+			for _, m := range c.InheritedMasks {
+				if slices.Contains(c.Review.Confirmed, m.Record) && !strings.HasPrefix(m.Record, recordPrefix(l.scope)) {
+					masks = append(masks, m)
+				}
+			}
 			inherited, err = json.Marshal(masks)
 		}
 		if err != nil {
@@ -95,9 +104,9 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 	if err != nil {
 		return false, err
 	}
-	l.listing.applied = true
+	l.listing.applied, l.listing.disputed = true, r.disputed
 	l.reportForeignChanges(r)
-	if err := errors.Join(l.removeMarks(term, r.unmark), l.settleDisputes(term, r.disputed), l.probeErrors()); err != nil {
+	if err := errors.Join(l.removeMarks(term, r.unmark), l.probeErrors()); err != nil {
 		return false, err
 	}
 	l.listing.at = time.Now()
@@ -146,7 +155,9 @@ func (p prober) due(id ulid.ULID, o *observation) bool {
 		return true
 	case !listed && o.meta != nil && !p.wanted(o.meta):
 		return false // It belongs to another cluster, and meta.json does not change.
-	case !listed && o.meta == nil && !o.marked(), listed && b.Proof == 0 && (b.MaxTime > p.catalog.Cutoff || b.Health != catalog.Healthy):
+	case !listed && o.meta == nil && !o.marked():
+		return true // It may be the result of a compaction whose inputs are marked by now.
+	case listed && b.Proof == 0 && (b.MaxTime > p.catalog.Cutoff || b.Health != catalog.Healthy):
 		return time.Since(o.at) >= listInterval
 	}
 	return time.Since(o.at) >= probeInterval

@@ -5,7 +5,9 @@ package ship
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +25,7 @@ import (
 const (
 	recordDir     = "deucalion/"
 	recordVersion = 1
+	recordTask    = "write the owner record"
 	// fenceTime is how long nothing is marked or deleted after another copy of the cluster wrote
 	// the record. Two live copies overwrite each other's record, so both stay fenced. After a
 	// rollback nobody else writes, and the fence expires.
@@ -33,6 +36,7 @@ const (
 type ownerRecord struct {
 	Version int               `json:"version"`
 	Labels  map[string]string `json:"labels"`
+	Token   string            `json:"token"`   // catalog.State.RecordToken
 	Created int64             `json:"created"` // catalog.State.Created
 	// Origin is the state of the writer. One that is not in the reader's past reveals a clone.
 	Origin bucket.Origin `json:"origin"`
@@ -71,40 +75,48 @@ func (l *leader) syncRecord(term context.Context, c catalog.Catalog) (bool, erro
 	if len(c.Masks) > 0 {
 		content.newestMask = c.Masks[len(c.Masks)-1].Index
 	}
-	if content == l.record.content && time.Since(l.record.written) < listInterval {
+	if content == l.record.content && l.sighting().Found && time.Since(l.record.written) < listInterval {
 		return false, nil
 	}
-	text, found, err := bucket.Get(term, l.store, content.name)
-	if err != nil {
+	old, err := readRecord(term, l.store, content.name)
+	if err != nil && !errors.Is(err, errBadRecord) {
 		return false, err
 	}
-	l.setSighting(sighting{content.name, found})
-	if err := l.checkSameBucket(); err != nil {
-		return false, err
-	}
-	var old ownerRecord
-	if found && json.Unmarshal(text, &old) == nil {
-		if _, past := sharedIndex(l.opts.FSM, &old.Origin); !past {
-			if err := l.fence(term); err != nil {
+	if content.name == c.Record {
+		l.setSighting(sighting{c.RecordToken, old.Token == c.RecordToken})
+		// A missing record is replaced only if a majority misses it too.
+		if old.Token != c.RecordToken {
+			if ok, err := l.sameBucket(c); !ok {
+				l.delay(recordTask, pollInterval*5)
 				return false, err
 			}
 		}
 	}
+	if _, past := sharedIndex(l.opts.FSM, &old.Origin); old.Token != "" && !past {
+		if err := l.fence(term); err != nil {
+			return false, err
+		}
+	}
 	l.record.read = time.Now()
 	record := ownerRecord{
-		Version: recordVersion, Labels: l.labels.Map(), Created: c.Created, Origin: originOf(l.opts.FSM), Discarded: c.Review.Discarded,
+		Version: recordVersion, Token: cmp.Or(old.Token, rand.Text()), Labels: l.labels.Map(), Created: c.Created, Origin: originOf(l.opts.FSM), Discarded: c.Review.Discarded,
 		Deletes: slices.DeleteFunc(slices.Clone(c.Masks), func(m catalog.Mask) bool { return m.Scope != l.scope }),
 	}
-	if text, err = json.Marshal(record); err != nil {
+	text, err := json.Marshal(record)
+	if err != nil {
 		return false, err
 	}
 	if err := l.store.Upload(term, content.name, bytes.NewReader(text)); err != nil {
 		return false, err
 	}
-	l.setSighting(sighting{content.name, true})
-	if err := l.update(term, func(e *edit) error { e.state.Record = content.name; return nil }); err != nil {
+	err = l.update(term, func(e *edit) error {
+		e.state.Record, e.state.RecordToken = content.name, record.Token
+		return nil
+	})
+	if err != nil {
 		return false, err
 	}
+	l.setSighting(sighting{record.Token, true})
 	l.record.written, l.record.content = time.Now(), content
 	return false, nil
 }
@@ -167,6 +179,16 @@ func inheritedMasks(records map[string]ownerRecord, created int64) (masks []cata
 
 var errBadRecord = errors.New("invalid owner record")
 
+// findRecord reports whether a bucket has the owner record that the catalog names.
+func findRecord(ctx context.Context, b objstore.BucketReader, c catalog.Catalog) (bool, error) {
+	r, err := readRecord(ctx, b, c.Record)
+	if errors.Is(err, errBadRecord) {
+		err = nil
+	}
+	return r.Token == c.RecordToken, err
+}
+
+// readRecord returns the zero value if there is no such record.
 func readRecord(ctx context.Context, b objstore.BucketReader, name string) (r ownerRecord, err error) {
 	text, found, err := bucket.Get(ctx, b, name)
 	if !found {
@@ -176,7 +198,7 @@ func readRecord(ctx context.Context, b objstore.BucketReader, name string) (r ow
 		err = fmt.Errorf("unknown version %d", r.Version)
 	}
 	if err != nil {
-		return r, fmt.Errorf("%w %s: %w", errBadRecord, name, err)
+		return ownerRecord{}, fmt.Errorf("%w %s: %w", errBadRecord, name, err)
 	}
 	return r, nil
 }

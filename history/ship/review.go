@@ -121,10 +121,11 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 		case earlier >= 0 && (unproven || o.err != nil):
 			gaps = append(gaps, r.state.Gaps[earlier])
 		case o.err != nil:
-			gaps = append(gaps, catalog.Gap{ULID: id, Range: catalog.Range{From: b.MinTime, To: b.MaxTime}})
+			gaps = append(gaps, gapOf(b))
 		case unproven && !slices.Contains(r.state.Redundant, id):
 			if b.Sizes = o.sizes; o.broken == nil {
 				r.disputed = append(r.disputed, b)
+				gaps = append(gaps, gapOf(b))
 			}
 		case b.Owner == catalog.Own || !o.marked() || r.overruled(o.mark):
 			if o.marked() && r.markedByUs(o.mark) && o.mark.Details == bucket.Emptied {
@@ -137,6 +138,10 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 	}
 	r.recordLeftOut(gaps, redundant, slices.Sorted(maps.Keys(extra)))
 	return added
+}
+
+func gapOf(b catalog.Block) catalog.Gap {
+	return catalog.Gap{ULID: b.ULID, Range: catalog.Range{From: b.MinTime, To: b.MaxTime}}
 }
 
 func (r *review) recordLeftOut(gaps []catalog.Gap, redundant []ulid.ULID, extra []string) {
@@ -152,7 +157,7 @@ func (r *review) recordLeftOut(gaps []catalog.Gap, redundant []ulid.ULID, extra 
 }
 
 func (r *review) markedByUs(m *bucket.DeletionMark) bool {
-	return m.Proof != nil && slices.Contains(r.clusters, m.Proof.Cluster)
+	return m.Proof != nil && r.is(m.Proof.Cluster)
 }
 
 // sound returns the meta.json of a block if it is in service and complete, else nil.
@@ -245,20 +250,18 @@ func (r *review) reviveInputs() {
 		if broken.Readable() || broken.Proof != 0 {
 			continue
 		}
-		sources := map[ulid.ULID]bool{broken.ULID: true}
-		var revived ulid.ULID
+		var inputs []*catalog.Block
 		for k, b := range r.blocks {
-			if b.Proof == catalog.Superseded && b.Successor == broken.ULID && r.revive(&r.blocks[k], "its successor is unreadable") {
-				revived = b.ULID
-				if m := r.sound(r.blocks[k]); m != nil {
-					for _, source := range m.Sources() {
-						sources[source] = true
-					}
-				}
+			if b.Proof == catalog.Superseded && b.Successor == broken.ULID {
+				inputs = append(inputs, &r.blocks[k])
 			}
 		}
-		if o := r.seen[broken.ULID]; !revived.IsZero() && o != nil && o.meta != nil && !slices.ContainsFunc(o.meta.Sources(), func(id ulid.ULID) bool { return !sources[id] }) {
-			broken.Proof, broken.Successor = catalog.Superseded, revived
+		if slices.ContainsFunc(inputs, func(b *catalog.Block) bool { return !r.seen[b.ULID].conclusive() }) {
+			continue // dispose keeps them meanwhile.
+		}
+		inputs = slices.DeleteFunc(inputs, func(b *catalog.Block) bool { return !r.revive(b, "its successor is unreadable") })
+		if len(inputs) > 0 && len(inputs) == broken.Inputs {
+			broken.Proof, broken.Successor = catalog.Superseded, inputs[0].ULID
 		}
 	}
 }
@@ -275,7 +278,7 @@ func (r *review) revive(b *catalog.Block, reason string) bool {
 
 func (r *review) expire(b *catalog.Block) {
 	switch expired := b.MaxTime <= r.horizon; {
-	case expired && b.Proof == 0:
+	case expired && b.Proof == 0 && b.Owner != catalog.Unclassified:
 		b.Proof = catalog.Expired
 	case !expired && b.Proof == catalog.Expired:
 		r.revive(b, "the retention has grown")

@@ -23,6 +23,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
@@ -123,6 +124,7 @@ type leader struct {
 	uncertain bool
 	// notBefore delays the retries of tasks, and of single blocks within a task.
 	notBefore map[any]time.Time
+	failedAt  map[ulid.ULID]time.Time
 
 	record  recordState
 	listing listingState
@@ -135,12 +137,13 @@ type task struct {
 }
 
 func (s *shipper) lead(term context.Context) {
-	l := &leader{shipper: s, notBefore: map[any]time.Time{}}
+	l := &leader{shipper: s, notBefore: map[any]time.Time{}, failedAt: map[ulid.ULID]time.Time{}}
 	defer s.clearErrors()
 	tasks := []task{
 		{"record changes", l.foldChanges},
-		{"write the owner record", l.syncRecord},
+		{recordTask, l.syncRecord},
 		{"list blocks", l.reconcile},
+		{"compare marked blocks", l.settleDispute},
 		{"upload", l.uploadNext},
 		{"upload again", l.uploadDirty},
 		{"verify blocks", l.verifySuspect},

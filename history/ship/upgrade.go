@@ -45,9 +45,20 @@ func (l *leader) upgradeCatalog(r *review) error {
 			r.blocks[i].Checked = finished[len(finished)-1].Index
 		}
 	}
-	for _, x := range finished {
-		if err := r.putMask(l.maskOf(r.edit, x)); err != nil {
-			return err
+	if len(finished) > 0 {
+		// Replaced blocks date a delete more closely than the ones that have been compacted since.
+		blocks := slices.Clone(r.blocks)
+		for _, o := range r.seen {
+			if o.meta != nil && o.marked() {
+				if b, _ := r.classify(o.meta); b.Owner == catalog.Own {
+					blocks = append(blocks, b)
+				}
+			}
+		}
+		for _, x := range finished {
+			if err := r.putMask(l.maskOf(blocks, x)); err != nil {
+				return err
+			}
 		}
 	}
 	if r.state.Upgraded && !r.state.Listed {
@@ -61,8 +72,10 @@ func (l *leader) upgradeCatalog(r *review) error {
 func (r *review) classifyListed(old catalog.Block) catalog.Block {
 	if o := r.seen[old.ULID]; o != nil && o.meta != nil {
 		b, _ := r.classify(o.meta) // noLongerForeign drops the unreadable ones.
-		b.Sizes = old.Sizes
+		b.Sizes, b.Checked = old.Sizes, old.Checked
 		return b
+	} else if !o.conclusive() {
+		return old
 	}
 	// Only the cluster's own blocks were listed with a log index.
 	old.Owner, old.Scope = catalog.Foreign, r.scope
@@ -89,7 +102,7 @@ func (r *review) markedBeforeUpgrade(m *bucket.DeletionMark) bool {
 	}
 	successor, _ := m.Replacement()
 	if o := r.seen[successor]; o != nil && o.meta != nil && o.meta.Origin() != nil {
-		return slices.Contains(r.clusters, o.meta.Origin().Cluster)
+		return r.is(o.meta.Origin().Cluster)
 	}
 	return true
 }
@@ -100,36 +113,39 @@ func (r *review) overruled(m *bucket.DeletionMark) bool {
 	return m.UnprovenExpiry() || r.state.AllDeletesKnown && r.markedBeforeUpgrade(m)
 }
 
-// settleDisputes compares blocks with an unproven mark against the listed blocks. Samples that only
+// settleDispute compares one block with an unproven mark against the listed blocks. Samples that only
 // the marked block has were either deleted on purpose or lost, which only an operator can decide.
-func (l *leader) settleDisputes(term context.Context, disputed []catalog.Block) (failed error) {
-	for _, b := range disputed {
-		c, err := l.catalog.Get()
-		if err != nil {
-			return err
-		}
-		redundant, err := l.opts.Samples.Store.Contains(term, c, b)
-		if err != nil {
-			failed = fmt.Errorf("compare marked block %s: %w", b.ULID, err)
-			continue
-		}
-		gap := catalog.Gap{ULID: b.ULID, Range: catalog.Range{From: b.MinTime, To: b.MaxTime}, Disputed: true}
-		err = l.update(term, func(e *edit) error {
-			if redundant {
-				e.state.Redundant = append(slices.Clone(e.state.Redundant), b.ULID)
-			} else {
-				e.state.Gaps = append(slices.Clone(e.state.Gaps), gap)
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		if !redundant {
-			l.opts.Logger.Error("An earlier version marked a block for deletion, but no other block has all its samples. "+
-				"Run `deucalion bucket adopt --block` to keep it, or remove it from the bucket if its samples were deleted on purpose",
-				"block", b.ULID, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime))
-		}
+func (l *leader) settleDispute(term context.Context, c catalog.Catalog) (more bool, err error) {
+	i := slices.IndexFunc(l.listing.disputed, func(b catalog.Block) bool { return l.due(blockTask{"compare", b.ULID}) })
+	if i < 0 {
+		return false, nil
 	}
-	return failed
+	b := l.listing.disputed[i]
+	redundant, err := l.opts.Samples.Store.Contains(term, c, b)
+	if err != nil {
+		l.delay(blockTask{"compare", b.ULID}, listInterval)
+		return true, fmt.Errorf("block %s: %w", b.ULID, err)
+	}
+	err = l.update(term, func(e *edit) error {
+		e.state.Gaps = slices.DeleteFunc(slices.Clone(e.state.Gaps), func(g catalog.Gap) bool { return g.ULID == b.ULID })
+		gap := gapOf(b)
+		switch gap.Disputed = true; {
+		case e.block(b.ULID) != nil: // It was adopted meanwhile.
+		case redundant:
+			e.state.Redundant = append(slices.Clone(e.state.Redundant), b.ULID)
+		default:
+			e.state.Gaps = append(e.state.Gaps, gap)
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	l.listing.disputed = slices.Delete(l.listing.disputed, i, i+1)
+	if !redundant {
+		l.opts.Logger.Error("An earlier version marked a block for deletion, but no other block has all its samples. "+
+			"Run `deucalion bucket adopt --block` to keep it, or remove it from the bucket if its samples were deleted on purpose",
+			"block", b.ULID, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime))
+	}
+	return true, nil
 }

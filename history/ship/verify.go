@@ -26,8 +26,11 @@ import (
 // verifySuspect verifies one block that a failed read or `deucalion bucket verify` has reported.
 func (l *leader) verifySuspect(term context.Context, c catalog.Catalog) (more bool, err error) {
 	i := slices.IndexFunc(c.Suspects, func(id ulid.ULID) bool { return l.due(blockTask{"verify", id}) })
-	if i < 0 || l.record.read.IsZero() || l.checkSameBucket() != nil {
+	if i < 0 {
 		return false, nil
+	}
+	if ok, err := l.mayList(c); !ok {
+		return false, err
 	}
 	id := c.Suspects[i]
 	fault := verifyBlock(term, l.store, l.opts.Samples.Store, id)

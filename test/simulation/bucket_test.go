@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -146,7 +147,11 @@ func TestBucketRepairsFromLocalSamples(t *testing.T) {
 func TestBucketRepairsFromCompactionInputs(t *testing.T) {
 	scenario(t, func(w *world, written []sample) {
 		w.dropLocal()
-		w.loseObject(w.catalog().Blocks[0].ULID, "index")
+		blocks := w.catalog().Blocks
+		w.loseObject(blocks[0].ULID, "index")
+		for _, name := range []string{"meta.json", "index", "chunks/000001"} {
+			w.loseObject(blocks[1].ULID, name)
+		}
 		w.restart(replacedStays) // The inputs are due for deletion.
 		w.restart(replacedStays)
 		require.Zero(w, w.gauge("deucalion_ship_missing_blocks"))
@@ -223,6 +228,7 @@ func TestBucketDeleteOfForeignSamples(t *testing.T) {
 		w.setObject(pinned, "no-compact-mark.json", "{}")
 		w.restart(0)
 		w.wipe(named(refunds))
+		time.Sleep(time.Minute)
 		w.restart(replacedStays)
 		w.requireSamples(refunds, nil)
 		require.False(w, w.isMarked(first))
@@ -235,6 +241,12 @@ func TestBucketDeleteOfForeignSamples(t *testing.T) {
 		w.restart(0)
 		w.requireSamples(refunds, since)
 
+		leftover := w.catalog().Blocks[3]
+		w.deleteRange(named(orders), leftover.MinTime, leftover.MinTime)
+		written = slices.DeleteFunc(written, func(x sample) bool { return x.t == leftover.MinTime })
+		time.Sleep(time.Minute)
+		require.True(w, w.isMarked(leftover.ULID))
+
 		w.end()
 		next := w.neighbor("replacement", w.storageFlags)
 		next.beginWith(1)
@@ -243,8 +255,9 @@ func TestBucketDeleteOfForeignSamples(t *testing.T) {
 		got, err := next.query(refunds)
 		require.ErrorContains(w, err, "deletes of an earlier cluster")
 		require.Equal(w, since, got)
-		require.Len(w, next.adopt(ship.AdoptRequest{}).Deletes, 1)
+		require.Len(w, next.adopt(ship.AdoptRequest{}).Deletes, 2)
 		next.restart(replacedStays)
+		require.Empty(w, w.cloud.objectsOf(leftover.ULID), "adoption finishes the clean-up of the lost cluster")
 		next.requireSamples(refunds, since)
 		require.False(w, w.isMarked(first), "an inherited delete removes nothing")
 		next.adopt(ship.AdoptRequest{DiscardDeletes: true})
@@ -295,7 +308,13 @@ func TestBucketFencesClone(t *testing.T) {
 		clone.awaitWell()
 		clone.wipe(everything)
 		before := w.catalog().Blocks
-		time.Sleep(75 * time.Minute)
+		time.Sleep(time.Minute)
+		for range 4 { // Each start rewrites the owner record, as ten minutes of running do.
+			w.end()
+			clone.end()
+			w.restart(20 * time.Minute)
+			clone.restart(0)
+		}
 		require.EqualValues(w, 1, w.gauge("deucalion_ship_fenced"))
 		require.EqualValues(w, 1, clone.gauge("deucalion_ship_fenced"))
 		require.Zero(w, w.gauge("deucalion_ship_foreign_changes_total"))
@@ -324,6 +343,39 @@ func TestBucketAfterRaisedRetention(t *testing.T) {
 		w.dropLocal()
 		w.restart(replacedStays)
 		w.requireSamples(refunds, backfill)
+		w.requireSamples(orders, written)
+	})
+}
+
+// A node with another bucket that leads first, and again later, must not get samples dropped.
+func TestBucketOfOneOddNode(t *testing.T) {
+	inWorld(t, 1, 0, func(w *world) {
+		w.storageFlags = storageFlags{cloud: newCloud(w.rng(5, 0)), keeps: 6 * time.Hour}
+		w.config = "global: {external_labels: {cluster: sim}}"
+		w.begin()
+		defer w.end()
+		w.awaitWell()
+		time.Sleep(10 * time.Second)
+		// Its bucket has a record of the right name, as if it had led while the right one was empty.
+		odd, flags := w.machines[2], w.storageFlags
+		flags.cloud = newCloud(w.rng(5, 1))
+		c := w.catalog()
+		record := strings.ReplaceAll(string(w.cloud.Objects()[c.Record]), c.RecordToken, "other")
+		require.NoError(w, access{cloud: flags.cloud}.store(w.Context(), c.Record, []byte(record)))
+		odd.odd = &flags
+		w.restart(0)
+		lead := func(m *machine) {
+			w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, m.id) })
+		}
+		lead(odd)
+		written := scraped(ago(day), ago(0))
+		w.push(orders, written)
+		time.Sleep(2 * time.Minute)
+		require.Len(w, flags.cloud.Objects(), 1)
+		require.NotZero(w, odd.running.Load().metric("deucalion_ship_failures_total"))
+		w.requireSamples(orders, written)
+		lead(w.machines[0])
+		w.awaitCatalog("the cutoff", func(c catalog.Catalog) bool { return c.Cutoff > ago(7*time.Hour) })
 		w.requireSamples(orders, written)
 	})
 }

@@ -99,9 +99,11 @@ func (w *world) awaitCatalog(what string, ok func(catalog.Catalog) bool) (c cata
 }
 
 // wipe deletes the matching series for all time, as one clears test data.
-func (w *world) wipe(m *labels.Matcher) {
+func (w *world) wipe(m *labels.Matcher) { w.deleteRange(m, 0, math.MaxInt64) }
+
+func (w *world) deleteRange(m *labels.Matcher, mint, maxt int64) {
 	w.must(func(ctx context.Context, p *process) error {
-		_, err := p.cluster.Propose(ctx, entry.EncodeDelete(entry.Delete{Mint: 0, Maxt: math.MaxInt64, Selectors: [][]*labels.Matcher{{m}}}))
+		_, err := p.cluster.Propose(ctx, entry.EncodeDelete(entry.Delete{Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}}))
 		return err
 	})
 }
