@@ -4,6 +4,7 @@
 package history_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -54,7 +56,7 @@ func TestBucketIsAway(t *testing.T) {
 		require.NoError(t, err)
 		return resp
 	}
-	first := start.Truncate(48 * time.Hour).Add(24 * time.Hour)
+	first := start.Add(10 * time.Minute) // in the first block, however little of its window is filled
 	require.NoError(t, server.Kill())
 	require.Equal(t, http.StatusOK, ask(end.Add(-time.Hour)).Status)
 	away := ask(first)
@@ -67,7 +69,8 @@ func TestBucketIsAway(t *testing.T) {
 	require.NoError(t, err)
 	all, err := bucket.List(t.Context(), b, nil)
 	require.NoError(t, err)
-	lost := all[1] // by time; nobody has asked for it, so the node has no part of it
+	slices.SortFunc(all, func(a, b *bucket.Meta) int { return cmp.Compare(a.MinTime, b.MinTime) })
+	lost := all[1] // nobody has asked for it, so the node has no part of it
 	require.NoError(t, os.RemoveAll(filepath.Join(p.dir, lost.ULID.String())))
 	within := time.UnixMilli(lost.MinTime).Add(24 * time.Hour)
 	missing := ask(within)

@@ -159,16 +159,11 @@ func TestFireDrill(t *testing.T) {
 	require.Contains(t, string(metadata.Body), "of the drill")
 
 	require.NoError(t, os.RemoveAll(filepath.Join(p.dir, "backup")))
-	one := p.cluster(t, 1)
+	// This cluster has a bucket of its own. With the old one, it would also query the later samples.
+	one := newPlace(t).cluster(t, 1)
 	until := start.Add(5*time.Hour + 30*time.Second)
 	command(t, "restore", "--from="+p.dir, "--url=http://"+one.Nodes[0].Addr, "--until="+until.Format(time.RFC3339))
-	// The cluster answers with all of its bucket until the leader has noted that the nodes have samples of their own.
-	harness.Await(t, time.Minute, "what was restored, and no more", func(context.Context) error {
-		if diff := client.Diff(before(want, until), harness.ReadAll(t, one.Nodes[0]), 5); len(diff) > 0 {
-			return fmt.Errorf("%v", diff)
-		}
-		return nil
-	})
+	require.Empty(t, client.Diff(before(want, until), harness.ReadAll(t, one.Nodes[0]), 5))
 	command(t, "restore", "--from="+p.dir, "--url=http://"+one.Nodes[0].Addr)
 	require.Empty(t, client.Diff(before(want, last), harness.ReadAll(t, one.Nodes[0]), 5))
 }
@@ -208,10 +203,14 @@ func requireEachRangeOnce(t *testing.T, p place, start, end time.Time) {
 		at = m.MaxTime
 	}
 	require.Equal(t, end.UnixMilli(), at)
-	names := 0
-	require.NoError(t, b.Iter(t.Context(), "", func(string) error {
-		names++
+	want := []string{"deucalion/"} // the owner record
+	for _, m := range blocks {
+		want = append(want, m.ULID.String()+"/")
+	}
+	var names []string
+	require.NoError(t, b.Iter(t.Context(), "", func(name string) error {
+		names = append(names, name)
 		return nil
 	}))
-	require.Equal(t, len(blocks), names, "nothing is left of attempts that failed")
+	require.ElementsMatch(t, want, names, "nothing is left of attempts that failed")
 }

@@ -1,0 +1,176 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package history_test
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/harness"
+	"github.com/deucaliondb/deucalion/test/internal/buckettest"
+	"github.com/deucaliondb/deucalion/test/local"
+)
+
+// scraped returns a series with one sample a minute.
+func scraped(name string, value float64, from, to time.Time) prompb.TimeSeries {
+	s := prompb.TimeSeries{Labels: client.Labels("__name__", name)}
+	for at := from; at.Before(to); at = at.Add(time.Minute) {
+		s.Samples = append(s.Samples, prompb.Sample{Timestamp: at.UnixMilli(), Value: value})
+	}
+	return s
+}
+
+// TestBucketOfSidecars starts a cluster on a bucket that the Thanos sidecars of an HA pair have
+// filled. It queries their blocks at once, but changes them only after `deucalion bucket adopt`.
+func TestBucketOfSidecars(t *testing.T) {
+	p, eu1 := newPlace(t), map[string]string{"cluster": "eu1"}
+	now := lastHalfHour()
+	begin := now.Add(-8 * 24 * time.Hour).Truncate(48 * time.Hour)
+	crash, end := begin.Add(12*time.Hour), begin.Add(24*time.Hour)
+	upload := func(external map[string]string, series ...prompb.TimeSeries) string {
+		return buckettest.Sidecar{Labels: external, From: begin.UnixMilli(), To: end.UnixMilli(), Series: series}.Upload(t, p.dir)
+	}
+	// Replica b scrapes 30 seconds later, and fills the gap after the crash of replica a.
+	ofA, ofB := scraped("kept", 1, begin, crash), scraped("kept", 2, begin.Add(30*time.Second), end)
+	secret := scraped("secret", 1, begin, end)
+	a := upload(map[string]string{"cluster": "eu1", "replica": "a"}, ofA, secret)
+	b := upload(map[string]string{"cluster": "eu1", "replica": "b"}, ofB, secret)
+	eu2 := upload(map[string]string{"cluster": "eu2"}, scraped("other", 3, begin, end), secret)
+	tenant := upload(map[string]string{"cluster": "eu1", "tenant": "x"}, scraped("other", 4, begin, end), secret)
+	pair, others := p.objects(t, a, b), p.objects(t, eu2, tenant)
+	want := client.Data{}
+	buckettest.Add(want, eu1, ofA, scraped("kept", 2, crash.Add(30*time.Second), end), secret)
+
+	c := p.cluster(t, 3)
+	follower := c.Followers(harness.Leader(t, c))[0]
+	for _, n := range c.Nodes {
+		buckettest.AwaitSamples(t, "the deduplicated pair", want, n.Client().ReadAll)
+	}
+	buckettest.AwaitListed(t, follower, map[string]string{a: "foreign +ok", b: "foreign +ok", eu2: "other +other labels", tenant: "other +other labels"})
+	for key, samples := range feed(t, c.Nodes, now.Add(-5*time.Hour), now) {
+		want[key] = samples
+	}
+	awaitShipped(t, c, now.Add(-time.Hour).Truncate(2*time.Hour))
+	same := func() {
+		t.Helper()
+		for _, n := range c.Nodes {
+			require.Empty(t, client.Diff(want, harness.ReadAll(t, n), 5), n.Name)
+		}
+	}
+
+	// A delete only masks the samples of read-only blocks.
+	require.NoError(t, follower.Client().Delete(t.Context(), url.Values{"match[]": {"secret"}}))
+	delete(want, `{__name__="secret",cluster="eu1"}`)
+	same()
+	masked := map[string]string{a: "foreign +ok, deletes await adoption", b: "foreign +ok, deletes await adoption"}
+	buckettest.AwaitListed(t, follower, masked)
+	for _, answer := range []string{"", "no\n"} {
+		out, err := buckettest.Run(t.Context(), follower, answer, "adopt")
+		require.Error(t, err, out)
+		require.Regexp(t, a+` .* rewrite\n`, out)
+		require.Contains(t, out, "not confirmed, so nothing was adopted")
+	}
+	require.NotContains(t, command(t, "bucket", "adopt", "--dry-run", "--url=http://"+follower.Addr), "Adopted")
+	buckettest.AwaitListed(t, follower, masked)
+	require.Equal(t, pair, p.objects(t, a, b))
+
+	require.Contains(t, command(t, "bucket", "adopt", "--yes", "--url=http://"+follower.Addr), "Adopted 2 blocks.")
+	buckettest.AwaitListed(t, follower, map[string]string{a: "adopted +superseded, removal after .*", b: "adopted +superseded, removal after .*"})
+	require.Equal(t, map[string][]prompb.TimeSeries{"a": {ofA}, "b": {ofB}}, p.replicas(t), "each replica is rewritten on its own")
+	same()
+	require.Equal(t, others, p.objects(t, eu2, tenant))
+	require.Contains(t, command(t, "bucket", "verify", "--url=http://"+follower.Addr), "Verified ")
+}
+
+// objects returns the content of every object of some blocks.
+func (p place) objects(t *testing.T, blocks ...string) map[string]string {
+	t.Helper()
+	all := map[string]string{}
+	for _, id := range blocks {
+		require.NoError(t, filepath.WalkDir(filepath.Join(p.dir, id), func(file string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() {
+				return err
+			}
+			content, err := os.ReadFile(file)
+			all[file] = string(content)
+			return err
+		}))
+	}
+	return all
+}
+
+// replicas returns the series of the unmarked blocks that have a replica label, by that label.
+func (p place) replicas(t *testing.T) (all map[string][]prompb.TimeSeries) {
+	t.Helper()
+	harness.Await(t, time.Minute, "a listing", func(ctx context.Context) error {
+		all = map[string][]prompb.TimeSeries{}
+		blocks, err := buckettest.Blocks(p.dir)
+		for id, b := range blocks {
+			if replica := b.Thanos.Labels["replica"]; replica != "" && b.Mark == nil {
+				series, err := buckettest.ReadBlock(ctx, filepath.Join(p.dir, id))
+				require.NoError(t, err)
+				all[replica] = append(all[replica], series...)
+			}
+		}
+		return err
+	})
+	return all
+}
+
+// TestBucketVerify flips one byte in each data file of blocks with and without checksums.
+func TestBucketVerify(t *testing.T) {
+	p := newPlace(t)
+	begin := lastHalfHour().Add(-8 * 24 * time.Hour).Truncate(2 * time.Hour)
+	var blocks []string
+	listed := map[string]string{}
+	for _, checksums := range []bool{true, false} {
+		end := begin.Add(2 * time.Hour)
+		id := buckettest.Sidecar{
+			Labels: map[string]string{"cluster": "eu1"}, From: begin.UnixMilli(), To: end.UnixMilli(),
+			Series: []prompb.TimeSeries{scraped("m", 1, begin, end)}, Checksums: checksums,
+		}.Upload(t, p.dir)
+		blocks, listed[id], begin = append(blocks, id), "foreign +ok", end
+	}
+	n := p.cluster(t, 1).Nodes[0]
+	buckettest.AwaitListed(t, n, listed)
+	requireVerdicts(t, n, blocks, "")
+	for _, id := range blocks {
+		for _, name := range []string{"chunks/000001", "index"} {
+			file := filepath.Join(p.dir, id, name)
+			intact, err := os.ReadFile(file)
+			require.NoError(t, err)
+			corrupt := slices.Clone(intact)
+			corrupt[20] ^= 1 // in the first chunk, or in the symbol table
+			require.NoError(t, os.WriteFile(file, corrupt, 0o666))
+			requireVerdicts(t, n, blocks, id)
+			require.NoError(t, os.WriteFile(file, intact, 0o666))
+		}
+	}
+	requireVerdicts(t, n, blocks, "")
+}
+
+// requireVerdicts checks that `deucalion bucket verify` fails for the corrupt block, if any, only.
+func requireVerdicts(t *testing.T, n *local.Server, blocks []string, corrupt string) {
+	t.Helper()
+	out, err := buckettest.Run(t.Context(), n, "", "verify")
+	require.Equal(t, corrupt != "", err != nil, "%v: %s", err, out)
+	for _, id := range blocks {
+		verdict := "ok"
+		if id == corrupt {
+			verdict = "FAILED"
+		}
+		require.Contains(t, out, fmt.Sprintf("%s  %s", id, verdict))
+	}
+}
