@@ -145,7 +145,7 @@ func newStock(o Options, bucket string) (*contender, error) {
 	return &contender{name: "Prometheus", servers: []*local.Server{s.Server}, found: func(context.Context) error { return nil }, close: s.Close}, nil
 }
 
-// newNode is a cluster of one. It takes over the blocks as soon as it has a sample of its own.
+// newNode returns a single-node cluster that queries the blocks without adopting them.
 func newNode(ctx context.Context, o Options, objstore string) (*contender, error) {
 	dir := filepath.Join(o.Dir, "node")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -168,8 +168,12 @@ func newNode(ctx context.Context, o Options, objstore string) (*contender, error
 	found := func(ctx context.Context) error {
 		cl := n.Client()
 		defer cl.Close()
-		m, err := cl.Metrics(ctx)
-		if err == nil && m.Sum("deucalion_ship_until_timestamp_seconds") == 0 {
+		// The blocks are foreign, so they show in the status but do not move the upload position.
+		var status struct {
+			Nodes []struct{ History struct{ Blocks int } }
+		}
+		err := cl.Data(ctx, "/api/v1/cluster", nil, &status)
+		if err == nil && (len(status.Nodes) == 0 || status.Nodes[0].History.Blocks == 0) {
 			err = errors.New("no blocks")
 		}
 		return err
