@@ -4,6 +4,7 @@
 package upgrade_test
 
 import (
+	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
@@ -11,8 +12,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -35,7 +36,7 @@ func TestNewerDataAreRefused(t *testing.T) {
 		"snapshot format": {func(t *testing.T, data string) {
 			filetest.Reseal(t, filepath.Join(data, "manifest.json"), func(m map[string]any) { m["version"] = 9 })
 		}, "format version 9"},
-		"level": {raiseLevel, fmt.Sprintf("needs version level 9, this binary knows %d: upgrade", entry.Level)},
+		"level": {raiseLevel, fmt.Sprintf("needs version level %d, this binary knows %d: upgrade", entry.Level+1, entry.Level)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := node(t)
@@ -117,12 +118,14 @@ func raiseLevel(t *testing.T, data string) {
 	name := filepath.Join(data, "state")
 	b, err := os.ReadFile(name)
 	require.NoError(t, err)
-	before, after, found := strings.Cut(string(b), `"min_version":`)
-	require.True(t, found)
-	state := []byte(before + `"min_version":9` + after[1:])
+	state := regexp.MustCompile(`"min_version":\d+`).ReplaceAll(b, fmt.Appendf(nil, `"min_version":%d`, entry.Level+1))
+	require.NotEqual(t, b, state)
+	// The section's length follows its type, and grows if the level has one digit more.
+	binary.LittleEndian.PutUint32(state[1:], binary.LittleEndian.Uint32(b[1:])+uint32(len(state)-len(b)))
 	require.NoError(t, os.Remove(name)) // it may be hard-linked
 	require.NoError(t, os.WriteFile(name, state, 0o666))
 	filetest.Reseal(t, filepath.Join(data, "manifest.json"), func(m map[string]any) {
-		m["state"].(map[string]any)["crc32c"] = crc32.Checksum(state, castagnoli)
+		file := m["state"].(map[string]any)
+		file["size"], file["crc32c"] = len(state), crc32.Checksum(state, castagnoli)
 	})
 }

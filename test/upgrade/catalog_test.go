@@ -1,0 +1,105 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/harness"
+	"github.com/deucaliondb/deucalion/test/internal/buckettest"
+)
+
+// catalogRelease is a site of log level 9, the first whose catalog records who owns each block. The
+// adoption and the deletes are in its snapshot, and the last compaction is in its log.
+const catalogRelease = "testdata/v0.1-level9/catalog"
+
+// catalogStates maps the parts that blocks play in catalogRelease to their columns in `bucket ls`.
+var catalogStates = map[string]string{
+	"own":              "own +ok",
+	"own, retired":     "own +superseded, removal after .*",
+	"adopted":          "adopted +ok",
+	"adopted, retired": "adopted +superseded, removal after .*",
+	"foreign":          "foreign +ok",
+	"foreign, masked":  "foreign +ok, deletes await adoption",
+}
+
+// TestMakeCatalog records catalogRelease with this tree's binary.
+func TestMakeCatalog(t *testing.T) {
+	if os.Getenv(fixtureEnv) == "" {
+		t.Skip("needs DEUCALION_FIXTURE")
+	}
+	s := newSite(t)
+	s.sidecar("foreign", -8*day, "orders")
+	s.sidecar("foreign, masked", -6*day, "orders", "secret")
+	kept := s.sidecar("adopted", -4*day, "orders")
+	rewritten := s.sidecar("adopted, retired", -2*day, "orders", "secret")
+	s.restart("", s.bucketFlag())
+	s.write(0, 2*day+13*hour, "orders", "secret")
+	s.awaitCompacted(2 * day)
+	command(t, "bucket", "adopt", "--yes", "--block="+kept, "--block="+rewritten, "--url=http://"+s.node.Addr)
+	s.delete("secret")
+	buckettest.AwaitListed(t, s.node, map[string]string{rewritten: catalogStates["adopted, retired"]})
+	s.awaitCompacted(2 * day)
+	s.restart("", s.bucketFlag())
+	s.write(3*day, 5*day, "orders")
+	s.awaitCompacted(4*day + 2*hour)
+
+	blocks, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	for id, b := range blocks {
+		if b.Origin() == nil {
+			continue
+		}
+		part := "own"
+		if b.Origin().Adopted {
+			part = "adopted"
+		}
+		if b.Mark != nil {
+			part += ", retired"
+		}
+		s.Blocks[part] = append(s.Blocks[part], id)
+	}
+	buckettest.AwaitListed(t, s.node, s.listing(catalogStates))
+	require.Empty(t, client.Diff(s.Data, readAll(t, s.node), 10))
+	s.save(catalogRelease)
+}
+
+// TestCatalog starts this version on a catalog, deletion marks and an owner record of log level 9.
+func TestCatalog(t *testing.T) {
+	s := openSite(t, catalogRelease)
+	buckettest.DateMarks(t, s.bucket, time.Now()) // The grace period must not be over yet.
+	s.restart("", s.bucketFlag())
+	require.Empty(t, client.Diff(s.Data, harness.ReadAll(t, s.node), 10))
+	buckettest.AwaitListed(t, s.node, s.listing(catalogStates))
+	require.Empty(t, s.warnings())
+	command(t, "bucket", "verify", "--url=http://"+s.node.Addr)
+
+	// It recognizes the owner record and the marks as its own, or it would not compact and delete.
+	s.write(5*day, 6*day+13*hour, "orders")
+	s.awaitCompacted(6 * day)
+	s.sweep()
+	require.Empty(t, client.Diff(s.Data, harness.ReadAll(t, s.node), 10))
+	buckettest.AwaitListed(t, s.node, s.listing(map[string]string{
+		"adopted": catalogStates["adopted"], "foreign": catalogStates["foreign"], "foreign, masked": catalogStates["foreign, masked"],
+	}))
+	records, err := os.ReadDir(filepath.Join(s.bucket, "deucalion"))
+	require.NoError(t, err)
+	require.Len(t, records, 1)
+}
+
+// TestCatalogOfAnotherCluster starts a new cluster on the bucket alone. The recorded owner record
+// keeps the deleted series hidden in the block that was never adopted.
+func TestCatalogOfAnotherCluster(t *testing.T) {
+	s := openSite(t, catalogRelease)
+	s.dir = t.TempDir()
+	s.restart("", s.bucketFlag())
+	buckettest.AwaitSamples(t, "the uploaded samples", between(s.Data, -8*day, 4*day+1), s.node.Client().ReadAll)
+	require.Contains(t, s.warnings(), "deletes of an earlier cluster")
+}

@@ -1,0 +1,197 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/internal/buckettest"
+)
+
+// marksRelease is a site that 4d36677 has left with right and wrong deletion marks. In days after base:
+//
+//	-6 to -4  a sidecar block, rewritten for a delete; the result expired through a retention typo
+//	-4 to -2  a sidecar block that expired through the same typo
+//	-2 to  0  a sidecar block, rewritten for the delete
+//	 0 to  4  local samples that were never uploaded
+//	 4 to  8  sidecar blocks that were replaced from local samples, which lack the series payments;
+//	          the results were rewritten for the delete
+//	 8 to 10  the cluster's own blocks, compacted
+//
+// The deleted series is secret.
+const marksRelease = "testdata/4d36677/marks"
+
+// The parts that blocks play in marksRelease.
+const (
+	replacedWrongly = "sidecar, replaced from local samples"
+	expiredSidecar  = "sidecar, expired by a typo"
+	expiredOwn      = "own, expired by a typo"
+	deletedSidecar  = "sidecar, rewritten for a delete"
+	deletedOwn      = "own, rewritten for a delete"
+	compactedOwn    = "own, compacted"
+)
+
+// TestMakeMarks records marksRelease with the binary of 4d36677 in DEUCALION_PREVIOUS_BIN.
+func TestMakeMarks(t *testing.T) {
+	old := os.Getenv("DEUCALION_PREVIOUS_BIN")
+	if os.Getenv(fixtureEnv) == "" || old == "" {
+		t.Skip("needs DEUCALION_FIXTURE and DEUCALION_PREVIOUS_BIN")
+	}
+	s := newSite(t)
+	s.restart(old)
+	s.write(0, 8*day, "orders", "secret")
+	s.write(8*day, 11*day, "orders")
+	s.sidecar(replacedWrongly, 4*day, "orders", "payments")
+	s.sidecar(replacedWrongly, 6*day, "orders", "payments", "secret")
+	s.restart(old, s.bucketFlag())
+	s.awaitCompacted(10 * day)
+
+	// These blocks come later, because they would have made it upload the first four days.
+	s.sidecar(deletedSidecar, -6*day, "orders", "secret")
+	s.sidecar(expiredSidecar, -4*day, "orders")
+	s.sidecar(deletedSidecar, -2*day, "orders", "secret")
+	s.restart(old, s.bucketFlag())
+	buckettest.AwaitSamples(t, "the older blocks", between(s.Data, -6*day, 0), func(ctx context.Context) (client.Data, error) {
+		all, err := s.node.Client().ReadAll(ctx)
+		return between(all, -6*day, 0), err
+	})
+	before, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	s.delete("secret")
+	s.awaitCompacted(10 * day)
+
+	s.restart(old, s.bucketFlag(), fmt.Sprintf("--objstore.retention=%.0fh", time.Since(time.UnixMilli(base-day)).Hours()))
+	s.awaitBlocks("the expiry", func(_ string, b buckettest.Block) bool { return b.Mark != nil || b.MaxTime > base-day })
+	s.restart(old, s.bucketFlag())
+	s.write(11*day, 11*day+1, "orders") // into the log alone
+	s.awaitCompacted(10*day + 14*hour)
+
+	blocks, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	for id, b := range blocks {
+		require.False(t, b.MinTime >= base && b.MinTime < base+4*day, "the first days must not be uploaded")
+		part := deletedOwn
+		switch {
+		case b.Origin() == nil:
+			require.NotNil(t, b.Mark)
+			continue
+		case b.Mark == nil:
+			continue
+		case b.Mark.UnprovenExpiry():
+			part = expiredOwn
+		case before[id].Mark != nil:
+			part = compactedOwn
+		}
+		s.Blocks[part] = append(s.Blocks[part], id)
+	}
+	require.Len(t, s.Blocks, 6)
+	require.NotContains(t, readAll(t, s.node), keyOf("payments"), "this binary does not lose samples")
+	s.save(marksRelease)
+}
+
+// openMarks unpacks marksRelease with marks whose grace period is long over.
+func openMarks(t *testing.T) *site {
+	s := openSite(t, marksRelease)
+	buckettest.DateMarks(t, s.bucket, time.UnixMilli(base+11*day))
+	return s
+}
+
+// TestWrongMarks upgrades the cluster that set the marks. It needs no operator to recover.
+func TestWrongMarks(t *testing.T) {
+	s := openMarks(t)
+	s.restart("", s.bucketFlag())
+	check := func() {
+		t.Helper()
+		buckettest.AwaitSamples(t, "all samples", s.Data, func(ctx context.Context) (client.Data, error) {
+			all, err := s.node.Client().ReadAll(ctx)
+			require.NotContains(t, all, keyOf("secret"), "deleted samples must not be visible for a moment")
+			return all, err
+		})
+		// The sample of day 11 is too recent for an upload.
+		buckettest.AwaitSamples(t, "all samples in unmarked blocks", between(s.Data, -6*day, 11*day), func(ctx context.Context) (client.Data, error) {
+			all, err := buckettest.Unmarked(ctx, s.bucket, eu1)
+			delete(all, keyOf("secret")) // Read-only blocks keep it until they are adopted.
+			return all, err
+		})
+		require.Empty(t, s.warnings())
+	}
+	check()
+	buckettest.AwaitListed(t, s.node, s.listing(map[string]string{
+		replacedWrongly: "foreign +ok.*", expiredSidecar: "foreign +ok", expiredOwn: "own +ok",
+		deletedOwn: "own +superseded, removal after .*", compactedOwn: "own +superseded, removal after .*",
+	}))
+	s.awaitCompacted(10 * day)
+	s.sweep()
+	check()
+
+	// After an adoption, no copy of the deleted series is left in the bucket.
+	command(t, "bucket", "adopt", "--yes", "--url=http://"+s.node.Addr)
+	buckettest.AwaitSamples(t, "the rewritten blocks", between(s.Data, -6*day, 11*day), func(ctx context.Context) (client.Data, error) {
+		return buckettest.Unmarked(ctx, s.bucket, eu1)
+	})
+	check()
+	command(t, "bucket", "verify", "--url=http://"+s.node.Addr)
+}
+
+// TestWrongMarksOfAnotherCluster starts a new cluster on the bucket alone. It knows nothing of the
+// delete, so it cannot distinguish lost samples from deleted ones, and leaves that to the operator.
+func TestWrongMarksOfAnotherCluster(t *testing.T) {
+	s := openMarks(t)
+	before, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	s.dir = t.TempDir()
+	s.restart("", s.bucketFlag())
+	want := between(s.Data, -6*day, 0) // The next four days were on the old cluster's disk only.
+	for key, samples := range between(s.Data, 4*day, 11*day) {
+		want[key] = append(want[key], samples...)
+	}
+	payments := want[keyOf("payments")]
+	delete(want, keyOf("payments"))
+
+	const disputed = "foreign +disputed: .*"
+	buckettest.AwaitListed(t, s.node, s.listing(map[string]string{
+		replacedWrongly: disputed, deletedSidecar: disputed, deletedOwn: disputed,
+		compactedOwn: "foreign +marked for deletion", expiredSidecar: "foreign +ok", expiredOwn: "foreign +ok",
+	}))
+	buckettest.AwaitSamples(t, "the undisputed samples", want, s.samples)
+	require.Contains(t, s.warnings(), "an earlier version marked it for deletion")
+	_, err = s.node.Client().ReadAll(t.Context())
+	require.ErrorContains(t, err, "an earlier version marked it for deletion", "remote read cannot carry a warning")
+	after, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	require.Equal(t, before, after, "a new cluster must not change any block or mark")
+
+	// Without --block, adoption leaves disputed blocks alone.
+	command(t, "bucket", "adopt", "--yes", "--url=http://"+s.node.Addr)
+	buckettest.AwaitListed(t, s.node, s.listing(map[string]string{expiredSidecar: "adopted +ok", replacedWrongly: disputed}))
+	buckettest.AwaitSamples(t, "the undisputed samples", want, s.samples)
+
+	// The second block also holds deleted samples, so the operator repeats the delete first.
+	s.delete("secret")
+	wrong := s.Blocks[replacedWrongly]
+	require.Contains(t, command(t, "bucket", "adopt", "--yes", "--block="+wrong[0], "--block="+wrong[1], "--url=http://"+s.node.Addr), "Adopted 2 blocks.")
+	want[keyOf("payments")] = payments
+	buckettest.AwaitSamples(t, "the lost series", want, s.samples)
+	buckettest.AwaitSamples(t, "all samples in unmarked blocks", want, func(ctx context.Context) (client.Data, error) {
+		return buckettest.Unmarked(ctx, s.bucket, eu1)
+	})
+
+	// The other disputed blocks add only deleted samples. The operator removes them.
+	s.stop()
+	for _, id := range slices.Concat(s.Blocks[deletedSidecar], s.Blocks[deletedOwn]) {
+		require.NoError(t, os.RemoveAll(filepath.Join(s.bucket, id)))
+	}
+	s.restart("", s.bucketFlag())
+	buckettest.AwaitSamples(t, "remote read", want, s.node.Client().ReadAll)
+	require.Empty(t, s.warnings())
+}
