@@ -20,6 +20,7 @@ import (
 type BucketAdmin interface {
 	Inventory(ctx context.Context) (*ship.Inventory, error)
 	Adopt(ctx context.Context, r ship.AdoptRequest) (*ship.AdoptPlan, error)
+	Forget(ctx context.Context, id ulid.ULID) (*ship.BlockInfo, error)
 	Verify(ctx context.Context, id ulid.ULID) (*ship.Verdict, error)
 }
 
@@ -47,6 +48,15 @@ func (a admin) bucketVerify(r *http.Request) (any, error) {
 		return nil, err
 	}
 	return a.cfg.Admin.Bucket.Verify(r.Context(), id)
+}
+
+func (a admin) bucketForget(r *http.Request) (any, error) {
+	id, err := parseBlockID(r.FormValue("block"))
+	if err != nil {
+		return nil, err
+	}
+	a.logger.Info("Asked to forget a lost block", "block", id, "client", r.RemoteAddr)
+	return a.cfg.Admin.Bucket.Forget(r.Context(), id)
 }
 
 func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {

@@ -63,6 +63,16 @@
             responses:
                 "200": {description: data has the plan.}
                 "400": {description: 'A block cannot be adopted, or the plan has changed. Nothing was adopted.'}
+    /admin/bucket/forget:
+        post:
+            tags: [admin]
+            summary: Give up a block whose objects are gone
+            operationId: bucketForget
+            parameters:
+                - {name: block, in: query, required: true, schema: {type: string}, description: ULID of the block.}
+            responses:
+                "200": {description: data describes the block. Queries of its range now succeed without it.}
+                "400": {description: The block is unknown or still exists.}
     /admin/bucket/verify:
         post:
             tags: [admin]

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -30,6 +29,7 @@ Commands, each with a --help of its own:
   ls      list each block with its owner, time range and state
   verify  check blocks against their checksums
   adopt   let the cluster rewrite and delete blocks that it did not write
+  forget  give up a lost block, so that queries succeed without it
 `
 
 func runBucket(ctx context.Context, args []string, stdout, stderr io.Writer) int {
@@ -41,6 +41,8 @@ func runBucket(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			return runBucketVerify(ctx, args[1:], stdout, stderr)
 		case "adopt":
 			return runBucketAdopt(ctx, args[1:], os.Stdin, stdout, stderr)
+		case "forget":
+			return runBucketForget(ctx, args[1:], stdout, stderr)
 		case "-h", "--help":
 			fmt.Fprint(stdout, bucketUsage)
 			return exitOK
@@ -75,8 +77,7 @@ func blockColumns(b ship.BlockInfo) string {
 	if b.MinTime == 0 && b.MaxTime == 0 {
 		return b.ULID.String() + "\t-\t-\t-\t-"
 	}
-	at := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
-	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, at(b.MinTime), at(b.MaxTime), formatBytes(b.Bytes), b.Labels)
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, readable(b.MinTime), readable(b.MaxTime), formatBytes(b.Bytes), b.Labels)
 }
 
 func printWarnings(w io.Writer, warnings []string) {
@@ -124,6 +125,20 @@ func runBucketVerify(ctx context.Context, args []string, stdout, stderr io.Write
 		}
 		fmt.Fprintf(stdout, "Verified %d blocks.\n", len(*blocks))
 		return nil
+	})
+}
+
+func runBucketForget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	app := kingpin.New("deucalion bucket forget", "Give up a block whose objects are gone from the bucket, so that queries of its range succeed without it. "+
+		"It deletes nothing. The server must run with --web.enable-admin-api.")
+	base := nodeURL(app)
+	block := app.Flag("block", "ULID of the block.").Required().String()
+	return runCommand(ctx, app, args, stdout, stderr, "forgetting the block", func(ctx context.Context) error {
+		b, err := client.PostForm[ship.BlockInfo](ctx, *base, "api/v1/admin/bucket/forget", url.Values{"block": {*block}})
+		if err == nil {
+			fmt.Fprintf(stdout, "Queries from %s to %s no longer need block %s.\n", readable(b.MinTime), readable(b.MaxTime), b.ULID)
+		}
+		return err
 	})
 }
 

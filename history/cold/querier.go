@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -68,7 +69,11 @@ func (q *querier) fail(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() != nil || q.internal {
 		return err
 	}
-	err = fmt.Errorf("history before %s is not available: %w", time.UnixMilli(q.maxt+1).UTC().Format(time.RFC3339), err)
+	end := int64(math.MinInt64)
+	for _, b := range q.blocks {
+		end = max(end, min(b.MaxTime-1, q.maxt))
+	}
+	err = fmt.Errorf("some history before %s is not available: %w", time.UnixMilli(end+1).UTC().Format(time.RFC3339), err)
 	return reads.Missing(ctx, err, !errors.Is(err, pages.ErrDamaged))
 }
 

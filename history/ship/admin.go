@@ -9,10 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
@@ -92,6 +94,9 @@ func (a *Admin) open(ctx context.Context) (c catalog.Catalog, store bucket.Patie
 	}
 	if err == nil {
 		store.Bucket, err = a.opts.Open()
+	}
+	if err == nil {
+		err = requireRecord(ctx, store, c) // In another bucket, every block would look lost.
 	}
 	return c, store, err
 }
@@ -240,4 +245,56 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
 		err = put(ctx, a.opts.Appendable, map[string][]byte{catalog.Suspect + id.String(): {1}})
 	}
 	return &v, err
+}
+
+// Forget removes a block from the catalog whose objects are gone, so that queries of its range
+// succeed without it. It deletes nothing: if the objects come back, the next listing finds them.
+func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
+	c, store, err := a.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b, listed := c.Find(id)
+	if !listed {
+		return nil, fmt.Errorf("%w: block %s is not part of the cluster's history", ErrInvalid, id)
+	}
+	s := &survey{catalog: c, identity: identityOf(a.opts, c, a.opts.Labels()), seen: prober{store: store, catalog: c}.probeAll(ctx, []ulid.ULID{id})}
+	if o := s.seen[id]; o.err != nil {
+		return nil, o.err
+	} else if !o.gone {
+		return nil, fmt.Errorf("%w: block %s still exists; move its directory out of the bucket first", ErrInvalid, id)
+	}
+	info := s.describe(id)
+	// The leader must notice the loss first, because it then repairs the block if it can.
+	suspect := catalog.Suspect + id.String()
+	if err := put(ctx, a.opts.Appendable, map[string][]byte{suspect: {1}}); err != nil {
+		return nil, err
+	}
+	err = a.await(ctx, "the leader has not examined the block yet, or is repairing it; try again", func(c catalog.Catalog) bool {
+		b, listed = c.Find(id)
+		return !listed || !b.Readable() && !slices.ContainsFunc(c.Retired, func(input catalog.Block) bool { return input.Successor == id && input.Readable() })
+	})
+	if err != nil || !listed || b.Proof != 0 {
+		return &info, err
+	}
+	b.Owner = catalog.Foreign // The leader drops a foreign block that is gone.
+	if err := put(ctx, a.opts.Appendable, map[string][]byte{catalog.Added + ulid.Make().String(): catalog.Encode([]catalog.Block{b}), suspect: {1}}); err != nil {
+		return nil, err
+	}
+	return &info, a.await(ctx, "the leader has not removed the block yet", func(c catalog.Catalog) bool { _, listed := c.Find(id); return !listed })
+}
+
+// leaderWait bounds how long a call waits for the leader to list the bucket.
+const leaderWait = 30 * time.Second
+
+// await returns once the catalog meets a condition, or an error with the text unmet.
+func (a *Admin) await(ctx context.Context, unmet string, ok func(catalog.Catalog) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	for reader := catalog.NewReader(a.opts.FSM); ctx.Err() == nil; cluster.Sleep(ctx, pollInterval/4) {
+		if c, err := reader.Get(); err != nil || ok(c) {
+			return err
+		}
+	}
+	return errors.New(unmet)
 }

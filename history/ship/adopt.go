@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,13 +16,9 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
-
-// listingWait bounds how long Adopt waits for the first listing of a cluster that has just started.
-const listingWait = 30 * time.Second
 
 // AdoptRequest selects blocks for adoption. Without Blocks and Match it selects all read-only blocks
 // that the cluster reads.
@@ -59,7 +54,9 @@ type AdoptItem struct {
 
 // Adopt makes blocks writable for the cluster, so that its deletes and retention remove their samples.
 func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
-	if err := a.awaitListing(ctx); err != nil {
+	err := a.await(ctx, "the leader has not listed the bucket yet; a majority of the nodes needs access to it, and all need this version",
+		func(c catalog.Catalog) bool { return c.Listed && c.InheritedFor == catalog.ScopeOf(a.opts.Labels()) })
+	if err != nil {
 		return nil, err
 	}
 	s, err := a.survey(ctx, r.selects)
@@ -107,17 +104,6 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	}
 	a.opts.Logger.Info("Adopted blocks in object storage", "blocks", len(blocks), "inherited_deletes", len(plan.Deletes), "discarded", r.DiscardDeletes)
 	return plan, nil
-}
-
-func (a *Admin) awaitListing(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, listingWait)
-	defer cancel()
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, pollInterval/4) {
-		if c, err := catalog.Of(a.opts.FSM); err != nil || c.Listed && c.InheritedFor == catalog.ScopeOf(a.opts.Labels()) {
-			return err
-		}
-	}
-	return errors.New("the leader has not listed the bucket yet; a majority of the nodes needs --objstore.config-file, and all need this version")
 }
 
 // selects reports whether the request names a block explicitly.

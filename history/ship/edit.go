@@ -12,6 +12,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 
@@ -118,6 +119,9 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	c, err := l.catalog.Get()
 	if err != nil {
 		return err
+	}
+	if len(c.Added) > 0 { // This commit folds them in, and an adopted block may have a mark to remove.
+		l.listing.at = time.Time{}
 	}
 	e := newEdit(c, Until(l.opts.FSM))
 	if err := change(e); err != nil {

@@ -4,7 +4,6 @@
 package ship
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,10 +78,8 @@ func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error
 		return err
 	}
 	u := uploader{bucket.Patient{Bucket: in}, o.Appendable, catalog.ScopeOf(o.Labels())}
-	if c.Record != "" {
-		if found, err := findRecord(ctx, u.store, c); err != nil || !found {
-			return cmp.Or(err, fmt.Errorf("this node's bucket lacks the cluster's owner record %s; check its --objstore.config-file", c.Record))
-		}
+	if err := requireRecord(ctx, u.store, c); err != nil {
+		return err
 	}
 	block, err := u.upload(ctx, c, dir, newMeta(m, o.Labels(), origin), nil)
 	if err != nil {

@@ -60,7 +60,10 @@ func (s *shipper) watchRecord(ctx context.Context) {
 			next = time.Now().Add(sightingInterval)
 		}
 		if err == nil {
-			s.setSighting(sighting{token, found})
+			if s.setSighting(sighting{token, found}); !found {
+				s.metrics.failures.Inc()
+				s.opts.Logger.Warn("The cluster's owner record is missing in this node's bucket; check its --objstore.config-file and mounts", "record", c.Record)
+			}
 		} else if ctx.Err() == nil {
 			s.metrics.failures.Inc()
 			s.opts.Logger.Warn("Cannot read the cluster's owner record in object storage, will retry", "err", err)

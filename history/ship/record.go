@@ -188,6 +188,20 @@ func findRecord(ctx context.Context, b objstore.BucketReader, c catalog.Catalog)
 	return r.Token == c.RecordToken, err
 }
 
+// requireRecord returns an error if the cluster has an owner record that the bucket lacks.
+func requireRecord(ctx context.Context, b objstore.BucketReader, c catalog.Catalog) error {
+	if c.Record == "" {
+		return nil
+	}
+	found, err := findRecord(ctx, b, c)
+	if err == nil && !found {
+		err = errors.New(otherBucket)
+	}
+	return err
+}
+
+const otherBucket = "this node does not find the cluster's owner record, so it may use another bucket; check its --objstore.config-file and mounts"
+
 // readRecord returns the zero value if there is no such record.
 func readRecord(ctx context.Context, b objstore.BucketReader, name string) (r ownerRecord, err error) {
 	text, found, err := bucket.Get(ctx, b, name)

@@ -170,6 +170,9 @@ func (s *shipper) status() any {
 	}
 	st := summary(c, catalog.ScopeOf(s.opts.Labels()), Until(s.opts.FSM))
 	st.Local = local(s.opts.FSM)
+	if s.sighting() == (sighting{Token: c.RecordToken}) && c.Record != "" {
+		st.Warnings = append(st.Warnings, otherBucket)
+	}
 	if s.opts.FSM.Settings().MinVersion < entry.LevelOwnership {
 		st.Warnings = append(st.Warnings, "upgraded nodes upload nothing until all nodes are upgraded")
 	}

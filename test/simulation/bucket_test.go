@@ -179,7 +179,18 @@ func TestBucketLossAffectsOneBlock(t *testing.T) {
 		w.setObject(lost.ULID, "index", index)
 		w.restart(0)
 		require.Zero(w, w.gauge("deucalion_ship_missing_blocks"))
-		w.requireSamples(orders, append(written, later...))
+		all := append(written, later...)
+		w.requireSamples(orders, all)
+
+		forget := func() error {
+			return w.machines[0].use(func(p *process) error { _, err := p.admin.Forget(w.Context(), lost.ULID); return err })
+		}
+		require.ErrorContains(w, forget(), "still exists")
+		for _, name := range []string{"meta.json", "index", "chunks/000001"} {
+			w.loseObject(lost.ULID, name)
+		}
+		require.NoError(w, forget())
+		w.requireSamples(orders, slices.DeleteFunc(all, func(x sample) bool { return x.t < lost.MaxTime }))
 	})
 }
 
