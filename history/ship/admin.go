@@ -53,6 +53,7 @@ type BlockInfo struct {
 
 // survey is a fresh look at the whole bucket.
 type survey struct {
+	store    bucket.Patient
 	catalog  catalog.Catalog
 	identity identity
 	seen     map[ulid.ULID]*observation
@@ -65,7 +66,7 @@ func (a *Admin) survey(ctx context.Context, wanted func(*bucket.Meta) bool) (*su
 	if err != nil {
 		return nil, err
 	}
-	s := &survey{catalog: c, identity: identityOf(a.opts, c, a.opts.Labels())}
+	s := &survey{store: store, catalog: c, identity: identityOf(a.opts, c, a.opts.Labels())}
 	if s.ids, err = bucket.IDs(ctx, store); err != nil {
 		return nil, err
 	}

@@ -4,10 +4,14 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -56,11 +60,8 @@ type AdoptItem struct {
 func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	err := a.await(ctx, "the leader has not listed the bucket yet; a majority of the nodes needs access to it, and all need this version",
 		func(c catalog.Catalog) bool { return c.Listed && c.InheritedFor == catalog.ScopeOf(a.opts.Labels()) })
-	if err != nil {
-		return nil, err
-	}
-	s, err := a.survey(ctx, r.selects)
-	if err != nil {
+	s, unreachable := a.survey(ctx, r.selects)
+	if err = cmp.Or(unreachable, err); err != nil {
 		return nil, err
 	}
 	plan := &AdoptPlan{Labels: s.identity.labels.String(), Blocks: []AdoptItem{}}
@@ -76,8 +77,16 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 		plan.Blocks = append(plan.Blocks, AdoptItem{s.describe(b.ULID), effectOn(s.catalog, b, horizon)})
 	}
 	sortByTime(plan.Blocks, func(b AdoptItem) BlockInfo { return b.BlockInfo })
+	more, err := s.deletesUnderOtherLabels(ctx, blocks)
+	if err != nil {
+		return nil, err
+	}
+	s.catalog.InheritedMasks = slices.Concat(s.catalog.InheritedMasks, more)
 	review := s.reviewInherited(plan, r.DiscardDeletes)
 	plan.Warnings = s.activeWriters(blocks)
+	if s.catalog.Record == "" {
+		plan.Warnings = append(plan.Warnings, "the cluster has not been able to write to the bucket, and removes nothing until it can")
+	}
 	h := sha256.New()
 	fmt.Fprintln(h, plan.Labels, plan.Retention, plan.Deletes)
 	for _, b := range plan.Blocks {
@@ -93,6 +102,11 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	}
 	if len(plan.Deletes) > 0 {
 		if values[catalog.ReviewKey], err = json.Marshal(review); err != nil {
+			return nil, err
+		}
+	}
+	if len(more) > 0 {
+		if values[catalog.InheritedKey], err = json.Marshal(s.catalog.InheritedMasks); err != nil {
 			return nil, err
 		}
 	}
@@ -189,6 +203,36 @@ func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
 		return "rewrite"
 	}
 	return "keep"
+}
+
+// deletesUnderOtherLabels returns the deletes that other clusters recorded under the external labels
+// of the blocks, where those are not this cluster's.
+func (s *survey) deletesUnderOtherLabels(ctx context.Context, blocks []catalog.Block) (masks []catalog.Mask, err error) {
+	byScope := map[catalog.Scope]map[string]ownerRecord{}
+	err = s.store.Iter(ctx, recordDir, func(name string) error {
+		record, err := readRecord(ctx, s.store, name)
+		if errors.Is(err, errBadRecord) {
+			return nil
+		}
+		writer := identity{labels: labels.FromMap(record.Labels)}
+		scope := catalog.ScopeOf(writer.labels)
+		if scope == s.identity.scope || name == recordName(s.catalog, scope) || !slices.ContainsFunc(blocks, func(b catalog.Block) bool {
+			_, matches := writer.extraLabels(s.seen[b.ULID].meta)
+			return matches
+		}) {
+			return err
+		}
+		if byScope[scope] == nil {
+			byScope[scope] = map[string]ownerRecord{}
+		}
+		byScope[scope][name] = record
+		return err
+	})
+	for _, scope := range slices.Sorted(maps.Keys(byScope)) {
+		masks = append(masks, inheritedMasks(byScope[scope], math.MaxInt64)...)
+	}
+	decided := slices.Concat(s.catalog.Review.Confirmed, s.catalog.Review.Discarded)
+	return slices.DeleteFunc(masks, func(m catalog.Mask) bool { return slices.Contains(decided, m.Record) }), err
 }
 
 // reviewInherited adds the inherited deletes that need a decision to the plan, and returns it.

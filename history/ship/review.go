@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
@@ -32,6 +33,7 @@ type review struct {
 }
 
 func (r *review) run() {
+	r.warnOfOtherLabels()
 	r.blocks = slices.DeleteFunc(r.blocks, r.noLongerForeign)
 	for i := range r.blocks {
 		r.refresh(&r.blocks[i])
@@ -42,6 +44,28 @@ func (r *review) run() {
 	for i := range r.blocks {
 		r.expire(&r.blocks[i])
 		r.protect(r.blocks[i])
+	}
+}
+
+// warnOfOtherLabels logs, at the first listing under a set of external labels, that the bucket has
+// blocks but none with these labels. That is normal for a new cluster, and also what a typo does.
+func (r *review) warnOfOtherLabels() {
+	if r.base.InheritedFor == r.scope {
+		return
+	}
+	var others []string
+	for _, o := range r.seen {
+		if o.meta == nil {
+			continue
+		}
+		if _, matches := r.extraLabels(o.meta); matches {
+			return
+		}
+		others = append(others, labels.FromMap(o.meta.Thanos.Labels).String())
+	}
+	if len(others) > 0 {
+		r.logger.Warn("No block in object storage has this cluster's external labels. Blocks of other writers with other labels are not queried; see `deucalion bucket ls`",
+			"labels", r.labels, "blocks", len(others), "example", slices.Min(others))
 	}
 }
 

@@ -390,3 +390,26 @@ func TestBucketOfOneOddNode(t *testing.T) {
 		w.requireSamples(orders, written)
 	})
 }
+
+func TestBucketAfterRenaming(t *testing.T) {
+	scenario(t, func(w *world, written []sample) {
+		w.sidecarUpload("a", refunds, scraped(ago(40*day), ago(39*day)))
+		w.dropLocal()
+		w.deleteRange(named(refunds), 0, ago(40*day))
+		time.Sleep(time.Minute)
+		w.name = "renamed"
+		w.restart(0)
+		w.requireSamples(orders, written)
+		w.requireSamples(refunds, nil)
+		w.end()
+
+		next := w.neighbor("replacement", w.storageFlags)
+		next.beginWith(1)
+		defer next.end()
+		next.restart(0)
+		next.requireSamples(orders, nil)
+		next.adopt(ship.AdoptRequest{Match: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "cluster", "sim")}})
+		next.requireSamples(orders, written[:len(written)-24]) // The last two hours were never uploaded.
+		next.requireSamples(refunds, scraped(ago(40*day), ago(39*day))[1:])
+	})
+}
