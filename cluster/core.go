@@ -64,6 +64,8 @@ type core struct {
 	leaderMu  sync.Mutex // protects the following
 	leaderCtx context.Context
 	endLeader context.CancelFunc
+
+	bucketRetention atomic.Int64 // see SetBucketRetention
 }
 
 // ID returns the node's id.

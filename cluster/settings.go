@@ -90,12 +90,12 @@ func (l *leadership) keepSettings(ctx context.Context) error {
 func (l *leadership) wantedSettings(have entry.Settings, fresh map[string]peers.Report) (entry.Settings, error) {
 	want := have
 	want.MinVersion = max(have.MinVersion, l.commonLevel())
-	if l.cfg.Settings != nil {
+	if l.cfg.Settings != nil || l.bucketRetention.Load() > 0 {
 		poll := l.poll(fresh)
 		if !poll.HasQuorum() {
 			return have, errNotLeader
 		}
-		want = poll.Decide(have, max(want.MinVersion, l.cfg.Settings().MinVersion))
+		want = poll.Decide(have, max(want.MinVersion, l.ownSettings().MinVersion))
 	}
 	_, want.ManyMachines = l.Machines()
 	return want, nil

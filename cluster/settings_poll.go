@@ -49,11 +49,19 @@ func (c *core) otherVoters() []string {
 // ownSettings returns the replicated settings as this node is configured. A node without
 // Config.Settings accepts those in effect.
 func (c *core) ownSettings() entry.Settings {
-	if c.cfg.Settings == nil {
-		return c.fsm.Settings()
+	s := c.fsm.Settings()
+	if c.cfg.Settings != nil {
+		s = c.cfg.Settings()
 	}
-	return c.cfg.Settings()
+	if retention := c.bucketRetention.Load(); retention > 0 {
+		s.Bucket, s.BucketRetention = true, time.Duration(retention)
+	}
+	return s
 }
+
+// SetBucketRetention makes this node vote for a bucket with a retention above 0, whatever
+// Config.Settings says of them.
+func (c *core) SetBucketRetention(retention time.Duration) { c.bucketRetention.Store(int64(retention)) }
 
 // ownValues returns this node's vote on the cluster-wide settings.
 func (c *core) ownValues() agreement.Values {

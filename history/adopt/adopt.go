@@ -76,7 +76,11 @@ type Adopter struct {
 	known    chan struct{}            // closed when it is known whether there is anything to do
 	progress atomic.Pointer[Progress] // nil while nothing is being migrated
 
-	// The following fields belong to the goroutine of run.
+	*runState // behind a pointer, because released versions of Adopter are comparable
+}
+
+// runState belongs to the goroutine of run.
+type runState struct {
 	state        state
 	savedHorizon int64
 	failed       map[string]bool // sources with a logged problem
@@ -88,7 +92,7 @@ type Adopter struct {
 func Start(o Options) *Adopter {
 	metrics := promauto.With(o.Registerer)
 	a := &Adopter{
-		opts: o, logger: o.Logger, known: make(chan struct{}), failed: map[string]bool{}, abandoned: map[string]bool{},
+		opts: o, logger: o.Logger, known: make(chan struct{}), runState: &runState{failed: map[string]bool{}, abandoned: map[string]bool{}},
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_adopt_failures_total", Help: "Failed attempts to import what a Prometheus has left in the data directory.",
 		}),

@@ -59,8 +59,8 @@ type Options struct {
 	Incomplete func(term context.Context) error
 	// Samples supplies the Store through which blocks are read.
 	Samples *cold.Samples
-	// Deprecated: One node's retention no longer expires blocks. Supply it as
-	// entry.Settings.BucketRetention through cluster.Config.Settings, where it counts as a vote.
+	// Retention, if it is above 0, is this node's vote on the age at which blocks expire. It replaces
+	// BucketRetention in cluster.Config.Settings.
 	Retention  time.Duration
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -87,6 +87,7 @@ func Start(o Options) error {
 	if _, err := s.open(); err != nil && !errors.As(err, &unreachable) {
 		return err
 	}
+	o.Cluster.SetBucketRetention(o.Retention)
 	o.Cluster.Show("history", s.status)
 	o.Cluster.Tell(sightingAttribute, func() any { return s.sighting() })
 	o.Cluster.Go(s.watchRecord)

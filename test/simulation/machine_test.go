@@ -153,7 +153,7 @@ func (p *process) start(logger *slog.Logger) error {
 		LogSegmentBytes: 64 << 10, SnapshotEntries: 400, TrailingLogBytes: 1, MinFree: 1 << 20,
 		Now:    func() time.Time { return time.Now().Add(time.Duration(m.ahead.Load())) },
 		Logger: logger, Registerer: p.registry, OnFatal: func(err error) { p.fatal.CompareAndSwap(nil, &err) },
-		Settings:  func() entry.Settings { return entry.Settings{Bucket: p.cloud != nil, BucketRetention: p.bucketKeeps} },
+		Settings:  func() entry.Settings { return entry.Settings{Bucket: p.cloud != nil} },
 		Retention: func() cluster.Retention { return cluster.Retention{Time: p.keeps} },
 		Hooks: cluster.Hooks{
 			Network: p.host, LogFiles: m.disk, CommitTimeout: 100 * time.Millisecond,

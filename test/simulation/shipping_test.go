@@ -67,7 +67,7 @@ func (p *process) openHistory(appendable *appender.Appendable, logger *slog.Logg
 	p.imports.KeepOld((&ship.Old{Open: objects.Open, FSM: p.fsm, Appendable: appendable, Labels: p.externalLabels, Dir: p.store.Dir}).Put)
 	o := ship.Options{
 		Open: objects.Open, Cluster: p.cluster, FSM: p.fsm, Appendable: appendable, Labels: p.externalLabels, FileLabels: p.externalLabels,
-		Samples: exact, Logger: logger, Registerer: p.registry,
+		Samples: exact, Retention: p.bucketKeeps, Logger: logger, Registerer: p.registry,
 		Incomplete: func(term context.Context) error {
 			if !p.island.Settled(term) {
 				return errors.New("the time without a majority is being filled")
