@@ -80,6 +80,13 @@ func blockColumns(b ship.BlockInfo) string {
 	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, readable(b.MinTime), readable(b.MaxTime), formatBytes(b.Bytes), b.Labels)
 }
 
+func countBlocks(n int) string {
+	if n == 1 {
+		return "1 block"
+	}
+	return fmt.Sprintf("%d blocks", n)
+}
+
 func printWarnings(w io.Writer, warnings []string) {
 	for _, text := range warnings {
 		fmt.Fprintln(w, "Warning:", text)
@@ -123,7 +130,7 @@ func runBucketVerify(ctx context.Context, args []string, stdout, stderr io.Write
 		if failed > 0 {
 			return fmt.Errorf("%d of %d blocks did not pass", failed, len(*blocks))
 		}
-		fmt.Fprintf(stdout, "Verified %d blocks.\n", len(*blocks))
+		fmt.Fprintf(stdout, "Verified %s.\n", countBlocks(len(*blocks)))
 		return nil
 	})
 }
@@ -176,7 +183,7 @@ func runBucketAdopt(ctx context.Context, args []string, stdin io.Reader, stdout,
 		}
 		form.Del("dry_run")
 		if plan, err = client.PostForm[ship.AdoptPlan](ctx, *base, "api/v1/admin/bucket/adopt", form); err == nil {
-			fmt.Fprintf(stdout, "Adopted %d blocks.\n", len(plan.Blocks))
+			fmt.Fprintf(stdout, "Adopted %s.\n", countBlocks(len(plan.Blocks)))
 		}
 		return err
 	})
@@ -193,15 +200,15 @@ func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "\nThe cluster %s adopts %d blocks. Its later deletes and retention will remove samples from them.\n", plan.Labels, len(plan.Blocks))
+	fmt.Fprintf(w, "\nThe cluster %s adopts %s. From then on, its deletes and retention remove their samples.\n", plan.Labels, countBlocks(len(plan.Blocks)))
 	for _, x := range [][2]string{
-		{"expire", "are older than the retention of " + plan.Retention + " and will be DELETED after 48 hours"},
-		{"delete", "are covered by an earlier delete and will be DELETED after 48 hours"},
-		{"clean up", "were already replaced or emptied by their writer and will be deleted after 48 hours"},
-		{"rewrite", "will be rewritten if earlier deletes match their samples"},
+		{"expire", "DELETED after 48 hours, because of the retention of " + plan.Retention},
+		{"delete", "DELETED after 48 hours, because of an earlier delete"},
+		{"clean up", "deleted after 48 hours, as already replaced or emptied by the writer"},
+		{"rewrite", "rewritten if earlier deletes match any samples"},
 	} {
 		if n := effects[x[0]]; n > 0 {
-			fmt.Fprintf(w, "  %d blocks %s.\n", n, x[1])
+			fmt.Fprintf(w, "  %s will be %s.\n", countBlocks(n), x[1])
 		}
 	}
 	if len(plan.Deletes) > 0 {
