@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/reads"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -42,6 +43,11 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (outcome, erro
 	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}
 	h.Index, _ = a.cfg.FSM.Applied()
 	h.Terms = a.cfg.FSM.Terms()
+	h.ReplicaLabels = a.cfg.FSM.Settings().TakenOff()
+	var err error
+	if h.LongTerm, err = ship.Describe(a.cfg.FSM); err != nil {
+		return outcome{}, err
+	}
 	all := a.cfg.FSM.Partitions(since)
 	for _, w := range slices.Sorted(maps.Keys(all)) {
 		h.Partitions = append(h.Partitions, client.Partition{Start: w * plan.Partition, End: (w + 1) * plan.Partition, Changed: all[w]})

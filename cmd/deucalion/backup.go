@@ -189,7 +189,7 @@ func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) in
 		}
 		r.To, r.Labels, r.ClusterID = *base, selector().Labels, selector().ClusterID
 		if err = r.Run(ctx); err == nil {
-			fmt.Fprintln(stdout, "All nodes have what the blocks have.")
+			fmt.Fprintln(stdout, "Restore complete: the restored samples on every node match the source.")
 		}
 		return err
 	})
@@ -201,6 +201,12 @@ func printRestorePlan(w io.Writer, p backup.Plan) {
 	}
 	if p.BucketBlocks > 0 {
 		fmt.Fprintf(w, "restoring long-term storage of %s: %d blocks\n", p.Labels, p.BucketBlocks)
+	}
+	if p.Deletes > 0 {
+		fmt.Fprintf(w, "applying the recorded deletes to long-term storage: %d\n", p.Deletes)
+	}
+	if p.Served > 0 {
+		fmt.Fprintf(w, "skipping %d blocks that are older than the local retention; the target cluster already serves them from its bucket\n", p.Served)
 	}
 	if p.Expired > 0 {
 		fmt.Fprintf(w, "warning: skipping %d blocks that are older than the retention of the target cluster (%s); "+

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -18,8 +17,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/history/ship"
 )
 
 // part is the range of a block that a restore imports.
@@ -27,9 +27,13 @@ type part struct {
 	block      Block
 	shipped    bool  // the block is from long-term storage, not from the backup
 	mint, maxt int64 // inclusive
+	// entry describes a shipped block.
+	entry catalog.Block
 }
 
-func wholePart(x Block, shipped bool) part { return part{x, shipped, x.MinTime, x.MaxTime - 1} }
+func wholePart(x Block, shipped bool) part {
+	return part{block: x, shipped: shipped, mint: x.MinTime, maxt: x.MaxTime - 1}
+}
 
 func (p part) whole() bool { return p.mint == p.block.MinTime && p.maxt == p.block.MaxTime-1 }
 
@@ -38,9 +42,9 @@ func (p part) cut(mint, maxt int64) part {
 	return p
 }
 
-// choose selects the backup, if any, and the long-term storage blocks of the same cluster.
-func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []*bucket.Meta, err error) {
-	target, err := client.Get[client.History](ctx, r.To, partitionsPath, nil)
+// choose selects the backup, if any, and the parts of the same cluster's long-term storage.
+func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []part, err error) {
+	r.target, err = client.Get[client.History](ctx, r.To, partitionsPath, nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -48,13 +52,13 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []*bucket.Met
 	if err != nil {
 		return nil, nil, err
 	}
-	shipped = slices.DeleteFunc(contents.Whole, func(m *bucket.Meta) bool { return m.Thanos.Downsample.Resolution != 0 })
+	contents.Whole = slices.DeleteFunc(contents.Whole, func(m *bucket.Meta) bool { return m.Thanos.Downsample.Resolution != 0 })
 	s := Selector{Name: r.Name, ClusterID: r.ClusterID, Labels: r.Labels}
 	var want labels.Labels
 	if s.Name != "" {
 		b, err = r.repo.named(ctx, s)
 	} else {
-		b, want, err = r.chooseCluster(ctx, s, target, shipped)
+		b, want, err = r.chooseCluster(ctx, s, r.target, contents.Whole)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -71,9 +75,9 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []*bucket.Met
 			r.Logger.Warn("Ignoring a block without meta.json; its upload is incomplete, or the file was lost", "block", id)
 		}
 	}
-	shipped = slices.DeleteFunc(shipped, func(m *bucket.Meta) bool { return !labels.Equal(want, labels.FromMap(m.Thanos.Labels)) })
 	r.plan.Backup, r.plan.Labels = b, want
-	return b, bucket.WithoutCopies(shipped), nil
+	shipped, err = r.longTermParts(ctx, contents)
+	return b, shipped, err
 }
 
 // chooseCluster returns the newest backup of the one cluster that the operator can mean, or only
@@ -102,7 +106,7 @@ func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client
 	case s.ClusterID != "":
 		err = fmt.Errorf("%w for cluster %s%s", errNoBackup, s.ClusterID, l.describe())
 	default:
-		if ls, err = chooseLabels(shipped, s.Labels); err != nil {
+		if ls, err = chooseLabels(shipped, s.Labels, target.ReplicaLabels); err != nil {
 			err = fmt.Errorf("%w%s", err, l.describe())
 		}
 	}
@@ -127,19 +131,19 @@ func hasPredecessor(target *client.History, backups []*Backup, shipped []*bucket
 		return maps.Equal(b.Labels, target.Labels) && b.ClusterID != target.ClusterID
 	}) || slices.ContainsFunc(shipped, func(m *bucket.Meta) bool {
 		origin := m.Thanos.Extensions.Origin
-		return maps.Equal(m.Thanos.Labels, target.Labels) && (origin == nil || origin.Cluster != target.ClusterID)
+		return ship.Matches(m, labels.FromMap(target.Labels), target.ReplicaLabels) && (origin == nil || origin.Cluster != target.ClusterID)
 	})
 }
 
 // chooseLabels picks one of the label sets in long-term storage.
-func chooseLabels(shipped []*bucket.Meta, want labels.Labels) (labels.Labels, error) {
+func chooseLabels(shipped []*bucket.Meta, want labels.Labels, replicaLabels []string) (labels.Labels, error) {
 	inBucket := map[string]labels.Labels{}
 	for _, m := range shipped {
 		ls := labels.FromMap(m.Thanos.Labels)
 		inBucket[ls.String()] = ls
 	}
 	names := slices.Sorted(maps.Keys(inBucket))
-	_, found := inBucket[want.String()]
+	found := slices.ContainsFunc(shipped, func(m *bucket.Meta) bool { return ship.Matches(m, want, replicaLabels) })
 	switch {
 	case !want.IsEmpty() && found:
 		return want, nil
@@ -169,35 +173,4 @@ func labelFlags(ls labels.Labels) string {
 	var flags []string
 	ls.Range(func(l labels.Label) { flags = append(flags, fmt.Sprintf("--external-label=%s=%s", l.Name, l.Value)) })
 	return strings.Join(flags, " ")
-}
-
-// partsOf returns the blocks of the backup, which may be nil, and the ranges of shipped blocks
-// before and after it, sorted by time.
-func partsOf(b *Backup, shipped []*bucket.Meta, until time.Time) (parts []part) {
-	first := int64(math.MaxInt64)
-	if b != nil {
-		for _, x := range b.Blocks {
-			first = min(first, x.MinTime)
-			parts = append(parts, wholePart(x, false))
-		}
-	}
-	for _, m := range shipped {
-		// A foreign block may not record its size, but must still count as progress.
-		p := wholePart(Block{m.ULID, m.MinTime, m.MaxTime, max(m.Bytes(), 1)}, true)
-		if p.mint < first {
-			parts = append(parts, p.cut(p.mint, first-1))
-		}
-		if b != nil && p.maxt >= first && p.maxt > b.Time.UnixMilli() {
-			// The block has all of the partition that was still open during the backup.
-			parts = append(parts, p.cut(plan.Window(b.Time.UnixMilli(), plan.Partition)*plan.Partition, p.maxt))
-		}
-	}
-	if !until.IsZero() {
-		for i, p := range parts {
-			parts[i] = p.cut(p.mint, until.UnixMilli())
-		}
-	}
-	parts = slices.DeleteFunc(parts, func(p part) bool { return p.mint > p.maxt })
-	slices.SortStableFunc(parts, func(a, b part) int { return cmp.Compare(a.mint, b.mint) })
-	return parts
 }

@@ -48,6 +48,7 @@ type fakeCluster struct {
 	url *url.URL
 	client.History
 	partitions []fakePartition
+	content    []samples // if set, replaces the samples of the partitions
 	exports    int
 	imported   []string // block directories
 
@@ -102,6 +103,10 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		i := int(millis(r.FormValue("start")) / plan.Partition)
 		if c.exports++; c.beforeExport != nil {
 			c.beforeExport(i)
+		}
+		if c.content != nil {
+			assert.NoError(c.t, client.Pack(w, c.content[i].write(c.t, i)))
+			return
 		}
 		assert.NoError(c.t, client.Pack(w, writeBlock(c.t, i, c.partitions[i].metric, c.partitions[i].samples)))
 		return

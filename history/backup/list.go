@@ -21,7 +21,7 @@ var errNoBackup = errors.New("no backup found")
 
 // Listing is the content of a repository.
 type Listing struct {
-	// Backups are sorted oldest first. Their exemplars and metadata are omitted to save memory.
+	// Backups are sorted oldest first. Exemplars, Metadata and LongTerm are omitted to save memory.
 	Backups []*Backup
 	// Unreadable holds the error for each manifest that cannot be read, by backup name.
 	Unreadable map[string]error
@@ -40,7 +40,7 @@ func (r *Repository) List(ctx context.Context) (*Listing, error) {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		case err == nil:
-			b.Exemplars, b.Metadata = nil, nil
+			b.Exemplars, b.Metadata, b.LongTerm = nil, nil, nil
 			l.Backups = append(l.Backups, b)
 		case r.notFound(err): // pruned since the listing
 		case !timeOf(name).IsZero(): // other JSON files are not ours

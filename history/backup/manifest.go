@@ -21,6 +21,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/history/client"
 )
 
 const (
@@ -46,6 +47,8 @@ type Backup struct {
 	Exemplars []Exemplars       `json:"exemplars,omitempty"`
 	// Metadata is keyed by metric family.
 	Metadata map[string][]v1.Metadata `json:"metadata,omitempty"`
+	// LongTerm is nil if the cluster had no bucket, and in older manifests.
+	LongTerm *client.LongTerm `json:"long_term,omitempty"`
 
 	name string
 }

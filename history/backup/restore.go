@@ -11,9 +11,8 @@ import (
 	"math"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -21,9 +20,12 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/ship"
 )
 
 // batchBytes is roughly how much is staged on the local disk and imported at once.
@@ -60,13 +62,20 @@ type Plan struct {
 	Retention time.Duration
 	// Expired counts the blocks that are skipped because they are older than Retention.
 	Expired int
+	// Served counts further such blocks, which the target cluster already queries in its bucket.
+	Served int
+	// Deletes counts the recorded deletes that are applied to the blocks from long-term storage.
+	Deletes int
 }
 
 // restorer holds the state of a running restore.
 type restorer struct {
 	*Restore
-	repo *Repository
-	plan Plan
+	repo   *Repository
+	plan   Plan
+	target *client.History
+	source *ship.Recovered
+	served []catalog.Block // the blocks that the target queries in its own bucket
 	// These failures are reported at the end, so that as much as possible is restored.
 	skipped, unconfirmed []error
 }
@@ -120,9 +129,21 @@ func (r *restorer) prepare(ctx context.Context) ([]part, error) {
 	if r.plan.Retention, err = r.retention(ctx); err != nil {
 		return nil, err
 	}
-	all, cutoff := len(parts), r.cutoff()
-	parts = slices.DeleteFunc(parts, func(p part) bool { return p.maxt <= cutoff })
-	if r.plan.Expired = all - len(parts); all > 0 && len(parts) == 0 {
+	served, cutoff := r.servedByTarget(), r.cutoff()
+	r.plan.Deletes = r.countDeletes(slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return p.maxt <= cutoff }))
+	parts = slices.DeleteFunc(parts, func(p part) bool {
+		switch {
+		case p.maxt > cutoff:
+			// An operator gives up a lost block by deleting its range, so it must not be read.
+			return p.shipped && r.deletes(p.entry).Wipe(p.entry)
+		case served(p):
+			r.plan.Served++
+		default:
+			r.plan.Expired++
+		}
+		return true
+	})
+	if r.plan.Expired > 0 && len(parts) == 0 {
 		return nil, fmt.Errorf("all samples are older than the retention of the target cluster (%s); raise --storage.tsdb.retention.time first",
 			model.Duration(r.plan.Retention))
 	}
@@ -194,11 +215,9 @@ func (r *restorer) importBatch(ctx context.Context, parts []part, progress clien
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	var dirs []string
 	var staged []part
-	for i, p := range parts {
-		dir := filepath.Join(work, strconv.Itoa(i))
-		found, err := r.stage(ctx, p, dir)
+	for _, p := range parts {
+		found, err := r.stage(ctx, p, p.stagedDir(work))
 		if err != nil {
 			err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, at(p.block.MinTime), at(p.block.MaxTime), err)
 			if !errors.Is(err, bucket.ErrCorrupt) {
@@ -206,8 +225,12 @@ func (r *restorer) importBatch(ctx context.Context, parts []part, progress clien
 			}
 			r.skipped = append(r.skipped, err)
 		} else if found { // the server rejects empty blocks
-			dirs, staged = append(dirs, dir), append(staged, p)
+			staged = append(staged, p)
 		}
+	}
+	dirs, err := r.merge(ctx, work, staged)
+	if err != nil {
+		return fmt.Errorf("merge overlapping blocks: %w", err)
 	}
 	// The upload also contains meta.json and tombstones, which the total does not include.
 	remaining := bytesOf(parts)
@@ -235,8 +258,8 @@ func (r *restorer) importBatch(ctx context.Context, parts []part, progress clien
 	return nil
 }
 
-// stage downloads a block to dir, deletes the samples outside the part, and reports whether any
-// samples remain.
+// stage downloads a block to dir, removes the samples that are deleted or outside the part, and
+// reports whether any samples remain.
 func (r *restorer) stage(ctx context.Context, p part, dir string) (found bool, err error) {
 	if p.shipped {
 		err = bucket.Download(ctx, r.From, p.block.ULID, dir)
@@ -246,25 +269,40 @@ func (r *restorer) stage(ctx context.Context, p part, dir string) (found bool, e
 	if err != nil || !p.shipped && p.whole() {
 		return err == nil, err
 	}
-	// Decoding checks TSDB's own checksums, which are all that a foreign block may have.
-	d, err := digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.mint, Maxt: p.maxt})
-	if err != nil && ctx.Err() == nil {
+	var d digest.Range
+	if err = r.trim(ctx, p, dir); err == nil {
+		// Decoding checks TSDB's own checksums, which are all that a foreign block may have.
+		d, err = digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.mint, Maxt: p.maxt})
+	}
+	// A full local disk says nothing about the block.
+	if err != nil && ctx.Err() == nil && !errors.Is(err, syscall.ENOSPC) {
 		err = fmt.Errorf("%w: %w", bucket.ErrCorrupt, err)
 	}
-	if err != nil || p.whole() {
-		return d.Samples > 0, err
-	}
+	return d.Samples > 0, err
+}
+
+// trim adds tombstones to the staged block of a part.
+func (r *restorer) trim(ctx context.Context, p part, dir string) (err error) {
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	if err != nil {
-		return false, err
+		return err
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
-	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	if b.MinTime() < p.mint {
-		err = b.Delete(ctx, b.MinTime(), p.mint-1, all)
+		err = b.Delete(ctx, b.MinTime(), p.mint-1, everySeries)
 	}
-	if b.MaxTime() > p.maxt && err == nil {
-		err = b.Delete(ctx, p.maxt+1, b.MaxTime(), all)
+	if b.MaxTime()-1 > p.maxt && err == nil {
+		err = b.Delete(ctx, p.maxt+1, b.MaxTime(), everySeries)
 	}
-	return d.Samples > 0, err
+	if !p.shipped {
+		return err
+	}
+	for _, d := range r.deletes(p.entry) {
+		for _, matchers := range d.Selectors {
+			if err == nil {
+				err = b.Delete(ctx, max(d.Mint, b.MinTime()), min(d.Maxt, b.MaxTime()), slices.Clone(matchers)...)
+			}
+		}
+	}
+	return err
 }

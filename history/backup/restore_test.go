@@ -18,8 +18,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// ship uploads a block to long-term storage, and returns its directory there.
-func ship(t *testing.T, b objstore.Bucket, cluster string, partition int, metric string) string {
+// shipBlock uploads a block to long-term storage, and returns its directory there.
+func shipBlock(t *testing.T, b objstore.Bucket, cluster string, partition int, metric string) string {
 	dir := writeBlock(t, partition, metric, 10)
 	m, err := blocks.ReadMeta(dir)
 	require.NoError(t, err)
@@ -65,7 +65,7 @@ func TestRestoreChoosesCluster(t *testing.T) {
 				require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
 			}
 			for _, s := range c.shipped {
-				ship(t, b, s.label, 0, s.id)
+				shipBlock(t, b, s.label, 0, s.id)
 			}
 			target := newCluster(t, "new", c.target)
 			if err := target.restore(b, c.flags); c.fails == "" {
@@ -115,8 +115,8 @@ func TestRestoreContinuesAfterCorruptBlocks(t *testing.T) {
 	made := newCluster(t, "a", "eu", "m0", "m1", "m2", "m3", "m4").backUp(b)
 	made.Blocks = made.Blocks[3:]
 	require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
-	badMeta, badChunks := ship(t, b, "eu", 0, "m0"), ship(t, b, "eu", 1, "m1")
-	ship(t, b, "eu", 2, "m2")
+	badMeta, badChunks := shipBlock(t, b, "eu", 0, "m0"), shipBlock(t, b, "eu", 1, "m1")
+	shipBlock(t, b, "eu", 2, "m2")
 	edit(t, b, badMeta+"/meta.json", truncate)
 	edit(t, b, badChunks+"/chunks/000001", flipBit)
 	edit(t, b, blockObject(made, 0, "index"), flipBit)

@@ -45,6 +45,9 @@ func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err er
 			return nil, fmt.Errorf("samples from %s: %w", at(p.Start), err)
 		}
 	}
+	if err := t.updateKept(ctx); err != nil {
+		return nil, err
+	}
 	if err := t.addExemplarsAndMetadata(ctx); err != nil {
 		return nil, err
 	}
@@ -101,7 +104,20 @@ func (t *taker) readPartitions(ctx context.Context, since uint64) ([]client.Part
 		return nil, err
 	}
 	t.backup.ClusterID, t.backup.Index, t.backup.Terms, t.backup.Labels = h.ClusterID, h.Index, h.Terms, h.Labels
+	t.backup.LongTerm = h.LongTerm
 	return h.Partitions, nil
+}
+
+// updateKept accounts for the samples that the retention has dropped during the export.
+func (t *taker) updateKept(ctx context.Context) error {
+	if t.backup.LongTerm == nil {
+		return nil
+	}
+	h, err := client.Get[client.History](ctx, t.node, partitionsPath, nil)
+	if err == nil && h.LongTerm != nil {
+		t.backup.LongTerm.Kept = max(t.backup.LongTerm.Kept, h.LongTerm.Kept)
+	}
+	return err
 }
 
 // add adds the block of one partition to the backup, unless the partition has no samples.

@@ -141,6 +141,10 @@ type History struct {
 	Terms snapshot.Terms `json:"terms,omitempty"`
 	// Partitions are the spans of two hours that may have samples, in order.
 	Partitions []Partition `json:"partitions"`
+	// LongTerm is nil if the cluster has never used a bucket, or runs an older release.
+	LongTerm *LongTerm `json:"long_term,omitempty"`
+	// ReplicaLabels are the configured labels that distinguish the servers of an HA pair.
+	ReplicaLabels []string `json:"replica_labels,omitempty"`
 }
 
 // Partition is one span, in milliseconds; End does not belong to it.

@@ -1,0 +1,246 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/ship"
+)
+
+// markedFor is how long a block stays in the bucket after it has been marked for deletion.
+const markedFor = 48 * time.Hour
+
+// longTermParts returns the ranges of long-term storage that the backup is not known to hold.
+func (r *restorer) longTermParts(ctx context.Context, contents *bucket.Contents) (parts []part, err error) {
+	b := r.plan.Backup
+	s := ship.Source{Labels: r.plan.Labels, ReplicaLabels: r.target.ReplicaLabels, Target: r.target.ClusterID}
+	if b != nil {
+		s.Backup, s.LongTerm = &bucket.Origin{Cluster: b.ClusterID, Index: b.Index, Terms: b.Terms, Time: b.Time.UnixMilli()}, b.LongTerm
+	}
+	if r.source, err = ship.Recover(ctx, r.From, contents.Whole, s); err != nil {
+		return nil, fmt.Errorf("read the catalog of the source cluster: %w", err)
+	}
+	kept, err := r.kept(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if t := r.target.LongTerm; t != nil {
+		if r.served, err = catalog.Decode(t.Blocks); err != nil {
+			return nil, err
+		}
+	}
+	r.checkUnmatched()
+	r.checkListed(contents, kept)
+	r.logRecords()
+	sizes := map[ulid.ULID]int64{}
+	for _, m := range contents.Whole {
+		sizes[m.ULID] = max(m.Bytes(), 1) // A foreign block may record none, but counts as progress.
+	}
+	for _, x := range r.source.Catalog.Blocks {
+		p := wholePart(Block{x.ULID, x.MinTime, x.MaxTime, sizes[x.ULID]}, true)
+		if p.entry = x; x.Mirror {
+			p = p.cut(p.mint, kept-1)
+		}
+		if p.mint <= p.maxt {
+			parts = append(parts, p)
+		}
+	}
+	if b != nil && b.LongTerm == nil && !r.source.HasRecord && len(parts) > 0 {
+		r.Logger.Warn("The backup does not record deletes; repeat those that had not reached the blocks in long-term storage")
+	}
+	return parts, nil
+}
+
+// kept returns the time from which the backup has all samples of the Mirror blocks.
+func (r *restorer) kept(ctx context.Context) (int64, error) {
+	b := r.plan.Backup
+	switch {
+	case b != nil && b.LongTerm != nil:
+		return b.LongTerm.Kept, nil
+	case b == nil || len(b.Blocks) == 0 || !slices.ContainsFunc(r.source.Catalog.Blocks, func(x catalog.Block) bool { return x.Mirror }):
+		return math.MaxInt64, nil
+	}
+	// The first block spans a whole partition, but the retention may have dropped its start.
+	first := b.Blocks[0].MaxTime
+	err := r.repo.withBlock(ctx, b.Blocks[0], func(dir string) error {
+		return withQuerier(dir, math.MinInt64, math.MaxInt64, func(q storage.Querier) error {
+			set := q.Select(ctx, false, nil, everySeries)
+			for set.Next() {
+				if it := set.At().Iterator(nil); it.Next() != chunkenc.ValNone {
+					first = min(first, it.AtT())
+				} else if it.Err() != nil {
+					return it.Err()
+				}
+			}
+			return set.Err()
+		})
+	})
+	if errors.Is(err, bucket.ErrCorrupt) { // The import reports it.
+		err = nil
+	}
+	return first, err
+}
+
+func withQuerier(dir string, mint, maxt int64, f func(storage.Querier) error) error {
+	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	if err != nil {
+		return err
+	}
+	q, err := tsdb.NewBlockQuerier(b, mint, maxt)
+	if err == nil {
+		err = errors.Join(f(q), q.Close())
+	}
+	return errors.Join(err, b.Close())
+}
+
+// checkUnmatched names the blocks that have the source's labels and unknown further ones. They fail
+// the restore if the source may have queried them.
+func (r *restorer) checkUnmatched() {
+	if len(r.source.Relabeled) > 0 {
+		r.Logger.Warn("Skipping blocks that the source cluster wrote under other external labels; restore them with --external-label", "labels", labelSets(r.source.Relabeled))
+	}
+	if len(r.source.Unmatched) == 0 {
+		return
+	}
+	names := labelSets(r.source.Unmatched)
+	if b := r.plan.Backup; !r.Labels.IsEmpty() || b != nil && (b.LongTerm != nil || !r.source.HasRecord) {
+		r.Logger.Warn("Skipping blocks with additional external labels", "blocks", len(r.source.Unmatched), "labels", names)
+		return
+	}
+	r.unconfirmed = append(r.unconfirmed, fmt.Errorf("the blocks with the external labels %s were not restored; if they are from an HA pair, start the target "+
+		"cluster with --web.remote-write-receiver.replica-label and restore again; if they are from another cluster, pass %s", names, labelFlags(r.plan.Labels)))
+}
+
+func labelSets(metas []*bucket.Meta) string {
+	var names []string
+	for _, m := range metas {
+		names = append(names, labels.FromMap(m.Thanos.Labels).String())
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ", ")
+}
+
+// logRecords names the owner records of other clusters whose deletes are applied or rejected.
+func (r *restorer) logRecords() {
+	applied := map[string]int{}
+	for _, m := range r.source.Catalog.InheritedMasks {
+		applied[m.Record]++
+	}
+	for _, name := range slices.Sorted(maps.Keys(applied)) {
+		r.Logger.Info("Applying the deletes of an owner record", "record", name, "deletes", applied[name])
+	}
+	for _, name := range r.source.Rejected {
+		r.Logger.Warn("Ignoring the deletes of an owner record, because they were discarded or made by a trial cluster", "record", name)
+	}
+}
+
+// checkListed names the blocks that the source queried at the time of its backup, and that have
+// neither a successor nor a deletion mark.
+func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
+	accounted := map[ulid.ULID]bool{}
+	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
+		accounted[m.ULID] = true
+		for _, id := range m.Sources() {
+			accounted[id] = true
+		}
+	}
+	for _, x := range r.served {
+		accounted[x.ULID] = accounted[x.ULID] || !r.source.HasRecord
+	}
+	var missing []error
+	for _, x := range r.source.Listed {
+		needed := (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).Wipe(x) && (r.Until.IsZero() || x.MinTime <= r.Until.UnixMilli())
+		if needed && !accounted[x.ULID] && contents.Unreadable[x.ULID] == nil {
+			missing = append(missing, fmt.Errorf("block %s (%s to %s) is missing from long-term storage", x.ULID, at(x.MinTime), at(x.MaxTime)))
+		}
+	}
+	switch {
+	case len(missing) == 0:
+	case !r.source.HasRecord:
+		r.Logger.Warn("The source cluster also queried long-term storage that is not in this location; "+
+			"give that bucket to the target cluster, or restore from it too", "blocks", len(missing))
+	case time.Since(r.plan.Backup.Time) < markedFor:
+		r.skipped = append(r.skipped, missing...)
+	default:
+		for _, err := range missing {
+			r.Logger.Warn("A block has expired, been deleted or been lost since the backup", "err", err)
+		}
+	}
+}
+
+// deletes returns the deletes that a block of long-term storage does not reflect.
+func (r *restorer) deletes(b catalog.Block) catalog.Deletes {
+	return append(r.source.Catalog.Pending(b), r.source.Catalog.Inherited(b)...)
+}
+
+// countDeletes returns the number of recorded deletes that concern any of the parts.
+func (r *restorer) countDeletes(parts []part) (n int) {
+	count := func(masks []catalog.Mask, concerns func(catalog.Block, catalog.Mask) bool) {
+		for _, m := range masks {
+			if slices.ContainsFunc(parts, func(p part) bool { return p.shipped && concerns(p.entry, m) }) {
+				n++
+			}
+		}
+	}
+	count(r.source.Catalog.Masks, func(b catalog.Block, m catalog.Mask) bool { return b.Predates(m.Change) })
+	count(r.source.Catalog.InheritedMasks, catalog.Block.Inherits)
+	return n
+}
+
+// servedByTarget returns a function that reports whether the target cluster already queries the
+// samples of a part in the source's long-term storage.
+func (r *restorer) servedByTarget() func(part) bool {
+	ofSource, served := map[ulid.ULID]bool{}, map[ulid.ULID]bool{}
+	for _, x := range slices.Concat(r.source.Listed, r.source.Catalog.Blocks) {
+		ofSource[x.ULID] = true
+	}
+	var mirrors []catalog.Block // of the backup
+	for _, x := range r.served {
+		if served[x.ULID] = true; ofSource[x.ULID] && x.Replica == "" && !x.Imported {
+			mirrors = append(mirrors, x)
+		}
+	}
+	return func(p part) bool {
+		if p.shipped {
+			return served[p.block.ULID]
+		}
+		return slices.ContainsFunc(mirrors, func(x catalog.Block) bool { return x.MinTime <= p.mint && p.maxt < x.MaxTime })
+	}
+}
+
+// partsOf adds the blocks of the backup, which may be nil, to the parts from long-term storage. It
+// returns their ranges up to until, sorted by time.
+func partsOf(b *Backup, shipped []part, until time.Time) []part {
+	parts := slices.Clone(shipped)
+	if b != nil {
+		for _, x := range b.Blocks {
+			parts = append(parts, wholePart(x, false))
+		}
+	}
+	if !until.IsZero() {
+		for i, p := range parts {
+			parts[i] = p.cut(p.mint, until.UnixMilli())
+		}
+	}
+	parts = slices.DeleteFunc(parts, func(p part) bool { return p.mint > p.maxt })
+	slices.SortStableFunc(parts, func(a, b part) int { return cmp.Compare(a.mint, b.mint) })
+	return parts
+}

@@ -1,0 +1,199 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/view"
+)
+
+// pairCacheBytes bounds the page cache through which the blocks of an HA pair are read.
+const pairCacheBytes = 256 << 20
+
+var everySeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
+
+// stagedDir returns the directory below work that holds the block of a part.
+func (p part) stagedDir(work string) string {
+	if p.shipped {
+		return filepath.Join(work, p.block.ULID.String())
+	}
+	return filepath.Join(work, "backup-"+p.block.ULID.String())
+}
+
+// rank is the precedence that a part has in queries: the lower rank wins.
+func (p part) rank() uint64 {
+	if p.shipped {
+		return p.entry.Rank()
+	}
+	return math.MaxInt64 // after the blocks in the bucket, and before imports
+}
+
+// merge returns blocks that do not overlap and that hold the samples which a query would find in
+// the staged parts. The parts are sorted by time.
+func (r *restorer) merge(ctx context.Context, work string, parts []part) (dirs []string, err error) {
+	m := &merger{work: work, pairs: r.source.Catalog}
+	if err := m.openPairs(parts, r.Logger); err != nil {
+		return nil, err
+	}
+	if m.store != nil {
+		defer func() { err = errors.Join(err, m.store.Close()) }()
+	}
+	for len(parts) > 0 {
+		n, end := 1, parts[0].maxt
+		for ; n < len(parts) && parts[n].mint <= end; n++ {
+			end = max(end, parts[n].maxt)
+		}
+		dir, found := parts[0].stagedDir(work), true
+		if n > 1 {
+			dir = filepath.Join(work, "merged-"+strconv.Itoa(len(dirs)))
+			if found, err = m.write(ctx, dir, parts[:n], end); err != nil {
+				return nil, err
+			}
+		}
+		if parts = parts[n:]; found {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs, nil
+}
+
+// merger merges the blocks that are staged in work.
+type merger struct {
+	work string
+	// store deduplicates the blocks in pairs in the same way as for queries. It is nil without any.
+	store *cold.Store
+	pairs catalog.Catalog
+}
+
+func (m *merger) openPairs(parts []part, logger *slog.Logger) (err error) {
+	m.pairs.Blocks = nil
+	for _, p := range parts {
+		if p.entry.Replica == "" {
+			continue
+		}
+		p.entry.Sizes = nil
+		for name := bucket.IndexFile; ; name = bucket.SegmentFile(len(p.entry.Sizes)) {
+			info, err := os.Stat(filepath.Join(p.stagedDir(m.work), name))
+			if errors.Is(err, os.ErrNotExist) {
+				break
+			} else if err != nil {
+				return err
+			}
+			p.entry.Sizes = append(p.entry.Sizes, info.Size())
+		}
+		m.pairs.Blocks = append(m.pairs.Blocks, p.entry)
+	}
+	if len(m.pairs.Blocks) > 0 {
+		m.store, err = cold.Open(cold.Options{
+			Bucket: stagedBucket(m.work), Dir: filepath.Join(m.work, "cache"), Bytes: pairCacheBytes, Logger: logger, Registerer: prometheus.NewRegistry(),
+		})
+	}
+	return err
+}
+
+// write merges overlapping parts into the block dir, and reports whether it has any samples.
+func (m *merger) write(ctx context.Context, dir string, parts []part, maxt int64) (found bool, err error) {
+	mint := parts[0].mint
+	var qs []storage.Querier // in order of precedence
+	var open []io.Closer
+	defer func() {
+		for _, c := range slices.Backward(open) {
+			err = errors.Join(err, c.Close())
+		}
+	}()
+	if m.store != nil {
+		q := m.store.Querier(m.pairs, mint, maxt, true)
+		qs, open = append(qs, q), append(open, q)
+	}
+	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b part) int { return cmp.Compare(a.rank(), b.rank()) }) {
+		if p.entry.Replica != "" {
+			continue
+		}
+		b, err := tsdb.OpenBlock(nil, p.stagedDir(m.work), nil, nil)
+		if err != nil {
+			return false, err
+		}
+		open = append(open, b)
+		q, err := tsdb.NewBlockQuerier(b, p.mint, p.maxt)
+		if err != nil {
+			return false, err
+		}
+		qs, open = append(qs, q), append(open, q)
+	}
+	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: parts[0].block.ULID, MinTime: mint, MaxTime: maxt + 1}, func() storage.SeriesSet {
+		var sets []storage.SeriesSet
+		for i, q := range qs {
+			sets = append(sets, rankedSet{q.Select(ctx, true, nil, everySeries), i})
+		}
+		return view.NonEmpty(view.WithoutStarts(storage.NewMergeSeriesSet(sets, 0, overlayByRank)), 0)
+	})
+	return meta.Stats.NumSamples > 0, err
+}
+
+// rankedSet tags its series, because Prometheus passes them to the merge function in any order.
+type rankedSet struct {
+	storage.SeriesSet
+	rank int
+}
+
+type rankedSeries struct {
+	storage.Series
+	rank int
+}
+
+func (s rankedSet) At() storage.Series { return rankedSeries{s.SeriesSet.At(), s.rank} }
+
+func overlayByRank(all ...storage.Series) storage.Series {
+	slices.SortFunc(all, func(a, b storage.Series) int { return cmp.Compare(a.(rankedSeries).rank, b.(rankedSeries).rank) })
+	merged := all[0]
+	for _, s := range all[1:] {
+		merged = view.Overlay(merged, s)
+	}
+	return merged
+}
+
+// stagedBucket presents a directory of downloaded blocks to package cold.
+type stagedBucket string
+
+func (b stagedBucket) GetRange(_ context.Context, name string, off, length int64) (io.ReadCloser, error) {
+	f, err := os.Open(filepath.Join(string(b), name))
+	if err != nil {
+		return nil, err
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.NewSectionReader(f, off, length), f}, nil
+}
+
+func (b stagedBucket) Attributes(_ context.Context, name string) (objstore.ObjectAttributes, error) {
+	info, err := os.Stat(filepath.Join(string(b), name))
+	if err != nil {
+		return objstore.ObjectAttributes{}, err
+	}
+	return objstore.ObjectAttributes{Size: info.Size(), LastModified: info.ModTime()}, nil
+}
+
+func (stagedBucket) IsObjNotFoundErr(err error) bool { return errors.Is(err, os.ErrNotExist) }

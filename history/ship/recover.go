@@ -1,0 +1,254 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+// Describe returns the part of the catalog that a backup records, or nil if the cluster has never
+// used a bucket.
+func Describe(f *fsm.FSM) (*client.LongTerm, error) {
+	c, err := catalog.Of(f)
+	if err != nil || c.First == math.MaxInt64 {
+		return nil, err
+	}
+	out := &client.LongTerm{Kept: c.Kept, Blocks: catalog.Encode(c.Blocks), Deletes: slices.Clone(c.Masks), Inherited: c.InheritedMasks}
+	for _, x := range c.Changes {
+		if len(x.Selectors) > 0 {
+			out.Deletes = append(out.Deletes, new(leader).maskOf(c.Blocks, x))
+		}
+	}
+	return out, nil
+}
+
+// Source identifies the cluster whose long-term storage a restore reads.
+type Source struct {
+	Labels labels.Labels
+	// Backup is the state of the cluster at its backup, or nil if there is no backup.
+	Backup *bucket.Origin
+	// LongTerm is nil if the backup does not record it.
+	LongTerm *client.LongTerm
+	// ReplicaLabels are accepted in addition to the usual ones.
+	ReplicaLabels []string
+	// Target is the ID of the cluster that is being filled.
+	Target string
+}
+
+// Recovered is the long-term storage of a Source.
+type Recovered struct {
+	// Catalog has the blocks, without their sizes, and the deletes that they do not reflect. The
+	// backup has the samples of the Mirror blocks from the start of the local retention on.
+	Catalog catalog.Catalog
+	// Listed are the blocks that the cluster queried at the time of the backup.
+	Listed []catalog.Block
+	// Unmatched are the blocks that are left out only because they have additional labels.
+	Unmatched []*bucket.Meta
+	// HasRecord reports that the bucket has the owner record of the cluster that made the backup.
+	HasRecord bool
+	// Rejected names the owner records with deletes that are not applied, because an operator has
+	// discarded them or because they are those of a trial cluster.
+	Rejected []string
+	// Relabeled are the blocks that a cluster with the source's labels wrote under other labels, and
+	// that are left out because no backup proves that it queried them.
+	Relabeled []*bucket.Meta
+}
+
+// Recover reconstructs the catalog of a cluster from its backup, the owner records in a bucket, and
+// the unmarked blocks of that bucket.
+func Recover(ctx context.Context, in objstore.BucketReader, metas []*bucket.Meta, s Source) (r *Recovered, err error) {
+	r = &Recovered{}
+	records, err := readRecords(ctx, in, s)
+	if err != nil {
+		return nil, err
+	}
+	if s.LongTerm != nil {
+		if r.Listed, err = catalog.Decode(s.LongTerm.Blocks); err != nil {
+			return nil, err
+		}
+	}
+	for _, m := range metas {
+		for _, record := range records {
+			if o := m.Origin(); s.Backup == nil && o != nil && sameCluster(o.Cluster, record.Origin.Cluster) && !Matches(m, s.Labels, s.ReplicaLabels) {
+				r.Relabeled = append(r.Relabeled, m)
+				break
+			}
+		}
+	}
+	r.addBlocks(s, metas, r.addDeletes(s, records))
+	for _, name := range slices.Sorted(maps.Keys(records)) {
+		if len(records[name].Deletes) > 0 && !slices.ContainsFunc(r.Catalog.InheritedMasks, func(m catalog.Mask) bool { return m.Record == name }) {
+			r.Rejected = append(r.Rejected, name)
+		}
+	}
+	return r, nil
+}
+
+func readRecords(ctx context.Context, in objstore.BucketReader, s Source) (map[string]ownerRecord, error) {
+	// If the labels select one server of a pair, the deletes of the pair's cluster still apply.
+	pair := labels.NewBuilder(s.Labels).Del(usualReplicaLabels...).Del(s.ReplicaLabels...).Labels()
+	exact, ofPair := recordPrefix(catalog.ScopeOf(s.Labels)), recordPrefix(catalog.ScopeOf(pair))
+	records := map[string]ownerRecord{}
+	err := in.Iter(ctx, recordDir, func(name string) error {
+		if !strings.HasPrefix(name, exact) && !strings.HasPrefix(name, ofPair) || !strings.HasSuffix(name, ".json") {
+			return nil
+		}
+		record, err := readRecord(ctx, in, name)
+		if errors.Is(err, errBadRecord) {
+			return fmt.Errorf("%w; repair the object, or remove it to restore without its deletes", err)
+		}
+		records[name] = record
+		return err
+	})
+	return records, err
+}
+
+// Matches reports whether a block has the external labels of a cluster, apart from replica labels.
+func Matches(m *bucket.Meta, external labels.Labels, replicaLabels []string) bool {
+	extra, ok := Source{Labels: external, ReplicaLabels: replicaLabels}.identity(nil, nil, bucket.Origin{}).extraLabels(m)
+	return ok && len(extra) == 0
+}
+
+// sameCluster reports whether two IDs are equal apart from forced recoveries.
+func sameCluster(a, b string) bool {
+	return identity{clusters: []string{a}}.is(b) || identity{clusters: []string{b}}.is(a)
+}
+
+// addDeletes fills in the masks, and returns the state whose log their indexes refer to.
+// It reduces the records of the source and the target to the deletes that they have discarded.
+func (r *Recovered) addDeletes(s Source, records map[string]ownerRecord) (state bucket.Origin) {
+	var own ownerRecord
+	if s.Backup != nil {
+		state = *s.Backup
+	}
+	for name, record := range records {
+		switch {
+		case s.Backup != nil && sameCluster(record.Origin.Cluster, state.Cluster):
+			own, r.HasRecord = record, true
+			for i := range own.Deletes {
+				own.Deletes[i].Record = name
+			}
+			records[name] = ownerRecord{Discarded: record.Discarded, Created: math.MaxInt64}
+		case sameCluster(record.Origin.Cluster, s.Target) && (s.Backup != nil || len(records) > 1):
+			// The target outlives every source, which must not make the source look like a trial.
+			records[name] = ownerRecord{Discarded: record.Discarded, Created: math.MaxInt64}
+		}
+	}
+	c := &r.Catalog
+	if s.LongTerm != nil {
+		c.Masks = slices.Clone(s.LongTerm.Deletes)
+		c.InheritedMasks = slices.DeleteFunc(slices.Clone(s.LongTerm.Inherited), func(m catalog.Mask) bool { return slices.Contains(own.Discarded, m.Record) })
+	}
+	lastSeen := max(state.Time, own.Origin.Time)
+	for _, m := range inheritedMasks(records, math.MaxInt64) {
+		// A cluster that ran beside the source was a trial, whichever of the two ran longer.
+		trial := m.Time >= own.Created && records[m.Record].Created <= lastSeen
+		if !trial && !slices.ContainsFunc(c.InheritedMasks, func(x catalog.Mask) bool { return x.Record == m.Record && x.Index == m.Index }) {
+			c.InheritedMasks = append(c.InheritedMasks, m)
+		}
+	}
+	// After a rollback the record is of another log, so its deletes can be ordered by time only.
+	sameLog := len(state.Terms) == 0 || state.Terms.Shared(own.Origin.Index, own.Origin.Terms) >= min(state.Index, own.Origin.Index)
+	for _, m := range own.Deletes {
+		switch {
+		case slices.ContainsFunc(c.Masks, func(x catalog.Mask) bool { return x.Index == m.Index && (sameLog || x.Time == m.Time) }):
+		case sameLog:
+			c.Masks = append(c.Masks, m)
+		case own.Origin.Time > state.Time:
+			c.InheritedMasks = append(c.InheritedMasks, m)
+		}
+	}
+	if sameLog && own.Origin.Index > state.Index {
+		return own.Origin
+	}
+	return state
+}
+
+// identity returns the rules by which the source classifies blocks in a state.
+func (s Source) identity(metas []*bucket.Meta, listed map[ulid.ULID]catalog.Block, state bucket.Origin) identity {
+	id := identity{labels: s.Labels, scope: catalog.ScopeOf(s.Labels)}
+	if s.Backup != nil {
+		id.clusters = []string{state.Cluster}
+	}
+	if !s.Labels.IsEmpty() {
+		id.replica = slices.Concat(usualReplicaLabels, s.ReplicaLabels)
+	}
+	// Older backups do not identify their log. The block that the cluster wrote last does.
+	terms, newest := state.Terms, time.Time{}
+	for _, m := range metas {
+		if o := m.Origin(); len(state.Terms) == 0 && o != nil && id.is(o.Cluster) && m.Thanos.UploadTime.After(newest) {
+			terms, newest = o.Terms, m.Thanos.UploadTime
+		}
+		if b := listed[m.ULID]; b.Owner == catalog.Foreign && b.Replica != "" {
+			extra, _ := id.extraLabels(m)
+			id.replica = append(id.replica, extra...)
+		}
+	}
+	id.shared = func(o *bucket.Origin) (uint64, bool) {
+		index := min(state.Index, terms.Shared(o.Index, o.Terms))
+		return index, index == o.Index
+	}
+	return id
+}
+
+func (r *Recovered) addBlocks(s Source, metas []*bucket.Meta, state bucket.Origin) {
+	listed := map[ulid.ULID]catalog.Block{}
+	for _, b := range r.Listed {
+		listed[b.ULID] = b
+	}
+	id := s.identity(metas, listed, state)
+	blocks := map[ulid.ULID]catalog.Block{}
+	var readable []*bucket.Meta
+	for _, m := range metas {
+		b, ok := id.classify(m)
+		if known, isListed := listed[m.ULID]; known.Owner != catalog.Unclassified {
+			b, ok = known, true
+		} else {
+			b.Mirror = s.mirrors(b, m)
+			// The rewrite of an adopted block keeps labels that need not match.
+			o := m.Origin()
+			ok = ok || isListed || o != nil && o.Adopted && id.is(o.Cluster)
+		}
+		if _, matches := id.extraLabels(m); !ok && matches && m.Origin() == nil && !s.Labels.IsEmpty() {
+			r.Unmatched = append(r.Unmatched, m)
+		}
+		if b.Owner == catalog.Own {
+			b.Owner = catalog.Foreign // The deletes of later clusters apply to it.
+		}
+		if ok {
+			blocks[m.ULID], readable = b, append(readable, m)
+		}
+	}
+	for _, m := range bucket.WithoutCopies(readable) {
+		r.Catalog.Blocks = append(r.Catalog.Blocks, blocks[m.ULID])
+	}
+}
+
+// mirrors reports whether a block was made of local samples alone, and before the backup.
+func (s Source) mirrors(b catalog.Block, m *bucket.Meta) bool {
+	if s.Backup == nil {
+		return false
+	}
+	if o := m.Origin(); o != nil {
+		return b.Mirror && o.Index <= s.Backup.Index
+	}
+	// The first release recorded no origin. Unlike Prometheus, it dated a ULID at the block's end.
+	return int64(m.ULID.Time()) == m.MaxTime && maps.Equal(m.Thanos.Labels, s.Labels.Map()) && m.Thanos.UploadTime.UnixMilli() <= s.Backup.Time
+}
