@@ -160,6 +160,15 @@ func TestRestoreMergesLongTermStorage(t *testing.T) {
 		s.backUp(s.bucket)
 		s.requireRestored(samples{"m": {10, 30}}, Restore{})
 	})
+
+	t.Run("rollback after a backup without terms", func(t *testing.T) {
+		s := newSource(t, samples{"m": {30}})
+		s.Terms = nil
+		later := s.mirror(50)
+		later.Time = s.backUp(s.bucket).Time.UnixMilli() + 1
+		s.upload(1, samples{"m": {130}}, later)
+		s.requireRestored(samples{"m": {30, 130}}, Restore{})
+	})
 }
 
 func TestRestoreDeduplicatesPairs(t *testing.T) {

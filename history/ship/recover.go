@@ -243,7 +243,8 @@ func (r *Recovered) addBlocks(s Source, metas []*bucket.Meta, state bucket.Origi
 
 // mirrors reports whether a block was made of local samples alone, and before the backup.
 func (s Source) mirrors(b catalog.Block, m *bucket.Meta) bool {
-	if s.Backup == nil {
+	// The log index alone does not show the order, because a rollback reuses indexes.
+	if s.Backup == nil || max(m.MaxTime, b.Written) > s.Backup.Time {
 		return false
 	}
 	if o := m.Origin(); o != nil {
