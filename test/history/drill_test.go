@@ -145,7 +145,7 @@ func TestFireDrill(t *testing.T) {
 
 	fresh := p.cluster(t, 3)
 	out := command(t, documented(t, "restore", p.config, fresh.Nodes[2].Addr)...)
-	require.Contains(t, out, "All nodes have what the blocks have.")
+	require.Contains(t, out, "Restore complete")
 	for _, n := range fresh.Nodes {
 		require.Empty(t, client.Diff(want, harness.ReadAll(t, n), 5), n.Name)
 	}
