@@ -93,7 +93,7 @@ func TestApplyStops(t *testing.T) {
 		says  string
 	}{
 		"newer version":    {seal(newer), "must be upgraded"},
-		"unknown kind":     {seal(newEntry(entry.KindCommonSnapshot + 1)), "must be upgraded"},
+		"unknown kind":     {seal(newEntry(200)), "must be upgraded"},
 		"kind zero":        {seal(newEntry(0)), "must be upgraded"},
 		"empty":            {nil, "0 bytes"},
 		"too short":        {entry.EncodeNoop()[:5], "5 bytes"},

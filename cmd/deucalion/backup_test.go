@@ -78,7 +78,7 @@ func TestRestoreAfterTotalLoss(t *testing.T) {
 	name, id, url := made[1], made[2], "--url="+replacement.ready(t)
 	cli(exitOK, "backup", "--to="+dir, "--keep=1", url)
 
-	require.Regexp(t, `(?m)^`+name+` +`+id+` +\{\} .* 1 +0.0 MiB$`, cli(exitOK, "backup", "list", "--from="+dir))
+	require.Regexp(t, `(?m)^`+name+` +`+id+` +\{\} .* 1 +0\.\d KiB$`, cli(exitOK, "backup", "list", "--from="+dir))
 	require.Contains(t, cli(exitOK, "backup", "verify", "--from="+dir), "backup "+name+" is good")
 	require.Contains(t, cli(exitFailed, "restore", "--from="+dir, url), name)
 	out := cli(exitOK, "restore", "--from="+dir, "--cluster-id="+id, url)
