@@ -4,6 +4,7 @@
 package harness
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"strconv"
@@ -44,7 +45,15 @@ func ReadAll(t *testing.T, n *local.Server) client.Data {
 	t.Helper()
 	cl := n.Client().At(client.Linearizable)
 	defer cl.Close()
-	data, err := cl.ReadAll(t.Context())
+	var data client.Data
+	var err error
+	// A new cluster is ready before it has listed its bucket, and rejects remote reads until then.
+	Await(t, readyTimeout, "the first listing of the bucket", func(context.Context) error {
+		if data, err = cl.ReadAll(t.Context()); err != nil && strings.Contains(err.Error(), "has not been listed yet") {
+			return err
+		}
+		return nil
+	})
 	require.NoError(t, err, "data of %s", n.Name)
 	return data
 }
