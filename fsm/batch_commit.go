@@ -42,7 +42,10 @@ const (
 	maxCatchUp = 500 * time.Millisecond
 )
 
-var errUnknownIDs = errors.New("series ids vanish again and again")
+var (
+	errUnknownIDs = errors.New("series ids vanish again and again")
+	errNoState    = errors.New("scrape discarded: this node has not applied any log entry yet")
+)
 
 // Commit puts what was collected into the log and returns when it is applied. A
 // request with many samples becomes several entries, each series within one.
@@ -51,6 +54,11 @@ var errUnknownIDs = errors.New("series ids vanish again and again")
 // Release.
 func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if b.f.Settings().MinVersion < entry.LevelSlots {
+		// A restarted node that has applied nothing yet does not know the cluster's level. Without its
+		// slot, the scrape could duplicate that of the target's previous owner.
+		if applied, _ := b.f.Applied(); applied == 0 && b.entry.Claim.Slot.Target != 0 {
+			return Outcome{}, errNoState
+		}
 		b.entry.Claim.Slot = entry.Slot{}
 	}
 	if err := b.confirm(ctx, p); err != nil {

@@ -87,3 +87,17 @@ func TestScrapesBelowTheLevel(t *testing.T) {
 	})
 	require.Empty(t, f.Values(""), "a node of the former version could not read it")
 }
+
+// A node with an empty state cannot know whether the cluster's level allows slots.
+func TestNoScrapeFromEmptyState(t *testing.T) {
+	leader, l := alone(t)
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
+	b := newFSM(t, "").NewBatch()
+	defer b.Release()
+	b.Claim(entry.Claim{Slot: entry.Slot{Target: 7, By: 1, At: base, Every: 1000}})
+	b.Series(name("ms"))
+	b.Add(storage.Sample{T: base, V: 1})
+	_, err := b.Commit(t.Context(), l)
+	require.ErrorIs(t, err, errNoState)
+	require.Empty(t, dump(t, leader))
+}

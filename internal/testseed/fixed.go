@@ -9,6 +9,9 @@ package testseed
 // A seed that ever failed is added here, in the commit that fixes the bug, and is never removed.
 // It stays even if the bug was in the test.
 var regressions = map[string][]uint64{
+	"TestOutages": {
+		4, // A restarted node with an empty state committed a scrape without its slot.
+	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
 	},
