@@ -53,12 +53,10 @@ var (
 // to send everything again is harmless. With ErrBehind all is committed but new series. The batch cannot be used after, but for
 // Release.
 func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
+	if err := b.checkLevelKnown(ctx, p); err != nil {
+		return Outcome{}, err
+	}
 	if b.f.Settings().MinVersion < entry.LevelSlots {
-		// A restarted node that has applied nothing yet does not know the cluster's level. Without its
-		// slot, the scrape could duplicate that of the target's previous owner.
-		if applied, _ := b.f.Applied(); applied == 0 && b.entry.Claim.Slot.Target != 0 {
-			return Outcome{}, errNoState
-		}
 		b.entry.Claim.Slot = entry.Slot{}
 	}
 	if err := b.confirm(ctx, p); err != nil {
@@ -103,6 +101,20 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 		return out, ErrBehind
 	}
 	return out, nil
+}
+
+// checkLevelKnown rejects a scrape on a restarted node that has applied nothing of the log yet. That
+// node does not know whether the cluster's level allows slots, and without its slot the scrape could
+// duplicate that of the target's previous owner.
+func (b *Batch) checkLevelKnown(ctx context.Context, p Proposer) error {
+	if applied, _ := b.f.Applied(); applied > 0 || b.entry.Claim.Slot.Target == 0 {
+		return nil
+	}
+	committed, err := p.ReadIndex(ctx)
+	if applied, _ := b.f.Applied(); err == nil && committed > 0 && applied == 0 {
+		return errNoState
+	}
+	return err
 }
 
 // propose puts the entries of the batch into the log.
