@@ -117,7 +117,7 @@ explore: ## the randomized suites with new seeds, and fuzzing, as root; EXPLORED
 	@failed=; for suite in $(EXPLORED); do \
 	  DEUCALION_EXPLORE=1 $(MAKE) --no-print-directory $$suite || failed="$$failed $$suite"; \
 	done; \
-	[ -z "$$failed" ] || { echo "FAILED:$$failed. Add the seeds to internal/testseed/fixed.go, see CONTRIBUTING.md."; exit 1; }
+	[ -z "$$failed" ] || { echo "FAILED:$$failed. Add the seeds to internal/testkit/testseed/fixed.go, see CONTRIBUTING.md."; exit 1; }
 
 tidy: ## check that go.mod and go.sum of every module are tidy
 	test/scripts/tidy.sh

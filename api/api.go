@@ -26,7 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 // Cluster is what this package needs of *cluster.Node, which says more of it. Contexts bound every wait.
@@ -74,7 +74,7 @@ type Config struct {
 	// Oldest is the lowest timestamp that a query may find, in milliseconds.
 	Oldest func() int64
 	// Budget is the memory for all reads. Source and Engine keep to it.
-	Budget *reads.Budget
+	Budget *admission.Budget
 	// Engine runs queries; Parser is the one that it was made with.
 	Engine promql.QueryEngine
 	Parser parser.Parser

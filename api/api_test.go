@@ -38,7 +38,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -100,8 +100,8 @@ func engineOptions(parse parser.Parser) promql.EngineOpts {
 	}
 }
 
-func newBudget(t *testing.T, f *fsm.FSM, registry prometheus.Registerer, limit int64) *reads.Budget {
-	b := reads.New(reads.Options{
+func newBudget(t *testing.T, f *fsm.FSM, registry prometheus.Registerer, limit int64) *admission.Budget {
+	b := admission.New(admission.Options{
 		Patience: 30 * time.Second, Series: f.SeriesCount, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		Limit: func() int64 { return limit },
 		Live:  func() (int64, uint64) { return 0, 1 }, Collect: func() {}, // nothing else is in memory

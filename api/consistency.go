@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/plant"
+	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 // Level says how fresh the state must be that a read is answered from.

@@ -12,7 +12,7 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 // errorTypes are those of Prometheus's API by status code. The types conflict and forbidden are ours.
@@ -44,7 +44,7 @@ func badData(err error) error { return failure{error: err, code: http.StatusBadR
 // failureOf tells how err is answered. An error that does not say so is of a cluster that cannot do it now.
 func failureOf(err error) failure {
 	var f failure
-	var refused *reads.Error
+	var refused *admission.Error
 	switch {
 	case errors.As(err, &f):
 		return f
@@ -95,9 +95,9 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 type sparingCodec struct{ v1.JSONCodec }
 
 func (c sparingCodec) Encode(resp *v1.Response) ([]byte, error) {
-	size := reads.TextBytes(resp.Data)
+	size := admission.TextBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
-		size = reads.TextBytes(data.Result)
+		size = admission.TextBytes(data.Result)
 	}
 	if size < 64<<10 {
 		return c.JSONCodec.Encode(resp)

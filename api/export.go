@@ -16,7 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -87,7 +87,7 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	if why := read.Refusal(); why != nil {
 		return why
 	}
-	if err := reads.Take(ctx, indexed*a.cfg.FSM.SeriesCount()); err != nil {
+	if err := admission.Take(ctx, indexed*a.cfg.FSM.SeriesCount()); err != nil {
 		return err
 	}
 	dir, m, err := a.cfg.FSM.WriteBlock(ctx, m)

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 // labelsView selects stored series by the labels that a reader outside sees: a series without one of the external labels
@@ -107,7 +107,7 @@ func splitMatchers(ms []*labels.Matcher, external labels.Labels) (stored, shown 
 }
 
 type viewSet[S storage.Labels] struct {
-	reads.SeriesSet[S]
+	admission.SeriesSet[S]
 	outside
 	matchers []*labels.Matcher
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 // Readers want series in the order of their labels, and each once. External labels change both: a series without one gets a place among those
@@ -56,7 +56,7 @@ func (v outside) parts(ctx context.Context, q storage.LabelQuerier, matchers []*
 // labelledSet gives the series of a part the labels that they lack. Only a series whose labels are the beginning of the next one's may have to come
 // later: {a} comes before {a, b}, but {a, b, x} before {a, x}. It waits in held.
 type labelledSet[S storage.Labels] struct {
-	reads.SeriesSet[S]
+	admission.SeriesSet[S]
 	missing labels.Labels
 	show    func(S, labels.Labels) S // a series with other labels
 

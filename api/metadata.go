@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/metadata"
 
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 // metadata is /api/v1/metadata. Prometheus answers it from the caches of its scrapers; here it comes from the
@@ -30,7 +30,7 @@ func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 		maps.DeleteFunc(all, func(family string, _ []metadata.Metadata) bool { return family != metric })
 	}
 	out := limitMetadata(all, limit, perMetric)
-	if err := reads.Take(r.Context(), metadataBytes(out)); err != nil {
+	if err := admission.Take(r.Context(), metadataBytes(out)); err != nil {
 		respondError(w, err)
 		return
 	}

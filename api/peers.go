@@ -16,8 +16,8 @@ import (
 
 	promgate "github.com/prometheus/prometheus/util/gate"
 
-	"github.com/deucaliondb/deucalion/internal/reads"
-	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 const (
@@ -117,7 +117,7 @@ func (a shared) askPart(ctx context.Context, id, path, query string) (json.RawMe
 		ErrorType string          `json:"errorType"`
 		Error     string          `json:"error"`
 	}
-	err = json.NewDecoder(reads.Reader(ctx, io.LimitReader(resp.Body, peerBytes), partTimes)).Decode(&answer)
+	err = json.NewDecoder(admission.Reader(ctx, io.LimitReader(resp.Body, peerBytes), partTimes)).Decode(&answer)
 	switch {
 	case resp.StatusCode == http.StatusOK:
 		return redact.URLs(answer.Data), err // labels of targets have the URL of their discovery
@@ -130,7 +130,7 @@ func (a shared) askPart(ctx context.Context, id, path, query string) (json.RawMe
 // firstRefusal is the error of a request that all nodes refuse alike because it is wrong, else all errors.
 func firstRefusal(errs []error) error {
 	for _, err := range errs {
-		if why := (*reads.Error)(nil); errors.As(err, &why) {
+		if why := (*admission.Error)(nil); errors.As(err, &why) {
 			return why
 		}
 		if refused := (failure{}); errors.As(err, &refused) && refused.code < http.StatusInternalServerError {

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/parts"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/split"
 )
 
 // read is the middleware of all reads of what is stored.
@@ -33,7 +33,7 @@ func (a *API) counted(kind string, text func(*http.Request) string, next http.Ha
 			return
 		}
 		if form(r).Get("stats") != "" {
-			ctx = parts.Whole(ctx)
+			ctx = split.Whole(ctx)
 		}
 		next(&refusal{w, read}, r.WithContext(ctx))
 	}
@@ -48,7 +48,7 @@ func asked(r *http.Request) string {
 // refusal answers with the status of the reason for which a read was ended, where a handler of the library knows no better than 500.
 type refusal struct {
 	http.ResponseWriter
-	read *reads.Read
+	read *admission.Read
 }
 
 func (w *refusal) WriteHeader(code int) {
@@ -94,5 +94,5 @@ func (q exemplarQuerier) Select(start, end int64, matchers ...[]*labels.Matcher)
 			bytes += exemplarJSON + 4*int64(e.Labels.ByteSize())
 		}
 	}
-	return found, reads.Take(q.ctx, bytes)
+	return found, admission.Take(q.ctx, bytes)
 }

@@ -18,7 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 // newPoor is an instance that has so much memory for everything, and 200 series.
@@ -26,7 +26,7 @@ func newPoor(t *testing.T, limit int64) *instance {
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, c.FSM, prometheus.NewRegistry(), limit)
 		c.Engine = c.Budget.NewEngine(engineOptions(c.Parser), 20)
-		c.Source = c.Budget.Charge(c.Source, reads.Listed)
+		c.Source = c.Budget.Charge(c.Source, admission.Listed)
 	})
 	var all []prompb.TimeSeries
 	for n := range 200 {

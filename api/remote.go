@@ -20,8 +20,8 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
-	"github.com/deucaliondb/deucalion/internal/reads"
-	"github.com/deucaliondb/deucalion/internal/syntax"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -64,7 +64,7 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 	source := byReader{labelsView{struct {
 		storage.Queryable
 		storage.ChunkQueryable // chunks are sent one after the other
-	}{a.cfg.Budget.Charge(exact, reads.Sampled), exact}, a.externalLabels, true}}
+	}{a.cfg.Budget.Charge(exact, admission.Sampled), exact}, a.externalLabels, true}}
 	handler := remote.NewReadHandler(a.logger.With("component", "remote read"), a.cfg.Registerer, source, a.remoteReadConfig,
 		limits.Samples, cmp.Or(limits.Concurrency, math.MaxInt32), limits.BytesInFrame) // its gate lets nobody in when it is 0
 	return func(w http.ResponseWriter, r *http.Request) {

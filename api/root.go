@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/api/federate"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 // rootRoutes adds what says how this process is.
@@ -36,7 +36,7 @@ func (a *API) dataRoutes(mux *http.ServeMux, prefix string) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
 	handle("/federate", "/federate", httputil.CompressionHandler{Handler: federate.New(federate.Config{
-		Queryable:      labelsView{a.cfg.Budget.Charge(a.cfg.FSM, reads.Exposed), a.externalLabels, false},
+		Queryable:      labelsView{a.cfg.Budget.Charge(a.cfg.FSM, admission.Exposed), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,
 		ExternalLabels: a.externalLabels,

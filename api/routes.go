@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/util/httputil"
 
-	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // readRoutes are those of Prometheus's API that answer from stored data, and so have a consistency level.

@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/reads"
-	"github.com/deucaliondb/deucalion/internal/syntax"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -66,7 +66,7 @@ func (s *storeServer) enter(ctx context.Context, method string, ms []*labels.Mat
 
 // refused gives the reason for which a read was ended the code that says whether another node would fare better.
 func refused(err error) error {
-	var why *reads.Error
+	var why *admission.Error
 	switch {
 	case !errors.As(err, &why):
 		return err
@@ -153,7 +153,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	if !any {
 		return nil
 	}
-	q, err := s.cfg.Budget.Charge(s.cfg.Exact, reads.Stored).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
+	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.Stored).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
 	if err != nil {
 		return err
 	}
@@ -246,7 +246,7 @@ func (s *storeServer) labels(ctx context.Context, method string, mint, maxt int6
 		return nil, err
 	}
 	defer leave()
-	q, err := s.cfg.Budget.Charge(s.cfg.FSM, reads.Stored).ChunkQuerier(mint, maxt)
+	q, err := s.cfg.Budget.Charge(s.cfg.FSM, admission.Stored).ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/internal/filetest"
+	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
 func TestCatchUpFetchesOnlyWhatIsMissing(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/simnet"
+	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
 // syncs is how often the node has written to its log.

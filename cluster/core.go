@@ -24,7 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
 // core is what the parts of a node share: who it is, what it stands on, and its ways to the others. Open and Start fill it in

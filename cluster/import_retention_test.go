@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/filetest"
+	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
 // startWithCutoff starts a node that rejects the first ten samples of blockOf.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // partSnapshot is how a snapshot that was set aside is counted beside the parts of raftlog.

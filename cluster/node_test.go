@@ -17,8 +17,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/simdisk"
-	"github.com/deucaliondb/deucalion/internal/simnet"
+	"github.com/deucaliondb/deucalion/internal/testkit/simdisk"
+	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
 // A node on its own waits for nobody: it is ready before anyone would begin an election, which takes a second. The best of

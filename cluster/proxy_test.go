@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/simnet"
+	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
 // proxy stands before a node's cluster port and does to its answers what a bad network does. It tells calls from Raft by

@@ -20,8 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/survivor"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/durable"
-	"github.com/deucaliondb/deucalion/internal/testseed"
+	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const shortWait = time.Second // for Config.RecoveryWait

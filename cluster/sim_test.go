@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/simnet"
+	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
 // sim is a test whose nodes have a network of their own, in simulated time: a minute of waiting costs nothing.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/hints"
+	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/storage"
 )
 

@@ -26,8 +26,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/hints"
-	"github.com/deucaliondb/deucalion/internal/testseed"
+	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 	"github.com/deucaliondb/deucalion/storage"
 )
 

@@ -6,7 +6,7 @@ package storage
 import (
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/fault"
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 )
 
 // MaybeFreeze freezes the active memtable if it is full. It waits when too many memtables are unflushed, and fails only when

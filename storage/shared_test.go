@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/parts"
+	"github.com/deucaliondb/deucalion/internal/query/split"
 )
 
 // The parts of a query read the same series at once, each from its own time on, while samples come.
@@ -34,7 +34,7 @@ func TestSharedSeries(t *testing.T) {
 	set := q.Select(t.Context(), true, nil, named("a.")...)
 	var readers sync.WaitGroup
 	for set.Next() {
-		s, ok := set.At().(parts.Shared)
+		s, ok := set.At().(split.Shared)
 		require.True(t, ok)
 		want := samplesOf(s)
 		for _, from := range []int64{0, 5, 15, 150, 199, 250, 400} {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (

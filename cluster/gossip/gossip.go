@@ -26,7 +26,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
 // exchangeTimeout bounds an exchange of memberlist's tables.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // Files of <Dir>/raft.

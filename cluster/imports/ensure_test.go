@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/filetest"
+	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
 // The index of an import is noted in the background, and waits there for a disk that has no room yet.

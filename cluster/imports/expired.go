@@ -10,7 +10,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/samplecount"
+	"github.com/deucaliondb/deucalion/internal/query/samplecount"
 )
 
 // ErrNoBucket means that an import has samples for the cluster's object storage, which this node

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/internal/durable"
-	"github.com/deucaliondb/deucalion/internal/fault"
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // guard stands between Raft and its disk.

@@ -21,7 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/plant"
+	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 const (

@@ -15,8 +15,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/durable"
-	"github.com/deucaliondb/deucalion/internal/plant"
+	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // freshBaseWait bounds the snapshot that is taken to have a newer base.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/durable"
-	"github.com/deucaliondb/deucalion/internal/fault"
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // fetch is the catch-up to one offer. Used by one goroutine.

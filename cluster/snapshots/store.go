@@ -30,8 +30,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/durable"
-	"github.com/deucaliondb/deucalion/internal/fault"
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (

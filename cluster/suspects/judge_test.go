@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/active"
+	"github.com/deucaliondb/deucalion/internal/util/active"
 )
 
 func TestJudge(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/flow"
-	"github.com/deucaliondb/deucalion/internal/active"
+	"github.com/deucaliondb/deucalion/internal/util/active"
 )
 
 const (

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/active"
+	"github.com/deucaliondb/deucalion/internal/util/active"
 )
 
 // world is a cluster whose nodes reach each other without a network.

@@ -25,7 +25,7 @@ import (
 	promruntime "github.com/prometheus/prometheus/util/runtime"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/storage"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/fileutil"
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/active"
+	"github.com/deucaliondb/deucalion/internal/util/active"
 )
 
 // lockDataDir makes sure that no second process works in dir. The lock goes with the process, however it ends.

@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/template"
 	"github.com/prometheus/prometheus/util/features"
 
-	"github.com/deucaliondb/deucalion/internal/syntax"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 )
 
 // featureSet is what --enable-feature has switched on.

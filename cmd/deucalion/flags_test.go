@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/freeport"
+	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 )
 
 func freePort(t *testing.T) int {

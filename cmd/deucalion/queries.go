@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/util/logging"
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 )
 
@@ -21,7 +21,7 @@ import (
 // were running.
 func (n *node) openSources() (err error) {
 	features, engine := n.opts.features, n.opts.engine
-	n.budget = reads.New(reads.Options{
+	n.budget = admission.New(admission.Options{
 		Patience: engine.Timeout, Series: n.fsm.SeriesCount, Logger: n.logger.With("component", "reads"), Registerer: n.registry,
 		Hold: func(ctx context.Context, text string) (func(), error) {
 			return n.suspects.Begin(ctx, suspects.Read, text)
@@ -34,7 +34,7 @@ func (n *node) openSources() (err error) {
 	}
 	reader := remotestore.NewReader(n.fsm, near, n.logger.With("component", "remote"))
 	n.config.add("remote_read", reader.ApplyConfig)
-	n.source = n.budget.Charge(reader, reads.Listed)
+	n.source = n.budget.Charge(reader, admission.Listed)
 
 	engine.Logger = n.logger.With("component", "query engine")
 	engine.Reg = n.registry
@@ -66,7 +66,7 @@ func (n *node) openSources() (err error) {
 }
 
 // setQueryLog makes engine log its queries to a file, or to none.
-func setQueryLog(engine *reads.Engine, file string) error {
+func setQueryLog(engine *admission.Engine, file string) error {
 	if file == "" {
 		engine.SetQueryLogger(nil)
 		return nil

@@ -19,7 +19,7 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/deucaliondb/deucalion/internal/libmetrics"
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 )
 
 const (

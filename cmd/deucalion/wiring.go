@@ -33,9 +33,9 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/active"
-	"github.com/deucaliondb/deucalion/internal/durable"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/island"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
@@ -60,8 +60,8 @@ type node struct {
 	catalog     *catalog.Reader
 	bucketAdmin *ship.Admin                         // nil without --objstore.config-file
 	exact       promstorage.SampleAndChunkQueryable // see api.Config
-	budget      *reads.Budget                       // of memory, for all reads
-	engine      *reads.Engine
+	budget      *admission.Budget                   // of memory, for all reads
+	engine      *admission.Engine
 	server      *server
 	external    *url.URL // under which users reach the server
 	cluster     *cluster.Node

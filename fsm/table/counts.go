@@ -6,7 +6,7 @@ package table
 import (
 	"iter"
 
-	"github.com/deucaliondb/deucalion/internal/dict"
+	"github.com/deucaliondb/deucalion/internal/util/dict"
 )
 
 // valueCounts has the number of series for each value of a label.

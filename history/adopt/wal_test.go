@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/samplecount"
+	"github.com/deucaliondb/deucalion/internal/query/samplecount"
 )
 
 // What is made of a write-ahead log has start timestamps if the old server kept them. Else every version of Prometheus reads it.

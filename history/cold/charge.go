@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 const (
@@ -31,7 +31,7 @@ func (c *charged) Next() bool {
 		return false
 	}
 	if c.due += c.each; c.due >= portion {
-		c.err = reads.Take(c.ctx, c.due)
+		c.err = admission.Take(c.ctx, c.due)
 		c.due = 0
 	}
 	return c.err == nil

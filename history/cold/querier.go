@@ -19,7 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -74,7 +74,7 @@ func (q *querier) fail(ctx context.Context, err error) error {
 		end = max(end, min(b.MaxTime-1, q.maxt))
 	}
 	err = fmt.Errorf("some history before %s is not available: %w", time.UnixMilli(end+1).UTC().Format(time.RFC3339), err)
-	return reads.Missing(ctx, err, !errors.Is(err, pages.ErrDamaged))
+	return admission.Missing(ctx, err, !errors.Is(err, pages.ErrDamaged))
 }
 
 // each opens the blocks of the closed range concurrently and calls f for each. With partial, a block

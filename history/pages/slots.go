@@ -10,7 +10,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // recordSize is that of a slot in the index: the key, the length and the sum of the page, and a sum of these.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/plant"
+	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 // review derives the next catalog from observations of the bucket. It makes no requests.

@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/libmetrics"
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 	"github.com/deucaliondb/deucalion/storage"
 )

@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/libmetrics"
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 	"github.com/deucaliondb/deucalion/storage"
 )
 

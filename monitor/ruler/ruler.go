@@ -28,7 +28,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/libmetrics"
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 )
 
 const (

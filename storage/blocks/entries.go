@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/fileutil"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // entries are the series in the index of a block. To find a name or a value, TSDB's own reader walks over up to 31 others: that is most of what it takes to

@@ -21,8 +21,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"golang.org/x/time/rate"
 
-	"github.com/deucaliondb/deucalion/internal/durable"
-	"github.com/deucaliondb/deucalion/internal/plant"
+	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"github.com/deucaliondb/deucalion/internal/dict"
+	"github.com/deucaliondb/deucalion/internal/util/dict"
 )
 
 // postings are the series by label. They answer as index.MemPostings, in a fifth of its memory: series are added in the order of

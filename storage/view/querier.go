@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/hints"
+	"github.com/deucaliondb/deucalion/internal/query/hints"
 )
 
 // Querier answers from several sources for the closed range [MinTime, MaxTime]. It is a storage.Querier but for Close.

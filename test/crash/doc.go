@@ -10,6 +10,6 @@
 //
 // DEUCALION_CRASH_ROUNDS says how many points are hit (4 by default, "make crash" has
 // 100; the points take turns in random order), DEUCALION_CRASH_SEED replaces the fixed
-// seeds of internal/testseed, DEUCALION_CRASH_POINTS lists the points to
+// seeds of internal/testkit/testseed, DEUCALION_CRASH_POINTS lists the points to
 // choose from (all by default), and DEUCALION_RACE=1 runs nodes with the race detector.
 package crash

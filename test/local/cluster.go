@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/freeport"
+	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 )
 
 // errNoLeader means that the nodes do not name a leader which runs.

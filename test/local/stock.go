@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/deucaliondb/deucalion/internal/freeport"
+	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 )
 
 // StockOptions say how Debian's Prometheus is started.

@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/reads"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
 const noResetHints = "a hint that a counter was not reset depends on how the samples lie in chunks, which differs between nodes"
@@ -41,7 +41,7 @@ var leftOut = map[string]map[string]string{
 
 func TestPromQL(t *testing.T) {
 	n := startFollower(t, startCluster(t))
-	budget := reads.New(reads.Options{
+	budget := admission.New(admission.Options{
 		Patience: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(), Series: func() int64 { return 0 },
 	})
 	t.Cleanup(func() { require.NoError(t, budget.Close()) })
@@ -62,7 +62,7 @@ func TestPromQL(t *testing.T) {
 			left += len(out)
 			promqltest.RunTestWithStorage(t, without(t, string(text), out), engine, func(tb testing.TB) storage.Storage {
 				n.empty(tb)
-				return charged{n, budget.Charge(n, reads.Listed)}
+				return charged{n, budget.Charge(n, admission.Listed)}
 			})
 		})
 	}

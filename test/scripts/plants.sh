@@ -2,7 +2,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# plants.sh [DEFECT...]: switches on the planted defects of internal/plant one after the other and runs for each the
+# plants.sh [DEFECT...]: switches on the planted defects of internal/testkit/plant one after the other and runs for each the
 # suite that must find it. Every suite is run once without a defect first and must be green. A defect that stays
 # green, or that only hangs, fails the run: a test is missing. The fault suite needs root and what debian-netns.sh and
 # debian-haproxy.sh install; it is left out, and that is said, where any of it is missing.

@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# Every suite uses the seeds of internal/testseed/fixed.go, so that a failure is caused by the change
+# Every suite uses the seeds of internal/testkit/testseed/fixed.go, so that a failure is caused by the change
 # under test. Fuzz tests run their corpus only, as part of "make test". See "make explore".
 unset DEUCALION_EXPLORE
 

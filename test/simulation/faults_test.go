@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/simnet"
+	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
 // fault breaks something. What it breaks is mended afterwards, and who is down is started.

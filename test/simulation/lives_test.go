@@ -23,7 +23,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testseed"
+	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/filetest"
+	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 	"github.com/deucaliondb/deucalion/test/local"
 )
 

@@ -31,7 +31,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	historyclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/active"
+	"github.com/deucaliondb/deucalion/internal/util/active"
 )
 
 // declaredFields returns the JSON fields that the code can produce. A healthy node omits many of

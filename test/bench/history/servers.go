@@ -16,7 +16,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/deucaliondb/deucalion/internal/freeport"
+	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/bench"
 	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/local"

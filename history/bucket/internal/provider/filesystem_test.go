@@ -20,7 +20,7 @@ import (
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/deucaliondb/deucalion/internal/filetest"
+	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
 const block = "01ARZ3NDEKTSV4RRFFQ69G5FAV"

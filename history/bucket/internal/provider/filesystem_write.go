@@ -19,7 +19,7 @@ import (
 
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (

@@ -45,7 +45,7 @@ func List(t testing.TB, env string, n int) []uint64 {
 			seeds = append(seeds, next)
 		}
 	}
-	t.Logf("seeds %v; %s=SEED repeats one, and a seed that fails belongs in internal/testseed/fixed.go", seeds, env)
+	t.Logf("seeds %v; %s=SEED repeats one, and a seed that fails belongs in internal/testkit/testseed/fixed.go", seeds, env)
 	return seeds
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/syntax"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 )
 
 // A text of megabytes would end the process: what nests as deeply as it is long is refused before anybody walks it.

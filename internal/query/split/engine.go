@@ -1,12 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package parts has several processors evaluate one range query: each takes some of its steps.
+// Package split has several processors evaluate one range query: each takes some of its steps.
 //
 // Prometheus's engine knows of one query only. It waits for a place, times out, is logged and counted as ever. When it begins to evaluate the query, it
 // gets another expression: one that selects the answer. That comes from the parts, which a second engine evaluates over the same series. If there is
 // anything special about it, an error or a limit that is near, the second engine evaluates the query once more in one piece, and that counts.
-package parts
+package split
 
 import (
 	"context"

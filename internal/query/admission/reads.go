@@ -1,10 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package reads keeps all reads of this process within its memory. Each has an account of what it is about to hold. One that finds no room
+// Package admission keeps all reads of this process within its memory. Each has an account of what it is about to hold. One that finds no room
 // waits until others have ended, and one that would not even fit alone is refused: a load balancer would carry it to the next node, and end
 // one after the other.
-package reads
+package admission
 
 import (
 	"cmp"
@@ -17,7 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // Options configure a Budget.

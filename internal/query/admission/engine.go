@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package reads
+package admission
 
 import (
 	"context"
@@ -11,12 +11,12 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/parts"
+	"github.com/deucaliondb/deucalion/internal/query/split"
 )
 
 // Engine evaluates queries within a Budget. Those without a read in their context are of rules.
 type Engine struct {
-	*parts.Engine
+	*split.Engine
 	budget *Budget
 	places chan struct{} // one for each query of people that is evaluated at once
 }
@@ -28,7 +28,7 @@ func (b *Budget) NewEngine(o promql.EngineOpts, atOnce int) *Engine {
 	for range cap(places) {
 		places <- struct{}{}
 	}
-	return &Engine{parts.New(o), b, places}
+	return &Engine{split.New(o), b, places}
 }
 
 func (e *Engine) NewInstantQuery(ctx context.Context, q storage.Queryable, opts promql.QueryOpts, qs string, ts time.Time) (promql.Query, error) {
@@ -62,7 +62,7 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 		return &promql.Result{Err: err}
 	}
 	defer func() { q.engine.places <- struct{}{} }()
-	if p, ok := q.Query.(*parts.Query); ok { // with many queries at once, no processor is idle
+	if p, ok := q.Query.(*split.Query); ok { // with many queries at once, no processor is idle
 		p.Most = runtime.GOMAXPROCS(0) / (cap(q.engine.places) - len(q.engine.places))
 	}
 	before := r.holds()

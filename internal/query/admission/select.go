@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package reads
+package admission
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/internal/hints"
+	"github.com/deucaliondb/deucalion/internal/query/hints"
 )
 
 // Charge returns q with an account: what is selected with the context of a read is charged to that, before its reader has it. PromQL queries

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/freeport"
+	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 )
 
 func TestPortsAreFreeAndDistinct(t *testing.T) {
