@@ -87,5 +87,5 @@ func TestMetricsReference(t *testing.T) {
 	}
 	slices.Sort(rows)
 	checkReference(t, "metrics.md", "# Metrics\n\nThese are at `/metrics` of each node, beside those of Prometheus. "+
-		"[Watch a cluster](../how-to/watch.md) tells which of them matter most.\n\n| metric | labels | |\n|---|---|---|\n"+strings.Join(slices.Compact(rows), ""))
+		"[Watch a cluster](../how-to/monitoring.md) tells which of them matter most.\n\n| metric | labels | |\n|---|---|---|\n"+strings.Join(slices.Compact(rows), ""))
 }

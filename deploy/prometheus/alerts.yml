@@ -25,7 +25,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has no leader.'
-      description: 'Nothing can be written, and linearizable reads fail. See which nodes run and whether they reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down: a majority of the voters is enough. Only when a majority is lost for good, follow docs/how-to/lost-majority.md.'
+      description: 'Nothing can be written, and linearizable reads fail. See which nodes run and whether they reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down: a majority of the voters is enough. Only when a majority is lost for good, follow docs/how-to/quorum-loss.md.'
   - alert: DeucalionNoQuorum
     expr: sum by (job) (prometheus_ready and on (job, instance) deucalion_raft_voters) < floor(max by (job) (deucalion_raft_voters) / 2) + 1
     for: 1m
@@ -360,7 +360,7 @@ groups:
       severity: critical
     annotations:
       summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or left out.'
-      description: 'Queries of their time fail or carry a warning. `deucalion bucket ls` names them. If something else deletes objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket; see docs/how-to/long-history.md.'
+      description: 'Queries of their time fail or carry a warning. `deucalion bucket ls` names them. If something else deletes objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket; see docs/how-to/long-term-storage.md.'
   - alert: DeucalionHistoryAwaitsAdoption
     expr: deucalion_ship_blocks_awaiting_adoption > 0 and on (job, instance) deucalion_raft_is_leader == 1
     for: 15m

@@ -152,7 +152,7 @@ tests:
     - exp_labels: {job: d, severity: critical}
       exp_annotations:
         summary: Cluster d has no leader.
-        description: 'Nothing can be written, and linearizable reads fail. See which nodes run and whether they reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down: a majority of the voters is enough. Only when a majority is lost for good, follow docs/how-to/lost-majority.md.'
+        description: 'Nothing can be written, and linearizable reads fail. See which nodes run and whether they reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down: a majority of the voters is enough. Only when a majority is lost for good, follow docs/how-to/quorum-loss.md.'
   promql_expr_test:
   - expr: ALERTS{alertname=~"DeucalionNodeNotReady|DeucalionNodeStale",alertstate="firing"}
     eval_time: 15m

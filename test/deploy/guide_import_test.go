@@ -52,7 +52,7 @@ func TestImportGuide(t *testing.T) {
 	old.says(t, up(""), `"1"`)
 	require.NotContains(t, old.must(t, up(at)), `"1"`)
 
-	blocks, text := guide(t, "start/from-prometheus.md", "## Run both for a while")
+	blocks, text := guide(t, "start/migrate-from-prometheus.md", "## Run both for a while")
 	require.Contains(t, text, "with `--web.enable-admin-api`")
 	require.Len(t, blocks, 1)
 	snapshot, transfer, found := strings.Cut(blocks[0], "\n")

@@ -93,7 +93,7 @@ func TestThreeMachines(t *testing.T) {
 	}
 	nodes, balancer := all[:3], all[3]
 
-	blocks, text := guide(t, "how-to/three-machines.md", "## With the binary")
+	blocks, text := guide(t, "how-to/high-availability.md", "## With the binary")
 	require.Len(t, blocks, 2)
 	start, look := checks(blocks[1])
 	require.Len(t, look, 1)
@@ -113,7 +113,7 @@ func TestThreeMachines(t *testing.T) {
 		require.Equal(t, "deucalion\n", m.must(t, `ps -o user= -p "$(cat /run/deucalion.unit)"`))
 	}
 
-	blocks, _ = guide(t, "how-to/three-machines.md", "## The balancer")
+	blocks, _ = guide(t, "how-to/high-availability.md", "## The balancer")
 	require.Len(t, blocks, 1)
 	install, inspect := checks(blocks[0])
 	balancer.must(t, install)

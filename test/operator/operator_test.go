@@ -70,7 +70,7 @@ func TestValues(t *testing.T) {
 // Each shard is a StatefulSet of its own, and so a cluster, see package cluster/statefulset. The label that tells them apart comes from the program that writes the
 // configuration into the pod. The Service finds the pods of one shard.
 func TestShards(t *testing.T) {
-	all := blocks(t, "grow.md")
+	all := blocks(t, "sharding.md")
 	text, err := operator.Make([]byte(all[0]))
 	require.NoError(t, err)
 	var got operator.Made

@@ -1,7 +1,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# The same on all three nodes. A change takes effect with POST /-/reload on each (docs/how-to/compose.md). No signals
+# The same on all three nodes. A change takes effect with POST /-/reload on each (docs/how-to/docker-compose.md). No signals
 # through the engine: it takes any for a stop by hand, and does not start the node again when that ends.
 global:
   scrape_interval: 15s
