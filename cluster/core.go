@@ -50,13 +50,14 @@ type core struct {
 	transport raftnet.Transport
 	running   atomic.Pointer[raft.Raft] // nil until raft is set
 
-	door      *wire.Door
-	calls     *wire.Calls
-	advertise *gossip.Advertised
-	gossip    *gossip.Gossip
-	table     *peers.Table
-	clock     *peers.Clock
-	elections peers.Elections
+	door       *wire.Door
+	calls      *wire.Calls
+	advertise  *gossip.Advertised
+	gossip     *gossip.Gossip
+	table      *peers.Table
+	clock      *peers.Clock
+	elections  peers.Elections
+	attributes attributeRegistry
 
 	transferring atomic.Bool                  // a leadership transfer of ours is under way
 	removed      atomic.Pointer[removedError] // nil unless this node was taken out of the cluster

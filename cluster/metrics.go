@@ -36,6 +36,7 @@ type metrics struct {
 	dutyFailures  *prometheus.CounterVec
 	heals         *prometheus.CounterVec
 
+	decodeFailures *prometheus.CounterVec
 	refusedConns   prometheus.Counter
 	badCredentials prometheus.Gauge
 	settingDiffers *prometheus.GaugeVec
@@ -85,6 +86,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		dutyFailures:  vec("deucalion_cluster_duty_failures_total", "Failures of the leader's background duties.", "duty"),
 		heals: vec("deucalion_cluster_heals_total", "Damaged parts of the Raft state that this start has set aside, to be got back from the other nodes: log, stable (term and vote), snapshot (also by an older one and the log).",
 			"what", raftlog.PartLog, raftlog.PartStable, partSnapshot),
+		decodeFailures: vec("deucalion_cluster_attribute_decode_failures_total", "Reads of a node attribute or status field that failed because the value could not be decoded.", "attribute"),
 		refusedConns:   counter("deucalion_cluster_connections_refused_total", "Connections to the port between nodes that were not let in."),
 		badCredentials: gauge("deucalion_cluster_credentials_invalid", "1 while the files of the key or the certificates for the other nodes are not valid. What was valid before goes on."),
 		settingDiffers: settingDiffers,

@@ -207,6 +207,7 @@ func (n *Node) listen() error {
 	n.cfg.HTTPAddress = n.advertise.Reachable(n.cfg.HTTPAddress)
 	n.calls = wire.NewCalls(n.door, wire.Identity{Node: n.id, Cluster: n.clusterID, Address: n.address}, sentinels())
 	n.table = peers.NewTable(n.calls, n.clock)
+	n.table.SetAttributeObserver(&decodeFailureLog{logger: n.logger, failures: n.metrics.decodeFailures})
 	n.fetcher = snapshots.NewFetcher(n.snapshots, &behind{n}, n.calls, n.cfg.Registerer)
 	n.Show("catch_up", func() any { return n.fetcher.Progress() })
 	n.Go(func(ctx context.Context) { credentials.Watch(ctx, n.logger, n.metrics.badCredentials) })

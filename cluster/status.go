@@ -12,34 +12,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
-
-// told is something that a feature tells the others of this node.
-type told struct {
-	name  string
-	value func() any
-	shown bool // for a status only
-}
 
 // status is what this node says of itself, and what it knows of the others.
 type status struct {
 	*core
-
-	mu   sync.Mutex // protects the following
-	told []told
-}
-
-// Tell makes value, as JSON, part of what the other nodes know of this one within a second: see Member. nil is left out. It is
-// called four times a second for each of them, and a change wakes all who wait for MembersChanged.
-func (s *status) Tell(name string, value func() any) { s.add(told{name, value, false}) }
-
-// Show is Tell for what only stands in the status of the cluster: nobody asks for it all the time.
-func (s *status) Show(name string, value func() any) { s.add(told{name, value, true}) }
-
-func (s *status) add(t told) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.told = append(s.told, t)
 }
 
 // report is the answer to peers.Call.
@@ -53,7 +31,7 @@ func (s *status) report(_ context.Context, q peers.Question) (peers.Report, erro
 		LastIndex: s.raft.LastIndex(), Voters: s.Voters(), Hears: s.leaderInContact(),
 		Recovering: s.recovery.Reason(), Disk: s.disk.Level().String(),
 		ClockOffset: wall.Sub(trusted).Seconds(), ClockOff: off, Times: s.clock.Tell(),
-		Told: s.tell(q.All),
+		Told: s.attributes.encode(q.All),
 	}
 	if err := s.fsm.Damage(); err != nil {
 		r.Damaged = err.Error()
@@ -65,22 +43,6 @@ func (s *status) report(_ context.Context, q peers.Question) (peers.Report, erro
 		r.Err = s.fsm.Err().Error()
 	}
 	return r, nil
-}
-
-func (s *status) tell(all bool) map[string]json.RawMessage {
-	s.mu.Lock()
-	told := s.told // only ever appended to
-	s.mu.Unlock()
-	out := make(map[string]json.RawMessage)
-	for _, t := range told {
-		if t.shown && !all {
-			continue
-		}
-		if b, err := json.Marshal(t.value()); err == nil && string(b) != "null" {
-			out[t.name] = b
-		}
-	}
-	return out
 }
 
 // Nodes returns every member of the Raft configuration, in its order; before there is one, this node alone. Members
@@ -134,8 +96,19 @@ func (s *status) node(ctx context.Context, x raft.Server) peers.Status {
 
 // Member is a live node of the cluster.
 type Member struct {
-	ID   string
-	Told map[string]json.RawMessage // see Tell. Not to be changed.
+	ID string
+	// Told holds the encoded node attributes from the member's latest report, however old. It must
+	// not be modified. Read it through Attributes.
+	Told map[string]json.RawMessage
+	// Stale is true if the member has sent no report within the last second.
+	Stale bool
+
+	observer attribute.Observer
+}
+
+// Attributes returns the member's node attributes.
+func (m Member) Attributes() attribute.Set {
+	return attribute.Set{Node: m.ID, Values: m.Told, Stale: m.Stale, Observer: m.observer}
 }
 
 // Members returns the live members of the cluster by id, this node included. Nodes that gossip knows and the
@@ -145,8 +118,8 @@ func (s *status) Members() []Member {
 	var out []Member
 	for _, m := range s.gossip.Members() {
 		if slices.Contains(ids, m.ID) {
-			r, _ := s.table.Get(m.ID)
-			out = append(out, Member{m.ID, r.Told})
+			r, fresh := s.table.Get(m.ID)
+			out = append(out, Member{ID: m.ID, Told: r.Told, Stale: !fresh, observer: r.Attributes().Observer})
 		}
 	}
 	return out

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
 // Roles of a member.
@@ -45,6 +47,11 @@ type Report struct {
 	Times
 	// Told is what the features of the node tell, by name.
 	Told map[string]json.RawMessage `json:"told,omitempty"`
+
+	// The following fields are set by the Table that received the report.
+	node     string
+	stale    bool
+	observer attribute.Observer
 }
 
 // Times are those of a node in Unix milliseconds, see Clock.Tell.
@@ -53,10 +60,10 @@ type Times struct {
 	Trusted int64 `json:"trusted,omitempty"`
 }
 
-// Hear unmarshals what a feature has told, and tells whether it did.
-func (r *Report) Hear(name string, into any) bool {
-	b, ok := r.Told[name]
-	return ok && json.Unmarshal(b, into) == nil
+// Attributes returns the node attributes in the report. They are stale if the report was already too
+// old when Table.Get or Table.Within returned it.
+func (r Report) Attributes() attribute.Set {
+	return attribute.Set{Node: r.node, Values: r.Told, Stale: r.stale, Observer: r.observer}
 }
 
 // Unfit says why the node cannot lead, "" if it can.
@@ -86,6 +93,14 @@ type Status struct {
 	Voter   bool   `json:"voter"`
 	Alive   bool   `json:"alive"` // by gossip
 	Report
+}
+
+// Attributes returns the member's attributes and status fields. They are stale if the member is
+// unreachable.
+func (s Status) Attributes() attribute.Set {
+	set := s.Report.Attributes()
+	set.Node, set.Stale = s.ID, s.Role == RoleUnreachable
+	return set
 }
 
 // UnmarshalJSON reads what MarshalJSON has written. Told has all of it.

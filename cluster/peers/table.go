@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
 const (
@@ -49,8 +50,9 @@ type entry struct {
 
 // Table has the newest report of each node. Goroutine-safe.
 type Table struct {
-	calls *wire.Calls
-	clock *Clock
+	calls    *wire.Calls
+	clock    *Clock
+	observer attribute.Observer // May be nil.
 
 	mu    sync.Mutex // protects the following
 	nodes map[string]entry
@@ -61,6 +63,10 @@ type Table struct {
 func NewTable(calls *wire.Calls, clock *Clock) *Table {
 	return &Table{calls: calls, clock: clock, nodes: make(map[string]entry), moved: make(chan struct{})}
 }
+
+// SetAttributeObserver makes o receive the errors from decoding the attributes in this table's
+// reports. It must be called before the first poll.
+func (t *Table) SetAttributeObserver(o attribute.Observer) { t.observer = o }
 
 // Round asks the nodes ids and does not wait for them. One that has not answered the last question gets no other. All calls end
 // with ctx; wg counts them.
@@ -112,6 +118,7 @@ func (t *Table) AskOne(ctx context.Context, q Question, id string) (Report, erro
 	start := time.Now()
 	r, err := wire.Ask[Report](ctx, t.calls, id, Call, q)
 	if err == nil {
+		r.node, r.observer = id, t.observer
 		t.clock.hear(id, r.Times, time.Since(start))
 	}
 	t.mu.Lock()
@@ -148,7 +155,9 @@ func (t *Table) Within(id string, maxAge time.Duration) (r Report, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.nodes[id]
-	return e.report, time.Since(e.at) <= maxAge
+	r = e.report
+	r.stale = time.Since(e.at) > maxAge
+	return r, !r.stale
 }
 
 // Fresh returns the reports of those nodes that have answered lately.

@@ -118,12 +118,13 @@ func declaredInSource(t *testing.T) map[string][]string {
 	}
 	slices.Sort(names)
 	return map[string][]string{
-		"attribute names":          names,
+		"attribute names":          slices.Compact(names),
 		"type of attribute island": jsonNames(packages["../../monitor/island"], "told"),
 	}
 }
 
-// attributeNames returns the literals and constants that a package passes to Tell and Show as names.
+// attributeNames returns the literals and constants that a package uses as names of node
+// attributes and status fields.
 func attributeNames(files []*ast.File) (names []string) {
 	constants := map[string]ast.Expr{}
 	var args []ast.Expr
@@ -135,8 +136,7 @@ func attributeNames(files []*ast.File) (names []string) {
 					constants[node.Names[i].Name] = value
 				}
 			case *ast.CallExpr:
-				method, ok := node.Fun.(*ast.SelectorExpr)
-				if ok && (method.Sel.Name == "Tell" || method.Sel.Name == "Show") && len(node.Args) == 2 {
+				if declaresAttribute(node) {
 					args = append(args, node.Args[0])
 				}
 			}
@@ -151,6 +151,23 @@ func attributeNames(files []*ast.File) (names []string) {
 		}
 	}
 	return names
+}
+
+// declaresAttribute reports whether the first argument of call names a node attribute or a status
+// field.
+func declaresAttribute(call *ast.CallExpr) bool {
+	switch fun := call.Fun.(type) {
+	case *ast.SelectorExpr:
+		return (fun.Sel.Name == "Tell" || fun.Sel.Name == "Show") && len(call.Args) == 2
+	case *ast.IndexExpr:
+		generic, ok := fun.X.(*ast.SelectorExpr)
+		if !ok {
+			return false
+		}
+		pkg, ok := generic.X.(*ast.Ident)
+		return ok && pkg.Name == "attribute" && (generic.Sel.Name == "NewKey" || generic.Sel.Name == "NewField")
+	}
+	return false
 }
 
 // jsonNames returns the names in the JSON tags of a struct type.

@@ -1,0 +1,84 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"encoding/json"
+	"log/slog"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+// PublishAttribute publishes the JSON encoding of value's result as a node attribute, which other
+// nodes see within a second through Members and Reports. A nil result is not reported. Every member
+// polls the attribute four times a second, so value must be cheap and safe for concurrent use. A
+// change of the result wakes all callers that wait on MembersChanged.
+//
+// Code in this module publishes through a typed attribute.Key instead of calling this method.
+func (n *Node) PublishAttribute(name string, value func() any) {
+	n.attributes.add(publishedValue{name: name, value: value})
+}
+
+// AddStatusField adds a field to this node's entry in /api/v1/cluster. Unlike an attribute, it is
+// computed on request and is not polled by peers. A nil result is not reported.
+//
+// Code in this module publishes through a typed attribute.Field instead of calling this method.
+func (n *Node) AddStatusField(name string, value func() any) {
+	n.attributes.add(publishedValue{name: name, value: value, statusOnly: true})
+}
+
+// publishedValue is a node attribute or, if statusOnly is set, a status field.
+type publishedValue struct {
+	name       string
+	value      func() any
+	statusOnly bool
+}
+
+// attributeRegistry holds the attributes and status fields that this node publishes. Safe for
+// concurrent use.
+type attributeRegistry struct {
+	mu     sync.Mutex
+	values []publishedValue // Append-only, so a copy of the slice can be read without mu.
+}
+
+func (r *attributeRegistry) add(v publishedValue) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.values = append(r.values, v)
+}
+
+// encode returns the current values by name, without those that encode as null.
+func (r *attributeRegistry) encode(withStatusFields bool) map[string]json.RawMessage {
+	r.mu.Lock()
+	values := r.values
+	r.mu.Unlock()
+	out := make(map[string]json.RawMessage)
+	for _, v := range values {
+		if v.statusOnly && !withStatusFields {
+			continue
+		}
+		if b, err := json.Marshal(v.value()); err == nil && string(b) != "null" {
+			out[v.name] = b
+		}
+	}
+	return out
+}
+
+// decodeFailureLog is the attribute.Observer that counts and logs undecodable attributes.
+type decodeFailureLog struct {
+	logger   *slog.Logger
+	limiter  liblog.Limiter
+	failures *prometheus.CounterVec
+}
+
+func (l *decodeFailureLog) DecodeFailed(node, name string, err error) {
+	l.failures.WithLabelValues(name).Inc()
+	if l.limiter.Allow(node + "/" + name) {
+		l.logger.Warn("Cannot decode a node attribute; check that the nodes run compatible versions",
+			"peer", node, "attribute", name, "err", err)
+	}
+}
