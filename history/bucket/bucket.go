@@ -1,8 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bucket keeps blocks in object storage, in the layout of Thanos (thanos.io/tip/thanos/storage.md): the directory of a block has
-// its name, its meta.json has a section for Thanos, and comes last. Without it there is no block.
+// Package bucket stores TSDB blocks in object storage, in the layout of Thanos
+// (thanos.io/tip/thanos/storage.md). Each block is a directory named by its ULID, and its meta.json
+// has an additional Thanos section. meta.json is uploaded last, so a directory without one is a
+// partial upload and not a block.
 package bucket
 
 import (
@@ -43,7 +45,7 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 		err = yaml.UnmarshalStrict(text, &c)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("configuration of the object storage: %w", err)
+		return nil, fmt.Errorf("parse object storage configuration: %w", err)
 	}
 	config, err := yaml.Marshal(c.Config)
 	if err != nil {
@@ -68,10 +70,10 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 		b, err = provider.NewFilesystemFromConfig(config, c.Prefix, logger)
 		c.Prefix = ""
 	default:
-		return nil, fmt.Errorf("type of object storage %q is not one of S3, AZURE and FILESYSTEM", c.Type)
+		return nil, fmt.Errorf("unsupported object storage type %q; use S3, AZURE or FILESYSTEM", c.Type)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("object storage of type %s: %w", c.Type, err)
+		return nil, fmt.Errorf("open %s object storage: %w", c.Type, err)
 	}
 	return objstore.NewPrefixedBucket(provider.Uniform(b), c.Prefix), nil
 }
@@ -84,7 +86,7 @@ func expand(text []byte) (out []byte, err error) {
 		name := string(found[2 : len(found)-1])
 		value, known := os.LookupEnv(name)
 		if !known {
-			err = errors.Join(err, fmt.Errorf("$(%s): there is no such environment variable", name))
+			err = errors.Join(err, fmt.Errorf("$(%s): environment variable is not set", name))
 		}
 		return []byte(value)
 	})

@@ -30,8 +30,8 @@ func TestOpen(t *testing.T) {
 		"type: filesystem\nconfig: {directory: /x}\nprefix: p":                     "",
 		"type: AZURE\nconfig: {storage_account: a, storage_account_key: Zm9v}":     "no container specified",
 		"type: FILESYSTEM\nconfig: {directory: $(PLACE)/y}":                        "",
-		"type: FILESYSTEM\nconfig: {directory: $(NO_PLACE)}":                       "$(NO_PLACE): there is no such environment variable",
-		"type: GCS":           `"GCS" is not one of S3, AZURE and FILESYSTEM`,
+		"type: FILESYSTEM\nconfig: {directory: $(NO_PLACE)}":                       "$(NO_PLACE): environment variable is not set",
+		"type: GCS":           `unsupported object storage type "GCS"`,
 		"type: FILESYSTEM":    "missing directory",
 		"type: S3\nbucket: b": "field bucket not found",
 		"type: S3\nconfig: {bucket: b, endpoint: e, nope: 1}": "field nope not found",
@@ -45,7 +45,7 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-// blockDir makes files that could be those of a block.
+// blockDir creates a directory with the files of a block, each containing the given text.
 func blockDir(t *testing.T, samples string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,13 +56,13 @@ func blockDir(t *testing.T, samples string) string {
 	return dir
 }
 
-// breaking fails uploads of one object.
-type breaking struct {
+// failingUploads fails the upload of objects whose name ends in at.
+type failingUploads struct {
 	objstore.Bucket
 	at string
 }
 
-func (b breaking) Upload(ctx context.Context, name string, r io.Reader, o ...objstore.ObjectUploadOption) error {
+func (b failingUploads) Upload(ctx context.Context, name string, r io.Reader, o ...objstore.ObjectUploadOption) error {
 	if strings.HasSuffix(name, b.at) {
 		return errors.New("the network is down")
 	}
@@ -76,7 +76,7 @@ func TestUpload(t *testing.T) {
 	require.NoError(t, err)
 	same, err := Name(blockDir(t, "some"), 7)
 	require.NoError(t, err)
-	require.Equal(t, name, same, "the same samples have one name")
+	require.Equal(t, name, same, "blocks with the same samples should get the same ULID")
 	other, err := Name(blockDir(t, "more"), 7)
 	require.NoError(t, err)
 	require.NotEqual(t, name, other)
@@ -87,14 +87,14 @@ func TestUpload(t *testing.T) {
 		return err
 	}
 	for _, at := range []string{"index", "meta.json"} {
-		require.ErrorContains(t, upload(breaking{mem, at}), "network")
+		require.ErrorContains(t, upload(failingUploads{mem, at}), "network")
 		all, err := List(t.Context(), mem, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
-		require.Empty(t, all, "a part of a block is none")
+		require.Empty(t, all, "a partial upload should not be listed as a block")
 	}
 	require.NoError(t, mem.Upload(t.Context(), name.String()+"/left", strings.NewReader("x")))
 	require.NoError(t, upload(mem))
-	require.NoError(t, upload(breaking{mem, ""}), "it is there, so there is nothing to do")
+	require.NoError(t, upload(failingUploads{mem, ""}), "an existing block should not be uploaded again")
 	all, err := List(t.Context(), mem, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	require.Len(t, all, 1)
@@ -115,23 +115,24 @@ func TestUpload(t *testing.T) {
 	require.NoError(t, mem.Upload(t.Context(), name.String()+"/deletion-mark.json", strings.NewReader("{}")))
 	all, err = List(t.Context(), mem, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	require.Empty(t, all, "Thanos is about to delete it")
+	require.Empty(t, all, "a block marked for deletion should not be listed")
 	require.NoError(t, Remove(t.Context(), mem, func(id ulid.ULID) bool { return id == name }))
 	require.Empty(t, mem.Objects())
 }
 
-// undeleted fails when a file of a block is removed.
-type undeleted struct {
+// deleteGuard fails the test if any object other than the stray "left" is deleted.
+type deleteGuard struct {
 	objstore.Bucket
 	t *testing.T
 }
 
-func (u undeleted) Delete(ctx context.Context, name string) error {
+func (u deleteGuard) Delete(ctx context.Context, name string) error {
 	require.True(u.t, strings.HasSuffix(name, "/left"), name)
 	return u.Bucket.Delete(ctx, name)
 }
 
-// Two leaders may put one block there at the same time. Neither may remove what the other one has written.
+// TestUploadRemovesNoFile covers two leaders that upload the same block concurrently. Neither may
+// delete the objects that the other has written.
 func TestUploadRemovesNoFile(t *testing.T) {
 	mem := objstore.NewInMemBucket()
 	dir := blockDir(t, "some")
@@ -139,15 +140,16 @@ func TestUploadRemovesNoFile(t *testing.T) {
 		_, err := Upload(t.Context(), b, dir, Meta{}, 7)
 		return err
 	}
-	require.Error(t, upload(breaking{mem, "meta.json"}))
+	require.Error(t, upload(failingUploads{mem, "meta.json"}))
 	name, err := Name(dir, 7)
 	require.NoError(t, err)
 	require.NoError(t, mem.Upload(t.Context(), name.String()+"/left", strings.NewReader("x")))
-	require.NoError(t, upload(undeleted{mem, t}))
+	require.NoError(t, upload(deleteGuard{mem, t}))
 	require.Len(t, mem.Objects(), 3)
 }
 
-// A mark that was cut off is written anew, and one that is gone is not.
+// TestSweepBrokenMark checks that a truncated deletion mark is rewritten, and that a removed mark
+// is not restored.
 func TestSweepBrokenMark(t *testing.T) {
 	b := objstore.NewInMemBucket()
 	broken, unmarked := ulid.ULID{1}, ulid.ULID{2}
@@ -167,7 +169,8 @@ func TestSweepBrokenMark(t *testing.T) {
 	require.Contains(t, b.Objects(), unmarked.String()+"/meta.json")
 }
 
-// What others have left in the bucket is no reason to do without the rest.
+// TestListLeavesOutBrokenBlocks checks that invalid blocks of other writers do not hide the valid
+// ones.
 func TestListLeavesOutBrokenBlocks(t *testing.T) {
 	b := objstore.NewInMemBucket()
 	good := ulid.MustParse("01HZZZZZZZZZZZZZZZZZZZZZZZ")
@@ -182,7 +185,7 @@ func TestListLeavesOutBrokenBlocks(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, all, 1)
 	require.Equal(t, good, all[0].ULID)
-	require.Equal(t, 3, strings.Count(log.String(), "left out"))
+	require.Equal(t, 3, strings.Count(log.String(), "Skipping block"))
 }
 
 // flaky fails every other download.
@@ -198,8 +201,9 @@ func (f flaky) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return f.Bucket.Get(ctx, name)
 }
 
-// A bucket with hundreds of blocks is read in the end, though some requests always fail.
-func TestReadGetsFurther(t *testing.T) {
+// TestReadMakesProgress checks that repeated attempts eventually list a large bucket, even though
+// some requests fail in every attempt.
+func TestReadMakesProgress(t *testing.T) {
 	b := flaky{objstore.NewInMemBucket(), &atomic.Int64{}}
 	for i := range 200 {
 		id := ulid.ULID{15: byte(i)}
@@ -212,5 +216,5 @@ func TestReadGetsFurther(t *testing.T) {
 			return
 		}
 	}
-	require.Fail(t, "ten attempts were not enough")
+	require.Fail(t, "the bucket was not listed after ten attempts")
 }

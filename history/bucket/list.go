@@ -19,17 +19,19 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Contents are the blocks of a bucket.
+// Contents lists the blocks of a bucket by state.
 type Contents struct {
-	Whole  []*Meta              // by name
-	Marked []*Meta              // about to be deleted
-	Parts  map[ulid.ULID]string // those without a meta.json, each with one of its objects
+	Whole  []*Meta // complete blocks, sorted by ULID
+	Marked []*Meta // blocks with a deletion mark
+	// Blocks without a valid meta.json, each with the name of one of its objects.
+	Parts map[ulid.ULID]string
 	// Unreadable are the unmarked blocks whose meta.json is invalid.
 	Unreadable map[ulid.ULID]error
 }
 
-// List returns the blocks that are whole and not about to be deleted, by name. A meta.json that says nothing concerns its block alone: others write into the
-// bucket, too.
+// List returns the complete blocks that are not marked for deletion, sorted by ULID. A block with
+// an invalid meta.json is logged and skipped rather than failing the listing, because other
+// programs also write to the bucket.
 func List(ctx context.Context, b objstore.BucketReader, logger *slog.Logger) ([]*Meta, error) {
 	c, err := Read(ctx, b, map[ulid.ULID]*Meta{}, logger)
 	if err != nil {
@@ -38,8 +40,9 @@ func List(ctx context.Context, b objstore.BucketReader, logger *slog.Logger) ([]
 	return c.Whole, nil
 }
 
-// Read is List with the remaining blocks. It fetches meta.json only for blocks that are not in
-// known, and adds them to known even if it fails, so that each attempt makes progress.
+// Read is like List, but also returns the marked, partial and unreadable blocks. It fetches
+// meta.json only for blocks that are not in known, and adds them to known even if it fails, so that
+// each attempt makes progress.
 func Read(ctx context.Context, b objstore.BucketReader, known map[ulid.ULID]*Meta, logger *slog.Logger) (*Contents, error) {
 	ids, err := IDs(ctx, b)
 	if err != nil {
@@ -52,7 +55,7 @@ func Read(ctx context.Context, b objstore.BucketReader, known map[ulid.ULID]*Met
 	}
 	found := make([]entry, len(ids))
 	var work errgroup.Group
-	work.SetLimit(atOnce)
+	work.SetLimit(listConcurrency)
 	for i, id := range ids {
 		work.Go(func() (err error) {
 			e := &found[i]
@@ -75,7 +78,7 @@ func Read(ctx context.Context, b objstore.BucketReader, known map[ulid.ULID]*Met
 		marked := slices.Contains(e.objects, path.Join(id.String(), deletionMark))
 		switch {
 		case e.bad != nil && !marked:
-			logger.Warn("Block in object storage is left out", "block", id, "err", e.bad)
+			logger.Warn("Skipping block with an invalid meta.json in object storage", "block", id, "err", e.bad)
 			c.Unreadable[id] = e.bad
 		case e.meta == nil && len(e.objects) > 0:
 			c.Parts[id] = e.objects[len(e.objects)-1]
@@ -121,7 +124,7 @@ func LoadMeta(ctx context.Context, b objstore.BucketReader, id ulid.ULID) (*Meta
 	return read(ctx, b, id.String())
 }
 
-// ReadMeta returns nil if there is no such block, or if its meta.json says nothing.
+// ReadMeta is like LoadMeta, but also returns nil if meta.json is invalid.
 func ReadMeta(ctx context.Context, b objstore.BucketReader, id ulid.ULID) (*Meta, error) {
 	m, err := read(ctx, b, id.String())
 	if errors.Is(err, ErrBadMeta) {
@@ -130,7 +133,7 @@ func ReadMeta(ctx context.Context, b objstore.BucketReader, id ulid.ULID) (*Meta
 	return m, err
 }
 
-// read returns nil for a block that does not count.
+// read fetches and validates a meta.json. It returns nil if the object does not exist.
 func read(ctx context.Context, b objstore.BucketReader, id string) (*Meta, error) {
 	text, found, err := Get(ctx, b, path.Join(id, metaFile))
 	if !found {
@@ -141,7 +144,7 @@ func read(ctx context.Context, b objstore.BucketReader, id string) (*Meta, error
 		return nil, fmt.Errorf("%w: %w", ErrBadMeta, err)
 	}
 	if m.ULID.String() != id {
-		return nil, fmt.Errorf("%w: it is of block %s", ErrBadMeta, m.ULID)
+		return nil, fmt.Errorf("%w: it describes block %s", ErrBadMeta, m.ULID)
 	}
 	if m.Version > 1 || m.Thanos.Version > 1 {
 		return nil, fmt.Errorf("%w: unknown version %d (Thanos section: %d)", ErrBadMeta, m.Version, m.Thanos.Version)

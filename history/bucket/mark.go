@@ -27,7 +27,7 @@ type DeletionMark struct {
 type Proof struct {
 	Cluster string `json:"cluster"`
 	Reason  string `json:"reason"`
-	// Sources are those of a block whose samples were all deleted.
+	// Sources lists the source blocks of a block whose samples were all deleted.
 	Sources []ulid.ULID `json:"sources,omitempty"`
 }
 

@@ -24,29 +24,31 @@ type Meta struct {
 	Thanos Thanos `json:"thanos"`
 }
 
-// Thanos is the section that the components of Thanos need.
+// Thanos is the Thanos-specific section of meta.json.
 type Thanos struct {
 	Version int `json:"version"`
-	// Labels are the external labels: of all series of the block, which do not have them.
+	// Labels are the external labels. They apply to all series of the block, but are not stored in
+	// its index.
 	Labels     map[string]string `json:"labels"`
 	Downsample struct {
-		Resolution int64 `json:"resolution"` // ms; 0: samples as they were
+		Resolution int64 `json:"resolution"` // in milliseconds; 0 for raw samples
 	} `json:"downsample"`
-	Source       string    `json:"source"` // what wrote the block
+	Source       string    `json:"source"` // the component that wrote the block
 	SegmentFiles []string  `json:"segment_files,omitempty"`
 	Files        []File    `json:"files,omitempty"`
 	UploadTime   time.Time `json:"upload_time"`
 	Extensions   struct {
 		Origin *Origin `json:"deucalion,omitempty"`
-	} `json:"extensions,omitzero"` // Thanos leaves them as they are
+	} `json:"extensions,omitzero"` // opaque to Thanos
 }
 
-// Origin is the state that a block was written from. Another writer's block has none.
+// Origin identifies the cluster state from which a block was written. Blocks of other programs have
+// none.
 type Origin struct {
 	Cluster string         `json:"cluster"`
-	Index   uint64         `json:"index"` // of the log
-	Terms   snapshot.Terms `json:"terms"` // by which that log is known
-	// Imported is that of catalog.Block.
+	Index   uint64         `json:"index"` // Raft log index of that state
+	Terms   snapshot.Terms `json:"terms"` // identifies the log that Index refers to
+	// Imported has the meaning of catalog.Block.Imported.
 	Imported bool `json:"imported,omitempty"`
 
 	// Version is OriginVersion, or 0 for blocks written before log level 9. The fields below are
@@ -81,10 +83,10 @@ func (m *Meta) Sources() []ulid.ULID {
 	return m.Compaction.Sources
 }
 
-// SegmentFile is the nth segment of the chunks of a block, from 1 on.
+// SegmentFile returns the path of the nth chunk segment of a block, counting from 1.
 func SegmentFile(n int) string { return fmt.Sprintf("chunks/%06d", n) }
 
-// File is one object of a block, below its directory.
+// File describes one object of a block. Path is relative to the block directory.
 type File struct {
 	Path string `json:"rel_path"`
 	Size int64  `json:"size_bytes,omitempty"`
@@ -97,14 +99,17 @@ type Hash struct {
 	Value string `json:"value"` // hexadecimal
 }
 
-// WithoutCopies leaves out each block that went into another one, as Thanos does: by the sources, of which a compacted block has those of all that
-// went into it. Two with the same sources are two states of one range, shipped by a former version after the cluster was put back. Neither need
-// have all samples.
+// WithoutCopies drops each block that has been compacted into another one. Like Thanos, it compares
+// source lists: a compacted block lists the sources of all its inputs.
+//
+// Two blocks with equal sources are both kept. An earlier version could upload two states of one
+// range after a rollback of the cluster, and each may contain samples that the other lacks.
 func WithoutCopies(all []*Meta) (out []*Meta) {
 	slices.SortFunc(all, func(a, b *Meta) int {
 		return cmp.Or(len(b.Sources())-len(a.Sources()), a.ULID.Compare(b.ULID))
 	})
-	in := map[ulid.ULID]int{} // how many sources the largest block has with this one
+	// For each source, the number of sources of the largest block that contains it.
+	in := map[ulid.ULID]int{}
 	for _, m := range all {
 		n := len(m.Sources())
 		if n == 0 || slices.ContainsFunc(m.Sources(), func(source ulid.ULID) bool { return in[source] <= n }) {
@@ -117,7 +122,7 @@ func WithoutCopies(all []*Meta) (out []*Meta) {
 	return out
 }
 
-// Bytes is the size of the files but for this one.
+// Bytes returns the total size of the block's files, excluding meta.json.
 func (m *Meta) Bytes() (n int64) {
 	for _, f := range m.Thanos.Files {
 		n += f.Size
@@ -125,19 +130,20 @@ func (m *Meta) Bytes() (n int64) {
 	return n
 }
 
-// Sizes are those of the index and of each segment of chunks, which a block of others may not tell: then they are asked for.
+// Sizes returns the size of the index, followed by the size of each chunk segment. If meta.json
+// does not record them, as in some blocks of other programs, it queries the bucket.
 func (m *Meta) Sizes(ctx context.Context, b objstore.BucketReader) (sizes []int64, err error) {
-	told := map[string]int64{}
+	recorded := map[string]int64{}
 	for _, f := range m.Thanos.Files {
-		told[f.Path] = f.Size
+		recorded[f.Path] = f.Size
 	}
 	for n := 0; ; n++ {
 		name := IndexFile
 		if n > 0 {
 			name = SegmentFile(n)
 		}
-		size := told[name]
-		if size == 0 && told[IndexFile] == 0 {
+		size := recorded[name]
+		if size == 0 && recorded[IndexFile] == 0 {
 			a, err := b.Attributes(ctx, path.Join(m.ULID.String(), name))
 			if err != nil && (n == 0 || !b.IsObjNotFoundErr(err)) {
 				return nil, err

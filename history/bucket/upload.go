@@ -28,20 +28,21 @@ import (
 
 const (
 	metaFile = "meta.json"
-	// IndexFile is the index of a block.
+	// IndexFile is the name of the index file of a block.
 	IndexFile = "index"
 	// noCompactMark excludes a block from compaction and rewriting, as in Thanos.
 	noCompactMark = "no-compact-mark.json"
-	// deletionMark is what Thanos puts beside a block that it is about to delete.
+	// deletionMark schedules a block for deletion, as in Thanos.
 	deletionMark = "deletion-mark.json"
-	// source is what meta.json names as the writer. Some versions of Thanos know a fixed set of names only.
+	// source is the writer that meta.json names. Some versions of Thanos accept only a fixed set of
+	// names.
 	source = "sidecar"
-	// atOnce bounds the requests that List makes at once.
-	atOnce = 32
+	// listConcurrency limits the concurrent requests of List.
+	listConcurrency = 32
 )
 
-// Name gives a block a name that follows from its samples: whoever uploads them again finds them there. at is its time in
-// milliseconds.
+// Name derives a ULID from the content of the block in dir, so that uploading the same samples
+// again is idempotent. at is the time part of the ULID, in Unix milliseconds.
 func Name(dir string, at int64) (id ulid.ULID, err error) {
 	files, err := dataFiles(dir)
 	if err != nil {
@@ -61,7 +62,8 @@ func Name(dir string, at int64) (id ulid.ULID, err error) {
 	return id, errors.Join(id.SetTime(uint64(at)), id.SetEntropy(h.Sum(nil)[:10]))
 }
 
-// dataFiles are those of the block in dir but for its meta.json. Thanos does not read tombstones.
+// dataFiles returns the files of the block in dir, except meta.json and tombstones, which Thanos
+// does not read.
 func dataFiles(dir string) (files []string, err error) {
 	all, err := imports.BlockFiles(dir)
 	for _, name := range all {
@@ -166,7 +168,7 @@ func Put(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
 	return verifyFile(ctx, b, m.ULID, want)
 }
 
-// Download makes the new directory dir a copy of a block.
+// Download copies a block into the new directory dir.
 func Download(ctx context.Context, b objstore.BucketReader, id ulid.ULID, dir string) error {
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return err

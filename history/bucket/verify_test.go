@@ -16,7 +16,7 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// garbling stores other bytes than it was given.
+// garbling corrupts the uploads of objects whose name ends in at.
 type garbling struct {
 	objstore.Bucket
 	at string
@@ -52,7 +52,7 @@ func TestUploadVerifiesAndRepairs(t *testing.T) {
 	}
 }
 
-// undeletable refuses to delete one object.
+// undeletable fails the deletion of objects whose name ends in at.
 type undeletable struct {
 	objstore.Bucket
 	at string

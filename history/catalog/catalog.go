@@ -69,11 +69,12 @@ type Catalog struct {
 // Of returns the catalog in the state of f.
 func Of(f *fsm.FSM) (Catalog, error) { return NewReader(f).Get() }
 
-// Reader returns the current catalog, and decodes it only after a change. It is goroutine-safe.
+// Reader returns the current catalog, and decodes it only after a change. It is safe for concurrent
+// use.
 type Reader struct {
 	fsm *fsm.FSM
 
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // guards the fields below
 	values  map[string][]byte
 	decoded Catalog
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// The list is in snapshots and in the log.
+// TestEncode covers the format in which block lists are stored in the log and in snapshots.
 func TestEncode(t *testing.T) {
 	list := []Block{
 		{ULID: ulid.MustParse("01HZZZZZZZZZZZZZZZZZZZZZZZ"), MinTime: -7, MaxTime: 5, Index: 1 << 40, Sizes: []int64{1, 512 << 20, 3}},
 		{ULID: ulid.MustParse("01HZZZZZZZZZZZZZZZZZZZZZZY"), MinTime: 5, MaxTime: 9, Imported: true},
 	}
-	require.Greater(t, list[1].Rank(), list[0].Rank(), "what is imported comes last")
+	require.Greater(t, list[1].Rank(), list[0].Rank(), "imported blocks should have the lowest precedence")
 	b := Encode([]Block{list[1], list[0]})
 	have, err := Decode(b)
 	require.NoError(t, err)
@@ -51,7 +51,7 @@ func TestPending(t *testing.T) {
 	require.Empty(t, pending(5, 0, 20))
 	require.Equal(t, []int64{0, 30}, pending(0, 10, 31))
 	require.Empty(t, pending(0, 11, 30))
-	require.EqualValues(t, 40, c.Needed(), "the retention must wait for what was imported")
+	require.EqualValues(t, 40, c.Needed(), "retention should wait until the import is uploaded")
 	ivs := c.Pending(Block{MinTime: 20, MaxTime: 40}).Hidden(labels.FromStrings("a", "b"), 20, 39)
 	require.Len(t, ivs, 1)
 	require.EqualValues(t, 30, ivs[0].Mint)

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package client calls the HTTP API of a server, for commands that run elsewhere.
+// Package client calls the HTTP API of a Deucalion server. The backup, restore and import commands
+// use it, because they may run on another machine.
 package client
 
 import (
@@ -23,17 +24,17 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// maxAnswer bounds what is read of an answer in JSON.
-const maxAnswer = 256 << 20
+// maxResponseBytes limits the size of a JSON response.
+const maxResponseBytes = 256 << 20
 
-// PostForm sends a form and returns the data of the answer.
+// PostForm posts a form and returns the "data" field of the response.
 func PostForm[T any](ctx context.Context, base *url.URL, path string, form url.Values) (*T, error) {
-	return data[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, strings.NewReader(form.Encode())))
+	return decodeData[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, strings.NewReader(form.Encode())))
 }
 
-// Get returns the data of the answer to a request with parameters.
+// Get sends a GET request with query parameters and returns the "data" field of the response.
 func Get[T any](ctx context.Context, base *url.URL, path string, params url.Values) (*T, error) {
-	return data[T](Do(ctx, withQuery(base, params), http.MethodGet, path, nil, nil))
+	return decodeData[T](Do(ctx, withQuery(base, params), http.MethodGet, path, nil, nil))
 }
 
 func withQuery(base *url.URL, params url.Values) *url.URL {
@@ -54,31 +55,33 @@ func Do(ctx context.Context, base *url.URL, method, path string, header map[stri
 	return http.DefaultClient.Do(req)
 }
 
-// data is that of an answer of Do. An answer that is no success is an error, with what the server says.
-func data[T any](resp *http.Response, err error) (*T, error) {
+// decodeData returns the "data" field of a response from Do. For an unsuccessful response it
+// returns an error that includes the server's message.
+func decodeData[T any](resp *http.Response, err error) (*T, error) {
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		return nil, err
 	}
-	var answer struct {
+	var body struct {
 		Error string `json:"error"`
 		Data  *T     `json:"data"`
 	}
 	from := resp.Request.URL.Redacted()
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return nil, fmt.Errorf("%s answers %s: %q", from, resp.Status, text[:min(len(text), 200)])
+	if err := json.Unmarshal(text, &body); err != nil {
+		return nil, fmt.Errorf("%s returned %s: %q", from, resp.Status, text[:min(len(text), 200)])
 	}
-	if answer.Error != "" || answer.Data == nil {
-		return nil, fmt.Errorf("%s answers %s: %s", from, resp.Status, answer.Error)
+	if body.Error != "" || body.Data == nil {
+		return nil, fmt.Errorf("%s returned %s: %s", from, resp.Status, body.Error)
 	}
-	return answer.Data, nil
+	return body.Data, nil
 }
 
-// Progress is told how many bytes more are done. It is also a writer that counts what is written.
+// Progress is called with the number of bytes transferred since the previous call. It implements
+// io.Writer, so that it can count the bytes of a stream.
 type Progress func(bytes int64)
 
 func (p Progress) Write(b []byte) (int, error) {
@@ -86,19 +89,19 @@ func (p Progress) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// SendBlocks imports the blocks in these directories. sent is told what of their files has gone over the wire.
+// SendBlocks imports the blocks in dirs into the cluster, and reports the uploaded bytes to sent.
 func SendBlocks(ctx context.Context, base *url.URL, dirs []string, sent Progress) (*imports.Report, error) {
 	out, in := io.Pipe()
 	packed := make(chan struct{})
 	go func() {
 		defer close(packed)
-		_ = in.CloseWithError(pack(in, dirs, sent)) // never fails
+		_ = in.CloseWithError(pack(in, dirs, sent)) // always returns nil
 	}()
 	defer func() {
-		_ = out.Close() // ends the packing, if the server has not read all
+		_ = out.Close() // stops pack if the server has not read the whole body
 		<-packed
 	}()
-	return data[imports.Report](Do(ctx, base, http.MethodPost, "api/v1/admin/tsdb/import", map[string]string{"Content-Type": "application/x-tar"}, out))
+	return decodeData[imports.Report](Do(ctx, base, http.MethodPost, "api/v1/admin/tsdb/import", map[string]string{"Content-Type": "application/x-tar"}, out))
 }
 
 func pack(w io.Writer, dirs []string, sent Progress) error {
@@ -132,14 +135,14 @@ func packFile(t *tar.Writer, file, name string, sent Progress) error {
 	return errors.Join(err, f.Close())
 }
 
-// History is what a server tells of its samples.
+// History describes the samples that a cluster stores, for planning a backup.
 type History struct {
 	ClusterID string            `json:"cluster_id"`
-	Index     uint64            `json:"index"` // log index of the state that this was read from
+	Index     uint64            `json:"index"` // log index of the state that is described
 	Labels    map[string]string `json:"external_labels"`
 	// Terms identify the log that Index refers to. A disk rollback or clone reuses indexes.
 	Terms snapshot.Terms `json:"terms,omitempty"`
-	// Partitions are the spans of two hours that may have samples, in order.
+	// Partitions are the two-hour ranges that may contain samples, in time order.
 	Partitions []Partition `json:"partitions"`
 	// LongTerm is nil if the cluster has never used a bucket, or runs an older release.
 	LongTerm *LongTerm `json:"long_term,omitempty"`
@@ -147,16 +150,16 @@ type History struct {
 	ReplicaLabels []string `json:"replica_labels,omitempty"`
 }
 
-// Partition is one span, in milliseconds; End does not belong to it.
+// Partition is a time range in Unix milliseconds. End is exclusive.
 type Partition struct {
 	Start int64 `json:"start"`
 	End   int64 `json:"end"`
-	// Changed: its samples may be others than at the index that was asked about.
+	// Changed reports that the samples may have changed since the log index given in the request.
 	Changed bool `json:"changed"`
 }
 
-// Fetch makes the new directory dir a block of the samples of a partition, as they are at log index or later. There is none if
-// there are no samples.
+// Fetch downloads the samples of a partition, as of the given log index or later, as a block into
+// the new directory dir. If the partition has no samples, it creates no block and returns false.
 func Fetch(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
 	params := url.Values{"start": {Seconds(p.Start)}, "end": {Seconds(p.End)}}
 	resp, err := Do(ctx, withQuery(base, params), http.MethodGet, "api/v1/admin/tsdb/export", map[string]string{"X-Deucalion-Min-Index": strconv.FormatUint(index, 10)}, nil)
@@ -170,14 +173,14 @@ func Fetch(ctx context.Context, base *url.URL, p Partition, index uint64, dir st
 	case http.StatusOK:
 		return true, unpack(resp.Body, dir)
 	}
-	_, err = data[struct{}](resp, nil)
+	_, err = decodeData[struct{}](resp, nil)
 	return false, err
 }
 
-// Seconds writes a time in milliseconds as the API takes it.
+// Seconds formats a Unix time in milliseconds as a timestamp parameter of the HTTP API.
 func Seconds(ms int64) string { return strconv.FormatFloat(float64(ms)/1000, 'f', 3, 64) }
 
-// unpack makes dir the block in a tar that a server has made.
+// unpack extracts a block from a tar stream into dir.
 func unpack(r io.Reader, dir string) error {
 	for t := tar.NewReader(r); ; {
 		h, err := t.Next()
@@ -191,7 +194,7 @@ func unpack(r io.Reader, dir string) error {
 			continue
 		}
 		if !filepath.IsLocal(h.Name) {
-			return fmt.Errorf("%q is no file of a block", h.Name)
+			return fmt.Errorf("archive entry %q is outside the block directory", h.Name)
 		}
 		name := filepath.Join(dir, filepath.FromSlash(h.Name))
 		if err := os.MkdirAll(filepath.Dir(name), 0o777); err != nil {
@@ -208,7 +211,7 @@ func unpack(r io.Reader, dir string) error {
 	}
 }
 
-// Pack writes the block in dir as Fetch reads it.
+// Pack writes the block in dir as the tar stream that Fetch expects.
 func Pack(w io.Writer, dir string) error {
 	t := tar.NewWriter(w)
 	return errors.Join(t.AddFS(os.DirFS(dir)), t.Close())

@@ -23,28 +23,29 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// tocSize is that of the end of an index: six offsets and a checksum.
+// tocSize is the size of the table of contents at the end of an index: six offsets and a checksum.
 const tocSize = 6*8 + 4
 
-// block is a block in the bucket. What a query needs of its index again and again, the symbols and the table of postings, is in a file of its own, which outlives
-// a restart; Thanos calls that the index header. All else comes page by page.
+// block is a block in the bucket. The parts of its index that every query needs, the symbol table
+// and the postings offset table, are kept in a local file that survives restarts. Thanos calls this
+// the index header. Everything else is read through the page cache.
 type block struct {
 	id     ulid.ULID
 	cache  *pages.Cache
-	header string // path of the file
+	header string // path of the index header file
 	index  *pages.Object
 	chunks []*pages.Object
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // guards the fields below
 	users  int
 	used   time.Time
 	opened *openIndex // nil until a query needs it
 }
 
-// openIndex is what all queries of a block share.
+// openIndex is the index reader that all queries of a block share.
 type openIndex struct {
 	*index.Reader
-	text *indexText
+	data *indexBytes
 }
 
 func newBlock(c *pages.Cache, headers string, of catalog.Block) *block {
@@ -60,8 +61,8 @@ func newBlock(c *pages.Cache, headers string, of catalog.Block) *block {
 	return b
 }
 
-// use returns the index. A call of unuse follows.
-func (b *block) use(ctx context.Context) (*openIndex, error) {
+// acquire opens the index if necessary and returns it. The caller must call release afterwards.
+func (b *block) acquire(ctx context.Context) (*openIndex, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.opened == nil {
@@ -74,11 +75,11 @@ func (b *block) use(ctx context.Context) (*openIndex, error) {
 	return b.opened, nil
 }
 
-func (b *block) unuse() {
+func (b *block) release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.users--; b.users == 0 {
-		b.opened.text.window.forget()
+		b.opened.data.window.reset()
 	}
 }
 
@@ -88,15 +89,17 @@ func (b *block) lastUse() time.Time {
 	return b.used
 }
 
-// close leaves the header for the next process. Nobody may use the block.
+// close closes the index but keeps the header file for the next process. The block must not be in
+// use.
 func (b *block) close() {
 	if b.opened != nil {
-		_ = b.opened.text.file.Close()
+		_ = b.opened.data.file.Close()
 		b.opened = nil
 	}
 }
 
-// drop closes the index and removes its file, unless it is used.
+// drop closes the index and deletes the header file. It returns false and does nothing if the block
+// is in use.
 func (b *block) drop() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,28 +111,29 @@ func (b *block) drop() bool {
 	return true
 }
 
-// openLocked brings the header here if it is not, and opens it.
+// openLocked opens the index, after downloading the header if there is no local copy.
 func (b *block) openLocked(ctx context.Context) (err error) {
 	defer catch(&err)
 	if b.index == nil || b.index.Size < tocSize {
 		return fmt.Errorf("%w: its index was missing when the bucket was last listed", pages.ErrDamaged)
 	}
-	for attempt := range 2 { // a header that an earlier process has left may be damaged
-		x := &indexText{window: newWindow(b.cache, b.index, indexPages)}
+	for attempt := range 2 { // If the local copy is corrupt, download the header again.
+		x := &indexBytes{window: newWindow(b.cache, b.index, indexPages)}
 		if _, err := os.Stat(b.header); err != nil || attempt > 0 {
-			if err := x.write(ctx, b.header); err != nil {
+			if err := x.writeHeader(ctx, b.header); err != nil {
 				return err
 			}
 		}
 		if x.file, err = fileutil.OpenMmapFile(b.header); err != nil {
 			return err
 		}
-		x.kept = x.file.Bytes()
+		x.header = x.file.Bytes()
 		var r *index.Reader
-		if int64(len(x.kept)) != b.index.Size {
-			err = errors.New("wrong length of the header")
-		} else if err = x.divide(x.kept[len(x.kept)-tocSize:]); err == nil {
-			if r, err = index.NewReader(x, index.DecodePostingsRaw); err == nil { // which verifies the checksums of all that is in the header
+		if int64(len(x.header)) != b.index.Size {
+			err = errors.New("index header has the wrong size")
+		} else if err = x.parseTOC(x.header[len(x.header)-tocSize:]); err == nil {
+			// NewReader verifies all checksums in the header.
+			if r, err = index.NewReader(x, index.DecodePostingsRaw); err == nil {
 				b.opened = &openIndex{r, x}
 				return nil
 			}
@@ -139,53 +143,57 @@ func (b *block) openLocked(ctx context.Context) (err error) {
 	return err
 }
 
-// text is a part of an index that is read without the rest.
-type text []byte
+// byteSlice implements index.ByteSlice for a section of an index that is decoded on its own.
+type byteSlice []byte
 
-func (t text) Len() int                    { return len(t) }
-func (t text) Range(start, end int) []byte { return t[start:end] }
+func (t byteSlice) Len() int                    { return len(t) }
+func (t byteSlice) Range(start, end int) []byte { return t[start:end] }
 
-// indexText is an index as index.Reader reads it.
-type indexText struct {
+// indexBytes implements index.ByteSlice for a whole index. It serves ranges from the header file
+// where possible, and from the page cache otherwise.
+type indexBytes struct {
 	*window
-	symbols, tables int64 // the header has what lies before the one and after the other
+	symbols, tables int64 // The header covers the offsets before symbols and from tables on.
 	file            *fileutil.MmapFile
-	kept            []byte // as long as the index, with a hole where no header is
+	header          []byte // The mapped header: a sparse file of the same size as the index.
 }
 
 // Len implements index.ByteSlice.
-func (x *indexText) Len() int { return len(x.kept) }
+func (x *indexBytes) Len() int { return len(x.header) }
 
-// Range implements index.ByteSlice. TSDB looks up symbols in a slice of the whole index.
-func (x *indexText) Range(start, end int) []byte {
-	if int64(end) <= x.symbols || int64(start) >= x.tables || start == 0 && end == len(x.kept) {
-		return x.kept[start:end]
+// Range implements index.ByteSlice. TSDB requests the whole index to look up symbols; that range is
+// served from the header, which contains all symbols.
+func (x *indexBytes) Range(start, end int) []byte {
+	if int64(end) <= x.symbols || int64(start) >= x.tables || start == 0 && end == len(x.header) {
+		return x.header[start:end]
 	}
-	data, err := x.bytes(context.Background(), int64(start), int64(end)) // requests have a deadline of their own
+	// The cache applies its own timeout.
+	data, err := x.bytes(context.Background(), int64(start), int64(end))
 	if err != nil {
-		panic(fault{err})
+		panic(readPanic{err})
 	}
 	return data
 }
 
-// divide sets the bounds of the header by the end of the index, which has a checksum.
-func (x *indexText) divide(toc []byte) error {
-	t, err := index.NewTOCFromByteSlice(text(toc))
+// parseTOC verifies the table of contents and sets the bounds of the header from it.
+func (x *indexBytes) parseTOC(toc []byte) error {
+	t, err := index.NewTOCFromByteSlice(byteSlice(toc))
 	if err != nil {
 		return err
 	}
 	x.symbols, x.tables = int64(t.Series), int64(t.PostingsTable)
 	if x.symbols > x.tables || x.tables > x.object.Size {
-		return errors.New("wrong table of contents")
+		return errors.New("invalid table of contents in index")
 	}
 	return nil
 }
 
-// write makes the header, which is sparse.
-func (x *indexText) write(ctx context.Context, name string) error {
+// writeHeader downloads the header into a sparse file.
+func (x *indexBytes) writeHeader(ctx context.Context, name string) error {
 	ends := []int{0, int((x.object.Size - 1) / pages.Size)}
-	if ends[1] < smallIndex { // a query needs most of it, and each request costs more than some pages
-		ends = between(0, ends[1])
+	// A query reads most of a small index anyway, and a request costs more than a few extra pages.
+	if ends[1] < smallIndex {
+		ends = pageRange(0, ends[1])
 	}
 	if err := x.cache.Fetch(ctx, x.object, ends); err != nil {
 		return err
@@ -194,7 +202,7 @@ func (x *indexText) write(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := x.divide(toc); err != nil {
+	if err := x.parseTOC(toc); err != nil {
 		return fmt.Errorf("%w: %w", pages.ErrDamaged, err)
 	}
 	f, err := os.Create(name + durable.TmpSuffix)
@@ -203,9 +211,9 @@ func (x *indexText) write(ctx context.Context, name string) error {
 	}
 	err = f.Truncate(x.object.Size)
 	for _, part := range [][2]int64{{0, x.symbols}, {x.tables, x.object.Size}} {
-		for at := part[0]; at < part[1] && err == nil; at += headerRun {
+		for at := part[0]; at < part[1] && err == nil; at += headerBatchBytes {
 			var data []byte
-			if data, err = x.bytes(ctx, at, min(part[1], at+headerRun)); err == nil {
+			if data, err = x.bytes(ctx, at, min(part[1], at+headerBatchBytes)); err == nil {
 				_, err = f.WriteAt(data, at)
 			}
 		}
@@ -217,20 +225,23 @@ func (x *indexText) write(ctx context.Context, name string) error {
 }
 
 const (
-	// headerRun is how much of a header is fetched at once.
-	headerRun = 4 << 20
-	// smallIndex is how many pages an index has at most that is fetched as a whole.
+	// headerBatchBytes is the amount of a header that is fetched at a time.
+	headerBatchBytes = 4 << 20
+	// smallIndex is the size, in pages, up to which an index is fetched whole.
 	smallIndex = 16
 )
 
-// fault is how an error gets through index.Reader, which cannot take one from an index.ByteSlice. Zeros instead of it would be a series without chunks.
-type fault struct{ err error }
+// readPanic carries a read error through index.Reader as a panic, because index.ByteSlice cannot
+// return errors. Returning zeros instead would look like a series without chunks.
+type readPanic struct{ err error }
 
-// catch also takes the panics that TSDB has for what it does not expect. All nodes read the same blocks, and others may have written them: one must not end them all.
+// catch converts a readPanic into an error. It also recovers from the panics that TSDB raises on
+// malformed input: all nodes read the same blocks, which other programs may have written, so one
+// bad block must not crash the whole cluster.
 func catch(err *error) {
 	switch x := recover().(type) {
 	case nil:
-	case fault:
+	case readPanic:
 		*err = x.err
 	default:
 		*err = fmt.Errorf("%w: %v", pages.ErrDamaged, x)

@@ -39,14 +39,14 @@ const (
 	step = int64(60_000)
 )
 
-// far is a bucket of which some requests fail.
-type far struct {
+// flakyBucket fails a pseudo-random share of its range requests.
+type flakyBucket struct {
 	objstore.Bucket
-	fail  atomic.Int64 // of a hundred
+	fail  atomic.Int64 // percentage of requests that fail
 	calls atomic.Uint64
 }
 
-func (f *far) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
+func (f *flakyBucket) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
 	if rand.New(rand.NewPCG(f.calls.Add(1), 0)).Int64N(100) < f.fail.Load() {
 		return nil, errors.New("slow down")
 	}
@@ -72,10 +72,11 @@ func (s sample) Type() chunkenc.ValueType {
 	return chunkenc.ValFloat
 }
 
-// fill puts blocks with some series into a new bucket, and opens the same blocks as a Prometheus would.
-func fill(t *testing.T, count int) (f *far, known catalog.Catalog, local storage.Queryable) {
+// fill uploads count blocks to a new bucket. It also opens the same blocks from local disk with
+// TSDB, as the reference.
+func fill(t *testing.T, count int) (f *flakyBucket, known catalog.Catalog, local storage.Queryable) {
 	t.Helper()
-	f = &far{Bucket: objstore.NewInMemBucket()}
+	f = &flakyBucket{Bucket: objstore.NewInMemBucket()}
 	var all []*tsdb.Block
 	for i := range count {
 		dir := filepath.Join(t.TempDir(), "block")
@@ -84,7 +85,7 @@ func fill(t *testing.T, count int) (f *far, known catalog.Catalog, local storage
 			var list []storage.Series
 			for n := range 100 {
 				if (n+i)%7 == 0 {
-					continue // not all series are always there
+					continue // leave each series out of some blocks
 				}
 				var samples []chunks.Sample
 				for at := m.MinTime + int64(n)*17; at < m.MaxTime; at += step {
@@ -134,7 +135,7 @@ func (*listSet) Err() error           { return nil }
 
 func (*listSet) Warnings() annotations.Annotations { return nil }
 
-func openStore(t *testing.T, f *far, dir string, bytes int64) *Store {
+func openStore(t *testing.T, f *flakyBucket, dir string, bytes int64) *Store {
 	t.Helper()
 	s, err := Open(Options{
 		Bucket: f, Dir: dir, Bytes: bytes, Logger: slog.New(slog.DiscardHandler),
@@ -144,8 +145,8 @@ func openStore(t *testing.T, f *far, dir string, bytes int64) *Store {
 	return s
 }
 
-// answer spells out what a querier says.
-func answer(q storage.Querier, rng *rand.Rand) (out []string, err error) {
+// dump runs random label and series queries and returns their results as text.
+func dump(q storage.Querier, rng *rand.Rand) (out []string, err error) {
 	defer q.Close()
 	ms := []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "n", fmt.Sprintf("%d.", rng.IntN(4)))}
 	stride := rng.Int64N(4) * 3600_000
@@ -184,8 +185,10 @@ func answer(q storage.Querier, rng *rand.Rand) (out []string, err error) {
 	return out, set.Err()
 }
 
-// Answers are those of TSDB on local files, cold and warm, after a restart without the object storage, and with damaged headers. When requests fail a query fails or is right.
-func TestAnswersAsTSDB(t *testing.T) {
+// TestResultsMatchTSDB compares query results with those of TSDB on local files: with a cold and a
+// warm cache, after a restart with the bucket down, and with corrupt index headers. When requests
+// fail, a query must either fail or return the right result.
+func TestResultsMatchTSDB(t *testing.T) {
 	const count = 8
 	f, known, local := fill(t, count)
 	dir := t.TempDir()
@@ -198,9 +201,9 @@ func TestAnswersAsTSDB(t *testing.T) {
 		maxt := mint + rng.Int64N(count*span)
 		q, err := local.Querier(mint, maxt)
 		require.NoError(t, err)
-		want, err := answer(q, rand.New(rand.NewPCG(seed, 2)))
+		want, err := dump(q, rand.New(rand.NewPCG(seed, 2)))
 		require.NoError(t, err)
-		got, err := answer(s.Querier(known, mint, maxt, true), rand.New(rand.NewPCG(seed, 2)))
+		got, err := dump(s.Querier(known, mint, maxt, true), rand.New(rand.NewPCG(seed, 2)))
 		if err != nil && mayFail {
 			require.ErrorContains(t, err, "history before")
 			failed++

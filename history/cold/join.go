@@ -12,7 +12,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// join returns a querier that merges two others. combine gets a series that both have.
+// join returns a querier that merges two queriers. combine is called for each series that exists in
+// both.
 func join(first, second storage.Querier, combine combineFunc) storage.Querier {
 	return storage.NewMergeQuerier([]storage.Querier{tagQuerier{first, true}, tagQuerier{second, false}}, nil, combine.merge)
 }
@@ -56,7 +57,7 @@ type tagSet struct {
 
 func (s tagSet) At() storage.Series { return tagged{s.SeriesSet.At(), s.first} }
 
-// sequence is a series whose later part begins at a time.
+// sequence concatenates two parts of a series. The later part starts at the timestamp at.
 type sequence struct {
 	storage.Series // the earlier part
 	later          storage.Series
@@ -77,21 +78,21 @@ type sequenceIterator struct {
 	chunkenc.Iterator // earlier or later
 	earlier, later    chunkenc.Iterator
 	at                int64
-	begun             bool // the later part
+	inLater           bool // the iterator has moved on to the later part
 }
 
 func (i *sequenceIterator) Next() chunkenc.ValueType {
-	if i.begun {
+	if i.inLater {
 		return i.later.Next()
 	}
 	if vt := i.earlier.Next(); vt != chunkenc.ValNone || i.earlier.Err() != nil {
 		return vt
 	}
-	return i.goOn(i.at)
+	return i.switchToLater(i.at)
 }
 
 func (i *sequenceIterator) Seek(t int64) chunkenc.ValueType {
-	if i.begun {
+	if i.inLater {
 		return i.later.Seek(t)
 	}
 	if t < i.at {
@@ -99,11 +100,11 @@ func (i *sequenceIterator) Seek(t int64) chunkenc.ValueType {
 			return vt
 		}
 	}
-	return i.goOn(max(t, i.at))
+	return i.switchToLater(max(t, i.at))
 }
 
-func (i *sequenceIterator) goOn(t int64) chunkenc.ValueType {
-	i.begun, i.Iterator = true, i.later
+func (i *sequenceIterator) switchToLater(t int64) chunkenc.ValueType {
+	i.inLater, i.Iterator = true, i.later
 	return i.later.Seek(t)
 }
 

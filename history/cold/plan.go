@@ -18,22 +18,24 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// unbounded is above the start that Prometheus's API gives a call without one, and below any real time.
+// unbounded separates real timestamps from the start time that Prometheus's API uses for a request
+// without one.
 const unbounded = math.MinInt64 / 2
 
-// queryPlan says which blocks a query reads besides local storage.
+// queryPlan lists the blocks that a query reads in addition to local storage.
 type queryPlan struct {
 	catalog    catalog.Catalog
 	mint, maxt int64 // the closed range to read from object storage
 	// blocks take precedence over local storage, and local storage over imports: the first write wins.
 	blocks, imports []catalog.Block
-	// disjoint reports that the blocks are read before Kept only, and local storage starts there.
+	// disjoint reports that the blocks are only read before Catalog.Kept, where local storage
+	// starts.
 	disjoint bool
 	warnings []string
 }
 
 func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
-	p.mint, p.maxt = mint, min(maxt, time.Now().Add(-youngest).UnixMilli())
+	p.mint, p.maxt = mint, min(maxt, time.Now().Add(-minBlockAge).UnixMilli())
 	if p.mint >= p.maxt && p.maxt < maxt {
 		return p, nil
 	}

@@ -24,15 +24,16 @@ import (
 )
 
 const (
-	// blocksAtOnce bounds the blocks that one query opens concurrently.
-	blocksAtOnce = 128
+	// maxConcurrentBlocks limits the blocks that one query opens concurrently.
+	maxConcurrentBlocks = 128
 	// outageWait is how long a query that may be partial waits for a bucket that is known to be down.
 	outageWait = time.Second
 )
 
 var errNoStore = errors.New("the cluster keeps history in object storage, but this node has no --objstore.config-file")
 
-// Querier returns a querier of the blocks of c for the closed range. Exact is that of view.Querier.
+// Querier returns a querier for the blocks of c in the closed range [mint, maxt]. For exact, see
+// view.Querier.
 func (s *Store) Querier(c catalog.Catalog, mint, maxt int64, exact bool) storage.Querier {
 	return &querier{store: s, catalog: c, blocks: c.Blocks, mint: mint, maxt: maxt, exact: exact}
 }
@@ -46,12 +47,12 @@ type querier struct {
 	// partial replaces the error for an unreadable block by a warning. partialLabels does so for
 	// label and series calls only.
 	partial, partialLabels bool
-	// internal returns errors as they are, for callers other than the API.
+	// internal leaves errors unwrapped, for callers other than the HTTP API.
 	internal bool
 	// keepReplicas turns off the deduplication of HA pairs.
 	keepReplicas bool
 
-	mu   sync.Mutex // protects the following
+	mu   sync.Mutex // guards open
 	open []*reader
 }
 
@@ -89,7 +90,7 @@ func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f fu
 	}
 	errs := make([]error, len(q.blocks))
 	var work errgroup.Group
-	work.SetLimit(blocksAtOnce)
+	work.SetLimit(maxConcurrentBlocks)
 	for i, b := range q.blocks {
 		if !b.Overlaps(mint, maxt) {
 			continue
@@ -108,7 +109,8 @@ func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f fu
 	return warnings.Add(fmt.Errorf("%d blocks in object storage are left out of this result: %w", len(errs), errs[0])), nil
 }
 
-// visit opens a block until Close and calls f. Both are canceled when opening ends first.
+// visit opens a block and calls f. The block stays open until Close. Both steps are canceled when
+// the opening context is done.
 func (q *querier) visit(ctx, opening context.Context, b catalog.Block, mint, maxt int64, f func(*reader) error) error {
 	if q.store == nil {
 		return errNoStore
@@ -177,7 +179,7 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 	if len(replicas) > 0 {
 		set = joinSets(selectReplicas(ctx, replicas, mint, maxt, note, ms), set, view.Overlay)
 	}
-	return warnSet{&charged{SeriesSet: set, ctx: ctx, each: partBytes * opened}, warnings}
+	return warnSet{&accountedSet{SeriesSet: set, ctx: ctx, bytesPerSeries: bytesPerSeriesAndBlock * opened}, warnings}
 }
 
 // LabelValues implements storage.Querier.

@@ -24,19 +24,20 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// reader is a block as one query reads it.
+// reader is one query's handle on a block.
 type reader struct {
 	*block
 	*openIndex
-	ctx        context.Context // ends with the query
+	ctx        context.Context // canceled when the query finishes
 	cancel     context.CancelFunc
 	mint, maxt int64
-	ahead      sync.WaitGroup // what is fetched before it is asked for
+	prefetches sync.WaitGroup // prefetches in flight
 }
 
-// read opens the block within the context opening, for a query that ends with ctx.
+// read opens the block for a query. ctx is the context of the query, and opening limits the time to
+// open the block.
 func (b *block) read(ctx, opening context.Context, mint, maxt int64) (*reader, error) {
-	x, err := b.use(opening)
+	x, err := b.acquire(opening)
 	if err != nil {
 		return nil, err
 	}
@@ -47,18 +48,18 @@ func (b *block) read(ctx, opening context.Context, mint, maxt int64) (*reader, e
 
 func (r *reader) close() {
 	r.cancel()
-	r.ahead.Wait()
-	r.unuse()
+	r.prefetches.Wait()
+	r.release()
 }
 
-// source shows the block to queries, without what the deletes hide.
+// source returns the block as a query source that hides the samples matched by dels.
 func (r *reader) source(of catalog.Block, dels catalog.Deletes) *view.Source {
 	c := &chunkReader{ctx: r.ctx, pool: chunkenc.NewPool()}
 	for _, o := range r.chunks {
 		c.segments = append(c.segments, newWindow(r.cache, o, chunkPages))
 	}
 	s := &view.Source{
-		Index: &indexReader{r.Reader, r}, Chunks: c, MinTime: of.MinTime, MaxTime: of.MaxTime - 1, Mapped: true, Rank: of.Rank(), Ahead: r.fetchAhead,
+		Index: &indexReader{r.Reader, r}, Chunks: c, MinTime: of.MinTime, MaxTime: of.MaxTime - 1, Mapped: true, Rank: of.Rank(), Ahead: r.prefetchPostings,
 	}
 	if len(dels) > 0 {
 		s.Gone = func(_ storage.SeriesRef, ls labels.Labels) (tombstones.Intervals, error) {
@@ -68,7 +69,8 @@ func (r *reader) source(of catalog.Block, dels catalog.Deletes) *view.Source {
 	return s
 }
 
-// indexReader turns faults into errors, and ends with the query.
+// indexReader converts panics of the index reader into errors, and fails once the query is
+// canceled.
 type indexReader struct {
 	*index.Reader
 	r *reader
@@ -133,14 +135,14 @@ type chunkReader struct {
 func (c *chunkReader) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.Iterable, error) {
 	segment, at := chunks.BlockChunkRef(m.Ref).Unpack()
 	if segment >= len(c.segments) {
-		return nil, nil, fmt.Errorf("%w: there is no segment %d", pages.ErrDamaged, segment)
+		return nil, nil, fmt.Errorf("%w: chunk segment %d does not exist", pages.ErrDamaged, segment)
 	}
 	w, start := c.segments[segment], int64(at)
-	damaged := func(what string) error {
-		return fmt.Errorf("%w: %s: chunk at %d has a wrong %s", pages.ErrDamaged, w.object.Name, start, what)
+	corrupt := func(field string) error {
+		return fmt.Errorf("%w: %s: chunk at offset %d has an invalid %s", pages.ErrDamaged, w.object.Name, start, field)
 	}
 	if start >= w.object.Size {
-		return nil, nil, damaged("place")
+		return nil, nil, corrupt("offset")
 	}
 	head, err := w.bytes(c.ctx, start, min(start+chunks.MaxChunkLengthFieldSize, w.object.Size))
 	if err != nil {
@@ -149,7 +151,7 @@ func (c *chunkReader) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.I
 	length, n := binary.Uvarint(head)
 	end := start + int64(n) + chunks.ChunkEncodingSize + int64(length) + crc32.Size
 	if n <= 0 || length > uint64(w.object.Size) || end > w.object.Size {
-		return nil, nil, damaged("length")
+		return nil, nil, corrupt("length")
 	}
 	data, err := w.bytes(c.ctx, start+int64(n), end)
 	if err != nil {
@@ -157,7 +159,7 @@ func (c *chunkReader) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.I
 	}
 	body, sum := data[:len(data)-crc32.Size], data[len(data)-crc32.Size:]
 	if crc32.Checksum(body, durable.Castagnoli) != binary.BigEndian.Uint32(sum) {
-		return nil, nil, damaged("checksum")
+		return nil, nil, corrupt("checksum")
 	}
 	chunk, err := c.pool.Get(chunkenc.Encoding(body[0]), body[chunks.ChunkEncodingSize:])
 	return chunk, nil, err

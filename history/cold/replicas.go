@@ -23,12 +23,13 @@ import (
 // samples would look like a counter reset at every step. Each series therefore comes from the first
 // replica by name, and the next replica only fills its gaps.
 
-// reach bounds how far, in milliseconds, the choice of a sample depends on its neighbors. Replicas
-// are read that far beyond the query's range, so that the result does not depend on the range.
-const reach = 10 * 60 * 1000
+// dedupWindow is the maximum distance, in milliseconds, at which neighboring samples affect whether
+// a sample is chosen. Replicas are read that far beyond the query's range, so that the result does
+// not depend on the range.
+const dedupWindow = 10 * 60 * 1000
 
 func widen(mint, maxt int64) (from, to int64) {
-	return max(mint, math.MinInt64+reach) - reach, min(maxt, math.MaxInt64-reach) + reach
+	return max(mint, math.MinInt64+dedupWindow) - dedupWindow, min(maxt, math.MaxInt64-dedupWindow) + dedupWindow
 }
 
 // hasReplicas reports whether more than one replica has blocks in the closed range.
@@ -77,7 +78,7 @@ func (s gapSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
 
 type gapIterator struct {
 	chunkenc.Iterator
-	ahead    chunkenc.Iterator // one sample further in the standby, if more
+	ahead    chunkenc.Iterator // the standby's next sample, if more is true
 	more     bool
 	primary  chunkenc.Iterator
 	previous int64 // the time of the standby's previous sample
@@ -89,15 +90,15 @@ func (i *gapIterator) Next() chunkenc.ValueType {
 	for i.current = i.Iterator.Next(); i.current != chunkenc.ValNone; i.current = i.Iterator.Next() {
 		t := i.AtT()
 		before, after := int64(0), int64(0) // 0: no neighbor within reach
-		if i.previous >= t-reach {
+		if i.previous >= t-dedupWindow {
 			before = t - i.previous
 		}
-		if i.more = i.more && i.ahead.Next() != chunkenc.ValNone; i.more && i.ahead.AtT() <= t+reach {
+		if i.more = i.more && i.ahead.Next() != chunkenc.ValNone; i.more && i.ahead.AtT() <= t+dedupWindow {
 			after = i.ahead.AtT() - t
 		}
 		i.previous = t
 		// At either end of a run of samples, the one known distance stands for both.
-		from, to := t-cmp.Or(before, after, reach), t+cmp.Or(after, before, reach)
+		from, to := t-cmp.Or(before, after, dedupWindow), t+cmp.Or(after, before, dedupWindow)
 		i.drained = i.drained || i.primary.Seek(from+1) == chunkenc.ValNone
 		if i.drained || i.primary.AtT() >= to {
 			break

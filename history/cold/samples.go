@@ -16,18 +16,19 @@ import (
 )
 
 const (
-	tidyEvery = 5 * time.Minute
-	// youngest is the least age of samples that are in the object storage. Rules, which ask for the last minutes, never need it.
-	youngest = time.Hour
+	tidyInterval = 5 * time.Minute
+	// minBlockAge is the minimum age of the samples in object storage. Queries for more recent
+	// data, such as most rule evaluations, never read the bucket.
+	minBlockAge = time.Hour
 )
 
 // Samples merges local storage with the blocks of the catalog.
 type Samples struct {
 	storage.SampleAndChunkQueryable // local storage
-	// Store is nil on a node that has no object storage although its cluster has.
+	// Store is nil if the cluster uses object storage but this node is not configured for it.
 	Store *Store
-	// Exact is that of view.Querier. Exact results go to programs that cannot show a warning, so
-	// they are complete or fail.
+	// Exact has the meaning of view.Querier.Exact. Exact results go to programs that cannot show a
+	// warning, so such a query either returns complete data or fails.
 	Exact   bool
 	Catalog func() (catalog.Catalog, error)
 	// Oldest returns the time of the oldest local sample. If it is nil, only Catalog.Kept decides
@@ -40,9 +41,9 @@ type Samples struct {
 	Warnings func(c catalog.Catalog, mint, maxt int64) []string
 }
 
-// Run keeps the files of the Store in order until ctx ends.
+// Run periodically removes unneeded cache files of the Store until ctx is canceled.
 func (s *Samples) Run(ctx context.Context) {
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, tidyEvery) {
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, tidyInterval) {
 		if c, err := s.Catalog(); err == nil {
 			s.Store.Tidy(c)
 		}
@@ -84,7 +85,7 @@ func (s *Samples) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	return chunkQuerier{q}, nil
 }
 
-// chunkQuerier encodes the samples anew.
+// chunkQuerier re-encodes the merged samples as chunks.
 type chunkQuerier struct{ storage.Querier }
 
 func (q chunkQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {

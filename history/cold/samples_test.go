@@ -28,7 +28,7 @@ var (
 	secondsInMs = int64(1000)
 )
 
-// run returns a sample of value v every 15 seconds, from begin to before end in seconds.
+// run returns a sample with value v every 15 seconds in [begin, end), given in seconds.
 func run(begin, end int64, v float64) (out []chunks.Sample) {
 	for t := begin; t < end; t += 15 {
 		out = append(out, sample{t: t * secondsInMs, v: v})
@@ -36,10 +36,10 @@ func run(begin, end int64, v float64) (out []chunks.Sample) {
 	return out
 }
 
-// fixture is a bucket, its catalog, and the local samples of the series counter.
+// fixture holds a bucket, its catalog, and the local samples of the series "counter".
 type fixture struct {
 	t       *testing.T
-	bucket  *far
+	bucket  *flakyBucket
 	catalog catalog.Catalog
 	local   []chunks.Sample
 	samples *Samples
@@ -47,7 +47,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, kept int64, local []chunks.Sample) *fixture {
 	kept *= secondsInMs
-	f := &fixture{t: t, bucket: &far{Bucket: objstore.NewInMemBucket()}, catalog: catalog.Catalog{Kept: kept, Cutoff: kept}, local: local}
+	f := &fixture{t: t, bucket: &flakyBucket{Bucket: objstore.NewInMemBucket()}, catalog: catalog.Catalog{Kept: kept, Cutoff: kept}, local: local}
 	store, err := Open(Options{Bucket: f.bucket, Dir: t.TempDir(), Bytes: 16 << 20, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, store.Close()) })
@@ -66,7 +66,8 @@ func (l localStorage) Querier(mint, maxt int64) (storage.Querier, error) {
 	}}, nil
 }
 
-// add uploads a block with the series counter, and lists it with the attributes of b.
+// add uploads a block with the series "counter" and adds it to the catalog with the attributes of
+// b.
 func (f *fixture) add(b catalog.Block, samples []chunks.Sample) {
 	dir := filepath.Join(f.t.TempDir(), "block")
 	m, err := blocks.Write(f.t.Context(), dir, tsdb.BlockMeta{MinTime: samples[0].T(), MaxTime: samples[len(samples)-1].T() + 1}, func() storage.SeriesSet {
@@ -81,7 +82,7 @@ func (f *fixture) add(b catalog.Block, samples []chunks.Sample) {
 	f.catalog.Blocks = append(f.catalog.Blocks, b)
 }
 
-// query returns the samples from begin to before end in seconds, and the number of warnings.
+// query returns the samples in [begin, end), given in seconds, and the number of warnings.
 func (f *fixture) query(begin, end int64) (out []chunks.Sample, warnings int, err error) {
 	q, err := f.samples.Querier(begin*secondsInMs, end*secondsInMs-1)
 	require.NoError(f.t, err)
@@ -114,18 +115,21 @@ func (f *fixture) requireSamples(begin, end int64, runs ...[]chunks.Sample) {
 	require.Equal(f.t, want, got, "from %d to %d", begin, end)
 }
 
-// Local samples hide only the blocks that were made from them. The first write wins otherwise.
+// TestPrecedence checks that local samples hide only the blocks that were uploaded from them. In
+// all other cases the first write wins.
 func TestPrecedence(t *testing.T) {
 	f := newFixture(t, 3000, run(3000, 6000, 1))
 	f.add(catalog.Block{Owner: catalog.Own, Mirror: true, Index: 5}, run(1500, 4500, 1))
-	f.add(catalog.Block{Owner: catalog.Own, Mirror: true, Index: 6}, run(4500, 4600, math.Pi)) // would show if it were read
+	// Must not be read.
+	f.add(catalog.Block{Owner: catalog.Own, Mirror: true, Index: 6}, run(4500, 4600, math.Pi))
 	f.requireSamples(0, 9000, run(1500, 6000, 1))
 	f.add(catalog.Block{Owner: catalog.Own, Imported: true, Index: 7}, run(0, 7500, 2))
 	f.add(catalog.Block{Owner: catalog.Foreign}, run(5400, 5700, 3))
 	f.requireSamples(0, 9000, run(0, 1500, 2), run(1500, 5400, 1), run(5400, 5700, 3), run(5700, 6000, 1), run(6000, 7500, 2))
 }
 
-// The second replica fills the gaps of the first, and the choice does not depend on the range.
+// TestPairIsDeduplicated checks that the second replica fills the gaps of the first, and that the
+// choice of samples does not depend on the query range.
 func TestPairIsDeduplicated(t *testing.T) {
 	f := newFixture(t, 1e6, nil)
 	f.add(catalog.Block{Owner: catalog.Foreign, Replica: "b"}, run(7, 9000, 2))

@@ -1,10 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cold answers queries from the blocks in the object storage, by TSDB's own index reader over a cache of pages on this disk.
+// Package cold serves queries from the blocks in long-term storage. It runs TSDB's own index reader
+// on top of an on-disk page cache, so a query fetches only the parts of a block that it needs.
 //
-//	<dir>/pages, <dir>/index   see package pages
-//	<dir>/headers/<ULID>       what every query of a block needs of its index
+// The cache directory contains:
+//
+//	<dir>/pages, <dir>/index  the page cache; see package pages
+//	<dir>/headers/<ULID>      the index header of each block that has been queried
 package cold
 
 import (
@@ -24,35 +27,37 @@ import (
 )
 
 const (
-	// headerShare is the part of the room that headers take at most.
+	// Index headers may use up to 1/headerShare of the cache size.
 	headerShare = 4
-	// spare is how much room the cache leaves to the samples of the node. It gives all back when there is none.
-	spare = 1 << 30
-	// blockDir is the pattern of directories in which blocks are written.
+	// reservedDiskSpace is the free disk space that the cache leaves for local storage. When the
+	// disk is nearly full, Tidy empties the page cache.
+	reservedDiskSpace = 1 << 30
+	// blockDir is the name pattern of the temporary directories in which blocks are built.
 	blockDir = "block-*"
 )
 
-// Options of a Store.
+// Options configure a Store.
 type Options struct {
 	Bucket pages.Bucket
 	Dir    string
-	Bytes  int64 // of the files in Dir
-	// Room tells whether the disk still has room when bytes more are taken; nil: it has.
+	Bytes  int64 // maximum total size of the files in Dir
+	// Room reports whether the disk would still have enough free space after using the given number
+	// of additional bytes. If it is nil, free space is not checked.
 	Room       func(bytes int64) bool
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Store reads blocks of the object storage. Goroutine-safe.
+// Store reads blocks from object storage through a local cache. It is safe for concurrent use.
 type Store struct {
 	Options
 	pages *pages.Cache
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // guards blocks
 	blocks map[ulid.ULID]*block
 }
 
-// Open uses what an earlier process has left in o.Dir.
+// Open opens the Store in o.Dir, and reuses the cache that an earlier process left there.
 func Open(o Options) (*Store, error) {
 	if o.Room == nil {
 		o.Room = func(int64) bool { return true }
@@ -64,9 +69,10 @@ func Open(o Options) (*Store, error) {
 	var err error
 	s.pages, err = pages.Open(pages.Options{
 		Bucket: o.Bucket, Dir: o.Dir, Bytes: o.Bytes - o.Bytes/headerShare, Logger: o.Logger, Registerer: o.Registerer,
-		Room: func() bool { return o.Room(spare) },
+		Room: func() bool { return o.Room(reservedDiskSpace) },
 	})
-	left, _ := filepath.Glob(filepath.Join(o.Dir, blockDir)) // of a process that has ended suddenly; the pattern is right
+	// Remove temporary blocks left by a crash. Glob only fails for a malformed pattern.
+	left, _ := filepath.Glob(filepath.Join(o.Dir, blockDir))
 	for _, dir := range left {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
@@ -75,7 +81,7 @@ func Open(o Options) (*Store, error) {
 
 func (s *Store) headers() string { return filepath.Join(s.Dir, "headers") }
 
-// Close follows the end of all queries.
+// Close closes the Store. All queries must have finished.
 func (s *Store) Close() error {
 	for _, b := range s.blocks {
 		b.close()
@@ -94,7 +100,9 @@ func (s *Store) block(of catalog.Block) *block {
 	return b
 }
 
-// Tidy removes headers of blocks that are not in the catalog any more, and those that were not used for the longest time when all take too much room.
+// Tidy deletes the index headers of blocks that have left the catalog, and evicts the least
+// recently used headers while they exceed their share of the cache. If the disk is nearly full, it
+// also empties the page cache.
 func (s *Store) Tidy(c catalog.Catalog) {
 	wanted := map[string]bool{}
 	for _, b := range c.Blocks {
@@ -114,7 +122,7 @@ func (s *Store) Tidy(c catalog.Catalog) {
 		}
 	}
 	if !s.Room(0) {
-		s.Logger.Warn("The disk is nearly full: the parts of the object storage that are kept here make room")
+		s.Logger.Warn("Disk is nearly full; clearing the object storage query cache")
 		err = errors.Join(err, s.pages.Clear())
 	}
 	size := durable.Size(s.headers())
@@ -132,6 +140,6 @@ func (s *Store) Tidy(c catalog.Catalog) {
 		}
 	}
 	if err != nil {
-		s.Logger.Warn("Cannot remove what queries of the object storage have left", "err", err)
+		s.Logger.Warn("Failed to clean up the object storage query cache", "err", err)
 	}
 }

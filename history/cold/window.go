@@ -11,7 +11,8 @@ import (
 	"github.com/deucaliondb/deucalion/history/pages"
 )
 
-// window reads an object, and remembers the pages that it has read last. Goroutine-safe.
+// window reads byte ranges of an object and keeps the most recently read pages in memory. It is
+// safe for concurrent use.
 type window struct {
 	cache  *pages.Cache
 	object *pages.Object
@@ -19,9 +20,10 @@ type window struct {
 }
 
 const (
-	// indexPages is how many pages of an index are remembered, for all its queries.
+	// indexPages is the number of pages kept in memory per index, shared by all queries.
 	indexPages = 4
-	// chunkPages is the same for a segment of chunks and one query, which goes through it from the beginning to the end. A year has many segments.
+	// chunkPages is the number of pages kept in memory per chunk segment and query. It is small
+	// because a query reads a segment sequentially, and a long query opens many segments.
 	chunkPages = 2
 )
 
@@ -46,11 +48,11 @@ func (w *window) page(ctx context.Context, n int) ([]byte, error) {
 	return data, err
 }
 
-// bytes returns what lies from start to before end. Nobody may change it.
+// bytes returns the bytes in [start, end). The caller must not modify the result.
 func (w *window) bytes(ctx context.Context, start, end int64) ([]byte, error) {
 	first, last := int(start/pages.Size), int((end-1)/pages.Size)
 	if last > first+1 {
-		if err := w.cache.Fetch(ctx, w.object, between(first, last)); err != nil { // all at once
+		if err := w.cache.Fetch(ctx, w.object, pageRange(first, last)); err != nil { // in one request
 			return nil, err
 		}
 	}
@@ -70,16 +72,16 @@ func (w *window) bytes(ctx context.Context, start, end int64) ([]byte, error) {
 	return out, nil
 }
 
-// between lists the pages from first to last.
-func between(first, last int) (out []int) {
+// pageRange returns the page numbers from first to last, inclusive.
+func pageRange(first, last int) (out []int) {
 	for n := first; n <= last; n++ {
 		out = append(out, n)
 	}
 	return out
 }
 
-// forget frees the memory.
-func (w *window) forget() {
+// reset releases the pages that are kept in memory.
+func (w *window) reset() {
 	for i := range w.recent {
 		w.recent[i].Store(nil)
 	}

@@ -28,7 +28,8 @@ func (s *Store) Compact(ctx context.Context, c catalog.Catalog, inputs []catalog
 	return s.write(ctx, &querier{store: s, catalog: c, blocks: inputs, mint: m.MinTime, maxt: m.MaxTime - 1, exact: true, internal: true}, m)
 }
 
-// WriteBlock is Store.Compact for the samples that a query finds from m.MinTime to before m.MaxTime.
+// WriteBlock is like Store.Compact, but writes the samples that a query returns for [m.MinTime,
+// m.MaxTime).
 //
 // Deprecated: The result may include samples of other writers. Use Store.Compact.
 func (s *Samples) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
@@ -39,7 +40,7 @@ func (s *Samples) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string,
 	return s.Store.write(ctx, q, m)
 }
 
-// write closes q.
+// write writes all series of q as a block into a new directory, and closes q.
 func (s *Store) write(ctx context.Context, q storage.Querier, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
 	if dir, err = s.TempDir(); err == nil {
 		m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return view.WithoutStarts(q.Select(ctx, true, nil, everySeries)) })
@@ -52,7 +53,8 @@ func (s *Store) TempDir() (string, error) { return os.MkdirTemp(s.Dir, blockDir)
 
 var everySeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 
-// Contains reports whether the blocks of c have a sample wherever b has one, deletes aside.
+// Contains reports whether the blocks of c have a sample at every series and timestamp where b has
+// one. It ignores deletes.
 func (s *Store) Contains(ctx context.Context, c catalog.Catalog, b catalog.Block) (bool, error) {
 	count := func(of []catalog.Block) (n int, err error) {
 		q := &querier{store: s, blocks: of, mint: b.MinTime, maxt: b.MaxTime - 1, exact: true, internal: true, keepReplicas: true}

@@ -1,11 +1,16 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pages reads objects of an object storage through a file on this disk. Objects never change, so a page that is here stays right, also after a
-// restart. The file has a bounded size. An error of this disk costs time and no answer: what cannot be kept is fetched again.
+// Package pages is an on-disk page cache for reads from object storage.
 //
-//	<dir>/pages   the pages, each in a slot
-//	<dir>/index   for each slot what is in it, with a checksum of the page
+// Objects are immutable, so a cached page never becomes stale and stays valid across restarts. The
+// cache has a fixed maximum size and evicts pages with the CLOCK algorithm. A local disk error
+// slows queries down but does not fail them, because a page that cannot be cached is fetched again.
+//
+// The cache consists of two files:
+//
+//	<dir>/pages  the pages, one per fixed-size slot
+//	<dir>/index  for each slot, the key, length and checksum of its page
 package pages
 
 import (
@@ -30,33 +35,36 @@ import (
 )
 
 const (
-	// Size is that of a page. The last one of an object may be shorter.
+	// Size is the page size in bytes. The last page of an object may be shorter.
 	Size = 64 << 10
-	// maxRun bounds the pages of one request; longer ranges are split, and fetched at once.
+	// maxRun is the maximum number of pages per request. Longer ranges are split into concurrent
+	// requests.
 	maxRun = 32
-	// maxGap is how many pages that nobody has asked for are fetched rather than to make two requests.
+	// maxGap is the number of unwanted pages that are fetched to join two requests into one.
 	maxGap = 4
-	// atOnce bounds the requests under way, and with maxRun the memory for them.
-	atOnce = 64
-	// timeout bounds one request. It is not that of a query, for others may wait for the same pages.
-	timeout = 30 * time.Second
+	// maxConcurrentRequests limits the requests in flight. Together with maxRun, it also bounds
+	// their memory.
+	maxConcurrentRequests = 64
+	// requestTimeout limits one request. Requests do not use the deadline of the query that started
+	// them, because other queries may be waiting for the same pages.
+	requestTimeout = 30 * time.Second
 )
 
 var (
-	// ErrUnavailable: the object storage does not answer now.
-	ErrUnavailable = errors.New("the object storage does not answer")
-	// ErrDamaged: an object is missing, or is not as long as it was.
-	ErrDamaged = errors.New("an object is damaged or missing")
+	// ErrUnavailable means that a request failed for a reason that may be temporary.
+	ErrUnavailable = errors.New("object storage is unavailable")
+	// ErrDamaged means that an object is missing or does not have its recorded size.
+	ErrDamaged = errors.New("object is corrupt or missing")
 )
 
-// Object is an object of the storage.
+// Object identifies an immutable object in the bucket.
 type Object struct {
 	Name string
 	Size int64
 	hash [16]byte
 }
 
-// NewObject names an object.
+// NewObject returns the Object with the given name and size in bytes.
 func NewObject(name string, size int64) *Object {
 	h := sha256.Sum256([]byte(name))
 	return &Object{name, size, [16]byte(h[:])}
@@ -64,7 +72,7 @@ func NewObject(name string, size int64) *Object {
 
 func (o *Object) key(n int) key { return key{o.hash, uint32(n)} }
 
-// length is that of page n.
+// length returns the size of page n in bytes.
 func (o *Object) length(n int) int { return int(min(Size, o.Size-int64(n)*Size)) }
 
 type key struct {
@@ -72,69 +80,71 @@ type key struct {
 	n      uint32
 }
 
-// Bucket is what a Cache needs of an objstore.BucketReader.
+// Bucket is the subset of objstore.BucketReader that a Cache uses.
 type Bucket interface {
 	GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error)
 	Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error)
 	IsObjNotFoundErr(err error) bool
 }
 
-// Options of a Cache.
+// Options configure a Cache.
 type Options struct {
 	Bucket Bucket
 	Dir    string
-	Bytes  int64 // of all pages that are kept
-	// Room tells whether the disk has so much room that the file may grow; nil: it has.
+	Bytes  int64 // maximum total size of the cached pages
+	// Room reports whether there is enough free disk space for the cache to grow. If it is nil, the
+	// cache grows up to Bytes.
 	Room       func() bool
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Cache is goroutine-safe.
+// Cache reads pages of objects and keeps them on disk. It is safe for concurrent use.
 type Cache struct {
 	Options
 	pages, index *os.File
 	metrics      *metrics
-	places       chan struct{} // of requests
+	semaphore    chan struct{} // limits concurrent requests
 	requests     sync.WaitGroup
-	ctx          context.Context // of requests, ends with Close
+	ctx          context.Context // parent of all requests; canceled by Close
 	cancel       context.CancelFunc
 	unavailable  atomic.Bool
 
-	mu     sync.Mutex // protects the following; nobody who holds it waits
-	slots  []slot
-	at     map[key]int
-	coming map[key]*arrival
-	hand   int // where the search for a slot goes on
+	mu        sync.Mutex // guards the fields below; not held while reading or fetching pages
+	slots     []slot
+	slotByKey map[key]int
+	pending   map[key]*pendingPage
+	hand      int // the CLOCK hand: the next slot to consider for eviction
 }
 
-// slot is a place in the file.
+// slot describes one page-sized region of the pages file.
 type slot struct {
 	key
 	length, sum uint32
 	readers     int32
-	checked     bool // by this process
-	used        bool // since the hand was here
+	checked     bool // this process has verified the checksum
+	used        bool // read since the CLOCK hand last passed
 }
 
-// arrival is a page on its way.
-type arrival struct {
-	*answer
-	data []byte // set with the answer
+// pendingPage is a page that is being fetched.
+type pendingPage struct {
+	*fetchResult
+	data []byte // set before done is closed
 }
 
-// answer is that to a request. Who waits for many pages holds on to answers, not to the data.
-type answer struct {
-	done chan struct{} // closed when err is set
+// fetchResult is the outcome of one request. It is separate from pendingPage so that a caller that
+// waits for many pages does not keep their data in memory.
+type fetchResult struct {
+	done chan struct{} // closed after err is set
 	err  error
 }
 
-// Open goes on with what an earlier process has left.
+// Open opens the cache in o.Dir, and reuses the pages that an earlier process cached there.
 func Open(o Options) (*Cache, error) {
 	if err := os.MkdirAll(o.Dir, 0o777); err != nil {
 		return nil, err
 	}
-	c := &Cache{Options: o, places: make(chan struct{}, atOnce), at: map[key]int{}, coming: map[key]*arrival{}}
+	c := &Cache{Options: o, semaphore: make(chan struct{}, maxConcurrentRequests), slotByKey: map[key]int{}, pending: map[key]*pendingPage{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	var err error
 	if c.pages, err = os.OpenFile(filepath.Join(o.Dir, "pages"), os.O_RDWR|os.O_CREATE, 0o666); err != nil {
@@ -150,24 +160,24 @@ func Open(o Options) (*Cache, error) {
 	return c, nil
 }
 
-// Close ends the requests under way. No other call may follow.
+// Close cancels the requests in flight and closes the files. The Cache must not be used afterwards.
 func (c *Cache) Close() error {
 	c.cancel()
 	c.requests.Wait()
 	return errors.Join(c.pages.Close(), c.index.Close())
 }
 
-// Read returns page n of an object. Nobody may change it.
+// Read returns page n of an object. The caller must not modify the result.
 func (c *Cache) Read(ctx context.Context, o *Object, n int) ([]byte, error) {
 	for {
-		if data := c.kept(o, n); data != nil {
+		if data := c.readCached(o, n); data != nil {
 			c.metrics.hits.Inc()
 			return data, nil
 		}
-		for _, a := range c.want(o, []int{n}) { // none if it has just come
+		for _, a := range c.startFetch(o, []int{n}) { // empty if the page was cached in the meantime
 			select {
 			case <-a.done:
-				return bytes.Clone(a.data), a.err // it is a part of something larger
+				return bytes.Clone(a.data), a.err // copy, so as not to retain the whole response
 			case <-ctx.Done():
 				return nil, context.Cause(ctx)
 			}
@@ -175,15 +185,16 @@ func (c *Cache) Read(ctx context.Context, o *Object, n int) ([]byte, error) {
 	}
 }
 
-// Fetch brings pages here, whose numbers rise, and waits for them.
+// Fetch loads the given pages into the cache and waits for them. The page numbers must be in
+// ascending order.
 func (c *Cache) Fetch(ctx context.Context, o *Object, pages []int) error {
-	var answers []*answer
-	for _, a := range c.want(o, pages) {
-		if len(answers) == 0 || answers[len(answers)-1] != a.answer {
-			answers = append(answers, a.answer)
+	var results []*fetchResult
+	for _, a := range c.startFetch(o, pages) {
+		if len(results) == 0 || results[len(results)-1] != a.fetchResult {
+			results = append(results, a.fetchResult)
 		}
 	}
-	for _, a := range answers {
+	for _, a := range results {
 		select {
 		case <-a.done:
 			if a.err != nil {
@@ -196,11 +207,11 @@ func (c *Cache) Fetch(ctx context.Context, o *Object, pages []int) error {
 	return nil
 }
 
-// kept reads a page from the file. It returns nil if it is not there.
-func (c *Cache) kept(o *Object, n int) []byte {
+// readCached returns a page from disk, or nil if it is not cached or fails verification.
+func (c *Cache) readCached(o *Object, n int) []byte {
 	k := o.key(n)
 	c.mu.Lock()
-	i, ok := c.at[k]
+	i, ok := c.slotByKey[k]
 	if !ok {
 		c.mu.Unlock()
 		return nil
@@ -221,37 +232,38 @@ func (c *Cache) kept(o *Object, n int) []byte {
 	if good {
 		return data
 	}
-	if s.key == k && c.at[k] == i {
-		delete(c.at, k)
+	if s.key == k && c.slotByKey[k] == i {
+		delete(c.slotByKey, k)
 	}
 	return nil
 }
 
-// want returns those of the pages that are on their way, which it starts for those that are not here.
-func (c *Cache) want(o *Object, pages []int) (wait []*arrival) {
-	var runs [][]*arrival
+// startFetch starts requests for the pages that are neither cached nor in flight. It returns the
+// pages that the caller has to wait for.
+func (c *Cache) startFetch(o *Object, pages []int) (wait []*pendingPage) {
+	var runs [][]*pendingPage
 	var firsts []int
-	next := -1 // the page after the last one of the newest run
-	claim := func(n int) *arrival {
-		a := &arrival{}
-		c.coming[o.key(n)] = a
+	next := -1 // the page that would extend the last run
+	claim := func(n int) *pendingPage {
+		a := &pendingPage{}
+		c.pending[o.key(n)] = a
 		if last := len(runs) - 1; last >= 0 && n == next && len(runs[last]) < maxRun {
-			a.answer = runs[last][0].answer
+			a.fetchResult = runs[last][0].fetchResult
 			runs[last] = append(runs[last], a)
 		} else {
-			a.answer = &answer{done: make(chan struct{})}
-			runs, firsts = append(runs, []*arrival{a}), append(firsts, n)
+			a.fetchResult = &fetchResult{done: make(chan struct{})}
+			runs, firsts = append(runs, []*pendingPage{a}), append(firsts, n)
 		}
 		next = n + 1
 		return a
 	}
 	missing := func(n int) bool {
-		_, here := c.at[o.key(n)]
-		return !here && c.coming[o.key(n)] == nil
+		_, here := c.slotByKey[o.key(n)]
+		return !here && c.pending[o.key(n)] == nil
 	}
 	c.mu.Lock()
 	for _, n := range pages {
-		if a := c.coming[o.key(n)]; a != nil {
+		if a := c.pending[o.key(n)]; a != nil {
 			wait = append(wait, a)
 			continue
 		}
@@ -270,21 +282,21 @@ func (c *Cache) want(o *Object, pages []int) (wait []*arrival) {
 	return wait
 }
 
-// fetch makes one request for pages that follow each other.
-func (c *Cache) fetch(o *Object, first int, run []*arrival) {
-	c.places <- struct{}{}
-	defer func() { <-c.places }()
+// fetch loads a run of consecutive pages with a single request.
+func (c *Cache) fetch(o *Object, first int, run []*pendingPage) {
+	c.semaphore <- struct{}{}
+	defer func() { <-c.semaphore }()
 	off := int64(first) * Size
 	buf := make([]byte, min(int64(len(run))*Size, o.Size-off))
 	err := c.request(o, off, buf)
 	forget := func(i int) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		delete(c.coming, o.key(first+i))
+		delete(c.pending, o.key(first+i))
 	}
 	for i, a := range run {
 		if err != nil {
-			forget(i) // who asks again gets another attempt
+			forget(i) // so that the next caller retries
 		} else {
 			a.data = buf[i*Size : min((i+1)*Size, len(buf)) : min((i+1)*Size, len(buf))]
 		}
@@ -293,14 +305,14 @@ func (c *Cache) fetch(o *Object, first int, run []*arrival) {
 	close(run[0].done)
 	for i, a := range run {
 		if err == nil {
-			c.keep(o.key(first+i), a.data)
+			c.store(o.key(first+i), a.data)
 			forget(i)
 		}
 	}
 }
 
 func (c *Cache) request(o *Object, off int64, buf []byte) error {
-	ctx, cancel := context.WithTimeout(c.ctx, timeout)
+	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
 	start := time.Now()
 	r, err := c.Bucket.GetRange(ctx, o.Name, off, int64(len(buf)))
@@ -323,5 +335,5 @@ func (c *Cache) request(o *Object, off int64, buf []byte) error {
 	return fmt.Errorf("%w: %s: %w", kind, o.Name, err)
 }
 
-// Unavailable reports whether the most recent request ended with ErrUnavailable.
+// Unavailable reports whether the most recent request failed with ErrUnavailable.
 func (c *Cache) Unavailable() bool { return c.unavailable.Load() }

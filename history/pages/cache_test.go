@@ -21,14 +21,14 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// far is a bucket that counts requests, and fails some.
-type far struct {
+// flakyBucket counts range requests and fails them on demand.
+type flakyBucket struct {
 	objstore.Bucket
 	requests atomic.Int64
 	fail     atomic.Bool
 }
 
-func (f *far) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
+func (f *flakyBucket) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
 	f.requests.Add(1)
 	if f.fail.Load() {
 		return nil, errors.New("connection refused")
@@ -36,9 +36,9 @@ func (f *far) GetRange(ctx context.Context, name string, off, length int64) (io.
 	return f.Bucket.GetRange(ctx, name, off, length)
 }
 
-func newFar(t *testing.T, sizes ...int) (f *far, objects []*Object, texts [][]byte) {
+func newFlakyBucket(t *testing.T, sizes ...int) (f *flakyBucket, objects []*Object, texts [][]byte) {
 	t.Helper()
-	f = &far{Bucket: objstore.NewInMemBucket()}
+	f = &flakyBucket{Bucket: objstore.NewInMemBucket()}
 	for i, size := range sizes {
 		text := make([]byte, size)
 		for j := range text {
@@ -51,7 +51,7 @@ func newFar(t *testing.T, sizes ...int) (f *far, objects []*Object, texts [][]by
 	return f, objects, texts
 }
 
-func open(t *testing.T, f *far, dir string, pages int64) *Cache {
+func open(t *testing.T, f *flakyBucket, dir string, pages int64) *Cache {
 	t.Helper()
 	c, err := Open(Options{Bucket: f, Dir: dir, Bytes: pages * Size, Registerer: prometheus.NewRegistry()})
 	require.NoError(t, err)
@@ -65,12 +65,12 @@ func requirePage(t *testing.T, c *Cache, o *Object, text []byte, n int) {
 	require.True(t, bytes.Equal(text[n*Size:min(len(text), (n+1)*Size)], data), "page %d of %s", n, o.Name)
 }
 
-func TestPagesStay(t *testing.T) {
-	f, objects, texts := newFar(t, 10*Size+100)
+func TestPagesSurviveRestart(t *testing.T) {
+	f, objects, texts := newFlakyBucket(t, 10*Size+100)
 	o, text, dir := objects[0], texts[0], t.TempDir()
 	c := open(t, f, dir, 100)
 	require.NoError(t, c.Fetch(t.Context(), o, []int{0, 1, 4, 10}))
-	require.EqualValues(t, 2, f.requests.Load(), "a small gap costs less than a request")
+	require.EqualValues(t, 2, f.requests.Load(), "pages separated by a small gap should be fetched in one request")
 	for _, n := range []int{0, 1, 2, 3, 4, 10} {
 		requirePage(t, c, o, text, n)
 	}
@@ -95,20 +95,20 @@ func TestPagesStay(t *testing.T) {
 	for n := range 5 {
 		requirePage(t, c, o, text, n)
 	}
-	require.EqualValues(t, 1, f.requests.Load(), "what is damaged here is fetched again")
+	require.EqualValues(t, 1, f.requests.Load(), "only the corrupt page should be fetched again")
 	require.NoError(t, c.Close())
 }
 
-// When the disk is nearly full the cache gives way. Queries go on.
-func TestNoRoom(t *testing.T) {
-	f, objects, texts := newFar(t, 9*Size)
+// TestLowDiskSpace checks that reads keep working while the cache cannot use the disk.
+func TestLowDiskSpace(t *testing.T) {
+	f, objects, texts := newFlakyBucket(t, 9*Size)
 	dir := t.TempDir()
 	c := open(t, f, dir, 100)
 	defer c.Close()
 	full := false
 	c.Room = func() bool { return !full }
 	requirePage(t, c, objects[0], texts[0], 3)
-	c.requests.Wait() // the page is kept after it was read
+	c.requests.Wait() // the page is written to disk after Read returns
 	full = true
 	require.NoError(t, c.Clear())
 	for n := range 9 {
@@ -125,7 +125,7 @@ func TestNoRoom(t *testing.T) {
 }
 
 func TestMissingObjects(t *testing.T) {
-	f, objects, _ := newFar(t, 3*Size)
+	f, objects, _ := newFlakyBucket(t, 3*Size)
 	c := open(t, f, t.TempDir(), 100)
 	defer c.Close()
 	_, err := c.Read(t.Context(), NewObject("gone", 5), 0)
@@ -135,9 +135,10 @@ func TestMissingObjects(t *testing.T) {
 	require.ErrorIs(t, err, ErrDamaged)
 }
 
-// Many readers of more than fits: all get what is in the bucket, and the file keeps its size.
+// TestCacheIsBounded reads more data than the cache can hold from many goroutines. Every read must
+// return the right bytes, and the file must stay within its limit.
 func TestCacheIsBounded(t *testing.T) {
-	f, objects, texts := newFar(t, 9*Size, 20*Size+1, 5, 13*Size-7)
+	f, objects, texts := newFlakyBucket(t, 9*Size, 20*Size+1, 5, 13*Size-7)
 	dir := t.TempDir()
 	c := open(t, f, dir, 12)
 	var wg sync.WaitGroup

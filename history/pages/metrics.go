@@ -9,8 +9,8 @@ import (
 )
 
 type metrics struct {
-	hits, fetched, failures, evicted, unkept prometheus.Counter
-	duration                                 prometheus.Histogram
+	hits, fetched, failures, evicted, writeFailures prometheus.Counter
+	duration                                        prometheus.Histogram
 }
 
 func newMetrics(reg prometheus.Registerer, c *Cache) *metrics {
@@ -19,20 +19,20 @@ func newMetrics(reg prometheus.Registerer, c *Cache) *metrics {
 		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	f.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "deucalion_history_cache_bytes", Help: "Room that parts of the object storage take on this disk, for queries.",
+		Name: "deucalion_history_cache_bytes", Help: "Size of the on-disk cache for object storage queries.",
 	}, func() float64 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return float64(len(c.at)) * Size
+		return float64(len(c.slotByKey)) * Size
 	})
 	return &metrics{
-		hits:     counter("deucalion_history_cache_hits_total", "Pages of the object storage that queries have found on this disk."),
-		fetched:  counter("deucalion_history_fetched_bytes_total", "Bytes that queries have fetched from the object storage."),
-		failures: counter("deucalion_history_fetch_failures_total", "Requests of queries to the object storage that failed."),
-		evicted:  counter("deucalion_history_cache_evictions_total", "Pages of the object storage that made room for others on this disk."),
-		unkept:   counter("deucalion_history_cache_failures_total", "Pages of the object storage that could not be written to this disk."),
+		hits:          counter("deucalion_history_cache_hits_total", "Number of object storage pages that queries read from the on-disk cache."),
+		fetched:       counter("deucalion_history_fetched_bytes_total", "Number of bytes that queries fetched from object storage."),
+		failures:      counter("deucalion_history_fetch_failures_total", "Number of object storage requests by queries that failed."),
+		evicted:       counter("deucalion_history_cache_evictions_total", "Number of pages evicted from the on-disk cache for object storage queries."),
+		writeFailures: counter("deucalion_history_cache_failures_total", "Number of object storage pages that could not be written to the on-disk cache."),
 		duration: f.NewHistogram(prometheus.HistogramOpts{
-			Name: "deucalion_history_fetch_seconds", Help: "Duration of the requests of queries to the object storage.", Buckets: prometheus.ExponentialBuckets(0.002, 3, 10),
+			Name: "deucalion_history_fetch_seconds", Help: "Latency of object storage requests by queries.", Buckets: prometheus.ExponentialBuckets(0.002, 3, 10),
 		}),
 	}
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// recordSize is that of a slot in the index: the key, the length and the sum of the page, and a sum of these.
+// recordSize is the size of an index record: the object hash, the page number, the length and
+// checksum of the page, and a checksum of those fields.
 const recordSize = 16 + 4*4
 
 func (s slot) encode() []byte {
@@ -24,7 +25,8 @@ func (s slot) encode() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, durable.Castagnoli))
 }
 
-// decode returns false for what is no record. A page that does not match its record is found when it is read.
+// decode parses an index record and reports whether it is valid. A page that does not match its
+// record is only detected when the page is read.
 func decode(b []byte) (s slot, ok bool) {
 	const end = recordSize - 4
 	if crc32.Checksum(b[:end], durable.Castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
@@ -35,10 +37,10 @@ func decode(b []byte) (s slot, ok bool) {
 	return s, s.length <= Size
 }
 
-// limit is the number of slots.
+// limit returns the maximum number of slots.
 func (c *Cache) limit() int { return int(max(1, c.Bytes/Size)) }
 
-// load reads the index, and gives back the room of slots that are too many now.
+// load reads the index. If the size limit has been lowered, it first truncates both files.
 func (c *Cache) load() error {
 	if info, err := c.index.Stat(); err != nil {
 		return err
@@ -56,29 +58,30 @@ func (c *Cache) load() error {
 	}
 	for len(all) >= recordSize {
 		s, ok := decode(all)
-		if _, twice := c.at[s.key]; ok && !twice {
-			c.at[s.key] = len(c.slots)
+		if _, twice := c.slotByKey[s.key]; ok && !twice {
+			c.slotByKey[s.key] = len(c.slots)
 		}
 		c.slots, all = append(c.slots, s), all[recordSize:]
 	}
 	return nil
 }
 
-// Clear gives back the room of all pages, unless one is being read.
+// Clear empties the cache to free disk space. It does nothing if a page is being read.
 func (c *Cache) Clear() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if slices.ContainsFunc(c.slots, func(s slot) bool { return s.readers > 0 }) {
 		return nil
 	}
-	c.slots, c.at, c.hand = nil, map[key]int{}, 0
+	c.slots, c.slotByKey, c.hand = nil, map[key]int{}, 0
 	return errors.Join(c.index.Truncate(0), c.pages.Truncate(0))
 }
 
-// keep writes a page into a slot, if there is one that nobody reads. A page that cannot be written is not kept.
-func (c *Cache) keep(k key, data []byte) {
+// store writes a page into a free or evicted slot. The page is not cached if all slots are being
+// read or the write fails.
+func (c *Cache) store(k key, data []byte) {
 	c.mu.Lock()
-	i := c.placeLocked()
+	i := c.allocateSlotLocked()
 	c.mu.Unlock()
 	if i < 0 {
 		return
@@ -92,16 +95,17 @@ func (c *Cache) keep(k key, data []byte) {
 	defer c.mu.Unlock()
 	c.slots[i].readers--
 	if err != nil {
-		c.metrics.unkept.Inc()
+		c.metrics.writeFailures.Inc()
 		return
 	}
 	c.slots[i] = s
-	c.at[k] = i
+	c.slotByKey[k] = i
 }
 
-// placeLocked takes a slot for a page, -1 if all are being read. It counts as read until the page is there. Those that were used since the hand was here last
-// are passed over once.
-func (c *Cache) placeLocked() int {
+// allocateSlotLocked returns a slot for a new page, or -1 if all slots are being read. The slot is
+// pinned with one reader until the page has been written. A slot that was used since the CLOCK hand
+// last passed gets a second chance.
+func (c *Cache) allocateSlotLocked() int {
 	if len(c.slots) < c.limit() && (c.Room == nil || c.Room()) {
 		c.slots = append(c.slots, slot{readers: 1})
 		return len(c.slots) - 1
@@ -117,8 +121,8 @@ func (c *Cache) placeLocked() int {
 			s.used = false
 			continue
 		}
-		if at, ok := c.at[s.key]; ok && at == i {
-			delete(c.at, s.key)
+		if at, ok := c.slotByKey[s.key]; ok && at == i {
+			delete(c.slotByKey, s.key)
 			c.metrics.evicted.Inc()
 		}
 		*s = slot{readers: 1}

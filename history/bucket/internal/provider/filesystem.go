@@ -41,7 +41,7 @@ func NewFilesystem(directory, prefix string) (*Filesystem, error) {
 }
 
 // NewFilesystemFromConfig is NewFilesystem for the "config" section of a Thanos configuration.
-// Unknown settings cause a warning. They have always been ignored, so honouring them would move an
+// Unknown settings cause a warning. They have always been ignored, so honoring them would move an
 // existing bucket, and rejecting them would stop a node that works.
 func NewFilesystemFromConfig(config []byte, prefix string, logger *slog.Logger) (*Filesystem, error) {
 	var c struct {
@@ -58,7 +58,7 @@ func NewFilesystemFromConfig(config []byte, prefix string, logger *slog.Logger) 
 	for name := range c.Unknown {
 		remedy := "remove the setting"
 		if name == "prefix" {
-			remedy = "remove the setting, or move the existing objects into the subdirectory and put prefix at the top level, beside type"
+			remedy = "remove the setting, or move the existing objects into the subdirectory and put prefix at the top level, next to type"
 		}
 		logger.Warn("Ignoring an unknown setting in the FILESYSTEM object storage configuration",
 			"setting", "config."+name, "directory_in_use", b.root, "remedy", remedy)

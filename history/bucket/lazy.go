@@ -11,18 +11,19 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// Later is a bucket that may be out of reach at first. Goroutine-safe.
+// Later is a bucket that is opened on first use, so that a node can start while object storage is
+// unreachable. It is safe for concurrent use.
 type Later struct {
 	open func() (objstore.Bucket, error)
 
-	mu sync.Mutex // protects b
+	mu sync.Mutex // guards b
 	b  objstore.Bucket
 }
 
-// OpenLater opens with the first use.
+// OpenLater returns a bucket that calls open on first use, and again after each failure.
 func OpenLater(open func() (objstore.Bucket, error)) *Later { return &Later{open: open} }
 
-// Open returns the bucket.
+// Open returns the underlying bucket, opening it if necessary.
 func (l *Later) Open() (_ objstore.Bucket, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -32,7 +33,7 @@ func (l *Later) Open() (_ objstore.Bucket, err error) {
 	return l.b, err
 }
 
-// GetRange is that of objstore.BucketReader.
+// GetRange calls GetRange on the underlying bucket.
 func (l *Later) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
 	b, err := l.Open()
 	if err != nil {
@@ -41,7 +42,7 @@ func (l *Later) GetRange(ctx context.Context, name string, off, length int64) (i
 	return b.GetRange(ctx, name, off, length)
 }
 
-// Attributes is that of objstore.BucketReader.
+// Attributes calls Attributes on the underlying bucket.
 func (l *Later) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
 	b, err := l.Open()
 	if err != nil {
@@ -50,7 +51,7 @@ func (l *Later) Attributes(ctx context.Context, name string) (objstore.ObjectAtt
 	return b.Attributes(ctx, name)
 }
 
-// IsObjNotFoundErr is that of objstore.BucketReader.
+// IsObjNotFoundErr reports whether err means that an object does not exist.
 func (l *Later) IsObjNotFoundErr(err error) bool {
 	b, e := l.Open()
 	return e == nil && b.IsObjNotFoundErr(err)

@@ -22,8 +22,9 @@ func Delete(ctx context.Context, b objstore.Bucket, id ulid.ULID, keepMark bool)
 	return clean(ctx, b, id.String())
 }
 
-// clean removes the objects of a block except for some files. It removes meta.json first and the
-// deletion mark last, and stops at the first error, so that a remainder never looks like a block.
+// clean deletes the objects of a block, except for the given files. It deletes meta.json first and
+// the deletion mark last, and stops at the first error, so that a partial deletion never looks like
+// a complete block.
 func clean(ctx context.Context, b objstore.Bucket, id string, except ...File) error {
 	names, err := objects(ctx, b, id)
 	if err != nil {

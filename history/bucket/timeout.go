@@ -12,70 +12,71 @@ import (
 )
 
 const (
-	// patience bounds a request, and what is read of its answer.
-	patience = 5 * time.Minute
-	// listPatience is for a listing, which takes many requests.
-	listPatience = 30 * time.Minute
-	// uploadPatience is for a segment of 512 MiB by a slow line.
-	uploadPatience = 2 * time.Hour
+	// requestTimeout limits a request, including reading its response.
+	requestTimeout = 5 * time.Minute
+	// listTimeout limits a listing, which consists of many requests.
+	listTimeout = 30 * time.Minute
+	// uploadTimeout allows for a 512 MiB chunk segment over a slow link.
+	uploadTimeout = 2 * time.Hour
 )
 
-// Patient is a bucket whose requests end: a connection may be open though nobody is there any more.
+// Patient adds a deadline to the requests of a bucket, so that a half-open connection cannot block
+// the caller.
 type Patient struct{ objstore.Bucket }
 
 // Iter implements objstore.Bucket.
 func (p Patient) Iter(ctx context.Context, dir string, f func(string) error, options ...objstore.IterOption) error {
-	ctx, cancel := context.WithTimeout(ctx, listPatience)
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	return p.Bucket.Iter(ctx, dir, f, options...)
 }
 
 // Exists implements objstore.Bucket.
 func (p Patient) Exists(ctx context.Context, name string) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return p.Bucket.Exists(ctx, name)
 }
 
 // Attributes implements objstore.Bucket.
 func (p Patient) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return p.Bucket.Attributes(ctx, name)
 }
 
 // Delete implements objstore.Bucket.
 func (p Patient) Delete(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return p.Bucket.Delete(ctx, name)
 }
 
 // Upload implements objstore.Bucket.
 func (p Patient) Upload(ctx context.Context, name string, r io.Reader, options ...objstore.ObjectUploadOption) error {
-	ctx, cancel := context.WithTimeout(ctx, uploadPatience)
+	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 	defer cancel()
 	return p.Bucket.Upload(ctx, name, r, options...)
 }
 
 // Get implements objstore.Bucket.
 func (p Patient) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	r, err := p.Bucket.Get(ctx, name)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
-	return ending{r, cancel}, nil
+	return cancelOnClose{r, cancel}, nil
 }
 
-// ending frees its context when it is closed.
-type ending struct {
+// cancelOnClose cancels the request's context when the reader is closed.
+type cancelOnClose struct {
 	io.ReadCloser
 	cancel context.CancelFunc
 }
 
-func (e ending) Close() error {
+func (e cancelOnClose) Close() error {
 	defer e.cancel()
 	return e.ReadCloser.Close()
 }

@@ -21,60 +21,65 @@ import (
 )
 
 const (
-	// aheadBytes is how much of the chunks of a block is fetched before a query gets there, aheadSeries for how many series.
-	aheadBytes  = 4 << 20
-	aheadSeries = 4096
-	// chunkGuess is how long a chunk is taken to be. The rest of a longer one is fetched when it is read.
-	chunkGuess = 1 << 10
-	// refSize is the unit of references in an index.
+	// prefetchBytes and prefetchSeries limit one prefetch batch of a block, in chunk bytes and in
+	// series.
+	prefetchBytes  = 4 << 20
+	prefetchSeries = 4096
+	// estimatedChunkSize is the assumed size of a chunk, which the index does not record. The rest
+	// of a longer chunk is fetched when the chunk is read.
+	estimatedChunkSize = 1 << 10
+	// refSize converts a series reference to its byte offset in the index.
 	refSize = 16
 )
 
-// fetchAhead gives postings back whose series, and their chunks if withChunks, are fetched in time: the next part while one is read.
-func (r *reader) fetchAhead(p index.Postings, withChunks bool) index.Postings {
+// prefetchPostings wraps p so that the index entries of its series, and their chunks if withChunks
+// is set, are fetched in batches. The next batch is fetched while the current one is read.
+func (r *reader) prefetchPostings(p index.Postings, withChunks bool) index.Postings {
 	refs, err := index.ExpandPostings(p)
 	if err != nil {
 		return index.ErrPostings(err)
 	}
-	a := &aheadPostings{r: r, refs: refs, at: -1, withChunks: withChunks}
+	a := &prefetchingPostings{r: r, refs: refs, at: -1, withChunks: withChunks}
 	if len(refs) > 0 {
-		a.begin(0)
+		a.startBatch(0)
 	}
 	return a
 }
 
 // prefetch loads the index entries and chunks of all matching series into the cache.
 func (r *reader) prefetch(s *view.Source, ms []*labels.Matcher) error {
-	p, err := tsdb.PostingsForMatchers(r.ctx, s.Index, slices.Clone(ms)...) // it sorts the matchers
+	// The call sorts its argument.
+	p, err := tsdb.PostingsForMatchers(r.ctx, s.Index, slices.Clone(ms)...)
 	if err != nil {
 		return err
 	}
 	refs, err := index.ExpandPostings(p)
 	for err == nil && len(refs) > 0 {
 		var n int
-		n, err = r.fetch(refs[:min(len(refs), aheadSeries)], true)
+		n, err = r.fetch(refs[:min(len(refs), prefetchSeries)], true)
 		refs = refs[n:]
 	}
 	return err
 }
 
-type aheadPostings struct {
+type prefetchingPostings struct {
 	r          *reader
 	refs       []storage.SeriesRef
 	at         int
 	withChunks bool
 
-	until int      // all before was fetched, or cannot be
-	next  chan int // tells until where the next part was
+	until int      // prefetching of refs[:until] has finished or failed
+	next  chan int // receives the end of the batch in flight
 	err   error
 }
 
-// begin fetches a part from the series at i on. An error is met again when the series is read.
-func (a *aheadPostings) begin(i int) {
+// startBatch prefetches a batch that starts at refs[i]. It ignores errors, because the query hits
+// the same error when it reads the series.
+func (a *prefetchingPostings) startBatch(i int) {
 	next := make(chan int, 1)
 	a.next = next
-	a.r.ahead.Go(func() {
-		some := a.refs[i:min(len(a.refs), i+aheadSeries)]
+	a.r.prefetches.Go(func() {
+		some := a.refs[i:min(len(a.refs), i+prefetchSeries)]
 		n, err := a.r.fetch(some, a.withChunks)
 		if err != nil {
 			n = len(some)
@@ -84,7 +89,7 @@ func (a *aheadPostings) begin(i int) {
 }
 
 // Next implements index.Postings.
-func (a *aheadPostings) Next() bool {
+func (a *prefetchingPostings) Next() bool {
 	if a.err != nil || a.at+1 >= len(a.refs) {
 		return false
 	}
@@ -98,13 +103,13 @@ func (a *aheadPostings) Next() bool {
 		return false
 	}
 	if a.until < len(a.refs) {
-		a.begin(a.until)
+		a.startBatch(a.until)
 	}
 	return true
 }
 
 // Seek implements index.Postings.
-func (a *aheadPostings) Seek(v storage.SeriesRef) bool {
+func (a *prefetchingPostings) Seek(v storage.SeriesRef) bool {
 	for a.at < 0 || a.refs[a.at] < v {
 		if !a.Next() {
 			return false
@@ -114,17 +119,19 @@ func (a *aheadPostings) Seek(v storage.SeriesRef) bool {
 }
 
 // At implements index.Postings.
-func (a *aheadPostings) At() storage.SeriesRef { return a.refs[a.at] }
+func (a *prefetchingPostings) At() storage.SeriesRef { return a.refs[a.at] }
 
 // Err implements index.Postings.
-func (a *aheadPostings) Err() error { return a.err }
+func (a *prefetchingPostings) Err() error { return a.err }
 
-// fetch brings the index entries of series here, and the chunks of as many of them as aheadBytes allows, at least of one. It returns how many.
+// fetch loads the index entries of the series into the cache. If withChunks is set, it also loads
+// the chunks of as many series as fit in prefetchBytes, but of at least one. It returns the number
+// of series that are complete.
 func (r *reader) fetch(refs []storage.SeriesRef, withChunks bool) (n int, err error) {
 	defer catch(&err)
 	var want []int
 	for _, ref := range refs {
-		want = with(want, int(int64(ref)*refSize/pages.Size))
+		want = appendPage(want, int(int64(ref)*refSize/pages.Size))
 	}
 	if err := r.cache.Fetch(r.ctx, r.block.index, want); err != nil || !withChunks {
 		return len(refs), err
@@ -133,9 +140,10 @@ func (r *reader) fetch(refs []storage.SeriesRef, withChunks bool) (n int, err er
 	total := 0
 	var b labels.ScratchBuilder
 	var metas []chunks.Meta
-	only := index.Decoder{LookupSymbol: func(context.Context, uint32) (string, error) { return "", nil }} // the labels do not matter
-	for ; n < len(refs) && total < aheadBytes; n++ {
-		d := encoding.NewDecbufUvarintAt(r.text, int(refs[n])*refSize, durable.Castagnoli)
+	// Only the chunk metadata is needed, so skip the symbol lookups.
+	only := index.Decoder{LookupSymbol: func(context.Context, uint32) (string, error) { return "", nil }}
+	for ; n < len(refs) && total < prefetchBytes; n++ {
+		d := encoding.NewDecbufUvarintAt(r.data, int(refs[n])*refSize, durable.Castagnoli)
 		if d.Err() != nil {
 			return n, d.Err()
 		}
@@ -148,8 +156,8 @@ func (r *reader) fetch(refs []storage.SeriesRef, withChunks bool) (n int, err er
 				continue
 			}
 			have := len(segments[segment])
-			for k := at / pages.Size; k <= int(min(int64(at)+chunkGuess, r.chunks[segment].Size-1)/pages.Size); k++ {
-				segments[segment] = with(segments[segment], k)
+			for k := at / pages.Size; k <= int(min(int64(at)+estimatedChunkSize, r.chunks[segment].Size-1)/pages.Size); k++ {
+				segments[segment] = appendPage(segments[segment], k)
 			}
 			total += (len(segments[segment]) - have) * pages.Size
 		}
@@ -164,8 +172,8 @@ func (r *reader) fetch(refs []storage.SeriesRef, withChunks bool) (n int, err er
 	return n, all.Wait()
 }
 
-// with adds a page unless it is the last one.
-func with(list []int, n int) []int {
+// appendPage appends page n unless the list already ends with it.
+func appendPage(list []int, n int) []int {
 	if len(list) > 0 && list[len(list)-1] == n {
 		return list
 	}
