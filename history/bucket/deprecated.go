@@ -5,6 +5,8 @@ package bucket
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -49,4 +51,19 @@ func (c *Contents) Sweep(ctx context.Context, b objstore.Bucket, before time.Tim
 		}
 	}
 	return deleted, nil
+}
+
+// Size returns the number of bytes that Upload stores for the block in dir, excluding meta.json.
+//
+// Deprecated: Use Meta.Describe and Meta.Bytes.
+func Size(dir string) (n int64, err error) {
+	files, err := dataFiles(dir)
+	for _, name := range files {
+		info, err := os.Stat(filepath.Join(dir, name))
+		if err != nil {
+			return 0, err
+		}
+		n += info.Size()
+	}
+	return n, err
 }

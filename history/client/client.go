@@ -27,6 +27,9 @@ import (
 // maxResponseBytes limits the size of a JSON response.
 const maxResponseBytes = 256 << 20
 
+// minIndexHeader makes the server wait until it has applied the given log index.
+const minIndexHeader = "X-Deucalion-Min-Index"
+
 // PostForm posts a form and returns the "data" field of the response.
 func PostForm[T any](ctx context.Context, base *url.URL, path string, form url.Values) (*T, error) {
 	return decodeData[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, strings.NewReader(form.Encode())))
@@ -162,7 +165,8 @@ type Partition struct {
 // the new directory dir. If the partition has no samples, it creates no block and returns false.
 func Fetch(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
 	params := url.Values{"start": {Seconds(p.Start)}, "end": {Seconds(p.End)}}
-	resp, err := Do(ctx, withQuery(base, params), http.MethodGet, "api/v1/admin/tsdb/export", map[string]string{"X-Deucalion-Min-Index": strconv.FormatUint(index, 10)}, nil)
+	header := map[string]string{minIndexHeader: strconv.FormatUint(index, 10)}
+	resp, err := Do(ctx, withQuery(base, params), http.MethodGet, "api/v1/admin/tsdb/export", header, nil)
 	if err != nil {
 		return false, err
 	}
