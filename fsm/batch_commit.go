@@ -81,13 +81,12 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 		}
 		var again []*entry.Append
 		for i, r := range results {
+			if err := r.appendError(); err != nil {
+				return Outcome{}, err
+			}
 			switch {
-			case r.Late:
-				return Outcome{}, ErrTermOver
 			case r.Taken:
 				return Outcome{Index: r.Index}, nil
-			case r.Err != "":
-				return Outcome{}, fmt.Errorf("append refused: %s", r.Err)
 			case r.Unknown:
 				again = append(again, b.split(work[i].Relabel(b.labelsByID()))...)
 			default:

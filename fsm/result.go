@@ -147,3 +147,14 @@ var (
 	// ErrClosed is returned by waits that Close interrupts.
 	ErrClosed = errors.New("state machine is closed")
 )
+
+// appendError returns the error for an append that was rejected as a whole, or nil.
+func (r Result) appendError() error {
+	switch {
+	case r.Late:
+		return ErrTermOver
+	case r.Err != "":
+		return fmt.Errorf("append refused: %s", r.Err)
+	}
+	return nil
+}

@@ -1,0 +1,122 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+// This file declares every key of the store. The names and encodings are part of the log and
+// snapshot formats and must never change; TestRegistryIsPinned enforces that. All times are Unix
+// milliseconds.
+
+// Namespaces group keys that are read or copied together.
+var (
+	// History contains the catalog of long-term storage.
+	History = Namespace{"history/"}
+	// Rules contains the state of rule evaluation. After a loss of quorum, monitor/island replaces
+	// it with the state of a node that kept evaluating rules.
+	Rules = Namespace{"rules/"}
+)
+
+// Keys that the state machine (package fsm) writes while it applies log entries.
+var (
+	// ScrapeSlots records which nodes have recently scraped a target. The ID is the HexID of the
+	// target's hash, and the value is a list of fixed-size little-endian records.
+	ScrapeSlots = newMap("scrape/", ownerEncoded)
+
+	// LastImport is the log index of the most recent import.
+	LastImport = newKey("import/last", uvarint)
+
+	// HistoryChanges holds the deletes and imports that long-term storage has yet to process. The
+	// ID is the HexID of the log index, and the value is the payload of a delete entry.
+	// history/ship deletes each key after processing it.
+	HistoryChanges = newMap("history/change/", ownerEncoded)
+
+	// HistoryPastDeletes holds the deletes that were applied before the cluster reached
+	// entry.LevelOwnership, in the same form as HistoryChanges. history/ship deletes each key
+	// after recording it.
+	HistoryPastDeletes = newMap("history/past/", ownerEncoded)
+
+	// HistoryPastComplete is set if HistoryPastDeletes lists every delete that the cluster ever
+	// applied. It is the only key that lies within the prefix of another handle.
+	HistoryPastComplete = newKey("history/past/complete", marker)
+)
+
+// Keys owned by cluster/capacity and cluster/retention.
+var (
+	// NodeCapacity holds the last known series capacity of each member, by node ID, so that a node
+	// still counts toward the series limit while it is down.
+	NodeCapacity = newJSONMap("capacity/")
+
+	// RetentionStall records why the retention cutoff cannot advance. It is absent otherwise.
+	RetentionStall = newJSONKey("retention/stall")
+
+	// RetentionSizeLimit records the cutoff that size-based retention has imposed.
+	RetentionSizeLimit = newJSONKey("retention/size-limit")
+)
+
+// Keys owned by monitor/ruler and monitor/island.
+var (
+	// RuleGroups holds the time of the latest evaluation and the interval of each rule group. The
+	// ID is the rules.GroupKey. The full key also names the group as the owner of its series.
+	RuleGroups = newJSONMap("rules/group/")
+
+	// RuleAlerts holds the alerts of each alerting rule that has any. The ID is the group's key, a
+	// zero byte and the rule's ID. The value is an 8-byte hash followed by Snappy-compressed JSON.
+	RuleAlerts = newMap("rules/alerts/", ownerEncoded)
+
+	// IslandRecord holds the leader's latest heartbeat and the recent periods without a quorum.
+	IslandRecord = newJSONKey("island/record")
+)
+
+// Keys owned by history/catalog, and written by history/ship.
+var (
+	// HistoryBlocks lists the blocks in the bucket that are queried (catalog.Encode). While it
+	// exists, the state machine records deletes and imports in HistoryChanges.
+	HistoryBlocks = newKey("history/blocks", ownerEncoded)
+
+	// HistoryRetired lists the blocks that are no longer queried and await deletion
+	// (catalog.Encode).
+	HistoryRetired = newKey("history/retired", ownerEncoded)
+
+	// HistoryAdded holds lists of imported or adopted blocks (catalog.Encode) until the leader
+	// merges them into HistoryBlocks. The ID is a ULID. Any node may write these keys.
+	HistoryAdded = newMap("history/added/", ownerEncoded)
+
+	// HistoryUploading records the intent to upload a block. The ID is the block's ULID, and the
+	// value is the uploader's catalog.Scope.
+	HistoryUploading = newMap("history/uploading/", decimal)
+
+	// HistorySuspects asks the leader to verify a block. The ID is the block's ULID.
+	HistorySuspects = newMap("history/suspect/", marker)
+
+	// HistoryMasks holds the deletes (catalog.Mask) that hide samples of uploaded blocks. The ID
+	// is the HexID of the delete's log index.
+	HistoryMasks = newJSONMap("history/mask/")
+
+	// HistoryInherited holds the deletes ([]catalog.Mask) of earlier clusters that used the bucket
+	// with the same external labels.
+	HistoryInherited = newJSONKey("history/inherited")
+
+	// HistoryReview holds the catalog.Review.
+	HistoryReview = newJSONKey("history/review")
+
+	// HistoryState holds the catalog.State.
+	HistoryState = newJSONKey("history/state")
+
+	// HistoryKept is the time from which local storage has all samples, except those that
+	// retention has dropped. The state machine raises it when the retention cutoff is lowered.
+	HistoryKept = newKey("history/kept", decimal)
+)
+
+// Keys owned by history/ship and history/adopt.
+var (
+	// UploadPosition is the end of the last time range that was uploaded to the bucket.
+	UploadPosition = newKey("ship/until", decimal)
+
+	// UploadBarrier never exists. After a write with an unknown outcome, the leader deletes it to
+	// wait until all of its earlier writes have been applied.
+	UploadBarrier = newKey("ship/barrier", marker)
+
+	// Migrations holds, by node ID, the progress of migrating that node's Prometheus data
+	// directory.
+	Migrations = newJSONMap("adopt/")
+)

@@ -1,0 +1,97 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestRegistryIsPinned writes a value through every handle and checks the stored key and bytes.
+// Existing logs and snapshots contain them, so cases may be added but never changed.
+func TestRegistryIsPinned(t *testing.T) {
+	var c Changes
+	raw, object := []byte("raw"), map[string]int{"a": 1}
+	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired} {
+		k.Set(&c, raw)
+	}
+	for _, m := range []Map[[]byte]{ScrapeSlots, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded} {
+		m.Set(&c, HexID(255), raw)
+	}
+	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryState} {
+		BindJSON[map[string]int](k).Set(&c, object)
+	}
+	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations} {
+		BindJSONMap[map[string]int](m).Set(&c, "id", object)
+	}
+	LastImport.Set(&c, 300)
+	HistoryPastComplete.Set(&c, Marker{})
+	HistoryUploading.Set(&c, "id", -7)
+	HistorySuspects.Set(&c, "id", Marker{})
+	HistoryKept.Set(&c, 1000)
+	UploadPosition.Set(&c, 2000)
+	UploadBarrier.Delete(&c)
+
+	got, err := c.Encoded()
+	require.NoError(t, err)
+	asJSON := []byte(`{"a":1}`)
+	require.Equal(t, map[string][]byte{
+		"adopt/id":                        asJSON,
+		"capacity/id":                     asJSON,
+		"history/added/00000000000000ff":  raw,
+		"history/blocks":                  raw,
+		"history/change/00000000000000ff": raw,
+		"history/inherited":               asJSON,
+		"history/kept":                    []byte("1000"),
+		"history/mask/id":                 asJSON,
+		"history/past/00000000000000ff":   raw,
+		"history/past/complete":           {1},
+		"history/retired":                 raw,
+		"history/review":                  asJSON,
+		"history/state":                   asJSON,
+		"history/suspect/id":              {1},
+		"history/uploading/id":            []byte("-7"),
+		"import/last":                     {0xac, 0x02},
+		"island/record":                   asJSON,
+		"retention/size-limit":            asJSON,
+		"retention/stall":                 asJSON,
+		"rules/alerts/00000000000000ff":   raw,
+		"rules/group/id":                  asJSON,
+		"scrape/00000000000000ff":         raw,
+		"ship/barrier":                    nil,
+		"ship/until":                      []byte("2000"),
+	}, got)
+	require.Len(t, got, len(registered), "every registered handle must be pinned here")
+	require.Equal(t, "history/", History.Prefix())
+	require.Equal(t, "rules/", Rules.Prefix())
+
+	// The names of handles of the same type must not be swapped either.
+	require.Equal(t, []string{
+		"history/blocks", "scrape/", "history/change/", "history/past/", "rules/alerts/",
+		"retention/stall", "retention/size-limit", "island/record", "history/inherited", "history/review",
+		"capacity/", "rules/group/", "history/mask/",
+	}, []string{
+		HistoryBlocks.name, ScrapeSlots.prefix, HistoryChanges.prefix, HistoryPastDeletes.prefix, RuleAlerts.prefix,
+		RetentionStall.name, RetentionSizeLimit.name, IslandRecord.name, HistoryInherited.name, HistoryReview.name,
+		NodeCapacity.prefix, RuleGroups.prefix, HistoryMasks.prefix,
+	})
+}
+
+func TestRegistryHasNoAccidentalOverlap(t *testing.T) {
+	var overlaps []string
+	names := slices.Sorted(maps.Keys(registered))
+	for _, prefix := range names {
+		require.Equal(t, registered[prefix], strings.HasSuffix(prefix, "/"), "%s: only prefixes end with a slash", prefix)
+		for _, name := range names {
+			if registered[prefix] && name != prefix && strings.HasPrefix(name, prefix) {
+				overlaps = append(overlaps, name)
+			}
+		}
+	}
+	require.Equal(t, []string{HistoryPastComplete.Name()}, overlaps)
+}
