@@ -10,9 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
-	"unsafe"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/model"
@@ -24,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/wlog"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // queue is Prometheus's queue manager for one remote store. One goroutine feeds it; close may be called beside.
@@ -58,7 +57,7 @@ func (s *Shipper) openQueue(r *remoteStore) (*queue, error) {
 		GlobalConfig: config.GlobalConfig{ExternalLabels: r.external}, RemoteWriteConfigs: []*config.RemoteWriteConfig{&conf},
 	})
 	if err == nil {
-		q.manager, err = managerOf(q.storage)
+		q.manager, err = prompatch.QueueManager(q.storage)
 	}
 	if err != nil {
 		q.client.abandon()
@@ -66,22 +65,6 @@ func (s *Shipper) openQueue(r *remoteStore) (*queue, error) {
 	}
 	q.manager.SetClient(q.client)
 	return q, nil
-}
-
-// managerOf returns the one queue manager of a storage. The library lends its queues only to its own reader of the WAL,
-// and a queue manager cannot be made outside of it: its arguments are of unexported types. Cost: a release of the
-// library may rename the field; TestQueueManagerIsReachable and NewShipper notice. May go when the library offers the
-// queues, or its constructor.
-func managerOf(s *remote.WriteStorage) (*remote.QueueManager, error) {
-	field := reflect.ValueOf(s).Elem().FieldByName("queues")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[map[string]*remote.QueueManager]() {
-		return nil, fmt.Errorf("this version of Prometheus's package remote keeps its queues elsewhere")
-	}
-	queues := *(*map[string]*remote.QueueManager)(unsafe.Pointer(field.UnsafeAddr()))
-	for _, m := range queues {
-		return m, nil
-	}
-	return nil, nil
 }
 
 // append hands over what an entry has added. It waits while the queue is full; false means that the queue was closed

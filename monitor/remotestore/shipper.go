@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -74,7 +75,7 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 		return nil, fmt.Errorf("directory of remote write: %w", err)
 	}
 	probe := remote.NewWriteStorage(nil, nil, dir, time.Second, nil, false)
-	_, err := managerOf(probe)
+	_, err := prompatch.QueueManager(probe)
 	if err = errors.Join(err, probe.Close()); err != nil {
 		return nil, err
 	}

@@ -5,14 +5,14 @@ package ruler
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/rules"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 const (
@@ -141,7 +141,7 @@ func (t *term) resumeAlerts(rule *rules.AlertingRule, value []byte, ahead time.D
 	if err != nil {
 		return fmt.Errorf("decode alerts: %w", err)
 	}
-	active, err := activeAlerts(rule)
+	active, err := prompatch.ActiveAlerts(rule)
 	if err != nil {
 		return err
 	}
@@ -180,17 +180,4 @@ func (t *term) afterOutage(rule *rules.AlertingRule, a *rules.Alert, down, now t
 	remaining := max(rule.HoldDuration()-down.Sub(a.ActiveAt), o.ForGracePeriod)
 	a.ActiveAt = now.Add(remaining - rule.HoldDuration())
 	return true
-}
-
-// activeAlerts is the map in which a rule keeps its alerts by the hash of their labels; not goroutine-safe. Prometheus
-// makes alerts only out of the result of an evaluation, and the templates in the labels of a rule would not give an alert
-// the labels again that it had. So there is no way but this to the private field. It may go when rules.AlertingRule takes
-// alerts; TestAlertsAsTheyWere fails when the field is another one.
-func activeAlerts(rule *rules.AlertingRule) (map[uint64]*rules.Alert, error) {
-	if field := reflect.ValueOf(rule).Elem().FieldByName("active"); field.IsValid() {
-		if active, ok := reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Interface().(map[uint64]*rules.Alert); ok {
-			return active, nil
-		}
-	}
-	return nil, errors.New("this version of the rules package keeps alerts elsewhere")
 }

@@ -5,142 +5,80 @@ package scraper
 
 import (
 	"context"
-	"runtime/debug"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/scrape"
-	"go.opentelemetry.io/otel"
-	otelattribute "go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/trace"
-	"go.opentelemetry.io/otel/trace/embedded"
-	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// A panic in a scrape would end this node, then the next one that scrapes the target, and so on. The goroutines are Prometheus's, and no
-// option lets anybody stand in them. But each scrape is a span, which it ends by a deferred call, and what is called so may recover. So the
-// guard is a tracer provider. TestGuard fails when a release of the library does otherwise.
-
-// The library's names of the spans of a whole scrape and its steps.
-const (
-	scrapeSpan  = "scrape"
-	requestSpan = "scrapeRequest"
-	readSpan    = "scrapeRead"
-	parseSpan   = "scrapeAppend"
-	commitSpan  = "scrapeCommit"
-	sizeOfBody  = "bytes" // an attribute of the first
-)
-
-// guard is the global tracer provider. It lets others trace, and keeps the spans of scrapes.
-type guard struct {
-	embedded.TracerProvider
-	scraper *Scraper
-	traces  atomic.Pointer[trace.TracerProvider]
-}
-
-// unset is the global provider before anybody sets one. It passes everything on to the first that is set.
-var unset = otel.GetTracerProvider()
-
-// Guard has the scrapes of this process survive panics. It takes the place of the global tracer provider, and passes all spans on to it. It is called
-// before the first scrape, and again whenever somebody has set another provider.
+// Guard protects the node from the targets that s scrapes: a panic fails only the scrape that
+// caused it, large responses are subject to memory limits, and quarantined targets are not
+// requested.
+//
+// Guard wraps the global OpenTelemetry tracer provider, which still receives all spans. Call it
+// before the first scrape, and again whenever another provider has been set.
 func (s *Scraper) Guard() {
-	switch now := otel.GetTracerProvider(); now {
-	case s.guard:
-		return
-	case unset:
-		now = noop.NewTracerProvider()
-		fallthrough
-	default:
-		s.guard.traces.Store(&now)
-	}
-	otel.SetTracerProvider(s.guard)
+	s.guarded.Store(true)
+	prompatch.InstallScrapeHook()
 }
 
-func (g *guard) Tracer(name string, options ...trace.TracerOption) trace.Tracer {
-	return &tracer{guard: g, name: name, options: options}
+// observe attaches an attempt to the running scrape of t, if Guard has been called.
+func (s *Scraper) observe(t *scrape.Target) {
+	if s.guarded.Load() {
+		prompatch.ObserveScrape(t, &attempt{scraper: s, target: t, last: t.LastScrape(), failure: t.LastError(), began: time.Now()})
+	}
 }
 
-type tracer struct {
-	embedded.Tracer
-	guard   *guard
-	name    string
-	options []trace.TracerOption
-}
-
-func (t *tracer) Start(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, trace.Span) {
-	a, within := trace.SpanFromContext(ctx).(*attempt)
-	ctx, span := (*t.guard.traces.Load()).Tracer(t.name, t.options...).Start(ctx, name, options...)
-	switch {
-	case within && name == requestSpan:
-		return a.begin(a.scraper.pressure.enter(ctx, a)), span
-	case within && name == readSpan:
-		a.scraper.pressure.await(a)
-	case within && name == parseSpan:
-		a.scraper.pressure.read(a)
-	case within && name == commitSpan:
-		a.over()
-	}
-	if name != scrapeSpan || t.name != "" {
-		return ctx, span
-	}
-	target, ok := scrape.TargetFromContext(ctx)
-	if !ok {
-		return ctx, span
-	}
-	a = &attempt{Span: span, scraper: t.guard.scraper, target: target, last: target.LastScrape(), failure: target.LastError(), began: time.Now()}
-	return trace.ContextWithSpan(ctx, a), a
-}
-
-// attempt is one scrape of a target. All scrapes begin in Start and end in End.
+// attempt is a single scrape of a target. It implements prompatch.ScrapeObserver.
 type attempt struct {
-	trace.Span
 	scraper *Scraper
 	target  *scrape.Target
-	last    time.Time // when the target was scraped before; zero: never by this node
-	failure error     // of that scrape
+	last    time.Time // Time of the previous scrape by this node, or zero.
+	failure error     // Error of the previous scrape.
 	began   time.Time
 
-	mayBeLarge, placed bool // see pressure
-	done               func()
+	mayBeLarge bool   // Whether the response is subject to the memory limiter.
+	placed     bool   // Whether the scrape holds one of the memory limiter's permits.
+	done       func() // Ends the tracking for crash-loop protection. May be nil.
 }
 
-// begin notes that the target is going to be asked. If nodes may have died of that, the request fails with the reason.
-func (a *attempt) begin(ctx context.Context) context.Context {
+// BeforeRequest registers the scrape with the memory limiter and with crash-loop protection. If the
+// target is quarantined, it returns a canceled context, so that the request fails with the reason.
+func (a *attempt) BeforeRequest(ctx context.Context) context.Context {
+	ctx = a.scraper.pressure.enter(ctx, a)
 	var err error
 	if a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, a.target.URL().Redacted()); err != nil {
-		held, cancel := context.WithCancelCause(ctx)
+		canceled, cancel := context.WithCancelCause(ctx)
 		cancel(err)
-		return held
+		return canceled
 	}
 	return ctx
 }
 
-// over notes that the answer has done what it can do to this node. To wait for the log is no suspicion: that takes long when nodes end.
-func (a *attempt) over() {
+func (a *attempt) BeforeRead() { a.scraper.pressure.await(a) }
+
+func (a *attempt) BeforeParse() { a.scraper.pressure.read(a) }
+
+func (a *attempt) AfterParse(bodyBytes int64) { a.scraper.pressure.sized(a, bodyBytes) }
+
+// BeforeCommit ends the tracking for crash-loop protection, because the response can no longer
+// crash this node. Commits are slow while nodes are crashing, so a scrape that is only waiting for
+// the Raft log would be blamed wrongly.
+func (a *attempt) BeforeCommit() { a.stopTracking() }
+
+func (a *attempt) Panicked(reason any, stack []byte) { a.scraper.survive(a, reason, stack) }
+
+func (a *attempt) Done() {
+	a.scraper.pressure.read(a) // In case the scrape did not get as far as parsing.
+	a.scraper.pressure.leave(a)
+	a.stopTracking()
+}
+
+func (a *attempt) stopTracking() {
 	if a.done != nil {
 		a.done()
 		a.done = nil
 	}
-}
-
-func (a *attempt) SetAttributes(all ...otelattribute.KeyValue) {
-	for _, x := range all {
-		if x.Key == sizeOfBody {
-			a.scraper.pressure.sized(a, x.Value.AsInt64())
-		}
-	}
-	a.Span.SetAttributes(all...)
-}
-
-// End implements trace.Span. The library defers it first, so it runs last, when the scrape has been reported.
-func (a *attempt) End(options ...trace.SpanEndOption) {
-	if reason := recover(); reason != nil {
-		a.scraper.survive(a, reason, debug.Stack())
-	}
-	a.scraper.pressure.read(a) // if it was not parsed
-	a.scraper.pressure.leave(a)
-	a.over()
-	a.Span.End(options...)
 }

@@ -48,7 +48,7 @@ func delimited(t *testing.T, metrics map[string]string) string {
 
 // A target whose answer makes the library panic fails like any other, with a reason. Nothing of that answer is stored, its series end, and it comes
 // back when its answer is right again. Others lose nothing.
-func TestGuard(t *testing.T) {
+func TestScrapePanicIsRecovered(t *testing.T) {
 	large := strings.Repeat("x", 17_000_000)
 	lines := strings.Repeat("some text, \\n and a quote \\\" in it\n", 500_000)
 	pages := map[string]page{

@@ -14,11 +14,9 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
-	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
@@ -36,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
@@ -93,7 +92,7 @@ type Scraper struct {
 	options  scrape.Options
 	to       abortableAppendable
 	source   storage.Queryable
-	guard    *guard
+	guarded  atomic.Bool
 	pressure pressure
 	mine     atomic.Pointer[jobs] // set before the first scrape
 
@@ -139,18 +138,19 @@ func New(o Options) (*Scraper, error) {
 	if s.discovery == nil {
 		return nil, errors.New("discovery manager was not made; the log says why")
 	}
-	s.guard = &guard{scraper: s}
 	options := o.Scrape
 	options.PassMetadataInContext = true // the guard knows the target by it
 	options.DiscoveryReloadInterval = managerReload
 	options.AppendMetadata = true // /api/v1/metadata comes from the replicated state
 	options.FeatureRegistry = o.Features
-	if err := shareSlots(&options); err != nil {
+	// With the same hostname on all nodes, a target that moves keeps its scrape slots.
+	if err := prompatch.SetScrapeHostname(&options, "deucalion"); err != nil {
 		return nil, err
 	}
 	s.options = options
 	var err error
 	s.to.AppendableV2 = o.Appendable
+	s.to.observe = s.observe
 	s.to.run = rand.Uint64()
 	s.to.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"), logging.NewJSONFileLogger, nil, s.to, o.Registerer)
@@ -217,29 +217,18 @@ func (s *Scraper) nudge() {
 	}
 }
 
-// shareSlots gives a target the same slot of its interval on all nodes, so that a target which moves is scraped at its
-// next slot. The library computes the slot from the target, the external labels and the name of the host. That name
-// differs between the nodes, and no public option replaces it. A release of the library may rename the field: New then
-// fails, and so does TestNodesShareSlots. Remove this when there is an option for the seed.
-func shareSlots(o *scrape.Options) error {
-	field := reflect.ValueOf(o).Elem().FieldByName("fqdn")
-	if !field.IsValid() || field.Kind() != reflect.String {
-		return errors.New("this version of Prometheus's package scrape makes the slots of targets otherwise")
-	}
-	*(*string)(unsafe.Pointer(field.UnsafeAddr())) = "deucalion"
-	return nil
-}
-
 // abortableAppendable lets Stop end commits that wait. The context of a scrape pool does not help here: it ends only when
 // nothing is being appended any more.
 type abortableAppendable struct {
 	storage.AppendableV2
-	ctx context.Context
-	run uint64 // differs between the nodes, and between the lives of one
+	observe func(*scrape.Target) // Called at the start of each scrape.
+	ctx     context.Context
+	run     uint64 // differs between the nodes, and between the lives of one
 }
 
 func (a abortableAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if t, ok := scrape.TargetFromContext(ctx); ok {
+		a.observe(t)
 		return a.of(t)
 	}
 	return a.AppendableV2.AppenderV2(a.ctx)

@@ -11,19 +11,20 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/prometheus/prometheus/util/stats"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // answer is the querier of a query that is cut. The engine selects the values of the expression from it, as series.
 type answer struct {
 	storage.Querier // of the data
 	of              *Query
-	statement       *parser.EvalStmt
-	original        parser.EvalStmt
+	replaced        *prompatch.ReplacedExpression
+	whole           span
 	cuts            []span
 	selects         []selection
 
@@ -54,9 +55,9 @@ func (a *answer) Close() error {
 	for _, q := range a.done {
 		q.Close()
 	}
-	*a.statement = a.original
+	a.replaced.Restore()
 	if a.begun {
-		*a.of.Stats().Samples = a.samples
+		a.replaced.SetSampleStats(a.samples)
 	}
 	return a.Querier.Close()
 }
@@ -88,12 +89,12 @@ func (a *answer) evaluate() {
 		return
 	}
 	if !a.shared() {
-		a.cuts = []span{a.whole()}
+		a.cuts = []span{a.whole}
 	}
 	values, err := a.run(a.cuts...)
 	special := err != nil || a.samples.PeakSamples > a.of.engine.most || counted(a.warnings)
 	if special && len(a.cuts) > 1 && a.ctx.Err() == nil {
-		values, err = a.run(a.whole())
+		values, err = a.run(a.whole)
 	}
 	if err != nil {
 		a.series = []storage.Series{failed{err}}
@@ -104,8 +105,6 @@ func (a *answer) evaluate() {
 		a.series[i] = promql.NewStorageSeries(s)
 	}
 }
-
-func (a *answer) whole() span { return span{a.original.Start, a.original.End} }
 
 // counted tells whether there is a warning with a number that follows from the order in which the steps are evaluated.
 func counted(ws annotations.Annotations) bool {
@@ -149,8 +148,7 @@ func (a *answer) run(cuts ...span) (promql.Matrix, error) {
 		if err != nil {
 			return nil, err
 		}
-		s := q.Statement().(*parser.EvalStmt)
-		s.Start, s.End = c.start, c.end // its expression knows the whole range
+		prompatch.SetRange(q, c.start, c.end)
 		queries[i], a.done = q, append(a.done, q)
 	}
 	var others sync.WaitGroup

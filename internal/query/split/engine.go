@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 
-	_ "github.com/deucaliondb/deucalion/internal/rates" // for both engines
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // Engine is a promql.Engine that may evaluate range queries in parts.
@@ -36,6 +36,7 @@ const leastSteps = 16
 
 // New returns an engine with the options.
 func New(o promql.EngineOpts) *Engine {
+	prompatch.InstallFastRate()
 	e := &Engine{Engine: promql.NewEngine(o), most: o.MaxSamples, least: leastSteps, whole: o.EnableQueryCost}
 	o.Reg, o.FeatureRegistry, o.ActiveQueryTracker, o.EnablePerStepStats = nil, nil, nil, false
 	e.part = promql.NewEngine(o)

@@ -180,7 +180,7 @@ func same(t *testing.T, whole, cut outcome, format string, args ...any) {
 }
 
 // A query in parts has the result, the warnings and the statistics of the same query in one piece, bit for bit.
-func TestPartsAreTheWhole(t *testing.T) {
+func TestSplitMatchesUnsplit(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	data := random(t, r)
 	e := New(options())

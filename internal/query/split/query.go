@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // Query is a range query.
@@ -48,9 +50,7 @@ func (q *Query) Querier(mint, maxt int64) (storage.Querier, error) {
 	if len(selects) == 0 {
 		return data, nil
 	}
-	a := &answer{Querier: data, of: q, statement: s, original: *s, cuts: cuts, selects: selects}
-	s.Expr, s.LookbackDelta = &parser.VectorSelector{}, time.Millisecond // no point stands for the next one
-	return a, nil
+	return &answer{Querier: data, of: q, whole: span{s.Start, s.End}, replaced: prompatch.ReplaceExpression(q.Query), cuts: cuts, selects: selects}, nil
 }
 
 // span is a part of the steps of a query.

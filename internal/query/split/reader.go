@@ -39,7 +39,7 @@ type reader struct {
 
 func (a *answer) reader(of span) storage.Queryable {
 	return storage.QueryableFunc(func(int64, int64) (storage.Querier, error) {
-		return &reader{storage.NoopQuerier(), a.found, of.start.Equal(a.original.Start)}, nil
+		return &reader{storage.NoopQuerier(), a.found, of.start.Equal(a.whole.start)}, nil
 	})
 }
 

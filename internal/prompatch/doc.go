@@ -1,0 +1,28 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package prompatch contains every patch that Deucalion applies to the Prometheus libraries. A
+// patch is code that depends on something Prometheus does not promise in its API: a private field,
+// a package variable, a span name, or the order of calls inside a function. Review this package
+// whenever the Prometheus dependency is upgraded.
+//
+//	File                Entry point        Purpose                          Guarded by
+//	active_alerts.go    ActiveAlerts       restore alerts after a failover  TestActiveAlerts
+//	config_defaults.go  ConfigDefaults     let flags set config defaults    TestConfigDefaults
+//	expression.go       ReplaceExpression  evaluate a query in parallel     TestReplaceExpression
+//	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
+//	rate.go             InstallFastRate    faster rate() and increase()     TestFastRateMatchesEngine
+//	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
+//	scrape_offset.go    SetScrapeHostname  same scrape times on all nodes   TestSetScrapeHostname
+//
+// The comment on each entry point says why the patch exists, what it relies on in Prometheus, what
+// happens if that changes, which tests guard it, and which upstream change would make it
+// unnecessary.
+//
+// Importing this package changes nothing. The two patches that affect the whole process take effect
+// when their Install function is called. These functions are idempotent, so several servers or
+// tests can share a process. The other patches affect only the object or the call that they are
+// applied to.
+//
+// TestPatchesAreConfined fails if other product code starts to use the same techniques.
+package prompatch
