@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package diskspace watches the room on a node's disk.
+// Package diskspace monitors free disk space and decides when a node must stop writing.
 package diskspace
 
 import (
@@ -19,11 +19,11 @@ import (
 
 const (
 	maxDefaultMinFree = 1 << 30
-	measureEvery      = time.Second
+	measureInterval   = time.Second
 )
 
-// DefaultMinFree is what --storage.min-free should be on the file system of dir when nobody has said it: 1 GiB, at most a
-// tenth of the whole, so that small volumes are of use.
+// DefaultMinFree returns the default of --storage.min-free for the file system of dir. It is 1 GiB,
+// but at most a tenth of the file system, so that small volumes remain usable.
 func DefaultMinFree(dir string) int64 {
 	_, total, err := durable.Room(dir)
 	if err != nil {
@@ -32,117 +32,122 @@ func DefaultMinFree(dir string) int64 {
 	return min(maxDefaultMinFree, total/10)
 }
 
-// Level says how much room there is.
+// Level classifies the amount of free disk space.
 type Level int32
 
 const (
 	OK       Level = iota
-	Low            // below --storage.min-free: this node gives up what others can do
-	Critical       // below half of it: this node writes nothing more to its log
+	Low            // Below --storage.min-free. The node sheds work that other nodes can do.
+	Critical       // Below half of --storage.min-free. The node stops writing to its log.
 )
 
-// String is the level as it stands in a status, "" for OK.
+// String returns the level as shown in the node's status. It is empty for OK.
 func (l Level) String() string { return [...]string{"", "low", "critical"}[l] }
 
-// Disk is that of the data directory. A disk that is really full is too late: the log store needs a restart after it, and
-// the memtables' TSDB panics when it cannot write a chunk. So a node stops short of that, first for the sake of those
-// that have room, then altogether; what it stopped, it resumes by itself.
+// Disk monitors the file systems of the data directory. A node must act before the disk is
+// completely full, because the log store then needs a restart and the memtables' TSDB panics when
+// it cannot write a chunk. The node first defers to peers that have free space, and then stops
+// writing altogether. It resumes automatically when space is freed.
 type Disk struct {
-	min    int64 // 0: not watched
-	dirs   []string
-	room   func(dir string) (free, total int64, err error)
-	logger *slog.Logger
+	minFree int64 // Bytes to keep free. 0 disables monitoring.
+	dirs    []string
+	statfs  func(dir string) (free, total int64, err error)
+	logger  *slog.Logger
 
-	// Of the goroutine that watches.
-	blind    bool // the last look failed
-	measured time.Time
+	// Used only by the goroutine that calls Watch.
+	measureFailed bool // The last measurement failed.
+	measured      time.Time
 
-	free            atomic.Int64
-	current         atomic.Int32 // a Level
-	majorityHasRoom atomic.Bool  // while this node is low: without it, too
-	majorityLow     atomic.Bool
+	free           atomic.Int64
+	current        atomic.Int32 // Holds a Level.
+	quorumHasSpace atomic.Bool  // This node is low on space and a quorum of the others is not.
+	majorityLow    atomic.Bool
 }
 
-// New returns a Disk for a data directory. least is how many bytes are left alone; 0: it does not look. room is durable.Room, or takes its place.
-func New(dir string, least int64, room func(dir string) (free, total int64, err error), logger *slog.Logger) *Disk {
-	return &Disk{min: max(least, 0), dirs: []string{dir, filepath.Join(dir, "raft")}, room: room, logger: logger}
+// New returns a Disk for the data directory dir. minFree is the number of bytes to keep free, and 0
+// disables monitoring. statfs is durable.Room or a substitute for tests.
+func New(dir string, least int64, statfs func(dir string) (free, total int64, err error), logger *slog.Logger) *Disk {
+	return &Disk{minFree: max(least, 0), dirs: []string{dir, filepath.Join(dir, "raft")}, statfs: statfs, logger: logger}
 }
 
-// Level is the newest one.
+// Level returns the most recently measured level.
 func (d *Disk) Level() Level { return Level(d.current.Load()) }
 
-// Measure looks at the file systems and returns whether the level has changed.
+// Measure measures free space and reports whether the level has changed.
 func (d *Disk) Measure() (changed bool) {
 	least := int64(math.MaxInt64)
 	for _, dir := range d.dirs {
-		free, _, err := d.room(dir)
+		free, _, err := d.statfs(dir)
 		if err != nil {
-			if !d.blind {
-				d.logger.Warn("Cannot tell how much room the disk has", "dir", dir, "err", err)
+			if !d.measureFailed {
+				d.logger.Warn("Failed to determine free disk space", "dir", dir, "err", err)
 			}
-			d.blind = true
+			d.measureFailed = true
 			return false
 		}
 		least = min(least, free)
 	}
-	d.blind = false
+	d.measureFailed = false
 	d.free.Store(least)
 	was := d.Level()
-	now := d.judge(was, least)
+	now := d.nextLevel(was, least)
 	d.current.Store(int32(now))
 	return was != now
 }
 
-// startShare is the part of min that must be free for a start: replaying the log fills memtables, which write chunks.
-// While it runs a node keeps four times as much; only something else on this disk can have taken it.
-const startShare = 8
+// startupDivisor sets the fraction of minFree that must be free at startup, because replaying the
+// log fills memtables, which write chunks. A running node keeps four times that much free, so only
+// another user of the disk can cause a shortfall.
+const startupDivisor = 8
 
-// CheckStart refuses a start on a disk that is so full that TSDB would panic.
+// CheckStart returns an error if the disk is so full that TSDB would panic during startup.
 func (d *Disk) CheckStart() error {
-	d.free.Store(math.MaxInt64) // where it cannot be told
+	d.free.Store(math.MaxInt64) // Allow startup if the measurement fails.
 	d.Measure()
-	if free := d.free.Load(); free < d.min/startShare {
-		return fmt.Errorf("%w: %d bytes free, a start needs %d (an eighth of --storage.min-free): make room, or lower the flag",
-			durable.ErrFull, free, d.min/startShare)
+	if free := d.free.Load(); free < d.minFree/startupDivisor {
+		return fmt.Errorf("%w: %d bytes free, but startup needs %d (an eighth of --storage.min-free); free up disk space or lower the flag",
+			durable.ErrFull, free, d.minFree/startupDivisor)
 	}
 	return nil
 }
 
-// judge applies the marks. A level is left only a tenth above the mark at which it was entered.
-func (d *Disk) judge(was Level, free int64) Level {
-	mark := func(level Level, m int64) bool {
+// nextLevel returns the level for the given free space. For hysteresis, leaving a level requires
+// 10% more free space than its threshold.
+func (d *Disk) nextLevel(was Level, free int64) Level {
+	below := func(level Level, m int64) bool {
 		if was >= level {
 			m += m / 10
 		}
 		return free < m
 	}
 	switch {
-	case d.min == 0:
+	case d.minFree == 0:
 		return OK
-	case mark(Critical, d.min/2):
+	case below(Critical, d.minFree/2):
 		return Critical
-	case mark(Low, d.min):
+	case below(Low, d.minFree):
 		return Low
 	}
 	return OK
 }
 
-// RefusesEntries: a follower takes no entries when there are enough others, or when there is no room at all. It still
-// hears heartbeats and votes.
+// RefusesEntries reports whether a follower should reject log entries: at level Critical, or at
+// level Low if the other voters can form a quorum without it. It still accepts heartbeats and
+// votes.
 func (d *Disk) RefusesEntries() bool {
 	l := d.Level()
-	return l == Critical || l == Low && d.majorityHasRoom.Load()
+	return l == Critical || l == Low && d.quorumHasSpace.Load()
 }
 
-// Err is nil when there is room.
+// Err returns an error that wraps durable.ErrFull unless the level is OK.
 func (d *Disk) Err() error {
 	if d.Level() == OK {
 		return nil
 	}
-	return fmt.Errorf("%w: %d bytes free, want %d", durable.ErrFull, d.free.Load(), d.min)
+	return fmt.Errorf("%w: %d bytes free, want %d", durable.ErrFull, d.free.Load(), d.minFree)
 }
 
-// Full is an error while this node writes nothing more to its log.
+// Full is like Err but returns an error only at level Critical.
 func (d *Disk) Full() error {
 	if d.Level() != Critical {
 		return nil
@@ -150,39 +155,42 @@ func (d *Disk) Full() error {
 	return d.Err()
 }
 
-// Fits returns an error that wraps durable.ErrFull if bytes more in dir would not leave --storage.min-free. Where it cannot be told they fit.
+// Fits returns an error that wraps durable.ErrFull if writing that many more bytes to dir would
+// leave less than --storage.min-free. It returns nil if free space cannot be determined.
 func (d *Disk) Fits(dir string, bytes int64) error {
-	free, _, err := d.room(dir)
-	if err != nil || free >= bytes+d.min {
+	free, _, err := d.statfs(dir)
+	if err != nil || free >= bytes+d.minFree {
 		return nil
 	}
-	return fmt.Errorf("%w: %d bytes free, %d are needed: %d for what comes and %d to leave alone (--storage.min-free)",
-		durable.ErrFull, free, bytes+d.min, bytes, d.min)
+	return fmt.Errorf("%w: %d bytes free, but %d are needed: %d for the new data and %d for --storage.min-free",
+		durable.ErrFull, free, bytes+d.minFree, bytes, d.minFree)
 }
 
-// Free is how many bytes there were at the last look.
+// Free returns the free bytes at the last measurement.
 func (d *Disk) Free() int64 { return d.free.Load() }
 
-// MajorityHasRoom tells, while this disk is low, whether the others can do without it.
-func (d *Disk) MajorityHasRoom() bool { return d.majorityHasRoom.Load() }
+// MajorityHasRoom reports whether this node is low on disk space while a quorum of other voters is
+// not.
+func (d *Disk) MajorityHasRoom() bool { return d.quorumHasSpace.Load() }
 
-// MajorityLow tells whether a majority of the nodes has too little room.
+// MajorityLow reports whether a majority of the voters is low on disk space.
 func (d *Disk) MajorityLow() bool { return d.majorityLow.Load() }
 
-// Watch is called all the time. Once a second it measures the room, and has changed told of a new level. From what the other voters
-// say of themselves it learns whether they have any.
+// Watch runs one monitoring step and must be called frequently. It measures free space at most once
+// per second and calls changed when the level changes. It also updates MajorityHasRoom and
+// MajorityLow from the reports of the other voters.
 func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed func(Level)) {
-	if d.min == 0 {
+	if d.minFree == 0 {
 		return
 	}
-	if time.Since(d.measured) >= measureEvery {
+	if time.Since(d.measured) >= measureInterval {
 		d.measured = time.Now()
 		if d.Measure() {
 			changed(d.Level())
 			d.logLevel()
 		}
 	}
-	roomy, low := 0, 0
+	withSpace, low := 0, 0
 	if d.Level() != OK && slices.Contains(voters, self) {
 		low++
 	}
@@ -191,27 +199,28 @@ func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed 
 		case r.Disk != "":
 			low++
 		case r.Votes():
-			roomy++
+			withSpace++
 		}
 	}
-	d.Compare(len(voters), roomy, low)
+	d.Compare(len(voters), withSpace, low)
 }
 
 func (d *Disk) logLevel() {
-	l := d.logger.With("free", d.Free(), "min_free", d.min)
+	l := d.logger.With("free", d.Free(), "min_free", d.minFree)
 	switch d.Level() {
 	case OK:
-		l.Info("The disk has room again, going on")
+		l.Info("Free disk space has recovered; resuming normal operation")
 	case Low:
-		l.Warn("The disk is nearly full: this node is not ready, does not lead if another can, and merges nothing")
+		l.Warn("Disk is nearly full: this node is not ready, avoids leadership, and has paused compaction")
 	case Critical:
-		l.Error("The disk is full: this node takes no more entries until there is room")
+		l.Error("Disk is full: this node rejects log entries until disk space is freed")
 	}
 }
 
-// Compare takes in how many of the voters have room, and how many are low, this node included.
-func (d *Disk) Compare(voters, roomy, low int) {
+// Compare updates MajorityHasRoom and MajorityLow from the number of voters, and from how many of
+// them, including this node, have enough space and are low on space.
+func (d *Disk) Compare(voters, withSpace, low int) {
 	majority := peers.Majority(voters)
-	d.majorityHasRoom.Store(d.Level() != OK && roomy >= majority)
+	d.quorumHasSpace.Store(d.Level() != OK && withSpace >= majority)
 	d.majorityLow.Store(voters > 0 && low >= majority)
 }

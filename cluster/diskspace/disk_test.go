@@ -10,7 +10,7 @@ import (
 )
 
 func TestDiskLevels(t *testing.T) {
-	d := &Disk{min: 1000}
+	d := &Disk{minFree: 1000}
 	for _, c := range []struct {
 		was  Level
 		free int64
@@ -27,7 +27,7 @@ func TestDiskLevels(t *testing.T) {
 		{Critical, 1099, Low},
 		{Critical, 1100, OK},
 	} {
-		require.Equal(t, c.want, d.judge(c.was, c.free), "%+v", c)
+		require.Equal(t, c.want, d.nextLevel(c.was, c.free), "%+v", c)
 	}
-	require.Equal(t, OK, (&Disk{}).judge(OK, 0), "switched off")
+	require.Equal(t, OK, (&Disk{}).nextLevel(OK, 0), "monitoring is disabled")
 }

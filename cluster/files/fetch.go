@@ -23,18 +23,19 @@ import (
 )
 
 const (
-	// PartSuffix ends the names of files that have not arrived completely.
+	// PartSuffix is the suffix of partially downloaded files.
 	PartSuffix = ".part"
 
-	// Waits between attempts that fail.
+	// Bounds of the exponential backoff between failed attempts.
 	retryMin = 100 * time.Millisecond
 	retryMax = 5 * time.Second
 )
 
-// ErrWrongBytes: a file came with a wrong checksum, twice. It is damaged where it comes from.
+// ErrWrongBytes is returned when a file fails its checksum in two consecutive downloads, which
+// means that the source's copy is corrupt.
 var ErrWrongBytes = errors.New("wrong checksum")
 
-// Streamer gets large answers of other nodes; see wire.Calls.Stream.
+// Streamer streams large responses from other nodes; see wire.Calls.Stream.
 type Streamer interface {
 	Stream(ctx context.Context, node, path string, q url.Values) (io.ReadCloser, error)
 }
@@ -43,25 +44,28 @@ type Streamer interface {
 type Source struct {
 	From Streamer
 	Node string
-	Kind string // of the set
+	Kind string // Kind and ID identify the set.
 	ID   string
-	// Patience is how long a fetch that fails is repeated while no byte comes. 0: it is not repeated.
+	// Patience is how long a failing fetch is retried without receiving any data. Zero disables
+	// retries.
 	Patience time.Duration
-	// Failed hears of each attempt that is repeated.
+	// Failed is called before each retry.
 	Failed func(err error, wait time.Duration)
 }
 
-// Note hears of a fetch: n more bytes have come, and have are here. n is 0 for those of an earlier attempt.
+// Note is a progress callback. n is the number of bytes just received, and have is the total on
+// disk. n is 0 when bytes from an earlier attempt are reported.
 type Note func(n int, have int64)
 
-// open reads a file of the set from offset on.
+// open streams a file of the set, starting at offset.
 func (s Source) open(ctx context.Context, path string, offset int64) (io.ReadCloser, error) {
 	return s.From.Stream(ctx, s.Node, Path, url.Values{
 		"kind": {s.Kind}, "id": {s.ID}, "path": {path}, "offset": {strconv.FormatInt(offset, 10)},
 	})
 }
 
-// Touch keeps the set where it is, as the transfer of a file does. size is that of the file at path.
+// Touch renews the lease on the set without transferring data. size must be the size of the file at
+// path.
 func (s Source) Touch(ctx context.Context, path string, size int64) error {
 	r, err := s.open(ctx, path, size)
 	if err != nil {
@@ -70,13 +74,14 @@ func (s Source) Touch(ctx context.Context, path string, size int64) error {
 	return r.Close()
 }
 
-// FetchBlocks brings blocks, which the set has below the directory under, into dir. note hears of all files together.
-func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.Files, dir string, note Note) error {
-	var before int64 // size of the files that are here
+// FetchBlocks downloads blocks from the set's subdirectory under into dir. Progress is reported
+// cumulatively over all files.
+func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.Files, dir string, progress Note) error {
+	var before int64 // Total size of the completed files.
 	for _, b := range blocks {
 		for _, x := range b.Files {
 			name := filepath.Join(dir, b.ULID.String(), filepath.FromSlash(x.Path))
-			err := s.Fetch(ctx, blockFile(under, b, x), x, name, func(n int, have int64) { note(n, before+have) })
+			err := s.Fetch(ctx, blockFile(under, b, x), x, name, func(n int, have int64) { progress(n, before+have) })
 			if err != nil {
 				return err
 			}
@@ -86,16 +91,17 @@ func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.F
 	return nil
 }
 
-// Fetch brings the file at path, which is x, to name, unless it is there already. The error is wire.ErrGone if the node does not
-// have the set any more.
-func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name string, note Note) error {
-	last := time.Now() // when a byte came
+// Fetch downloads the file at path, whose size and checksum are given by x, to the local file name.
+// It does nothing if that file is already correct. It returns wire.ErrGone if the source no longer
+// has the set.
+func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name string, progress Note) error {
+	last := time.Now() // When data was last received.
 	for wait := retryMin; ; wait = min(2*wait, retryMax) {
 		err := s.attempt(ctx, path, x, name, func(n int, have int64) {
 			if n > 0 {
 				last, wait = time.Now(), retryMin
 			}
-			note(n, have)
+			progress(n, have)
 		})
 		if err == nil {
 			return nil
@@ -111,15 +117,15 @@ func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name stri
 	}
 }
 
-// IsFull tells that there is no room for what is to be written.
+// IsFull reports whether err indicates insufficient disk space.
 func IsFull(err error) bool {
 	return errors.Is(err, durable.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-func (s Source) attempt(ctx context.Context, path string, x blocks.File, name string, note Note) error {
-	same, err := isHere(name, x)
+func (s Source) attempt(ctx context.Context, path string, x blocks.File, name string, progress Note) error {
+	same, err := alreadyDownloaded(name, x)
 	if same {
-		note(0, x.Size)
+		progress(0, x.Size)
 	}
 	if same || err != nil {
 		return err
@@ -127,16 +133,17 @@ func (s Source) attempt(ctx context.Context, path string, x blocks.File, name st
 	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		return err
 	}
-	err = s.download(ctx, path, x, name, note)
-	if errors.Is(err, ErrWrongBytes) { // what is damaged may be what an earlier attempt has left here
-		err = s.download(ctx, path, x, name, note)
+	err = s.download(ctx, path, x, name, progress)
+	// The corruption may be in the partial file from an earlier attempt.
+	if errors.Is(err, ErrWrongBytes) {
+		err = s.download(ctx, path, x, name, progress)
 	}
 	return err
 }
 
-// isHere tells whether the file at name is x. Another one is removed: it is of another set, or has rotted. One that cannot be
-// read is an error.
-func isHere(name string, x blocks.File) (bool, error) {
+// alreadyDownloaded reports whether the file at name matches x. A file that does not match is
+// corrupt or belongs to another set, and is deleted. An unreadable file is an error.
+func alreadyDownloaded(name string, x blocks.File) (bool, error) {
 	err := blocks.File{Path: filepath.Base(name), Size: x.Size, CRC32C: x.CRC32C}.CheckFile(filepath.Dir(name))
 	if err == nil || durable.Refused(err) {
 		return err == nil, err
@@ -147,20 +154,20 @@ func isHere(name string, x blocks.File) (bool, error) {
 	return false, nil
 }
 
-// PartOf names the beginning of the file x, which will be at name.
+// PartOf returns the path of the partial download of x, whose final path is name.
 func PartOf(name string, x blocks.File) string {
 	return fmt.Sprintf("%s.%08x%s", name, x.CRC32C, PartSuffix)
 }
 
-// download appends what is missing to the part, and renames it when it is whole, right and on the disk.
-func (s Source) download(ctx context.Context, path string, x blocks.File, name string, note Note) error {
+// download completes the partial file, and renames it once it has been verified and synced.
+func (s Source) download(ctx context.Context, path string, x blocks.File, name string, progress Note) error {
 	part := PartOf(name, x)
 	out, err := os.OpenFile(part, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return err
 	}
 	sum := crc32.New(durable.Castagnoli)
-	err = s.append(ctx, path, x, out, sum, note)
+	err = s.appendMissing(ctx, path, x, out, sum, progress)
 	if err == nil && sum.Sum32() != x.CRC32C {
 		err = fmt.Errorf("%w: %08x, want %08x", ErrWrongBytes, sum.Sum32(), x.CRC32C)
 	}
@@ -177,8 +184,8 @@ func (s Source) download(ctx context.Context, path string, x blocks.File, name s
 	return os.Rename(part, name)
 }
 
-// append brings out to its full size and adds all of it to sum.
-func (s Source) append(ctx context.Context, path string, x blocks.File, out *os.File, sum hash.Hash32, note Note) error {
+// appendMissing downloads the bytes that out lacks, and feeds the whole file to sum.
+func (s Source) appendMissing(ctx context.Context, path string, x blocks.File, out *os.File, sum hash.Hash32, progress Note) error {
 	have, err := io.Copy(sum, out)
 	if err != nil {
 		return err
@@ -186,7 +193,7 @@ func (s Source) append(ctx context.Context, path string, x blocks.File, out *os.
 	if have > x.Size {
 		return fmt.Errorf("%w: %d bytes, want %d", ErrWrongBytes, have, x.Size)
 	}
-	note(0, have)
+	progress(0, have)
 	if have == x.Size {
 		return nil
 	}
@@ -204,7 +211,7 @@ func (s Source) append(ctx context.Context, path string, x blocks.File, out *os.
 			}
 			_, _ = sum.Write(buf[:n])
 			have += int64(n)
-			note(n, have)
+			progress(n, have)
 		}
 		if err == io.EOF && have < x.Size {
 			err = io.ErrUnexpectedEOF
@@ -213,7 +220,8 @@ func (s Source) append(ctx context.Context, path string, x blocks.File, out *os.
 			return err
 		}
 	}
-	// Up to the end, so that the source takes the transfer for a complete one. The checksum is what counts here.
+	// Read to EOF, so that the source sees a complete transfer. Errors are ignored because the
+	// checksum decides.
 	_, _ = in.Read(buf[:1])
 	return nil
 }

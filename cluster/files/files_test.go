@@ -26,8 +26,9 @@ import (
 
 var big = strings.Repeat("c", 300_000)
 
-// serving has a set "x" of kind "test" with the files a/b and big, and a file that is not of the set.
-type serving struct {
+// testServer serves set "x" of kind "test" with the files a/b and big. Its directory also holds a
+// file that is not part of the set.
+type testServer struct {
 	*Server
 	dir      string
 	released int
@@ -35,8 +36,8 @@ type serving struct {
 	get      func(path string, offset string) (int, string)
 }
 
-func serve(t *testing.T, keep time.Duration, rate int64) *serving {
-	s := &serving{dir: t.TempDir()}
+func serve(t *testing.T, keep time.Duration, rate int64) *testServer {
+	s := &testServer{dir: t.TempDir()}
 	require.NoError(t, os.Mkdir(filepath.Join(s.dir, "a"), 0o755))
 	for name, content := range map[string]string{"a/b": "the state", "big": big, "secret": "x"} {
 		require.NoError(t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o644))
@@ -62,7 +63,7 @@ func serve(t *testing.T, keep time.Duration, rate int64) *serving {
 }
 
 // Stream implements Streamer. The connection breaks after 100,000 bytes.
-func (s *serving) Stream(ctx context.Context, _, _ string, q url.Values) (io.ReadCloser, error) {
+func (s *testServer) Stream(ctx context.Context, _, _ string, q url.Values) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+"?"+q.Encode(), nil)
 	if err != nil {
 		return nil, err
@@ -77,7 +78,7 @@ func (s *serving) Stream(ctx context.Context, _, _ string, q url.Values) (io.Rea
 	}{io.LimitReader(resp.Body, 100_000), resp.Body}, nil
 }
 
-func TestNothingElseLeavesTheNode(t *testing.T) {
+func TestOnlyListedFilesAreServed(t *testing.T) {
 	s := serve(t, time.Minute, 0)
 	for _, c := range []struct {
 		path, offset string
@@ -105,28 +106,28 @@ func TestNothingElseLeavesTheNode(t *testing.T) {
 	}
 }
 
-// A set stays while somebody fetches it, and for a while afterwards.
-func TestSetsAreKept(t *testing.T) {
+// A set is retained during a transfer and until its lease expires.
+func TestLeases(t *testing.T) {
 	s := serve(t, time.Hour, 0)
 	require.False(t, s.InUse("test", "x"))
-	_, err := s.acquire(leased{"test", "y"})
+	_, err := s.acquire(setKey{"test", "y"})
 	require.ErrorIs(t, err, os.ErrNotExist)
-	l, err := s.acquire(leased{"test", "x"})
+	l, err := s.acquire(setKey{"test", "x"})
 	require.NoError(t, err)
-	s.drop(true)
-	require.True(t, s.InUse("test", "x"), "a transfer is under way")
+	s.releaseIdle(true)
+	require.True(t, s.InUse("test", "x"), "a transfer is in progress")
 	s.release(l, 1)
-	s.drop(false)
+	s.releaseIdle(false)
 	require.True(t, s.InUse("test", "x"))
 	require.Zero(t, s.released)
 	s.Close()
 	require.False(t, s.InUse("test", "x"))
 	require.Equal(t, 1, s.released)
-	_, err = s.acquire(leased{"test", "x"})
+	_, err = s.acquire(setKey{"test", "x"})
 	require.ErrorContains(t, err, "stopping")
 }
 
-// All transfers together keep to the rate.
+// The rate limit applies to all transfers combined.
 func TestRate(t *testing.T) {
 	t.Parallel()
 	const rate = 400_000
@@ -144,28 +145,28 @@ func TestRate(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(start), time.Duration(float64(total-s.chunk)/rate*float64(time.Second)))
 }
 
-// A fetch goes on where it was, and what is not right is never given its name.
+// A fetch resumes where it stopped, and a corrupt file never gets its final name.
 func TestFetch(t *testing.T) {
 	s := serve(t, time.Minute, 0)
 	from := Source{From: s, Node: "n1", Kind: "test", ID: "x"}
 	name := filepath.Join(t.TempDir(), "new", "big")
 	file := blocks.File{Size: int64(len(big)), CRC32C: crc32.Checksum([]byte(big), durable.Castagnoli)}
-	came := 0
-	note := func(n int, _ int64) { came += n }
+	received := 0
+	progress := func(n int, _ int64) { received += n }
 	for range 2 {
-		require.ErrorIs(t, from.Fetch(t.Context(), "big", file, name, note), io.ErrUnexpectedEOF)
+		require.ErrorIs(t, from.Fetch(t.Context(), "big", file, name, progress), io.ErrUnexpectedEOF)
 		require.NoFileExists(t, name)
 	}
-	require.NoError(t, from.Fetch(t.Context(), "big", file, name, note))
-	require.NoError(t, from.Fetch(t.Context(), "big", file, name, note), "it is here")
-	require.Equal(t, len(big), came, "no byte is fetched twice")
+	require.NoError(t, from.Fetch(t.Context(), "big", file, name, progress))
+	require.NoError(t, from.Fetch(t.Context(), "big", file, name, progress), "the file is already complete")
+	require.Equal(t, len(big), received, "no byte may be fetched twice")
 	b, err := os.ReadFile(name)
 	require.NoError(t, err)
 	require.True(t, string(b) == big)
 
 	small := blocks.File{Size: 9, CRC32C: 7}
-	require.ErrorIs(t, from.Fetch(t.Context(), "a/b", small, name, note), ErrWrongBytes)
-	require.NoFileExists(t, name, "what was there is of another set")
+	require.ErrorIs(t, from.Fetch(t.Context(), "a/b", small, name, progress), ErrWrongBytes)
+	require.NoFileExists(t, name, "the file from another set must be deleted")
 	left, err := os.ReadDir(filepath.Dir(name))
 	require.NoError(t, err)
 	require.Empty(t, left)

@@ -1,12 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package files moves files from node to node: blocks of a snapshot for a node that is too far behind for the log, and
-// blocks of an import.
+// Package files transfers files between nodes, for snapshot catch-up and for block imports.
 //
-// A node serves sets of files (Server). A set stays where it is while somebody fetches it, and for a while after that. The other
-// node fetches one file after the other (Source.Fetch). A transfer that breaks goes on where it was, in another process too, and
-// no file gets its name before its checksum is right and all of it is on the disk.
+// A Server serves named sets of files. It holds a lease on a set during a transfer and for some
+// time afterward, so that the files are not deleted. The client downloads one file at a time with
+// Source.Fetch. An interrupted download resumes where it stopped, even after a restart. A file gets
+// its final name only after its checksum has been verified and it has been synced.
 package files
 
 import (
@@ -31,21 +31,22 @@ import (
 )
 
 const (
-	// Path is where the Server is to be found on each node.
+	// Path is the HTTP path of the Server on every node.
 	Path = "/files"
 
 	maxChunk = 128 << 10
 )
 
-// Set is a group of files that belong together.
+// Set is a group of files that are served together.
 type Set struct {
-	Dir   string
-	Sizes map[string]int64 // by path below Dir, with slashes. Nothing else leaves this node.
-	// Release is called once, when nobody has fetched anything for a while.
+	Dir string
+	// File sizes by slash-separated path within Dir. Only these files are served.
+	Sizes map[string]int64
+	// Release is called once, when the lease on the set expires.
 	Release func() error
 }
 
-// AddBlocks lists the files of blocks, which are below the directory under.
+// AddBlocks adds the files of blocks, which are in the subdirectory under.
 func (s *Set) AddBlocks(under string, blocks []blocks.Files) {
 	for _, b := range blocks {
 		for _, x := range b.Files {
@@ -58,63 +59,66 @@ func blockFile(under string, b blocks.Files, x blocks.File) string {
 	return path.Join(under, b.ULID.String(), x.Path)
 }
 
-// Kind is a kind of sets that a node serves.
+// Kind describes one kind of set that a node serves.
 type Kind struct {
-	// Open finds a set and keeps it where it is until it is released. The error wraps os.ErrNotExist if it is not here.
+	// Open looks up a set and keeps its files in place until Set.Release is called. The error wraps
+	// os.ErrNotExist if the node does not have the set.
 	Open func(id string) (Set, error)
-	// Keep is how long a set stays after the last transfer of one of its files.
+	// Keep is how long the lease on a set lasts after its last transfer.
 	Keep time.Duration
 }
 
-// Server gives files to other nodes. Goroutine-safe. Its owner runs Expire, and calls Close when the connections are closed.
+// Server serves files to other nodes. The caller must run Expire, and must call Close after closing
+// the connections. Safe for concurrent use.
 type Server struct {
 	kinds   map[string]Kind
 	logger  *slog.Logger
 	sent    prometheus.Counter
-	limiter *rate.Limiter // of all transfers together
+	limiter *rate.Limiter // Shared by all transfers.
 	chunk   int
 
 	transfers sync.WaitGroup
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // Protects the fields below.
 	closed bool
-	leases map[leased]*lease
+	leases map[setKey]*lease
 }
 
-type leased struct{ kind, id string }
+type setKey struct{ kind, id string }
 
-// lease keeps a set.
+// lease keeps a set's files in place.
 type lease struct {
 	Set
-	active int       // transfers under way
-	last   time.Time // end of the last one
+	active int       // Number of transfers in progress.
+	last   time.Time // When the last transfer finished.
 	sent   int64
 }
 
-// NewServer serves at most maxRate bytes a second, 0 being no limit, and counts them.
+// NewServer returns a Server that sends at most maxRate bytes per second and counts them in sent. A
+// maxRate of 0 disables the limit.
 func NewServer(kinds map[string]Kind, maxRate int64, sent prometheus.Counter, logger *slog.Logger) *Server {
 	s := &Server{
-		kinds: kinds, logger: logger, sent: sent, leases: make(map[leased]*lease),
+		kinds: kinds, logger: logger, sent: sent, leases: make(map[setKey]*lease),
 		limiter: rate.NewLimiter(rate.Inf, maxChunk), chunk: maxChunk,
 	}
 	if maxRate > 0 {
-		// Small pieces when the rate is low: a node that waits must see a byte before it takes us for dead.
+		// Use small chunks at low rates, so that clients receive data before their stall timeout.
 		s.chunk = int(min(max(maxRate/10, 1<<10), maxChunk))
 		s.limiter = rate.NewLimiter(rate.Limit(maxRate), s.chunk)
 	}
 	return s
 }
 
-// InUse tells whether somebody fetches a set, or lately did.
+// InUse reports whether a set is being downloaded or was downloaded recently.
 func (s *Server) InUse(kind, id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, ok := s.leases[leased{kind, id}]
+	_, ok := s.leases[setKey{kind, id}]
 	return ok
 }
 
-// acquire begins a transfer; release ends it.
-func (s *Server) acquire(k leased) (*lease, error) {
+// acquire leases a set for a transfer. The caller must call release.
+func (s *Server) acquire(k setKey) (*lease, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -132,7 +136,7 @@ func (s *Server) acquire(k leased) (*lease, error) {
 		}
 		l = &lease{Set: set}
 		s.leases[k] = l
-		s.logger.Info("Another node fetches files", "kind", k.kind, "id", k.id)
+		s.logger.Info("Started serving files to another node", "kind", k.kind, "id", k.id)
 	}
 	l.active++
 	s.transfers.Add(1)
@@ -148,7 +152,7 @@ func (s *Server) release(l *lease, sent int64) {
 	s.transfers.Done()
 }
 
-// Expire gives up sets that nobody has used for a while, until ctx ends.
+// Expire releases sets whose lease has expired, until ctx is done.
 func (s *Server) Expire(ctx context.Context) {
 	t := time.NewTicker(time.Second)
 	defer t.Stop()
@@ -157,12 +161,12 @@ func (s *Server) Expire(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			s.drop(false)
+			s.releaseIdle(false)
 		}
 	}
 }
 
-func (s *Server) drop(all bool) {
+func (s *Server) releaseIdle(all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k, l := range s.leases {
@@ -171,22 +175,22 @@ func (s *Server) drop(all bool) {
 		}
 		delete(s.leases, k)
 		if err := l.Release(); err != nil {
-			s.logger.Error("Cannot remove files that another node has fetched", "kind", k.kind, "id", k.id, "err", err)
+			s.logger.Error("Failed to release files that were served to another node", "kind", k.kind, "id", k.id, "err", err)
 		}
-		s.logger.Info("Nobody fetches the files any more", "kind", k.kind, "id", k.id, "sent_bytes", l.sent)
+		s.logger.Info("Finished serving files to another node", "kind", k.kind, "id", k.id, "sent_bytes", l.sent)
 	}
 }
 
-// Close waits for the transfers, whose connections have been closed, and releases all sets.
+// Close waits for all transfers and releases all sets. The connections must already be closed.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
 	s.transfers.Wait()
-	s.drop(true)
+	s.releaseIdle(true)
 }
 
-// ServeHTTP answers with the file at path in a set, from offset to its end.
+// ServeHTTP serves one file of a set, from the requested offset to the end.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	offset, err := strconv.ParseInt(q.Get("offset"), 10, 64)
@@ -194,9 +198,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "bad offset", http.StatusBadRequest)
 		return
 	}
-	l, err := s.acquire(leased{q.Get("kind"), q.Get("id")})
+	l, err := s.acquire(setKey{q.Get("kind"), q.Get("id")})
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
 	var sent int64
@@ -217,18 +221,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, err = f.Seek(offset, io.SeekStart)
 	}
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Length", strconv.FormatInt(size-offset, 10))
 	if sent, err = s.send(r.Context(), w, f, size-offset); err != nil {
-		s.logger.Debug("A transfer of a file has ended early", "file", path, "sent", sent, "err", err)
-		panic(http.ErrAbortHandler) // the body is short, and the other node shall know at once
+		s.logger.Debug("File transfer aborted", "file", path, "sent", sent, "err", err)
+		panic(http.ErrAbortHandler) // Make the client notice the truncated body immediately.
 	}
 }
 
-// refuse tells what is gone from what cannot be had now.
-func refuse(w http.ResponseWriter, err error) {
+// writeError responds with 404 if the file no longer exists and with 503 otherwise.
+func writeError(w http.ResponseWriter, err error) {
 	code := http.StatusServiceUnavailable
 	if errors.Is(err, os.ErrNotExist) {
 		code = http.StatusNotFound
@@ -236,7 +240,7 @@ func refuse(w http.ResponseWriter, err error) {
 	http.Error(w, err.Error(), code)
 }
 
-// send copies n bytes at the allowed rate.
+// send copies n bytes from f to w, subject to the rate limit.
 func (s *Server) send(ctx context.Context, w http.ResponseWriter, f io.Reader, n int64) (sent int64, err error) {
 	control := http.NewResponseController(w)
 	buf := make([]byte, s.chunk)

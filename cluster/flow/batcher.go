@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package flow bounds what a node asks for at once, and lets many callers share one question.
+// Package flow provides flow control and batching for Raft proposals and reads: a limit on
+// in-flight bytes, group commit, shared read index requests, and tracking of staleness.
 package flow
 
 import (
@@ -10,35 +11,36 @@ import (
 	"sync"
 )
 
-// ErrClosed: Wait was called.
-var ErrClosed = errors.New("no more questions are asked")
+// ErrClosed is returned by Batcher.Do after Wait has been called.
+var ErrClosed = errors.New("batcher is closed")
 
-// Batcher lets any number of callers share one call of fn that begins after they came. The shared call is not bound to
-// any caller's context: one that leaves must not spoil it for the rest.
+// Batcher coalesces concurrent calls of a function. Unlike with singleflight, a caller only shares
+// a call that starts after it arrived, as the read index protocol requires. The shared call does
+// not use any caller's context, so one caller's cancellation does not affect the others.
 type Batcher struct {
 	ctx context.Context
 	fn  func(context.Context) (uint64, error)
 	wg  sync.WaitGroup
 
-	mu     sync.Mutex // protects the following
-	next   *round     // not begun; nil if nobody waits
-	busy   bool       // a goroutine is working
-	closed bool       // Wait was called
+	mu     sync.Mutex // Protects the fields below.
+	next   *round     // The round that has not started yet, or nil if no caller is waiting.
+	busy   bool       // Whether the run goroutine is active.
+	closed bool       // Whether Wait was called.
 }
 
 type round struct {
 	done    chan struct{}
-	waiters int // who came; for the tests
+	waiters int // Number of callers. Used by tests.
 	index   uint64
 	err     error
 }
 
-// NewBatcher returns a Batcher whose calls end with ctx.
+// NewBatcher returns a Batcher that calls fn with ctx.
 func NewBatcher(ctx context.Context, fn func(context.Context) (uint64, error)) *Batcher {
 	return &Batcher{ctx: ctx, fn: fn}
 }
 
-// Do waits for a call of fn that began after Do was called.
+// Do returns the result of a call of fn that started after Do was called.
 func (b *Batcher) Do(ctx context.Context) (uint64, error) {
 	r := b.join()
 	if r == nil {
@@ -52,10 +54,10 @@ func (b *Batcher) Do(ctx context.Context) (uint64, error) {
 	}
 }
 
-// Begin sees to such a call without waiting for it.
+// Begin schedules a call like Do but does not wait for the result.
 func (b *Batcher) Begin() { b.join() }
 
-// join returns the next round, nil after Wait.
+// join adds the caller to the next round and returns it. It returns nil after Wait.
 func (b *Batcher) join() *round {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -73,7 +75,7 @@ func (b *Batcher) join() *round {
 	return b.next
 }
 
-// run works until nobody waits.
+// run executes rounds until no caller is waiting.
 func (b *Batcher) run() {
 	for {
 		b.mu.Lock()
@@ -89,7 +91,8 @@ func (b *Batcher) run() {
 	}
 }
 
-// Wait refuses further calls and waits for the goroutine; the owner has ended ctx.
+// Wait closes the Batcher and waits for its goroutine to exit. The caller must cancel the context
+// passed to NewBatcher first.
 func (b *Batcher) Wait() {
 	b.mu.Lock()
 	b.closed = true

@@ -26,14 +26,14 @@ func TestInflight(t *testing.T) {
 	require.ErrorIs(t, err, ErrOverloaded)
 	a.Release()
 	_, err = f.Admit(t.Context(), 1)
-	require.ErrorIs(t, err, ErrOverloaded, "Raft still holds it")
+	require.ErrorIs(t, err, ErrOverloaded, "the ticket still has a second reference")
 	a.Release()
 	c, err := f.Admit(t.Context(), 1)
 	require.NoError(t, err)
 	b.Release()
 	c.Release()
 	d, err := f.Admit(t.Context(), 1<<30)
-	require.NoError(t, err, "an entry larger than the bound passes alone")
+	require.NoError(t, err, "an entry above the limit must be admitted when nothing else is in flight")
 	d.Release()
 	require.Zero(t, testutil.ToFloat64(f.bytes))
 }
@@ -50,7 +50,7 @@ func TestBatcherSharesOnlyLaterRounds(t *testing.T) {
 	var first uint64
 	wg.Go(func() { first, _ = b.Do(t.Context()) })
 	require.Eventually(t, func() bool { return calls.Load() == 1 }, 5*time.Second, time.Millisecond)
-	for range 50 { // they come while the first round is under way: none may get its result
+	for range 50 { // These callers arrive during the first round and must not get its result.
 		wg.Go(func() {
 			i, err := b.Do(t.Context())
 			require.NoError(t, err)

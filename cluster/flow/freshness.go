@@ -11,47 +11,50 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
-// freshPending bounds the rounds whose index may be waiting to be applied.
-const freshPending = 128
+// maxPendingRounds limits the read index rounds that are tracked while their index is unapplied.
+const maxPendingRounds = 128
 
-// Freshness knows when this node's state was last complete: the start of the newest read-index round whose index has
-// been applied here.
+// Freshness tracks the staleness of the local state. The state is known to be up to date as of the
+// start of the newest read index round whose index has been applied locally.
 type Freshness struct {
 	fsm *fsm.FSM
 
-	mu      sync.Mutex  // protects the following
-	pending []freshMark // oldest first
-	last    time.Time   // zero: never
-	contact time.Time   // start of the newest round; zero: none
+	mu      sync.Mutex       // Protects the fields below.
+	pending []readIndexRound // Oldest first.
+	last    time.Time        // When the state was last known to be up to date, or zero.
+	contact time.Time        // Start of the newest round, or zero.
 }
 
-type freshMark struct {
+type readIndexRound struct {
 	start time.Time
 	index uint64
 }
 
-// NewFreshness returns that of a state which was never complete.
+// NewFreshness returns a Freshness for an FSM that is not yet known to be up to date.
 func NewFreshness(f *fsm.FSM) *Freshness { return &Freshness{fsm: f} }
 
-// Add takes in a finished round.
+// Add records a completed read index round.
 func (f *Freshness) Add(start time.Time, index uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.contact = start
-	if len(f.pending) == freshPending { // far behind: which of the newest is lost does not matter
-		f.pending = f.pending[:freshPending-1]
+	// The node is far behind, so dropping a recent round is harmless.
+	if len(f.pending) == maxPendingRounds {
+		f.pending = f.pending[:maxPendingRounds-1]
 	}
-	f.pending = append(f.pending, freshMark{start, index})
+	f.pending = append(f.pending, readIndexRound{start, index})
 }
 
-// Contact is the start of the newest round, whatever has been applied since; zero if there was none.
+// Contact returns the start time of the newest round, whether or not its index has been applied. It
+// returns the zero time if there was no round.
 func (f *Freshness) Contact() time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.contact
 }
 
-// Age returns the time since the state was known to be complete; known is false if it never was.
+// Age returns the time since the state was last known to be up to date. known is false if it never
+// was.
 func (f *Freshness) Age() (age time.Duration, known bool) {
 	applied, _ := f.fsm.Applied()
 	f.mu.Lock()
@@ -66,7 +69,7 @@ func (f *Freshness) Age() (age time.Duration, known bool) {
 	return time.Since(f.last), true
 }
 
-// Seconds is Age for a gauge, infinite if it is not known.
+// Seconds returns Age in seconds for use in a gauge, or +Inf if the age is unknown.
 func (f *Freshness) Seconds() float64 {
 	age, known := f.Age()
 	if !known {

@@ -9,40 +9,44 @@ import (
 )
 
 const (
-	// GroupEntries is how many entries a group has at most.
+	// GroupEntries is the maximum number of entries in a group.
 	GroupEntries = 32
-	// GroupBytes make a group full: its bytes then cost more than its messages and syncs do.
+	// GroupBytes is the size at which a group is full. Beyond it, the data costs more than the
+	// messages and fsyncs that grouping saves.
 	GroupBytes = 128 << 10
-	// groupWait is how long the first entry of a group waits for the others at most.
+	// groupWait is the longest time that the first entry of a group waits for more entries.
 	groupWait = 2 * time.Millisecond
 )
 
-// Groups is a group commit: entries of several writers share one message to each follower, and one sync of each disk. These cost
-// more than a thousand samples do.
+// Groups implements group commit: entries from several writers share one message to each follower
+// and one fsync on each node. That fixed overhead costs more than a thousand samples do.
 //
-// Raft itself only puts together what comes while its disk is busy. But writers that have got their answer mostly come again at once. So
-// a group waits for as many entries as were under way together since the group before has left. A lone writer never waits.
+// Raft itself batches only the entries that arrive while its disk is busy. However, most writers
+// send their next entry as soon as the previous one is committed. A group therefore waits for as
+// many entries as were in flight concurrently since the previous group was flushed. A single writer
+// never waits.
 type Groups[E any] struct {
 	commit func([]E)
 
-	mu       sync.Mutex // protects the following
-	open     *group[E]  // nil if nobody waits for others
-	underWay int        // entries that wait for others, or are being committed
-	expected int        // the most that underWay has been since a group last left
+	mu       sync.Mutex // Protects the fields below.
+	open     *group[E]  // The group that is collecting entries, or nil.
+	inFlight int        // Entries that are waiting or being committed.
+	expected int        // Peak of inFlight since the last flush.
 }
 
 type group[E any] struct {
 	entries []E
 	bytes   int
-	timer   *time.Timer // nil if it has never waited
+	timer   *time.Timer // Nil if the group never had to wait.
 	done    chan struct{}
 }
 
-// NewGroups returns Groups that call commit for each group, on a goroutine of its own: a group does not wait for the one before. The
-// caller bounds the entries that are under way, see Inflight.
+// NewGroups returns a Groups that calls commit for each group on a new goroutine, so a group does
+// not wait for the previous one. The caller must limit the entries in flight; see Inflight.
 func NewGroups[E any](commit func([]E)) *Groups[E] { return &Groups[E]{commit: commit} }
 
-// Add adds an entry of so many bytes. An urgent one leaves at once, with all that wait. The channel is closed when commit has returned.
+// Add adds an entry of the given size to the open group. An urgent entry flushes the group
+// immediately. The returned channel is closed after commit has returned.
 func (s *Groups[E]) Add(e E, bytes int, urgent bool) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,32 +55,33 @@ func (s *Groups[E]) Add(e E, bytes int, urgent bool) <-chan struct{} {
 	}
 	g := s.open
 	g.entries, g.bytes = append(g.entries, e), g.bytes+bytes
-	s.underWay++
-	s.expected = max(s.expected, s.underWay)
+	s.inFlight++
+	s.expected = max(s.expected, s.inFlight)
 	switch {
 	case urgent, g.bytes >= GroupBytes, len(g.entries) >= min(s.expected, GroupEntries):
-		s.leaveLocked(g)
+		s.flushLocked(g)
 	case g.timer == nil:
 		g.timer = time.AfterFunc(groupWait, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if s.open == g {
-				s.leaveLocked(g)
+				s.flushLocked(g)
 			}
 		})
 	}
 	return g.done
 }
 
-func (s *Groups[E]) leaveLocked(g *group[E]) {
+func (s *Groups[E]) flushLocked(g *group[E]) {
 	if g.timer != nil {
 		g.timer.Stop()
 	}
-	s.open, s.expected = nil, s.underWay
+	s.open, s.expected = nil, s.inFlight
 	go func() {
 		s.commit(g.entries)
 		s.mu.Lock()
-		s.underWay -= len(g.entries) // before its writers come again, or they would count twice
+		// Do this before waking the writers, or their next entries would be counted twice.
+		s.inFlight -= len(g.entries)
 		s.mu.Unlock()
 		close(g.done)
 	}()

@@ -14,11 +14,11 @@ import (
 
 const commitTime = 500 * time.Microsecond
 
-// writers write through Groups whose commits all take the same time.
+// writers wraps a Groups whose commits all take commitTime.
 type writers struct {
 	*Groups[int]
 	mu    sync.Mutex
-	sizes []int // of the groups
+	sizes []int // Size of each committed group.
 }
 
 func newWriters() *writers {
@@ -32,15 +32,15 @@ func newWriters() *writers {
 	return w
 }
 
-// waited writes an entry, and tells how long it has waited for others.
+// waited writes one entry and returns how long it waited for other entries.
 func (w *writers) waited(bytes int, urgent bool) time.Duration {
 	start := time.Now()
 	<-w.Add(0, bytes, urgent)
 	return time.Since(start) - commitTime
 }
 
-// together has n writers write 20 entries each. No two take the same time to come again.
-func (w *writers) together(n int) {
+// runConcurrently runs n writers that write 20 entries each, with a different delay per writer.
+func (w *writers) runConcurrently(n int) {
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() {
@@ -57,30 +57,31 @@ func TestWritersShareCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, n := range []int{1, 2, 4, 20, 3 * GroupEntries} {
 			w, start := newWriters(), time.Now()
-			w.together(n)
+			w.runConcurrently(n)
 			sum := 0
 			for i, size := range w.sizes {
-				if sum += size; i > 0 && i < len(w.sizes)/2 { // later the first writers are done
+				// Later groups are smaller because some writers have finished.
+				if sum += size; i > 0 && i < len(w.sizes)/2 {
 					require.Equal(t, min(n, GroupEntries), size, "%d writers: %v", n, w.sizes)
 				}
 			}
 			require.Equal(t, 20*n, sum)
-			require.Less(t, time.Since(start), 20*groupWait, "a group leaves as soon as all have come")
+			require.Less(t, time.Since(start), 20*groupWait, "a group must be flushed as soon as all writers have arrived")
 		}
 	})
 }
 
-func TestWhoWaitsForOthers(t *testing.T) {
+func TestGroupWaitTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWriters()
 		require.Zero(t, w.waited(100, false))
-		require.Zero(t, w.waited(100, false), "a lone writer")
-		w.together(4)
-		require.Equal(t, groupWait, w.waited(100, false), "the others have left")
-		require.Zero(t, w.waited(100, false), "which is known now")
-		w.together(4)
+		require.Zero(t, w.waited(100, false), "a single writer must not wait")
+		w.runConcurrently(4)
+		require.Equal(t, groupWait, w.waited(100, false), "the first write after the other writers stop waits for them")
+		require.Zero(t, w.waited(100, false), "the next write must not wait")
+		w.runConcurrently(4)
 		require.Zero(t, w.waited(100, true), "urgent")
-		w.together(4)
+		w.runConcurrently(4)
 		require.Zero(t, w.waited(GroupBytes, false), "large")
 	})
 }

@@ -15,59 +15,63 @@ import (
 )
 
 const (
-	// crowdedWait is how long a proposal waits for room before ErrOverloaded. One request may be many entries: what those before have cost
-	// would be lost with a shorter wait.
-	crowdedWait = time.Second
-	// minWeight is counted for a small entry, which costs more memory than its bytes.
+	// admitTimeout is how long a proposal waits for capacity before failing with ErrOverloaded. One
+	// request can consist of many entries, so failing sooner would waste the work done for the
+	// earlier ones.
+	admitTimeout = time.Second
+	// minWeight is the minimum size charged for an entry, to account for per-entry memory overhead.
 	minWeight = 4 << 10
 )
 
-// ErrOverloaded: too many bytes are being proposed at once on this node or on the leader; nothing was
-// proposed. Come back later.
+// ErrOverloaded is returned when too many bytes are being proposed on this node or on the leader.
+// Nothing was proposed, and the caller should retry later.
 var ErrOverloaded = errors.New("too many bytes in flight")
 
-// Inflight bounds the bytes of the entries that are being proposed on this node: by callers who wait, by other nodes
-// through this one as their leader, and inside Raft, whose queues know only numbers of entries.
+// Inflight limits the total size of the proposals in flight on this node. This includes local
+// proposals, proposals forwarded by followers, and entries in Raft's queues, which Raft limits only
+// by count.
 type Inflight struct {
 	max   int64
 	sem   *semaphore.Weighted
-	bytes prometheus.Gauge // being proposed
+	bytes prometheus.Gauge // Bytes in flight.
 }
 
-// NewInflight returns one for so many bytes, which are shown by a gauge.
+// NewInflight returns an Inflight with a limit of maxBytes that reports its usage to the gauge.
 func NewInflight(maxBytes int64, bytes prometheus.Gauge) *Inflight {
 	return &Inflight{max: maxBytes, sem: semaphore.NewWeighted(maxBytes), bytes: bytes}
 }
 
-// Ticket is one entry's share. It is given back when every holder has released it.
+// Ticket is the reference-counted reservation of one entry. The reservation is freed when the last
+// reference is released.
 type Ticket struct {
-	of      *Inflight
+	limiter *Inflight
 	weight  int64
-	holders atomic.Int32
+	refs    atomic.Int32
 }
 
-// Admit waits a moment for room.
+// Admit reserves capacity for an entry of the given size. It returns ErrOverloaded if none becomes
+// available within a short time.
 func (f *Inflight) Admit(ctx context.Context, size int) (*Ticket, error) {
-	t := &Ticket{of: f, weight: min(max(int64(size), minWeight), f.max)}
-	t.holders.Store(1)
+	t := &Ticket{limiter: f, weight: min(max(int64(size), minWeight), f.max)}
+	t.refs.Store(1)
 	if !f.sem.TryAcquire(t.weight) {
-		wait, cancel := context.WithTimeout(ctx, crowdedWait)
+		wait, cancel := context.WithTimeout(ctx, admitTimeout)
 		defer cancel()
 		if f.sem.Acquire(wait, t.weight) != nil {
-			return nil, fmt.Errorf("%w: at most %d", ErrOverloaded, f.max)
+			return nil, fmt.Errorf("%w: the limit is %d bytes", ErrOverloaded, f.max)
 		}
 	}
 	f.bytes.Add(float64(t.weight))
 	return t, nil
 }
 
-// Hold adds a holder; the caller is one already.
-func (t *Ticket) Hold() { t.holders.Add(1) }
+// Hold adds a reference. The caller must already hold one.
+func (t *Ticket) Hold() { t.refs.Add(1) }
 
-// Release gives up one hold.
+// Release drops one reference.
 func (t *Ticket) Release() {
-	if t.holders.Add(-1) == 0 {
-		t.of.bytes.Sub(float64(t.weight))
-		t.of.sem.Release(t.weight)
+	if t.refs.Add(-1) == 0 {
+		t.limiter.bytes.Sub(float64(t.weight))
+		t.limiter.sem.Release(t.weight)
 	}
 }

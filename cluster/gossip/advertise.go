@@ -14,8 +14,8 @@ import (
 	"sync"
 )
 
-// splitAddress splits host:port; without a port it takes def. An IPv6 address must be in brackets, for what follows its
-// last colon may be a port.
+// splitAddress splits host:port and uses def if the port is missing. An IPv6 address must be in
+// brackets, because its last group could be mistaken for a port.
 func splitAddress(addr string, def int) (string, int, error) {
 	host, p, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -26,19 +26,20 @@ func splitAddress(addr string, def int) (string, int, error) {
 	}
 	port, err := strconv.ParseUint(cmp.Or(p, "0"), 10, 16)
 	if err != nil {
-		return "", 0, fmt.Errorf("address %q: %q is no port", addr, p)
+		return "", 0, fmt.Errorf("address %q: invalid port %q", addr, p)
 	}
 	return host, cmp.Or(int(port), def), nil
 }
 
-// Advertised is where the other nodes find this one.
+// Advertised is the address that this node advertises to its peers.
 type Advertised struct {
-	Address string // of the door, host:port. The host may be a name.
+	Address string // The cluster port as host:port. The host may be a DNS name.
 	peers   []string
 }
 
-// Advertise returns the given address, with the port listened on where it has none; without one that which is listened on, with an
-// address of this machine in place of a wildcard that the peers can reach.
+// Advertise determines the address to advertise. It uses given if that is set, with the listen port
+// as the default port. Otherwise it uses the listen address, replacing a wildcard with a local IP
+// address that the peers can reach.
 func Advertise(given string, listen *net.TCPAddr, peers []string) (*Advertised, error) {
 	a := &Advertised{peers: peers}
 	ip, port := listen.IP, listen.Port
@@ -60,11 +61,12 @@ func Advertise(given string, listen *net.TCPAddr, peers []string) (*Advertised, 
 		ip = localIP(a.peerIPs())
 	}
 	a.Address = net.JoinHostPort(ip.String(), strconv.Itoa(port))
-	return a, a.check(ip, port)
+	return a, a.checkLoopback(ip, port)
 }
 
-// dialled is the advertised address with an IP address in it: memberlist takes no names.
-func (a *Advertised) dialled() (string, int, error) {
+// resolveIP returns the advertised address with the host resolved to an IP address, because
+// memberlist does not accept names.
+func (a *Advertised) resolveIP() (string, int, error) {
 	host, port, err := splitAddress(a.Address, defaultPort)
 	if err != nil {
 		return "", 0, err
@@ -75,13 +77,14 @@ func (a *Advertised) dialled() (string, int, error) {
 	}
 	ip := byFamily(ips)[0]
 	if ip.IsLoopback() && net.ParseIP(host) == nil {
-		// The name is this machine's own, for which /etc/hosts may have 127.0.1.1.
+		// This is the machine's own name, which /etc/hosts may map to 127.0.1.1.
 		ip = localIP(a.peerIPs())
 	}
-	return ip.String(), port, a.check(ip, port)
+	return ip.String(), port, a.checkLoopback(ip, port)
 }
 
-// Reachable returns another address of this node, with the host that this node advertises in place of a wildcard.
+// Reachable returns address, which is another listen address of this node, with a wildcard host
+// replaced by the advertised host.
 func (a *Advertised) Reachable(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if ip := net.ParseIP(host); err != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
@@ -94,9 +97,9 @@ func (a *Advertised) Reachable(address string) string {
 	return net.JoinHostPort(own, port)
 }
 
-// check refuses a loopback address when a peer is on another machine: the cluster would never form, or go on
-// without this node.
-func (a *Advertised) check(ip net.IP, port int) error {
+// checkLoopback rejects a loopback address if any peer is on another machine, because the cluster
+// would never form or would run without this node.
+func (a *Advertised) checkLoopback(ip net.IP, port int) error {
 	if !ip.IsLoopback() {
 		return nil
 	}
@@ -105,13 +108,14 @@ func (a *Advertised) check(ip net.IP, port int) error {
 		if p.IsLoopback() || containsIP(own, p) {
 			continue
 		}
-		return fmt.Errorf("the other nodes cannot reach this one: it would tell them the loopback address %s, and the peer %s is another machine; "+
-			"give the address of this machine that they can dial, with --cluster.advertise-address=ADDRESS:%d", ip, p, port)
+		return fmt.Errorf("the other nodes cannot reach this one: it would advertise the loopback address %s, but peer %s is on another machine; "+
+			"set a reachable address with --cluster.advertise-address=ADDRESS:%d", ip, p, port)
 	}
 	return nil
 }
 
-// peerIPs are the addresses that the names of the peers have now, IPv4 first. Names that do not resolve are left out.
+// peerIPs resolves the peers and returns their addresses, IPv4 first. It skips names that do not
+// resolve.
 func (a *Advertised) peerIPs() []net.IP {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
@@ -120,7 +124,8 @@ func (a *Advertised) peerIPs() []net.IP {
 	for i, p := range a.peers {
 		wg.Go(func() {
 			if host, _, err := splitAddress(p, defaultPort); err == nil {
-				found[i], _ = net.DefaultResolver.LookupIP(ctx, "ip", host) // gossip complains of those that fail
+				// The join loop reports lookup failures.
+				found[i], _ = net.DefaultResolver.LookupIP(ctx, "ip", host)
 			}
 		})
 	}
@@ -128,27 +133,29 @@ func (a *Advertised) peerIPs() []net.IP {
 	return byFamily(slices.Concat(found...))
 }
 
-// byFamily puts IPv4 first.
+// byFamily sorts ips in place with IPv4 addresses first.
 func byFamily(ips []net.IP) []net.IP {
 	slices.SortStableFunc(ips, func(a, b net.IP) int { return len(b.To4()) - len(a.To4()) })
 	return ips
 }
 
-// localIP chooses the address of this machine that the other nodes can reach, in this order:
+// localIP returns the local address that peers are most likely to reach. In order of preference:
 //
-//   - one that the peers name: a list of all nodes has this one in it;
-//   - the one from which a peer is reached, so that the right network is taken where there are several;
-//   - the one of the default route, and so none of a bridge for containers;
-//   - a private IPv4 address, any IPv4 address, any IPv6 address;
-//   - 127.0.0.1: a cluster of one still works.
+//   - an address in the peer list, which often includes this node;
+//   - the source address of the route to a peer, which picks the right network on a multihomed
+//     host;
+//   - the source address of the default route, which avoids container bridges;
+//   - a private IPv4 address, then any IPv4 address, then any IPv6 address;
+//   - 127.0.0.1, which is enough for a single-node cluster.
 func localIP(peers []net.IP) net.IP {
 	own := slices.DeleteFunc(interfaceIPs(), func(ip net.IP) bool { return !usable(ip) })
 	if i := slices.IndexFunc(peers, func(p net.IP) bool { return containsIP(own, p) }); i >= 0 {
 		return peers[i]
 	}
-	// The last two are for documentation (RFC 5737, RFC 3849): nobody has them, so they are reached by the default route.
+	// The last two are documentation addresses (RFC 5737, RFC 3849), so they match only the default
+	// route.
 	for _, to := range append(slices.Clone(peers), net.IPv4(192, 0, 2, 1), net.ParseIP("2001:db8::1")) {
-		if src := sourceTo(to); usable(src) {
+		if src := sourceIP(to); usable(src) {
 			return src
 		}
 	}
@@ -158,12 +165,13 @@ func localIP(peers []net.IP) net.IP {
 	return append(byFamily(own), net.IPv4(127, 0, 0, 1))[0]
 }
 
-func usable(ip net.IP) bool { return ip.IsGlobalUnicast() } // also false for nil
+func usable(ip net.IP) bool { return ip.IsGlobalUnicast() } // Also false for nil.
 
 func containsIP(ips []net.IP, ip net.IP) bool { return slices.ContainsFunc(ips, ip.Equal) }
 
-// sourceTo is the address from which this machine would send to ip, nil if it has no way there. Nothing is sent.
-func sourceTo(ip net.IP) net.IP {
+// sourceIP returns the source address of the route to ip, or nil if there is no route. It sends no
+// packets.
+func sourceIP(ip net.IP) net.IP {
 	c, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: ip, Port: defaultPort})
 	if err != nil {
 		return nil
@@ -172,9 +180,9 @@ func sourceTo(ip net.IP) net.IP {
 	return c.LocalAddr().(*net.UDPAddr).IP
 }
 
-// interfaceIPs are the addresses of the interfaces that are up.
+// interfaceIPs returns the addresses of all interfaces that are up.
 func interfaceIPs() (ips []net.IP) {
-	interfaces, _ := net.Interfaces() // without any, loopback is left
+	interfaces, _ := net.Interfaces() // On error, the caller falls back to loopback.
 	for _, i := range interfaces {
 		if i.Flags&net.FlagUp == 0 {
 			continue
@@ -189,12 +197,12 @@ func interfaceIPs() (ips []net.IP) {
 	return ips
 }
 
-// CheckPeers finds what is misspelt before anything is dialled.
+// CheckPeers validates the syntax of the peer addresses.
 func CheckPeers(peers []string) error {
 	for _, p := range peers {
 		host, _, err := splitAddress(p, defaultPort)
 		if err == nil && host == "" {
-			err = errors.New("it names no host")
+			err = errors.New("missing host")
 		}
 		if err != nil {
 			return fmt.Errorf("--cluster.peer=%s: %w", p, err)
@@ -203,7 +211,7 @@ func CheckPeers(peers []string) error {
 	return nil
 }
 
-// Machine names the machine of an advertised address.
+// Machine returns the host of an advertised address. All loopback addresses map to "localhost".
 func Machine(address string) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

@@ -17,21 +17,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// onMachine calls fn on a thread that sees a network of its own, made with commands of ip(8).
-func onMachine(t *testing.T, commands string, fn func() error) error {
+// inNetns calls fn in a new network namespace that is configured by the given ip(8) commands.
+func inNetns(t *testing.T, commands string, fn func() error) error {
 	t.Helper()
 	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
-		t.Skip("it takes root and the program ip to make a network")
+		t.Skip("creating a network namespace requires root and ip(8)")
 	}
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with this goroutine
+		runtime.LockOSThread() // Never unlocked, so the thread exits with this goroutine.
 		err := syscall.Unshare(syscall.CLONE_NEWNET)
-		made := "link set lo up"
-		for _, card := range []string{"d0", "d1", "docker0"} {
-			made += fmt.Sprintf("; link add %s type veth peer name %sp; link set %sp up; link set %s up", card, card, card, card)
+		setup := "link set lo up"
+		for _, iface := range []string{"d0", "d1", "docker0"} {
+			setup += fmt.Sprintf("; link add %s type veth peer name %sp; link set %sp up; link set %s up", iface, iface, iface, iface)
 		}
-		for c := range strings.SplitSeq(made+"; "+commands, ";") {
+		for c := range strings.SplitSeq(setup+"; "+commands, ";") {
 			if err == nil {
 				var out []byte
 				if out, err = exec.Command("ip", strings.Fields(c)...).CombinedOutput(); err != nil {
@@ -44,18 +44,18 @@ func onMachine(t *testing.T, commands string, fn func() error) error {
 	return <-done
 }
 
-// What a machine tells the others when nobody has said it.
+// TestChooseAddress checks the address that is advertised when none is configured.
 func TestChooseAddress(t *testing.T) {
 	const docker = "; addr add 172.17.0.1/16 dev docker0"
 	for name, tc := range map[string]struct{ network, peers, want string }{
-		"private":                {"addr add 10.1.2.3/24 dev d0; route add default via 10.1.2.1", "10.9.9.9", "10.1.2.3"},
-		"no peer":                {"addr add 10.1.2.3/24 dev d0; route add default via 10.1.2.1", "", "10.1.2.3"},
-		"no default route":       {"addr add 10.1.2.3/24 dev d0", "10.9.9.9", "10.1.2.3"},
-		"public IPv4 alone":      {"addr add 203.0.113.5/24 dev d0; route add default via 203.0.113.1", "203.0.113.6", "203.0.113.5"},
-		"public IPv4, no peer":   {"addr add 203.0.113.5/24 dev d0", "", "203.0.113.5"},
-		"global IPv6 alone":      {"-6 addr add 2001:db8:1::5/64 dev d0 nodad; -6 route add default via 2001:db8:1::1", "2001:db8:1::6", "2001:db8:1::5"},
-		"unique local IPv6":      {"-6 addr add fd00::5/64 dev d0 nodad", "", "fd00::5"},
-		"a bridge of containers": {"addr add 203.0.113.5/24 dev d0; route add default via 203.0.113.1" + docker, "", "203.0.113.5"},
+		"private":              {"addr add 10.1.2.3/24 dev d0; route add default via 10.1.2.1", "10.9.9.9", "10.1.2.3"},
+		"no peer":              {"addr add 10.1.2.3/24 dev d0; route add default via 10.1.2.1", "", "10.1.2.3"},
+		"no default route":     {"addr add 10.1.2.3/24 dev d0", "10.9.9.9", "10.1.2.3"},
+		"public IPv4 only":     {"addr add 203.0.113.5/24 dev d0; route add default via 203.0.113.1", "203.0.113.6", "203.0.113.5"},
+		"public IPv4, no peer": {"addr add 203.0.113.5/24 dev d0", "", "203.0.113.5"},
+		"global IPv6 only":     {"-6 addr add 2001:db8:1::5/64 dev d0 nodad; -6 route add default via 2001:db8:1::1", "2001:db8:1::6", "2001:db8:1::5"},
+		"unique local IPv6":    {"-6 addr add fd00::5/64 dev d0 nodad", "", "fd00::5"},
+		"container bridge":     {"addr add 203.0.113.5/24 dev d0; route add default via 203.0.113.1" + docker, "", "203.0.113.5"},
 		"network of the peers": {
 			"addr add 203.0.113.5/24 dev d0; route add default via 203.0.113.1; addr add 10.1.2.3/24 dev d1" + docker,
 			"10.1.2.4", "10.1.2.3",
@@ -68,16 +68,16 @@ func TestChooseAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var a *Advertised
-			var told string
-			require.NoError(t, onMachine(t, tc.network, func() (err error) {
+			var resolved string
+			require.NoError(t, inNetns(t, tc.network, func() (err error) {
 				if a, err = Advertise("", &net.TCPAddr{IP: net.IPv6unspecified, Port: 9190}, peersOf(tc.peers)); err != nil {
 					return err
 				}
-				told, _, err = a.dialled()
+				resolved, _, err = a.resolveIP()
 				return err
 			}))
 			require.Equal(t, net.JoinHostPort(tc.want, "9190"), a.Address)
-			require.Equal(t, tc.want, told)
+			require.Equal(t, tc.want, resolved)
 		})
 	}
 }
@@ -89,19 +89,19 @@ func peersOf(ips string) (peers []string) {
 	return peers
 }
 
-// With a loopback address a node would never be found, and nothing would tell why.
+// A node that advertised a loopback address would be unreachable without any indication why.
 func TestLoopbackIsNoAddressForOtherMachines(t *testing.T) {
 	for name, tc := range map[string]struct {
 		network string
 		given   string
 		listen  string
 	}{
-		"no network":            {"link set d0 down", "", "0.0.0.0"},
-		"listens on loopback":   {"addr add 203.0.113.5/24 dev d0", "", "127.0.0.1"},
-		"told to give loopback": {"addr add 203.0.113.5/24 dev d0", "127.0.0.1", "0.0.0.0"},
+		"no network":                       {"link set d0 down", "", "0.0.0.0"},
+		"listens on loopback":              {"addr add 203.0.113.5/24 dev d0", "", "127.0.0.1"},
+		"configured to advertise loopback": {"addr add 203.0.113.5/24 dev d0", "127.0.0.1", "0.0.0.0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := onMachine(t, tc.network, func() error {
+			err := inNetns(t, tc.network, func() error {
 				_, err := Advertise(tc.given, &net.TCPAddr{IP: net.ParseIP(tc.listen), Port: 9190}, peersOf("127.0.1.1 203.0.113.6"))
 				return err
 			})

@@ -22,7 +22,7 @@ func TestSplitAddress(t *testing.T) {
 	}
 	for addr, want := range map[string]string{
 		"fd00::5:9190": "in brackets", "::1": "in brackets", "http://node1:9190": "want host:port",
-		"node1:gossip": `"gossip" is no port`, "node1:91900": "is no port",
+		"node1:gossip": `invalid port "gossip"`, "node1:91900": "invalid port",
 	} {
 		_, _, err := splitAddress(addr, 9)
 		require.ErrorContains(t, err, want, addr)
@@ -31,7 +31,7 @@ func TestSplitAddress(t *testing.T) {
 
 func itoa(port int) string { return (&net.TCPAddr{Port: port}).String()[1:] }
 
-func TestMisspeltPeer(t *testing.T) {
+func TestInvalidPeer(t *testing.T) {
 	for _, peer := range []string{"fd00::1:9190", "node1:x", "", ":9190"} {
 		require.ErrorContains(t, CheckPeers([]string{"node1", peer}), "--cluster.peer="+peer+": ")
 	}
@@ -54,12 +54,13 @@ func TestAdvertiseAddress(t *testing.T) {
 	}
 }
 
-// An address in brackets may be of either kind: who fills it in, as Kubernetes does, need not know which.
+// Brackets are allowed around IPv4 addresses too, so that a template such as a Kubernetes manifest
+// works for both address families.
 func TestAddressInBrackets(t *testing.T) {
 	for given, want := range map[string]string{"[10.0.0.1]:9190": "10.0.0.1", "[fd00::1]:9190": "fd00::1", "10.0.0.1:9190": "10.0.0.1"} {
 		a, err := Advertise(given, &net.TCPAddr{IP: net.IPv6unspecified, Port: 1}, nil)
 		require.NoError(t, err, given)
-		host, port, err := a.dialled()
+		host, port, err := a.resolveIP()
 		require.NoError(t, err, given)
 		require.Equal(t, want, host)
 		require.Equal(t, 9190, port)

@@ -1,11 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package gossip finds the other nodes, and says who is alive and under which address. It decides nothing: who belongs to the
-// cluster is in the Raft configuration.
+// Package gossip provides peer discovery and failure detection, using hashicorp/memberlist over
+// package wire. It reports which nodes are alive and at which addresses. It does not determine
+// cluster membership, which is defined by the Raft configuration.
 //
-// memberlist does the work, over the door of package wire. Nodes that have no cluster yet form one by what they tell here
-// (Meta).
+// Nodes that have no cluster yet use the metadata that they gossip (see Meta) to bootstrap one.
 package gossip
 
 import (
@@ -29,30 +29,33 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
-// exchangeTimeout bounds an exchange of memberlist's tables.
-const exchangeTimeout = 3 * time.Second
+// pushPullTimeout is the time limit for memberlist's push/pull state sync.
+const pushPullTimeout = 3 * time.Second
 
 // Member is a live node.
 type Member struct {
-	ID      string
-	dialled string // IP address and port, as memberlist has it
+	ID     string
+	ipPort string // IP address and port known to memberlist.
 	Meta
 }
 
-// Meta is what a node tells of itself. It travels with memberlist's alive messages, as JSON of at most 512 bytes.
+// Meta is the metadata that a node gossips about itself. It is sent in memberlist's alive messages
+// as JSON of at most 512 bytes.
 type Meta struct {
-	Address     string `json:"r"` // of the door
+	Address     string `json:"r"` // Advertised address of the cluster port.
 	HTTPAddress string `json:"h,omitempty"`
 	Version     string `json:"v,omitempty"`
-	// ClusterID is "" until the node has learned it. Clusters are kept apart by it here and not by memberlist's
-	// Label: a label is needed before the first packet, and a cluster draws its id after its first election.
+	// ClusterID is empty until the node has learned it. It separates clusters in place of
+	// memberlist's Label, because a label must be set before the first packet, and a cluster
+	// generates its ID only after its first election.
 	ClusterID string `json:"c,omitempty"`
-	Expect    int    `json:"e,omitempty"` // nodes that form a new cluster
+	Expect    int    `json:"e,omitempty"` // Value of --cluster.bootstrap-expect.
 	HasState  bool   `json:"s,omitempty"`
-	Level     uint32 `json:"l,omitempty"` // newest level of the log format that the node knows
+	Level     uint32 `json:"l,omitempty"` // Highest log format level that the node supports.
 }
 
-// encode fits m into limit bytes; the version is for show and goes first.
+// encode returns m as JSON of at most limit bytes. If necessary, it drops Version, which is only
+// informational, and then HTTPAddress.
 func (m Meta) encode(limit int) []byte {
 	for _, drop := range []func(){func() {}, func() { m.Version = "" }, func() { m.HTTPAddress = "" }} {
 		drop()
@@ -63,74 +66,79 @@ func (m Meta) encode(limit int) []byte {
 	return nil
 }
 
-// Config of a Gossip. All fields are required. Functions must not block, but for Find.
+// Config configures a Gossip. All fields are required. No callback except Find may block.
 type Config struct {
 	ID        string
 	Door      *wire.Door
 	Calls     *wire.Calls
 	Advertise *Advertised
-	Peers     []string // host:port; all addresses of a name are tried, again and again, for ever
-	SeenFile  string   // keeps where the other nodes were
-	// Find returns addresses of further peers. It is asked before each attempt to join.
+	Peers     []string // Peers as host:port. All addresses of a name are retried indefinitely.
+	SeenFile  string   // File that stores the last known peer addresses.
+	// Find returns the addresses of additional peers. It is called before each join attempt.
 	Find func(context.Context) ([]string, error)
 
-	Meta    func() Meta     // this node's, now
-	Members func() []string // ids of the Raft configuration
-	// Foreign is told of a member of another cluster, which is refused, and says what to do about it.
+	Meta    func() Meta     // Returns the local node's current metadata.
+	Members func() []string // Returns the IDs in the Raft configuration.
+	// Foreign is called when a member of another cluster is rejected. It returns advice for the
+	// operator.
 	Foreign func(m Member) (advice string)
-	// Changed is told when a member has come, gone or changed.
+	// Changed is called when a member joins, leaves or changes.
 	Changed func()
-	// Obstacle is told what may keep this node out of a cluster; what names it, and "" as text takes it back.
+	// Obstacle reports a problem that may prevent this node from joining a cluster. what is the
+	// problem's key, and an empty text clears it.
 	Obstacle func(what, text string)
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Gossip is a node's part in it. Goroutine-safe. Made by Start, ended by Close, which waits for its goroutines.
+// Gossip is the local member of the gossip cluster. It is created by Start and must be closed with
+// Close. Safe for concurrent use.
 type Gossip struct {
-	c       Config
+	config  Config
 	metrics *metrics
 	limit   liblog.Limiter
 	list    *memberlist.Memberlist
-	own     string // as Member.dialled
+	ipPort  string // The local node's IP address and port.
 
 	stop    chan struct{}
 	wg      sync.WaitGroup
 	once    sync.Once
 	stopErr error
 
-	mu        sync.Mutex           // protects the following; memberlist holds its own lock when it calls us
-	alive     map[string]Member    // by id
-	seen      map[string]string    // by id: address where it was last, also of those that are gone
-	adopted   map[string]time.Time // since when alive has members that memberlist believes elsewhere
-	checking  map[string]bool      // ids that two addresses have, see conflict
-	displaced time.Time            // when another node last held this node's id for one at another address
-	sent      string               // meta that memberlist has
+	// Protects the fields below. memberlist's callbacks take it while holding memberlist's lock.
+	mu    sync.Mutex
+	alive map[string]Member // Live members by ID.
+	seen  map[string]string // Last known address by ID, including dead members.
+	// When a member moved to an address that memberlist has not confirmed.
+	moved     map[string]time.Time
+	checking  map[string]bool // IDs for which resolveConflict is running.
+	displaced time.Time       // When this node's ID was last seen at a different address.
+	sent      string          // Encoded metadata last given to memberlist.
 }
 
-// Start begins to look for the others.
+// Start starts gossiping and joining peers in the background.
 func Start(c Config) (*Gossip, error) {
 	g := &Gossip{
-		c: c, stop: make(chan struct{}), alive: make(map[string]Member), adopted: make(map[string]time.Time),
+		config: c, stop: make(chan struct{}), alive: make(map[string]Member), moved: make(map[string]time.Time),
 		checking: make(map[string]bool),
 	}
 	g.metrics = newMetrics(c.Registerer, g)
 	var err error
 	if g.seen, err = ReadSeen(c.SeenFile); err != nil {
-		c.Logger.Warn("Cannot read where the other nodes were", "file", c.SeenFile, "err", err)
+		c.Logger.Warn("Failed to read the last known peer addresses", "file", c.SeenFile, "err", err)
 	}
-	host, port, err := c.Advertise.dialled()
+	host, port, err := c.Advertise.resolveIP()
 	if err != nil {
 		return nil, err
 	}
-	g.own = net.JoinHostPort(host, strconv.Itoa(port))
+	g.ipPort = net.JoinHostPort(host, strconv.Itoa(port))
 	conf := memberlist.DefaultLANConfig()
 	conf.Name, conf.AdvertiseAddr, conf.AdvertisePort = c.ID, host, port
-	conf.TCPTimeout = exchangeTimeout
+	conf.TCPTimeout = pushPullTimeout
 	conf.PushPullInterval = 10 * time.Second
-	// A node that died takes its name back under its new address as soon as the others have noticed its death;
-	// the default, never, would keep a rescheduled container out.
+	// Let a dead node reclaim its name at a new address as soon as its failure is detected. The
+	// default, never, would lock out a rescheduled container.
 	conf.DeadNodeReclaimTime = time.Second
 	d := (*delegate)(g)
 	conf.Delegate, conf.Events, conf.Alive, conf.Conflict = d, d, d, d
@@ -140,12 +148,12 @@ func Start(c Config) (*Gossip, error) {
 	if g.list, err = memberlist.Create(conf); err != nil {
 		return nil, errors.Join(fmt.Errorf("gossip: %w", err), transport.Shutdown())
 	}
-	g.wg.Go(g.join)
-	g.wg.Go(g.keepMeta)
+	g.wg.Go(g.joinLoop)
+	g.wg.Go(g.refreshLoop)
 	return g, nil
 }
 
-// Members returns the live ones, this node included, by id.
+// Members returns the live members, including this node, sorted by ID.
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -156,7 +164,7 @@ func (g *Gossip) Members() []Member {
 	return out
 }
 
-// Member returns the live member id.
+// Member returns the live member with the given ID.
 func (g *Gossip) Member(id string) (Member, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -164,23 +172,25 @@ func (g *Gossip) Member(id string) (Member, bool) {
 	return m, ok
 }
 
-// Address is where a node is, or was when it was last seen, perhaps by an earlier process; "" if never.
+// Address returns a node's last known address, which may be from before a restart, or "" if the
+// node was never seen.
 func (g *Gossip) Address(id string) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.seen[id]
 }
 
-// Close tells the others that this node leaves, for at most leave, and ends gossip.
+// Close announces that this node is leaving, waiting at most leave for the broadcast. It then stops
+// gossip and waits for its goroutines.
 func (g *Gossip) Close(leave time.Duration) error {
 	g.once.Do(func() {
-		g.mu.Lock() // NotifyConflict starts goroutines under it
+		g.mu.Lock() // NotifyConflict starts goroutines while holding mu.
 		close(g.stop)
 		g.mu.Unlock()
 		if leave > 0 {
-			// When all nodes stop at once nobody is there to hear it, which is no failure of this one.
+			// Leave fails if all nodes stop at once, which is not an error of this node.
 			if err := g.list.Leave(leave); err != nil {
-				g.c.Logger.Info("Left without an answer; the others will notice by themselves", "err", err)
+				g.config.Logger.Info("Gossip leave was not acknowledged; peers will detect the shutdown on their own", "err", err)
 			}
 		}
 		g.stopErr = g.list.Shutdown()
@@ -189,8 +199,8 @@ func (g *Gossip) Close(leave time.Duration) error {
 	return g.stopErr
 }
 
-// pause returns false when gossip ends meanwhile.
-func (g *Gossip) pause(d time.Duration) bool {
+// sleep waits for d. It returns false if gossip was stopped first.
+func (g *Gossip) sleep(d time.Duration) bool {
 	select {
 	case <-g.stop:
 		return false
@@ -206,11 +216,11 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "deucalion_gossip_members", Help: "Live members that gossip knows, this node included."},
+	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "deucalion_gossip_members", Help: "Number of live gossip members, including this node."},
 		func() float64 { return float64(len(g.Members())) })
 	return &metrics{
-		foreign:      counter("deucalion_gossip_foreign_members_refused_total", "Gossip messages about members of another cluster."),
-		idConflicts:  counter("deucalion_gossip_node_id_conflicts_total", "Times two live nodes were found to use one node id."),
-		joinFailures: counter("deucalion_gossip_join_failures_total", "Attempts to reach a gossip peer that failed."),
+		foreign:      counter("deucalion_gossip_foreign_members_refused_total", "Total number of rejected gossip messages about members of another cluster."),
+		idConflicts:  counter("deucalion_gossip_node_id_conflicts_total", "Total number of times that two live nodes were found to have the same ID."),
+		joinFailures: counter("deucalion_gossip_join_failures_total", "Total number of failed attempts to reach a gossip peer."),
 	}
 }

@@ -5,52 +5,47 @@ package gossip
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/memberlist"
-
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (
-	joinAlone       = time.Second      // between attempts while no other node is known
-	joinEvery       = 10 * time.Second // otherwise
-	displacedTime   = 15 * time.Second
-	metaEvery       = 200 * time.Millisecond
-	resolveTimeout  = 3 * time.Second
-	defaultPort     = 9190 // of a peer that names none
-	maxJoinPerRound = 64   // a name that resolves to a whole network must not keep us busy
+	joinIntervalAlone = time.Second      // Join interval while no other node is known.
+	joinInterval      = 10 * time.Second // Join interval otherwise.
+	displacedTime     = 15 * time.Second
+	refreshInterval   = 200 * time.Millisecond
+	resolveTimeout    = 3 * time.Second
+	defaultPort       = 9190 // Used for peers without a port.
+	maxJoinPerRound   = 64   // Limits the work for a name that resolves to very many addresses.
 )
 
-// join joins the peers, and the members that were seen and are gone, until gossip ends. memberlist forgets a member half a
-// minute after it has lost it and never looks for it again (hashicorp/memberlist#222), so that two halves of a healed network
-// would stay apart.
-func (g *Gossip) join() {
-	for wait := time.Duration(0); g.pause(wait); {
-		for _, addr := range g.missing() {
+// joinLoop periodically joins the configured peers and any missing members until gossip stops.
+// memberlist forgets a failed member after 30 seconds and never contacts it again
+// (hashicorp/memberlist#222), so the two sides of a healed partition would otherwise stay apart.
+func (g *Gossip) joinLoop() {
+	for wait := time.Duration(0); g.sleep(wait); {
+		for _, addr := range g.joinTargets() {
 			_, err := g.list.Join([]string{addr})
-			g.noteJoin(addr, err)
+			g.recordJoin(addr, err)
 		}
-		wait = joinEvery
+		wait = joinInterval
 		if len(g.Members()) < 2 || g.isDisplaced() {
-			wait = joinAlone
+			wait = joinIntervalAlone
 		}
 	}
 }
 
-// noteJoin tells of a peer that cannot be reached.
-func (g *Gossip) noteJoin(peer string, err error) {
+// recordJoin records the outcome of an attempt to reach a peer.
+func (g *Gossip) recordJoin(peer string, err error) {
 	if err == nil {
-		g.c.Obstacle("peer "+peer, "")
+		g.config.Obstacle("peer "+peer, "")
 		return
 	}
 	g.metrics.joinFailures.Inc()
@@ -58,44 +53,45 @@ func (g *Gossip) noteJoin(peer string, err error) {
 	if _, cause, ok := strings.Cut(why, "failed to join "+peer+": "); ok {
 		why = strings.TrimSpace(cause)
 	}
-	g.c.Obstacle("peer "+peer, fmt.Sprintf("peer %s cannot be reached: %s", peer, why))
+	g.config.Obstacle("peer "+peer, fmt.Sprintf("peer %s cannot be reached: %s", peer, why))
 	if g.limit.Allow("join " + peer) {
-		g.c.Logger.Warn("Cannot reach a peer, trying again", "peer", peer, "err", why)
+		g.config.Logger.Warn("Cannot reach a peer; will retry", "peer", peer, "err", why)
 	}
 }
 
-// isDisplaced: the others still know this node under the address it had before. They let it in when they have noticed that
-// nobody is there any more, and then soonest by being joined again.
+// isDisplaced reports whether peers still know this node by its previous address. They accept the
+// new address once they declare the old one dead, and rejoining them speeds that up.
 func (g *Gossip) isDisplaced() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return time.Since(g.displaced) < displacedTime
 }
 
-// keepMeta tells the others when what they should know of this node has changed, and notes where they are.
-func (g *Gossip) keepMeta() {
+// refreshLoop broadcasts changes to the local metadata and persists the peers' addresses.
+func (g *Gossip) refreshLoop() {
 	var written map[string]string
-	for g.pause(metaEvery) {
-		written = g.keepSeen(written)
-		g.dropAdopted()
-		b := g.c.Meta().encode(memberlist.MetaMaxSize)
+	for g.sleep(refreshInterval) {
+		written = g.persistSeen(written)
+		g.expireMoved()
+		b := g.config.Meta().encode(memberlist.MetaMaxSize)
 		g.mu.Lock()
 		same := g.sent == string(b)
 		g.mu.Unlock()
 		if same {
 			continue
 		}
-		if err := g.list.UpdateNode(joinAlone); err != nil {
-			g.c.Logger.Debug("Gossip update not confirmed", "err", err)
+		if err := g.list.UpdateNode(joinIntervalAlone); err != nil {
+			g.config.Logger.Debug("Gossip metadata update was not acknowledged", "err", err)
 		}
 	}
 }
 
-// missing returns the addresses to join: all that the peers' names resolve to now, and where members of the Raft
-// configuration were seen, without those that are alive (unless this node has moved).
-func (g *Gossip) missing() []string {
-	names, displaced := slices.Concat(g.c.Peers, g.found()), g.isDisplaced()
-	for _, id := range g.c.Members() {
+// joinTargets returns the addresses to join: the current addresses of all peers, and the last known
+// addresses of the members of the Raft configuration. Live members are excluded, unless this node
+// has moved.
+func (g *Gossip) joinTargets() []string {
+	names, displaced := slices.Concat(g.config.Peers, g.discover()), g.isDisplaced()
+	for _, id := range g.config.Members() {
 		if _, alive := g.Member(id); !alive {
 			if a := g.Address(id); a != "" {
 				names = append(names, a)
@@ -110,30 +106,30 @@ func (g *Gossip) missing() []string {
 	}
 	for _, m := range g.Members() {
 		if displaced {
-			want[m.dialled] = true
+			want[m.ipPort] = true
 		} else {
-			delete(want, m.dialled)
+			delete(want, m.ipPort)
 		}
 	}
-	delete(want, g.own)
+	delete(want, g.ipPort)
 	return slices.Sorted(maps.Keys(want))[:min(len(want), maxJoinPerRound)]
 }
 
-// found returns the peers that Config.Find knows now.
-func (g *Gossip) found() []string {
+// discover returns the peers found by Config.Find.
+func (g *Gossip) discover() []string {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
-	found, err := g.c.Find(ctx)
+	found, err := g.config.Find(ctx)
 	if err != nil {
 		g.metrics.joinFailures.Inc()
-		g.c.Obstacle("find", "the other nodes cannot be found: "+err.Error())
+		g.config.Obstacle("find", "peer discovery failed: "+err.Error())
 		return nil
 	}
-	g.c.Obstacle("find", "")
+	g.config.Obstacle("find", "")
 	return found
 }
 
-// resolve returns every address of a peer, e.g. of all pods behind a headless service.
+// resolve returns all addresses of a peer, such as all pods behind a headless service.
 func (g *Gossip) resolve(peer string) []string {
 	host, port, err := splitAddress(peer, defaultPort)
 	if err == nil && net.ParseIP(host) != nil {
@@ -145,54 +141,9 @@ func (g *Gossip) resolve(peer string) []string {
 		defer cancel()
 		ips, err = net.DefaultResolver.LookupHost(ctx, host)
 	}
-	g.noteJoin(peer, err)
+	g.recordJoin(peer, err)
 	for i := range ips {
 		ips[i] = net.JoinHostPort(ips[i], strconv.Itoa(port))
 	}
 	return ips
-}
-
-// SeenFile is how the file of ReadSeen is called.
-const SeenFile = "seen.json"
-
-// ReadSeen returns where the members of the Raft configuration were last seen, by id. A node that starts under a new address
-// without a peer flag (the first one of a cluster often has none) finds the others by it; they cannot find it. The map is never
-// nil: the file only adds places to look.
-func ReadSeen(file string) (map[string]string, error) {
-	seen := make(map[string]string)
-	b, err := os.ReadFile(file)
-	if errors.Is(err, os.ErrNotExist) {
-		return seen, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(b, &seen)
-	}
-	if err != nil || seen == nil {
-		seen = make(map[string]string)
-	}
-	return seen, err
-}
-
-// keepSeen writes the file when it has changed, and returns what it holds.
-func (g *Gossip) keepSeen(written map[string]string) map[string]string {
-	members := make(map[string]string)
-	for _, id := range g.c.Members() {
-		if a := g.Address(id); a != "" && id != g.c.ID {
-			members[id] = a
-		}
-	}
-	if len(members) == 0 || maps.Equal(members, written) {
-		return written
-	}
-	b, err := json.Marshal(members)
-	if err == nil {
-		err = durable.ReplaceFile(g.c.SeenFile, b)
-	}
-	if err != nil {
-		if g.limit.Allow("seen") {
-			g.c.Logger.Warn("Cannot note where the other nodes are", "err", err)
-		}
-		return written
-	}
-	return members
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package identity names nodes and clusters, for ever.
+// Package identity generates and persists node IDs and cluster IDs.
 package identity
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// Files of <Dir>/raft.
+// Files in <Dir>/raft.
 const (
 	nodeIDFile    = "node-id"
 	clusterIDFile = "cluster-id"
@@ -28,13 +28,13 @@ const (
 // Random returns 2n random hex digits.
 func Random(n int) string {
 	b := make([]byte, n)
-	_, _ = rand.Read(b) // never fails, see its documentation
+	_, _ = rand.Read(b) // Documented never to fail.
 	return hex.EncodeToString(b)
 }
 
-// newNode makes an id that users recognise, for it stands in the labels of series. Machines may have the same host name,
-// hence the random end.
-func newNode() string {
+// newNodeID generates a node ID. It starts with the host name, because users see the ID in series
+// labels. The random suffix keeps it unique among machines with the same host name.
+func newNodeID() string {
 	host, _ := os.Hostname()
 	host, _, _ = strings.Cut(host, ".")
 	if id := host + "-" + Random(3); wire.ValidID(id) {
@@ -43,19 +43,19 @@ func newNode() string {
 	return Random(4)
 }
 
-// Read returns the id of the node that has the data directory dir.
+// Read returns the ID of the node that owns the data directory dir.
 func Read(dir string) (string, error) {
 	id, err := durable.ReadLine(filepath.Join(dir, "raft", nodeIDFile))
 	return string(id), err
 }
 
-// New tells whether the directory raft below a data directory belongs to no node yet.
+// New reports whether raft, the Raft subdirectory of a data directory, has no node ID yet.
 func New(raft string) bool {
 	_, err := os.Stat(filepath.Join(raft, nodeIDFile))
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// Cluster returns the id of the cluster that was noted in raft, "" if none can be read.
+// Cluster returns the cluster ID stored in the directory raft, or "" if it cannot be read.
 func Cluster(raft string) string {
 	id, err := durable.ReadLine(filepath.Join(raft, clusterIDFile))
 	if err != nil {
@@ -64,45 +64,49 @@ func Cluster(raft string) string {
 	return string(id)
 }
 
-// NoteCluster keeps the id of the cluster in raft.
+// NoteCluster persists the cluster ID in the directory raft.
 func NoteCluster(raft, id string) error {
 	return durable.ReplaceLine(filepath.Join(raft, clusterIDFile), []byte(id))
 }
 
-// Node returns the id kept in dir, or keeps the given one, or a new one. An id is for ever: Raft counts votes by
-// it, so a directory that changes its id would vote twice.
+// Node returns the node ID stored in dir. If there is none, it persists and returns the given ID,
+// or a generated one if given is empty. The ID can never change, because Raft counts votes by ID
+// and a node that changed it could vote twice.
 func Node(dir, given string, logger *slog.Logger) (string, error) {
 	if given != "" && !wire.ValidID(given) {
-		return "", fmt.Errorf("node id %q: want 1 to 63 of letters, digits, '.', '_', '-'", given)
+		return "", fmt.Errorf("invalid node ID %q: want 1 to 63 letters, digits, '.', '_' or '-'", given)
 	}
 	name := filepath.Join(dir, nodeIDFile)
 	b, err := durable.ReadLine(name)
-	kept := string(b)
-	if err == nil && !wire.ValidID(kept) {
+	stored := string(b)
+	if err == nil && !wire.ValidID(stored) {
 		err = durable.ErrSum
 	}
 	switch {
 	case errors.Is(err, durable.ErrSum) && given == "":
-		return "", fmt.Errorf("%w: %s: %w; give the id of this node, as the others know it, with --node.id", durable.ErrDamaged, name, durable.ErrSum)
+		return "", fmt.Errorf("%w: %s: %w; set --node.id to the ID by which the other nodes know this node", durable.ErrDamaged, name, durable.ErrSum)
 	case errors.Is(err, durable.ErrSum):
-		logger.Warn("The file with the node id is damaged and is written anew", "file", name, "id", given)
+		logger.Warn("Node ID file is corrupt; rewriting it", "file", name, "id", given)
 		return given, durable.ReplaceLine(name, []byte(given))
-	case err == nil && given != "" && given != kept:
-		return "", fmt.Errorf("data directory belongs to node %q, not to %q; give each node a directory of its own", kept, given)
+	case err == nil && given != "" && given != stored:
+		return "", fmt.Errorf("data directory belongs to node %q, not to %q; each node needs its own directory", stored, given)
 	case err == nil:
-		return kept, nil
+		return stored, nil
 	case !errors.Is(err, os.ErrNotExist):
 		return "", err
 	}
 	if given == "" {
-		given = newNode()
+		given = newNodeID()
 	}
 	return given, durable.ReplaceLine(name, []byte(given))
 }
 
-// Recovered is the id of a cluster that is recovered now from the cluster old: the first id of all, a dash, and the time
-// with something random. Raft messages, calls and gossip carry the id, and no node takes any of another cluster. So members
-// of the old one that come back, with a majority perhaps, do not overwrite what was written since.
+// Recovered returns a new ID for a cluster that is force-recovered from the cluster old. It
+// consists of the original cluster ID, a dash, the time and a random suffix.
+//
+// Raft messages, RPCs and gossip all carry the cluster ID, and nodes reject other clusters. Members
+// of the old cluster that come back therefore cannot overwrite newer data, even if they have a
+// quorum.
 func Recovered(old string, now time.Time) string {
 	first, _, _ := strings.Cut(old, "-")
 	if first == "" {
@@ -111,7 +115,8 @@ func Recovered(old string, now time.Time) string {
 	return fmt.Sprintf("%s-%08x%s", first, now.Unix(), Random(2))
 }
 
-// Replaces tells whether cluster a was recovered from b, or later than b from the same one.
+// Replaces reports whether cluster a supersedes cluster b: a was recovered from b, or both were
+// recovered from the same cluster and a is more recent.
 func Replaces(a, b string) bool {
 	firstA, whenA, _ := strings.Cut(a, "-")
 	firstB, whenB, _ := strings.Cut(b, "-")

@@ -37,12 +37,12 @@ func TestNodeIDFile(t *testing.T) {
 	require.Equal(t, id, got)
 }
 
-// Users meet the id in the labels of series.
+// A generated ID contains the host name, because users see the ID in series labels.
 func TestNewIDNamesTheHost(t *testing.T) {
 	host, err := os.Hostname()
 	require.NoError(t, err)
 	host, _, _ = strings.Cut(host, ".")
-	a, b := newNode(), newNode()
+	a, b := newNodeID(), newNodeID()
 	require.Regexp(t, "^"+regexp.QuoteMeta(host)+"-[0-9a-f]{6}$", a)
-	require.NotEqual(t, a, b, "machines may have the same name")
+	require.NotEqual(t, a, b, "IDs must differ even for the same host name")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
-// The index of an import is noted in the background, and waits there for a disk that has no room yet.
+// Persisting the index of an import is retried until the disk has free space.
 func TestImportIndexIsNotedLater(t *testing.T) {
 	dir := t.TempDir()
 	filetest.Mount(t, dir, "size=1m")
@@ -27,16 +27,16 @@ func TestImportIndexIsNotedLater(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		m.mark(t.Context(), id, 7)
+		m.persistIndex(t.Context(), id, 7)
 	}()
 	select {
 	case <-done:
-		t.Fatal("it was noted on a full disk")
+		t.Fatal("persistIndex returned although the disk is full")
 	case <-time.After(2 * retryMin):
 	}
 	require.NoError(t, os.Remove(full))
 	<-done
-	index, ok := m.marked(id)
+	index, ok := m.logIndex(id)
 	require.True(t, ok)
 	require.EqualValues(t, 7, index)
 }

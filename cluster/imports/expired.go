@@ -20,24 +20,25 @@ var ErrNoBucket = errors.New("the cluster keeps old samples in object storage, b
 // checkBucket fails if a block that starts at minTime has samples that only the object storage can
 // keep, and this node cannot upload them.
 func (m *Importer) checkBucket(block string, minTime, cutoff int64) error {
-	if m.old != nil || minTime >= cutoff || !m.fsm.Settings().Bucket {
+	if m.uploadOld != nil || minTime >= cutoff || !m.fsm.Settings().Bucket {
 		return nil
 	}
 	return fmt.Errorf("block %s has samples before %s: %w; set the flag and restart the node, or import through another node",
 		block, formatTime(cutoff), ErrNoBucket)
 }
 
-// kept is a block of an import that the nodes install.
-type kept struct {
-	name   string // in the source
+// installedBlock is a block of an import that the nodes install.
+type installedBlock struct {
+	name   string // ULID in the source.
 	dir    string
-	report int   // index in Report.Blocks
-	cutoff int64 // when the block was prepared
+	report int   // Index in Report.Blocks.
+	cutoff int64 // Retention cutoff when the block was prepared.
 }
 
-// reportExpired corrects the report of a committed import for the samples that the retention hides.
-func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []kept) error {
-	if m.old != nil {
+// reportExpired adjusts the report of a committed import for samples that are outside the
+// retention.
+func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []installedBlock) error {
+	if m.uploadOld != nil {
 		return nil
 	}
 	now := m.Retention()

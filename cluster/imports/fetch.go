@@ -19,21 +19,23 @@ import (
 )
 
 const (
-	// patience is how long a member asks a node in vain before it tries the next one, or the import that is being distributed fails.
-	patience = 3 * time.Second
+	// fetchStallTimeout is how long a download from one node is retried without progress. The
+	// member then tries the next node or, during distribution, fails the import.
+	fetchStallTimeout = 3 * time.Second
 
 	callFetch = "import"
 )
 
-// spread returns when all live members have the files of x on disk, and at least a majority of the voters does.
-func (m *Importer) spread(ctx context.Context, x entry.Import) error {
+// distribute makes the other members fetch the files of x. It succeeds once all live members, and
+// at least a quorum of voters, have them on disk.
+func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 	ids, voters := m.cluster.Servers(), m.cluster.Voters()
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		if id != m.cluster.ID() {
 			wg.Go(func() {
-				_, errs[i] = wire.AskUntil[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch, request{x, m.cluster.ID()})
+				_, errs[i] = wire.AskUntil[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch, fetchRequest{x, m.cluster.ID()})
 			})
 		}
 	}
@@ -49,21 +51,21 @@ func (m *Importer) spread(ctx context.Context, x entry.Import) error {
 		}
 	}
 	if len(failed) > 0 {
-		return fmt.Errorf("not all members have the blocks, nothing is imported: %w", errors.Join(failed...))
+		return fmt.Errorf("import aborted because not all members could fetch the blocks: %w", errors.Join(failed...))
 	}
 	if have < peers.Majority(len(voters)) {
-		return fmt.Errorf("%w: only %d of %d voters have the blocks, nothing is imported", cluster.ErrNoLeader, have, len(voters))
+		return fmt.Errorf("%w: import aborted because only %d of %d voters have the blocks", cluster.ErrNoLeader, have, len(voters))
 	}
 	return nil
 }
 
-type request struct {
+type fetchRequest struct {
 	Import entry.Import `json:"import"`
 	From   string       `json:"from"`
 }
 
-// handleFetch makes this node fetch the files of an import.
-func (m *Importer) handleFetch(ctx context.Context, r request) (none struct{}, err error) {
+// handleFetch handles a peer's request to fetch the files of an import.
+func (m *Importer) handleFetch(ctx context.Context, r fetchRequest) (none struct{}, err error) {
 	if err := r.Import.Check(); err != nil {
 		return none, err
 	}
@@ -71,7 +73,7 @@ func (m *Importer) handleFetch(ctx context.Context, r request) (none struct{}, e
 	if _, err := m.list(r.Import.ID); err == nil {
 		return none, nil
 	}
-	f, _ := m.fetch(r.Import, []string{r.From})
+	f, _ := m.startFetch(r.Import, []string{r.From})
 	select {
 	case <-f.done:
 		return none, f.err
@@ -80,15 +82,16 @@ func (m *Importer) handleFetch(ctx context.Context, r request) (none struct{}, e
 	}
 }
 
-// fetch is a fetch under way.
+// fetch is a download in progress.
 type fetch struct {
 	done chan struct{}
-	err  error // constant once done is closed
+	err  error // Valid after done is closed.
 }
 
-// fetch begins to bring the files of x here from one of the nodes, or joins a fetch (of others, perhaps: mine is false)
-// that does. done may stay open when this node stops.
-func (m *Importer) fetch(x entry.Import, from []string) (f *fetch, mine bool) {
+// startFetch starts downloading the files of x from one of the given nodes. If a download is
+// already running, possibly from other nodes, it returns that download and false. done may never be
+// closed if this node is stopping.
+func (m *Importer) startFetch(x entry.Import, from []string) (f *fetch, started bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if f := m.fetches[x.ID]; f != nil {
@@ -102,21 +105,22 @@ func (m *Importer) fetch(x entry.Import, from []string) (f *fetch, mine bool) {
 		}
 		m.mu.Lock()
 		delete(m.fetches, x.ID)
-		m.used[x.ID] = time.Now()
+		m.lastUsed[x.ID] = time.Now()
 		m.mu.Unlock()
 		close(f.done)
 	})
 	return f, true
 }
 
-// lookAhead keeps the applier from being held up for long by the import.
+// lookAhead does the expensive part of an import in advance, so that it does not block the apply
+// goroutine for long.
 func (m *Importer) lookAhead(ctx context.Context, x entry.Import) {
 	if err := m.fsm.Storage().LookAhead(ctx, m.path(x.ID), x.Blocks); err != nil && ctx.Err() == nil {
-		m.logger.Warn("Cannot prepare an import, it will hold up the log for longer", "id", x.ID, "err", err)
+		m.logger.Warn("Failed to prepare an import in advance; applying it will block the log for longer", "id", x.ID, "err", err)
 	}
 }
 
-// fetchFrom tries the nodes one after the other. The error wraps wire.ErrGone if none of them has the files.
+// fetchFrom tries the nodes in order. The error wraps wire.ErrGone if none of them has the files.
 func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string) error {
 	if err := m.cluster.Fits(m.dir, x.Bytes()); err != nil {
 		return err
@@ -134,16 +138,17 @@ func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string)
 		errs = append(errs, err)
 	}
 	if gone < len(from) {
-		return fmt.Errorf("fetch import %s: %s", x.ID, errors.Join(errs...)) // hides wire.ErrGone: somebody may have them
+		// Does not wrap wire.ErrGone, because some node may still have the files.
+		return fmt.Errorf("fetch import %s: %s", x.ID, errors.Join(errs...))
 	}
 	return fmt.Errorf("fetch import %s: %w", x.ID, errors.Join(errs...))
 }
 
 func (m *Importer) fetchAll(ctx context.Context, x entry.Import, from string) error {
 	source := files.Source{
-		From: m.cluster.Calls(), Node: from, Kind: kind, ID: x.ID, Patience: patience,
+		From: m.cluster.Calls(), Node: from, Kind: filesKind, ID: x.ID, Patience: fetchStallTimeout,
 		Failed: func(err error, wait time.Duration) {
-			m.logger.Warn("A file of an import did not come, trying again", "id", x.ID, "from", from, "err", err, "wait", wait)
+			m.logger.Warn("Failed to fetch a file of an import; will retry", "id", x.ID, "from", from, "err", err, "wait", wait)
 		},
 	}
 	return source.FetchBlocks(ctx, "", x.Blocks, m.path(x.ID), func(n int, _ int64) {

@@ -1,16 +1,21 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package imports brings whole blocks into the state. Their files travel beside the log: the node that is given them checks
-// them, the other members fetch them from it (fetch.go), and when enough have them on disk, one entry that
-// lists the files makes all members install them, at one index. A member that has not got them by then, because it was
-// down or replays its log, fetches them from any other before it goes on; so each keeps the files for as long as its
-// log may hold the entry (ensure.go). They cost no room meanwhile, for the installed blocks are links to them.
+// Package imports adds whole TSDB blocks to the replicated state, for backfill and migration.
+//
+// Block data bypasses the Raft log. The node that receives the blocks validates them, and the other
+// members fetch them from it (fetch.go). Once enough members have the files on disk, a single log
+// entry that lists the files makes all members install them at the same index.
+//
+// A member that lacks the files when it applies the entry, for example because it was down, first
+// fetches them from any other member. Each member therefore keeps the files for as long as its log
+// may hold the entry (ensure.go). This takes no extra disk space, because the installed blocks are
+// hard links to the same files.
 //
 //	<Dir>/imports/<id>/<ULID>/...   the blocks
-//	<Dir>/imports/<id>/list         all files are here and on disk: the import as JSON
-//	<Dir>/imports/<id>/index        index of the entry, soon after it is applied
-//	<Dir>/imports/<id>.upload/      what comes in; removed at the next start
+//	<Dir>/imports/<id>/list         the import as JSON, written once all files are durable
+//	<Dir>/imports/<id>/index        the entry's log index, written soon after it is applied
+//	<Dir>/imports/<id>.upload/      incoming data; removed at the next startup
 package imports
 
 import (
@@ -35,68 +40,71 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// proposeTimeout bounds the wait until an import is in the log.
+// proposeTimeout is the time limit for committing an import's log entry.
 const proposeTimeout = 10 * time.Second
 
 var (
-	// ErrBusy: this node takes one import at a time.
-	ErrBusy = errors.New("another import is under way on this node")
-	// ErrRefused: what was sent cannot be imported.
-	ErrRefused = errors.New("import refused")
+	// ErrBusy is returned when this node is already running an import.
+	ErrBusy = errors.New("another import is in progress on this node")
+	// ErrRefused is returned when the input cannot be imported.
+	ErrRefused = errors.New("import rejected")
 )
 
-// Report tells what an import did.
+// Report describes the result of an import.
 type Report struct {
-	Index   uint64  `json:"index"` // log index at which it became visible
+	Index   uint64  `json:"index"` // Log index at which the import became visible.
 	Blocks  []Block `json:"blocks"`
-	Samples uint64  `json:"samples"` // in all blocks, without the expired ones
+	Samples uint64  `json:"samples"` // Total over all blocks, excluding expired samples.
 	// Expired is the number of samples that were left out because they are older than the retention.
 	Expired uint64 `json:"expired,omitempty"`
-	// Duplicates of them had no effect: there was a sample of that series at that time.
+	// Duplicates is the number of samples that were ignored because their series already had a
+	// sample at that timestamp.
 	Duplicates int64 `json:"duplicates"`
-	// Warnings tell what of the blocks was left out.
+	// Warnings describe data that was not imported.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Block is one of the blocks, as this cluster names it.
+// Block describes an imported block. ULID is the ID that this cluster assigned to it.
 type Block struct {
 	ULID    string `json:"ulid"`
 	MinTime int64  `json:"min_time"`
-	MaxTime int64  `json:"max_time"` // exclusive
+	MaxTime int64  `json:"max_time"` // Exclusive.
 	Series  uint64 `json:"series"`
 	Samples uint64 `json:"samples"`
 }
 
-// Importer looks after the imports of a node. It implements fsm.ImportFiles. Goroutine-safe.
+// Importer runs a node's imports and manages their files. It implements fsm.ImportFiles. Safe for
+// concurrent use.
 type Importer struct {
 	*store
-	cluster *cluster.Node
-	fsm     *fsm.FSM
-	old     func(ctx context.Context, dir string, before int64) error // see KeepOld
-	taking  sync.Mutex                                                // held by the import that this node was given
-	own     atomic.Value                                              // its id, "" when there is none
+	cluster   *cluster.Node
+	fsm       *fsm.FSM
+	uploadOld func(ctx context.Context, dir string, before int64) error // See KeepOld.
+	// Held while this node runs an import.
+	runMu     sync.Mutex
+	runningID atomic.Value // ID of that import, or "".
 
 	fetched prometheus.Counter
 	waiting prometheus.Gauge
 
-	mu      sync.Mutex           // protects the following
-	fetches map[string]*fetch    // by import id
-	indexes map[string]uint64    // of imports that this process has applied
-	used    map[string]time.Time // when an import's directory was last asked for, or first seen
+	mu       sync.Mutex           // Protects the fields below.
+	fetches  map[string]*fetch    // Running downloads by import ID.
+	indexes  map[string]uint64    // Log indexes of the imports applied by this process.
+	lastUsed map[string]time.Time // When each import was last used or first seen.
 }
 
-// New registers with a cluster that has not started yet.
+// New returns an Importer and registers it with n, which must not have been started yet.
 func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg prometheus.Registerer) (*Importer, error) {
 	metrics := promauto.With(reg)
 	m := &Importer{
 		store: newStore(dataDir, logger), cluster: n, fsm: f,
 		fetched: metrics.NewCounter(prometheus.CounterOpts{
-			Name: "deucalion_raft_import_fetched_bytes_total", Help: "Bytes of imported blocks fetched from other nodes.",
+			Name: "deucalion_raft_import_fetched_bytes_total", Help: "Total bytes of imported blocks fetched from other nodes.",
 		}),
 		waiting: metrics.NewGauge(prometheus.GaugeOpts{
-			Name: "deucalion_raft_import_waiting", Help: "1 while this node applies nothing because the blocks of an import are not here or cannot be read.",
+			Name: "deucalion_raft_import_waiting", Help: "1 while this node cannot apply log entries because the blocks of an import are missing or unreadable.",
 		}),
-		fetches: make(map[string]*fetch), indexes: make(map[string]uint64), used: make(map[string]time.Time),
+		fetches: make(map[string]*fetch), indexes: make(map[string]uint64), lastUsed: make(map[string]time.Time),
 	}
 	if err := os.MkdirAll(m.dir, 0o755); err != nil {
 		return nil, err
@@ -106,30 +114,35 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
 	f.SetImportFiles(m)
-	n.ServeFiles(kind, m.files())
-	n.CheckEntries(m.check)
+	n.ServeFiles(filesKind, m.files())
+	n.CheckEntries(m.checkEntry)
 	wire.HandleLater(n.Calls(), callFetch, m.handleFetch)
-	n.Go(m.tidy)
+	n.Go(m.cleanupLoop)
 	return m, err
 }
 
-// touch keeps an import from being tidied away.
+// touch marks an import as recently used, which postpones its cleanup.
 func (m *Importer) touch(id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.used[id] = time.Now()
+	m.lastUsed[id] = time.Now()
 }
 
-// Import takes the blocks in a tar, makes sure that all live members have them, and adds their samples at one log
-// index; where there is a sample already, that one stays. It works on any node and returns when all live members answer
-// with them. With a context that cluster.TermOf knows, it has no effect after that term. Errors: ErrRefused, ErrBusy, cluster.ErrLevel, ErrDiskFull, ErrClockOff, those of Propose; and after the entry was
-// committed those of AwaitAll, with the report.
+// Import reads blocks from a tar archive, distributes them to all live members, and adds their
+// samples at a single log index. Existing samples win over imported ones. It can be called on any
+// node and returns once all live members serve the samples. If ctx carries a fencing term (see
+// cluster.TermOf), the import has no effect after that term.
+//
+// It can fail with ErrRefused, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull, cluster.ErrClockOff,
+// or any error of Propose. After the entry is committed, errors of AwaitAll are returned together
+// with the report.
 func (m *Importer) Import(ctx context.Context, tarball io.Reader) (*Report, error) {
-	return m.run(ctx, source{bring: func(ctx context.Context, dir string) (int, error) { return m.unpack(ctx, dir, tarball) }})
+	return m.run(ctx, source{stage: func(ctx context.Context, dir string) (int, error) { return m.unpack(ctx, dir, tarball) }})
 }
 
-// ImportBlocks is Import for blocks that a server on this machine has made. It follows symbolic
-// links, hard-links the files where it can and copies them otherwise. The originals do not change.
+// ImportBlocks is like Import, for blocks that a server on this machine has written. It follows
+// symbolic links, and hard-links the files where possible and copies them otherwise. The originals
+// are not modified.
 func (m *Importer) ImportBlocks(ctx context.Context, dirs ...string) (*Report, error) {
 	return m.run(ctx, m.localBlocks(dirs))
 }
@@ -138,26 +151,26 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	if err := m.cluster.LevelReached(entry.EncodeImport(entry.Import{})); err != nil {
 		return nil, err
 	}
-	if !m.taking.TryLock() {
+	if !m.runMu.TryLock() {
 		return nil, ErrBusy
 	}
-	defer m.taking.Unlock()
+	defer m.runMu.Unlock()
 	x := entry.Import{ID: identity.Random(8), Term: cluster.TermOf(ctx)}
-	m.own.Store(x.ID)
-	defer m.own.Store("")
-	before, err := m.oldBefore(ctx)
+	m.runningID.Store(x.ID)
+	defer m.runningID.Store("")
+	before, err := m.backfillBoundary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	report, installs, err := m.take(ctx, &x, from, before)
-	if err == nil && len(x.Blocks) == 0 { // all is old
+	report, installs, err := m.prepareBlocks(ctx, &x, from, before)
+	if err == nil && len(x.Blocks) == 0 { // All blocks are older than the cutoff.
 		if report.Index, err = m.catchUp(ctx); err == nil {
 			_, err = m.cluster.AwaitAll(ctx, report.Index, "")
 		}
 		return report, err
 	}
 	if err == nil {
-		err = m.spread(ctx, x)
+		err = m.distribute(ctx, x)
 	}
 	if err != nil {
 		m.drop(x.ID)
@@ -168,16 +181,17 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	defer cancel()
 	res, err := m.cluster.Propose(pctx, entry.EncodeImport(x))
 	if err != nil {
-		return nil, err // it may be in the log, so the files stay
+		return nil, err // The entry may still commit, so keep the files.
 	}
 	if res.Late {
 		m.drop(x.ID)
 		return nil, fsm.ErrTermOver
 	}
 	report.Index = res.Index
-	_, err = m.cluster.AwaitAll(ctx, res.Index, "") // a node that is away does not go on without the blocks
+	// A node that is down fetches the blocks before it applies later entries.
+	_, err = m.cluster.AwaitAll(ctx, res.Index, "")
 	if err == nil {
-		err = m.keepRest(ctx, x, before)
+		err = m.uploadRemainder(ctx, x, before)
 	}
 	err = errors.Join(err, m.reportExpired(ctx, report, installs))
 	if st, err := m.fsm.ImportOutcome(ctx, x.ID); err == nil {
@@ -186,16 +200,17 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	return report, err
 }
 
-// check sees to it that a leader has the files of an import that it proposes: a node without them waits.
-func (m *Importer) check(ctx context.Context, b []byte) error {
+// checkEntry ensures that the leader has the files of an import before it proposes the entry,
+// because a node without the files blocks when it applies the entry.
+func (m *Importer) checkEntry(ctx context.Context, b []byte) error {
 	x, ok := entry.DecodeImport(b)
 	if !ok {
 		return nil
 	}
-	if here, err := m.here(x); err != nil || here {
+	if present, err := m.hasFiles(x); err != nil || present {
 		return err
 	}
-	err := m.fetchHere(ctx, x)
+	err := m.fetchFromPeers(ctx, x)
 	if errors.Is(err, wire.ErrGone) {
 		return fmt.Errorf("%w: %w", cluster.ErrBadEntry, err)
 	}

@@ -14,9 +14,9 @@ import (
 	"strconv"
 )
 
-// localBlocks returns a source of the blocks in dirs. The import never changes their files.
+// localBlocks returns a source for the blocks in dirs. The import never modifies their files.
 func (m *Importer) localBlocks(dirs []string) source {
-	return source{trusted: true, bring: func(ctx context.Context, to string) (int, error) {
+	return source{trusted: true, stage: func(ctx context.Context, to string) (int, error) {
 		for i, dir := range dirs {
 			files, err := BlockFiles(dir)
 			if err != nil {
@@ -32,8 +32,8 @@ func (m *Importer) localBlocks(dirs []string) source {
 	}}
 }
 
-// linkOrCopy makes to a hard link to from. It copies the file if the kernel rejects the link, as it
-// does across mounts and for files of other users.
+// linkOrCopy creates the file to as a hard link to the file from. It copies the file if the kernel
+// rejects the link, as it does across mounts and for files of other users.
 func (m *Importer) linkOrCopy(from, to string) error {
 	// A hard link to a symbolic link would leave the cluster's block dependent on the old file.
 	from, err := filepath.EvalSymlinks(from)

@@ -13,12 +13,12 @@ import (
 )
 
 // Retention describes how far back the nodes keep imported samples. The replicated cutoff alone
-// does not show that, because it lags behind the configuration, above all in a new cluster.
+// does not show that, because it lags behind the configuration, especially in a new cluster.
 //
 // Times are in milliseconds, and math.MinInt64 means no limit. Each can decrease when the retention
 // is raised.
 type Retention struct {
-	// Cutoff is the replicated cutoff: the nodes drop older samples at once.
+	// Cutoff is the replicated cutoff. The nodes drop older samples immediately.
 	Cutoff int64
 	// Agreed is the cutoff once the retention time of a majority of all voters has taken effect.
 	Agreed int64
@@ -34,7 +34,7 @@ type Retention struct {
 // Retention returns the current limits. It does not block.
 func (m *Importer) Retention() Retention {
 	cutoff := m.fsm.Cutoff()
-	r := Retention{Cutoff: cutoff, Agreed: cutoff, Expected: cutoff, Uploads: m.old != nil}
+	r := Retention{Cutoff: cutoff, Agreed: cutoff, Expected: cutoff, Uploads: m.uploadOld != nil}
 	votes := m.cluster.CachedRetentionVotes()
 	var byAge, sizes []int64
 	for _, v := range votes {

@@ -25,20 +25,20 @@ const (
 	indexFile    = "index"
 	uploadSuffix = ".upload"
 
-	// kind is how other nodes find the files, see files.Kind.
-	kind = "import"
-	// fetchedKeep is how long they stay after another member has fetched one of them, which may want the next: the state machine of
-	// a member that finds them nowhere stops.
-	fetchedKeep = 10 * time.Minute
+	// filesKind is the name under which import files are served to other nodes; see files.Kind.
+	filesKind = "import"
+	// leaseTTL is how long an import's files are kept after another member has fetched one of them.
+	// That member may still need the others, and its FSM stops if no node has them.
+	leaseTTL = 10 * time.Minute
 )
 
-// store has the files of imports on this node. Goroutine-safe.
+// store manages the files of imports on the local disk. Safe for concurrent use.
 type store struct {
 	dir    string
 	logger *slog.Logger
 
-	mu      sync.Mutex      // protects the following
-	checked map[string]bool // imports whose files this process has put here
+	mu      sync.Mutex      // Protects checked.
+	checked map[string]bool // Imports whose files this process has written and verified.
 }
 
 func newStore(dataDir string, logger *slog.Logger) *store {
@@ -47,17 +47,17 @@ func newStore(dataDir string, logger *slog.Logger) *store {
 
 func (s *store) path(id string) string { return filepath.Join(s.dir, id) }
 
-// drop removes the files of an import that is not in the log.
+// drop deletes the files of an import that is not in the log.
 func (s *store) drop(id string) {
 	s.mu.Lock()
 	delete(s.checked, id)
 	s.mu.Unlock()
 	if err := os.RemoveAll(s.path(id)); err != nil {
-		s.logger.Error("Cannot remove the files of an import", "id", id, "err", err)
+		s.logger.Error("Failed to remove the files of an import", "id", id, "err", err)
 	}
 }
 
-// finish says that all files of x are in its directory, and syncs their names.
+// finish syncs the directory of x and marks the import as complete by writing its list file.
 func (s *store) finish(x entry.Import) error {
 	if err := durable.SyncTree(s.path(x.ID)); err != nil {
 		return err
@@ -78,7 +78,7 @@ func (s *store) finish(x entry.Import) error {
 	return nil
 }
 
-// list returns the import whose files are all here.
+// list reads the list file of an import. It fails unless the import is complete.
 func (s *store) list(id string) (x entry.Import, err error) {
 	b, err := os.ReadFile(filepath.Join(s.path(id), listFile))
 	if err != nil {
@@ -90,9 +90,10 @@ func (s *store) list(id string) (x entry.Import, err error) {
 	return x, nil
 }
 
-// here tells whether all files of x are here, as far as they are checked at a restart too: see blocks.Files.Check.
-// What this process has put here itself it has checked already. The error says that they cannot be read.
-func (s *store) here(x entry.Import) (bool, error) {
+// hasFiles reports whether all files of x are present and pass the checks that blocks get at
+// startup; see blocks.Files.Check. Files that this process wrote are not checked again. An error
+// means that the files cannot be read.
+func (s *store) hasFiles(x entry.Import) (bool, error) {
 	s.mu.Lock()
 	checked := s.checked[x.ID]
 	s.mu.Unlock()
@@ -111,16 +112,16 @@ func (s *store) here(x entry.Import) (bool, error) {
 			return false, err
 		}
 		if err != nil {
-			s.logger.Error("A file of an import is damaged, fetching it again", "id", x.ID, "err", err)
+			s.logger.Error("A file of an import is corrupt; fetching it again", "id", x.ID, "err", err)
 			return false, nil
 		}
 	}
 	return true, nil
 }
 
-// files serves those that are all here to other nodes.
+// files returns the files.Kind that serves complete imports to other nodes.
 func (s *store) files() files.Kind {
-	return files.Kind{Keep: fetchedKeep, Open: func(id string) (set files.Set, err error) {
+	return files.Kind{Keep: leaseTTL, Open: func(id string) (set files.Set, err error) {
 		if err := (entry.Import{ID: id}).Check(); err != nil {
 			return set, errors.Join(err, os.ErrNotExist)
 		}
@@ -134,19 +135,21 @@ func (s *store) files() files.Kind {
 	}}
 }
 
-// Offline are the files of a node that does not run and has nobody to ask. It implements fsm.ImportFiles.
+// Offline implements fsm.ImportFiles for a stopped node, which cannot fetch files from peers.
 type Offline struct {
 	store   *store
 	missing func(index uint64)
 }
 
-// OpenOffline looks below a data directory. missing is told the log index of each import whose files are not here; it is left out.
+// OpenOffline returns an Offline for a data directory. An import whose files are missing is
+// skipped, and missing is called with its log index.
 func OpenOffline(dataDir string, logger *slog.Logger, missing func(index uint64)) *Offline {
 	return &Offline{newStore(dataDir, logger), missing}
 }
 
+// Ensure implements fsm.ImportFiles. It returns fsm.ErrLeaveOut if the files are missing.
 func (o *Offline) Ensure(_ context.Context, index uint64, x entry.Import) (string, error) {
-	if here, err := o.store.here(x); err != nil || here {
+	if present, err := o.store.hasFiles(x); err != nil || present {
 		return o.store.path(x.ID), err
 	}
 	o.missing(index)

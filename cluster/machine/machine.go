@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package machine lets Raft drive the state machine.
+// Package machine adapts fsm.FSM to the raft.FSM interface of hashicorp/raft.
 package machine
 
 import (
@@ -21,35 +21,40 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
-// ErrFailed: a broken invariant stopped the state machine of this node; it takes no part any more.
+// ErrFailed is returned after an invariant violation has stopped the local FSM. The node no longer
+// participates in the cluster.
 var ErrFailed = errors.New("state machine has stopped")
 
-// replayBatch is how many entries Replay applies before it lets Raft have its turn.
+// replayBatch is the number of entries that Replay applies before releasing the lock to Raft.
 const replayBatch = 64
 
-// Machine is a fsm.FSM as Raft sees it. It is a raft.BatchingFSM because those alone see configuration entries: the
-// published index would otherwise stop short of the commit index whenever the last entry is one.
+// Machine adapts an fsm.FSM for Raft. It implements raft.BatchingFSM because only that interface
+// receives configuration entries. Without them, the applied index would stay behind the commit
+// index whenever the last entry is a configuration change.
 type Machine struct {
 	FSM *fsm.FSM
-	// Persisting ends a snapshot that is being written.
+	// Persisting is the context for writing snapshots. Canceling it aborts a snapshot in progress.
 	Persisting context.Context
-	// Installs counts the snapshots of other nodes. Restored is called when the state of one has been taken over.
+	// Installs counts the snapshots installed from other nodes. Restored is called after each one
+	// has been restored.
 	Installs prometheus.Counter
 	Restored func()
-	// Named is called when the state tells another cluster id than Cluster. Of Raft's goroutine alone, like Cluster.
+	// Named is called when the FSM's cluster ID differs from Cluster, which is updated if Named
+	// succeeds. Both fields are used only from the apply goroutine.
 	Named   func(id string) error
 	Cluster string
 
-	mu       sync.Mutex // held by whoever applies; protects the following
-	replayed uint64     // by Replay
-	raft     uint64     // the newest entry that Raft has given
+	mu        sync.Mutex // Held while applying entries. Protects the fields below.
+	replayed  uint64     // Last index applied by Replay.
+	delivered uint64     // Last index delivered by Raft.
 }
 
-// Replay applies the entries of a log up to one that is known to be committed. Without a majority nobody tells Raft so. It gives them
-// again later, when they have no effect.
-func (a *Machine) Replay(ctx context.Context, log raft.LogStore, to uint64) error {
+// Replay applies entries from log up to index to, which must be known to be committed. It lets a
+// node restore its state without a quorum, when Raft cannot learn the commit index. Raft delivers
+// the same entries again later, and ApplyBatch skips them.
+func (m *Machine) Replay(ctx context.Context, log raft.LogStore, to uint64) error {
 	for ctx.Err() == nil {
-		done, err := a.replay(log, to)
+		done, err := m.replay(log, to)
 		if done || err != nil {
 			return err
 		}
@@ -57,11 +62,11 @@ func (a *Machine) Replay(ctx context.Context, log raft.LogStore, to uint64) erro
 	return ctx.Err()
 }
 
-// replay applies some of them.
-func (a *Machine) replay(log raft.LogStore, to uint64) (done bool, err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	index, _ := a.FSM.Applied()
+// replay applies the next replayBatch entries.
+func (m *Machine) replay(log raft.LogStore, to uint64) (done bool, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	index, _ := m.FSM.Applied()
 	var batch []*raft.Log
 	for i := index + 1; i <= to && len(batch) < replayBatch; i++ {
 		var l raft.Log
@@ -73,114 +78,121 @@ func (a *Machine) replay(log raft.LogStore, to uint64) (done bool, err error) {
 	if len(batch) == 0 {
 		return true, nil
 	}
-	a.apply(batch)
-	a.replayed, _ = a.FSM.Applied()
-	if a.FSM.Err() != nil {
-		return false, fmt.Errorf("%w: %w", ErrFailed, a.FSM.Err())
+	m.apply(batch)
+	m.replayed, _ = m.FSM.Applied()
+	if m.FSM.Err() != nil {
+		return false, fmt.Errorf("%w: %w", ErrFailed, m.FSM.Err())
 	}
 	return false, nil
 }
 
-// noteCluster runs before anybody hears of the entries that told the id.
-func (a *Machine) noteCluster() {
-	id := a.FSM.Settings().ClusterID
-	if id == a.Cluster || a.Named == nil {
+// recordClusterID passes a changed cluster ID to Named. It runs before the entries that set the ID
+// are published.
+func (m *Machine) recordClusterID() {
+	id := m.FSM.Settings().ClusterID
+	if id == m.Cluster || m.Named == nil {
 		return
 	}
-	if err := a.Named(id); err != nil {
-		a.FSM.NoteWriteError(err) // else it is tried again with the next entries
+	if err := m.Named(id); err != nil {
+		m.FSM.NoteWriteError(err) // Unless this stops the FSM, the next batch retries.
 		return
 	}
-	a.Cluster = id
+	m.Cluster = id
 }
 
-func (a *Machine) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
+// Apply implements raft.FSM.
+func (m *Machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch implements raft.BatchingFSM. A response is a fsm.Result or an error. After a failure nothing is applied
-// and nothing is published, not even the good part of the batch: its proposers try again on another node.
-func (a *Machine) ApplyBatch(ls []*raft.Log) []any {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.raft = ls[len(ls)-1].Index
+// ApplyBatch implements raft.BatchingFSM. Each response is an fsm.Result or an error. Once the FSM
+// has failed, no further entry is applied and the applied index is not advanced, even for the
+// successful part of the batch. The proposers then retry on another node.
+func (m *Machine) ApplyBatch(ls []*raft.Log) []any {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.delivered = ls[len(ls)-1].Index
 	known := 0
-	for known < len(ls) && ls[known].Index <= a.replayed {
+	for known < len(ls) && ls[known].Index <= m.replayed {
 		known++
 	}
-	out := make([]any, known, len(ls)) // nobody waits for them
+	out := make([]any, known, len(ls)) // No proposer waits for replayed entries.
 	if known < len(ls) {
-		out = append(out, a.apply(ls[known:])...)
+		out = append(out, m.apply(ls[known:])...)
 	}
 	return out
 }
 
-func (a *Machine) apply(ls []*raft.Log) []any {
+func (m *Machine) apply(ls []*raft.Log) []any {
 	fault.Point(fault.ApplyBefore)
 	if plant.PublishEarly {
-		a.FSM.Publish(ls[len(ls)-1].Index, ls[len(ls)-1].Term)
+		m.FSM.Publish(ls[len(ls)-1].Index, ls[len(ls)-1].Term)
 	}
 	out := make([]any, len(ls))
 	for i, l := range ls {
-		if a.FSM.Err() != nil {
+		if m.FSM.Err() != nil {
 			break
 		}
 		if l.Type == raft.LogCommand {
-			out[i] = a.FSM.Apply(l.Index, l.Term, l.Data)
+			out[i] = m.FSM.Apply(l.Index, l.Term, l.Data)
 		}
 	}
-	if a.FSM.Err() != nil {
-		err := fmt.Errorf("%w: %w", ErrFailed, a.FSM.Err())
+	if m.FSM.Err() != nil {
+		err := fmt.Errorf("%w: %w", ErrFailed, m.FSM.Err())
 		for i := range out {
 			out[i] = err
 		}
 		return out
 	}
-	a.noteCluster()
+	m.recordClusterID()
 	fault.Point(fault.ApplyAfter)
 	last := ls[len(ls)-1]
-	a.FSM.Publish(last.Index, last.Term)
+	m.FSM.Publish(last.Index, last.Term)
 	return out
 }
 
-func (a *Machine) Snapshot() (raft.FSMSnapshot, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// Snapshot implements raft.FSM.
+func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	switch {
-	case a.FSM.Err() != nil:
+	case m.FSM.Err() != nil:
 		return nil, ErrFailed
-	case a.raft < a.replayed:
-		return nil, errors.New("raft has not given all entries again that are applied")
+	case m.delivered < m.replayed:
+		return nil, errors.New("cannot take a snapshot until Raft has delivered all replayed entries again")
 	}
-	s, err := a.FSM.Snapshot()
+	s, err := m.FSM.Snapshot()
 	if err != nil {
 		return nil, err
 	}
-	return &fsmSnapshot{snapshot: s, ctx: a.Persisting}, nil
+	return &fsmSnapshot{snapshot: s, ctx: m.Persisting}, nil
 }
 
-// Restore implements raft.FSM. Nothing is read from rc: the snapshot's files are on this disk already.
-func (a *Machine) Restore(rc io.ReadCloser) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// Restore implements raft.FSM. It does not read from rc, because the snapshot's files are already
+// on the local disk.
+func (m *Machine) Restore(rc io.ReadCloser) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	dir, err := snapshots.Dir(rc)
 	if err != nil {
 		return err
 	}
-	m, err := snapshot.ReadManifest(dir)
-	index, term := a.FSM.Applied()
-	if err == nil && index == m.Index && term == m.Term && a.FSM.Err() == nil {
-		return nil // restored before, and the leader has not got the answer, perhaps because it took too long
+	manifest, err := snapshot.ReadManifest(dir)
+	index, term := m.FSM.Applied()
+	if err == nil && index == manifest.Index && term == manifest.Term && m.FSM.Err() == nil {
+		// Already restored. The leader is retrying because it missed the response, possibly after a
+		// timeout.
+		return nil
 	}
-	a.Installs.Inc()
-	if err := a.FSM.Restore(dir); err != nil {
+	m.Installs.Inc()
+	if err := m.FSM.Restore(dir); err != nil {
 		return err
 	}
-	a.replayed = 0
-	a.noteCluster()
-	a.Restored()
+	m.replayed = 0
+	m.recordClusterID()
+	m.Restored()
 	return nil
 }
 
-// fsmSnapshot is a raft.FSMSnapshot that is persisted by filling the directory of our snapshot store.
+// fsmSnapshot is a raft.FSMSnapshot that persists itself into a directory of the snapshot store.
 type fsmSnapshot struct {
 	snapshot *fsm.Snapshot
 	ctx      context.Context

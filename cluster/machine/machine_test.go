@@ -17,7 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// entryRecorder is a fsm.Proposer that only keeps what it is asked to propose.
+// entryRecorder is an fsm.Proposer that records entries instead of proposing them.
 type entryRecorder struct{ entries [][]byte }
 
 func (r *entryRecorder) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
@@ -27,8 +27,8 @@ func (r *entryRecorder) Propose(_ context.Context, entry []byte) (fsm.Result, er
 
 func (r *entryRecorder) ReadIndex(context.Context) (uint64, error) { return 0, nil }
 
-// Whoever waits for an index and then reads finds everything up to it. The batches are large, so that somebody who is
-// let through before they are applied reads long before the end.
+// A reader that waits for an index sees all entries up to that index. The batches are large, so
+// that a reader that is woken too early runs well before the batch is fully applied.
 func TestIndexIsPublishedAfterItsEntries(t *testing.T) {
 	f, err := fsm.Open(fsm.Options{Dir: t.TempDir()}, "")
 	require.NoError(t, err)
@@ -79,7 +79,8 @@ func countSeries(t *testing.T, f *fsm.FSM) (n int) {
 	return n
 }
 
-// A node that was restarted without a majority applies what it knows to be committed. Raft gives the entries again when there is one.
+// A node that restarts without a quorum applies the entries that it knows are committed. Raft
+// delivers them again once there is a quorum.
 func TestReplayBeforeRaft(t *testing.T) {
 	f, err := fsm.Open(fsm.Options{Dir: t.TempDir()}, "")
 	require.NoError(t, err)
@@ -107,7 +108,7 @@ func TestReplayBeforeRaft(t *testing.T) {
 	index, _ = f.Applied()
 	require.EqualValues(t, 150, index)
 	_, err = a.Snapshot()
-	require.ErrorContains(t, err, "again", "Raft would give it the index of an older state")
+	require.ErrorContains(t, err, "again", "Raft would label the snapshot with an older index")
 	require.Len(t, a.ApplyBatch(logs[100:]), 100)
 	index, _ = f.Applied()
 	require.EqualValues(t, 200, index)

@@ -14,60 +14,60 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// guard stands between Raft and its disk.
+// guard wraps a LogStore and enforces these rules:
 //
-//   - It times every write and counts the bytes.
-//   - A write that fails is fatal and is never tried again: after a failed fsync nobody knows what is on disk, and
-//     Raft would step down and be elected again in a loop (raft#614).
-//   - A write that hangs is fatal after a deadline: the heartbeats of a leader go on while its disk hangs, so that
-//     nobody replaces it and every write of the cluster hangs with it (raft#503).
-//   - The log after the older retained snapshot is kept, whatever Raft's trailing rule says, so that a damaged
-//     newest snapshot is only a longer replay.
+//   - Every write is timed and its bytes are counted.
+//   - A failed write is fatal and is never retried. After a failed fsync the state on disk is
+//     unknown, and Raft would step down and be re-elected in a loop (hashicorp/raft#614).
+//   - A write that exceeds WriteTimeout is fatal. A leader with a hung disk keeps sending
+//     heartbeats, so it is never replaced and blocks all writes in the cluster
+//     (hashicorp/raft#503).
+//   - Entries after the older retained snapshot are kept regardless of Raft's TrailingLogs, so that
+//     corruption of the newest snapshot only costs a longer replay.
 //
-// May shrink to the histogram and the last rule when Raft has a deadline of its own. Tests: TestGuard*.
+// Once Raft has its own write deadline, only the first and last rules are needed. Tests:
+// TestGuard*.
 type guard struct {
 	LogStore
 	options Options
 
-	bytes   atomic.Int64 // payload written, and while replaying is set also read
+	bytes   atomic.Int64 // Payload bytes written, plus those read while replay is set.
 	entries atomic.Int64
 	replay  atomic.Bool
 
-	mu     sync.Mutex              // protects the following
-	writes map[*writeInfo]struct{} // in flight
+	mu     sync.Mutex                  // Protects the fields below.
+	writes map[*inflightWrite]struct{} // Writes in flight.
 	failed error
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // Canceled by Close.
 	cancel context.CancelFunc
 	done   chan struct{}
 }
 
-// writeInfo is a write in flight. Its age is counted in rounds of the watchdog, not by the clock: a process that was
-// stopped, or a virtual machine that was moved, has waited for nobody.
-type writeInfo struct {
-	what   string
-	rounds int
+// inflightWrite is a write in progress. Its age is measured in watchdog ticks rather than wall
+// time, so that a suspended process or a migrated VM is not mistaken for a hung disk.
+type inflightWrite struct {
+	op    string
+	ticks int
 }
 
 func newGuard(log LogStore, o Options) *guard {
-	g := &guard{LogStore: log, options: o, writes: make(map[*writeInfo]struct{}), done: make(chan struct{})}
+	g := &guard{LogStore: log, options: o, writes: make(map[*inflightWrite]struct{}), done: make(chan struct{})}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
-	go g.watch()
+	go g.watchdog()
 	return g
 }
 
-// watch looks for overdue writes.
-func (g *guard) watch() {
+// watchdog fails the guard when a write exceeds WriteTimeout.
+func (g *guard) watchdog() {
 	defer close(g.done)
-	every := max(g.options.WriteTimeout/10, time.Millisecond)
-	for tick := time.Tick(every); ; {
+	interval := max(g.options.WriteTimeout/10, time.Millisecond)
+	for tick := time.Tick(interval); ; {
 		select {
 		case <-g.ctx.Done():
 			return
@@ -75,9 +75,9 @@ func (g *guard) watch() {
 		}
 		g.mu.Lock()
 		for w := range g.writes {
-			w.rounds++
-			if age := time.Duration(w.rounds) * every; age > g.options.WriteTimeout {
-				g.failLocked(fmt.Errorf("raft %s has been hanging for %s", w.what, age))
+			w.ticks++
+			if age := time.Duration(w.ticks) * interval; age > g.options.WriteTimeout {
+				g.failLocked(fmt.Errorf("raft %s has been hanging for %s", w.op, age))
 				break
 			}
 		}
@@ -85,7 +85,7 @@ func (g *guard) watch() {
 	}
 }
 
-// failLocked makes err the answer to every later write.
+// failLocked reports err as fatal and makes all later writes return it.
 func (g *guard) failLocked(err error) {
 	if g.failed != nil || g.ctx.Err() != nil {
 		return
@@ -95,14 +95,14 @@ func (g *guard) failLocked(err error) {
 	g.options.OnFatal(err)
 }
 
-// do runs one write under the watchdog.
-func (g *guard) do(what string, write func() error) error {
+// do runs one write under the watchdog. op names the write in errors.
+func (g *guard) do(op string, write func() error) error {
 	g.mu.Lock()
 	if g.failed != nil {
 		defer g.mu.Unlock()
 		return g.failed
 	}
-	w := &writeInfo{what: what}
+	w := &inflightWrite{op: op}
 	g.writes[w] = struct{}{}
 	g.mu.Unlock()
 
@@ -115,11 +115,12 @@ func (g *guard) do(what string, write func() error) error {
 	defer g.mu.Unlock()
 	delete(g.writes, w)
 	if err != nil {
-		err = fmt.Errorf("raft %s: %w", what, err)
+		err = fmt.Errorf("raft %s: %w", op, err)
 		g.failLocked(err)
 		return err
 	}
-	return g.failed // a write that came back after its deadline does not count: the process is being stopped
+	// A write that completes after its deadline still fails, because the process is shutting down.
+	return g.failed
 }
 
 func (g *guard) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
@@ -146,13 +147,14 @@ func (g *guard) StoreLogs(ls []*raft.Log) error {
 	return nil
 }
 
-// GetLog implements raft.LogStore. Raft panics when it cannot read what it is to apply, so an entry that is damaged or
-// cannot be read is reported as fatal, and the answer waits for the end of the process: the next start tries again, and
-// repairs or refuses the log. Only what a snapshot replaces is given up at once.
+// GetLog implements raft.LogStore. Raft panics if it cannot read an entry that it must apply, so
+// GetLog reports a corrupt or unreadable entry as fatal and then blocks to let the process exit.
+// The next startup either repairs the log or fails. A corrupt entry that a snapshot covers is not
+// fatal and is truncated instead.
 func (g *guard) GetLog(i uint64, l *raft.Log) error {
 	err := g.LogStore.GetLog(i, l)
 	if errors.Is(err, durable.ErrDamaged) && i <= g.options.Snapshot() {
-		err = g.cutOff(i, err)
+		err = g.truncateThrough(i, err)
 	}
 	if errors.Is(err, durable.ErrDamaged) || durable.Refused(err) {
 		g.mu.Lock()
@@ -171,29 +173,30 @@ func (g *guard) GetLog(i uint64, l *raft.Log) error {
 	return err
 }
 
-// cutOff makes the log begin after an entry that is damaged and that a snapshot replaces: such entries only serve nodes that are
-// behind, which get the snapshot now.
-func (g *guard) cutOff(i uint64, damage error) error {
+// truncateThrough removes the log up to and including the corrupt entry i, which a snapshot covers.
+// Such entries are needed only by lagging followers, which will get the snapshot instead.
+func (g *guard) truncateThrough(i uint64, cause error) error {
 	last, err := g.LastIndex()
-	if err != nil || i >= last { // Raft needs an end
-		return errors.Join(damage, err)
+	if err != nil || i >= last { // Raft needs the last entry.
+		return errors.Join(cause, err)
 	}
 	first, err := g.FirstIndex()
 	if err != nil {
 		return err
 	}
 	if first <= i {
-		g.options.Logger.Warn("Damage in the part of the Raft log that a snapshot replaces; it is cut off", "err", damage)
+		g.options.Logger.Warn("Truncating corrupt Raft log entries that are covered by a snapshot", "err", cause)
 		if err := g.do("log truncation", func() error { return g.LogStore.DeleteRange(first, i) }); err != nil {
 			return err
 		}
-		g.options.Metrics.heals.Inc()
+		g.options.Metrics.repairs.Inc()
 	}
 	return raft.ErrLogNotFound
 }
 
-// DeleteRange implements raft.LogStore. A range that reaches the end of the log is Raft's conflict resolution or the
-// reset after an installed snapshot and passes; any other is compaction and is clamped.
+// DeleteRange implements raft.LogStore. A range that includes the last entry is passed through,
+// because it is Raft resolving a conflict or resetting the log after InstallSnapshot. Any other
+// range is log compaction and is clamped to KeepFrom.
 func (g *guard) DeleteRange(lo, hi uint64) error {
 	last, err := g.LastIndex()
 	if err != nil {
@@ -210,14 +213,14 @@ func (g *guard) DeleteRange(lo, hi uint64) error {
 	return err
 }
 
-// Close ends the watchdog. Errors of writes that the closing itself causes are not fatal.
+// Close stops the watchdog. Write errors after Close are not fatal, because closing causes them.
 func (g *guard) Close() error {
 	g.cancel()
 	<-g.done
 	return nil
 }
 
-// guardedStable watches the store of term and vote likewise.
+// guardedStable applies the guard's write rules to the stable store.
 type guardedStable struct {
 	guard *guard
 	raft.StableStore
@@ -231,8 +234,10 @@ func (s guardedStable) SetUint64(k []byte, v uint64) error {
 	return s.guard.do("term write", func() error { return s.StableStore.SetUint64(k, v) })
 }
 
-// raftStable is for Raft alone, which panics when it cannot save its term. OnFatal ends the process in order, so only Raft's
-// goroutine ends here. A term that is there already is not written again: Raft does that when it starts, on its caller's goroutine.
+// raftStable is the stable store as given to Raft, which panics if it cannot persist its term.
+// OnFatal already shuts the process down cleanly, so raftStable terminates only the calling Raft
+// goroutine instead. It skips writing an unchanged value, because NewRaft rewrites the term on its
+// caller's goroutine, which must not be terminated.
 type raftStable struct{ raft.StableStore }
 
 func (s raftStable) SetUint64(k []byte, v uint64) error {
@@ -244,30 +249,4 @@ func (s raftStable) SetUint64(k []byte, v uint64) error {
 		runtime.Goexit()
 	}
 	return err
-}
-
-// Metrics of the log. Stores that are opened one after the other share them.
-type Metrics struct {
-	write  prometheus.Histogram
-	errors prometheus.Counter
-	bytes  prometheus.Counter
-	heals  prometheus.Counter
-}
-
-// NewMetrics registers them with reg, unless that is nil.
-func NewMetrics(reg prometheus.Registerer) *Metrics {
-	f := promauto.With(reg)
-	counter := func(name, help string) prometheus.Counter {
-		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	}
-	return &Metrics{
-		write: f.NewHistogram(prometheus.HistogramOpts{
-			Name:    "deucalion_raft_log_write_duration_seconds",
-			Help:    "Time of one durable write to the Raft log.",
-			Buckets: prometheus.ExponentialBuckets(0.0001, 2.5, 14),
-		}),
-		errors: counter("deucalion_raft_log_errors_total", "Failed or overdue operations of the Raft log and vote stores; each is fatal."),
-		bytes:  counter("deucalion_raft_log_written_bytes_total", "Payload bytes written to the Raft log."),
-		heals:  counter("deucalion_raft_log_heals_total", "Repairs of the Raft log: of a tail that was sealed, and of damage that a snapshot replaces."),
-	}
 }

@@ -34,7 +34,7 @@ func newEntry(i uint64) *raft.Log {
 	return &raft.Log{Index: i, Term: 1, Data: bytes.Repeat([]byte{byte(i)}, 300)}
 }
 
-// failingMeta makes the rotation of segments fail, as a crash or a full disk before it does.
+// failingMeta makes segment rotation fail, to simulate a crash or a full disk before rotation.
 type failingMeta struct {
 	types.MetaStore
 	fail atomic.Bool
@@ -51,7 +51,7 @@ func openTestBolt(t *testing.T, dir string) raft.StableStore {
 	b, err := openBolt(filepath.Join(dir, stableFile), PartStable, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Close() })
-	return sumStable{b, dir}
+	return checksumStable{b, dir}
 }
 
 func openTestWAL(t *testing.T, dir string, meta types.MetaStore) *wal.WAL {
@@ -62,7 +62,8 @@ func openTestWAL(t *testing.T, dir string, meta types.MetaStore) *wal.WAL {
 	return w
 }
 
-// sealTail leaves a log in dir whose last segment is sealed and has no successor; it returns the last index.
+// sealTail creates a log in dir whose last segment is sealed and has no successor. It returns the
+// last index.
 func sealTail(t *testing.T, dir string, entries uint64) uint64 {
 	meta := &failingMeta{MetaStore: &metadb.BoltMetaDB{}}
 	w := openTestWAL(t, dir, meta)
@@ -81,36 +82,36 @@ func sealTail(t *testing.T, dir string, entries uint64) uint64 {
 	}
 }
 
-func TestHealSealedTail(t *testing.T) {
+func TestRepairSealedTail(t *testing.T) {
 	for _, entries := range []uint64{1, 0} {
 		t.Run(fmt.Sprint(entries), func(t *testing.T) {
 			dir := t.TempDir()
 			last := sealTail(t, filepath.Join(dir, "wal"), entries)
 			w := openTestWAL(t, filepath.Join(dir, "wal"), &metadb.BoltMetaDB{})
-			require.ErrorIs(t, w.StoreLog(newEntry(last+1)), types.ErrSealed, "a restart does not cure it")
+			require.ErrorIs(t, w.StoreLog(newEntry(last+1)), types.ErrSealed, "reopening the WAL must not fix the sealed tail")
 
 			m := testMetrics()
 			stable := openTestBolt(t, dir)
-			h, err := newHealingLog(w, stable, discard, m)
+			h, err := newRepairingLog(w, stable, discard, m)
 			require.NoError(t, err)
 			for i := last + 1; i < last+50; i++ {
 				require.NoError(t, h.StoreLog(newEntry(i)))
 			}
-			require.Equal(t, 1.0, testutil.ToFloat64(m.heals))
+			require.Equal(t, 1.0, testutil.ToFloat64(m.repairs))
 			for i := uint64(1); i < last+50; i++ {
 				var l raft.Log
 				require.NoError(t, h.GetLog(i, &l))
 				require.Equal(t, i, l.Index)
 			}
-			kept, err := stable.Get(keyHealEntry)
+			kept, err := stable.Get(keyRepairEntry)
 			require.NoError(t, err)
 			require.Empty(t, kept)
 		})
 	}
 }
 
-// A crash at each point of the cure.
-func TestHealInterrupted(t *testing.T) {
+// The repair survives a crash at each of its steps.
+func TestRepairInterrupted(t *testing.T) {
 	for _, truncated := range []bool{false, true} {
 		for _, n := range []uint64{1, 5} {
 			t.Run(fmt.Sprint(truncated, n), func(t *testing.T) {
@@ -122,13 +123,13 @@ func TestHealInterrupted(t *testing.T) {
 				stable := openTestBolt(t, dir)
 				var buf bytes.Buffer
 				require.NoError(t, (&wal.BinaryCodec{}).Encode(newEntry(n), &buf))
-				require.NoError(t, stable.Set(keyHealEntry, buf.Bytes()))
+				require.NoError(t, stable.Set(keyRepairEntry, buf.Bytes()))
 				if truncated {
 					require.NoError(t, w.DeleteRange(n, n))
 				}
 				require.NoError(t, w.Close())
 
-				h, err := newHealingLog(openTestWAL(t, filepath.Join(dir, "wal"), &metadb.BoltMetaDB{}), stable, discard, testMetrics())
+				h, err := newRepairingLog(openTestWAL(t, filepath.Join(dir, "wal"), &metadb.BoltMetaDB{}), stable, discard, testMetrics())
 				require.NoError(t, err)
 				last, err := h.LastIndex()
 				require.NoError(t, err)
@@ -194,12 +195,12 @@ func TestGuardHungDisk(t *testing.T) {
 	case err := <-fatal:
 		require.ErrorContains(t, err, "hanging")
 	case <-time.After(5 * time.Second):
-		t.Fatal("the watchdog slept")
+		t.Fatal("the watchdog did not fire")
 	}
 	close(f.hang)
-	require.Error(t, <-done, "a write that was given up is not acknowledged when it comes back")
+	require.Error(t, <-done, "a timed-out write must not be acknowledged when it completes")
 	require.Error(t, g.StoreLog(newEntry(2)))
-	require.Empty(t, fatal, "once is enough")
+	require.Empty(t, fatal, "the fatal error must be reported only once")
 }
 
 func TestGuardFailedWriteIsNeverRetried(t *testing.T) {
@@ -214,16 +215,16 @@ func TestGuardFailedWriteIsNeverRetried(t *testing.T) {
 	require.True(t, g.IsMonotonic())
 }
 
-// Raft panics when it cannot save its term, which would hide why the process ends.
-func TestTermThatCannotBeSavedEndsRaftsGoroutine(t *testing.T) {
+// Raft panics if it cannot persist its term, which would hide the real cause of the shutdown.
+func TestFailedTermWriteStopsRaftGoroutine(t *testing.T) {
 	g, fatal := testGuard(t, &fakeLog{err: errors.New("input/output error")}, 0)
 	terms := raft.NewInmemStore()
 	s := raftStable{guardedStable{g, terms}}
 	require.NoError(t, s.SetUint64(keyCurrentTerm, 3))
 	require.Error(t, g.StoreLog(newEntry(1)))
 	require.ErrorContains(t, <-fatal, "input/output")
-	require.NoError(t, s.SetUint64(keyCurrentTerm, 3), "as when Raft starts")
-	require.ErrorContains(t, s.SetUint64(keyLastVoteTerm, 4), "input/output", "Raft can refuse a vote")
+	require.NoError(t, s.SetUint64(keyCurrentTerm, 3), "rewriting the same term, as NewRaft does, must succeed")
+	require.ErrorContains(t, s.SetUint64(keyLastVoteTerm, 4), "input/output", "Raft handles this error by rejecting the vote")
 	ended := make(chan bool)
 	go func() {
 		defer close(ended)
@@ -240,17 +241,17 @@ func TestTermThatCannotBeSavedEndsRaftsGoroutine(t *testing.T) {
 func TestGuardKeepsTheLogAfterTheOlderSnapshot(t *testing.T) {
 	f := &fakeLog{first: 1, last: 100}
 	g, _ := testGuard(t, f, 40)
-	require.NoError(t, g.DeleteRange(1, 90)) // compaction
+	require.NoError(t, g.DeleteRange(1, 90)) // Log compaction.
 	require.NoError(t, g.DeleteRange(41, 90))
 	require.NoError(t, g.DeleteRange(1, 30))
-	require.NoError(t, g.DeleteRange(95, 100)) // a conflicting tail
-	require.NoError(t, g.DeleteRange(1, 100))  // an installed snapshot
+	require.NoError(t, g.DeleteRange(95, 100)) // A conflicting suffix.
+	require.NoError(t, g.DeleteRange(1, 100))  // An installed snapshot.
 	require.Equal(t, [][2]uint64{{1, 40}, {1, 30}, {95, 100}, {1, 100}}, f.deleted)
 }
 
 func TestLogCache(t *testing.T) {
 	f := &fakeLog{}
-	c := newLogCache(f, 8, 1000) // room for three entries of 300 bytes
+	c := newLogCache(f, 8, 1000) // Fits three entries of 300 bytes.
 	for i := uint64(1); i <= 20; i++ {
 		require.NoError(t, c.StoreLog(newEntry(i)))
 		require.LessOrEqual(t, c.bytes, 1000)
@@ -265,7 +266,7 @@ func TestLogCache(t *testing.T) {
 	require.ErrorIs(t, c.GetLog(20, &l), raft.ErrLogNotFound)
 	require.Zero(t, c.bytes)
 
-	// A conflicting tail is replaced.
+	// A conflicting suffix is replaced.
 	e := newEntry(19)
 	e.Term = 2
 	require.NoError(t, c.StoreLog(e))
@@ -274,19 +275,19 @@ func TestLogCache(t *testing.T) {
 	require.True(t, c.IsMonotonic())
 	f.err = errors.New("disk")
 	require.Error(t, c.StoreLog(newEntry(20)))
-	require.ErrorIs(t, c.GetLog(20, &l), raft.ErrLogNotFound, "what is not stored is not cached")
+	require.ErrorIs(t, c.GetLog(20, &l), raft.ErrLogNotFound, "a failed write must not be cached")
 }
 
-func TestLogIsHeldAgainstSnapshots(t *testing.T) {
+func TestVerifyBounds(t *testing.T) {
 	check := func(l *fakeLog, snapshot, damaged uint64) error {
-		s := &Stores{Log: l, base: &sumLog{dir: "/x/wal"}, options: Options{Logger: discard}}
-		return s.verifyStart(Known{Snapshot: snapshot, Damaged: damaged})
+		s := &Stores{Log: l, base: &checksumLog{dir: "/x/wal"}, options: Options{Logger: discard}}
+		return s.verifyBounds(Known{Snapshot: snapshot, Damaged: damaged})
 	}
 	ok := &fakeLog{first: 50, last: 100}
 	require.NoError(t, check(ok, 80, 0))
 	require.NoError(t, check(ok, 49, 90))
-	require.ErrorIs(t, check(ok, 48, 90), durable.ErrDamaged, "a hole")
-	require.ErrorIs(t, check(ok, 49, 101), durable.ErrDamaged, "the log does not reach the damaged one")
+	require.ErrorIs(t, check(ok, 48, 90), durable.ErrDamaged, "gap between the snapshot and the log")
+	require.ErrorIs(t, check(ok, 49, 101), durable.ErrDamaged, "the log ends before the corrupt snapshot")
 	require.ErrorIs(t, check(&fakeLog{}, 0, 10), durable.ErrDamaged)
 	require.NoError(t, check(&fakeLog{}, 10, 0))
 	require.Empty(t, ok.deleted)
@@ -294,19 +295,19 @@ func TestLogIsHeldAgainstSnapshots(t *testing.T) {
 	require.Equal(t, [][2]uint64{{50, 100}}, ok.deleted, "an installed snapshot replaces the log")
 }
 
-func TestHalfBootstrapIsForgotten(t *testing.T) {
+func TestUndoPartialBootstrap(t *testing.T) {
 	dir := t.TempDir()
 	b := openTestBolt(t, dir)
 	s := &Stores{Log: &fakeLog{}, stable: b}
-	require.NoError(t, s.forgetHalfBootstrap(Known{}))
+	require.NoError(t, s.undoPartialBootstrap(Known{}))
 	require.NoError(t, b.SetUint64([]byte("CurrentTerm"), 1))
-	require.NoError(t, s.forgetHalfBootstrap(Known{}))
+	require.NoError(t, s.undoPartialBootstrap(Known{}))
 	term, err := b.GetUint64([]byte("CurrentTerm"))
 	require.NoError(t, err)
 	require.Zero(t, term)
 	require.NoError(t, b.SetUint64([]byte("CurrentTerm"), 1))
 	require.NoError(t, b.SetUint64([]byte("LastVoteTerm"), 1))
-	require.NoError(t, s.forgetHalfBootstrap(Known{}))
+	require.NoError(t, s.undoPartialBootstrap(Known{}))
 	term, _ = b.GetUint64([]byte("CurrentTerm"))
-	require.Equal(t, uint64(1), term, "it has voted")
+	require.Equal(t, uint64(1), term, "the term must be kept after a vote")
 }

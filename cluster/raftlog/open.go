@@ -1,18 +1,19 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package raftlog is the disk of Raft: the log, and the store of term and vote. It knows nothing of what is in an entry.
+// Package raftlog provides Raft's LogStore and StableStore. It treats entry payloads as opaque.
 //
-// Raft counts on what a node has acknowledged, so this package sees to it that nothing is lost or changed without a word. Two
-// libraries do the storing, raft-wal or raft-boltdb for the log and raft-boltdb for term and vote. Around them lie, from Raft
-// to the disk:
+// Raft's safety depends on nodes remembering what they have acknowledged, so this package ensures
+// that data is never lost or altered silently. The log is stored by raft-wal or raft-boltdb, and
+// the term and vote by raft-boltdb. These layers wrap them, in order from Raft to the disk:
 //
-//   - logCache, the newest entries in memory, where replication looks for them;
-//   - guard, which times each write, and ends the process when one fails or hangs;
-//   - sumLog and sumStable, which give each value a checksum, and note where the log ends;
-//   - healingLog, a cure for a fault of raft-wal.
+//   - logCache keeps the newest entries in memory for replication.
+//   - guard times each write and stops the process if one fails or hangs.
+//   - checksumLog and checksumStable checksum every value and record where the log ends.
+//   - repairingLog works around a defect in raft-wal.
 //
-// OpenVerified reads everything before Raft does. What is damaged is set aside, and the node gets it back from the others.
+// OpenVerified verifies the stores before Raft reads them. It quarantines corrupt files, and the
+// node then recovers their contents from its peers.
 package raftlog
 
 import (
@@ -37,30 +38,30 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
-// Kinds of log stores.
+// The supported kinds of log store.
 const (
 	WAL    = "wal"
 	BoltDB = "boltdb"
 )
 
-// ErrOtherKind: the directory was made with the other kind of log store.
-var ErrOtherKind = errors.New("data directory has another kind of log store")
+// ErrOtherKind is returned when the directory was created with a different kind of log store.
+var ErrOtherKind = errors.New("data directory uses a different log store")
 
-// Keys of ours in the stable store.
+// Keys that this package adds to the stable store.
 var (
-	keyLogStore  = []byte("deucalion-log-store") // which kind of log store the directory was made with
-	keyHealEntry = []byte("deucalion-heal-entry")
+	keyLogStore    = []byte("deucalion-log-store") // Kind of log store that the directory uses.
+	keyRepairEntry = []byte("deucalion-heal-entry")
 )
 
 const stableFile = "stable.db"
 
-// LogStore is what every layer of the log offers.
+// LogStore is the interface that every layer of the log implements.
 type LogStore interface {
 	raft.LogStore
 	raft.MonotonicLogStore
 }
 
-// Bounds are the first and the last index of a log, 0 if it is empty.
+// Bounds returns the first and last index of log, or zeros if it is empty.
 func Bounds(log raft.LogStore) (first, last uint64, err error) {
 	if first, err = log.FirstIndex(); err == nil {
 		last, err = log.LastIndex()
@@ -68,41 +69,42 @@ func Bounds(log raft.LogStore) (first, last uint64, err error) {
 	return first, last, err
 }
 
-// Stores are the durable parts of Raft but the snapshots: log and vote. Made by Open, ended by Close.
+// Stores holds Raft's log store and stable store. It must be closed with Close.
 type Stores struct {
 	Log    LogStore
 	Stable raft.StableStore
 
 	options Options
-	stable  raft.StableStore // as Stable, but an error is returned
-	base    *sumLog          // below the guard
-	guard   *guard           // what Log and Stable go through
-	close   []io.Closer      // the last one first
+	stable  raft.StableStore // Like Stable, but returns all write errors.
+	base    *checksumLog     // The layer below the guard.
+	guard   *guard           // Guards both Log and Stable.
+	closers []io.Closer      // Closed in reverse order.
 }
 
-// Options of Open. All fields are required but the last two.
+// Options configures Open. All fields except Files and BeforeWrite are required.
 type Options struct {
-	Dir          string // holds all files
-	Kind         string // WAL or BoltDB, for the life of the directory
-	SegmentBytes int    // of the WAL; it gives space back in whole segments
-	// WriteTimeout bounds one write. A disk that hangs longer is fatal.
+	Dir          string // Directory for all files.
+	Kind         string // WAL or BoltDB. Cannot change for an existing directory.
+	SegmentBytes int    // WAL segment size. Disk space is freed in whole segments.
+	// WriteTimeout is the time limit for one write. Exceeding it is fatal.
 	WriteTimeout time.Duration
-	// KeepFrom returns the index after which the log must be kept, whatever Raft wants to remove.
+	// KeepFrom returns the highest index that log compaction may delete, regardless of the range
+	// that Raft requests.
 	KeepFrom func() uint64
-	// Snapshot returns the index of the newest good snapshot.
+	// Snapshot returns the index of the newest valid snapshot.
 	Snapshot func() uint64
-	// Applied returns the index that the state machine has reached.
+	// Applied returns the FSM's applied index.
 	Applied func() uint64
 	Logger  *slog.Logger
 	Metrics *Metrics
-	// OnFatal is told of an error after which no write is taken any more. It must not block.
+	// OnFatal is called with the error after which all writes fail. It must not block.
 	OnFatal func(error)
 
-	Files       types.VFS // of the WAL's segments; nil: the operating system's
-	BeforeWrite func()    // runs before each write, with no lock held; nil: nothing does
+	Files       types.VFS // File system for WAL segments. Defaults to the OS.
+	BeforeWrite func()    // Optional hook, called before each write with no lock held.
 }
 
-// Open opens or makes the stores below o.Dir. A second process on the directory is refused.
+// Open opens or creates the stores in o.Dir. It fails if another process is using the directory.
 func Open(o Options) (_ *Stores, err error) {
 	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
 		return nil, err
@@ -118,8 +120,8 @@ func Open(o Options) (_ *Stores, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.close = append(s.close, bolt)
-	summed := sumStable{bolt, stable}
+	s.closers = append(s.closers, bolt)
+	summed := checksumStable{bolt, stable}
 	if err := checkKind(summed, o.Kind); err != nil {
 		return nil, err
 	}
@@ -127,21 +129,21 @@ func Open(o Options) (_ *Stores, err error) {
 	if err != nil {
 		return nil, err
 	}
-	end, err := openEnd(filepath.Join(o.Dir, endFile), o.Applied, o.Logger)
+	end, err := openEndMarker(filepath.Join(o.Dir, endMarkerFile), o.Applied, o.Logger)
 	if err != nil {
 		return nil, err
 	}
-	s.close = append(s.close, end)
-	s.base = &sumLog{LogStore: log, dir: filepath.Join(o.Dir, logName(o.Kind)), end: end}
+	s.closers = append(s.closers, end)
+	s.base = &checksumLog{LogStore: log, dir: filepath.Join(o.Dir, logName(o.Kind)), end: end}
 	s.guard = newGuard(s.base, o)
-	s.close = append(s.close, s.guard)
+	s.closers = append(s.closers, s.guard)
 	s.Log = newLogCache(s.guard, logCacheEntries, logCacheBytes)
 	s.stable = guardedStable{s.guard, summed}
 	s.Stable = raftStable{s.stable}
 	return s, nil
 }
 
-// walFiles are the files that raft-wal writes to.
+// walFiles returns the file system that raft-wal should use.
 func walFiles(files types.VFS) types.VFS {
 	if files == nil {
 		files = segmentFiles{fs.New()}
@@ -152,22 +154,23 @@ func walFiles(files types.VFS) types.VFS {
 	return files
 }
 
-// Has tells whether dir has a log of that kind.
+// Has reports whether dir contains a log store of the given kind.
 func Has(dir, kind string) bool {
 	_, err := os.Stat(filepath.Join(dir, logName(kind)))
 	return err == nil
 }
 
-// Files are the names of the log and what belongs to it, and with vote also those of term and vote.
+// Files returns the paths of the log and its end marker. If vote is true, it also includes the
+// stable store.
 func Files(dir, kind string, vote bool) []string {
-	names := []string{filepath.Join(dir, logName(kind)), filepath.Join(dir, endFile)}
+	names := []string{filepath.Join(dir, logName(kind)), filepath.Join(dir, endMarkerFile)}
 	if vote {
 		names = append(names, filepath.Join(dir, stableFile))
 	}
 	return names
 }
 
-// logName is the log's file or directory.
+// logName returns the name of the log's file or directory.
 func logName(kind string) string {
 	if kind == BoltDB {
 		return "log.db"
@@ -175,7 +178,7 @@ func logName(kind string) string {
 	return "wal"
 }
 
-// openLog opens the log store itself. The error is a *Damage if what is on the disk is to blame.
+// openLog opens the underlying log store. If its files are corrupt, the error is a *Damage.
 func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	o := s.options
 	path := filepath.Join(o.Dir, logName(o.Kind))
@@ -184,7 +187,7 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 		if err != nil {
 			return nil, err
 		}
-		s.close = append(s.close, db)
+		s.closers = append(s.closers, db)
 		return boltLog{db}, nil
 	}
 	if err := os.MkdirAll(path, 0o755); err != nil {
@@ -194,14 +197,14 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	if err := checkBolt(meta); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, boltError(meta, PartLog, err)
 	}
-	err = recovered(func() error {
+	err = catchPanic(func() error {
 		w, err := wal.Open(path, wal.WithSegmentSize(o.SegmentBytes), wal.WithLogger(liblog.New(o.Logger, "raft-wal")),
 			wal.WithSegmentFiler(segment.NewFiler(path, walFiles(o.Files))))
 		if err != nil {
 			return err
 		}
-		s.close = append(s.close, w)
-		log, err = newHealingLog(w, stable, o.Logger, o.Metrics)
+		s.closers = append(s.closers, w)
+		log, err = newRepairingLog(w, stable, o.Logger, o.Metrics)
 		return err
 	})
 	if err != nil {
@@ -210,8 +213,8 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	return log, nil
 }
 
-// checkKind refuses a directory that was made with another log store: its log would look empty, and a node that
-// has forgotten what it acknowledged breaks Raft.
+// checkKind rejects a directory that was created with a different log store. The log would appear
+// empty, and a node that forgets acknowledged entries violates Raft's safety.
 func checkKind(stable raft.StableStore, kind string) error {
 	b, err := stable.Get(keyLogStore)
 	if err != nil {
@@ -221,54 +224,57 @@ func checkKind(stable raft.StableStore, kind string) error {
 		return stable.Set(keyLogStore, []byte(kind))
 	}
 	if string(b) != kind {
-		return fmt.Errorf("%w: made with %q, opened with %q", ErrOtherKind, b, kind)
+		return fmt.Errorf("%w: created with %q, opened with %q", ErrOtherKind, b, kind)
 	}
 	return nil
 }
 
-// Term is Raft's current term, 0 if there was none yet.
+// Term returns Raft's current term, or 0 if none has been persisted.
 func (s *Stores) Term() (uint64, error) { return s.stable.GetUint64(keyCurrentTerm) }
 
-// SetTerm changes the term of a node whose Raft does not run.
+// SetTerm sets the current term. It must not be called while Raft is running.
 func (s *Stores) SetTerm(term uint64) error { return s.stable.SetUint64(keyCurrentTerm, term) }
 
-// DurableEnd is the last entry that was ever durable, as far as the log's end was noted. The log may end before it if it is
-// damaged.
+// DurableEnd returns the last index that the end marker recorded as durable. A corrupt log may end
+// before it.
 func (s *Stores) DurableEnd() uint64 {
 	index, _ := s.base.end.get()
 	return index
 }
 
-// WasApplied is how far the state machine had come when the log was last in use, as far as that was noted.
+// WasApplied returns the applied index that the end marker recorded during the previous run.
 func (s *Stores) WasApplied() uint64 { return s.base.end.wasApplied }
 
-// Written is how many bytes of entries were written since Open, and read while CountReads was on.
+// Written returns the payload bytes written since Open, plus those read while CountReads was on.
 func (s *Stores) Written() int64 { return s.guard.bytes.Load() }
 
-// CountReads makes entries that are read count as written: those that are replayed are to be replaced by a snapshot, too.
+// CountReads sets whether entries that are read count toward Written. It is enabled during replay,
+// so that replayed entries also count toward the next snapshot.
 func (s *Stores) CountReads(on bool) { s.guard.replay.Store(on) }
 
-// MeanBytes is the mean size of the entries in Written, at least 1; ok is false if there was none.
+// MeanBytes returns the mean size, at least 1, of the entries counted by Written. ok is false if
+// there were none.
 func (s *Stores) MeanBytes() (bytes int64, ok bool) {
 	n := s.guard.entries.Load()
 	return max(s.guard.bytes.Load()/max(n, 1), 1), n > 0
 }
 
-// Close stops the guard, then closes the files.
+// Close stops the guard and then closes the files.
 func (s *Stores) Close() error {
 	var errs []error
-	for _, c := range slices.Backward(s.close) {
+	for _, c := range slices.Backward(s.closers) {
 		errs = append(errs, c.Close())
 	}
-	s.close = nil
+	s.closers = nil
 	return errors.Join(errs...)
 }
 
-// boltLog is the bbolt log store. It could hold gaps, yet says that it cannot: then Raft empties the log when a
-// leader's snapshot is installed, as with the WAL, and no start after that finds a hole behind an older snapshot.
+// boltLog is the bbolt log store. It claims to be monotonic although it could hold gaps. That makes
+// Raft clear the log after InstallSnapshot, as it does for the WAL, so that a later startup never
+// finds a gap after an older snapshot.
 type boltLog struct{ *raftboltdb.BoltStore }
 
 func (boltLog) IsMonotonic() bool { return true }
 
-// Read is Log.GetLog for who goes on after an entry that is damaged: to Log that is the end of the process.
+// Read is like Log.GetLog, but a corrupt entry is returned as an error instead of being fatal.
 func (s *Stores) Read(i uint64, l *raft.Log) error { return s.base.GetLog(i, l) }

@@ -10,13 +10,14 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// zeros are written ahead of the log, so many at once.
+// zeros is the chunk that is written ahead of the end of the log.
 var zeros [256 << 10]byte
 
-// segmentFiles are raft-wal's files, with cheaper syncs.
+// segmentFiles is raft-wal's file system with cheaper syncs.
 //
-// A new segment has its room, but the file system must still note each block that is first written, and a sync writes that note, too. So
-// zeros are written ahead of the log, as PostgreSQL does, and most syncs have data alone. The file reads the same with and without them.
+// A new segment is preallocated, but the first write to each block still updates file system
+// metadata, which the next sync must flush too. Like PostgreSQL, segmentFiles writes zeros ahead of
+// the log, so that most syncs flush only data. The zeros do not change the file's contents.
 type segmentFiles struct{ *fs.FS }
 
 func (s segmentFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
@@ -27,12 +28,12 @@ func (s segmentFiles) Create(dir, name string, size uint64) (types.WritableFile,
 	return &segmentFile{File: f.(*fs.File), size: int64(size)}, nil
 }
 
-// segmentFile has one writer.
+// segmentFile is a WAL segment. It supports only a single writer.
 type segmentFile struct {
 	*fs.File
-	size    int64 // that it was made with
-	written int64 // nothing has been written from here on
-	synced  bool  // once, and with it its directory
+	size    int64 // Preallocated size.
+	written int64 // Offset of the first byte that has never been written.
+	synced  bool  // Whether the file and its directory have had a full fsync.
 }
 
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
@@ -42,7 +43,8 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 		return n, err
 	}
 	f.written = end
-	if err == nil && end < f.size && n < len(zeros)/2 { // large writes would have used them up at once
+	// Skip this for large writes, which would use up the zeros at once.
+	if err == nil && end < f.size && n < len(zeros)/2 {
 		var more int
 		more, err = f.File.WriteAt(zeros[:min(int64(len(zeros)), f.size-end)], end)
 		f.written += int64(more)

@@ -15,8 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A segment has the bytes that it has with raft-wal's own files: after writes of any size, one that is done again, and one beyond its end.
-func TestZerosAheadChangeNoByte(t *testing.T) {
+// A segment has the same contents as with raft-wal's own file system, after writes of any size,
+// repeated writes, and a write past the preallocated size.
+func TestZeroFillPreservesContents(t *testing.T) {
 	const size = 2 << 20
 	dir := t.TempDir()
 	ours, err := walFiles(nil).Create(dir, "ours", size)

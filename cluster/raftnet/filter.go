@@ -4,11 +4,8 @@
 package raftnet
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,19 +13,19 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
-	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// holdTime is how long a leader's message waits for this node to learn from which term on it may take any.
+// holdTime is how long a leader's request is delayed while a recovering node learns the lowest term
+// that it may accept.
 const holdTime = 500 * time.Millisecond
 
 var (
-	errRecovering = errors.New("this node recovers and does not take part yet")
-	errNoRoom     = errors.New("this node's disk is full and it does not take entries")
+	errRecovering = errors.New("this node is recovering its Raft state and cannot participate yet")
+	errDiskFull   = errors.New("this node's disk is full and it cannot accept log entries")
 )
 
-// filter stands between the transport and Raft. It answers itself what no member of this cluster sends
-// (see View), and what a node that recovers, or one whose disk is full, must not do.
+// filter sits between the transport and Raft. It intercepts RPCs from outside the cluster (see
+// View), and RPCs that a recovering node or a node with a full disk must not act on.
 type filter struct {
 	recovery *recovery.State
 	disk     *diskspace.Disk
@@ -50,15 +47,16 @@ func (f *filter) run() {
 		case <-f.stop:
 			return
 		case rpc := <-f.in:
-			f.take(rpc)
+			f.handle(rpc)
 		}
 	}
 }
 
-// take passes rpc on, or answers it. Whoever sent it waits for the answer before it sends another on that connection,
-// so that no more goroutines are made here than there are connections.
-func (f *filter) take(rpc raft.RPC) {
-	resp, err, hold := f.judge(rpc)
+// handle forwards rpc to Raft or responds to it directly. A sender waits for the response before it
+// reuses the connection, so the number of goroutines started here is bounded by the number of
+// connections.
+func (f *filter) handle(rpc raft.RPC) {
+	resp, err, hold := f.decide(rpc)
 	switch {
 	case hold:
 		f.wg.Go(func() {
@@ -67,43 +65,45 @@ func (f *filter) take(rpc raft.RPC) {
 			case <-f.recovery.Learnt():
 			case <-time.After(holdTime):
 			}
-			if resp, err, hold := f.judge(rpc); hold {
-				f.refuse(rpc, nil, errRecovering)
+			if resp, err, hold := f.decide(rpc); hold {
+				f.reject(rpc, nil, errRecovering)
 			} else if resp != nil || err != nil {
-				f.refuse(rpc, resp, err)
+				f.reject(rpc, resp, err)
 			} else {
-				f.pass(rpc)
+				f.forward(rpc)
 			}
 		})
 	case resp != nil || err != nil:
 		if rpc.Reader == nil {
-			f.refuse(rpc, resp, err)
+			f.reject(rpc, resp, err)
 			return
 		}
-		f.wg.Go(func() { f.refuse(rpc, resp, err) })
+		f.wg.Go(func() { f.reject(rpc, resp, err) })
 	default:
-		f.pass(rpc)
+		f.forward(rpc)
 	}
 }
 
-func (f *filter) pass(rpc raft.RPC) {
+func (f *filter) forward(rpc raft.RPC) {
 	select {
 	case f.out <- rpc:
 	case <-f.stop:
 	}
 }
 
-// refuse answers. What follows a request on its connection is taken off first, or the next request would be read from
-// the middle of it; the transport ends the reading when it is closed.
-func (f *filter) refuse(rpc raft.RPC, resp any, err error) {
+// reject responds to rpc without involving Raft. It first drains any snapshot data that follows the
+// request, which would otherwise be parsed as the next request. Closing the transport interrupts
+// the read.
+func (f *filter) reject(rpc raft.RPC, resp any, err error) {
 	if rpc.Reader != nil {
-		_, _ = io.Copy(io.Discard, rpc.Reader) // a broken connection is found by the transport
+		_, _ = io.Copy(io.Discard, rpc.Reader) // The transport detects broken connections.
 	}
 	rpc.Respond(resp, err)
 }
 
-// judge returns an answer, or that the request is to be held, or nothing if Raft shall have it.
-func (f *filter) judge(rpc raft.RPC) (resp any, err error, hold bool) {
+// decide returns the response or error with which to reject rpc, or hold if the decision must be
+// delayed. If all results are zero, rpc should be forwarded to Raft.
+func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 	if err := f.view.check(rpc.Command); err != nil {
 		return nil, err, false
 	}
@@ -128,7 +128,7 @@ func (f *filter) judge(rpc raft.RPC) (resp any, err error, hold bool) {
 		case !ok:
 			return &raft.AppendEntriesResponse{RPCHeader: header(), Term: stale}, nil, false
 		case len(c.Entries) > 0 && f.disk.RefusesEntries():
-			return nil, errNoRoom, false
+			return nil, errDiskFull, false
 		}
 	case *raft.InstallSnapshotRequest:
 		ok, wait, stale := f.recovery.MayFollow(string(c.ID), c.Term)
@@ -137,56 +137,21 @@ func (f *filter) judge(rpc raft.RPC) (resp any, err error, hold bool) {
 			return nil, errRecovering, false
 		case !ok:
 			return &raft.InstallSnapshotResponse{RPCHeader: header(), Term: stale}, nil, false
-		case f.disk.Full() != nil: // else the fetcher knows what fits; what is here already costs no room
-			return nil, errNoRoom, false
+		// Unless the disk is full, the snapshot fetcher decides whether the snapshot fits, because
+		// files that are already on this node need no space.
+		case f.disk.Full() != nil:
+			return nil, errDiskFull, false
 		}
 	}
 	return nil, nil, false
 }
 
-// header is that of all answers.
+// header returns the RPC header for the filter's responses.
 func header() raft.RPCHeader { return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax} }
 
-// close ends the filter and waits for it. The transport must be closed before: it reads for refuse.
+// close stops the filter and waits for its goroutines. The transport must be closed first, because
+// reject may be blocked reading from it.
 func (f *filter) close() {
 	f.once.Do(func() { close(f.stop) })
 	f.wg.Wait()
-}
-
-// Voters are the ids of those servers that vote.
-func Voters(servers []raft.Server) (ids []string) {
-	for _, s := range servers {
-		if s.Suffrage == raft.Voter {
-			ids = append(ids, string(s.ID))
-		}
-	}
-	return ids
-}
-
-// View is what this node knows of its cluster, also before Raft has started.
-type View struct {
-	Cluster func() string        // its id, "" while it is not known
-	Term    func() uint64        // Raft's, once that has started
-	Servers func() []raft.Server // of the newest configuration
-}
-
-// check refuses a node of another cluster, whose data directory has been exchanged with one of this cluster, or whose
-// id and address this node has; and one that names no cluster, unless it is a member. A member may not know the id of a
-// new cluster yet; and this node may have been away when a member was added, so that it is not in the configuration here.
-// Raft itself takes entries from anybody who names a newer term.
-func (v View) check(command any) error {
-	c, ok := command.(raft.WithRPCHeader)
-	if !ok {
-		return fmt.Errorf("%w: %T", wire.ErrWrongNode, command)
-	}
-	h := c.GetRPCHeader()
-	_, theirs, _ := bytes.Cut(h.Addr, []byte(clusterMark))
-	if err := wire.SameCluster(string(theirs), v.Cluster()); err != nil {
-		return err
-	}
-	servers := v.Servers()
-	if len(theirs) == 0 && len(servers) > 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == string(h.ID) }) {
-		return fmt.Errorf("%w: node %q names no cluster and is no member of this one", wire.ErrWrongNode, h.ID)
-	}
-	return nil
 }

@@ -19,23 +19,24 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// send passes a request through f and returns the answer, or nil when it reaches Raft.
+// send passes a request through f and returns the filter's response, or nil if the request reaches
+// Raft.
 func send(t *testing.T, f *filter, in chan raft.RPC, command any) *raft.RPCResponse {
 	t.Helper()
-	answer := make(chan raft.RPCResponse, 1)
-	in <- raft.RPC{Command: command, RespChan: answer}
+	response := make(chan raft.RPCResponse, 1)
+	in <- raft.RPC{Command: command, RespChan: response}
 	select {
 	case <-f.out:
 		return nil
-	case r := <-answer:
+	case r := <-response:
 		return &r
 	case <-time.After(10 * time.Second):
-		t.Fatal("no answer")
+		t.Fatal("timed out waiting for a response")
 		return nil
 	}
 }
 
-// testView is that of a node in term 3 which knows no member.
+// testView returns the view of a node in term 3 with an empty configuration.
 func testView(cluster *string) View {
 	return View{
 		Cluster: func() string { return *cluster },
@@ -54,8 +55,9 @@ func testFilter(t *testing.T, a *recovery.State, d *diskspace.Disk) (*filter, ch
 
 func from(id string) raft.RPCHeader { return raft.RPCHeader{ID: []byte(id)} }
 
-// A node that has lost its vote may have voted in any term: it must not let the leader of an earlier one commit.
-func TestRecoveryTakesNothingFromAnOldLeader(t *testing.T) {
+// A node that has lost its persisted vote may have voted in any term, so it must not help the
+// leader of an earlier term commit.
+func TestRecoveringNodeRejectsStaleLeader(t *testing.T) {
 	dir := t.TempDir()
 	a, err := recovery.Open(dir, true, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
@@ -63,9 +65,9 @@ func TestRecoveryTakesNothingFromAnOldLeader(t *testing.T) {
 	entries := func(term uint64) *raft.AppendEntriesRequest {
 		return &raft.AppendEntriesRequest{RPCHeader: from("a"), Term: term}
 	}
-	require.ErrorIs(t, send(t, f, in, entries(4)).Error, errRecovering, "nothing is known of terms")
+	require.ErrorIs(t, send(t, f, in, entries(4)).Error, errRecovering, "the minimum term is not known yet")
 	_, err = a.Term(3)
-	require.Error(t, err, "its word would confirm a leader")
+	require.Error(t, err, "reporting a term could confirm a stale leader")
 
 	a.Learn(5, "")
 	r := send(t, f, in, entries(4)).Response.(*raft.AppendEntriesResponse)
@@ -82,7 +84,7 @@ func TestRecoveryTakesNothingFromAnOldLeader(t *testing.T) {
 	require.False(t, send(t, f, in, vote("a", 9)).Response.(*raft.RequestVoteResponse).Granted)
 	require.False(t, send(t, f, in, &raft.RequestPreVoteRequest{RPCHeader: from("a"), Term: 9}).Response.(*raft.RequestPreVoteResponse).Granted)
 	require.Error(t, send(t, f, in, &raft.TimeoutNowRequest{RPCHeader: from("a")}).Error)
-	a.Learn(5, "a") // the other one of two
+	a.Learn(5, "a") // "a" is the other voter of a two-node cluster.
 	require.NotNil(t, send(t, f, in, vote("a", 4)))
 	require.Nil(t, send(t, f, in, vote("a", 6)))
 	require.NotNil(t, send(t, f, in, vote("b", 6)))
@@ -95,8 +97,8 @@ func TestRecoveryTakesNothingFromAnOldLeader(t *testing.T) {
 	require.Nil(t, again.Get())
 }
 
-// A held message is let through as soon as the terms are known.
-func TestRecoveryHoldsALeadersMessage(t *testing.T) {
+// A delayed request is forwarded as soon as the minimum term is known.
+func TestRecoveringNodeDelaysLeaderRequest(t *testing.T) {
 	a, err := recovery.Open(t.TempDir(), true, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	f, in := testFilter(t, a, &diskspace.Disk{})
@@ -105,12 +107,12 @@ func TestRecoveryHoldsALeadersMessage(t *testing.T) {
 	select {
 	case <-f.out:
 	case <-time.After(10 * time.Second):
-		t.Fatal("held for ever")
+		t.Fatal("the request was never forwarded")
 	}
 }
 
-// What a new node has promised holds for the cluster that it forms, and for no other.
-func TestRecoveryFormingIsForOneCluster(t *testing.T) {
+// A new node's agreement to bootstrap applies only to the cluster that it agreed to form.
+func TestBootstrapAppliesToOneCluster(t *testing.T) {
 	dir := t.TempDir()
 	a, err := recovery.Open(dir, true, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
@@ -124,10 +126,10 @@ func TestRecoveryFormingIsForOneCluster(t *testing.T) {
 	require.True(t, a.MayStand())
 	ok, wait, _ := a.MayFollow("z", 2)
 	require.True(t, !ok && wait)
-	require.False(t, a.MayVote("a", 2), "it belongs to z's cluster")
+	require.False(t, a.MayVote("a", 2), "the node now belongs to z's cluster")
 	require.False(t, a.MayStand())
 
-	// A record that cannot be read counts.
+	// A corrupt recovery marker still puts the node into recovery.
 	name := filepath.Join(dir, "recovering")
 	b, err := os.ReadFile(name)
 	require.NoError(t, err)
@@ -141,28 +143,28 @@ func TestRecoveryFormingIsForOneCluster(t *testing.T) {
 func TestDiskFilter(t *testing.T) {
 	free := int64(2000)
 	d := diskspace.New(t.TempDir(), 1000, func(string) (int64, int64, error) { return free, 1 << 20, nil }, slog.New(slog.DiscardHandler))
-	look := func(bytes int64, othersWithRoom int) {
+	setFree := func(bytes int64, othersWithSpace int) {
 		free = bytes
 		d.Measure()
-		d.Compare(3, othersWithRoom, 1)
+		d.Compare(3, othersWithSpace, 1)
 	}
 	f, in := testFilter(t, &recovery.State{}, d)
 	entries := &raft.AppendEntriesRequest{RPCHeader: from("a"), Term: 5, Entries: []*raft.Log{{Index: 1}}}
 	require.Nil(t, send(t, f, in, entries))
-	look(900, 1)
-	require.Nil(t, send(t, f, in, entries), "nobody else could take them")
-	look(900, 2)
-	require.ErrorIs(t, send(t, f, in, entries).Error, errNoRoom)
+	setFree(900, 1)
+	require.Nil(t, send(t, f, in, entries), "entries must be accepted when no quorum has free space")
+	setFree(900, 2)
+	require.ErrorIs(t, send(t, f, in, entries).Error, errDiskFull)
 	install := &raft.InstallSnapshotRequest{RPCHeader: from("a"), Term: 5, Configuration: raft.EncodeConfiguration(raft.Configuration{})}
-	require.Nil(t, send(t, f, in, install), "the fetcher decides what fits")
-	look(400, 0)
-	require.ErrorIs(t, send(t, f, in, entries).Error, errNoRoom)
-	require.ErrorIs(t, send(t, f, in, install).Error, errNoRoom)
-	require.Nil(t, send(t, f, in, &raft.AppendEntriesRequest{RPCHeader: from("a"), Term: 5}), "a heartbeat")
+	require.Nil(t, send(t, f, in, install), "the fetcher decides whether a snapshot fits")
+	setFree(400, 0)
+	require.ErrorIs(t, send(t, f, in, entries).Error, errDiskFull)
+	require.ErrorIs(t, send(t, f, in, install).Error, errDiskFull)
+	require.Nil(t, send(t, f, in, &raft.AppendEntriesRequest{RPCHeader: from("a"), Term: 5}), "heartbeats must pass")
 	require.Nil(t, send(t, f, in, &raft.RequestVoteRequest{RPCHeader: from("a"), Term: 5}))
 }
 
-// The node of this test is in cluster "c", whose members are a, b and d.
+// memberView returns the view of a node in cluster "c" with members a, b and d.
 func memberView() View {
 	return View{
 		Cluster: func() string { return "c" },
@@ -173,14 +175,14 @@ func memberView() View {
 
 func sender(id, cluster string) raft.RPCHeader {
 	if cluster != "" {
-		cluster = clusterMark + cluster
+		cluster = clusterIDSeparator + cluster
 	}
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte(id), Addr: []byte(id + "@1.2.3.4:5" + cluster)}
 }
 
 var goodConfiguration = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "x"}}})
 
-func TestStrangersDoNotReachRaft(t *testing.T) {
+func TestForeignRPCsDoNotReachRaft(t *testing.T) {
 	f, in := testFilter(t, &recovery.State{}, &diskspace.Disk{})
 	f.view = memberView()
 	for _, c := range []struct {
@@ -189,9 +191,9 @@ func TestStrangersDoNotReachRaft(t *testing.T) {
 	}{
 		{"a member", "b", "c", true},
 		{"a member that does not know the cluster's id yet", "b", "", true},
-		{"a member that was added while this node was away", "new", "c", true},
-		{"a stranger", "ghost", "", false},
-		{"a stranger without a name", "", "", false},
+		{"a member that was added while this node was down", "new", "c", true},
+		{"a non-member", "ghost", "", false},
+		{"a non-member without an ID", "", "", false},
 		{"a node of another cluster", "b", "x", false},
 	} {
 		h := sender(c.id, c.cluster)
@@ -202,33 +204,34 @@ func TestStrangersDoNotReachRaft(t *testing.T) {
 			&raft.RequestPreVoteRequest{RPCHeader: h, Term: 6},
 			&raft.TimeoutNowRequest{RPCHeader: h},
 		} {
-			refused := send(t, f, in, r)
-			require.Equal(t, c.ok, refused == nil, "%s: %T", c.name, r)
-			if refused != nil {
-				require.ErrorIs(t, refused.Error, wire.ErrWrongNode, "%s: %T", c.name, r)
+			rejected := send(t, f, in, r)
+			require.Equal(t, c.ok, rejected == nil, "%s: %T", c.name, r)
+			if rejected != nil {
+				require.ErrorIs(t, rejected.Error, wire.ErrWrongNode, "%s: %T", c.name, r)
 			}
 		}
 	}
 
-	fresh := testView(new(string)) // a node that starts with nothing is spoken to by anybody
+	fresh := testView(new(string)) // A node without state accepts RPCs from any sender.
 	require.NoError(t, fresh.check(&raft.AppendEntriesRequest{RPCHeader: sender("a", "c"), Term: 900}))
 	require.NoError(t, fresh.check(&raft.RequestVoteRequest{RPCHeader: sender("a", ""), Term: 1}))
 }
 
-// Heartbeats must come out of Consumer, where Raft's main loop takes them, although Raft sets a handler.
+// Heartbeats must be delivered through Consumer to Raft's main loop, even though Raft sets a
+// heartbeat handler.
 func TestTransportHasNoHeartbeatFastPath(t *testing.T) {
-	end := func() *raft.NetworkTransport {
+	newTransport := func() *raft.NetworkTransport {
 		x, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, io.Discard)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, x.Close()) })
 		return x
 	}
-	in, out := end(), end()
-	answer := func(rpc raft.RPC, slow bool) { rpc.Respond(&raft.AppendEntriesResponse{Success: slow}, nil) }
-	Transport{NetworkTransport: in}.SetHeartbeatHandler(func(rpc raft.RPC) { answer(rpc, false) })
-	go func() { answer(<-in.Consumer(), true) }()
+	in, out := newTransport(), newTransport()
+	response := func(rpc raft.RPC, slow bool) { rpc.Respond(&raft.AppendEntriesResponse{Success: slow}, nil) }
+	Transport{NetworkTransport: in}.SetHeartbeatHandler(func(rpc raft.RPC) { response(rpc, false) })
+	go func() { response(<-in.Consumer(), true) }()
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, Addr: []byte("a")}, Term: 1}
 	var resp raft.AppendEntriesResponse
 	require.NoError(t, out.AppendEntries("a", in.LocalAddr(), heartbeat, &resp))
-	require.True(t, resp.Success, "it took the fast path")
+	require.True(t, resp.Success, "the heartbeat took the fast path")
 }

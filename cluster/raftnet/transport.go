@@ -1,18 +1,14 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package raftnet carries Raft's messages through the door, and keeps from Raft what it must not hear.
+// Package raftnet implements the hashicorp/raft transport on top of package wire. It filters out
+// RPCs that would be unsafe for the local node to process, paces replication to slow followers, and
+// holds workarounds for defects in hashicorp/raft.
 package raftnet
 
 import (
 	"bytes"
-	"context"
-	"errors"
-	"fmt"
-	"net"
-	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -25,30 +21,37 @@ import (
 )
 
 const (
-	// Timeout bounds a call, but for what it takes to send much.
+	// Timeout is the I/O deadline of a Raft RPC. Raft scales it up for large snapshots.
 	Timeout = 10 * time.Second
-	// maxBatchBytes bounds the entries of one message, unless one of them alone is larger.
+	// maxBatchBytes limits the total size of the entries in one AppendEntries request. A single
+	// larger entry is sent on its own.
 	maxBatchBytes = 8 << 20
 )
 
-// Transport is raft.NetworkTransport without its heartbeat fast path.
+// Transport is a raft.NetworkTransport with the heartbeat fast path disabled.
 //
-// Workaround for hashicorp/raft#695 (safety): a heartbeat with a newer term, handled on the transport's goroutine,
-// changes term and state under the feet of the main loop; two nodes may then commit different entries at one
-// index. Without a handler the transport sends heartbeats through the main loop.
-// Cost: about 3 % fewer acknowledged writes while links are being cut; a follower that is busy restoring a snapshot or
-// writing to a slow disk does not answer heartbeats meanwhile, so that its silence counts against the leader's lease.
-// Test: TestTransportHasNoHeartbeatFastPath. May go when raft handles heartbeats under the main loop (PR #701).
+// Workaround for hashicorp/raft#695 (safety): a heartbeat with a higher term, handled on the
+// transport's goroutine, changes the term and state concurrently with Raft's main loop. Two nodes
+// can then commit different entries at the same index. Without a heartbeat handler, the transport
+// delivers heartbeats through the main loop.
+//
+// Cost: about 3% fewer acknowledged writes during network partitions. Also, a follower that is
+// restoring a snapshot or writing to a slow disk does not respond to heartbeats, which counts
+// against the leader's lease.
+//
+// Test: TestTransportHasNoHeartbeatFastPath. The workaround can be removed when Raft handles
+// heartbeats on the main loop (hashicorp/raft#701).
 type Transport struct {
-	*raft.NetworkTransport // embedded, not wrapped: what is not said here is its
+	*raft.NetworkTransport // Provides all methods that are not overridden here.
 	filter                 *filter
 	*pacer
 }
 
+// Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
 func (t Transport) Consumer() <-chan raft.RPC { return t.filter.out }
 
-// RequestVote implements raft.Transport. A node without a vote does not ask for others': that of one that recovers would
-// be its own, and could make it the leader of a cluster of two.
+// RequestVote implements raft.Transport. A recovering node does not request votes, because it would
+// count its own vote and could become the leader of a two-node cluster.
 func (t Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if !t.filter.recovery.MayStand() {
 		*resp = raft.RequestVoteResponse{Term: args.Term}
@@ -57,6 +60,7 @@ func (t Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
 
+// RequestPreVote implements raft.WithPreVote, with the same restriction as RequestVote.
 func (t Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if !t.filter.recovery.MayStand() {
 		*resp = raft.RequestPreVoteResponse{Term: args.Term}
@@ -65,41 +69,48 @@ func (t Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, a
 	return t.NetworkTransport.RequestPreVote(id, target, args, resp)
 }
 
+// Close closes the underlying transport and stops the filter.
 func (t Transport) Close() error {
 	err := t.NetworkTransport.Close()
 	t.filter.close()
 	return err
 }
 
-// SetHeartbeatHandler implements raft.Transport by doing nothing, see the type.
+// SetHeartbeatHandler implements raft.Transport. It deliberately does nothing; see Transport.
 func (t Transport) SetHeartbeatHandler(f func(raft.RPC)) {
 	if plant.HeartbeatFastPath {
 		t.NetworkTransport.SetHeartbeatHandler(f)
 	}
 }
 
-// clusterMark stands before the id of the cluster in what EncodePeer returns. It is in no address.
-const clusterMark = "#"
+// clusterIDSeparator precedes the cluster ID in the result of EncodePeer. It cannot occur in an
+// address.
+const clusterIDSeparator = "#"
 
-// EncodePeer implements raft.Transport. Voters remember by this string to whom they gave the vote of a term; with an
-// address alone, a node that takes over another one's address could be given that one's vote a second time. Each message
-// carries it as the address of its sender, so the id of the cluster is in it once that is known, see filter.
+// EncodePeer implements raft.Transport. The result includes the node ID because voters persist it
+// as the candidate they voted for. With only the address, a node that took over another node's
+// address could be granted that node's vote again in the same term.
+//
+// Every RPC carries the result as its sender address, so it also includes the cluster ID, once
+// known, for the filter to check.
 func (t Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
-	return t.marked([]byte(string(id) + "@" + string(addr)))
+	return t.withClusterID([]byte(string(id) + "@" + string(addr)))
 }
 
-// marked returns peer with the id of this node's cluster, once that is known.
-func (t Transport) marked(peer []byte) []byte {
-	peer, _, _ = bytes.Cut(peer, []byte(clusterMark))
+// withClusterID returns peer with the local cluster ID appended, if the ID is known.
+func (t Transport) withClusterID(peer []byte) []byte {
+	peer, _, _ = bytes.Cut(peer, []byte(clusterIDSeparator))
 	if c := t.filter.view.Cluster(); c != "" {
-		peer = append(slices.Clip(peer), clusterMark+c...)
+		peer = append(slices.Clip(peer), clusterIDSeparator+c...)
 	}
 	return peer
 }
 
-// AppendEntries implements raft.Transport. Raft makes the header of its heartbeats once a term, in the first one before
-// the cluster has its id. It counts entries and not their bytes: what is too much for one message is taken out of args, and
-// Raft goes on behind the last entry that is left.
+// AppendEntries implements raft.Transport. It refreshes the cluster ID in the header, because Raft
+// builds the heartbeat header once per term and the first term starts before the cluster has an ID.
+//
+// It also truncates args.Entries to maxBatchBytes, because Raft limits only the number of entries.
+// Raft resumes after the last entry that remains in args.
 func (t Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	size := 0
 	for i, e := range args.Entries {
@@ -109,36 +120,40 @@ func (t Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, ar
 		}
 	}
 	req := *args
-	req.Addr = t.marked(args.Addr)
+	req.Addr = t.withClusterID(args.Addr)
 	err := t.NetworkTransport.AppendEntries(id, target, &req, resp)
 	if err == nil && resp.Success && len(req.Entries) > 0 {
-		t.stored(id, &req, size)
+		t.afterAppend(id, &req, size)
 	}
 	return err
 }
 
-// Config of a Transport.
+// Config configures a Transport.
 type Config struct {
 	Door      *wire.Door
-	Advertise string                 // address
-	Address   func(id string) string // where a node is now, "" if that is not known
+	Advertise string                 // Address advertised to peers.
+	Address   func(id string) string // Returns a node's address, or "" if unknown.
 	Recovery  *recovery.State
 	Disk      *diskspace.Disk
 	View      View
-	Committed func() uint64 // Raft's commit index
+	Committed func() uint64 // Returns Raft's commit index.
 	Logger    hclog.Logger
 }
 
-// New returns a Transport that passes nothing on before Start. Raft closes it.
+// New returns a Transport that delivers no RPCs until Start is called. Raft closes the Transport
+// when it shuts down.
 func New(c Config) Transport {
 	t := Transport{NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: addresses(c.Address),
+		ServerAddressProvider: addressProvider(c.Address),
 		Logger:                c.Logger,
-		Stream:                &streamLayer{Listener: c.Door.Listener(wire.Raft), advertise: stringAddr(c.Advertise), door: c.Door},
+		Stream:                &streamLayer{Listener: c.Door.Listener(wire.Raft), advertise: stringAddr(c.Advertise), transport: c.Door},
 		MaxPool:               4,
-		// Workaround for hashicorp/raft#612 (liveness): with pipelining, one failed StoreLogs on a follower ends
-		// replication to it for good while heartbeats go on, and Shutdown of the leader hangs. 1 = no pipelining.
-		// Cost: none on a LAN below 0.1 ms, up to a third of the throughput at 1 ms. May go when the issue is closed.
+		// Workaround for hashicorp/raft#612 (liveness): with pipelining, one failed StoreLogs on a
+		// follower permanently stops replication to it while heartbeats continue, and the leader's
+		// Shutdown hangs. A value of 1 disables pipelining.
+		//
+		// Cost: none on a LAN with a round-trip time below 0.1 ms, and up to a third of the
+		// throughput at 1 ms. The workaround can be removed when the issue is fixed.
 		MaxRPCsInFlight: 1,
 		Timeout:         Timeout,
 	})}
@@ -147,78 +162,6 @@ func New(c Config) Transport {
 	return t
 }
 
-// Start lets messages pass. Before Raft has started, there is nothing to hold them against.
+// Start begins delivering RPCs. Call it after Raft has started, because the filter needs Raft's
+// term and configuration.
 func (t Transport) Start() { t.filter.wg.Go(t.filter.run) }
-
-// streamLayer gives Raft its connections.
-type streamLayer struct {
-	net.Listener
-	advertise net.Addr
-	door      *wire.Door
-}
-
-// Addr implements net.Listener; Raft tells it to the others.
-func (s *streamLayer) Addr() net.Addr { return s.advertise }
-
-// Dial implements raft.StreamLayer. The target carries the id of the node that is meant.
-func (s *streamLayer) Dial(target raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	id, addr := SplitTarget(target)
-	if id == "" {
-		return nil, errors.New("target without a node id")
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, wire.DialTimeout))
-	defer cancel()
-	return s.door.Dial(ctx, wire.Raft, id, addr)
-}
-
-// stringAddr is a net.Addr that may hold a host name.
-type stringAddr string
-
-func (stringAddr) Network() string { return "tcp" }
-
-func (a stringAddr) String() string { return string(a) }
-
-// addresses has Raft dial nodes where they are now.
-type addresses func(id string) string
-
-func (a addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	addr := a(string(id))
-	if addr == "" {
-		return "", fmt.Errorf("no address of node %s", id)
-	}
-	return Target(string(id), addr), nil
-}
-
-// Target is the address of a node with its id before it: the door asks for it.
-func Target(id, address string) raft.ServerAddress { return raft.ServerAddress(id + "@" + address) }
-
-// SplitTarget undoes Target. An address without an id stays as it is.
-func SplitTarget(a raft.ServerAddress) (id, addr string) {
-	if i := strings.LastIndexByte(string(a), '@'); i >= 0 {
-		return string(a[:i]), string(a[i+1:])
-	}
-	return "", string(a)
-}
-
-// EndWith makes a future that nobody has waited for yet answer when Raft ends, which closes dead.
-//
-// Workaround: Raft 1.7.3 forgets what is in its queues when it ends, entries that were proposed and entries that were
-// committed and not applied, and Error of their futures never returns. Each future has a channel that would end it, but
-// for those that callers get Raft leaves it nil. Cost: one look-up by reflection a future. Test:
-// TestForgottenFutures. May go when Raft answers them or sets the channel.
-func EndWith(f raft.Future, dead chan struct{}) raft.Future {
-	v := reflect.Indirect(reflect.ValueOf(f))
-	if v.Kind() != reflect.Struct {
-		return f
-	}
-	end := reflect.ValueOf(dead)
-	if c := v.FieldByName("ShutdownCh"); c.IsValid() && c.CanSet() && c.Type() == end.Type() && c.IsNil() {
-		c.Set(end)
-	}
-	return f
-}
-
-// LazyFuture calls Raft only in Error: Snapshot blocks until Raft's snapshot goroutine is free.
-type LazyFuture func() error
-
-func (f LazyFuture) Error() error { return f() }

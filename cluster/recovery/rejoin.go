@@ -14,56 +14,66 @@ import (
 )
 
 const (
-	rejoinEvery = 200 * time.Millisecond
-	rejoinLog   = 10 * time.Second
+	rejoinInterval    = 200 * time.Millisecond
+	rejoinLogInterval = 10 * time.Second
 )
 
-// Node is what Rejoin needs of the node that recovers.
+// Node provides Rejoin with access to the recovering node.
 type Node struct {
 	ID      string
 	Started time.Time
-	// Wait is how long after its start a voter stays without a vote at least: longer than a vote that it gave before may be on its way.
+	// Wait is the minimum time after Started before a voter may vote again. It must exceed the time
+	// for which a vote cast before the restart can still be in flight.
 	Wait time.Duration
-	// Ephemeral tells that nobody can bring back what such nodes have lost.
+	// Ephemeral is true if lost data directories can never be restored, as with emptyDir volumes.
 	Ephemeral bool
-	// Voters are the ids of those that vote in the Raft configuration. Seen are nodes that gossip knows.
+	// Voters returns the IDs of the voters in the Raft configuration. Seen returns the IDs of the
+	// nodes known to gossip.
 	Voters func() []string
 	Seen   func() []string
-	// Ask asks nodes for their reports, and leaves out those that do not answer.
+	// Ask fetches the reports of the given nodes, omitting those that do not respond.
 	Ask func(ctx context.Context, ids ...string) map[string]peers.Report
-	// Term is Raft's, Applied the index that the state machine has reached. Fresh tells whether a leader has confirmed it.
+	// Term returns Raft's current term, and Applied the FSM's applied index. Fresh reports whether
+	// a leader has confirmed that the local state is up to date.
 	Term, Applied func() uint64
 	Fresh         func() bool
 }
 
-// Rejoin returns when the node has its vote, or ctx ends.
+// Rejoin blocks until the node may vote again or ctx is done.
 func (s *State) Rejoin(ctx context.Context, n Node) { (&rejoin{State: s, Node: n}).run(ctx) }
 
-// rejoin gives a node that recovers its vote back when that is safe.
+// rejoin determines when a recovering node can safely vote again. It has two steps:
 //
-//  1. It asks the others for their terms, until those that have answered share a node with every majority in which it
-//     may have voted: n-m+1 of the n voters, m being a majority, none of them recovering. The highest term is the least
-//     from which it takes anything. While some voter has not answered, it also waits as long as a vote may be under way.
-//  2. It follows the leader until it has applied all that the leader had in its log when it was asked, committed or not.
-//     By then it holds whatever it may have acknowledged, if it was committed, or can be without being sent again.
+//  1. The node collects terms from its peers until the responders intersect every quorum in which
+//     it may have voted. With n voters and a quorum of m, that takes n-m+1 voters that are not
+//     recovering themselves. The highest of their terms becomes the minimum term that the node
+//     accepts. Unless all voters respond, it also waits until any earlier vote can no longer be in
+//     flight.
+//  2. The node follows the leader until it has applied the leader's whole log, committed or not, as
+//     of the time it asked. It then holds every entry that it may have acknowledged and that either
+//     is committed or can be committed without being sent again.
 //
-// A node that is no voter may have been one before it was removed and wiped. It asks a majority of the voters and then
-// catches up, too: without a log it would give its vote to anybody, also to a node that has not heard of the removal. It
-// need not wait, for a vote that it gave before counts for nobody who has heard of that, and most voters have.
+// A non-voter may have been a voter before it was removed and wiped. It collects terms from a
+// quorum of the voters and catches up too, because with an empty log it would vote for any
+// candidate, including one that has not learned of the removal. It does not have to wait, because
+// nodes that know of the removal ignore its earlier votes, and a majority of the voters knows.
 //
-// When all but one have lost everything, acknowledged entries may be gone. Then an operator decides, who might bring a disk back. Where nobody can, as
-// with volumes that end with their pods, there is nothing to wait for: the one that is left leads. Cost of all this: a wiped
-// voter is without a vote for 10 s at least. It may go when Raft itself has a way of readmitting a voter that has lost its disk.
+// If all nodes but one have lost their state, acknowledged entries may be gone. An operator must
+// then decide, because a disk might still be restored. With ephemeral storage there is nothing to
+// wait for, so the remaining node becomes the leader.
+//
+// Cost: a wiped voter cannot vote for at least 10 seconds. This mechanism can be removed when
+// hashicorp/raft can readmit a voter that has lost its disk.
 type rejoin struct {
 	*State
 	Node
 
-	logged time.Time
-	asked  []string // voters of the newest configuration that any node told
-	known  bool     // least is
-	voter  bool     // this node was one of those asked
-	least  uint64   // term from which on this node takes anything
-	// target is the leader's last index, of the term in which it was asked.
+	logged         time.Time
+	reportedVoters []string // Voters of the newest configuration that any peer reported.
+	minTermKnown   bool     // Whether step 1 is complete.
+	voter          bool     // Whether this node is a voter in that configuration.
+	termFloor      uint64   // Lowest term that this node accepts.
+	// target is the leader's last index when it was first asked in targetTerm.
 	target, targetTerm uint64
 }
 
@@ -75,81 +85,84 @@ func (r *rejoin) run(ctx context.Context) {
 		}
 		if r.step(ctx, loss) {
 			if err := r.End(); err != nil {
-				r.logger.Warn("This node stays without a vote", "err", err)
+				r.logger.Warn("Failed to complete recovery; this node still cannot vote", "err", err)
 			} else if loss.Forming == nil {
-				r.logger.Info("This node has recovered and votes again", "reason", loss.Reason)
+				r.logger.Info("This node has recovered its Raft state and can vote again", "reason", loss.Reason)
 			}
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(rejoinEvery):
+		case <-time.After(rejoinInterval):
 		}
 	}
 }
 
-// step returns true when this node may speak freely again.
+// step runs one round of recovery and reports whether the node may fully participate again.
 func (r *rejoin) step(ctx context.Context, lost *Loss) bool {
 	ids := r.Voters()
 	switch {
-	case slices.Equal(ids, []string{r.ID}): // nobody else could be told anything wrong
+	case slices.Equal(ids, []string{r.ID}): // A sole voter has made no promises to other nodes.
 		return true
 	case lost.Forming != nil:
-		return len(ids) > 0 && r.formed(lost, ids)
+		return len(ids) > 0 && r.checkBootstrap(lost, ids)
 	}
-	reports := r.askAll(ctx, ids)
-	if r.known {
+	reports := r.fetchReports(ctx, ids)
+	if r.minTermKnown {
 		return r.caughtUp(reports)
 	}
-	told, ok := newestConfiguration(reports)
+	configVoters, ok := newestConfiguration(reports)
 	if !ok {
-		r.tell("no other node has answered yet", nil)
+		r.logWaiting("no other node has responded yet", nil)
 		return false
 	}
-	r.asked = told
-	member := slices.Contains(told, r.ID)
-	minTerm, partner, enough := r.leastTerm(told, member, reports)
+	r.reportedVoters = configVoters
+	member := slices.Contains(configVoters, r.ID)
+	minTerm, partner, enough := r.computeMinTerm(configVoters, member, reports)
 	if !enough {
 		return false
 	}
 	r.Learn(minTerm, partner)
-	r.known, r.least, r.voter = true, minTerm, member // for good: this node promises nothing meanwhile, and the others may lose theirs
+	// This result is final: the node makes no promises while it recovers, and its peers might lose
+	// their state later.
+	r.minTermKnown, r.termFloor, r.voter = true, minTerm, member
 	return r.caughtUp(reports)
 }
 
-// formed ends the forming: with the cluster that was agreed on, which may have grown since, or by admitting that it is
-// another one.
-func (r *rejoin) formed(lost *Loss, voters []string) bool {
+// checkBootstrap reports whether the node is in the cluster that it agreed to bootstrap, which may
+// have grown since. If it is in a different cluster, the node falls back to normal recovery.
+func (r *rejoin) checkBootstrap(lost *Loss, voters []string) bool {
 	if !slices.ContainsFunc(lost.Forming, func(id string) bool { return !slices.Contains(voters, id) }) {
 		return true
 	}
 	if err := r.Form(nil); err != nil {
-		r.logger.Warn("Cannot note the loss of memory", "err", err)
+		r.logger.Warn("Failed to persist the recovery marker", "err", err)
 	}
 	return false
 }
 
-// askAll gets the reports of all nodes that are known from anywhere.
-func (r *rejoin) askAll(ctx context.Context, ids []string) map[string]peers.Report {
+// fetchReports returns the reports of all nodes known from any source.
+func (r *rejoin) fetchReports(ctx context.Context, ids []string) map[string]peers.Report {
 	want := map[string]bool{}
-	for _, id := range slices.Concat(ids, r.asked, r.Seen()) {
+	for _, id := range slices.Concat(ids, r.reportedVoters, r.Seen()) {
 		want[id] = true
 	}
 	delete(want, r.ID)
 	return r.Ask(ctx, slices.Collect(maps.Keys(want))...)
 }
 
-// newestConfiguration is that of the leader of the highest term, else of the longest log.
+// newestConfiguration returns the voters reported by the leader with the highest term or, if there
+// is no leader, by the node with the longest log.
 func newestConfiguration(reports map[string]peers.Report) (ids []string, ok bool) {
 	var best peers.Report
 	for _, rep := range reports {
-		if rep.Recovering == "" && len(rep.Voters) > 0 && newer(rep, best) > 0 {
+		if rep.Recovering == "" && len(rep.Voters) > 0 && compareReports(rep, best) > 0 {
 			best, ok = rep, true
 		}
 	}
 	return best.Voters, ok
 }
 
-func newer(a, b peers.Report) int {
+func compareReports(a, b peers.Report) int {
 	leader := func(r peers.Report) uint64 {
 		if r.Leader {
 			return r.Term
@@ -159,75 +172,78 @@ func newer(a, b peers.Report) int {
 	return cmp.Or(cmp.Compare(leader(a), leader(b)), cmp.Compare(a.LastIndex, b.LastIndex), cmp.Compare(len(a.Voters), len(b.Voters)))
 }
 
-// leastTerm returns the highest term of enough voters, and the only other one that has a memory, if that is so.
-func (r *rejoin) leastTerm(told []string, member bool, reports map[string]peers.Report) (minTerm uint64, partner string, enough bool) {
-	majority := len(told)/2 + 1
-	need, others := majority, len(told)
+// computeMinTerm performs step 1 of rejoin. It returns the highest term among the responding
+// voters, and whether enough of them have responded. If this node is a voter and only one responder
+// has intact state, partner is that responder.
+func (r *rejoin) computeMinTerm(configVoters []string, member bool, reports map[string]peers.Report) (minTerm uint64, partner string, enough bool) {
+	majority := len(configVoters)/2 + 1
+	need, others := majority, len(configVoters)
 	if member {
-		need, others = len(told)-majority+1, len(told)-1
+		need, others = len(configVoters)-majority+1, len(configVoters)-1
 	}
-	answered, empty, lost := 0, 0, []string{}
-	for _, id := range told {
+	responded, empty, lost := 0, 0, []string{}
+	for _, id := range configVoters {
 		rep, ok := reports[id]
 		switch {
 		case !ok:
 		case rep.Recovering != "":
 			lost = append(lost, id)
-			if rep.Recovering == emptied {
+			if rep.Recovering == reasonEmptied {
 				empty++
 			}
 		default:
-			answered++
+			responded++
 			partner = id
 			minTerm = max(minTerm, rep.Term)
 		}
 	}
-	if !member || answered > 1 {
+	if !member || responded > 1 {
 		partner = ""
 	}
-	remains := r.Ephemeral && partner != "" && empty == others-1 && r.Reason() == emptied // in partner, and nowhere else
+	// The cluster's only remaining data is on partner.
+	soleSurvivor := r.Ephemeral && partner != "" && empty == others-1 && r.Reason() == reasonEmptied
 	switch {
-	case others-len(lost) < need && !remains:
-		r.tell("too many nodes have lost their memory", lost)
+	case others-len(lost) < need && !soleSurvivor:
+		r.logWaiting("too many nodes have lost their Raft state", lost)
 		return 0, "", false
-	case answered < need && !remains:
-		r.tell("too few of the other nodes have answered", nil)
+	case responded < need && !soleSurvivor:
+		r.logWaiting("too few of the other nodes have responded", nil)
 		return 0, "", false
-	case answered < others && time.Since(r.Started) < r.Wait:
+	case responded < others && time.Since(r.Started) < r.Wait:
 		return 0, "", false
 	}
-	if remains && len(lost) > 0 {
-		r.logger.Warn("All nodes but one have lost their data for good. The cluster goes on with what that one has", "left", partner, "lost", lost)
+	if soleSurvivor && len(lost) > 0 {
+		r.logger.Warn("All nodes but one have permanently lost their data; the cluster continues with the data of the remaining node", "left", partner, "lost", lost)
 	}
 	return minTerm, partner, true
 }
 
-// caughtUp: see step 2 of rejoin.
+// caughtUp performs step 2 of rejoin and reports whether it is complete.
 func (r *rejoin) caughtUp(reports map[string]peers.Report) bool {
 	for _, rep := range reports {
-		if rep.Leader && rep.Term >= r.least && rep.Term > r.targetTerm {
+		if rep.Leader && rep.Term >= r.termFloor && rep.Term > r.targetTerm {
 			r.target, r.targetTerm = rep.LastIndex, rep.Term
 		}
 	}
 	if r.targetTerm > 0 && r.Applied() >= r.target && r.Node.Term() == r.targetTerm && r.Fresh() {
 		return !r.voter || time.Since(r.Started) >= r.Wait
 	}
-	r.tell("catching up", nil)
+	r.logWaiting("catching up", nil)
 	return false
 }
 
-// tell says now and then what this node waits for.
-func (r *rejoin) tell(what string, lost []string) {
-	if time.Since(r.logged) < rejoinLog || time.Since(r.Started) < time.Second {
+// logWaiting logs the reason why the node is still recovering, at most once per rejoinLogInterval.
+func (r *rejoin) logWaiting(waitingFor string, lost []string) {
+	if time.Since(r.logged) < rejoinLogInterval || time.Since(r.Started) < time.Second {
 		return
 	}
 	r.logged = time.Now()
-	l := r.logger.With("waiting", what, "reason", r.Reason(), "voters", r.asked)
+	l := r.logger.With("waiting", waitingFor, "reason", r.Reason(), "voters", r.reportedVoters)
 	if len(lost) == 0 {
-		l.Info("This node has no vote until it has recovered")
+		l.Info("This node cannot vote until it has recovered its Raft state")
 		return
 	}
-	l.Error("This node cannot recover by itself, and the cluster may have no leader: acknowledged samples may exist only on what was lost. "+
-		"Bring back the data of one of the nodes; or, to accept the loss of what no other node has, stop this node, remove the file, and start it again",
+	l.Error("This node cannot recover automatically, and the cluster may have no leader: acknowledged samples may exist only in the lost data. "+
+		"Restore the data of one of the affected nodes. To accept the loss instead, stop this node, remove the file, and start it again",
 		"also_lost", lost, "file", r.path)
 }

@@ -15,9 +15,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
-// A node that forms a cluster has its vote in it, also when others have joined before it looked. With two such nodes
-// of three, the cluster would never have a leader again.
-func TestFormingEnds(t *testing.T) {
+// A bootstrapping node gets its vote even if other nodes joined before it checked the
+// configuration. Otherwise, two such nodes out of three would leave the cluster permanently without
+// a leader.
+func TestBootstrapEndsRecovery(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		voters []string

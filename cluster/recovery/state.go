@@ -1,7 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package recovery gives a node its vote back that has lost its log or its vote, once that is safe.
+// Package recovery lets a node that has lost its persistent Raft state (log, term or vote) rejoin
+// its cluster safely, by keeping it from voting until it has caught up. For forced recovery after
+// the loss of a quorum, see package survivor.
 package recovery
 
 import (
@@ -20,65 +22,71 @@ import (
 )
 
 const (
-	file = "recovering"
-	// emptied is a reason: there is nothing left here that could still be read.
-	emptied = "the data directory was empty"
+	markerFile = "recovering"
+	// reasonEmptied is the reason for a node that started with no data at all. Peers compare it by
+	// text, so it must not change.
+	reasonEmptied = "the data directory was empty"
 )
 
-// State is that of a node which does not know what it has promised to Raft: its log or its vote was damaged, or
-// its data directory is empty. An empty one may belong to a voter that was wiped, which looks like any new node.
+// State tracks whether the node is recovering, which means that it no longer knows what it has
+// promised to its peers. That is the case if its log or stable store was corrupt, or if its data
+// directory is empty, because a wiped voter is indistinguishable from a new node.
 //
-// Raft counts on what a voter has said: entries that it acknowledged, votes that it gave. If this node voted, a leader
-// could be elected that lacks an acknowledged entry which only this node and one that is down had. If it took entries
-// from the leader of an old term, after having voted for a later one, both leaders could commit. So a node that recovers
+// Raft's safety depends on voters remembering the entries that they acknowledged and the votes that
+// they cast. If a recovering node voted, it could elect a leader that lacks a committed entry held
+// only by this node and one that is down. If it accepted entries from a stale leader after having
+// voted in a later term, both leaders could commit. Until it has caught up with the leader (see
+// Rejoin), a recovering node therefore:
 //
-//   - gives no vote and no pre-vote, and does not stand for election;
-//   - takes nothing from a leader until it knows the terms of enough others, and then nothing of an earlier term;
+//   - grants no votes or pre-votes and does not campaign;
+//   - accepts nothing from a leader until it has learned the terms of enough peers, and then
+//     rejects earlier terms.
 //
-// until it holds all that the leader had, see Rejoin. The state is kept in <Dir>/raft/recovering. A new node loses it
-// by forming a cluster: then all of the others are new as well.  Tests: TestRecovery*.
+// The state is persisted in <Dir>/raft/recovering. A new node also leaves it by bootstrapping a
+// cluster, because all of its peers are then new too. See the tests in package raftnet.
 type State struct {
 	path   string
 	logger *slog.Logger
 
-	mu      sync.Mutex    // protects the following
-	record  *Loss         // nil: this node knows all that it said
-	minTerm uint64        // least term to be spoken to; 0: not known yet
-	partner string        // the one node to which a vote may be given, see Learn
-	learnt  chan struct{} // closed when minTerm is known
-	yields  time.Time     // until when this node does not stand for election, though it has its vote, see Yield
+	mu         sync.Mutex    // Protects the fields below.
+	record     *Loss         // Nil unless the node is recovering.
+	minTerm    uint64        // Lowest term to accept, or 0 if not known yet.
+	partner    string        // The only node that may get this node's vote; see Learn.
+	learned    chan struct{} // Closed when minTerm is known.
+	yieldUntil time.Time     // The node does not campaign before this time; see Yield.
 }
 
-// Loss is what the file says. Never changed, only replaced.
+// Loss is the content of the recovery marker file. It is immutable.
 type Loss struct {
 	Reason string    `json:"reason"`
 	Since  time.Time `json:"since"`
-	// Forming are the voters of the cluster that this new node has agreed to form. With them it speaks freely.
+	// Forming lists the voters of the cluster that this new node has agreed to bootstrap. No
+	// restrictions apply to RPCs from these nodes.
 	Forming []string `json:"forming,omitempty"`
 }
 
-// Open reads the state below the raft directory dir; fresh says that there was no directory before. A file that
-// cannot be read counts: it was there for a reason.
+// Open loads the state from the Raft directory dir. fresh indicates that the directory was just
+// created, which starts a recovery. A corrupt marker file also puts the node into recovery.
 func Open(dir string, fresh bool, logger *slog.Logger) (*State, error) {
-	s := &State{path: filepath.Join(dir, file), logger: logger, learnt: make(chan struct{})}
+	s := &State{path: filepath.Join(dir, markerFile), logger: logger, learned: make(chan struct{})}
 	b, err := durable.ReadLine(s.path)
 	switch {
 	case err == nil:
 		s.record = &Loss{}
 		if err := json.Unmarshal(b, s.record); err != nil {
-			s.record = &Loss{Reason: "the record of an earlier loss is unreadable", Since: time.Now()}
+			s.record = &Loss{Reason: "the recovery marker cannot be decoded", Since: time.Now()}
 		}
 	case errors.Is(err, durable.ErrSum):
-		s.record = &Loss{Reason: "the record of an earlier loss is damaged", Since: time.Now()}
+		s.record = &Loss{Reason: "the recovery marker is corrupt", Since: time.Now()}
 	case !errors.Is(err, os.ErrNotExist):
 		return nil, err
 	case fresh:
-		return s, s.Begin(emptied)
+		return s, s.Begin(reasonEmptied)
 	}
 	return s, nil
 }
 
-// Begin takes this node its vote, durably. The first reason is kept.
+// Begin durably marks the node as recovering. If it already is, the original reason is kept.
 func (s *State) Begin(reason string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,13 +103,14 @@ func (s *State) writeLocked(x Loss) error {
 		return err
 	}
 	if err := durable.ReplaceLine(s.path, b); err != nil {
-		return fmt.Errorf("note the loss of memory: %w", err)
+		return fmt.Errorf("write recovery marker: %w", err)
 	}
 	s.record = &x
 	return nil
 }
 
-// Form lets a new node speak with the voters of the cluster that it is about to form with them.
+// Form lets a new node exchange Raft RPCs with group, the voters of the cluster that it is about to
+// bootstrap.
 func (s *State) Form(group []string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +122,7 @@ func (s *State) Form(group []string) error {
 	return s.writeLocked(x)
 }
 
-// End gives the vote back, durably.
+// End durably marks the recovery as complete, so that the node may vote again.
 func (s *State) End() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,17 +139,17 @@ func (s *State) End() error {
 	return nil
 }
 
-// Get returns the record, nil when this node remembers.
+// Get returns the recovery marker, or nil if there is none.
 func (s *State) Get() *Loss {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.record // never changed, only replaced
+	return s.record // Safe to share because it is immutable.
 }
 
-// Active tells whether this node has no vote.
+// Active reports whether the node is recovering and therefore cannot vote.
 func (s *State) Active() bool { return s.Reason() != "" }
 
-// Reason is why this node has no vote, "" if it has one.
+// Reason returns why the node cannot vote, or "" if it can.
 func (s *State) Reason() string {
 	x := s.Get()
 	if x == nil || x.Forming != nil {
@@ -149,21 +158,24 @@ func (s *State) Reason() string {
 	return x.Reason
 }
 
-// Learn sets the least term. partner is the only other voter that has anything: in a cluster of two it holds all that was ever committed, for
-// that took both. So it may lead; and without this node's vote nobody would ever.
+// Learn sets the lowest term that the node accepts. partner, if not empty, is the only other voter
+// with intact state, and the only candidate that this node may vote for. In a two-node cluster the
+// partner holds every committed entry, because a commit needs both nodes. It is therefore safe to
+// elect, and no leader could be elected without this node's vote.
 func (s *State) Learn(minTerm uint64, partner string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.minTerm == 0 {
-		close(s.learnt)
+		close(s.learned)
 	}
 	s.minTerm, s.partner = max(s.minTerm, minTerm, 1), partner
 }
 
-// Learnt is closed when the node knows from which term on it may follow a leader.
-func (s *State) Learnt() <-chan struct{} { return s.learnt }
+// Learnt returns a channel that is closed once the lowest acceptable term is known.
+func (s *State) Learnt() <-chan struct{} { return s.learned }
 
-// Term is what this node may tell a leader that asks in which term it is; current is Raft's.
+// Term returns the term to report to a leader that is confirming its leadership, given Raft's
+// current term. It fails while a recovering node does not know the lowest acceptable term.
 func (s *State) Term(current uint64) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,7 +188,7 @@ func (s *State) Term(current uint64) (uint64, error) {
 	return max(s.minTerm, current), nil
 }
 
-// MayVote tells whether a request for a vote reaches Raft.
+// MayVote reports whether a vote or pre-vote request should be passed to Raft.
 func (s *State) MayVote(candidate string, term uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,23 +201,24 @@ func (s *State) MayVote(candidate string, term uint64) bool {
 	return s.minTerm > 0 && term >= s.minTerm && candidate == s.partner
 }
 
-// Yield keeps this node from standing for election until then.
+// Yield prevents the node from campaigning until the given time. It can still vote.
 func (s *State) Yield(until time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.yields = until
+	s.yieldUntil = until
 }
 
-// MayStand tells whether this node may ask for votes.
+// MayStand reports whether the node may campaign.
 func (s *State) MayStand() bool {
 	s.mu.Lock()
-	yields := time.Now().Before(s.yields)
+	yielding := time.Now().Before(s.yieldUntil)
 	s.mu.Unlock()
-	return !yields && (!s.Active() || plant.VoteWithoutMemory)
+	return !yielding && (!s.Active() || plant.VoteWithoutMemory)
 }
 
-// MayFollow tells whether a leader's entries or snapshot reach Raft. wait: not known yet; else stale is the term to
-// answer with.
+// MayFollow reports whether a leader's entries or snapshot should be passed to Raft. If not, either
+// wait is true because the decision is still open, or stale is the term with which to reject the
+// leader.
 func (s *State) MayFollow(leader string, term uint64) (ok, wait bool, stale uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -216,11 +229,11 @@ func (s *State) MayFollow(leader string, term uint64) (ok, wait bool, stale uint
 		if slices.Contains(s.record.Forming, leader) {
 			return true, false, 0
 		}
-		// Another cluster has this node as a member: it may be a wiped one after all.
+		// Another cluster has this node as a member, so it may be a wiped voter after all.
 		x := *s.record
 		x.Forming = nil
 		if err := s.writeLocked(x); err != nil {
-			s.logger.Error("A leader is not answered", "leader", leader, "err", err)
+			s.logger.Error("Failed to persist the recovery marker; not responding to the leader", "leader", leader, "err", err)
 			return false, true, 0
 		}
 	}

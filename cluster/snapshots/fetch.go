@@ -20,29 +20,30 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// fetch is the catch-up to one offer. Used by one goroutine.
+// fetch is one attempt to download an offered snapshot. It is not safe for concurrent use.
 type fetch struct {
 	*Fetcher
 	offer  *offer
-	status *Progress // protected by Fetcher.mu
+	status *Progress // Protected by Fetcher.mu.
 	start  time.Time
-	logged time.Time    // when the log was told how far it is
-	unpin  func() error // releases the base
+	logged time.Time    // When progress was last logged.
+	unpin  func() error // Releases the base snapshot.
 }
 
-// run brings everything here. It may be called again after any error, also by another process: what has come is not fetched again.
-// It gives up when the source does not have the snapshot any more, or sends a file that is wrong, or when nothing has come for patience.
+// run downloads and assembles the snapshot. It can be retried after any error, even after a
+// restart, without downloading data again. It fails if the source no longer has the snapshot, sends
+// a corrupt file, or sends nothing for stallTimeout.
 func (f *fetch) run(ctx context.Context) error {
-	holding, cancel := context.WithCancel(ctx)
+	keepAliveCtx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { f.hold(holding) })
+	wg.Go(func() { f.keepAlive(keepAliveCtx) })
 	defer wg.Wait()
 	defer cancel()
-	if err := f.begin(); err != nil {
+	if err := f.prepareStageDir(); err != nil {
 		return err
 	}
 	state := f.offer.manifest.State
-	if err := f.room(state.Size, f.stageDir(f.offer)); err != nil {
+	if err := f.checkSpace(state.Size, f.stageDir(f.offer)); err != nil {
 		return err
 	}
 	if err := f.source().Fetch(ctx, state.Path, state, f.statePath(), f.received); err != nil {
@@ -60,37 +61,37 @@ func (f *fetch) run(ctx context.Context) error {
 	return f.assemble(ctx, plan)
 }
 
-// hold keeps the source's snapshot where it is until ctx ends: between two files there may be minutes, in which this node reads
-// all of its own.
-func (f *fetch) hold(ctx context.Context) {
+// keepAlive renews the lease on the source's snapshot until ctx is done. Minutes can pass between
+// two downloads while this node verifies its base snapshot.
+func (f *fetch) keepAlive(ctx context.Context) {
 	state := f.offer.manifest.State
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(keep / 4):
+		case <-time.After(leaseTTL / 4):
 		}
 		if err := f.source().Touch(ctx, state.Path, state.Size); err != nil && ctx.Err() == nil {
-			f.logger.Debug("The offered snapshot may go away", "err", err)
+			f.logger.Debug("Failed to renew the lease on the offered snapshot", "err", err)
 		}
 	}
 }
 
-// source is where the offered snapshot is.
+// source returns the remote file set of the offered snapshot.
 func (f *fetch) source() files.Source {
 	return files.Source{
-		From: f.from, Node: f.offer.Node, Kind: Kind, ID: f.offer.Snapshot, Patience: patience,
+		From: f.from, Node: f.offer.Node, Kind: Kind, ID: f.offer.Snapshot, Patience: stallTimeout,
 		Failed: func(err error, wait time.Duration) {
 			f.metrics.failures.Inc()
-			f.tell(func(p *Progress) { p.Err = err.Error() })
-			f.logger.Warn("Catch-up interrupted, going on where it was", append(f.args(), "err", err, "wait", wait)...)
+			f.withProgress(func(p *Progress) { p.Err = err.Error() })
+			f.logger.Warn("Snapshot download interrupted; resuming", append(f.logAttrs(), "err", err, "wait", wait)...)
 		},
 	}
 }
 
-// received notes n more bytes, which make it have long.
+// received records that n more bytes have arrived, for a total of have.
 func (f *fetch) received(n int, have int64) {
-	f.tell(func(p *Progress) {
+	f.withProgress(func(p *Progress) {
 		p.FetchedBytes = have
 		if n > 0 {
 			p.Err = ""
@@ -100,9 +101,9 @@ func (f *fetch) received(n int, have int64) {
 		return
 	}
 	f.metrics.fetched.Add(float64(n))
-	if time.Since(f.logged) >= progressEvery {
+	if time.Since(f.logged) >= progressLogInterval {
 		f.logged = time.Now()
-		f.logger.Info("Catching up", f.args()...)
+		f.logger.Info("Snapshot catch-up in progress", f.logAttrs()...)
 	}
 	fault.Point(fault.CatchUpFetching)
 }
@@ -113,8 +114,9 @@ func (f *fetch) statePath() string {
 
 func (f *fetch) blocksDir() string { return filepath.Join(f.dir, blocksName) }
 
-// begin makes the staging directory, or takes over that of an earlier attempt at the same offer.
-func (f *fetch) begin() error {
+// prepareStageDir creates the staging directory, or reuses the one from an earlier attempt at the
+// same offer.
+func (f *fetch) prepareStageDir() error {
 	name := filepath.Join(f.stageDir(f.offer), offerName)
 	b, err := os.ReadFile(name)
 	if err == nil && bytes.Equal(b, f.offer.raw) || durable.Refused(err) {
@@ -129,9 +131,9 @@ func (f *fetch) begin() error {
 	return durable.ReplaceFile(name, f.offer.raw)
 }
 
-// makePlan decides what is fetched and what is kept.
+// makePlan decides which blocks to fetch and which to reuse.
 func (f *fetch) makePlan(ctx context.Context) (*snapshot.CatchUp, error) {
-	f.freshBase(ctx)
+	f.refreshBase(ctx)
 	base := f.openBase(ctx)
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -140,29 +142,29 @@ func (f *fetch) makePlan(ctx context.Context) (*snapshot.CatchUp, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := f.clear(plan); err != nil {
+	if err := f.removeUnneeded(plan); err != nil {
 		return nil, err
 	}
-	f.tell(func(p *Progress) {
+	f.withProgress(func(p *Progress) {
 		if base != nil && plan.Reason == "" {
 			p.FromIndex = base.Index()
 		}
 		p.FetchBytes, p.KeptBytes = f.offer.manifest.State.Size+plan.FetchBytes(), plan.KeepBytes()
 	})
-	if err := f.room(plan.FetchBytes(), f.blocksDir()); err != nil {
+	if err := f.checkSpace(plan.FetchBytes(), f.blocksDir()); err != nil {
 		return nil, err
 	}
-	args := append(f.args(), "fetch_blocks", len(plan.Fetch), "keep_blocks", len(plan.Keep))
+	args := append(f.logAttrs(), "fetch_blocks", len(plan.Fetch), "keep_blocks", len(plan.Keep))
 	if plan.Reason != "" {
 		args = append(args, "nothing_kept_because", plan.Reason)
 	}
-	f.logger.Info("Too far behind for the log, catching up by a snapshot of another node", args...)
+	f.logger.Info("Too far behind to replicate from the log; catching up from another node's snapshot", args...)
 	return plan, nil
 }
 
-// clear removes what earlier fetches have left and this one does not want. It takes up room, and a block is linked with all that
-// lies in its directory.
-func (f *fetch) clear(plan *snapshot.CatchUp) error {
+// removeUnneeded deletes files from earlier fetches that plan does not need. They waste disk space,
+// and they would end up in the snapshot because a block is linked with everything in its directory.
+func (f *fetch) removeUnneeded(plan *snapshot.CatchUp) error {
 	wanted := make(map[string]bool)
 	for _, b := range plan.Fetch {
 		for _, x := range b.Files {
@@ -176,13 +178,13 @@ func (f *fetch) clear(plan *snapshot.CatchUp) error {
 		}
 		return os.Remove(p)
 	})
-	if errors.Is(err, fs.ErrNotExist) { // nothing was fetched before
+	if errors.Is(err, fs.ErrNotExist) { // Nothing has been fetched yet.
 		return nil
 	}
 	return err
 }
 
-// assemble puts the snapshot together. The rename marks it as complete.
+// assemble builds the snapshot from fetched and reused blocks. The final rename marks it complete.
 func (f *fetch) assemble(ctx context.Context, plan *snapshot.CatchUp) error {
 	dir := f.dataDir(f.offer)
 	tmp := dir + durable.TmpSuffix
@@ -195,7 +197,8 @@ func (f *fetch) assemble(ctx context.Context, plan *snapshot.CatchUp) error {
 	if err := plan.Assemble(ctx, tmp, f.blocksDir(), f.statePath()); err != nil {
 		return fmt.Errorf("assemble: %w", err)
 	}
-	if err := os.RemoveAll(dir); err != nil { // of an earlier process; it was the base
+	// May exist from before a restart, in which case it served as the base.
+	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
 	if err := os.Rename(tmp, dir); err != nil {
@@ -205,6 +208,6 @@ func (f *fetch) assemble(ctx context.Context, plan *snapshot.CatchUp) error {
 		return err
 	}
 	f.metrics.kept.Add(float64(plan.KeepBytes()))
-	f.logger.Info("Everything is here, waiting for the leader to install it", f.args()...)
+	f.logger.Info("Snapshot download complete; waiting for the leader to install it", f.logAttrs()...)
 	return nil
 }

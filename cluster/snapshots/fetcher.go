@@ -20,72 +20,78 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// A node that is too far behind for the log catches up by what it lacks. The leader's Raft offers it a snapshot
-// (offer.go); the node's fetcher, below, gets the blocks that are not on this disk from the node that made
-// the offer, and puts them together with its own. When the leader offers that snapshot again, it is installed by a rename.
+// A follower that is too far behind to replicate from the log downloads only the blocks that it
+// lacks. The leader's InstallSnapshot RPC carries an offer (see offer.go). The follower's Fetcher
+// downloads the missing blocks from the offering node and combines them with local blocks. When the
+// leader retries InstallSnapshot, the snapshot is installed with a rename.
 //
-// Everything lies in <Dir>/snapshots-raft/incoming and survives restarts:
+// Downloads are staged in <Dir>/snapshots-raft/incoming and survive restarts:
 //
-//	<snapshot>/offer        what is fetched
-//	<snapshot>/state        its state file
-//	<snapshot>/data/        the whole snapshot, once it is complete and has been verified
-//	blocks/<ULID>/...       fetched files; their contents are known by their names, so another offer may use them too
-//	....<crc>.part          the beginning of a file
+//	<snapshot>/offer    the encoded offer
+//	<snapshot>/state    the snapshot's state file
+//	<snapshot>/data/    the assembled snapshot, once it is complete and verified
+//	blocks/<ULID>/...   downloaded files; blocks are immutable, so other offers can reuse them
+//	<file>.<crc>.part   a partially downloaded file
 const (
 	incomingName = "incoming"
 	offerName    = "offer"
 )
 
 const (
-	// patience is how long a fetch goes on without a byte before the newest offer replaces it.
-	patience = 30 * time.Second
-	// tidyEvery is how often the fetcher looks whether what it holds is still of use.
-	tidyEvery = 10 * time.Second
+	// stallTimeout is how long a fetch keeps retrying without progress before it is abandoned in
+	// favor of the newest offer.
+	stallTimeout = 30 * time.Second
+	// cleanupInterval is how often the Fetcher deletes downloads that are no longer needed.
+	cleanupInterval = 10 * time.Second
 )
 
-// Node is the node that is brought up to date.
+// Node is the local node, as seen by the Fetcher.
 type Node interface {
-	// Applied is what its state machine has applied.
+	// Applied returns the index and term of the last applied entry.
 	Applied() (index, term uint64)
-	// Snapshot makes a snapshot of what was applied since the last one, if it can.
+	// Snapshot takes a local snapshot, if possible.
 	Snapshot(ctx context.Context) error
-	// Fits returns an error that wraps durable.ErrFull if the disk of dir has no room for bytes more.
+	// Fits returns an error that wraps durable.ErrFull if the file system of dir cannot hold that
+	// many more bytes.
 	Fits(dir string, bytes int64) error
-	// Full is an error that wraps durable.ErrFull while the node writes nothing more.
+	// Full returns an error that wraps durable.ErrFull while the disk is too full for the node to
+	// write.
 	Full() error
 }
 
-// Fetcher brings snapshots of other nodes here. One fetch runs at a time, and goes on while it makes progress: what it brings is
-// a base for the next one, should there be a newer offer by then.
+// Fetcher downloads snapshots from other nodes, one at a time. A fetch continues as long as it
+// makes progress, even if a newer offer arrives, because its result can serve as the base of the
+// next fetch.
 type Fetcher struct {
-	node    Node
-	from    files.Streamer
-	store   *Store
-	dir     string
-	logger  *slog.Logger
-	metrics *metrics
-	wake    chan struct{} // has something when there is an offer or an end to look at
-	short   *offer        // the last one that did not fit; the fetcher's own
+	node     Node
+	from     files.Streamer
+	store    *Store
+	dir      string
+	logger   *slog.Logger
+	metrics  *metrics
+	wake     chan struct{} // Signaled when there is a new offer or other change.
+	tooLarge *offer        // Last offer that did not fit on disk. Used only by Run.
 
-	mu       sync.Mutex              // protects the following
-	cancel   context.CancelCauseFunc // of the fetch that runs
-	newest   *offer                  // the last offer, nil when there is nothing to do
-	ready    *offer                  // has been fetched and waits for the leader to offer it again
-	progress *Progress               // of the fetch that runs, or of the one that is ready
+	mu       sync.Mutex              // Protects the fields below.
+	cancel   context.CancelCauseFunc // Cancels the running fetch.
+	newest   *offer                  // Latest offer, or nil if there is nothing to fetch.
+	ready    *offer                  // Fetched offer that is waiting for the leader to retry.
+	progress *Progress               // Progress of the running or ready fetch.
 }
 
-// NewFetcher returns the fetcher of s, which hands it all offers. Called before Raft starts. Its owner calls Run.
+// NewFetcher returns a Fetcher and registers it to receive the offers sent to s. It must be called
+// before Raft starts. The caller must then call Run.
 func NewFetcher(s *Store, n Node, from files.Streamer, reg prometheus.Registerer) *Fetcher {
 	c := &Fetcher{
 		node: n, from: from, store: s, dir: filepath.Join(s.dir, incomingName),
 		logger: s.logger, wake: make(chan struct{}, 1),
 	}
 	c.metrics = newMetrics(reg, c)
-	s.take = c.receive
+	s.onOffer = c.receive
 	return c
 }
 
-// receive is the store's receiveFunc. Raft's main loop calls it: it must not wait.
+// receive is the store's receiveFunc. It runs on Raft's main loop and must not block.
 func (c *Fetcher) receive(o *offer, dst string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,7 +104,8 @@ func (c *Fetcher) receive(o *offer, dst string) error {
 	}
 	fault.Point(fault.CatchUpBeforeCommit)
 	c.newest, c.ready = nil, nil
-	if p := c.progress; p != nil && p.Snapshot == o.Snapshot { // not that of a fetch that goes on
+	// Keep the progress of a different, running fetch.
+	if p := c.progress; p != nil && p.Snapshot == o.Snapshot {
 		c.progress = nil
 	}
 	if installed {
@@ -107,12 +114,12 @@ func (c *Fetcher) receive(o *offer, dst string) error {
 	if err := os.Remove(dst); err != nil {
 		return err
 	}
-	// Its blocks also lie in incoming/blocks until the fetcher tidies up, so if what follows fails, putting it
-	// together again costs no transfer.
+	// The blocks also remain in incoming/blocks until the next cleanup, so if the installation
+	// fails, the snapshot can be reassembled without another download.
 	return os.Rename(c.dataDir(o), dst)
 }
 
-// Poke makes it look again, after a snapshot was installed or the room on the disk has changed.
+// Poke wakes the Fetcher. It is called after a snapshot is installed or free disk space changes.
 func (c *Fetcher) Poke() {
 	select {
 	case c.wake <- struct{}{}:
@@ -122,16 +129,17 @@ func (c *Fetcher) Poke() {
 
 func (c *Fetcher) stageDir(o *offer) string { return filepath.Join(c.dir, o.Snapshot) }
 
-// dataDir exists once the snapshot is complete.
+// dataDir returns the directory of the assembled snapshot. It exists only once the snapshot is
+// complete.
 func (c *Fetcher) dataDir(o *offer) string { return filepath.Join(c.stageDir(o), dataName) }
 
-// Run fetches what is offered, until ctx ends.
+// Run fetches offered snapshots until ctx is done.
 func (c *Fetcher) Run(ctx context.Context) {
-	t := time.NewTicker(tidyEvery)
+	t := time.NewTicker(cleanupInterval)
 	defer t.Stop()
 	for {
-		c.tidy()
-		c.yieldDisk()
+		c.cleanup()
+		c.discardIfDiskFull()
 		select {
 		case <-ctx.Done():
 			return
@@ -154,10 +162,10 @@ func (c *Fetcher) next() *offer {
 	return c.newest
 }
 
-// fetch brings o here, or gives it up.
+// fetch downloads o and records the outcome.
 func (c *Fetcher) fetch(ctx context.Context, o *offer) {
-	if err := c.stillShort(o); err != nil {
-		c.giveWay(err)
+	if err := c.checkStillTooLarge(o); err != nil {
+		c.discardDownloads(err)
 		return
 	}
 	running, cancel := context.WithCancelCause(ctx)
@@ -165,33 +173,33 @@ func (c *Fetcher) fetch(ctx context.Context, o *offer) {
 	f := c.newFetch(o, cancel)
 	err := f.run(running)
 	if err := f.unpin(); err != nil {
-		c.logger.Error("Cannot remove an old Raft snapshot", "err", err)
+		c.logger.Error("Failed to remove old Raft snapshot", "err", err)
 	}
 	if cause := context.Cause(running); err != nil && errors.Is(cause, durable.ErrFull) {
 		err = cause
 	}
 	switch {
 	case err == nil:
-		c.metrics.ended.WithLabelValues("ok").Inc()
+		c.metrics.completed.WithLabelValues("ok").Inc()
 		c.metrics.duration.Observe(time.Since(f.start).Seconds())
 		c.finish(o)
 	case ctx.Err() != nil:
 	case files.IsFull(err):
 		c.metrics.failures.Inc()
-		c.metrics.ended.WithLabelValues("disk_full").Inc()
-		c.logger.Error("No room for the catch-up: what was fetched is removed, and the next offer of the leader is taken once there is room",
-			append(f.args(), "err", err)...)
-		c.short = o
-		c.giveWay(err)
+		c.metrics.completed.WithLabelValues("disk_full").Inc()
+		c.logger.Error("Not enough disk space for snapshot; deleted the partial download, will retry when space is available",
+			append(f.logAttrs(), "err", err)...)
+		c.tooLarge = o
+		c.discardDownloads(err)
 	default:
 		c.metrics.failures.Inc()
-		c.metrics.ended.WithLabelValues("dropped").Inc()
-		c.logger.Warn("Catch-up given up, waiting for another offer of the leader", append(f.args(), "err", err)...)
+		c.metrics.completed.WithLabelValues("dropped").Inc()
+		c.logger.Warn("Snapshot download abandoned; waiting for the leader's next offer", append(f.logAttrs(), "err", err)...)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.progress = nil
 		if o.same(c.newest) {
-			c.newest = nil // the leader offers it again, if it still has it
+			c.newest = nil // The leader will offer it again if it still has it.
 		}
 	}
 }
@@ -208,12 +216,12 @@ func (c *Fetcher) newFetch(o *offer, cancel context.CancelCauseFunc) *fetch {
 	return f
 }
 
-// finish removes other staged snapshots: o has all that they have.
+// finish marks o as ready and removes the other staged snapshots, which o supersedes.
 func (c *Fetcher) finish(o *offer) {
 	c.mu.Lock()
 	c.ready = o
 	c.mu.Unlock()
-	c.short = nil
+	c.tooLarge = nil
 	for _, id := range c.staged() {
 		if id.String() != o.Snapshot {
 			c.remove(filepath.Join(c.dir, id.String()))
@@ -221,15 +229,15 @@ func (c *Fetcher) finish(o *offer) {
 	}
 }
 
-// tidy removes what is of no use any more.
-func (c *Fetcher) tidy() {
+// cleanup removes downloads that are no longer needed.
+func (c *Fetcher) cleanup() {
 	index, _ := c.store.Newest()
 	c.mu.Lock()
 	applied, _ := c.node.Applied()
 	if c.ready != nil && max(applied, index) >= c.ready.Index {
-		c.ready, c.newest, c.progress = nil, nil, nil // the log was enough after all
+		c.ready, c.newest, c.progress = nil, nil, nil // The node caught up from the log after all.
 	} else if p := c.progress; p != nil && c.newest == nil && c.ready == nil && applied >= p.Index {
-		c.progress = nil // there was no room for it, and it is not needed any more
+		c.progress = nil // The snapshot did not fit and is no longer needed.
 	}
 	wanted := c.newest
 	c.mu.Unlock()
@@ -248,15 +256,15 @@ func (c *Fetcher) tidy() {
 
 func (c *Fetcher) remove(dir string) {
 	if err := os.RemoveAll(dir); err != nil {
-		c.logger.Error("Cannot remove what was fetched of an old snapshot", "dir", dir, "err", err)
+		c.logger.Error("Failed to remove obsolete snapshot download", "dir", dir, "err", err)
 	}
 }
 
-// staged lists the snapshots in incoming.
+// staged returns the IDs of the snapshots in the incoming directory.
 func (c *Fetcher) staged() (ids []snapshotID) {
 	es, err := os.ReadDir(c.dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		c.logger.Error("Cannot look at what was fetched before", "err", err)
+		c.logger.Error("Failed to list snapshot downloads", "err", err)
 	}
 	for _, e := range es {
 		if id, ok := parseSnapshotID(e.Name()); ok {

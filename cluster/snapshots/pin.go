@@ -22,17 +22,18 @@ import (
 )
 
 const (
-	// Kind is how other nodes find the files of snapshots, see files.Kind.
+	// Kind is the name under which snapshot files are served to other nodes; see files.Kind.
 	Kind = "snapshot"
-	// keep is how long they stay for a follower that has everything: the leader's Raft comes back to it within ten seconds.
-	keep = time.Minute
-	// blocksName is the directory of the blocks in a snapshot's directory.
+	// leaseTTL is how long a snapshot stays pinned after a follower's last download. The leader
+	// retries InstallSnapshot within ten seconds.
+	leaseTTL = time.Minute
+	// blocksName is the subdirectory of a snapshot that holds its blocks.
 	blocksName = "blocks"
 )
 
-// Files serves the files of snapshots to other nodes.
+// Files returns the files.Kind that serves snapshot files to other nodes.
 func (s *Store) Files() files.Kind {
-	return files.Kind{Keep: keep, Open: func(id string) (set files.Set, err error) {
+	return files.Kind{Keep: leaseTTL, Open: func(id string) (set files.Set, err error) {
 		if _, set.Release, err = s.pin(id); err != nil {
 			return set, err
 		}
@@ -47,7 +48,7 @@ func (s *Store) Files() files.Kind {
 	}}
 }
 
-// Open implements raft.SnapshotStore. The caller closes the reader, which pins the snapshot.
+// Open implements raft.SnapshotStore. The snapshot is pinned until the caller closes the reader.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, unpin, err := s.pin(id)
 	if err != nil {
@@ -57,11 +58,11 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, unpin())
 	}
-	m.Size = int64(len(offer)) // the directory may have been made before the node had its id
+	m.Size = int64(len(offer)) // Recompute the size, because the snapshot may predate the node's ID.
 	return &m, &reader{bytes.NewReader(offer), s.dataDir(id), unpin}, nil
 }
 
-// offer makes what a follower is told about m, whose files are in dir.
+// offer returns the encoded offer for snapshot m, whose files are in dir.
 func (s *Store) offer(m raft.SnapshotMeta, dir string) ([]byte, error) {
 	manifest, err := os.ReadFile(filepath.Join(dir, snapshot.ManifestName))
 	if err != nil {
@@ -70,12 +71,12 @@ func (s *Store) offer(m raft.SnapshotMeta, dir string) ([]byte, error) {
 	return encodeOffer(s.node, m, manifest), nil
 }
 
-// pin keeps the files of a snapshot until unpin is called, which may be called again. The last unpin removes a snapshot that was to
-// be reaped meanwhile.
+// pin prevents a snapshot from being deleted until unpin is called. unpin is idempotent. If the
+// snapshot was reaped while pinned, the last unpin deletes it.
 func (s *Store) pin(id string) (m raft.SnapshotMeta, unpin func() error, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.retained, func(x *kept) bool { return x.Raft.ID == id })
+	i := slices.IndexFunc(s.retained, func(x *storedSnapshot) bool { return x.Raft.ID == id })
 	if i < 0 {
 		return m, nil, fmt.Errorf("snapshot %s: %w", id, os.ErrNotExist)
 	}
@@ -92,11 +93,37 @@ func (s *Store) pin(id string) (m raft.SnapshotMeta, unpin func() error, err err
 	}), nil
 }
 
-// removeLocked renames first, so that a crash in the middle leaves a .tmp and never half a snapshot.
+// removeLocked deletes a snapshot. It renames the directory first, so that a crash leaves a .tmp
+// directory rather than a partial snapshot.
 func (s *Store) removeLocked(id string) error {
 	dir := filepath.Join(s.dir, id)
 	if err := os.Rename(dir, dir+durable.TmpSuffix); err != nil {
 		return err
 	}
 	return os.RemoveAll(dir + durable.TmpSuffix)
+}
+
+// reader is the io.ReadCloser that Store.Open returns. Raft reads the offer from it to send to a
+// follower. A local restore instead hard-links the files in dir; see Dir.
+type reader struct {
+	*bytes.Reader // The encoded offer.
+	dir           string
+	unpin         func() error
+}
+
+// Close unpins the snapshot. It is idempotent.
+func (r *reader) Close() error { return r.unpin() }
+
+// Dir returns the data directory of a snapshot that Raft opened with Store.Open.
+func Dir(rc io.ReadCloser) (string, error) {
+	for {
+		switch r := rc.(type) {
+		case *reader:
+			return r.dir, nil
+		case raft.ReadCloserWrapper:
+			rc = r.WrappedReadCloser()
+		default:
+			return "", fmt.Errorf("cannot restore from a %T", rc)
+		}
+	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// Create implements raft.SnapshotStore. Nothing is visible before the sink is closed.
+// Create implements raft.SnapshotStore. The snapshot is not visible until the sink is closed.
 func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
@@ -38,7 +38,7 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 		k.meta.Raft.ID = snapshotID{term: term, index: index, msec: msec}.String()
 		k.dir = filepath.Join(s.dir, k.meta.Raft.ID) + durable.TmpSuffix
 		if _, err := os.Stat(filepath.Join(s.dir, k.meta.Raft.ID)); err == nil {
-			continue // made in the same millisecond
+			continue // Another snapshot was created in the same millisecond.
 		}
 		err := os.Mkdir(k.dir, 0o755)
 		if errors.Is(err, os.ErrExist) {
@@ -51,13 +51,14 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 	}
 }
 
-// sink is filled in one of two ways: Persist puts files into dataDir, or the offer of a leader is
-// written to it. Not goroutine-safe, but Close and Cancel may follow each other in any order and number, as Raft does.
+// sink implements raft.SnapshotSink. Either Persist fills its data directory with a local snapshot,
+// or Raft writes a leader's offer to it. It is not safe for concurrent use. Close and Cancel may be
+// called repeatedly and in any order, as Raft does.
 type sink struct {
 	store *Store
 	dir   string
-	meta  kept
-	offer []byte // of a leader
+	meta  storedSnapshot
+	offer []byte // Encoded offer from the leader, if any.
 
 	once sync.Once
 	err  error
@@ -65,10 +66,10 @@ type sink struct {
 
 func (k *sink) ID() string { return k.meta.Raft.ID }
 
-// dataDir is the empty directory that a local snapshot is put into.
+// dataDir returns the directory that receives the snapshot's files.
 func (k *sink) dataDir() string { return filepath.Join(k.dir, dataName) }
 
-// Write takes the offer of a leader.
+// Write buffers a leader's offer.
 func (k *sink) Write(p []byte) (int, error) {
 	if len(k.offer)+len(p) > maxOffer {
 		return 0, fmt.Errorf("%w: more than %d bytes", errBadOffer, maxOffer)
@@ -77,14 +78,18 @@ func (k *sink) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Close makes the snapshot durable and visible, in this order: files (already), names, meta.json, rename, parent.
-// An offer whose files are not all here is refused with ErrFetching and handed to the fetcher: Raft installs
-// snapshots on its main loop, which must not wait for a transfer. The leader comes again, every ten seconds at least.
+// Close makes the snapshot durable and visible. The files are already synced. Close syncs their
+// directories, writes meta.json, renames the snapshot into place and syncs the parent, in that
+// order.
+//
+// If the sink holds an offer that has not been downloaded yet, Close hands it to the Fetcher and
+// returns ErrFetching, because Raft installs snapshots on its main loop, which must not wait for a
+// download. The leader retries at least every ten seconds.
 func (k *sink) Close() error {
 	k.once.Do(func() {
 		if k.err = k.finish(); k.err != nil {
-			if k.store.note != nil {
-				k.store.note(k.err)
+			if k.store.onError != nil {
+				k.store.onError(k.err)
 			}
 			_ = os.RemoveAll(k.dir)
 		}
@@ -94,9 +99,9 @@ func (k *sink) Close() error {
 
 func (k *sink) finish() error {
 	if k.offer != nil {
-		err := k.takeOffer()
+		err := k.installOffer()
 		if id := k.store.find(k.meta.Raft.Index, k.meta.Raft.Term); id != "" && errors.Is(err, errInstalled) {
-			k.meta.Raft.ID = id // Raft opens it next
+			k.meta.Raft.ID = id // Raft opens the snapshot by this ID next.
 			return os.RemoveAll(k.dir)
 		}
 		if err != nil {
@@ -121,37 +126,37 @@ func (k *sink) finish() error {
 	return k.store.publish(&k.meta, k.dir)
 }
 
-// takeOffer puts the offered snapshot into dataDir if it has been fetched.
-func (k *sink) takeOffer() error {
+// installOffer moves the offered snapshot into dataDir if it has been downloaded.
+func (k *sink) installOffer() error {
 	o, err := parseOffer(k.offer)
 	if err != nil {
 		return err
 	}
 	if o.Index != k.meta.Raft.Index || o.Term != k.meta.Raft.Term {
-		return fmt.Errorf("%w: of index %d, term %d, the leader installs index %d, term %d",
+		return fmt.Errorf("%w: offer has index %d, term %d, but the leader is installing index %d, term %d",
 			errBadOffer, o.Index, o.Term, k.meta.Raft.Index, k.meta.Raft.Term)
 	}
-	if k.store.take == nil {
-		return fmt.Errorf("%w: nothing fetches snapshots here", ErrFetching)
+	if k.store.onOffer == nil {
+		return fmt.Errorf("%w: no fetcher is registered", ErrFetching)
 	}
-	return k.store.take(o, k.dataDir())
+	return k.store.onOffer(o, k.dataDir())
 }
 
-// Cancel removes what is not finished.
+// Cancel deletes the snapshot unless Close has already been called.
 func (k *sink) Cancel() error {
 	var err error
 	k.once.Do(func() {
-		k.err = errors.New("snapshot was cancelled")
+		k.err = errors.New("snapshot was canceled")
 		err = os.RemoveAll(k.dir)
 	})
 	return err
 }
 
-// Persist fills a sink of this store with a snapshot of the state machine.
+// Persist writes an FSM snapshot to a sink that was created by a Store.
 func Persist(ctx context.Context, s *fsm.Snapshot, to raft.SnapshotSink) error {
 	k, ok := to.(*sink)
 	if !ok {
-		return errors.New("sink of a foreign snapshot store")
+		return errors.New("sink was not created by this snapshot store")
 	}
 	return s.Persist(ctx, k.dataDir())
 }

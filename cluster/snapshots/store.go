@@ -1,13 +1,15 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package snapshots keeps Raft's snapshots, and brings a node up to date by one that another node has.
+// Package snapshots stores Raft snapshots and implements snapshot catch-up for lagging followers.
 //
-// A snapshot is a directory of files that the state machine has hard-linked there, so making one costs no copying, and it is
-// published by a rename. Store is the raft.SnapshotStore.
+// A snapshot is a directory of hard links to the FSM's files, so taking one copies no data. It is
+// published with a rename. Store implements raft.SnapshotStore.
 //
-// A node that is too far behind for the log is offered the leader's snapshot, which is a list of files and no data. Its Fetcher
-// gets the files that are not on this disk, and puts them together with its own ones. Then the next offer is taken by a rename.
+// A follower that is too far behind to replicate from the log receives an offer, which lists the
+// files of the leader's snapshot but contains no data. The follower's Fetcher downloads the files
+// that it lacks and combines them with local ones. The leader's next InstallSnapshot then completes
+// with a rename.
 package snapshots
 
 import (
@@ -16,11 +18,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -35,40 +35,42 @@ import (
 )
 
 const (
-	retainSnapshots = 2
-	retainDamaged   = 2
+	retainSnapshots   = 2
+	retainQuarantined = 2
 )
 
-// Store is a raft.SnapshotStore of directories:
+// Store is a raft.SnapshotStore that keeps each snapshot in a directory:
 //
-//	<term>-<index>-<msec>/meta.json   Raft's meta data, a checksum
-//	<term>-<index>-<msec>/data/       what fsm.Snapshot.Persist made: hard links, mostly
-//	<...>.tmp                         not finished or half removed; deleted when the store is opened
-//	<...>.damaged                     set aside when the store was opened
-//	incoming/                         what is being fetched from another node, see Fetcher
+//	<term>-<index>-<msec>/meta.json   Raft's metadata and a checksum
+//	<term>-<index>-<msec>/data/       output of fsm.Snapshot.Persist, mostly hard links
+//	<...>.tmp                         incomplete or partly deleted; removed by Open
+//	<...>.damaged                     corrupt; quarantined at startup
+//	incoming/                         downloads from other nodes; see Fetcher
 //
-// Two are retained. A snapshot that is being read stays until its last reader is closed. Goroutine-safe.
+// It retains two snapshots. An open snapshot is not deleted until its last reader is closed. Safe
+// for concurrent use.
 type Store struct {
 	dir    string
 	logger *slog.Logger
 
-	// These are set before Raft starts.
-	node string      // this node's id, for offers
-	note func(error) // hears why a snapshot could not be finished; nil: nobody
-	take receiveFunc // what becomes of offers
+	// These fields are set before Raft starts.
+	node    string      // Local node ID, included in offers.
+	onError func(error) // Called when a snapshot cannot be completed. May be nil.
+	onOffer receiveFunc // Handles offers from the leader.
 
-	dropAfter uint64 // see DropAfter
+	dropAfter uint64 // See DropAfter.
 
-	mu       sync.Mutex // protects the following, and the names in dir
-	damaged  uint64     // see Damaged
-	retained []*kept    // good and finished ones, newest first
+	mu           sync.Mutex        // Protects the fields below and the entries of dir.
+	corruptIndex uint64            // See Damaged.
+	retained     []*storedSnapshot // Complete, valid snapshots, newest first.
 }
 
-// kept is one of a Store. Its JSON is meta.json. What the FSM's files are, and their checksums, is in the FSM's manifest.
-type kept struct {
+// storedSnapshot is a snapshot in a Store. Its JSON encoding is meta.json. The FSM's files and
+// their checksums are listed in the FSM's manifest.
+type storedSnapshot struct {
 	Raft raft.SnapshotMeta `json:"raft"`
 
-	pins int // open readers and others that need the files; protected by Store.mu
+	pins int // Number of users of the files. Protected by Store.mu.
 }
 
 const (
@@ -76,67 +78,23 @@ const (
 	dataName = "data"
 )
 
-// receiveFunc moves the files of an offered snapshot into dst, an empty directory; or it returns ErrFetching, or
-// errInstalled.
+// receiveFunc moves the files of an offered snapshot into the empty directory dst, or returns
+// ErrFetching or errInstalled.
 type receiveFunc func(o *offer, dst string) error
 
-// Attach tells the store whose it is, and who hears why a snapshot could not be finished; nil: nobody. Called before Raft starts.
-func (s *Store) Attach(node string, note func(error)) { s.node, s.note = node, note }
+// Attach sets the local node ID and an optional callback for snapshots that cannot be completed. It
+// must be called before Raft starts.
+func (s *Store) Attach(node string, onError func(error)) { s.node, s.onError = node, onError }
 
-// verifyAllName is a file in the data directory. While it is there the next Open reads every byte.
-const verifyAllName = "verify-all"
-
-// VerifyAll asks the next Open of the data directory dir to read every byte.
-func VerifyAll(dir string) error {
-	f, err := os.Create(filepath.Join(dir, verifyAllName))
-	if err != nil {
-		return err
-	}
-	if err := f.Close(); err != nil {
-		return err
-	}
-	return durable.SyncDir(dir)
-}
-
-// dropAfterName is a file in the data directory with an index. The next Open drops the snapshots after it.
-const dropAfterName = "drop-after"
-
-// DropAfter asks the next Open of the data directory dir to drop all snapshots after an index, because they are of another log than the
-// cluster's. The log must be set aside then, too, see OtherLog.
-func DropAfter(dir string, index uint64) error {
-	return durable.ReplaceFile(filepath.Join(dir, dropAfterName), strconv.AppendUint(nil, index, 10))
-}
-
-// OtherLog tells whether DropAfter has led to this start.
-func (s *Store) OtherLog() bool { return s.dropAfter != math.MaxUint64 }
-
-// LogReplaced is called when no trace of the other log is left.
-func (s *Store) LogReplaced() error {
-	dir := filepath.Dir(s.dir)
-	if err := os.Remove(filepath.Join(dir, dropAfterName)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return durable.SyncDir(dir)
-}
-
-// readDropAfter returns math.MaxUint64 without such a file.
-func readDropAfter(dir string) (uint64, error) {
-	b, err := os.ReadFile(filepath.Join(dir, dropAfterName))
-	if errors.Is(err, os.ErrNotExist) {
-		return math.MaxUint64, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	index, _ := strconv.ParseUint(string(b), 10, 64) // 0: all of them
-	return index, nil
-}
-
-// Open opens <dir>/snapshots-raft, dir being the data directory, and makes it if need be. Snapshots that are
-// damaged (meta.json, snapshot.Verifier) are renamed to *.damaged with an error in the log, and the one before is
-// used; raftlog refuses the directory if the log does not reach back to it. One that cannot be read is an error, and stays as
-// it is. All bytes are verified if <dir>/verify-all exists, which is then removed; otherwise chunk segments by their sizes
-// only.
+// Open opens or creates the store in <dir>/snapshots-raft, where dir is the data directory.
+//
+// A snapshot with a corrupt meta.json, or one that fails snapshot.Verifier, is logged and renamed
+// to *.damaged, and the previous snapshot is used. Package raftlog then checks that the log reaches
+// back to that snapshot. A snapshot that cannot be read because of an OS error makes Open fail and
+// is left in place.
+//
+// Chunk segments are checked only by size, unless <dir>/verify-all exists. In that case every byte
+// is verified and the marker is removed.
 func Open(dir string, logger *slog.Logger) (_ *Store, err error) {
 	defer func() { err = durable.Explain(err, dir) }()
 	mark := filepath.Join(dir, verifyAllName)
@@ -164,19 +122,19 @@ func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Stor
 	if s.dropAfter, err = readDropAfter(dir); err != nil {
 		return nil, err
 	}
-	var aside []string
+	var quarantined []string
 	for _, e := range es {
 		name := e.Name()
 		switch {
-		case name == incomingName: // survives restarts, the fetcher looks after it
-			err = s.roomToOpen()
+		case name == incomingName: // Downloads survive restarts and are managed by the Fetcher.
+			err = s.ensureSpaceToOpen()
 		case strings.HasSuffix(name, durable.TmpSuffix):
 			err = os.RemoveAll(filepath.Join(s.dir, name))
 		case indexOf(name) > s.dropAfter:
-			logger.Warn("Removing a Raft snapshot that is of another log than the cluster's", "snapshot", name)
+			logger.Warn("Removing Raft snapshot that has diverged from the cluster's log", "snapshot", name)
 			err = os.RemoveAll(filepath.Join(s.dir, name))
 		case strings.HasSuffix(name, durable.DamagedSuffix):
-			aside = append(aside, name)
+			quarantined = append(quarantined, name)
 		case e.IsDir():
 			err = s.load(name, verify)
 		}
@@ -185,16 +143,16 @@ func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Stor
 		}
 	}
 	s.sortLocked()
-	if err := s.dropDamaged(aside); err != nil {
+	if err := s.pruneQuarantined(quarantined); err != nil {
 		return nil, err
 	}
 	return s, durable.SyncDir(s.dir)
 }
 
-// load takes the snapshot name in, or sets it aside.
+// load verifies the named snapshot and either adds it to the store or quarantines it.
 func (s *Store) load(name string, verify func(string) error) error {
 	dir := filepath.Join(s.dir, name)
-	x := &kept{}
+	x := &storedSnapshot{}
 	line, err := durable.ReadLine(filepath.Join(dir, metaName))
 	if err == nil {
 		err = json.Unmarshal(line, x)
@@ -209,27 +167,28 @@ func (s *Store) load(name string, verify func(string) error) error {
 		s.retained = append(s.retained, x)
 		return nil
 	}
-	return s.setAside(name, err)
+	return s.quarantine(name, err)
 }
 
-// setAside renames a snapshot to *.damaged, unless why says nothing about it: it is of a newer version, or the system refused
-// something. Then it returns why.
-func (s *Store) setAside(name string, why error) error {
+// quarantine renames a snapshot to *.damaged. If why does not indicate corruption, because it is an
+// OS error or the snapshot is from a newer version, quarantine returns why instead.
+func (s *Store) quarantine(name string, why error) error {
 	dir := filepath.Join(s.dir, name)
 	if errors.Is(why, entry.ErrNewer) || durable.Refused(why) {
 		return fmt.Errorf("snapshot %s: %w", dir, why)
 	}
-	s.damaged = max(s.damaged, indexOf(name))
-	s.logger.Error("Set aside a damaged Raft snapshot, the one before it is used", "snapshot", dir+durable.DamagedSuffix, "err", why)
+	s.corruptIndex = max(s.corruptIndex, indexOf(name))
+	s.logger.Error("Quarantined corrupt Raft snapshot; falling back to the previous one", "snapshot", dir+durable.DamagedSuffix, "err", why)
 	if err := os.Rename(dir, dir+durable.DamagedSuffix); err != nil {
 		return err
 	}
 	return durable.SyncDir(s.dir)
 }
 
-// Restore gives f, which is empty, the state of the newest snapshot that it can take. One that it cannot take though its
-// checksums are right is set aside like a damaged one, and the one before is tried; without any, f stays empty. Before
-// Start. The error is one that says nothing about the snapshot, see setAside.
+// Restore restores the empty FSM f from the newest usable snapshot. A snapshot that fails to
+// restore despite valid checksums is quarantined, and the previous one is tried. If none is left, f
+// stays empty. Restore returns only errors that do not indicate corruption. It must be called
+// before Raft starts.
 func (s *Store) Restore(f *fsm.FSM) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -239,18 +198,20 @@ func (s *Store) Restore(f *fsm.FSM) error {
 		if err == nil {
 			return nil
 		}
-		if err := s.setAside(id, err); err != nil {
+		if err := s.quarantine(id, err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// dropDamaged keeps those set aside from filling the disk: they hold on to blocks that are long gone.
-func (s *Store) dropDamaged(names []string) error {
-	slices.SortFunc(names, func(a, b string) int { return cmp.Compare(indexOf(a), indexOf(b)) }) // not by letters: 9 before 10
-	for len(names) > retainDamaged {
-		s.logger.Warn("Removing an old damaged Raft snapshot", "snapshot", names[0])
+// pruneQuarantined deletes all but the newest quarantined snapshots. Their hard links keep deleted
+// blocks on disk.
+func (s *Store) pruneQuarantined(names []string) error {
+	// Sort numerically, so that 9 precedes 10.
+	slices.SortFunc(names, func(a, b string) int { return cmp.Compare(indexOf(a), indexOf(b)) })
+	for len(names) > retainQuarantined {
+		s.logger.Warn("Removing old quarantined Raft snapshot", "snapshot", names[0])
 		if err := os.RemoveAll(filepath.Join(s.dir, names[0])); err != nil {
 			return err
 		}
@@ -259,27 +220,27 @@ func (s *Store) dropDamaged(names []string) error {
 	return nil
 }
 
-// sortLocked puts the newest first.
+// sortLocked sorts the retained snapshots, newest first.
 func (s *Store) sortLocked() {
-	slices.SortFunc(s.retained, func(x, y *kept) int {
+	slices.SortFunc(s.retained, func(x, y *storedSnapshot) int {
 		a, b := x.Raft, y.Raft
 		return cmp.Or(cmp.Compare(b.Index, a.Index), cmp.Compare(b.Term, a.Term), cmp.Compare(b.ID, a.ID))
 	})
 }
 
-// Damaged is the highest index of a snapshot that was set aside when the store was opened, 0 if there was none.
+// Damaged returns the highest index of any snapshot that was quarantined at startup, or 0.
 func (s *Store) Damaged() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.damaged
+	return s.corruptIndex
 }
 
-// Path is the directory of the store.
+// Path returns the directory of the store.
 func (s *Store) Path() string { return s.dir }
 
 func (s *Store) dataDir(id string) string { return filepath.Join(s.dir, id, dataName) }
 
-// newest is the newest good snapshot, the zero value when there is none.
+// newest returns the metadata of the newest snapshot, or the zero value if there is none.
 func (s *Store) newest() (m raft.SnapshotMeta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -289,16 +250,16 @@ func (s *Store) newest() (m raft.SnapshotMeta) {
 	return m
 }
 
-// NewestID is "" when there is no snapshot.
+// NewestID returns the ID of the newest snapshot, or "" if there is none.
 func (s *Store) NewestID() string { return s.newest().ID }
 
-// Newest returns index and term of the newest snapshot, 0 when there is none.
+// Newest returns the index and term of the newest snapshot, or zeros if there is none.
 func (s *Store) Newest() (index, term uint64) {
 	m := s.newest()
 	return m.Index, m.Term
 }
 
-// NewestTime is when the newest snapshot was begun, by its name.
+// NewestTime returns the creation time encoded in the newest snapshot's ID, or the zero time.
 func (s *Store) NewestTime() time.Time {
 	id, ok := parseSnapshotID(s.NewestID())
 	if !ok {
@@ -307,14 +268,15 @@ func (s *Store) NewestTime() time.Time {
 	return time.UnixMilli(id.msec)
 }
 
-// Configuration is that of the newest snapshot.
+// Configuration returns the Raft configuration in the newest snapshot. ok is false if there is
+// none.
 func (s *Store) Configuration() (c raft.Configuration, ok bool) {
 	m := s.newest()
 	return m.Configuration, m.ID != ""
 }
 
-// Latest returns the data directory of the newest snapshot. ok is false when there is none. The
-// directory stays at least until the next snapshot but one has been made.
+// Latest returns the data directory of the newest snapshot. ok is false if there is none. The
+// directory exists at least until two more snapshots have been taken.
 func (s *Store) Latest() (dir string, ok bool) {
 	id := s.NewestID()
 	if id == "" {
@@ -323,7 +285,7 @@ func (s *Store) Latest() (dir string, ok bool) {
 	return s.dataDir(id), true
 }
 
-// Oldest returns the index of the oldest retained snapshot, 0 while fewer than two are there.
+// Oldest returns the index of the oldest retained snapshot, or 0 if there are fewer than two.
 func (s *Store) Oldest() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -333,6 +295,7 @@ func (s *Store) Oldest() uint64 {
 	return s.retained[retainSnapshots-1].Raft.Index
 }
 
+// List implements raft.SnapshotStore. It returns the snapshots newest first.
 func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -344,7 +307,7 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	return out, nil
 }
 
-// find returns the id of a snapshot of that index and term, "" when there is none.
+// find returns the ID of the snapshot with the given index and term, or "" if there is none.
 func (s *Store) find(index, term uint64) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -356,8 +319,9 @@ func (s *Store) find(index, term uint64) string {
 	return ""
 }
 
-// publish takes in what a sink has finished and reaps what is too much. The snapshot is durable when it returns.
-func (s *Store) publish(x *kept, tmp string) error {
+// publish renames a finished snapshot into place and reaps old ones. The snapshot is durable when
+// publish returns.
+func (s *Store) publish(x *storedSnapshot, tmp string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fault.Point(fault.SnapshotBeforeName)
@@ -374,10 +338,10 @@ func (s *Store) publish(x *kept, tmp string) error {
 		old := s.retained[len(s.retained)-1]
 		s.retained = s.retained[:len(s.retained)-1]
 		if old.pins > 0 {
-			continue // the last reader removes it
+			continue // The last unpin deletes it.
 		}
-		if err := s.removeLocked(old.Raft.ID); err != nil { // the new one is good all the same
-			s.logger.Error("Cannot remove an old Raft snapshot", "err", err)
+		if err := s.removeLocked(old.Raft.ID); err != nil { // This does not affect the new snapshot.
+			s.logger.Error("Failed to remove old Raft snapshot", "err", err)
 		}
 	}
 	return nil

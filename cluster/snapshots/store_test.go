@@ -85,27 +85,27 @@ func writeFiles(t *testing.T, dir string) {
 	write(snapshot.ManifestName, manifestBytes(t, testManifest()))
 }
 
-// local makes a snapshot as Persist and Raft do.
-func local(t *testing.T, s *Store, index uint64) string {
+// takeSnapshot creates a local snapshot the way Persist and Raft do, and returns its ID.
+func takeSnapshot(t *testing.T, s *Store, index uint64) string {
 	k := create(t, s, index)
 	writeFiles(t, k.dataDir())
 	require.NoError(t, k.Close())
-	require.NoError(t, k.Close(), "Raft closes twice")
+	require.NoError(t, k.Close(), "Raft calls Close twice")
 	return k.ID()
 }
 
-// stream reads what Raft sends, and holds it against the size that Raft announces.
-func stream(t *testing.T, s *Store, id string) []byte {
+// readOffer returns the bytes that Raft would send, and checks them against the announced size.
+func readOffer(t *testing.T, s *Store, id string) []byte {
 	meta, r, err := s.Open(id)
 	require.NoError(t, err)
 	b, err := io.ReadAll(r)
 	require.NoError(t, err)
 	require.NoError(t, r.Close())
-	require.Equal(t, meta.Size, int64(len(b)), "the size is exact")
+	require.Equal(t, meta.Size, int64(len(b)), "the announced size must be exact")
 	return b
 }
 
-// receive feeds a stream as InstallSnapshot does.
+// receive writes b to a new sink the way InstallSnapshot does.
 func receive(t *testing.T, s *Store, index uint64, b []byte) error {
 	k := create(t, s, index)
 	for len(b) > 0 {
@@ -121,17 +121,17 @@ func receive(t *testing.T, s *Store, index uint64, b []byte) error {
 
 func TestSnapshotOfferAndInstall(t *testing.T) {
 	from, to := testStore(t, t.TempDir()), testStore(t, t.TempDir())
-	id := local(t, from, 7)
-	sent := stream(t, from, id)
+	id := takeSnapshot(t, from, 7)
+	sent := readOffer(t, from, id)
 
 	require.ErrorIs(t, receive(t, to, 7, sent), ErrFetching)
 	staged := filepath.Join(to.dir, "fetched")
-	here := false
-	to.take = func(o *offer, dst string) error {
+	fetched := false
+	to.onOffer = func(o *offer, dst string) error {
 		require.Equal(t, id, o.Snapshot)
 		require.Equal(t, "a", o.Node)
 		require.Equal(t, testManifest().State, o.manifest.State)
-		if !here {
+		if !fetched {
 			return ErrFetching
 		}
 		require.NoError(t, os.Remove(dst))
@@ -140,7 +140,7 @@ func TestSnapshotOfferAndInstall(t *testing.T) {
 	require.ErrorIs(t, receive(t, to, 7, sent), ErrFetching)
 	_, ok := to.Latest()
 	require.False(t, ok)
-	here = true
+	fetched = true
 	require.NoError(t, os.Mkdir(staged, 0o755))
 	writeFiles(t, staged)
 	require.NoError(t, receive(t, to, 7, sent))
@@ -153,27 +153,27 @@ func TestSnapshotOfferAndInstall(t *testing.T) {
 	require.Len(t, list, 1)
 	require.Equal(t, "a", string(list[0].Configuration.Servers[0].ID))
 
-	// What was received can be opened again, and offered to others.
+	// An installed snapshot can be reopened and offered to other nodes.
 	again := testStore(t, filepath.Dir(to.dir))
 	again.Attach("a node with a longer name", nil)
-	o, err := parseOffer(stream(t, again, list[0].ID))
-	require.Error(t, err, "spaces in a node id")
+	o, err := parseOffer(readOffer(t, again, list[0].ID))
+	require.Error(t, err, "a node ID must not contain spaces")
 	require.Nil(t, o)
 	again.Attach("longer-name", nil)
-	o, err = parseOffer(stream(t, again, list[0].ID))
+	o, err = parseOffer(readOffer(t, again, list[0].ID))
 	require.NoError(t, err)
 	require.Equal(t, "longer-name", o.Node)
 }
 
 func TestSnapshotReapWaitsForReaders(t *testing.T) {
 	s := testStore(t, t.TempDir())
-	first := local(t, s, 1)
+	first := takeSnapshot(t, s, 1)
 	_, r, err := s.Open(first)
 	require.NoError(t, err)
 	_, r2, err := s.Open(first)
 	require.NoError(t, err)
 	for i := uint64(2); i < 5; i++ {
-		local(t, s, i)
+		takeSnapshot(t, s, i)
 	}
 	require.Equal(t, uint64(3), s.Oldest())
 	list, err := s.List()
@@ -181,10 +181,10 @@ func TestSnapshotReapWaitsForReaders(t *testing.T) {
 	require.Len(t, list, retainSnapshots)
 	require.DirExists(t, filepath.Join(s.dir, first))
 	_, err = io.Copy(io.Discard, r)
-	require.NoError(t, err, "it can be read to the end")
+	require.NoError(t, err, "a reaped snapshot must stay readable")
 	require.NoError(t, r.Close())
 	require.NoError(t, r.Close(), "twice")
-	require.DirExists(t, filepath.Join(s.dir, first), "the other reader has it")
+	require.DirExists(t, filepath.Join(s.dir, first), "the second reader still pins the snapshot")
 	_, _, err = s.Open(first)
 	require.ErrorIs(t, err, os.ErrNotExist)
 	require.NoError(t, r2.Close())
@@ -205,7 +205,7 @@ func TestSnapshotCancelAndLeftovers(t *testing.T) {
 	_, err := k.Write([]byte("the beginning of an offer"))
 	require.NoError(t, err)
 	require.NoError(t, k.Cancel())
-	k = create(t, s, 3) // the process dies here
+	k = create(t, s, 3) // Simulate a crash by never closing the sink.
 	writeFiles(t, k.dataDir())
 	_, ok := s.Latest()
 	require.False(t, ok)
@@ -216,8 +216,8 @@ func TestSnapshotCancelAndLeftovers(t *testing.T) {
 	require.Empty(t, es)
 }
 
-func TestSnapshotDamagedIsSetAside(t *testing.T) {
-	for name, damage := range map[string]func(t *testing.T, dir string){
+func TestCorruptSnapshotIsQuarantined(t *testing.T) {
+	for name, corrupt := range map[string]func(t *testing.T, dir string){
 		"meta": func(t *testing.T, dir string) {
 			b, err := os.ReadFile(filepath.Join(dir, metaName))
 			require.NoError(t, err)
@@ -237,8 +237,8 @@ func TestSnapshotDamagedIsSetAside(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			s := testStore(t, dir)
-			good, bad := local(t, s, 5), local(t, s, 6)
-			damage(t, filepath.Join(s.dir, bad))
+			good, bad := takeSnapshot(t, s, 5), takeSnapshot(t, s, 6)
+			corrupt(t, filepath.Join(s.dir, bad))
 			s, err := open(dir, discard, func(d string) error {
 				if name == "fsm" && strings.Contains(d, bad) {
 					return errors.New("a block is short")
@@ -251,16 +251,17 @@ func TestSnapshotDamagedIsSetAside(t *testing.T) {
 			require.Contains(t, latest, good)
 			require.DirExists(t, filepath.Join(s.dir, bad+durable.DamagedSuffix))
 			require.Equal(t, uint64(6), s.Damaged())
-			require.Zero(t, s.Oldest(), "one is left: the whole log is kept")
+			require.Zero(t, s.Oldest(), "with only one snapshot, the whole log must be kept")
 		})
 	}
 }
 
-// A flipped bit in a chunk segment is found only when all bytes are read, which the file verify-all asks for, once.
+// A flipped bit in a chunk segment is detected only by a full verification, which the verify-all
+// marker requests for one startup.
 func TestVerifyAll(t *testing.T) {
 	dir := t.TempDir()
 	s := testStore(t, dir)
-	good, bad := local(t, s, 5), local(t, s, 6)
+	good, bad := takeSnapshot(t, s, 5), takeSnapshot(t, s, 6)
 	chunks := filepath.Join(s.dataDir(bad), "blocks", testBlock.String(), "chunks", "000001")
 	b, err := os.ReadFile(chunks)
 	require.NoError(t, err)
@@ -278,18 +279,19 @@ func TestVerifyAll(t *testing.T) {
 	require.NoFileExists(t, mark)
 }
 
-// Files that a start as root has left behind are not damaged: nothing is set aside, and the error says what to do.
+// Files without read permission, such as those left by a run as root, are not corrupt. Nothing is
+// quarantined, and the error names the remedy.
 func TestUnreadableFilesAreNotDamaged(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(dir, discard)
 	require.NoError(t, err)
-	local(t, s, 7)
-	local(t, s, 8)
+	takeSnapshot(t, s, 7)
+	takeSnapshot(t, s, 8)
 	files := filetest.Below(t, dir)
 	require.NotEmpty(t, files)
 	for _, name := range files {
 		if filepath.Base(filepath.Dir(name)) == "chunks" {
-			continue // their sizes are enough
+			continue // Chunk segments are checked only by size.
 		}
 		var err error
 		filetest.AsStranger(t, dir, name, func() { _, err = Open(dir, discard) })
@@ -313,51 +315,51 @@ func TestOfferIsChecked(t *testing.T) {
 	_, err := parseOffer(good)
 	require.NoError(t, err)
 
-	refused := func(b []byte, why string) {
+	requireRejected := func(b []byte, why string) {
 		t.Helper()
 		to := testStore(t, t.TempDir())
-		to.take = func(*offer, string) error { t.Error("a bad offer came through: " + why); return nil }
+		to.onOffer = func(*offer, string) error { t.Error("an invalid offer was accepted: " + why); return nil }
 		err := receive(t, to, 7, b)
 		require.Error(t, err, why)
 		es, err := os.ReadDir(to.dir)
 		require.NoError(t, err)
-		require.Empty(t, es, "nothing is left of it")
+		require.Empty(t, es, "a rejected offer must leave no files")
 	}
-	refused(nil, "empty")
-	refused(good[:len(good)/2], "half")
-	refused(append(bytes.Clone(good), '\n'), "a byte too many")
+	requireRejected(nil, "empty")
+	requireRejected(good[:len(good)/2], "half")
+	requireRejected(append(bytes.Clone(good), '\n'), "trailing byte")
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		b := bytes.Clone(good)
 		b[rng.IntN(len(b))] ^= 1 << rng.IntN(8)
-		refused(b, "a flipped bit")
+		requireRejected(b, "a flipped bit")
 	}
-	refused(makeOffer(t, "../a", "2-7-100", testManifest()), "node id")
+	requireRejected(makeOffer(t, "../a", "2-7-100", testManifest()), "node id")
 	for _, id := range []string{"../../x", "2-7-100.tmp", "02-7-100", "3-7-100", "2-8-100", "2-7", ""} {
-		refused(makeOffer(t, "a", id, testManifest()), "snapshot id "+id)
+		requireRejected(makeOffer(t, "a", id, testManifest()), "snapshot id "+id)
 	}
 	for _, name := range []string{"../x", "/etc/x", "a/../../x", "./x", "a//b", "", ".", "meta.json", "x.part"} {
 		m := testManifest()
 		m.Blocks[0].Files = append(m.Blocks[0].Files, testFile(name, "x"))
-		refused(makeOffer(t, "a", "2-7-100", m), "file "+name)
+		requireRejected(makeOffer(t, "a", "2-7-100", m), "file "+name)
 	}
 	for _, name := range []string{"../state", "manifest.json", "blocks", ""} {
 		m := testManifest()
 		m.State.Path = name
-		refused(makeOffer(t, "a", "2-7-100", m), "state file "+name)
+		requireRejected(makeOffer(t, "a", "2-7-100", m), "state file "+name)
 	}
 	m := testManifest()
 	m.Blocks = append(m.Blocks, m.Blocks[0])
-	refused(makeOffer(t, "a", "2-7-100", m), "a block twice")
+	requireRejected(makeOffer(t, "a", "2-7-100", m), "duplicate block")
 	m = testManifest()
 	m.Blocks[0].Files[0].Size = -1
-	refused(makeOffer(t, "a", "2-7-100", m), "size")
+	requireRejected(makeOffer(t, "a", "2-7-100", m), "size")
 	m = testManifest()
 	m.Version = 99
-	refused(makeOffer(t, "a", "2-7-100", m), "version")
+	requireRejected(makeOffer(t, "a", "2-7-100", m), "version")
 
 	to := testStore(t, t.TempDir())
-	require.ErrorContains(t, receive(t, to, 8, good), "index 8", "Raft installs another one")
+	require.ErrorContains(t, receive(t, to, 8, good), "index 8", "the offer does not match the index that Raft installs")
 	k := create(t, to, 7)
 	_, err = k.Write(make([]byte, maxOffer+1))
 	require.ErrorIs(t, err, errBadOffer)
@@ -368,7 +370,7 @@ func FuzzParseOffer(f *testing.F) {
 	f.Add(good[:len(good)-durable.SumLength])
 	f.Add([]byte("{}\n"))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		// The checksum is made right, or no input would get past it.
+		// Append a valid checksum, or no input would reach the parser.
 		o, err := parseOffer(durable.AppendSum(bytes.Clone(body), body))
 		if err != nil {
 			require.ErrorIs(t, err, errBadOffer)

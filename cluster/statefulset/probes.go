@@ -16,26 +16,31 @@ import (
 )
 
 const (
-	// probeTimeout leaves a probe the time to get its answer: the Operator's wait 3 s.
+	// probeTimeout leaves time to respond to a probe. The Prometheus Operator's probes time out
+	// after 3 seconds.
 	probeTimeout = 2 * time.Second
 	dialTimeout  = 500 * time.Millisecond
 )
 
-// Probes knows when Kubernetes must take a node for ready that is not. What the probes of the Prometheus Operator ask is /-/ready, also the startup
-// probe.
+// Probes detects the situations in which a node that is not ready must report itself as ready to
+// Kubernetes. They arise because the Prometheus Operator uses /-/ready for the startup probe as
+// well as for the readiness probe.
 type Probes struct {
 	set       *Set
-	web, node string // ports on which nodes listen for clients, and for each other
+	web, node string // Port numbers of the HTTP API and of the cluster port.
 
-	mu      sync.Mutex // held while something is found out
-	started time.Time  // when StartAwaited was last true
+	mu      sync.Mutex // Serializes StartAwaited.
+	started time.Time  // When StartAwaited last returned true.
 }
 
-// Probes is called once: the result remembers its answers.
+// Probes returns a Probes for nodes with the given HTTP and cluster ports. It should be called only
+// once, because the result is stateful.
 func (s *Set) Probes(web, node string) *Probes { return &Probes{set: s, web: web, node: node} }
 
-// StartAwaited tells whether the next answer to a probe decides whether the pod has started. Without a yes Kubernetes ends it at last. It is true only once a
-// minute: the probe after that may ask whether the pod is ready, and Kubernetes tells of the start a moment late.
+// StartAwaited reports whether the pod's startup probe has yet to succeed. Kubernetes eventually
+// kills the container if it never does. StartAwaited returns true at most once per minute, because
+// the next probe may be a readiness probe, and the pod's status reflects the successful startup
+// only after a delay.
 func (p *Probes) StartAwaited(ctx context.Context) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -46,7 +51,7 @@ func (p *Probes) StartAwaited(ctx context.Context) bool {
 	defer cancel()
 	_, pods, err := p.set.pods(ctx)
 	if err != nil {
-		return false // the next probe is another chance
+		return false // The next probe retries.
 	}
 	for _, x := range pods {
 		if x.Name == p.set.pod && starting(&x) {
@@ -57,9 +62,11 @@ func (p *Probes) StartAwaited(ctx context.Context) bool {
 	return false
 }
 
-// UpdateAwaited tells whether this node waits for others that Kubernetes has not begun to update: it goes on when this pod is ready. So it is when the image
-// of running Prometheus servers has been changed. Such a server takes requests and refuses connections on the port of the nodes, which a node never does while it
-// is ready.
+// UpdateAwaited reports whether this node is waiting for peers that a rolling update has not
+// reached yet, which is a deadlock because the update continues only once this pod is ready. This
+// happens when the image of running Prometheus servers is replaced. Such a server is ready and
+// accepts HTTP connections but refuses connections on the cluster port, which a ready node never
+// does.
 func (p *Probes) UpdateAwaited(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -76,7 +83,7 @@ func (p *Probes) UpdateAwaited(ctx context.Context) bool {
 	return false
 }
 
-// dial tells whether somebody listens there.
+// dial returns nil if a TCP connection to the address succeeds.
 func dial(ctx context.Context, ip, port string) error {
 	c, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(ip, port))
 	if err != nil {
@@ -85,7 +92,8 @@ func dial(ctx context.Context, ip, port string) error {
 	return c.Close()
 }
 
-// starting tells whether a container runs whose startup probe has not succeeded. One without such a probe has started as soon as it runs.
+// starting reports whether the pod has a running container whose startup probe has not succeeded. A
+// container without a startup probe counts as started as soon as it runs.
 func starting(p *corev1.Pod) bool {
 	for _, c := range p.Status.ContainerStatuses {
 		if c.State.Running != nil && c.Started != nil && !*c.Started {

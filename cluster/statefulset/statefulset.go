@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package statefulset finds the nodes of a cluster by the API of Kubernetes: they are the pods of one StatefulSet, ready or not. No Service need
-// name them.
+// Package statefulset discovers the nodes of a cluster through the Kubernetes API. The nodes are
+// the pods of one StatefulSet, whether ready or not, so no Service is needed.
 package statefulset
 
 import (
@@ -28,19 +28,19 @@ import (
 
 const (
 	namespaceFile = "/var/run/secrets/kubernetes.io/serviceaccount/namespace"
-	// maxAnswer bounds what the API server may send: a pod takes some kB.
-	maxAnswer   = 64 << 20
-	callTimeout = 10 * time.Second
+	// maxResponseSize limits responses from the API server. A pod takes a few kilobytes.
+	maxResponseSize = 64 << 20
+	callTimeout     = 10 * time.Second
 )
 
 // Set is the StatefulSet that runs this node.
 type Set struct {
 	client *http.Client
-	url    string // of the namespace
-	pod    string // this node's
+	url    string // API URL of the namespace.
+	pod    string // Name of this node's pod.
 }
 
-// Own returns the set of the pod that this process runs in.
+// Own returns the StatefulSet of the pod that this process runs in.
 func Own() (*Set, error) {
 	config, err := rest.InClusterConfig()
 	if err != nil {
@@ -52,7 +52,7 @@ func Own() (*Set, error) {
 	}
 	pod := os.Getenv("POD_NAME")
 	if pod == "" {
-		host, err := os.Hostname() // is the pod's name, but with hostNetwork
+		host, err := os.Hostname() // Equals the pod name unless the pod uses hostNetwork.
 		if err != nil {
 			return nil, err
 		}
@@ -61,7 +61,7 @@ func Own() (*Set, error) {
 	return New(config, strings.TrimSpace(string(namespace)), pod)
 }
 
-// New returns the set of a pod.
+// New returns the StatefulSet of the given pod.
 func New(config *rest.Config, namespace, pod string) (*Set, error) {
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
@@ -70,21 +70,24 @@ func New(config *rest.Config, namespace, pod string) (*Set, error) {
 	return &Set{client, config.Host + "/api/v1/namespaces/" + namespace + "/", pod}, nil
 }
 
-// Pod is the name of this node's pod. The set gives it to no other, and again to the one that replaces it.
+// Pod returns the name of this node's pod. It is unique within the StatefulSet and stays the same
+// when the pod is replaced.
 func (s *Set) Pod() string { return s.pod }
 
-// Addresses returns the IP addresses of all pods, this one's too.
+// Addresses returns the IP addresses of all pods, including this one.
 func (s *Set) Addresses(ctx context.Context) (ips []string, err error) {
 	_, pods, err := s.pods(ctx)
 	for _, p := range pods {
-		if p.Status.PodIP != "" && p.Status.Phase != corev1.PodFailed && p.Status.Phase != corev1.PodSucceeded { // these two have given theirs back
+		// Terminated pods have released their addresses.
+		if p.Status.PodIP != "" && p.Status.Phase != corev1.PodFailed && p.Status.Phase != corev1.PodSucceeded {
 			ips = append(ips, p.Status.PodIP)
 		}
 	}
 	return ips, err
 }
 
-// Dropped returns those of nodes whose pods the set does not want any more. A set that shrinks ends its last pods, and replaces any other.
+// Dropped returns the nodes whose pods were removed by a scale-down. A scale-down removes the
+// highest ordinals, so any other missing pod is only being replaced.
 func (s *Set) Dropped(ctx context.Context, nodes []string) (dropped []string, err error) {
 	set, pods, err := s.pods(ctx)
 	if err != nil {
@@ -104,7 +107,7 @@ func (s *Set) Dropped(ctx context.Context, nodes []string) (dropped []string, er
 	return dropped, nil
 }
 
-// Ephemeral tells whether a directory of this pod is on an emptyDir, which ends with the pod.
+// Ephemeral reports whether dir is on an emptyDir volume, which is deleted with the pod.
 func (s *Set) Ephemeral(ctx context.Context, dir string) (bool, error) {
 	_, pods, err := s.pods(ctx)
 	if err != nil {
@@ -131,14 +134,15 @@ func (s *Set) Ephemeral(ctx context.Context, dir string) (bool, error) {
 	return false, nil
 }
 
-// ordinal is the number of a pod in its set.
+// ordinal returns the ordinal of a pod in its StatefulSet.
 func ordinal(set, pod string) (n int, ok bool) {
 	text, ok := strings.CutPrefix(pod, set+"-")
 	n, err := strconv.Atoi(text)
 	return n, ok && err == nil && strconv.Itoa(n) == text
 }
 
-// owner is the name of the StatefulSet that a pod belongs to. One that was made anew under its name has taken over the pods.
+// owner returns the name of the pod's StatefulSet. It uses the name rather than the UID, because a
+// recreated StatefulSet with the same name adopts the pods.
 func owner(pod *corev1.Pod) string {
 	if o := metav1.GetControllerOf(pod); o != nil && o.Kind == "StatefulSet" {
 		return o.Name
@@ -146,42 +150,44 @@ func owner(pod *corev1.Pod) string {
 	return ""
 }
 
-// call sends a request about something in the namespace. A change is a merge patch.
-func (s *Set) call(ctx context.Context, method, what string, change []byte, out any) (status int, err error) {
+// call sends a request for a resource in the namespace. A non-nil patch is sent as a JSON merge
+// patch.
+func (s *Set) call(ctx context.Context, method, resource string, patch []byte, out any) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, method, s.url+what, bytes.NewReader(change))
+	r, err := http.NewRequestWithContext(ctx, method, s.url+resource, bytes.NewReader(patch))
 	if err != nil {
 		return 0, err
 	}
 	r.Header.Set("Accept", "application/json")
-	if change != nil {
+	if patch != nil {
 		r.Header.Set("Content-Type", "application/merge-patch+json")
 	}
-	answer, err := s.client.Do(r)
+	resp, err := s.client.Do(r)
 	if err != nil {
 		return 0, err
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err != nil {
 		return 0, err
 	}
-	if answer.StatusCode != http.StatusOK {
-		var why metav1.Status
-		_ = json.Unmarshal(body, &why) // a proxy says something else
-		return answer.StatusCode, errors.New(strings.TrimSpace(answer.Status + " " + why.Message))
+	if resp.StatusCode != http.StatusOK {
+		var apiStatus metav1.Status
+		_ = json.Unmarshal(body, &apiStatus) // A proxy may respond with something other than a Status.
+		return resp.StatusCode, errors.New(strings.TrimSpace(resp.Status + " " + apiStatus.Message))
 	}
 	if out == nil {
-		return answer.StatusCode, nil
+		return resp.StatusCode, nil
 	}
-	return answer.StatusCode, json.Unmarshal(body, out)
+	return resp.StatusCode, json.Unmarshal(body, out)
 }
 
-// pods returns the name of the set and its pods.
+// pods returns the name of the StatefulSet and its pods.
 func (s *Set) pods(ctx context.Context) (set string, pods []corev1.Pod, err error) {
 	var all corev1.PodList
-	query := url.Values{"labelSelector": {"statefulset.kubernetes.io/pod-name"}, "resourceVersion": {"0"}} // from the cache of the API server
+	// resourceVersion=0 reads from the API server's cache.
+	query := url.Values{"labelSelector": {"statefulset.kubernetes.io/pod-name"}, "resourceVersion": {"0"}}
 	if _, err := s.call(ctx, http.MethodGet, "pods?"+query.Encode(), nil, &all); err != nil {
 		return "", nil, err
 	}
@@ -191,47 +197,7 @@ func (s *Set) pods(ctx context.Context) (set string, pods []corev1.Pod, err erro
 		}
 	}
 	if set == "" {
-		return "", nil, fmt.Errorf("no StatefulSet has a pod %s; if the pod has the network of its host, give the pod's name in the environment variable POD_NAME", s.pod)
+		return "", nil, fmt.Errorf("no StatefulSet has a pod named %s; if the pod uses hostNetwork, set the environment variable POD_NAME to the pod's name", s.pod)
 	}
 	return set, slices.DeleteFunc(all.Items, func(p corev1.Pod) bool { return owner(&p) != set }), nil
-}
-
-// Secret is a Secret of Kubernetes in the namespace of this pod.
-type Secret struct {
-	set  *Set
-	name string
-}
-
-// Secret returns the one with this name.
-func (s *Set) Secret(name string) *Secret { return &Secret{s, name} }
-
-// maxConflicts bounds how often others may change the Secret between a look at it and the change.
-const maxConflicts = 10
-
-// Entry returns an entry. Where the Secret has none it gets fresh, unless another pod is quicker: all get the same.
-func (s *Secret) Entry(ctx context.Context, entry string, fresh []byte) ([]byte, error) {
-	for range maxConflicts {
-		var now corev1.Secret
-		if _, err := s.set.call(ctx, http.MethodGet, "secrets/"+s.name, nil, &now); err != nil {
-			return nil, fmt.Errorf("read the Secret %s: %w", s.name, err)
-		}
-		if b := now.Data[entry]; len(b) > 0 {
-			return b, nil
-		}
-		change, err := json.Marshal(map[string]any{
-			"metadata": map[string]string{"resourceVersion": now.ResourceVersion}, // else it would replace what another has written
-			"data":     map[string][]byte{entry: fresh},
-		})
-		if err != nil {
-			return nil, err
-		}
-		status, err := s.set.call(ctx, http.MethodPatch, "secrets/"+s.name, change, nil)
-		if err == nil {
-			return fresh, nil
-		}
-		if status != http.StatusConflict {
-			return nil, fmt.Errorf("write the Secret %s: %w", s.name, err)
-		}
-	}
-	return nil, fmt.Errorf("others change the Secret %s all the time", s.name)
 }

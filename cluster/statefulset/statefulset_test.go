@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/statefulset"
 )
 
-// server answers like an API server with these pods.
+// server starts a fake API server that lists the given pods.
 func server(t *testing.T, pods *[]corev1.Pod) *rest.Config {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -65,13 +65,14 @@ func TestSet(t *testing.T) {
 	require.NoError(t, err)
 	found, err := s.Addresses(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, []string{"10.0.0.1", "10.0.0.2"}, found, "those that are not ready too, and no other shard's")
+	require.Equal(t, []string{"10.0.0.1", "10.0.0.2"}, found, "pods that are not ready must be included, and other shards must not")
 
 	nodes := []string{"prometheus-k8s-1", "prometheus-k8s-3", "prometheus-k8s-4", "prometheus-k8s-shard-1-7", "prometheus-k8s-04", "n9"}
 	dropped, err := s.Dropped(t.Context(), nodes)
 	require.NoError(t, err)
 	require.Equal(t, []string{"prometheus-k8s-4"}, dropped)
-	pods = append(pods[:1], pods[2]) // the last are ended first: a gap is one that is being replaced
+	// A scale-down removes the highest ordinals, so a gap is a pod being replaced.
+	pods = append(pods[:1], pods[2])
 	dropped, err = s.Dropped(t.Context(), nodes)
 	require.NoError(t, err)
 	require.Equal(t, []string{"prometheus-k8s-3", "prometheus-k8s-4"}, dropped)
@@ -96,7 +97,8 @@ func TestEphemeral(t *testing.T) {
 	require.False(t, got)
 }
 
-// Kubernetes must take an island for started, and never for ready: so it is told once.
+// A node in island mode (degraded mode without quorum) must pass the startup probe but not the
+// readiness probe, so StartAwaited returns true only once.
 func TestStartup(t *testing.T) {
 	yes, no := true, false
 	own := pod("a", "a-0", "10.0.0.1", corev1.PodRunning)
@@ -107,14 +109,15 @@ func TestStartup(t *testing.T) {
 	require.NoError(t, err)
 	probes := s.Probes("9090", "9190")
 	require.True(t, probes.StartAwaited(t.Context()))
-	require.False(t, probes.StartAwaited(t.Context()), "this one may be a readiness probe")
+	require.False(t, probes.StartAwaited(t.Context()), "the next probe may be a readiness probe")
 	own.Status.ContainerStatuses[1].Started = &yes
 	require.False(t, s.Probes("9090", "9190").StartAwaited(t.Context()))
 }
 
-// A pair of Prometheus servers gets another image, and a third pod. Kubernetes replaces the next one when the first node is ready, which waits for the others.
-// A node that is only cut off from the others must not let it go on.
-func TestUpdateOfAPair(t *testing.T) {
+// A Prometheus HA pair gets a new image and a third pod. Kubernetes updates the next pod once the
+// first node is ready, but that node is waiting for its peers. A node that is merely partitioned
+// from its peers must not let the update continue.
+func TestRollingUpdateOfHAPair(t *testing.T) {
 	listen := func(address string) string {
 		l, err := net.Listen("tcp", address)
 		require.NoError(t, err)
@@ -130,13 +133,14 @@ func TestUpdateOfAPair(t *testing.T) {
 	require.NoError(t, err)
 	probes := s.Probes(web, node)
 	pods[1].Status.Conditions = ready
-	require.False(t, probes.UpdateAwaited(t.Context()), "a-1 is a node, and a-0 is about to start")
+	require.False(t, probes.UpdateAwaited(t.Context()), "a-1 is a Deucalion node, and a-0 is still starting")
 	pods[0].Status.Conditions = ready
-	require.True(t, probes.UpdateAwaited(t.Context()), "a-0 works and is no node")
+	require.True(t, probes.UpdateAwaited(t.Context()), "a-0 is a running Prometheus server")
 }
 
-// The first pod that starts makes an entry, and all get the same: nodes with different keys would refuse each other.
-func TestSecretIsMadeOnce(t *testing.T) {
+// The first pod to start creates the entry and all pods get the same value, because nodes with
+// different keys would reject each other.
+func TestSecretEntryIsCreatedOnce(t *testing.T) {
 	var mu sync.Mutex
 	version, data := 1, map[string][]byte{"other": []byte("x")}
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

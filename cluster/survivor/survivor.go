@@ -1,17 +1,20 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package survivor makes a cluster of one from what one node still has, after the disks of a majority are lost. These are the steps:
+// Package survivor implements forced recovery, like etcd's --force-new-cluster: after a quorum of
+// disks is lost, it turns one surviving data directory into a single-node cluster.
 //
-//  1. All of it is applied, as at a start. Entries at the end may never have been committed. They are kept: nobody is left
-//     who knows, and an entry that was acknowledged must not be missing.
-//  2. The state gets a new cluster id, so that the old members cannot take the node back, see identity.Recovered.
-//  3. One more snapshot is published, whose configuration has this node alone. Its index is beyond the log, which therefore
-//     counts no more. This is one rename: before it nothing has changed, after it all is done.
+//  1. The whole log is applied, as at startup. Its last entries may never have been committed. They
+//     are kept, because no node can tell anymore, and an acknowledged entry must not be lost.
+//  2. The state gets a new cluster ID, so that the old members cannot reclaim the node; see
+//     identity.Recovered.
+//  3. A snapshot is published whose configuration contains only this node. Its index is past the
+//     end of the log, so it supersedes the log. The snapshot's rename is the atomic commit point of
+//     the recovery.
 //  4. The old log and snapshots are moved to <Dir>/before-recovery-<time>.
 //
-// hashicorp/raft's RecoverCluster does the like, but would keep the cluster id, and gives the snapshot an index that our
-// state machine has not seen.
+// hashicorp/raft's RecoverCluster is similar, but it would keep the cluster ID and give the
+// snapshot an index that the FSM has not applied.
 package survivor
 
 import (
@@ -37,42 +40,44 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// asidePrefix names the directory that a recovery puts the old Raft state into.
-const asidePrefix = "before-recovery-"
+// backupPrefix is the name prefix of the directory to which the old Raft state is moved.
+const backupPrefix = "before-recovery-"
 
-// Remains is what the data directory of a node that does not run still has. Not goroutine-safe.
+// Remains describes the recoverable contents of a stopped node's data directory. It is not safe for
+// concurrent use.
 type Remains struct {
 	NodeID string
-	Voters []string // of the newest configuration
-	// Index and Term are those of the last entry that can be read, in the log or in a snapshot.
+	Voters []string // Voters in the newest configuration.
+	// Index and Term identify the last readable entry in the log or snapshot.
 	Index, Term uint64
-	// Written is when a leader took that entry in, or when the snapshot was made.
+	// Written is when the leader appended that entry, or when the snapshot was taken.
 	Written time.Time
-	// Snapshot is the index of the newest snapshot, 0 if there is none.
+	// Snapshot is the index of the newest snapshot, or 0 if there is none.
 	Snapshot uint64
-	// Problems say what cannot be read.
+	// Problems describes any data that is missing or corrupt.
 	Problems []string
 
-	// ClusterID and Newest, the time of the newest sample in milliseconds, are known after Replay. Newest is
-	// storage.NoTime if there is no sample.
+	// ClusterID and Newest are set by Replay. Newest is the timestamp of the newest sample in
+	// milliseconds, or storage.NoTime if there are no samples.
 	ClusterID string
 	Newest    int64
 
 	dir       string
-	kind      string // of the log store
+	kind      string // Kind of log store.
 	logger    *slog.Logger
 	snapshots *snapshots.Store
-	stores    *raftlog.Stores // nil if they cannot be read
-	end       uint64          // no entry was ever written after it
+	stores    *raftlog.Stores // Nil if the stores are corrupt.
+	end       uint64          // Highest index that was ever written.
 	fsm       *fsm.FSM
 }
 
-// Open reads what the data directory dir has. The caller holds the directory's lock, and calls Close.
+// Open inspects the data directory dir. The caller must hold the directory's lock and must call
+// Close.
 func Open(dir string, logger *slog.Logger) (_ *Remains, err error) {
 	r := &Remains{dir: dir, kind: raftlog.WAL, logger: logger}
 	id, err := identity.Read(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%s is no data directory of a node, or its id is lost: %w", dir, err)
+		return nil, fmt.Errorf("%s is not a node's data directory, or its node ID is lost: %w", dir, err)
 	}
 	r.NodeID = id
 	if raftlog.Has(filepath.Join(dir, "raft"), raftlog.BoltDB) {
@@ -87,14 +92,14 @@ func Open(dir string, logger *slog.Logger) (_ *Remains, err error) {
 	r.Snapshot, r.Term = r.snapshots.Newest()
 	r.Index, r.Written, r.end = r.Snapshot, r.snapshots.NewestTime(), max(r.Snapshot, r.snapshots.Damaged())
 	if r.snapshots.Damaged() > r.Snapshot {
-		r.Problems = append(r.Problems, fmt.Sprintf("the snapshot at index %d is damaged", r.snapshots.Damaged()))
+		r.Problems = append(r.Problems, fmt.Sprintf("the snapshot at index %d is corrupt", r.snapshots.Damaged()))
 	}
 	var d *raftlog.Damage
 	r.stores, err = r.openStores()
 	if err == nil {
 		err = r.readLog()
 	}
-	if errors.As(err, &d) { // what is in the snapshots can still be had
+	if errors.As(err, &d) { // The snapshots may still be usable.
 		r.Problems = append(r.Problems, err.Error())
 		err = nil
 	}
@@ -102,20 +107,20 @@ func Open(dir string, logger *slog.Logger) (_ *Remains, err error) {
 		return nil, errors.Join(err, r.Close())
 	}
 	if r.Index == 0 {
-		return nil, errors.Join(fmt.Errorf("%s holds no data: node %s has no snapshot and no log that can be read", dir, r.NodeID), r.Close())
+		return nil, errors.Join(fmt.Errorf("%s holds no data: node %s has no readable snapshot or log", dir, r.NodeID), r.Close())
 	}
 	return r, nil
 }
 
 func (r *Remains) openStores() (*raftlog.Stores, error) {
-	zero := func() uint64 { return 0 } // nothing is cut off a log that is only looked at
+	zero := func() uint64 { return 0 } // Never truncate the log while inspecting it.
 	return raftlog.Open(raftlog.Options{
 		Dir: filepath.Join(r.dir, "raft"), Kind: r.kind, SegmentBytes: 64 << 20, WriteTimeout: time.Minute,
 		KeepFrom: zero, Snapshot: zero, Applied: zero, Logger: r.logger, Metrics: raftlog.NewMetrics(nil), OnFatal: func(error) {},
 	})
 }
 
-// readLog finds the end of what can be applied after the snapshot.
+// readLog finds the last entry that can be applied on top of the snapshot.
 func (r *Remains) readLog() error {
 	first, last, err := raftlog.Bounds(r.stores.Log)
 	if err != nil {
@@ -124,7 +129,7 @@ func (r *Remains) readLog() error {
 	mark := r.stores.DurableEnd()
 	r.end = max(r.end, last, mark)
 	if last > r.Snapshot && first > r.Snapshot+1 {
-		r.Problems = append(r.Problems, fmt.Sprintf("the log begins at %d, so entries %d to %d are missing, and what follows them is of no use", first, r.Snapshot+1, first-1))
+		r.Problems = append(r.Problems, fmt.Sprintf("the log begins at index %d, so entries %d to %d are missing and later entries cannot be applied", first, r.Snapshot+1, first-1))
 		return nil
 	}
 	for i := r.Snapshot + 1; i <= last; i++ {
@@ -132,7 +137,7 @@ func (r *Remains) readLog() error {
 		if err := r.stores.Read(i, &l); errors.Is(err, entry.ErrNewer) {
 			return err
 		} else if err != nil {
-			r.Problems = append(r.Problems, fmt.Sprintf("the log ends at %d, and what follows entry %d cannot be read: %v", r.end, i-1, err))
+			r.Problems = append(r.Problems, fmt.Sprintf("the log ends at index %d, but the entries after %d cannot be read: %v", r.end, i-1, err))
 			return nil
 		}
 		if l.Type == raft.LogConfiguration {
@@ -141,17 +146,18 @@ func (r *Remains) readLog() error {
 		r.Index, r.Term, r.Written = l.Index, l.Term, l.AppendedAt
 	}
 	if mark > max(last, r.Snapshot) {
-		r.Problems = append(r.Problems, fmt.Sprintf("entries %d to %d were written and are gone", max(last, r.Snapshot)+1, mark))
+		r.Problems = append(r.Problems, fmt.Sprintf("entries %d to %d were written but are missing", max(last, r.Snapshot)+1, mark))
 	}
 	return nil
 }
 
-// Newer tells whether r has more than o, as Raft would decide it in an election.
+// Newer reports whether r is more up to date than o, by the rule that Raft uses in elections.
 func (r *Remains) Newer(o *Remains) bool {
 	return r.Term > o.Term || r.Term == o.Term && r.Index > o.Index
 }
 
-// Replay applies all that is there. It takes as long as a start after a crash, and changes nothing that counts.
+// Replay restores the snapshot and applies all readable entries. It takes as long as a restart
+// after a crash and does not change the node's logical state.
 func (r *Remains) Replay(ctx context.Context) (err error) {
 	if r.fsm, err = fsm.Open(fsm.Options{Dir: r.dir, Logger: r.logger}, ""); err != nil {
 		return err
@@ -160,11 +166,11 @@ func (r *Remains) Replay(ctx context.Context) (err error) {
 		return err
 	}
 	r.fsm.SetImportFiles(imports.OpenOffline(r.dir, r.logger, func(index uint64) {
-		r.Problems = append(r.Problems, fmt.Sprintf("the blocks of the import at index %d are not here, so it is left out; import them again", index))
+		r.Problems = append(r.Problems, fmt.Sprintf("the blocks of the import at index %d are missing, so the import is skipped; import them again", index))
 	}))
 	r.fsm.SkipDigests(r.end)
 	if index, _ := r.fsm.Applied(); index != r.Snapshot {
-		return fmt.Errorf("%w: the snapshot at index %d cannot be restored; run the command again, which uses the one before", durable.ErrDamaged, r.Snapshot)
+		return fmt.Errorf("%w: the snapshot at index %d cannot be restored; run the command again to use the previous snapshot", durable.ErrDamaged, r.Snapshot)
 	}
 	for i := r.Snapshot + 1; i <= r.Index && ctx.Err() == nil; i++ {
 		var l raft.Log
@@ -183,8 +189,9 @@ func (r *Remains) Replay(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
-// Recover makes a cluster of this node alone, after Replay, and returns where the old Raft state was put.
-func (r *Remains) Recover(ctx context.Context) (aside string, err error) {
+// Recover turns the node into a single-node cluster and returns the directory that holds the old
+// Raft state. Replay must be called first.
+func (r *Remains) Recover(ctx context.Context) (backupDir string, err error) {
 	index, term := r.end+1, r.Term
 	if r.stores != nil {
 		current, err := r.stores.Term()
@@ -200,16 +207,16 @@ func (r *Remains) Recover(ctx context.Context) (aside string, err error) {
 		return "", fmt.Errorf("nothing was changed: %w", err)
 	}
 	r.ClusterID, r.Voters = r.fsm.Settings().ClusterID, []string{r.NodeID}
-	aside = filepath.Join(r.dir, asidePrefix+time.Now().UTC().Format("20060102T150405Z"))
-	if err := r.setAside(aside, term); err != nil {
-		return "", fmt.Errorf("the node is recovered, but its old Raft state could not be put aside: %w", err)
+	backupDir = filepath.Join(r.dir, backupPrefix+time.Now().UTC().Format("20060102T150405Z"))
+	if err := r.moveOldState(backupDir, term); err != nil {
+		return "", fmt.Errorf("the node was recovered, but moving its old Raft state failed: %w", err)
 	}
-	return aside, nil
+	return backupDir, nil
 }
 
-// publish makes the snapshot from which the node will start.
+// publish writes the snapshot from which the node will start.
 func (r *Remains) publish(ctx context.Context, index, term uint64) error {
-	// The address is never used: a node does not dial itself by it.
+	// The address is a placeholder, because a node never dials itself.
 	self := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(r.NodeID), Address: raft.ServerAddress(r.NodeID)}}}
 	snapshot, err := r.fsm.Snapshot()
 	if err != nil {
@@ -226,9 +233,9 @@ func (r *Remains) publish(ctx context.Context, index, term uint64) error {
 	return sink.Close()
 }
 
-// setAside moves away what the new snapshot replaces: all of the log, all older snapshots, and term and vote if they cannot
-// be read.
-func (r *Remains) setAside(aside string, term uint64) error {
+// moveOldState moves everything that the new snapshot supersedes to backupDir: the log, all older
+// snapshots and, if the stores are corrupt, the stable store.
+func (r *Remains) moveOldState(backupDir string, term uint64) error {
 	snapDir := r.snapshots.Path()
 	moves := raftlog.Files(filepath.Join(r.dir, "raft"), r.kind, r.stores == nil)
 	if r.stores != nil {
@@ -246,7 +253,7 @@ func (r *Remains) setAside(aside string, term uint64) error {
 		}
 	}
 	for _, from := range moves {
-		to := filepath.Join(aside, strings.TrimPrefix(from, r.dir))
+		to := filepath.Join(backupDir, strings.TrimPrefix(from, r.dir))
 		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 			return err
 		}
@@ -263,7 +270,7 @@ func (r *Remains) setAside(aside string, term uint64) error {
 	return r.stores.SetTerm(term)
 }
 
-// Close gives the directory back. What Recover has not done has changed nothing.
+// Close releases the data directory. Unless Recover was called, the node's state is unchanged.
 func (r *Remains) Close() error {
 	var errs []error
 	if r.fsm != nil {
@@ -275,7 +282,7 @@ func (r *Remains) Close() error {
 	return errors.Join(errs...)
 }
 
-// Others are the voters but this node.
+// Others returns the voters other than this node.
 func (r *Remains) Others() []string {
 	return slices.DeleteFunc(slices.Clone(r.Voters), func(id string) bool { return id == r.NodeID })
 }

@@ -45,7 +45,7 @@ type Difference struct {
 }
 
 // Differences compares one node's values and external labels with the settings in effect. It skips
-// the settings that older nodes keep the cluster from agreeing on.
+// settings that the cluster cannot agree on yet because some nodes run an older release.
 func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.Settings) (out []Difference) {
 	compare := func(setting, value, inEffect string) {
 		if value != inEffect {

@@ -9,8 +9,8 @@ import (
 	"slices"
 )
 
-// stableObservations is how often in a row differences must be observed before they are logged,
-// because every node differs for a moment while a change is being replicated.
+// stableObservations is the number of consecutive observations after which a difference is logged.
+// Every node differs briefly while a change is being replicated.
 const stableObservations = 3
 
 // Log logs each difference once, and once more when it is resolved. It is not safe for concurrent
@@ -21,8 +21,8 @@ type Log struct {
 }
 
 type logState struct {
-	seen   []Difference // at the previous observation
-	count  int          // of consecutive observations equal to seen
+	seen   []Difference // Differences at the previous observation.
+	count  int          // Number of consecutive observations equal to seen.
 	logged []Difference
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// Values are the cluster-wide settings as one node's flags and configuration file give them.
+// Values holds the cluster-wide settings as configured by one node's flags and configuration file.
 // A retention of 0 means no limit.
 type Values struct {
 	RetentionTime       time.Duration `json:"retention_time_ns"`
@@ -59,9 +59,9 @@ func (p Poll) Retention() time.Duration {
 
 func (v Values) retentionTime() time.Duration { return v.RetentionTime }
 
-// Decide returns current with the settings that the voters agree on at the log level given. A
-// setting without a majority keeps its value. A new cluster has no value to keep, so it takes that
-// of the first element of Values, which callers make the leader's.
+// Decide returns current updated with the settings that the voters agree on, at the given log
+// format level. A setting without a majority keeps its value. A new cluster has no value to keep,
+// so it uses the first element of Values, which must be the leader's.
 func (p Poll) Decide(current entry.Settings, level uint32) entry.Settings {
 	next, isNew := current, current.ClusterID == ""
 	next.MinVersion = level
@@ -80,7 +80,7 @@ func (p Poll) Decide(current entry.Settings, level uint32) entry.Settings {
 }
 
 // replicaLabels compares the names as sets. It keeps a voter's order instead of sorting, because
-// the order determines the stored names of the senders.
+// the order determines the stored names of the HA replicas.
 func (p Poll) replicaLabels(current string, isNew bool) string {
 	set := func(v Values) string { return sortedNames(v.ReplicaLabels) }
 	currentSet := sortedNames(SplitNames(current))
@@ -162,8 +162,8 @@ func majorityValue[T comparable](votes []T, majority int) (winner T, ok bool) {
 	return winner, false
 }
 
-// lowestLimit returns the values of the voter with the lowest limit that a majority is at or
-// below, or zero Values if too few have reported.
+// lowestLimit returns the values of the voter whose limit is the lowest one that a majority of the
+// voters does not exceed. It returns zero Values if too few voters have reported.
 func lowestLimit[T ~int64](values []Values, majority int, limit func(Values) T) Values {
 	if len(values) < majority {
 		return Values{}

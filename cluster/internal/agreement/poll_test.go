@@ -15,7 +15,7 @@ import (
 
 type ages = []time.Duration
 
-// valuesOf returns voters with a bucket whose local and bucket retention are the ages given.
+// valuesOf returns one voter per age, each with a bucket and with that local and bucket retention.
 func valuesOf(of ages) (values []Values) {
 	for _, age := range of {
 		values = append(values, Values{RetentionTime: age, Bucket: true, BucketRetention: age})
@@ -35,15 +35,15 @@ func TestRetention(t *testing.T) {
 		reported ages
 		want     time.Duration
 	}{
-		"single node":           {1, ages{5}, 5},
-		"two voters":            {2, ages{1, 5}, 5},
-		"one too short":         {3, ages{1, 5, 5}, 5},
-		"one too long":          {3, ages{5, 0, 5}, 5},
-		"all differ":            {3, ages{9, 1, 5}, 5},
-		"absent voter keeps":    {3, ages{9, 1}, 9},
-		"majority has no limit": {3, ages{0, 1, 0}, 0},
-		"majority absent":       {5, ages{1, 1}, 0},
-		"half is no majority":   {4, ages{1, 1, 5, 5}, 5},
+		"single node":                      {1, ages{5}, 5},
+		"two voters":                       {2, ages{1, 5}, 5},
+		"one too short":                    {3, ages{1, 5, 5}, 5},
+		"one too long":                     {3, ages{5, 0, 5}, 5},
+		"all differ":                       {3, ages{9, 1, 5}, 5},
+		"absent voter counts as unlimited": {3, ages{9, 1}, 9},
+		"majority has no limit":            {3, ages{0, 1, 0}, 0},
+		"majority absent":                  {5, ages{1, 1}, 0},
+		"half is no majority":              {4, ages{1, 1, 5, 5}, 5},
 	} {
 		require.Equal(t, test.want, Poll{Voters: test.voters, Values: valuesOf(test.reported)}.Retention(), name)
 	}
@@ -55,21 +55,21 @@ func TestBucketRetention(t *testing.T) {
 		fresh, restarting ages
 		want              time.Duration
 	}{
-		"majority sets it":                    {0, ages{5, 5, 0}, nil, 5},
-		"one too short":                       {5, ages{1, 5, 5}, nil, 5},
-		"restarting voter does not set it":    {0, ages{1, 0}, ages{1}, 0},
-		"restarting voter does not shorten":   {5, ages{1, 5}, ages{1}, 5},
-		"restarting voter sustains it":        {5, ages{5, 0}, ages{5}, 5},
-		"absent voter keeps":                  {5, ages{5, 0}, nil, 0},
-		"grows despite a restarting voter":    {5, ages{9, 9}, ages{5}, 9},
-		"grows as far as the last reports go": {5, ages{7, 0}, ages{5}, 7},
+		"majority sets it":                      {0, ages{5, 5, 0}, nil, 5},
+		"one too short":                         {5, ages{1, 5, 5}, nil, 5},
+		"restarting voter does not set it":      {0, ages{1, 0}, ages{1}, 0},
+		"restarting voter does not shorten":     {5, ages{1, 5}, ages{1}, 5},
+		"restarting voter sustains it":          {5, ages{5, 0}, ages{5}, 5},
+		"absent voter counts as unlimited":      {5, ages{5, 0}, nil, 0},
+		"grows despite a restarting voter":      {5, ages{9, 9}, ages{5}, 9},
+		"grows only to the last reported value": {5, ages{7, 0}, ages{5}, 7},
 	} {
 		p := Poll{Voters: 3, Values: valuesOf(test.fresh), Restarting: valuesOf(test.restarting)}
 		got := p.Decide(running(entry.Settings{Bucket: true, BucketRetention: test.current}), entry.Level)
 		require.Equal(t, test.want, got.BucketRetention, name)
 	}
 	p := Poll{Voters: 3, Values: append(valuesOf(ages{1, 5}), Values{BucketRetention: 1})}
-	require.EqualValues(t, 5, p.Decide(running(entry.Settings{}), entry.Level).BucketRetention, "a node without a bucket keeps")
+	require.EqualValues(t, 5, p.Decide(running(entry.Settings{}), entry.Level).BucketRetention, "a node without a bucket counts as unlimited")
 }
 
 func TestBucket(t *testing.T) {

@@ -16,58 +16,63 @@ import (
 )
 
 const (
-	headerTo      = "X-Deucalion-To"      // id of the node that is meant
-	headerFrom    = "X-Deucalion-From"    // id of the caller, which older versions read
-	headerCluster = "X-Deucalion-Cluster" // cluster id of the caller, "" before it knows one
-	headerError   = "X-Deucalion-Error"   // which sentinel a refusal stands for
+	headerTo      = "X-Deucalion-To"      // ID of the intended recipient.
+	headerFrom    = "X-Deucalion-From"    // ID of the caller. Read by older versions.
+	headerCluster = "X-Deucalion-Cluster" // Caller's cluster ID, or "" if unknown.
+	headerError   = "X-Deucalion-Error"   // Name of the sentinel error in a failed response.
 
 	callPrefix = "/call/"
 	pathPrefix = "/http"
 )
 
 const (
-	// bodyTimeout bounds the time in which a request arrives.
+	// bodyTimeout is the time limit for reading a request body.
 	bodyTimeout = 30 * time.Second
-	// closeGrace is how long requests under way may still take when the node stops.
+	// closeGrace is how long Close waits for in-flight requests.
 	closeGrace = 250 * time.Millisecond
 )
 
 var (
-	// ErrWrongNode: a message for another node or another cluster arrived here, because an address was reused.
+	// ErrWrongNode is returned when a message reaches a node or cluster other than the intended
+	// one, which happens when an address is reused.
 	ErrWrongNode = errors.New("message is for another node")
-	// ErrTooLarge: a request or an entry has more bytes than are allowed. It will never be accepted.
+	// ErrTooLarge is returned when a request or log entry exceeds its size limit. Retrying does not
+	// help.
 	ErrTooLarge = errors.New("too large")
-	// ErrNoHandler: the other node does not serve such requests yet.
-	ErrNoHandler = errors.New("node does not answer requests yet")
-	// ErrRemote marks what another node has answered: its state is not ours.
+	// ErrNoHandler is returned when the peer has not registered a handler for the request yet.
+	ErrNoHandler = errors.New("node is not serving requests yet")
+	// ErrRemote is wrapped by every error that a peer returns, so that callers do not mistake it
+	// for a description of the local node's state.
 	ErrRemote = errors.New("remote")
 )
 
-// Identity is who calls.
+// Identity identifies the local node in RPCs and resolves the addresses of its peers.
 type Identity struct {
 	Node    string
-	Cluster func() string            // "" while it is not known
-	Address func(node string) string // where a node is now, "" if that is not known
+	Cluster func() string            // Returns the cluster ID, or "" if unknown.
+	Address func(node string) string // Returns a node's address, or "" if unknown.
 }
 
-// Calls are requests between nodes: HTTP/2 behind the door. The requests of all goroutines share one connection for each node,
-// and a deadline or a caller that leaves cancels its own request alone. Goroutine-safe. Handlers are added before Serve.
+// Calls is the client and server for RPCs between nodes, which use HTTP/2 over a Door. All
+// goroutines share one connection per peer, and a deadline or cancellation affects only the
+// caller's own request. Handlers must be registered before Serve. Safe for concurrent use.
 type Calls struct {
-	door      *Door
+	transport *Door
 	self      Identity
-	sentinels map[string]error // those that travel, by their names on the wire
+	sentinels map[string]error // Errors that survive an RPC, by wire name.
 
 	mux    *http.ServeMux
 	server *http.Server
 	wg     sync.WaitGroup
 
 	client *http.Transport
-	bulk   *http.Transport // see Stream
+	bulk   *http.Transport // Separate connections for Stream.
 }
 
-// NewCalls returns calls that do not serve yet. Errors that wrap one of the sentinels wrap it on the caller's side too.
+// NewCalls returns a Calls that is not serving yet. If a handler's error wraps one of the
+// sentinels, the error returned to the remote caller wraps that sentinel too.
 func NewCalls(d *Door, self Identity, sentinels map[string]error) *Calls {
-	c := &Calls{door: d, self: self, sentinels: map[string]error{
+	c := &Calls{transport: d, self: self, sentinels: map[string]error{
 		"wrong-node": ErrWrongNode, "too-large": ErrTooLarge, "no-handler": ErrNoHandler, "deadline": context.DeadlineExceeded,
 	}, mux: http.NewServeMux(), client: newClient(d, 0), bulk: newClient(d, bulkBuffer)}
 	maps.Copy(c.sentinels, sentinels)
@@ -80,7 +85,7 @@ func NewCalls(d *Door, self Identity, sentinels map[string]error) *Calls {
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams:          1024,
 			MaxReceiveBufferPerStream:     1 << 20,
-			MaxReceiveBufferPerConnection: 4 << 20, // what a connection holds that nobody reads
+			MaxReceiveBufferPerConnection: 4 << 20, // Limits unread data per connection.
 			SendPingTimeout:               5 * time.Second,
 			PingTimeout:                   5 * time.Second,
 		},
@@ -88,14 +93,14 @@ func NewCalls(d *Door, self Identity, sentinels map[string]error) *Calls {
 	return c
 }
 
-// h2c is HTTP/2 with prior knowledge on both sides. TLS is the door's.
+// h2c selects cleartext HTTP/2 with prior knowledge, because the Door already provides TLS.
 func h2c() *http.Protocols {
 	p := new(http.Protocols)
 	p.SetUnencryptedHTTP2(true)
 	return p
 }
 
-// Handle lets h answer the calls name, whose bodies have at most maxBody bytes.
+// Handle registers h as the handler of the named RPC. Request bodies are limited to maxBody bytes.
 func (c *Calls) Handle(name string, maxBody int64, h func(ctx context.Context, body []byte) ([]byte, error)) {
 	c.mux.HandleFunc("POST "+callPrefix+name, func(w http.ResponseWriter, r *http.Request) {
 		body, err := readBody(w, r, maxBody)
@@ -104,14 +109,14 @@ func (c *Calls) Handle(name string, maxBody int64, h func(ctx context.Context, b
 			out, err = h(r.Context(), body)
 		}
 		if err != nil {
-			c.refuse(w, err)
+			c.writeError(w, err)
 			return
 		}
 		_, _ = w.Write(out)
 	})
 }
 
-// HandleJSON is Calls.Handle for questions and answers in JSON.
+// HandleJSON is like Calls.Handle, with requests and responses encoded as JSON.
 func HandleJSON[Q, A any](c *Calls, name string, h func(context.Context, Q) (A, error)) {
 	c.Handle(name, maxJSON, func(ctx context.Context, body []byte) ([]byte, error) {
 		var q Q
@@ -126,18 +131,19 @@ func HandleJSON[Q, A any](c *Calls, name string, h func(context.Context, Q) (A, 
 	})
 }
 
-// HandleHTTP lets h serve what others send with Do, for a pattern of http.ServeMux that names no method. It may be called while
-// c serves.
+// HandleHTTP registers h for requests that peers send with Do. The pattern is an http.ServeMux
+// pattern without a method. Unlike Handle, it may be called after Serve.
 func (c *Calls) HandleHTTP(pattern string, h http.Handler) {
 	c.mux.Handle(pathPrefix+pattern, http.StripPrefix(pathPrefix, h))
 }
 
-// Serve answers calls until Close.
+// Serve starts serving RPCs in the background until Close is called.
 func (c *Calls) Serve() {
-	c.wg.Go(func() { _ = c.server.Serve(c.door.Listener(HTTP)) }) // ends with ErrServerClosed
+	c.wg.Go(func() { _ = c.server.Serve(c.transport.Listener(HTTP)) }) // Returns ErrServerClosed.
 }
 
-// serve refuses what was meant for the node that had this address before.
+// serve dispatches a request. It rejects requests meant for another node that previously had this
+// address.
 func (c *Calls) serve(w http.ResponseWriter, r *http.Request) {
 	err := SameCluster(r.Header.Get(headerCluster), c.self.Cluster())
 	if to := r.Header.Get(headerTo); to != c.self.Node && to != anyNode {
@@ -147,13 +153,14 @@ func (c *Calls) serve(w http.ResponseWriter, r *http.Request) {
 		err = ErrNoHandler
 	}
 	if err != nil {
-		c.refuse(w, err)
+		c.writeError(w, err)
 		return
 	}
 	c.mux.ServeHTTP(w, r)
 }
 
-// SameCluster returns an error if the ids are of two clusters. A node that does not know its own yet may talk with all.
+// SameCluster returns an error if the two cluster IDs differ. An empty ID matches any cluster,
+// because a new node does not know its cluster ID yet.
 func SameCluster(theirs, ours string) error {
 	if theirs != "" && ours != "" && theirs != ours {
 		return fmt.Errorf("%w: this is cluster %s, not %s", ErrWrongNode, ours, theirs)
@@ -161,7 +168,7 @@ func SameCluster(theirs, ours string) error {
 	return nil
 }
 
-// readBody returns the body, which must be here within bodyTimeout.
+// readBody reads the request body, allowing at most bodyTimeout and maxBody bytes.
 func readBody(w http.ResponseWriter, r *http.Request, maxBody int64) ([]byte, error) {
 	if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout)); err != nil {
 		return nil, err
@@ -173,8 +180,8 @@ func readBody(w http.ResponseWriter, r *http.Request, maxBody int64) ([]byte, er
 	return body, err
 }
 
-// refuse answers with err, and names the sentinel in it.
-func (c *Calls) refuse(w http.ResponseWriter, err error) {
+// writeError sends err as the response and names the sentinel it wraps in a header.
+func (c *Calls) writeError(w http.ResponseWriter, err error) {
 	for name, sentinel := range c.sentinels {
 		if errors.Is(err, sentinel) {
 			w.Header().Set(headerError, name)
@@ -183,7 +190,7 @@ func (c *Calls) refuse(w http.ResponseWriter, err error) {
 	http.Error(w, err.Error(), http.StatusServiceUnavailable)
 }
 
-// Close waits a moment for requests under way, then cuts them.
+// Close waits up to closeGrace for in-flight requests and then closes their connections.
 func (c *Calls) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeGrace)
 	defer cancel()

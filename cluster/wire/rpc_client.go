@@ -18,23 +18,25 @@ import (
 )
 
 const (
-	// DialTimeout bounds the making of a connection; everything else is bounded by contexts.
+	// DialTimeout is the time limit for establishing a connection. Contexts limit everything else.
 	DialTimeout = 2 * time.Second
-	// StallTimeout: a stream that moves no byte for so long is broken.
+	// StallTimeout is how long a stream may make no progress before it fails.
 	StallTimeout = 30 * time.Second
-	// maxReply bounds an answer: the largest lists the refused samples of one entry.
+	// maxReply limits the size of a response. The largest response lists the rejected samples of
+	// one log entry.
 	maxReply       = 64 << 20
 	maxReplyHeader = 64 << 10
-	// maxJSON bounds a question: the largest lists the files of an import, as its log entry does.
+	// maxJSON limits the size of a JSON request. The largest request lists the files of an import,
+	// as the import's log entry does.
 	maxJSON = 32 << 20
-	// bulkBuffer is what may be under way in one stream.
+	// bulkBuffer is the HTTP/2 receive window for a bulk stream.
 	bulkBuffer = 1 << 20
 
 	anyNode = "*"
 )
 
-// errStalled: no byte came for StallTimeout.
-var errStalled = errors.New("no byte for " + StallTimeout.String())
+// errStalled is returned when a stream receives no data for StallTimeout.
+var errStalled = errors.New("no data received for " + StallTimeout.String())
 
 func newClient(d *Door, buffer int) *http.Transport {
 	return &http.Transport{
@@ -42,7 +44,7 @@ func newClient(d *Door, buffer int) *http.Transport {
 		IdleConnTimeout:        time.Minute,
 		MaxResponseHeaderBytes: maxReplyHeader,
 		HTTP2: &http.HTTP2Config{
-			SendPingTimeout: 5 * time.Second, // finds a peer that is gone without a word
+			SendPingTimeout: 5 * time.Second, // Detects a peer that died silently.
 			PingTimeout:     5 * time.Second,
 
 			MaxReceiveBufferPerStream: buffer, MaxReceiveBufferPerConnection: buffer,
@@ -55,13 +57,14 @@ func newClient(d *Door, buffer int) *http.Transport {
 	}
 }
 
-// request is one to node, "" being whoever is at address, which is looked up if it is "".
+// request builds a request to a node. An empty node matches any node at address. An empty address
+// is looked up from the node ID.
 func (c *Calls) request(ctx context.Context, method, node, address, uri string, body io.Reader) (*http.Request, error) {
 	if address == "" {
 		address = c.self.Address(node)
 	}
 	if address == "" {
-		return nil, fmt.Errorf("no address of node %s", node)
+		return nil, fmt.Errorf("address of node %s is unknown", node)
 	}
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+address+uri, body)
 	if err != nil {
@@ -76,7 +79,7 @@ func (c *Calls) request(ctx context.Context, method, node, address, uri string, 
 	return req, nil
 }
 
-// send returns the answer, or the error that the other node names.
+// send performs the request and returns the response, or the error that the peer reported.
 func (c *Calls) send(t *http.Transport, req *http.Request) (*http.Response, error) {
 	resp, err := t.RoundTrip(req)
 	if err != nil {
@@ -96,8 +99,9 @@ func (c *Calls) send(t *http.Transport, req *http.Request) (*http.Response, erro
 	return nil, fmt.Errorf("node %s: %w: %w: %s", req.Header.Get(headerTo), ErrRemote, sentinel, strings.TrimPrefix(text, sentinel.Error()+": "))
 }
 
-// Call sends body to a node and returns the answer. Sentinels of the other side come back as such, and wrap ErrRemote; anything
-// else is a connection error. Bounded by ctx.
+// Call invokes the named RPC on a node and returns the response body. Errors reported by the peer
+// wrap ErrRemote and, if there is one, the peer's sentinel error. Any other error is a connection
+// error. The only time limit is that of ctx.
 func (c *Calls) Call(ctx context.Context, node, name string, body []byte) ([]byte, error) {
 	return c.callAt(ctx, node, "", name, body)
 }
@@ -119,43 +123,44 @@ func (c *Calls) callAt(ctx context.Context, node, address, name string, body []b
 	return out, err
 }
 
-// Ask is Calls.Call in JSON.
-func Ask[A any](ctx context.Context, c *Calls, node, name string, question any) (answer A, err error) {
-	return AskAt[A](ctx, c, node, "", name, question)
+// Ask is like Calls.Call, with the request and response encoded as JSON.
+func Ask[A any](ctx context.Context, c *Calls, node, name string, request any) (result A, err error) {
+	return AskAt[A](ctx, c, node, "", name, request)
 }
 
-// AskAt is Ask of whoever is at address; node may be "".
-func AskAt[A any](ctx context.Context, c *Calls, node, address, name string, question any) (answer A, err error) {
-	body, err := json.Marshal(question)
+// AskAt is like Ask but sends the request to the given address. An empty node matches any node.
+func AskAt[A any](ctx context.Context, c *Calls, node, address, name string, request any) (result A, err error) {
+	body, err := json.Marshal(request)
 	if err != nil {
-		return answer, err
+		return result, err
 	}
 	b, err := c.callAt(ctx, node, address, name, body)
 	if err != nil {
-		return answer, err
+		return result, err
 	}
-	err = json.Unmarshal(b, &answer)
-	return answer, err
+	err = json.Unmarshal(b, &result)
+	return result, err
 }
 
-// Do sends a request to the handler that a node, which may be this one, has given to HandleHTTP: its path and query are uri,
-// which begins with a slash. The body may be nil. The caller closes the answer's body. Bounded by ctx.
+// Do sends an HTTP request to a handler that node registered with HandleHTTP. The node may be the
+// local one. uri holds the path and query and must begin with a slash. body may be nil. The caller
+// must close the response body. The only time limit is that of ctx.
 func (c *Calls) Do(ctx context.Context, node, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
 	req, err := c.request(ctx, method, node, "", pathPrefix+uri, body)
 	if err != nil {
 		return nil, err
 	}
 	for k, v := range header {
-		if req.Header[k] == nil { // who calls whom is not the caller's to say
+		if req.Header[k] == nil { // The caller must not override the identity headers.
 			req.Header[k] = v
 		}
 	}
 	return c.send(c.client, req)
 }
 
-// Stream gets a large answer of a handler, over connections of its own: in one with the other calls, proposals and read indexes
-// would queue behind it. The reader fails when no byte has come for StallTimeout. A status other than 200 is an error; 404 is
-// ErrGone.
+// Stream performs a GET request with a large response. It uses separate connections so that
+// proposals and read index requests do not queue behind bulk data. The reader fails if no data
+// arrives for StallTimeout. Any status other than 200 is an error, and 404 wraps ErrGone.
 func (c *Calls) Stream(ctx context.Context, node, path string, q url.Values) (io.ReadCloser, error) {
 	b := &stream{}
 	b.ctx, b.cancel = context.WithCancelCause(ctx)
@@ -180,10 +185,10 @@ func (c *Calls) Stream(ctx context.Context, node, path string, q url.Values) (io
 	return nil, errors.Join(err, b.Close())
 }
 
-// ErrGone: the other node does not have what was asked for any more.
-var ErrGone = errors.New("not there any more")
+// ErrGone is returned when the peer no longer has the requested resource.
+var ErrGone = errors.New("no longer available")
 
-// stream is a body with a deadline for each byte.
+// stream is a response body that fails when it makes no progress for StallTimeout.
 type stream struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -202,7 +207,7 @@ func (b *stream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// cause prefers the reason of the cancellation to "context canceled".
+// cause returns the cause of the cancellation, if any, instead of "context canceled".
 func (b *stream) cause(err error) error {
 	if b.ctx.Err() != nil {
 		return context.Cause(b.ctx)
@@ -217,72 +222,4 @@ func (b *stream) Close() error {
 		return nil
 	}
 	return b.body.Close()
-}
-
-const (
-	// LaterPoll bounds one question that is repeated until it has an answer, see AskUntil.
-	LaterPoll  = 5 * time.Second
-	laterRetry = 300 * time.Millisecond
-	// laterGrace is how long a node that is taken for alive may be out of reach before it counts as dead: gossip needs some
-	// seconds to notice a death.
-	laterGrace = 15 * time.Second
-)
-
-// ErrDead: a node does not answer, and is not alive.
-var ErrDead = errors.New("out of reach")
-
-// Later is an answer that may take longer than a call. Without both fields: not known yet.
-type Later[A any] struct {
-	Answer *A     `json:"answer,omitempty"`
-	Err    string `json:"err,omitempty"`
-}
-
-// AskUntil repeats a question that HandleLater answers until there is an answer, the node does not answer and is not alive (ErrDead),
-// it has been out of reach for 15 s, or ctx ends. The node may be this one.
-func AskUntil[A any](ctx context.Context, c *Calls, alive func(id string) bool, id, name string, question any) (answer A, err error) {
-	var lost time.Time // since when the node has been out of reach
-	for ctx.Err() == nil {
-		pctx, cancel := context.WithTimeout(ctx, LaterPoll+DialTimeout)
-		later, err := Ask[Later[A]](pctx, c, id, name, question)
-		cancel()
-		switch {
-		case err == nil && later.Err != "":
-			return answer, errors.New(later.Err)
-		case err == nil && later.Answer != nil:
-			return *later.Answer, nil
-		case err == nil:
-			lost = time.Time{}
-			continue
-		}
-		if !alive(id) {
-			return answer, fmt.Errorf("%w: %w", ErrDead, err)
-		}
-		if lost.IsZero() {
-			lost = time.Now()
-		}
-		if time.Since(lost) > laterGrace {
-			return answer, fmt.Errorf("out of reach: %w", err)
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(laterRetry):
-		}
-	}
-	return answer, ctx.Err()
-}
-
-// HandleLater lets h answer the questions of AskUntil. An h whose context ends is called again when the question is repeated.
-func HandleLater[Q, A any](c *Calls, name string, h func(context.Context, Q) (A, error)) {
-	HandleJSON(c, name, func(ctx context.Context, q Q) (later Later[A], err error) {
-		ctx, cancel := context.WithTimeout(ctx, LaterPoll)
-		defer cancel()
-		answer, err := h(ctx, q)
-		switch {
-		case err == nil:
-			later.Answer = &answer
-		case ctx.Err() == nil:
-			later.Err = err.Error()
-		}
-		return later, nil
-	})
 }

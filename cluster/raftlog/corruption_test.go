@@ -47,54 +47,56 @@ func fillStores(t *testing.T, s *Stores, entries uint64) {
 	}
 }
 
-// One flipped bit anywhere in log, meta data or vote is found at the next start, or changes nothing.
+// A single flipped bit in the log, its metadata or the stable store is either detected at the next
+// startup or has no effect.
 func TestEveryFlippedBitIsFound(t *testing.T) {
 	t.Parallel()
 	const entries = 40
 	for _, kind := range []string{WAL, BoltDB} {
-		whole := t.TempDir()
-		s, err := openTestStores(t, whole, kind)
+		original := t.TempDir()
+		s, err := openTestStores(t, original, kind)
 		require.NoError(t, err)
 		fillStores(t, s, entries)
 		require.NoError(t, s.Close())
 		var files []string
-		require.NoError(t, filepath.WalkDir(whole, func(p string, d os.DirEntry, err error) error {
+		require.NoError(t, filepath.WalkDir(original, func(p string, d os.DirEntry, err error) error {
 			if !d.IsDir() {
 				files = append(files, p)
 			}
 			return err
 		}))
 		for _, file := range files {
-			rel, _ := filepath.Rel(whole, file)
+			rel, _ := filepath.Rel(original, file)
 			t.Run(kind+"/"+rel, func(t *testing.T) {
 				good, err := os.ReadFile(file)
 				require.NoError(t, err)
-				var places []int // where something is written
+				var offsets []int // Offsets of the non-zero bytes.
 				for i, c := range good {
 					if c != 0 {
-						places = append(places, i)
+						offsets = append(offsets, i)
 					}
 				}
-				step := 1 + len(places)/600
+				step := 1 + len(offsets)/600
 				if testing.Short() {
 					step *= 8
 				}
 				found := 0
-				for i := 0; i < len(places); i += step {
-					if flipped(t, whole, rel, kind, good, places[i], byte(1)<<(i%8), entries) {
+				for i := 0; i < len(offsets); i += step {
+					if flipDetected(t, original, rel, kind, good, offsets[i], byte(1)<<(i%8), entries) {
 						found++
 					}
 				}
-				t.Logf("%d bytes, %d flips found", len(good), found)
+				t.Logf("%d bytes, %d bit flips detected", len(good), found)
 			})
 		}
 	}
 }
 
-// flipped opens a copy with one flipped bit and returns whether that was found out; if not, all must be as before.
-func flipped(t *testing.T, whole, rel, kind string, good []byte, at int, bit byte, entries uint64) bool {
+// flipDetected opens a copy of the stores with one bit flipped and reports whether the corruption
+// was detected. If it was not, the contents must be unchanged.
+func flipDetected(t *testing.T, original, rel, kind string, good []byte, at int, bit byte, entries uint64) bool {
 	dir := filepath.Join(t.TempDir(), "raft")
-	require.NoError(t, os.CopyFS(dir, os.DirFS(whole)))
+	require.NoError(t, os.CopyFS(dir, os.DirFS(original)))
 	bad := append([]byte(nil), good...)
 	bad[at] ^= bit
 	require.NoError(t, os.WriteFile(filepath.Join(dir, rel), bad, 0o644))
@@ -112,7 +114,7 @@ func flipped(t *testing.T, whole, rel, kind string, good []byte, at int, bit byt
 	}
 	last, err := s.Log.LastIndex()
 	require.NoError(t, err, name)
-	if rel == endFile {
+	if rel == endMarkerFile {
 		return false
 	}
 	require.Equal(t, entries, last, name)
@@ -136,7 +138,7 @@ func flipped(t *testing.T, whole, rel, kind string, good []byte, at int, bit byt
 	return false
 }
 
-// The log may be cut at its end by Raft, and by nobody else.
+// Truncation of the log's tail is reported as corruption unless Raft requested it.
 func TestLogEnd(t *testing.T) {
 	for _, kind := range []string{WAL, BoltDB} {
 		dir := t.TempDir()
@@ -147,7 +149,7 @@ func TestLogEnd(t *testing.T) {
 		}
 		s := reopen()
 		fillStores(t, s, 20)
-		require.NoError(t, s.Log.DeleteRange(15, 20)) // a conflict
+		require.NoError(t, s.Log.DeleteRange(15, 20)) // Raft removes conflicting entries.
 		require.NoError(t, s.Close())
 		s = reopen()
 		require.NoError(t, s.verify(Known{}))
@@ -157,14 +159,14 @@ func TestLogEnd(t *testing.T) {
 		require.NoError(t, s.Close())
 
 		s = reopen()
-		require.NoError(t, s.base.LogStore.DeleteRange(15, 15)) // behind its back
+		require.NoError(t, s.base.LogStore.DeleteRange(15, 15)) // Bypasses the end marker.
 		require.NoError(t, s.Close())
 		s = reopen()
 		err := s.verify(Known{})
 		require.ErrorIs(t, err, durable.ErrDamaged)
 		require.ErrorContains(t, err, "entry 15 was durable")
 
-		// An installed snapshot replaces it all.
+		// An installed snapshot replaces the whole log.
 		require.NoError(t, s.Log.DeleteRange(1, 14))
 		require.NoError(t, s.verify(Known{}))
 		require.NoError(t, s.Close())
@@ -174,7 +176,7 @@ func TestLogEnd(t *testing.T) {
 	}
 }
 
-// An entry keeps the extensions that it came with, and Raft's own copy does not change.
+// The checksum preserves an entry's extensions and does not modify Raft's copy of the entry.
 func TestEntryChecksum(t *testing.T) {
 	s, err := openTestStores(t, t.TempDir(), WAL)
 	require.NoError(t, err)
@@ -185,72 +187,73 @@ func TestEntryChecksum(t *testing.T) {
 	var got raft.Log
 	require.NoError(t, s.guard.GetLog(1, &got))
 	require.Equal(t, "chunk", string(got.Extensions))
-	require.NoError(t, s.base.LogStore.StoreLog(newEntry(2))) // without a sum
+	require.NoError(t, s.base.LogStore.StoreLog(newEntry(2))) // Stored without a checksum.
 	require.ErrorIs(t, s.base.GetLog(2, &got), durable.ErrDamaged)
 }
 
-// A damaged entry that Raft asks for is fatal, and Raft does not get to panic before that is reported.
-func TestGuardReportsDamage(t *testing.T) {
-	end, err := openEnd(filepath.Join(t.TempDir(), endFile), func() uint64 { return 0 }, discard)
+// Reading a corrupt entry is fatal, and the error is reported before Raft can panic.
+func TestGuardReportsCorruption(t *testing.T) {
+	end, err := openEndMarker(filepath.Join(t.TempDir(), endMarkerFile), func() uint64 { return 0 }, discard)
 	require.NoError(t, err)
 	defer end.Close()
-	log := &rottenLog{fakeLog{first: 1, last: 9}}
-	g, fatal := testGuard(t, &sumLog{LogStore: log, dir: "/x/wal", end: end}, 6)
+	log := &corruptLog{fakeLog{first: 1, last: 9}}
+	g, fatal := testGuard(t, &checksumLog{LogStore: log, dir: "/x/wal", end: end}, 6)
 	var l raft.Log
-	require.ErrorIs(t, g.GetLog(5, &l), raft.ErrLogNotFound, "a snapshot has it")
+	require.ErrorIs(t, g.GetLog(5, &l), raft.ErrLogNotFound, "a snapshot covers the entry")
 	require.Equal(t, [][2]uint64{{1, 5}}, log.deleted)
-	require.Equal(t, 1.0, testutil.ToFloat64(g.options.Metrics.heals))
+	require.Equal(t, 1.0, testutil.ToFloat64(g.options.Metrics.repairs))
 	require.Empty(t, fatal)
 	require.ErrorIs(t, g.GetLog(7, &l), durable.ErrDamaged)
 	require.ErrorContains(t, <-fatal, "/x/wal: entry 7")
 }
 
-type rottenLog struct{ fakeLog }
+type corruptLog struct{ fakeLog }
 
-func (*rottenLog) GetLog(i uint64, l *raft.Log) error {
+func (*corruptLog) GetLog(i uint64, l *raft.Log) error {
 	*l = *newEntry(i)
-	l.Extensions = []byte{sumVersion, 1, 2, 3, 4}
+	l.Extensions = []byte{checksumVersion, 1, 2, 3, 4}
 	return nil
 }
 
-func TestAsideKeepsTwo(t *testing.T) {
+func TestPruneQuarantined(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "wal")
 	for _, ms := range []string{"101", "100", "102"} {
 		require.NoError(t, os.MkdirAll(path+durable.DamagedSuffix+"-"+ms+"/x", 0o755))
 	}
 	require.NoError(t, os.Mkdir(path, 0o755))
-	require.NoError(t, dropAside(path))
+	require.NoError(t, pruneQuarantined(path))
 	left, err := filepath.Glob(path + "*")
 	require.NoError(t, err)
 	require.Equal(t, []string{path, path + ".damaged-101", path + ".damaged-102"}, left)
 }
 
-// ofVersion makes of a sum of this version that of another one.
-func ofVersion(version byte, b []byte) []byte {
-	sum := newerSum(version, binary.BigEndian.Uint32(b[1:]))
+// withVersion converts a checksummed value to the given checksum version.
+func withVersion(version byte, b []byte) []byte {
+	sum := newerChecksum(version, binary.BigEndian.Uint32(b[1:]))
 	out := binary.BigEndian.AppendUint32([]byte{version}, sum)
-	return append(out, b[sumBytes:]...)
+	return append(out, b[checksumHeaderSize:]...)
 }
 
-// refusedAsNewer insists that a start ends with entry.ErrNewer and sets nothing aside.
-func refusedAsNewer(t *testing.T, data, kind, what string) {
+// requireRejectedAsNewer asserts that opening the stores fails with entry.ErrNewer and quarantines
+// nothing.
+func requireRejectedAsNewer(t *testing.T, data, kind, message string) {
 	t.Helper()
 	dir := filepath.Join(data, "raft")
 	_, err := OpenVerified(testOptions(t, dir, kind), Known{}, func(*Damage) error { return nil })
 	require.ErrorIs(t, err, entry.ErrNewer)
 	require.NotErrorIs(t, err, durable.ErrDamaged)
-	require.ErrorContains(t, err, what)
-	aside, err := filepath.Glob(filepath.Join(dir, "*"+durable.DamagedSuffix+"*"))
+	require.ErrorContains(t, err, message)
+	quarantined, err := filepath.Glob(filepath.Join(dir, "*"+durable.DamagedSuffix+"*"))
 	require.NoError(t, err)
-	require.Empty(t, aside)
+	require.Empty(t, quarantined)
 }
 
-// An entry of a newer version is refused, and the log stays as it is; a version that is nothing but a flipped bit is
-// damage like any other.
-func TestNewerLogIsRefused(t *testing.T) {
+// An entry written by a newer version is rejected and the log is left untouched. A bit flip in the
+// version byte is treated as ordinary corruption.
+func TestNewerLogIsRejected(t *testing.T) {
 	for _, kind := range []string{WAL, BoltDB} {
 		for name, change := range map[string]func(ext []byte) []byte{
-			"newer":   func(ext []byte) []byte { return ofVersion(sumVersion+1, ext) },
+			"newer":   func(ext []byte) []byte { return withVersion(checksumVersion+1, ext) },
 			"flipped": func(ext []byte) []byte { ext[0] ^= 2; return ext },
 		} {
 			t.Run(kind+"/"+name, func(t *testing.T) {
@@ -260,11 +263,11 @@ func TestNewerLogIsRefused(t *testing.T) {
 				require.NoError(t, err)
 				fillStores(t, s, 5)
 				l := newEntry(6)
-				l.Extensions = change(binary.BigEndian.AppendUint32([]byte{sumVersion}, entrySum(l, nil)))
+				l.Extensions = change(binary.BigEndian.AppendUint32([]byte{checksumVersion}, entryChecksum(l, nil)))
 				require.NoError(t, s.base.LogStore.StoreLog(l))
 				require.NoError(t, s.Close())
 				if name == "newer" {
-					refusedAsNewer(t, data, kind, "entry 6")
+					requireRejectedAsNewer(t, data, kind, "entry 6")
 				}
 				s, err = openTestStores(t, dir, kind)
 				require.NoError(t, err)
@@ -280,8 +283,8 @@ func TestNewerLogIsRefused(t *testing.T) {
 	}
 }
 
-// Nor is a newer version's vote forgotten.
-func TestNewerVoteIsRefused(t *testing.T) {
+// A vote written by a newer version is rejected rather than discarded.
+func TestNewerVoteIsRejected(t *testing.T) {
 	data := t.TempDir()
 	dir := filepath.Join(data, "raft")
 	s, err := openTestStores(t, dir, WAL)
@@ -292,12 +295,13 @@ func TestNewerVoteIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	raw, err := b.Get(keyLastVoteCand)
 	require.NoError(t, err)
-	require.NoError(t, b.Set(keyLastVoteCand, ofVersion(sumVersion+1, raw)))
+	require.NoError(t, b.Set(keyLastVoteCand, withVersion(checksumVersion+1, raw)))
 	require.NoError(t, b.Close())
-	refusedAsNewer(t, data, WAL, string(keyLastVoteCand))
+	requireRejectedAsNewer(t, data, WAL, string(keyLastVoteCand))
 }
 
-// Files that a start as root has left behind are not damaged: nothing is set aside, and the error says what to do.
+// Files without read permission, such as those left by a run as root, are not corrupt. Nothing is
+// quarantined, and the error names the file.
 func TestUnreadableFilesAreNotDamaged(t *testing.T) {
 	for _, kind := range []string{WAL, BoltDB} {
 		t.Run(kind, func(t *testing.T) {
@@ -324,24 +328,25 @@ func TestUnreadableFilesAreNotDamaged(t *testing.T) {
 	}
 }
 
-// refusingLog has entries that the system does not let anybody read.
-type refusingLog struct {
+// unreadableLog is a log store whose reads fail with an OS error.
+type unreadableLog struct {
 	fakeLog
 	err error
 }
 
-func (l *refusingLog) GetLog(uint64, *raft.Log) error {
+func (l *unreadableLog) GetLog(uint64, *raft.Log) error {
 	return &fs.PathError{Op: "read", Path: "x", Err: l.err}
 }
 
-// An entry that cannot be read is neither cut off nor replaced.
-func TestUnreadableLogIsNotDamaged(t *testing.T) {
+// An entry that cannot be read because of an OS error is neither truncated nor replaced.
+func TestUnreadableLogIsNotCorrupt(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EIO, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ETIMEDOUT, syscall.EACCES, syscall.ESTALE} {
-		end, err := openEnd(filepath.Join(t.TempDir(), endFile), func() uint64 { return 0 }, discard)
+		end, err := openEndMarker(filepath.Join(t.TempDir(), endMarkerFile), func() uint64 { return 0 }, discard)
 		require.NoError(t, err)
-		l := &refusingLog{fakeLog{first: 1, last: 9}, errno}
-		s := &sumLog{LogStore: l, dir: "/x/wal", end: end}
-		for _, snap := range []uint64{0, 5, 9} { // after it, and before: there damage would only be cut off
+		l := &unreadableLog{fakeLog{first: 1, last: 9}, errno}
+		s := &checksumLog{LogStore: l, dir: "/x/wal", end: end}
+		// Cover both sides of the snapshot index. Corruption before it would be truncated.
+		for _, snap := range []uint64{0, 5, 9} {
 			_, err = verifyLog(s, snap, discard)
 			require.ErrorIs(t, err, errno)
 			require.NotErrorIs(t, err, durable.ErrDamaged)
@@ -350,19 +355,20 @@ func TestUnreadableLogIsNotDamaged(t *testing.T) {
 		require.NoError(t, end.Close())
 		g, fatal := testGuard(t, s, 0)
 		require.ErrorIs(t, g.GetLog(3, &raft.Log{}), errno)
-		require.ErrorIs(t, <-fatal, errno, "Raft must not panic at it")
+		require.ErrorIs(t, <-fatal, errno, "the error must be reported before Raft can panic")
 	}
 }
 
-// What a store cannot say of a file, the file says itself before it is set aside.
+// checkReadable reports the OS errors that a store may hide, so that an unreadable file is not
+// quarantined as corrupt.
 func TestReadable(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, "a", "b")
 	require.NoError(t, os.Mkdir(filepath.Dir(name), 0o755))
 	require.NoError(t, os.WriteFile(name, []byte("x"), 0o644))
-	require.NoError(t, readable(dir))
-	require.NoError(t, readable(filepath.Join(dir, "missing")))
+	require.NoError(t, checkReadable(dir))
+	require.NoError(t, checkReadable(filepath.Join(dir, "missing")))
 	var err error
-	filetest.AsStranger(t, dir, name, func() { err = readable(dir) })
+	filetest.AsStranger(t, dir, name, func() { err = checkReadable(dir) })
 	require.True(t, errors.Is(err, syscall.EACCES), "%v", err)
 }

@@ -17,47 +17,47 @@ import (
 )
 
 const (
-	// maxQueued bounds the packets that wait for a connection to one node. Like UDP, what is too much is lost.
+	// maxQueued limits the packets queued for one peer. As with UDP, excess packets are dropped.
 	maxQueued = 64
-	// packetTime bounds how long one is written: a packet that comes late tells of what was.
-	packetTime = time.Second
-	// linkIdle is how long a connection without packets is kept.
-	linkIdle = time.Minute
+	// packetTimeout is the time limit for sending a packet. A late packet carries stale state.
+	packetTimeout = time.Second
+	// linkIdleTimeout is how long an idle connection stays open.
+	linkIdleTimeout = time.Minute
 )
 
-// Members is the door as memberlist.Config.Transport wants it. Packets go over connections that are kept, one for each node
-// and direction. Shutdown ends it, and leaves the door open.
+// Members implements memberlist.NodeAwareTransport on top of a Door. Packets are sent over
+// persistent connections, one per peer and direction.
 type Members struct {
-	door    *Door
-	packets chan *memberlist.Packet
-	ctx     context.Context
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+	transport *Door
+	packets   chan *memberlist.Packet
+	ctx       context.Context
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
 
-	mu    sync.Mutex             // protects the following
-	links map[string]chan []byte // by address
+	mu    sync.Mutex             // Protects links.
+	links map[string]chan []byte // Send queues by peer address.
 }
 
-// NewMembers returns a transport for one memberlist.
+// NewMembers returns a transport for a single memberlist instance.
 func NewMembers(d *Door) *Members {
-	m := &Members{door: d, packets: make(chan *memberlist.Packet), links: make(map[string]chan []byte)}
+	m := &Members{transport: d, packets: make(chan *memberlist.Packet), links: make(map[string]chan []byte)}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.accept)
 	return m
 }
 
 func (m *Members) accept() {
-	ln := m.door.Listener(Packets)
+	ln := m.transport.Listener(Packets)
 	for {
 		c, err := ln.Accept()
 		if err != nil {
-			return // the listener is closed
+			return // The listener is closed.
 		}
 		m.wg.Go(func() { m.receive(c) })
 	}
 }
 
-// receive reads packets, each behind its length in two bytes.
+// receive reads packets from c. Each has a two-byte length prefix.
 func (m *Members) receive(c net.Conn) {
 	defer c.Close()
 	defer context.AfterFunc(m.ctx, func() { _ = c.Close() })()
@@ -78,7 +78,8 @@ func (m *Members) receive(c net.Conn) {
 	}
 }
 
-// WriteToAddress implements memberlist.NodeAwareTransport. It does not block, and nobody hears of what is lost.
+// WriteToAddress implements memberlist.NodeAwareTransport. It never blocks and does not report
+// dropped packets.
 func (m *Members) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	if len(b) > 1<<16-1 {
 		return time.Time{}, errors.New("packet is too long")
@@ -99,14 +100,15 @@ func (m *Members) WriteToAddress(b []byte, a memberlist.Address) (time.Time, err
 	return time.Now(), nil
 }
 
-// send connects to a, and writes what comes from link until that fails, or nothing has come for linkIdle.
+// send dials a and writes the packets from link until a write fails or the link has been idle for
+// linkIdleTimeout.
 func (m *Members) send(a memberlist.Address, link chan []byte) {
 	defer func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		delete(m.links, a.Addr)
 	}()
-	c, err := m.dial(Packets, a, packetTime)
+	c, err := m.dial(Packets, a, packetTimeout)
 	if err != nil {
 		return
 	}
@@ -115,10 +117,10 @@ func (m *Members) send(a memberlist.Address, link chan []byte) {
 		select {
 		case <-m.ctx.Done():
 			return
-		case <-time.After(linkIdle):
+		case <-time.After(linkIdleTimeout):
 			return
 		case b := <-link:
-			_ = c.SetWriteDeadline(time.Now().Add(packetTime))
+			_ = c.SetWriteDeadline(time.Now().Add(packetTimeout))
 			if _, err := c.Write(b); err != nil {
 				return
 			}
@@ -129,25 +131,31 @@ func (m *Members) send(a memberlist.Address, link chan []byte) {
 func (m *Members) dial(p Protocol, a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(m.ctx, timeout)
 	defer cancel()
-	return m.door.Dial(ctx, p, a.Name, a.Addr)
+	return m.transport.Dial(ctx, p, a.Name, a.Addr)
 }
 
+// DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (m *Members) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	return m.dial(Gossip, a, timeout)
 }
 
+// WriteTo implements memberlist.Transport.
 func (m *Members) WriteTo(b []byte, addr string) (time.Time, error) {
 	return m.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
+// DialTimeout implements memberlist.Transport.
 func (m *Members) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	return m.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
+// PacketCh implements memberlist.Transport.
 func (m *Members) PacketCh() <-chan *memberlist.Packet { return m.packets }
 
-func (m *Members) StreamCh() <-chan net.Conn { return m.door.rooms[Gossip].conns }
+// StreamCh implements memberlist.Transport.
+func (m *Members) StreamCh() <-chan net.Conn { return m.transport.listeners[Gossip].conns }
 
+// FinalAdvertiseAddr implements memberlist.Transport.
 func (*Members) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	parsed := net.ParseIP(ip)
 	if parsed == nil {
@@ -156,12 +164,13 @@ func (*Members) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	return parsed, port, nil
 }
 
+// Shutdown implements memberlist.Transport. It leaves the Door open.
 func (m *Members) Shutdown() error {
-	m.mu.Lock() // WriteToAddress starts goroutines under it
+	m.mu.Lock() // WriteToAddress starts goroutines while holding mu.
 	m.cancel()
 	m.mu.Unlock()
-	_ = m.door.Listener(Gossip).Close()
-	_ = m.door.Listener(Packets).Close()
+	_ = m.transport.Listener(Gossip).Close()
+	_ = m.transport.Listener(Packets).Close()
 	m.wg.Wait()
 	return nil
 }

@@ -1,0 +1,111 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package gossip
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/deucaliondb/deucalion/cluster/wire"
+)
+
+// movedTimeout is how long a member's new address is trusted without confirmation by memberlist.
+const movedTimeout = time.Minute
+
+// Who is the response to the CallWho RPC.
+type Who struct {
+	ID       string `json:"id"`
+	Instance string `json:"instance"` // Random per process, to tell apart nodes with the same ID.
+}
+
+// CallWho is the name of the RPC that returns a node's identity.
+const CallWho = "who"
+
+// NotifyConflict implements memberlist.ConflictDelegate. It is called, repeatedly, when a known ID
+// appears at a different address. memberlist keeps the old address until it declares that node
+// dead, which takes several seconds.
+func (d *delegate) NotifyConflict(_, other *memberlist.Node) {
+	m, err := decode(other)
+	if err != nil {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if m.ID == d.config.ID {
+		d.displaced = time.Now()
+	}
+	if d.checking[m.ID] {
+		return
+	}
+	select {
+	case <-d.stop:
+	default:
+		d.checking[m.ID] = true
+		before := d.seen[m.ID]
+		d.wg.Go(func() { (*Gossip)(d).resolveConflict(m, before) })
+	}
+}
+
+// resolveConflict queries both addresses of a conflicting ID.
+//
+// If only the new address responds, the node has moved, and the new address is used immediately.
+// Otherwise Raft would keep dialing the old one until memberlist declares it dead. If both respond,
+// either one node has two addresses, or two live nodes share an ID. Raft cannot tolerate the
+// latter, because the two nodes would share one vote.
+func (g *Gossip) resolveConflict(m Member, before string) {
+	var old Who
+	var wg sync.WaitGroup
+	wg.Go(func() { old = g.identify(before) })
+	now := g.identify(m.Address)
+	wg.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.checking, m.ID)
+	switch {
+	case now.ID != m.ID:
+	case old.ID != m.ID:
+		if g.seen[m.ID] != m.Address {
+			g.config.Logger.Info("Node rejoined with a new address", "id", m.ID, "old", before, "new", m.Address)
+		}
+		g.moved[m.ID] = time.Now()
+		(*delegate)(g).setLocked(m)
+	case old.Instance != now.Instance:
+		g.metrics.idConflicts.Inc()
+		g.config.Obstacle("id", fmt.Sprintf("two live nodes have the ID %s, at %s and at %s: give each node its own ID and data directory", m.ID, before, m.Address))
+		if g.limit.Allow("conflict " + m.ID) {
+			g.config.Logger.Error("Two live nodes have the same ID; stop one of them and give it its own ID and data directory",
+				"id", m.ID, "address", before, "refused", m.Address)
+		}
+	}
+}
+
+// identify returns the identity of the node at address, or the zero value if it does not respond.
+func (g *Gossip) identify(address string) Who {
+	if address == "" {
+		return Who{}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), wire.DialTimeout)
+	defer cancel()
+	w, err := wire.AskAt[Who](ctx, g.config.Calls, "", address, CallWho, nil)
+	if err != nil {
+		return Who{}
+	}
+	return w
+}
+
+// expireMoved forgets moved members that memberlist has not confirmed within movedTimeout.
+func (g *Gossip) expireMoved() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for id, since := range g.moved {
+		if time.Since(since) > movedTimeout {
+			delete(g.moved, id)
+			delete(g.alive, id)
+		}
+	}
+}

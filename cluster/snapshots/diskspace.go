@@ -1,0 +1,95 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package snapshots
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// A fetch can need more disk space than is available. It does not start if it would eat into the
+// --storage.min-free reserve. If the disk fills up anyway, downloaded data is deleted first,
+// because otherwise a partial download could keep the disk full and prevent the node from ever
+// catching up. The next offer that fits starts from scratch.
+
+// checkSpace returns an error unless size bytes fit on disk. Bytes already in dir count as
+// downloaded.
+func (f *fetch) checkSpace(size int64, dir string) error {
+	return f.node.Fits(f.store.dir, max(0, size-durable.Size(dir)))
+}
+
+// checkStillTooLarge returns an error if o did not fit before and still does not. It avoids
+// verifying the base snapshot again.
+func (c *Fetcher) checkStillTooLarge(o *offer) error {
+	p := c.Progress()
+	if p == nil || !o.same(c.tooLarge) {
+		return nil
+	}
+	return c.node.Fits(c.store.dir, max(p.FetchBytes, o.manifest.State.Size))
+}
+
+// discardDownloads deletes all downloaded data. It keeps the progress, so that the status shows how
+// much is missing and why.
+func (c *Fetcher) discardDownloads(why error) {
+	c.mu.Lock()
+	c.ready, c.newest = nil, nil
+	if c.progress != nil {
+		c.progress.Err, c.progress.FetchedBytes = why.Error(), 0
+	}
+	c.mu.Unlock()
+	if _, err := c.store.DropFetched(); err != nil {
+		c.logger.Error("Failed to delete snapshot downloads", "err", err)
+	}
+}
+
+// DiskChanged notifies the Fetcher of a change in the disk level. It cancels the running fetch if
+// the disk is full.
+func (c *Fetcher) DiskChanged() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.node.Full(); err != nil && c.cancel != nil {
+		c.cancel(err)
+	}
+	c.Poke()
+}
+
+// discardIfDiskFull deletes staged snapshots if the disk is full, because the node rejects
+// InstallSnapshot in that state.
+func (c *Fetcher) discardIfDiskFull() {
+	full := c.node.Full()
+	if full == nil {
+		return
+	}
+	if _, err := os.Stat(c.dir); err != nil {
+		return
+	}
+	c.logger.Error("Disk is full; deleting snapshot downloads", "dir", c.dir)
+	c.discardDownloads(full)
+}
+
+// minFreeToOpen is the disk space needed to open the FSM: its directories and first chunks.
+const minFreeToOpen = 16 << 20
+
+// ensureSpaceToOpen deletes downloaded data if there is not enough disk space to open the FSM.
+func (s *Store) ensureSpaceToOpen() error {
+	free, _, err := durable.Room(s.dir)
+	if err != nil || free >= minFreeToOpen { // Package diskspace logs a warning if free space is unknown.
+		return nil
+	}
+	s.logger.Warn("Disk is full; deleting snapshot downloads", "free", free)
+	_, err = s.DropFetched()
+	return err
+}
+
+// DropFetched deletes downloaded snapshots that have not been installed, and reports whether there
+// were any. It must not be called while a fetch is running.
+func (s *Store) DropFetched() (dropped bool, err error) {
+	dir := filepath.Join(s.dir, incomingName)
+	if _, err := os.Stat(dir); err != nil {
+		return false, nil
+	}
+	return true, os.RemoveAll(dir)
+}

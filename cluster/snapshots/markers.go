@@ -1,0 +1,67 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package snapshots
+
+import (
+	"errors"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// verifyAllName is a marker file in the data directory that makes the next Open verify every byte.
+const verifyAllName = "verify-all"
+
+// VerifyAll makes the next Open of the data directory dir verify every byte of every snapshot.
+func VerifyAll(dir string) error {
+	f, err := os.Create(filepath.Join(dir, verifyAllName))
+	if err != nil {
+		return err
+	}
+	if err := f.Close(); err != nil {
+		return err
+	}
+	return durable.SyncDir(dir)
+}
+
+// dropAfterName is a marker file in the data directory. It holds an index, and the next Open
+// deletes all later snapshots.
+const dropAfterName = "drop-after"
+
+// DropAfter makes the next Open of the data directory dir delete all snapshots after index, because
+// they have diverged from the cluster's log. The caller must then quarantine the log too; see
+// OtherLog.
+func DropAfter(dir string, index uint64) error {
+	return durable.ReplaceFile(filepath.Join(dir, dropAfterName), strconv.AppendUint(nil, index, 10))
+}
+
+// OtherLog reports whether Open found a DropAfter marker, which means that the local log has
+// diverged.
+func (s *Store) OtherLog() bool { return s.dropAfter != math.MaxUint64 }
+
+// LogReplaced removes the DropAfter marker. Call it once the diverged log has been removed.
+func (s *Store) LogReplaced() error {
+	dir := filepath.Dir(s.dir)
+	if err := os.Remove(filepath.Join(dir, dropAfterName)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return durable.SyncDir(dir)
+}
+
+// readDropAfter returns the index in the DropAfter marker, or math.MaxUint64 if there is no marker.
+func readDropAfter(dir string) (uint64, error) {
+	b, err := os.ReadFile(filepath.Join(dir, dropAfterName))
+	if errors.Is(err, os.ErrNotExist) {
+		return math.MaxUint64, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	// A corrupt marker parses as 0, which drops all snapshots.
+	index, _ := strconv.ParseUint(string(b), 10, 64)
+	return index, nil
+}

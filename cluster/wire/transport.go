@@ -1,0 +1,290 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package wire is the network transport between nodes: it multiplexes Raft, gossip and RPCs over a
+// single TCP port with mutual TLS.
+//
+// Every connection uses TLS 1.3, both sides present a certificate, and ALPN selects the Protocol.
+// Because addresses get reused, the dialer then sends the ID of the node it wants to reach, and the
+// listener accepts the connection or replies with an error. No protocol handler ever sees data from
+// an unauthenticated peer.
+//
+// # Authentication
+//
+// Credentials determine which peers are accepted. By default they come from a key that all nodes
+// share (see Keys). Each node derives the same certificate authority from the key and signs its own
+// certificate, so the key is the only secret to distribute. Operators can use their own
+// certificates instead (see Files). Public accepts any peer that speaks the protocol and is meant
+// only for loopback and trusted networks.
+//
+// Credentials are reloaded for every connection, so they can be rotated without a restart.
+//
+// # Testing
+//
+// All I/O goes through the Network interface. With an in-memory Network, a whole cluster can run in
+// a testing/synctest bubble.
+package wire
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// Protocol identifies the traffic that a connection carries.
+type Protocol string
+
+// The protocols on the cluster port. The values are ALPN protocol IDs.
+const (
+	Raft    Protocol = "deucalion-raft/1"
+	HTTP    Protocol = "deucalion-http/1"    // RPCs; see Calls.
+	Gossip  Protocol = "deucalion-gossip/1"  // memberlist's push/pull state sync.
+	Packets Protocol = "deucalion-packets/1" // memberlist's packets; see Members.
+)
+
+var protocols = []Protocol{Raft, HTTP, Gossip, Packets}
+
+const (
+	// handshakeTimeout is the time limit for the handshake of an incoming connection. It allows for
+	// busy CPUs on both sides.
+	handshakeTimeout = 5 * time.Second
+	// maxHandshakes limits the number of incoming connections that are still in the handshake.
+	maxHandshakes = 128
+)
+
+// ErrRefused is returned by Dial when the peer rejects the connection during the handshake.
+var ErrRefused = errors.New("connection refused")
+
+// Network provides the raw connections of a Door.
+type Network interface {
+	Listen(address string) (net.Listener, error)
+	Dial(ctx context.Context, address string) (net.Conn, error)
+}
+
+// TCP is the Network of the operating system.
+type TCP struct{}
+
+// Listen implements Network.
+func (TCP) Listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+
+// Dial implements Network.
+func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
+// Config configures a Door. All fields are required.
+type Config struct {
+	Address     string // Listen address as host:port. Port 0 picks a free port.
+	ID          string // ID of the local node.
+	Network     Network
+	Credentials *Credentials
+	// Refused is called for every incoming connection that is rejected. It must not block.
+	Refused func(from net.Addr, err error)
+}
+
+// Door accepts authenticated connections from peers and dials peers. It must be closed with Close.
+// Safe for concurrent use.
+type Door struct {
+	config    Config
+	ln        net.Listener
+	listeners map[Protocol]*protocolListener
+	wg        sync.WaitGroup
+
+	mu          sync.Mutex // Protects the fields below.
+	closed      bool
+	conns       map[*conn]struct{} // All open incoming connections.
+	handshaking []*conn            // Those still in the handshake, oldest first.
+}
+
+// Open listens on the configured address and starts accepting connections.
+func Open(c Config) (*Door, error) {
+	ln, err := c.Network.Listen(c.Address)
+	if err != nil {
+		return nil, err
+	}
+	d := &Door{config: c, ln: ln, listeners: make(map[Protocol]*protocolListener), conns: make(map[*conn]struct{})}
+	for _, p := range protocols {
+		d.listeners[p] = &protocolListener{addr: ln.Addr(), conns: make(chan net.Conn), done: make(chan struct{})}
+	}
+	d.wg.Go(d.accept)
+	return d, nil
+}
+
+// Addr returns the listen address.
+func (d *Door) Addr() net.Addr { return d.ln.Addr() }
+
+// Self returns an address at which the node can reach itself.
+func (d *Door) Self() string {
+	listen := d.Addr().(*net.TCPAddr)
+	ip := listen.IP
+	if ip.IsUnspecified() {
+		ip = net.IPv4(127, 0, 0, 1)
+	}
+	return net.JoinHostPort(ip.String(), strconv.Itoa(listen.Port))
+}
+
+// Listener returns the listener for protocol p. Closing it does not affect other protocols.
+func (d *Door) Listener(p Protocol) net.Listener { return d.listeners[p] }
+
+func (d *Door) accept() {
+	for {
+		raw, err := d.ln.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil { // Transient, such as EMFILE or a reset before accept.
+			d.config.Refused(d.ln.Addr(), fmt.Errorf("accept: %w", err))
+			time.Sleep(50 * time.Millisecond)
+			continue
+		}
+		if c := d.track(raw); c != nil {
+			d.wg.Go(func() { d.dispatch(c) })
+		}
+	}
+}
+
+// dispatch authenticates c and hands it to the listener of its protocol.
+func (d *Door) dispatch(c *conn) {
+	listener, err := d.serverHandshake(c)
+	d.finishHandshake(c)
+	if err != nil {
+		d.config.Refused(c.RemoteAddr(), err)
+		_ = c.Close()
+		return
+	}
+	select {
+	case listener.conns <- c:
+	case <-listener.done:
+		_ = c.Close()
+	}
+}
+
+// Dial connects to node id at address. An empty id matches any node. The only time limit is that of
+// ctx.
+func (d *Door) Dial(ctx context.Context, p Protocol, id, address string) (net.Conn, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	raw, err := d.config.Network.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
+	config := withTLSDefaults(d.config.Credentials.current().client(host))
+	config.NextProtos = []string{string(p)}
+	session := tls.Client(raw, config)
+	if err := clientHandshake(session, id); err != nil {
+		_ = raw.Close()
+		if ctx.Err() != nil {
+			err = ctx.Err()
+		}
+		return nil, fmt.Errorf("%s: %w", address, err)
+	}
+	if !stop() {
+		_ = raw.Close()
+		return nil, ctx.Err()
+	}
+	return session, nil
+}
+
+// Close closes the port and all incoming connections, and waits for background goroutines.
+func (d *Door) Close() error {
+	err := d.ln.Close()
+	for _, r := range d.listeners {
+		_ = r.Close()
+	}
+	d.mu.Lock()
+	d.closed = true
+	for c := range d.conns {
+		_ = c.raw.Close()
+	}
+	d.mu.Unlock()
+	d.wg.Wait()
+	return err
+}
+
+var validID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
+// ValidID reports whether id is a valid node ID: 1 to 63 letters, digits, '.', '_' or '-', starting
+// with a letter or digit.
+func ValidID(id string) bool { return validID.MatchString(id) }
+
+// conn is an incoming connection. Closing it removes it from the Door's set of connections.
+type conn struct {
+	net.Conn  // The raw connection, replaced by the TLS one after the handshake.
+	raw       net.Conn
+	transport *Door
+}
+
+// track registers a new connection before its handshake. It returns nil if the Door is closed. If
+// too many handshakes are pending, it closes the oldest rather than the newest, so that a flood of
+// idle connections cannot lock out a real peer.
+func (d *Door) track(raw net.Conn) *conn {
+	c := &conn{Conn: raw, raw: raw, transport: d}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		_ = raw.Close()
+		return nil
+	}
+	if len(d.handshaking) >= maxHandshakes {
+		_ = d.handshaking[0].raw.Close() // Makes its handshake goroutine fail.
+		d.handshaking = d.handshaking[1:]
+	}
+	d.conns[c] = struct{}{}
+	d.handshaking = append(d.handshaking, c)
+	return c
+}
+
+// finishHandshake removes c from the pending handshakes.
+func (d *Door) finishHandshake(c *conn) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.handshaking = slices.DeleteFunc(d.handshaking, func(e *conn) bool { return e == c })
+}
+
+// Connections returns the number of open incoming connections.
+func (d *Door) Connections() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.conns)
+}
+
+func (c *conn) Close() error {
+	c.transport.mu.Lock()
+	delete(c.transport.conns, c)
+	c.transport.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// protocolListener is a net.Listener for the connections of one protocol.
+type protocolListener struct {
+	addr  net.Addr
+	conns chan net.Conn
+	done  chan struct{}
+	once  sync.Once
+}
+
+func (r *protocolListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-r.conns:
+		return c, nil
+	case <-r.done:
+		return nil, net.ErrClosed
+	}
+}
+
+func (r *protocolListener) Close() error {
+	r.once.Do(func() { close(r.done) })
+	return nil
+}
+
+func (r *protocolListener) Addr() net.Addr { return r.addr }
