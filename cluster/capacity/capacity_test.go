@@ -14,77 +14,83 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// fake is a cluster whose log has one node.
-type fake struct {
-	f     *fsm.FSM
-	index uint64
-	nodes map[string]string
-	told  map[string]Offer
+// fakeNode simulates a cluster on top of a single FSM.
+type fakeNode struct {
+	f        *fsm.FSM
+	index    uint64
+	nodes    map[string]string
+	reported map[string]Offer
 }
 
-func (c *fake) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
+func (c *fakeNode) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
 	c.index++
 	r := c.f.Apply(c.index, 1, entry)
 	c.f.Publish(c.index, 1)
 	return r, nil
 }
 
-func (c *fake) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
-func (*fake) ID() string                                  { return "n1" }
-func (c *fake) Machines() (map[string]string, bool)       { return c.nodes, true }
+func (c *fakeNode) Put(ctx context.Context, term uint64, changes kv.Changes) error {
+	return fsm.KVWriter{Proposer: c}.Put(ctx, term, changes)
+}
 
-func (c *fake) Reports() map[string]peers.Report {
+func (c *fakeNode) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
+func (*fakeNode) ID() string                                  { return "n1" }
+func (c *fakeNode) Machines() (map[string]string, bool)       { return c.nodes, true }
+
+func (c *fakeNode) Reports() map[string]peers.Report {
 	out := map[string]peers.Report{}
-	for id, o := range c.told {
+	for id, o := range c.reported {
 		b, _ := json.Marshal(o)
-		out[id] = peers.Report{Told: map[string]json.RawMessage{toldOffer: b}}
+		out[id] = peers.Report{Told: map[string]json.RawMessage{capacityAttr.Name(): b}}
 	}
 	return out
 }
 
-// The smallest node counts also while it is away, for nodes that have started since, too; until it is removed.
+// The smallest node limits the cluster until it is removed, even while it is down and even on nodes
+// that started after it went down.
 func TestSmallestNodeCounts(t *testing.T) {
 	f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, "")
 	require.NoError(t, err)
 	defer f.Close()
-	c := &fake{f: f, nodes: map[string]string{"n1": "", "n2": "", "n3": ""}, told: map[string]Offer{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}}}
-	k := &keeper{cluster: c, fsm: f, series: 90}
-	require.NoError(t, k.remember(t.Context()))
+	c := &fakeNode{f: f, nodes: map[string]string{"n1": "", "n2": "", "n3": ""}, reported: map[string]Offer{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}}}
+	k := &limiter{cluster: c, fsm: f, maxSeries: 90}
+	require.NoError(t, k.persist(t.Context()))
 	l := k.limit()
 	require.EqualValues(t, 70, l.Series)
 	require.Equal(t, "n2", l.Node)
 	require.Equal(t, "n3", l.Short)
 	written := c.index
-	require.NoError(t, k.remember(t.Context()))
-	require.Equal(t, written, c.index, "nothing new, no entry")
+	require.NoError(t, k.persist(t.Context()))
+	require.Equal(t, written, c.index, "unchanged capacities must not be written again")
 
-	c.told = nil
-	k = &keeper{cluster: c, fsm: f, series: 90}
+	c.reported = nil
+	k = &limiter{cluster: c, fsm: f, maxSeries: 90}
 	l = k.limit()
 	require.EqualValues(t, 70, l.Series)
 	require.EqualValues(t, 9, l.LabelBytes)
-	require.Empty(t, l.Short, "that was then")
-	c.told = map[string]Offer{"n2": {Series: 100}}
+	require.Empty(t, l.Short, "memory pressure must not be persisted")
+	c.reported = map[string]Offer{"n2": {Series: 100}}
 	require.EqualValues(t, 80, k.limit().Series, "n2 was given more memory")
 
 	delete(c.nodes, "n3")
-	require.NoError(t, k.remember(t.Context()))
+	require.NoError(t, k.persist(t.Context()))
 	require.EqualValues(t, 90, k.limit().Series)
-	require.Nil(t, f.Value(offerPrefix+"n3"))
+	require.False(t, storedCapacity.Key("n3").Exists(f))
 }
 
-func TestOffer(t *testing.T) {
+func TestLocalCapacity(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	debug.SetMemoryLimit(math.MaxInt64)
-	require.Equal(t, Offer{}, offer(Auto))
-	require.Equal(t, Offer{Series: 7}, offer(7))
+	require.Equal(t, Offer{}, localCapacity(Auto))
+	require.Equal(t, Offer{Series: 7}, localCapacity(7))
 	debug.SetMemoryLimit(225 << 20)
-	small := offer(Auto)
-	require.Equal(t, small.LabelBytes, offer(7).LabelBytes, "long labels need memory whatever their number")
-	require.Equal(t, Offer{}, offer(0))
+	small := localCapacity(Auto)
+	require.Equal(t, small.LabelBytes, localCapacity(7).LabelBytes, "the label limit does not depend on the series limit")
+	require.Equal(t, Offer{}, localCapacity(0))
 	debug.SetMemoryLimit(1800 << 20)
-	require.Greater(t, offer(Auto).Series, 8*small.Series)
+	require.Greater(t, localCapacity(Auto).Series, 8*small.Series)
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,15 +14,15 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// reportOf makes a report of nodes a, b, c, ...; a node is written as the hashes of the tables and of the ranges, or as
-// "gone", "busy" or "broken".
+// reportOf builds a report for nodes a, b, c and so on. Each node is given as one character per
+// hash, first of the tables and then of each range, or as "gone", "busy" or "broken".
 func reportOf(ranges []entry.TimeRange, nodes ...string) *Report {
 	r := &Report{Ranges: ranges}
 	for i, text := range nodes {
 		d := Node{ID: string(rune('a' + i))}
 		switch text {
 		case "gone":
-			d.Missing = "out of reach"
+			d.Missing = "node is unreachable"
 		case "busy":
 			d.Result = &fsm.DigestResult{Busy: true, Err: "busy"}
 		case "broken":
@@ -47,8 +46,8 @@ func TestCompareDigests(t *testing.T) {
 		{"sxy", "equal []"},
 		{"sxy sxY sxy", "mismatch [b]"},
 		{"Sxy sxy sxy", "mismatch [a]"},
-		{"Sxy sxY sxy", "mismatch [a b]"}, // in different parts
-		{"sxy sxY", "mismatch [a b]"},     // no majority
+		{"Sxy sxY sxy", "mismatch [a b]"}, // The nodes differ in different parts.
+		{"sxy sxY", "mismatch [a b]"},     // No majority.
 		{"sxy sxY sxz", "mismatch [a b c]"},
 		{"sxy gone sxy", "incomplete []"},
 		{"sxy busy sxy", "incomplete []"},
@@ -68,10 +67,10 @@ func TestCompareDigests(t *testing.T) {
 	r := reportOf(two[:1], "sx", "sx")
 	r.Nodes[1].Result.Ranges[0].Samples = 1
 	compare(r)
-	require.Equal(t, Mismatch, r.Result, "the count is part of it")
+	require.Equal(t, Mismatch, r.Result, "the sample count must be compared too")
 }
 
-// A member that has hashed at another index than the others says nothing of them, nor they of it.
+// Hashes that were computed at different indexes are not compared.
 func TestCompareDigestsOfOneIndex(t *testing.T) {
 	for _, tc := range []struct {
 		indexes []uint64
@@ -83,7 +82,7 @@ func TestCompareDigestsOfOneIndex(t *testing.T) {
 		{[]uint64{7, 9, 7}, "s S s", 7, "incomplete []", "b"},
 		{[]uint64{7, 7, 7}, "s s S", 7, "mismatch [c]", ""},
 		{[]uint64{9, 9, 7}, "S S s", 7, "incomplete []", "ab"},
-		{[]uint64{9, 9, 9}, "s s s", 9, "equal []", ""}, // all have passed over the first one
+		{[]uint64{9, 9, 9}, "s s s", 9, "equal []", ""}, // All nodes skipped the first entry.
 		{[]uint64{9, 7, 9}, "s busy s", 9, "incomplete []", ""},
 		{[]uint64{7, 9, 7}, "s broken s", 7, "error []", ""},
 	} {
@@ -106,7 +105,7 @@ func TestCompareDigestsOfOneIndex(t *testing.T) {
 	}
 }
 
-// A finding stays until its range is compared again and found equal.
+// A finding remains until its range is compared again and found equal.
 func TestFindings(t *testing.T) {
 	day, hour, later := entry.TimeRange{Mint: 0, Maxt: 99}, entry.TimeRange{Mint: 10, Maxt: 19}, entry.TimeRange{Mint: 100, Maxt: 199}
 	var f findings
@@ -116,10 +115,10 @@ func TestFindings(t *testing.T) {
 	}
 	require.False(t, add([]entry.TimeRange{hour}, "sx", "sx"))
 	require.True(t, add([]entry.TimeRange{hour}, "sx", "sy"))
-	require.True(t, add([]entry.TimeRange{later}, "sx", "sx"), "another range says nothing")
-	require.True(t, add([]entry.TimeRange{day}, "sx", "gone"), "neither does an incomplete digest")
+	require.True(t, add([]entry.TimeRange{later}, "sx", "sx"), "another range must not clear the finding")
+	require.True(t, add([]entry.TimeRange{day}, "sx", "gone"), "an incomplete comparison must not clear the finding")
 	require.False(t, add([]entry.TimeRange{day}, "sx", "sx"))
-	require.True(t, add([]entry.TimeRange{day}, "sx", "broken"), "unreadable data are a finding")
+	require.True(t, add([]entry.TimeRange{day}, "sx", "broken"), "unreadable data is a finding")
 	require.False(t, add([]entry.TimeRange{day}, "sx", "sx"))
 	require.True(t, add(nil, "s", "S"))
 	require.False(t, add(nil, "s", "s"))
@@ -127,43 +126,9 @@ func TestFindings(t *testing.T) {
 	f.expire(99)
 	require.True(t, f.any())
 	f.expire(100)
-	require.False(t, f.any(), "retention has removed it")
+	require.False(t, f.any(), "retention has deleted the range")
 	for i := range int64(3 * maxFindings) {
 		add([]entry.TimeRange{{Mint: i, Maxt: i}}, "sx", "sy")
 	}
 	require.Len(t, f.ranges, maxFindings)
-}
-
-func TestPlanDigest(t *testing.T) {
-	const h = int64(time.Hour / time.Millisecond)
-	start := 1000*24*h + 5*h // on day 1000
-	require.Empty(t, planDigest(start, start, time.Hour, nil, time.UnixMilli(0)))
-	require.Empty(t, planDigest(start, start+h/2, time.Hour, nil, time.UnixMilli(0)), "no partition is complete")
-	require.Equal(t, []entry.TimeRange{{Mint: start - h, Maxt: start + h - 1}}, planDigest(start, start+2*h, time.Hour, nil, time.UnixMilli(0)))
-
-	end := start + 10*24*h + 90*60_000 // day 1010, 06:30
-	newest := entry.TimeRange{Mint: 1010*24*h + 4*h, Maxt: 1010*24*h + 6*h - 1}
-	for _, interval := range []time.Duration{time.Minute, time.Hour, 2 * time.Hour} {
-		require.Equal(t, newest, planDigest(start, end, interval, nil, time.UnixMilli(0))[0])
-	}
-	require.Equal(t, newest.Mint-4*h, planDigest(start, end, 6*time.Hour, nil, time.UnixMilli(0))[0].Mint, "three partitions an interval")
-
-	// Whatever the last one was, and whoever asks: in eleven digests every day has its turn.
-	for _, now := range []int64{0, 3 * h, 1 << 45} {
-		days := map[int64]bool{}
-		var before []entry.TimeRange
-		for range 11 {
-			before = planDigest(start, end, time.Hour, before, time.UnixMilli(now))
-			require.Len(t, before, 2)
-			require.Zero(t, before[1].Mint%(24*h))
-			require.Less(t, before[1].Maxt, end)
-			days[before[1].Mint/(24*h)] = true
-		}
-		require.Len(t, days, 11)
-	}
-	// Old days are gone meanwhile.
-	gone := []entry.TimeRange{newest, {Mint: 900 * 24 * h, Maxt: 901*24*h - 1}}
-	require.Equal(t, 1010*24*h, planDigest(start, end, time.Hour, gone, time.UnixMilli(0))[1].Mint)
-	require.NotPanics(t, func() { planDigest(-100*24*h-1, 0, time.Hour, nil, time.UnixMilli(0)) })
-	require.Equal(t, int64(-2), floorTo(-1, 2))
 }

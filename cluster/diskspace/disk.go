@@ -35,6 +35,7 @@ func DefaultMinFree(dir string) int64 {
 // Level classifies the amount of free disk space.
 type Level int32
 
+// The disk levels, from most to least free space.
 const (
 	OK       Level = iota
 	Low            // Below --storage.min-free. The node sheds work that other nodes can do.

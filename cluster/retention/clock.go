@@ -12,20 +12,23 @@ import (
 )
 
 const (
-	clockEvery = time.Second
-	// aheadMost is how far what a node has stamped may be ahead of the leader's clock: both may be wrong by half of that.
-	aheadMost = 20 * time.Second
+	clockCheckInterval = time.Second
+	// maxClockLead is how far node-assigned timestamps may be ahead of the leader's clock. Each of
+	// the two clocks may be off by half of it.
+	maxClockLead = 20 * time.Second
 )
 
-// clock lets all series go on when the clocks of the nodes were ahead and have been set right. Else nothing would be taken until they are there again.
-func (k *keeper) clock(ctx context.Context) error {
-	sure, _ := k.cluster.Newest()
-	now := sure.Add(-peers.MaxAhead)
+// checkClock is the leader task that lets all series continue after the nodes' clocks were ahead
+// and have been corrected. Otherwise, new samples would be rejected until the clocks reach the
+// stored timestamps again.
+func (k *controller) checkClock(ctx context.Context) error {
+	safeUntil, _ := k.cluster.Newest()
+	now := safeUntil.Add(-peers.MaxAhead)
 	ahead := time.UnixMilli(k.fsm.StampedTo()).Sub(now)
-	if ahead <= aheadMost || k.fsm.Settings().MinVersion < entry.KindClockBack.Level() {
+	if ahead <= maxClockLead || k.fsm.Settings().MinVersion < entry.KindClockBack.Level() {
 		return nil
 	}
-	k.logger.Warn("The clocks of the nodes were ahead. Series go on at the present time; what was stored with later times stays", "by", ahead.Round(time.Second))
+	k.logger.Warn("Node clocks were ahead and have been corrected; series continue at the current time, and samples with later timestamps are kept", "by", ahead.Round(time.Second))
 	_, err := k.cluster.ProposeHere(ctx, entry.EncodeClockBack(now.UnixMilli()))
 	return err
 }

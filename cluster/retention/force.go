@@ -15,7 +15,7 @@ import (
 
 // forcedCutoff returns how far the safety limits allow the cutoff to pass samples that are not
 // uploaded, and the reason. It returns storage.NoTime if no limit is reached.
-func (k *keeper) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64, reason string) {
+func (k *controller) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64, reason string) {
 	s, decided := k.stall, k.fsm.Decided()
 	if s.SizeWaiting && v.disksLow() {
 		return bySize, "the retention size is exceeded and a majority of the nodes is low on disk space"
@@ -37,7 +37,7 @@ func (k *keeper) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64, reas
 //
 // Needed only reports the oldest range that is not uploaded, and later ones may be. So force drops
 // one range at a time and asks again, which keeps uploaded ranges out of the loss.
-func (k *keeper) force(ctx context.Context, v votes, byTime, bySize int64) error {
+func (k *controller) force(ctx context.Context, v votes, byTime, bySize int64) error {
 	target, reason := k.forcedCutoff(v, byTime, bySize)
 	start := k.fsm.Cutoff()
 	var lost time.Duration
@@ -51,29 +51,29 @@ func (k *keeper) force(ctx context.Context, v votes, byTime, bySize int64) error
 	for k.fsm.Cutoff() < target {
 		u := k.uploads(v)
 		if u.position > k.stall.Position && !v.disksLow() {
-			return nil // uploads have resumed
+			return nil // Uploads have resumed.
 		}
 		to, loss := k.nextDrop(ctx, max(u.hold, k.fsm.Cutoff()), target)
 		err := k.raise(ctx, to, u)
 		if k.fsm.Cutoff() < to {
-			return err // nil if an import has overtaken the entry
+			return err // err is nil if an import was committed first and voided the entry.
 		}
 		lost += loss
 		k.lost.Add(loss.Seconds())
-		k.stall.Position = k.uploads(v).position // a drop is no progress
+		k.stall.Position = k.uploads(v).position // A drop does not count as upload progress.
 	}
 	return nil
 }
 
 // nextDrop returns the next cutoff on the way to target, given that the samples at from are not
-// uploaded, and how much time with samples that loses.
-func (k *keeper) nextDrop(ctx context.Context, from, target int64) (to int64, loss time.Duration) {
+// uploaded. It also returns the time span of the samples that this cutoff loses.
+func (k *controller) nextDrop(ctx context.Context, from, target int64) (to int64, loss time.Duration) {
 	if from >= target {
 		return target, 0
 	}
 	to = min(rangeEnd(from), target)
 	if k.hasSamples(ctx, from, to) {
-		oldest, _ := k.fsm.StartTime() // never fails
+		oldest, _ := k.fsm.StartTime() // Never fails.
 		span := min(to, k.fsm.MaxTime()+1) - max(from, oldest)
 		return to, time.Duration(max(span, 0)) * time.Millisecond
 	}
@@ -93,7 +93,7 @@ func (k *keeper) nextDrop(ctx context.Context, from, target int64) (to int64, lo
 
 // hasSamples reports whether there are local samples in [from, to). A range that cannot be read
 // counts as having samples, so that a corrupt block does not hide a loss.
-func (k *keeper) hasSamples(ctx context.Context, from, to int64) bool {
+func (k *controller) hasSamples(ctx context.Context, from, to int64) bool {
 	q, err := k.fsm.ExactQueryable().Querier(from, to-1)
 	if err != nil {
 		return true

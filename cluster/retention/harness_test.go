@@ -22,32 +22,33 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
 const day = 24 * time.Hour
 
-// fake is a cluster with a real state machine and scripted voters, in simulated time.
-type fake struct {
+// fakeCluster is a cluster with a real FSM and scripted voters, in simulated time.
+type fakeCluster struct {
 	*testing.T
 	f        *fsm.FSM
 	index    uint64
 	entries  map[entry.Kind]int
-	start    time.Time // midnight
+	start    time.Time // Always midnight.
 	skew     time.Duration
 	votes    votes
 	needed   func() int64
-	leader   *keeper
+	leader   *controller
 	registry *prometheus.Registry
 	lost     prometheus.Counter
 }
 
-func simulate(t *testing.T, test func(*fake)) {
+func simulate(t *testing.T, test func(*fakeCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, "")
 		require.NoError(t, err)
 		defer f.Close()
-		c := &fake{T: t, f: f, entries: map[entry.Kind]int{}, start: time.Now(), registry: prometheus.NewRegistry()}
+		c := &fakeCluster{T: t, f: f, entries: map[entry.Kind]int{}, start: time.Now(), registry: prometheus.NewRegistry()}
 		c.lost = registerMetrics(c.registry, f, func() (time.Duration, int64) { return 0, 0 })
 		c.uploadedTo(math.MaxInt64)
 		c.setWindow(0)
@@ -56,7 +57,7 @@ func simulate(t *testing.T, test func(*fake)) {
 	})
 }
 
-func (c *fake) AgreedRetention(context.Context) time.Duration {
+func (c *fakeCluster) AgreedRetention(context.Context) time.Duration {
 	p := agreement.Poll{Voters: len(c.votes)}
 	for _, v := range c.votes {
 		if v.Known {
@@ -66,14 +67,14 @@ func (c *fake) AgreedRetention(context.Context) time.Duration {
 	return p.Retention()
 }
 
-func (c *fake) RetentionVotes(context.Context) []cluster.RetentionVote { return c.votes }
+func (c *fakeCluster) RetentionVotes(context.Context) []cluster.RetentionVote { return c.votes }
 
-func (c *fake) Newest() (sure, never time.Time) {
+func (c *fakeCluster) Newest() (sure, never time.Time) {
 	now := time.Now().Add(peers.MaxAhead)
 	return now.Add(min(c.skew, 0)), now.Add(max(c.skew, 0))
 }
 
-func (c *fake) ProposeHere(_ context.Context, b []byte) (fsm.Result, error) {
+func (c *fakeCluster) ProposeHere(_ context.Context, b []byte) (fsm.Result, error) {
 	c.index++
 	c.entries[entry.KindOf(b)]++
 	r := c.f.Apply(c.index, 1, b)
@@ -81,32 +82,40 @@ func (c *fake) ProposeHere(_ context.Context, b []byte) (fsm.Result, error) {
 	return r, c.f.Err()
 }
 
-func (c *fake) Propose(ctx context.Context, b []byte) (fsm.Result, error) {
+func (c *fakeCluster) PutAsLeader(ctx context.Context, changes kv.Changes) error {
+	data, err := fsm.EncodePut(kv.Unfenced, changes)
+	if data != nil {
+		_, err = c.ProposeHere(ctx, data)
+	}
+	return err
+}
+
+func (c *fakeCluster) Propose(ctx context.Context, b []byte) (fsm.Result, error) {
 	return c.ProposeHere(ctx, b)
 }
-func (c *fake) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
+func (c *fakeCluster) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
 
 // elect replaces the leader with one that knows only the replicated state.
-func (c *fake) elect() {
-	c.leader = &keeper{
+func (c *fakeCluster) elect() {
+	c.leader = &controller{
 		cluster: c, fsm: c.f, needed: func() int64 { return c.needed() },
 		logger: slog.New(slog.DiscardHandler), lost: c.lost, lastEntry: time.Now(),
 	}
 	c.leader.beginTerm()
 }
 
-func (c *fake) setWindow(window time.Duration) {
+func (c *fakeCluster) setWindow(window time.Duration) {
 	_, err := c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level, OutOfOrderWindow: window}))
 	require.NoError(c, err)
 }
 
-func (c *fake) uploadedTo(t int64) { c.needed = func() int64 { return t } }
+func (c *fakeCluster) uploadedTo(t int64) { c.needed = func() int64 { return t } }
 
 // ago returns a timestamp before the start of the test.
-func (c *fake) ago(d time.Duration) int64 { return c.start.Add(-d).UnixMilli() }
+func (c *fakeCluster) ago(d time.Duration) int64 { return c.start.Add(-d).UnixMilli() }
 
-// write adds a sample every hour of a closed range before the start of the test.
-func (c *fake) write(from, to time.Duration) {
+// write adds one sample per hour from c.ago(from) to c.ago(to), inclusive.
+func (c *fakeCluster) write(from, to time.Duration) {
 	b := c.f.NewBatch()
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", "m"))
@@ -117,22 +126,22 @@ func (c *fake) write(from, to time.Duration) {
 	require.NoError(c, err)
 }
 
-// run runs the duty at once, and then at its interval for d.
-func (c *fake) run(d time.Duration) {
-	for end := time.Now().Add(d); ; time.Sleep(every) {
-		require.NoError(c, c.leader.move(c.Context()))
+// run runs the retention task immediately, and then at its interval for d.
+func (c *fakeCluster) run(d time.Duration) {
+	for end := time.Now().Add(d); ; time.Sleep(taskInterval) {
+		require.NoError(c, c.leader.updateCutoff(c.Context()))
 		if !time.Now().Before(end) {
 			return
 		}
 	}
 }
 
-func (c *fake) requireCutoff(ago time.Duration, why string) {
+func (c *fakeCluster) requireCutoff(ago time.Duration, why string) {
 	c.Helper()
 	require.Equal(c, formatCutoff(c.ago(ago)), formatCutoff(c.f.Cutoff()), why)
 }
 
-func (c *fake) metric(name string) float64 {
+func (c *fakeCluster) metric(name string) float64 {
 	families, err := c.registry.Gather()
 	require.NoError(c, err)
 	for _, family := range families {
@@ -144,7 +153,7 @@ func (c *fake) metric(name string) float64 {
 	return 0
 }
 
-func (c *fake) lostTime() time.Duration {
+func (c *fakeCluster) lostTime() time.Duration {
 	return time.Duration(c.metric("deucalion_ship_lost_seconds_total")) * time.Second
 }
 
@@ -163,7 +172,7 @@ func withBucket(v cluster.RetentionVote) cluster.RetentionVote {
 
 // exceeding makes a voter ask for a cutoff because of its size limit.
 func exceeding(v cluster.RetentionVote, cutoff int64) cluster.RetentionVote {
-	v.Report.Told = map[string]json.RawMessage{attrSizeCutoff: fmt.Append(nil, cutoff)}
+	v.Report.Told = map[string]json.RawMessage{sizeCutoffAttr.Name(): fmt.Append(nil, cutoff)}
 	return v
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// sizeLimit records the last cutoff that the size limit asked for, and the limit at that time.
-// After a drop the blocks are within the limit again, so without the record the leader would lower
-// the cutoff after every drop.
+// sizeLimit records the last cutoff that the size limit required, and the limit at that time. After
+// a drop the blocks are within the limit again, so without the record the leader would lower the
+// cutoff after every drop.
 type sizeLimit struct {
 	Cutoff int64 `json:"cutoff"`
 	Bytes  int64 `json:"bytes"`
@@ -27,14 +27,14 @@ func (s sizeLimit) binds(cutoff, bytes int64) bool {
 
 // recordSizeLimit keeps the sizeLimit record current. It runs before the cutoff is raised, so that
 // a leader change between the two entries does not lose the record.
-func (k *keeper) recordSizeLimit(ctx context.Context, v votes) error {
+func (k *controller) recordSizeLimit(ctx context.Context, v votes) error {
 	bytes := v.supportedLimit(retentionSize)
 	if k.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == unlimited {
 		return nil
 	}
 	record := sizeLimit{Cutoff: v.sizeCutoff(), Bytes: bytes}
 	if record.Cutoff == storage.NoTime {
-		if _, ok := load[sizeLimit](k.fsm, sizeLimitKey); ok {
+		if _, ok := load(k.fsm, sizeLimitKey); ok {
 			return nil
 		}
 		// Older releases did not record which limit set the cutoff.
@@ -42,11 +42,11 @@ func (k *keeper) recordSizeLimit(ctx context.Context, v votes) error {
 			record.Cutoff = k.fsm.Cutoff()
 		}
 	}
-	return k.store(ctx, sizeLimitKey, record)
+	return store(ctx, k, sizeLimitKey, &record)
 }
 
 // lower lowers the cutoff if a majority has reported a retention that reaches further back.
-func (k *keeper) lower(ctx context.Context, v votes) error {
+func (k *controller) lower(ctx context.Context, v votes) error {
 	have, age := k.fsm.Cutoff(), v.supportedLimit(retentionTime)
 	if have == storage.NoTime || age <= 0 || v.sizeCutoff() != storage.NoTime ||
 		k.fsm.Settings().MinVersion < entry.KindLowerCutoff.Level() {
@@ -62,7 +62,7 @@ func (k *keeper) lower(ctx context.Context, v votes) error {
 	if want+cutoffStep.Milliseconds() > have {
 		return nil
 	}
-	size, recorded := load[sizeLimit](k.fsm, sizeLimitKey)
+	size, recorded := load(k.fsm, sizeLimitKey)
 	if recorded && size.binds(have, v.supportedLimit(retentionSize)) {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (k *keeper) lower(ctx context.Context, v votes) error {
 	if !recorded {
 		return nil
 	}
-	return k.store(ctx, sizeLimitKey, sizeLimit{Cutoff: storage.NoTime})
+	return store(ctx, k, sizeLimitKey, &sizeLimit{Cutoff: storage.NoTime})
 }
 
 func formatCutoff(t int64) string {

@@ -19,11 +19,11 @@ func registerMetrics(reg prometheus.Registerer, f *fsm.FSM, limits Limits) (lost
 		promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
 	recorded := func() stall {
-		s, _ := load[stall](f, stallKey)
+		s, _ := load(f, stallKey)
 		return s
 	}
 	gauge("deucalion_cluster_retention_limit_bytes",
-		"Bytes that the blocks of this node may take by its retention size, 0 if there is no limit. History is dropped once a majority is above.",
+		"Size-based retention limit for the blocks of this node, in bytes, or 0 if there is none. Old samples are dropped once a majority of the nodes exceeds its limit.",
 		func() float64 { _, bytes := limits(); return float64(bytes) })
 	gauge("deucalion_retention_upload_stall_seconds",
 		"Time for which an upload to object storage has been due without progress. Time without a leader does not count.",
@@ -46,6 +46,6 @@ func registerMetrics(reg prometheus.Registerer, f *fsm.FSM, limits Limits) (lost
 		})
 	return promauto.With(reg).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_ship_lost_seconds_total",
-		Help: "Time with samples that retention dropped before they were uploaded to object storage, measured in ranges of up to two hours. The leader that forces the drop counts it.",
+		Help: "Total time span of the samples that retention dropped before they were uploaded to object storage, measured in ranges of up to two hours. Counted by the leader that forces the drop.",
 	})
 }

@@ -4,45 +4,40 @@
 package retention
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
-// Keys of the replicated values that one leader leaves for the next.
-const (
-	stallKey     = "retention/stall"
-	sizeLimitKey = "retention/size-limit"
+// Replicated records that carry the retention task's state from one leader to the next.
+var (
+	stallKey     = kv.BindJSON[stall](kv.RetentionStall)
+	sizeLimitKey = kv.BindJSON[sizeLimit](kv.RetentionSizeLimit)
 )
 
-// load returns the replicated record with the given key, and whether it exists.
-func load[T any](f *fsm.FSM, key string) (record T, ok bool) {
-	ok = json.Unmarshal(f.Value(key), &record) == nil
-	return record, ok
+// load returns a replicated record. ok is false if the record is absent or cannot be decoded.
+func load[T any](f *fsm.FSM, key kv.Key[T]) (record T, ok bool) {
+	record, found, err := key.Get(f)
+	return record, found && err == nil
 }
 
 // store replicates a record if it has changed. A nil record deletes the key.
-func (k *keeper) store(ctx context.Context, key string, record any) (err error) {
-	var value []byte
-	if record != nil {
-		if value, err = json.Marshal(record); err != nil {
-			return err
-		}
+func store[T any](ctx context.Context, k *controller, key kv.Key[T], record *T) error {
+	var changes kv.Changes
+	if record == nil {
+		key.Delete(&changes)
+	} else {
+		key.Set(&changes, *record)
 	}
-	if bytes.Equal(value, k.fsm.Value(key)) {
-		return nil
-	}
-	e := entry.Append{Claim: entry.Claim{Values: map[string][]byte{key: value}}}
+	changes.DropUnchanged(k.fsm)
 	// Full disks reject records but accept cutoffs. The reload that shortens the retention must not
-	// fail for that reason, and the next run of the duty retries.
-	if _, err := k.cluster.ProposeHere(ctx, e.Encode()); err != nil && !errors.Is(err, cluster.ErrDiskFull) {
-		return fmt.Errorf("record %s: %w", key, err)
+	// fail for that reason, and the next run of the task retries.
+	if err := k.cluster.PutAsLeader(ctx, changes); err != nil && !errors.Is(err, cluster.ErrDiskFull) {
+		return fmt.Errorf("record %s: %w", key.Name(), err)
 	}
 	return nil
 }

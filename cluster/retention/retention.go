@@ -20,13 +20,14 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
 const (
-	dutyName = "retention"
-	every    = 30 * time.Second
-	// cutoffStep is the smallest move of the cutoff, because each move costs a log entry.
+	taskName     = "retention"
+	taskInterval = 30 * time.Second
+	// cutoffStep is the minimum change of the cutoff, because each change costs a log entry.
 	cutoffStep = time.Minute
 	// cutoffRepeat is the longest time between two cutoff entries. They also make the state machine
 	// drop idle series and old metadata.
@@ -41,59 +42,60 @@ type Limits func() (age time.Duration, bytes int64)
 // import may lower it. Retention keeps those samples unless uploads stall or disks run out of space.
 type Needed func() int64
 
-// node is the part of *cluster.Node that the duties use.
+// node is the part of *cluster.Node that the leader tasks use.
 type node interface {
 	AgreedRetention(ctx context.Context) time.Duration
 	RetentionVotes(ctx context.Context) []cluster.RetentionVote
 	Newest() (sure, never time.Time)
 	ProposeHere(ctx context.Context, entry []byte) (fsm.Result, error)
+	PutAsLeader(ctx context.Context, changes kv.Changes) error
 }
 
-type keeper struct {
+// controller implements the retention leader tasks.
+type controller struct {
 	cluster node
 	fsm     *fsm.FSM
 	needed  Needed
 	logger  *slog.Logger
 	lost    prometheus.Counter
 
-	// The following belong to the goroutine of the retention duty.
-	lastEntry time.Time // when this node last proposed a cutoff
+	// Used only by the goroutine of the retention task.
+	lastEntry time.Time // When this node last proposed a cutoff.
 	stall     stallTimer
 }
 
-// Keep registers the retention duties with a node that has not started yet. limits is the node's
-// vote unless cluster.Config.Retention is set. A nil needed means that there is no bucket.
+// Keep registers the retention leader tasks with n, which must not have been started yet. limits
+// provides the node's vote unless cluster.Config.Retention is set. A nil needed means that there is
+// no bucket.
 func Keep(n *cluster.Node, f *fsm.FSM, limits Limits, needed Needed, logger *slog.Logger, reg prometheus.Registerer) {
 	if needed == nil {
 		needed = func() int64 { return math.MaxInt64 }
 	}
-	k := &keeper{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, limits), lastEntry: time.Now()}
+	k := &controller{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, limits), lastEntry: time.Now()}
 	n.SetDefaultRetention(func() cluster.Retention {
 		age, size := limits()
 		return cluster.Retention{Time: age, Size: size}
 	})
-	n.Tell(attrSizeCutoff, func() any {
+	sizeCutoffAttr.PublishOptional(n, func() (cutoff int64, exceeded bool) {
 		if _, size := limits(); size > 0 {
-			if c, exceeded := f.Storage().CutoffForSize(size); exceeded {
-				return c
-			}
+			return f.Storage().CutoffForSize(size)
 		}
-		return nil
+		return 0, false
 	})
 	n.BeforeTerm(k.beginTerm)
-	n.AddDuty(cluster.Duty{Name: dutyName, Every: every, Do: k.move, OnReload: true})
-	n.AddDuty(cluster.Duty{Name: "clock", Every: clockEvery, Do: k.clock})
+	n.AddDuty(cluster.Duty{Name: taskName, Every: taskInterval, Do: k.updateCutoff, OnReload: true})
+	n.AddDuty(cluster.Duty{Name: "clock", Every: clockCheckInterval, Do: k.checkClock})
 	n.WhileLeading(func(term context.Context) { watchVotes(term, n, f) })
 }
 
 // beginTerm continues the previous leader's stall timer.
-func (k *keeper) beginTerm() {
-	s, _ := load[stall](k.fsm, stallKey)
+func (k *controller) beginTerm() {
+	s, _ := load(k.fsm, stallKey)
 	k.stall = stallTimer{stall: s}
 }
 
-// move is the retention duty.
-func (k *keeper) move(ctx context.Context) error {
+// updateCutoff is the retention leader task.
+func (k *controller) updateCutoff(ctx context.Context) error {
 	if k.fsm.MaxTime() == storage.NoTime {
 		return nil
 	}
@@ -115,7 +117,7 @@ func (k *keeper) move(ctx context.Context) error {
 }
 
 // timeCutoff returns the cutoff for a retention time, or storage.NoTime if age is 0.
-func (k *keeper) timeCutoff(age time.Duration) int64 {
+func (k *controller) timeCutoff(age time.Duration) int64 {
 	if age <= 0 {
 		return storage.NoTime
 	}
@@ -123,9 +125,9 @@ func (k *keeper) timeCutoff(age time.Duration) int64 {
 	return min(k.fsm.MaxTime(), sure.UnixMilli()) - age.Milliseconds()
 }
 
-// advance raises the cutoff to want if the move is worth an entry, and otherwise repeats the
-// current cutoff when that is due.
-func (k *keeper) advance(ctx context.Context, want int64, u uploads) error {
+// advance raises the cutoff to want if that is at least cutoffStep higher. Otherwise it repeats the
+// current cutoff every cutoffRepeat.
+func (k *controller) advance(ctx context.Context, want int64, u uploads) error {
 	have := k.fsm.Cutoff()
 	if want >= have+cutoffStep.Milliseconds() {
 		return k.raise(ctx, want, u)
@@ -136,16 +138,16 @@ func (k *keeper) advance(ctx context.Context, want int64, u uploads) error {
 	return k.proposeCutoff(ctx, entry.EncodeCutoff(have))
 }
 
-// raise proposes a cutoff that was derived from u. The entry has no effect if an import overtakes
-// it; the next run of the duty then takes the import into account.
-func (k *keeper) raise(ctx context.Context, to int64, u uploads) error {
+// raise proposes a cutoff that was derived from u. The entry has no effect if an import is
+// committed in between. The next run of the task then takes the import into account.
+func (k *controller) raise(ctx context.Context, to int64, u uploads) error {
 	if u.hold == math.MaxInt64 || k.fsm.Settings().MinVersion < entry.KindGuardedCutoff.Level() {
 		return k.proposeCutoff(ctx, entry.EncodeCutoff(to))
 	}
 	return k.proposeCutoff(ctx, entry.EncodeGuardedCutoff(entry.GuardedCutoff{To: to, Seen: u.index}))
 }
 
-func (k *keeper) proposeCutoff(ctx context.Context, cutoff []byte) error {
+func (k *controller) proposeCutoff(ctx context.Context, cutoff []byte) error {
 	_, err := k.cluster.ProposeHere(ctx, cutoff)
 	if err == nil {
 		k.lastEntry = time.Now()

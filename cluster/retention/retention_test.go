@@ -18,7 +18,7 @@ import (
 // Samples are dropped only as far as a majority needs to get within its size limit.
 func TestMajoritySizeCutoff(t *testing.T) {
 	for _, tc := range []struct {
-		needed []int64 // by voter: 0 is within its limit, -1 does not respond
+		needed []int64 // Cutoff per voter. 0 is within its limit, and -1 does not respond.
 		want   int64
 	}{
 		{nil, storage.NoTime},
@@ -49,7 +49,7 @@ func TestMajoritySizeCutoff(t *testing.T) {
 }
 
 func TestCutoffFollowsRetentionTime(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		c.write(20*day, 0)
 		for _, step := range []struct {
 			why   string
@@ -77,7 +77,7 @@ func TestCutoffFollowsRetentionTime(t *testing.T) {
 }
 
 func TestWrongClockDoesNotLowerCutoff(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		c.write(20*day, 0)
 		c.votes = three(voter(10*day, 0))
 		for _, c.skew = range []time.Duration{0, -5 * day, 5 * day} {
@@ -88,7 +88,7 @@ func TestWrongClockDoesNotLowerCutoff(t *testing.T) {
 }
 
 func TestCutoffOfSizeLimitIsLoweredOnlyWithTheLimit(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		c.write(20*day, 0)
 		c.votes = three(exceeding(voter(10*day, 1000), c.ago(5*day)))
 		c.run(0)
@@ -113,7 +113,7 @@ func TestCutoffOfSizeLimitIsLoweredOnlyWithTheLimit(t *testing.T) {
 
 // A leader without a bucket drops nothing while the bucket of the others is not in Settings yet.
 func TestLeaderWithoutBucket(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		c.write(20*day, 0)
 		without := exceeding(voter(2*day, 1), c.ago(day))
 		for _, c.votes = range []votes{
@@ -131,9 +131,9 @@ func TestLeaderWithoutBucket(t *testing.T) {
 	})
 }
 
-// However old the samples are, neither limit drops them while uploads make progress.
+// Neither limit drops samples while uploads make progress, no matter how old the samples are.
 func TestLimitsWaitForSlowUploads(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		c.write(14*day, 0)
 		c.votes = three(withBucket(exceeding(voter(time.Hour, 1), c.ago(day))))
 		c.uploadedTo(0)
@@ -147,7 +147,7 @@ func TestLimitsWaitForSlowUploads(t *testing.T) {
 }
 
 func TestOutOfOrderWindowIsNoStall(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		c.setWindow(7 * day)
 		c.write(12*day, 0)
 		c.votes = three(withBucket(voter(time.Hour, 0)))
@@ -164,7 +164,7 @@ func TestOutOfOrderWindowIsNoStall(t *testing.T) {
 }
 
 func TestStallForcesTimeLimit(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		// Of the samples older than the forced cutoff, three days and then 2.5 days are not
 		// uploaded. A gap and an uploaded day lie between them.
 		c.write(400*day, 397*day+time.Hour)
@@ -177,7 +177,7 @@ func TestStallForcesTimeLimit(t *testing.T) {
 		}
 		c.votes = three(withBucket(voter(6*time.Hour+day/2, 0)))
 		c.run(13 * time.Hour)
-		time.Sleep(3 * day) // the cluster is switched off
+		time.Sleep(3 * day) // The cluster is shut down.
 		c.elect()
 		c.skew = 100 * day
 		c.run(10 * time.Hour)
@@ -203,7 +203,7 @@ func TestStallForcesTimeLimit(t *testing.T) {
 }
 
 func TestStallForcesSizeLimit(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		c.write(10*day, 0)
 		c.uploadedTo(c.ago(9 * day))
 		within := withBucket(voter(0, 1000))
@@ -224,7 +224,7 @@ func TestStallForcesSizeLimit(t *testing.T) {
 }
 
 func TestLowDisksForceSizeLimit(t *testing.T) {
-	simulate(t, func(c *fake) {
+	simulate(t, func(c *fakeCluster) {
 		c.setWindow(30 * day)
 		c.write(10*day, 0)
 		c.uploadedTo(0)

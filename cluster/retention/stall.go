@@ -8,8 +8,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -37,11 +37,11 @@ type uploads struct {
 }
 
 // uploads reads the state of the uploads.
-func (k *keeper) uploads(v votes) uploads {
-	index, _ := k.fsm.Applied() // first, so that the rest reflects at least this index
+func (k *controller) uploads(v votes) uploads {
+	index, _ := k.fsm.Applied() // Read first, so that the rest reflects at least this index.
 	needed := k.needed()
 	if needed == math.MaxInt64 {
-		if v.noBucket(k.fsm.Value(fsm.HistoryBlocks) != nil) {
+		if v.noBucket(kv.HistoryBlocks.Exists(k.fsm)) {
 			return uploads{index: index, hold: math.MaxInt64, position: math.MaxInt64}
 		}
 		// The other voters may have a bucket that Settings does not record yet.
@@ -50,7 +50,7 @@ func (k *keeper) uploads(v votes) uploads {
 	// Time without local samples needs no upload. Letting the cutoff pass it sends imports of old
 	// blocks straight to the bucket.
 	decided := k.fsm.Decided()
-	oldest, _ := k.fsm.StartTime() // never fails
+	oldest, _ := k.fsm.StartTime() // Never fails.
 	u := uploads{index: index, hold: max(needed, min(oldest, decided)), position: max(needed, oldest)}
 	u.due = u.position < decided && rangeEnd(u.position) <= decided
 	return u
@@ -74,11 +74,11 @@ type stall struct {
 	SizeDuration time.Duration `json:"size_duration_ns"`
 }
 
-// stallTimer measures a stall by adding up the monotonic time between the runs of the duty. So no
-// wall clock is involved, and time without a leader does not count.
+// stallTimer measures a stall by adding up the monotonic time between runs of the retention task.
+// It does not depend on the wall clock, and time without a leader does not count.
 type stallTimer struct {
 	stall
-	lastDue time.Time // of the previous run in this term, if an upload was due then
+	lastDue time.Time // Time of the previous run in this term, if an upload was due then.
 }
 
 func (t *stallTimer) observe(u uploads, age time.Duration, sizeWaiting bool) {
@@ -86,7 +86,8 @@ func (t *stallTimer) observe(u uploads, age time.Duration, sizeWaiting bool) {
 	case !u.due || u.position > t.Position:
 		t.stall = stall{}
 	case !t.lastDue.IsZero():
-		elapsed := min(time.Since(t.lastDue), 2*every) // the process may have been suspended
+		// Capped because the process may have been suspended.
+		elapsed := min(time.Since(t.lastDue), 2*taskInterval)
 		t.Duration += elapsed
 		if sizeWaiting && t.SizeWaiting {
 			t.SizeDuration += elapsed
@@ -102,12 +103,12 @@ func (t *stallTimer) observe(u uploads, age time.Duration, sizeWaiting bool) {
 }
 
 // recordStall replicates the stall for the next leader and for the metrics of all nodes.
-func (k *keeper) recordStall(ctx context.Context) error {
+func (k *controller) recordStall(ctx context.Context) error {
 	if k.fsm.Settings().MinVersion < entry.LevelHistory {
 		return nil
 	}
 	if k.stall.Duration < recordAfter && !k.stall.SizeWaiting {
-		return k.store(ctx, stallKey, nil)
+		return store(ctx, k, stallKey, nil)
 	}
-	return k.store(ctx, stallKey, k.stall.stall)
+	return store(ctx, k, stallKey, &k.stall.stall)
 }

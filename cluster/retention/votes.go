@@ -15,14 +15,16 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
+// sizeCutoffAttr is the node attribute with the lowest cutoff that brings a node's blocks within its
+// size limit. A node that is within its limit does not publish it.
+var sizeCutoffAttr = attribute.NewKey[int64]("size_cutoff")
+
 const (
-	// attrSizeCutoff is the peer attribute with the lowest cutoff that brings a node's blocks within
-	// its size limit. A node that is within its limit does not publish it.
-	attrSizeCutoff = "size_cutoff"
-	watchEvery     = 500 * time.Millisecond
+	watchInterval = 500 * time.Millisecond
 	// unlimited stands for a limit of 0, so that limits can be compared.
 	unlimited = math.MaxInt64
 )
@@ -32,7 +34,7 @@ type votes []cluster.RetentionVote
 
 // poll returns the agreed retention time and the votes. The two polls run concurrently, because
 // each waits a second for an unresponsive voter.
-func (k *keeper) poll(ctx context.Context) (age time.Duration, v votes) {
+func (k *controller) poll(ctx context.Context) (age time.Duration, v votes) {
 	var wg sync.WaitGroup
 	wg.Go(func() { age = k.cluster.AgreedRetention(ctx) })
 	v = k.cluster.RetentionVotes(ctx)
@@ -40,19 +42,19 @@ func (k *keeper) poll(ctx context.Context) (age time.Duration, v votes) {
 	return age, v
 }
 
-// watchVotes runs the retention duty as soon as the votes change, so that the cutoff does not wait
-// for the next interval after a start, a restart with other flags, or an upgrade.
+// watchVotes runs the retention task as soon as the votes change, so that the cutoff does not wait
+// for the next interval after startup, a restart with different flags, or an upgrade.
 func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 	last := ""
 	for term.Err() == nil {
-		cluster.Sleep(term, watchEvery)
+		cluster.Sleep(term, watchInterval)
 		now := fmt.Sprint(f.Settings().MinVersion)
 		for _, v := range n.CachedRetentionVotes() {
 			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Bucket, v.Report.Disk)
 		}
 		if now != last {
 			last = now
-			n.RunDuty(term, dutyName)
+			n.RunDuty(term, taskName)
 		}
 	}
 }
@@ -86,9 +88,8 @@ func (v votes) majority(condition func(cluster.RetentionVote) bool) bool {
 // that is no reason to drop them everywhere.
 func (v votes) sizeCutoff() int64 {
 	return v.atLeast(func(vote cluster.RetentionVote) int64 {
-		cutoff := storage.NoTime
-		vote.Report.Hear(attrSizeCutoff, &cutoff)
-		return cutoff
+		// A voter without a usable value does not support any cutoff.
+		return sizeCutoffAttr.Get(vote.Report).Or(storage.NoTime)
 	})
 }
 

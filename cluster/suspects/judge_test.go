@@ -28,20 +28,20 @@ func TestJudge(t *testing.T) {
 		nodes []string
 		until float64
 	}{
-		"no end":                       {},
-		"in the midst of another work": {ends: []Ending{at(0, "a", other), at(1, "b", other)}},
-		"one end":                      {[]Ending{at(0, "a", first)}, []string{"a"}, 0},
-		"two nodes":                    {[]Ending{at(1, "b", other, first), at(0, "a", first)}, []string{"a", "b"}, 11},
-		"one node twice":               {[]Ending{at(0, "a", first), at(1, "a", first)}, []string{"a", "a"}, 11},
-		"it turned bad on the first":   {[]Ending{at(0, "a", known), at(1, "b", first)}, []string{"a", "b"}, 11},
-		"it ended well in between":     {[]Ending{at(0, "a", first), at(1, "b", known)}, []string{"b"}, 1},
-		"too far apart":                {[]Ending{at(0, "a", first), at(11, "b", first)}, []string{"b"}, 11},
-		"the trial ends a third":       {[]Ending{at(0, "a", first), at(1, "b", first), at(12, "c", first)}, []string{"a", "b", "c"}, 32},
-		"long after the trial":         {[]Ending{at(0, "a", first), at(1, "b", first), at(25, "c", first)}, []string{"c"}, 25},
-		"the first is still away":      {[]Ending{guessed(at(0, "a", other)), guessed(at(1, "b", write))}, []string{"b", "a"}, 11},
-		"the first has said otherwise": {[]Ending{at(0, "a", other), guessed(at(1, "b", write))}, []string{"b"}, 1},
-		"it would have told":           {[]Ending{guessed(at(0, "a", other)), guessed(at(1, "b", first))}, []string{"b"}, 1},
-		"known work, and one away":     {[]Ending{guessed(at(0, "a")), at(1, "b", known)}, []string{"b"}, 1},
+		"no crash":                                     {},
+		"crashes during other work":                    {ends: []Ending{at(0, "a", other), at(1, "b", other)}},
+		"one crash":                                    {[]Ending{at(0, "a", first)}, []string{"a"}, 0},
+		"two nodes":                                    {[]Ending{at(1, "b", other, first), at(0, "a", first)}, []string{"a", "b"}, 11},
+		"one node twice":                               {[]Ending{at(0, "a", first), at(1, "a", first)}, []string{"a", "a"}, 11},
+		"known work crashes the first node":            {[]Ending{at(0, "a", known), at(1, "b", first)}, []string{"a", "b"}, 11},
+		"work succeeded between the crashes":           {[]Ending{at(0, "a", first), at(1, "b", known)}, []string{"b"}, 1},
+		"too far apart":                                {[]Ending{at(0, "a", first), at(11, "b", first)}, []string{"b"}, 11},
+		"the retry crashes a third node":               {[]Ending{at(0, "a", first), at(1, "b", first), at(12, "c", first)}, []string{"a", "b", "c"}, 32},
+		"crash long after the quarantine":              {[]Ending{at(0, "a", first), at(1, "b", first), at(25, "c", first)}, []string{"c"}, 25},
+		"the first node is still down":                 {[]Ending{guessed(at(0, "a", other)), guessed(at(1, "b", write))}, []string{"b", "a"}, 11},
+		"the first node reported other work":           {[]Ending{at(0, "a", other), guessed(at(1, "b", write))}, []string{"b"}, 1},
+		"the first node would have announced the work": {[]Ending{guessed(at(0, "a", other)), guessed(at(1, "b", first))}, []string{"b"}, 1},
+		"known work and one node down":                 {[]Ending{guessed(at(0, "a")), at(1, "b", known)}, []string{"b"}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := judge(c.ends, bad)
@@ -53,6 +53,6 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestHeldDoubles(t *testing.T) {
-	require.Equal(t, []time.Duration{0, together, 2 * together, longest, longest}, []time.Duration{held(1), held(2), held(3), held(9), held(1000)})
+func TestQuarantineDoubles(t *testing.T) {
+	require.Equal(t, []time.Duration{0, crashWindow, 2 * crashWindow, maxQuarantine, maxQuarantine}, []time.Duration{quarantineDuration(1), quarantineDuration(2), quarantineDuration(3), quarantineDuration(9), quarantineDuration(1000)})
 }

@@ -22,54 +22,59 @@ const (
 	workPath  = "/active/work"
 	alivePath = "/active/alive"
 
-	// heardIn bounds how long work waits until another node has heard of it. One that needs longer is told all the same, and waited for
-	// again when it has answered in time.
-	heardIn = 250 * time.Millisecond
-	// quickIn bounds the first attempts to ask one. A connection from before an outage of the network hangs for seconds; the next attempt takes another.
-	quickIn = 70 * time.Millisecond
-	// lostIn bounds the answer of one that is not waited for.
-	lostIn = 5 * time.Second
-	// metIn bounds how long the first work after a start waits for the first words of the others.
-	metIn = time.Second
-	// againIn is the pause before a node is asked again that does not answer.
-	againIn = 250 * time.Millisecond
-	// tidyIn is how long the others may believe that finished work goes on.
-	tidyIn = 100 * time.Millisecond
-	// beatEvery is how exactly the next start knows when this one ended.
-	beatEvery = time.Second
+	// announceTimeout is how long new work waits for a peer to acknowledge its announcement. A
+	// slower peer still gets announcements, but is not waited for until it responds in time again.
+	announceTimeout = 250 * time.Millisecond
+	// quickAttemptTimeout is the time limit for the first two attempts to reach a peer. A
+	// connection from before a network outage hangs for seconds, whereas a retry uses another
+	// connection.
+	quickAttemptTimeout = 70 * time.Millisecond
+	// lastAttemptTimeout is the time limit for the final attempt, which work does not wait for.
+	lastAttemptTimeout = 5 * time.Second
+	// firstContactTimeout is how long the first work after startup waits for the initial exchange
+	// with the peers.
+	firstContactTimeout = time.Second
+	// reconnectInterval is the delay before retrying an unresponsive peer.
+	reconnectInterval = 250 * time.Millisecond
+	// updateDelay is how long peers may keep believing that finished work is still running.
+	updateDelay = 100 * time.Millisecond
+	// heartbeatInterval is the precision with which the next run can tell when this one crashed.
+	heartbeatInterval = time.Second
 
-	maxMessage = 16 << 20
-	farewell   = "orderly"
+	maxMessage     = 16 << 20
+	shutdownNotice = "orderly"
 )
 
-// peer is another node.
+// peer is the known state of another node.
 type peer struct {
-	met   chan struct{} // closed when it has been asked once
-	tell  *flow.Batcher // asks it
-	run   string        // "" until it has answered
-	alive bool
-	slow  bool // it has not answered in time, and is not waited for
-	doing []active.Work
-	turn  uint64 // of the message that told
-	sum   uint64 // of the ends that it knows
+	contacted chan struct{} // Closed after the first attempt to contact the peer.
+	exchanges *flow.Batcher // Batches the exchanges with the peer.
+	run       string        // ID of the peer's current run, or "" until it has responded.
+	alive     bool
+	slow      bool // The peer missed announceTimeout and is not waited for.
+	doing     []active.Work
+	seq       uint64 // Sequence number of the message that reported doing.
+	digest    uint64 // Hash of the crashes that the peer knows of.
 }
 
-// message is what a node does for the first time. The answer is of the same form.
+// message announces the new work that a node is running. Requests and responses have the same form.
 type message struct {
-	Node  string        `json:"node"`
-	Run   string        `json:"run"`
-	Turn  uint64        `json:"turn"` // counts the messages of a run: they may overtake each other
+	Node string `json:"node"`
+	Run  string `json:"run"`
+	// Sequence number within a run, because messages can be reordered.
+	Turn  uint64        `json:"turn"`
 	Doing []active.Work `json:"doing,omitempty"`
-	// Sum is of the ends that the node knows. They are in the answer if the sums differ.
+	// Sum is the hash of the crashes that the sender knows of. A response includes the crashes in
+	// Ends if the hashes differ.
 	Sum  uint64   `json:"sum,string"`
 	Ends []Ending `json:"ends,omitempty"`
-	// Busy are those of the asked works that the asking one must wait for.
+	// Busy lists the announced work that the requesting node must wait for.
 	Busy []uint64 `json:"busy,omitempty"`
 }
 
-// Start looks at the other nodes until Stop.
+// Start begins monitoring the peers in the background until Stop is called.
 func (s *Suspects) Start() {
-	s.running.Go(s.beat)
+	s.running.Go(s.heartbeatLoop)
 	s.running.Go(func() {
 		for tick := time.Tick(time.Second); ; {
 			changed := s.opts.Cluster.MembersChanged()
@@ -80,7 +85,7 @@ func (s *Suspects) Start() {
 			case <-s.ctx.Done():
 				return
 			case <-changed:
-			case <-tick: // the members of the Raft configuration change without a word
+			case <-tick: // Changes to the Raft configuration are not signaled.
 			}
 		}
 	})
@@ -89,27 +94,27 @@ func (s *Suspects) Start() {
 			select {
 			case <-s.ctx.Done():
 				return
-			case <-s.stale:
+			case <-s.announceNeeded:
 			}
-			cluster.Sleep(s.ctx, tidyIn)
-			_, _ = s.tell.Do(s.ctx) // ends with the context's error
+			cluster.Sleep(s.ctx, updateDelay)
+			_, _ = s.announcer.Do(s.ctx) // Fails only when stopping.
 		}
 	})
 }
 
-// Stop tells the others that this node ends in an orderly way.
+// Stop notifies the peers that this node is shutting down cleanly, and stops monitoring them.
 func (s *Suspects) Stop() error {
 	s.mu.Lock()
-	s.cancel() // peer begins nothing any more
+	s.cancel() // Under mu, so that peerLocked starts no more goroutines.
 	s.mu.Unlock()
-	s.tell.Wait()
+	s.announcer.Wait()
 	s.running.Wait()
 	return nil
 }
 
-func (s *Suspects) beat() {
-	for ; s.ctx.Err() == nil; cluster.Sleep(s.ctx, beatEvery) {
-		s.opts.File.Beat(used())
+func (s *Suspects) heartbeatLoop() {
+	for ; s.ctx.Err() == nil; cluster.Sleep(s.ctx, heartbeatInterval) {
+		s.opts.File.Beat(memoryUsage())
 	}
 }
 
@@ -119,59 +124,62 @@ func (s *Suspects) peer(id string) *peer {
 	return s.peerLocked(id)
 }
 
-// peerLocked returns what is known of another member, which is watched from then on. It is nil for this node itself, and at the end.
+// peerLocked returns the state of a peer and starts watching it if necessary. It returns nil for
+// the local node, and for a new peer after Stop.
 func (s *Suspects) peerLocked(id string) *peer {
 	p := s.peers[id]
 	if p == nil && id != s.id && s.ctx.Err() == nil {
-		p = &peer{met: make(chan struct{})}
-		p.tell = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.ask(ctx, id, p); return 0, nil })
+		p = &peer{contacted: make(chan struct{})}
+		p.exchanges = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.exchange(ctx, id, p); return 0, nil })
 		s.peers[id] = p
 		s.running.Go(func() { s.watch(id, p) })
 	}
 	return p
 }
 
-// meet waits for the first words of the nodes that live: they may know what has ended others.
-func (s *Suspects) meet(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, metIn)
+// awaitFirstContact waits for the initial exchange with the live peers, because they may know of
+// work that has crashed other nodes.
+func (s *Suspects) awaitFirstContact(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, firstContactTimeout)
 	defer cancel()
 	for _, id := range s.opts.Cluster.Servers() {
 		if p := s.peer(id); p != nil {
 			select {
-			case <-p.met:
+			case <-p.contacted:
 			case <-ctx.Done():
 			}
 		}
 	}
 }
 
-// watch notices within a moment when a node ends, for as long as it is a member.
+// watch holds a request to a peer open to detect its exit immediately. It returns when the peer is
+// no longer a member.
 func (s *Suspects) watch(id string, p *peer) {
-	met := sync.OnceFunc(func() { close(p.met) })
-	defer met()
+	markContacted := sync.OnceFunc(func() { close(p.contacted) })
+	defer markContacted()
 	defer func() {
 		s.mu.Lock()
 		delete(s.peers, id)
 		s.mu.Unlock()
-		p.tell.Wait()
+		p.exchanges.Wait()
 	}()
 	for s.ctx.Err() == nil && slices.Contains(s.opts.Cluster.Servers(), id) {
 		resp, err := s.opts.Cluster.AskPeer(s.ctx, id, http.MethodGet, alivePath, nil, nil)
 		if err == nil && resp.StatusCode == http.StatusOK {
-			_, _ = p.tell.Do(s.ctx) // ends with the context's error
-			met()
-			word, err := io.ReadAll(io.LimitReader(resp.Body, int64(len(farewell))))
+			_, _ = p.exchanges.Do(s.ctx) // Fails only when stopping.
+			markContacted()
+			notice, err := io.ReadAll(io.LimitReader(resp.Body, int64(len(shutdownNotice))))
 			resp.Body.Close()
 			if s.ctx.Err() == nil {
-				s.lose(id, p, err == nil && string(word) == farewell)
+				s.markDown(id, p, err == nil && string(notice) == shutdownNotice)
 			}
 		}
-		met()
-		cluster.Sleep(s.ctx, againIn)
+		markContacted()
+		cluster.Sleep(s.ctx, reconnectInterval)
 	}
 }
 
-// serveAlive answers when this node ends in an orderly way.
+// serveAlive holds the response open, and writes shutdownNotice when this node shuts down cleanly.
 func (s *Suspects) serveAlive(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Time{})
@@ -180,24 +188,25 @@ func (s *Suspects) serveAlive(w http.ResponseWriter, r *http.Request) {
 	}
 	select {
 	case <-s.ctx.Done():
-		_, _ = io.WriteString(w, farewell)
+		_, _ = io.WriteString(w, shutdownNotice)
 	case <-r.Context().Done():
 	}
 }
 
-// exchange tells all nodes what this one tries, and hears which of it must wait. One that seems to have ended may only have been cut off a moment ago.
-func (s *Suspects) exchange(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, heardIn)
+// announce sends this node's new work to all peers and learns which of it must wait. It includes
+// peers that appear to be dead, because they may only have been briefly partitioned.
+func (s *Suspects) announce(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	s.mu.Lock()
 	for _, p := range s.peers {
 		if p.slow {
-			p.tell.Begin()
+			p.exchanges.Begin()
 			continue
 		}
 		all.Go(func() {
-			if _, err := p.tell.Do(ctx); err != nil {
+			if _, err := p.exchanges.Do(ctx); err != nil {
 				s.mu.Lock()
 				p.slow = true
 				s.mu.Unlock()
@@ -208,86 +217,92 @@ func (s *Suspects) exchange(ctx context.Context) {
 	all.Wait()
 }
 
-func (s *Suspects) ask(ctx context.Context, id string, p *peer) {
+// exchange sends this node's announcement to one peer and processes the response.
+func (s *Suspects) exchange(ctx context.Context, id string, p *peer) {
 	start := time.Now()
-	question, _ := json.Marshal(s.message(false)) // never fails
-	var answer message
+	request, _ := json.Marshal(s.message(false)) // Never fails.
+	var response message
 	var stopping, late bool
 	var err error
-	for _, patience := range []time.Duration{quickIn, quickIn, lostIn} {
-		if answer, stopping, late, err = s.askOnce(ctx, id, question, patience); !late {
+	for _, timeout := range []time.Duration{quickAttemptTimeout, quickAttemptTimeout, lastAttemptTimeout} {
+		if response, stopping, late, err = s.exchangeOnce(ctx, id, request, timeout); !late {
 			break
 		}
 	}
 	switch {
 	case stopping:
-		s.lose(id, p, true)
+		s.markDown(id, p, true)
 		return
 	case err == nil:
-		s.hear(&answer)
-	case !late: // the connection broke, and a balancer may be as quick as this
-		s.lose(id, p, false)
+		s.handleMessage(&response)
+	// The connection broke. Record the crash now, because a load balancer may fail over just as
+	// quickly.
+	case !late:
+		s.markDown(id, p, false)
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p.slow = time.Since(start) > heardIn; p.slow {
-		s.retell() // until it is in time
+	if p.slow = time.Since(start) > announceTimeout; p.slow {
+		s.scheduleAnnounce() // Retry until the peer responds in time.
 	}
 }
 
-// askOnce tells of an error whether the answer came too late.
-func (s *Suspects) askOnce(ctx context.Context, id string, question []byte, patience time.Duration) (answer message, stopping, late bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// exchangeOnce sends one request to a peer. stopping is true if the peer is shutting down, and late
+// is true if err is a timeout.
+func (s *Suspects) exchangeOnce(ctx context.Context, id string, request []byte, timeout time.Duration) (response message, stopping, late bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	resp, err := s.opts.Cluster.AskPeer(ctx, id, http.MethodPost, workPath, nil, bytes.NewReader(question))
+	resp, err := s.opts.Cluster.AskPeer(ctx, id, http.MethodPost, workPath, nil, bytes.NewReader(request))
 	if err == nil {
 		stopping = resp.StatusCode != http.StatusOK
-		err = json.NewDecoder(io.LimitReader(resp.Body, maxMessage)).Decode(&answer)
+		err = json.NewDecoder(io.LimitReader(resp.Body, maxMessage)).Decode(&response)
 		resp.Body.Close()
 	}
-	return answer, stopping, err != nil && ctx.Err() != nil, err
+	return response, stopping, err != nil && ctx.Err() != nil, err
 }
 
+// serveWork handles a peer's announcement and responds with this node's own.
 func (s *Suspects) serveWork(w http.ResponseWriter, r *http.Request) {
-	if s.ctx.Err() != nil { // the farewell was the last word
-		http.Error(w, farewell, http.StatusServiceUnavailable)
+	if s.ctx.Err() != nil { // Send nothing after the shutdown notice.
+		http.Error(w, shutdownNotice, http.StatusServiceUnavailable)
 		return
 	}
-	var question message
-	if err := json.NewDecoder(io.LimitReader(r.Body, maxMessage)).Decode(&question); err != nil {
+	var request message
+	if err := json.NewDecoder(io.LimitReader(r.Body, maxMessage)).Decode(&request); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	s.hear(&question)
-	answer := s.message(question.Sum != s.sum())
-	answer.Busy = s.busy(&question)
-	_ = json.NewEncoder(w).Encode(answer) // whoever has left asks again
+	s.handleMessage(&request)
+	response := s.message(request.Sum != s.digest())
+	response.Busy = s.busy(&request)
+	_ = json.NewEncoder(w).Encode(response) // On failure, the peer retries.
 }
 
-// message is what this node tells of itself.
-func (s *Suspects) message(withEnds bool) message {
+// message returns this node's current announcement.
+func (s *Suspects) message(withCrashes bool) message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.turn++
-	m := message{Node: s.id, Run: s.opts.File.Run(), Turn: s.turn, Sum: s.sumLocked()}
-	for _, t := range s.tries {
+	s.seq++
+	m := message{Node: s.id, Run: s.opts.File.Run(), Turn: s.seq, Sum: s.digestLocked()}
+	for _, t := range s.trials {
 		m.Doing = append(m.Doing, t.Work)
 	}
-	if withEnds {
-		m.Ends = s.endings()
+	if withCrashes {
+		m.Ends = s.crashesLocked()
 	}
 	return m
 }
 
-// busy returns the works of another node that this one tries already. Where both only ask, the one with the lower id goes first.
+// busy returns the work in a peer's announcement that this node is already trying. If neither node
+// has started it yet, the node with the lower ID goes first.
 func (s *Suspects) busy(of *message) (out []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range of.Doing {
-		switch t := s.tries[w.ID]; {
+		switch t := s.trials[w.ID]; {
 		case t == nil:
-		case t.going, s.id < of.Node:
+		case t.started, s.id < of.Node:
 			out = append(out, w.ID)
 		default:
 			t.busy = true
@@ -296,34 +311,35 @@ func (s *Suspects) busy(of *message) (out []uint64) {
 	return out
 }
 
-// hear takes over what another node tells.
-func (s *Suspects) hear(m *message) {
+// handleMessage updates the local state from a peer's request or response.
+func (s *Suspects) handleMessage(m *message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p := s.peerLocked(m.Node); p != nil { // it may know of this node first
-		if m.Sum != p.sum && m.Sum != s.sumLocked() {
-			s.retell() // the answers bring what is missing here
+	if p := s.peerLocked(m.Node); p != nil { // The peer may learn of this node first.
+		if m.Sum != p.digest && m.Sum != s.digestLocked() {
+			s.scheduleAnnounce() // The responses will include the missing crashes.
 		}
-		if m.Run != p.run || m.Turn > p.turn {
-			p.run, p.turn, p.doing, p.sum = m.Run, m.Turn, m.Doing, m.Sum
+		if m.Run != p.run || m.Turn > p.seq {
+			p.run, p.seq, p.doing, p.digest = m.Run, m.Turn, m.Doing, m.Sum
 		}
 		p.alive = true
 	}
 	for _, id := range m.Busy {
-		if t := s.tries[id]; t != nil {
+		if t := s.trials[id]; t != nil {
 			t.busy = true
 		}
 	}
-	if e, ok := s.ends[m.Run]; ok && e.Guessed { // it lives: only the way to it was cut
-		delete(s.ends, m.Run)
+	if e, ok := s.crashes[m.Run]; ok && e.Guessed { // The node is alive and was only partitioned.
+		delete(s.crashes, m.Run)
 	}
 	for _, e := range m.Ends {
 		s.addLocked(e)
 	}
 }
 
-// lose notes that a node does not answer any more.
-func (s *Suspects) lose(id string, p *peer, orderly bool) {
+// markDown records that a peer has stopped responding, and infers a crash unless it shut down
+// cleanly.
+func (s *Suspects) markDown(id string, p *peer, orderly bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !p.alive {

@@ -1,13 +1,16 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package suspects keeps one cause from ending all nodes. Work that others ask for (scrapes, rules, reads, writes) is noted where the
-// next start finds it, and the nodes tell each other what was under way when one of them ended suddenly. What was under way at two such
-// ends is held back, and then tried by one node alone.
+// Package suspects implements crash-loop protection: it stops a single scrape, rule, query or write
+// (a "query of death") from crashing every node in turn.
 //
-// A balancer brings a query to the next node within a millisecond, long before the first one has started again. So a node that begins
-// work which has not ended well here since the last sudden end tells the others beforehand, and waits until they have heard it. Known
-// work costs no message.
+// Each node records its running work in a file that survives a crash, and the nodes exchange the
+// work that was running when one of them crashed. Work that was running during two crashes is
+// quarantined. After the quarantine, only one node tries it.
+//
+// A load balancer retries a query on the next node within a millisecond, long before the first node
+// has restarted. A node therefore announces new work, meaning work that has not succeeded there
+// since the last crash, and waits for its peers to acknowledge it. Known work needs no messages.
 package suspects
 
 import (
@@ -26,6 +29,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/active"
 )
@@ -33,109 +37,122 @@ import (
 // Kind is a kind of work.
 type Kind string
 
-// The kinds.
+// The kinds of work.
 const (
-	Scrape Kind = "scrape" // of a target, by job and URL
+	Scrape Kind = "scrape" // Identified by job and target URL.
 	Rule   Kind = "rule"
 	Read   Kind = "read"
-	Write  Kind = "write" // no two are alike, so all are new
+	Write  Kind = "write" // Every write is different, so all writes are new work.
 )
 
 const (
-	// patience is how long work waits for a node that tries the same for the first time.
-	patience = time.Second
-	// askAgain is the pause between two questions whether it still does.
-	askAgain = 20 * time.Millisecond
-	// maxGood bounds what is remembered as having ended well.
-	maxGood = 100_000
+	// peerAttemptWait is how long new work waits while another node is trying the same work.
+	peerAttemptWait = time.Second
+	// pollInterval is the delay between checks of whether the other node has finished.
+	pollInterval = 20 * time.Millisecond
+	// maxKnownSafe limits the number of work items that are remembered as successful.
+	maxKnownSafe = 100_000
 )
 
-// ErrHeld is why work is not begun that two nodes may have died of.
-var ErrHeld = errors.New("held back")
+// ErrHeld is returned for quarantined work, which may have crashed two nodes.
+var ErrHeld = errors.New("request quarantined")
 
-// Cluster is what this package needs of *cluster.Node.
+// Status fields with this node's last crash and the currently quarantined work.
+var (
+	lastCrashField   = attribute.NewField[*active.End]("last_end")
+	quarantinedField = attribute.NewField[[]Held]("held_back")
+)
+
+// Cluster is the part of *cluster.Node that this package uses.
 type Cluster interface {
 	ID() string
-	// Servers are all members. Gossip may need 10 s after an outage of the network to know those again that live.
+	// Servers returns the IDs of all members. Gossip is not used, because it can take 10 seconds to
+	// rediscover live nodes after a network outage.
 	Servers() []string
 	MembersChanged() <-chan struct{}
 	HandlePeers(pattern string, h http.Handler)
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
+	// Show adds a status field.
 	Show(name string, value func() any)
 }
 
-// Options configure Suspects.
+// Options configures Suspects.
 type Options struct {
 	Cluster Cluster
-	// Dir keeps how this node has ended before.
+	// Dir is the directory for this node's crash history.
 	Dir string
-	// File notes what this node is doing; may be nil. Last is what the former run has left there, nil if it ended in an orderly way.
+	// File records this node's running work and may be nil. Last is the content that the previous
+	// run left in the file, or nil if that run shut down cleanly.
 	File       *active.File
 	Last       *active.End
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Suspects knows what may end a node. Goroutine-safe; a nil one lets everything pass.
+// Suspects tracks running work and crashes, and quarantines work that may crash nodes. A nil
+// *Suspects admits all work. Safe for concurrent use.
 type Suspects struct {
-	opts    Options
-	id      string // of this node
-	held    *prometheus.CounterVec
-	tell    *flow.Batcher // tells the others what begins here
-	ctx     context.Context
-	cancel  context.CancelFunc
-	running sync.WaitGroup
-	stale   chan struct{} // the others should hear again what this node does
+	opts           Options
+	id             string // Local node ID.
+	rejected       *prometheus.CounterVec
+	announcer      *flow.Batcher // Batches announcements to the peers.
+	ctx            context.Context
+	cancel         context.CancelFunc
+	running        sync.WaitGroup
+	announceNeeded chan struct{} // Signaled when the peers need a new announcement.
 
-	mu    sync.Mutex // protects the following
-	good  map[uint64]struct{}
-	tries map[uint64]*try // first attempts of this node
-	peers map[string]*peer
-	turn  uint64            // of the last message
-	ends  map[string]Ending // by run
-	// newest is when the newest of them was.
-	newest time.Time
+	mu        sync.Mutex // Protects the fields below.
+	knownSafe map[uint64]struct{}
+	trials    map[uint64]*trial // New work in progress on this node.
+	peers     map[string]*peer
+	seq       uint64            // Sequence number of the last message.
+	crashes   map[string]Ending // Known crashes by run ID.
+	// lastCrash is the time of the most recent known crash.
+	lastCrash time.Time
 }
 
-// try is work that has not ended well on this node since the last sudden end of any.
-type try struct {
+// trial is new work: work that has not succeeded on this node since the last crash of any node.
+type trial struct {
 	active.Work
 	callers int
-	begun   chan struct{} // closed when this node may begin
-	going   bool          // else it still gives way
-	busy    bool          // another node tries it, or goes first
+	ready   chan struct{} // Closed when this node may start the work.
+	started bool          // False while this node still yields to its peers.
+	busy    bool          // Another node is running the work or goes first.
 }
 
-// New registers what other nodes ask. Start begins to look at them.
+// New returns a Suspects and registers its handlers and status fields. The caller must call Start.
 func New(o Options) *Suspects {
 	s := &Suspects{
-		opts: o, id: o.Cluster.ID(), held: newMetric(o.Registerer), stale: make(chan struct{}, 1),
-		good: map[uint64]struct{}{}, tries: map[uint64]*try{}, peers: map[string]*peer{}, ends: map[string]Ending{},
+		opts: o, id: o.Cluster.ID(), rejected: newMetric(o.Registerer), announceNeeded: make(chan struct{}, 1),
+		knownSafe: map[uint64]struct{}{}, trials: map[uint64]*trial{}, peers: map[string]*peer{}, crashes: map[string]Ending{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.tell = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.exchange(ctx); return 0, nil })
-	s.remember(filepath.Join(o.Dir, endsFile))
+	s.announcer = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.announce(ctx); return 0, nil })
+	s.loadCrashes(filepath.Join(o.Dir, crashesFile))
 	o.Cluster.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
 	o.Cluster.HandlePeers(alivePath, http.HandlerFunc(s.serveAlive))
-	o.Cluster.Show("last_end", func() any { return o.Last })
-	o.Cluster.Show("held_back", func() any { return s.heldNow(time.Now()) })
+	status := attribute.FieldPublisherFunc(o.Cluster.Show)
+	lastCrashField.Publish(status, func() *active.End { return o.Last })
+	quarantinedField.Publish(status, func() []Held { return s.quarantined(time.Now()) })
 	return s
 }
 
-// Begin notes that work begins. It returns what notes the end, or an error that wraps ErrHeld. Work that this node does not know yet waits
-// until the others have heard of it.
+// Begin records the start of work and returns a function that records its end. If the work is
+// quarantined, it returns an error that wraps ErrHeld. New work blocks until it has been announced
+// to the peers.
 func (s *Suspects) Begin(ctx context.Context, kind Kind, name string) (end func(), err error) {
 	if s == nil {
 		return func() {}, nil
 	}
 	id := active.ID(string(kind), name)
 	s.mu.Lock()
-	_, known := s.good[id]
-	calm := kind == Write && time.Since(s.newest) > together // all writes are new: to tell the others of each one needs a reason
+	_, known := s.knownSafe[id]
+	// All writes are new work, so they are announced only after a recent crash.
+	skipAnnounce := kind == Write && time.Since(s.lastCrash) > crashWindow
 	s.mu.Unlock()
-	tried := !known && !calm
-	if tried {
-		if err := s.attempt(ctx, active.Work{ID: id, Kind: string(kind), Name: active.Cut(name, maxName), First: true}); err != nil {
+	isTrial := !known && !skipAnnounce
+	if isTrial {
+		if err := s.beginTrial(ctx, active.Work{ID: id, Kind: string(kind), Name: active.Cut(name, maxNameLength), First: true}); err != nil {
 			return nil, err
 		}
 	}
@@ -143,116 +160,118 @@ func (s *Suspects) Begin(ctx context.Context, kind Kind, name string) (end func(
 	plant.Deadly(string(kind), name)
 	return func() {
 		s.opts.File.End(slot)
-		if tried {
-			s.finish(id, kind != Write)
+		if isTrial {
+			s.finishTrial(id, kind != Write)
 		}
 	}, nil
 }
 
-// attempt returns when this node may try the work, and the others know that it does.
-func (s *Suspects) attempt(ctx context.Context, w active.Work) error {
-	if err := s.suspicion(w, true); err != nil {
+// beginTrial blocks until the work has been announced and this node may try it.
+func (s *Suspects) beginTrial(ctx context.Context, w active.Work) error {
+	if err := s.checkQuarantine(w, true); err != nil {
 		return err
 	}
-	s.meet(ctx)
+	s.awaitFirstContact(ctx)
 	s.mu.Lock()
-	t, others := s.tries[w.ID], true
+	t, joined := s.trials[w.ID], true
 	if t == nil {
 		w.Since = time.Now().UTC()
-		t, others = &try{Work: w, begun: make(chan struct{})}, false
-		s.tries[w.ID] = t
+		t, joined = &trial{Work: w, ready: make(chan struct{})}, false
+		s.trials[w.ID] = t
 	}
 	t.callers++
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, peerAttemptWait)
 	defer cancel()
 	alone := true
-	if others { // of this node: one of them asks for all
+	if joined { // Another goroutine on this node is already announcing the work.
 		select {
-		case <-t.begun:
+		case <-t.ready:
 		case <-ctx.Done():
 		}
 	} else {
-		alone = s.askLeave(ctx, t)
+		alone = s.awaitTurn(ctx, t)
 	}
-	err := s.suspicion(w, alone) // the others may have ended meanwhile
+	err := s.checkQuarantine(w, alone) // Check again, because other nodes may have crashed in the meantime.
 	if err != nil {
-		s.finish(w.ID, false)
+		s.finishTrial(w.ID, false)
 	}
 	return err
 }
 
-// askLeave returns when no other node tries the same. alone is false if one still does after all patience.
-func (s *Suspects) askLeave(ctx context.Context, t *try) (alone bool) {
+// awaitTurn blocks until no other node is trying the same work. It returns false if another node
+// still is when ctx expires.
+func (s *Suspects) awaitTurn(ctx context.Context, t *trial) (alone bool) {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		close(t.begun)
-		t.going = true
+		close(t.ready)
+		t.started = true
 	}()
 	for {
 		s.mu.Lock()
 		t.busy = false
 		s.mu.Unlock()
-		if _, err := s.tell.Do(ctx); err != nil {
+		if _, err := s.announcer.Do(ctx); err != nil {
 			return !errors.Is(err, context.DeadlineExceeded)
 		}
 		s.mu.Lock()
 		if alone = !t.busy; alone {
-			t.going = true // before anybody else may ask
+			t.started = true // Set under the same lock, before a peer can ask.
 		}
 		s.mu.Unlock()
 		if alone {
 			return true
 		}
-		cluster.Sleep(ctx, askAgain)
+		cluster.Sleep(ctx, pollInterval)
 	}
 }
 
-// finish ends one caller's part in a try.
-func (s *Suspects) finish(id uint64, well bool) {
+// finishTrial removes one caller from a trial. If the work succeeded, it is no longer new.
+func (s *Suspects) finishTrial(id uint64, succeeded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t := s.tries[id]
+	t := s.trials[id]
 	if t == nil {
 		return
 	}
 	if t.callers--; t.callers == 0 {
-		delete(s.tries, id)
-		s.retell()
+		delete(s.trials, id)
+		s.scheduleAnnounce()
 	}
-	if well {
-		if len(s.good) >= maxGood {
-			clear(s.good)
+	if succeeded {
+		if len(s.knownSafe) >= maxKnownSafe {
+			clear(s.knownSafe)
 		}
-		s.good[id] = struct{}{}
+		s.knownSafe[id] = struct{}{}
 	}
 }
 
-// retell has the others told soon, without anybody waiting for it.
-func (s *Suspects) retell() {
+// scheduleAnnounce triggers an announcement in the background.
+func (s *Suspects) scheduleAnnounce() {
 	select {
-	case s.stale <- struct{}{}:
+	case s.announceNeeded <- struct{}{}:
 	default:
 	}
 }
 
-// suspicion is nil if the work may be tried now. alone tells that no other node tries it.
-func (s *Suspects) suspicion(w active.Work, alone bool) error {
+// checkQuarantine returns an error unless the work may be tried now. alone indicates that no other
+// node is trying it.
+func (s *Suspects) checkQuarantine(w active.Work, alone bool) error {
 	s.mu.Lock()
-	v := judge(s.endings(), w.ID)
+	v := judge(s.crashesLocked(), w.ID)
 	s.mu.Unlock()
-	var why string
+	var reason string
 	switch {
 	case len(v.nodes) < 2:
 		return nil
 	case time.Now().Before(v.until):
-		why = "one node tries it again after " + v.until.UTC().Format(time.RFC3339)
+		reason = "one node will retry it after " + v.until.UTC().Format(time.RFC3339)
 	case !alone:
-		why = "another node is trying it"
+		reason = "another node is trying it"
 	default:
 		return nil
 	}
-	s.held.WithLabelValues(w.Kind).Inc()
-	return fmt.Errorf("%w: this was under way when node %s ended suddenly; %s", ErrHeld, strings.Join(v.nodes, " and then node "), why)
+	s.rejected.WithLabelValues(w.Kind).Inc()
+	return fmt.Errorf("%w: it was running when node %s crashed; %s", ErrHeld, strings.Join(v.nodes, " and then node "), reason)
 }

@@ -24,48 +24,48 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/active"
 )
 
-// world is a cluster whose nodes reach each other without a network.
-type world struct {
+// testCluster is a cluster whose nodes communicate in memory.
+type testCluster struct {
 	t  *testing.T
-	mu sync.Mutex // protects the following
-	up map[string]*life
-	// delay is how long a question is on its way.
+	mu sync.Mutex // Protects the fields below.
+	up map[string]*testNode
+	// delay is the latency of a request.
 	delay time.Duration
 }
 
-// life is one run of a node.
-type life struct {
+// testNode is one run of a node.
+type testNode struct {
 	*Suspects
-	world *world
-	id    string
-	dir   string
-	mux   *http.ServeMux
-	gone  context.Context // the process has ended
-	die   context.CancelFunc
-	file  *active.File
+	cluster *testCluster
+	id      string
+	dir     string
+	mux     *http.ServeMux
+	exited  context.Context // Canceled when the simulated process exits.
+	crash   context.CancelFunc
+	file    *active.File
 }
 
-func (l *life) ID() string                           { return l.id }
-func (l *life) MembersChanged() <-chan struct{}      { return nil }
-func (l *life) Show(string, func() any)              {}
-func (l *life) HandlePeers(p string, h http.Handler) { l.mux.Handle(p, h) }
-func (l *life) Servers() (out []string) {
-	l.world.mu.Lock()
-	defer l.world.mu.Unlock()
-	for id := range l.world.up {
+func (n *testNode) ID() string                           { return n.id }
+func (n *testNode) MembersChanged() <-chan struct{}      { return nil }
+func (n *testNode) Show(string, func() any)              {}
+func (n *testNode) HandlePeers(p string, h http.Handler) { n.mux.Handle(p, h) }
+func (n *testNode) Servers() (out []string) {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	for id := range n.cluster.up {
 		out = append(out, id)
 	}
 	return out
 }
 
-func (l *life) AskPeer(ctx context.Context, id, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
-	l.world.mu.Lock()
-	to, delay := l.world.up[id], l.world.delay
-	l.world.mu.Unlock()
+func (n *testNode) AskPeer(ctx context.Context, id, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
+	n.cluster.mu.Lock()
+	to, delay := n.cluster.up[id], n.cluster.delay
+	n.cluster.mu.Unlock()
 	if cluster.Sleep(ctx, delay); ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	if to == nil || to.gone.Err() != nil || l.gone.Err() != nil {
+	if to == nil || to.exited.Err() != nil || n.exited.Err() != nil {
 		return nil, errors.New("connection refused")
 	}
 	r, w := io.Pipe()
@@ -73,12 +73,12 @@ func (l *life) AskPeer(ctx context.Context, id, method, uri string, _ http.Heade
 	req := httptest.NewRequestWithContext(ctx, method, uri, body)
 	code := http.StatusOK
 	go func() {
-		a := &answer{ResponseWriter: httptest.NewRecorder(), w: w, code: &code, flushed: sync.OnceFunc(func() { close(head) })}
+		a := &pipeResponse{ResponseWriter: httptest.NewRecorder(), w: w, code: &code, flushed: sync.OnceFunc(func() { close(head) })}
 		to.mux.ServeHTTP(a, req)
 		a.flushed()
 		_ = w.Close()
 	}()
-	context.AfterFunc(to.gone, func() { _ = w.CloseWithError(io.ErrUnexpectedEOF) })
+	context.AfterFunc(to.exited, func() { _ = w.CloseWithError(io.ErrUnexpectedEOF) })
 	context.AfterFunc(ctx, func() { _ = w.CloseWithError(ctx.Err()) })
 	select {
 	case <-head:
@@ -88,167 +88,168 @@ func (l *life) AskPeer(ctx context.Context, id, method, uri string, _ http.Heade
 	}
 }
 
-type answer struct {
+type pipeResponse struct {
 	http.ResponseWriter
 	w       *io.PipeWriter
 	code    *int
 	flushed func()
 }
 
-func (a *answer) SetReadDeadline(time.Time) error { return nil }
-func (a *answer) WriteHeader(code int)            { *a.code = code }
-func (a *answer) FlushError() error               { a.flushed(); return nil }
-func (a *answer) Write(b []byte) (int, error)     { a.flushed(); return a.w.Write(b) }
+func (a *pipeResponse) SetReadDeadline(time.Time) error { return nil }
+func (a *pipeResponse) WriteHeader(code int)            { *a.code = code }
+func (a *pipeResponse) FlushError() error               { a.flushed(); return nil }
+func (a *pipeResponse) Write(b []byte) (int, error)     { a.flushed(); return a.w.Write(b) }
 
-// start lets a node begin, with what its former run has left.
-func (w *world) start(id string) *life {
-	l := &life{world: w, id: id, dir: filepath.Join(w.t.TempDir()), mux: http.NewServeMux()}
+// start starts a node, reusing the directory of its previous run.
+func (w *testCluster) start(id string) *testNode {
+	n := &testNode{cluster: w, id: id, dir: filepath.Join(w.t.TempDir()), mux: http.NewServeMux()}
 	w.mu.Lock()
 	if old := w.up[id]; old != nil {
-		l.dir = old.dir
+		n.dir = old.dir
 	}
 	w.mu.Unlock()
-	l.gone, l.die = context.WithCancel(w.t.Context())
-	file, last, err := active.Open(filepath.Join(l.dir, "work.active"))
+	n.exited, n.crash = context.WithCancel(w.t.Context())
+	file, last, err := active.Open(filepath.Join(n.dir, "work.active"))
 	require.NoError(w.t, err)
-	l.file = file
-	l.Suspects = New(Options{Cluster: l, Dir: l.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	n.file = file
+	n.Suspects = New(Options{Cluster: n, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
 	w.mu.Lock()
-	w.up[id] = l
+	w.up[id] = n
 	w.mu.Unlock()
-	l.Start()
-	w.t.Cleanup(func() { _ = l.Stop() })
-	return l
+	n.Start()
+	w.t.Cleanup(func() { _ = n.Stop() })
+	return n
 }
 
-// try begins work, of which the node dies if it is deadly.
-func (l *life) try(name string, deadly bool) error {
-	end, err := l.Begin(l.gone, Read, name)
+// try runs a read. If deadly is true, the node crashes while running it.
+func (n *testNode) try(name string, deadly bool) error {
+	end, err := n.Begin(n.exited, Read, name)
 	if err != nil {
 		return err
 	}
 	if deadly {
-		l.die()
+		n.crash()
 		return nil
 	}
 	end()
 	return nil
 }
 
-func inWorld(t *testing.T, f func(t *testing.T, w *world)) {
-	synctest.Test(t, func(t *testing.T) { f(t, &world{t: t, up: map[string]*life{}}) })
+func withCluster(t *testing.T, f func(t *testing.T, w *testCluster)) {
+	synctest.Test(t, func(t *testing.T) { f(t, &testCluster{t: t, up: map[string]*testNode{}}) })
 }
 
-func three(w *world) (a, b, c *life) {
+func startThree(w *testCluster) (a, b, c *testNode) {
 	a, b, c = w.start("a"), w.start("b"), w.start("c")
 	time.Sleep(3 * time.Second)
 	return a, b, c
 }
 
-func TestBalancerBringsNoQueryToTheThirdNode(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		a, b, c := three(w)
-		require.NoError(t, c.try("bad", false), "it was harmless once")
+func TestQueryOfDeathSparesThirdNode(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *testCluster) {
+		a, b, c := startThree(w)
+		require.NoError(t, c.try("bad", false), "the query succeeded once before")
 		require.NoError(t, a.try("bad", true))
 		require.NoError(t, b.try("bad", true))
-		require.ErrorIs(t, c.try("bad", true), ErrHeld, "nobody has started again yet")
+		require.ErrorIs(t, c.try("bad", true), ErrHeld, "the quarantine must apply before any node has restarted")
 		require.NoError(t, c.try("good", false))
 
-		// Both start again, and know it too.
+		// Both nodes restart and enforce the quarantine too.
 		a, b = w.start("a"), w.start("b")
 		time.Sleep(3 * time.Second)
-		for _, l := range []*life{a, b, c} {
-			require.ErrorContains(t, l.try("bad", true), "and then node")
-			require.NoError(t, l.try("good", false))
+		for _, n := range []*testNode{a, b, c} {
+			require.ErrorContains(t, n.try("bad", true), "and then node")
+			require.NoError(t, n.try("good", false))
 		}
-		require.Len(t, c.heldNow(time.Now()), 1)
+		require.Len(t, c.quarantined(time.Now()), 1)
 
-		// Then one of them tries it while the others wait.
-		time.Sleep(together)
+		// After the quarantine, one node tries the query while the others wait.
+		time.Sleep(crashWindow)
 		end, err := b.Begin(t.Context(), Read, "bad")
 		require.NoError(t, err)
 		require.ErrorContains(t, c.try("bad", true), "another node is trying it")
-		b.die()
+		b.crash()
 		synctest.Wait()
 		require.ErrorIs(t, c.try("bad", true), ErrHeld)
-		time.Sleep(together + time.Minute)
-		require.ErrorIs(t, a.try("bad", true), ErrHeld, "longer than before")
+		time.Sleep(crashWindow + time.Minute)
+		require.ErrorIs(t, a.try("bad", true), ErrHeld, "the second quarantine must be longer")
 		end()
 	})
 }
 
-func TestSlowNodesHearOfIt(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestAnnouncementsReachSlowNodes(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *testCluster) {
 		slow := func(d time.Duration) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.delay = d
 		}
-		a, b, c := three(w)
-		slow(2 * heardIn)
-		for _, l := range []*life{a, b} {
+		a, b, c := startThree(w)
+		slow(2 * announceTimeout)
+		for _, n := range []*testNode{a, b} {
 			start := time.Now()
-			_, err := l.Begin(l.gone, Read, "bad")
+			_, err := n.Begin(n.exited, Read, "bad")
 			require.NoError(t, err)
-			require.LessOrEqual(t, time.Since(start), heardIn, "nobody waits for longer")
-			time.Sleep(10 * heardIn) // it kills slowly
-			l.die()
-			time.Sleep(time.Millisecond) // nobody waits for a slow node, so not for a dying one either
+			require.LessOrEqual(t, time.Since(start), announceTimeout, "work must not wait longer than announceTimeout")
+			time.Sleep(10 * announceTimeout) // The query takes a while to crash the node.
+			n.crash()
+			// Slow nodes are not waited for, so give the peers time to notice the crash.
+			time.Sleep(time.Millisecond)
 		}
 		require.ErrorIs(t, c.try("bad", true), ErrHeld)
 
 		a, b = w.start("a"), w.start("b")
-		_, err := a.Begin(a.gone, Read, "good")
+		_, err := a.Begin(a.exited, Read, "good")
 		require.NoError(t, err)
 		slow(0)
-		time.Sleep(time.Second) // then the others are waited for again
+		time.Sleep(time.Second) // The peers respond in time again.
 		require.NoError(t, a.try("worse", true))
 		require.NoError(t, b.try("worse", true))
 		require.ErrorIs(t, c.try("worse", true), ErrHeld)
 	})
 }
 
-func TestAllAtOnce(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		a, b, c := three(w)
+func TestConcurrentQueryOfDeath(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *testCluster) {
+		a, b, c := startThree(w)
 		var wg sync.WaitGroup
-		for _, l := range []*life{a, b, c} {
+		for _, n := range []*testNode{a, b, c} {
 			for range 3 {
-				wg.Go(func() { _ = l.try("bad", true) })
+				wg.Go(func() { _ = n.try("bad", true) })
 			}
 		}
 		wg.Wait()
-		dead := slices.DeleteFunc([]*life{a, b, c}, func(l *life) bool { return l.gone.Err() == nil })
+		dead := slices.DeleteFunc([]*testNode{a, b, c}, func(n *testNode) bool { return n.exited.Err() == nil })
 		require.Len(t, dead, 2)
 	})
 }
 
-func TestOrderlyEndsAreNoSuspicion(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		a, b, c := three(w)
-		for _, l := range []*life{a, b} {
-			_, err := l.Begin(t.Context(), Read, "long")
+func TestCleanShutdownIsNotACrash(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *testCluster) {
+		a, b, c := startThree(w)
+		for _, n := range []*testNode{a, b} {
+			_, err := n.Begin(t.Context(), Read, "long")
 			require.NoError(t, err)
-			require.NoError(t, l.Stop())
+			require.NoError(t, n.Stop())
 			synctest.Wait()
-			require.NoError(t, l.file.Close())
-			l.die()
+			require.NoError(t, n.file.Close())
+			n.crash()
 			time.Sleep(time.Second)
 		}
 		require.NoError(t, c.try("long", false))
 	})
 }
 
-// What runs all the time is under way whenever a node is killed.
-func TestUsualWorkIsInnocent(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		three(w)
+// Frequent work is running whenever a node is killed, and must not be blamed.
+func TestFrequentWorkIsNotBlamed(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *testCluster) {
+		startThree(w)
 		for _, id := range []string{"a", "b", "c", "a", "b"} {
-			l := w.up[id]
-			require.NoError(t, l.try("usual", false))
-			_, err := l.Begin(t.Context(), Read, "usual")
+			n := w.up[id]
+			require.NoError(t, n.try("usual", false))
+			_, err := n.Begin(t.Context(), Read, "usual")
 			require.NoError(t, err)
-			l.die()
+			n.crash()
 			time.Sleep(time.Second)
 			w.start(id)
 			time.Sleep(3 * time.Second)
@@ -256,10 +257,10 @@ func TestUsualWorkIsInnocent(t *testing.T) {
 	})
 }
 
-// Known work costs no message, and new one does not wait for a node that hangs.
-func TestWhatItCosts(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		a, b, _ := three(w)
+// Known work needs no messages, and new work waits for a hung peer only once.
+func TestAnnouncementLatency(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *testCluster) {
+		a, b, _ := startThree(w)
 		start := time.Now()
 		require.NoError(t, a.try("usual", false))
 		require.NoError(t, a.try("usual", false))
@@ -267,8 +268,8 @@ func TestWhatItCosts(t *testing.T) {
 		b.mux = http.NewServeMux()
 		b.HandlePeers("/", http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 		require.NoError(t, a.try("new", false))
-		require.Equal(t, heardIn, time.Since(start))
+		require.Equal(t, announceTimeout, time.Since(start))
 		require.NoError(t, a.try("newer", false))
-		require.Equal(t, heardIn, time.Since(start))
+		require.Equal(t, announceTimeout, time.Since(start))
 	})
 }
