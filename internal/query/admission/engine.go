@@ -14,32 +14,34 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/split"
 )
 
-// Engine evaluates queries within a Budget. Those without a read in their context are of rules.
+// Engine is a PromQL engine that evaluates queries within a Budget. A query whose context carries
+// no Read is treated as a rule query.
 type Engine struct {
 	*split.Engine
 	budget *Budget
-	places chan struct{} // one for each query of people that is evaluated at once
+	slots  chan struct{} // semaphore that limits the number of concurrent user queries
 }
 
-// NewEngine returns an engine within b. atOnce is how many queries it evaluates at once; some of these places are kept for rules, as the others may
-// wait for memory in theirs.
-func (b *Budget) NewEngine(o promql.EngineOpts, atOnce int) *Engine {
-	places := make(chan struct{}, max(1, atOnce-atOnce/4))
-	for range cap(places) {
-		places <- struct{}{}
+// NewEngine returns an engine that reserves its memory from b. maxConcurrent is the number of
+// queries evaluated at once. A quarter of these slots is kept for rule queries, because user
+// queries keep their slots while they wait for memory.
+func (b *Budget) NewEngine(o promql.EngineOpts, maxConcurrent int) *Engine {
+	slots := make(chan struct{}, max(1, maxConcurrent-maxConcurrent/4))
+	for range cap(slots) {
+		slots <- struct{}{}
 	}
-	return &Engine{split.New(o), b, places}
+	return &Engine{split.New(o), b, slots}
 }
 
 func (e *Engine) NewInstantQuery(ctx context.Context, q storage.Queryable, opts promql.QueryOpts, qs string, ts time.Time) (promql.Query, error) {
-	return e.within(e.Engine.NewInstantQuery(ctx, q, opts, qs, ts))
+	return e.wrap(e.Engine.NewInstantQuery(ctx, q, opts, qs, ts))
 }
 
 func (e *Engine) NewRangeQuery(ctx context.Context, q storage.Queryable, opts promql.QueryOpts, qs string, start, end time.Time, interval time.Duration) (promql.Query, error) {
-	return e.within(e.Engine.NewRangeQuery(ctx, q, opts, qs, start, end, interval))
+	return e.wrap(e.Engine.NewRangeQuery(ctx, q, opts, qs, start, end, interval))
 }
 
-func (e *Engine) within(q promql.Query, err error) (promql.Query, error) {
+func (e *Engine) wrap(q promql.Query, err error) (promql.Query, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -52,26 +54,26 @@ type query struct {
 }
 
 func (q *query) Exec(ctx context.Context) *promql.Result {
-	r := from(ctx)
+	r := fromContext(ctx)
 	if r == nil {
 		ctx, r = q.engine.budget.Begin(ctx, KindRule, q.String())
 		defer r.End()
 		return r.evaluate(ctx, q.Query)
 	}
-	if err := r.wait(ctx, q.engine.places, time.Now()); err != nil {
+	if err := r.wait(ctx, q.engine.slots, time.Now()); err != nil {
 		return &promql.Result{Err: err}
 	}
-	defer func() { q.engine.places <- struct{}{} }()
-	if p, ok := q.Query.(*split.Query); ok { // with many queries at once, no processor is idle
-		p.Most = runtime.GOMAXPROCS(0) / (cap(q.engine.places) - len(q.engine.places))
+	defer func() { q.engine.slots <- struct{}{} }()
+	if p, ok := q.Query.(*split.Query); ok { // Share the CPUs among the running queries.
+		p.Most = runtime.GOMAXPROCS(0) / (cap(q.engine.slots) - len(q.engine.slots))
 	}
-	before := r.holds()
+	before := r.reservedBytes()
 	result := r.evaluate(ctx, q.Query)
-	answer := before
+	resultBytes := before
 	if result.Err == nil {
-		answer += valueBytes(result.Value) + TextBytes(result.Value)
+		resultBytes += valueBytes(result.Value) + TextBytes(result.Value)
 	}
-	if err := r.settle(ctx, answer); err != nil && result.Err == nil {
+	if err := r.resize(ctx, resultBytes); err != nil && result.Err == nil {
 		return &promql.Result{Err: err, Warnings: result.Warnings}
 	}
 	return result
@@ -82,7 +84,7 @@ func (r *Read) evaluate(ctx context.Context, q promql.Query) *promql.Result {
 	defer func() { r.plan = nil }()
 	result := q.Exec(ctx)
 	if err := r.Err(); err != nil && result.Err != nil {
-		result.Err = err // the engine says no more than that it was stopped
+		result.Err = err // The engine reports only that the query was canceled.
 	}
 	return result
 }

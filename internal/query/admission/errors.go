@@ -14,86 +14,88 @@ import (
 	"github.com/prometheus/prometheus/promql"
 )
 
-// Error is why a read was refused or ended.
+// Error describes why a read was rejected or aborted.
 type Error struct {
-	reason string // of the metric
+	reason string // value of the metric's "reason" label
 	text   string
 }
 
-// Reasons why reads are ended.
+// Reasons for rejecting or aborting a read.
 const (
-	tooLarge = "too_large" // it does not fit alone
-	busy     = "busy"      // others hold the memory that it waits for
-	lowHeap  = "memory"    // the last resort
-	suspect  = "suspect"   // nodes may have died of it
-	away     = "away"      // something that it needs cannot be had now
-	lost     = "lost"      // or is damaged
+	reasonTooLarge    = "too_large" // The read would not fit even if it ran alone.
+	reasonBusy        = "busy"      // The read waited too long for memory reserved by others.
+	reasonMemory      = "memory"    // The process is about to run out of memory.
+	reasonQuarantined = "suspect"   // The same read may have crashed other nodes.
+	reasonUnavailable = "away"      // Data that the read needs is temporarily unavailable.
+	reasonLost        = "lost"      // Data that the read needs is corrupt or missing.
 )
 
 func (e *Error) Error() string { return e.text }
 
-// Status is the HTTP status to answer with. A load balancer takes what is 5xx to another node.
+// Status returns the HTTP status code for the error. It is 5xx only if a retry may succeed, because
+// load balancers retry 5xx responses on another node.
 func (e *Error) Status() int {
-	if e.reason == busy || e.reason == away {
+	if e.reason == reasonBusy || e.reason == reasonUnavailable {
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusUnprocessableEntity
 }
 
-// Unwrap makes Prometheus's API answer with Status.
+// Unwrap returns an error that Prometheus's API maps to the status code that Status returns.
 func (e *Error) Unwrap() error {
 	switch e.reason {
-	case busy:
+	case reasonBusy:
 		return promql.ErrQueryTimeout("waiting for memory")
-	case away:
-		return promql.ErrQueryTimeout("waiting for history")
+	case reasonUnavailable:
+		return promql.ErrQueryTimeout("waiting for long-term storage")
 	}
 	return nil
 }
 
-// Refusal is why the read was ended, nil if it was not.
+// Refusal returns the reason why the read was rejected or aborted, or nil if it was not.
 func (r *Read) Refusal() *Error {
-	why, _ := r.Err().(*Error)
-	return why
+	reason, _ := r.Err().(*Error)
+	return reason
 }
 
-// Missing ends the read that ctx belongs to, because it would have only a part of its answer. passes tells whether it may be whole later.
-func Missing(ctx context.Context, err error, passes bool) error {
-	why := &Error{lost, err.Error()}
-	if passes {
-		why.reason = away
+// Missing aborts the read in ctx, whose result would be incomplete because of err. temporary
+// indicates that a retry may succeed. It returns err as an *Error.
+func Missing(ctx context.Context, err error, temporary bool) error {
+	reason := &Error{reasonLost, err.Error()}
+	if temporary {
+		reason.reason = reasonUnavailable
 	}
-	if r := from(ctx); r != nil {
+	if r := fromContext(ctx); r != nil {
 		r.budget.mu.Lock()
 		defer r.budget.mu.Unlock()
 		if r.err == nil {
-			r.end(why)
+			r.abort(reason)
 		}
 	}
-	return why
+	return reason
 }
 
-const advice = "ask for fewer series, a shorter time range or a longer step, or give the nodes more memory"
+const advice = "select fewer series, use a shorter time range or a larger step, or give the nodes more memory"
 
-func tooMuch(need, have int64) *Error {
-	return &Error{tooLarge, fmt.Sprintf("this takes at least %s of memory, and this node has %s for reads: %s", size(need), size(have), advice)}
+func tooLargeError(need, have int64) *Error {
+	return &Error{reasonTooLarge, fmt.Sprintf("query needs at least %s of memory, but this node has only %s for queries: %s", formatBytes(need), formatBytes(have), advice)}
 }
 
-func (b *Budget) busy(waited time.Duration) *Error {
-	return &Error{busy, fmt.Sprintf("waited %s for memory that other reads hold: ask again later, or give the nodes more memory", waited.Round(time.Millisecond))}
+func (b *Budget) busyError(waited time.Duration) *Error {
+	return &Error{reasonBusy, fmt.Sprintf("waited %s for memory that other queries are using: retry later, or give the nodes more memory", waited.Round(time.Millisecond))}
 }
 
-func (b *Budget) lowHeap() *Error {
-	return &Error{lowHeap, "this node is about to run out of memory, and this was its largest read: " + advice}
+func (b *Budget) outOfMemoryError() *Error {
+	return &Error{reasonMemory, "this node is about to run out of memory and aborted its largest query: " + advice}
 }
 
-func size(bytes int64) string { return units.Base2Bytes(bytes).Round(1).String() }
+func formatBytes(bytes int64) string { return units.Base2Bytes(bytes).Round(1).String() }
 
-// gaveUp is the error of a read whose context ended while it waited.
-func (r *Read) gaveUp(ctx context.Context) error {
+// waitError returns the error for a read whose context was done while it was waiting.
+func (r *Read) waitError(ctx context.Context) error {
 	err := context.Cause(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return r.budget.busy(time.Since(r.began))
+		return r.budget.busyError(time.Since(r.began))
 	}
 	return err
 }

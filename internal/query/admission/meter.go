@@ -10,63 +10,70 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// Keeps is what a reader keeps in memory of the series that it selects, in bytes.
+// Keeps estimates how much memory a caller retains for the series that it selects.
 type Keeps struct {
-	// Series is for each series, Label for each byte of its labels, and Sample for each of its samples; 0 if it keeps none.
+	// Series, Label and Sample are the bytes retained per series, per byte of labels and per
+	// sample. Sample is 0 if the caller retains no samples.
 	Series, Label, Sample int64
-	// steps is how many points a PromQL query makes of a series, and point what each takes.
+	// steps is the number of points that a PromQL query computes per series, and point is the bytes
+	// retained per point.
 	steps, point int64
 }
 
-// What the readers of package api keep.
+// Memory estimates for the endpoints of package api.
 var (
-	// Listed is for /api/v1/series: labels, and all of them as JSON.
-	Listed = Keeps{Series: 256 + textSeries, Label: 2 + textLabel}
-	// Exposed is for /federate, whose library wants a whole metric family at once.
+	// Listed is the estimate for /api/v1/series, which holds all label sets and their JSON
+	// encoding.
+	Listed = Keeps{Series: 256 + jsonSeriesBytes, Label: 2 + jsonLabelBytes}
+	// Exposed is the estimate for /federate, whose encoder needs a whole metric family at once.
 	Exposed = Keeps{Series: 1024, Label: 8}
-	// Sampled is for a remote read of samples: as they are, encoded and compressed.
+	// Sampled is the estimate for a non-streaming remote read, which holds the samples decoded,
+	// marshaled and compressed.
 	Sampled = Keeps{Series: 512, Label: 8, Sample: 72}
-	// Stored is for the series of the Store API, which are sorted before they are sent.
-	Stored = Keeps{Series: selectedSeries, Label: 2}
+	// Stored is the estimate for the Thanos Store API, which sorts the series before sending them.
+	Stored = Keeps{Series: selectedSeriesBytes, Label: 2}
 )
 
-// meter charges a read for what it selects.
+// meter reserves memory for the series that a read selects. It reserves in batches: pending is the
+// estimate that has not been reserved yet.
 type meter struct {
 	Keeps
-	ctx       context.Context
-	read      *Read
-	seen      int64 // series
-	due, paid int64
-	points    int64 // what is made of a series
-	it        chunkenc.Iterator
+	ctx               context.Context
+	read              *Read
+	seen              int64 // number of series so far
+	pending, reserved int64
+	points            int64 // estimated bytes of the points computed per series
+	it                chunkenc.Iterator
 }
 
 const (
-	portion    = 64 << 10 // what may be due before a read pays
-	lookEvery  = 100      // one in so many series tells whether they are histograms
-	floatBytes = 16       // a sample: time and value
+	minBatchBytes = 64 << 10 // smallest batch of bytes to reserve
+	inspectEvery  = 100      // Every nth series is checked for histograms.
+	floatBytes    = 16       // size of a float sample: timestamp and value
 )
 
-// add charges for a series. Its samples are counted if they are kept: that takes less than to send them.
+// add accounts for one series. If the caller retains samples, add counts them, which is cheap
+// compared with sending them.
 func (m *meter) add(s storage.Labels) error {
 	m.seen++
-	if m.Sample > 0 || m.steps > 0 && m.seen%lookEvery == 0 {
-		m.look(s)
+	if m.Sample > 0 || m.steps > 0 && m.seen%inspectEvery == 0 {
+		m.inspect(s)
 	}
 	return m.charge(m.Series + m.Label*int64(s.Labels().ByteSize()) + m.points)
 }
 
-// charge notes bytes, and pays from time to time.
+// charge adds bytes to the pending estimate, and reserves it once it fills a batch.
 func (m *meter) charge(bytes int64) error {
-	m.due += bytes
-	if m.due < portion+m.paid/8 {
+	m.pending += bytes
+	if m.pending < minBatchBytes+m.reserved/8 {
 		return nil
 	}
-	return m.pay()
+	return m.flush()
 }
 
-// look counts the samples of a series, or sees what the points are like that a query makes of this one and the next ones.
-func (m *meter) look(s storage.Labels) {
+// inspect adds the samples of s to the pending estimate if the caller retains samples. Otherwise it
+// uses the first sample to estimate the point size of this and the following series.
+func (m *meter) inspect(s storage.Labels) {
 	series, ok := s.(storage.Series)
 	if !ok {
 		return
@@ -78,11 +85,11 @@ func (m *meter) look(s storage.Labels) {
 		return
 	}
 	for ; t != chunkenc.ValNone; t = m.it.Next() {
-		m.due += m.Sample * sampleBytes(m.it, t) / floatBytes
+		m.pending += m.Sample * sampleBytes(m.it, t) / floatBytes
 	}
 }
 
-// sampleBytes is what the current sample takes.
+// sampleBytes returns the in-memory size of the iterator's current sample.
 func sampleBytes(it chunkenc.Iterator, t chunkenc.ValueType) int64 {
 	if t != chunkenc.ValHistogram && t != chunkenc.ValFloatHistogram {
 		return floatBytes
@@ -91,12 +98,12 @@ func sampleBytes(it chunkenc.Iterator, t chunkenc.ValueType) int64 {
 	return floatBytes + int64(h.Size())
 }
 
-// pay takes what is due.
-func (m *meter) pay() error {
-	if err := m.read.takePart(m.ctx, m.due); err != nil {
+// flush reserves the pending bytes.
+func (m *meter) flush() error {
+	if err := m.read.reserveIncrement(m.ctx, m.pending); err != nil {
 		return err
 	}
-	m.paid += m.due
-	m.due = 0
+	m.reserved += m.pending
+	m.pending = 0
 	return nil
 }

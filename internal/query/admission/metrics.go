@@ -9,8 +9,8 @@ import (
 )
 
 type budgetMetrics struct {
-	waited prometheus.Counter
-	ended  *prometheus.CounterVec // by reason
+	waited  prometheus.Counter
+	aborted *prometheus.CounterVec // labeled by reason
 }
 
 func newMetrics(b *Budget, reg prometheus.Registerer) *budgetMetrics {
@@ -22,11 +22,11 @@ func newMetrics(b *Budget, reg prometheus.Registerer) *budgetMetrics {
 			return float64(value())
 		})
 	}
-	gauge("deucalion_reads_memory_bytes", "Memory that the reads under way hold, as far as it is known beforehand.", func() int64 { return b.held })
-	gauge("deucalion_reads_memory_limit_bytes", "Memory that there is for reads: it follows GOMEMLIMIT and what the series take.", b.room)
-	gauge("deucalion_reads_waiting", "Reads that wait for memory which others hold.", func() (n int64) {
+	gauge("deucalion_reads_memory_bytes", "Estimated memory reserved by running queries and other reads.", func() int64 { return b.reserved })
+	gauge("deucalion_reads_memory_limit_bytes", "Memory available to queries and other reads. Derived from GOMEMLIMIT and the memory used by stored series.", b.capacity)
+	gauge("deucalion_reads_waiting", "Number of reads waiting for memory that other reads have reserved.", func() (n int64) {
 		for r := range b.reads {
-			if r.waits {
+			if r.waiting {
 				n++
 			}
 		}
@@ -35,15 +35,18 @@ func newMetrics(b *Budget, reg prometheus.Registerer) *budgetMetrics {
 	m := &budgetMetrics{
 		waited: f.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_reads_waited_total",
-			Help: "How often a read had to wait for memory.",
+			Help: "Total number of times that a read had to wait for memory.",
 		}),
-		ended: f.NewCounterVec(prometheus.CounterOpts{
+		aborted: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "deucalion_reads_ended_total",
-			Help: "Reads that were refused or ended: too_large for this node, busy because others held the memory for too long, memory when nothing else helped, suspect because two nodes have died of the same, away because the object storage did not answer, lost because an object there is damaged or missing.",
+			Help: "Total number of reads that were rejected or aborted, by reason: too_large (does not fit on this node), " +
+				"busy (timed out waiting for memory), memory (the node was about to run out of memory), " +
+				"suspect (quarantined after two nodes crashed while running it), away (object storage is unreachable), " +
+				"lost (an object in object storage is corrupt or missing).",
 		}, []string{"reason"}),
 	}
-	for _, reason := range []string{tooLarge, busy, lowHeap, suspect, away, lost} {
-		m.ended.WithLabelValues(reason)
+	for _, reason := range []string{reasonTooLarge, reasonBusy, reasonMemory, reasonQuarantined, reasonUnavailable, reasonLost} {
+		m.aborted.WithLabelValues(reason)
 	}
 	return m
 }

@@ -8,23 +8,24 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// plan says what a PromQL query makes of what it selects, as its expression tells. The engine keeps a point for each step of each series,
-// whatever is aggregated later.
+// plan holds the properties of a PromQL expression that determine its memory use. The engine keeps
+// one point per step for each selected series, even if the series are aggregated later.
 type plan struct {
-	steps    int64 // of the answer
-	selects  int   // selectors
-	subquery bool  // selectors may have more steps
-	again    bool  // a function or an operator makes as many points once more while it has the first ones
-	raw      bool  // the answer has samples as they are stored
-	listed   bool  // the answer has all series that a selector finds
-	beside   bool  // a selector looks at more than the newest sample of a moment
+	steps             int64 // number of steps in the result
+	selectors         int   // number of selectors
+	subquery          bool  // A subquery may give selectors more steps than the result has.
+	copiesPoints      bool  // A function or operator allocates a second copy of the points.
+	raw               bool  // The result contains raw samples.
+	unaggregated      bool  // The result contains every series of some selector.
+	needsOlderSamples bool  // A selector needs more than the latest sample at each step.
 }
 
-// What PromQL's engine keeps, in bytes.
+// Estimates of the PromQL engine's memory use, in bytes.
 const (
-	selectedSeries = 640 // a series with its iterator and its result
-	derivedSeries  = 256 // of a function or operator: it finds results by their labels
-	growth         = 18  // of floatBytes: what size classes and growing slices waste
+	selectedSeriesBytes = 640 // per selected series, with its iterator and its result
+	// Per output series of a function or operator, which indexes its results by labels.
+	derivedSeriesBytes = 256
+	pointBytes         = 18 // per point: floatBytes plus the overhead of size classes and slice growth
 )
 
 func planOf(s parser.Statement) *plan {
@@ -38,18 +39,20 @@ func planOf(s parser.Statement) *plan {
 	}
 	parser.Inspect(e.Expr, func(n parser.Node, path []parser.Node) error {
 		if v, ok := n.(*parser.VectorSelector); ok {
-			p.selects++
-			p.beside = p.beside || v.Smoothed || v.Anchored || v.SkipHistogramBuckets // without buckets, the sample before tells of a counter's reset
-			p.climb(path)
+			p.selectors++
+			// If histogram buckets are skipped, the previous sample is needed to detect counter
+			// resets.
+			p.needsOlderSamples = p.needsOlderSamples || v.Smoothed || v.Anchored || v.SkipHistogramBuckets
+			p.walkUp(path)
 		}
 		return nil
 	})
 	return p
 }
 
-// climb follows what a selector finds up to where it is aggregated.
-func (p *plan) climb(path []parser.Node) {
-	ranged := false // the next function looks at the samples of one series after the other, and keeps none
+// walkUp updates p from the ancestors of a selector, up to the first aggregation.
+func (p *plan) walkUp(path []parser.Node) {
+	ranged := false // The next function consumes the samples one series at a time and retains none.
 	for i := len(path) - 1; i >= 0; i-- {
 		switch path[i].(type) {
 		case *parser.MatrixSelector:
@@ -57,37 +60,39 @@ func (p *plan) climb(path []parser.Node) {
 		case *parser.SubqueryExpr:
 			p.subquery, ranged = true, true
 		case *parser.Call:
-			p.again = p.again || !ranged
+			p.copiesPoints = p.copiesPoints || !ranged
 			ranged = false
 		case *parser.BinaryExpr:
-			p.again = true
+			p.copiesPoints = true
 		case *parser.AggregateExpr:
 			return
 		}
 	}
-	p.listed = true
+	p.unaggregated = true
 	p.raw = p.raw || ranged
 }
 
-// newest tells whether a selector needs only the newest sample of each series.
-func (p *plan) newest(h *storage.SelectHints) bool {
-	return p != nil && !p.beside && h != nil && h.Step == 0 && h.Range == 0
+// latestOnly reports whether the selector needs only the latest sample of each series.
+func (p *plan) latestOnly(h *storage.SelectHints) bool {
+	return p != nil && !p.needsOlderSamples && h != nil && h.Step == 0 && h.Range == 0
 }
 
-// keeps is what the query keeps of a selector.
-func (p *plan) keeps(hints *storage.SelectHints) Keeps {
-	k := Keeps{Series: selectedSeries, Label: 1, steps: p.steps, point: growth}
+// estimate returns the memory that the query retains for the series of a selector.
+func (p *plan) estimate(hints *storage.SelectHints) Keeps {
+	k := Keeps{Series: selectedSeriesBytes, Label: 1, steps: p.steps, point: pointBytes}
 	if p.subquery && hints != nil && hints.Step > 0 {
 		k.steps = max(k.steps, (hints.End-hints.Start-hints.Range)/hints.Step+1)
 	}
-	var more int64 // beside the points themselves; the answer is written when only they are left
-	if p.again {
-		k.Series += derivedSeries
-		more = growth
+	// Bytes per point in addition to the point itself. The copy and the JSON text are not added up,
+	// because intermediate points are freed before the response is encoded.
+	var more int64
+	if p.copiesPoints {
+		k.Series += derivedSeriesBytes
+		more = pointBytes
 	}
-	if p.listed {
-		k.Label += textLabel
-		more = textPoint
+	if p.unaggregated {
+		k.Label += jsonLabelBytes
+		more = jsonPointBytes
 	}
 	k.point += more
 	if p.raw {

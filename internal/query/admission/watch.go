@@ -5,12 +5,13 @@ package admission
 
 import "time"
 
-// watchEvery is how often the memory is looked at while there are reads.
-const watchEvery = 50 * time.Millisecond
+// watchInterval is how often the heap is checked while reads are running.
+const watchInterval = 50 * time.Millisecond
 
-// watch lets reads go on when the garbage collector has made room, and ends those for which there is going to be none.
+// watch admits waiting reads when the garbage collector has freed memory, and aborts reads that can
+// never be admitted. It runs until Close is called.
 func (b *Budget) watch() {
-	t := time.NewTicker(watchEvery)
+	t := time.NewTicker(watchInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -24,125 +25,135 @@ func (b *Budget) watch() {
 	}
 }
 
-// check tells whether a garbage collection is needed to know more.
+// check runs one iteration of watch. It reports whether a garbage collection is needed to decide if
+// the waiting reads can be admitted.
 func (b *Budget) check() (collect bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.reads) == 0 {
 		return false
 	}
-	b.look()
+	b.refreshHeap()
 	b.grant()
-	b.endLargest()
-	if len(b.queue) == 0 || b.moves() {
-		b.stuck = 0
+	b.abortLargest()
+	if len(b.queue) == 0 || b.canProgress() {
+		b.blockedAtGC = 0
 		return false
 	}
-	if b.stuck == 0 {
-		b.stuck = b.heap.collections
+	if b.blockedAtGC == 0 {
+		b.blockedAtGC = b.heap.collections
 	}
-	if b.heap.collections < b.stuck+poolsKeep {
+	if b.heap.collections < b.blockedAtGC+poolDrainCycles {
 		return true
 	}
-	b.stuck = 0
-	b.endStuck()
+	b.blockedAtGC = 0
+	b.breakDeadlock()
 	return false
 }
 
-// poolsKeep is after how many garbage collections the pools of the library have let go of what ended queries have left there.
-const poolsKeep = 2
+// poolDrainCycles is the number of garbage collections after which the PromQL engine's pools have
+// released the buffers of finished queries.
+const poolDrainCycles = 2
 
-// moves tells whether there is a read that has memory and waits for none: it will give it back.
-func (b *Budget) moves() bool {
+// canProgress reports whether some read has reserved memory and is not waiting, and so will
+// eventually release that memory. b.mu must be held.
+func (b *Budget) canProgress() bool {
 	for r := range b.reads {
-		if r.held > 0 && !r.waits {
+		if r.reserved > 0 && !r.waiting {
 			return true
 		}
 	}
 	return false
 }
 
-// endStuck ends a read, as none that holds memory can go on. If others have what the first one needs, it is the newest of them.
-func (b *Budget) endStuck() {
+// breakDeadlock aborts a read when all reads with a reservation are blocked. If other reads hold
+// the memory that the first waiter needs, it aborts the newest of them. Otherwise it aborts the
+// first waiter. b.mu must be held.
+func (b *Budget) breakDeadlock() {
 	first := b.queue[0]
-	others := b.held - first.held
-	if others <= b.room()/spare { // small parts of many
-		first.end(tooMuch(first.held+first.bytes, b.most()-others))
+	others := b.reserved - first.reserved
+	if others <= b.capacity()/headroomDivisor { // The others hold too little to matter.
+		first.abort(tooLargeError(first.reserved+first.bytes, b.maxPerRead()-others))
 		return
 	}
 	var newest *Read
 	for r := range b.reads {
-		if r != first.Read && r.held > 0 && (newest == nil || r.number > newest.number) {
+		if r != first.Read && r.reserved > 0 && (newest == nil || r.seq > newest.seq) {
 			newest = r
 		}
 	}
-	newest.end(b.busy(time.Since(newest.began)))
+	newest.abort(b.busyError(time.Since(newest.began)))
 }
 
-// endLargest is the last resort: what is in use says that the accounts are wrong. One read is ended for each garbage collection, as only the
-// next one shows what that has brought.
-func (b *Budget) endLargest() {
-	if float64(b.heap.live) < float64(b.opts.Limit())*lastResort || b.ended == b.heap.collections {
+// abortLargest aborts the largest read if the live heap is close to the memory limit, which means
+// that the reservations are too low. It aborts at most one read per garbage collection, because
+// only the next collection shows the effect. b.mu must be held.
+func (b *Budget) abortLargest() {
+	if float64(b.heap.live) < float64(b.opts.Limit())*abortFraction || b.abortedAtGC == b.heap.collections {
 		return
 	}
 	var largest *Read
 	for r := range b.reads {
-		if r.err == nil && (largest == nil || r.held > largest.held || r.held == largest.held && r.number > largest.number) {
+		if r.err == nil && (largest == nil || r.reserved > largest.reserved || r.reserved == largest.reserved && r.seq > largest.seq) {
 			largest = r
 		}
 	}
 	if largest != nil {
-		largest.end(b.lowHeap())
-		b.ended = b.heap.collections
+		largest.abort(b.outOfMemoryError())
+		b.abortedAtGC = b.heap.collections
 	}
 }
 
-// end stops a read. Its memory is given back when it has noticed.
-func (r *Read) end(why *Error) {
-	r.err = why
+// abort cancels the read. Its reservation is released when its owner calls End. The budget's mutex
+// must be held.
+func (r *Read) abort(cause *Error) {
+	r.err = cause
 	b := r.budget
-	b.metrics.ended.WithLabelValues(why.reason).Inc()
-	b.opts.Logger.Warn("Ended a read", "kind", r.kind, "text", shortened(r.text), "held", r.held, "reason", why)
-	r.cancel(why)
+	b.metrics.aborted.WithLabelValues(cause.reason).Inc()
+	b.opts.Logger.Warn("Aborted query", "kind", r.kind, "text", truncate(r.text), "held", r.reserved, "reason", cause)
+	r.cancel(cause)
 }
 
-// longText is how much of a query is logged.
-const longText = 1000
+// maxLoggedText is the length in bytes to which queries are truncated in the log.
+const maxLoggedText = 1000
 
-func shortened(s string) string {
-	if len(s) <= longText {
+func truncate(s string) string {
+	if len(s) <= maxLoggedText {
 		return s
 	}
-	return s[:longText] + "..."
+	return s[:maxLoggedText] + "..."
 }
 
-// measure tells what lives without reads.
-type measure struct {
+// heapEstimate estimates base, the size of the live heap excluding reads.
+type heapEstimate struct {
 	live        int64
 	collections uint64
-	idle        int64 // the least since a collection that found no read
+	idle        int64 // lowest live heap since the last collection without reservations
 	base        int64
 }
 
-// see takes in a collection during which reads held so much by their accounts. They may not have taken it yet, and so hide something of
-// what lives without them. That is at least what was there without reads, and at most all.
-func (m *measure) see(live int64, collections uint64, held int64) {
+// observe updates the estimate from a garbage collection during which reads had reserved the given
+// bytes. The reads may not have allocated that memory yet, so live-reserved can be too low. The
+// estimate is therefore at least the idle heap size, and at most live.
+func (m *heapEstimate) observe(live int64, collections uint64, reserved int64) {
 	if collections == m.collections {
 		return
 	}
 	m.live, m.collections = live, collections
-	if held == 0 {
+	if reserved == 0 {
 		m.idle = live
 	}
 	m.idle = min(m.idle, live)
-	m.base = max(m.idle, live-held)
+	m.base = max(m.idle, live-reserved)
 }
 
-// much is a change of what reads hold that matters: to look takes as long as a small query.
-const much = 1 << 20
+// significantBytes is the smallest change in reservations that justifies calling refreshHeap, which
+// takes about as long as a small query.
+const significantBytes = 1 << 20
 
-// look takes in the last garbage collection. It must be called before held changes by much.
-func (b *Budget) look() {
+// refreshHeap updates the heap estimate from the last garbage collection. It must be called before
+// b.reserved changes by significantBytes or more. b.mu must be held.
+func (b *Budget) refreshHeap() {
 	live, collections := b.opts.Live()
-	b.heap.see(live, collections, b.held)
+	b.heap.observe(live, collections, b.reserved)
 }

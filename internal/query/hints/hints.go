@@ -1,23 +1,29 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hints tells lower layers, in a context, what the interfaces between have no place for.
+// Package hints passes optimization hints to lower layers in a context, where the interfaces in
+// between have no parameter for them.
 package hints
 
 import "context"
 
-type newest struct{}
+type newestKey struct{}
 
-// WithNewest returns a context for a Select of which the newest sample of each series is needed, and no other.
-func WithNewest(ctx context.Context) context.Context { return context.WithValue(ctx, newest{}, true) }
+// WithNewest returns a context for a Select call that needs only the latest sample of each series.
+func WithNewest(ctx context.Context) context.Context {
+	return context.WithValue(ctx, newestKey{}, true)
+}
 
-// Newest tells whether ctx is one of WithNewest.
-func Newest(ctx context.Context) bool { return ctx.Value(newest{}) != nil }
+// Newest reports whether ctx is derived from WithNewest.
+func Newest(ctx context.Context) bool { return ctx.Value(newestKey{}) != nil }
 
-type urgent struct{}
+type urgentKey struct{}
 
-// WithUrgent returns a context whose log entries wait for no others to be committed with: its owner writes many, one after the other.
-func WithUrgent(ctx context.Context) context.Context { return context.WithValue(ctx, urgent{}, true) }
+// WithUrgent returns a context whose log entries are proposed immediately instead of waiting to be
+// batched with others. It is for callers that write many entries sequentially.
+func WithUrgent(ctx context.Context) context.Context {
+	return context.WithValue(ctx, urgentKey{}, true)
+}
 
-// Urgent tells whether ctx comes from WithUrgent.
-func Urgent(ctx context.Context) bool { return ctx.Value(urgent{}) != nil }
+// Urgent reports whether ctx is derived from WithUrgent.
+func Urgent(ctx context.Context) bool { return ctx.Value(urgentKey{}) != nil }

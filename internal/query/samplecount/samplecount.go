@@ -70,7 +70,7 @@ func Missing(ctx context.Context, dir string, mint, maxt int64, q storage.ChunkQ
 type cursor struct {
 	chunks  chunks.Iterator
 	current chunks.Meta
-	samples chunkenc.Iterator // of current; nil until it is decoded
+	samples chunkenc.Iterator // iterates over current; nil until the chunk is decoded
 	done    bool
 }
 

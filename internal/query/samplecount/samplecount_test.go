@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// series has the timestamps from to from+n-1, except those in the gap.
+// series returns a series with the timestamps from to from+n-1, except those in the gap.
 func series(name string, from, n int, gap ...int) storage.Series {
 	samples := chunks.GenerateSamples(from, n)
 	if len(gap) > 0 {

@@ -1,8 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package syntax reads PromQL that this process can bear. Prometheus's packages walk an expression by recursion: a text of megabytes that
-// nests as deeply as it is long would take gigabytes, or overflow the stack, from which no program recovers.
+// Package syntax wraps the PromQL parser with limits on nesting depth and regular expression size.
+//
+// Prometheus walks expressions recursively. A deeply nested expression of a few megabytes would use
+// gigabytes of memory or overflow the stack, which a Go program cannot recover from.
 package syntax
 
 import (
@@ -16,55 +18,61 @@ import (
 )
 
 const (
-	// maxDepth bounds the nesting on large machines. The time of the parser grows with its square: some seconds for this.
+	// maxDepth caps the nesting depth regardless of the memory limit. Parsing time is quadratic in
+	// the depth, and is a few seconds at this depth.
 	maxDepth = 50_000
-	// levelBytes is what a level takes of the stack of the query engine, about.
+	// levelBytes is the approximate stack size that the query engine needs per nesting level.
 	levelBytes = 8 << 10
-	// maxRegexp bounds regular expressions on large machines, but for alternatives without special characters, which take little.
+	// maxRegexp caps the length of a regular expression regardless of the memory limit.
+	// Alternations of plain literals are exempt because they need little memory.
 	maxRegexp = 2 << 20
-	// regexpTimes is how many bytes one of a regular expression takes while it is compiled, about.
-	regexpTimes = 512
+	// regexpExpansion is the approximate number of bytes needed to compile one byte of a regular
+	// expression.
+	regexpExpansion = 512
 )
 
-// NewParser returns a parser that refuses what nests too deeply.
+// NewParser returns a parser that rejects expressions that nest too deeply or contain too long a
+// regular expression. The limits depend on the memory limit of the process.
 func NewParser(o parser.Options) parser.Parser {
-	return bounded{parser.NewParser(o), int(memory.Share(1./8, maxDepth*levelBytes) / levelBytes), LongestRegexp()}
+	return limitedParser{parser.NewParser(o), int(memory.Share(1./8, maxDepth*levelBytes) / levelBytes), LongestRegexp()}
 }
 
-// LongestRegexp is how many bytes a regular expression may have that is more than a list of words.
-func LongestRegexp() int { return int(memory.Share(1./4, maxRegexp*regexpTimes) / regexpTimes) }
+// LongestRegexp returns the maximum length in bytes of a regular expression, other than an
+// alternation of plain literals.
+func LongestRegexp() int { return int(memory.Share(1./4, maxRegexp*regexpExpansion) / regexpExpansion) }
 
-// CheckRegexp fails if it would take too much memory to compile a regular expression.
+// CheckRegexp returns an error if compiling the regular expression would need too much memory.
 func CheckRegexp(text string) error { return checkRegexp(text, LongestRegexp()) }
 
-func checkRegexp(text string, most int) error {
-	if len(text) <= most || !strings.ContainsAny(text, `\.+*?()[]{}^$`) {
+func checkRegexp(text string, limit int) error {
+	if len(text) <= limit || !strings.ContainsAny(text, `\.+*?()[]{}^$`) {
 		return nil
 	}
-	return fmt.Errorf("a regular expression of %d bytes is too long for the memory of this node: more than %d bytes", len(text), most)
+	return fmt.Errorf("a regular expression of %d bytes is too long for the memory of this node: more than %d bytes", len(text), limit)
 }
 
-// bounded leaves out ParseMetric and ParseSeriesDesc, which Prometheus has for unit tests of rules alone.
-type bounded struct {
+// limitedParser checks the limits before it parses. It does not wrap ParseMetric and
+// ParseSeriesDesc, which Prometheus uses only for rule unit tests.
+type limitedParser struct {
 	parser.Parser
 	depth, regexp int
 }
 
-func (p bounded) ParseExpr(text string) (parser.Expr, error) {
+func (p limitedParser) ParseExpr(text string) (parser.Expr, error) {
 	if err := p.check(text); err != nil {
 		return nil, err
 	}
 	return p.Parser.ParseExpr(text)
 }
 
-func (p bounded) ParseMetricSelector(text string) ([]*labels.Matcher, error) {
+func (p limitedParser) ParseMetricSelector(text string) ([]*labels.Matcher, error) {
 	if err := p.check(text); err != nil {
 		return nil, err
 	}
 	return p.Parser.ParseMetricSelector(text)
 }
 
-func (p bounded) ParseMetricSelectors(texts []string) ([][]*labels.Matcher, error) {
+func (p limitedParser) ParseMetricSelectors(texts []string) ([][]*labels.Matcher, error) {
 	for _, text := range texts {
 		if err := p.check(text); err != nil {
 			return nil, err
@@ -73,17 +81,18 @@ func (p bounded) ParseMetricSelectors(texts []string) ([][]*labels.Matcher, erro
 	return p.Parser.ParseMetricSelectors(texts)
 }
 
-// check looks at long texts only: no level takes less than a byte.
-func (p bounded) check(text string) error {
+// check returns an error if text exceeds the limits. Short texts need no check, because each
+// nesting level takes at least one byte.
+func (p limitedParser) check(text string) error {
 	if len(text) <= min(p.depth, p.regexp) {
 		return nil
 	}
 	var d depth
 	lex, item := parser.Lex(text), parser.Item{}
 	for lex.NextItem(&item); item.Typ != parser.EOF && item.Typ != parser.ERROR; {
-		if d.add(item.Typ); d.now() > p.depth {
+		if d.add(item.Typ); d.current() > p.depth {
 			return fmt.Errorf("the expression nests too deeply for the memory of this node: more than %d levels of operators and parentheses. "+
-				"Joining terms with a regular expression instead of \"or\" takes none", p.depth)
+				"To avoid nesting, match the terms with one regular expression instead of joining them with \"or\"", p.depth)
 		}
 		before := item.Typ
 		lex.NextItem(&item)
@@ -96,11 +105,11 @@ func (p bounded) check(text string) error {
 	return nil
 }
 
-// depth counts how deeply an expression nests at most, from one token to the next. An operator is a level above all that stands before it
-// between the same parentheses.
+// depth computes an upper bound of an expression's nesting depth, token by token. Each operator
+// counts as one level above everything that precedes it within the same parentheses.
 type depth struct {
 	open   []level
-	levels int // of all that is open
+	levels int // levels of all open parentheses and their operators
 }
 
 type level struct{ operators, inner int }
@@ -126,5 +135,6 @@ func (d *depth) add(token parser.ItemType) {
 	}
 }
 
-// now is the depth up to here: that of the open parentheses, or of what has been closed in the last ones.
-func (d *depth) now() int { return d.levels + d.open[len(d.open)-1].inner }
+// current returns the depth so far: the open levels plus the deepest closed group inside the
+// innermost open parentheses.
+func (d *depth) current() int { return d.levels + d.open[len(d.open)-1].inner }

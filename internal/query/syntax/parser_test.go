@@ -14,9 +14,10 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
 )
 
-// A text of megabytes would end the process: what nests as deeply as it is long is refused before anybody walks it.
-func TestDeepExpressionsAreRefused(t *testing.T) {
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20)) // 9600 levels
+// Deeply nested expressions must be rejected before anything walks them recursively, which would
+// crash the process.
+func TestDeepExpressionsAreRejected(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20)) // allows 9600 levels
 	p := syntax.NewParser(parser.Options{})
 	const n = 3_000_000
 	for name, text := range map[string]string{
@@ -40,7 +41,7 @@ func TestDeepExpressionsAreRefused(t *testing.T) {
 	}
 }
 
-// Generators write long texts of many terms, which do not nest in each other.
+// Generated queries can have many terms that are not nested. They must be accepted.
 func TestLongExpressionsAreParsed(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20))
 	p := syntax.NewParser(parser.Options{})
@@ -53,9 +54,10 @@ func TestLongExpressionsAreParsed(t *testing.T) {
 	}
 }
 
-// Compiling a regular expression takes hundreds of bytes for each of its own.
-func TestLongRegexpsAreRefused(t *testing.T) {
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20)) // 300 KiB
+// Compiling a regular expression needs hundreds of bytes per byte of input, so its length is
+// limited.
+func TestLongRegexpsAreRejected(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20)) // allows 300 KiB
 	p := syntax.NewParser(parser.Options{})
 	long := strings.Repeat("a.", 200_000)
 	for _, text := range []string{`a{b=~"` + long + `"}`, `a{b!~"` + long + `"}`, `label_replace(a, "b", "$1", "c", "` + long + `")`} {

@@ -1,45 +1,50 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fault holds the crash points: places in the code at which a test makes the process die as by kill -9, or
-// wait, to prove that what is on the disk at that moment is enough to go on.
+// Package fault provides failpoints: places in the code where a test can kill or pause the process,
+// to verify that a node can recover from the state of its disk at that moment.
 //
-// A point costs nothing in a normal build, where Point is empty. With the build tag "faults" the environment variable
-// DEUCALION_FAULT arms points, as a comma-separated list of name=action:
+// In a normal build Point is empty and costs nothing. With the build tag "faults", the environment
+// variable DEUCALION_FAULT enables failpoints. It is a comma-separated list of name=action:
 //
-//	flush-before-install=kill        die when the point is reached
-//	flush-before-install=kill@3      die when it is reached for the third time
-//	log-before-sync=sleep:30s@2      wait the second time
+//   - "flush-before-install=kill" sends SIGKILL when the failpoint is reached.
+//   - "flush-before-install=kill@3" does so when it is reached for the third time.
+//   - "log-after-sync=sleep:30s@2" sleeps when it is reached for the second time.
 //
-// Names are constants of this package, so that a test can list them and a typing error does not compile.
+// The names are constants so that tests can enumerate them and typos fail to compile.
 package fault
 
-// Name is a crash point.
+// Name identifies a failpoint.
 type Name string
 
-// The crash points, in the order in which data pass them.
+// The failpoints, in the order in which data passes them.
 const (
-	LogBeforeWrite      Name = "log-before-write"       // a log entry has arrived, nothing is on disk
-	LogHang             Name = "log-hang"               // the same, under the eye of the log's watchdog
-	LogAfterSync        Name = "log-after-sync"         // it is on disk, Raft does not know yet
-	ApplyBefore         Name = "apply-before"           // a batch is committed, not applied
-	ApplyAfter          Name = "apply-after"            // applied, not published
-	FreezeSwapped       Name = "freeze-swapped"         // the memtable is frozen, nothing of it is flushed
-	FlushBeforeInstall  Name = "flush-before-install"   // its blocks are written, not installed
-	FlushAfterInstall   Name = "flush-after-install"    // they are installed, the memtable is still there
-	DeleteHalf          Name = "delete-half"            // queries know of a delete, the tombstones of a block do not
-	MergeBeforeInstall  Name = "merge-before-install"   // a merge or clean is written, not installed
-	SnapshotLinked      Name = "snapshot-linked"        // a Raft snapshot's files are there, no manifest
-	SnapshotBeforeName  Name = "snapshot-before-name"   // all is written, not renamed
-	SnapshotAfterName   Name = "snapshot-after-name"    // renamed, the log is not truncated
-	RestoreHalf         Name = "restore-half"           // blocks are replaced, tables not
-	CatchUpFetching     Name = "catch-up-fetching"      // a file of the leader's snapshot is half here
-	CatchUpFetched      Name = "catch-up-fetched"       // all files are here, nothing is assembled
-	CatchUpBeforeCommit Name = "catch-up-before-commit" // assembled, Raft has not taken it
-	LogAfterTruncate    Name = "log-after-truncate"     // the log before a snapshot is gone
+	LogBeforeWrite     Name = "log-before-write"     // log entry received, not yet written
+	LogHang            Name = "log-hang"             // the same, but covered by the log watchdog
+	LogAfterSync       Name = "log-after-sync"       // log entry synced, Raft not yet notified
+	ApplyBefore        Name = "apply-before"         // batch committed, not yet applied
+	ApplyAfter         Name = "apply-after"          // batch applied, index not yet published
+	FreezeSwapped      Name = "freeze-swapped"       // memtable frozen, not yet flushed
+	FlushBeforeInstall Name = "flush-before-install" // blocks written, not yet installed
+	FlushAfterInstall  Name = "flush-after-install"  // blocks installed, memtable not yet dropped
+	// delete visible to queries, tombstones not yet written.
+	DeleteHalf Name = "delete-half"
+	// Compaction or tombstone cleanup written, not yet installed.
+	MergeBeforeInstall Name = "merge-before-install"
+	// snapshot files linked, manifest not yet written.
+	SnapshotLinked     Name = "snapshot-linked"
+	SnapshotBeforeName Name = "snapshot-before-name" // snapshot written, not yet renamed
+	SnapshotAfterName  Name = "snapshot-after-name"  // snapshot renamed, log not yet truncated
+	RestoreHalf        Name = "restore-half"         // blocks restored, tables not yet restored
+	// File of the leader's snapshot partly downloaded.
+	CatchUpFetching Name = "catch-up-fetching"
+	// All files downloaded, snapshot not yet assembled.
+	CatchUpFetched      Name = "catch-up-fetched"
+	CatchUpBeforeCommit Name = "catch-up-before-commit" // snapshot assembled, not yet accepted by Raft
+	LogAfterTruncate    Name = "log-after-truncate"     // log truncated up to a snapshot
 )
 
-// All lists the crash points.
+// All returns all failpoints.
 func All() []Name {
 	return []Name{
 		LogBeforeWrite, LogHang, LogAfterSync, ApplyBefore, ApplyAfter, FreezeSwapped, FlushBeforeInstall, FlushAfterInstall,

@@ -5,5 +5,5 @@
 
 package fault
 
-// Point does nothing in this build.
+// Point does nothing without the build tag "faults".
 func Point(Name) {}

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// armed is what one point shall do at its nth visit.
+// armed is the action that an enabled failpoint takes the nth time it is reached.
 type armed struct {
 	kill  bool
 	sleep time.Duration
@@ -25,7 +25,8 @@ type armed struct {
 	seen  atomic.Int64
 }
 
-// points reads the environment once. The variable is the whole interface, so there is nothing to pass around.
+// points parses DEUCALION_FAULT once. It is global because the environment variable is the only way
+// to configure failpoints.
 var points = sync.OnceValue(func() map[Name]*armed {
 	out := map[Name]*armed{}
 	spec := os.Getenv("DEUCALION_FAULT")
@@ -46,14 +47,14 @@ var points = sync.OnceValue(func() map[Name]*armed {
 func parse(item string) (Name, *armed, error) {
 	name, action, ok := strings.Cut(item, "=")
 	if !ok || !slices.Contains(All(), Name(name)) {
-		return "", nil, fmt.Errorf("%q: want one of %v, then =kill or =sleep:DURATION, then maybe @N", item, All())
+		return "", nil, fmt.Errorf("%q: want one of %v, followed by =kill or =sleep:DURATION and optionally @N", item, All())
 	}
 	action, nth, counted := strings.Cut(action, "@")
 	a := &armed{kill: action == "kill", nth: 1}
 	var err error
 	if counted {
 		if a.nth, err = strconv.ParseInt(nth, 10, 64); err != nil || a.nth < 1 {
-			return "", nil, fmt.Errorf("%q: @%s is no count", item, nth)
+			return "", nil, fmt.Errorf("%q: @%s is not a positive integer", item, nth)
 		}
 	}
 	if !a.kill {
@@ -65,7 +66,7 @@ func parse(item string) (Name, *armed, error) {
 	return Name(name), a, nil
 }
 
-// Point does what the environment asks for at this point.
+// Point runs the action that DEUCALION_FAULT configures for the failpoint n, if any.
 func Point(n Name) {
 	a := points()[n]
 	if a == nil || a.seen.Add(1) != a.nth {
@@ -74,7 +75,7 @@ func Point(n Name) {
 	fmt.Fprintf(os.Stderr, "fault point %s reached\n", n)
 	if a.kill {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-		select {} // the signal arrives
+		select {} // Block until the signal is delivered.
 	}
 	time.Sleep(a.sleep)
 }

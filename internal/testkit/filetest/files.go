@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package filetest is for tests of what disks and files may do to their reader: be small and full, or be changed by
-// somebody who knows their checksums.
+// Package filetest helps tests simulate file system problems: small or full disks, unreadable
+// files, and files that were modified but have a valid checksum.
 package filetest
 
 import (
@@ -21,17 +21,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Mount makes dir, which exists, a file system of its own in memory until the end of the test. The options are those of
-// tmpfs ("size=16m,nr_inodes=300"). It skips the test where that is not allowed: only root may mount.
+// Mount mounts a tmpfs on the existing directory dir until the test ends. options are tmpfs mount
+// options, such as "size=16m,nr_inodes=300". It skips the test if mounting fails, because only root
+// may mount.
 func Mount(t testing.TB, dir, options string) {
 	t.Helper()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, options); err != nil {
-		t.Skipf("no file system of its own: mount: %v", err)
+		t.Skipf("cannot mount a tmpfs: %v", err)
 	}
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 }
 
-// Fill writes the file path until not a byte more fits on its disk.
+// Fill writes to the file at path until its file system is completely full.
 func Fill(t testing.TB, path string) {
 	t.Helper()
 	f, err := os.Create(path)
@@ -46,8 +47,8 @@ func Fill(t testing.TB, path string) {
 	}
 }
 
-// Reseal changes a file that is one line of JSON and one with its CRC-32C, which is right again afterwards. Numbers are
-// json.Number.
+// Reseal applies change to a file that consists of a line of JSON and a line with its CRC-32C, and
+// updates the checksum. Numbers are passed to change as json.Number.
 func Reseal(t testing.TB, name string, change func(map[string]any)) {
 	t.Helper()
 	b, err := os.ReadFile(name)
@@ -66,12 +67,13 @@ func Reseal(t testing.TB, name string, change func(map[string]any)) {
 
 const nobody = 65534
 
-// AsStranger runs f, which must not leave its goroutine, as a user who may do anything in the directories below dir, and
-// may not read the file secret: as after one start as root. It skips the test where that is not allowed.
+// AsStranger runs f as an unprivileged user who has full access to everything below dir except the
+// file secret. This simulates a data directory that was once used by a process running as root. The
+// user applies only to f's goroutine. It skips the test unless run as root.
 func AsStranger(t testing.TB, dir, secret string, f func()) {
 	t.Helper()
 	if os.Getuid() != 0 {
-		t.Skip("only root can be somebody else")
+		t.Skip("only root can switch to another user")
 	}
 	for p := filepath.Dir(dir); p != os.TempDir() && p != "/"; p = filepath.Dir(p) {
 		require.NoError(t, os.Chmod(p, 0o755))
@@ -86,7 +88,7 @@ func AsStranger(t testing.TB, dir, secret string, f func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // and never unlock it: the thread ends with the goroutine
+		runtime.LockOSThread() // Never unlocked, so that the thread exits with the goroutine.
 		if _, _, errno := syscall.RawSyscall(syscall.SYS_SETFSUID, nobody, 0, 0); errno == 0 {
 			f()
 		}
@@ -95,7 +97,7 @@ func AsStranger(t testing.TB, dir, secret string, f func()) {
 	require.NoError(t, os.Chmod(secret, 0o644))
 }
 
-// Below lists the files below dir.
+// Below returns the paths of all files below dir.
 func Below(t testing.TB, dir string) (out []string) {
 	t.Helper()
 	require.NoError(t, filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {

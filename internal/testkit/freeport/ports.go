@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package freeport finds ports for the servers of tests.
+// Package freeport allocates ports for servers started by tests.
 package freeport
 
 import (
@@ -15,14 +15,14 @@ import (
 	"github.com/prometheus/prometheus/tsdb/fileutil"
 )
 
-// Ports are TCP and UDP ports of 127.0.0.1 which this process may hand to servers until Release.
+// Ports is a set of TCP and UDP ports on 127.0.0.1 that are reserved until Release is called.
 type Ports struct {
 	locks []fileutil.Releaser
 }
 
-// Take gives one more port, free for TCP and for UDP. It lies below the kernel's range for outgoing
-// connections, so that nobody is given it while its server is down between a kill and a restart, and a
-// lock file keeps other test processes off it for the same reason.
+// Take reserves a port that is free for both TCP and UDP. The port must stay free while its server
+// is down between a kill and a restart. It is therefore below the kernel's ephemeral port range,
+// and a lock file keeps other test processes from taking it.
 func (p *Ports) Take() (int, error) {
 	var err error
 	for range 1000 {
@@ -39,7 +39,7 @@ func (p *Ports) Take() (int, error) {
 	return 0, errors.Join(errors.New("no free port"), err)
 }
 
-// Release gives all ports back.
+// Release releases all reserved ports.
 func (p *Ports) Release() {
 	for _, lock := range p.locks {
 		_ = lock.Release()

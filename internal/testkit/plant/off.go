@@ -3,37 +3,68 @@
 
 //go:build !plants
 
-// Package plant holds planted defects: wrong code beside the right one, each a mistake that was made in a database
-// somewhere. They answer the question whether the tests would notice: "make plants" switches on one after the other
-// and insists that the suite named for it in test/scripts/plants.sh turns red. A defect that no suite finds means
-// that a test is missing.
+// Package plant defines injected bugs for mutation testing. Each one switches to a deliberately
+// wrong code path, modeled on a bug that has occurred in a real database. "make plants" enables one
+// bug at a time and requires the suite listed for it in test/scripts/plants.sh to fail. A bug that
+// no suite detects means that a test is missing.
 //
-// In a normal build all of them are the constant false and the compiler drops the wrong code. With the build tag
-// "plants" the environment variable DEUCALION_PLANT names the one that is on.
+// In a normal build all bugs are the constant false, so the compiler removes the wrong code. With
+// the build tag "plants", the environment variable DEUCALION_PLANT names the bug to enable.
 package plant
 
-// The defects.
+// The injected bugs. The value of DEUCALION_PLANT that enables each one is in parentheses.
 const (
-	AckBeforeCommit     = false // ack-before-commit: a write is acknowledged when it is handed to Raft
-	StaleLinearizable   = false // stale-linearizable: a follower takes its own applied index for a read index
-	IgnoreStaleness     = false // ignore-staleness: a read of level bounded is answered whatever the age of the node's state
-	UnconfirmedLeader   = false // unconfirmed-leader: a leader gives read indexes without asking a majority
-	PublishEarly        = false // publish-early: an index counts as applied before its entries are
-	HeartbeatFastPath   = false // heartbeat-fast-path: Raft handles heartbeats beside its main loop (raft#695)
-	SkipLogFsync        = false // skip-log-fsync: the log is not synced before it is acknowledged
-	ApplyTwice          = false // apply-twice: a snapshot claims to be some entries older than it is
-	LoseDeleteAtFlush   = false // lose-delete-at-flush: deletes of a frozen memtable do not reach its blocks
-	LoseDeleteAtMerge   = false // lose-delete-at-merge: deletes that come during a merge do not reach its result
-	ForgetOutOfOrder    = false // forget-out-of-order: samples out of order are stored and never read
-	StaleSeriesRef      = false // stale-series-ref: a series keeps its place in a memtable that is gone
-	IgnoreChecksum      = false // ignore-checksum: a snapshot's checksums are not compared
-	RestoreKeepsTables  = false // restore-keeps-tables: a snapshot of the leader replaces the samples alone
-	ForgetMissedDeletes = false // forget-missed-deletes: deletes that a node has missed are not applied to the blocks that it keeps
-	VoteWithoutMemory   = false // vote-without-memory: a node that has lost its log votes
-	BlindDigest         = false // blind-digest: a digest leaves the values out
-	IgnoreLogChecksum   = false // ignore-log-checksum: checksums of the Raft log are not compared
-	HideForeignBlocks   = false // hide-foreign-blocks: local samples hide the blocks of other writers for the same time
+	// AckBeforeCommit (ack-before-commit): a write is acknowledged as soon as it is proposed.
+	AckBeforeCommit = false
+	// StaleLinearizable (stale-linearizable): a follower uses its own applied index as the read
+	// index.
+	StaleLinearizable = false
+	// IgnoreStaleness (ignore-staleness): a bounded-staleness read is served however stale the
+	// node is.
+	IgnoreStaleness = false
+	// UnconfirmedLeader (unconfirmed-leader): the leader returns a read index without confirming
+	// it with a quorum.
+	UnconfirmedLeader = false
+	// PublishEarly (publish-early): the applied index is published before the entries are applied.
+	PublishEarly = false
+	// HeartbeatFastPath (heartbeat-fast-path): Raft handles heartbeats outside its main loop
+	// (raft#695).
+	HeartbeatFastPath = false
+	// SkipLogFsync (skip-log-fsync): log entries are acknowledged without being synced.
+	SkipLogFsync = false
+	// ApplyTwice (apply-twice): a snapshot records an index a few entries older than its state.
+	ApplyTwice = false
+	// LoseDeleteAtFlush (lose-delete-at-flush): deletes in a frozen memtable are not applied to
+	// the flushed blocks.
+	LoseDeleteAtFlush = false
+	// LoseDeleteAtMerge (lose-delete-at-merge): deletes during a compaction are not applied to its
+	// output.
+	LoseDeleteAtMerge = false
+	// ForgetOutOfOrder (forget-out-of-order): out-of-order samples are stored but never returned.
+	ForgetOutOfOrder = false
+	// StaleSeriesRef (stale-series-ref): a series keeps its reference into a memtable that was
+	// dropped.
+	StaleSeriesRef = false
+	// IgnoreChecksum (ignore-checksum): snapshot checksums are not verified.
+	IgnoreChecksum = false
+	// RestoreKeepsTables (restore-keeps-tables): restoring the leader's snapshot replaces the
+	// samples but not the tables.
+	RestoreKeepsTables = false
+	// ForgetMissedDeletes (forget-missed-deletes): deletes that a node missed are not applied to
+	// the blocks that it keeps.
+	ForgetMissedDeletes = false
+	// VoteWithoutMemory (vote-without-memory): a node votes after losing its persistent Raft
+	// state.
+	VoteWithoutMemory = false
+	// BlindDigest (blind-digest): the consistency check ignores sample values.
+	BlindDigest = false
+	// IgnoreLogChecksum (ignore-log-checksum): Raft log checksums are not verified.
+	IgnoreLogChecksum = false
+	// HideForeignBlocks (hide-foreign-blocks): local samples hide other writers' blocks for the
+	// same time range.
+	HideForeignBlocks = false
 )
 
-// Deadly ends the process when it is the chosen work that begins.
+// Deadly does nothing without the build tag "plants". With the tag, it crashes the process when a
+// configured operation starts.
 func Deadly(_, _ string) {}

@@ -14,13 +14,13 @@ import (
 
 var chosen, exists = os.Getenv("DEUCALION_PLANT"), false
 
-// is tells whether a defect is the chosen one.
+// is reports whether DEUCALION_PLANT enables the named bug.
 func is(name string) bool {
 	exists = exists || name == chosen
 	return name == chosen
 }
 
-// The defects; off.go describes them.
+// The injected bugs. See off.go for descriptions.
 var (
 	AckBeforeCommit     = is("ack-before-commit")
 	StaleLinearizable   = is("stale-linearizable")
@@ -45,13 +45,14 @@ var (
 
 func init() {
 	if chosen != "" && !exists {
-		fmt.Fprintf(os.Stderr, "DEUCALION_PLANT: no defect %q\n", chosen)
+		fmt.Fprintf(os.Stderr, "DEUCALION_PLANT: unknown bug %q\n", chosen)
 		os.Exit(2)
 	}
 }
 
-// Deadly ends the process when it is the work that DEUCALION_DEADLY names: "panic" or "kill", the kind, and a part of the name, with
-// spaces between. The panic is in a goroutine that nobody recovers.
+// Deadly crashes the process if the operation matches DEUCALION_DEADLY. That variable has three
+// space-separated fields: "panic" or "kill", the kind of the operation, and a substring of its
+// name. The panic is raised in a new goroutine so that it cannot be recovered.
 func Deadly(kind, name string) {
 	how, work, _ := strings.Cut(os.Getenv("DEUCALION_DEADLY"), " ")
 	of, part, ok := strings.Cut(work, " ")

@@ -5,7 +5,7 @@ package plant
 
 import "github.com/hashicorp/raft-wal/types"
 
-// Unsynced are files whose Sync does nothing, for SkipLogFsync.
+// Unsynced is a VFS whose files ignore Sync. It implements the SkipLogFsync bug.
 type Unsynced struct{ types.VFS }
 
 func (u Unsynced) Create(dir, name string, size uint64) (types.WritableFile, error) {

@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package simdisk has files of the Raft log for tests, which lose what was not synced when the power fails: contents, and files
-// whose first sync has not come. Terms, votes and the samples are on the real disk.
+// Package simdisk simulates power failures for the files of the Raft log. A failure discards
+// unsynced writes, and files that were never synced. The term, the vote and the samples are not
+// simulated and stay on the real disk.
 package simdisk
 
 import (
@@ -17,25 +18,25 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-var errPower = errors.New("no power")
+var errPower = errors.New("simulated power failure")
 
-// Disk implements types.VFS. Goroutine-safe.
+// Disk is a types.VFS that can lose unsynced writes. Safe for concurrent use.
 type Disk struct {
 	types.VFS
 
-	mu    sync.Mutex // protects the following, and the files' own fields
+	mu    sync.Mutex // protects the fields below and the fields of each file
 	off   bool
-	files map[string]*file // by path
+	files map[string]*file // keyed by path
 }
 
-// New returns a disk with power.
+// New returns a Disk that is powered on.
 func New() *Disk { return &Disk{VFS: fs.New(), files: map[string]*file{}} }
 
-// file remembers how to undo what was not synced.
+// file records how to undo its unsynced writes.
 type file struct {
 	types.WritableFile
 	disk  *Disk
-	fresh bool // its name is not on disk
+	fresh bool // The file was created but never synced.
 	undo  []change
 }
 
@@ -67,7 +68,7 @@ func (d *Disk) open(dir, name string, fresh bool, open func() (types.WritableFil
 	return x, nil
 }
 
-// Delete implements types.VFS. It is durable at once, as that of fs.FS is.
+// Delete implements types.VFS. As with fs.FS, the deletion is durable immediately.
 func (d *Disk) Delete(dir, name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -106,15 +107,16 @@ func (f *file) Sync() error {
 	return nil
 }
 
-// Fail ends the power for good: nothing reaches the disk any more.
+// Fail cuts the power permanently. All later writes and syncs fail.
 func (d *Disk) Fail() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.off = true
 }
 
-// Lose takes back what was not synced before Fail, and tells how many changes that were. Nobody may use the files, which were below
-// the directory from and are below to now.
+// Lose undoes the changes that were not synced before Fail, and returns their number. The files
+// were created below the directory from and are now below the directory to. They must not be in
+// use.
 func (d *Disk) Lose(from, to string) (lost int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -13,61 +13,61 @@ import (
 	"time"
 )
 
-// window bounds the bytes on their way in one direction, as TCP's buffers do.
+// window limits the bytes in flight in one direction, like TCP's buffers.
 const window = 4 << 20
 
-// packet is what one Write has sent.
+// packet is the data of one Write call.
 type packet struct {
 	data []byte
 	due  time.Time
 }
 
-// end is one end of a connection. Net.mu protects all that changes.
-type end struct {
+// endpoint is one side of a connection. Net.mu protects its mutable fields.
+type endpoint struct {
 	host        *Host
 	local, addr netip.AddrPort
-	peer        *end
-	moved       *sync.Cond // something may be possible that was not
+	peer        *endpoint
+	cond        *sync.Cond // signaled when a blocked Read or Write may be able to proceed
 
-	in     []packet // what the peer has sent
-	size   int      // bytes of in
-	last   time.Time
-	ended  bool // the peer sends no more
-	closed bool // this end is closed
-	broken bool
+	inbox      []packet // packets sent by the peer and not yet read
+	size       int      // total bytes in inbox
+	lastDue    time.Time
+	peerClosed bool // The peer has closed its side.
+	closed     bool // This side is closed.
+	broken     bool
 
-	readBy, writeBy time.Time
+	readDeadline, writeDeadline time.Time
 }
 
-func newEnd(h *Host, local, remote netip.AddrPort) *end {
-	return &end{host: h, local: local, addr: remote, moved: sync.NewCond(&h.net.mu)}
+func newEndpoint(h *Host, local, remote netip.AddrPort) *endpoint {
+	return &endpoint{host: h, local: local, addr: remote, cond: sync.NewCond(&h.net.mu)}
 }
 
-func (e *end) flow() Flow { return Flow{e.host.name, e.peer.host.name} }
+func (e *endpoint) flow() Flow { return Flow{e.host.name, e.peer.host.name} }
 
-// wakeAfter looks again later.
-func (e *end) wakeAfter(d time.Duration) {
+// wakeAfter wakes blocked calls after d.
+func (e *endpoint) wakeAfter(d time.Duration) {
 	time.AfterFunc(max(d, 0), func() {
 		e.host.net.mu.Lock()
 		defer e.host.net.mu.Unlock()
-		e.moved.Broadcast()
+		e.cond.Broadcast()
 	})
 }
 
-// breakLocked ends both ends, as a reset does.
-func (e *end) breakLocked() {
-	for _, x := range []*end{e, e.peer} {
+// resetLocked breaks both sides of the connection, like a TCP reset.
+func (e *endpoint) resetLocked() {
+	for _, x := range []*endpoint{e, e.peer} {
 		x.broken = true
-		delete(x.host.net.ends, x)
-		x.moved.Broadcast()
+		delete(x.host.net.endpoints, x)
+		x.cond.Broadcast()
 	}
 }
 
-func (e *end) fail(op string, err error) error {
+func (e *endpoint) fail(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: e.LocalAddr(), Addr: e.RemoteAddr(), Err: err}
 }
 
-func (e *end) Read(p []byte) (int, error) {
+func (e *endpoint) Read(p []byte) (int, error) {
 	n := e.host.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -78,32 +78,32 @@ func (e *end) Read(p []byte) (int, error) {
 			return 0, e.fail("read", net.ErrClosed)
 		case e.broken:
 			return 0, e.fail("read", syscall.ECONNRESET)
-		case !e.readBy.IsZero() && !now.Before(e.readBy):
+		case !e.readDeadline.IsZero() && !now.Before(e.readDeadline):
 			return 0, e.fail("read", os.ErrDeadlineExceeded)
 		case len(p) == 0:
 			return 0, nil
-		case n.cuts[e.peer.flow()]: // Cut wakes
-		case len(e.in) > 0 && !now.Before(e.in[0].due):
+		case n.cuts[e.peer.flow()]: // Wait until Cut restores the flow.
+		case len(e.inbox) > 0 && !now.Before(e.inbox[0].due):
 			return e.takeLocked(p), nil
-		case len(e.in) == 0 && e.ended && !now.Before(e.last):
+		case len(e.inbox) == 0 && e.peerClosed && !now.Before(e.lastDue):
 			return 0, io.EOF
 		}
-		e.moved.Wait()
+		e.cond.Wait()
 	}
 }
 
-func (e *end) takeLocked(p []byte) int {
-	k := copy(p, e.in[0].data)
-	if e.in[0].data = e.in[0].data[k:]; len(e.in[0].data) == 0 {
-		e.in = e.in[1:]
+func (e *endpoint) takeLocked(p []byte) int {
+	k := copy(p, e.inbox[0].data)
+	if e.inbox[0].data = e.inbox[0].data[k:]; len(e.inbox[0].data) == 0 {
+		e.inbox = e.inbox[1:]
 	}
 	e.size -= k
-	e.peer.moved.Broadcast()
+	e.peer.cond.Broadcast()
 	return k
 }
 
-// Write implements net.Conn. It returns at once unless too much is on its way.
-func (e *end) Write(p []byte) (int, error) {
+// Write implements net.Conn. It blocks only while the window is full.
+func (e *endpoint) Write(p []byte) (int, error) {
 	n := e.host.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -113,36 +113,36 @@ func (e *end) Write(p []byte) (int, error) {
 			return 0, e.fail("write", net.ErrClosed)
 		case e.broken:
 			return 0, e.fail("write", syscall.ECONNRESET)
-		case !e.writeBy.IsZero() && !time.Now().Before(e.writeBy):
+		case !e.writeDeadline.IsZero() && !time.Now().Before(e.writeDeadline):
 			return 0, e.fail("write", os.ErrDeadlineExceeded)
-		case e.peer.closed: // which its host answers with a reset, and that has a way to go
-			time.AfterFunc(n.lagLocked(e.flow())+n.lagLocked(e.peer.flow()), func() {
+		case e.peer.closed: // The peer's host responds with a reset, which arrives after a round trip.
+			time.AfterFunc(n.latencyLocked(e.flow())+n.latencyLocked(e.peer.flow()), func() {
 				n.mu.Lock()
 				defer n.mu.Unlock()
-				e.breakLocked()
+				e.resetLocked()
 			})
 			return len(p), nil
 		case e.peer.size < window:
 			e.peer.sendLocked(append([]byte(nil), p...))
 			return len(p), nil
 		}
-		e.moved.Wait()
+		e.cond.Wait()
 	}
 }
 
-// sendLocked puts data on its way to e, behind all that is.
-func (e *end) sendLocked(data []byte) {
-	lag := e.host.net.lagLocked(e.peer.flow())
-	if at := time.Now().Add(lag); at.After(e.last) {
-		e.last = at
+// sendLocked schedules data for delivery to e, after all data already in flight.
+func (e *endpoint) sendLocked(data []byte) {
+	latency := e.host.net.latencyLocked(e.peer.flow())
+	if at := time.Now().Add(latency); at.After(e.lastDue) {
+		e.lastDue = at
 	}
 	if len(data) > 0 {
-		e.in, e.size = append(e.in, packet{data, e.last}), e.size+len(data)
+		e.inbox, e.size = append(e.inbox, packet{data, e.lastDue}), e.size+len(data)
 	}
-	e.wakeAfter(time.Until(e.last))
+	e.wakeAfter(time.Until(e.lastDue))
 }
 
-func (e *end) Close() error {
+func (e *endpoint) Close() error {
 	n := e.host.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -150,34 +150,36 @@ func (e *end) Close() error {
 		return e.fail("close", net.ErrClosed)
 	}
 	e.closed = true
-	delete(n.ends, e)
-	e.peer.ended = true
+	delete(n.endpoints, e)
+	e.peer.peerClosed = true
 	e.peer.sendLocked(nil)
-	e.moved.Broadcast()
+	e.cond.Broadcast()
 	return nil
 }
 
-func (e *end) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(e.local) }
+func (e *endpoint) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(e.local) }
 
-func (e *end) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(e.addr) }
+func (e *endpoint) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(e.addr) }
 
-func (e *end) SetDeadline(t time.Time) error { return e.setDeadline(t, &e.readBy, &e.writeBy) }
+func (e *endpoint) SetDeadline(t time.Time) error {
+	return e.setDeadline(t, &e.readDeadline, &e.writeDeadline)
+}
 
-func (e *end) SetReadDeadline(t time.Time) error { return e.setDeadline(t, &e.readBy) }
+func (e *endpoint) SetReadDeadline(t time.Time) error { return e.setDeadline(t, &e.readDeadline) }
 
-func (e *end) SetWriteDeadline(t time.Time) error { return e.setDeadline(t, &e.writeBy) }
+func (e *endpoint) SetWriteDeadline(t time.Time) error { return e.setDeadline(t, &e.writeDeadline) }
 
-func (e *end) setDeadline(t time.Time, of ...*time.Time) error {
+func (e *endpoint) setDeadline(t time.Time, deadlines ...*time.Time) error {
 	n := e.host.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if e.closed {
 		return e.fail("set", net.ErrClosed)
 	}
-	for _, d := range of {
+	for _, d := range deadlines {
 		*d = t
 	}
-	e.moved.Broadcast()
+	e.cond.Broadcast()
 	if !t.IsZero() {
 		e.wakeAfter(time.Until(t))
 	}

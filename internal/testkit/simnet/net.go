@@ -1,10 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package simnet is a network in memory for tests: TCP connections between hosts, with delays, cuts and kills.
+// Package simnet is an in-memory network for tests. It simulates TCP connections between hosts,
+// with latency, partitions and killed processes.
 //
-// It is made for testing/synctest. There a whole cluster lives in simulated time, and an hour of it takes seconds. So
-// nothing here waits for a mutex while time must pass: all waiting is on sync.Cond, which a bubble knows.
+// It is designed for testing/synctest, where an hour of a cluster's simulated time takes seconds.
+// Simulated time does not advance while a goroutine waits for a mutex, so all long waits use
+// sync.Cond, which synctest treats as durably blocking.
 package simnet
 
 import (
@@ -17,32 +19,33 @@ import (
 	"time"
 )
 
-// Flow is one direction between two hosts.
+// Flow is the traffic in one direction between two hosts.
 type Flow struct{ From, To string }
 
-// Net is a network. Goroutine-safe.
+// Net is a simulated network. Safe for concurrent use.
 type Net struct {
 	delay, jitter time.Duration
 
-	mu        sync.Mutex // protects the following, and what conns and listeners have
+	mu        sync.Mutex // protects the fields below and the state of all connections and listeners
 	rng       *rand.Rand
 	cuts      map[Flow]bool
-	refuse    bool // what is cut breaks, else it hangs
+	reset     bool // Partitioned connections are reset instead of hanging.
 	slow      map[Flow]time.Duration
 	listeners map[netip.AddrPort]*listener
-	ends      map[*end]struct{}
+	endpoints map[*endpoint]struct{}
 	port      uint16
 }
 
-// New returns a network whose packets take delay and up to jitter more. delay must not be 0: time would stand still.
+// New returns a network in which packets take delay plus a random time of up to jitter. delay must
+// not be 0, because simulated time would never advance.
 func New(seed uint64, delay, jitter time.Duration) *Net {
 	return &Net{
 		delay: delay, jitter: jitter, rng: rand.New(rand.NewPCG(seed, 0)), cuts: make(map[Flow]bool),
-		listeners: make(map[netip.AddrPort]*listener), ends: make(map[*end]struct{}), port: 10_000,
+		listeners: make(map[netip.AddrPort]*listener), endpoints: make(map[*endpoint]struct{}), port: 10_000,
 	}
 }
 
-// Host is what a process on a machine has of the network. It implements wire.Network.
+// Host is one process's access to the network. It implements wire.Network.
 type Host struct {
 	net  *Net
 	name string
@@ -50,36 +53,39 @@ type Host struct {
 	dead bool // protected by Net.mu
 }
 
-// Host returns the machine called name at ip. Several may have one ip: then their ports differ.
+// Host returns a new host with the given name and IP address. Hosts may share an address if they
+// use different ports.
 func (n *Net) Host(name, ip string) *Host {
 	return &Host{net: n, name: name, ip: netip.MustParseAddr(ip)}
 }
 
-// Cut replaces all cuts. Connections that are cut hang, or with refuse break at once.
-func (n *Net) Cut(refuse bool, flows ...Flow) {
+// Cut blocks the given flows and unblocks all others. Affected connections hang, or are reset
+// immediately if reset is true.
+func (n *Net) Cut(reset bool, flows ...Flow) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.refuse = refuse
+	n.reset = reset
 	clear(n.cuts)
 	for _, f := range flows {
 		n.cuts[f] = true
 	}
-	for e := range n.ends {
-		if refuse && (n.cuts[e.flow()] || n.cuts[e.peer.flow()]) {
-			e.breakLocked()
+	for e := range n.endpoints {
+		if reset && (n.cuts[e.flow()] || n.cuts[e.peer.flow()]) {
+			e.resetLocked()
 		}
-		e.moved.Broadcast()
+		e.cond.Broadcast()
 	}
 }
 
-// Slow replaces all delays that some directions have beside that of the network.
+// Slow sets the additional latency of the given flows, replacing any earlier setting.
 func (n *Net) Slow(delays map[Flow]time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.slow = delays
 }
 
-// Kill ends all connections and listeners of h for good, as the end of its process does. The next process has a Host of its own.
+// Kill permanently closes all connections and listeners of h, as if its process had been killed. A
+// restarted process needs a new Host.
 func (h *Host) Kill() {
 	n := h.net
 	n.mu.Lock()
@@ -90,20 +96,20 @@ func (h *Host) Kill() {
 			l.closeLocked()
 		}
 	}
-	for e := range n.ends {
+	for e := range n.endpoints {
 		if e.host == h {
-			e.breakLocked()
+			e.resetLocked()
 		}
 	}
 }
 
-// lagLocked is how long the next packet takes.
-func (n *Net) lagLocked(f Flow) time.Duration {
-	lag := n.delay + n.slow[f]
+// latencyLocked returns the latency of the next packet in f.
+func (n *Net) latencyLocked(f Flow) time.Duration {
+	latency := n.delay + n.slow[f]
 	if n.jitter == 0 {
-		return lag
+		return latency
 	}
-	return lag + time.Duration(n.rng.Int64N(int64(n.jitter)))
+	return latency + time.Duration(n.rng.Int64N(int64(n.jitter)))
 }
 
 func (h *Host) Listen(address string) (net.Listener, error) {
@@ -125,7 +131,7 @@ func (h *Host) Listen(address string) (net.Listener, error) {
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Err: syscall.EADDRINUSE}
 	}
 	l := &listener{host: h, addr: a}
-	l.come = sync.NewCond(&n.mu)
+	l.cond = sync.NewCond(&n.mu)
 	n.listeners[a] = l
 	return l, nil
 }
@@ -137,7 +143,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	n := h.net
 	fail := func(err error) (net.Conn, error) { return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err} }
-	for again := time.Second; ; again *= 2 {
+	for backoff := time.Second; ; backoff *= 2 {
 		n.mu.Lock()
 		l := n.listeners[a]
 		to := ""
@@ -145,21 +151,21 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 			to = l.host.name
 		}
 		there, back := Flow{h.name, to}, Flow{to, h.name}
-		lag := n.lagLocked(there) + n.lagLocked(back)
-		cut, refuse, dead := n.cuts[there] || n.cuts[back], n.refuse, h.dead
+		latency := n.latencyLocked(there) + n.latencyLocked(back)
+		cut, reset, dead := n.cuts[there] || n.cuts[back], n.reset, h.dead
 		n.mu.Unlock()
-		select { // a handshake needs both directions
+		select { // The handshake takes a round trip.
 		case <-ctx.Done():
 			return fail(ctx.Err())
-		case <-time.After(lag):
+		case <-time.After(latency):
 		}
 		switch {
 		case dead:
 			return fail(syscall.ENETDOWN)
-		case cut && !refuse: // TCP sends the first packet again after a second, then after two
+		case cut && !reset: // Like TCP, retransmit the SYN with exponential backoff.
 			select {
 			case <-ctx.Done():
-			case <-time.After(again):
+			case <-time.After(backoff):
 			}
 			continue
 		case cut || l == nil:
@@ -181,28 +187,28 @@ func (n *Net) connect(from *Host, l *listener) (net.Conn, error) {
 	}
 	n.port++
 	here := netip.AddrPortFrom(from.ip, n.port)
-	a, b := newEnd(from, here, l.addr), newEnd(l.host, l.addr, here)
+	a, b := newEndpoint(from, here, l.addr), newEndpoint(l.host, l.addr, here)
 	a.peer, b.peer = b, a
-	n.ends[a], n.ends[b] = struct{}{}, struct{}{}
+	n.endpoints[a], n.endpoints[b] = struct{}{}, struct{}{}
 	l.waiting = append(l.waiting, b)
-	l.come.Signal()
+	l.cond.Signal()
 	return a, nil
 }
 
 type listener struct {
 	host *Host
 	addr netip.AddrPort
-	come *sync.Cond
+	cond *sync.Cond
 
 	closed  bool
-	waiting []*end
+	waiting []*endpoint
 }
 
 func (l *listener) Accept() (net.Conn, error) {
 	l.host.net.mu.Lock()
 	defer l.host.net.mu.Unlock()
 	for len(l.waiting) == 0 && !l.closed {
-		l.come.Wait()
+		l.cond.Wait()
 	}
 	if l.closed {
 		return nil, net.ErrClosed
@@ -226,9 +232,9 @@ func (l *listener) closeLocked() {
 	l.closed = true
 	delete(l.host.net.listeners, l.addr)
 	for _, e := range l.waiting {
-		e.breakLocked()
+		e.resetLocked()
 	}
-	l.come.Broadcast()
+	l.cond.Broadcast()
 }
 
 func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.addr) }

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pair is a connection between two hosts.
+// pair connects two new hosts, and returns both sides of the connection and both hosts.
 func pair(t *testing.T, n *Net) (a, b net.Conn, ha, hb *Host) {
 	t.Helper()
 	ha, hb = n.Host("a", "127.0.1.1"), n.Host("b", "127.0.1.2")
@@ -76,7 +76,7 @@ func TestCutsAndDeadlines(t *testing.T) {
 		require.NoError(t, b.SetReadDeadline(time.Time{}))
 		time.AfterFunc(time.Hour, func() { n.Cut(false) })
 		_, err = b.Read(make([]byte, 1))
-		require.NoError(t, err, "what was sent into a cut comes after it")
+		require.NoError(t, err, "data sent during a partition must arrive after it heals")
 
 		hb.Kill()
 		_, err = a.Read(make([]byte, 1))

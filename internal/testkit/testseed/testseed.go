@@ -49,7 +49,7 @@ func List(t testing.TB, env string, n int) []uint64 {
 	return seeds
 }
 
-// Run calls f in a subtest for each seed that List returns for a run of one.
+// Run calls f in a subtest for each seed that List returns for n = 1.
 func Run(t *testing.T, env string, f func(t *testing.T, seed uint64)) {
 	t.Helper()
 	for _, seed := range List(t, env, 1) {

@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package active keeps what a process is doing in a mapped file, as Prometheus does with its queries. The kernel keeps the file when the
-// process is killed, so the next start can say what was under way.
+// Package active records in-flight operations in a memory-mapped file, like Prometheus's active
+// query tracker. The kernel preserves the file's contents if the process is killed, so the next
+// process can report which operations were running at the time.
 package active
 
 import (
@@ -19,44 +20,48 @@ import (
 	"github.com/edsrzf/mmap-go"
 )
 
-// The file is a head and slots of one size. A slot begins with its state, which is written last. Numbers are little endian.
+// The file consists of a header and fixed-size slots. The first byte of a slot is its state, which
+// is written last. Numbers are little-endian.
 const (
-	magic    = "deucalion active 1\n"
-	headSize = 128
-	slotSize = 512
-	slots    = 1024
+	magic      = "deucalion active 1\n"
+	headerSize = 128
+	slotSize   = 512
+	slots      = 1024
 
-	atRun, atBegan, atBeat, atUsed, atLimit, atEnded = 32, 48, 56, 64, 72, 80 // in the head
+	atRun, atBegan, atBeat, atUsed, atLimit, atClosed = 32, 48, 56, 64, 72, 80 // Offsets in the header.
 
-	atSince, atID, atLength, atText = 8, 16, 24, 26 // in a slot
+	atSince, atID, atLength, atText = 8, 16, 24, 26 // Offsets in a slot.
 	maxText                         = slotSize - atText
 )
 
-// States of a slot.
+// Slot states.
 const (
-	free  = 0
-	known = 1 // such work has ended well before
-	first = 2
+	slotFree  = 0
+	slotKnown = 1 // The same operation has completed before.
+	slotFirst = 2
 )
 
-// File is what this process is doing. Goroutine-safe; a nil one notes nothing.
+// File records the in-flight operations of this process. Safe for concurrent use. A nil *File is
+// valid and records nothing.
 type File struct {
 	m    mmap.MMap
 	f    *os.File
 	run  string
 	free chan int
 
-	mu    sync.RWMutex // held for reading while the mapping is used
-	ended atomic.Bool
+	mu     sync.RWMutex // read-locked while the mapping is in use
+	closed atomic.Bool
 }
 
-// Open reads what the last process has left in the file, nil if it ended in an orderly way or there was none, and begins anew.
+// Open replaces the named file with an empty one. If the previous process crashed, Open also
+// returns a description of the crash; otherwise that result is nil.
 func Open(name string) (*File, *End, error) {
 	last, err := read(name)
 	if err != nil {
 		return nil, nil, err
 	}
-	// A new file and not an empty one: should another process still have it mapped, that one would end.
+	// Remove the file instead of truncating it, which would crash any process that still has it
+	// mapped.
 	if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, last, err
 	}
@@ -64,8 +69,9 @@ func Open(name string) (*File, *End, error) {
 	if err != nil {
 		return nil, last, err
 	}
-	// Written and not only made longer: a page without a block on a full disk would end the process.
-	if _, err := f.Write(make([]byte, headSize+slots*slotSize)); err != nil {
+	// Write zeros instead of creating a sparse file, because touching an unallocated page on a full
+	// disk would crash the process.
+	if _, err := f.Write(make([]byte, headerSize+slots*slotSize)); err != nil {
 		return nil, last, errors.Join(err, f.Close())
 	}
 	m, err := mmap.Map(f, mmap.RDWR, 0)
@@ -74,7 +80,7 @@ func Open(name string) (*File, *End, error) {
 	}
 	out := &File{m: m, f: f, run: rand.Text()[:atBegan-atRun], free: make(chan int, slots)}
 	for i := range slots {
-		out.free <- headSize + i*slotSize
+		out.free <- headerSize + i*slotSize
 	}
 	copy(m[atRun:], out.run)
 	put(m, atBegan, time.Now().UnixMilli())
@@ -86,7 +92,7 @@ func Open(name string) (*File, *End, error) {
 func put(b []byte, at int, n int64) { binary.LittleEndian.PutUint64(b[at:], uint64(n)) }
 func get(b []byte, at int) int64    { return int64(binary.LittleEndian.Uint64(b[at:])) }
 
-// Run is the random name of this run of the process.
+// Run returns the random ID that identifies this run of the process.
 func (f *File) Run() string {
 	if f == nil {
 		return ""
@@ -94,7 +100,7 @@ func (f *File) Run() string {
 	return f.run
 }
 
-// ID names work, however long its name is.
+// ID returns a hash that identifies an operation by its kind and its untruncated name.
 func ID(kind, name string) uint64 {
 	var d xxhash.Digest
 	d.Reset()
@@ -104,7 +110,9 @@ func ID(kind, name string) uint64 {
 	return d.Sum64()
 }
 
-// Begin notes work, and returns what End needs. isFirst tells that no such work has ended well yet. What finds no slot is not noted.
+// Begin records the start of an operation and returns the slot to pass to File.End. isFirst
+// indicates that the same operation has never completed before. If all slots are in use, the
+// operation is not recorded.
 func (f *File) Begin(id uint64, kind, name string, isFirst bool) (slot int) {
 	if f == nil {
 		return 0
@@ -116,7 +124,7 @@ func (f *File) Begin(id uint64, kind, name string, isFirst bool) (slot int) {
 	}
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if f.ended.Load() {
+	if f.closed.Load() {
 		return 0
 	}
 	b := f.m[slot : slot+slotSize]
@@ -127,52 +135,53 @@ func (f *File) Begin(id uint64, kind, name string, isFirst bool) (slot int) {
 	n++
 	n += copy(b[atText+n:], Cut(name, maxText-n))
 	binary.LittleEndian.PutUint16(b[atLength:], uint16(n))
-	b[0] = known
+	b[0] = slotKnown
 	if isFirst {
-		b[0] = first
+		b[0] = slotFirst
 	}
 	return slot
 }
 
-// End notes that the work is done.
+// End records that the operation in slot has finished.
 func (f *File) End(slot int) {
 	if f == nil || slot == 0 {
 		return
 	}
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if !f.ended.Load() {
-		f.m[slot] = free
+	if !f.closed.Load() {
+		f.m[slot] = slotFree
 		f.free <- slot
 	}
 }
 
-// Beat notes that the process lives, and how much memory it uses of how much: the next start tells when it ended, and whether for that.
+// Beat records a heartbeat with the current memory use and limit. The next process uses it to
+// report when this one crashed and whether it ran out of memory.
 func (f *File) Beat(used, limit int64) {
 	if f == nil {
 		return
 	}
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if !f.ended.Load() {
+	if !f.closed.Load() {
 		put(f.m, atBeat, time.Now().UnixMilli())
 		put(f.m, atUsed, used)
 		put(f.m, atLimit, limit)
 	}
 }
 
-// Close notes an orderly end.
+// Close records a clean exit and closes the file.
 func (f *File) Close() error {
-	if f == nil || f.ended.Swap(true) {
+	if f == nil || f.closed.Swap(true) {
 		return nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.m[atEnded] = 1
+	f.m[atClosed] = 1
 	return errors.Join(f.m.Unmap(), f.f.Close())
 }
 
-// Cut shortens s to at most n bytes, at the end of a letter.
+// Cut truncates s to at most n bytes without splitting a UTF-8 sequence.
 func Cut(s string, n int) string {
 	if len(s) <= n {
 		return s

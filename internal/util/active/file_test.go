@@ -12,7 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// open begins a run whose process is never ended properly unless the test closes it.
+// open simulates the start of a process. Unless the test closes the file, the next call of open
+// sees a crash.
 func open(t *testing.T, name string) (*File, *End) {
 	t.Helper()
 	f, last, err := Open(name)
@@ -21,10 +22,10 @@ func open(t *testing.T, name string) (*File, *End) {
 	return f, last
 }
 
-func TestNextRunKnowsWhatWasUnderWay(t *testing.T) {
+func TestOpenReportsWorkInFlightAtCrash(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "work.active")
 	f, last := open(t, name)
-	require.Nil(t, last, "nothing was there")
+	require.Nil(t, last, "there was no previous process")
 	long := "sum(" + strings.Repeat("ü", 1000) + ")"
 	f.Begin(ID("query", long), "query", long, true)
 	done := f.Begin(ID("query", "up"), "query", "up", true)
@@ -32,26 +33,26 @@ func TestNextRunKnowsWhatWasUnderWay(t *testing.T) {
 	f.End(done)
 	f.Beat(90, 100)
 
-	f, last = open(t, name) // the former process was killed
+	f, last = open(t, name) // The file was not closed, as if the process had been killed.
 	require.NotNil(t, last)
 	require.Equal(t, []int64{90, 100}, []int64{last.UsedBytes, last.LimitBytes})
 	require.Len(t, last.Doing, 2)
 	query, scrape := last.Doing[0], last.Doing[1]
-	require.Equal(t, ID("query", long), query.ID, "the whole text counts")
+	require.Equal(t, ID("query", long), query.ID, "the ID must cover the untruncated text")
 	require.True(t, query.First)
 	require.True(t, strings.HasPrefix(long, query.Name) && len(query.Name) > 400, query.Name)
 	require.Equal(t, "http://a/metrics", scrape.Name)
 	require.False(t, scrape.First)
 
 	require.NoError(t, f.Close())
-	f.End(f.Begin(1, "query", "late", true)) // whoever is late at an orderly end finds no mapping
+	f.End(f.Begin(1, "query", "late", true)) // Calls after Close must not touch the unmapped file.
 	_, last = open(t, name)
-	require.Nil(t, last, "an orderly end has nothing to tell")
+	require.Nil(t, last, "a clean exit is not a crash")
 }
 
-func TestWhatMakesNoSenseIsNotTold(t *testing.T) {
+func TestMalformedFileIsIgnored(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "work.active")
-	for _, content := range []string{"", "x", magic, magic + strings.Repeat("\xff", headSize+slots*slotSize-len(magic))} {
+	for _, content := range []string{"", "x", magic, magic + strings.Repeat("\xff", headerSize+slots*slotSize-len(magic))} {
 		require.NoError(t, os.WriteFile(name, []byte(content), 0o666))
 		_, last := open(t, name)
 		if last != nil {
@@ -67,6 +68,6 @@ func TestMoreWorkThanSlots(t *testing.T) {
 	}
 	require.Zero(t, f.Begin(1, "query", "up", false))
 	f.End(0)
-	f.End(headSize)
+	f.End(headerSize)
 	require.NotZero(t, f.Begin(1, "query", "up", false))
 }

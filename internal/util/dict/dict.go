@@ -1,23 +1,26 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dict numbers strings, in half the memory that a map takes. Many labels have another value for each series.
+// Package dict assigns consecutive numbers to strings, using half the memory of a map. This matters
+// because many labels have a distinct value for every series.
 package dict
 
 import "hash/maphash"
 
-// Dict gives strings the numbers from 0, in the order in which they come. The zero value is empty. It is not goroutine-safe.
+// Dict numbers strings from 0 in insertion order. The zero value is an empty Dict. Not safe for
+// concurrent use.
 type Dict struct {
 	texts []string
-	slots []uint32 // a hash table of the numbers plus one
+	slots []uint32 // open-addressing hash table of number+1; 0 marks a free slot
 }
 
 var seed = maphash.MakeSeed()
 
-// Texts returns the strings by their numbers. The caller does not write to them, and may read them while more are added.
+// Texts returns the strings, indexed by number. The caller must not modify the slice, but may read
+// it while more strings are added.
 func (d *Dict) Texts() []string { return d.texts }
 
-// Find returns the number of a string, if it has one.
+// Find returns the number of text, and whether it is in the dictionary.
 func (d *Dict) Find(text string) (number int, ok bool) {
 	if len(d.slots) == 0 {
 		return 0, false
@@ -26,7 +29,7 @@ func (d *Dict) Find(text string) (number int, ok bool) {
 	return int(n) - 1, n > 0
 }
 
-// Add returns the number of a string, and whether it is new.
+// Add returns the number of text, and whether this call added it.
 func (d *Dict) Add(text string) (number int, added bool) {
 	if len(d.texts) >= len(d.slots)/4*3 {
 		d.slots = make([]uint32, max(4, 2*len(d.slots)))
@@ -42,7 +45,7 @@ func (d *Dict) Add(text string) (number int, added bool) {
 	return int(*slot) - 1, added
 }
 
-// slot is that of a string, or the free one where it belongs.
+// slot returns the slot that holds text, or the free slot where it would be inserted.
 func (d *Dict) slot(text string) *uint32 {
 	mask := uint64(len(d.slots) - 1)
 	for i := maphash.String(seed, text) & mask; ; i = (i + 1) & mask {

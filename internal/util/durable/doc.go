@@ -1,9 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package durable writes files that survive a power failure. What it has returned from is on the disk, and a file that it
-// replaces is the old one or the new one, never a part of it.
+// Package durable writes files that survive a power failure, and classifies disk errors. Data is on
+// disk when a function returns, and files are replaced atomically.
 //
-// A file lasts when it was synced and its directory was synced after it: the name is the directory's data. So whoever makes
-// a tree of files syncs them first, then the directories (SyncTree), and gives the tree its final name last.
+// A new file is durable only after both the file and then its directory have been synced, because
+// the file name is part of the directory. To create a tree of files, sync the files first, then the
+// directories (see SyncTree), and finally rename the tree into place.
 package durable

@@ -14,12 +14,19 @@ import (
 	"syscall"
 )
 
-// ErrWrite is a write or a sync that the disk has failed. After it nobody knows
-// what is on the disk, so it is not tried again.
-var ErrWrite = errors.New("the disk has failed a write")
+// ErrDamaged indicates that data that this node has acknowledged is corrupt or missing.
+var ErrDamaged = errors.New("data directory is corrupt")
 
-// Refused tells that the system has refused something, or did not answer in time: permissions, too many open files, no
-// memory, a disk that fails. That says nothing about what is in a file, so nothing may be taken for damaged because of it.
+// ErrFull indicates that there is not enough free disk space. The operation can be retried later.
+var ErrFull = errors.New("disk is full")
+
+// ErrWrite indicates that a write or sync failed with an I/O error. The contents of the disk are
+// unknown afterward, so the operation must not be retried.
+var ErrWrite = errors.New("disk write failed")
+
+// Refused reports whether err is a failure of the operating system or a timeout, such as missing
+// permissions, too many open files, lack of memory or an I/O error. Such an error says nothing
+// about the contents of a file, so it must not be treated as corruption.
 func Refused(err error) bool {
 	if errors.Is(err, ErrDamaged) {
 		return false
@@ -27,15 +34,16 @@ func Refused(err error) bool {
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return true
 	}
-	// These do tell of a file: it is missing, is something else, or is too short for what is said to be in it.
-	telling := []syscall.Errno{
+	// These errors do describe the file: it is missing, has the wrong type or is too short.
+	aboutFile := []syscall.Errno{
 		syscall.ENOENT, syscall.EEXIST, syscall.ENOTDIR, syscall.EISDIR, syscall.EINVAL, syscall.ENOTEMPTY, syscall.ENAMETOOLONG,
 	}
 	var errno syscall.Errno
-	return errors.As(err, &errno) && !slices.Contains(telling, errno)
+	return errors.As(err, &errno) && !slices.Contains(aboutFile, errno)
 }
 
-// Explain adds to an error of the system what an operator can do about it, if that is known; dir is the data directory.
+// Explain appends the result of Advice to err, unless it is empty or already included. dir is the
+// data directory.
 func Explain(err error, dir string) error {
 	if advice := Advice(err, dir); advice != "" && !strings.Contains(err.Error(), advice) {
 		return fmt.Errorf("%w; %s", err, advice)
@@ -43,28 +51,29 @@ func Explain(err error, dir string) error {
 	return err
 }
 
-// Advice says what an operator can do about an error of the system, below the data directory dir; "" if there is nothing
-// to say.
+// Advice returns a remedy that an operator can apply for an operating system error, or "" if none
+// is known. dir is the data directory.
 func Advice(err error, dir string) string {
 	var errno syscall.Errno
 	errors.As(err, &errno)
 	switch errno {
 	case syscall.EACCES, syscall.EPERM:
-		return fmt.Sprintf("this process runs as user %d and needs all files below the data directory: chown -R %d:%d %s", os.Getuid(), os.Getuid(), os.Getgid(), dir)
+		return fmt.Sprintf("this process runs as user %d and needs access to all files in the data directory: chown -R %d:%d %s", os.Getuid(), os.Getuid(), os.Getgid(), dir)
 	case syscall.EMFILE, syscall.ENFILE:
-		return "raise the limit of open files (ulimit -n, LimitNOFILE= of systemd)"
+		return "raise the open file limit (ulimit -n, or LimitNOFILE= in systemd)"
 	case syscall.ENOMEM:
-		return "there is too little memory, or more files are mapped than vm.max_map_count allows"
+		return "the system is out of memory, or more files are memory-mapped than vm.max_map_count allows"
 	case syscall.EROFS:
-		return "the file system is mounted read-only; the kernel's log may tell why"
+		return "the file system is mounted read-only; check the kernel log for the cause"
 	case syscall.EIO:
-		return "the disk or its connection fails, see the kernel's log; if it has to be replaced, start with an empty data directory, and this node gets everything from the others"
+		return "the disk or its connection is failing, check the kernel log; if you replace the disk, " +
+			"start with an empty data directory and this node will copy all data from its peers"
 	}
 	return ""
 }
 
-// Missing makes the error of a file that should be there and is not an ErrDamaged. Any other error stays as it is: the file
-// may well be good.
+// Missing wraps the error from opening a file that must exist in ErrDamaged. Errors for which
+// Refused is true are returned unchanged, because the file may be intact.
 func Missing(err error) error {
 	if err == nil || Refused(err) || errors.Is(err, ErrDamaged) {
 		return err
@@ -72,8 +81,8 @@ func Missing(err error) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
 }
 
-// MarkDamage makes an error that comes from a wrong checksum, which TSDB tells by
-// text only, an ErrDamaged.
+// MarkDamage wraps err in ErrDamaged if it reports a checksum mismatch. It matches the error text
+// because TSDB has no sentinel for these errors.
 func MarkDamage(err error) error {
 	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "checksum") {
 		return err
@@ -81,9 +90,8 @@ func MarkDamage(err error) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
 }
 
-// MarkWrite makes an error that comes from a write or a sync that the disk has
-// failed (EIO) an ErrWrite. One of a read, which is damage, or of a full disk stays
-// as it is.
+// MarkWrite wraps err in ErrWrite if a write or sync failed with EIO. Other errors are returned
+// unchanged, including read errors (which count as corruption) and a full disk.
 func MarkWrite(err error) error {
 	if errors.Is(err, ErrWrite) || !failedWrite(err) {
 		return err
@@ -97,7 +105,7 @@ func failedWrite(err error) bool {
 		return errors.Is(e.Err, syscall.EIO) && slices.Contains([]string{"write", "sync", "close"}, e.Op)
 	case *os.LinkError, *os.SyscallError:
 		return false
-	case syscall.Errno: // fdatasync and fallocate give no more
+	case syscall.Errno: // fdatasync and fallocate return a bare errno.
 		return e == syscall.EIO
 	case interface{ Unwrap() []error }:
 		return slices.ContainsFunc(e.Unwrap(), failedWrite)

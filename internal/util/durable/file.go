@@ -12,13 +12,15 @@ import (
 	"syscall"
 )
 
-// TmpSuffix ends the names of files and directories that are not finished, or are being removed.
+// TmpSuffix marks files and directories that are incomplete or are being removed.
 const TmpSuffix = ".tmp"
 
-// DamagedSuffix ends, or stands behind, the names of what was set aside because it is not what was written.
+// DamagedSuffix is appended to the names of files and directories that were moved aside because
+// they are corrupt. More text may follow it.
 const DamagedSuffix = ".damaged"
 
-// ReplaceFile makes b the content of the file. A crash leaves the old content or the new one.
+// ReplaceFile atomically replaces the contents of the named file with b. After a crash, the file
+// has either the old or the new contents.
 func ReplaceFile(name string, b []byte) error {
 	tmp := name + TmpSuffix
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -33,7 +35,7 @@ func ReplaceFile(name string, b []byte) error {
 	return SyncDir(filepath.Dir(name))
 }
 
-// WriteFile makes a new file and syncs it, but not its directory.
+// WriteFile creates a file, which must not exist, and syncs it. It does not sync the directory.
 func WriteFile(name string, b []byte) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o666)
 	if err != nil {
@@ -46,7 +48,7 @@ func WriteFile(name string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// SyncTree syncs every directory below dir, and dir. The files in them are synced already.
+// SyncTree syncs dir and all directories below it. The files in them must already be synced.
 func SyncTree(dir string) error {
 	return filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {
@@ -56,14 +58,14 @@ func SyncTree(dir string) error {
 	})
 }
 
-// SyncDir makes the names in a directory last.
+// SyncDir persists the entries of a directory.
 func SyncDir(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	err = f.Sync()
-	if errors.Is(err, syscall.EINVAL) { // some file systems cannot, and need not
+	if errors.Is(err, syscall.EINVAL) { // Some file systems neither support nor need this.
 		err = nil
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
@@ -72,7 +74,8 @@ func SyncDir(dir string) error {
 	return nil
 }
 
-// Size adds up the files below dir. What is deleted meanwhile counts nothing.
+// Size returns the total size of the files below dir. It ignores files that are deleted
+// concurrently.
 func Size(dir string) (n int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {

@@ -16,17 +16,18 @@ import (
 
 var errFetching = errors.New("the snapshot is being fetched")
 
-// What Raft says of a snapshot that is being fetched is no complaint, on neither side; any other failure is.
-func TestExpectedRefusalIsNoWarning(t *testing.T) {
+// Raft's errors about a snapshot that is still being fetched are not warnings, on either the leader
+// or the follower. All other failures are.
+func TestExpectedErrorsAreNotWarnings(t *testing.T) {
 	var out bytes.Buffer
 	logger := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	l := New(logger, "raft", errFetching)
-	refusal := fmt.Errorf("%w: 2-7-100 of node a", errFetching)
+	fetching := fmt.Errorf("%w: 2-7-100 of node a", errFetching)
 	l.Info("opening snapshot", "id", "2-7-100")
 	l.Error("failed to get log", "index", 5, "error", raft.ErrLogNotFound)
-	l.Error("failed to finalize snapshot", "error", refusal)
-	l.Error("failed to install snapshot", "peer", "b", "id", "2-7-100", "error", errors.New(refusal.Error()))
-	l.Error("failed to send snapshot to", "peer", raft.Server{ID: "b"}, "error", errors.New(refusal.Error()))
+	l.Error("failed to finalize snapshot", "error", fetching)
+	l.Error("failed to install snapshot", "peer", "b", "id", "2-7-100", "error", errors.New(fetching.Error()))
+	l.Error("failed to send snapshot to", "peer", raft.Server{ID: "b"}, "error", errors.New(fetching.Error()))
 	require.Empty(t, out.String())
 
 	l.Error("failed to install snapshot", "peer", "b", "id", "2-7-100", "error", errors.New("connection refused"))
@@ -35,7 +36,7 @@ func TestExpectedRefusalIsNoWarning(t *testing.T) {
 	require.Equal(t, 3, bytes.Count(out.Bytes(), []byte("level=WARN")), out.String())
 }
 
-// Memberlist's lines keep their levels, and are not repeated all the time when they are warnings.
+// Memberlist's lines keep their levels, and repeated warnings are rate-limited.
 func TestMemberlist(t *testing.T) {
 	var out bytes.Buffer
 	l := Memberlist(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo})))

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package libmetrics exports metrics that Prometheus's packages register elsewhere than with this process's registry.
+// Package libmetrics exposes metrics that Prometheus's packages register with registries other than
+// the main registry of this process.
 package libmetrics
 
 import (
@@ -13,45 +14,48 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Collector exports the metrics of other registries, which may come and go. Goroutine-safe.
+// Collector exposes the metrics of a changing set of registries. Safe for concurrent use.
 type Collector struct {
-	// Wanted picks metrics by their names; nil takes all.
+	// Wanted filters metrics by name. If nil, all metrics are exposed.
 	Wanted func(name string) bool
 
-	mu   sync.Mutex // protects from
-	from []prometheus.Collector
+	mu      sync.Mutex // protects sources
+	sources []prometheus.Collector
 }
 
-// globalNames begin the names of what Prometheus's packages register with the global registry, whatever they are told.
-// Those of storage/remote are not all among them: its *_in_total count an appender that is not used here.
+// globalNames matches the metrics that Prometheus's packages always register with the default
+// registry. It omits the *_in_total metrics of storage/remote, which count the samples of an
+// appender that Deucalion does not use.
 var globalNames = regexp.MustCompile(`^(net_conntrack|prometheus_(remote_read_client|remote_storage_string_interner|template|treecache))_`)
 
-// Global exports what Prometheus's packages register with the global registry.
+// Global returns a Collector for the metrics that Prometheus's packages register with the default
+// registry.
 func Global() *Collector {
-	return &Collector{Wanted: globalNames.MatchString, from: []prometheus.Collector{prometheus.DefaultRegisterer.(*prometheus.Registry)}}
+	return &Collector{Wanted: globalNames.MatchString, sources: []prometheus.Collector{prometheus.DefaultRegisterer.(*prometheus.Registry)}}
 }
 
-// Add begins to export the metrics of r.
+// Add starts exposing the metrics of r.
 func (c *Collector) Add(r prometheus.Collector) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.from = append(c.from, r)
+	c.sources = append(c.sources, r)
 }
 
-// Remove ends what Add has begun.
+// Remove stops exposing the metrics of r.
 func (c *Collector) Remove(r prometheus.Collector) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.from = slices.DeleteFunc(c.from, func(other prometheus.Collector) bool { return other == r })
+	c.sources = slices.DeleteFunc(c.sources, func(other prometheus.Collector) bool { return other == r })
 }
 
-// Describe implements prometheus.Collector. Nothing is promised: the registries come and go.
+// Describe implements prometheus.Collector. It sends no descriptors, which makes the collector
+// unchecked, because the set of registries changes.
 func (*Collector) Describe(chan<- *prometheus.Desc) {}
 
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, r := range c.from {
+	for _, r := range c.sources {
 		if c.Wanted == nil {
 			r.Collect(out)
 			continue

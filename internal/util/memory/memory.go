@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package memory keeps this process within its memory. A load that needs more than there is would end one node after the other, for it
-// moves on to the next.
+// Package memory reports the memory limit and the live heap size of this process. Components use
+// them to bound their memory, because a load that runs one node out of memory would fail over to
+// the next node and crash it too.
 package memory
 
 import (
@@ -11,20 +12,21 @@ import (
 	"runtime/metrics"
 )
 
-// Limit is how many bytes this process may use: GOMEMLIMIT, which follows the container's limit, see --auto-gomemlimit. math.MaxInt64
-// if there is none.
+// Limit returns GOMEMLIMIT in bytes, or math.MaxInt64 if there is no limit. With --auto-gomemlimit,
+// the limit is derived from the container's memory limit.
 func Limit() int64 { return debug.SetMemoryLimit(-1) }
 
-// Share is a part of Limit, at most most: what is kept in memory by default on a large machine.
-func Share(part float64, most int64) int64 {
+// Share returns the given fraction of Limit, capped at maxBytes.
+func Share(fraction float64, maxBytes int64) int64 {
 	limit := Limit()
 	if limit == math.MaxInt64 {
-		return most
+		return maxBytes
 	}
-	return min(most, int64(float64(limit)*part))
+	return min(maxBytes, int64(float64(limit)*fraction))
 }
 
-// Live is what the last garbage collection has found in use, and how many there have been. It takes a few microseconds.
+// Live returns the live heap size found by the last garbage collection, and the number of
+// collections so far. It takes a few microseconds.
 func Live() (bytes int64, collections uint64) {
 	s := [...]metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
 	metrics.Read(s[:])

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package redact hides the secrets of a Prometheus configuration that Prometheus itself shows.
+// Package redact hides secrets in a Prometheus configuration that Prometheus itself does not hide.
 package redact
 
 import (
@@ -15,25 +15,27 @@ import (
 	"github.com/prometheus/prometheus/config"
 )
 
-// password finds the password of a URL: the characters are those that net/url takes, and & as JSON writes it.
+// password matches the password in a URL. It accepts the characters that net/url allows in user
+// info, and the JSON escape of &.
 var password = regexp.MustCompile(`(://(?:[\w.~!$&'()*+,;=%-]|\\u0026)*:)(?:[\w.~!$&'()*+,;=%@:-]|\\u0026)+@`)
 
-// URLs hides the passwords of the URLs in a text, which may be YAML or JSON.
+// URLs redacts the passwords of all URLs in text, which may be YAML or JSON.
 func URLs[T ~string | ~[]byte](text T) T {
 	return T(password.ReplaceAll([]byte(text), []byte("${1}xxxxx@")))
 }
 
-// Config is c as YAML. Prometheus hides what is of a type for secrets. URLs of service discovery are plain strings, and so
-// are the headers that remote stores and traces are sent with.
+// Config returns c as YAML with secrets redacted. Prometheus redacts only fields of its secret
+// types, but service discovery URLs and the headers for remote write, remote read and tracing are
+// plain strings.
 func Config(c config.Config) string {
-	c.RemoteWriteConfigs = each(c.RemoteWriteConfigs, func(r *config.RemoteWriteConfig) { r.Headers = values(r.Headers) })
-	c.RemoteReadConfigs = each(c.RemoteReadConfigs, func(r *config.RemoteReadConfig) { r.Headers = values(r.Headers) })
-	c.TracingConfig.Headers = values(c.TracingConfig.Headers)
+	c.RemoteWriteConfigs = modifyCopies(c.RemoteWriteConfigs, func(r *config.RemoteWriteConfig) { r.Headers = redactValues(r.Headers) })
+	c.RemoteReadConfigs = modifyCopies(c.RemoteReadConfigs, func(r *config.RemoteReadConfig) { r.Headers = redactValues(r.Headers) })
+	c.TracingConfig.Headers = redactValues(c.TracingConfig.Headers)
 	return URLs(c.String())
 }
 
-// each changes copies of all elements.
-func each[T any](all []*T, change func(*T)) []*T {
+// modifyCopies returns shallow copies of the elements, with change applied to each.
+func modifyCopies[T any](all []*T, change func(*T)) []*T {
 	out := make([]*T, len(all))
 	for i, x := range all {
 		y := *x
@@ -43,7 +45,7 @@ func each[T any](all []*T, change func(*T)) []*T {
 	return out
 }
 
-func values(headers map[string]string) map[string]string {
+func redactValues(headers map[string]string) map[string]string {
 	headers = maps.Clone(headers)
 	for name := range headers {
 		headers[name] = "<secret>"
@@ -51,7 +53,7 @@ func values(headers map[string]string) map[string]string {
 	return headers
 }
 
-// Error hides the passwords of the URLs that err quotes, also of those that cannot be parsed.
+// Error redacts the passwords of URLs in the text of err, including URLs that failed to parse.
 func Error(err error) error {
 	if err == nil {
 		return nil
@@ -59,13 +61,14 @@ func Error(err error) error {
 	text := err.Error()
 	var bad *url.Error
 	if errors.As(err, &bad) && bad.Op == "parse" {
-		if at := strings.LastIndex(bad.URL, "@"); at >= 0 { // the reason may quote a part of the password, too
+		// The parse error may also quote part of the password.
+		if at := strings.LastIndex(bad.URL, "@"); at >= 0 {
 			text = strings.ReplaceAll(text, bad.Error(), fmt.Sprintf(
-				"the URL that ends in %q cannot be parsed: special characters of a password must be percent-encoded", bad.URL[at:]))
+				"the URL that ends in %q cannot be parsed: special characters in a password must be percent-encoded", bad.URL[at:]))
 		}
 	}
 	if text = URLs(text); text == err.Error() {
 		return err
 	}
-	return errors.New(text) // without err, which others might print
+	return errors.New(text) // Do not wrap err, because callers might unwrap and print it.
 }

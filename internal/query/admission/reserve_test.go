@@ -20,7 +20,7 @@ import (
 
 const mib = 1 << 20
 
-// fakeHeap is a process whose reads take what their accounts say, or more.
+// fakeHeap lets a test set the live heap size and count garbage collections.
 type fakeHeap struct {
 	collections atomic.Uint64
 	live        atomic.Int64
@@ -30,7 +30,7 @@ func (h *fakeHeap) Live() (int64, uint64) { return h.live.Load(), h.collections.
 
 func (h *fakeHeap) Collect() { h.collections.Add(1) }
 
-// newBudget has 700 MiB for one read, of 800 MiB for all.
+// newBudget returns a budget of 800 MiB, of which a single read may reserve 700 MiB.
 func newBudget(t *testing.T) (*Budget, *fakeHeap) {
 	h := &fakeHeap{}
 	h.live.Store(100 * mib)
@@ -42,22 +42,22 @@ func newBudget(t *testing.T) (*Budget, *fakeHeap) {
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.look()
-	require.EqualValues(t, 800*mib, b.room())
+	b.refreshHeap()
+	require.EqualValues(t, 800*mib, b.capacity())
 	return b, h
 }
 
-// begin is a read with some memory.
+// begin starts a read and reserves bytes for it.
 func begin(t *testing.T, b *Budget, kind string, bytes int64) (context.Context, *Read) {
 	ctx, r := b.Begin(t.Context(), kind, "")
-	require.NoError(t, r.take(ctx, bytes))
+	require.NoError(t, r.reserve(ctx, bytes))
 	return ctx, r
 }
 
-// later takes memory in the background.
-func later(ctx context.Context, r *Read, bytes int64) <-chan error {
+// reserveAsync reserves memory in a new goroutine and returns a channel for the result.
+func reserveAsync(ctx context.Context, r *Read, bytes int64) <-chan error {
 	done := make(chan error, 1)
-	go func() { done <- r.take(ctx, bytes) }()
+	go func() { done <- r.reserve(ctx, bytes) }()
 	synctest.Wait()
 	return done
 }
@@ -67,63 +67,64 @@ func TestReadsWaitForEachOther(t *testing.T) {
 		b, _ := newBudget(t)
 		_, first := begin(t, b, "query", 500*mib)
 		ctx, second := b.Begin(t.Context(), "query", "")
-		waits := later(ctx, second, 400*mib)
-		require.Empty(t, waits)
+		result := reserveAsync(ctx, second, 400*mib)
+		require.Empty(t, result)
 
-		_, little := begin(t, b, "query", mib) // passes
+		_, little := begin(t, b, "query", mib) // A small read bypasses the queue.
 		little.End()
 		ctx, third := b.Begin(t.Context(), "query", "")
-		behind := later(ctx, third, 100*mib)
-		require.Empty(t, behind, "or the second one would never find room")
+		behind := reserveAsync(ctx, third, 100*mib)
+		require.Empty(t, behind, "the third read must queue behind the second, which could starve otherwise")
 		_, rule := begin(t, b, KindRule, 200*mib)
 		rule.End()
 
 		first.End()
-		require.NoError(t, <-waits)
+		require.NoError(t, <-result)
 		require.NoError(t, <-behind)
 		second.End()
 		third.End()
-		require.Zero(t, b.held)
+		require.Zero(t, b.reserved)
 	})
 }
 
-func TestReadThatNeverFits(t *testing.T) {
+func TestOversizedReadIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, h := newBudget(t)
 		ctx, r := b.Begin(t.Context(), "query", "")
 		defer r.End()
-		err := r.take(ctx, 750*mib)
-		require.ErrorContains(t, err, "takes at least 750MiB of memory, and this node has 700MiB for reads")
+		err := r.reserve(ctx, 750*mib)
+		require.ErrorContains(t, err, "needs at least 750MiB of memory, but this node has only 700MiB for queries")
 		require.Equal(t, 422, r.Refusal().Status())
-		require.GreaterOrEqual(t, h.collections.Load(), uint64(3), "it might have fitted without the garbage")
+		require.GreaterOrEqual(t, h.collections.Load(), uint64(3), "garbage must be collected first, because the read might fit afterward")
 		require.Error(t, ctx.Err())
 	})
 }
 
-// What was garbage at the last collection does not count against a read for ever.
-func TestGarbageMakesRoom(t *testing.T) {
+// A read that does not fit at first is admitted once a garbage collection shrinks the heap.
+func TestGarbageCollectionAdmitsRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, h := newBudget(t)
 		h.live.Store(900 * mib)
 		h.Collect()
 		ctx, r := b.Begin(t.Context(), "query", "")
 		defer r.End()
-		waits := later(ctx, r, 500*mib)
-		require.Empty(t, waits)
+		result := reserveAsync(ctx, r, 500*mib)
+		require.Empty(t, result)
 		h.live.Store(100 * mib)
-		require.NoError(t, <-waits)
+		require.NoError(t, <-result)
 	})
 }
 
-// Two reads that hold what the other one needs do not stand still: the older one goes on.
-func TestNoStandstill(t *testing.T) {
+// If two reads each wait for memory that the other has reserved, the newer one is aborted and the
+// older one continues.
+func TestNoDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _ := newBudget(t)
 		ctx1, older := begin(t, b, "query", 350*mib)
 		ctx2, newer := begin(t, b, "query", 350*mib)
-		second := later(ctx2, newer, 100*mib)
-		first := later(ctx1, older, 100*mib)
-		require.ErrorContains(t, <-second, "ask again later")
+		second := reserveAsync(ctx2, newer, 100*mib)
+		first := reserveAsync(ctx1, older, 100*mib)
+		require.ErrorContains(t, <-second, "retry later")
 		require.Equal(t, 503, newer.Refusal().Status())
 		newer.End()
 		require.NoError(t, <-first)
@@ -131,28 +132,28 @@ func TestNoStandstill(t *testing.T) {
 	})
 }
 
-func TestImpatience(t *testing.T) {
+func TestWaitIsCanceledOrTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _ := newBudget(t)
 		_, first := begin(t, b, "query", 600*mib)
 		defer first.End()
 		ctx, cancel := context.WithCancel(t.Context())
 		ctx, canceled := b.Begin(ctx, "query", "")
-		waits := later(ctx, canceled, 200*mib)
+		result := reserveAsync(ctx, canceled, 200*mib)
 		cancel()
-		require.ErrorIs(t, <-waits, context.Canceled)
+		require.ErrorIs(t, <-result, context.Canceled)
 		canceled.End()
 		ctx, second := b.Begin(t.Context(), "query", "")
 		defer second.End()
 		began := time.Now()
-		require.ErrorContains(t, second.take(ctx, 200*mib), "waited 1m0s")
+		require.ErrorContains(t, second.reserve(ctx, 200*mib), "waited 1m0s")
 		require.Equal(t, time.Minute, time.Since(began))
-		require.EqualValues(t, 600*mib, b.held)
+		require.EqualValues(t, 600*mib, b.reserved)
 	})
 }
 
-// The accounts are wrong, and the heap says so.
-func TestLastResort(t *testing.T) {
+// If the live heap shows that the reservations are too low, the largest read is aborted.
+func TestLargestReadIsAbortedWhenHeapIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, h := newBudget(t)
 		ctx1, small := begin(t, b, "query", 10*mib)
@@ -162,14 +163,15 @@ func TestLastResort(t *testing.T) {
 		h.live.Store(1100 * mib)
 		h.Collect()
 		<-ctx2.Done()
-		require.ErrorContains(t, large.Err(), "largest read")
+		require.ErrorContains(t, large.Err(), "largest query")
 		require.Equal(t, 422, large.Refusal().Status())
 		time.Sleep(time.Second)
-		require.NoError(t, ctx1.Err(), "no second one before the next collection")
+		require.NoError(t, ctx1.Err(), "no second read may be aborted before the next garbage collection")
 	})
 }
 
-// Many reads of all sizes, some in parts, some canceled: all come to an end, never more than there is is held, and nothing is left.
+// TestManyReads runs concurrent reads of random sizes. Some reserve incrementally and some time
+// out. All must return, the reservations must never exceed the budget, and none may leak.
 func TestManyReads(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -182,41 +184,41 @@ func manyReads(t *testing.T, random *rand.Rand) {
 	b, _ := newBudget(t)
 	b.opts.Patience = time.Hour
 	var all sync.WaitGroup
-	var answered atomic.Int32
+	var succeeded atomic.Int32
 	for range 100 {
 		parts, part := 1+random.IntN(5), random.Int64N(150*mib)
-		last, takes, patience := random.Int64N(10*mib), time.Duration(random.Int64N(int64(time.Second))), time.Hour
+		last, duration, timeout := random.Int64N(10*mib), time.Duration(random.Int64N(int64(time.Second))), time.Hour
 		if random.IntN(4) == 0 {
-			patience = takes
+			timeout = duration
 		}
 		kind := "query"
 		if random.IntN(10) == 0 {
 			kind = KindRule
 		}
 		all.Go(func() {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			ctx, r := b.Begin(ctx, kind, "")
 			defer r.End()
 			for range parts {
-				if r.takePart(ctx, part) != nil {
+				if r.reserveIncrement(ctx, part) != nil {
 					return
 				}
 			}
-			r.leaveTurn()
-			time.Sleep(takes)
+			r.releaseTurn()
+			time.Sleep(duration)
 			b.mu.Lock()
-			require.LessOrEqual(t, b.held, b.room())
+			require.LessOrEqual(t, b.reserved, b.capacity())
 			b.mu.Unlock()
-			if r.settle(ctx, r.holds()+last) == nil {
-				answered.Add(1)
+			if r.resize(ctx, r.reservedBytes()+last) == nil {
+				succeeded.Add(1)
 			}
 		})
 	}
 	all.Wait()
-	require.Greater(t, answered.Load(), int32(50))
-	require.Zero(t, b.held)
+	require.Greater(t, succeeded.Load(), int32(50))
+	require.Zero(t, b.reserved)
 	require.Empty(t, b.queue)
-	require.Empty(t, b.turns)
+	require.Empty(t, b.turnQueue)
 	require.Nil(t, b.turn)
 }

@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// SyncData makes the content and the length of a file durable, and perhaps not its times.
+// SyncData calls fdatasync, which persists the contents and size of f but not necessarily its
+// timestamps.
 func SyncData(f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {

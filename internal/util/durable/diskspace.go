@@ -7,7 +7,8 @@ package durable
 
 import "syscall"
 
-// Room returns how many bytes this process may still write to the file system of dir, and the size of that file system.
+// Room returns the bytes available to this process on the file system that contains dir, and the
+// total size of that file system.
 func Room(dir string) (free, total int64, err error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {

@@ -13,16 +13,17 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/hints"
 )
 
-// Charge returns q with an account: what is selected with the context of a read is charged to that, before its reader has it. PromQL queries
-// know themselves what they keep, see Engine.
-func (b *Budget) Charge(q storage.SampleAndChunkQueryable, keeps Keeps) storage.SampleAndChunkQueryable {
-	return &queryable{q, b, keeps}
+// Charge wraps q so that each selected series is charged to the Read in the context before the
+// caller receives it. perSeries is ignored for PromQL queries, whose estimate is derived from the
+// expression; see Engine.
+func (b *Budget) Charge(q storage.SampleAndChunkQueryable, perSeries Keeps) storage.SampleAndChunkQueryable {
+	return &queryable{q, b, perSeries}
 }
 
 type queryable struct {
 	storage.SampleAndChunkQueryable
-	budget *Budget
-	keeps  Keeps
+	budget    *Budget
+	perSeries Keeps
 }
 
 func (q *queryable) Querier(mint, maxt int64) (storage.Querier, error) {
@@ -44,28 +45,28 @@ func (q *queryable) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error)
 type querier struct {
 	labelQuerier
 	series  storage.Querier
-	waiting []*gathered // sets of a PromQL query that nobody has asked for a series yet
+	waiting []*prefetchedSet // series sets of a PromQL query that have not been iterated yet
 }
 
 func (q *querier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	r := from(ctx)
+	r := fromContext(ctx)
 	if r == nil {
 		return q.series.Select(ctx, sorted, h, ms...)
 	}
-	of := ctx
-	if r.plan.newest(h) {
-		of = hints.WithNewest(ctx)
+	selectCtx := ctx
+	if r.plan.latestOnly(h) {
+		selectCtx = hints.WithNewest(ctx)
 	}
-	set := q.series.Select(of, sorted, h, ms...)
-	m := meter{Keeps: q.of.keeps, ctx: ctx, read: r}
+	set := q.series.Select(selectCtx, sorted, h, ms...)
+	m := meter{Keeps: q.parent.perSeries, ctx: ctx, read: r}
 	if r.plan != nil {
-		m.Keeps = r.plan.keeps(h)
+		m.Keeps = r.plan.estimate(h)
 		m.points = m.steps * m.point
 	}
-	if r.plan == nil || r.plan.selects == 1 {
-		return &charged[storage.Series]{SeriesSet: set, meter: m}
+	if r.plan == nil || r.plan.selectors == 1 {
+		return &meteredSet[storage.Series]{SeriesSet: set, meter: m}
 	}
-	g := &gathered{SeriesSet: set, by: q, meter: m, next: -1}
+	g := &prefetchedSet{SeriesSet: set, querier: q, meter: m, next: -1}
 	q.waiting = append(q.waiting, g)
 	return g
 }
@@ -77,14 +78,14 @@ type chunkQuerier struct {
 
 func (q *chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
 	set := q.series.Select(ctx, sorted, hints, ms...)
-	r := from(ctx)
+	r := fromContext(ctx)
 	if r == nil {
 		return set
 	}
-	return &charged[storage.ChunkSeries]{SeriesSet: set, meter: meter{Keeps: q.of.keeps, ctx: ctx, read: r}}
+	return &meteredSet[storage.ChunkSeries]{SeriesSet: set, meter: meter{Keeps: q.parent.perSeries, ctx: ctx, read: r}}
 }
 
-// SeriesSet is storage.SeriesSet or storage.ChunkSeriesSet.
+// SeriesSet is a storage.SeriesSet or a storage.ChunkSeriesSet.
 type SeriesSet[S storage.Labels] interface {
 	Next() bool
 	At() S
@@ -92,21 +93,21 @@ type SeriesSet[S storage.Labels] interface {
 	Warnings() annotations.Annotations
 }
 
-// charged is a set whose reader pays series by series.
-type charged[S storage.Labels] struct {
+// meteredSet reserves memory for each series as the caller iterates.
+type meteredSet[S storage.Labels] struct {
 	SeriesSet[S]
 	meter   meter
 	current S
 	err     error
 }
 
-func (s *charged[S]) Next() bool {
+func (s *meteredSet[S]) Next() bool {
 	if s.err != nil {
 		return false
 	}
 	if !s.SeriesSet.Next() {
-		s.err = s.meter.pay()
-		s.meter.read.leaveTurn()
+		s.err = s.meter.flush()
+		s.meter.read.releaseTurn()
 		return false
 	}
 	s.current = s.SeriesSet.At()
@@ -114,27 +115,28 @@ func (s *charged[S]) Next() bool {
 	return s.err == nil
 }
 
-func (s *charged[S]) At() S { return s.current }
+func (s *meteredSet[S]) At() S { return s.current }
 
-func (s *charged[S]) Err() error {
+func (s *meteredSet[S]) Err() error {
 	if s.err != nil {
 		return s.err
 	}
 	return s.SeriesSet.Err()
 }
 
-// gathered is a set of a PromQL query with several. Before the query gets its first series, all series of all its selectors are there and
-// paid for, with what it is going to make of them. So it waits before it has taken much, and never again.
-type gathered struct {
+// prefetchedSet is a series set of a PromQL query with several selectors. Before the query receives
+// its first series, the series of all selectors are loaded and memory is reserved for them and for
+// the points computed from them. The query therefore waits only once, before it has allocated much.
+type prefetchedSet struct {
 	storage.SeriesSet
-	by     *querier
-	meter  meter
-	series []storage.Series
-	next   int
-	err    error
+	querier *querier
+	meter   meter
+	series  []storage.Series
+	next    int
+	err     error
 }
 
-func (q *querier) gather() {
+func (q *querier) prefetch() {
 	sets := q.waiting
 	q.waiting = nil
 	var err error
@@ -144,28 +146,28 @@ func (q *querier) gather() {
 			err = s.meter.add(s.series[len(s.series)-1])
 		}
 		if err == nil {
-			err = s.meter.pay()
+			err = s.meter.flush()
 		}
 	}
 	for _, s := range sets {
-		s.meter.read.leaveTurn()
+		s.meter.read.releaseTurn()
 		if s.err = err; err != nil {
 			s.series = nil
 		}
 	}
 }
 
-func (s *gathered) Next() bool {
-	if len(s.by.waiting) > 0 {
-		s.by.gather()
+func (s *prefetchedSet) Next() bool {
+	if len(s.querier.waiting) > 0 {
+		s.querier.prefetch()
 	}
 	s.next++
 	return s.next < len(s.series)
 }
 
-func (s *gathered) At() storage.Series { return s.series[s.next] }
+func (s *prefetchedSet) At() storage.Series { return s.series[s.next] }
 
-func (s *gathered) Err() error {
+func (s *prefetchedSet) Err() error {
 	if s.err != nil {
 		return s.err
 	}
@@ -173,14 +175,15 @@ func (s *gathered) Err() error {
 }
 
 const (
-	listedValue = 48 // what finding and sending a label value takes beside its text
-	listedText  = 3  // times its text: stored, as JSON, and while the JSON grows
+	labelValueOverhead = 48 // bytes to look up and send a label value, excluding its text
+	labelValueCopies   = 3  // copies of the text: as stored, as JSON, and while the JSON buffer grows
 )
 
-// labelQuerier charges for names and values of labels. The storage returns them all at once: there may be as many as series.
+// labelQuerier reserves memory for label names and values. The storage returns them all at once, so
+// it first reserves for the worst case of one value per series.
 type labelQuerier struct {
 	storage.LabelQuerier
-	of *queryable
+	parent *queryable
 }
 
 func (q *labelQuerier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
@@ -194,12 +197,12 @@ func (q *labelQuerier) LabelNames(ctx context.Context, hints *storage.LabelHints
 }
 
 func (q *labelQuerier) list(ctx context.Context, get func() ([]string, annotations.Annotations, error)) ([]string, annotations.Annotations, error) {
-	r := from(ctx)
+	r := fromContext(ctx)
 	if r == nil {
 		return get()
 	}
-	before := r.holds()
-	if err := r.take(ctx, listedValue*q.of.budget.opts.Series()); err != nil {
+	before := r.reservedBytes()
+	if err := r.reserve(ctx, labelValueOverhead*q.parent.budget.opts.Series()); err != nil {
 		return nil, nil, err
 	}
 	found, warnings, err := get()
@@ -208,7 +211,7 @@ func (q *labelQuerier) list(ctx context.Context, get func() ([]string, annotatio
 	}
 	after := before
 	for _, s := range found {
-		after += listedValue + listedText*int64(len(s))
+		after += labelValueOverhead + labelValueCopies*int64(len(s))
 	}
-	return found, warnings, r.settle(ctx, after)
+	return found, warnings, r.resize(ctx, after)
 }

@@ -7,5 +7,5 @@ package durable
 
 import "os"
 
-// SyncData is a whole sync on this system.
+// SyncData falls back to a full fsync on this platform.
 func SyncData(f *os.File) error { return f.Sync() }

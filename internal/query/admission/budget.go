@@ -1,0 +1,190 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package admission keeps queries and other read requests within the memory limit of the process.
+//
+// Each read reserves its estimated memory from a shared Budget before allocating it. A read that
+// does not fit waits for others to finish, and a read that would not fit even alone is rejected.
+// Without this, a load balancer would retry an oversized query on each node in turn and run them
+// all out of memory.
+package admission
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+)
+
+// Options configure a Budget.
+type Options struct {
+	// Patience is the maximum time that a read waits for memory.
+	Patience   time.Duration
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer
+	// Hold registers a read with crash-loop protection. It returns a function to call when the read
+	// finishes, or an error if the read is quarantined. Optional.
+	Hold func(ctx context.Context, text string) (end func(), err error)
+	// Series returns the number of stored series.
+	Series func() int64
+	// Limit, Live and Collect replace memory.Limit, memory.Live and runtime.GC in tests. Optional.
+	Limit   func() int64
+	Live    func() (bytes int64, collections uint64)
+	Collect func()
+}
+
+// Budget is the memory shared by all reads. Safe for concurrent use.
+type Budget struct {
+	opts    Options
+	metrics *budgetMetrics
+
+	mu          sync.Mutex // protects the fields below and the mutable fields of each Read
+	heap        heapEstimate
+	reserved    int64 // bytes reserved by all reads
+	lastSeq     uint64
+	reads       map[*Read]struct{} // running reads
+	queue       []*waiter          // waiters for memory, sorted by compareWaiters
+	turn        *Read              // the read that may reserve incrementally, or nil
+	turnQueue   []*waiter          // waiters for the turn
+	blockedAtGC uint64             // GC count when all reads became blocked; 0 while one can progress
+	abortedAtGC uint64             // GC count when abortLargest last aborted a read
+
+	stop    chan struct{}
+	stopped sync.WaitGroup
+}
+
+// Read tracks the memory reservation of one running read request. It must be used by one goroutine
+// at a time.
+type Read struct {
+	budget     *Budget
+	kind, text string
+	rule       bool
+	seq        uint64 // increases with each call of Begin
+	began      time.Time
+	cancel     context.CancelCauseFunc
+	plan       *plan // set while a PromQL query is being evaluated
+
+	done     func() // returned by Options.Hold; may be nil
+	reserved int64
+	waiting  bool  // blocked on memory or on the turn
+	err      error // the *Error that aborted the read, or nil
+}
+
+// New returns a Budget and starts a goroutine that monitors the heap. The caller must call Close.
+func New(o Options) *Budget {
+	if o.Limit == nil {
+		o.Limit = memory.Limit
+	}
+	if o.Live == nil {
+		o.Live, o.Collect = memory.Live, runtime.GC
+	}
+	b := &Budget{opts: o, reads: map[*Read]struct{}{}, stop: make(chan struct{})}
+	b.metrics = newMetrics(b, o.Registerer)
+	b.stopped.Go(b.watch)
+	return b
+}
+
+// Close stops the goroutine that monitors the heap.
+func (b *Budget) Close() error {
+	close(b.stop)
+	b.stopped.Wait()
+	return nil
+}
+
+type contextKey struct{}
+
+// fromContext returns the Read in ctx, or nil if there is none.
+func fromContext(ctx context.Context) *Read {
+	r, _ := ctx.Value(contextKey{}).(*Read)
+	return r
+}
+
+// Begin starts a read. kind is the HTTP path or gRPC method, and text is the query or the
+// selectors. Work done with the returned context is charged to the read, and the context is
+// canceled if the read is aborted. A quarantined read is aborted immediately; see Refusal. The
+// caller must call End in every case.
+func (b *Budget) Begin(ctx context.Context, kind, text string) (context.Context, *Read) {
+	r := &Read{budget: b, kind: kind, text: text, rule: kind == KindRule, began: time.Now()}
+	ctx, r.cancel = context.WithCancelCause(context.WithValue(ctx, contextKey{}, r))
+	if b.opts.Hold != nil && !r.rule { // The rule manager registers rule queries itself.
+		done, err := b.opts.Hold(ctx, cmp.Or(text, kind))
+		if r.done = done; err != nil {
+			r.err = &Error{reasonQuarantined, err.Error()}
+			r.cancel(r.err)
+			b.metrics.aborted.WithLabelValues(reasonQuarantined).Inc()
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.lastSeq++
+	r.seq = b.lastSeq
+	b.reads[r] = struct{}{}
+	return ctx, r
+}
+
+// KindRule is the kind of rule queries. They have priority, so that dashboards cannot delay alerts.
+const KindRule = "rule"
+
+// End finishes the read and releases its reservation. Call it once the read's memory is no longer
+// referenced.
+func (r *Read) End() {
+	r.cancel(nil)
+	if r.done != nil {
+		defer r.done()
+	}
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.passTurn(r)
+	if r.reserved >= significantBytes {
+		b.refreshHeap()
+	}
+	b.reserved -= r.reserved
+	r.reserved = 0
+	delete(b.reads, r)
+	b.grant()
+}
+
+// Err returns the reason why the read was rejected or aborted, or nil if it was not.
+func (r *Read) Err() error {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	return r.err
+}
+
+const (
+	// liveFraction is the fraction of the memory limit that the live heap may use. The rest is left
+	// for garbage, because otherwise the garbage collector would run continuously.
+	liveFraction = 0.75
+	// abortFraction is the fraction of the memory limit at which the live heap causes reads to be
+	// aborted, regardless of their reservations.
+	abortFraction = 0.9
+	// 1/headroomDivisor of the budget is kept for rule queries and small reads.
+	headroomDivisor = 8
+	// A read is small if it reserves at most 1/smallDivisor of the budget.
+	smallDivisor = 256
+)
+
+// capacity returns the bytes that all reads together may reserve. b.mu must be held.
+func (b *Budget) capacity() int64 {
+	limit := b.opts.Limit()
+	if limit == math.MaxInt64 {
+		return limit
+	}
+	return max(0, int64(float64(limit)*liveFraction)-b.heap.base)
+}
+
+// maxPerRead returns the bytes that a single read may currently reserve. b.mu must be held.
+func (b *Budget) maxPerRead() int64 { return b.capacity() / headroomDivisor * (headroomDivisor - 1) }
+
+// hardLimit returns the bytes that a single read could reserve if the heap were otherwise empty.
+func (b *Budget) hardLimit() int64 {
+	return int64(float64(b.opts.Limit())*liveFraction) / headroomDivisor * (headroomDivisor - 1)
+}

@@ -1,0 +1,213 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package admission
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+)
+
+// waiter is a read that is queued for memory or for the turn (see acquireTurn).
+type waiter struct {
+	*Read
+	bytes int64
+	done  chan struct{} // closed when the waiter leaves the queue
+}
+
+// reserve adds bytes to the read's reservation, and blocks until the budget has that much
+// available. Call it before allocating the memory.
+func (r *Read) reserve(ctx context.Context, bytes int64) error {
+	b := r.budget
+	b.mu.Lock()
+	if bytes >= significantBytes {
+		b.refreshHeap()
+	}
+	if r.err == nil && r.reserved+bytes > b.hardLimit() {
+		r.abort(tooLargeError(r.reserved+bytes, b.maxPerRead()))
+	}
+	if r.err != nil || b.tryReserve(r, bytes, len(b.queue) > 0) {
+		defer b.mu.Unlock()
+		return r.err
+	}
+	c := &waiter{r, bytes, make(chan struct{})}
+	i, _ := slices.BinarySearchFunc(b.queue, c, compareWaiters)
+	b.queue = slices.Insert(b.queue, i, c)
+	r.waiting = true
+	b.metrics.waited.Inc()
+	if i == 0 {
+		b.grant()
+	}
+	b.mu.Unlock()
+	err := r.wait(ctx, c.done, r.began)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if slices.Contains(b.queue, c) {
+		b.dequeue(c)
+		b.grant() // This waiter may have blocked others.
+	}
+	return cmp.Or(r.err, err)
+}
+
+// wait blocks until it can receive from done. It returns an error if ctx is done first, or once
+// Options.Patience has elapsed, counted from since.
+func (r *Read) wait(ctx context.Context, done <-chan struct{}, since time.Time) error {
+	timeout := time.NewTimer(r.budget.opts.Patience - time.Since(since))
+	defer timeout.Stop()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return r.waitError(ctx)
+	case <-timeout.C:
+		return r.budget.busyError(time.Since(since))
+	}
+}
+
+// reserveIncrement is like reserve, for a read that will reserve more later. Unless the read is
+// small, it first acquires the turn.
+func (r *Read) reserveIncrement(ctx context.Context, bytes int64) error {
+	b := r.budget
+	b.mu.Lock()
+	small := b.isSmall(r, bytes)
+	b.mu.Unlock()
+	if !small {
+		if err := r.acquireTurn(ctx); err != nil {
+			return err
+		}
+	}
+	return r.reserve(ctx, bytes)
+}
+
+// resize grows or shrinks the read's reservation to bytes.
+func (r *Read) resize(ctx context.Context, bytes int64) error {
+	b := r.budget
+	b.mu.Lock()
+	more := bytes - r.reserved
+	if more <= 0 {
+		if -more >= significantBytes {
+			b.refreshHeap()
+		}
+		b.reserved += more
+		r.reserved = bytes
+		b.grant()
+	}
+	b.mu.Unlock()
+	if more <= 0 {
+		return nil
+	}
+	return r.reserve(ctx, more)
+}
+
+func (r *Read) reservedBytes() int64 {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	return r.reserved
+}
+
+// compareWaiters defines the order in which waiters are served: rule queries first, then the reads
+// that began earliest.
+func compareWaiters(x, y *waiter) int {
+	if x.rule != y.rule {
+		if x.rule {
+			return -1
+		}
+		return 1
+	}
+	return cmp.Compare(x.seq, y.seq)
+}
+
+// isSmall reports whether r may bypass the queue when it reserves bytes more. Rule queries always
+// may. b.mu must be held.
+func (b *Budget) isSmall(r *Read, bytes int64) bool {
+	return r.rule || r.reserved+bytes <= b.capacity()/smallDivisor
+}
+
+// tryReserve reserves bytes for r if they are available, and reports whether it did. behind
+// indicates that another read is ahead of r in the queue. In that case only a small read succeeds,
+// because otherwise a large read at the head of the queue could starve. b.mu must be held.
+func (b *Budget) tryReserve(r *Read, bytes int64, behind bool) bool {
+	limit := b.capacity()
+	if !b.isSmall(r, bytes) {
+		if behind {
+			return false
+		}
+		limit = b.maxPerRead()
+	}
+	if bytes > limit-b.reserved {
+		return false
+	}
+	b.reserved += bytes
+	r.reserved += bytes
+	return true
+}
+
+// grant wakes the waiters whose requests now fit into the budget. b.mu must be held.
+func (b *Budget) grant() {
+	behind := false
+	for _, c := range slices.Clone(b.queue) {
+		if b.tryReserve(c.Read, c.bytes, behind) {
+			b.dequeue(c)
+		} else {
+			behind = true
+		}
+	}
+}
+
+// dequeue removes c from the queue and wakes its read. b.mu must be held.
+func (b *Budget) dequeue(c *waiter) {
+	b.queue = slices.DeleteFunc(b.queue, func(x *waiter) bool { return x == c })
+	c.waiting = false
+	close(c.done)
+}
+
+// acquireTurn blocks until r has the turn, which is the exclusive right to reserve memory
+// incrementally. Without it, two reads could deadlock, each waiting for memory that the other has
+// already reserved. Rule queries are few and never wait for the turn.
+func (r *Read) acquireTurn(ctx context.Context) error {
+	b := r.budget
+	b.mu.Lock()
+	if b.turn == nil && !r.rule {
+		b.turn = r
+	}
+	if b.turn == r || r.rule {
+		defer b.mu.Unlock()
+		return r.err
+	}
+	c := &waiter{Read: r, done: make(chan struct{})}
+	b.turnQueue = append(b.turnQueue, c)
+	r.waiting = true
+	b.metrics.waited.Inc()
+	b.mu.Unlock()
+	err := r.wait(ctx, c.done, r.began)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.turn != r {
+		b.turnQueue = slices.DeleteFunc(b.turnQueue, func(x *waiter) bool { return x == c })
+		r.waiting = false
+	}
+	return cmp.Or(r.err, err)
+}
+
+// releaseTurn gives up the turn, if r has it.
+func (r *Read) releaseTurn() {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	r.budget.passTurn(r)
+}
+
+// passTurn hands the turn to the next waiter, if r has it. b.mu must be held.
+func (b *Budget) passTurn(r *Read) {
+	if b.turn != r {
+		return
+	}
+	b.turn = nil
+	if len(b.turnQueue) > 0 {
+		c := b.turnQueue[0]
+		b.turnQueue = b.turnQueue[1:]
+		b.turn, c.waiting = c.Read, false
+		close(c.done)
+	}
+}
