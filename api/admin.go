@@ -13,32 +13,35 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 )
 
-// AdminOptions are for the calls that change the data or the cluster.
+// AdminOptions configures the admin API, which modifies the data or the cluster.
 type AdminOptions struct {
-	// Enable opens them.
+	// Enable enables the admin API.
 	Enable  bool
 	Imports Importer
 	Digests Comparer
-	// Bucket is nil on a node without object storage.
+	// Bucket is nil if the node has no object storage.
 	Bucket BucketAdmin
-	// ChangesFull tells that deletes must wait for the object storage; nil if there is none.
+	// ChangesFull reports whether too many deletes are waiting to be applied to object storage, in
+	// which case new deletes are rejected. It is nil if the node has no object storage.
 	ChangesFull func() bool
 }
 
-// admin serves the calls below /api/v1/admin. Those that Prometheus 2.0 had over gRPC are served there too.
+// admin serves the endpoints under /api/v1/admin. adminServer also serves the ones that Prometheus
+// 2.0 offered over gRPC.
 type admin struct{ *API }
 
-// outcome is what an admin call has done.
-type outcome struct {
-	index    uint64 // of its entry in the log, also with an error; 0: none was committed
-	data     any    // nil: there is nothing to tell
+// adminResult is the result of an admin call.
+type adminResult struct {
+	index    uint64 // Raft index of the committed entry, even on error; 0 if there is none
+	data     any    // response data; nil for 204 No Content
 	warnings []string
 }
 
-// adminCall is a call over HTTP. It leaves the answer to admin.serve.
-type adminCall func(http.ResponseWriter, *http.Request) (outcome, error)
+// adminCall implements an admin endpoint. It returns its result, and admin.serve writes the
+// response.
+type adminCall func(http.ResponseWriter, *http.Request) (adminResult, error)
 
-// routes lists the calls.
+// routes registers the admin endpoints.
 func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT DELETE", "/admin/tsdb/delete_series", a.serve(a.deleteSeries))
 	handle("POST PUT", "/admin/tsdb/clean_tombstones", a.serve(a.cleanTombstones))
@@ -55,17 +58,18 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT", "/admin/cluster/remove_peer", a.serve(a.removePeer))
 }
 
-// guard refuses all calls without Enable.
+// guard rejects requests unless the admin API is enabled and the node is ready. It also parses the
+// form.
 func (a admin) guard(next http.HandlerFunc) http.HandlerFunc {
 	return a.whenReady(func(w http.ResponseWriter, r *http.Request) {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
 		w.Header().Set(headerNode, a.id)
 		if !a.cfg.Admin.Enable {
-			respondError(w, failure{error: errors.New("admin APIs disabled"), code: http.StatusInternalServerError, typ: "unavailable"})
+			respondError(w, apiError{error: errors.New("admin APIs disabled"), code: http.StatusInternalServerError, typ: "unavailable"})
 			return
 		}
 		if r.Method == http.MethodDelete {
-			// net/http reads form bodies of POST, PUT and PATCH only.
+			// net/http parses form bodies only for POST, PUT and PATCH.
 			r = r.Clone(r.Context())
 			r.Method = http.MethodPost
 		}
@@ -73,31 +77,32 @@ func (a admin) guard(next http.HandlerFunc) http.HandlerFunc {
 			respondError(w, badData(fmt.Errorf("error parsing form values: %w", err)))
 			return
 		}
-		// The read timeout of the server would end a long wait; the request has been read.
+		// The request has been read. Clear the read deadline, which would cancel a long-running
+		// call.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 		next(w, r)
 	})
 }
 
-// serve answers with what call returns.
+// serve returns a handler that runs call and writes its result as the response.
 func (a admin) serve(call adminCall) http.HandlerFunc {
 	return a.guard(func(w http.ResponseWriter, r *http.Request) {
-		did, err := call(w, r)
-		if did.index != 0 {
-			w.Header().Set(headerIndex, strconv.FormatUint(did.index, 10))
+		res, err := call(w, r)
+		if res.index != 0 {
+			w.Header().Set(headerIndex, strconv.FormatUint(res.index, 10))
 		}
 		switch {
 		case err != nil:
 			respondError(w, err)
-		case did.data == nil:
+		case res.data == nil:
 			w.WriteHeader(http.StatusNoContent)
 		default:
-			respond(w, did.data, did.warnings...)
+			respond(w, res.data, res.warnings...)
 		}
 	})
 }
 
-// afterCommit is err for a call whose entry is in the log already.
-func afterCommit(index uint64, code int, err error) error {
-	return failure{error: fmt.Errorf("accepted by the cluster at index %d, but: %w", index, err), code: code}
+// postCommitError wraps an error that occurred after the call's entry was committed at index.
+func postCommitError(index uint64, code int, err error) error {
+	return apiError{error: fmt.Errorf("accepted by the cluster at index %d, but: %w", index, err), code: code}
 }

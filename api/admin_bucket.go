@@ -26,15 +26,15 @@ type BucketAdmin interface {
 
 // withBucket adapts a call that needs object storage.
 func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
-	return func(_ http.ResponseWriter, r *http.Request) (outcome, error) {
+	return func(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 		if a.cfg.Admin.Bucket == nil {
-			return outcome{}, badData(errors.New("this node runs without --objstore.config-file"))
+			return adminResult{}, badData(errors.New("object storage is not configured on this node: set --objstore.config-file"))
 		}
 		data, err := call(r)
 		if errors.Is(err, ship.ErrInvalid) {
 			err = badData(err)
 		}
-		return outcome{data: data}, err
+		return adminResult{data: data}, err
 	}
 }
 
@@ -55,12 +55,12 @@ func (a admin) bucketForget(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.logger.Info("Asked to forget a lost block", "block", id, "client", r.RemoteAddr)
+	a.logger.Info("Received request to forget a lost block", "block", id, "client", r.RemoteAddr)
 	return a.cfg.Admin.Bucket.Forget(r.Context(), id)
 }
 
 func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
-	// A misspelt dry_run or block must not turn into the adoption of everything.
+	// Reject unknown parameters, because a misspelled dry_run or block would adopt every block.
 	known := []string{"block", "match", "discard_deletes", "dry_run", "plan"}
 	for name, values := range r.Form {
 		if !slices.Contains(known, name) || name != "block" && len(values) > 1 {
@@ -77,7 +77,7 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 	}
 	if r.Form.Has("match") {
 		if request.Match, err = a.cfg.Parser.ParseMetricSelector(r.FormValue("match")); err == nil && len(request.Match) == 0 {
-			err = errors.New("it has no matcher")
+			err = errors.New("the selector has no matchers")
 		}
 		if err != nil {
 			return nil, badData(fmt.Errorf(`invalid parameter "match", expected a selector such as {cluster="eu1"}: %w`, err))
@@ -91,7 +91,7 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 		}
 	}
 	if !request.DryRun {
-		a.logger.Info("Asked to adopt blocks in object storage", "client", r.RemoteAddr)
+		a.logger.Info("Received request to adopt blocks in object storage", "client", r.RemoteAddr)
 	}
 	return a.cfg.Admin.Bucket.Adopt(r.Context(), request)
 }
@@ -99,7 +99,7 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 func parseBlockID(text string) (ulid.ULID, error) {
 	id, err := ulid.ParseStrict(text)
 	if err != nil {
-		return id, badData(fmt.Errorf("invalid block %q, expected a ULID as `deucalion bucket ls` shows it", text))
+		return id, badData(fmt.Errorf("invalid block %q, expected a ULID as listed by `deucalion bucket ls`", text))
 	}
 	return id, nil
 }

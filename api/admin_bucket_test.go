@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/ship"
 )
 
-// recordingBucket records the adoptions that reach it.
+// recordingBucket records the adopt requests that it receives.
 type recordingBucket struct {
 	api.BucketAdmin
 	requests []ship.AdoptRequest
@@ -29,7 +29,7 @@ func (b *recordingBucket) Adopt(_ context.Context, r ship.AdoptRequest) (*ship.A
 	return &ship.AdoptPlan{}, nil
 }
 
-// A mistyped parameter must not become the adoption of every block.
+// A mistyped parameter must not cause every block to be adopted.
 func TestBucketAdoptRejectsBadParameters(t *testing.T) {
 	b := &recordingBucket{}
 	i := newInstance(t, func(c *api.Config) { c.Admin.Enable, c.Admin.Bucket = true, b })

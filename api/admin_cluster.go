@@ -14,71 +14,74 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// membershipTimeout bounds what an operator asks of the leader, elections in between included.
+// membershipTimeout limits a leadership transfer or membership change, including any elections that
+// occur during it.
 const membershipTimeout = 10 * time.Second
 
-// transferLeader moves the leadership to the node id, or without one to the best, and answers who leads.
-func (a admin) transferLeader(_ http.ResponseWriter, r *http.Request) (outcome, error) {
+// transferLeader transfers leadership to the node in the id parameter, or to the best candidate if
+// id is empty. It returns the new leader.
+func (a admin) transferLeader(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
-	a.logger.Info("Asked to move the leadership", "id", id, "client", r.RemoteAddr)
+	a.logger.Info("Received request to transfer leadership", "id", id, "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
 	if err := a.cfg.Cluster.TransferLeadership(ctx, id); err != nil {
-		return outcome{}, membershipError(err)
+		return adminResult{}, membershipError(err)
 	}
 	leader, _ := a.cfg.Cluster.Leader()
-	return outcome{data: struct {
+	return adminResult{data: struct {
 		Leader string `json:"leader"`
 	}{leader}}, nil
 }
 
-// removePeer takes the node id out of the cluster, and answers what became of it.
-func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (outcome, error) {
+// removePeer removes the node in the id parameter from the cluster and returns the outcome.
+func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
 	if id == "" {
-		return outcome{}, badData(errors.New("no id parameter provided"))
+		return adminResult{}, badData(errors.New("no id parameter provided"))
 	}
-	a.logger.Info("Asked to remove a node", "id", id, "client", r.RemoteAddr)
+	a.logger.Info("Received request to remove a node", "id", id, "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
 	removal, err := a.cfg.Cluster.RemovePeer(ctx, id)
 	if err != nil {
-		return outcome{}, membershipError(err)
+		return adminResult{}, membershipError(err)
 	}
-	return outcome{index: removal.Index, data: removal}, nil
+	return adminResult{index: removal.Index, data: removal}, nil
 }
 
 func membershipError(err error) error {
 	switch {
 	case errors.Is(err, cluster.ErrUnknownNode):
-		return failure{error: err, code: http.StatusNotFound}
+		return apiError{error: err, code: http.StatusNotFound}
 	case errors.Is(err, cluster.ErrRefused):
-		return failure{error: err, code: http.StatusConflict}
+		return apiError{error: err, code: http.StatusConflict}
 	}
 	return err
 }
 
-// digestTimeout bounds the comparison of all data of all nodes.
+// digestTimeout limits a consistency check, which may read all data on all nodes.
 const digestTimeout = 30 * time.Minute
 
-// Comparer is what this package needs of *digest.Comparer.
+// Comparer runs a consistency check across the nodes. *digest.Comparer implements it.
 type Comparer interface {
-	// Digest makes all members hash their data at one index, and compares.
+	// Digest has all members hash their data at the same Raft index, and compares the hashes.
 	Digest(ctx context.Context, ranges []entry.TimeRange) (*digest.Report, error)
 }
 
-// digest compares the data of all nodes at one log index, from start to end (all of it without), and answers what each
-// node found. Both may be given several times. That nodes differ is an answer and not an error.
-func (a admin) digest(_ http.ResponseWriter, r *http.Request) (outcome, error) {
-	ranges, err := manyRanges(r)
+// digest compares the data of all nodes at one Raft index and returns each node's result. The start
+// and end parameters restrict the time range and may be repeated. A mismatch between nodes is
+// reported in the result, not as an error.
+func (a admin) digest(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	ranges, err := repeatedRangeParams(r)
 	if err != nil {
-		return outcome{}, badData(err)
+		return adminResult{}, badData(err)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), digestTimeout)
 	defer cancel()
 	report, err := a.cfg.Admin.Digests.Digest(ctx, ranges)
 	if err != nil {
-		return outcome{}, err
+		return adminResult{}, err
 	}
-	return outcome{index: report.Index, data: report}, nil
+	return adminResult{index: report.Index, data: report}, nil
 }

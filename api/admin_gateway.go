@@ -24,7 +24,8 @@ import (
 
 const (
 	gatewayPath = "/api/v2/admin/tsdb/"
-	// maxGatewayBody bounds the JSON of a delete, which is a list of matchers.
+	// maxGatewayBody limits the request body. The largest valid body is a delete's list of
+	// matchers.
 	maxGatewayBody = 1 << 20
 )
 
@@ -45,9 +46,10 @@ func (s adminServer) gateway(call grpc.MethodHandler) http.HandlerFunc {
 			respondStatus(w, status.Error(codes.InvalidArgument, fmt.Sprintf("read body: %v", err)))
 			return
 		}
-		// The read timeout of the server would end a long wait; the request has been read.
+		// The request has been read. Clear the read deadline, which would cancel a long-running
+		// call.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-		answer, err := call(s, r.Context(), func(message any) error {
+		resp, err := call(s, r.Context(), func(message any) error {
 			if err := readGateway(r, bytes.TrimSpace(body), message.(proto.Message)); err != nil {
 				return status.Error(codes.InvalidArgument, err.Error())
 			}
@@ -57,16 +59,18 @@ func (s adminServer) gateway(call grpc.MethodHandler) http.HandlerFunc {
 			respondStatus(w, err)
 			return
 		}
-		text, err := protojson.Marshal(answer.(proto.Message))
+		text, err := protojson.Marshal(resp.(proto.Message))
 		if err != nil {
 			respondStatus(w, status.Error(codes.Internal, err.Error()))
 			return
 		}
-		writeJSON(w, http.StatusOK, json.RawMessage(text)) // which also evens out the spaces that protojson varies
+		// Re-encoding also removes protojson's random whitespace.
+		writeJSON(w, http.StatusOK, json.RawMessage(text))
 	}
 }
 
-// readGateway reads the message of a call. skip_head is a parameter in the URL, and has no effect.
+// readGateway decodes a gateway request into message. The URL parameter skip_head is validated but
+// has no effect.
 func readGateway(r *http.Request, body []byte, message proto.Message) error {
 	if len(body) > 0 {
 		if err := protojson.Unmarshal(body, message); err != nil {
@@ -81,19 +85,19 @@ func readGateway(r *http.Request, body []byte, message proto.Message) error {
 	return err
 }
 
-// respondStatus answers a failure in the form of the old gateway.
+// respondStatus writes a gRPC error in the format of Prometheus's former grpc-gateway.
 func respondStatus(w http.ResponseWriter, err error) {
 	s := status.Convert(err)
-	answer := http.StatusInternalServerError
-	for code, of := range grpcCodes {
-		if of == s.Code() {
-			answer = code
+	httpCode := http.StatusInternalServerError
+	for code, grpcCode := range grpcCodes {
+		if grpcCode == s.Code() {
+			httpCode = code
 		}
 	}
-	if answer == http.StatusServiceUnavailable {
+	if httpCode == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}
-	writeJSON(w, answer, struct {
+	writeJSON(w, httpCode, struct {
 		Error string     `json:"error"`
 		Code  codes.Code `json:"code"`
 	}{s.Message(), s.Code()})

@@ -23,71 +23,72 @@ import (
 	"github.com/deucaliondb/deucalion/api/adminpb"
 )
 
-// grpcCodes are what gRPC has for status codes of HTTP. All others are internal errors.
+// grpcCodes maps HTTP status codes to gRPC codes. All other status codes map to codes.Internal.
 var grpcCodes = map[int]codes.Code{
 	http.StatusBadRequest:         codes.InvalidArgument,
 	http.StatusServiceUnavailable: codes.Unavailable,
 	http.StatusGatewayTimeout:     codes.DeadlineExceeded,
 }
 
-// adminServer is the admin service of Prometheus 2.0 to 2.21. Its calls go the way of the HTTP ones: on all nodes,
-// through any.
+// adminServer implements the gRPC admin service of Prometheus 2.0 to 2.21. As with the HTTP
+// endpoints, a call can be sent to any node and takes effect on all nodes.
 type adminServer struct {
 	adminpb.UnimplementedAdminServer
 	admin
 }
 
-// run runs an admin call if they are served now, and tells the client the index of its entry.
-func (s adminServer) run(ctx context.Context, call func(context.Context) (outcome, error)) (outcome, error) {
+// run runs call if the admin API is enabled and the node is ready. It sends the Raft index of the
+// call's entry in a response header.
+func (s adminServer) run(ctx context.Context, call func(context.Context) (adminResult, error)) (adminResult, error) {
 	if !s.cfg.Admin.Enable {
-		return outcome{}, status.Error(codes.Unavailable, "Admin APIs are disabled")
+		return adminResult{}, status.Error(codes.Unavailable, "Admin APIs are disabled")
 	}
-	if err := s.check(); err != nil {
-		return outcome{}, status.Error(codes.Unavailable, err.Error())
+	if err := s.checkServing(); err != nil {
+		return adminResult{}, status.Error(codes.Unavailable, err.Error())
 	}
-	did, err := call(ctx)
-	if did.index != 0 {
-		// Fails only outside of a call, as in the gateway, which has its own header.
-		_ = grpc.SetHeader(ctx, metadata.Pairs(headerIndex, strconv.FormatUint(did.index, 10)))
+	res, err := call(ctx)
+	if res.index != 0 {
+		// SetHeader fails only outside a gRPC call, that is, when called through the HTTP gateway.
+		_ = grpc.SetHeader(ctx, metadata.Pairs(headerIndex, strconv.FormatUint(res.index, 10)))
 	}
 	if err != nil {
-		return outcome{}, status.Error(cmp.Or(grpcCodes[failureOf(err).code], codes.Internal), err.Error())
+		return adminResult{}, status.Error(cmp.Or(grpcCodes[toAPIError(err).code], codes.Internal), err.Error())
 	}
-	return did, nil
+	return res, nil
 }
 
-// TSDBSnapshot makes a snapshot on all nodes. SkipHead has no effect, as with the HTTP call.
+// TSDBSnapshot creates a snapshot on all nodes. As with the HTTP endpoint, SkipHead has no effect.
 func (s adminServer) TSDBSnapshot(ctx context.Context, _ *adminpb.TSDBSnapshotRequest) (*adminpb.TSDBSnapshotResponse, error) {
-	did, err := s.run(ctx, func(ctx context.Context) (outcome, error) { return s.makeSnapshot(ctx, false) })
+	res, err := s.run(ctx, func(ctx context.Context) (adminResult, error) { return s.makeSnapshot(ctx, false) })
 	if err != nil {
 		return nil, err
 	}
-	return &adminpb.TSDBSnapshotResponse{Name: did.data.(snapshotData).Name}, nil
+	return &adminpb.TSDBSnapshotResponse{Name: res.data.(snapshotData).Name}, nil
 }
 
-// TSDBCleanTombstones rewrites the blocks that have deleted samples in them, on all nodes.
+// TSDBCleanTombstones rewrites the blocks that contain deleted samples, on all nodes.
 func (s adminServer) TSDBCleanTombstones(ctx context.Context, _ *adminpb.TSDBCleanTombstonesRequest) (*adminpb.TSDBCleanTombstonesResponse, error) {
 	_, err := s.run(ctx, s.clean)
 	return &adminpb.TSDBCleanTombstonesResponse{}, err
 }
 
-// DeleteSeries deletes what all matchers together select.
+// DeleteSeries deletes the samples in the time range of the series that match all matchers.
 func (s adminServer) DeleteSeries(ctx context.Context, r *adminpb.SeriesDeleteRequest) (*adminpb.SeriesDeleteResponse, error) {
-	_, err := s.run(ctx, func(ctx context.Context) (outcome, error) {
+	_, err := s.run(ctx, func(ctx context.Context) (adminResult, error) {
 		mint, maxt, err := timeRange(r.GetMinTime(), r.GetMaxTime())
 		if err != nil {
-			return outcome{}, badData(err)
+			return adminResult{}, badData(err)
 		}
-		selector, err := selectorOf(r.GetMatchers())
+		selector, err := parseAdminMatchers(r.GetMatchers())
 		if err != nil {
-			return outcome{}, badData(err)
+			return adminResult{}, badData(err)
 		}
 		return s.deleteSelected(ctx, [][]*labels.Matcher{selector}, mint, maxt)
 	})
 	return &adminpb.SeriesDeleteResponse{}, err
 }
 
-// timeRange is the range in milliseconds; a missing end is open.
+// timeRange converts a time range to milliseconds. A nil bound leaves that side open.
 func timeRange(from, to *timestamppb.Timestamp) (mint, maxt int64, err error) {
 	start, end := v1.MinTime, v1.MaxTime
 	if from != nil {
@@ -102,8 +103,9 @@ func timeRange(from, to *timestamppb.Timestamp) (mint, maxt int64, err error) {
 	return timestamp.FromTime(start), timestamp.FromTime(end), err
 }
 
-// selectorOf refuses a list that would mean everything, as the HTTP call does.
-func selectorOf(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, error) {
+// parseAdminMatchers converts the matchers of a delete. Like the HTTP endpoint, it rejects a
+// selector that matches every series.
+func parseAdminMatchers(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, error) {
 	if len(matchers) == 0 {
 		return nil, errors.New("no matchers provided")
 	}
@@ -112,17 +114,19 @@ func selectorOf(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, error) {
 		if _, known := adminpb.LabelMatcher_Type_name[int32(m.GetType())]; !known {
 			return nil, errors.New("unknown matcher type")
 		}
-		if m.GetName() == "" { // a client that has lost what it meant would delete more than that
-			return nil, errors.New("matcher without a name")
+		// An empty name is probably a client bug, and could delete more than intended.
+		if m.GetName() == "" {
+			return nil, errors.New("matcher has no label name")
 		}
-		matcher, err := labels.NewMatcher(labels.MatchType(m.GetType()), m.GetName(), m.GetValue()) // the numbers are the same
+		// The enum values equal those of labels.MatchType.
+		matcher, err := labels.NewMatcher(labels.MatchType(m.GetType()), m.GetName(), m.GetValue())
 		if err != nil {
 			return nil, fmt.Errorf("bad regexp matcher: %w", err)
 		}
 		out = append(out, matcher)
 	}
 	if selectsAll(out) {
-		return nil, errors.New("at least one matcher must leave something out")
+		return nil, errors.New("at least one matcher must exclude some series")
 	}
 	return out, nil
 }

@@ -29,15 +29,15 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-// dial serves i on a real port, in the way of the program, and connects a client.
+// dial serves i on a local port, configured like the real server, and connects a gRPC client.
 func (i *instance) dial(t *testing.T, tls bool) (*grpc.ClientConn, *httptest.Server) {
 	t.Helper()
 	server := httptest.NewUnstartedServer(i.handler)
-	trust := insecure.NewCredentials()
+	creds := insecure.NewCredentials()
 	if tls {
 		server.EnableHTTP2 = true
 		server.StartTLS()
-		trust = credentials.NewTLS(server.Client().Transport.(*http.Transport).TLSClientConfig)
+		creds = credentials.NewTLS(server.Client().Transport.(*http.Transport).TLSClientConfig)
 	} else {
 		server.Config.Protocols = new(http.Protocols)
 		server.Config.Protocols.SetHTTP1(true)
@@ -45,7 +45,7 @@ func (i *instance) dial(t *testing.T, tls bool) (*grpc.ClientConn, *httptest.Ser
 		server.Start()
 	}
 	t.Cleanup(server.Close)
-	conn, err := grpc.NewClient(server.Listener.Addr().String(), grpc.WithTransportCredentials(trust))
+	conn, err := grpc.NewClient(server.Listener.Addr().String(), grpc.WithTransportCredentials(creds))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, conn.Close()) })
 	return conn, server
@@ -55,7 +55,7 @@ func eq(name, value string) *adminpb.LabelMatcher {
 	return &adminpb.LabelMatcher{Type: adminpb.LabelMatcher_EQ, Name: name, Value: value}
 }
 
-func callTime(t *testing.T) context.Context {
+func callContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -66,7 +66,7 @@ func TestGRPCAdmin(t *testing.T) {
 		t.Run(fmt.Sprintf("TLS=%v", tls), func(t *testing.T) {
 			i := newInstance(t, nil)
 			conn, server := i.dial(t, tls)
-			admin, ctx := adminpb.NewAdminClient(conn), callTime(t)
+			admin, ctx := adminpb.NewAdminClient(conn), callContext(t)
 			last := i.write(t, "a", 1, 2, 3)
 			i.write(t, "b", 1)
 			var header metadata.MD
@@ -87,7 +87,8 @@ func TestGRPCAdmin(t *testing.T) {
 			require.NoError(t, err)
 			require.Regexp(t, `^\d{8}T\d{6}Z-[0-9a-f]{16}$`, snapshot.Name)
 
-			res, err := server.Client().Get(server.URL + "/-/healthy") // the same port still speaks HTTP
+			// The same port must still serve plain HTTP.
+			res, err := server.Client().Get(server.URL + "/-/healthy")
 			require.NoError(t, err)
 			require.NoError(t, res.Body.Close())
 			require.Equal(t, 200, res.StatusCode)
@@ -98,15 +99,15 @@ func TestGRPCAdmin(t *testing.T) {
 func TestGRPCReflection(t *testing.T) {
 	i := newInstance(t, nil)
 	conn, _ := i.dial(t, false)
-	stream, err := reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(callTime(t))
+	stream, err := reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(callContext(t))
 	require.NoError(t, err)
 	require.NoError(t, stream.Send(&reflectionpb.ServerReflectionRequest{
 		MessageRequest: &reflectionpb.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: "prometheus.Admin"},
 	}))
-	answer, err := stream.Recv()
+	resp, err := stream.Recv()
 	require.NoError(t, err)
 	var methods []string
-	for _, text := range answer.GetFileDescriptorResponse().GetFileDescriptorProto() {
+	for _, text := range resp.GetFileDescriptorResponse().GetFileDescriptorProto() {
 		file := &descriptorpb.FileDescriptorProto{}
 		require.NoError(t, proto.Unmarshal(text, file))
 		for _, s := range file.Service {
@@ -123,7 +124,7 @@ func TestGRPCReflection(t *testing.T) {
 	require.NoError(t, stream.CloseSend())
 }
 
-// adminCase is a delete that fails, over gRPC and as JSON.
+// adminCase is a failing delete, as both a gRPC message and JSON.
 type adminCase struct {
 	state   state
 	request *adminpb.SeriesDeleteRequest
@@ -157,17 +158,17 @@ func adminCases() map[string]adminCase {
 		"no name": {
 			state{},
 			&adminpb.SeriesDeleteRequest{Matchers: []*adminpb.LabelMatcher{{}}},
-			`{"matchers":[{}]}`, codes.InvalidArgument, 400, "matcher without a name",
+			`{"matchers":[{}]}`, codes.InvalidArgument, 400, "matcher has no label name",
 		},
 		"all series": {
 			state{},
 			&adminpb.SeriesDeleteRequest{Matchers: []*adminpb.LabelMatcher{{Type: adminpb.LabelMatcher_RE, Name: "a", Value: ".*"}}},
-			`{"matchers":[{"type":"RE","name":"a","value":".*"}]}`, codes.InvalidArgument, 400, "at least one matcher must leave something out",
+			`{"matchers":[{"type":"RE","name":"a","value":".*"}]}`, codes.InvalidArgument, 400, "at least one matcher must exclude some series",
 		},
-		"no quorum":   {state{ProposeErr: cluster.ErrNoLeader}, ok, okJSON, codes.Unavailable, 503, "no leader"},
-		"not ready":   {state{ReadyErr: cluster.ErrNotReady}, ok, okJSON, codes.Unavailable, 503, ""},
-		"node hangs":  {state{AwaitErr: fmt.Errorf("n2: %w", context.DeadlineExceeded)}, ok, okJSON, codes.DeadlineExceeded, 504, "n2"},
-		"node cannot": {state{AwaitErr: fmt.Errorf("n3: disk full")}, ok, okJSON, codes.Internal, 500, "n3: disk full"},
+		"no quorum":  {state{ProposeErr: cluster.ErrNoLeader}, ok, okJSON, codes.Unavailable, 503, "no leader"},
+		"not ready":  {state{ReadyErr: cluster.ErrNotReady}, ok, okJSON, codes.Unavailable, 503, ""},
+		"node hangs": {state{AwaitErr: fmt.Errorf("n2: %w", context.DeadlineExceeded)}, ok, okJSON, codes.DeadlineExceeded, 504, "n2"},
+		"node fails": {state{AwaitErr: fmt.Errorf("n3: disk full")}, ok, okJSON, codes.Internal, 500, "n3: disk full"},
 	}
 }
 
@@ -177,7 +178,7 @@ func TestGRPCAdminErrors(t *testing.T) {
 			i := newInstance(t, nil)
 			conn, _ := i.dial(t, false)
 			i.Set(tc.state)
-			_, err := adminpb.NewAdminClient(conn).DeleteSeries(callTime(t), tc.request)
+			_, err := adminpb.NewAdminClient(conn).DeleteSeries(callContext(t), tc.request)
 			require.Equal(t, tc.code, status.Code(err), "%v", err)
 			require.Contains(t, status.Convert(err).Message(), tc.text)
 
@@ -195,9 +196,9 @@ func TestGRPCAdminIsOffByDefault(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) { c.Admin.Enable = false })
 	conn, _ := i.dial(t, false)
 	admin := adminpb.NewAdminClient(conn)
-	_, err1 := admin.TSDBSnapshot(callTime(t), &adminpb.TSDBSnapshotRequest{})
-	_, err2 := admin.TSDBCleanTombstones(callTime(t), &adminpb.TSDBCleanTombstonesRequest{})
-	_, err3 := admin.DeleteSeries(callTime(t), &adminpb.SeriesDeleteRequest{})
+	_, err1 := admin.TSDBSnapshot(callContext(t), &adminpb.TSDBSnapshotRequest{})
+	_, err2 := admin.TSDBCleanTombstones(callContext(t), &adminpb.TSDBCleanTombstonesRequest{})
+	_, err3 := admin.DeleteSeries(callContext(t), &adminpb.SeriesDeleteRequest{})
 	for _, err := range []error{err1, err2, err3} {
 		require.Equal(t, status.New(codes.Unavailable, "Admin APIs are disabled").String(), status.Convert(err).String())
 	}
@@ -211,7 +212,7 @@ func TestAdminGateway(t *testing.T) {
 	last := i.write(t, "a", 1, 2, 3)
 	i.write(t, "b", 1)
 	at := time.Unix(last, 0).UTC().Format(time.RFC3339)
-	post := func(name, body string) answer { return i.do(http.MethodPost, "/api/v2/admin/tsdb/"+name, body) }
+	post := func(name, body string) response { return i.do(http.MethodPost, "/api/v2/admin/tsdb/"+name, body) }
 	a := post("delete_series", `{"min_time":"`+at+`","max_time":"`+at+`","matchers":[{"type":"EQ","name":"__name__","value":"a"},{"type":"RE","name":"job","value":"j.*"}]}`)
 	require.Equal(t, 200, a.code, a.text)
 	require.Equal(t, `{}`, strings.TrimSpace(a.text))

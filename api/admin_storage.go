@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -17,76 +16,73 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// How long an admin call may take. A cleanup rewrites blocks and a snapshot flushes memory, on every node.
+// Timeouts of admin calls. Tombstone cleanup rewrites blocks and a snapshot flushes the memtable,
+// on every node, so both take longer.
 const (
 	proposeTimeout  = 10 * time.Second
 	deleteTimeout   = 30 * time.Second
 	cleanTimeout    = 30 * time.Minute
 	snapshotTimeout = 10 * time.Minute
-	// importTimeout is for blocks of a terabyte, which take hours to arrive.
-	importTimeout = 12 * time.Hour
-	// importSilence bounds the wait for more of an import: a client that sends nothing keeps others from importing.
-	importSilence = 5 * time.Minute
 )
 
-// deleteSeries deletes what all the match[] select, in one entry: all of it or nothing. When it returns, no node
-// answers with the deleted samples any more.
-func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (outcome, error) {
+// deleteSeries deletes the samples selected by the match[] parameters atomically, in one log entry.
+// After it returns, no node serves the deleted samples.
+func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	selectors, mint, maxt, err := parseDelete(r, a.cfg.Parser)
 	if err != nil {
-		return outcome{}, badData(err)
+		return adminResult{}, badData(err)
 	}
 	if mint > maxt {
-		return outcome{}, badData(errEndFirst)
+		return adminResult{}, badData(errEndBeforeStart)
 	}
 	return a.deleteSelected(r.Context(), selectors, mint, maxt)
 }
 
-func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher, mint, maxt int64) (outcome, error) {
+func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher, mint, maxt int64) (adminResult, error) {
 	if full := a.cfg.Admin.ChangesFull; full != nil && full() {
-		err := errors.New("too many deletes wait for the object storage, see deucalion_ship_failures_total: try again later")
-		return outcome{}, failure{error: err, code: http.StatusServiceUnavailable, retry: "60"}
+		err := errors.New("too many deletes are waiting to be applied to object storage (see deucalion_ship_failures_total): try again later")
+		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "60"}
 	}
 	e := entry.EncodeDelete(entry.Delete{ID: requestID(), Selectors: selectors, Mint: mint, Maxt: maxt})
-	did, _, err := a.onAllNodes(ctx, e, "", deleteTimeout)
-	if did.index > 0 {
-		var what []string
+	res, _, err := a.onAllNodes(ctx, e, "", deleteTimeout)
+	if res.index > 0 {
+		var selectorTexts []string
 		for _, ms := range selectors {
-			what = append(what, (&parser.VectorSelector{LabelMatchers: ms}).String())
+			selectorTexts = append(selectorTexts, (&parser.VectorSelector{LabelMatchers: ms}).String())
 		}
-		a.logger.Info("Deleted samples", "of", what, "from", time.UnixMilli(mint).UTC(), "to", time.UnixMilli(maxt).UTC(), "index", did.index)
+		a.logger.Info("Deleted samples", "of", selectorTexts, "from", time.UnixMilli(mint).UTC(), "to", time.UnixMilli(maxt).UTC(), "index", res.index)
 	}
-	return did, err
+	return res, err
 }
 
-// cleanTombstones rewrites the blocks that have deleted samples in them, on every node.
-func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (outcome, error) {
+// cleanTombstones rewrites the blocks that contain deleted samples, on every node.
+func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	return a.clean(r.Context())
 }
 
-func (a admin) clean(ctx context.Context) (outcome, error) {
+func (a admin) clean(ctx context.Context) (adminResult, error) {
 	id := requestID()
-	did, _, err := a.onAllNodes(ctx, entry.EncodeClean(id), id, cleanTimeout)
-	return did, err
+	res, _, err := a.onAllNodes(ctx, entry.EncodeClean(id), id, cleanTimeout)
+	return res, err
 }
 
-// snapshot makes a snapshot of the same name and content on every node. skip_head is checked and has no effect: what is
-// in memory and what in blocks differs between nodes, and must not show. chunk_encoding=xor is for versions of Prometheus, and for Thanos,
-// that do not read the chunks of today.
-func (a admin) snapshot(_ http.ResponseWriter, r *http.Request) (outcome, error) {
+// snapshot creates a snapshot with the same name and contents on every node.
+//
+// skip_head is validated but has no effect, because each node decides for itself which samples are
+// still in memory, and the snapshots must not differ. chunk_encoding=xor writes chunks for Thanos
+// and for Prometheus versions that cannot read the current encoding.
+func (a admin) snapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if s := r.FormValue("skip_head"); s != "" {
 		if _, err := strconv.ParseBool(s); err != nil {
-			return outcome{}, badData(fmt.Errorf("invalid parameter %q: unable to parse boolean: %w", "skip_head", err))
+			return adminResult{}, badData(fmt.Errorf("invalid parameter %q: unable to parse boolean: %w", "skip_head", err))
 		}
 	}
 	e := r.FormValue("chunk_encoding")
 	if e != "" && e != config.FloatChunkEncodingXOR {
-		return outcome{}, badData(fmt.Errorf("invalid parameter %q: %q; want %q, or nothing for the chunks as they are", "chunk_encoding", e, config.FloatChunkEncodingXOR))
+		return adminResult{}, badData(fmt.Errorf("invalid parameter %q: %q; use %q, or omit it to keep the stored encoding", "chunk_encoding", e, config.FloatChunkEncodingXOR))
 	}
 	return a.makeSnapshot(r.Context(), e != "")
 }
@@ -95,91 +91,48 @@ type snapshotData struct {
 	Name string `json:"name"`
 }
 
-// makeSnapshot warns of each node that is away.
-func (a admin) makeSnapshot(ctx context.Context, common bool) (outcome, error) {
+// makeSnapshot creates a snapshot on every node, and returns a warning for each node that is down.
+func (a admin) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, error) {
 	s := entry.UserSnapshot{
-		ID:     requestID(),
-		Name:   time.Now().UTC().Format("20060102T150405Z0700") + "-" + requestID(),
-		Common: common && a.cfg.FSM.Settings().MinVersion >= entry.LevelStarts, // below it, all chunks are common
+		ID:   requestID(),
+		Name: time.Now().UTC().Format("20060102T150405Z0700") + "-" + requestID(),
+		// Below this format level, all chunks are XOR-compatible anyway.
+		Common: xorOnly && a.cfg.FSM.Settings().MinVersion >= entry.LevelStarts,
 	}
-	did, away, err := a.onAllNodes(ctx, entry.EncodeUserSnapshot(s), s.ID, snapshotTimeout)
-	for _, id := range away {
-		did.warnings = append(did.warnings, fmt.Sprintf("node %s is away and may never have this snapshot", id))
+	res, down, err := a.onAllNodes(ctx, entry.EncodeUserSnapshot(s), s.ID, snapshotTimeout)
+	for _, id := range down {
+		res.warnings = append(res.warnings, fmt.Sprintf("node %s is down and may never create this snapshot", id))
 	}
-	did.data = snapshotData{s.Name}
-	return did, err
+	res.data = snapshotData{s.Name}
+	return res, err
 }
 
-// onAllNodes commits an entry and waits until the live nodes have applied it and done its task. It names the nodes that
-// are away.
-func (a admin) onAllNodes(parent context.Context, entry []byte, task string, timeout time.Duration) (did outcome, away []string, err error) {
+// onAllNodes commits an entry and waits until all live nodes have applied it and finished its
+// background task, if any. It returns the IDs of the nodes that are down.
+func (a admin) onAllNodes(parent context.Context, entry []byte, task string, timeout time.Duration) (res adminResult, down []string, err error) {
 	ctx, cancel := context.WithTimeout(parent, proposeTimeout)
 	defer cancel()
 	result, err := a.cfg.Cluster.Propose(ctx, entry)
 	if err != nil {
-		return outcome{}, nil, err
+		return adminResult{}, nil, err
 	}
-	did.index = result.Index
+	res.index = result.Index
 	if result.Err != "" {
-		return did, nil, failure{error: errors.New(result.Err), code: http.StatusInternalServerError}
+		return res, nil, apiError{error: errors.New(result.Err), code: http.StatusInternalServerError}
 	}
 	ctx, cancelWait := context.WithTimeout(parent, timeout)
 	defer cancelWait()
-	away, err = a.cfg.Cluster.AwaitAll(ctx, result.Index, task)
+	down, err = a.cfg.Cluster.AwaitAll(ctx, result.Index, task)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		err = afterCommit(result.Index, http.StatusGatewayTimeout, err)
+		err = postCommitError(result.Index, http.StatusGatewayTimeout, err)
 	case err != nil:
-		err = afterCommit(result.Index, http.StatusInternalServerError, err)
+		err = postCommitError(result.Index, http.StatusInternalServerError, err)
 	}
-	return did, away, err
+	return res, down, err
 }
 
-// requestID is 16 random hex digits.
+// requestID returns 16 random hexadecimal digits.
 func requestID() string {
 	return fmt.Sprintf("%016x", rand.Uint64())
-}
-
-// Importer is what this package needs of *imports.Importer.
-type Importer interface {
-	// Import adds the blocks in a tar. The report may come with an error.
-	Import(ctx context.Context, tarball io.Reader) (*imports.Report, error)
-}
-
-// importBlocks adds the blocks in the body, a tar of block directories, at one log index. What is there already wins.
-// When it returns, every live node answers with the new samples.
-func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (did outcome, err error) {
-	ctx, cancel := context.WithTimeout(r.Context(), importTimeout)
-	defer cancel()
-	report, err := a.cfg.Admin.Imports.Import(ctx, &steadyBody{ctx, http.NewResponseController(w), r.Body})
-	if report != nil {
-		did = outcome{index: report.Index, data: report}
-	}
-	switch {
-	case err == nil, errors.Is(err, cluster.ErrLevel):
-		return did, err
-	case errors.Is(err, imports.ErrRefused):
-		return did, badData(err)
-	case did.index > 0:
-		return did, afterCommit(did.index, http.StatusInternalServerError, err)
-	}
-	return did, failure{error: err, code: http.StatusServiceUnavailable, retry: "10"}
-}
-
-// steadyBody is a body of which some must come every importSilence until ctx ends. The read timeout of the server, which
-// is meant for small requests, does not apply.
-type steadyBody struct {
-	ctx  context.Context
-	conn *http.ResponseController
-	body io.Reader
-}
-
-func (b *steadyBody) Read(p []byte) (int, error) {
-	if err := b.ctx.Err(); err != nil {
-		return 0, err
-	}
-	_ = b.conn.SetReadDeadline(time.Now().Add(importSilence))
-	n, err := b.body.Read(p)
-	_ = b.conn.SetReadDeadline(time.Time{}) // what has come may take its time
-	return n, err
 }

@@ -8,9 +8,12 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/grafana/regexp"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/config"
@@ -29,63 +32,70 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-// Cluster is what this package needs of *cluster.Node, which says more of it. Contexts bound every wait.
+// Cluster is the part of *cluster.Node that this package uses; see that type for details. Methods
+// that block return when their context is done.
 type Cluster interface {
 	fsm.Proposer
-	// ID is this node's id.
+	// ID returns the ID of this node.
 	ID() string
-	// Ready is nil while this node should be sent requests.
+	// Ready returns nil if this node is ready to receive requests.
 	Ready() error
-	// Staleness bounds how far this node's state may be behind the leader's.
+	// Staleness returns an upper bound on how far this node's state lags behind the leader's.
 	Staleness() time.Duration
 	// ReadIndex returns a log index that covers every entry acknowledged before the call.
 	ReadIndex(ctx context.Context) (uint64, error)
-	// Newest bounds the timestamps that clients may send: up to sure they are taken, after never refused for good, and
-	// in between the clocks of the cluster disagree.
+	// Newest returns the limits for sample timestamps in the future. Timestamps up to sure are
+	// accepted, and timestamps after never are rejected permanently. In between, the clocks of the
+	// nodes disagree.
 	Newest() (sure, never time.Time)
 
-	// Leader is the id of the leader, if there is one that this node knows of.
+	// Leader returns the ID of the leader, and whether this node knows of one.
 	Leader() (id string, ok bool)
-	// Members are the live nodes by id.
+	// Members returns the live nodes, sorted by ID.
 	Members() []cluster.Member
-	// Nodes asks all members how they are; those that do not answer are listed as unreachable.
+	// Nodes requests the status of all members. Members that do not respond are reported as
+	// unreachable.
 	Nodes(ctx context.Context) []peers.Status
-	// AwaitAll returns when all live members have applied index and done the task ("": none). It names those that are
-	// dead.
+	// AwaitAll blocks until all live members have applied index and, unless task is empty, finished
+	// that background task. It returns the IDs of the members that are down.
 	AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error)
-	// TransferLeadership moves the leadership to a node, "" being the best.
+	// TransferLeadership transfers leadership to the given node, or to the best candidate if id is
+	// empty.
 	TransferLeadership(ctx context.Context, id string) error
-	// RemovePeer takes a node out of the cluster.
+	// RemovePeer removes a node from the cluster.
 	RemovePeer(ctx context.Context, id string) (*cluster.Removal, error)
-	// HandlePeers lets h answer what other nodes ask with AskPeer, for the paths of a pattern of http.ServeMux.
+	// HandlePeers registers h for the AskPeer requests that match an http.ServeMux pattern.
 	HandlePeers(pattern string, h http.Handler)
-	// AskPeer sends a request to the handler of a node, which may be this one. The caller closes the answer's body.
+	// AskPeer sends an HTTP request to a node, which may be this one. The caller must close the
+	// response body.
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
 
-// Config is what an API needs. All fields must be given unless they say otherwise.
+// Config holds the dependencies and options of the API. Fields are required unless noted otherwise.
 type Config struct {
 	FSM     *fsm.FSM
 	Cluster Cluster
-	// Source is what Prometheus's handlers query: the state, and perhaps remote_read stores.
+	// Source is the storage that Prometheus's handlers query: the replicated data and any
+	// remote_read endpoints.
 	Source storage.SampleAndChunkQueryable
-	// Exact has every sample as it is stored, for other servers.
+	// Exact returns every sample exactly as stored. It serves remote read and the Thanos Store API.
 	Exact storage.SampleAndChunkQueryable
-	// Oldest is the lowest timestamp that a query may find, in milliseconds.
+	// Oldest returns the lowest timestamp that a query can return, in milliseconds.
 	Oldest func() int64
-	// Budget is the memory for all reads. Source and Engine keep to it.
+	// Budget limits the memory of all reads. Source and Engine must reserve their memory from it.
 	Budget *admission.Budget
-	// Engine runs queries; Parser is the one that it was made with.
+	// Engine evaluates queries. Parser must be the parser that Engine was created with.
 	Engine promql.QueryEngine
 	Parser parser.Parser
-	// LookbackDelta is how old a sample may be that /federate shows, and how often OTLP's target_info is repeated.
+	// LookbackDelta is the maximum age of the samples that /federate returns. It also determines
+	// how often OTLP's target_info is repeated.
 	LookbackDelta time.Duration
-	// Scraping is what this node scrapes.
+	// Scraping manages the targets that this node scrapes.
 	Scraping *scrape.Manager
 	Ruler    Ruler
-	// PrometheusConfig is the configuration in force.
+	// PrometheusConfig returns the current configuration.
 	PrometheusConfig func() config.Config
-	// Features is shown by /api/v1/features; New adds what the API has.
+	// Features is served by /api/v1/features. New adds the features of the API to it.
 	Features features.Collector
 
 	Site       SiteOptions
@@ -94,7 +104,8 @@ type Config struct {
 	Reads      ReadOptions
 	RemoteRead RemoteReadLimits
 	Search     SearchOptions
-	// QueryCost lets clients ask what a query would cost, and set limits of their own. An experiment of Prometheus.
+	// QueryCost enables Prometheus's experimental query cost API, with which clients can estimate
+	// the cost of a query and set their own limits.
 	QueryCost bool
 	Write     remotewrite.Options
 	Admin     AdminOptions
@@ -102,43 +113,69 @@ type Config struct {
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// Gatherer has all metrics of the process. /api/v1/status/tsdb shows its prometheus_tsdb_head_chunks.
+	// Gatherer provides all metrics of the process. Besides /metrics, /api/v1/status/tsdb reads
+	// prometheus_tsdb_head_chunks from it.
 	Gatherer prometheus.Gatherer
 }
 
-// API is what the handlers have in common. Its methods are goroutine-safe.
+// API holds the state shared by all handlers. Safe for concurrent use.
 type API struct {
 	cfg        Config
-	id         string // of this node
+	id         string // ID of this node
 	logger     *slog.Logger
-	birth      time.Time
-	caughtUp   atomic.Bool    // once
-	exports    *promgate.Gate // bounds the blocks that are written at once, each of which takes room on the disk
+	startTime  time.Time
+	caughtUp   atomic.Bool    // whether the node has caught up at least once
+	exports    *promgate.Gate // limits concurrent block exports, which use disk space
 	metrics    *metrics
 	prometheus *v1.API
 }
 
-// New returns the handler of all HTTP requests, those of gRPC too if the connection speaks HTTP/2. It registers metrics, and
-// answers the requests of other nodes from then on. It starts no goroutines, but see remotewrite.Handler.OTLP.
+// New returns the handler for all HTTP requests, including gRPC calls over HTTP/2. It registers
+// metrics and the handlers for requests from other nodes. It starts no goroutines, except as
+// described for remotewrite.Handler.OTLP.
 func New(cfg Config) (http.Handler, error) {
 	a := &API{
-		cfg:     cfg,
-		id:      cfg.Cluster.ID(),
-		logger:  cfg.Logger,
-		birth:   time.Now().UTC(),
-		exports: promgate.New(exportsAtOnce),
-		metrics: newMetrics(cfg.Registerer, cfg.Cluster),
+		cfg:       cfg,
+		id:        cfg.Cluster.ID(),
+		logger:    cfg.Logger,
+		startTime: time.Now().UTC(),
+		exports:   promgate.New(maxConcurrentExports),
+		metrics:   newMetrics(cfg.Registerer, cfg.Cluster),
 	}
 	a.registerFeatures()
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
-	a.prometheus.InstallCodec(sparingCodec{})
+	a.prometheus.InstallCodec(preallocatingCodec{})
 	routes, err := a.routes()
 	if err != nil {
 		return nil, err
 	}
 	local := route.New()
 	a.prometheus.Register(local)
-	cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(shared{a}.forPeers(local)))
-	return a.recoverPanics(a.traced(a.refuseOtherSites(a.forms(a.withGRPC(a.newGRPC(), routes))))), nil
+	cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
+	return a.recoverPanics(a.withTracing(a.rejectCrossOrigin(a.parseForms(a.withGRPC(a.newGRPC(), routes))))), nil
+}
+
+// SiteOptions configures the URLs of the server and which web origins may access it.
+type SiteOptions struct {
+	// Documented lists the path prefixes to include in /api/v1/openapi.yaml; nil includes all. A
+	// short list speeds up New, which generates the document on each call.
+	Documented []string
+	// ListenAddress and ExternalURL are the local and the public address of the server. The path of
+	// ExternalURL is the default prefix of all routes.
+	ListenAddress string
+	ExternalURL   *url.URL
+	// RoutePrefix, if not empty, replaces the path of ExternalURL as the prefix of all routes.
+	RoutePrefix string
+	// CORSOrigin matches the origins that may read from the API. These origins may also send
+	// state-changing requests, unless the expression matches every origin.
+	CORSOrigin *regexp.Regexp
+}
+
+// prefix returns the prefix of all routes, without a trailing slash.
+func (o *SiteOptions) prefix() string {
+	if o.RoutePrefix == "" {
+		return strings.TrimRight(o.ExternalURL.Path, "/")
+	}
+	return strings.TrimRight("/"+strings.Trim(o.RoutePrefix, "/"), "/")
 }

@@ -42,7 +42,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// instance is a whole API over a real state machine.
+// instance is a complete API on top of a real state machine.
 type instance struct {
 	*node
 	handler http.Handler
@@ -104,27 +104,28 @@ func newBudget(t *testing.T, f *fsm.FSM, registry prometheus.Registerer, limit i
 	b := admission.New(admission.Options{
 		Patience: 30 * time.Second, Series: f.SeriesCount, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		Limit: func() int64 { return limit },
-		Live:  func() (int64, uint64) { return 0, 1 }, Collect: func() {}, // nothing else is in memory
+		// Pretend that the heap is empty.
+		Live: func() (int64, uint64) { return 0, 1 }, Collect: func() {},
 	})
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	return b
 }
 
-type answer struct {
+type response struct {
 	code   int
 	header http.Header
 	text   string
 }
 
-// json is the data member of the envelope.
-func (a answer) json(t *testing.T) map[string]any {
+// json decodes the response body.
+func (a response) json(t *testing.T) map[string]any {
 	t.Helper()
 	var v map[string]any
 	require.NoError(t, json.Unmarshal([]byte(a.text), &v), a.text)
 	return v
 }
 
-func (i *instance) do(method, target, body string, header ...string) answer {
+func (i *instance) do(method, target, body string, header ...string) response {
 	req := httptest.NewRequest(method, target, strings.NewReader(body))
 	for j := 0; j < len(header); j += 2 {
 		req.Header.Set(header[j], header[j+1])
@@ -132,20 +133,21 @@ func (i *instance) do(method, target, body string, header ...string) answer {
 	w := httptest.NewRecorder()
 	i.handler.ServeHTTP(w, req)
 	text, _ := io.ReadAll(w.Body)
-	return answer{w.Code, w.Header(), string(text)}
+	return response{w.Code, w.Header(), string(text)}
 }
 
-func (i *instance) get(target string, header ...string) answer {
+func (i *instance) get(target string, header ...string) response {
 	return i.do(http.MethodGet, target, "", header...)
 }
 
 const formType = "application/x-www-form-urlencoded"
 
-func (i *instance) form(method, target, body string, header ...string) answer {
+func (i *instance) form(method, target, body string, header ...string) response {
 	return i.do(method, target, body, append(header, "Content-Type", formType)...)
 }
 
-// write stores samples of a series, a second apart and ending now, and returns the time of the last in seconds.
+// write stores samples of one series, one second apart and ending now. It returns the last
+// timestamp in seconds.
 func (i *instance) write(t *testing.T, name string, values ...float64) (last int64) {
 	t.Helper()
 	last = time.Now().Unix()
@@ -166,7 +168,7 @@ func (i *instance) write(t *testing.T, name string, values ...float64) (last int
 	return last
 }
 
-// series are the series that a selector selects now, each with its value, sorted.
+// series runs an instant query and returns the sorted series with their values.
 func (i *instance) series(t *testing.T, selector string) []string {
 	t.Helper()
 	a := i.get("/api/v1/query?query=" + url.QueryEscape(selector))

@@ -17,19 +17,20 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
-// Level says how fresh the state must be that a read is answered from.
+// Level is the consistency level of a read: how up to date the node's state must be to serve it.
 type Level string
 
 const (
-	// Local is this node's state, whatever its age.
+	// Local reads this node's state, however stale it is.
 	Local Level = "local"
-	// Bounded is this node's state if it is at most ReadOptions.MaxStaleness behind the leader's.
+	// Bounded reads this node's state if it lags behind the leader's by at most
+	// ReadOptions.MaxStaleness.
 	Bounded Level = "bounded"
-	// Linearizable includes every write that was acknowledged before the read began, on any node.
+	// Linearizable reads every write that any node acknowledged before the read began.
 	Linearizable Level = "linearizable"
 )
 
-// ParseLevel turns the text of a flag, parameter or header into a Level.
+// ParseLevel parses a consistency level from a flag, URL parameter or header.
 func ParseLevel(s string) (Level, error) {
 	switch l := Level(s); l {
 	case Local, Bounded, Linearizable:
@@ -45,30 +46,32 @@ const (
 	headerNode        = "X-Deucalion-Node"
 	paramConsistency  = "consistency"
 
-	maxFreshWait = 10 * time.Second
+	maxConsistencyWait = 10 * time.Second
 )
 
-// ReadOptions say how fresh reads are.
+// ReadOptions configures the consistency of reads.
 type ReadOptions struct {
-	// Level is that of reads that do not name one.
+	// Level is the consistency level of requests that do not specify one.
 	Level Level
-	// MaxStaleness is what the level bounded allows.
+	// MaxStaleness is the maximum lag behind the leader for Bounded reads.
 	MaxStaleness time.Duration
-	// Timeout bounds the wait for a fresh state, which is never longer than 10 s. Default: 10 s.
+	// Timeout limits how long a read waits for the node to catch up. The default and the maximum
+	// are 10s.
 	Timeout time.Duration
 }
 
-// consistent is the middleware of all reads: it lets one pass when this node's state is as fresh as the read asks for. It tells
-// the reader the index of the state that the answer comes from, taken before the read began: the answer holds at least that.
-func (a *API) consistent(next http.HandlerFunc) http.HandlerFunc {
+// withConsistency delays a read until this node's state satisfies the requested consistency level.
+// It sets a response header to the applied index before the read starts, so the response reflects
+// at least that index.
+func (a *API) withConsistency(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerNode, a.id)
-		level, minIndex, err := a.consistencyOf(r)
+		level, minIndex, err := a.parseConsistency(r)
 		if err != nil {
 			respondError(w, badData(err))
 			return
 		}
-		if err := a.await(r.Context(), level, minIndex); err != nil {
+		if err := a.awaitConsistency(r.Context(), level, minIndex); err != nil {
 			respondError(w, err)
 			return
 		}
@@ -78,10 +81,11 @@ func (a *API) consistent(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// consistencyOf reads what r says about it. The header wins over the parameter, both over the default.
-func (a *API) consistencyOf(r *http.Request) (level Level, minIndex uint64, err error) {
+// parseConsistency returns the consistency level and the minimum index that r requests. The header
+// takes precedence over the parameter, and both over the default.
+func (a *API) parseConsistency(r *http.Request) (level Level, minIndex uint64, err error) {
 	level = a.cfg.Reads.Level
-	if s := namedLevel(r); s != "" {
+	if s := requestedLevel(r); s != "" {
 		if level, err = ParseLevel(s); err != nil {
 			return "", 0, err
 		}
@@ -94,31 +98,33 @@ func (a *API) consistencyOf(r *http.Request) (level Level, minIndex uint64, err 
 	return level, minIndex, nil
 }
 
-// namedLevel is the level that r names itself, "" if none.
-func namedLevel(r *http.Request) string {
+// requestedLevel returns the consistency level that r specifies, or "" if there is none.
+func requestedLevel(r *http.Request) string {
 	if s := r.Header.Get(headerConsistency); s != "" {
 		return s
 	}
 	return form(r).Get(paramConsistency)
 }
 
-// form has the parameters of r. API.forms has read those of API calls, and told what was wrong with them.
+// form returns the parameters of r. It ignores parse errors, because parseForms has already
+// rejected API requests that have any.
 func form(r *http.Request) url.Values {
 	_ = r.ParseForm()
 	return r.Form
 }
 
-func asksForLocal(r *http.Request) bool { return namedLevel(r) == string(Local) }
+func requestsLocal(r *http.Request) bool { return requestedLevel(r) == string(Local) }
 
-// await returns when the state is fresh enough, or says why it is not going to be.
-func (a *API) await(ctx context.Context, level Level, minIndex uint64) error {
+// awaitConsistency blocks until this node's state satisfies level and includes minIndex, or returns
+// an error that explains why it does not.
+func (a *API) awaitConsistency(ctx context.Context, level Level, minIndex uint64) error {
 	opts := a.cfg.Reads
-	ctx, cancel := context.WithTimeout(ctx, min(cmp.Or(opts.Timeout, maxFreshWait), maxFreshWait))
+	ctx, cancel := context.WithTimeout(ctx, min(cmp.Or(opts.Timeout, maxConsistencyWait), maxConsistencyWait))
 	defer cancel()
 	switch level {
 	case Bounded:
 		if s := a.cfg.Cluster.Staleness(); s > opts.MaxStaleness && !plant.IgnoreStaleness {
-			return fmt.Errorf("state of this node is %s behind the leader, more than %s; ask with consistency=local to read what it has", age(s), opts.MaxStaleness)
+			return fmt.Errorf("state of this node is %s behind the leader, more than %s; use consistency=local to read stale data", formatStaleness(s), opts.MaxStaleness)
 		}
 	case Linearizable:
 		index, err := a.cfg.Cluster.ReadIndex(ctx)
@@ -140,9 +146,9 @@ func (a *API) await(ctx context.Context, level Level, minIndex uint64) error {
 	return nil
 }
 
-func age(d time.Duration) string {
+func formatStaleness(d time.Duration) string {
 	if d == math.MaxInt64 {
-		return "unknown time"
+		return "an unknown time"
 	}
 	return d.Round(time.Millisecond).String()
 }

@@ -1,23 +1,27 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package api answers HTTP.
+// Package api serves the HTTP and gRPC APIs of a node.
 //
-// What Prometheus serves under /api/v1 is served by Prometheus's own code (web/api/v1) over the replicated storage, so
-// that answers and error codes are the ones that clients know. Around it stand the things that a cluster adds: the
-// remote-write receiver that commits through Raft (package remotewrite), the admin calls that act on all nodes, the
-// consistency level of a read, and /api/v1/cluster. Beside it are what Prometheus's web server has outside of /api/v1 and
-// cannot be had without it (federation, consoles, lifecycle), and the admin API over gRPC, which shares the port.
+// Most of /api/v1 is served by Prometheus's own handlers (web/api/v1) on top of the replicated
+// storage, so that clients get the responses and error codes they expect. This package adds the
+// parts that are specific to a cluster: a remote-write receiver that commits through Raft (package
+// remotewrite), admin endpoints that act on all nodes, consistency levels for reads, and
+// /api/v1/cluster. It also reimplements the endpoints that cannot be imported without Prometheus's
+// whole web server (federation, consoles, lifecycle), and serves the gRPC admin API and the Thanos
+// Store API on the same port.
 //
-// Every request passes, from the outside in:
+// A request passes through these layers, from the outside in:
 //
-//	gRPC       calls by HTTP/2 and content type
-//	recover    a panic is a 500 and a log line, not the end of the process
-//	route      the own handler of a path and method where there is one, Prometheus's otherwise
-//	instrument the prometheus_http_* metrics
-//	ready      503 until this node has caught up once, and again when it stops
-//	consistent reads only: waits until this node's state is as fresh as the reader asked for
+//   - Panic recovery turns a panic into a 500 response and a log line.
+//   - Tracing, cross-origin protection and form parsing apply to all requests.
+//   - gRPC calls are recognized by HTTP/2 and their content type, and passed to the gRPC server.
+//   - The router selects this package's handler for the path and method, or else Prometheus's.
+//   - Instrumentation records the prometheus_http_* metrics.
+//   - The readiness check returns 503 until the node has first caught up, and during shutdown.
+//   - Reads wait until the node's state satisfies their consistency level.
 //
-// The consistency level is settled before Prometheus's handler sees the request, because a storage.Querier gets no
-// context: once the state is fresh enough, whatever the handler reads is too.
+// The consistency level is enforced before Prometheus's handler runs, because creating a
+// storage.Querier takes no context. Once the state is recent enough, everything that the handler
+// reads is too.
 package api

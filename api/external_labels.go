@@ -12,107 +12,108 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-// labelsView selects stored series by the labels that a reader outside sees: a series without one of the external labels
-// is shown with it.
-type labelsView struct {
+// externalLabelsQueryable matches series as external clients see them: a series that lacks an
+// external label is treated as if it had that label.
+type externalLabelsQueryable struct {
 	storage.SampleAndChunkQueryable
 	external func() labels.Labels
-	add      bool // the external labels to what is selected; else the reader does it
+	add      bool // add the external labels to the results; if false, the caller adds them
 }
 
 func (a *API) externalLabels() labels.Labels {
 	return a.cfg.PrometheusConfig().GlobalConfig.ExternalLabels
 }
 
-func (v labelsView) Querier(mint, maxt int64) (storage.Querier, error) {
+func (v externalLabelsQueryable) Querier(mint, maxt int64) (storage.Querier, error) {
 	q, err := v.SampleAndChunkQueryable.Querier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
-	return viewQuerier{q, outside{v.external(), v.add}}, nil
+	return viewQuerier{q, externalView{v.external(), v.add}}, nil
 }
 
-func (v labelsView) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
+func (v externalLabelsQueryable) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	q, err := v.SampleAndChunkQueryable.ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
-	return viewChunkQuerier{q, outside{v.external(), v.add}}, nil
+	return viewChunkQuerier{q, externalView{v.external(), v.add}}, nil
 }
 
-type outside struct {
+type externalView struct {
 	external labels.Labels
 	add      bool
 }
 
 type viewQuerier struct {
 	storage.Querier
-	outside
+	externalView
 }
 
 func (q viewQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	stored, shown := splitMatchers(ms, q.external)
-	parts, err := q.parts(ctx, q.Querier, stored)
+	stored, filters := splitMatchers(ms, q.external)
+	groups, err := q.groups(ctx, q.Querier, stored)
 	if err != nil {
 		return storage.ErrSeriesSet(err)
 	}
 	var sets []storage.SeriesSet
-	show := func(s storage.Series, ls labels.Labels) storage.Series {
+	withLabels := func(s storage.Series, ls labels.Labels) storage.Series {
 		return &storage.SeriesEntry{Lset: ls, SampleIteratorFn: s.Iterator}
 	}
-	for _, p := range parts {
-		found := &viewSet[storage.Series]{q.Querier.Select(ctx, true, hints, p.matchers...), q.outside, shown}
-		sets = append(sets, &labelledSet[storage.Series]{SeriesSet: found, missing: p.missing, show: show})
+	for _, g := range groups {
+		found := &filteredSet[storage.Series]{q.Querier.Select(ctx, true, hints, g.matchers...), q.externalView, filters}
+		sets = append(sets, &labeledSet[storage.Series]{SeriesSet: found, missing: g.missing, withLabels: withLabels})
 	}
 	return storage.NewMergeSeriesSet(sets, 0, storage.ChainedSeriesMerge)
 }
 
 type viewChunkQuerier struct {
 	storage.ChunkQuerier
-	outside
+	externalView
 }
 
 func (q viewChunkQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
-	stored, shown := splitMatchers(ms, q.external)
-	parts, err := q.parts(ctx, q.ChunkQuerier, stored)
+	stored, filters := splitMatchers(ms, q.external)
+	groups, err := q.groups(ctx, q.ChunkQuerier, stored)
 	if err != nil {
 		return storage.ErrChunkSeriesSet(err)
 	}
 	var sets []storage.ChunkSeriesSet
-	show := func(s storage.ChunkSeries, ls labels.Labels) storage.ChunkSeries {
+	withLabels := func(s storage.ChunkSeries, ls labels.Labels) storage.ChunkSeries {
 		return &storage.ChunkSeriesEntry{Lset: ls, ChunkIteratorFn: s.Iterator}
 	}
-	for _, p := range parts {
-		found := &viewSet[storage.ChunkSeries]{q.ChunkQuerier.Select(ctx, true, hints, p.matchers...), q.outside, shown}
-		sets = append(sets, &labelledSet[storage.ChunkSeries]{SeriesSet: found, missing: p.missing, show: show})
+	for _, g := range groups {
+		found := &filteredSet[storage.ChunkSeries]{q.ChunkQuerier.Select(ctx, true, hints, g.matchers...), q.externalView, filters}
+		sets = append(sets, &labeledSet[storage.ChunkSeries]{SeriesSet: found, missing: g.missing, withLabels: withLabels})
 	}
 	return storage.NewMergeChunkSeriesSet(sets, 0, storage.NewCompactingChunkSeriesMerger(storage.ChainedSeriesMerge))
 }
 
-// splitMatchers returns what the storage can tell of ms, and those that are left for the series that it finds.
-func splitMatchers(ms []*labels.Matcher, external labels.Labels) (stored, shown []*labels.Matcher) {
+// splitMatchers splits ms into the matchers to pass to the storage, and the matchers to apply to
+// its results after adding the external labels.
+func splitMatchers(ms []*labels.Matcher, external labels.Labels) (stored, filters []*labels.Matcher) {
 	for _, m := range ms {
 		value := external.Get(m.Name)
 		switch {
 		case value == "":
 			stored = append(stored, m)
-		case m.Matches(value): // so do series without the label
+		case m.Matches(value): // Series without the label match too.
 			stored = append(stored, labels.MustNewMatcher(labels.MatchRegexp, m.Name, ".*"))
-			shown = append(shown, m)
+			filters = append(filters, m)
 		default:
 			stored = append(stored, m, labels.MustNewMatcher(labels.MatchNotEqual, m.Name, ""))
 		}
 	}
-	return stored, shown
+	return stored, filters
 }
 
-type viewSet[S storage.Labels] struct {
+type filteredSet[S storage.Labels] struct {
 	admission.SeriesSet[S]
-	outside
+	externalView
 	matchers []*labels.Matcher
 }
 
-func (s *viewSet[S]) Next() bool {
+func (s *filteredSet[S]) Next() bool {
 next:
 	for s.SeriesSet.Next() {
 		for _, m := range s.matchers {

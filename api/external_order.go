@@ -13,20 +13,23 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-// Readers want series in the order of their labels, and each once. External labels change both: a series without one gets a place among those
-// that have it, and may become one of them. So series that lack the same external labels are read apart, which leaves each part almost in
-// order, and the parts are merged. Nothing is collected: an answer may be larger than the memory.
+// Clients expect series to be unique and sorted by labels. Adding external labels breaks both
+// properties: a series moves to a new position, and may become identical to a series that already
+// had the label. To restore the order, series are grouped by which external labels they lack. Each
+// group is selected separately and stays almost sorted, and the groups are then merged. The result
+// is streamed, because it may not fit in memory.
 
-// viewPart is the series that lack the same external labels.
-type viewPart struct {
+// seriesGroup selects the series that lack the same set of external labels.
+type seriesGroup struct {
 	matchers []*labels.Matcher
 	missing  labels.Labels
 }
 
-// parts are two for each external label that some stored series has, of those that match. Mostly none has any.
-func (v outside) parts(ctx context.Context, q storage.LabelQuerier, matchers []*labels.Matcher) ([]viewPart, error) {
+// groups splits the series selected by matchers in two for each external label that also occurs in
+// stored series. Usually none does, so there is a single group.
+func (v externalView) groups(ctx context.Context, q storage.LabelQuerier, matchers []*labels.Matcher) ([]seriesGroup, error) {
 	if !v.add {
-		return []viewPart{{matchers: matchers}}, nil
+		return []seriesGroup{{matchers: matchers}}, nil
 	}
 	names, _, err := q.LabelNames(ctx, nil)
 	if err != nil {
@@ -36,56 +39,57 @@ func (v outside) parts(ctx context.Context, q storage.LabelQuerier, matchers []*
 	for _, name := range names {
 		stored[name] = true
 	}
-	parts := []viewPart{{matchers: slices.Clip(matchers)}}
+	groups := []seriesGroup{{matchers: slices.Clip(matchers)}}
 	v.external.Range(func(l labels.Label) {
-		var next []viewPart
-		for _, p := range parts {
-			lacks := viewPart{p.matchers, labels.NewBuilder(p.missing).Set(l.Name, l.Value).Labels()}
+		var next []seriesGroup
+		for _, g := range groups {
+			lacks := seriesGroup{g.matchers, labels.NewBuilder(g.missing).Set(l.Name, l.Value).Labels()}
 			if stored[l.Name] {
-				lacks.matchers = append(slices.Clip(p.matchers), labels.MustNewMatcher(labels.MatchEqual, l.Name, ""))
-				has := append(slices.Clip(p.matchers), labels.MustNewMatcher(labels.MatchNotEqual, l.Name, ""))
-				next = append(next, viewPart{has, p.missing})
+				lacks.matchers = append(slices.Clip(g.matchers), labels.MustNewMatcher(labels.MatchEqual, l.Name, ""))
+				has := append(slices.Clip(g.matchers), labels.MustNewMatcher(labels.MatchNotEqual, l.Name, ""))
+				next = append(next, seriesGroup{has, g.missing})
 			}
 			next = append(next, lacks)
 		}
-		parts = next
+		groups = next
 	})
-	return parts, nil
+	return groups, nil
 }
 
-// labelledSet gives the series of a part the labels that they lack. Only a series whose labels are the beginning of the next one's may have to come
-// later: {a} comes before {a, b}, but {a, b, x} before {a, x}. It waits in held.
-type labelledSet[S storage.Labels] struct {
+// labeledSet adds the missing external labels to the series of a group and keeps them sorted. The
+// order changes only if the labels of one series are a prefix of the next one's: {a} sorts before
+// {a, b}, but {a, x} sorts after {a, b, x}. Such a series is deferred on the pending stack.
+type labeledSet[S storage.Labels] struct {
 	admission.SeriesSet[S]
-	missing labels.Labels
-	show    func(S, labels.Labels) S // a series with other labels
+	missing    labels.Labels
+	withLabels func(S, labels.Labels) S // returns a copy of the series with other labels
 
-	held []S
-	next bool // the series of the set has not been looked at
-	over bool
-	cur  S
+	pending   []S
+	peeked    bool // The current series of the underlying set is not yet in pending.
+	exhausted bool
+	cur       S
 }
 
 // Next implements storage.SeriesSet and storage.ChunkSeriesSet.
-func (s *labelledSet[S]) Next() bool {
+func (s *labeledSet[S]) Next() bool {
 	for {
-		if !s.next && !s.over {
-			s.next = s.SeriesSet.Next()
-			s.over = !s.next
+		if !s.peeked && !s.exhausted {
+			s.peeked = s.SeriesSet.Next()
+			s.exhausted = !s.peeked
 		}
-		if n := len(s.held); n > 0 && (s.over || !s.waits(s.held[n-1].Labels(), s.SeriesSet.At().Labels())) {
-			s.cur, s.held = s.held[n-1], s.held[:n-1]
+		if n := len(s.pending); n > 0 && (s.exhausted || !s.sortsAfter(s.pending[n-1].Labels(), s.SeriesSet.At().Labels())) {
+			s.cur, s.pending = s.pending[n-1], s.pending[:n-1]
 			return true
 		}
-		if s.over {
+		if s.exhausted {
 			return false
 		}
-		s.held, s.next = append(s.held, s.SeriesSet.At()), false
+		s.pending, s.peeked = append(s.pending, s.SeriesSet.At()), false
 	}
 }
 
-// waits tells whether a series comes after the next one once both have the missing labels.
-func (s *labelledSet[S]) waits(ls, next labels.Labels) bool {
+// sortsAfter reports whether ls sorts after next once both have the missing labels.
+func (s *labeledSet[S]) sortsAfter(ls, next labels.Labels) bool {
 	last, more := "", ""
 	same := true
 	var own []labels.Label
@@ -103,7 +107,7 @@ func (s *labelledSet[S]) waits(ls, next labels.Labels) bool {
 	if !same || i <= len(own) {
 		return false
 	}
-	tail := "" // the first of the missing labels that comes after all that the series has
+	tail := "" // first missing label that sorts after all labels in ls
 	s.missing.Range(func(l labels.Label) {
 		if tail == "" && l.Name > last {
 			tail = l.Name
@@ -113,8 +117,8 @@ func (s *labelledSet[S]) waits(ls, next labels.Labels) bool {
 }
 
 // At implements storage.SeriesSet and storage.ChunkSeriesSet.
-func (s *labelledSet[S]) At() S {
+func (s *labeledSet[S]) At() S {
 	b := labels.NewBuilder(s.cur.Labels())
 	s.missing.Range(func(l labels.Label) { b.Set(l.Name, l.Value) })
-	return s.show(s.cur, b.Labels())
+	return s.withLabels(s.cur, b.Labels())
 }

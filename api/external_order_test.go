@@ -5,7 +5,6 @@ package api_test
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -15,8 +14,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/api/storepb"
 )
 
 func text(ls []prompb.Label) string {
@@ -27,9 +24,9 @@ func text(ls []prompb.Label) string {
 	return b.String()
 }
 
-// The external label dc=x goes into the midst of the labels of some series and is there in others. Readers get all in order, and each set of
-// labels once.
-func TestReadersGetSeriesInOrder(t *testing.T) {
+// The external label dc=x is inserted in the middle of some label sets and already exists in
+// others. Clients must still get sorted series without duplicates.
+func TestExternalLabelsKeepSeriesSorted(t *testing.T) {
 	i := newInstance(t, nil)
 	now := time.Now().Truncate(time.Second)
 	rng := rand.New(rand.NewPCG(3, 4))
@@ -62,12 +59,12 @@ func TestReadersGetSeriesInOrder(t *testing.T) {
 		want = append(want, text(row))
 	}
 	name := &prompb.LabelMatcher{Name: "__name__", Value: "m"}
-	for what, got := range map[string][][]prompb.Label{"samples": i.readSamples(t, now, name), "chunks": i.readChunks(t, now, name)} {
+	for kind, got := range map[string][][]prompb.Label{"samples": i.readSamples(t, now, name), "chunks": i.readChunks(t, now, name)} {
 		var rows []string
 		for _, ls := range got {
 			rows = append(rows, text(ls))
 		}
-		require.Equal(t, want, rows, what)
+		require.Equal(t, want, rows, kind)
 	}
 	seen := map[string]bool{}
 	for _, f := range i.scrape(t, acceptProto, `{__name__="m"}`) {
@@ -77,39 +74,9 @@ func TestReadersGetSeriesInOrder(t *testing.T) {
 				ls = append(ls, l.GetName()+"="+l.GetValue())
 			}
 			slices.Sort(ls)
-			require.False(t, seen[strings.Join(ls, " ")], "%s is twice in /federate", ls)
+			require.False(t, seen[strings.Join(ls, " ")], "%s appears twice in /federate", ls)
 			seen[strings.Join(ls, " ")] = true
 		}
 	}
 	require.Len(t, seen, len(want))
-}
-
-// To Thanos the external labels stand above those of the series, here as in the object storage.
-func TestStoreAPIHasExternalLabels(t *testing.T) {
-	i := newInstance(t, nil)
-	conn, _ := i.dial(t, false)
-	now := time.Now().Truncate(time.Second)
-	i.store(t, floats(now, 1, "__name__", "m", "dc", "other"), floats(now, 1, "__name__", "m", "i", "plain"))
-	store := storepb.NewStoreClient(conn)
-	for value, want := range map[string]int{"x": 2, "other": 0} {
-		in, err := store.Series(callTime(t), &storepb.SeriesRequest{MaxTime: math.MaxInt64, Matchers: []*storepb.LabelMatcher{{Name: "dc", Value: value}}})
-		require.NoError(t, err)
-		n := 0
-		for {
-			answer, err := in.Recv()
-			if err != nil {
-				break
-			}
-			n++
-			require.Contains(t, storeText(answer.GetSeries().GetLabels()), "x")
-		}
-		require.Equal(t, want, n, value)
-	}
-	for metric, want := range map[string][]string{"m": {"x"}, "none": nil} {
-		values, err := store.LabelValues(callTime(t), &storepb.LabelValuesRequest{
-			End: math.MaxInt64, Label: "dc", Matchers: []*storepb.LabelMatcher{{Name: "__name__", Value: metric}},
-		})
-		require.NoError(t, err)
-		require.Equal(t, want, values.GetValues(), metric)
-	}
 }

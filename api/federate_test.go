@@ -32,7 +32,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 )
 
-// store writes series as they are.
+// store writes the series through remote write.
 func (i *instance) store(t *testing.T, series ...prompb.TimeSeries) {
 	t.Helper()
 	body, err := (&prompb.WriteRequest{Timeseries: series}).Marshal()
@@ -54,7 +54,8 @@ func promLabels(pairs ...string) []prompb.Label {
 
 const acceptProto = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"
 
-// scrape reads /federate as a scraper does: by the answer's own content type.
+// scrape requests /federate and, like a scraper, decodes it according to the response's content
+// type.
 func (i *instance) scrape(t *testing.T, accept string, selectors ...string) []*dto.MetricFamily {
 	t.Helper()
 	a := i.get("/federate?"+url.Values{"match[]": selectors}.Encode(), "Accept", accept)
@@ -65,7 +66,7 @@ func (i *instance) scrape(t *testing.T, accept string, selectors ...string) []*d
 	for {
 		f := &dto.MetricFamily{}
 		if err := dec.Decode(f); errors.Is(err, io.EOF) {
-			// The decoder of the text format gives them in any order.
+			// The text format decoder returns families in random order.
 			slices.SortFunc(out, func(a, b *dto.MetricFamily) int { return strings.Compare(a.GetName(), b.GetName()) })
 			return out
 		} else {
@@ -75,7 +76,7 @@ func (i *instance) scrape(t *testing.T, accept string, selectors ...string) []*d
 	}
 }
 
-// flat writes floats as lines.
+// flat formats each float sample as a line of text.
 func flat(families []*dto.MetricFamily) []string {
 	lines := []string{}
 	for _, f := range families {
@@ -91,7 +92,7 @@ func flat(families []*dto.MetricFamily) []string {
 }
 
 func TestFederate(t *testing.T) {
-	i := newInstance(t, nil) // with the external label dc="x"
+	i := newInstance(t, nil) // has the external label dc="x"
 	now := time.Now()
 	ms := now.Add(-2 * time.Second).UnixMilli()
 	i.store(t,
@@ -112,14 +113,15 @@ func TestFederate(t *testing.T) {
 		require.ElementsMatch(t, want, flat(i.scrape(t, accept, `{__name__=~".+"}`, "b")), accept)
 	}
 	require.Equal(t, want[2:], flat(i.scrape(t, "", "b")))
-	require.Empty(t, i.scrape(t, ""), "as Prometheus: nothing asked for, nothing answered")
+	require.Empty(t, i.scrape(t, ""), "as in Prometheus, no selectors means an empty response")
 	require.Empty(t, i.scrape(t, "", "nonesuch"))
 	require.Equal(t, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores", i.get("/federate?match[]=a").header.Get("Content-Type"))
 	require.Equal(t, 400, i.get("/federate?match[]={").code)
 	require.Equal(t, "gzip", i.get("/federate?match[]=a", "Accept-Encoding", "gzip").header.Get("Content-Encoding"))
 }
 
-// What Prometheus itself makes of native histograms, of those too whose form is not that of its own answer.
+// Prometheus's parser must be able to read federated native histograms, including an empty one,
+// which Prometheus's own handler encodes differently.
 func TestFederateHistograms(t *testing.T) {
 	i := newInstance(t, nil)
 	now := time.Now()
@@ -157,7 +159,7 @@ func TestFederateHistograms(t *testing.T) {
 	require.NotNil(t, got["empty"])
 }
 
-// Prometheus's answer to federation follows a reload of the configuration, and so does this.
+// As in Prometheus, federation must use the new external labels after a configuration reload.
 func TestFederateFollowsTheConfiguration(t *testing.T) {
 	conf, err := config.Load("global: {external_labels: {zone: one}}", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)

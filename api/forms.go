@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	maxForm       = 32 << 20 // bytes of a form, with all its files
-	maxFormMemory = 1 << 20  // bytes of files that are not put on the disk; nobody looks at them
+	maxForm       = 32 << 20 // maximum size of a form, including its files
+	maxFormMemory = 1 << 20  // Larger files, which no handler reads, are spilled to disk.
 )
 
-// hasForm tells whether the body of a request to path, which is below the prefix of all routes, can be a form. It
-// cannot where an endpoint reads the body itself. What the client says there does not count: curl --data-binary calls
-// everything a form.
+// hasForm reports whether the body of a request to path may be a form. path excludes the route
+// prefix. The result is false for endpoints that read the body themselves. Their Content-Type
+// cannot be trusted, because curl --data-binary declares every body a form.
 func hasForm(path string) bool {
 	switch path {
 	case "/api/v1/write", "/api/v1/read", "/api/v1/otlp/v1/metrics", "/api/v1/admin/tsdb/import", "/debug/pprof/symbol":
@@ -28,17 +28,19 @@ func hasForm(path string) bool {
 	return !strings.HasPrefix(path, gatewayPath)
 }
 
-// forms decides for all handlers where the parameters of a request are: in its URL, and in its body if that is a form.
-// It reads them before any handler does: Prometheus's handlers pass over parameters that cannot be read, and answer for all series where
-// some were asked for. And it removes the files of multipart forms: net/http does that only for the request that it has made itself, and
-// handlers see copies of it.
-func (a *API) forms(next http.Handler) http.Handler {
+// parseForms parses the parameters in the URL and the form body before any handler runs, and
+// rejects malformed requests. Prometheus's handlers would ignore a parameter that they cannot
+// parse, and so might return all series instead of the selected ones.
+//
+// It also removes the temporary files of multipart forms. net/http does this only for the original
+// request, and handlers see copies of it.
+func (a *API) parseForms(next http.Handler) http.Handler {
 	prefix := a.cfg.Site.prefix()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, prefix)
 		if !hasForm(path) {
 			r.Form = r.URL.Query()
-			r.PostForm = url.Values{} // so that ParseForm leaves the body alone
+			r.PostForm = url.Values{} // Keep ParseForm from reading the body.
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -48,14 +50,15 @@ func (a *API) forms(next http.Handler) http.Handler {
 		case err == nil && typ == "multipart/form-data":
 			defer a.removeFiles(r)
 			parse = func() error { return r.ParseMultipartForm(maxFormMemory) }
-		case r.Method == http.MethodDelete, // of an admin call, which knows that it may have a form
-			!strings.HasPrefix(path, "/api/") && path != "/federate": // a page reads the parameters of its address itself
+		case r.Method == http.MethodDelete, // admin.guard parses the form of a DELETE request.
+			// Web pages parse their own URL parameters.
+			!strings.HasPrefix(path, "/api/") && path != "/federate":
 			next.ServeHTTP(w, r)
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		if err := parse(); err != nil {
-			respondError(w, failure{error: fmt.Errorf("error parsing form values: %w", err), code: bodyErrorCode(err)})
+			respondError(w, apiError{error: fmt.Errorf("error parsing form values: %w", err), code: bodyErrorCode(err)})
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -67,11 +70,11 @@ func (a *API) removeFiles(r *http.Request) {
 		return
 	}
 	if err := r.MultipartForm.RemoveAll(); err != nil {
-		a.logger.Warn("Removing the files of a form", "err", err)
+		a.logger.Warn("Failed to remove the temporary files of a multipart form", "err", err)
 	}
 }
 
-// bodyErrorCode is the status for a body that could not be read.
+// bodyErrorCode returns the HTTP status code for an error from reading the request body.
 func bodyErrorCode(err error) int {
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 		return http.StatusRequestEntityTooLarge

@@ -25,10 +25,11 @@ import (
 	"github.com/deucaliondb/deucalion/api/storepb"
 )
 
-// newGRPC makes the server of all gRPC services. It starts no goroutines: it is served through its ServeHTTP.
+// newGRPC returns a server for all gRPC services. It starts no goroutines, because it is used only
+// through its ServeHTTP method.
 func (a *API) newGRPC() *grpc.Server {
 	s := grpc.NewServer(
-		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (answer any, err error) {
+		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
 			defer a.recoverCall(info.FullMethod, &err)
 			return next(ctx, req)
 		}),
@@ -38,25 +39,27 @@ func (a *API) newGRPC() *grpc.Server {
 		}),
 	)
 	adminpb.RegisterAdminServer(s, adminServer{admin: admin{a}})
-	store := &storeServer{API: a, places: promgate.New(cmp.Or(a.cfg.RemoteRead.Concurrency, math.MaxInt32))}
+	store := &storeServer{API: a, gate: promgate.New(cmp.Or(a.cfg.RemoteRead.Concurrency, math.MaxInt32))}
 	storepb.RegisterStoreServer(s, store)
 	storepb.RegisterInfoServer(s, store)
 	reflection.Register(s)
 	return s
 }
 
-// recoverCall is recoverPanics for gRPC, whose handlers run on goroutines of their own.
+// recoverCall is the gRPC equivalent of recoverPanics. It is needed because gRPC runs handlers on
+// separate goroutines.
 func (a *API) recoverCall(method string, err *error) {
 	if p := recover(); p != nil {
-		a.logger.Error("Panic while serving a call", "method", method, "err", p, "stack", string(debug.Stack()))
+		a.logger.Error("Panic while serving a gRPC call", "method", method, "err", p, "stack", string(debug.Stack()))
 		*err = status.Error(codes.Internal, "internal error")
 	}
 }
 
-// withGRPC sends the calls of gRPC clients to s and everything else to next. Both share the port, with and without TLS.
+// withGRPC routes gRPC calls to s and all other requests to next, so that both share one port, with
+// or without TLS.
 func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 	calls := a.metrics.instrument("/prometheus.Admin", func(w http.ResponseWriter, r *http.Request) {
-		// The read timeout of the server would end a long wait.
+		// Clear the read deadline, which would cancel a long-running call.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 		s.ServeHTTP(w, r)
 	})
@@ -69,7 +72,8 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 	})
 }
 
-// Thanos Query asks for compressed answers with --grpc-compression=snappy. The compressors of gRPC are global.
+// Register the compressor that Thanos Query uses with --grpc-compression=snappy. gRPC's compressor
+// registry is global.
 func init() { encoding.RegisterCompressor(grpcSnappy{}) }
 
 type grpcSnappy struct{}

@@ -5,19 +5,18 @@ package api
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 
 	"github.com/prometheus/prometheus/model/metadata"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-// metadata is /api/v1/metadata. Prometheus answers it from the caches of its scrapers; here it comes from the
-// replicated state, so that every node knows the metadata of what any node was sent.
+// metadata serves /api/v1/metadata. Prometheus reads the metadata from its scrape caches. Here it
+// comes from the replicated state, so that every node returns the metadata that any node has
+// ingested.
 func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 	limit, err := optionalInt(r, "limit")
 	perMetric, errPer := optionalInt(r, "limit_per_metric")
@@ -37,7 +36,7 @@ func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 	respond(w, out)
 }
 
-// metadataBytes is what all takes as it is and as JSON.
+// metadataBytes estimates the memory needed for the metadata and its JSON encoding.
 func metadataBytes(all map[string][]metadata.Metadata) (n int64) {
 	for family, entries := range all {
 		n += 256 + 4*int64(len(family))
@@ -48,7 +47,8 @@ func metadataBytes(all map[string][]metadata.Metadata) (n int64) {
 	return n
 }
 
-// limitMetadata keeps the first limit families by name (below 0: all) and perMetric entries of each (below 1: all).
+// limitMetadata returns the first limit metric families by name, with at most perMetric entries
+// each. There is no limit if limit < 0 or perMetric < 1, respectively.
 func limitMetadata(all map[string][]metadata.Metadata, limit, perMetric int) map[string][]metadata.Metadata {
 	out := make(map[string][]metadata.Metadata, len(all))
 	for _, family := range slices.Sorted(maps.Keys(all)) {
@@ -62,17 +62,4 @@ func limitMetadata(all map[string][]metadata.Metadata, limit, perMetric int) map
 		out[family] = entries
 	}
 	return out
-}
-
-// optionalInt is the parameter name as a number, -1 if it is not there.
-func optionalInt(r *http.Request, name string) (int, error) {
-	s := r.FormValue(name)
-	if s == "" {
-		return -1, nil
-	}
-	n, err := strconv.Atoi(s)
-	if err != nil {
-		return 0, errors.New(name + " must be a number")
-	}
-	return n, nil
 }

@@ -13,7 +13,8 @@ import (
 	"go.yaml.in/yaml/v2"
 )
 
-// The description of the API has our own paths beside Prometheus's, each of them is there, and none is forgotten.
+// The OpenAPI document must list Deucalion's paths along with Prometheus's. Every documented path
+// must be routed, and every routed path documented.
 func TestOpenAPI(t *testing.T) {
 	i := newInstance(t, nil)
 	var doc struct {
@@ -27,12 +28,12 @@ func TestOpenAPI(t *testing.T) {
 			require.NotContains(t, []int{404, 405}, code, "%s %s", method, path)
 		}
 	}
-	theirs := regexp.MustCompile("^/(read|metadata|status/config|write|otlp/v1/metrics|admin/tsdb/(delete_series|clean_tombstones|snapshot))$")
-	for _, file := range []string{"routes.go", "admin.go", "remote.go"} {
+	prometheusPaths := regexp.MustCompile("^/(read|metadata|status/config|write|otlp/v1/metrics|admin/tsdb/(delete_series|clean_tombstones|snapshot))$")
+	for _, file := range []string{"routes.go", "admin.go"} {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		for _, m := range regexp.MustCompile(`handle\("[A-Z ]+", "(/[^"]+)"`).FindAllStringSubmatch(string(text), -1) {
-			if !theirs.MatchString(m[1]) {
+			if !prometheusPaths.MatchString(m[1]) {
 				require.Contains(t, doc.Paths, m[1], "describe it in openapi.yaml")
 			}
 		}

@@ -23,7 +23,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-// newOTLPInstance is an instance with a receiver, whose otlp section of the configuration is section.
+// newOTLPInstance returns an instance with the OTLP receiver enabled. section is the otlp section
+// of its configuration.
 func newOTLPInstance(t *testing.T, section string, change func(*api.Config)) *instance {
 	t.Helper()
 	conf, err := config.Load("otlp: {"+section+"}", slog.New(slog.DiscardHandler))
@@ -37,7 +38,7 @@ func newOTLPInstance(t *testing.T, section string, change func(*api.Config)) *in
 	})
 }
 
-// point makes a request with one sum.
+// point returns a request with a single sum data point.
 func point(name string, at time.Time, v float64, temporality pmetric.AggregationTemporality) pmetricotlp.ExportRequest {
 	md := pmetric.NewMetrics()
 	rm := md.ResourceMetrics().AppendEmpty()
@@ -56,7 +57,7 @@ func point(name string, at time.Time, v float64, temporality pmetric.Aggregation
 	return pmetricotlp.NewExportRequestFromMetrics(md)
 }
 
-func (i *instance) sendOTLP(t *testing.T, req pmetricotlp.ExportRequest) answer {
+func (i *instance) sendOTLP(t *testing.T, req pmetricotlp.ExportRequest) response {
 	t.Helper()
 	body, err := req.MarshalProto()
 	require.NoError(t, err)
@@ -101,13 +102,13 @@ func TestOTLPTypeAndUnitLabels(t *testing.T) {
 }
 
 func TestOTLPDelta(t *testing.T) {
-	send := func(i *instance) answer {
+	send := func(i *instance) response {
 		now := time.Now()
 		i.sendOTLP(t, point("d", now.Add(-2*time.Second), 3, pmetric.AggregationTemporalityDelta))
 		return i.sendOTLP(t, point("d", now.Add(-time.Second), 4, pmetric.AggregationTemporalityDelta))
 	}
 	i := newOTLPInstance(t, "", nil)
-	require.NotEqual(t, 200, send(i).code, "deltas are refused unless a feature says what to do with them")
+	require.NotEqual(t, 200, send(i).code, "deltas must be rejected unless a delta feature is enabled")
 	i = newOTLPInstance(t, "", func(c *api.Config) { c.Write.ConvertDelta = true })
 	require.Equal(t, 200, send(i).code)
 	require.Equal(t, []string{`{__name__="d_seconds_total", job="svc"} 7`}, i.series(t, `{__name__=~"d.*"}`))
@@ -123,11 +124,11 @@ func TestOTLPTooLarge(t *testing.T) {
 	require.Equal(t, 413, i.sendOTLP(t, point("b", time.Now(), 2, pmetric.AggregationTemporalityCumulative)).code)
 }
 
-// Prometheus's handler answers 200 when the commit fails.
+// A failed commit must return 503. Prometheus's handler returns 200 in that case.
 func TestOTLPWithoutQuorum(t *testing.T) {
 	for name, change := range map[string]func(*api.Config){
-		"as it comes": nil,
-		"converted":   func(c *api.Config) { c.Write.ConvertDelta = true },
+		"cumulative": nil,
+		"converted":  func(c *api.Config) { c.Write.ConvertDelta = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			i := newOTLPInstance(t, "", change)

@@ -19,24 +19,25 @@ import (
 	"github.com/deucaliondb/deucalion/ui"
 )
 
-// PageOptions are for what a browser shows.
+// PageOptions configures the web UI and the console templates.
 type PageOptions struct {
 	Title string
-	// UserAssets is a directory that is served below /user; "": none.
+	// UserAssets is a directory of static files served under /user. Optional.
 	UserAssets string
-	// ConsoleTemplates is a directory of pages ("": there are none), ConsoleLibraries has the *.lib files that they may use.
+	// ConsoleTemplates is the directory of console templates; if it is empty, consoles are
+	// disabled. ConsoleLibraries is the directory of the *.lib files that the templates may use.
 	ConsoleTemplates, ConsoleLibraries string
 }
 
-// pagePaths are those of Prometheus's web interface, to which links in alerts and dashboards lead, and those that only
-// ours has.
+// pagePaths are the paths of the web UI. They include all paths of Prometheus's UI, because alerts
+// and dashboards link to them.
 var pagePaths = [...]string{
 	"/query", "/alerts", "/rules", "/tsdb-status", "/config", "/flags",
 	"/service-discovery", "/alertmanager-discovery", "/status", "/targets",
 	"/cluster", "/explore",
 }
 
-// pages are what a browser shows.
+// pages serves the web UI and the console templates.
 type pages struct{ *API }
 
 func (a pages) routes(mux *http.ServeMux, prefix string) {
@@ -62,13 +63,14 @@ func (a pages) routes(mux *http.ServeMux, prefix string) {
 	}
 }
 
-// consolesPath is the start page of the user's console templates, as Prometheus finds it; "" without one.
+// consolesPath returns the path of the console start page, which it locates as Prometheus does, or
+// "" if there is none.
 func (a pages) consolesPath() string {
-	own := a.cfg.Pages
-	if own.ConsoleTemplates == "" {
+	opts := a.cfg.Pages
+	if opts.ConsoleTemplates == "" {
 		return ""
 	}
-	for _, start := range []struct{ dir, path string }{{own.ConsoleTemplates, "consoles"}, {own.UserAssets, "user"}} {
+	for _, start := range []struct{ dir, path string }{{opts.ConsoleTemplates, "consoles"}, {opts.UserAssets, "user"}} {
 		if _, err := os.Stat(filepath.Join(start.dir, "index.html")); start.dir != "" && err == nil {
 			return start.path + "/index.html"
 		}
@@ -76,17 +78,17 @@ func (a pages) consolesPath() string {
 	return ""
 }
 
-// consolePreamble gives the variables that Prometheus's console templates use.
+// consolePreamble defines the variables that Prometheus's console templates use.
 const consolePreamble = "{{$rawParams := .RawParams }}{{$params := .Params}}{{$path := .Path}}{{$externalLabels := .ExternalLabels}}"
 
 type consoleData struct {
 	RawParams      url.Values
-	Params         map[string]string // the first value of each
+	Params         map[string]string // first value of each parameter
 	Path           string
 	ExternalLabels map[string]string
 }
 
-// console expands a page of the user's, with Prometheus's template language.
+// console renders a console template with Prometheus's template language.
 func (a pages) console(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("path")
 	text, err := readFile(a.cfg.Pages.ConsoleTemplates, name)
@@ -117,10 +119,10 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	_, _ = io.WriteString(w, result) // the client is gone if this fails
+	_, _ = io.WriteString(w, result) // This fails only if the client has disconnected.
 }
 
-// readFile reads a file below dir; http.Dir keeps the name from leading out of it.
+// readFile reads the named file in dir. It uses http.Dir to prevent path traversal.
 func readFile(dir, name string) ([]byte, error) {
 	f, err := http.Dir(dir).Open(name)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// parseDelete reads the parameters of delete_series as Prometheus does.
+// parseDelete parses the parameters of delete_series as Prometheus does.
 func parseDelete(r *http.Request, parse parser.Parser) (selectors [][]*labels.Matcher, mint, maxt int64, err error) {
 	if len(r.Form["match[]"]) == 0 {
 		return nil, 0, 0, errors.New("no match[] parameter provided")
@@ -44,15 +44,17 @@ func parseDelete(r *http.Request, parse parser.Parser) (selectors [][]*labels.Ma
 	return selectors, mint, maxt, nil
 }
 
-// selectsAll tells a selector that leaves nothing out, such as {} or {job=~".*"}: it is what a script makes of an empty
-// variable. Who means it says {__name__=~".+"}.
+// selectsAll reports whether a selector matches every series, such as {} or {job=~".*"}. Such a
+// selector usually comes from an empty variable in a script. To delete everything on purpose, use
+// {__name__=~".+"}.
 func selectsAll(matchers []*labels.Matcher) bool {
 	return !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !matchesAll(m) })
 }
 
-// matchesAll asks a regular expression about the empty string and a long one of each character.
+// matchesAll reports whether m appears to match every value. It tests a regular expression against
+// the empty string and against a long run of each of the first 256 characters.
 func matchesAll(m *labels.Matcher) bool {
-	if m.Name == "" { // which is no label
+	if m.Name == "" { // No series has a label with an empty name.
 		return m.Matches("")
 	}
 	if m.Type != labels.MatchRegexp || !m.Matches("") {
@@ -66,7 +68,8 @@ func matchesAll(m *labels.Matcher) bool {
 	return true
 }
 
-// rangeParams are the parameters start and end in milliseconds. One that is missing leaves its end open.
+// rangeParams returns the start and end parameters in milliseconds. A missing parameter leaves that
+// side of the range open.
 func rangeParams(r *http.Request) (mint, maxt int64, err error) {
 	start, err := timeParam(r, "start", v1.MinTime)
 	if err != nil {
@@ -76,10 +79,11 @@ func rangeParams(r *http.Request) (mint, maxt int64, err error) {
 	return timestamp.FromTime(start), timestamp.FromTime(end), err
 }
 
-var errEndFirst = errors.New("end timestamp must not be before start time")
+var errEndBeforeStart = errors.New("end timestamp must not be before start time")
 
-// manyRanges are those of rangeParams for parameters that may be repeated.
-func manyRanges(r *http.Request) (out []entry.TimeRange, err error) {
+// repeatedRangeParams is like rangeParams, but start and end may be repeated to give several
+// ranges.
+func repeatedRangeParams(r *http.Request) (out []entry.TimeRange, err error) {
 	starts, ends := r.Form["start"], r.Form["end"]
 	for i := range max(1, len(starts), len(ends)) {
 		one := &http.Request{Form: url.Values{}}
@@ -90,7 +94,7 @@ func manyRanges(r *http.Request) (out []entry.TimeRange, err error) {
 		}
 		mint, maxt, err := rangeParams(one)
 		if err == nil && maxt < mint {
-			err = errEndFirst
+			err = errEndBeforeStart
 		}
 		if err != nil {
 			return nil, err
@@ -100,10 +104,10 @@ func manyRanges(r *http.Request) (out []entry.TimeRange, err error) {
 	return out, nil
 }
 
-func timeParam(r *http.Request, name string, otherwise time.Time) (time.Time, error) {
+func timeParam(r *http.Request, name string, fallback time.Time) (time.Time, error) {
 	s := r.FormValue(name)
 	if s == "" {
-		return otherwise, nil
+		return fallback, nil
 	}
 	t, err := parseTime(s)
 	if err != nil {
@@ -112,26 +116,28 @@ func timeParam(r *http.Request, name string, otherwise time.Time) (time.Time, er
 	return t, nil
 }
 
-// lastSecond is the last one that RFC 3339 can write, of the year 9999.
+// lastSecond is the Unix time of the end of the year 9999, the latest that RFC 3339 can represent.
 const lastSecond = 253402300799
 
-// fromSeconds refuses what is no time of a sample. Milliseconds, say, are so far in the future that a delete up to then takes everything,
-// and one from then on nothing.
+// fromSeconds converts Unix seconds to a time, and rejects implausible values. For example,
+// milliseconds interpreted as seconds are so far in the future that a delete ending there would
+// remove everything, and a delete starting there would remove nothing.
 func fromSeconds(sec float64) (time.Time, error) {
-	for _, end := range []time.Time{v1.MinTime, v1.MaxTime} { // clients write these, too, rounded as a float is
+	// Clients also send Prometheus's minimum and maximum times, with floating-point rounding.
+	for _, end := range []time.Time{v1.MinTime, v1.MaxTime} {
 		if math.Abs(sec-float64(end.Unix())) <= 2 {
 			return end, nil
 		}
 	}
 	if math.IsNaN(sec) || math.Abs(sec) > lastSecond {
-		return time.Time{}, fmt.Errorf("%g is no Unix time in seconds of the years up to 9999", sec)
+		return time.Time{}, fmt.Errorf("%g is not a Unix time in seconds up to the year 9999", sec)
 	}
 	whole, frac := math.Modf(sec)
 	return time.Unix(int64(whole), int64(math.Round(frac*1000))*int64(time.Millisecond)).UTC(), nil
 }
 
-// parseTime takes Unix seconds with a fraction, RFC 3339, and the two ends of time as Prometheus writes them, whose
-// years have more digits than package time can parse.
+// parseTime parses fractional Unix seconds or RFC 3339. It also accepts Prometheus's minimum and
+// maximum times, whose years have more digits than package time can parse.
 func parseTime(s string) (time.Time, error) {
 	if sec, err := strconv.ParseFloat(s, 64); err == nil || errors.Is(err, strconv.ErrRange) {
 		return fromSeconds(sec)
@@ -146,4 +152,17 @@ func parseTime(s string) (time.Time, error) {
 		return v1.MaxTime, nil
 	}
 	return time.Time{}, fmt.Errorf("cannot parse %q to a valid timestamp", s)
+}
+
+// optionalInt returns the named parameter as an integer, or -1 if it is absent.
+func optionalInt(r *http.Request, name string) (int, error) {
+	s := r.FormValue(name)
+	if s == "" {
+		return -1, nil
+	}
+	n, err := strconv.Atoi(s)
+	if err != nil {
+		return 0, errors.New(name + " must be a number")
+	}
+	return n, nil
 }

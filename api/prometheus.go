@@ -5,29 +5,21 @@ package api
 
 import (
 	"context"
-	"os"
-	"runtime"
-	"runtime/debug"
-	"time"
 
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/util/features"
-	"github.com/prometheus/prometheus/util/notifications"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
-
-	"github.com/deucaliondb/deucalion/fsm"
 )
 
 const appName = "Deucalion Server"
 
-// newPrometheusAPI wires Prometheus's handlers to the storage. What writes to the storage is left out: the write
-// and admin routes are our own.
+// newPrometheusAPI connects Prometheus's handlers to the storage. It disables the handlers that
+// write, because this package implements the write and admin endpoints itself.
 func (a *API) newPrometheusAPI() *v1.API {
 	cfg := a.cfg
 	return v1.NewAPI(
 		cfg.Engine, searchable{cfg.Source},
-		nil, // appendable: no stock receiver is enabled
-		chargedExemplars{cfg.FSM},
+		nil, // appendable: Prometheus's receivers are disabled
+		meteredExemplars{cfg.FSM},
 		func(context.Context) v1.ScrapePoolsRetriever { return cfg.Scraping },
 		func(ctx context.Context) v1.TargetRetriever { return a.targetsFor(ctx) },
 		func(context.Context) v1.AlertmanagerRetriever { return cfg.Ruler },
@@ -36,22 +28,22 @@ func (a *API) newPrometheusAPI() *v1.API {
 		v1.GlobalURLOptions{ListenAddress: cfg.Site.ListenAddress, Host: cfg.Site.ExternalURL.Host, Scheme: cfg.Site.ExternalURL.Scheme},
 		a.whenReady,
 		adminStats{fsm: a.cfg.FSM},
-		"",    // directory for snapshots: ours are made by the state machine
-		false, // admin: our own handlers
+		"",    // snapshot directory: the state machine creates snapshots
+		false, // admin API: implemented by this package
 		cfg.Search.Enable, cfg.Search.MaxLimit,
 		cfg.Logger,
 		func(context.Context) v1.RulesRetriever { return cfg.Ruler },
-		0, 0, 0, // limits of the stock read handler, which is not routed
-		false, // agent
+		0, 0, 0, // remote read limits: Prometheus's route is overridden
+		false, // agent mode
 		cfg.Site.CORSOrigin,
 		a.runtimeInfo,
 		cfg.Status.BuildInfo,
 		cfg.Status.Notifications.Get, cfg.Status.Notifications.Sub,
 		cfg.Gatherer,
-		nil,        // registerer: only for the handlers that are not routed
+		nil,        // registerer: used only by handlers that are overridden
 		nil,        // stats renderer: default
 		false, nil, // remote write
-		false, false, false, // OTLP: our own handler
+		false, false, false, // OTLP: implemented by package remotewrite
 		cfg.LookbackDelta,
 		false, false,
 		nil, // error codes: default
@@ -62,7 +54,7 @@ func (a *API) newPrometheusAPI() *v1.API {
 	)
 }
 
-// registerFeatures fills /api/v1/features as Prometheus's web handler does.
+// registerFeatures populates /api/v1/features as Prometheus's web handler does.
 func (a *API) registerFeatures() {
 	r := a.cfg.Features
 	r.Set(features.API, "admin", a.cfg.Admin.Enable)
@@ -82,64 +74,4 @@ func (a *API) registerFeatures() {
 	r.Set(features.API, "search", a.cfg.Search.Enable)
 	r.Set(features.OTLPReceiver, "delta_conversion", a.cfg.Write.ConvertDelta)
 	r.Set(features.OTLPReceiver, "native_delta_ingestion", a.cfg.Write.NativeDelta)
-}
-
-// adminStats shows the storage to the status handlers, which call no other method.
-type adminStats struct {
-	v1.TSDBAdminStats
-	fsm *fsm.FSM
-}
-
-func (s adminStats) Stats(label string, limit int) (*tsdb.Stats, error) {
-	return s.fsm.Stats(label, limit)
-}
-
-func (s adminStats) BlockMetas() ([]tsdb.BlockMeta, error) { return s.fsm.Storage().BlockMetas(), nil }
-
-// WALReplayStatus is zero: there is no write-ahead log beside Raft's.
-func (adminStats) WALReplayStatus() (tsdb.WALReplayStatus, error) {
-	return tsdb.WALReplayStatus{}, nil
-}
-
-// StatusOptions are what /api/v1/status and /api/v1/notifications show of this process.
-type StatusOptions struct {
-	Flags map[string]string
-	// BuildInfo tells clients by its version what they may ask for.
-	BuildInfo *v1.PrometheusVersion
-	// Retention is such as "15d".
-	Retention func() string
-	// LastReload tells whether the newest reload of the configuration succeeded, and when one last did.
-	LastReload    func() (ok bool, at time.Time)
-	Notifications *notifications.Notifications
-	// Island tells people that this node reaches no majority and goes on by itself, "" while that is not so. May be nil.
-	Island func() string
-	// PassProbe tells whether a probe of Kubernetes gets a yes from a node that is not ready, but perhaps an island. May be nil.
-	PassProbe func(ctx context.Context, island bool) bool
-}
-
-// runtimeInfo is /api/v1/status/runtimeinfo.
-func (a *API) runtimeInfo() (v1.RuntimeInfo, error) {
-	hostname, err := os.Hostname()
-	if err != nil {
-		return v1.RuntimeInfo{}, err
-	}
-	cwd, err := os.Getwd()
-	if err != nil {
-		cwd = "<error retrieving current working directory>"
-	}
-	reloaded, at := a.cfg.Status.LastReload()
-	return v1.RuntimeInfo{
-		StartTime:           a.birth,
-		CWD:                 cwd,
-		Hostname:            hostname,
-		ServerTime:          time.Now().UTC(),
-		ReloadConfigSuccess: reloaded,
-		LastConfigTime:      at,
-		GoroutineCount:      runtime.NumGoroutine(),
-		GOMAXPROCS:          runtime.GOMAXPROCS(0),
-		GOMEMLIMIT:          debug.SetMemoryLimit(-1),
-		GOGC:                os.Getenv("GOGC"),
-		GODEBUG:             os.Getenv("GODEBUG"),
-		StorageRetention:    a.cfg.Status.Retention(),
-	}, nil
 }

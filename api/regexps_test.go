@@ -18,9 +18,10 @@ import (
 	"github.com/deucaliondb/deucalion/api/storepb"
 )
 
-// Matchers of remote read and of Thanos do not pass the parser that refuses long regular expressions.
-func TestLongRegexpsOfOtherProtocols(t *testing.T) {
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20)) // 300 KiB
+// Remote read and the Store API bypass the PromQL parser, but must also reject long regular
+// expressions.
+func TestLongRegexpsInRemoteReadAndStoreAPI(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20)) // allows 300 KiB
 	i := newInstance(t, nil)
 	long := strings.Repeat("a.", 200_000)
 	a := i.do(http.MethodPost, "/api/v1/read", readRequest(t, 0, 1, nil, &prompb.LabelMatcher{Type: prompb.LabelMatcher_RE, Name: "a", Value: long}))

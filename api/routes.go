@@ -4,27 +4,31 @@
 package api
 
 import (
-	"bytes"
-	_ "embed"
 	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/prometheus/common/route"
+	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/util/httputil"
 
+	"github.com/deucaliondb/deucalion/api/federate"
+	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
-// readRoutes are those of Prometheus's API that answer from stored data, and so have a consistency level.
+// readRoutes are the routes of Prometheus's API that read stored data and therefore have a
+// consistency level.
 var readRoutes = []string{
 	"/query", "/query_range", "/query_exemplars", "/labels", "/label/:name/values", "/series",
 	"/search/metric_names", "/search/label_names", "/search/label_values", "/query_cost", "/query_range_cost",
 }
 
-// routes builds the tree of all handlers. A pattern with a method is more specific than the catch-all of
-// Prometheus's router, so our own handler serves its methods and Prometheus's answers the rest (405, or 204 with the
-// CORS headers to OPTIONS).
+// routes returns the router for all HTTP endpoints. A pattern with a method is more specific than
+// the catch-all pattern of Prometheus's router. This package's handlers therefore serve their own
+// methods, and Prometheus's router serves the rest (405, or 204 with CORS headers for OPTIONS).
 func (a *API) routes() (http.Handler, error) {
 	prefix := a.cfg.Site.prefix()
 	mux := http.NewServeMux()
@@ -45,10 +49,10 @@ func (a *API) routes() (http.Handler, error) {
 		case "/search/metric_names":
 			h = markSearch(h)
 		case "/openapi.yaml":
-			h = describeOwn(h)
+			h = withOwnPaths(h)
 		}
 		if slices.Contains(ruleRoutes, name) {
-			h = a.byRuler(h)
+			h = a.serveOrForwardRules(h)
 		}
 		return a.metrics.instrument("/api/v1"+name, h)
 	})
@@ -57,10 +61,11 @@ func (a *API) routes() (http.Handler, error) {
 	v1 := http.NewServeMux()
 	v1.Handle("/", stock)
 	mux.Handle(prefix+"/api/v1/", exposeHeaders(withPath(http.StripPrefix(prefix+"/api/v1", v1))))
-	return answerOptions(mux), a.ownRoutes(v1)
+	return handleOptions(mux), a.ownRoutes(v1)
 }
 
-// ownRoutes adds what Prometheus's API does not have, or not for a cluster.
+// ownRoutes registers the /api/v1 endpoints that Prometheus lacks or that need a cluster-aware
+// implementation.
 func (a *API) ownRoutes(mux *http.ServeMux) error {
 	handle := func(methods, path string, h http.HandlerFunc) {
 		h = a.metrics.instrument("/api/v1"+path, h)
@@ -68,50 +73,70 @@ func (a *API) ownRoutes(mux *http.ServeMux) error {
 			mux.Handle(method+" "+path, h)
 		}
 	}
-	handle("POST", "/read", a.whenReady(a.consistent(a.newRemoteRead())))
-	handle("GET", "/metadata", a.plain(a.read("/api/v1/metadata", a.metadata)))
+	handle("POST", "/read", a.whenReady(a.withConsistency(a.newRemoteRead())))
+	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targetRoutes {
-		handle("GET", path, a.plain(a.counted("/api/v1"+path, asked, a.targets(path))))
+		handle("GET", path, a.withCORSAndCompression(a.withAdmission("/api/v1"+path, queryText, a.targets(path))))
 	}
-	handle("GET", "/status/config", a.plain(a.whenReady(func(w http.ResponseWriter, _ *http.Request) {
+	handle("GET", "/status/config", a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})
 	})))
-	handle("GET", "/cluster", a.plain(a.clusterStatus))
+	handle("GET", "/cluster", a.withCORSAndCompression(a.clusterStatus))
 	admin{a}.routes(handle)
 	return a.writeRoutes(handle)
 }
 
-// withPath notes the path for the query log, before a prefix of it is stripped.
-func withPath(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(httputil.ContextWithPath(r.Context(), r.URL.Path)))
-	})
+// rootRoutes registers the version, health, readiness and metrics endpoints.
+func (a *API) rootRoutes(mux *http.ServeMux, prefix string) {
+	handle := func(path string, h http.HandlerFunc) {
+		mux.Handle("GET "+prefix+path, a.metrics.instrument(path, h))
+	}
+	handle("/version", a.version)
+	handle("/-/healthy", a.healthy)
+	handle("/-/ready", a.ready)
+	metrics := promhttp.HandlerFor(a.cfg.Gatherer, promhttp.HandlerOpts{Registry: a.cfg.Registerer})
+	handle("/metrics", promhttp.InstrumentMetricHandler(a.cfg.Registerer, metrics).ServeHTTP)
 }
 
-// plain adds to a handler of ours what Prometheus adds to all of its own: CORS headers and compression.
-func (a *API) plain(next http.HandlerFunc) http.HandlerFunc {
-	compressed := httputil.CompressionHandler{Handler: next}
-	return func(w http.ResponseWriter, r *http.Request) {
-		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
-		compressed.ServeHTTP(w, r)
+// dataRoutes registers the endpoints outside /api/v1 that read stored data.
+func (a *API) dataRoutes(mux *http.ServeMux, prefix string) {
+	handle := func(path, name string, h http.Handler) {
+		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
+	}
+	handle("/federate", "/federate", httputil.CompressionHandler{Handler: federate.New(federate.Config{
+		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.FSM, admission.Exposed), a.externalLabels, false},
+		Parser:         a.cfg.Parser,
+		Lookback:       a.cfg.LookbackDelta,
+		ExternalLabels: a.externalLabels,
+		Logger:         a.logger.With("component", "federation"),
+		Registerer:     a.cfg.Registerer,
+	})})
+	if a.cfg.Pages.ConsoleTemplates != "" { // http.Dir would treat "" as the working directory.
+		handle("/consoles/{path...}", "/consoles/*filepath", withPath(http.HandlerFunc(pages{a}.console)))
 	}
 }
 
-// ownPaths describe what Prometheus's API does not have, as they stand below "paths" in its description.
-//
-//go:embed openapi.yaml
-var ownPaths []byte
-
-// describeOwn adds ownPaths to the description that next gives.
-func describeOwn(next http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) { next(describing{w}, r) }
-}
-
-type describing struct{ http.ResponseWriter }
-
-// Write implements io.Writer. The description comes in one piece.
-func (d describing) Write(b []byte) (int, error) {
-	paths := []byte("\npaths:\n")
-	_, err := d.ResponseWriter.Write(bytes.Replace(b, paths, append(paths, ownPaths...), 1))
-	return len(b), err
+// writeRoutes registers the remote-write and OTLP receivers.
+func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc)) error {
+	write := remotewrite.New(remotewrite.Config{
+		Options:       a.cfg.Write,
+		FSM:           a.cfg.FSM,
+		Proposer:      a.cfg.Cluster,
+		Newest:        a.cfg.Cluster.Newest,
+		NodeID:        a.id,
+		Translation:   func() config.OTLPConfig { return a.cfg.PrometheusConfig().OTLPConfig },
+		LookbackDelta: a.cfg.LookbackDelta,
+		Logger:        a.logger.With("component", "remote write"),
+		Registerer:    a.cfg.Registerer,
+	})
+	handle("POST", "/write", a.whenReady(write.ServeHTTP))
+	if !a.cfg.Write.EnableOTLP { // Prometheus's handler responds with instructions for enabling it.
+		return nil
+	}
+	otlp, err := write.OTLP()
+	if err != nil {
+		return err
+	}
+	handle("POST", "/otlp/v1/metrics", a.whenReady(otlp.ServeHTTP))
+	return nil
 }

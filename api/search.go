@@ -15,14 +15,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
-// SearchOptions configure /api/v1/search/*, an experiment of Prometheus.
+// SearchOptions configures Prometheus's experimental /api/v1/search/* endpoints.
 type SearchOptions struct {
 	Enable bool
-	// MaxLimit is the largest limit that a request may name; 0: any.
+	// MaxLimit is the largest limit that a request may specify. 0 allows any limit.
 	MaxLimit int
 }
 
-// searchable adds storage.Searcher to the queriers of a storage.
+// searchable wraps a storage so that its queriers implement storage.Searcher.
 type searchable struct {
 	storage.SampleAndChunkQueryable
 }
@@ -35,7 +35,8 @@ func (s searchable) Querier(mint, maxt int64) (storage.Querier, error) {
 	return searcher{q}, nil
 }
 
-// CostSamplingQueryable implements storage.CostSamplingQueryable: series are read as they are asked for, so a few of them tell what a query costs.
+// CostSamplingQueryable implements storage.CostSamplingQueryable. Series are read lazily, so the
+// cost of a query can be estimated from a few of them.
 func (s searchable) CostSamplingQueryable() (storage.SampleAndChunkQueryable, bool) {
 	return s.SampleAndChunkQueryable, true
 }
@@ -54,38 +55,40 @@ func (s searcher) SearchLabelValues(ctx context.Context, name string, hints *sto
 	return storage.NewSearchResultSetFromSliceAndError(storage.ApplySearchHints(values, hints), warnings, err)
 }
 
-// searching marks the context of a search for names of metrics.
-type searching struct{}
+// metricSearchKey is the context key that marks a search for metric names.
+type metricSearchKey struct{}
 
 func markSearch(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		next(w, r.WithContext(context.WithValue(r.Context(), searching{}, true)))
+		next(w, r.WithContext(context.WithValue(r.Context(), metricSearchKey{}, true)))
 	}
 }
 
-// targetsFor gives the handlers of Prometheus their targets. The search for names asks them for nothing but metadata, and
-// gets that of what was written, as in /api/v1/metadata: other nodes have other targets.
+// targetsFor returns the targets for Prometheus's handlers. The search for metric names uses
+// targets only for their metadata. Because each node has different targets, it gets the replicated
+// metadata instead, like /api/v1/metadata.
 func (a *API) targetsFor(ctx context.Context) v1.TargetRetriever {
-	if ctx.Value(searching{}) == nil {
+	if ctx.Value(metricSearchKey{}) == nil {
 		return a.cfg.Scraping
 	}
-	return writtenMetadata{TargetRetriever: a.cfg.Scraping, fsm: a.cfg.FSM}
+	return replicatedMetadata{TargetRetriever: a.cfg.Scraping, fsm: a.cfg.FSM}
 }
 
-// writtenMetadata is one target that has the metadata of all metrics. A search lists them, and calls no other method.
-type writtenMetadata struct {
+// replicatedMetadata presents the replicated metadata as a single target. It implements only the
+// methods that the search calls.
+type replicatedMetadata struct {
 	v1.TargetRetriever
 	scrape.MetricMetadataStore
 	fsm *fsm.FSM
 }
 
-func (m writtenMetadata) TargetsActive() map[string][]*scrape.Target {
+func (m replicatedMetadata) TargetsActive() map[string][]*scrape.Target {
 	t := scrape.NewTarget(labels.EmptyLabels(), nil, nil, nil)
 	t.SetMetadataStore(m)
 	return map[string][]*scrape.Target{"": {t}}
 }
 
-func (m writtenMetadata) ListMetadata() (all []scrape.MetricMetadata) {
+func (m replicatedMetadata) ListMetadata() (all []scrape.MetricMetadata) {
 	for family, entries := range m.fsm.MetricMetadata() {
 		for _, e := range entries {
 			all = append(all, scrape.MetricMetadata{MetricFamily: family, Type: e.Type, Help: e.Help, Unit: e.Unit})

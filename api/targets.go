@@ -13,7 +13,7 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
-// target is Prometheus's, with the node that scrapes it.
+// target extends Prometheus's target with the node that scrapes it.
 type target struct {
 	*v1.Target
 	Node string `json:"node"`
@@ -25,52 +25,53 @@ type targetDiscovery struct {
 	DroppedTargetCounts map[string]int      `json:"droppedTargetCounts"`
 }
 
-// targetRoutes are about targets, which each node answers for those that it scrapes. Each has what puts the parts of the
-// nodes together.
-var targetRoutes = map[string]func(*http.Request, []part) (any, error){
+// targetRoutes are the routes for which each node knows only the targets that it scrapes. Each
+// route maps to the function that merges the responses of the nodes.
+var targetRoutes = map[string]func(*http.Request, []nodeResponse) (any, error){
 	"/targets":               mergeTargets,
 	"/targets/metadata":      mergeTargetMetadata,
 	"/scrape_pools":          mergeScrapePools,
-	"/scrape_pools/config":   firstPart,
-	"/targets/relabel_steps": firstPart,
+	"/scrape_pools/config":   firstResponse,
+	"/targets/relabel_steps": firstResponse,
 }
 
-// targets serves one of targetRoutes.
+// targets returns the handler for one of targetRoutes.
 func (a *API) targets(path string) http.HandlerFunc {
 	return a.whenReady(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerNode, a.id)
-		parts, warnings, err := shared{a}.gather(r, path)
+		responses, warnings, err := fanout{a}.gather(r, path)
 		if err != nil {
 			respondError(w, err)
 			return
 		}
-		data, err := targetRoutes[path](r, parts)
+		data, err := targetRoutes[path](r, responses)
 		if err != nil {
-			respondError(w, failure{error: err, code: http.StatusInternalServerError})
+			respondError(w, apiError{error: err, code: http.StatusInternalServerError})
 			return
 		}
 		respond(w, data, warnings...)
 	})
 }
 
-// decode reads the data of a part.
-func (p part) decode(into any) error {
-	if err := json.Unmarshal(p.data, into); err != nil {
-		return fmt.Errorf("answer of node %s: %w", p.node, err)
+// decode unmarshals the response data.
+func (resp nodeResponse) decode(into any) error {
+	if err := json.Unmarshal(resp.data, into); err != nil {
+		return fmt.Errorf("decode response of node %s: %w", resp.node, err)
 	}
 	return nil
 }
 
-// mergeTargets is ordered by pool and address. A target that is just moving may be there twice, or not at all.
-func mergeTargets(_ *http.Request, parts []part) (any, error) {
+// mergeTargets merges the targets, sorted by scrape pool and URL. A target that is moving between
+// nodes may appear twice or not at all.
+func mergeTargets(_ *http.Request, responses []nodeResponse) (any, error) {
 	out := targetDiscovery{ActiveTargets: []target{}, DroppedTargets: []*v1.DroppedTarget{}}
-	for _, p := range parts {
+	for _, resp := range responses {
 		var found v1.TargetDiscovery
-		if err := p.decode(&found); err != nil {
+		if err := resp.decode(&found); err != nil {
 			return nil, err
 		}
 		for _, t := range found.ActiveTargets {
-			out.ActiveTargets = append(out.ActiveTargets, target{t, p.node})
+			out.ActiveTargets = append(out.ActiveTargets, target{t, resp.node})
 		}
 		out.DroppedTargets = append(out.DroppedTargets, found.DroppedTargets...)
 		if found.DroppedTargetCounts != nil && out.DroppedTargetCounts == nil {
@@ -87,16 +88,17 @@ func mergeTargets(_ *http.Request, parts []part) (any, error) {
 	return out, nil
 }
 
-// mergeTargetMetadata keeps to the limit, which each node has kept to as well.
-func mergeTargetMetadata(r *http.Request, parts []part) (any, error) {
+// mergeTargetMetadata concatenates the metadata and reapplies the limit that each node has applied
+// to its own response.
+func mergeTargetMetadata(r *http.Request, responses []nodeResponse) (any, error) {
 	limit, err := optionalInt(r, "limit")
 	if err != nil {
 		return nil, err
 	}
 	out := []json.RawMessage{}
-	for _, p := range parts {
+	for _, resp := range responses {
 		var found []json.RawMessage
-		if err := p.decode(&found); err != nil {
+		if err := resp.decode(&found); err != nil {
 			return nil, err
 		}
 		out = append(out, found...)
@@ -107,11 +109,11 @@ func mergeTargetMetadata(r *http.Request, parts []part) (any, error) {
 	return out, nil
 }
 
-func mergeScrapePools(_ *http.Request, parts []part) (any, error) {
+func mergeScrapePools(_ *http.Request, responses []nodeResponse) (any, error) {
 	out := v1.ScrapePoolsDiscovery{ScrapePools: []string{}}
-	for _, p := range parts {
+	for _, resp := range responses {
 		var found v1.ScrapePoolsDiscovery
-		if err := p.decode(&found); err != nil {
+		if err := resp.decode(&found); err != nil {
 			return nil, err
 		}
 		out.ScrapePools = append(out.ScrapePools, found.ScrapePools...)
@@ -121,5 +123,8 @@ func mergeScrapePools(_ *http.Request, parts []part) (any, error) {
 	return out, nil
 }
 
-// firstPart is for what all nodes know alike, unless their configuration files differ.
-func firstPart(_ *http.Request, parts []part) (any, error) { return parts[0].data, nil }
+// firstResponse returns the first response. It is for data that is the same on all nodes, provided
+// that their configuration files match.
+func firstResponse(_ *http.Request, responses []nodeResponse) (any, error) {
+	return responses[0].data, nil
+}

@@ -19,12 +19,14 @@ import (
 
 var errNameless = errors.New("series has no name")
 
-// exposition writes samples as metric families. A name that has floats and histograms gives a family of each kind, as
-// often as the kind changes, which Prometheus can read.
+// exposition encodes samples as metric families. If a metric name has both floats and histograms, a
+// new family starts at each change of type, which Prometheus can parse.
 type exposition struct {
-	enc      expfmt.Encoder
-	native   bool           // whether the format can say native histograms
-	external []labels.Label // with instance, so that the scraping server's own does not stand in for a missing one
+	enc    expfmt.Encoder
+	native bool // whether the format supports native histograms
+	// Always includes the instance label, if necessary with an empty value, so that the scraping
+	// server does not attach its own.
+	external []labels.Label
 	family   *dto.MetricFamily
 }
 
@@ -42,7 +44,7 @@ func newExposition(enc expfmt.Encoder, format expfmt.Format, external labels.Lab
 	return e
 }
 
-// add takes a sample; samples come sorted by name.
+// add adds a sample. Samples must be sorted by metric name.
 func (e *exposition) add(s promql.Sample) error {
 	if s.H != nil && !s.H.UsesCustomBuckets() && !e.native {
 		return nil
@@ -77,7 +79,7 @@ func (e *exposition) add(s promql.Sample) error {
 	return nil
 }
 
-// flush writes the family under way.
+// flush encodes the current metric family.
 func (e *exposition) flush() error {
 	if e.family == nil {
 		return nil
@@ -105,7 +107,7 @@ func (e *exposition) labels(ls labels.Labels) []*dto.LabelPair {
 	return out
 }
 
-// native writes an exponential histogram.
+// native converts an exponential histogram to a native histogram message.
 func native(h *histogram.FloatHistogram) *dto.Histogram {
 	out := &dto.Histogram{
 		SampleCountFloat: proto.Float64(h.Count),
@@ -119,7 +121,8 @@ func native(h *histogram.FloatHistogram) *dto.Histogram {
 		NegativeCount:    h.NegativeBuckets,
 	}
 	if len(out.PositiveSpan) == 0 && len(out.NegativeSpan) == 0 && h.ZeroThreshold == 0 {
-		// Nothing else tells an empty native histogram from a classic one.
+		// An empty span is the only way to distinguish an empty native histogram from a classic
+		// one.
 		out.PositiveSpan = []*dto.BucketSpan{{Offset: proto.Int32(0), Length: proto.Uint32(0)}}
 	}
 	return out
@@ -133,9 +136,10 @@ func spans(in []histogram.Span) []*dto.BucketSpan {
 	return out
 }
 
-// classic writes a histogram with custom buckets as the classic one that it was; the encoder adds the bucket +Inf.
+// classic converts a histogram with custom buckets back to a classic histogram. The encoder adds
+// the +Inf bucket.
 func classic(h *histogram.FloatHistogram) *dto.Histogram {
-	counts := make([]float64, len(h.CustomValues)+1) // by bucket, the last is +Inf
+	counts := make([]float64, len(h.CustomValues)+1) // per bucket; the last is +Inf
 	for it := h.PositiveBucketIterator(); it.Next(); {
 		counts[it.At().Index] += it.At().Count
 	}

@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package federate serves the newest samples of chosen series in the exposition formats, as /federate of Prometheus
-// does, whose handler cannot be had without its whole web server.
+// Package federate implements Prometheus's /federate endpoint, which serves the latest sample of
+// selected series in an exposition format. Prometheus's own handler cannot be imported without its
+// whole web server.
 package federate
 
 import (
@@ -28,25 +29,25 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// Config is what a Handler needs.
+// Config holds the dependencies and options of a Handler.
 type Config struct {
 	Queryable storage.Queryable
 	Parser    parser.Parser
-	// Lookback is how old the newest sample of a series may be.
+	// Lookback is the maximum age of the samples that are served.
 	Lookback time.Duration
-	// ExternalLabels are added to every series that does not have them.
+	// ExternalLabels returns the labels to add to each series that lacks them.
 	ExternalLabels func() labels.Labels
 	Logger         *slog.Logger
 	Registerer     prometheus.Registerer
 }
 
-// Handler answers GET requests with match[] parameters. It is goroutine-safe.
+// Handler serves federation requests. Safe for concurrent use.
 type Handler struct {
 	cfg              Config
 	failed, warnings prometheus.Counter
 }
 
-// New registers the metrics of the handler.
+// New returns a Handler and registers its metrics.
 func New(cfg Config) *Handler {
 	with := promauto.With(cfg.Registerer)
 	return &Handler{
@@ -72,7 +73,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	samples, warnings, err := h.newest(r.Context(), selectors, time.Now())
+	samples, warnings, err := h.latestSamples(r.Context(), selectors, time.Now())
 	if len(warnings) > 0 {
 		h.cfg.Logger.Debug("Federation select returned warnings", "warnings", warnings)
 		h.warnings.Add(float64(len(warnings)))
@@ -100,9 +101,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// newest finds the newest sample of each series that a selector selects, sorted by metric name. A series that is stale
-// is left out: no exposition format can say that a series has ended.
-func (h *Handler) newest(ctx context.Context, selectors [][]*labels.Matcher, now time.Time) ([]promql.Sample, annotations.Annotations, error) {
+// latestSamples returns the latest sample of each selected series, sorted by metric name. Stale
+// series are omitted, because no exposition format can represent a staleness marker.
+func (h *Handler) latestSamples(ctx context.Context, selectors [][]*labels.Matcher, now time.Time) ([]promql.Sample, annotations.Annotations, error) {
 	mint, maxt := now.Add(-h.cfg.Lookback).UnixMilli(), now.UnixMilli()
 	q, err := h.cfg.Queryable.Querier(mint, maxt)
 	if err != nil {
@@ -134,19 +135,20 @@ func (h *Handler) newest(ctx context.Context, selectors [][]*labels.Matcher, now
 	slices.SortStableFunc(out, func(a, b promql.Sample) int {
 		return strings.Compare(a.Metric.Get(model.MetricNameLabel), b.Metric.Get(model.MetricNameLabel))
 	})
-	return unique(out, h.cfg.ExternalLabels()), set.Warnings(), set.Err()
+	return deduplicate(out, h.cfg.ExternalLabels()), set.Warnings(), set.Err()
 }
 
-// unique drops samples of series that the external labels make one of. The newest stays.
-func unique(all []promql.Sample, external labels.Labels) []promql.Sample {
-	own := func(s promql.Sample) (has bool) {
+// deduplicate keeps only the latest sample among series that become identical once the external
+// labels are added.
+func deduplicate(all []promql.Sample, external labels.Labels) []promql.Sample {
+	hasExternal := func(s promql.Sample) (has bool) {
 		external.Range(func(l labels.Label) { has = has || s.Metric.Has(l.Name) })
 		return has
 	}
-	if !slices.ContainsFunc(all, own) {
+	if !slices.ContainsFunc(all, hasExternal) {
 		return all
 	}
-	at := map[uint64]int{}
+	index := map[uint64]int{}
 	out := all[:0]
 	for _, s := range all {
 		b := labels.NewBuilder(s.Metric)
@@ -156,10 +158,10 @@ func unique(all []promql.Sample, external labels.Labels) []promql.Sample {
 			}
 		})
 		h := b.Labels().Hash()
-		i, twice := at[h]
+		i, seen := index[h]
 		switch {
-		case !twice:
-			at[h] = len(out)
+		case !seen:
+			index[h] = len(out)
 			out = append(out, s)
 		case s.T > out[i].T:
 			out[i] = s
@@ -168,7 +170,7 @@ func unique(all []promql.Sample, external labels.Labels) []promql.Sample {
 	return out
 }
 
-// latest fills in the newest sample up to maxt, if there is one.
+// latest stores the last sample at or before maxt in s, and reports whether there is one.
 func latest(it *storage.MemoizedSeriesIterator, maxt int64, s *promql.Sample) bool {
 	switch it.Seek(maxt) {
 	case chunkenc.ValFloat:

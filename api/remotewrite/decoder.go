@@ -13,7 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// sink is what the decoders write to: an *fsm.Batch, or a recorder in the tests of the decoders.
+// sink receives the decoded data. It is an *fsm.Batch in production and a recorder in tests.
 type sink interface {
 	SeriesByKey(key []byte) bool
 	SeriesByPrefix(raw []byte) int
@@ -23,62 +23,64 @@ type sink interface {
 	Labels() labels.Labels
 	Add(x storage.Sample)
 	Extra(t int64, v float64)
-	Start(began, t int64, h *histogram.Histogram, fh *histogram.FloatHistogram)
+	Start(st, t int64, h *histogram.Histogram, fh *histogram.FloatHistogram)
 	Exemplar(e exemplar.Exemplar)
 	Metadata(family string, m metadata.Metadata)
 }
 
-// decoder walks one request. Its buffers are reused by the next one; it is not goroutine-safe.
+// decoder decodes one request at a time and reuses its buffers between requests. Not safe for
+// concurrent use.
 type decoder struct {
-	sink     sink
-	sure     int64 // ms; samples later than this are not taken
-	never    int64 // ms; those later than this are refused
-	maxLabel int   // bytes that the labels of one series may take
+	sink        sink
+	acceptUpTo  int64 // latest timestamp that is accepted, in milliseconds
+	rejectAfter int64 // timestamps after this are rejected permanently
+	maxLabel    int   // maximum size of one series' labels, in bytes
 
-	typeAndUnit bool // of v2 series become labels
-	starts      bool // start timestamps become samples
+	typeAndUnit bool // add __type__ and __unit__ labels to v2 series
+	zeroSamples bool // ingest start timestamps as zero samples
 
-	take   func(bytes int) error // counts memory as in flight
-	credit int                   // bytes that are taken and not spent
+	reserve func(bytes int) error // reserves memory from the in-flight limit
+	credit  int                   // bytes reserved but not yet charged
 
-	refused  refusals
-	disputed bool // there was a sample between sure and never
-	bare     int  // samples that came without metadata
+	rejected        rejections
+	clockSkew       bool // a timestamp was between acceptUpTo and rejectAfter
+	withoutMetadata int  // number of samples without metadata
 
-	key     []byte   // of the current series, where it could not be taken from the body
-	parts   []part   // of the current series
-	symbols [][]byte // of a v2 request
-	series  [][]byte // of a v2 request
-	refs    []uint32
-	packed  []byte     // refs as they came, if they stood together
-	told    []toldMeta // by symbol: the metadata last handed over for the metric of that name
-	builder labels.ScratchBuilder
+	key          []byte       // key of the current series, if it is not a slice of the body
+	items        []seriesItem // samples, histograms and exemplars of the current series
+	symbols      [][]byte     // symbol table of a v2 request
+	series       [][]byte     // encoded TimeSeries messages of a v2 request
+	refs         []uint32
+	packed       []byte         // encoded form of refs, if they came in a single packed field
+	seenMetadata []seenMetadata // last metadata passed to the sink, indexed by metric name symbol
+	builder      labels.ScratchBuilder
 }
 
-// part is a sample, histogram or exemplar message of the series at hand: nothing of a series is written before all
-// of it was seen, for its labels may come last.
-type part struct {
+// seriesItem is an encoded sample, histogram or exemplar of the current series. Items are buffered
+// until the whole series has been read, because its labels may come last.
+type seriesItem struct {
 	num protowire.Number
 	raw []byte
 }
 
-// reset makes d ready for a request that goes to s.
-func (d *decoder) reset(s sink, sure, never int64, maxLabel int) {
-	d.sink, d.sure, d.never, d.maxLabel = s, sure, never, maxLabel
-	d.refused, d.disputed, d.bare = refusals{}, false, 0
+// reset prepares d to decode a request into s.
+func (d *decoder) reset(s sink, acceptUpTo, rejectAfter int64, maxLabel int) {
+	d.sink, d.acceptUpTo, d.rejectAfter, d.maxLabel = s, acceptUpTo, rejectAfter, maxLabel
+	d.rejected, d.clockSkew, d.withoutMetadata = rejections{}, false, 0
 }
 
-// release drops what points into the body of the request, and buffers that an unusual request has blown up.
+// release drops all references into the request body, and any buffers that have grown unusually
+// large.
 func (d *decoder) release() {
-	d.parts = d.parts[:cap(d.parts)]
-	d.key, d.refs, d.told = emptied(d.key), emptied(d.refs), emptied(d.told)
-	d.parts, d.symbols, d.series = emptied(d.parts), emptied(d.symbols), emptied(d.series)
+	d.items = d.items[:cap(d.items)]
+	d.key, d.refs, d.seenMetadata = recycle(d.key), recycle(d.refs), recycle(d.seenMetadata)
+	d.items, d.symbols, d.series = recycle(d.items), recycle(d.symbols), recycle(d.series)
 	d.builder.Reset()
 	d.sink, d.credit, d.packed = nil, 0, nil
 }
 
-// emptied is the buffer b for the next request, without what it holds, or none if it has grown too large to be kept.
-func emptied[T any](b []T) []T {
+// recycle returns b cleared for reuse, or nil if it has grown too large to keep.
+func recycle[T any](b []T) []T {
 	const keep = 64 << 10
 	if cap(b) > keep {
 		return nil
@@ -87,26 +89,28 @@ func emptied[T any](b []T) []T {
 	return b[:0]
 }
 
-// enter makes the series with this key current. It returns false, and has noted why, if the series is refused;
-// n is how many samples go with it. An error means that the request is malformed.
-func (d *decoder) enter(key []byte, n int) (bool, error) {
+// beginSeries makes the series with the given key the sink's current series. If the series is
+// invalid, it records n rejected samples and returns false. An error means that the request is
+// malformed.
+func (d *decoder) beginSeries(key []byte, n int) (bool, error) {
 	if len(key) > d.maxLabel {
-		d.refused.add(reasonLabels, n, labelsTooLong, nameInKey(key), d.maxLabel)
+		d.rejected.add(reasonLabels, n, labelsTooLong, nameInKey(key), d.maxLabel)
 		return false, eachLabel(key, nil)
 	}
 	if d.sink.SeriesByKey(key) {
 		return true, nil
 	}
-	// The labels are kept until the commit. In version 2 they are longer than the references to them.
-	if err := d.spend(len(key)); err != nil {
+	// The labels are retained until the commit, and in version 2 they are larger than their
+	// references in the request.
+	if err := d.charge(len(key)); err != nil {
 		return false, err
 	}
 	ls, err := d.labels(key)
 	if err != nil {
 		return false, err
 	}
-	if why := invalid(ls); why != "" {
-		d.refused.add(reasonLabels, n, "%s", why)
+	if reason := validateLabels(ls); reason != "" {
+		d.rejected.add(reasonLabels, n, "%s", reason)
 		return false, nil
 	}
 	d.sink.Series(ls.WithoutEmpty())

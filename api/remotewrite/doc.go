@@ -1,21 +1,24 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package remotewrite receives what clients push: Prometheus remote write, versions 1 and 2, and OTLP metrics. All three
-// go the same way into the log, through an fsm.Batch.
+// Package remotewrite receives pushed samples: Prometheus remote write (versions 1 and 2) and OTLP
+// metrics. All three protocols are committed to the Raft log through an fsm.Batch.
 //
-// Three promises shape the code:
+// The package makes three guarantees:
 //
-//   - Nothing is committed from a request that does not decode. The batch is proposed after the last byte was read.
-//   - One bad series or sample never takes the rest of its request with it. It is refused, with the reason and counts,
-//     and everything else is committed. Stock Prometheus rolls a whole request of version 1 or OTLP back instead.
-//   - A success is a promise: it is answered only for what the log has taken. The log decides, and not what the node that
-//     was asked happens to know, so the answer is the same on each node. What a retry can mend (no majority, clocks in
-//     dispute) is answered with 503, and nothing else is.
+//   - Nothing is committed from a request that fails to decode. The batch is proposed only after
+//     the last byte has been read.
+//   - An invalid series or sample does not fail the rest of its request. It is rejected, the
+//     response gives reasons and counts, and everything else is committed. Prometheus instead rolls
+//     back the whole request for version 1 and OTLP.
+//   - A request succeeds only if its samples were committed. Samples are accepted or rejected when
+//     the log entry is applied, not based on the possibly stale state of the receiving node, so
+//     every node gives the same response. The status 503 is used for exactly those failures that a
+//     retry can fix, such as loss of quorum or clock skew.
 //
-// Remote write is decoded once, straight into the batch. The stock receiver builds a label set for each series of
-// each request, which costs some twenty times what the append costs. Here the bytes of the label fields, as they
-// stand on the wire, are a key: a series that this node has seen before is found by that key alone, and labels are
-// parsed, checked and built only for a key that is new. Version 2 writes the same bytes from its symbol table, so
-// that both versions share one cache. OTLP is translated by Prometheus's own code.
+// Remote write is decoded in a single pass, directly into the batch. Prometheus's receiver builds a
+// label set for every series in every request, which costs about twenty times as much as the
+// append. This package instead uses the encoded label fields as a lookup key for known series, and
+// parses and validates labels only for new keys. Version 2 builds the same key from its symbol
+// table, so both versions share one cache. OTLP is translated by Prometheus's own code.
 package remotewrite

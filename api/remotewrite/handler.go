@@ -21,82 +21,97 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Options are Prometheus's flags and features for its receivers.
+// Options holds the receiver settings that correspond to Prometheus's flags and feature flags.
 type Options struct {
-	// Accept lists the protobuf messages of remote write that are taken; others get 415.
+	// Accept lists the accepted remote-write protobuf messages. Others are rejected with 415.
 	Accept remoteapi.MessageTypes
-	// TypeAndUnitLabels gives series of version 2 and of OTLP the labels __type__ and __unit__ by their metadata.
+	// TypeAndUnitLabels adds the labels __type__ and __unit__, derived from metadata, to series
+	// received through version 2 and OTLP.
 	TypeAndUnitLabels bool
-	// ZeroSamples makes start timestamps into samples with the value zero, as the feature
-	// created-timestamp-zero-ingestion of Prometheus does. Otherwise they are ignored.
+	// ZeroSamples ingests start timestamps as samples with the value zero, like Prometheus's
+	// created-timestamp-zero-ingestion feature. If it is false, no such samples are added.
 	ZeroSamples bool
-	// EnableOTLP opens the receiver of OTLP metrics.
+	// EnableOTLP enables the OTLP metrics receiver.
 	EnableOTLP bool
-	// ConvertDelta sums up delta samples of OTLP in the memory of this node; NativeDelta stores them as they come. Not both.
+	// ConvertDelta converts OTLP delta samples to cumulative ones in this node's memory.
+	// NativeDelta stores them unchanged. At most one of them may be set.
 	ConvertDelta, NativeDelta bool
-	// Hold notes that a request begins, and returns what notes its end, or the reason why it must not begin now. May be nil.
+	// Hold registers a request with crash-loop protection. It returns a function to call when the
+	// request has been decoded, or an error if the request is quarantined. Optional.
 	Hold func(ctx context.Context, text string) (end func(), err error)
 }
 
-// Config is what a Handler needs. The limits have defaults.
+// Config holds the dependencies and options of a Handler. Limits that are zero use their defaults.
 type Config struct {
 	Options
-	// FSM has the batches in which requests are collected, and Proposer commits them.
+	// FSM provides the batches that requests are decoded into, and Proposer commits them.
 	FSM      *fsm.FSM
 	Proposer fsm.Proposer
-	// NodeID is told in each answer.
+	// NodeID is sent in the X-Deucalion-Node header of every response.
 	NodeID string
-	// Newest bounds the timestamps of samples: those after never are refused for good; one between sure and never, about
-	// which the clocks of the cluster disagree, makes the request be answered with 503.
+	// Newest returns the limits for timestamps in the future. Samples up to sure are accepted, and
+	// samples after never are rejected permanently. In between, the clocks of the nodes disagree,
+	// and the whole request fails with 503.
 	Newest func() (sure, never time.Time)
-	// Translation is the otlp section of the configuration in force.
+	// Translation returns the otlp section of the current configuration.
 	Translation func() config.OTLPConfig
-	// LookbackDelta is how old a sample may be that queries use. target_info of OTLP is repeated twice as often.
+	// LookbackDelta is the query lookback delta. OTLP's target_info is repeated at half this
+	// interval.
 	LookbackDelta time.Duration
-	// MaxBodyBytes bounds a request, compressed and decoded. Default 32 MiB, as Prometheus. Too low, and senders
-	// with large shards get 413, which they do not retry; too high, and one request can take that much memory.
+	// MaxBodyBytes limits both the compressed and the decompressed size of a request. The default
+	// is 32 MiB, as in Prometheus. If it is too low, senders with large batches get 413, which they
+	// do not retry. If it is too high, a single request can use that much memory.
 	MaxBodyBytes int
-	// MaxInFlightBytes bounds the memory of all requests that are being read, decoded or committed; what comes on top
-	// gets 503, and 413 if one request takes more than that alone. Default 16 times MaxBodyBytes, and less on a small node. There
-	// is less at times when other things need the memory, see room.
+	// MaxInFlightBytes limits the memory of all requests that are being read, decoded or committed.
+	// Further requests get 503, and a request that exceeds the limit by itself gets 413. The
+	// default is 16 times MaxBodyBytes, or less on a node with little memory. The effective limit
+	// is lowered while other components need the memory; see memoryLimiter.
 	MaxInFlightBytes int64
-	// MaxLabelBytes bounds names and values of one series together, as they stand on the wire. Default storage.MaxLabelBytes.
+	// MaxLabelBytes limits the encoded size of one series' label names and values. The default is
+	// storage.MaxLabelBytes.
 	MaxLabelBytes int
 	Logger        *slog.Logger
 	Registerer    prometheus.Registerer
 }
 
-// commitTimeout bounds how long a request waits to be committed.
+// commitTimeout limits how long a request waits to be committed.
 const commitTimeout = 10 * time.Second
 
-// Handler is the http.Handler of /api/v1/write, and OTLP returns another one with the same limits.
+// Handler serves /api/v1/write. Its OTLP method returns a handler for OTLP that shares the same
+// limits.
 type Handler struct {
 	cfg      Config
 	metrics  *metrics
-	room     room
-	requests sync.Pool // of *request
+	limiter  memoryLimiter
+	requests sync.Pool // pool of *request
 }
 
-// New returns a Handler. It registers its metrics with cfg.Registerer.
+// New returns a Handler and registers its metrics with cfg.Registerer.
 func New(cfg Config) *Handler {
 	cfg.MaxBodyBytes = cmp.Or(cfg.MaxBodyBytes, 32<<20)
-	cfg.MaxInFlightBytes = cmp.Or(cfg.MaxInFlightBytes, memory.Share(requestPart, 16*int64(cfg.MaxBodyBytes)))
+	cfg.MaxInFlightBytes = cmp.Or(cfg.MaxInFlightBytes, memory.Share(maxFraction, 16*int64(cfg.MaxBodyBytes)))
 	cfg.MaxLabelBytes = cmp.Or(cfg.MaxLabelBytes, storage.MaxLabelBytes)
 	h := &Handler{cfg: cfg, metrics: newMetrics(cfg.Registerer)}
-	h.room.most = cfg.MaxInFlightBytes
-	h.room.now.Store(h.room.most)
+	h.limiter.maxBytes = cfg.MaxInFlightBytes
+	h.limiter.limit.Store(h.limiter.maxBytes)
 	h.requests.New = func() any {
-		req := &request{decoder: decoder{typeAndUnit: cfg.TypeAndUnitLabels, starts: cfg.ZeroSamples}}
-		req.decoder.take = func(n int) error { return h.take(req, n) }
+		req := &request{decoder: decoder{typeAndUnit: cfg.TypeAndUnitLabels, zeroSamples: cfg.ZeroSamples}}
+		req.decoder.reserve = func(n int) error { return h.reserve(req, n) }
 		return req
 	}
 	return h
 }
 
-// ServeHTTP answers 204 if all of the request is committed, 400 if a part of it was refused and the rest committed
-// (or if it does not decode, and nothing was), and 503 if it is not known to be committed, or if
-// the clocks disagree about it and nothing was, so that the sender retries. Exemplars that are refused make a
-// difference in version 2 only: a sender of version 1 would take the 400 for the loss of all samples.
+// ServeHTTP handles a remote-write request. The response status is:
+//
+//   - 204 if the whole request was committed.
+//   - 400 if some samples were rejected and the rest committed, or if the request is malformed and
+//     nothing was committed.
+//   - 503 if the request is not known to be committed, or was not committed because of clock skew.
+//     The sender should retry.
+//
+// Rejected exemplars cause a 400 only in version 2, because a version 1 sender would conclude that
+// all samples were lost.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerNode, h.cfg.NodeID)
 	msg, err := h.negotiate(r)
@@ -105,12 +120,12 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	req := h.requests.Get().(*request)
-	defer h.giveBack(req)
+	defer h.release(req)
 	v2 := msg == remoteapi.WriteV2MessageType
-	reply := textReply(v2)
+	respond := textResponder(v2)
 	body, err := h.read(req, r)
 	if err != nil {
-		h.fail(w, reply, http.StatusBadRequest, err)
+		h.fail(w, respond, http.StatusBadRequest, err)
 		return
 	}
 	d := &req.decoder
@@ -121,46 +136,46 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		decode = d.v2
 	}
 	if err := decode(body); err != nil {
-		h.fail(w, reply, http.StatusBadRequest, err)
+		h.fail(w, respond, http.StatusBadRequest, err)
 		return
 	}
-	req.over()
+	req.finishDecoding()
 	outcome, err := h.commit(w, r, d, batch)
 	switch {
 	case err != nil:
-		h.fail(w, reply, http.StatusServiceUnavailable, err)
-	case d.refused.samples(), v2 && d.refused.counts[reasonExemplar] > 0:
-		text := d.refused.message(outcome.Floats + outcome.Histograms)
-		h.cfg.Logger.Debug("Remote write: samples refused", "reasons", text)
-		reply(w, http.StatusBadRequest, text, outcome)
+		h.fail(w, respond, http.StatusServiceUnavailable, err)
+	case d.rejected.hasSamples(), v2 && d.rejected.counts[reasonExemplar] > 0:
+		text := d.rejected.message(outcome.Floats + outcome.Histograms)
+		h.cfg.Logger.Debug("Rejected remote write samples", "reasons", text)
+		respond(w, http.StatusBadRequest, text, outcome)
 	default:
-		reply(w, http.StatusNoContent, "", outcome)
+		respond(w, http.StatusNoContent, "", outcome)
 	}
 	if err == nil {
-		h.metrics.bare.Add(float64(d.bare))
+		h.metrics.withoutMetadata.Add(float64(d.withoutMetadata))
 	}
 }
 
-// giveBack returns the buffers of a request.
-func (h *Handler) giveBack(req *request) {
+// release frees the request's memory reservation and returns its buffers to the pool.
+func (h *Handler) release(req *request) {
 	req.reset()
-	h.room.give(req, req.held)
+	h.limiter.release(req, req.reserved)
 	h.requests.Put(req)
 }
 
-// begin makes d ready to fill the batch that it returns. The caller releases the batch.
+// begin returns a new batch and prepares d to decode into it. The caller must release the batch.
 func (h *Handler) begin(d *decoder) batch {
 	batch := h.newBatch()
-	sure, never := h.cfg.Newest()
-	d.reset(batch, sure.UnixMilli(), never.UnixMilli(), h.cfg.MaxLabelBytes)
+	acceptUpTo, rejectAfter := h.cfg.Newest()
+	d.reset(batch, acceptUpTo.UnixMilli(), rejectAfter.UnixMilli(), h.cfg.MaxLabelBytes)
 	return batch
 }
 
-// commit is the one way of all protocols into the log: it commits what d has put into batch, and adds to d.refused what
-// the log refuses. After an error, the whole request should come again.
+// commit commits the decoded batch, for any protocol, and adds the samples that the state machine
+// rejected to d.rejected. After an error, the sender should retry the whole request.
 func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, batch batch) (fsm.Outcome, error) {
-	if d.disputed {
-		return fsm.Outcome{}, errDisputed
+	if d.clockSkew {
+		return fsm.Outcome{}, errClockSkew
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), commitTimeout)
 	defer cancel()
@@ -168,8 +183,8 @@ func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, bat
 	if err != nil {
 		return fsm.Outcome{}, err
 	}
-	d.refused.addOutcome(outcome)
-	h.metrics.observe(outcome, &d.refused)
+	d.rejected.addOutcome(outcome)
+	h.metrics.observe(outcome, &d.rejected)
 	if outcome.Index > 0 {
 		w.Header().Set(headerIndex, strconv.FormatUint(outcome.Index, 10))
 	}

@@ -67,13 +67,13 @@ func newReceiver(tb testing.TB, change func(*remotewrite.Config)) *receiver {
 	return &receiver{n, h, otlp}
 }
 
-type answer struct {
+type response struct {
 	code   int
 	header http.Header
 	text   string
 }
 
-func (r *receiver) post(body []byte, header ...string) answer {
+func (r *receiver) post(body []byte, header ...string) response {
 	req := httptest.NewRequest(http.MethodPost, "/api/v1/write", bytes.NewReader(body))
 	req.Header.Set("Content-Encoding", "snappy")
 	req.Header.Set("Content-Type", typeV1)
@@ -87,15 +87,15 @@ func (r *receiver) post(body []byte, header ...string) answer {
 	w := httptest.NewRecorder()
 	r.handler.ServeHTTP(w, req)
 	text, _ := io.ReadAll(w.Body)
-	return answer{w.Code, w.Header(), string(text)}
+	return response{w.Code, w.Header(), string(text)}
 }
 
-func (r *receiver) v1(tb testing.TB, series ...prompb.TimeSeries) answer {
+func (r *receiver) v1(tb testing.TB, series ...prompb.TimeSeries) response {
 	tb.Helper()
 	return r.post(snappy.Encode(nil, marshal(tb, &prompb.WriteRequest{Timeseries: series})))
 }
 
-// dump lists all that is stored, a line for each sample.
+// dump returns all stored samples, one per line.
 func (r *receiver) dump(tb testing.TB) string {
 	tb.Helper()
 	q, err := r.FSM.Querier(math.MinInt64/2, math.MaxInt64/2)
@@ -126,7 +126,7 @@ func series(name string, samples ...prompb.Sample) prompb.TimeSeries {
 	return prompb.TimeSeries{Labels: pbLabels("__name__", name), Samples: samples}
 }
 
-// at is a sample ms after the receiver's now.
+// at returns a sample with a timestamp ms milliseconds after now.
 func at(ms int64, v float64) prompb.Sample {
 	return prompb.Sample{Timestamp: now.UnixMilli() + ms, Value: v}
 }
@@ -142,19 +142,20 @@ func TestNegotiation(t *testing.T) {
 		code   int
 		text   string
 	}{
-		"v1":                      {nil, good, nil, 204, ""},
-		"v2":                      {nil, goodV2, []string{"Content-Type", typeV2}, 204, ""},
-		"v1 by its name":          {nil, good, []string{"Content-Type", typeV1 + ";proto=prometheus.WriteRequest"}, 204, ""},
-		"no headers":              {nil, good, []string{"Content-Type", "", "Content-Encoding", ""}, 204, ""},
-		"unknown type":            {nil, good, []string{"Content-Type", "application/json"}, 415, "expected application/x-protobuf as the first (media) part"},
-		"unknown message":         {nil, good, []string{"Content-Type", typeV1 + ";proto=x.Y"}, 415, "unknown type for remote write protobuf message"},
-		"bad parameter":           {nil, good, []string{"Content-Type", typeV1 + ";proto"}, 415, "expected parameters to be key-values"},
-		"unknown encoding":        {nil, good, []string{"Content-Encoding", "zstd"}, 415, "zstd encoding (compression) is not accepted"},
-		"message not accepted":    {onlyV2, good, nil, 415, "protobuf message is not accepted by this server"},
-		"not snappy":              {nil, []byte("\xff\xff\xff\xff\xff\xffplain"), nil, 400, "snappy"},
-		"cut snappy":              {nil, good[:len(good)-1], nil, 400, "snappy"},
-		"broken protobuf":         {nil, snappy.Encode(nil, []byte{0x0a, 0x7f}), nil, 400, "malformed protobuf"},
-		"v2 as v1":                {nil, goodV2, nil, 204, ""}, // has no fields in common: an empty request
+		"v1":                   {nil, good, nil, 204, ""},
+		"v2":                   {nil, goodV2, []string{"Content-Type", typeV2}, 204, ""},
+		"v1 by its name":       {nil, good, []string{"Content-Type", typeV1 + ";proto=prometheus.WriteRequest"}, 204, ""},
+		"no headers":           {nil, good, []string{"Content-Type", "", "Content-Encoding", ""}, 204, ""},
+		"unknown type":         {nil, good, []string{"Content-Type", "application/json"}, 415, "expected application/x-protobuf as the first (media) part"},
+		"unknown message":      {nil, good, []string{"Content-Type", typeV1 + ";proto=x.Y"}, 415, "unknown type for remote write protobuf message"},
+		"bad parameter":        {nil, good, []string{"Content-Type", typeV1 + ";proto"}, 415, "expected parameters to be key-values"},
+		"unknown encoding":     {nil, good, []string{"Content-Encoding", "zstd"}, 415, "zstd encoding (compression) is not accepted"},
+		"message not accepted": {onlyV2, good, nil, 415, "protobuf message is not accepted by this server"},
+		"not snappy":           {nil, []byte("\xff\xff\xff\xff\xff\xffplain"), nil, 400, "snappy"},
+		"truncated snappy":     {nil, good[:len(good)-1], nil, 400, "snappy"},
+		"broken protobuf":      {nil, snappy.Encode(nil, []byte{0x0a, 0x7f}), nil, 400, "malformed protobuf"},
+		// The versions share no fields, so this is an empty request.
+		"v2 as v1":                {nil, goodV2, nil, 204, ""},
 		"broken v2":               {nil, snappy.Encode(nil, []byte{0x2a, 0x7f}), []string{"Content-Type", typeV2}, 400, "malformed protobuf"},
 		"v2 without empty symbol": {nil, snappy.Encode(nil, []byte{0x22, 0x01, 'x'}), []string{"Content-Type", typeV2}, 400, "the first symbol must be the empty string"},
 		"empty":                   {nil, snappy.Encode(nil, nil), nil, 204, ""},
@@ -171,12 +172,12 @@ func TestNegotiation(t *testing.T) {
 func TestBodyLimits(t *testing.T) {
 	r := newReceiver(t, func(c *remotewrite.Config) { c.MaxBodyBytes = 1000 })
 	require.Equal(t, 204, r.v1(t, series("a", at(0, 1))).code)
-	zeros := snappy.Encode(nil, make([]byte, 20000)) // tiny on the wire
+	zeros := snappy.Encode(nil, make([]byte, 20000)) // small when compressed
 	require.Less(t, len(zeros), 1100)
 	for name, body := range map[string][]byte{
-		"compressed":        make([]byte, 1001),
-		"decoded":           zeros[:900],
-		"declared, a bluff": {0xff, 0xff, 0xff, 0x7f, 0x00},
+		"compressed":            make([]byte, 1001),
+		"decoded":               zeros[:900],
+		"falsely declared size": {0xff, 0xff, 0xff, 0x7f, 0x00},
 	} {
 		a := r.post(body)
 		require.Equal(t, http.StatusRequestEntityTooLarge, a.code, name)

@@ -22,9 +22,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// FuzzHostileWrites sends what no client library writes: histograms with absurd spans, counts and bounds, times at the ends of their range,
-// labels that are none. Some is refused. What is taken goes through the state machine, into blocks, and through all
-// that a query does with it: a panic or a loop without end there would stop each node, one after the other.
+// FuzzHostileWrites sends requests that no client library would produce: histograms with absurd
+// spans, counts and bounds, extreme timestamps, and invalid labels. The samples that are accepted
+// are applied, flushed, compacted and queried. A panic or an infinite loop in any of these steps
+// would take down every node in turn.
 func FuzzHostileWrites(f *testing.F) {
 	for seed := range uint64(20) {
 		f.Add(seed)
@@ -55,7 +56,8 @@ func FuzzHostileWrites(f *testing.F) {
 			q, err := engine.NewRangeQuery(t.Context(), node.FSM, nil, expr, now.Add(-time.Minute), now.Add(time.Minute), 10*time.Second)
 			require.NoError(t, err)
 			if err := q.Exec(t.Context()).Err; err != nil {
-				require.NotContains(t, err.Error(), "unexpected error", expr) // as the engine calls a panic
+				// This is how the engine reports a panic.
+				require.NotContains(t, err.Error(), "unexpected error", expr)
 			}
 			q.Close()
 		}

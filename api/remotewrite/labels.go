@@ -11,17 +11,17 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// labels parses the label fields in key, in whatever order they came, and returns them sorted and copied.
+// labels parses the label fields in key, which may be in any order, and returns a sorted copy.
 func (d *decoder) labels(key []byte) (labels.Labels, error) {
 	d.builder.Reset()
-	if err := eachLabel(key, func(name, value []byte) { d.builder.Add(alias(name), alias(value)) }); err != nil {
+	if err := eachLabel(key, func(name, value []byte) { d.builder.Add(yoloString(name), yoloString(value)) }); err != nil {
 		return labels.EmptyLabels(), err
 	}
 	d.builder.Sort()
 	return d.builder.Labels(), nil
 }
 
-// label parses one Label message; the last of a repeated field counts, as everywhere in protobuf.
+// label parses one Label message. As usual in protobuf, the last occurrence of a field wins.
 func label(b []byte) (name, value []byte, err error) {
 	c := cursor{rest: b}
 	for c.next() {
@@ -35,10 +35,12 @@ func label(b []byte) (name, value []byte, err error) {
 	return name, value, c.err
 }
 
-// alias saves a copy per label: ScratchBuilder keeps its strings only until Labels, which copies them.
-func alias(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// yoloString converts b to a string without copying. This is safe with ScratchBuilder, which keeps
+// the strings only until its Labels method copies them.
+func yoloString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// eachLabel calls fn, unless it is nil, with the labels in key. It fails if key is not a run of well-formed label fields.
+// eachLabel calls fn, if it is not nil, for each label in key. It returns an error unless key is a
+// sequence of well-formed label fields.
 func eachLabel(key []byte, fn func(name, value []byte)) error {
 	c := cursor{rest: key}
 	for c.next() {
@@ -53,8 +55,8 @@ func eachLabel(key []byte, fn func(name, value []byte)) error {
 	return c.err
 }
 
-// invalid returns why a label set cannot name a series, "" if it can.
-func invalid(ls labels.Labels) string {
+// validateLabels returns the reason why ls is not a valid series, or "" if it is valid.
+func validateLabels(ls labels.Labels) string {
 	if !ls.Has(model.MetricNameLabel) || !ls.IsValid(model.UTF8Validation) {
 		return "invalid metric name or labels, got " + brief(ls)
 	}
@@ -64,7 +66,8 @@ func invalid(ls labels.Labels) string {
 	return ""
 }
 
-// nameInKey finds the metric name in a key for an error message, without building the other labels.
+// nameInKey returns the metric name in key for use in error messages, without building the other
+// labels.
 func nameInKey(key []byte) string {
 	c := cursor{rest: key}
 	for c.next() {
@@ -73,5 +76,5 @@ func nameInKey(key []byte) string {
 			return string(value[:min(len(value), maxDetail)])
 		}
 	}
-	return "without a name"
+	return "(unnamed)"
 }

@@ -17,11 +17,12 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/table"
 )
 
-// maxMetadataBytes bounds name, help and unit together. Longer metadata is dropped: in version 2 a few bytes of
-// references would otherwise multiply a symbol of megabytes.
+// maxMetadataBytes limits the combined size of a metric's name, help and unit. Longer metadata is
+// dropped, because in version 2 a few bytes of references could otherwise copy a symbol of several
+// megabytes many times.
 const maxMetadataBytes = 64 << 10
 
-// metadataV1 takes one MetricMetadata message.
+// metadataV1 decodes one MetricMetadata message.
 func (d *decoder) metadataV1(b []byte) error {
 	var m prompb.MetricMetadata
 	if err := m.Unmarshal(b); err != nil {
@@ -30,13 +31,14 @@ func (d *decoder) metadataV1(b []byte) error {
 	return d.addMetadata(strings.ToValidUTF8(m.MetricFamilyName, "\uFFFD"), metricType(int32(m.Type)), m.Help, m.Unit)
 }
 
-// addMetadata hands metadata over unless it is too long. It copies the texts, which may be a part of the request.
+// addMetadata passes metadata to the sink unless it is too long. It copies the strings, which may
+// alias the request body.
 func (d *decoder) addMetadata(family string, t model.MetricType, help, unit string) error {
 	size := len(family) + len(help) + len(unit)
 	if family == "" || size > maxMetadataBytes {
 		return nil
 	}
-	if err := d.spend(itemCost + size); err != nil {
+	if err := d.charge(itemCost + size); err != nil {
 		return err
 	}
 	d.sink.Metadata(strings.Clone(family), metadata.Metadata{
@@ -53,7 +55,7 @@ type metadataV2 struct {
 	help, unit uint32 // references into the symbol table
 }
 
-// merge reads one Metadata message; a repeated one adds to the one before, as everywhere in protobuf.
+// merge decodes one Metadata message into m. As usual in protobuf, repeated messages are merged.
 func (m *metadataV2) merge(b []byte) error {
 	c := cursor{rest: b}
 	for c.next() {
@@ -69,9 +71,9 @@ func (m *metadataV2) merge(b []byte) error {
 	return c.err
 }
 
-// checkMetadata fails if the references of m leave the symbol table.
+// checkMetadata returns an error if a reference in m is outside the symbol table.
 func (d *decoder) checkMetadata(m metadataV2) error {
-	size := max(uint64(len(d.symbols)), 1) // 0 is "none" also for a request without symbols
+	size := max(uint64(len(d.symbols)), 1) // Reference 0 means "none", even without a symbol table.
 	if uint64(m.unit) >= size {
 		return fmt.Errorf("%w: metadata unit_ref %d outside of symbols table (size %d)", errSymbols, m.unit, len(d.symbols))
 	}
@@ -81,9 +83,9 @@ func (d *decoder) checkMetadata(m metadataV2) error {
 	return nil
 }
 
-// describe puts type and unit of the current series into its key as labels, in place of those that the sender has
-// named so. Metadata without both changes nothing.
-func (d *decoder) describe(m metadataV2) error {
+// addTypeAndUnit adds the type and unit from m to the key of the current series, replacing any
+// __type__ and __unit__ labels from the sender. It does nothing if m has neither a type nor a unit.
+func (d *decoder) addTypeAndUnit(m metadataV2) error {
 	t, unit := metricType(m.typ), []byte(nil)
 	if m.unit > 0 {
 		unit = d.symbols[m.unit]
@@ -103,7 +105,8 @@ func (d *decoder) describe(m metadataV2) error {
 			return err
 		}
 	}
-	if len(d.key)+len(unit) > d.maxLabel { // as keyV2: many series may refer to one long unit
+	// As in keyV2, check the size first, because many series may refer to the same long unit.
+	if len(d.key)+len(unit) > d.maxLabel {
 		return fmt.Errorf(labelsTooLong, nameInKey(d.key), d.maxLabel)
 	}
 	if t != model.MetricTypeUnknown {
@@ -115,7 +118,8 @@ func (d *decoder) describe(m metadataV2) error {
 	return nil
 }
 
-// metadataV2 hands the metadata of the series in d.refs over, once a request for each family.
+// metadataV2 passes the metadata of the series in d.refs to the sink, unless this request has
+// already done so.
 func (d *decoder) metadataV2(m metadataV2) error {
 	if m == (metadataV2{}) {
 		return nil
@@ -124,34 +128,36 @@ func (d *decoder) metadataV2(m metadataV2) error {
 	if !ok {
 		return nil
 	}
-	return d.tell(ref, m)
+	return d.addMetadataOnce(ref, m)
 }
 
-// toldMeta is metadata that was handed over.
-type toldMeta struct {
+// seenMetadata is metadata that has been passed to the sink.
+type seenMetadata struct {
 	metadataV2
-	raw []byte // as it came, if that is known
+	raw []byte // encoded message, if known
 }
 
-// tell hands over the metadata of the metric whose name is a symbol.
-func (d *decoder) tell(ref uint32, m metadataV2) error {
-	if d.told[ref].metadataV2 == m {
+// addMetadataOnce passes m to the sink for the metric whose name is the symbol ref, unless it is
+// the metric's last seen metadata.
+func (d *decoder) addMetadataOnce(ref uint32, m metadataV2) error {
+	if d.seenMetadata[ref].metadataV2 == m {
 		return nil
 	}
-	d.told[ref] = toldMeta{metadataV2: m}
+	d.seenMetadata[ref] = seenMetadata{metadataV2: m}
 	t := metricType(m.typ)
-	return d.addMetadata(family(alias(d.symbols[ref]), t), t, alias(d.symbols[m.help]), alias(d.symbols[m.unit]))
+	return d.addMetadata(family(yoloString(d.symbols[ref]), t), t, yoloString(d.symbols[m.help]), yoloString(d.symbols[m.unit]))
 }
 
-// metricType maps the enum, which is the same in both versions.
+// metricType converts the metric type enum, which has the same values in both versions.
 func metricType(t int32) model.MetricType {
 	m := writev2.TimeSeries{Metadata: writev2.Metadata{Type: writev2.Metadata_MetricType(t)}}
-	known, _ := m.ToMetadata([]string{""}) // without references, which alone can fail
+	known, _ := m.ToMetadata([]string{""}) // This can fail only on references, and there are none.
 	return known.Type
 }
 
-// family is the name under which /api/v1/metadata lists a series called name: version 2 sends the metadata of a
-// classic histogram or summary with each of its series, Prometheus keeps it once for the family.
+// family returns the metric family under which /api/v1/metadata lists the series called name.
+// Version 2 sends the metadata of a classic histogram or summary with each of its series, whereas
+// Prometheus keeps it once per family.
 func family(name string, t model.MetricType) string {
 	var suffixes []string
 	switch t {

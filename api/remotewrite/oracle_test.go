@@ -35,44 +35,44 @@ const (
 	testMaxLabel = 1 << 20
 )
 
-// verdict is what a decoder makes of a request.
-type verdict struct {
+// decodeResult is the output of the decoder for one request.
+type decodeResult struct {
 	events, families []string
-	refused          map[string]int // samples by reason
-	bare             int            // samples without metadata
+	rejected         map[string]int // rejected samples by reason
+	withoutMetadata  int            // number of samples without metadata
 	failed           bool
 }
 
-// judge runs the decoder. r is told all that s is.
-func judge(s remotewrite.Sink, r *recorder, v2 bool, body []byte) (verdict, error) {
+// decodeOnce decodes body into s. r must record everything that s receives.
+func decodeOnce(s remotewrite.Sink, r *recorder, v2 bool, body []byte) (decodeResult, error) {
 	r.events, r.families, r.symbols = nil, map[string]bool{}, nil
 	var d remotewrite.Decoder
-	refused, err := d.Decode(s, v2, body, testMaxTime, testMaxLabel)
+	rejected, err := d.Decode(s, v2, body, testMaxTime, testMaxLabel)
 	slices.Sort(r.events)
-	return verdict{r.events, slices.Sorted(maps.Keys(r.families)), refused, d.Bare(), err != nil}, err
+	return decodeResult{r.events, slices.Sorted(maps.Keys(r.families)), rejected, d.WithoutMetadata(), err != nil}, err
 }
 
-// decode runs the decoder again and again. What is known of the series must change nothing: neither keys, nor their order, nor a
-// batch that finds them by hashes.
+// decode decodes body several times and returns the recorded events. The result must not depend on
+// caching: on known keys, on the learned order of the series, or on hash lookups in a real batch.
 func decode(t *testing.T, n *solo.Node, v2 bool, body []byte) ([]string, error) {
 	t.Helper()
 	r := newRecorder()
-	cold, err := judge(r, r, v2, body)
-	warm, _ := judge(r, r, v2, body)
-	require.Equal(t, cold, warm, "a known key makes a difference")
-	learn(t, n, r.known)
-	for range 2 { // the first time it learns their order
+	cold, err := decodeOnce(r, r, v2, body)
+	warm, _ := decodeOnce(r, r, v2, body)
+	require.Equal(t, cold, warm, "cached keys changed the result")
+	createSeries(t, n, r.known)
+	for range 2 { // The first pass learns the order of the series.
 		b := n.FSM.NewBatch()
 		r := newRecorder()
-		known, _ := judge(spy{b, r}, r, v2, body)
+		known, _ := decodeOnce(spy{b, r}, r, v2, body)
 		b.Release()
-		require.Equal(t, cold, known, "a series in the table makes a difference")
+		require.Equal(t, cold, known, "known series changed the result")
 	}
 	return cold.events, err
 }
 
-// learn makes the series known to the node.
-func learn(t *testing.T, n *solo.Node, all map[string]labels.Labels) {
+// createSeries creates the series on the node.
+func createSeries(t *testing.T, n *solo.Node, all map[string]labels.Labels) {
 	t.Helper()
 	b := n.FSM.NewBatch()
 	defer b.Release()
@@ -84,7 +84,7 @@ func learn(t *testing.T, n *solo.Node, all map[string]labels.Labels) {
 	require.NoError(t, err)
 }
 
-// spy has a batch find the series, and writes down what it is given.
+// spy is a sink that looks up series in a real batch and records the data that it receives.
 type spy struct {
 	*fsm.Batch
 	r *recorder
@@ -99,13 +99,13 @@ func (s spy) Add(x storage.Sample)                        { s.recorder().Add(x) 
 func (s spy) Exemplar(e exemplar.Exemplar)                { s.recorder().Exemplar(e) }
 func (s spy) Metadata(family string, m metadata.Metadata) { s.recorder().Metadata(family, m) }
 
-// oracle collects what Prometheus's own types make of a request.
+// oracle computes the expected events from a request decoded by Prometheus's generated code.
 type oracle struct {
 	recorder *recorder
 	builder  labels.ScratchBuilder
 }
 
-func (o *oracle) enter(ls labels.Labels) bool {
+func (o *oracle) beginSeries(ls labels.Labels) bool {
 	if _, dup := ls.HasDuplicateLabelNames(); dup || !ls.Has(model.MetricNameLabel) || !ls.IsValid(model.UTF8Validation) {
 		return false
 	}
@@ -158,7 +158,7 @@ func (o *oracle) events() []string {
 func oracleV1(req *prompb.WriteRequest) []string {
 	o := &oracle{recorder: newRecorder()}
 	for _, ts := range req.Timeseries {
-		if !o.enter(ts.ToLabels(&o.builder, nil)) {
+		if !o.beginSeries(ts.ToLabels(&o.builder, nil)) {
 			continue
 		}
 		for _, s := range ts.Samples {
@@ -190,7 +190,7 @@ func oracleV2(req *writev2.Request) []string {
 				continue
 			}
 		}
-		if !o.enter(ls) {
+		if !o.beginSeries(ls) {
 			continue
 		}
 		for _, s := range ts.Samples {
@@ -212,7 +212,7 @@ func oracleV2(req *writev2.Request) []string {
 	return o.events()
 }
 
-// recorder is a sink that writes down what it is given, as text, and knows again the keys that it has seen.
+// recorder is a sink that records its input as text and caches the keys that it has seen.
 type recorder struct {
 	known    map[string]labels.Labels
 	symbols  []string
@@ -225,7 +225,7 @@ func newRecorder() *recorder {
 	return &recorder{known: map[string]labels.Labels{}, families: map[string]bool{}}
 }
 
-func (r *recorder) note(format string, args ...any) {
+func (r *recorder) record(format string, args ...any) {
 	r.events = append(r.events, r.current.String()+" "+fmt.Sprintf(format, args...))
 }
 
@@ -237,7 +237,7 @@ func (r *recorder) SeriesByKey(key []byte) (ok bool) {
 	return ok
 }
 
-// SeriesByPrefix finds the shortest key: a batch may expect any series.
+// SeriesByPrefix returns the shortest matching key, because a real batch may predict any series.
 func (r *recorder) SeriesByPrefix(raw []byte) (n int) {
 	for key, ls := range r.known {
 		if strings.HasPrefix(string(raw), key) && (n == 0 || len(key) < n) {
@@ -281,18 +281,18 @@ func (r *recorder) Labels() labels.Labels { return r.current }
 func (r *recorder) Add(x storage.Sample) {
 	switch {
 	case x.H != nil:
-		r.note("histogram %d %d %s", x.ST, x.T, histText(x.H))
+		r.record("histogram %d %d %s", x.ST, x.T, histText(x.H))
 	case x.FH != nil:
-		r.note("float histogram %d %d %s", x.ST, x.T, floatHistText(x.FH))
+		r.record("float histogram %d %d %s", x.ST, x.T, floatHistText(x.FH))
 	default:
-		r.note("float %d %d %x", x.ST, x.T, math.Float64bits(x.V))
+		r.record("float %d %d %x", x.ST, x.T, math.Float64bits(x.V))
 	}
 }
 
 func (r *recorder) Extra(t int64, v float64)                                            { r.Add(storage.Sample{T: t, V: v}) }
 func (r *recorder) Start(int64, int64, *histogram.Histogram, *histogram.FloatHistogram) {}
 
-func (r *recorder) Exemplar(e exemplar.Exemplar) { r.note("exemplar %s", exemplarText(e)) }
+func (r *recorder) Exemplar(e exemplar.Exemplar) { r.record("exemplar %s", exemplarText(e)) }
 func (r *recorder) Metadata(family string, m metadata.Metadata) {
 	r.families[fmt.Sprintf("%q %+v", family, m)] = true
 }
@@ -311,9 +311,10 @@ func exemplarText(e exemplar.Exemplar) string {
 	return fmt.Sprintf("%s %d %x %v", e.Labels, e.Ts, math.Float64bits(e.Value), e.HasTs)
 }
 
-// FuzzDecodeV1 holds the hand-written decoder against the generated one. Ours may be stricter (groups, over-long
-// numbers), but what it takes, the generated one takes too and reads the same; and it takes all that a generated
-// encoder writes.
+// FuzzDecodeV1 compares the hand-written decoder with the generated one. The hand-written decoder
+// may be stricter (about groups and overlong numbers). But whenever it accepts a body, the
+// generated one must accept it with the same result, and it must accept everything that the
+// generated encoder writes.
 func FuzzDecodeV1(f *testing.F) {
 	for _, body := range seedsV1(f) {
 		f.Add(body)
@@ -322,12 +323,12 @@ func FuzzDecodeV1(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		events, err := decode(t, n, false, body)
 		var req prompb.WriteRequest
-		theirs := req.Unmarshal(body)
+		generatedErr := req.Unmarshal(body)
 		if err == nil {
-			require.NoError(t, theirs)
+			require.NoError(t, generatedErr)
 			require.Equal(t, oracleV1(&req), events)
 		}
-		if theirs != nil {
+		if generatedErr != nil {
 			return
 		}
 		stripUnknown(&req)
@@ -339,7 +340,7 @@ func FuzzDecodeV1(f *testing.F) {
 	})
 }
 
-// FuzzDecodeV2 is FuzzDecodeV1 for version 2.
+// FuzzDecodeV2 is like FuzzDecodeV1, for version 2.
 func FuzzDecodeV2(f *testing.F) {
 	for _, body := range seedsV2(f) {
 		f.Add(body)
@@ -348,12 +349,12 @@ func FuzzDecodeV2(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		events, err := decode(t, n, true, body)
 		var req writev2.Request
-		theirs := req.Unmarshal(body)
+		generatedErr := req.Unmarshal(body)
 		if err == nil {
-			require.NoError(t, theirs)
+			require.NoError(t, generatedErr)
 			require.Equal(t, oracleV2(&req), events)
 		}
-		if theirs != nil || len(req.Symbols) > 0 && req.Symbols[0] != "" {
+		if generatedErr != nil || len(req.Symbols) > 0 && req.Symbols[0] != "" {
 			return
 		}
 		stripUnknownV2(&req)
@@ -365,7 +366,8 @@ func FuzzDecodeV2(f *testing.F) {
 	})
 }
 
-// stripUnknown drops unknown fields, which the generated types keep and would write again as they came.
+// stripUnknown drops unknown fields, which the generated types would otherwise preserve and encode
+// again.
 func stripUnknown(req *prompb.WriteRequest) {
 	req.XXX_unrecognized = nil
 	for i := range req.Timeseries {

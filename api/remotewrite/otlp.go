@@ -14,25 +14,27 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
-// otlpHandler is the http.Handler of /api/v1/otlp/v1/metrics.
+// otlpHandler serves /api/v1/otlp/v1/metrics.
 type otlpHandler struct {
 	*Handler
-	sum      consumer.Metrics // turns delta samples into sums, in place; nil: nobody does
-	warnings *prometheus.CounterVec
-	bare     prometheus.Counter
-	late     prometheus.Counter
+	deltaConverter      consumer.Metrics // converts delta samples in place; nil unless ConvertDelta is set
+	warnings            *prometheus.CounterVec
+	withoutMetadata     prometheus.Counter
+	outOfOrderExemplars prometheus.Counter
 }
 
-// OTLP returns a handler for OTLP metrics over HTTP. It answers as the OTLP specification wants it:
+// OTLP returns a handler for OTLP metrics over HTTP. As the OTLP specification requires, the
+// response status is:
 //
-//   - 200 if all data points are committed, and 200 with partialSuccess if some were rejected and the rest committed;
-//   - 400 if all of them were rejected, or if the request does not decode;
-//   - 503 if the request is not known to be committed and should be sent again.
+//   - 200 if all data points were committed, or 200 with partialSuccess if only some were.
+//   - 400 if all data points were rejected or the request is malformed.
+//   - 503 if the request is not known to be committed and should be retried.
 //
-// A data point counts as rejected if any of its samples is: a histogram or summary is stored as several series.
-// Exemplars are stored as far as possible, and not counted.
+// A histogram or summary data point is stored as several series, and counts as rejected if any of
+// its samples is rejected. Exemplars are stored on a best-effort basis and are not counted.
 //
-// With ConvertDelta it starts a goroutine that forgets idle series and lives as long as the process.
+// With ConvertDelta, OTLP starts a goroutine that expires idle series and runs until the process
+// exits.
 func (h *Handler) OTLP() (http.Handler, error) {
 	o := &otlpHandler{
 		Handler: h,
@@ -40,16 +42,16 @@ func (h *Handler) OTLP() (http.Handler, error) {
 			Name: "prometheus_api_otlp_translation_warnings_total",
 			Help: "The total number of warnings produced while translating OTLP metrics to the Prometheus model, by category.",
 		}, []string{"category"}),
-		bare: counter(h.cfg.Registerer, "prometheus_api_otlp_appended_samples_without_metadata_total",
+		withoutMetadata: counter(h.cfg.Registerer, "prometheus_api_otlp_appended_samples_without_metadata_total",
 			"The total number of samples ingested from OTLP without corresponding metadata."),
-		late: counter(h.cfg.Registerer, "prometheus_api_otlp_out_of_order_exemplars_total",
+		outOfOrderExemplars: counter(h.cfg.Registerer, "prometheus_api_otlp_out_of_order_exemplars_total",
 			"The total number of received OTLP exemplars which were rejected because they were out of order."),
 	}
 	if !h.cfg.ConvertDelta {
 		return o, nil
 	}
 	var err error
-	o.sum, err = newSum()
+	o.deltaConverter, err = newDeltaConverter()
 	return o, err
 }
 
@@ -57,64 +59,65 @@ func (o *otlpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerNode, o.cfg.NodeID)
 	enc, err := otlpEncodingOf(r)
 	if err != nil {
-		o.fail(w, textReply(false), http.StatusBadRequest, err)
+		o.fail(w, textResponder(false), http.StatusBadRequest, err)
 		return
 	}
 	req := o.requests.Get().(*request)
-	defer o.giveBack(req)
+	defer o.release(req)
 	md, err := o.readOTLP(req, r, enc)
 	if err != nil {
-		o.fail(w, enc.reply, http.StatusBadRequest, err)
+		o.fail(w, enc.respondError, http.StatusBadRequest, err)
 		return
 	}
-	points, out := md.DataPointCount(), &unfit{}
-	if o.sum != nil {
-		siftSums(md, out)
-		fit := md.DataPointCount()
-		if err := o.sum.ConsumeMetrics(r.Context(), md); err != nil {
-			o.fail(w, enc.reply, http.StatusBadRequest, err)
+	points, out := md.DataPointCount(), &droppedPoints{}
+	if o.deltaConverter != nil {
+		dropUnconvertible(md, out)
+		before := md.DataPointCount()
+		if err := o.deltaConverter.ConsumeMetrics(r.Context(), md); err != nil {
+			o.fail(w, enc.respondError, http.StatusBadRequest, err)
 			return
 		}
-		// What got no answer and comes again is in the sums already.
-		if late := fit - md.DataPointCount(); late > 0 {
-			out.note(late, reasonLateDelta, "%d delta samples are not newer than what was summed up before, and the next ones of their series include them; or there are more series than this node can sum up", late)
+		// The converter drops the points of a retried request, which it has already accumulated.
+		if dropped := before - md.DataPointCount(); dropped > 0 {
+			out.drop(dropped, reasonLateDelta, "%d delta samples were dropped: either they are not newer than the samples already accumulated "+
+				"(later samples of their series include them), or there are more delta series than this node can track", dropped)
 		}
 	}
 	t, batch, err := o.translate(r.Context(), &req.decoder, md, out)
 	if err != nil {
-		o.fail(w, enc.reply, http.StatusServiceUnavailable, err)
+		o.fail(w, enc.respondError, http.StatusServiceUnavailable, err)
 		return
 	}
 	defer batch.Release()
-	req.over()
+	req.finishDecoding()
 	outcome, err := o.commit(w, r, t.d, batch)
 	if err != nil {
-		o.fail(w, enc.reply, http.StatusServiceUnavailable, err)
+		o.fail(w, enc.respondError, http.StatusServiceUnavailable, err)
 		return
 	}
-	o.bare.Add(float64(t.d.bare))
-	o.late.Add(float64(outcome.RefusedExemplars))
+	o.withoutMetadata.Add(float64(t.d.withoutMetadata))
+	o.outOfOrderExemplars.Add(float64(outcome.RefusedExemplars))
 	for _, s := range outcome.RefusedSamples {
 		t.reject(s.Labels, s.T)
 	}
-	o.answer(w, enc, points, t, outcome)
+	o.respond(w, enc, points, t, outcome)
 }
 
-func (o *otlpHandler) answer(w http.ResponseWriter, enc *otlpEncoding, points int, t *translation, outcome fsm.Outcome) {
+func (o *otlpHandler) respond(w http.ResponseWriter, enc *otlpEncoding, points int, t *translation, outcome fsm.Outcome) {
 	if t.rejected == 0 {
 		enc.write(w, http.StatusOK, []byte(enc.empty), nil)
 		return
 	}
-	text := t.d.refused.message(outcome.Floats + outcome.Histograms)
-	o.cfg.Logger.Debug("OTLP: data points rejected", "rejected", t.rejected, "of", points, "reasons", text)
+	text := t.d.rejected.message(outcome.Floats + outcome.Histograms)
+	o.cfg.Logger.Debug("Rejected OTLP data points", "rejected", t.rejected, "of", points, "reasons", text)
 	if t.rejected < points {
 		enc.partialSuccess(w, t.rejected, text)
 		return
 	}
-	enc.reply(w, http.StatusBadRequest, text, outcome)
+	enc.respondError(w, http.StatusBadRequest, text, outcome)
 }
 
-// settings are those of Prometheus's receiver.
+// settings returns the same translator settings that Prometheus's OTLP receiver uses.
 func (o *otlpHandler) settings() prometheusremotewrite.Settings {
 	c := o.cfg.Translation()
 	return prometheusremotewrite.Settings{

@@ -17,9 +17,10 @@ import (
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 )
 
-// Prometheus's packages panic for a label above 16 MiB. The points that would have it are rejected, all others stored.
-func TestOTLPTooLongTexts(t *testing.T) {
-	for name, size := range map[string]int{"refused": 1<<20 + 1, "panic": 16<<20 + 1} {
+// Prometheus's packages panic on labels larger than 16 MiB. Data points with oversized labels must
+// be rejected, and all others stored.
+func TestOTLPOversizedLabels(t *testing.T) {
+	for name, size := range map[string]int{"rejected": 1<<20 + 1, "panic": 16<<20 + 1} {
 		t.Run(name, func(t *testing.T) {
 			long := strings.Repeat("x", size)
 			for place, bad := range map[string]func(md pmetric.Metrics, m resource){
@@ -75,7 +76,7 @@ func TestOTLPTooLongTexts(t *testing.T) {
 	}
 }
 
-// Lists that lie in each other by the hundred thousand would overflow the stack, which ends the process.
+// Lists nested hundreds of thousands deep would overflow the stack and crash the process.
 func TestOTLPNestedAttributes(t *testing.T) {
 	r := newReceiver(t, nil)
 	for _, contentType := range []string{typeV1, typeJSON} {
@@ -97,7 +98,8 @@ func TestOTLPNestedAttributes(t *testing.T) {
 	}
 }
 
-// A device without a clock sends times of 1970 beside right ones. target_info would fill all the years between them.
+// A device without a clock sends timestamps from 1970 along with correct ones. target_info must not
+// be generated for all the years in between.
 func TestOTLPTimesFarApart(t *testing.T) {
 	r := newReceiver(t, nil)
 	m := newResource("service.name", "x", "host", "h")
@@ -114,8 +116,8 @@ func TestOTLPTimesFarApart(t *testing.T) {
 `, r.dump(t))
 }
 
-// The library that sums up delta samples panics of such histograms with the series locked, or counts for minutes: then each later export
-// with that series would wait for ever.
+// On these histograms, the delta converter would panic or run for minutes with the series locked,
+// which would block every later export of that series.
 func TestOTLPAbsurdDeltaHistograms(t *testing.T) {
 	r := newReceiver(t, func(c *remotewrite.Config) { c.ConvertDelta = true })
 	send := func(ms int64, change func(p pmetric.ExponentialHistogramDataPoint)) (int, string) {

@@ -18,16 +18,18 @@ import (
 )
 
 const (
-	// streamBytes is what the sum of one delta series takes, about.
+	// streamBytes is the approximate memory needed to accumulate one delta series.
 	streamBytes = 1 << 10
 
-	// What OpenTelemetry's libraries send: buckets finer than the last scale, or narrower than the first one is wide, cannot hold a number.
+	// minScale and maxScale are the range of scales that OpenTelemetry's SDKs send. Outside this
+	// range, buckets are too narrow or too wide to be meaningful.
 	minScale, maxScale = -11, 20
 	maxZeroThreshold   = 1e100
 )
 
-// newSum returns what turns delta samples into sums, in place. A goroutine forgets idle series as long as the process lives.
-func newSum() (consumer.Metrics, error) {
+// newDeltaConverter returns a consumer that converts delta samples to cumulative ones in place. It
+// starts a goroutine that expires idle series and runs until the process exits.
+func newDeltaConverter() (consumer.Metrics, error) {
 	done, err := consumer.NewMetrics(func(context.Context, pmetric.Metrics) error { return nil })
 	if err != nil {
 		return nil, err
@@ -35,19 +37,20 @@ func newSum() (consumer.Metrics, error) {
 	factory := deltatocumulativeprocessor.NewFactory()
 	config := factory.CreateDefaultConfig().(*deltatocumulativeprocessor.Config)
 	config.MaxStreams = int(memory.Share(1./4, int64(config.MaxStreams)) / streamBytes)
-	sum, err := factory.CreateMetrics(context.Background(), processor.Settings{
+	converter, err := factory.CreateMetrics(context.Background(), processor.Settings{
 		ID:                component.NewID(factory.Type()),
 		TelemetrySettings: component.TelemetrySettings{MeterProvider: noop.NewMeterProvider()},
 	}, config, done)
 	if err != nil {
-		return nil, fmt.Errorf("conversion of delta samples: %w", err)
+		return nil, fmt.Errorf("create delta-to-cumulative converter: %w", err)
 	}
-	return sum, sum.Start(context.Background(), nil)
+	return converter, converter.Start(context.Background(), nil)
 }
 
-// siftSums takes those histograms out of md that cannot be summed up: the library would panic, or count for minutes, and leave the series
-// locked, so that each later request with it waits for ever.
-func siftSums(md pmetric.Metrics, out *unfit) {
+// dropUnconvertible removes the exponential histograms that the delta converter cannot handle. The
+// converter would panic or run for minutes with the series locked, which would block every later
+// request for that series forever.
+func dropUnconvertible(md pmetric.Metrics, out *droppedPoints) {
 	for _, rm := range md.ResourceMetrics().All() {
 		for _, sm := range rm.ScopeMetrics().All() {
 			for _, m := range sm.Metrics().All() {
@@ -55,10 +58,10 @@ func siftSums(md pmetric.Metrics, out *unfit) {
 					continue
 				}
 				m.ExponentialHistogram().DataPoints().RemoveIf(func(p pmetric.ExponentialHistogramDataPoint) bool {
-					if summable(p) {
+					if convertible(p) {
 						return false
 					}
-					out.note(1, reasonHistogram, "metric %q: scale %d, offsets %d and %d or zero threshold %g cannot be", briefName(m), p.Scale(), p.Positive().Offset(), p.Negative().Offset(), p.ZeroThreshold())
+					out.drop(1, reasonHistogram, "metric %q: scale %d, offsets %d and %d, or zero threshold %g is out of range", briefName(m), p.Scale(), p.Positive().Offset(), p.Negative().Offset(), p.ZeroThreshold())
 					return true
 				})
 			}
@@ -66,10 +69,10 @@ func siftSums(md pmetric.Metrics, out *unfit) {
 	}
 }
 
-func summable(p pmetric.ExponentialHistogramDataPoint) bool {
+func convertible(p pmetric.ExponentialHistogramDataPoint) bool {
 	if p.Scale() < minScale || p.Scale() > maxScale || !(p.ZeroThreshold() >= 0 && p.ZeroThreshold() <= maxZeroThreshold) {
 		return false
 	}
-	most := int32(1100) << max(p.Scale(), 0) // floats lie between 2^-1074 and 2^1024
-	return max(p.Positive().Offset(), p.Negative().Offset()) <= most && min(p.Positive().Offset(), p.Negative().Offset()) >= -most
+	maxOffset := int32(1100) << max(p.Scale(), 0) // Floats range from 2^-1074 to 2^1024.
+	return max(p.Positive().Offset(), p.Negative().Offset()) <= maxOffset && min(p.Positive().Offset(), p.Negative().Offset()) >= -maxOffset
 }

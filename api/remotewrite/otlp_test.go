@@ -22,8 +22,8 @@ import (
 
 const typeJSON = "application/json"
 
-// export sends md to an OTLP handler beside the one of r.
-func (r *receiver) export(t *testing.T, md pmetric.Metrics, contentType string) answer {
+// export sends md to the receiver's OTLP handler.
+func (r *receiver) export(t *testing.T, md pmetric.Metrics, contentType string) response {
 	t.Helper()
 	marshal := pmetricotlp.ExportRequest.MarshalProto
 	if contentType != typeV1 {
@@ -36,11 +36,12 @@ func (r *receiver) export(t *testing.T, md pmetric.Metrics, contentType string) 
 	w := httptest.NewRecorder()
 	r.otlp.ServeHTTP(w, req)
 	text, _ := io.ReadAll(w.Body)
-	return answer{w.Code, w.Header(), string(text)}
+	return response{w.Code, w.Header(), string(text)}
 }
 
-// partial returns how many data points were rejected by an answer of success, and why.
-func (a answer) partial(t *testing.T) (int, string) {
+// partial requires a successful response, and returns the number of rejected data points and the
+// error message.
+func (a response) partial(t *testing.T) (int, string) {
 	t.Helper()
 	require.Equal(t, 200, a.code, a.text)
 	unmarshal := pmetricotlp.ExportResponse.UnmarshalProto
@@ -52,7 +53,7 @@ func (a answer) partial(t *testing.T) (int, string) {
 	return int(got.PartialSuccess().RejectedDataPoints()), got.PartialSuccess().ErrorMessage()
 }
 
-// resource returns metrics of one resource; add appends one to it.
+// resource builds the metrics of a single OTLP resource.
 type resource struct {
 	md   pmetric.Metrics
 	list pmetric.MetricSlice
@@ -100,7 +101,8 @@ func (r resource) histogram(name string, ms int64, counts ...uint64) {
 	p.SetSum(1)
 }
 
-// One bad data point of each kind stands among good ones: the good ones are stored, and the sender is told.
+// The request mixes valid data points with invalid ones of every kind. The valid ones must be
+// stored, and the invalid ones reported.
 func TestOTLPPartialSuccess(t *testing.T) {
 	for _, contentType := range []string{typeV1, typeJSON, "application/json; charset=utf-8"} {
 		t.Run(contentType, func(t *testing.T) {
@@ -117,7 +119,7 @@ func TestOTLPPartialSuccess(t *testing.T) {
 			m.gauge("seen", -1000, 2)     // out of order
 			m.gauge("old", -7200e3, 2)    // too old
 			m.gauge("new", 3600e3, 2)     // too new
-			m.histogram("h", 0, 2, 1)     // duplicate; all its series but one are
+			m.histogram("h", 0, 2, 1)     // duplicate in all but one of its series
 			m.gauge("bad", 0, 1, "", "a") // no label name
 			delta := m.add("delta").SetEmptySum()
 			delta.SetAggregationTemporality(pmetric.AggregationTemporalityDelta)
@@ -130,7 +132,7 @@ func TestOTLPPartialSuccess(t *testing.T) {
 				p.Attributes().PutStr(key, "1")
 			}
 			m.gauge("good2", 0, 1)
-			m.gauge("seen", 0, 1) // a retry
+			m.gauge("seen", 0, 1) // exact retry
 			for range 2 {
 				a := r.export(t, m.md, contentType)
 				rejected, why := a.partial(t)
@@ -151,7 +153,8 @@ func TestOTLPPartialSuccess(t *testing.T) {
 	}
 }
 
-// 200 would say that something is stored.
+// If every data point is rejected the status must be 400, because 200 would imply that something
+// was stored.
 func TestOTLPAllRejected(t *testing.T) {
 	r := newReceiver(t, nil)
 	first := newResource()
@@ -171,7 +174,8 @@ func TestOTLPAllRejected(t *testing.T) {
 	require.Zero(t, rejected, "an empty request is fine")
 }
 
-// Batches of one resource come in any order; nobody has sent target_info, so nobody is told.
+// The batches of a resource arrive in any order. Out-of-order target_info samples must not be
+// reported, because the client did not send them.
 func TestOTLPTargetInfoOutOfOrder(t *testing.T) {
 	r := newReceiver(t, nil)
 	for i, ms := range []int64{0, -400, -200} {
@@ -184,16 +188,16 @@ func TestOTLPTargetInfoOutOfOrder(t *testing.T) {
 	m.gauge("a", -100, 1)
 	m.gauge("d", -100, 1)
 	_, why := r.export(t, m.md, typeV1).partial(t)
-	require.Contains(t, why, "refused: 1 out_of_order; written: 1")
+	require.Contains(t, why, "rejected: 1 out_of_order; written: 1")
 	require.NotContains(t, why, "target_info")
 	require.Equal(t, 5, strings.Count(r.dump(t), "\n"), r.dump(t))
 }
 
-// With sums of deltas, a request that was not committed and comes again finds its samples summed up: they are in the next
-// sums, but this request stores nothing, and must not say so.
+// With delta conversion, the samples of a retried request have already been accumulated. Later
+// samples include them, but the retry itself stores nothing and must not report success.
 func TestOTLPDeltaRetry(t *testing.T) {
 	r := newReceiver(t, func(c *remotewrite.Config) { c.ConvertDelta = true })
-	send := func(ms int64, names ...string) answer {
+	send := func(ms int64, names ...string) response {
 		m := newResource()
 		for _, name := range names {
 			s := m.add(name).SetEmptySum()

@@ -19,98 +19,100 @@ import (
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// isTargetInfo tells the series that the translator makes of the attributes of a resource. Nobody has sent it, and it is
-// often out of order: batches of one resource come in any order (prometheus#16063).
+// isTargetInfo reports whether a sample belongs to target_info, which the translator generates from
+// resource attributes. The client did not send it, and it is often out of order because the batches
+// of a resource arrive in any order (prometheus#16063).
 func isTargetInfo(o storage.AppendV2Options) bool {
 	return o.MetricFamilyName == "target_info" && o.Metadata.Help == "Target metadata"
 }
 
-// translation takes what Prometheus's translator makes of one request. It returns no error for a sample that
-// somebody has sent, since the translator would leave out the rest of the metric.
+// translation is the appender that receives the translator's output for one request. It returns no
+// error for an invalid sample from the client, because the translator would then skip the rest of
+// the metric.
 type translation struct {
-	d        *decoder
-	rejected int   // data points
-	full     error // there is no memory for more
+	d          *decoder
+	rejected   int   // number of rejected data points
+	reserveErr error // set once a memory reservation has failed
 
-	newest  int64  // timestamp of all samples
-	family  string // of the sample before
+	newest  int64  // latest timestamp so far, excluding target_info
+	family  string // metric family of the previous sample
 	classic map[string]struct{}
 	counted map[dataPoint]struct{}
 }
 
-// unfit are data points that never become samples.
-type unfit struct {
-	refusals
+// droppedPoints records the data points that were removed before translation.
+type droppedPoints struct {
+	rejections
 	points int
 }
 
-func (u *unfit) note(n int, reason, format string, args ...any) {
+func (u *droppedPoints) drop(n int, reason, format string, args ...any) {
 	u.points += n
 	u.add(reason, n, format, args...)
 }
 
-// dataPoint names a data point that is stored as several series.
+// dataPoint identifies a data point that is stored as several series.
 type dataPoint struct {
 	family string
-	labels uint64 // hash, without those that differ between the series
+	labels uint64 // hash of the labels that all of its series share
 	t      int64
 }
 
-func (t *translation) Append(_ storage.SeriesRef, ls labels.Labels, began, at int64, v float64, h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options) (storage.SeriesRef, error) {
+func (t *translation) Append(_ storage.SeriesRef, ls labels.Labels, st, ts int64, v float64, h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options) (storage.SeriesRef, error) {
 	d := t.d
-	if t.full == nil {
-		t.full = d.spend(itemCost + int(ls.ByteSize()))
+	if t.reserveErr == nil {
+		t.reserveErr = d.charge(itemCost + int(ls.ByteSize()))
 	}
-	if t.full != nil {
-		return 0, t.full
+	if t.reserveErr != nil {
+		return 0, t.reserveErr
 	}
 	if !isTargetInfo(o) {
-		t.newest = max(t.newest, at)
-	} else if at < t.newest-maxSpread.Milliseconds() {
+		t.newest = max(t.newest, ts)
+	} else if ts < t.newest-maxSpread.Milliseconds() {
 		return 0, errSpread
 	}
 	if o.MetricFamilyName != t.family {
 		t.family = o.MetricFamilyName
-		t.describe(o.Metadata, h == nil && fh == nil)
+		t.beginFamily(o.Metadata, h == nil && fh == nil)
 	}
-	why := invalid(ls)
-	if why == "" && int(ls.ByteSize()) > d.maxLabel {
+	reason := validateLabels(ls)
+	if reason == "" && int(ls.ByteSize()) > d.maxLabel {
 		if isTargetInfo(o) {
 			return 0, errResource
 		}
-		why = "labels too long: " + brief(ls)
+		reason = "labels too long: " + brief(ls)
 	}
-	if why != "" && !isTargetInfo(o) {
-		d.refused.add(reasonLabels, 1, "%s", why)
-		t.reject(ls, at)
+	if reason != "" && !isTargetInfo(o) {
+		d.rejected.add(reasonLabels, 1, "%s", reason)
+		t.reject(ls, ts)
 	}
-	if why != "" {
+	if reason != "" {
 		return 0, nil
 	}
-	before := d.refused.total
+	before := d.rejected.total
 	d.sink.Series(ls)
 	switch {
 	case fh != nil:
-		d.floatHistogram(at, began, fh)
+		d.floatHistogram(ts, st, fh)
 	case h != nil:
-		d.intHistogram(at, began, h)
+		d.intHistogram(ts, st, h)
 	case isTargetInfo(o):
-		if at <= d.sure { // else the data point that it goes with is refused
-			d.sink.Extra(at, v)
+		if ts <= d.acceptUpTo { // Otherwise the corresponding data point is rejected too.
+			d.sink.Extra(ts, v)
 		}
 		return 0, nil
-	case at > d.sure:
-		d.tooNew(at)
+	case ts > d.acceptUpTo:
+		d.tooNew(ts)
 	default:
-		d.sink.Add(own.Sample{ST: began, T: at, V: v})
-		d.start(began, at, nil, nil)
+		d.sink.Add(own.Sample{ST: st, T: ts, V: v})
+		d.start(st, ts, nil, nil)
 	}
-	if d.refused.total > before {
-		t.reject(ls, at)
+	if d.rejected.total > before {
+		t.reject(ls, ts)
 		return 0, nil
 	}
 	if o.Metadata.IsEmpty() {
-		d.bare++
+		d.withoutMetadata++
 	}
 	for _, e := range o.Exemplars {
 		d.exemplar(e)
@@ -118,13 +120,15 @@ func (t *translation) Append(_ storage.SeriesRef, ls labels.Labels, began, at in
 	return 0, nil
 }
 
-// Commit implements storage.AppenderTransaction. The handler commits.
+// Commit implements storage.AppenderTransaction. It does nothing, because the handler commits the
+// batch.
 func (*translation) Commit() error { return nil }
 
 func (*translation) Rollback() error { return nil }
 
-// describe notes the metadata of the family at hand, and whether its data points are stored as several series.
-func (t *translation) describe(m metadata.Metadata, floats bool) {
+// beginFamily passes the metadata of the current family to the sink, and records whether its data
+// points are stored as several series.
+func (t *translation) beginFamily(m metadata.Metadata, floats bool) {
 	if floats && (m.Type == model.MetricTypeHistogram || m.Type == model.MetricTypeSummary) {
 		if t.classic == nil {
 			t.classic, t.counted = map[string]struct{}{}, map[dataPoint]struct{}{}
@@ -136,8 +140,8 @@ func (t *translation) describe(m metadata.Metadata, floats bool) {
 	}
 }
 
-// reject counts the data point of a refused sample, once.
-func (t *translation) reject(ls labels.Labels, at int64) {
+// reject counts the data point of a rejected sample, unless it has already been counted.
+func (t *translation) reject(ls labels.Labels, ts int64) {
 	name := ls.Get(model.MetricNameLabel)
 	for _, suffix := range []string{"", "_bucket", "_count", "_sum"} {
 		family, ok := strings.CutSuffix(name, suffix)
@@ -145,7 +149,7 @@ func (t *translation) reject(ls labels.Labels, at int64) {
 			continue
 		}
 		hash, _ := ls.HashWithoutLabels(nil, model.BucketLabel, model.QuantileLabel)
-		p := dataPoint{family, hash, at}
+		p := dataPoint{family, hash, ts}
 		if _, again := t.counted[p]; again {
 			return
 		}
@@ -155,28 +159,28 @@ func (t *translation) reject(ls labels.Labels, at int64) {
 	t.rejected++
 }
 
-// translate fills a batch with the samples of md, and leaves out what cannot be translated. The caller releases the
-// batch. After an error, there is none.
-func (o *otlpHandler) translate(ctx context.Context, d *decoder, md pmetric.Metrics, out *unfit) (*translation, batch, error) {
+// translate returns a batch with the samples of md, omitting the data points that cannot be
+// translated. Unless it returns an error, the caller must release the batch.
+func (o *otlpHandler) translate(ctx context.Context, d *decoder, md pmetric.Metrics, out *droppedPoints) (*translation, batch, error) {
 	settings := o.settings()
-	for sifted := false; ; sifted = true {
+	for filtered := false; ; filtered = true {
 		batch := o.begin(d)
-		d.refused = out.clone()
+		d.rejected = out.clone()
 		t := &translation{d: d, rejected: out.points}
-		notes, err := convert(ctx, prometheusremotewrite.NewPrometheusConverter(t), md, settings)
-		if gone := cmp.Or(t.full, ctx.Err()); gone != nil {
+		warnings, err := convert(ctx, prometheusremotewrite.NewPrometheusConverter(t), md, settings)
+		if abortErr := cmp.Or(t.reserveErr, ctx.Err()); abortErr != nil {
 			batch.Release()
-			return nil, nil, gone
+			return nil, nil, abortErr
 		}
-		if err != nil && !sifted {
+		if err != nil && !filtered {
 			batch.Release()
-			sift(md, settings, d, out)
+			dropUntranslatable(md, settings, d, out)
 			continue
 		}
-		if err != nil { // all data points are translated, so it is about target_info
-			o.cfg.Logger.Debug("OTLP: no target_info for a resource", "err", err)
+		if err != nil { // Invalid data points are gone, so the error concerns target_info.
+			o.cfg.Logger.Debug("Failed to generate target_info for an OTLP resource", "err", err)
 		}
-		for category, n := range prometheusremotewrite.CountWarningsByCategory(notes) {
+		for category, n := range prometheusremotewrite.CountWarningsByCategory(warnings) {
 			o.warnings.WithLabelValues(string(category)).Add(float64(n))
 		}
 		return t, batch, nil

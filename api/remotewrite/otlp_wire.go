@@ -23,32 +23,34 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
-// otlpTimes is how much memory a decoded OTLP request takes for each byte, about.
-const otlpTimes = 8
+// otlpExpansion is the approximate memory that a decoded OTLP request needs per encoded byte.
+const otlpExpansion = 8
 
-// otlpEncoding is one of the two forms of OTLP over HTTP. An answer has that of its request.
+// otlpEncoding is the protobuf or JSON encoding of OTLP over HTTP. A response uses the encoding of
+// its request.
 type otlpEncoding struct {
-	contentType string
-	empty       string // a message without fields
-	nested      func(b []byte, limit int) bool
-	unmarshal   func(pmetricotlp.ExportRequest, []byte) error
-	response    func(pmetricotlp.ExportResponse) ([]byte, error)
-	status      func(proto.Message) ([]byte, error)
+	contentType  string
+	empty        string // encoding of an empty message
+	nestsTooDeep func(b []byte, limit int) bool
+	unmarshal    func(pmetricotlp.ExportRequest, []byte) error
+	response     func(pmetricotlp.ExportResponse) ([]byte, error)
+	status       func(proto.Message) ([]byte, error)
 }
 
 func otlpEncodingOf(r *http.Request) (*otlpEncoding, error) {
 	contentType := r.Header.Get("Content-Type")
-	media, _, _ := mime.ParseMediaType(contentType) // "" is as good as any unknown one
+	media, _, _ := mime.ParseMediaType(contentType) // On error, media is "", which is rejected below.
 	switch media {
 	case protobufType:
-		return &otlpEncoding{media, "", nested, pmetricotlp.ExportRequest.UnmarshalProto, pmetricotlp.ExportResponse.MarshalProto, proto.Marshal}, nil
+		return &otlpEncoding{media, "", nestsTooDeep, pmetricotlp.ExportRequest.UnmarshalProto, pmetricotlp.ExportResponse.MarshalProto, proto.Marshal}, nil
 	case "application/json":
-		return &otlpEncoding{media, "{}", nestedJSON, pmetricotlp.ExportRequest.UnmarshalJSON, pmetricotlp.ExportResponse.MarshalJSON, protojson.Marshal}, nil
+		return &otlpEncoding{media, "{}", nestsTooDeepJSON, pmetricotlp.ExportRequest.UnmarshalJSON, pmetricotlp.ExportResponse.MarshalJSON, protojson.Marshal}, nil
 	}
 	return nil, fmt.Errorf("unsupported content type: %s, supported: [application/json, %s]", contentType, protobufType)
 }
 
-// readOTLP returns what the body of r holds. Its size is bounded before and after decompression.
+// readOTLP reads and decodes the body of r. It enforces the size limit both before and after
+// decompression.
 func (h *Handler) readOTLP(req *request, r *http.Request, enc *otlpEncoding) (pmetric.Metrics, error) {
 	export := pmetricotlp.NewExportRequest()
 	body := io.Reader(http.MaxBytesReader(nil, r.Body, int64(h.cfg.MaxBodyBytes)))
@@ -63,20 +65,20 @@ func (h *Handler) readOTLP(req *request, r *http.Request, enc *otlpEncoding) (pm
 	default:
 		return export.Metrics(), fmt.Errorf("unsupported compression: %s. Only \"gzip\" or no compression supported", compression)
 	}
-	n, err := req.compressed.ReadFrom(io.LimitReader(meter{h, req, body}, int64(h.cfg.MaxBodyBytes)+1))
+	n, err := req.compressed.ReadFrom(io.LimitReader(meteredBody{h, req, body}, int64(h.cfg.MaxBodyBytes)+1))
 	if err != nil {
 		return export.Metrics(), fmt.Errorf("read body: %w", err)
 	}
 	if n > int64(h.cfg.MaxBodyBytes) {
 		return export.Metrics(), fmt.Errorf("%w: decoded size exceeds the limit of %d bytes", ErrTooLarge, h.cfg.MaxBodyBytes)
 	}
-	if err := h.hold(req, r); err != nil {
+	if err := h.beginDecoding(req, r); err != nil {
 		return export.Metrics(), err
 	}
-	if err := h.take(req, otlpTimes*int(n)); err != nil {
+	if err := h.reserve(req, otlpExpansion*int(n)); err != nil {
 		return export.Metrics(), err
 	}
-	if enc.nested(req.compressed.Bytes(), maxNesting) {
+	if enc.nestsTooDeep(req.compressed.Bytes(), maxNesting) {
 		return export.Metrics(), fmt.Errorf("decode OTLP request: %w", errNesting)
 	}
 	if err := enc.unmarshal(export, req.compressed.Bytes()); err != nil {
@@ -85,17 +87,17 @@ func (h *Handler) readOTLP(req *request, r *http.Request, enc *otlpEncoding) (pm
 	return export.Metrics(), nil
 }
 
-// partialSuccess answers 200 although data points were rejected, for reasons that text gives.
+// partialSuccess responds with 200, the number of rejected data points, and the reasons in text.
 func (e *otlpEncoding) partialSuccess(w http.ResponseWriter, rejected int, text string) {
-	answer := pmetricotlp.NewExportResponse()
-	answer.PartialSuccess().SetRejectedDataPoints(int64(rejected))
-	answer.PartialSuccess().SetErrorMessage(strings.ToValidUTF8(text, "\uFFFD"))
-	b, err := e.response(answer)
+	resp := pmetricotlp.NewExportResponse()
+	resp.PartialSuccess().SetRejectedDataPoints(int64(rejected))
+	resp.PartialSuccess().SetErrorMessage(strings.ToValidUTF8(text, "\uFFFD"))
+	b, err := e.response(resp)
 	e.write(w, http.StatusOK, b, err)
 }
 
-// reply is a reply: a failure, as the Status message of gRPC.
-func (e *otlpEncoding) reply(w http.ResponseWriter, code int, text string, _ fsm.Outcome) {
+// respondError is a responder that writes an error as a gRPC Status message.
+func (e *otlpEncoding) respondError(w http.ResponseWriter, code int, text string, _ fsm.Outcome) {
 	c := codes.InvalidArgument
 	switch code {
 	case http.StatusServiceUnavailable:
@@ -108,26 +110,27 @@ func (e *otlpEncoding) reply(w http.ResponseWriter, code int, text string, _ fsm
 }
 
 func (e *otlpEncoding) write(w http.ResponseWriter, code int, b []byte, err error) {
-	if err != nil { // cannot be: all strings are valid UTF-8
+	if err != nil { // This cannot happen, because all strings are valid UTF-8.
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	if len(b) > 0 { // Prometheus names no type where there is nothing
+	if len(b) > 0 { // Like Prometheus, omit the content type for an empty body.
 		w.Header().Set("Content-Type", e.contentType)
 	}
 	w.WriteHeader(code)
 	_, _ = w.Write(b)
 }
 
-// maxNesting bounds how deeply the messages of an OTLP request lie in each other: lists of lists in an attribute would overflow the
-// stack of whoever decodes them, from which no program recovers. Most protobuf libraries take a hundred.
+// maxNesting limits the nesting depth of an OTLP request. Deeply nested lists in an attribute would
+// overflow the decoder's stack, which a Go program cannot recover from. For comparison, most
+// protobuf libraries allow 100 levels.
 const maxNesting = 1000
 
 var errNesting = errors.New("attributes nest too deeply")
 
-// nested tells whether messages lie more than limit deep in b. One of less than two bytes a level cannot, so hardly a data point is
-// looked into.
-func nested(b []byte, limit int) bool {
+// nestsTooDeep reports whether protobuf messages in b are nested more than limit levels deep. Each
+// level takes at least two bytes, so short messages, including almost all data points, are skipped.
+func nestsTooDeep(b []byte, limit int) bool {
 	if len(b) <= 2*limit {
 		return false
 	}
@@ -136,15 +139,15 @@ func nested(b []byte, limit int) bool {
 	}
 	c := cursor{rest: b}
 	for c.next() {
-		if c.typ == protowire.BytesType && nested(c.raw, limit-1) {
+		if c.typ == protowire.BytesType && nestsTooDeep(c.raw, limit-1) {
 			return true
 		}
 	}
 	return false
 }
 
-// nestedJSON is nested for JSON.
-func nestedJSON(b []byte, limit int) bool {
+// nestsTooDeepJSON is the JSON equivalent of nestsTooDeep.
+func nestsTooDeepJSON(b []byte, limit int) bool {
 	depth, quoted := 0, false
 	for i := 0; i < len(b); i++ {
 		switch c := b[i]; {

@@ -19,8 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// pairReceiver takes the label replica off.
-func pairReceiver(t *testing.T) *receiver {
+// haReceiver returns a receiver that is configured with replica labels.
+func haReceiver(t *testing.T) *receiver {
 	r := newReceiver(t, nil)
 	s := r.FSM.Settings()
 	s.MinVersion, s.ReplicaLabels = entry.Level, "__replica__\nreplica"
@@ -29,11 +29,13 @@ func pairReceiver(t *testing.T) *receiver {
 	return r
 }
 
-// Senders of one series that differ by the label replica write one, by whatever protocol, also when somebody has joined their requests.
+// Two replicas of an HA pair must produce a single series with every protocol, even if a proxy has
+// merged their requests.
 func TestReplicas(t *testing.T) {
-	// What both have sent, by time: the first one is the holder, and the last two show that the other one steps in.
+	// The samples as replica and time in seconds. Replica a is elected, and the last two samples
+	// show the failover to b.
 	const sent = "a0 b10 a15 b25 a30 b40 b55"
-	times := func(f func(by string, ms int64)) {
+	times := func(f func(replica string, ms int64)) {
 		for _, x := range strings.Fields(sent) {
 			s := int64(0)
 			_, err := fmt.Sscanf(x[1:], "%d", &s)
@@ -48,15 +50,15 @@ func TestReplicas(t *testing.T) {
 	value := func(ms int64) float64 { return float64(ms/1000 + 60) }
 	for name, send := range map[string]func(r *receiver){
 		"remote write 1.0": func(r *receiver) {
-			times(func(by string, ms int64) {
-				a := r.v1(t, prompb.TimeSeries{Labels: pbLabels("__name__", "x", "replica", by), Samples: []prompb.Sample{at(ms, value(ms))}})
+			times(func(replica string, ms int64) {
+				a := r.v1(t, prompb.TimeSeries{Labels: pbLabels("__name__", "x", "replica", replica), Samples: []prompb.Sample{at(ms, value(ms))}})
 				require.Equal(t, 204, a.code, a.text)
 			})
 		},
 		"joined": func(r *receiver) {
 			var all []prompb.TimeSeries
-			times(func(by string, ms int64) {
-				all = append(all, prompb.TimeSeries{Labels: pbLabels("__name__", "x", "replica", by), Samples: []prompb.Sample{at(ms, value(ms))}})
+			times(func(replica string, ms int64) {
+				all = append(all, prompb.TimeSeries{Labels: pbLabels("__name__", "x", "replica", replica), Samples: []prompb.Sample{at(ms, value(ms))}})
 				if len(all) == 2 {
 					require.Equal(t, 204, r.v1(t, all...).code)
 					all = nil
@@ -65,45 +67,45 @@ func TestReplicas(t *testing.T) {
 			require.Equal(t, 204, r.v1(t, all...).code)
 		},
 		"remote write 2.0": func(r *receiver) {
-			times(func(by string, ms int64) {
+			times(func(replica string, ms int64) {
 				symbols := writev2.NewSymbolTable()
-				refs := []uint32{symbols.Symbolize("__name__"), symbols.Symbolize("x"), symbols.Symbolize("replica"), symbols.Symbolize(by)}
+				refs := []uint32{symbols.Symbolize("__name__"), symbols.Symbolize("x"), symbols.Symbolize("replica"), symbols.Symbolize(replica)}
 				s := at(ms, value(ms))
 				req := &writev2.Request{Timeseries: []writev2.TimeSeries{{
 					LabelsRefs: refs, Samples: []writev2.Sample{{Timestamp: s.Timestamp, Value: s.Value}},
-					Exemplars: []writev2.Exemplar{{LabelsRefs: []uint32{symbols.Symbolize("trace"), symbols.Symbolize(by)}, Value: 1, Timestamp: s.Timestamp - 7000*int64(by[0]-'a')}},
+					Exemplars: []writev2.Exemplar{{LabelsRefs: []uint32{symbols.Symbolize("trace"), symbols.Symbolize(replica)}, Value: 1, Timestamp: s.Timestamp - 7000*int64(replica[0]-'a')}},
 				}}}
 				req.Symbols = symbols.Symbols()
 				a := r.post(snappy.Encode(nil, marshal(t, req)), "Content-Type", typeV2)
 				require.Equal(t, 204, a.code, a.text)
-				require.Equal(t, "1", a.header.Get("X-Prometheus-Remote-Write-Samples-Written"), "a twin counts as written")
+				require.Equal(t, "1", a.header.Get("X-Prometheus-Remote-Write-Samples-Written"), "a deduplicated sample counts as written")
 			})
 		},
 		"OTLP": func(r *receiver) {
-			times(func(by string, ms int64) {
+			times(func(replica string, ms int64) {
 				md := pmetric.NewMetrics()
 				m := md.ResourceMetrics().AppendEmpty().ScopeMetrics().AppendEmpty().Metrics().AppendEmpty()
 				m.SetName("x")
 				p := m.SetEmptyGauge().DataPoints().AppendEmpty()
 				p.SetTimestamp(pcommon.Timestamp((now.UnixMilli() + ms) * 1e6))
 				p.SetDoubleValue(value(ms))
-				p.Attributes().PutStr("replica", by)
+				p.Attributes().PutStr("replica", replica)
 				rejected, why := r.export(t, md, typeV1).partial(t)
 				require.Zero(t, rejected, why)
 			})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := pairReceiver(t)
+			r := haReceiver(t)
 			send(r)
 			require.Equal(t, want, r.dump(t))
 		})
 	}
 }
 
-// Histograms stand by, too.
+// A standby's histograms fill the gap after a failover, just like floats.
 func TestReplicasWithHistograms(t *testing.T) {
-	r := pairReceiver(t)
+	r := haReceiver(t)
 	for _, x := range []struct {
 		by string
 		s  int64
@@ -113,5 +115,5 @@ func TestReplicasWithHistograms(t *testing.T) {
 		require.Equal(t, 204, r.v1(t, ts).code)
 	}
 	require.Equal(t, 5, strings.Count(r.dump(t), "count"))
-	require.Contains(t, r.dump(t), " -20000 ", "it stood by")
+	require.Contains(t, r.dump(t), " -20000 ", "the standby's sample must fill the gap")
 }

@@ -12,60 +12,63 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/snappy"
+	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 )
 
-// keepBuffer is the largest buffer that goes back to the pool. A request of 10,000 samples needs about 1 MiB; one of
-// the limit must not pin its memory for good.
-const keepBuffer = 4 << 20
+// maxPooledBuffer is the size of the largest buffer that is returned to the pool. A request of
+// 10,000 samples needs about 1 MiB. The buffers of unusually large requests must not be retained
+// indefinitely.
+const maxPooledBuffer = 4 << 20
 
 // request holds the buffers of one request.
 type request struct {
 	compressed bytes.Buffer
 	decoded    []byte
-	held       int64  // bytes counted in Handler.room
-	done       func() // see Options.Hold; may be nil
+	reserved   int64  // bytes reserved from Handler.limiter
+	done       func() // returned by Options.Hold; may be nil
 	decoder    decoder
 }
 
-// over notes that r is decoded, see Options.Hold. To wait for the log is no suspicion: that takes long when nodes end.
-func (r *request) over() {
+// finishDecoding unregisters the request from crash-loop protection (see Options.Hold). Waiting for
+// the commit must not count against a request, because commits are slow precisely when nodes crash.
+func (r *request) finishDecoding() {
 	if r.done != nil {
 		r.done()
 		r.done = nil
 	}
 }
 
-// reset makes r ready for the pool.
+// reset prepares r to be returned to the pool.
 func (r *request) reset() {
-	r.over()
+	r.finishDecoding()
 	r.decoder.release()
-	if r.compressed.Cap() > keepBuffer {
+	if r.compressed.Cap() > maxPooledBuffer {
 		r.compressed = bytes.Buffer{}
 	}
 	r.compressed.Reset()
-	if cap(r.decoded) > keepBuffer {
+	if cap(r.decoded) > maxPooledBuffer {
 		r.decoded = nil
 	}
 }
 
-// read returns the decoded body of r, in a buffer of req. What the sender declares is checked against the limits
-// before anything of that size is allocated.
+// read returns the decompressed body of r, which aliases a buffer in req. It checks the sizes that
+// the sender declares against the limits before allocating.
 func (h *Handler) read(req *request, r *http.Request) ([]byte, error) {
 	limit := h.cfg.MaxBodyBytes
 	if r.ContentLength > int64(limit) {
 		return nil, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrTooLarge, r.ContentLength, limit)
 	}
 	if r.ContentLength > 0 {
-		req.compressed.Grow(int(min(r.ContentLength, keepBuffer/4)) + bytes.MinRead)
+		req.compressed.Grow(int(min(r.ContentLength, maxPooledBuffer/4)) + bytes.MinRead)
 	}
-	n, err := req.compressed.ReadFrom(io.LimitReader(meter{h, req, r.Body}, int64(limit)+1))
+	n, err := req.compressed.ReadFrom(io.LimitReader(meteredBody{h, req, r.Body}, int64(limit)+1))
 	if err != nil {
 		return nil, fmt.Errorf("read body: %w", err)
 	}
 	if n > int64(limit) {
 		return nil, fmt.Errorf("%w: request body exceeds the limit of %d bytes", ErrTooLarge, limit)
 	}
-	if err := h.hold(req, r); err != nil {
+	if err := h.beginDecoding(req, r); err != nil {
 		return nil, err
 	}
 	size, err := snappy.DecodedLen(req.compressed.Bytes())
@@ -75,7 +78,7 @@ func (h *Handler) read(req *request, r *http.Request) ([]byte, error) {
 	if size > limit {
 		return nil, fmt.Errorf("%w: decoded size of %d bytes exceeds the limit of %d", ErrTooLarge, size, limit)
 	}
-	if err := h.take(req, size); err != nil {
+	if err := h.reserve(req, size); err != nil {
 		return nil, err
 	}
 	body, err := snappy.Decode(req.decoded[:cap(req.decoded)], req.compressed.Bytes())
@@ -83,15 +86,16 @@ func (h *Handler) read(req *request, r *http.Request) ([]byte, error) {
 		return nil, fmt.Errorf("snappy: %w", err)
 	}
 	req.decoded = body
-	if n > keepBuffer {
+	if n > maxPooledBuffer {
 		req.compressed = bytes.Buffer{}
-		h.room.give(req, bodyTimes*n)
+		h.limiter.release(req, bodyExpansion*n)
 	}
 	return body, nil
 }
 
-// hold notes that the body is about to be decoded. The text is the same on each node to which a sender brings it.
-func (h *Handler) hold(req *request, r *http.Request) (err error) {
+// beginDecoding registers the request with crash-loop protection. The description identifies the
+// request, so it must be the same on every node to which the sender retries it.
+func (h *Handler) beginDecoding(req *request, r *http.Request) (err error) {
 	if h.cfg.Hold == nil {
 		return nil
 	}
@@ -101,70 +105,24 @@ func (h *Handler) hold(req *request, r *http.Request) (err error) {
 	return err
 }
 
-// What a request costs beside its bytes: a message of two bytes becomes structs here, in the batch and in the entry.
-const (
-	itemCost       = 128 // bytes of each sample, histogram, exemplar, symbol and series
-	histogramTimes = 8   // bytes for each on the wire: a bucket of one byte becomes a number of eight
-	exemplarTimes  = 32  // bytes for each on the wire: an empty label is two bytes there
-	refCost        = 4   // bytes of a label reference
-	bodyTimes      = 2   // bytes for each of the body, whose buffer doubles as it arrives
-
-	creditStep = 8 << 10 // bytes taken at once: all requests share one counter
-)
-
-// Bytes of memory for each byte of a part on the wire, by its field number.
-var (
-	timesV1 = [5]int{3: exemplarTimes, 4: histogramTimes}
-	timesV2 = [5]int{3: histogramTimes, 4: exemplarTimes}
-)
-
-// take counts n more bytes as held by req, which gives them back at its end. After an error they are not held.
-func (h *Handler) take(req *request, n int) error {
-	more := int64(n)
-	if req.held == 0 {
-		h.room.look()
+// negotiate returns the message type of the request body, following Prometheus's rules: a missing
+// Content-Type means version 1 and a missing Content-Encoding means snappy. It returns an error for
+// unknown values, which the caller reports as 415.
+func (h *Handler) negotiate(r *http.Request) (remoteapi.WriteMessageType, error) {
+	if enc := r.Header.Get("Content-Encoding"); enc != "" && enc != string(remoteapi.SnappyBlockCompression) {
+		return "", fmt.Errorf("%v encoding (compression) is not accepted by this server; only %v is acceptable",
+			enc, remoteapi.SnappyBlockCompression)
 	}
-	switch {
-	case more == 0, h.room.take(req, more):
-		return nil
-	case req.held+more > h.room.most: // would fail for ever
-		return fmt.Errorf("%w: it takes more than %d bytes of memory", ErrTooLarge, h.room.most)
-	case h.room.collect() && h.room.take(req, more):
-		return nil
-	default:
-		return ErrBusy
+	contentType := r.Header.Get("Content-Type")
+	if contentType == "" {
+		contentType = protobufType
 	}
-}
-
-// spend pays for n bytes of memory, before they are allocated.
-func (d *decoder) spend(n int) error {
-	if d.credit -= n; d.credit >= 0 {
-		return nil
+	msg, err := remoteapi.ParseProtoMsg(contentType)
+	if err != nil {
+		return "", err
 	}
-	return d.borrow()
-}
-
-// borrow is kept out of line so that spend is small enough for the compiler to put it in line.
-//
-//go:noinline
-func (d *decoder) borrow() error {
-	n := creditStep - d.credit
-	d.credit = creditStep
-	return d.take(n)
-}
-
-// meter counts a body as in flight while it arrives. What a sender only declares is not counted: it would keep others
-// out.
-type meter struct {
-	h   *Handler
-	req *request
-	io.Reader
-}
-
-func (m meter) Read(p []byte) (int, error) {
-	n, err := m.Reader.Read(p)
-	if full := m.h.take(m.req, bodyTimes*n); full != nil {
-		return n, full
+	if !h.cfg.Accept.Contains(msg) {
+		return "", fmt.Errorf("%v protobuf message is not accepted by this server; only accepts %v", msg, h.cfg.Accept.String())
 	}
-	return n, err
+	return msg, nil
 }

@@ -28,7 +28,8 @@ func marshal(tb testing.TB, m interface{ Marshal() ([]byte, error) }) []byte {
 	return b
 }
 
-// seedsV1 is the seed corpus: each thing that a request can hold, and each way in which it can be odd.
+// seedsV1 returns the seed corpus, which covers every kind of field and the ways in which a request
+// can be unusual.
 func seedsV1(tb testing.TB) [][]byte {
 	h, fh := tsdbutil.GenerateTestHistogram(3), tsdbutil.GenerateTestCustomBucketsFloatHistogram(4)
 	one := func(ts prompb.TimeSeries) []byte {
@@ -38,7 +39,8 @@ func seedsV1(tb testing.TB) [][]byte {
 		{},
 		marshal(tb, requestV1(3, 2, 1000)),
 		marshal(tb, requestV1(3, 1, 1000)),
-		marshal(tb, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{ // labels that begin as those of another series
+		// Label sets that are prefixes of each other.
+		marshal(tb, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
 			{Labels: pbLabels("__name__", "a"), Samples: []prompb.Sample{{Value: 1, Timestamp: 2}}},
 			{Labels: pbLabels("__name__", "a", "b", "1"), Samples: []prompb.Sample{{Value: 2, Timestamp: 2}}},
 			{Labels: pbLabels("__name__", "a", "b", "1", "c", "2"), Samples: []prompb.Sample{{Value: 3, Timestamp: 2}, {Timestamp: 3}}},
@@ -56,13 +58,13 @@ func seedsV1(tb testing.TB) [][]byte {
 		one(prompb.TimeSeries{Labels: pbLabels("__name__", "empty")}),
 		marshal(tb, &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{Type: 1, MetricFamilyName: "f", Help: "h", Unit: "u"}}}),
 		append(one(prompb.TimeSeries{Labels: pbLabels("__name__", "cut"), Samples: []prompb.Sample{{}}}), 0x0a, 0x7f, 1),
-		// Labels behind samples, an unknown field, a group.
+		// Labels after samples, an unknown field, and a group.
 		{0x0a, 0x14, 0x12, 0x02, 0x10, 0x05, 0x0a, 0x0d, 0x0a, 0x08, '_', '_', 'n', 'a', 'm', 'e', '_', '_', 0x12, 0x01, 'x', 0x28},
 		{0x1b, 0x08, 0x01, 0x1c, 0x0a, 0x00},
 	}
 }
 
-// seedsV2 is seedsV1 for version 2.
+// seedsV2 is like seedsV1, for version 2.
 func seedsV2(tb testing.TB) [][]byte {
 	h, fh := tsdbutil.GenerateTestHistogram(3), tsdbutil.GenerateTestCustomBucketsFloatHistogram(4)
 	symbols := []string{"", "__name__", "metric", "a", "b", "help", "\xff"}
@@ -101,7 +103,7 @@ func testLabels(i int) labels.Labels {
 		"pod", fmt.Sprintf("server-%d", i), "zone", "a")
 }
 
-// requestV1 is a request as senders write it: series of 8 labels with a few samples each.
+// requestV1 returns a typical request, with 8 labels per series.
 func requestV1(series, samples int, start int64) *prompb.WriteRequest {
 	req := &prompb.WriteRequest{}
 	for i := range series {
@@ -114,7 +116,7 @@ func requestV1(series, samples int, start int64) *prompb.WriteRequest {
 	return req
 }
 
-// requestV2 is requestV1 in version 2.
+// requestV2 is like requestV1, for version 2.
 func requestV2(series, samples int, start int64) *writev2.Request {
 	symbols := writev2.NewSymbolTable()
 	req := &writev2.Request{}

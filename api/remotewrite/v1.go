@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// v1 walks a prometheus.WriteRequest.
+// v1 decodes a prometheus.WriteRequest.
 func (d *decoder) v1(body []byte) error {
 	c := cursor{rest: body}
 	for c.next() {
@@ -27,12 +27,13 @@ func (d *decoder) v1(body []byte) error {
 	return c.err
 }
 
-// seriesV1 takes one TimeSeries. Senders write its labels first, so its leading bytes are the key as they stand.
+// seriesV1 decodes one TimeSeries. Senders write the labels first, so the leading bytes of the
+// message usually serve as the key without copying.
 func (d *decoder) seriesV1(b []byte) error {
 	n := d.sink.SeriesByPrefix(b)
 	known := n > 0 && n <= d.maxLabel
 	if known && isSample(b[n:]) {
-		if err := d.spend(2 * itemCost); err != nil {
+		if err := d.charge(2 * itemCost); err != nil {
 			return err
 		}
 		return d.float(b[n+2:], false, true)
@@ -41,7 +42,7 @@ func (d *decoder) seriesV1(b []byte) error {
 	if err != nil {
 		return err
 	}
-	samples, moreLabels, err := d.collectParts(tail)
+	samples, moreLabels, err := d.collectItems(tail)
 	if err != nil {
 		return err
 	}
@@ -50,43 +51,44 @@ func (d *decoder) seriesV1(b []byte) error {
 			return err
 		}
 	}
-	if len(d.parts) == 0 {
-		return eachLabel(key, nil) // brings nothing, which is no error in version 1
+	if len(d.items) == 0 {
+		return eachLabel(key, nil) // A series without data is valid in version 1.
 	}
-	if err := d.spend(itemCost); err != nil {
+	if err := d.charge(itemCost); err != nil {
 		return err
 	}
 	ok := known && len(key) == n
 	if !ok {
-		if ok, err = d.enter(key, max(samples, 1)); err != nil {
+		if ok, err = d.beginSeries(key, max(samples, 1)); err != nil {
 			return err
 		}
 	}
-	return d.addParts(false, ok)
+	return d.addItems(false, ok)
 }
 
-// isSample tells whether b is one field with a Sample message. Most series have nothing else behind their labels.
+// isSample reports whether b is exactly one field holding a Sample message. In most series, this is
+// all that follows the labels.
 func isSample(b []byte) bool {
 	return len(b) >= 2 && b[0] == 0x12 && b[1] < 0x80 && int(b[1]) == len(b)-2
 }
 
-// leadingLabels splits a TimeSeries behind the run of label fields that it starts with.
+// leadingLabels splits a TimeSeries into its leading label fields and the rest.
 func leadingLabels(b []byte) (key, tail []byte, err error) {
 	i := 0
 	for i < len(b) && b[i] == 0x0a {
 		size, n := protowire.ConsumeVarint(b[i+1:])
 		if n < 0 || size > uint64(len(b)-i-1-n) {
-			return nil, nil, fmt.Errorf("%w: label is cut short", ErrMalformed)
+			return nil, nil, fmt.Errorf("%w: label is truncated", ErrMalformed)
 		}
 		i += 1 + n + int(size)
 	}
 	return b[:i:i], b[i:], nil
 }
 
-// collectParts notes in d.parts what a TimeSeries holds behind its leading labels, counts its samples, and tells
-// whether there are label fields among it.
-func (d *decoder) collectParts(b []byte) (samples int, moreLabels bool, err error) {
-	d.parts = d.parts[:0]
+// collectItems buffers the items that follow the leading labels of a TimeSeries in d.items. It
+// returns the number of samples, and whether it found further label fields.
+func (d *decoder) collectItems(b []byte) (samples int, moreLabels bool, err error) {
+	d.items = d.items[:0]
 	c := cursor{rest: b}
 	for c.next() {
 		if c.num > 4 || !c.want(protowire.BytesType) {
@@ -96,10 +98,10 @@ func (d *decoder) collectParts(b []byte) (samples int, moreLabels bool, err erro
 			moreLabels = true
 			continue
 		}
-		if err := d.spend(itemCost + timesV1[c.num]*len(c.raw)); err != nil {
+		if err := d.charge(itemCost + expansionV1[c.num]*len(c.raw)); err != nil {
 			return 0, false, err
 		}
-		d.parts = append(d.parts, part{c.num, c.raw})
+		d.items = append(d.items, seriesItem{c.num, c.raw})
 		if c.num != 3 {
 			samples++
 		}
@@ -107,7 +109,7 @@ func (d *decoder) collectParts(b []byte) (samples int, moreLabels bool, err erro
 	return samples, moreLabels, c.err
 }
 
-// gatherLabels builds the key of a TimeSeries whose label fields do not stand together.
+// gatherLabels builds the key of a TimeSeries whose label fields are not contiguous.
 func (d *decoder) gatherLabels(b []byte) ([]byte, error) {
 	d.key = d.key[:0]
 	c := cursor{rest: b}

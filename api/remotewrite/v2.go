@@ -14,12 +14,13 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/table"
 )
 
-// v2 walks an io.prometheus.write.v2.Request. Fields may come in any order, so all symbols are collected first.
+// v2 decodes an io.prometheus.write.v2.Request. It collects all symbols first, because fields may
+// come in any order.
 func (d *decoder) v2(body []byte) error {
 	c := cursor{rest: body}
 	for c.next() {
 		if c.num == 4 || c.num == 5 {
-			if err := d.spend(itemCost); err != nil {
+			if err := d.charge(itemCost); err != nil {
 				return err
 			}
 		}
@@ -37,8 +38,8 @@ func (d *decoder) v2(body []byte) error {
 	if len(d.symbols) > 0 && len(d.symbols[0]) > 0 {
 		return fmt.Errorf("%w: the first symbol must be the empty string", ErrMalformed)
 	}
-	d.told = slices.Grow(d.told[:0], len(d.symbols))[:len(d.symbols)]
-	clear(d.told)
+	d.seenMetadata = slices.Grow(d.seenMetadata[:0], len(d.symbols))[:len(d.symbols)]
+	clear(d.seenMetadata)
 	for _, b := range d.series {
 		if err := d.seriesV2(b); err != nil {
 			return err
@@ -47,29 +48,29 @@ func (d *decoder) v2(body []byte) error {
 	return nil
 }
 
-// seriesV2 takes one TimeSeries of version 2.
+// seriesV2 decodes one TimeSeries of version 2.
 func (d *decoder) seriesV2(b []byte) error {
-	if done, err := d.usualV2(b); done || err != nil {
+	if done, err := d.fastPathV2(b); done || err != nil {
 		return err
 	}
-	samples, m, err := d.collectPartsV2(b)
+	samples, m, err := d.collectItemsV2(b)
 	if err != nil {
 		return err
 	}
-	ok, err := d.enterV2(samples, m)
+	ok, err := d.beginSeriesV2(samples, m)
 	if err != nil {
 		return err
 	}
 	if ok && m == (metadataV2{}) {
-		d.bare += samples
+		d.withoutMetadata += samples
 	}
-	return d.addParts(true, ok)
+	return d.addItems(true, ok)
 }
 
-// usualV2 takes a TimeSeries with one sample, of the series that is expected: nearly all are like that. false: it has done nothing
-// that matters.
-func (d *decoder) usualV2(b []byte) (bool, error) {
-	refs, sample, meta, ok := usualFields(b)
+// fastPathV2 handles the common case of a TimeSeries with one sample for a series that the sink
+// already knows. If it returns false without an error, the caller must decode the message in full.
+func (d *decoder) fastPathV2(b []byte) (bool, error) {
+	refs, sample, meta, ok := splitSimpleSeries(b)
 	if !ok || refs[0] >= 0x80 || d.typeAndUnit {
 		return false, nil
 	}
@@ -80,27 +81,28 @@ func (d *decoder) usualV2(b []byte) (bool, error) {
 	if name >= len(d.symbols) || value >= len(d.symbols) || string(d.symbols[name]) != model.MetricNameLabel || !d.sink.SeriesBySymbols(refs) {
 		return false, nil
 	}
-	if told := &d.told[value]; len(meta) == 0 {
-		d.bare++
-	} else if !bytes.Equal(told.raw, meta) {
+	if seen := &d.seenMetadata[value]; len(meta) == 0 {
+		d.withoutMetadata++
+	} else if !bytes.Equal(seen.raw, meta) {
 		var m metadataV2
 		if m.merge(meta) != nil || m == (metadataV2{}) || d.checkMetadata(m) != nil {
 			return false, nil
 		}
-		if err := d.tell(uint32(value), m); err != nil {
+		if err := d.addMetadataOnce(uint32(value), m); err != nil {
 			return false, err
 		}
-		told.raw = meta
+		seen.raw = meta
 	}
-	if err := d.spend(2*itemCost + refCost*len(refs)); err != nil {
+	if err := d.charge(2*itemCost + refCost*len(refs)); err != nil {
 		return false, err
 	}
 	return true, d.float(sample, true, true)
 }
 
-// usualFields splits a TimeSeries with label references and a sample, each once, and metadata at most once. ok is false for any other,
-// and if one of them is long.
-func usualFields(b []byte) (refs, sample, meta []byte, ok bool) {
+// splitSimpleSeries splits a TimeSeries that has exactly one label reference field, exactly one
+// sample and at most one metadata field. ok is false for any other message, and if a field is
+// longer than 127 bytes.
+func splitSimpleSeries(b []byte) (refs, sample, meta []byte, ok bool) {
 	for len(b) >= 2 {
 		n := 2 + int(b[1])
 		if b[1] >= 0x80 || n > len(b) {
@@ -121,45 +123,47 @@ func usualFields(b []byte) (refs, sample, meta []byte, ok bool) {
 	return refs, sample, meta, len(b) == 0 && len(refs) >= 2 && sample != nil
 }
 
-// enterV2 resolves the references of the series and makes it current. false: it is refused, and why is noted, or it
-// brings no more than metadata. The specification wants a sample or histogram in each, but Prometheus sends exemplars
-// in series of their own (prometheus#17857).
-func (d *decoder) enterV2(samples int, m metadataV2) (bool, error) {
-	if len(d.parts) > 0 && !d.typeAndUnit && d.checkMetadata(m) == nil && d.sink.SeriesBySymbols(d.packed) {
+// beginSeriesV2 resolves the label references and makes the series the sink's current series. It
+// returns false if the series has only metadata, or if it is rejected, which it records. The
+// specification requires a sample or histogram in every series, but Prometheus sends exemplars in
+// separate series (prometheus#17857).
+func (d *decoder) beginSeriesV2(samples int, m metadataV2) (bool, error) {
+	if len(d.items) > 0 && !d.typeAndUnit && d.checkMetadata(m) == nil && d.sink.SeriesBySymbols(d.packed) {
 		return true, d.metadataV2(m)
 	}
 	samples = max(samples, 1)
 	if err := d.keyV2(); err != nil {
-		d.refused.add(reasonLabels, samples, "%v", err)
+		d.rejected.add(reasonLabels, samples, "%v", err)
 		return false, nil
 	}
 	if err := d.checkMetadata(m); err != nil {
-		d.refused.add(reasonLabels, samples, "parsing metadata for series %s: %v", nameInKey(d.key), err)
+		d.rejected.add(reasonLabels, samples, "parsing metadata for series %s: %v", nameInKey(d.key), err)
 		return false, nil
 	}
 	if d.typeAndUnit {
-		if err := d.describe(m); err != nil {
-			d.refused.add(reasonLabels, samples, "%v", err)
+		if err := d.addTypeAndUnit(m); err != nil {
+			d.rejected.add(reasonLabels, samples, "%v", err)
 			return false, nil
 		}
 	}
-	if len(d.parts) == 0 {
+	if len(d.items) == 0 {
 		return false, d.metadataV2(m)
 	}
-	ok, err := d.enter(d.key, samples)
+	ok, err := d.beginSeries(d.key, samples)
 	if ok && err == nil {
 		err = d.metadataV2(m)
 	}
 	return ok, err
 }
 
-// collectPartsV2 notes in d.parts what the series holds, in d.refs its label references, and counts its samples.
-func (d *decoder) collectPartsV2(b []byte) (samples int, m metadataV2, err error) {
-	d.parts, d.refs, d.packed = d.parts[:0], d.refs[:0], nil
+// collectItemsV2 buffers the items of a TimeSeries in d.items and its label references in d.refs.
+// It returns the number of samples and the metadata.
+func (d *decoder) collectItemsV2(b []byte) (samples int, m metadataV2, err error) {
+	d.items, d.refs, d.packed = d.items[:0], d.refs[:0], nil
 	c := cursor{rest: b}
 	for c.next() {
 		if c.num == 1 && c.typ == protowire.VarintType {
-			if err := d.spend(refCost); err != nil {
+			if err := d.charge(refCost); err != nil {
 				return 0, m, err
 			}
 			d.refs, d.packed = append(d.refs, uint32(c.val)), nil
@@ -170,7 +174,7 @@ func (d *decoder) collectPartsV2(b []byte) (samples int, m metadataV2, err error
 		}
 		switch c.num {
 		case 1:
-			if err = d.spend(refCost * len(c.raw)); err == nil {
+			if err = d.charge(refCost * len(c.raw)); err == nil {
 				if d.packed = nil; len(d.refs) == 0 {
 					d.packed = c.raw
 				}
@@ -179,8 +183,8 @@ func (d *decoder) collectPartsV2(b []byte) (samples int, m metadataV2, err error
 		case 5:
 			err = m.merge(c.raw)
 		default:
-			err = d.spend(itemCost + timesV2[c.num]*len(c.raw))
-			d.parts = append(d.parts, part{c.num, c.raw})
+			err = d.charge(itemCost + expansionV2[c.num]*len(c.raw))
+			d.items = append(d.items, seriesItem{c.num, c.raw})
 			if c.num != 4 {
 				samples++
 			}
@@ -192,10 +196,11 @@ func (d *decoder) collectPartsV2(b []byte) (samples int, m metadataV2, err error
 	return samples, m, c.err
 }
 
-// unpack appends the packed varints in b to refs. References of one and two bytes, up to 16383, are what there is.
+// unpack appends the packed varints in b to refs. It is optimized for one- and two-byte values (up
+// to 16383), which covers references in practice.
 func unpack(refs []uint32, b []byte) ([]uint32, error) {
 	n := len(refs)
-	refs = slices.Grow(refs, len(b))[:n+len(b)] // there is none without a byte
+	refs = slices.Grow(refs, len(b))[:n+len(b)] // Each reference takes at least one byte.
 	for i := 0; i < len(b); n++ {
 		v := uint32(b[i])
 		i++
@@ -217,8 +222,8 @@ func unpack(refs []uint32, b []byte) ([]uint32, error) {
 	return refs[:n], nil
 }
 
-// keyV2 builds in d.key the key of the series that d.refs name. It stops at the limit: a reference costs the sender
-// two bytes, what it refers to may be megabytes.
+// keyV2 builds the key for the labels in d.refs and stores it in d.key. It checks the size limit as
+// it goes, because a two-byte reference may point to a symbol of several megabytes.
 func (d *decoder) keyV2() error {
 	key, symbols, refs := d.key[:0], d.symbols, d.refs
 	if err := d.checkRefs(refs); err != nil {
@@ -235,7 +240,8 @@ func (d *decoder) keyV2() error {
 	return nil
 }
 
-// checkRefs fails unless refs are pairs of references into the symbol table.
+// checkRefs returns an error unless refs consists of pairs of valid references into the symbol
+// table.
 func (d *decoder) checkRefs(refs []uint32) error {
 	if len(refs)%2 != 0 {
 		return fmt.Errorf("%w: invalid labelRefs length %d", errSymbols, len(refs))
@@ -249,7 +255,7 @@ func (d *decoder) checkRefs(refs []uint32) error {
 	return nil
 }
 
-// metricName returns the reference to the value of the name label among d.refs.
+// metricName returns the reference in d.refs to the value of the __name__ label.
 func (d *decoder) metricName() (ref uint32, ok bool) {
 	for i := 0; i < len(d.refs); i += 2 {
 		if string(d.symbols[d.refs[i]]) == model.MetricNameLabel {

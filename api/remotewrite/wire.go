@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// cursor walks the records of one protobuf message:
+// cursor iterates over the fields of one protobuf message:
 //
 //	c := cursor{rest: message}
 //	for c.next() { ... c.num, c.raw ... }
@@ -20,13 +20,14 @@ type cursor struct {
 	rest []byte
 	num  protowire.Number
 	typ  protowire.Type
-	val  uint64 // of a varint or a fixed field
-	raw  []byte // of a length-delimited field; aliases the message
+	val  uint64 // value of a varint or fixed64 field
+	raw  []byte // value of a length-delimited field; aliases the message
 	err  error
 }
 
-// oneByte is the varint at the start of b if it has one byte, as nearly every tag and length of a write request; else n is 0.
-// The compiler puts it in line, which protowire.ConsumeVarint is too large for.
+// oneByte decodes the varint at the start of b if it is one byte long, as almost all tags and
+// lengths in a write request are. Otherwise n is 0. Unlike protowire.ConsumeVarint, it is small
+// enough to be inlined.
 func oneByte(b []byte) (v uint64, n int) {
 	if len(b) > 0 && b[0] < 0x80 {
 		return uint64(b[0]), 1
@@ -34,8 +35,8 @@ func oneByte(b []byte) (v uint64, n int) {
 	return 0, 0
 }
 
-// next takes one record off the message; false at its end and after an error. Groups, which no message here has, are
-// skipped.
+// next advances to the next field. It returns false at the end of the message or after an error. It
+// skips the contents of groups, which these messages do not use.
 func (c *cursor) next() bool {
 	if len(c.rest) == 0 || c.err != nil {
 		return false
@@ -56,7 +57,7 @@ func (c *cursor) next() bool {
 			size, m = protowire.ConsumeVarint(b)
 		}
 		if m < 0 || size > uint64(len(b)-m) {
-			return c.fail("field is cut short")
+			return c.fail("field is truncated")
 		}
 		n = m + int(size)
 		c.raw = b[m:n:n]
@@ -74,7 +75,8 @@ func (c *cursor) next() bool {
 	return true
 }
 
-// want ends the walk with an error if the record has another wire type than its field.
+// want reports whether the current field has the wire type typ. If not, it stops the iteration with
+// an error.
 func (c *cursor) want(typ protowire.Type) bool {
 	if c.typ == typ {
 		return true
@@ -82,14 +84,15 @@ func (c *cursor) want(typ protowire.Type) bool {
 	return c.fail("wrong wire type")
 }
 
-func (c *cursor) fail(why string) bool {
-	c.err = fmt.Errorf("%w: %s (field %d, %d bytes before the end)", ErrMalformed, why, c.num, len(c.rest))
+func (c *cursor) fail(reason string) bool {
+	c.err = fmt.Errorf("%w: %s (field %d, %d bytes before the end)", ErrMalformed, reason, c.num, len(c.rest))
 	return false
 }
 
-// sample parses a Sample message of either version. The usual layout, value then timestamp, is taken in one step; a value of 0 is
-// left out. began is the start timestamp that version 2 has.
-func sample(b []byte, v2 bool) (t, began int64, v float64, err error) {
+// sample parses a Sample message of either version. It has a fast path for the usual layout: the
+// value, which is omitted if 0, followed by the timestamp. st is the start timestamp, which only
+// version 2 has.
+func sample(b []byte, v2 bool) (t, st int64, v float64, err error) {
 	rest := b
 	if len(b) > 9 && b[0] == 0x09 {
 		v, rest = math.Float64frombits(binary.LittleEndian.Uint64(b[1:])), b[9:]
@@ -108,8 +111,8 @@ func sample(b []byte, v2 bool) (t, began int64, v float64, err error) {
 		case c.num == 2 && c.want(protowire.VarintType):
 			t = int64(c.val)
 		case c.num == 3 && v2 && c.want(protowire.VarintType):
-			began = int64(c.val)
+			st = int64(c.val)
 		}
 	}
-	return t, began, v, c.err
+	return t, st, v, c.err
 }

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package solo is a cluster of one for tests: a real state machine, with a log that is a counter in place of Raft.
+// Package solo provides a single-node cluster for tests. It has a real state machine, but replaces
+// Raft with a counter.
 package solo
 
 import (
@@ -17,13 +18,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Node implements fsm.Proposer.
+// Node is an fsm.Proposer that applies each entry immediately.
 type Node struct {
 	FSM *fsm.FSM
 
-	mu    sync.Mutex // protects the following, and orders Apply
+	mu    sync.Mutex // protects the fields below and serializes Apply
 	index uint64
-	err   error // of Propose
+	err   error // returned by Propose
 }
 
 // New opens a state machine in a temporary directory.
@@ -38,7 +39,7 @@ func New(tb testing.TB, s entry.Settings, o storage.Options) *Node {
 	return n
 }
 
-// Fail makes Propose return err, until it is called with nil.
+// Fail makes Propose return err until Fail is called with nil.
 func (n *Node) Fail(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -58,12 +59,12 @@ func (n *Node) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
 	return r, n.FSM.Err()
 }
 
-// ReadIndex is the newest index.
+// ReadIndex returns the index of the last entry.
 func (n *Node) ReadIndex(context.Context) (uint64, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.index, nil
 }
 
-// ID is "solo".
+// ID returns "solo".
 func (*Node) ID() string { return "solo" }

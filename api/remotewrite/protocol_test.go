@@ -29,7 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// exemplars lists what is stored, in the order of time.
+// exemplars returns the values of all stored exemplars, by series and then by time.
 func (r *receiver) exemplars(t *testing.T) (values []float64) {
 	t.Helper()
 	q, err := r.FSM.ExemplarQuerier(t.Context())
@@ -44,12 +44,12 @@ func (r *receiver) exemplars(t *testing.T) (values []float64) {
 	return values
 }
 
-func written(a answer) string {
+func written(a response) string {
 	const p = "X-Prometheus-Remote-Write-"
 	return a.header.Get(p+"Samples-Written") + " " + a.header.Get(p+"Histograms-Written") + " " + a.header.Get(p+"Exemplars-Written")
 }
 
-// Prometheus makes a series of its own of each sample, histogram and exemplar that it sends by version 2.
+// In version 2, Prometheus sends each sample, histogram and exemplar in a separate TimeSeries.
 func TestV2AsPrometheusSendsIt(t *testing.T) {
 	r := newReceiver(t, nil)
 	ts := now.UnixMilli()
@@ -67,7 +67,7 @@ func TestV2AsPrometheusSendsIt(t *testing.T) {
 		writev2.TimeSeries{LabelsRefs: []uint32{1, 5}, Metadata: meta},
 		writev2.TimeSeries{LabelsRefs: []uint32{1, 5}},
 	)
-	for range 2 { // the second is a retry
+	for range 2 { // The second pass is a retry.
 		a := r.post(body, "Content-Type", typeV2)
 		require.Equal(t, 204, a.code, a.text)
 		require.Equal(t, "2 1 3", written(a))
@@ -76,14 +76,16 @@ func TestV2AsPrometheusSendsIt(t *testing.T) {
 		require.Equal(t, 3, strings.Count(r.dump(t), "\n"), r.dump(t))
 		require.Equal(t, "what it is", r.FSM.MetricMetadata()["seconds"][0].Help)
 	}
-	// Exemplars of a series that is there go without its samples, as after a change of the batch.
+	// Exemplars of an existing series are accepted without samples, which happens when the sender's
+	// batch ends between them.
 	a := r.post(v2Body(t, writev2.TimeSeries{LabelsRefs: []uint32{1, 2}, Exemplars: exemplar(5, 5)}), "Content-Type", typeV2)
 	require.Equal(t, 204, a.code, a.text)
 	require.Equal(t, "0 0 1", written(a))
 }
 
-// Version 2 tells of exemplars that are not stored. With version 1 there is no way to say that the samples are.
-func TestRefusedExemplars(t *testing.T) {
+// Version 2 reports rejected exemplars. Version 1 does not, because it cannot indicate that the
+// samples were stored.
+func TestRejectedExemplars(t *testing.T) {
 	ts := now.UnixMilli()
 	long := strings.Repeat("x", 200)
 	for name, tc := range map[string]struct {
@@ -122,7 +124,7 @@ func TestRefusedExemplars(t *testing.T) {
 			a = r.post(snappy.Encode(nil, body), "Content-Type", typeV2)
 			require.Equal(t, 400, a.code)
 			require.Contains(t, a.text, tc.text)
-			require.Contains(t, a.text, "refused: 1 exemplar; written: 1")
+			require.Contains(t, a.text, "rejected: 1 exemplar; written: 1")
 			require.Equal(t, "1 0 0", written(a))
 			require.Equal(t, []float64{1}, r.exemplars(t))
 			require.Equal(t, 3, strings.Count(r.dump(t), "\n"), r.dump(t))
@@ -130,7 +132,8 @@ func TestRefusedExemplars(t *testing.T) {
 	}
 }
 
-// With the feature created-timestamp-zero-ingestion, a start timestamp is a sample that nobody is told of.
+// With created-timestamp-zero-ingestion, a start timestamp becomes a sample that is not included in
+// the written counts.
 func TestV2StartTimestamps(t *testing.T) {
 	r := newReceiver(t, func(c *remotewrite.Config) { c.ZeroSamples = true })
 	ts := now.UnixMilli()
@@ -150,7 +153,7 @@ func TestV2StartTimestamps(t *testing.T) {
 	}
 }
 
-// With the feature type-and-unit-labels series get the labels that Prometheus's receiver gives them.
+// With type-and-unit-labels, series get the same labels as from Prometheus's receiver.
 func TestTypeAndUnitLabels(t *testing.T) {
 	const counter = writev2.Metadata_METRIC_TYPE_COUNTER
 	symbols := []string{"", "__name__", "__type__", "__unit__", "z", "gauge", "bytes", "seconds", "help", "a", "b", "c", "d", "e", "f", "g"}
@@ -158,12 +161,16 @@ func TestTypeAndUnitLabels(t *testing.T) {
 	req := &writev2.Request{Symbols: symbols}
 	for _, ts := range []writev2.TimeSeries{
 		{LabelsRefs: refs(9, 4, 4), Metadata: writev2.Metadata{Type: counter, UnitRef: 7}},
-		{LabelsRefs: refs(10, 2, 5, 3, 6, 4, 4), Metadata: writev2.Metadata{Type: counter, UnitRef: 7}}, // the sender's labels differ
-		{LabelsRefs: refs(11, 2, 5, 3, 6), Metadata: writev2.Metadata{UnitRef: 7}},                      // no type: the sender's goes too
+		// Metadata overrides the sender's labels.
+		{LabelsRefs: refs(10, 2, 5, 3, 6, 4, 4), Metadata: writev2.Metadata{Type: counter, UnitRef: 7}},
+		// With only a unit, the sender's type label is dropped too.
+		{LabelsRefs: refs(11, 2, 5, 3, 6), Metadata: writev2.Metadata{UnitRef: 7}},
 		{LabelsRefs: refs(12, 2, 5, 3, 6), Metadata: writev2.Metadata{Type: counter}},
-		{LabelsRefs: refs(13, 2, 5, 3, 6), Metadata: writev2.Metadata{HelpRef: 8}}, // neither: the sender's stay
+		// With neither, the sender's labels are kept.
+		{LabelsRefs: refs(13, 2, 5, 3, 6), Metadata: writev2.Metadata{HelpRef: 8}},
 		{LabelsRefs: refs(14)},
-		{LabelsRefs: refs(15, 2, 5, 2, 6), Metadata: writev2.Metadata{Type: counter}}, // twice, and replaced
+		// A duplicate label is replaced.
+		{LabelsRefs: refs(15, 2, 5, 2, 6), Metadata: writev2.Metadata{Type: counter}},
 	} {
 		ts.Samples = []writev2.Sample{{Timestamp: now.UnixMilli(), Value: 1}}
 		req.Timeseries = append(req.Timeseries, ts)
@@ -189,7 +196,7 @@ func TestTypeAndUnitLabels(t *testing.T) {
 	require.NoError(t, set.Err())
 
 	on := newReceiver(t, func(c *remotewrite.Config) { c.TypeAndUnitLabels = true })
-	for range 2 { // with a cold and a warm cache of keys
+	for range 2 { // once with a cold and once with a warm key cache
 		a := on.post(body, "Content-Type", typeV2)
 		require.Equal(t, 204, a.code, a.text)
 		require.Equal(t, want.String(), on.dump(t))
@@ -201,7 +208,7 @@ func TestTypeAndUnitLabels(t *testing.T) {
 	require.Contains(t, off.dump(t), `{__name__="b", __type__="gauge", __unit__="bytes", z="z"}`)
 }
 
-// Many series may refer to one long unit.
+// The label size limit includes the unit, because many series may refer to the same long unit.
 func TestTypeAndUnitLabelsAreBounded(t *testing.T) {
 	r := newReceiver(t, func(c *remotewrite.Config) { c.TypeAndUnitLabels, c.MaxLabelBytes = true, 100 })
 	req := requestV2(1, 1, now.UnixMilli())
@@ -212,7 +219,8 @@ func TestTypeAndUnitLabelsAreBounded(t *testing.T) {
 	require.Contains(t, a.text, "labels of series m are too long")
 }
 
-// behind returns a receiver of the same cluster on a node that has applied nothing but the settings: it was paused.
+// behind returns a receiver on a lagging node of the same cluster, which has applied only the
+// settings.
 func (r *receiver) behind(t *testing.T) *receiver {
 	t.Helper()
 	f, err := fsm.Open(fsm.Options{Dir: t.TempDir()}, "")
@@ -226,10 +234,11 @@ func (r *receiver) behind(t *testing.T) *receiver {
 	return &receiver{r.Node, other.handler, other.otlp}
 }
 
-// Whatever a node knows, its answer is that of the log: of two samples, one is out of order and the other is stored.
-func TestSameAnswerOfEachNode(t *testing.T) {
+// The response must not depend on how up to date the receiving node is. Of the two samples, one is
+// out of order and the other is stored.
+func TestSameResponseFromEveryNode(t *testing.T) {
 	const late, next = -1000, 1000
-	for name, send := range map[string]func(t *testing.T, r *receiver, times ...int64) (code int, told string){
+	for name, send := range map[string]func(t *testing.T, r *receiver, times ...int64) (code int, bodies string){
 		"remote write 1": func(t *testing.T, r *receiver, times ...int64) (int, string) {
 			var all []prompb.TimeSeries
 			for _, ms := range times {
@@ -258,31 +267,32 @@ func TestSameAnswerOfEachNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var codes []int
-			var told []string
+			var bodies []string
 			for _, paused := range []bool{false, true} {
 				r := newReceiver(t, nil)
-				asked := r
+				target := r
 				if paused {
-					asked = r.behind(t)
+					target = r.behind(t)
 				}
 				require.Equal(t, 204, r.v1(t, series("a", at(0, 1))).code)
 				for _, times := range [][]int64{{late}, {0}, {late, next}, {late, next}} {
-					code, text := send(t, asked, times...)
-					codes, told = append(codes, code), append(told, text)
+					code, text := send(t, target, times...)
+					codes, bodies = append(codes, code), append(bodies, text)
 				}
 				require.Equal(t, "{__name__=\"a\"} 0 1\n{__name__=\"a\"} 1000 1\n", r.dump(t))
 			}
 			require.Equal(t, codes[:4], codes[4:])
-			require.Equal(t, told[:4], told[4:])
+			require.Equal(t, bodies[:4], bodies[4:])
 			require.Equal(t, 400, codes[0])
 			require.Less(t, codes[1], 300)
-			require.Contains(t, told[2], "1 out_of_order")
+			require.Contains(t, bodies[2], "1 out_of_order")
 		})
 	}
 }
 
-// TestSeriesOfTheSameTexts has series whose labels differ in the places of their texts alone, in another order each time.
-func TestSeriesOfTheSameTexts(t *testing.T) {
+// TestSeriesWithPermutedSymbols writes series whose labels are permutations of the same strings, in
+// a different order in each request.
+func TestSeriesWithPermutedSymbols(t *testing.T) {
 	r := newReceiver(t, nil)
 	sets := []labels.Labels{
 		labels.FromStrings("__name__", "m", "a", "x", "b", "y"), labels.FromStrings("__name__", "m", "a", "y", "b", "x"),

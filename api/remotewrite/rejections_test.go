@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestRefusals sends, for each kind of bad data, a request that also holds good data before and behind it: the good
-// data must be stored, the bad data not, and the writer must be told.
-func TestRefusals(t *testing.T) {
+// TestRejections sends each kind of invalid data between two valid series. The valid data must be
+// stored, and the invalid data must be rejected and reported.
+func TestRejections(t *testing.T) {
 	badHistogram := prompb.FromIntHistogram(now.UnixMilli(), tsdbutil.GenerateTestHistogram(1))
 	badHistogram.PositiveSpans[0].Length = 99
 	labelled := func(pairs ...string) prompb.TimeSeries {
@@ -50,19 +50,20 @@ func TestRefusals(t *testing.T) {
 			a := r.v1(t, series("good1", at(0, 1)), tc.bad, series("good2", at(0, 1)))
 			require.Equal(t, 400, a.code)
 			require.Contains(t, strings.SplitN(a.text, "\n", 2)[0], tc.text)
-			require.Contains(t, a.text, "refused: 1 "+tc.reason+"; written: 2")
+			require.Contains(t, a.text, "rejected: 1 "+tc.reason+"; written: 2")
 			require.Less(t, len(a.text), 4096)
 			require.Equal(t, "{__name__=\"good1\"} 0 1\n{__name__=\"good2\"} 0 1\n"+before, r.dump(t))
 
 			a = r.v1(t, series("good1", at(0, 1)), tc.bad, series("good2", at(0, 1)))
-			require.Equal(t, 400, a.code, "a retry must be told the same")
+			require.Equal(t, 400, a.code, "a retry must get the same response")
 			require.Contains(t, a.text, "written: 2")
 		})
 	}
 }
 
-// TestNothingOfABrokenRequest cuts a request at every byte: whatever does not decode must leave no trace.
-func TestNothingOfABrokenRequest(t *testing.T) {
+// TestTruncatedRequestWritesNothing truncates a request at every byte. A request that fails to
+// decode must not store anything.
+func TestTruncatedRequestWritesNothing(t *testing.T) {
 	body := marshal(t, requestV1(3, 2, now.UnixMilli()))
 	r := newReceiver(t, nil)
 	for n := range body {
@@ -73,7 +74,7 @@ func TestNothingOfABrokenRequest(t *testing.T) {
 			require.Equal(t, 400, a.code)
 		}
 	}
-	require.Equal(t, 4, strings.Count(r.dump(t), "\n"), "only the first two series were ever whole")
+	require.Equal(t, 4, strings.Count(r.dump(t), "\n"), "only the first two series were ever sent in full")
 }
 
 func v2Body(t *testing.T, series ...writev2.TimeSeries) []byte {
@@ -91,7 +92,7 @@ func TestV2Counts(t *testing.T) {
 		Exemplars:  []writev2.Exemplar{{LabelsRefs: []uint32{2, 3}, Value: 1, Timestamp: ts}},
 		Metadata:   writev2.Metadata{Type: writev2.Metadata_METRIC_TYPE_GAUGE, HelpRef: 4, UnitRef: 5},
 	}
-	counts := func(a answer) [3]string {
+	counts := func(a response) [3]string {
 		const p = "X-Prometheus-Remote-Write-"
 		return [3]string{a.header.Get(p + "Samples-Written"), a.header.Get(p + "Histograms-Written"), a.header.Get(p + "Exemplars-Written")}
 	}
@@ -118,7 +119,7 @@ func TestV2Counts(t *testing.T) {
 	require.Equal(t, 3, strings.Count(r.dump(t), "\n"), r.dump(t))
 }
 
-// TestV2Amplification: a small request whose references would make gigabytes of labels.
+// TestV2Amplification sends a small request whose references would expand to gigabytes of labels.
 func TestV2Amplification(t *testing.T) {
 	r := newReceiver(t, nil)
 	refs := make([]uint32, 100_000)
@@ -144,8 +145,8 @@ func TestV1AndV2ShareTheCache(t *testing.T) {
 	require.Equal(t, "what it counts", r.FSM.MetricMetadata()["metric_1_total"][0].Help)
 }
 
-// TestRefusedSamplesMakeNoSeries: nothing must go into the log for a series of which no sample was taken.
-func TestRefusedSamplesMakeNoSeries(t *testing.T) {
+// A series whose samples are all rejected must not be written to the log.
+func TestRejectedSamplesCreateNoSeries(t *testing.T) {
 	r := newReceiver(t, nil)
 	before, _ := r.FSM.Applied()
 	require.Equal(t, 400, r.v1(t, series("ghost", at(11*60_000, 1))).code)

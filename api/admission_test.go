@@ -21,8 +21,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-// newPoor is an instance that has so much memory for everything, and 200 series.
-func newPoor(t *testing.T, limit int64) *instance {
+// newLimitedInstance returns an instance with the given memory limit and 200 series.
+func newLimitedInstance(t *testing.T, limit int64) *instance {
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, c.FSM, prometheus.NewRegistry(), limit)
 		c.Engine = c.Budget.NewEngine(engineOptions(c.Parser), 20)
@@ -36,11 +36,12 @@ func newPoor(t *testing.T, limit int64) *instance {
 	return i
 }
 
-// Whatever asks for more than a node has gets an answer that no load balancer takes to the next one.
-func TestReadsThatAreTooLarge(t *testing.T) {
-	i := newPoor(t, 12<<10)
+// A read that cannot fit in memory must get a 4xx status, so that load balancers do not retry it on
+// the next node.
+func TestOversizedReadsAreRejected(t *testing.T) {
+	i := newLimitedInstance(t, 12<<10)
 	now := time.Now().Unix()
-	const reason = "this takes at least "
+	const reason = "query needs at least "
 	for _, target := range []string{
 		"/api/v1/query?query=m", "/api/v1/query?query=sum(m)", "/api/v1/query?query=m[1m]", "/api/v1/query?query=m/m",
 		fmt.Sprintf("/api/v1/query_range?query=m&start=%d&end=%d&step=1", now-60, now+1),
@@ -55,7 +56,7 @@ func TestReadsThatAreTooLarge(t *testing.T) {
 	require.Equal(t, http.StatusUnprocessableEntity, a.code, a.text)
 	require.Contains(t, a.text, reason)
 	a = i.do(http.MethodPost, "/api/v1/read", readRequest(t, now-60, now+1, []prompb.ReadRequest_ResponseType{prompb.ReadRequest_STREAMED_XOR_CHUNKS}, everything))
-	require.Equal(t, http.StatusOK, a.code, "it is sent series by series")
+	require.Equal(t, http.StatusOK, a.code, "streamed reads must not be limited")
 
 	conn, _ := i.dial(t, false)
 	store := storepb.NewStoreClient(conn)
@@ -66,12 +67,12 @@ func TestReadsThatAreTooLarge(t *testing.T) {
 	_, err = store.LabelValues(t.Context(), &storepb.LabelValuesRequest{End: math.MaxInt64, Label: "n"})
 	require.Equal(t, codes.ResourceExhausted, status.Code(err), err)
 
-	require.Equal(t, http.StatusOK, i.get(`/api/v1/query?query=m{n="7"}`).code, "others go on")
+	require.Equal(t, http.StatusOK, i.get(`/api/v1/query?query=m{n="7"}`).code, "small queries must still succeed")
 }
 
-// What is enough for one is enough for many, one after the other.
-func TestReadsTakeTurns(t *testing.T) {
-	i := newPoor(t, 1<<20)
+// Queries that each fit in memory must all succeed, by waiting for each other.
+func TestReadsQueueForMemory(t *testing.T) {
+	i := newLimitedInstance(t, 1<<20)
 	codes := make(chan int)
 	for n := range 50 {
 		go func() { codes <- i.get(fmt.Sprintf("/api/v1/query?query=m/m%%2B%d", n)).code }()

@@ -11,7 +11,6 @@ import (
 	"net/http/httptest"
 	"runtime"
 	"testing"
-	"time"
 	"unsafe"
 
 	"github.com/klauspost/compress/snappy"
@@ -24,10 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/deucaliondb/deucalion/api/internal/solo"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
-	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -35,27 +31,28 @@ func TestInFlightLimit(t *testing.T) {
 	const limit = 200_000
 	r := newReceiver(t, func(c *remotewrite.Config) { c.MaxInFlightBytes = limit })
 	body, sender := io.Pipe()
-	answered := make(chan int)
+	codes := make(chan int)
 	go func() {
 		w := httptest.NewRecorder()
 		r.handler.ServeHTTP(w, httptest.NewRequest("POST", "/api/v1/write", body))
-		answered <- w.Code
+		codes <- w.Code
 	}()
-	_, err := sender.Write(make([]byte, limit/2-50)) // which counts twice: its buffer grows
+	// The body counts twice, to allow for buffer growth.
+	_, err := sender.Write(make([]byte, limit/2-50))
 	require.NoError(t, err)
-	_, err = sender.Write(nil) // returns once the bytes before it are counted
+	_, err = sender.Write(nil) // This returns once the previous bytes have been reserved.
 	require.NoError(t, err)
 	a := r.v1(t, series("a", at(0, 1)))
-	require.Equal(t, 503, a.code, "beside a request that still arrives")
+	require.Equal(t, 503, a.code, "another request is still being read and holds the memory")
 	require.Equal(t, "1", a.header.Get("Retry-After"))
 	require.Empty(t, r.dump(t))
 
 	require.NoError(t, sender.CloseWithError(errors.New("gone")))
-	require.Equal(t, 400, <-answered)
+	require.Equal(t, 400, <-codes)
 	require.Equal(t, 204, r.v1(t, series("a", at(0, 1))).code)
 }
 
-// bombs are bodies of at most 4 MiB that take much more memory.
+// bombs returns request bodies of at most 4 MiB that need far more memory to decode.
 func bombs(tb testing.TB) (v1, v2 map[string][]byte) {
 	const size = 4 << 20
 	field := func(num protowire.Number, b []byte) []byte {
@@ -93,7 +90,7 @@ func bombs(tb testing.TB) (v1, v2 map[string][]byte) {
 	}
 }
 
-func TestMemoryOfARequest(t *testing.T) {
+func TestRequestMemoryIsLimited(t *testing.T) {
 	const limit = 16 << 20
 	v1, v2 := bombs(t)
 	run := func(name, contentType string, body []byte) {
@@ -109,7 +106,7 @@ func TestMemoryOfARequest(t *testing.T) {
 			require.Contains(t, a.text, "memory")
 			require.Less(t, int64(after.TotalAlloc-before.TotalAlloc), int64(3*limit))
 			require.Empty(t, r.dump(t))
-			require.Equal(t, 204, r.v1(t, series("a", at(0, 1))).code, "what it took was not given back")
+			require.Equal(t, 204, r.v1(t, series("a", at(0, 1))).code, "the rejected request did not release its memory")
 		})
 	}
 	for name, body := range v1 {
@@ -120,8 +117,8 @@ func TestMemoryOfARequest(t *testing.T) {
 	}
 }
 
-// What senders write stays far from the limits.
-func TestMemoryOfUsualRequests(t *testing.T) {
+// Typical requests must stay well below the memory limit.
+func TestTypicalRequestsFitMemoryLimit(t *testing.T) {
 	r := newReceiver(t, func(c *remotewrite.Config) { c.MaxInFlightBytes = 32 << 20 })
 	v1, v2 := marshal(t, requestV1(2000, 5, now.UnixMilli()-100_000)), marshal(t, requestV2(2000, 5, now.UnixMilli()-100_000))
 	require.Equal(t, 204, r.post(snappy.Encode(nil, v1)).code)
@@ -133,12 +130,12 @@ func TestMemoryOfUsualRequests(t *testing.T) {
 	require.Equal(t, 204, r.v1(t, long).code)
 }
 
-func TestBlownUpBuffersAreDropped(t *testing.T) {
+func TestOversizedBuffersAreDropped(t *testing.T) {
 	v1, v2 := bombs(t)
 	var d remotewrite.Decoder
 	check := func(name string, v2 bool, body []byte) {
 		_, _ = d.Decode(&counter{known: map[string]labels.Labels{}}, v2, body, testMaxTime, testMaxLabel)
-		require.Less(t, d.Kept(), 8<<20, name)
+		require.Less(t, d.RetainedBytes(), 8<<20, name)
 	}
 	for _, name := range []string{"samples", "exemplars"} {
 		check(name, false, v1[name])
@@ -148,7 +145,7 @@ func TestBlownUpBuffersAreDropped(t *testing.T) {
 	}
 }
 
-// counter is a sink that costs next to nothing, so that a benchmark shows the decoder.
+// counter is a sink that only counts samples, so that it allocates almost nothing itself.
 type counter struct {
 	known map[string]labels.Labels
 	last  labels.Labels
@@ -174,78 +171,3 @@ func (c *counter) Start(int64, int64, *histogram.Histogram, *histogram.FloatHist
 func (c *counter) Extra(int64, float64)                                                {}
 func (c *counter) Exemplar(exemplar.Exemplar)                                          {}
 func (c *counter) Metadata(_ string, _ metadata.Metadata)                              {}
-
-// BenchmarkDecode fills a batch with a request whose series are known.
-func BenchmarkDecode(b *testing.B) {
-	for name, v2 := range map[string]bool{"1.0": false, "2.0": true} {
-		b.Run(name, func(b *testing.B) {
-			n := solo.New(b, entry.Settings{}, storage.Options{})
-			body, err := requestV2(2000, 1, 1000).OptimizedMarshal(nil)
-			require.NoError(b, err)
-			if !v2 {
-				body = marshal(b, requestV1(2000, 1, 1000))
-			}
-			var d remotewrite.Decoder
-			decode := func() *fsm.Batch {
-				batch := n.FSM.NewBatch()
-				_, err := d.Decode(batch, v2, body, testMaxTime, testMaxLabel)
-				require.NoError(b, err)
-				return batch
-			}
-			_, err = decode().Commit(b.Context(), n)
-			require.NoError(b, err)
-			if body = marshal(b, requestV1(2000, 1, 2000)); v2 {
-				body, err = requestV2(2000, 1, 2000).OptimizedMarshal(nil)
-				require.NoError(b, err)
-			}
-			for b.Loop() {
-				decode().Release()
-			}
-			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2000, "ns/sample")
-		})
-	}
-}
-
-// BenchmarkHandler is a whole request but for HTTP and Raft: snappy, decoding, the batch, the entry, its apply.
-func BenchmarkHandler(b *testing.B) {
-	v1, v2 := requestV1(2000, 1, 0), requestV2(2000, 1, 0)
-	b.Run("1.0", func(b *testing.B) {
-		benchmarkHandler(b, typeV1, func(t int64) []byte {
-			for i := range v1.Timeseries {
-				v1.Timeseries[i].Samples[0].Timestamp = t
-			}
-			return marshal(b, v1)
-		})
-	})
-	b.Run("2.0", func(b *testing.B) {
-		benchmarkHandler(b, typeV2, func(t int64) []byte {
-			for i := range v2.Timeseries {
-				v2.Timeseries[i].Samples[0].Timestamp = t
-			}
-			body, err := v2.OptimizedMarshal(nil)
-			require.NoError(b, err)
-			return body
-		})
-	})
-}
-
-func benchmarkHandler(b *testing.B, contentType string, body func(t int64) []byte) {
-	r := newReceiver(b, nil)
-	t := now.UnixMilli()
-	next := func() []byte {
-		t++
-		return snappy.Encode(nil, body(t))
-	}
-	require.Equal(b, 204, r.post(next(), "Content-Type", contentType).code)
-	b.ReportAllocs()
-	var spent time.Duration
-	for b.Loop() {
-		body := next()
-		begin := time.Now()
-		if a := r.post(body, "Content-Type", contentType); a.code != 204 {
-			b.Fatal(a.text)
-		}
-		spent += time.Since(begin)
-	}
-	b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N)/2000, "ns/sample")
-}

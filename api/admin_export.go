@@ -20,25 +20,26 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// indexed is what a series takes while the index of a block is written.
-const indexed = 512
+// indexBytesPerSeries is the estimated memory per series needed to write the index of a block.
+const indexBytesPerSeries = 512
 
-// exportsAtOnce bounds the blocks that are written for backups at once. They are made anew from the samples, so they are the same on all
-// nodes.
-const exportsAtOnce = 2
+// maxConcurrentExports limits how many blocks are written for backups at once. Exported blocks are
+// rebuilt from the samples, so that every node exports the same block.
+const maxConcurrentExports = 2
 
-// partitions tells a backup which spans of time have samples, and which of them may have changed since a log index. All that was
-// acknowledged before is in them.
-func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (outcome, error) {
+// partitions lists, for a backup, the time ranges that contain samples and whether each may have
+// changed since the Raft index in the since parameter. The list is linearizable: it covers every
+// write acknowledged before the request.
+func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	since := uint64(0)
 	if s := r.FormValue("since"); s != "" {
 		var err error
 		if since, err = strconv.ParseUint(s, 10, 64); err != nil {
-			return outcome{}, badData(fmt.Errorf("invalid parameter %q: %w", "since", err))
+			return adminResult{}, badData(fmt.Errorf("invalid parameter %q: %w", "since", err))
 		}
 	}
-	if err := a.await(r.Context(), Linearizable, 0); err != nil {
-		return outcome{}, err
+	if err := a.awaitConsistency(r.Context(), Linearizable, 0); err != nil {
+		return adminResult{}, err
 	}
 	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}
 	h.Index, _ = a.cfg.FSM.Applied()
@@ -46,16 +47,16 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (outcome, erro
 	h.ReplicaLabels = a.cfg.FSM.Settings().TakenOff()
 	var err error
 	if h.LongTerm, err = ship.Describe(a.cfg.FSM); err != nil {
-		return outcome{}, err
+		return adminResult{}, err
 	}
 	all := a.cfg.FSM.Partitions(since)
 	for _, w := range slices.Sorted(maps.Keys(all)) {
 		h.Partitions = append(h.Partitions, client.Partition{Start: w * plan.Partition, End: (w + 1) * plan.Partition, Changed: all[w]})
 	}
-	return outcome{index: h.Index, data: h}, nil
+	return adminResult{index: h.Index, data: h}, nil
 }
 
-// export sends the samples from start to before end as the tar of a block, or 204 if there are none.
+// export sends the samples in [start, end) as a tar archive of one block, or 204 if there are none.
 func (a admin) export(w http.ResponseWriter, r *http.Request) {
 	mint, maxt, err := rangeParams(r)
 	if err == nil && mint >= maxt {
@@ -71,9 +72,9 @@ func (a admin) export(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMeta) error {
-	_, index, err := a.consistencyOf(r)
+	_, index, err := a.parseConsistency(r)
 	if err == nil {
-		err = a.await(r.Context(), Local, index)
+		err = a.awaitConsistency(r.Context(), Local, index)
 	}
 	if err != nil {
 		return err
@@ -84,14 +85,14 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	defer a.exports.Done()
 	ctx, read := a.cfg.Budget.Begin(r.Context(), "/api/v1/admin/tsdb/export", fmt.Sprintf("start=%d end=%d", m.MinTime, m.MaxTime))
 	defer read.End()
-	if why := read.Refusal(); why != nil {
-		return why
+	if rejection := read.Refusal(); rejection != nil {
+		return rejection
 	}
-	if err := admission.Take(ctx, indexed*a.cfg.FSM.SeriesCount()); err != nil {
+	if err := admission.Take(ctx, indexBytesPerSeries*a.cfg.FSM.SeriesCount()); err != nil {
 		return err
 	}
 	dir, m, err := a.cfg.FSM.WriteBlock(ctx, m)
-	defer os.RemoveAll(dir) // a restart empties its place
+	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
 	switch {
 	case err != nil:
 		return err
@@ -101,7 +102,8 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
 	if err := client.Pack(w, dir); err != nil {
-		panic(http.ErrAbortHandler) // the client must not take the part that it has for the whole
+		// Abort, so that the client cannot mistake a partial archive for a complete one.
+		panic(http.ErrAbortHandler)
 	}
 	return nil
 }

@@ -12,13 +12,24 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-// check returns nil if requests may pass. It holds them off until this node has caught up once, and again while it stops. In
-// between they pass even when the node is not ready, say for want of a leader: a read at level local is then still of use,
-// and one at another level, like a write, gets its own 503 that says why.
-func (a *API) check() error {
+// healthy serves /-/healthy. It succeeds regardless of the state of the cluster, because restarting
+// this process would not help a cluster that has no leader.
+func (a *API) healthy(w http.ResponseWriter, r *http.Request) {
+	w.WriteHeader(http.StatusOK)
+	if r.Method != http.MethodHead {
+		fmt.Fprintf(w, "%s is Healthy.\n", appName)
+	}
+}
+
+// checkServing returns nil if the node serves API requests, which it does from the time it has
+// first caught up until it starts shutting down. In that period it serves them even while it is not
+// ready, for example without a leader. Local reads are still useful then, and other reads and
+// writes fail with their own, more specific 503 error.
+func (a *API) checkServing() error {
 	err := a.cfg.Cluster.Ready()
 	switch {
-	case err == nil, errors.Is(err, cluster.ErrDiskFull), errors.Is(err, cluster.ErrClockOff): // it has caught up, and takes deletes
+	// With these errors the node has still caught up, and it accepts deletes.
+	case err == nil, errors.Is(err, cluster.ErrDiskFull), errors.Is(err, cluster.ErrClockOff):
 		a.caughtUp.Store(true)
 		return nil
 	case errors.Is(err, cluster.ErrStopped) || !a.caughtUp.Load():
@@ -27,11 +38,11 @@ func (a *API) check() error {
 	return nil
 }
 
-// whenReady answers 503 as Prometheus does while requests may not pass. A read that names the level local passes even
-// before the node has caught up: it asks for what there is.
+// whenReady responds with 503, as Prometheus does, if checkServing fails. A read that explicitly
+// requests the local consistency level is served even before the node has caught up.
 func (a *API) whenReady(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if err := a.check(); err != nil && (errors.Is(err, cluster.ErrStopped) || !asksForLocal(r)) {
+		if err := a.checkServing(); err != nil && (errors.Is(err, cluster.ErrStopped) || !requestsLocal(r)) {
 			notReady(w, err, "Service Unavailable")
 			return
 		}
@@ -46,7 +57,8 @@ func notReady(w http.ResponseWriter, err error, text string) {
 	fmt.Fprint(w, text)
 }
 
-// ready is /-/ready: unlike check it follows every change, for load balancers that choose between nodes.
+// ready serves /-/ready. Unlike checkServing, it reflects every change in readiness, so that load
+// balancers can choose between nodes.
 func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 	if err := a.cfg.Cluster.Ready(); err != nil {
 		text := fmt.Sprintf("%s is %v.\n", appName, err)

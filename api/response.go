@@ -15,7 +15,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-// errorTypes are those of Prometheus's API by status code. The types conflict and forbidden are ours.
+// errorTypes maps HTTP status codes to the errorType values of Prometheus's API. The types
+// "conflict" and "forbidden" exist only in Deucalion.
 var errorTypes = map[int]string{
 	http.StatusBadRequest:            "bad_data",
 	http.StatusRequestEntityTooLarge: "bad_data",
@@ -28,35 +29,36 @@ var errorTypes = map[int]string{
 	http.StatusGatewayTimeout:        "timeout",
 }
 
-// failure is an error that says how it is answered.
-type failure struct {
+// apiError is an error together with the HTTP response to send for it.
+type apiError struct {
 	error
-	code  int    // of HTTP
-	typ   string // "": that of errorTypes
-	retry string // Retry-After in seconds; "": a retry does not help
+	code       int    // HTTP status code
+	typ        string // errorType; if empty, it is looked up in errorTypes
+	retryAfter string // Retry-After in seconds; empty if a retry would not help
 }
 
-// Unwrap lets errors.Is through.
-func (f failure) Unwrap() error { return f.error }
+// Unwrap returns the underlying error.
+func (f apiError) Unwrap() error { return f.error }
 
-func badData(err error) error { return failure{error: err, code: http.StatusBadRequest} }
+func badData(err error) error { return apiError{error: err, code: http.StatusBadRequest} }
 
-// failureOf tells how err is answered. An error that does not say so is of a cluster that cannot do it now.
-func failureOf(err error) failure {
-	var f failure
-	var refused *admission.Error
+// toAPIError determines the response for err. Unclassified errors are assumed to mean that the
+// cluster is temporarily unavailable.
+func toAPIError(err error) apiError {
+	var f apiError
+	var admissionErr *admission.Error
 	switch {
 	case errors.As(err, &f):
 		return f
-	case errors.As(err, &refused):
-		return failure{error: err, code: refused.Status()}
-	case errors.Is(err, cluster.ErrLevel): // only an upgrade helps
-		return failure{error: err, code: http.StatusServiceUnavailable}
+	case errors.As(err, &admissionErr):
+		return apiError{error: err, code: admissionErr.Status()}
+	case errors.Is(err, cluster.ErrLevel): // A retry cannot succeed until all nodes are upgraded.
+		return apiError{error: err, code: http.StatusServiceUnavailable}
 	}
-	return failure{error: err, code: http.StatusServiceUnavailable, retry: "1"}
+	return apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "1"}
 }
 
-// envelope is what every answer of /api/v1 is wrapped in.
+// envelope is the JSON wrapper of every /api/v1 response.
 type envelope struct {
 	Status    string   `json:"status"`
 	Data      any      `json:"data,omitempty"`
@@ -70,9 +72,9 @@ func respond(w http.ResponseWriter, data any, warnings ...string) {
 }
 
 func respondError(w http.ResponseWriter, err error) {
-	f := failureOf(err)
-	if f.retry != "" {
-		w.Header().Set("Retry-After", f.retry)
+	f := toAPIError(err)
+	if f.retryAfter != "" {
+		w.Header().Set("Retry-After", f.retryAfter)
 	}
 	if f.typ == "" {
 		f.typ = errorTypes[f.code]
@@ -88,13 +90,14 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(b) // the client is gone if this fails
+	_, _ = w.Write(b) // This fails only if the client has disconnected.
 }
 
-// sparingCodec is Prometheus's JSON codec, with a buffer for the whole answer from the beginning: one that grows takes three times as much.
-type sparingCodec struct{ v1.JSONCodec }
+// preallocatingCodec is Prometheus's JSON codec with a buffer that is allocated up front for the
+// whole response. A growing buffer would use three times as much memory.
+type preallocatingCodec struct{ v1.JSONCodec }
 
-func (c sparingCodec) Encode(resp *v1.Response) ([]byte, error) {
+func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	size := admission.TextBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
 		size = admission.TextBytes(data.Result)

@@ -26,20 +26,21 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// storeServer is the Store API of Thanos: Thanos Query reads from this cluster without a sidecar. Its clients see the series with the
-// external labels. Rules, targets, metadata and exemplars are services of their own, which it does not have.
+// storeServer implements the Thanos Store API, so that Thanos Query can read from the cluster
+// without a sidecar. Series are returned with the external labels. The Thanos services for rules,
+// targets, metadata and exemplars are not implemented.
 type storeServer struct {
 	storepb.UnimplementedStoreServer
 	storepb.UnimplementedInfoServer
 	*API
-	places *promgate.Gate // bounds the reads at once
+	gate *promgate.Gate // limits concurrent reads
 }
 
-// fresh returns when the state may be read, as for /api/v1.
-func (s *storeServer) fresh(ctx context.Context) error {
-	err := s.check()
+// awaitReadable applies the same readiness check and default consistency level as /api/v1.
+func (s *storeServer) awaitReadable(ctx context.Context) error {
+	err := s.checkServing()
 	if err == nil {
-		err = s.await(ctx, s.cfg.Reads.Level, 0)
+		err = s.awaitConsistency(ctx, s.cfg.Reads.Level, 0)
 	}
 	if err != nil {
 		return status.Error(codes.Unavailable, err.Error())
@@ -47,38 +48,41 @@ func (s *storeServer) fresh(ctx context.Context) error {
 	return nil
 }
 
-// enter lets a read pass, and returns its context and what ends it.
-func (s *storeServer) enter(ctx context.Context, method string, ms []*labels.Matcher) (_ context.Context, leave func(), err error) {
-	if err := s.fresh(ctx); err != nil {
+// beginRead admits a read. It returns the read's context and a function to call when the read has
+// finished.
+func (s *storeServer) beginRead(ctx context.Context, method string, ms []*labels.Matcher) (_ context.Context, done func(), err error) {
+	if err := s.awaitReadable(ctx); err != nil {
 		return nil, nil, err
 	}
-	if err := s.places.Start(ctx); err != nil {
+	if err := s.gate.Start(ctx); err != nil {
 		return nil, nil, status.FromContextError(err).Err()
 	}
 	ctx, read := s.cfg.Budget.Begin(ctx, "/thanos.Store/"+method, (&parser.VectorSelector{LabelMatchers: ms}).String())
-	leave = func() { read.End(); s.places.Done() }
-	if why := read.Refusal(); why != nil {
-		leave()
-		return nil, nil, refused(why)
+	done = func() { read.End(); s.gate.Done() }
+	if rejection := read.Refusal(); rejection != nil {
+		done()
+		return nil, nil, admissionStatus(rejection)
 	}
-	return ctx, leave, nil
+	return ctx, done, nil
 }
 
-// refused gives the reason for which a read was ended the code that says whether another node would fare better.
-func refused(err error) error {
-	var why *admission.Error
+// admissionStatus converts an admission error to a gRPC status whose code indicates whether a retry
+// on another node may succeed. Other errors are returned unchanged.
+func admissionStatus(err error) error {
+	var rejection *admission.Error
 	switch {
-	case !errors.As(err, &why):
+	case !errors.As(err, &rejection):
 		return err
-	case why.Status() == http.StatusServiceUnavailable:
-		return status.Error(codes.Unavailable, why.Error())
+	case rejection.Status() == http.StatusServiceUnavailable:
+		return status.Error(codes.Unavailable, rejection.Error())
 	}
-	return status.Error(codes.ResourceExhausted, why.Error())
+	return status.Error(codes.ResourceExhausted, rejection.Error())
 }
 
-// storeMatchers returns what is left for the storage when series have the external labels, whatever they had before: so Thanos sees them, here and in
-// the object storage. any is false if no series can match.
-func storeMatchers(ms []*labels.Matcher, external labels.Labels) (stored []*labels.Matcher, any bool) {
+// storeMatchers evaluates the matchers on external labels and returns the rest, for the storage. In
+// Thanos, external labels override a series' own labels, both here and in object storage. canMatch
+// is false if no series can match.
+func storeMatchers(ms []*labels.Matcher, external labels.Labels) (stored []*labels.Matcher, canMatch bool) {
 	for _, m := range ms {
 		switch v := external.Get(m.Name); {
 		case v == "":
@@ -93,9 +97,10 @@ func storeMatchers(ms []*labels.Matcher, external labels.Labels) (stored []*labe
 	return stored, true
 }
 
-// Info tells what this server has. Thanos leaves out a server that answers with an error.
+// Info returns the external labels and the time range of this store. Thanos Query excludes a store
+// for which Info fails.
 func (s *storeServer) Info(ctx context.Context, _ *storepb.InfoRequest) (*storepb.InfoResponse, error) {
-	if err := s.fresh(ctx); err != nil {
+	if err := s.awaitReadable(ctx); err != nil {
 		return nil, err
 	}
 	oldest := s.cfg.Oldest()
@@ -114,12 +119,13 @@ func pbLabels(ls labels.Labels) (out []*storepb.Label) {
 	return out
 }
 
-func matchersOf(in []*storepb.LabelMatcher) (out []*labels.Matcher, err error) {
+func parseStoreMatchers(in []*storepb.LabelMatcher) (out []*labels.Matcher, err error) {
 	for _, m := range in {
 		if err := syntax.CheckRegexp(m.GetValue()); err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
-		matcher, err := labels.NewMatcher(labels.MatchType(m.GetType()), m.GetName(), m.GetValue()) // the numbers are the same
+		// The enum values equal those of labels.MatchType.
+		matcher, err := labels.NewMatcher(labels.MatchType(m.GetType()), m.GetName(), m.GetValue())
 		if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
@@ -131,26 +137,27 @@ func matchersOf(in []*storepb.LabelMatcher) (out []*labels.Matcher, err error) {
 	return out, nil
 }
 
-// shownSeries is a series with the labels that the client sees.
-type shownSeries struct {
+// relabeledSeries is a series with the labels that are sent to the client.
+type relabeledSeries struct {
 	labels labels.Labels
 	storage.ChunkSeries
 }
 
-// Series sends the series that match, in the order of their labels as the client wants them.
+// Series streams the matching series, sorted by their labels after adding the external labels and
+// removing the requested replica labels.
 func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingServer[storepb.SeriesResponse]) (err error) {
-	ms, err := matchersOf(r.GetMatchers())
+	ms, err := parseStoreMatchers(r.GetMatchers())
 	if err != nil {
 		return err
 	}
-	ctx, leave, err := s.enter(out.Context(), "Series", ms)
+	ctx, done, err := s.beginRead(out.Context(), "Series", ms)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer done()
 	external := s.externalLabels()
-	stored, any := storeMatchers(ms, external)
-	if !any {
+	stored, canMatch := storeMatchers(ms, external)
+	if !canMatch {
 		return nil
 	}
 	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.Stored).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
@@ -159,17 +166,18 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	q = view.CommonChunks(q, func(context.Context) bool { return true })
 	defer func() { err = errors.Join(err, q.Close()) }()
-	var all []shownSeries
+	var all []relabeledSeries
 	set := q.Select(ctx, true, &storage.SelectHints{Start: r.GetMinTime(), End: r.GetMaxTime(), Limit: int(r.GetLimit())}, stored...)
 	for set.Next() {
 		b := labels.NewBuilder(set.At().Labels())
 		external.Range(func(l labels.Label) { b.Set(l.Name, l.Value) })
-		all = append(all, shownSeries{b.Del(r.GetWithoutReplicaLabels()...).Labels(), set.At()})
+		all = append(all, relabeledSeries{b.Del(r.GetWithoutReplicaLabels()...).Labels(), set.At()})
 	}
 	if err := set.Err(); err != nil {
-		return refused(err)
+		return admissionStatus(err)
 	}
-	slices.SortStableFunc(all, func(a, b shownSeries) int { return labels.Compare(a.labels, b.labels) }) // external labels change the order
+	// Adding and removing labels changes the order.
+	slices.SortStableFunc(all, func(a, b relabeledSeries) int { return labels.Compare(a.labels, b.labels) })
 	for _, x := range all {
 		series := &storepb.Series{Labels: pbLabels(x.labels)}
 		if !r.GetSkipChunks() {
@@ -193,7 +201,7 @@ func chunksOf(s storage.ChunkSeries) (out []*storepb.AggrChunk, err error) {
 		c := it.At()
 		kind, known := encodings[c.Chunk.Encoding()]
 		if !known {
-			return nil, status.Errorf(codes.Unimplemented, "series %s has chunks in the encoding %s, which this API has no name for", s.Labels(), c.Chunk.Encoding())
+			return nil, status.Errorf(codes.Unimplemented, "series %s has chunks with encoding %s, which the Store API does not support", s.Labels(), c.Chunk.Encoding())
 		}
 		out = append(out, &storepb.AggrChunk{
 			MinTime: c.MinTime, MaxTime: c.MaxTime, Raw: &storepb.Chunk{Type: kind, Data: c.Chunk.Bytes()},
@@ -202,7 +210,7 @@ func chunksOf(s storage.ChunkSeries) (out []*storepb.AggrChunk, err error) {
 	return out, it.Err()
 }
 
-// LabelNames are those of the series that match, and the external ones.
+// LabelNames returns the label names of the matching series, including the external labels.
 func (s *storeServer) LabelNames(ctx context.Context, r *storepb.LabelNamesRequest) (*storepb.LabelNamesResponse, error) {
 	names, err := s.labels(ctx, "LabelNames", r.GetStart(), r.GetEnd(), r.GetMatchers(), func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
 		names, _, err := q.LabelNames(ctx, nil, ms...)
@@ -212,10 +220,10 @@ func (s *storeServer) LabelNames(ctx context.Context, r *storepb.LabelNamesReque
 		return names, err
 	})
 	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(r.GetWithoutReplicaLabels(), name) })
-	return &storepb.LabelNamesResponse{Names: limited(names, r.GetLimit())}, err
+	return &storepb.LabelNamesResponse{Names: applyLimit(names, r.GetLimit())}, err
 }
 
-// LabelValues are those of one label.
+// LabelValues returns the values of a label in the matching series.
 func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesRequest) (*storepb.LabelValuesResponse, error) {
 	if slices.Contains(r.GetWithoutReplicaLabels(), r.GetLabel()) {
 		return &storepb.LabelValuesResponse{}, nil
@@ -227,38 +235,39 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 			return values, err
 		}
 		names, _, err := q.LabelNames(ctx, &storage.LabelHints{Limit: 1}, ms...)
-		if len(names) == 0 { // nobody has the label
+		if len(names) == 0 { // No series matches.
 			return nil, err
 		}
 		return []string{v}, err
 	})
-	return &storepb.LabelValuesResponse{Values: limited(values, r.GetLimit())}, err
+	return &storepb.LabelValuesResponse{Values: applyLimit(values, r.GetLimit())}, err
 }
 
-// labels returns what get finds, sorted. The matchers that get gets are for series without the external labels.
+// labels runs a label query and returns its result sorted and deduplicated. get receives the
+// matchers that remain after those on external labels have been evaluated.
 func (s *storeServer) labels(ctx context.Context, method string, mint, maxt int64, matchers []*storepb.LabelMatcher, get func(context.Context, storage.ChunkQuerier, []*labels.Matcher) ([]string, error)) ([]string, error) {
-	ms, err := matchersOf(matchers)
+	ms, err := parseStoreMatchers(matchers)
 	if err != nil {
 		return nil, err
 	}
-	ctx, leave, err := s.enter(ctx, method, ms)
+	ctx, done, err := s.beginRead(ctx, method, ms)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer done()
 	q, err := s.cfg.Budget.Charge(s.cfg.FSM, admission.Stored).ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
 	var out []string
-	if stored, any := storeMatchers(ms, s.externalLabels()); any {
+	if stored, canMatch := storeMatchers(ms, s.externalLabels()); canMatch {
 		out, err = get(ctx, q, stored)
 	}
 	slices.Sort(out)
-	return slices.Compact(out), errors.Join(refused(err), q.Close())
+	return slices.Compact(out), errors.Join(admissionStatus(err), q.Close())
 }
 
-func limited(all []string, limit int64) []string {
+func applyLimit(all []string, limit int64) []string {
 	if limit > 0 && int64(len(all)) > limit {
 		return all[:limit]
 	}

@@ -1,0 +1,68 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/imports"
+)
+
+const (
+	// importTimeout allows for terabyte-sized blocks, which take hours to upload.
+	importTimeout = 12 * time.Hour
+	// importIdleTimeout limits the wait for the next bytes of an import, because a stalled client
+	// blocks other imports.
+	importIdleTimeout = 5 * time.Minute
+)
+
+// Importer imports TSDB blocks into the cluster. *imports.Importer implements it.
+type Importer interface {
+	// Import imports the blocks in a tar archive. It may return both a report and an error.
+	Import(ctx context.Context, tarball io.Reader) (*imports.Report, error)
+}
+
+// importBlocks imports the request body, a tar archive of block directories, at a single Raft
+// index. Existing samples take precedence over imported ones. After it returns, every live node
+// serves the new samples.
+func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminResult, err error) {
+	ctx, cancel := context.WithTimeout(r.Context(), importTimeout)
+	defer cancel()
+	report, err := a.cfg.Admin.Imports.Import(ctx, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
+	if report != nil {
+		res = adminResult{index: report.Index, data: report}
+	}
+	switch {
+	case err == nil, errors.Is(err, cluster.ErrLevel):
+		return res, err
+	case errors.Is(err, imports.ErrRefused):
+		return res, badData(err)
+	case res.index > 0:
+		return res, postCommitError(res.index, http.StatusInternalServerError, err)
+	}
+	return res, apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "10"}
+}
+
+// idleTimeoutBody is a request body that fails if no data arrives for importIdleTimeout or if ctx
+// is done. It overrides the server's read timeout, which is meant for small requests.
+type idleTimeoutBody struct {
+	ctx  context.Context
+	conn *http.ResponseController
+	body io.Reader
+}
+
+func (b *idleTimeoutBody) Read(p []byte) (int, error) {
+	if err := b.ctx.Err(); err != nil {
+		return 0, err
+	}
+	_ = b.conn.SetReadDeadline(time.Now().Add(importIdleTimeout))
+	n, err := b.body.Read(p)
+	_ = b.conn.SetReadDeadline(time.Time{}) // Processing the data may take any time.
+	return n, err
+}

@@ -1,0 +1,96 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/exemplar"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/split"
+)
+
+// withAdmission runs each request as an admission.Read, which holds its memory reservation until
+// the response has been sent. text returns the query or selectors of the request.
+func (a *API) withAdmission(kind string, text func(*http.Request) string, next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, read := a.cfg.Budget.Begin(r.Context(), kind, text(r))
+		defer read.End()
+		if rejection := read.Refusal(); rejection != nil {
+			respondError(w, rejection)
+			return
+		}
+		if form(r).Get("stats") != "" {
+			ctx = split.Whole(ctx)
+		}
+		next(&admissionStatusWriter{w, read}, r.WithContext(ctx))
+	}
+}
+
+// queryText returns the query or the selectors of a request.
+func queryText(r *http.Request) string {
+	f := form(r)
+	return cmp.Or(f.Get("query"), strings.Join(f["match[]"], " "))
+}
+
+// admissionStatusWriter replaces a 500 status with that of the admission error if the read was
+// aborted. Prometheus's handlers report errors that they do not recognize as 500.
+type admissionStatusWriter struct {
+	http.ResponseWriter
+	read *admission.Read
+}
+
+func (w *admissionStatusWriter) WriteHeader(code int) {
+	if code == http.StatusInternalServerError {
+		if rejection := w.read.Refusal(); rejection != nil {
+			code = rejection.Status()
+		}
+	}
+	w.ResponseWriter.WriteHeader(code)
+}
+
+// Flush implements http.Flusher, which remote read requires.
+func (w *admissionStatusWriter) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }
+
+// Unwrap returns the underlying writer for http.ResponseController.
+func (w *admissionStatusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// exemplarJSONBytes is the estimated memory needed to encode an exemplar as JSON, excluding its
+// labels.
+const exemplarJSONBytes = 512
+
+// meteredExemplars reserves memory for the JSON encoding of the exemplars that a read selects. The
+// exemplars themselves are already in memory.
+type meteredExemplars struct{ storage.ExemplarQueryable }
+
+func (e meteredExemplars) ExemplarQuerier(ctx context.Context) (storage.ExemplarQuerier, error) {
+	q, err := e.ExemplarQueryable.ExemplarQuerier(ctx)
+	return exemplarQuerier{q, ctx}, err
+}
+
+type exemplarQuerier struct {
+	storage.ExemplarQuerier
+	ctx context.Context
+}
+
+func (q exemplarQuerier) Select(start, end int64, matchers ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
+	found, err := q.ExemplarQuerier.Select(start, end, matchers...)
+	if err != nil {
+		return nil, err
+	}
+	var bytes int64
+	for _, s := range found {
+		bytes += 4 * int64(s.SeriesLabels.ByteSize())
+		for _, e := range s.Exemplars {
+			bytes += exemplarJSONBytes + 4*int64(e.Labels.ByteSize())
+		}
+	}
+	return found, admission.Take(q.ctx, bytes)
+}

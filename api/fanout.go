@@ -1,0 +1,147 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	promgate "github.com/prometheus/prometheus/util/gate"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
+)
+
+const (
+	// peerTimeout limits the wait for another node's response.
+	peerTimeout = 5 * time.Second
+	// maxPeerResponseBytes limits the size of one node's response.
+	maxPeerResponseBytes = 256 << 20
+	// peerResponseExpansion is the memory needed per byte of a node's response, which is decoded,
+	// merged and encoded again.
+	peerResponseExpansion = 8
+	// maxConcurrentPeerRequests limits how many requests from other nodes are served at once.
+	maxConcurrentPeerRequests = 4
+)
+
+// peerHandler serves other nodes' requests for state that is not replicated: each node scrapes its
+// own targets, and only one node evaluates rules. The paths are those of the public API, and local
+// must describe only this node. No other paths are served, because peer requests bypass the
+// authentication in the web configuration.
+func (a fanout) peerHandler(local http.Handler) http.Handler {
+	local = http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, local))
+	mux := http.NewServeMux()
+	for path := range targetRoutes {
+		mux.Handle("GET /api/v1"+path, local)
+	}
+	for _, path := range ruleRoutes {
+		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(local))
+	}
+	return mux
+}
+
+// limitConcurrency runs at most n requests at once. The others wait.
+func limitConcurrency(n int, next http.Handler) http.Handler {
+	gate := promgate.New(n)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := gate.Start(r.Context()); err != nil {
+			return // The client has gone away.
+		}
+		defer gate.Done()
+		next.ServeHTTP(w, r)
+	})
+}
+
+// fanout sends a request to all nodes and collects their responses.
+type fanout struct{ *API }
+
+// nodeResponse is the data field of one node's response.
+type nodeResponse struct {
+	node string
+	data json.RawMessage
+}
+
+// gather forwards r to all live nodes in parallel. path is the path of r below /api/v1. This node's
+// response comes first. gather returns a warning for each node that failed, and an error if all of
+// them failed.
+func (a fanout) gather(r *http.Request, path string) (responses []nodeResponse, warnings []string, err error) {
+	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
+	defer cancel()
+	ids := a.members()
+	data, errs := make([]json.RawMessage, len(ids)), make([]error, len(ids))
+	var all sync.WaitGroup
+	for i, id := range ids {
+		all.Go(func() { data[i], errs[i] = a.fetch(ctx, id, path, r.URL.RawQuery) })
+	}
+	all.Wait()
+	for i, id := range ids {
+		if errs[i] == nil {
+			responses = append(responses, nodeResponse{id, data[i]})
+			continue
+		}
+		errs[i] = fmt.Errorf("node %s: %w", id, errs[i])
+		warnings = append(warnings, errs[i].Error())
+	}
+	if len(responses) == 0 {
+		return nil, nil, combineErrors(errs)
+	}
+	return responses, warnings, nil
+}
+
+// members returns the IDs of the live nodes, starting with this node.
+func (a fanout) members() []string {
+	ids := []string{a.id}
+	for _, m := range a.cfg.Cluster.Members() {
+		if m.ID != a.id {
+			ids = append(ids, m.ID)
+		}
+	}
+	slices.Sort(ids[1:])
+	return ids
+}
+
+// fetch requests path from one node, which may be this one. It returns API errors as apiError.
+func (a fanout) fetch(ctx context.Context, id, path, query string) (json.RawMessage, error) {
+	resp, err := a.cfg.Cluster.AskPeer(ctx, id, http.MethodGet, "/api/v1"+path+"?"+query, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	var body struct {
+		Data      json.RawMessage `json:"data"`
+		ErrorType string          `json:"errorType"`
+		Error     string          `json:"error"`
+	}
+	err = json.NewDecoder(admission.Reader(ctx, io.LimitReader(resp.Body, maxPeerResponseBytes), peerResponseExpansion)).Decode(&body)
+	switch {
+	case resp.StatusCode == http.StatusOK:
+		// Target labels can contain service discovery URLs with passwords.
+		return redact.URLs(body.Data), err
+	// This is not an API error. For example, the node is not ready.
+	case err != nil || body.Error == "":
+		return nil, errors.New(resp.Status)
+	}
+	return nil, apiError{error: errors.New(body.Error), code: resp.StatusCode, typ: body.ErrorType}
+}
+
+// combineErrors returns the error for a request that failed on all nodes: the first admission or
+// client error if there is one, and otherwise a 503 with all errors.
+func combineErrors(errs []error) error {
+	for _, err := range errs {
+		if admissionErr := (*admission.Error)(nil); errors.As(err, &admissionErr) {
+			return admissionErr
+		}
+		if apiErr := (apiError{}); errors.As(err, &apiErr) && apiErr.code < http.StatusInternalServerError {
+			return apiErr
+		}
+	}
+	return apiError{error: errors.Join(errs...), code: http.StatusServiceUnavailable}
+}

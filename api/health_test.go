@@ -1,0 +1,63 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api_test
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+// PassProbe can make a Kubernetes probe succeed on a node that is not ready. Other clients must
+// still get 503.
+func TestPassProbe(t *testing.T) {
+	notice := ""
+	i := newInstance(t, func(c *api.Config) {
+		c.Status.Island = func() string { return notice }
+		c.Status.PassProbe = func(_ context.Context, island bool) bool { return island }
+	})
+	i.Set(state{ReadyErr: errors.New("no quorum")})
+	probe := func() int { return i.get("/-/ready", "User-Agent", "kube-probe/1.34").code }
+	require.Equal(t, 503, probe())
+	notice = "This node is in island mode."
+	require.Equal(t, 503, i.get("/-/ready").code)
+	require.Equal(t, 200, probe())
+}
+
+func TestReadiness(t *testing.T) {
+	i := newInstance(t, nil)
+	i.Set(state{ReadyErr: errors.New("not caught up yet"), Staleness: math.MaxInt64})
+	a := i.get("/-/ready")
+	require.Equal(t, 503, a.code)
+	require.Contains(t, a.text, "not caught up yet")
+	require.Equal(t, "false", a.header.Get("X-Prometheus-Stopping"))
+	for _, target := range []string{"/api/v1/query?query=1", "/api/v1/labels", "/api/v1/status/tsdb"} {
+		a = i.get(target)
+		require.Equal(t, 503, a.code, target)
+		require.Equal(t, "Service Unavailable", a.text, target)
+	}
+	require.Equal(t, 503, i.do(http.MethodPost, "/api/v1/write", "").code)
+	require.Equal(t, 200, i.get("/api/v1/query?query=1&consistency=local").code, "local reads must be served before the node has caught up")
+	require.Equal(t, 200, i.get("/api/v1/cluster").code)
+	require.Equal(t, 200, i.get("/-/healthy").code)
+
+	i.Set(state{})
+	require.Equal(t, 200, i.get("/api/v1/query?query=1").code)
+	require.Equal(t, "Deucalion Server is Ready.\n", i.get("/-/ready").text)
+
+	i.Set(state{ReadyErr: errors.New("no leader")})
+	require.Equal(t, 503, i.get("/-/ready").code)
+	require.Equal(t, 200, i.get("/api/v1/query?query=1").code, "reads must continue without a leader")
+
+	i.Set(state{ReadyErr: cluster.ErrStopped})
+	require.Equal(t, "true", i.get("/-/ready").header.Get("X-Prometheus-Stopping"))
+	require.Equal(t, 503, i.get("/api/v1/query?query=1&consistency=local").code)
+}

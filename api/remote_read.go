@@ -1,0 +1,116 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"strings"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/storage/remote"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/storage/view"
+)
+
+const maxReadBody = 32 << 20 // maximum size of a remote read request, in bytes
+
+// RemoteReadLimits holds the values of Prometheus's storage.remote.read-* flags. For Samples and
+// Concurrency, 0 means no limit.
+type RemoteReadLimits struct {
+	Samples, Concurrency, BytesInFrame int
+}
+
+// newRemoteRead returns the handler for /api/v1/read.
+func (a *API) newRemoteRead() http.HandlerFunc {
+	limits := a.cfg.RemoteRead
+	exact := a.cfg.Exact
+	source := compatibleChunks{externalLabelsQueryable{struct {
+		storage.Queryable
+		storage.ChunkQueryable // not metered, because chunks are streamed
+	}{a.cfg.Budget.Charge(exact, admission.Sampled), exact}, a.externalLabels, true}}
+	handler := remote.NewReadHandler(a.logger.With("component", "remote read"), a.cfg.Registerer, source, a.remoteReadConfig,
+		// The handler's gate would admit nothing with a limit of 0.
+		limits.Samples, cmp.Or(limits.Concurrency, math.MaxInt32), limits.BytesInFrame)
+	return func(w http.ResponseWriter, r *http.Request) {
+		// Read the body here. Prometheus's handler takes a concurrency slot before it reads the
+		// body, so slow clients could occupy all slots.
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxReadBody))
+		if err != nil {
+			http.Error(w, err.Error(), bodyErrorCode(err))
+			return
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		selectors, err := remoteReadSelectors(r)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		r = r.WithContext(context.WithValue(r.Context(), xorOnlyKey{}, !supportsStartTimestamps(r.UserAgent())))
+		a.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, handler.ServeHTTP)(w, r)
+	}
+}
+
+// compatibleChunks returns XOR-compatible chunks to clients that cannot decode newer encodings.
+type compatibleChunks struct{ externalLabelsQueryable }
+
+type xorOnlyKey struct{} // context key; true if the client needs XOR-compatible chunks
+
+func (v compatibleChunks) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
+	q, err := v.externalLabelsQueryable.ChunkQuerier(mint, maxt)
+	if err != nil {
+		return nil, err
+	}
+	return view.CommonChunks(q, func(ctx context.Context) bool { return ctx.Value(xorOnlyKey{}) == true }), nil
+}
+
+// supportsStartTimestamps reports whether the client can decode chunks with start timestamps. This
+// is true for Prometheus 3.14 and later, and for Deucalion, which identifies itself as Prometheus
+// version 0.
+func supportsStartTimestamps(userAgent string) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(userAgent, "Prometheus/%d.%d", &major, &minor)
+	return err == nil && (major == 0 || major > 3 || major == 3 && minor >= 14)
+}
+
+// remoteReadSelectors returns the selectors of a remote read request as text. It rejects regular
+// expressions that would need too much memory to compile, because remote read bypasses the PromQL
+// parser, which checks this for queries.
+func remoteReadSelectors(r *http.Request) (string, error) {
+	request, err := remote.DecodeReadRequest(r)
+	if err != nil {
+		return "", nil // Prometheus's handler reports the error.
+	}
+	var all []string
+	for _, q := range request.Queries {
+		for _, m := range q.Matchers {
+			if err := syntax.CheckRegexp(m.Value); err != nil {
+				return "", err
+			}
+		}
+		if ms, err := remote.FromLabelMatchers(q.Matchers); err == nil {
+			all = append(all, (&parser.VectorSelector{LabelMatchers: ms}).String())
+		}
+	}
+	return strings.Join(all, " "), nil
+}
+
+// remoteReadConfig returns the configuration without external labels. Prometheus's handler supports
+// only equality matchers on them, so externalLabelsQueryable handles them instead.
+func (a *API) remoteReadConfig() config.Config {
+	conf := a.cfg.PrometheusConfig()
+	conf.GlobalConfig.ExternalLabels = labels.EmptyLabels()
+	return conf
+}

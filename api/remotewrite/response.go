@@ -1,0 +1,64 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package remotewrite
+
+import (
+	"errors"
+	"net/http"
+	"strconv"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/fsm"
+)
+
+const (
+	headerIndex  = "X-Deucalion-Index"
+	headerNode   = "X-Deucalion-Node"
+	protobufType = "application/x-protobuf"
+)
+
+// responder writes a response in the format of one protocol. o holds the counts of written samples.
+type responder func(w http.ResponseWriter, code int, text string, o fsm.Outcome)
+
+// textResponder returns the responder for remote write. Version 2 requires the written counts in
+// every response. Without them, a sender cannot distinguish a version 2 receiver that wrote nothing
+// from a version 1 receiver that wrote everything.
+func textResponder(v2 bool) responder {
+	return func(w http.ResponseWriter, code int, text string, o fsm.Outcome) {
+		if v2 {
+			w.Header().Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(o.Floats))
+			w.Header().Set("X-Prometheus-Remote-Write-Histograms-Written", strconv.Itoa(o.Histograms))
+			w.Header().Set("X-Prometheus-Remote-Write-Exemplars-Written", strconv.Itoa(o.Exemplars))
+		}
+		if code == http.StatusNoContent {
+			w.WriteHeader(code)
+			return
+		}
+		http.Error(w, text, code)
+	}
+}
+
+// fail responds to a request that is not known to be committed. It uses code unless err implies a
+// more specific status. The sender must retry after a 503. This is safe even if the request was
+// committed, because writing the same samples again has no effect.
+func (h *Handler) fail(w http.ResponseWriter, respond responder, code int, err error) {
+	var tooLarge *http.MaxBytesError
+	switch {
+	case errors.Is(err, ErrBusy), errors.Is(err, suspects.ErrHeld):
+		code = http.StatusServiceUnavailable
+	case errors.Is(err, ErrTooLarge), errors.Is(err, cluster.ErrTooLarge), errors.As(err, &tooLarge):
+		code = http.StatusRequestEntityTooLarge
+	case errors.Is(err, cluster.ErrBadEntry): // A retry would fail again.
+		code = http.StatusBadRequest
+	}
+	if code == http.StatusServiceUnavailable {
+		h.metrics.unavailable.Inc()
+		h.cfg.Logger.Debug("Request not committed", "err", err)
+		w.Header().Set("Retry-After", "1")
+	} else {
+		h.metrics.malformed.Inc()
+	}
+	respond(w, code, err.Error(), fsm.Outcome{})
+}

@@ -1,0 +1,165 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/rules"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/api"
+)
+
+// fakeRuler holds real rules but does not evaluate them.
+type fakeRuler struct {
+	groups []*rules.Group
+	err    error
+}
+
+func (r *fakeRuler) RuleGroups() []*rules.Group           { return r.groups }
+func (r *fakeRuler) AlertingRules() []*rules.AlertingRule { return nil }
+func (r *fakeRuler) Alertmanagers() []*url.URL            { return []*url.URL{{Scheme: "http", Host: "am:9093"}} }
+func (r *fakeRuler) DroppedAlertmanagers() []*url.URL     { return nil }
+func (r *fakeRuler) Evaluates(context.Context) error      { return r.err }
+
+// follower is a single node that forwards its peer requests to another instance, its leader.
+type follower struct {
+	*node
+	leader   *instance
+	requests []string
+	body     func(io.ReadCloser) io.ReadCloser // optionally wraps the response body
+}
+
+func (*follower) ID() string { return "follower" }
+
+func (f *follower) AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
+	f.requests = append(f.requests, id+" "+uri)
+	resp, err := f.leader.AskPeer(ctx, id, method, uri, header, body)
+	if err == nil && f.body != nil {
+		resp.Body = f.body(ctxBody{ctx, resp.Body})
+	}
+	return resp, err
+}
+
+// ctxBody is a response body that, like a real one, fails once the request's context is done.
+type ctxBody struct {
+	ctx context.Context
+	io.ReadCloser
+}
+
+func (p ctxBody) Read(b []byte) (int, error) {
+	if err := p.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return p.ReadCloser.Read(b)
+}
+
+func TestRulesOnAnyNode(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "r.yml")
+	require.NoError(t, os.WriteFile(file, []byte("groups: [{name: g, rules: [{record: a, expr: '1'}, {alert: B, expr: '1'}]}]"), 0o644))
+	ruler := &fakeRuler{}
+	loaded, errs := rules.NewManager(&rules.ManagerOptions{Logger: slog.New(slog.DiscardHandler)}).LoadGroups(time.Minute, labels.EmptyLabels(), "", nil, false, file)
+	require.Empty(t, errs)
+	for _, g := range loaded {
+		ruler.groups = append(ruler.groups, g)
+	}
+	leader := newInstance(t, func(c *api.Config) { c.Ruler = ruler })
+	peer := &follower{leader: leader}
+	asked := &fakeRuler{err: errors.New("not here")}
+	other := newInstance(t, func(c *api.Config) {
+		peer.node = c.Cluster.(*node)
+		c.Cluster, c.Ruler = peer, asked
+		c.Site.ExternalURL = &url.URL{Scheme: "http", Host: "h:9090", Path: "/prefix"}
+	})
+	for _, path := range []string{"/rules", "/rules?type=alert&rule_name[]=B", "/alerts", "/alertmanagers", "/rules?group_limit=x"} {
+		own, theirs := leader.get("/api/v1"+path), other.get("/prefix/api/v1"+path, "Origin", "http://o")
+		require.Equal(t, own.code, theirs.code, path)
+		require.JSONEq(t, own.text, theirs.text, path)
+		require.Equal(t, "solo", theirs.header.Get("X-Deucalion-Node"), path)
+	}
+	require.Equal(t, "solo /api/v1/rules?type=alert&rule_name[]=B", peer.requests[1])
+	require.Contains(t, other.get("/prefix/api/v1/rules?type=alert").text, `"name":"B"`)
+	require.NotContains(t, other.get("/prefix/api/v1/rules?type=alert").text, `"name":"a"`)
+	require.Contains(t, other.get("/prefix/api/v1/alertmanagers").text, "am:9093")
+
+	ruler.err = errors.New("deposed")
+	requireUnavailable(t, other.get("/prefix/api/v1/alerts"), "deposed")
+	requireUnavailable(t, leader.get("/api/v1/alerts"), "has not started evaluating rules yet")
+	other.Set(state{NoLeader: true})
+	requireUnavailable(t, other.get("/prefix/api/v1/rules"), "no leader")
+}
+
+func requireUnavailable(t *testing.T, a response, text string) {
+	t.Helper()
+	require.Equal(t, 503, a.code, a.text)
+	require.Equal(t, "1", a.header.Get("Retry-After"))
+	require.Contains(t, a.text, text)
+	require.Equal(t, "unavailable", a.json(t)["errorType"])
+}
+
+// newFollower returns an instance that forwards rule requests to another one.
+func newFollower(t *testing.T, body func(io.ReadCloser) io.ReadCloser) *instance {
+	leader := newInstance(t, func(c *api.Config) { c.Ruler = &fakeRuler{} })
+	return newInstance(t, func(c *api.Config) {
+		c.Cluster = &follower{node: c.Cluster.(*node), leader: leader, body: body}
+		c.Ruler = &fakeRuler{err: errors.New("not here")}
+	})
+}
+
+// A truncated response from the leader must not appear complete to the client.
+func TestTruncatedRulesResponse(t *testing.T) {
+	i := newFollower(t, func(whole io.ReadCloser) io.ReadCloser {
+		part := io.MultiReader(io.LimitReader(whole, 10), iotest.ErrReader(errors.New("leader died")))
+		return struct {
+			io.Reader
+			io.Closer
+		}{part, whole}
+	})
+	server := httptest.NewServer(i.handler)
+	defer server.Close()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+"/api/v1/rules", nil)
+	require.NoError(t, err)
+	// Otherwise decompression would detect the truncation.
+	req.Header.Set("Accept-Encoding", "identity")
+	resp, err := server.Client().Do(req)
+	if err != nil {
+		return // The connection was aborted before the headers were sent.
+	}
+	defer resp.Body.Close()
+	_, err = io.ReadAll(resp.Body)
+	require.Error(t, err)
+}
+
+// slowBody simulates a response body on a slow link.
+type slowBody struct{ io.ReadCloser }
+
+func (s slowBody) Read(b []byte) (int, error) {
+	time.Sleep(time.Minute)
+	return s.ReadCloser.Read(b)
+}
+
+// The timeout applies to the wait for the leader's response, not to the transfer of its body.
+func TestSlowRulesResponse(t *testing.T) {
+	i := newFollower(t, func(b io.ReadCloser) io.ReadCloser { return slowBody{b} })
+	synctest.Test(t, func(t *testing.T) {
+		var a response
+		require.NotPanics(t, func() { a = i.get("/api/v1/rules") })
+		require.Equal(t, 200, a.code)
+		require.Equal(t, "success", a.json(t)["status"])
+	})
+}

@@ -1,0 +1,90 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"time"
+
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/util/notifications"
+	v1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"github.com/deucaliondb/deucalion/fsm"
+)
+
+func (a *API) version(w http.ResponseWriter, _ *http.Request) {
+	if err := json.NewEncoder(w).Encode(a.cfg.Status.BuildInfo); err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	}
+}
+
+// adminStats implements the methods of v1.TSDBAdminStats that the status handlers call. The
+// embedded interface is nil.
+type adminStats struct {
+	v1.TSDBAdminStats
+	fsm *fsm.FSM
+}
+
+func (s adminStats) Stats(label string, limit int) (*tsdb.Stats, error) {
+	return s.fsm.Stats(label, limit)
+}
+
+func (s adminStats) BlockMetas() ([]tsdb.BlockMeta, error) { return s.fsm.Storage().BlockMetas(), nil }
+
+// WALReplayStatus returns the zero value, because the Raft log is the only write-ahead log.
+func (adminStats) WALReplayStatus() (tsdb.WALReplayStatus, error) {
+	return tsdb.WALReplayStatus{}, nil
+}
+
+// StatusOptions provides the data for /api/v1/status and /api/v1/notifications.
+type StatusOptions struct {
+	Flags map[string]string
+	// BuildInfo includes the version, from which clients infer the supported features.
+	BuildInfo *v1.PrometheusVersion
+	// Retention returns the retention setting as text, such as "15d".
+	Retention func() string
+	// LastReload returns whether the last configuration reload succeeded, and the time of the last
+	// successful one.
+	LastReload    func() (ok bool, at time.Time)
+	Notifications *notifications.Notifications
+	// Island returns a notice for users while this node is in island mode (degraded mode without
+	// quorum), and "" otherwise. Optional.
+	Island func() string
+	// PassProbe reports whether a Kubernetes probe should succeed even though the node is not
+	// ready. island is true if the node is in island mode. Optional.
+	PassProbe func(ctx context.Context, island bool) bool
+}
+
+// runtimeInfo returns the data for /api/v1/status/runtimeinfo.
+func (a *API) runtimeInfo() (v1.RuntimeInfo, error) {
+	hostname, err := os.Hostname()
+	if err != nil {
+		return v1.RuntimeInfo{}, err
+	}
+	cwd, err := os.Getwd()
+	if err != nil {
+		cwd = "<error retrieving current working directory>"
+	}
+	reloaded, at := a.cfg.Status.LastReload()
+	return v1.RuntimeInfo{
+		StartTime:           a.startTime,
+		CWD:                 cwd,
+		Hostname:            hostname,
+		ServerTime:          time.Now().UTC(),
+		ReloadConfigSuccess: reloaded,
+		LastConfigTime:      at,
+		GoroutineCount:      runtime.NumGoroutine(),
+		GOMAXPROCS:          runtime.GOMAXPROCS(0),
+		GOMEMLIMIT:          debug.SetMemoryLimit(-1),
+		GOGC:                os.Getenv("GOGC"),
+		GODEBUG:             os.Getenv("GODEBUG"),
+		StorageRetention:    a.cfg.Status.Retention(),
+	}, nil
+}
