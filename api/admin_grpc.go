@@ -67,7 +67,9 @@ func (s adminServer) TSDBSnapshot(ctx context.Context, _ *adminpb.TSDBSnapshotRe
 }
 
 // TSDBCleanTombstones rewrites the blocks that contain deleted samples, on all nodes.
-func (s adminServer) TSDBCleanTombstones(ctx context.Context, _ *adminpb.TSDBCleanTombstonesRequest) (*adminpb.TSDBCleanTombstonesResponse, error) {
+func (s adminServer) TSDBCleanTombstones(
+	ctx context.Context, _ *adminpb.TSDBCleanTombstonesRequest,
+) (*adminpb.TSDBCleanTombstonesResponse, error) {
 	_, err := s.run(ctx, s.clean)
 	return &adminpb.TSDBCleanTombstonesResponse{}, err
 }

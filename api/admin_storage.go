@@ -43,7 +43,8 @@ func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult
 
 func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher, mint, maxt int64) (adminResult, error) {
 	if full := a.cfg.Admin.ChangesFull; full != nil && full() {
-		err := errors.New("too many deletes are waiting to be applied to object storage (see deucalion_ship_failures_total): try again later")
+		err := errors.New("too many deletes are waiting to be applied to object storage " +
+			"(see deucalion_ship_failures_total): try again later")
 		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "60"}
 	}
 	e := entry.EncodeDelete(entry.Delete{ID: requestID(), Selectors: selectors, Mint: mint, Maxt: maxt})
@@ -53,7 +54,8 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 		for _, ms := range selectors {
 			selectorTexts = append(selectorTexts, (&parser.VectorSelector{LabelMatchers: ms}).String())
 		}
-		a.logger.Info("Deleted samples", "of", selectorTexts, "from", time.UnixMilli(mint).UTC(), "to", time.UnixMilli(maxt).UTC(), "index", res.index)
+		a.logger.Info("Deleted samples",
+			"of", selectorTexts, "from", time.UnixMilli(mint).UTC(), "to", time.UnixMilli(maxt).UTC(), "index", res.index)
 	}
 	return res, err
 }
@@ -109,7 +111,9 @@ func (a admin) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, err
 
 // onAllNodes commits an entry and waits until all live nodes have applied it and finished its
 // background task, if any. It returns the IDs of the nodes that are down.
-func (a admin) onAllNodes(parent context.Context, entry []byte, task string, timeout time.Duration) (res adminResult, down []string, err error) {
+func (a admin) onAllNodes(
+	parent context.Context, entry []byte, task string, timeout time.Duration,
+) (res adminResult, down []string, err error) {
 	ctx, cancel := context.WithTimeout(parent, proposeTimeout)
 	defer cancel()
 	result, err := a.cfg.Cluster.Propose(ctx, entry)

@@ -57,7 +57,9 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 	require.NoError(t, err)
 	budget := newBudget(t, n.FSM, registry, math.MaxInt64)
 	cfg := api.Config{
-		FSM: n.FSM, Cluster: n, Source: n.FSM, Exact: n.FSM.ExactQueryable(), Oldest: func() int64 { t, _ := n.FSM.StartTime(); return t }, Budget: budget, Parser: parse, Engine: newEngine(parse),
+		FSM: n.FSM, Cluster: n, Source: n.FSM, Exact: n.FSM.ExactQueryable(),
+		Oldest: func() int64 { t, _ := n.FSM.StartTime(); return t },
+		Budget: budget, Parser: parse, Engine: newEngine(parse),
 		PrometheusConfig: func() config.Config { return *prometheusConfig },
 		Features:         features.NewRegistry(),
 		LookbackDelta:    5 * time.Minute,

@@ -124,7 +124,8 @@ func (a *API) awaitConsistency(ctx context.Context, level Level, minIndex uint64
 	switch level {
 	case Bounded:
 		if s := a.cfg.Cluster.Staleness(); s > opts.MaxStaleness && !plant.IgnoreStaleness {
-			return fmt.Errorf("state of this node is %s behind the leader, more than %s; use consistency=local to read stale data", formatStaleness(s), opts.MaxStaleness)
+			return fmt.Errorf("state of this node is %s behind the leader, more than %s; use consistency=local to read stale data",
+				formatStaleness(s), opts.MaxStaleness)
 		}
 	case Linearizable:
 		index, err := a.cfg.Cluster.ReadIndex(ctx)

@@ -18,7 +18,8 @@ var errCrossOrigin = errors.New("cross-origin request rejected because it would 
 // readOnlyPostRoutes are the /api/v1 routes for which POST has no side effects. Browser clients,
 // including Grafana, use POST for long queries.
 var readOnlyPostRoutes = [...]string{
-	"query", "query_range", "query_exemplars", "format_query", "parse_query", "labels", "series", "read", "search/", "query_cost", "query_range_cost",
+	"query", "query_range", "query_exemplars", "format_query", "parse_query", "labels", "series", "read",
+	"search/", "query_cost", "query_range_cost",
 }
 
 // rejectCrossOrigin protects against cross-site request forgery: a page on another site must not

@@ -50,9 +50,9 @@ func (a *API) parseForms(next http.Handler) http.Handler {
 		case err == nil && typ == "multipart/form-data":
 			defer a.removeFiles(r)
 			parse = func() error { return r.ParseMultipartForm(maxFormMemory) }
-		case r.Method == http.MethodDelete, // admin.guard parses the form of a DELETE request.
-			// Web pages parse their own URL parameters.
-			!strings.HasPrefix(path, "/api/") && path != "/federate":
+		case r.Method == http.MethodDelete, !strings.HasPrefix(path, "/api/") && path != "/federate":
+			// admin.guard parses the form of a DELETE request, and web pages parse their own URL
+			// parameters.
 			next.ServeHTTP(w, r)
 			return
 		}

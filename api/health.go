@@ -66,7 +66,8 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 		if notice != "" {
 			text += notice + "\n"
 		}
-		if pass := a.cfg.Status.PassProbe; pass != nil && strings.HasPrefix(r.UserAgent(), "kube-probe/") && pass(r.Context(), notice != "") {
+		pass := a.cfg.Status.PassProbe
+		if pass != nil && strings.HasPrefix(r.UserAgent(), "kube-probe/") && pass(r.Context(), notice != "") {
 			fmt.Fprint(w, text)
 			return
 		}

@@ -40,7 +40,8 @@ func (a *API) recoverPanics(next http.Handler) http.Handler {
 			if p == http.ErrAbortHandler { // The handler is aborting the response on purpose.
 				panic(p)
 			}
-			a.logger.Error("Panic while serving a request", "client", r.RemoteAddr, "url", r.URL.String(), "err", p, "stack", string(debug.Stack()))
+			a.logger.Error("Panic while serving a request",
+				"client", r.RemoteAddr, "url", r.URL.String(), "err", p, "stack", string(debug.Stack()))
 			http.Error(w, "internal error", http.StatusInternalServerError)
 		}()
 		next.ServeHTTP(w, r)

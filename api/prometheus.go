@@ -48,7 +48,12 @@ func (a *API) newPrometheusAPI() *v1.API {
 		false, false,
 		nil, // error codes: default
 		cfg.Features,
-		v1.OpenAPIOptions{IncludePaths: cfg.Site.Documented, ExternalURL: cfg.Site.ExternalURL.String(), Version: cfg.Status.BuildInfo.Version, MaxSearchLimit: cfg.Search.MaxLimit},
+		v1.OpenAPIOptions{
+			IncludePaths:   cfg.Site.Documented,
+			ExternalURL:    cfg.Site.ExternalURL.String(),
+			Version:        cfg.Status.BuildInfo.Version,
+			MaxSearchLimit: cfg.Search.MaxLimit,
+		},
 		cfg.Parser,
 		cfg.QueryCost, cfg.Reads.Timeout,
 	)

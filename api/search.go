@@ -50,7 +50,9 @@ func (s searcher) SearchLabelNames(ctx context.Context, hints *storage.SearchHin
 	return storage.NewSearchResultSetFromSliceAndError(storage.ApplySearchHints(names, hints), warnings, err)
 }
 
-func (s searcher) SearchLabelValues(ctx context.Context, name string, hints *storage.SearchHints, matchers ...*labels.Matcher) storage.SearchResultSet {
+func (s searcher) SearchLabelValues(
+	ctx context.Context, name string, hints *storage.SearchHints, matchers ...*labels.Matcher,
+) storage.SearchResultSet {
 	values, warnings, err := s.LabelValues(ctx, name, &storage.LabelHints{}, matchers...)
 	return storage.NewSearchResultSetFromSliceAndError(storage.ApplySearchHints(values, hints), warnings, err)
 }

@@ -194,14 +194,17 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 
 func chunksOf(s storage.ChunkSeries) (out []*storepb.AggrChunk, err error) {
 	encodings := map[chunkenc.Encoding]storepb.Chunk_Encoding{
-		chunkenc.EncXOR: storepb.Chunk_XOR, chunkenc.EncHistogram: storepb.Chunk_HISTOGRAM, chunkenc.EncFloatHistogram: storepb.Chunk_FLOAT_HISTOGRAM,
+		chunkenc.EncXOR:            storepb.Chunk_XOR,
+		chunkenc.EncHistogram:      storepb.Chunk_HISTOGRAM,
+		chunkenc.EncFloatHistogram: storepb.Chunk_FLOAT_HISTOGRAM,
 	}
 	it := s.Iterator(nil)
 	for it.Next() {
 		c := it.At()
 		kind, known := encodings[c.Chunk.Encoding()]
 		if !known {
-			return nil, status.Errorf(codes.Unimplemented, "series %s has chunks with encoding %s, which the Store API does not support", s.Labels(), c.Chunk.Encoding())
+			return nil, status.Errorf(codes.Unimplemented, "series %s has chunks with encoding %s, which the Store API does not support",
+				s.Labels(), c.Chunk.Encoding())
 		}
 		out = append(out, &storepb.AggrChunk{
 			MinTime: c.MinTime, MaxTime: c.MaxTime, Raw: &storepb.Chunk{Type: kind, Data: c.Chunk.Bytes()},
@@ -212,13 +215,14 @@ func chunksOf(s storage.ChunkSeries) (out []*storepb.AggrChunk, err error) {
 
 // LabelNames returns the label names of the matching series, including the external labels.
 func (s *storeServer) LabelNames(ctx context.Context, r *storepb.LabelNamesRequest) (*storepb.LabelNamesResponse, error) {
-	names, err := s.labels(ctx, "LabelNames", r.GetStart(), r.GetEnd(), r.GetMatchers(), func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
-		names, _, err := q.LabelNames(ctx, nil, ms...)
-		if len(names) > 0 {
-			s.externalLabels().Range(func(l labels.Label) { names = append(names, l.Name) })
-		}
-		return names, err
-	})
+	names, err := s.labels(ctx, "LabelNames", r.GetStart(), r.GetEnd(), r.GetMatchers(),
+		func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
+			names, _, err := q.LabelNames(ctx, nil, ms...)
+			if len(names) > 0 {
+				s.externalLabels().Range(func(l labels.Label) { names = append(names, l.Name) })
+			}
+			return names, err
+		})
 	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(r.GetWithoutReplicaLabels(), name) })
 	return &storepb.LabelNamesResponse{Names: applyLimit(names, r.GetLimit())}, err
 }
@@ -228,24 +232,28 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 	if slices.Contains(r.GetWithoutReplicaLabels(), r.GetLabel()) {
 		return &storepb.LabelValuesResponse{}, nil
 	}
-	values, err := s.labels(ctx, "LabelValues", r.GetStart(), r.GetEnd(), r.GetMatchers(), func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
-		v := s.externalLabels().Get(r.GetLabel())
-		if v == "" {
-			values, _, err := q.LabelValues(ctx, r.GetLabel(), nil, ms...)
-			return values, err
-		}
-		names, _, err := q.LabelNames(ctx, &storage.LabelHints{Limit: 1}, ms...)
-		if len(names) == 0 { // No series matches.
-			return nil, err
-		}
-		return []string{v}, err
-	})
+	values, err := s.labels(ctx, "LabelValues", r.GetStart(), r.GetEnd(), r.GetMatchers(),
+		func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
+			v := s.externalLabels().Get(r.GetLabel())
+			if v == "" {
+				values, _, err := q.LabelValues(ctx, r.GetLabel(), nil, ms...)
+				return values, err
+			}
+			names, _, err := q.LabelNames(ctx, &storage.LabelHints{Limit: 1}, ms...)
+			if len(names) == 0 { // No series matches.
+				return nil, err
+			}
+			return []string{v}, err
+		})
 	return &storepb.LabelValuesResponse{Values: applyLimit(values, r.GetLimit())}, err
 }
 
 // labels runs a label query and returns its result sorted and deduplicated. get receives the
 // matchers that remain after those on external labels have been evaluated.
-func (s *storeServer) labels(ctx context.Context, method string, mint, maxt int64, matchers []*storepb.LabelMatcher, get func(context.Context, storage.ChunkQuerier, []*labels.Matcher) ([]string, error)) ([]string, error) {
+func (s *storeServer) labels(
+	ctx context.Context, method string, mint, maxt int64, matchers []*storepb.LabelMatcher,
+	get func(context.Context, storage.ChunkQuerier, []*labels.Matcher) ([]string, error),
+) ([]string, error) {
 	ms, err := parseStoreMatchers(matchers)
 	if err != nil {
 		return nil, err

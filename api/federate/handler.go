@@ -63,6 +63,7 @@ func New(cfg Config) *Handler {
 	}
 }
 
+// ServeHTTP serves the series selected by the match[] parameters.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err := r.ParseForm(); err != nil {
 		http.Error(w, fmt.Sprintf("error parsing form values: %v", err), http.StatusBadRequest)
@@ -103,7 +104,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // latestSamples returns the latest sample of each selected series, sorted by metric name. Stale
 // series are omitted, because no exposition format can represent a staleness marker.
-func (h *Handler) latestSamples(ctx context.Context, selectors [][]*labels.Matcher, now time.Time) ([]promql.Sample, annotations.Annotations, error) {
+func (h *Handler) latestSamples(
+	ctx context.Context, selectors [][]*labels.Matcher, now time.Time,
+) ([]promql.Sample, annotations.Annotations, error) {
 	mint, maxt := now.Add(-h.cfg.Lookback).UnixMilli(), now.UnixMilli()
 	q, err := h.cfg.Queryable.Querier(mint, maxt)
 	if err != nil {

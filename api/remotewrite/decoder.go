@@ -14,6 +14,7 @@ import (
 )
 
 // sink receives the decoded data. It is an *fsm.Batch in production and a recorder in tests.
+// See fsm.Batch for the methods.
 type sink interface {
 	SeriesByKey(key []byte) bool
 	SeriesByPrefix(raw []byte) int

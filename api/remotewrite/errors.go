@@ -21,7 +21,8 @@ var (
 	// The request is rejected with 503.
 	ErrBusy = errors.New("too many bytes of remote write in flight")
 
-	errClockSkew = fmt.Errorf("%w, and a sample is too far in the future according to one of the clocks: nothing was written; retry later or on another node", cluster.ErrClockOff)
+	errClockSkew = fmt.Errorf("%w, and a sample is too far in the future according to one of the clocks: "+
+		"nothing was written; retry later or on another node", cluster.ErrClockOff)
 
 	errSymbols = errors.New("symbol references")
 )

@@ -29,7 +29,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		accepted: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "deucalion_remote_write_samples_total",
-			Help: "Total number of samples and exemplars received by this node through remote write or OTLP and committed, including exact retries.",
+			Help: "Total number of samples and exemplars received by this node through remote write or OTLP and committed, " +
+				"including exact retries.",
 		}, []string{"type"}),
 		rejected: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "deucalion_remote_write_refused_samples_total",

@@ -79,8 +79,9 @@ func (o *otlpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		// The converter drops the points of a retried request, which it has already accumulated.
 		if dropped := before - md.DataPointCount(); dropped > 0 {
-			out.drop(dropped, reasonLateDelta, "%d delta samples were dropped: either they are not newer than the samples already accumulated "+
-				"(later samples of their series include them), or there are more delta series than this node can track", dropped)
+			out.drop(dropped, reasonLateDelta,
+				"%d delta samples were dropped: either they are not newer than the samples already accumulated "+
+					"(later samples of their series include them), or there are more delta series than this node can track", dropped)
 		}
 	}
 	t, batch, err := o.translate(r.Context(), &req.decoder, md, out)

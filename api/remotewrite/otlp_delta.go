@@ -61,7 +61,8 @@ func dropUnconvertible(md pmetric.Metrics, out *droppedPoints) {
 					if convertible(p) {
 						return false
 					}
-					out.drop(1, reasonHistogram, "metric %q: scale %d, offsets %d and %d, or zero threshold %g is out of range", briefName(m), p.Scale(), p.Positive().Offset(), p.Negative().Offset(), p.ZeroThreshold())
+					out.drop(1, reasonHistogram, "metric %q: scale %d, offsets %d and %d, or zero threshold %g is out of range",
+						briefName(m), p.Scale(), p.Positive().Offset(), p.Negative().Offset(), p.ZeroThreshold())
 					return true
 				})
 			}
@@ -74,5 +75,6 @@ func convertible(p pmetric.ExponentialHistogramDataPoint) bool {
 		return false
 	}
 	maxOffset := int32(1100) << max(p.Scale(), 0) // Floats range from 2^-1074 to 2^1024.
-	return max(p.Positive().Offset(), p.Negative().Offset()) <= maxOffset && min(p.Positive().Offset(), p.Negative().Offset()) >= -maxOffset
+	return max(p.Positive().Offset(), p.Negative().Offset()) <= maxOffset &&
+		min(p.Positive().Offset(), p.Negative().Offset()) >= -maxOffset
 }

@@ -77,7 +77,10 @@ func dropUntranslatable(md pmetric.Metrics, settings prometheusremotewrite.Setti
 }
 
 // convert calls FromMetrics and recovers from its panic on labels larger than 16 MiB.
-func convert(ctx context.Context, c *prometheusremotewrite.PrometheusConverter, md pmetric.Metrics, settings prometheusremotewrite.Settings) (warnings annotations.Annotations, err error) {
+func convert(
+	ctx context.Context, c *prometheusremotewrite.PrometheusConverter, md pmetric.Metrics,
+	settings prometheusremotewrite.Settings,
+) (warnings annotations.Annotations, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("cannot be translated: %v", cause)
@@ -102,7 +105,10 @@ func filterPoints[P interface{ CopyTo(dest P) }, S interface {
 // discardAppender is an appender that discards all samples.
 type discardAppender struct{}
 
-func (discardAppender) Append(storage.SeriesRef, labels.Labels, int64, int64, float64, *histogram.Histogram, *histogram.FloatHistogram, storage.AppendV2Options) (storage.SeriesRef, error) {
+func (discardAppender) Append(
+	storage.SeriesRef, labels.Labels, int64, int64, float64, *histogram.Histogram,
+	*histogram.FloatHistogram, storage.AppendV2Options,
+) (storage.SeriesRef, error) {
 	return 0, nil
 }
 func (discardAppender) Commit() error   { return nil }
@@ -140,11 +146,13 @@ func filterResource(rm pmetric.ResourceMetrics, rejectAfter int64, maxLabel int,
 		removePoints(sm, func(m pmetric.Metric, t int64) bool {
 			switch {
 			case long:
-				out.drop(1, reasonLabels, "metric %q: the attributes of its resource or scope are too long: more than %d bytes", briefName(m), maxLabel)
+				out.drop(1, reasonLabels, "metric %q: the attributes of its resource or scope are too long: more than %d bytes",
+					briefName(m), maxLabel)
 			case t > rejectAfter:
 				out.drop(1, reasonTooNew, "metric %q: timestamp %d is too far in the future", briefName(m), t)
 			case t < newest-maxSpread.Milliseconds():
-				out.drop(1, fsm.TooOld.String(), "metric %q: timestamp %d is too old compared with other data points of its resource", briefName(m), t)
+				out.drop(1, fsm.TooOld.String(), "metric %q: timestamp %d is too old compared with other data points of its resource",
+					briefName(m), t)
 			default:
 				return false
 			}

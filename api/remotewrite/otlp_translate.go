@@ -58,7 +58,10 @@ type dataPoint struct {
 	t      int64
 }
 
-func (t *translation) Append(_ storage.SeriesRef, ls labels.Labels, st, ts int64, v float64, h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options) (storage.SeriesRef, error) {
+func (t *translation) Append(
+	_ storage.SeriesRef, ls labels.Labels, st, ts int64, v float64, h *histogram.Histogram,
+	fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
 	d := t.d
 	if t.reserveErr == nil {
 		t.reserveErr = d.charge(itemCost + int(ls.ByteSize()))

@@ -42,9 +42,15 @@ func otlpEncodingOf(r *http.Request) (*otlpEncoding, error) {
 	media, _, _ := mime.ParseMediaType(contentType) // On error, media is "", which is rejected below.
 	switch media {
 	case protobufType:
-		return &otlpEncoding{media, "", nestsTooDeep, pmetricotlp.ExportRequest.UnmarshalProto, pmetricotlp.ExportResponse.MarshalProto, proto.Marshal}, nil
+		return &otlpEncoding{
+			media, "", nestsTooDeep,
+			pmetricotlp.ExportRequest.UnmarshalProto, pmetricotlp.ExportResponse.MarshalProto, proto.Marshal,
+		}, nil
 	case "application/json":
-		return &otlpEncoding{media, "{}", nestsTooDeepJSON, pmetricotlp.ExportRequest.UnmarshalJSON, pmetricotlp.ExportResponse.MarshalJSON, protojson.Marshal}, nil
+		return &otlpEncoding{
+			media, "{}", nestsTooDeepJSON,
+			pmetricotlp.ExportRequest.UnmarshalJSON, pmetricotlp.ExportResponse.MarshalJSON, protojson.Marshal,
+		}, nil
 	}
 	return nil, fmt.Errorf("unsupported content type: %s, supported: [application/json, %s]", contentType, protobufType)
 }

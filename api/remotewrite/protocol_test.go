@@ -74,7 +74,7 @@ func TestV2AsPrometheusSendsIt(t *testing.T) {
 		require.NotEmpty(t, a.header.Get("X-Deucalion-Index"))
 		require.Equal(t, []float64{1, 2, 3}, r.exemplars(t))
 		require.Equal(t, 3, strings.Count(r.dump(t), "\n"), r.dump(t))
-		require.Equal(t, "what it is", r.FSM.MetricMetadata()["seconds"][0].Help)
+		require.Equal(t, "help text", r.FSM.MetricMetadata()["seconds"][0].Help)
 	}
 	// Exemplars of an existing series are accepted without samples, which happens when the sender's
 	// batch ends between them.

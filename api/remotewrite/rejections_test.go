@@ -79,7 +79,7 @@ func TestTruncatedRequestWritesNothing(t *testing.T) {
 
 func v2Body(t *testing.T, series ...writev2.TimeSeries) []byte {
 	t.Helper()
-	return snappy.Encode(nil, marshal(t, &writev2.Request{Symbols: []string{"", "__name__", "a", "b", "what it is", "seconds"}, Timeseries: series}))
+	return snappy.Encode(nil, marshal(t, &writev2.Request{Symbols: []string{"", "__name__", "a", "b", "help text", "seconds"}, Timeseries: series}))
 }
 
 func TestV2Counts(t *testing.T) {
@@ -99,7 +99,7 @@ func TestV2Counts(t *testing.T) {
 	a := r.post(v2Body(t, good), "Content-Type", typeV2)
 	require.Equal(t, 204, a.code, a.text)
 	require.Equal(t, [3]string{"2", "1", "1"}, counts(a))
-	require.Equal(t, "what it is", r.FSM.MetricMetadata()["a"][0].Help)
+	require.Equal(t, "help text", r.FSM.MetricMetadata()["a"][0].Help)
 
 	for name, tc := range map[string]struct {
 		bad  writev2.TimeSeries
@@ -142,7 +142,7 @@ func TestV1AndV2ShareTheCache(t *testing.T) {
 	a := r.post(snappy.Encode(nil, marshal(t, requestV2(10, 1, now.UnixMilli()+1))), "Content-Type", typeV2)
 	require.Equal(t, 204, a.code, a.text)
 	require.Equal(t, 20, strings.Count(r.dump(t), "\n"))
-	require.Equal(t, "what it counts", r.FSM.MetricMetadata()["metric_1_total"][0].Help)
+	require.Equal(t, "counter help", r.FSM.MetricMetadata()["metric_1_total"][0].Help)
 }
 
 // A series whose samples are all rejected must not be written to the log.

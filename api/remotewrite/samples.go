@@ -67,7 +67,8 @@ func (d *decoder) tooNew(t int64) {
 		d.clockSkew = true
 		return
 	}
-	d.rejected.add(reasonTooNew, 1, "%v: timestamp is too far in the future for series %v at %d", storage.ErrOutOfBounds, d.sink.Labels(), t)
+	d.rejected.add(reasonTooNew, 1, "%v: timestamp is too far in the future for series %v at %d",
+		storage.ErrOutOfBounds, d.sink.Labels(), t)
 }
 
 // histogram decodes a Histogram message and passes it to the sink. It uses Prometheus's generated

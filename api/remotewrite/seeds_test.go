@@ -122,7 +122,7 @@ func requestV2(series, samples int, start int64) *writev2.Request {
 	req := &writev2.Request{}
 	for i := range series {
 		ts := writev2.TimeSeries{LabelsRefs: symbols.SymbolizeLabels(testLabels(i), nil)}
-		ts.Metadata = writev2.Metadata{Type: writev2.Metadata_METRIC_TYPE_COUNTER, HelpRef: symbols.Symbolize("what it counts")}
+		ts.Metadata = writev2.Metadata{Type: writev2.Metadata_METRIC_TYPE_COUNTER, HelpRef: symbols.Symbolize("counter help")}
 		for j := range samples {
 			ts.Samples = append(ts.Samples, writev2.Sample{Timestamp: start + int64(j)*15000, Value: float64(i * j)})
 		}

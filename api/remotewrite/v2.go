@@ -78,7 +78,8 @@ func (d *decoder) fastPathV2(b []byte) (bool, error) {
 	if value >= 0x80 && len(refs) > 2 {
 		value = value&0x7f | int(refs[2])<<7
 	}
-	if name >= len(d.symbols) || value >= len(d.symbols) || string(d.symbols[name]) != model.MetricNameLabel || !d.sink.SeriesBySymbols(refs) {
+	if name >= len(d.symbols) || value >= len(d.symbols) || string(d.symbols[name]) != model.MetricNameLabel ||
+		!d.sink.SeriesBySymbols(refs) {
 		return false, nil
 	}
 	if seen := &d.seenMetadata[value]; len(meta) == 0 {

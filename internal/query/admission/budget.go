@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
-// Options configure a Budget.
+// Options configures a Budget.
 type Options struct {
 	// Patience is the maximum time that a read waits for memory.
 	Patience   time.Duration

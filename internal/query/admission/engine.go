@@ -33,11 +33,17 @@ func (b *Budget) NewEngine(o promql.EngineOpts, maxConcurrent int) *Engine {
 	return &Engine{split.New(o), b, slots}
 }
 
-func (e *Engine) NewInstantQuery(ctx context.Context, q storage.Queryable, opts promql.QueryOpts, qs string, ts time.Time) (promql.Query, error) {
+// NewInstantQuery implements promql.QueryEngine.
+func (e *Engine) NewInstantQuery(
+	ctx context.Context, q storage.Queryable, opts promql.QueryOpts, qs string, ts time.Time,
+) (promql.Query, error) {
 	return e.wrap(e.Engine.NewInstantQuery(ctx, q, opts, qs, ts))
 }
 
-func (e *Engine) NewRangeQuery(ctx context.Context, q storage.Queryable, opts promql.QueryOpts, qs string, start, end time.Time, interval time.Duration) (promql.Query, error) {
+// NewRangeQuery implements promql.QueryEngine.
+func (e *Engine) NewRangeQuery(
+	ctx context.Context, q storage.Queryable, opts promql.QueryOpts, qs string, start, end time.Time, interval time.Duration,
+) (promql.Query, error) {
 	return e.wrap(e.Engine.NewRangeQuery(ctx, q, opts, qs, start, end, interval))
 }
 

@@ -30,6 +30,7 @@ const (
 	reasonLost        = "lost"      // Data that the read needs is corrupt or missing.
 )
 
+// Error implements the error interface.
 func (e *Error) Error() string { return e.text }
 
 // Status returns the HTTP status code for the error. It is 5xx only if a retry may succeed, because
@@ -78,11 +79,13 @@ func Missing(ctx context.Context, err error, temporary bool) error {
 const advice = "select fewer series, use a shorter time range or a larger step, or give the nodes more memory"
 
 func tooLargeError(need, have int64) *Error {
-	return &Error{reasonTooLarge, fmt.Sprintf("query needs at least %s of memory, but this node has only %s for queries: %s", formatBytes(need), formatBytes(have), advice)}
+	return &Error{reasonTooLarge, fmt.Sprintf("query needs at least %s of memory, but this node has only %s for queries: %s",
+		formatBytes(need), formatBytes(have), advice)}
 }
 
 func (b *Budget) busyError(waited time.Duration) *Error {
-	return &Error{reasonBusy, fmt.Sprintf("waited %s for memory that other queries are using: retry later, or give the nodes more memory", waited.Round(time.Millisecond))}
+	return &Error{reasonBusy, fmt.Sprintf("waited %s for memory that other queries are using: retry later, or give the nodes more memory",
+		waited.Round(time.Millisecond))}
 }
 
 func (b *Budget) outOfMemoryError() *Error {

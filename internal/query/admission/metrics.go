@@ -22,16 +22,22 @@ func newMetrics(b *Budget, reg prometheus.Registerer) *budgetMetrics {
 			return float64(value())
 		})
 	}
-	gauge("deucalion_reads_memory_bytes", "Estimated memory reserved by running queries and other reads.", func() int64 { return b.reserved })
-	gauge("deucalion_reads_memory_limit_bytes", "Memory available to queries and other reads. Derived from GOMEMLIMIT and the memory used by stored series.", b.capacity)
-	gauge("deucalion_reads_waiting", "Number of reads waiting for memory that other reads have reserved.", func() (n int64) {
-		for r := range b.reads {
-			if r.waiting {
-				n++
+	gauge("deucalion_reads_memory_bytes",
+		"Estimated memory reserved by running queries and other reads.",
+		func() int64 { return b.reserved })
+	gauge("deucalion_reads_memory_limit_bytes",
+		"Memory available to queries and other reads. Derived from GOMEMLIMIT and the memory used by stored series.",
+		b.capacity)
+	gauge("deucalion_reads_waiting",
+		"Number of reads waiting for memory that other reads have reserved.",
+		func() (n int64) {
+			for r := range b.reads {
+				if r.waiting {
+					n++
+				}
 			}
-		}
-		return n
-	})
+			return n
+		})
 	m := &budgetMetrics{
 		waited: f.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_reads_waited_total",

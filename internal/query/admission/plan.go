@@ -22,10 +22,12 @@ type plan struct {
 
 // Estimates of the PromQL engine's memory use, in bytes.
 const (
-	selectedSeriesBytes = 640 // per selected series, with its iterator and its result
+	// Per selected series, with its iterator and its result.
+	selectedSeriesBytes = 640
 	// Per output series of a function or operator, which indexes its results by labels.
 	derivedSeriesBytes = 256
-	pointBytes         = 18 // per point: floatBytes plus the overhead of size classes and slice growth
+	// Per point: floatBytes plus the overhead of size classes and slice growth.
+	pointBytes = 18
 )
 
 func planOf(s parser.Statement) *plan {

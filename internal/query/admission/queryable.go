@@ -76,7 +76,9 @@ type chunkQuerier struct {
 	series storage.ChunkQuerier
 }
 
-func (q *chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
+func (q *chunkQuerier) Select(
+	ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher,
+) storage.ChunkSeriesSet {
 	set := q.series.Select(ctx, sorted, hints, ms...)
 	r := fromContext(ctx)
 	if r == nil {
@@ -186,17 +188,23 @@ type labelQuerier struct {
 	parent *queryable
 }
 
-func (q *labelQuerier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
+func (q *labelQuerier) LabelValues(
+	ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher,
+) ([]string, annotations.Annotations, error) {
 	return q.list(ctx, func() ([]string, annotations.Annotations, error) {
 		return q.LabelQuerier.LabelValues(ctx, name, hints, ms...)
 	})
 }
 
-func (q *labelQuerier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
+func (q *labelQuerier) LabelNames(
+	ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher,
+) ([]string, annotations.Annotations, error) {
 	return q.list(ctx, func() ([]string, annotations.Annotations, error) { return q.LabelQuerier.LabelNames(ctx, hints, ms...) })
 }
 
-func (q *labelQuerier) list(ctx context.Context, get func() ([]string, annotations.Annotations, error)) ([]string, annotations.Annotations, error) {
+func (q *labelQuerier) list(
+	ctx context.Context, get func() ([]string, annotations.Annotations, error),
+) ([]string, annotations.Annotations, error) {
 	r := fromContext(ctx)
 	if r == nil {
 		return get()

@@ -19,29 +19,42 @@ type Name string
 
 // The failpoints, in the order in which data passes them.
 const (
-	LogBeforeWrite     Name = "log-before-write"     // log entry received, not yet written
-	LogHang            Name = "log-hang"             // the same, but covered by the log watchdog
-	LogAfterSync       Name = "log-after-sync"       // log entry synced, Raft not yet notified
-	ApplyBefore        Name = "apply-before"         // batch committed, not yet applied
-	ApplyAfter         Name = "apply-after"          // batch applied, index not yet published
-	FreezeSwapped      Name = "freeze-swapped"       // memtable frozen, not yet flushed
-	FlushBeforeInstall Name = "flush-before-install" // blocks written, not yet installed
-	FlushAfterInstall  Name = "flush-after-install"  // blocks installed, memtable not yet dropped
-	// delete visible to queries, tombstones not yet written.
+	// LogBeforeWrite: log entry received, not yet written.
+	LogBeforeWrite Name = "log-before-write"
+	// LogHang: like LogBeforeWrite, but covered by the log watchdog.
+	LogHang Name = "log-hang"
+	// LogAfterSync: log entry synced, Raft not yet notified.
+	LogAfterSync Name = "log-after-sync"
+	// ApplyBefore: batch committed, not yet applied.
+	ApplyBefore Name = "apply-before"
+	// ApplyAfter: batch applied, index not yet published.
+	ApplyAfter Name = "apply-after"
+	// FreezeSwapped: memtable frozen, not yet flushed.
+	FreezeSwapped Name = "freeze-swapped"
+	// FlushBeforeInstall: blocks written, not yet installed.
+	FlushBeforeInstall Name = "flush-before-install"
+	// FlushAfterInstall: blocks installed, memtable not yet dropped.
+	FlushAfterInstall Name = "flush-after-install"
+	// DeleteHalf: delete visible to queries, tombstones not yet written.
 	DeleteHalf Name = "delete-half"
-	// Compaction or tombstone cleanup written, not yet installed.
+	// MergeBeforeInstall: compaction or tombstone cleanup written, not yet installed.
 	MergeBeforeInstall Name = "merge-before-install"
-	// snapshot files linked, manifest not yet written.
-	SnapshotLinked     Name = "snapshot-linked"
-	SnapshotBeforeName Name = "snapshot-before-name" // snapshot written, not yet renamed
-	SnapshotAfterName  Name = "snapshot-after-name"  // snapshot renamed, log not yet truncated
-	RestoreHalf        Name = "restore-half"         // blocks restored, tables not yet restored
-	// File of the leader's snapshot partly downloaded.
+	// SnapshotLinked: snapshot files linked, manifest not yet written.
+	SnapshotLinked Name = "snapshot-linked"
+	// SnapshotBeforeName: snapshot written, not yet renamed.
+	SnapshotBeforeName Name = "snapshot-before-name"
+	// SnapshotAfterName: snapshot renamed, log not yet truncated.
+	SnapshotAfterName Name = "snapshot-after-name"
+	// RestoreHalf: blocks restored, tables not yet restored.
+	RestoreHalf Name = "restore-half"
+	// CatchUpFetching: file of the leader's snapshot partly downloaded.
 	CatchUpFetching Name = "catch-up-fetching"
-	// All files downloaded, snapshot not yet assembled.
-	CatchUpFetched      Name = "catch-up-fetched"
-	CatchUpBeforeCommit Name = "catch-up-before-commit" // snapshot assembled, not yet accepted by Raft
-	LogAfterTruncate    Name = "log-after-truncate"     // log truncated up to a snapshot
+	// CatchUpFetched: all files downloaded, snapshot not yet assembled.
+	CatchUpFetched Name = "catch-up-fetched"
+	// CatchUpBeforeCommit: snapshot assembled, not yet accepted by Raft.
+	CatchUpBeforeCommit Name = "catch-up-before-commit"
+	// LogAfterTruncate: log truncated up to a snapshot.
+	LogAfterTruncate Name = "log-after-truncate"
 )
 
 // All returns all failpoints.

@@ -45,10 +45,12 @@ type change struct {
 	old []byte
 }
 
+// Create implements types.VFS.
 func (d *Disk) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	return d.open(dir, name, true, func() (types.WritableFile, error) { return d.VFS.Create(dir, name, size) })
 }
 
+// OpenWriter implements types.VFS.
 func (d *Disk) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return d.open(dir, name, false, func() (types.WritableFile, error) { return d.VFS.OpenWriter(dir, name) })
 }

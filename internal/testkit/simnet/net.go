@@ -112,6 +112,7 @@ func (n *Net) latencyLocked(f Flow) time.Duration {
 	return latency + time.Duration(n.rng.Int64N(int64(n.jitter)))
 }
 
+// Listen implements wire.Network. Port 0 selects an unused port.
 func (h *Host) Listen(address string) (net.Listener, error) {
 	n := h.net
 	n.mu.Lock()
@@ -136,6 +137,7 @@ func (h *Host) Listen(address string) (net.Listener, error) {
 	return l, nil
 }
 
+// Dial implements wire.Network.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	a, err := netip.ParseAddrPort(address)
 	if err != nil {

@@ -48,7 +48,11 @@ func read(name string) (*End, error) {
 		return nil, nil
 	}
 	end := &End{
-		Run: string(b[atRun:atBegan]), At: time.UnixMilli(get(b, atBeat)).UTC(), UsedBytes: get(b, atUsed), LimitBytes: get(b, atLimit), Doing: []Work{},
+		Run:        string(b[atRun:atBegan]),
+		At:         time.UnixMilli(get(b, atBeat)).UTC(),
+		UsedBytes:  get(b, atUsed),
+		LimitBytes: get(b, atLimit),
+		Doing:      []Work{},
 	}
 	for s := b[headerSize:]; len(s) > 0; s = s[slotSize:] {
 		n := int(binary.LittleEndian.Uint16(s[atLength:]))
@@ -57,7 +61,13 @@ func read(name string) (*End, error) {
 		}
 		kind, name, ok := strings.Cut(string(s[atText:atText+n]), "\x00")
 		if ok {
-			end.Doing = append(end.Doing, Work{uint64(get(s, atID)), kind, strings.ToValidUTF8(name, "�"), time.UnixMilli(get(s, atSince)).UTC(), s[0] == slotFirst})
+			end.Doing = append(end.Doing, Work{
+				ID:    uint64(get(s, atID)),
+				Kind:  kind,
+				Name:  strings.ToValidUTF8(name, "�"),
+				Since: time.UnixMilli(get(s, atSince)).UTC(),
+				First: s[0] == slotFirst,
+			})
 		}
 	}
 	return end, nil

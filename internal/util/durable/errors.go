@@ -58,7 +58,8 @@ func Advice(err error, dir string) string {
 	errors.As(err, &errno)
 	switch errno {
 	case syscall.EACCES, syscall.EPERM:
-		return fmt.Sprintf("this process runs as user %d and needs access to all files in the data directory: chown -R %d:%d %s", os.Getuid(), os.Getuid(), os.Getgid(), dir)
+		return fmt.Sprintf("this process runs as user %d and needs access to all files in the data directory: chown -R %d:%d %s",
+			os.Getuid(), os.Getuid(), os.Getgid(), dir)
 	case syscall.EMFILE, syscall.ENFILE:
 		return "raise the open file limit (ulimit -n, or LimitNOFILE= in systemd)"
 	case syscall.ENOMEM:

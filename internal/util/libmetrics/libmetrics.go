@@ -52,6 +52,7 @@ func (c *Collector) Remove(r prometheus.Collector) {
 // unchecked, because the set of registries changes.
 func (*Collector) Describe(chan<- *prometheus.Desc) {}
 
+// Collect implements prometheus.Collector.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
