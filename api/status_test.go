@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/config"
+	_ "github.com/prometheus/prometheus/discovery/http" // Registers http_sd_configs.
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v2"
 
