@@ -63,49 +63,53 @@ type limiter struct {
 // n.Start. The returned function must be called after n.Start, and keeps the limit up to date as
 // the members change.
 func Keep(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Registerer) (follow func()) {
-	k := &limiter{cluster: n, fsm: f, maxSeries: series}
-	f.LimitSeries(k.limit())
+	lim := &limiter{cluster: n, fsm: f, maxSeries: series}
+	f.LimitSeries(lim.limit())
 	gauge := func(name, help string, value func() float64) {
 		promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
-	gauge("deucalion_series_limit", "Number of series at which new series are rejected: the capacity of the smallest node in the cluster. +Inf if there is no limit.",
+	gauge("deucalion_series_limit",
+		"Number of series at which new series are rejected: the capacity of the smallest node in the cluster. +Inf if there is no limit.",
 		func() float64 { return orInf(f.SeriesLimit().Series) })
-	gauge("deucalion_series_label_bytes", "Total size of the labels of all series, in bytes.", func() float64 { return float64(f.LabelBytes()) })
-	gauge("deucalion_series_label_bytes_limit", "Total label size in bytes at which new series are rejected. +Inf if there is no limit.",
+	gauge("deucalion_series_label_bytes", "Total size of the labels of all series, in bytes.",
+		func() float64 { return float64(f.LabelBytes()) })
+	gauge("deucalion_series_label_bytes_limit",
+		"Total label size in bytes at which new series are rejected. +Inf if there is no limit.",
 		func() float64 { return orInf(f.SeriesLimit().LabelBytes) })
-	gauge("deucalion_series_memory_short", "1 while this node is so low on memory that the cluster rejects new series.", func() float64 {
-		if k.heap.underPressure.Load() {
-			return 1
-		}
-		return 0
-	})
-	capacityAttr.Publish(n, k.local)
-	n.AddDuty(cluster.Duty{Name: "capacity", Every: persistInterval, Do: k.persist})
-	return func() { n.Go(k.run) }
+	gauge("deucalion_series_memory_short", "1 while this node is so low on memory that the cluster rejects new series.",
+		func() float64 {
+			if lim.heap.underPressure.Load() {
+				return 1
+			}
+			return 0
+		})
+	capacityAttr.Publish(n, lim.local)
+	n.AddDuty(cluster.Duty{Name: "capacity", Every: persistInterval, Do: lim.persist})
+	return func() { n.Go(lim.run) }
 }
 
-func (k *limiter) local() Offer {
-	o := localCapacity(k.maxSeries)
-	o.Short = k.heap.underPressure.Load()
+func (lim *limiter) local() Offer {
+	o := localCapacity(lim.maxSeries)
+	o.Short = lim.heap.underPressure.Load()
 	return o
 }
 
 // run updates the series limit until ctx is done.
-func (k *limiter) run(ctx context.Context) {
+func (lim *limiter) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		k.heap.sample(time.Now())
-		k.fsm.LimitSeries(k.limit())
+		lim.heap.sample(time.Now())
+		lim.fsm.LimitSeries(lim.limit())
 		cluster.Sleep(ctx, updateInterval)
 	}
 }
 
 // limit returns the lowest capacity among the members.
-func (k *limiter) limit() (l fsm.SeriesLimit) {
-	reports := k.cluster.Reports()
-	members, _ := k.cluster.Machines()
-	members[k.cluster.ID()] = ""
+func (lim *limiter) limit() (l fsm.SeriesLimit) {
+	reports := lim.cluster.Reports()
+	members, _ := lim.cluster.Machines()
+	members[lim.cluster.ID()] = ""
 	for _, id := range slices.Sorted(maps.Keys(members)) {
-		o := k.capacityOf(id, reports)
+		o := lim.capacityOf(id, reports)
 		if o.Series > 0 && (l.Series == 0 || o.Series < l.Series) {
 			l.Series, l.Node = o.Series, id
 		}
@@ -121,40 +125,40 @@ func (k *limiter) limit() (l fsm.SeriesLimit) {
 
 // capacityOf returns a member's current capacity if it has reported one recently, and otherwise its
 // last stored capacity.
-func (k *limiter) capacityOf(id string, reports map[string]peers.Report) Offer {
-	if id == k.cluster.ID() {
-		return k.local()
+func (lim *limiter) capacityOf(id string, reports map[string]peers.Report) Offer {
+	if id == lim.cluster.ID() {
+		return lim.local()
 	}
 	if r := attribute.Lookup(capacityAttr, reports, id); r.State == attribute.Present {
 		return r.Value
 	}
 	// A missing or undecodable value is the zero Offer, which imposes no limit.
-	stored, _, _ := storedCapacity.Get(k.fsm, id)
+	stored, _, _ := storedCapacity.Get(lim.fsm, id)
 	return stored
 }
 
 // persist is the leader task that stores the capacity of every member in the replicated key-value
 // store and deletes the values of former members.
-func (k *limiter) persist(ctx context.Context) error {
-	members, _ := k.cluster.Machines()
+func (lim *limiter) persist(ctx context.Context) error {
+	members, _ := lim.cluster.Machines()
 	var changes kv.Changes
 	store := func(id string, o Offer) {
 		o.Short = false // Memory pressure is transient.
 		storedCapacity.Set(&changes, id, o)
 	}
-	store(k.cluster.ID(), k.local())
-	for id, report := range k.cluster.Reports() {
+	store(lim.cluster.ID(), lim.local())
+	for id, report := range lim.cluster.Reports() {
 		if r := capacityAttr.Get(report); r.State == attribute.Present {
 			store(id, r.Value)
 		}
 	}
-	for _, id := range storedCapacity.IDs(k.fsm) {
+	for _, id := range storedCapacity.IDs(lim.fsm) {
 		if _, member := members[id]; !member {
 			storedCapacity.Delete(&changes, id)
 		}
 	}
-	changes.DropUnchanged(k.fsm)
-	return k.cluster.Put(ctx, kv.Unfenced, changes)
+	changes.DropUnchanged(lim.fsm)
+	return lim.cluster.Put(ctx, kv.Unfenced, changes)
 }
 
 func orInf(n int64) float64 {

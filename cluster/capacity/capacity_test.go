@@ -56,29 +56,32 @@ func TestSmallestNodeCounts(t *testing.T) {
 	f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, "")
 	require.NoError(t, err)
 	defer f.Close()
-	c := &fakeNode{f: f, nodes: map[string]string{"n1": "", "n2": "", "n3": ""}, reported: map[string]Offer{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}}}
-	k := &limiter{cluster: c, fsm: f, maxSeries: 90}
-	require.NoError(t, k.persist(t.Context()))
-	l := k.limit()
+	c := &fakeNode{
+		f: f, nodes: map[string]string{"n1": "", "n2": "", "n3": ""},
+		reported: map[string]Offer{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}},
+	}
+	lim := &limiter{cluster: c, fsm: f, maxSeries: 90}
+	require.NoError(t, lim.persist(t.Context()))
+	l := lim.limit()
 	require.EqualValues(t, 70, l.Series)
 	require.Equal(t, "n2", l.Node)
 	require.Equal(t, "n3", l.Short)
 	written := c.index
-	require.NoError(t, k.persist(t.Context()))
+	require.NoError(t, lim.persist(t.Context()))
 	require.Equal(t, written, c.index, "unchanged capacities must not be written again")
 
 	c.reported = nil
-	k = &limiter{cluster: c, fsm: f, maxSeries: 90}
-	l = k.limit()
+	lim = &limiter{cluster: c, fsm: f, maxSeries: 90}
+	l = lim.limit()
 	require.EqualValues(t, 70, l.Series)
 	require.EqualValues(t, 9, l.LabelBytes)
 	require.Empty(t, l.Short, "memory pressure must not be persisted")
 	c.reported = map[string]Offer{"n2": {Series: 100}}
-	require.EqualValues(t, 80, k.limit().Series, "n2 was given more memory")
+	require.EqualValues(t, 80, lim.limit().Series, "n2 was given more memory")
 
 	delete(c.nodes, "n3")
-	require.NoError(t, k.persist(t.Context()))
-	require.EqualValues(t, 90, k.limit().Series)
+	require.NoError(t, lim.persist(t.Context()))
+	require.EqualValues(t, 90, lim.limit().Series)
 	require.False(t, storedCapacity.Key("n3").Exists(f))
 }
 

@@ -185,7 +185,8 @@ func (c *Comparer) collect(ctx context.Context, r *Report) {
 			r.Nodes[i].ID = id
 			// AskUntil gives up on a dead or unreachable member. After a restart, that member would
 			// skip the digest anyway.
-			res, err := wire.AskUntil[fsm.DigestResult](ctx, c.Cluster.Calls(), c.Cluster.Alive, id, callCompute, computeRequest{r.Index, r.ID})
+			res, err := wire.AskUntil[fsm.DigestResult](ctx, c.Cluster.Calls(), c.Cluster.Alive, id, callCompute,
+				computeRequest{r.Index, r.ID})
 			if err != nil {
 				r.Nodes[i].Missing = err.Error()
 			} else {
@@ -255,7 +256,8 @@ func (c *Comparer) broadcast(ctx context.Context, r *Report) {
 // handleOutcome records the report of a comparison.
 func (c *Comparer) handleOutcome(_ context.Context, r Report) (none struct{}, err error) {
 	if c.outcomes.add(&r, c.Cluster.ID()) {
-		c.Logger.Error("This node's data differs from that of the other members, or cannot be read", "index", r.Index, "result", r.Result)
+		c.Logger.Error("This node's data differs from that of the other members, or cannot be read",
+			"index", r.Index, "result", r.Result)
 	}
 	return none, nil
 }

@@ -18,7 +18,8 @@ func (c *Comparer) schedule(ctx context.Context) error {
 	if last.IsZero() {
 		last = c.started
 	}
-	if time.Since(last) < c.Interval || len(c.Cluster.Servers()) < 2 || c.Cluster.LevelReached(entry.EncodeDigest(entry.Digest{})) != nil {
+	if time.Since(last) < c.Interval || len(c.Cluster.Servers()) < 2 ||
+		c.Cluster.LevelReached(entry.EncodeDigest(entry.Digest{})) != nil {
 		return nil
 	}
 	_, err := c.digest(ctx, c.ranges(time.Now(), before), true)

@@ -17,14 +17,16 @@ func TestPlanDigest(t *testing.T) {
 	start := 1000*24*h + 5*h // Day 1000, 05:00.
 	require.Empty(t, planDigest(start, start, time.Hour, nil, time.UnixMilli(0)))
 	require.Empty(t, planDigest(start, start+h/2, time.Hour, nil, time.UnixMilli(0)), "no partition is complete")
-	require.Equal(t, []entry.TimeRange{{Mint: start - h, Maxt: start + h - 1}}, planDigest(start, start+2*h, time.Hour, nil, time.UnixMilli(0)))
+	require.Equal(t, []entry.TimeRange{{Mint: start - h, Maxt: start + h - 1}},
+		planDigest(start, start+2*h, time.Hour, nil, time.UnixMilli(0)))
 
 	end := start + 10*24*h + 90*60_000 // Day 1010, 06:30.
 	newest := entry.TimeRange{Mint: 1010*24*h + 4*h, Maxt: 1010*24*h + 6*h - 1}
 	for _, interval := range []time.Duration{time.Minute, time.Hour, 2 * time.Hour} {
 		require.Equal(t, newest, planDigest(start, end, interval, nil, time.UnixMilli(0))[0])
 	}
-	require.Equal(t, newest.Mint-4*h, planDigest(start, end, 6*time.Hour, nil, time.UnixMilli(0))[0].Mint, "a six-hour interval covers three partitions")
+	require.Equal(t, newest.Mint-4*h, planDigest(start, end, 6*time.Hour, nil, time.UnixMilli(0))[0].Mint,
+		"a six-hour interval covers three partitions")
 
 	// Eleven consecutive comparisons cover all eleven days, regardless of where they start.
 	for _, now := range []int64{0, 3 * h, 1 << 45} {

@@ -106,7 +106,8 @@ func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name stri
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() != nil || errors.Is(err, wire.ErrGone) || errors.Is(err, ErrWrongBytes) || IsFull(err) || time.Since(last) >= s.Patience {
+		if ctx.Err() != nil || errors.Is(err, wire.ErrGone) || errors.Is(err, ErrWrongBytes) || IsFull(err) ||
+			time.Since(last) >= s.Patience {
 			return fmt.Errorf("%s from node %s: %w", path, s.Node, err)
 		}
 		s.Failed(err, wait)

@@ -46,13 +46,17 @@ func serve(t *testing.T, keep time.Duration, rate int64) *testServer {
 		if id != "x" {
 			return Set{}, os.ErrNotExist
 		}
-		return Set{Dir: s.dir, Sizes: map[string]int64{"a/b": 9, "big": int64(len(big))}, Release: func() error { s.released++; return nil }}, nil
+		return Set{
+			Dir: s.dir, Sizes: map[string]int64{"a/b": 9, "big": int64(len(big))},
+			Release: func() error { s.released++; return nil },
+		}, nil
 	}}}, rate, prometheus.NewCounter(prometheus.CounterOpts{Name: "sent"}), slog.New(slog.DiscardHandler))
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	s.url = server.URL
 	s.get = func(path, offset string) (int, string) {
-		resp, err := server.Client().Get(server.URL + "?" + url.Values{"kind": {"test"}, "id": {"x"}, "path": {path}, "offset": {offset}}.Encode())
+		query := url.Values{"kind": {"test"}, "id": {"x"}, "path": {path}, "offset": {offset}}
+		resp, err := server.Client().Get(server.URL + "?" + query.Encode())
 		require.NoError(t, err)
 		defer resp.Body.Close()
 		b, err := io.ReadAll(resp.Body)

@@ -76,7 +76,8 @@ func (g *Gossip) resolveConflict(m Member, before string) {
 		(*delegate)(g).setLocked(m)
 	case old.Instance != now.Instance:
 		g.metrics.idConflicts.Inc()
-		g.config.Obstacle("id", fmt.Sprintf("two live nodes have the ID %s, at %s and at %s: give each node its own ID and data directory", m.ID, before, m.Address))
+		g.config.Obstacle("id", fmt.Sprintf("two live nodes have the ID %s, at %s and at %s: give each node its own ID and data directory",
+			m.ID, before, m.Address))
 		if g.limit.Allow("conflict " + m.ID) {
 			g.config.Logger.Error("Two live nodes have the same ID; stop one of them and give it its own ID and data directory",
 				"id", m.ID, "address", before, "refused", m.Address)

@@ -84,9 +84,9 @@ type Config struct {
 	Foreign func(m Member) (advice string)
 	// Changed is called when a member joins, leaves or changes.
 	Changed func()
-	// Obstacle reports a problem that may prevent this node from joining a cluster. what is the
-	// problem's key, and an empty text clears it.
-	Obstacle func(what, text string)
+	// Obstacle reports a problem that may prevent this node from joining a cluster. An empty text
+	// clears the problem with that key.
+	Obstacle func(key, text string)
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -219,8 +219,10 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
 	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "deucalion_gossip_members", Help: "Number of live gossip members, including this node."},
 		func() float64 { return float64(len(g.Members())) })
 	return &metrics{
-		foreign:      counter("deucalion_gossip_foreign_members_refused_total", "Total number of rejected gossip messages about members of another cluster."),
-		idConflicts:  counter("deucalion_gossip_node_id_conflicts_total", "Total number of times that two live nodes were found to have the same ID."),
+		foreign: counter("deucalion_gossip_foreign_members_refused_total",
+			"Total number of rejected gossip messages about members of another cluster."),
+		idConflicts: counter("deucalion_gossip_node_id_conflicts_total",
+			"Total number of times that two live nodes were found to have the same ID."),
 		joinFailures: counter("deucalion_gossip_join_failures_total", "Total number of failed attempts to reach a gossip peer."),
 	}
 }

@@ -81,7 +81,8 @@ func WaitingFor(members []Member, own Meta) string {
 		for _, e := range slices.Sorted(maps.Keys(byExpect)) {
 			differ = append(differ, fmt.Sprintf("%d on %s", e, strings.Join(byExpect[e], ", ")))
 		}
-		return fmt.Sprintf("cannot form a cluster, because --cluster.bootstrap-expect is %s; set the same number on all nodes", strings.Join(differ, " and "))
+		return fmt.Sprintf("cannot form a cluster, because --cluster.bootstrap-expect is %s; set the same number on all nodes",
+			strings.Join(differ, " and "))
 	}
 	return fmt.Sprintf("waiting for the nodes of a new cluster: %d of %d found (%s)", len(byExpect[expect]), expect, agree)
 }

@@ -84,7 +84,8 @@ func Node(dir, given string, logger *slog.Logger) (string, error) {
 	}
 	switch {
 	case errors.Is(err, durable.ErrSum) && given == "":
-		return "", fmt.Errorf("%w: %s: %w; set --node.id to the ID by which the other nodes know this node", durable.ErrDamaged, name, durable.ErrSum)
+		return "", fmt.Errorf("%w: %s: %w; set --node.id to the ID by which the other nodes know this node",
+			durable.ErrDamaged, name, durable.ErrSum)
 	case errors.Is(err, durable.ErrSum):
 		logger.Warn("Node ID file is corrupt; rewriting it", "file", name, "id", given)
 		return given, durable.ReplaceLine(name, []byte(given))

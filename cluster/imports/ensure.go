@@ -43,7 +43,8 @@ func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (st
 		if err == nil && !present {
 			m.waiting.Set(1)
 			if wait == retryMin { // Log only on the first attempt.
-				m.logger.Warn("Blocks of a committed import are missing; applying entries is paused until they have been fetched", "id", x.ID, "index", index, "bytes", x.Bytes())
+				m.logger.Warn("Blocks of a committed import are missing; applying entries is paused until they have been fetched",
+					"id", x.ID, "index", index, "bytes", x.Bytes())
 			}
 			err = m.fetchFromPeers(ctx, x)
 		}

@@ -54,14 +54,16 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 			if err != nil {
 				return fmt.Errorf("count the expired samples of block %s: %w", k.name, err)
 			}
-			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s is only partly imported: %d of its %d samples are older than the retention, which reaches back to %s; %s",
-				k.name, expired.Samples, b.Samples, formatTime(cutoff), raiseRetention))
+			r.Warnings = append(r.Warnings,
+				fmt.Sprintf("block %s is only partly imported: %d of its %d samples are older than the retention, which reaches back to %s; %s",
+					k.name, expired.Samples, b.Samples, formatTime(cutoff), raiseRetention))
 			r.Expired += expired.Samples
 			r.Samples -= expired.Samples
 			b.Samples -= expired.Samples
 			b.MinTime = min(cutoff, b.MaxTime)
 		case b.MinTime < now.Expected && !m.fsm.Settings().Bucket:
-			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the retention is about to drop its samples before %s; %s", k.name, formatTime(now.Expected), raiseRetention))
+			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the retention is about to drop its samples before %s; %s",
+				k.name, formatTime(now.Expected), raiseRetention))
 		}
 	}
 	return nil

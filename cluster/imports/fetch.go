@@ -35,7 +35,8 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 	for i, id := range ids {
 		if id != m.cluster.ID() {
 			wg.Go(func() {
-				_, errs[i] = wire.AskUntil[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch, fetchRequest{x, m.cluster.ID()})
+				_, errs[i] = wire.AskUntil[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch,
+					fetchRequest{x, m.cluster.ID()})
 			})
 		}
 	}

@@ -23,7 +23,8 @@ func (m *Importer) localBlocks(dirs []string) source {
 				return 0, err
 			}
 			for _, file := range files {
-				if err := errors.Join(m.linkOrCopy(filepath.Join(dir, file), filepath.Join(to, strconv.Itoa(i), file)), ctx.Err()); err != nil {
+				src, dst := filepath.Join(dir, file), filepath.Join(to, strconv.Itoa(i), file)
+				if err := errors.Join(m.linkOrCopy(src, dst), ctx.Err()); err != nil {
 					return 0, err
 				}
 			}

@@ -31,7 +31,9 @@ type source struct {
 // prepareBlocks validates and prepares the blocks from a source. It uploads samples older than
 // before if the node has a bucket, and adds the blocks that extend past the retention cutoff to
 // x.Blocks.
-func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from source, before int64) (r *Report, installs []installedBlock, err error) {
+func (m *Importer) prepareBlocks(
+	ctx context.Context, x *entry.Import, from source, before int64,
+) (r *Report, installs []installedBlock, err error) {
 	uploadDir := m.path(x.ID) + uploadSuffix
 	defer func() {
 		if err := os.RemoveAll(uploadDir); err != nil {
@@ -66,7 +68,8 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 			return nil, nil, err
 		}
 		if p.MaxTime-1 > safeUntil.UnixMilli() {
-			return nil, nil, fmt.Errorf("%w, and block %s is in the future according to one of the clocks: retry later or on another node", cluster.ErrClockOff, p.ULID)
+			return nil, nil, fmt.Errorf("%w, and block %s is in the future according to one of the clocks: retry later or on another node",
+				cluster.ErrClockOff, p.ULID)
 		}
 		cutoff := m.fsm.Cutoff()
 		dir := filepath.Join(m.path(x.ID), p.ULID.String())
@@ -86,15 +89,18 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 		} else if err := os.RemoveAll(dir); err != nil {
 			return nil, nil, err
 		} else if m.uploadOld == nil {
-			skip("block %s is skipped: it ends before the retention cutoff at %s; %s", foreign.ULID, formatTime(cutoff), raiseRetention)
+			skip("block %s is skipped: it ends before the retention cutoff at %s; %s",
+				foreign.ULID, formatTime(cutoff), raiseRetention)
 			r.Expired += p.Samples
 			continue
 		}
 		r.Samples += p.Samples
 		r.Blocks = append(r.Blocks, Block{p.ULID.String(), p.MinTime, p.MaxTime, p.Series, p.Samples})
 		if ls := foreign.labels(m.fsm.Settings().ExternalLabels); !ls.IsEmpty() {
-			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the Thanos external labels %s are not added to its series", foreign.ULID, ls))
-			m.logger.Warn("Thanos external labels are not added to the series of an imported block", "id", x.ID, "block", foreign.ULID, "labels", ls)
+			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the Thanos external labels %s are not added to its series",
+				foreign.ULID, ls))
+			m.logger.Warn("Thanos external labels are not added to the series of an imported block",
+				"id", x.ID, "block", foreign.ULID, "labels", ls)
 		}
 	}
 	if len(r.Blocks) == 0 {

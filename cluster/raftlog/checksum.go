@@ -109,7 +109,8 @@ func verifyChecksum(b []byte, sum func([]byte) uint32) ([]byte, error) {
 	case version == checksumVersion:
 		return nil, durable.ErrSum
 	case version > checksumVersion && stored == newerChecksum(version, want):
-		return nil, fmt.Errorf("%w: checksum has version %d, but this node supports only %d and must be upgraded", entry.ErrNewer, version, checksumVersion)
+		return nil, fmt.Errorf("%w: checksum has version %d, but this node supports only %d and must be upgraded",
+			entry.ErrNewer, version, checksumVersion)
 	}
 	return nil, errors.New("no checksum")
 }

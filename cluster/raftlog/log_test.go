@@ -129,7 +129,8 @@ func TestRepairInterrupted(t *testing.T) {
 				}
 				require.NoError(t, w.Close())
 
-				h, err := newRepairingLog(openTestWAL(t, filepath.Join(dir, "wal"), &metadb.BoltMetaDB{}), stable, discard, testMetrics())
+				h, err := newRepairingLog(openTestWAL(t, filepath.Join(dir, "wal"), &metadb.BoltMetaDB{}), stable,
+					discard, testMetrics())
 				require.NoError(t, err)
 				last, err := h.LastIndex()
 				require.NoError(t, err)
@@ -279,9 +280,9 @@ func TestLogCache(t *testing.T) {
 }
 
 func TestVerifyBounds(t *testing.T) {
-	check := func(l *fakeLog, snapshot, damaged uint64) error {
+	check := func(l *fakeLog, snapshot, corrupt uint64) error {
 		s := &Stores{Log: l, base: &checksumLog{dir: "/x/wal"}, options: Options{Logger: discard}}
-		return s.verifyBounds(Known{Snapshot: snapshot, Damaged: damaged})
+		return s.verifyBounds(Known{Snapshot: snapshot, Damaged: corrupt})
 	}
 	ok := &fakeLog{first: 50, last: 100}
 	require.NoError(t, check(ok, 80, 0))

@@ -29,6 +29,7 @@ type Damage struct {
 	Err  error
 }
 
+// Error implements error.
 func (d *Damage) Error() string { return fmt.Sprintf("%v: %s: %v", durable.ErrDamaged, d.File, d.Err) }
 
 // Unwrap returns durable.ErrDamaged and the underlying error.

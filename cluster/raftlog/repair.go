@@ -61,7 +61,8 @@ func newRepairingLog(w LogStore, stable raft.StableStore, logger *slog.Logger, m
 		}
 		logger.Warn("Completed a Raft log repair that was interrupted by a crash", "index", l.Index)
 	default:
-		return nil, fmt.Errorf("%w: log ends at index %d, but the entry saved during log repair has index %d", durable.ErrDamaged, last, l.Index)
+		return nil, fmt.Errorf("%w: log ends at index %d, but the entry saved during log repair has index %d",
+			durable.ErrDamaged, last, l.Index)
 	}
 	return h, stable.Set(keyRepairEntry, nil)
 }

@@ -82,7 +82,8 @@ func (s *Stores) verifyBounds(k Known) error {
 	case last < k.Snapshot:
 		// The process crashed after InstallSnapshot but before clearing the old log. Appending
 		// after the snapshot would leave a gap, which the log store rejects.
-		s.options.Logger.Info("Clearing the Raft log because an installed snapshot supersedes it", "log_last", last, "snapshot", k.Snapshot)
+		s.options.Logger.Info("Clearing the Raft log because an installed snapshot supersedes it",
+			"log_last", last, "snapshot", k.Snapshot)
 		return s.Log.DeleteRange(first, last)
 	case first > k.Snapshot+1:
 		return corrupt("the newest valid snapshot is at index %d, but the log begins at index %d", k.Snapshot, first)
@@ -100,7 +101,8 @@ func (s *Stores) verifyTerm(least uint64, lost bool) error {
 	case term == 0 && lost:
 		return s.SetTerm(least)
 	}
-	return &Damage{PartStable, filepath.Join(s.options.Dir, stableFile), fmt.Errorf("current term is %d, but there are entries from term %d", term, least)}
+	err = fmt.Errorf("current term is %d, but there are entries from term %d", term, least)
+	return &Damage{PartStable, filepath.Join(s.options.Dir, stableFile), err}
 }
 
 // verifyLog checks the entries that Raft reads at startup and returns the term of the last entry.

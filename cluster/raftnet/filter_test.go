@@ -82,7 +82,8 @@ func TestRecoveringNodeRejectsStaleLeader(t *testing.T) {
 		return &raft.RequestVoteRequest{RPCHeader: from(id), Term: term}
 	}
 	require.False(t, send(t, f, in, vote("a", 9)).Response.(*raft.RequestVoteResponse).Granted)
-	require.False(t, send(t, f, in, &raft.RequestPreVoteRequest{RPCHeader: from("a"), Term: 9}).Response.(*raft.RequestPreVoteResponse).Granted)
+	preVote := &raft.RequestPreVoteRequest{RPCHeader: from("a"), Term: 9}
+	require.False(t, send(t, f, in, preVote).Response.(*raft.RequestPreVoteResponse).Granted)
 	require.Error(t, send(t, f, in, &raft.TimeoutNowRequest{RPCHeader: from("a")}).Error)
 	a.Learn(5, "a") // "a" is the other voter of a two-node cluster.
 	require.NotNil(t, send(t, f, in, vote("a", 4)))
@@ -142,7 +143,8 @@ func TestBootstrapAppliesToOneCluster(t *testing.T) {
 
 func TestDiskFilter(t *testing.T) {
 	free := int64(2000)
-	d := diskspace.New(t.TempDir(), 1000, func(string) (int64, int64, error) { return free, 1 << 20, nil }, slog.New(slog.DiscardHandler))
+	d := diskspace.New(t.TempDir(), 1000, func(string) (int64, int64, error) { return free, 1 << 20, nil },
+		slog.New(slog.DiscardHandler))
 	setFree := func(bytes int64, othersWithSpace int) {
 		free = bytes
 		d.Measure()
@@ -155,7 +157,10 @@ func TestDiskFilter(t *testing.T) {
 	require.Nil(t, send(t, f, in, entries), "entries must be accepted when no quorum has free space")
 	setFree(900, 2)
 	require.ErrorIs(t, send(t, f, in, entries).Error, errDiskFull)
-	install := &raft.InstallSnapshotRequest{RPCHeader: from("a"), Term: 5, Configuration: raft.EncodeConfiguration(raft.Configuration{})}
+	install := &raft.InstallSnapshotRequest{
+		RPCHeader: from("a"), Term: 5,
+		Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+	}
 	require.Nil(t, send(t, f, in, install), "the fetcher decides whether a snapshot fits")
 	setFree(400, 0)
 	require.ErrorIs(t, send(t, f, in, entries).Error, errDiskFull)

@@ -52,7 +52,9 @@ func (t Transport) Consumer() <-chan raft.RPC { return t.filter.out }
 
 // RequestVote implements raft.Transport. A recovering node does not request votes, because it would
 // count its own vote and could become the leader of a two-node cluster.
-func (t Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t Transport) RequestVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if !t.filter.recovery.MayStand() {
 		*resp = raft.RequestVoteResponse{Term: args.Term}
 		return nil
@@ -61,7 +63,9 @@ func (t Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args
 }
 
 // RequestPreVote implements raft.WithPreVote, with the same restriction as RequestVote.
-func (t Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t Transport) RequestPreVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if !t.filter.recovery.MayStand() {
 		*resp = raft.RequestPreVoteResponse{Term: args.Term}
 		return nil
@@ -111,7 +115,9 @@ func (t Transport) withClusterID(peer []byte) []byte {
 //
 // It also truncates args.Entries to maxBatchBytes, because Raft limits only the number of entries.
 // Raft resumes after the last entry that remains in args.
-func (t Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t Transport) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	size := 0
 	for i, e := range args.Entries {
 		if size += len(e.Data); i > 0 && size > maxBatchBytes {
@@ -146,8 +152,11 @@ func New(c Config) Transport {
 	t := Transport{NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: addressProvider(c.Address),
 		Logger:                c.Logger,
-		Stream:                &streamLayer{Listener: c.Door.Listener(wire.Raft), advertise: stringAddr(c.Advertise), transport: c.Door},
-		MaxPool:               4,
+		Stream: &streamLayer{
+			Listener: c.Door.Listener(wire.Raft), advertise: stringAddr(c.Advertise),
+			transport: c.Door,
+		},
+		MaxPool: 4,
 		// Workaround for hashicorp/raft#612 (liveness): with pipelining, one failed StoreLogs on a
 		// follower permanently stops replication to it while heartbeats continue, and the leader's
 		// Shutdown hangs. A value of 1 disables pipelining.

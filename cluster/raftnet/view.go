@@ -49,7 +49,8 @@ func (v View) check(command any) error {
 		return err
 	}
 	servers := v.Servers()
-	if len(theirs) == 0 && len(servers) > 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == string(h.ID) }) {
+	if len(theirs) == 0 && len(servers) > 0 &&
+		!slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == string(h.ID) }) {
 		return fmt.Errorf("%w: node %q sent no cluster ID and is not a member of this cluster", wire.ErrWrongNode, h.ID)
 	}
 	return nil

@@ -56,7 +56,8 @@ func (s *State) Rejoin(ctx context.Context, n Node) { (&rejoin{State: s, Node: n
 // A non-voter may have been a voter before it was removed and wiped. It collects terms from a
 // quorum of the voters and catches up too, because with an empty log it would vote for any
 // candidate, including one that has not learned of the removal. It does not have to wait, because
-// nodes that know of the removal ignore its earlier votes, and a majority of the voters knows.
+// nodes that know of the removal ignore its earlier votes, and a majority of the voters
+// knows of it.
 //
 // If all nodes but one have lost their state, acknowledged entries may be gone. An operator must
 // then decide, because a disk might still be restored. With ephemeral storage there is nothing to
@@ -175,7 +176,9 @@ func compareReports(a, b peers.Report) int {
 // computeMinTerm performs step 1 of rejoin. It returns the highest term among the responding
 // voters, and whether enough of them have responded. If this node is a voter and only one responder
 // has intact state, partner is that responder.
-func (r *rejoin) computeMinTerm(configVoters []string, member bool, reports map[string]peers.Report) (minTerm uint64, partner string, enough bool) {
+func (r *rejoin) computeMinTerm(
+	configVoters []string, member bool, reports map[string]peers.Report,
+) (minTerm uint64, partner string, enough bool) {
 	majority := len(configVoters)/2 + 1
 	need, others := majority, len(configVoters)
 	if member {
@@ -213,7 +216,8 @@ func (r *rejoin) computeMinTerm(configVoters []string, member bool, reports map[
 		return 0, "", false
 	}
 	if soleSurvivor && len(lost) > 0 {
-		r.logger.Warn("All nodes but one have permanently lost their data; the cluster continues with the data of the remaining node", "left", partner, "lost", lost)
+		r.logger.Warn("All nodes but one have permanently lost their data; the cluster continues with the data of the remaining node",
+			"left", partner, "lost", lost)
 	}
 	return minTerm, partner, true
 }

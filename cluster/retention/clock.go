@@ -21,14 +21,15 @@ const (
 // checkClock is the leader task that lets all series continue after the nodes' clocks were ahead
 // and have been corrected. Otherwise, new samples would be rejected until the clocks reach the
 // stored timestamps again.
-func (k *controller) checkClock(ctx context.Context) error {
-	safeUntil, _ := k.cluster.Newest()
+func (rc *controller) checkClock(ctx context.Context) error {
+	safeUntil, _ := rc.cluster.Newest()
 	now := safeUntil.Add(-peers.MaxAhead)
-	ahead := time.UnixMilli(k.fsm.StampedTo()).Sub(now)
-	if ahead <= maxClockLead || k.fsm.Settings().MinVersion < entry.KindClockBack.Level() {
+	ahead := time.UnixMilli(rc.fsm.StampedTo()).Sub(now)
+	if ahead <= maxClockLead || rc.fsm.Settings().MinVersion < entry.KindClockBack.Level() {
 		return nil
 	}
-	k.logger.Warn("Node clocks were ahead and have been corrected; series continue at the current time, and samples with later timestamps are kept", "by", ahead.Round(time.Second))
-	_, err := k.cluster.ProposeHere(ctx, entry.EncodeClockBack(now.UnixMilli()))
+	rc.logger.Warn("Node clocks were ahead and have been corrected; series continue at the current time, and samples with later timestamps are kept",
+		"by", ahead.Round(time.Second))
+	_, err := rc.cluster.ProposeHere(ctx, entry.EncodeClockBack(now.UnixMilli()))
 	return err
 }

@@ -15,8 +15,8 @@ import (
 
 // forcedCutoff returns how far the safety limits allow the cutoff to pass samples that are not
 // uploaded, and the reason. It returns storage.NoTime if no limit is reached.
-func (k *controller) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64, reason string) {
-	s, decided := k.stall, k.fsm.Decided()
+func (rc *controller) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64, reason string) {
+	s, decided := rc.stall, rc.fsm.Decided()
 	if s.SizeWaiting && v.disksLow() {
 		return bySize, "the retention size is exceeded and a majority of the nodes is low on disk space"
 	}
@@ -37,52 +37,52 @@ func (k *controller) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64, 
 //
 // Needed only reports the oldest range that is not uploaded, and later ones may be. So force drops
 // one range at a time and asks again, which keeps uploaded ranges out of the loss.
-func (k *controller) force(ctx context.Context, v votes, byTime, bySize int64) error {
-	target, reason := k.forcedCutoff(v, byTime, bySize)
-	start := k.fsm.Cutoff()
+func (rc *controller) force(ctx context.Context, v votes, byTime, bySize int64) error {
+	target, reason := rc.forcedCutoff(v, byTime, bySize)
+	start := rc.fsm.Cutoff()
 	var lost time.Duration
 	defer func() {
 		if lost > 0 {
-			k.logger.Error("Dropped samples that were never uploaded to object storage; restore access to the bucket to stop further loss",
-				"reason", reason, "lost", lost, "stalled", k.stall.Duration.Round(time.Second),
-				"previous_cutoff", formatCutoff(start), "cutoff", formatCutoff(k.fsm.Cutoff()))
+			rc.logger.Error("Dropped samples that were never uploaded to object storage; restore access to the bucket to stop further loss",
+				"reason", reason, "lost", lost, "stalled", rc.stall.Duration.Round(time.Second),
+				"previous_cutoff", formatCutoff(start), "cutoff", formatCutoff(rc.fsm.Cutoff()))
 		}
 	}()
-	for k.fsm.Cutoff() < target {
-		u := k.uploads(v)
-		if u.position > k.stall.Position && !v.disksLow() {
+	for rc.fsm.Cutoff() < target {
+		u := rc.uploads(v)
+		if u.position > rc.stall.Position && !v.disksLow() {
 			return nil // Uploads have resumed.
 		}
-		to, loss := k.nextDrop(ctx, max(u.hold, k.fsm.Cutoff()), target)
-		err := k.raise(ctx, to, u)
-		if k.fsm.Cutoff() < to {
+		to, loss := rc.nextDrop(ctx, max(u.hold, rc.fsm.Cutoff()), target)
+		err := rc.raise(ctx, to, u)
+		if rc.fsm.Cutoff() < to {
 			return err // err is nil if an import was committed first and voided the entry.
 		}
 		lost += loss
-		k.lost.Add(loss.Seconds())
-		k.stall.Position = k.uploads(v).position // A drop does not count as upload progress.
+		rc.lost.Add(loss.Seconds())
+		rc.stall.Position = rc.uploads(v).position // A drop does not count as upload progress.
 	}
 	return nil
 }
 
 // nextDrop returns the next cutoff on the way to target, given that the samples at from are not
 // uploaded. It also returns the time span of the samples that this cutoff loses.
-func (k *controller) nextDrop(ctx context.Context, from, target int64) (to int64, loss time.Duration) {
+func (rc *controller) nextDrop(ctx context.Context, from, target int64) (to int64, loss time.Duration) {
 	if from >= target {
 		return target, 0
 	}
 	to = min(rangeEnd(from), target)
-	if k.hasSamples(ctx, from, to) {
-		oldest, _ := k.fsm.StartTime() // Never fails.
-		span := min(to, k.fsm.MaxTime()+1) - max(from, oldest)
+	if rc.hasSamples(ctx, from, to) {
+		oldest, _ := rc.fsm.StartTime() // Never fails.
+		span := min(to, rc.fsm.MaxTime()+1) - max(from, oldest)
 		return to, time.Duration(max(span, 0)) * time.Millisecond
 	}
 	// Skip the gap with a binary search, because it may span years.
-	for from, to = to, target; from < to && k.hasSamples(ctx, from, to); {
+	for from, to = to, target; from < to && rc.hasSamples(ctx, from, to); {
 		if rangeEnd(from) >= to {
 			return from, 0
 		}
-		if middle := max(rangeStart(from+(to-from)/2), rangeEnd(from)); k.hasSamples(ctx, from, middle) {
+		if middle := max(rangeStart(from+(to-from)/2), rangeEnd(from)); rc.hasSamples(ctx, from, middle) {
 			to = middle
 		} else {
 			from = middle
@@ -93,8 +93,8 @@ func (k *controller) nextDrop(ctx context.Context, from, target int64) (to int64
 
 // hasSamples reports whether there are local samples in [from, to). A range that cannot be read
 // counts as having samples, so that a corrupt block does not hide a loss.
-func (k *controller) hasSamples(ctx context.Context, from, to int64) bool {
-	q, err := k.fsm.ExactQueryable().Querier(from, to-1)
+func (rc *controller) hasSamples(ctx context.Context, from, to int64) bool {
+	q, err := rc.fsm.ExactQueryable().Querier(from, to-1)
 	if err != nil {
 		return true
 	}

@@ -27,54 +27,54 @@ func (s sizeLimit) binds(cutoff, bytes int64) bool {
 
 // recordSizeLimit keeps the sizeLimit record current. It runs before the cutoff is raised, so that
 // a leader change between the two entries does not lose the record.
-func (k *controller) recordSizeLimit(ctx context.Context, v votes) error {
+func (rc *controller) recordSizeLimit(ctx context.Context, v votes) error {
 	bytes := v.supportedLimit(retentionSize)
-	if k.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == unlimited {
+	if rc.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == unlimited {
 		return nil
 	}
 	record := sizeLimit{Cutoff: v.sizeCutoff(), Bytes: bytes}
 	if record.Cutoff == storage.NoTime {
-		if _, ok := load(k.fsm, sizeLimitKey); ok {
+		if _, ok := load(rc.fsm, sizeLimitKey); ok {
 			return nil
 		}
 		// Older releases did not record which limit set the cutoff.
-		if k.fsm.Storage().BlocksSize() > bytes/2 {
-			record.Cutoff = k.fsm.Cutoff()
+		if rc.fsm.Storage().BlocksSize() > bytes/2 {
+			record.Cutoff = rc.fsm.Cutoff()
 		}
 	}
-	return store(ctx, k, sizeLimitKey, &record)
+	return store(ctx, rc, sizeLimitKey, &record)
 }
 
 // lower lowers the cutoff if a majority has reported a retention that reaches further back.
-func (k *controller) lower(ctx context.Context, v votes) error {
-	have, age := k.fsm.Cutoff(), v.supportedLimit(retentionTime)
+func (rc *controller) lower(ctx context.Context, v votes) error {
+	have, age := rc.fsm.Cutoff(), v.supportedLimit(retentionTime)
 	if have == storage.NoTime || age <= 0 || v.sizeCutoff() != storage.NoTime ||
-		k.fsm.Settings().MinVersion < entry.KindLowerCutoff.Level() {
+		rc.fsm.Settings().MinVersion < entry.KindLowerCutoff.Level() {
 		return nil
 	}
 	want := storage.NoTime
 	if age != unlimited {
 		// timeCutoff uses the earlier of this node's and the cluster's clock. Using the later one
 		// here keeps a wrong clock from moving the cutoff back and forth.
-		_, never := k.cluster.Newest()
-		want = min(k.fsm.MaxTime(), never.UnixMilli()) - time.Duration(age).Milliseconds()
+		_, never := rc.cluster.Newest()
+		want = min(rc.fsm.MaxTime(), never.UnixMilli()) - time.Duration(age).Milliseconds()
 	}
 	if want+cutoffStep.Milliseconds() > have {
 		return nil
 	}
-	size, recorded := load(k.fsm, sizeLimitKey)
+	size, recorded := load(rc.fsm, sizeLimitKey)
 	if recorded && size.binds(have, v.supportedLimit(retentionSize)) {
 		return nil
 	}
-	if _, err := k.cluster.ProposeHere(ctx, entry.EncodeLowerCutoff(want)); err != nil {
+	if _, err := rc.cluster.ProposeHere(ctx, entry.EncodeLowerCutoff(want)); err != nil {
 		return err
 	}
-	k.logger.Info("Lowered the retention cutoff because the retention was raised; older blocks can be imported again",
+	rc.logger.Info("Lowered the retention cutoff because the retention was raised; older blocks can be imported again",
 		"from", formatCutoff(have), "to", formatCutoff(want))
 	if !recorded {
 		return nil
 	}
-	return store(ctx, k, sizeLimitKey, &sizeLimit{Cutoff: storage.NoTime})
+	return store(ctx, rc, sizeLimitKey, &sizeLimit{Cutoff: storage.NoTime})
 }
 
 func formatCutoff(t int64) string {

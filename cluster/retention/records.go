@@ -26,17 +26,17 @@ func load[T any](f *fsm.FSM, key kv.Key[T]) (record T, ok bool) {
 }
 
 // store replicates a record if it has changed. A nil record deletes the key.
-func store[T any](ctx context.Context, k *controller, key kv.Key[T], record *T) error {
+func store[T any](ctx context.Context, rc *controller, key kv.Key[T], record *T) error {
 	var changes kv.Changes
 	if record == nil {
 		key.Delete(&changes)
 	} else {
 		key.Set(&changes, *record)
 	}
-	changes.DropUnchanged(k.fsm)
+	changes.DropUnchanged(rc.fsm)
 	// Full disks reject records but accept cutoffs. The reload that shortens the retention must not
 	// fail for that reason, and the next run of the task retries.
-	if err := k.cluster.PutAsLeader(ctx, changes); err != nil && !errors.Is(err, cluster.ErrDiskFull) {
+	if err := rc.cluster.PutAsLeader(ctx, changes); err != nil && !errors.Is(err, cluster.ErrDiskFull) {
 		return fmt.Errorf("record %s: %w", key.Name(), err)
 	}
 	return nil

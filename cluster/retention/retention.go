@@ -71,7 +71,7 @@ func Keep(n *cluster.Node, f *fsm.FSM, limits Limits, needed Needed, logger *slo
 	if needed == nil {
 		needed = func() int64 { return math.MaxInt64 }
 	}
-	k := &controller{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, limits), lastEntry: time.Now()}
+	rc := &controller{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, limits), lastEntry: time.Now()}
 	n.SetDefaultRetention(func() cluster.Retention {
 		age, size := limits()
 		return cluster.Retention{Time: age, Size: size}
@@ -82,75 +82,75 @@ func Keep(n *cluster.Node, f *fsm.FSM, limits Limits, needed Needed, logger *slo
 		}
 		return 0, false
 	})
-	n.BeforeTerm(k.beginTerm)
-	n.AddDuty(cluster.Duty{Name: taskName, Every: taskInterval, Do: k.updateCutoff, OnReload: true})
-	n.AddDuty(cluster.Duty{Name: "clock", Every: clockCheckInterval, Do: k.checkClock})
+	n.BeforeTerm(rc.beginTerm)
+	n.AddDuty(cluster.Duty{Name: taskName, Every: taskInterval, Do: rc.updateCutoff, OnReload: true})
+	n.AddDuty(cluster.Duty{Name: "clock", Every: clockCheckInterval, Do: rc.checkClock})
 	n.WhileLeading(func(term context.Context) { watchVotes(term, n, f) })
 }
 
 // beginTerm continues the previous leader's stall timer.
-func (k *controller) beginTerm() {
-	s, _ := load(k.fsm, stallKey)
-	k.stall = stallTimer{stall: s}
+func (rc *controller) beginTerm() {
+	s, _ := load(rc.fsm, stallKey)
+	rc.stall = stallTimer{stall: s}
 }
 
 // updateCutoff is the retention leader task.
-func (k *controller) updateCutoff(ctx context.Context) error {
-	if k.fsm.MaxTime() == storage.NoTime {
+func (rc *controller) updateCutoff(ctx context.Context) error {
+	if rc.fsm.MaxTime() == storage.NoTime {
 		return nil
 	}
-	age, votes := k.poll(ctx)
-	byTime, bySize := k.timeCutoff(age), votes.sizeCutoff()
+	age, votes := rc.poll(ctx)
+	byTime, bySize := rc.timeCutoff(age), votes.sizeCutoff()
 	// A failure to write a record must not keep the cutoff from freeing disk space.
-	sizeErr := k.recordSizeLimit(ctx, votes)
+	sizeErr := rc.recordSizeLimit(ctx, votes)
 
-	uploads := k.uploads(votes)
-	k.stall.observe(uploads, age, bySize > max(uploads.hold, k.fsm.Cutoff()))
-	err := k.advance(ctx, min(max(byTime, bySize), uploads.hold), uploads)
+	uploads := rc.uploads(votes)
+	rc.stall.observe(uploads, age, bySize > max(uploads.hold, rc.fsm.Cutoff()))
+	err := rc.advance(ctx, min(max(byTime, bySize), uploads.hold), uploads)
 	if err == nil {
-		err = k.force(ctx, votes, byTime, bySize)
+		err = rc.force(ctx, votes, byTime, bySize)
 	}
 	if err == nil {
-		err = k.lower(ctx, votes)
+		err = rc.lower(ctx, votes)
 	}
-	return errors.Join(err, sizeErr, k.recordStall(ctx))
+	return errors.Join(err, sizeErr, rc.recordStall(ctx))
 }
 
 // timeCutoff returns the cutoff for a retention time, or storage.NoTime if age is 0.
-func (k *controller) timeCutoff(age time.Duration) int64 {
+func (rc *controller) timeCutoff(age time.Duration) int64 {
 	if age <= 0 {
 		return storage.NoTime
 	}
-	sure, _ := k.cluster.Newest() // A sample from the future must not expire the present.
-	return min(k.fsm.MaxTime(), sure.UnixMilli()) - age.Milliseconds()
+	sure, _ := rc.cluster.Newest() // A sample from the future must not expire the present.
+	return min(rc.fsm.MaxTime(), sure.UnixMilli()) - age.Milliseconds()
 }
 
 // advance raises the cutoff to want if that is at least cutoffStep higher. Otherwise it repeats the
 // current cutoff every cutoffRepeat.
-func (k *controller) advance(ctx context.Context, want int64, u uploads) error {
-	have := k.fsm.Cutoff()
+func (rc *controller) advance(ctx context.Context, want int64, u uploads) error {
+	have := rc.fsm.Cutoff()
 	if want >= have+cutoffStep.Milliseconds() {
-		return k.raise(ctx, want, u)
+		return rc.raise(ctx, want, u)
 	}
-	if time.Since(k.lastEntry) < cutoffRepeat {
+	if time.Since(rc.lastEntry) < cutoffRepeat {
 		return nil
 	}
-	return k.proposeCutoff(ctx, entry.EncodeCutoff(have))
+	return rc.proposeCutoff(ctx, entry.EncodeCutoff(have))
 }
 
 // raise proposes a cutoff that was derived from u. The entry has no effect if an import is
 // committed in between. The next run of the task then takes the import into account.
-func (k *controller) raise(ctx context.Context, to int64, u uploads) error {
-	if u.hold == math.MaxInt64 || k.fsm.Settings().MinVersion < entry.KindGuardedCutoff.Level() {
-		return k.proposeCutoff(ctx, entry.EncodeCutoff(to))
+func (rc *controller) raise(ctx context.Context, to int64, u uploads) error {
+	if u.hold == math.MaxInt64 || rc.fsm.Settings().MinVersion < entry.KindGuardedCutoff.Level() {
+		return rc.proposeCutoff(ctx, entry.EncodeCutoff(to))
 	}
-	return k.proposeCutoff(ctx, entry.EncodeGuardedCutoff(entry.GuardedCutoff{To: to, Seen: u.index}))
+	return rc.proposeCutoff(ctx, entry.EncodeGuardedCutoff(entry.GuardedCutoff{To: to, Seen: u.index}))
 }
 
-func (k *controller) proposeCutoff(ctx context.Context, cutoff []byte) error {
-	_, err := k.cluster.ProposeHere(ctx, cutoff)
+func (rc *controller) proposeCutoff(ctx context.Context, cutoff []byte) error {
+	_, err := rc.cluster.ProposeHere(ctx, cutoff)
 	if err == nil {
-		k.lastEntry = time.Now()
+		rc.lastEntry = time.Now()
 	}
 	return err
 }

@@ -37,11 +37,11 @@ type uploads struct {
 }
 
 // uploads reads the state of the uploads.
-func (k *controller) uploads(v votes) uploads {
-	index, _ := k.fsm.Applied() // Read first, so that the rest reflects at least this index.
-	needed := k.needed()
+func (rc *controller) uploads(v votes) uploads {
+	index, _ := rc.fsm.Applied() // Read first, so that the rest reflects at least this index.
+	needed := rc.needed()
 	if needed == math.MaxInt64 {
-		if v.noBucket(kv.HistoryBlocks.Exists(k.fsm)) {
+		if v.noBucket(kv.HistoryBlocks.Exists(rc.fsm)) {
 			return uploads{index: index, hold: math.MaxInt64, position: math.MaxInt64}
 		}
 		// The other voters may have a bucket that Settings does not record yet.
@@ -49,8 +49,8 @@ func (k *controller) uploads(v votes) uploads {
 	}
 	// Time without local samples needs no upload. Letting the cutoff pass it sends imports of old
 	// blocks straight to the bucket.
-	decided := k.fsm.Decided()
-	oldest, _ := k.fsm.StartTime() // Never fails.
+	decided := rc.fsm.Decided()
+	oldest, _ := rc.fsm.StartTime() // Never fails.
 	u := uploads{index: index, hold: max(needed, min(oldest, decided)), position: max(needed, oldest)}
 	u.due = u.position < decided && rangeEnd(u.position) <= decided
 	return u
@@ -103,12 +103,12 @@ func (t *stallTimer) observe(u uploads, age time.Duration, sizeWaiting bool) {
 }
 
 // recordStall replicates the stall for the next leader and for the metrics of all nodes.
-func (k *controller) recordStall(ctx context.Context) error {
-	if k.fsm.Settings().MinVersion < entry.LevelHistory {
+func (rc *controller) recordStall(ctx context.Context) error {
+	if rc.fsm.Settings().MinVersion < entry.LevelHistory {
 		return nil
 	}
-	if k.stall.Duration < recordAfter && !k.stall.SizeWaiting {
-		return store(ctx, k, stallKey, nil)
+	if rc.stall.Duration < recordAfter && !rc.stall.SizeWaiting {
+		return store(ctx, rc, stallKey, nil)
 	}
-	return store(ctx, k, stallKey, &k.stall.stall)
+	return store(ctx, rc, stallKey, &rc.stall.stall)
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// sizeCutoffAttr is the node attribute with the lowest cutoff that brings a node's blocks within its
-// size limit. A node that is within its limit does not publish it.
+// sizeCutoffAttr is the node attribute with the lowest cutoff that brings a node's blocks within
+// its size limit. A node that is within its limit does not publish it.
 var sizeCutoffAttr = attribute.NewKey[int64]("size_cutoff")
 
 const (
@@ -34,10 +34,10 @@ type votes []cluster.RetentionVote
 
 // poll returns the agreed retention time and the votes. The two polls run concurrently, because
 // each waits a second for an unresponsive voter.
-func (k *controller) poll(ctx context.Context) (age time.Duration, v votes) {
+func (rc *controller) poll(ctx context.Context) (age time.Duration, v votes) {
 	var wg sync.WaitGroup
-	wg.Go(func() { age = k.cluster.AgreedRetention(ctx) })
-	v = k.cluster.RetentionVotes(ctx)
+	wg.Go(func() { age = rc.cluster.AgreedRetention(ctx) })
+	v = rc.cluster.RetentionVotes(ctx)
 	wg.Wait()
 	return age, v
 }

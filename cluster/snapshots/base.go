@@ -59,7 +59,8 @@ func (f *fetch) openBase(ctx context.Context) *snapshot.Base {
 		for _, err := range base.Damaged() {
 			f.logger.Warn("Cannot reuse local block for catch-up", "dir", dir, "err", err)
 		}
-		f.logger.Info("Verified local snapshot for reuse in catch-up", "dir", dir, "index", base.Index(), "duration", time.Since(start))
+		f.logger.Info("Verified local snapshot for reuse in catch-up",
+			"dir", dir, "index", base.Index(), "duration", time.Since(start))
 		f.unpin = unpin
 		return base
 	}

@@ -53,7 +53,8 @@ func (f *fetch) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = f.source().FetchBlocks(ctx, blocksName, plan.Fetch, f.blocksDir(), func(n int, have int64) { f.received(n, state.Size+have) })
+	err = f.source().FetchBlocks(ctx, blocksName, plan.Fetch, f.blocksDir(),
+		func(n int, have int64) { f.received(n, state.Size+have) })
 	if err != nil {
 		return err
 	}

@@ -178,7 +178,8 @@ func (s *Store) quarantine(name string, why error) error {
 		return fmt.Errorf("snapshot %s: %w", dir, why)
 	}
 	s.corruptIndex = max(s.corruptIndex, indexOf(name))
-	s.logger.Error("Quarantined corrupt Raft snapshot; falling back to the previous one", "snapshot", dir+durable.DamagedSuffix, "err", why)
+	s.logger.Error("Quarantined corrupt Raft snapshot; falling back to the previous one",
+		"snapshot", dir+durable.DamagedSuffix, "err", why)
 	if err := os.Rename(dir, dir+durable.DamagedSuffix); err != nil {
 		return err
 	}

@@ -197,7 +197,8 @@ func (s *Set) pods(ctx context.Context) (set string, pods []corev1.Pod, err erro
 		}
 	}
 	if set == "" {
-		return "", nil, fmt.Errorf("no StatefulSet has a pod named %s; if the pod uses hostNetwork, set the environment variable POD_NAME to the pod's name", s.pod)
+		return "", nil, fmt.Errorf("no StatefulSet has a pod named %s; if the pod uses hostNetwork, set the environment variable POD_NAME to the pod's name",
+			s.pod)
 	}
 	return set, slices.DeleteFunc(all.Items, func(p corev1.Pod) bool { return owner(&p) != set }), nil
 }

@@ -67,7 +67,10 @@ func TestSet(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"10.0.0.1", "10.0.0.2"}, found, "pods that are not ready must be included, and other shards must not")
 
-	nodes := []string{"prometheus-k8s-1", "prometheus-k8s-3", "prometheus-k8s-4", "prometheus-k8s-shard-1-7", "prometheus-k8s-04", "n9"}
+	nodes := []string{
+		"prometheus-k8s-1", "prometheus-k8s-3", "prometheus-k8s-4", "prometheus-k8s-shard-1-7",
+		"prometheus-k8s-04", "n9",
+	}
 	dropped, err := s.Dropped(t.Context(), nodes)
 	require.NoError(t, err)
 	require.Equal(t, []string{"prometheus-k8s-4"}, dropped)
@@ -80,8 +83,14 @@ func TestSet(t *testing.T) {
 
 func TestEphemeral(t *testing.T) {
 	p := pod("a", "a-0", "10.0.0.1", corev1.PodRunning)
-	p.Spec.Containers = []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "config", MountPath: "/etc"}}}, {VolumeMounts: []corev1.VolumeMount{{Name: "db", MountPath: "/prometheus"}}}}
-	p.Spec.Volumes = []corev1.Volume{{Name: "config"}, {Name: "db", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+	p.Spec.Containers = []corev1.Container{
+		{VolumeMounts: []corev1.VolumeMount{{Name: "config", MountPath: "/etc"}}},
+		{VolumeMounts: []corev1.VolumeMount{{Name: "db", MountPath: "/prometheus"}}},
+	}
+	p.Spec.Volumes = []corev1.Volume{
+		{Name: "config"},
+		{Name: "db", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
+	}
 	pods := []corev1.Pod{pod("a", "a-1", "10.0.0.2", corev1.PodRunning), p}
 	s, err := statefulset.New(server(t, &pods), "monitoring", "a-0")
 	require.NoError(t, err)
@@ -128,7 +137,10 @@ func TestRollingUpdateOfHAPair(t *testing.T) {
 	}
 	web, node := listen("0.0.0.0:0"), listen("127.0.0.1:0")
 	ready := []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
-	pods := []corev1.Pod{pod("a", "a-0", "127.0.0.2", corev1.PodRunning), pod("a", "a-1", "127.0.0.1", corev1.PodRunning), pod("a", "a-2", "127.0.0.3", corev1.PodRunning)}
+	pods := []corev1.Pod{
+		pod("a", "a-0", "127.0.0.2", corev1.PodRunning),
+		pod("a", "a-1", "127.0.0.1", corev1.PodRunning), pod("a", "a-2", "127.0.0.3", corev1.PodRunning),
+	}
 	s, err := statefulset.New(server(t, &pods), "monitoring", "a-2")
 	require.NoError(t, err)
 	probes := s.Probes(web, node)

@@ -129,7 +129,8 @@ func (r *Remains) readLog() error {
 	mark := r.stores.DurableEnd()
 	r.end = max(r.end, last, mark)
 	if last > r.Snapshot && first > r.Snapshot+1 {
-		r.Problems = append(r.Problems, fmt.Sprintf("the log begins at index %d, so entries %d to %d are missing and later entries cannot be applied", first, r.Snapshot+1, first-1))
+		r.Problems = append(r.Problems, fmt.Sprintf("the log begins at index %d, so entries %d to %d are missing and later entries cannot be applied",
+			first, r.Snapshot+1, first-1))
 		return nil
 	}
 	for i := r.Snapshot + 1; i <= last; i++ {
@@ -137,7 +138,8 @@ func (r *Remains) readLog() error {
 		if err := r.stores.Read(i, &l); errors.Is(err, entry.ErrNewer) {
 			return err
 		} else if err != nil {
-			r.Problems = append(r.Problems, fmt.Sprintf("the log ends at index %d, but the entries after %d cannot be read: %v", r.end, i-1, err))
+			r.Problems = append(r.Problems, fmt.Sprintf("the log ends at index %d, but the entries after %d cannot be read: %v",
+				r.end, i-1, err))
 			return nil
 		}
 		if l.Type == raft.LogConfiguration {
@@ -166,11 +168,13 @@ func (r *Remains) Replay(ctx context.Context) (err error) {
 		return err
 	}
 	r.fsm.SetImportFiles(imports.OpenOffline(r.dir, r.logger, func(index uint64) {
-		r.Problems = append(r.Problems, fmt.Sprintf("the blocks of the import at index %d are missing, so the import is skipped; import them again", index))
+		r.Problems = append(r.Problems, fmt.Sprintf("the blocks of the import at index %d are missing, so the import is skipped; import them again",
+			index))
 	}))
 	r.fsm.SkipDigests(r.end)
 	if index, _ := r.fsm.Applied(); index != r.Snapshot {
-		return fmt.Errorf("%w: the snapshot at index %d cannot be restored; run the command again to use the previous snapshot", durable.ErrDamaged, r.Snapshot)
+		return fmt.Errorf("%w: the snapshot at index %d cannot be restored; run the command again to use the previous snapshot",
+			durable.ErrDamaged, r.Snapshot)
 	}
 	for i := r.Snapshot + 1; i <= r.Index && ctx.Err() == nil; i++ {
 		var l raft.Log

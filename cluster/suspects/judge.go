@@ -64,7 +64,8 @@ func judge(crashes []Ending, id uint64) verdict {
 		if w == nil {
 			continue
 		}
-		if isFirst = w.First; !isFirst || len(sequence) > 0 && e.when.Sub(sequence[len(sequence)-1].when) > quarantineDuration(len(sequence))+crashWindow {
+		if isFirst = w.First; !isFirst || len(sequence) > 0 &&
+			e.when.Sub(sequence[len(sequence)-1].when) > quarantineDuration(len(sequence))+crashWindow {
 			sequence = sequence[:0]
 		}
 		sequence = append(sequence, e)
@@ -73,7 +74,8 @@ func judge(crashes []Ending, id uint64) verdict {
 	// been running the same write.
 	if len(sequence) == 1 && isFirst && sequence[0].work(id).Kind == string(Write) {
 		for i := range crashes {
-			if e := &crashes[i]; e.Guessed && e.Node != sequence[0].Node && e.work(id) == nil && e.when.Sub(sequence[0].when).Abs() <= crashWindow {
+			if e := &crashes[i]; e.Guessed && e.Node != sequence[0].Node && e.work(id) == nil &&
+				e.when.Sub(sequence[0].when).Abs() <= crashWindow {
 				sequence = append(sequence, e)
 				break
 			}

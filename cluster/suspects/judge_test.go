@@ -24,12 +24,12 @@ func TestJudge(t *testing.T) {
 	write := active.Work{ID: bad, First: true, Kind: string(Write)}
 	first, known, other := active.Work{ID: bad, First: true}, active.Work{ID: bad}, active.Work{ID: 8, First: true}
 	for name, c := range map[string]struct {
-		ends  []Ending
-		nodes []string
-		until float64
+		crashes []Ending
+		nodes   []string
+		until   float64
 	}{
 		"no crash":                                     {},
-		"crashes during other work":                    {ends: []Ending{at(0, "a", other), at(1, "b", other)}},
+		"crashes during other work":                    {crashes: []Ending{at(0, "a", other), at(1, "b", other)}},
 		"one crash":                                    {[]Ending{at(0, "a", first)}, []string{"a"}, 0},
 		"two nodes":                                    {[]Ending{at(1, "b", other, first), at(0, "a", first)}, []string{"a", "b"}, 11},
 		"one node twice":                               {[]Ending{at(0, "a", first), at(1, "a", first)}, []string{"a", "a"}, 11},
@@ -44,7 +44,7 @@ func TestJudge(t *testing.T) {
 		"known work and one node down":                 {[]Ending{guessed(at(0, "a")), at(1, "b", known)}, []string{"b"}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := judge(c.ends, bad)
+			v := judge(c.crashes, bad)
 			require.Equal(t, c.nodes, v.nodes)
 			if len(c.nodes) > 0 {
 				require.Equal(t, minute(c.until), v.until)
@@ -54,5 +54,9 @@ func TestJudge(t *testing.T) {
 }
 
 func TestQuarantineDoubles(t *testing.T) {
-	require.Equal(t, []time.Duration{0, crashWindow, 2 * crashWindow, maxQuarantine, maxQuarantine}, []time.Duration{quarantineDuration(1), quarantineDuration(2), quarantineDuration(3), quarantineDuration(9), quarantineDuration(1000)})
+	for crashes, want := range map[int]time.Duration{
+		1: 0, 2: crashWindow, 3: 2 * crashWindow, 9: maxQuarantine, 1000: maxQuarantine,
+	} {
+		require.Equal(t, want, quarantineDuration(crashes), "%d crashes", crashes)
+	}
 }

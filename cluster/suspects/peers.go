@@ -250,7 +250,9 @@ func (s *Suspects) exchange(ctx context.Context, id string, p *peer) {
 
 // exchangeOnce sends one request to a peer. stopping is true if the peer is shutting down, and late
 // is true if err is a timeout.
-func (s *Suspects) exchangeOnce(ctx context.Context, id string, request []byte, timeout time.Duration) (response message, stopping, late bool, err error) {
+func (s *Suspects) exchangeOnce(
+	ctx context.Context, id string, request []byte, timeout time.Duration,
+) (response message, stopping, late bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	resp, err := s.opts.Cluster.AskPeer(ctx, id, http.MethodPost, workPath, nil, bytes.NewReader(request))

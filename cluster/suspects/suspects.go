@@ -152,7 +152,8 @@ func (s *Suspects) Begin(ctx context.Context, kind Kind, name string) (end func(
 	s.mu.Unlock()
 	isTrial := !known && !skipAnnounce
 	if isTrial {
-		if err := s.beginTrial(ctx, active.Work{ID: id, Kind: string(kind), Name: active.Cut(name, maxNameLength), First: true}); err != nil {
+		work := active.Work{ID: id, Kind: string(kind), Name: active.Cut(name, maxNameLength), First: true}
+		if err := s.beginTrial(ctx, work); err != nil {
 			return nil, err
 		}
 	}

@@ -112,7 +112,10 @@ func (w *testCluster) start(id string) *testNode {
 	file, last, err := active.Open(filepath.Join(n.dir, "work.active"))
 	require.NoError(w.t, err)
 	n.file = file
-	n.Suspects = New(Options{Cluster: n, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	n.Suspects = New(Options{
+		Cluster: n, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),
+		Registerer: prometheus.NewRegistry(),
+	})
 	w.mu.Lock()
 	w.up[id] = n
 	w.mu.Unlock()

@@ -112,7 +112,10 @@ func configsFromKeys(keys [][]byte, id string) (tlsConfigs, error) {
 				// succeed. VerifyConnection checks the certificate chain instead.
 				InsecureSkipVerify: true,
 				VerifyConnection: func(s tls.ConnectionState) error {
-					_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: accepted, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+					_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{
+						Roots:     accepted,
+						KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+					})
 					return err
 				},
 			}

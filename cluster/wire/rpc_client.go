@@ -96,7 +96,8 @@ func (c *Calls) send(t *http.Transport, req *http.Request) (*http.Response, erro
 	if !ok {
 		return nil, fmt.Errorf("node %s: %w: %s", req.Header.Get(headerTo), ErrRemote, text)
 	}
-	return nil, fmt.Errorf("node %s: %w: %w: %s", req.Header.Get(headerTo), ErrRemote, sentinel, strings.TrimPrefix(text, sentinel.Error()+": "))
+	return nil, fmt.Errorf("node %s: %w: %w: %s", req.Header.Get(headerTo), ErrRemote, sentinel,
+		strings.TrimPrefix(text, sentinel.Error()+": "))
 }
 
 // Call invokes the named RPC on a node and returns the response body. Errors reported by the peer

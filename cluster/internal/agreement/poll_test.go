@@ -69,7 +69,8 @@ func TestBucketRetention(t *testing.T) {
 		require.Equal(t, test.want, got.BucketRetention, name)
 	}
 	p := Poll{Voters: 3, Values: append(valuesOf(ages{1, 5}), Values{BucketRetention: 1})}
-	require.EqualValues(t, 5, p.Decide(running(entry.Settings{}), entry.Level).BucketRetention, "a node without a bucket counts as unlimited")
+	require.EqualValues(t, 5, p.Decide(running(entry.Settings{}), entry.Level).BucketRetention,
+		"a node without a bucket counts as unlimited")
 }
 
 func TestBucket(t *testing.T) {
@@ -160,5 +161,6 @@ func TestExternalLabels(t *testing.T) {
 		require.Equal(t, label(test.want), got.ExternalLabels, name)
 	}
 	p := Poll{Voters: 3, Labels: []labels.Labels{label("b"), label("a")}}
-	require.Equal(t, label("b"), p.Decide(entry.Settings{}, entry.Level).ExternalLabels, "a new cluster does not wait for an absent voter")
+	require.Equal(t, label("b"), p.Decide(entry.Settings{}, entry.Level).ExternalLabels,
+		"a new cluster does not wait for an absent voter")
 }
