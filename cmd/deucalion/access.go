@@ -4,12 +4,8 @@
 package main
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"io"
 	"net"
-	"os"
 	"slices"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -54,12 +50,12 @@ func (o *options) checkAccess() error {
 	switch {
 	case given > 1:
 		return errors.New("only one of --cluster.key-file, --cluster.key-secret, --cluster.tls-config and --cluster.insecure can be given")
-	case given == 1 || onLoopback(o.cluster.ListenAddress):
+	case given == 1 || onLoopback(o.server.Cluster.Node.ListenAddress):
 		return nil
-	case o.clusterListenSet || len(o.cluster.Peers) > 0 || o.kubernetes || o.cluster.BootstrapExpect > 1:
+	case o.clusterListenSet || len(o.server.Cluster.Node.Peers) > 0 || o.server.Cluster.Kubernetes || o.server.Cluster.Node.BootstrapExpect > 1:
 		return errNoKey
 	}
-	o.cluster.ListenAddress = "127.0.0.1:9190"
+	o.server.Cluster.Node.ListenAddress = "127.0.0.1:9190"
 	return nil
 }
 
@@ -81,28 +77,4 @@ func (a clusterAccess) credentials(id string) (*wire.Credentials, error) {
 		return wire.Files(a.tlsConfig)
 	}
 	return wire.Public(id)
-}
-
-func runKeygen(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion keygen", "Make a secret for --cluster.key-file, which all nodes of a cluster have.")
-	file := app.Arg("file", "Where to write it, for its owner alone. A file that is there already is left as it is. Default: standard output.").String()
-	return runCommand(ctx, app, args, stdout, stderr, "writing the key", func(context.Context) error {
-		if *file == "" {
-			fmt.Fprintln(stdout, wire.NewKey())
-			return nil
-		}
-		f, err := os.OpenFile(*file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-		if errors.Is(err, os.ErrExist) {
-			fmt.Fprintf(stdout, "%s is there already\n", *file)
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		_, err = fmt.Fprintln(f, wire.NewKey())
-		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-			err = errors.Join(err, os.Remove(*file)) // else the next call would take half a key for one
-		}
-		return err
-	})
 }

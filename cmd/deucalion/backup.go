@@ -8,18 +8,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"slices"
 	"text/tabwriter"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/backup"
-	"github.com/deucaliondb/deucalion/history/client"
 )
 
 func runBackup(ctx context.Context, args []string, stdout, stderr io.Writer) int {
@@ -162,65 +158,4 @@ func runBackupDelete(ctx context.Context, args []string, stdout, stderr io.Write
 		}
 		return err
 	})
-}
-
-func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion restore", "Fill a new cluster from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to the same bucket. "+
-		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
-	r := &backup.Restore{Logger: commandLogger(stderr), Progress: progress(stderr, "restored")}
-	r.Planned = func(p backup.Plan) { printRestorePlan(stdout, p) }
-	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
-	app.Flag("backup", "Name of the backup. Default: the newest backup of the source cluster.").StringVar(&r.Name)
-	until := app.Flag("until", "Skip samples after this time (RFC 3339).").String()
-	selector := clusterFlags(app)
-	tempDir := tempDirFlag(app)
-	base := nodeURL(app)
-	return runCommand(ctx, app, args, stdout, stderr, "restoring", func(ctx context.Context) (err error) {
-		if *until != "" {
-			if r.Until, err = time.Parse(time.RFC3339, *until); err != nil {
-				return fmt.Errorf("--until: %q is not a time such as 2026-12-24T18:00:00Z", *until)
-			}
-		}
-		if r.From, err = openSource(*from); err != nil {
-			return err
-		}
-		if r.TempDir, err = tempDir(); err != nil {
-			return err
-		}
-		r.To, r.Labels, r.ClusterID = *base, selector().Labels, selector().ClusterID
-		if err = r.Run(ctx); err == nil {
-			fmt.Fprintln(stdout, "Restore complete: the restored samples on every node match the source.")
-		}
-		return err
-	})
-}
-
-func printRestorePlan(w io.Writer, p backup.Plan) {
-	if p.Backup != nil {
-		fmt.Fprintf(w, "restoring %s: %d blocks\n", p.Backup, p.BackupBlocks)
-	}
-	if p.BucketBlocks > 0 {
-		fmt.Fprintf(w, "restoring long-term storage of %s: %d blocks\n", p.Labels, p.BucketBlocks)
-	}
-	if p.Deletes > 0 {
-		fmt.Fprintf(w, "applying the recorded deletes to long-term storage: %d\n", p.Deletes)
-	}
-	if p.Served > 0 {
-		fmt.Fprintf(w, "skipping %d blocks that are older than the local retention; the target cluster already serves them from its bucket\n", p.Served)
-	}
-	if p.Expired > 0 {
-		fmt.Fprintf(w, "warning: skipping %d blocks that are older than the retention of the target cluster (%s); "+
-			"to get them, raise --storage.tsdb.retention.time and restore again\n", p.Expired, model.Duration(p.Retention))
-	}
-}
-
-func commandLogger(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, nil)) }
-
-// progress returns a function that starts a progress meter once the total is known.
-func progress(w io.Writer, what string) func(total int64) client.Progress {
-	return func(total int64) client.Progress {
-		m := newMeter(w, what)
-		m.total = total
-		return m.add
-	}
 }

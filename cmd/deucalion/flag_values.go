@@ -8,38 +8,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/alecthomas/kingpin/v2"
-	"github.com/alecthomas/units"
 	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 )
-
-const (
-	defaultRetention = 15 * 24 * time.Hour
-	maxRetention     = 100 * 365 * 24 * time.Hour
-)
-
-// keep says when samples may go; 0 means never for that reason.
-type keep struct {
-	time time.Duration
-	size int64 // bytes of blocks
-}
-
-func (r keep) String() string {
-	var parts []string
-	if r.time != 0 {
-		parts = append(parts, model.Duration(r.time).String())
-	}
-	if r.size != 0 {
-		parts = append(parts, units.Base2Bytes(r.size).String())
-	}
-	return strings.Join(parts, " or ")
-}
 
 // messageTypes is a cumulative flag of remote-write message names.
 type messageTypes struct{ to *remoteapi.MessageTypes }
@@ -117,8 +93,8 @@ func (m *maxSeries) Set(s string) error {
 	return nil
 }
 
-// shownFlags lists our flags with their values, without those that kingpin adds to any program.
-func shownFlags(app *kingpin.Application) map[string]string {
+// flagValues lists our flags with their values, without those that kingpin adds to any program.
+func flagValues(app *kingpin.Application) map[string]string {
 	boilerplate := kingpin.New("", "").Version("")
 	shown := map[string]string{}
 	for _, f := range app.Model().Flags {

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"strconv"
 	"strings"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/alecthomas/units"
@@ -18,69 +18,34 @@ import (
 	"github.com/prometheus/common/promslog"
 	promslogflag "github.com/prometheus/common/promslog/flag"
 	"github.com/prometheus/common/version"
-	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/notifier"
+	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/monitor/island"
-	"github.com/deucaliondb/deucalion/monitor/remotestore"
-	"github.com/deucaliondb/deucalion/monitor/ruler"
-	"github.com/deucaliondb/deucalion/monitor/scraper"
-	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/server"
 )
 
-// options are the flags. Names, defaults and meanings are Prometheus's where it has them. Flags go right into the options of
-// the parts that they are for; the steps of startNode add the rest.
+// kubernetesBootstrapExpect is the default of --cluster.bootstrap-expect with --cluster.kubernetes.
+const kubernetesBootstrapExpect = 3
+
+// options holds the parsed server flags. Flags that also exist in Prometheus have the same name,
+// default and meaning. Most flags write directly into the server configuration.
 type options struct {
-	api     api.Config
-	cluster cluster.Config
-	storage storage.Options
-	engine  promql.EngineOpts
-	scraper scraper.Options
-	ruler   ruler.Options
-	shipper remotestore.ShipperOptions
+	server  server.Config
 	process processOptions
-	ignored ignored
+	access  clusterAccess
+	ignored ignoredFlags
 
-	configFile         string
-	configFileSet      bool // by the user; else it may be absent
-	autoReload         bool
-	autoReloadInterval model.Duration
-	featureList        []string
-	features           featureSet
-	log                promslog.Config
-	logLevel           string // as the command line has it; log's follows the configuration file
+	featureList     []string
+	logSegmentBytes units.Base2Bytes
+	log             promslog.Config
+	// logLevel is the value of --log.level. The level in log also follows the configuration file.
+	logLevel string
 
-	listen           []string
-	readTimeout      model.Duration
-	maxConnections   int
-	maxNotifications int // subscribers
-	webConfigFile    string
-	externalURL      string
-	corsOrigin       string
-
-	dataDir           string
-	objstoreFile      string
-	objstoreCache     units.Base2Bytes
-	objstoreRetention model.Duration
-	retentionTime     model.Duration
-	retentionSize     units.Base2Bytes
-	minFreeSet        bool
-	replicaLabels     []string
-	maxSeries         maxSeries
-
-	maxConcurrency int
-
-	clusterListenSet bool
-	kubernetes       bool
-	expectSet        bool
-	access           clusterAccess
-	digestInterval   model.Duration
-	islandAfter      model.Duration
-	logSegmentBytes  units.Base2Bytes
-
-	shown map[string]string // all flags and their values, for /api/v1/status/flags
+	// These record whether a flag was given on the command line.
+	configFileSet, minFreeSet, clusterListenSet, bootstrapExpectSet bool
 }
 
 // parseFlags reads args. exit is set, and the run over, after --help and --version.
@@ -98,9 +63,16 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 		return nil, nil, err
 	}
 	o.logLevel = o.log.Level.String()
-	o.shown = shownFlags(app)
-	inForce, err := ignoredValues()
-	maps.Copy(o.shown, inForce)
+	o.server.File.Optional = !o.configFileSet
+	o.server.Cluster.ScaleMinFree = !o.minFreeSet
+	o.server.Cluster.KeySecret = o.access.keySecret
+	o.server.Cluster.Node.Credentials = o.access.credentials
+	o.server.Cluster.Node.LogSegmentBytes = int(o.logSegmentBytes)
+
+	values := flagValues(app)
+	defaults, err := ignoredFlagDefaults()
+	maps.Copy(values, defaults)
+	o.server.Web.API.Status.Flags = values
 	return o, nil, err
 }
 
@@ -119,110 +91,110 @@ func (o *options) flags(app *kingpin.Application) {
 
 func (o *options) webFlags(app *kingpin.Application) {
 	app.Flag("config.file", "Prometheus configuration file path. Without this flag and without such a file the built-in defaults are used.").
-		Default("prometheus.yml").IsSetByUser(&o.configFileSet).StringVar(&o.configFile)
+		Default("prometheus.yml").IsSetByUser(&o.configFileSet).StringVar(&o.server.File.Path)
 	app.Flag("config.auto-reload", "Enable automatic configuration file reloading. See also --config.auto-reload-interval.").
-		Default("false").BoolVar(&o.autoReload)
+		Default("false").BoolVar(&o.server.File.AutoReload)
 	app.Flag("config.auto-reload-interval", "Specifies the interval for checking and automatically reloading the configuration file upon detecting changes. Only used when --config.auto-reload is set.").
-		Default("30s").SetValue(&o.autoReloadInterval)
+		Default("30s").SetValue((*model.Duration)(&o.server.File.AutoReloadInterval))
 	app.Flag("enable-feature", "Comma separated feature names to enable. Those of Prometheus are known; docs/reference/differences.md says which have an effect.").
 		StringsVar(&o.featureList)
 	app.Flag("web.listen-address", "Address to listen on for UI, API, and telemetry. Can be repeated.").
-		Default("0.0.0.0:9090").StringsVar(&o.listen)
+		Default("0.0.0.0:9090").StringsVar(&o.server.Web.ListenAddresses)
 	app.Flag("web.read-timeout", "Maximum duration before timing out read of the request, and closing idle connections.").
-		Default("5m").SetValue(&o.readTimeout)
+		Default("5m").SetValue((*model.Duration)(&o.server.Web.ReadTimeout))
 	app.Flag("web.max-connections", "Maximum number of connections that are served at once, across all listeners. Further requests get a 503.").
-		Default("512").IntVar(&o.maxConnections)
+		Default("512").IntVar(&o.server.Web.MaxConnections)
 	app.Flag("web.external-url", "The URL under which this node is externally reachable (for example, if it is served via a reverse proxy). If the URL has a path portion, it will be used to prefix all HTTP endpoints. If omitted, relevant URL components will be derived automatically.").
-		PlaceHolder("<URL>").StringVar(&o.externalURL)
+		PlaceHolder("<URL>").StringVar(&o.server.Web.ExternalURL)
 	app.Flag("web.cors.origin", `Regex for CORS origin. It is fully anchored. Example: 'https?://(domain1|domain2)\.com'`).
-		Default(".*").StringVar(&o.corsOrigin)
+		Default(".*").StringVar(&o.server.Web.CORSOrigin)
 	app.Flag("web.enable-admin-api", "Enable API endpoints for admin control actions.").
-		Default("false").BoolVar(&o.api.Admin.Enable)
+		Default("false").BoolVar(&o.server.Web.API.Admin.Enable)
 	app.Flag("web.enable-remote-write-receiver", "Accepted for compatibility: the remote write receiver is always on.").
 		Default("true").Bool()
 	all := remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	app.Flag("web.remote-write-receiver.accepted-protobuf-messages", fmt.Sprintf("List of the remote write protobuf messages to accept when receiving the remote writes. Supported values: %v", all.String())).
-		Default(all.Strings()...).SetValue(&messageTypes{&o.api.Write.Accept})
+		Default(all.Strings()...).SetValue(&messageTypes{&o.server.Web.API.Write.Accept})
 	app.Flag("web.remote-write-receiver.replica-label", "Name of a label by which two Prometheus servers or agents differ that send the same series, such as prometheus_replica. It is taken off, and the two become one series without gaps. May be repeated. Cluster-wide: the labels of a majority of the voters apply.").
-		PlaceHolder("<name>").SetValue((*labelNames)(&o.replicaLabels))
+		PlaceHolder("<name>").SetValue((*labelNames)(&o.server.Storage.ReplicaLabels))
 }
 
 func (o *options) storageFlags(app *kingpin.Application) {
 	app.Flag("storage.tsdb.path", "Base path of everything that this node stores.").
-		Default("data/").StringVar(&o.dataDir)
+		Default("data/").StringVar(&o.server.DataDir)
 	app.Flag("storage.tsdb.retention.time", "How long to retain samples in storage. If neither this flag nor \"storage.tsdb.retention.size\" is set, the retention time defaults to 15d. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: samples are dropped once a majority of the voters would drop them.").
-		SetValue(&o.retentionTime)
+		SetValue((*model.Duration)(&o.server.Storage.RetentionTime))
 	app.Flag("storage.tsdb.retention.size", "Maximum number of bytes that can be stored for blocks. A unit is required, supported units: B, KB, MB, GB, TB, PB, EB. Ex: \"512MB\". Based on powers-of-2, so 1KB is 1024B. The oldest samples are dropped once a majority of the nodes has more. Must be the same on all nodes.").
-		BytesVar(&o.retentionSize)
+		BytesVar((*units.Base2Bytes)(&o.server.Storage.RetentionSize))
 	app.Flag("storage.scrub-interval", "How often all blocks on the disk are compared with their checksums. 0: only when damage is met. A node that finds damage restarts and repairs it from the other nodes.").
-		Default("1d").SetValue((*model.Duration)(&o.storage.ScrubInterval))
+		Default("1d").SetValue((*model.Duration)(&o.server.Storage.Options.ScrubInterval))
 	app.Flag("storage.min-free", "Room that this node leaves on the disk. With less, it is not ready, hands the leadership over and takes no samples until there is room again; with less than half of it, it takes part in nothing. The default is at most a tenth of the file system. 0 switches it off. Units as for \"storage.tsdb.retention.size\".").
-		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.cluster.MinFree))
+		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.MinFree))
 	app.Flag("storage.max-series", "Maximum number of series that this node bears. The lowest of all nodes counts: from there on the cluster refuses new series, and takes samples of those that it has. \"auto\" follows the memory limit of the node (GOMEMLIMIT). 0 means no limit.").
-		Default("auto").SetValue(&o.maxSeries)
+		Default("auto").SetValue((*maxSeries)(&o.server.Storage.MaxSeries))
 	app.Flag("objstore.config-file", "Path to the YAML file of the object storage that finished blocks go to, in the format of Thanos. Types: S3, AZURE and FILESYSTEM. All nodes need it.").
-		PlaceHolder("<file-path>").StringVar(&o.objstoreFile)
+		PlaceHolder("<file-path>").StringVar(&o.server.LongTerm.ConfigFile)
 	app.Flag("objstore.retention", "How long the object storage keeps history. 0 keeps it permanently. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: blocks expire once a majority of the voters would expire them.").
-		Default("0s").SetValue(&o.objstoreRetention)
+		Default("0s").SetValue((*model.Duration)(&o.server.LongTerm.Retention))
 	app.Flag("objstore.cache-size", "Room on the disk for parts of the object storage, from which queries are answered that reach beyond the retention of the nodes. 0: they are not. Units Supported: B, KB, MB, GB, TB, PB, EB.").
-		Default("10GiB").BytesVar(&o.objstoreCache)
+		Default("10GiB").BytesVar((*units.Base2Bytes)(&o.server.LongTerm.CacheBytes))
 	app.Flag("storage.remote.read-sample-limit", "Maximum overall number of samples to return via the remote read interface, in a single query. 0 means no limit. This limit is ignored for streamed response types.").
-		Default("5e7").SetValue((*sampleLimit)(&o.api.RemoteRead.Samples))
+		Default("5e7").SetValue((*sampleLimit)(&o.server.Web.API.RemoteRead.Samples))
 	app.Flag("storage.remote.read-concurrent-limit", "Maximum number of concurrent remote read calls. 0 means no limit.").
-		Default("10").IntVar(&o.api.RemoteRead.Concurrency)
+		Default("10").IntVar(&o.server.Web.API.RemoteRead.Concurrency)
 	app.Flag("storage.remote.read-max-bytes-in-frame", "Maximum number of bytes in a single frame for streaming remote read response types before marshalling. Note that client might have limit on frame size as well. 1MB as recommended by protobuf by default.").
-		Default("1048576").IntVar(&o.api.RemoteRead.BytesInFrame)
+		Default("1048576").IntVar(&o.server.Web.API.RemoteRead.BytesInFrame)
 }
 
 func (o *options) queryFlags(app *kingpin.Application) {
 	app.Flag("query.lookback-delta", "The maximum lookback duration for retrieving metrics during expression evaluations and federation.").
-		Default("5m").SetValue((*model.Duration)(&o.engine.LookbackDelta))
+		Default("5m").SetValue((*model.Duration)(&o.server.Query.Engine.LookbackDelta))
 	app.Flag("query.timeout", "Maximum time a query may take before being aborted.").
-		Default("2m").SetValue((*model.Duration)(&o.engine.Timeout))
+		Default("2m").SetValue((*model.Duration)(&o.server.Query.Engine.Timeout))
 	app.Flag("query.max-concurrency", "Maximum number of queries executed concurrently.").
-		Default("20").IntVar(&o.maxConcurrency)
+		Default("20").IntVar(&o.server.Query.MaxConcurrency)
 	app.Flag("query.max-samples", "Maximum number of samples a single query can load into memory. Note that queries will fail if they try to load more samples than this into memory, so this also limits the number of samples a query can return.").
-		Default("50000000").IntVar(&o.engine.MaxSamples)
+		Default("50000000").IntVar(&o.server.Query.Engine.MaxSamples)
 	app.Flag("query.consistency", "How fresh the state must be that a read is answered from, unless the request says it: local, bounded or linearizable.").
-		Default(string(api.Bounded)).EnumVar((*string)(&o.api.Reads.Level), string(api.Local), string(api.Bounded), string(api.Linearizable))
+		Default(string(api.Bounded)).EnumVar((*string)(&o.server.Web.API.Reads.Level), string(api.Local), string(api.Bounded), string(api.Linearizable))
 	app.Flag("query.max-staleness", "How far this node may be behind the leader and still answer reads at level bounded.").
-		Default("10s").SetValue((*model.Duration)(&o.api.Reads.MaxStaleness))
+		Default("10s").SetValue((*model.Duration)(&o.server.Web.API.Reads.MaxStaleness))
 }
 
 func (o *options) clusterFlags(app *kingpin.Application) {
-	app.Flag("node.id", "Name of this node, for ever. Default: the one kept in the data directory, else the host name with a random end.").StringVar(&o.cluster.NodeID)
+	app.Flag("node.id", "Name of this node, for ever. Default: the one kept in the data directory, else the host name with a random end.").StringVar(&o.server.Cluster.Node.NodeID)
 	app.Flag("cluster.listen-address", "Address to listen on for the other nodes. A node without peers and without a key listens on loopback alone.").
-		Default("0.0.0.0:9190").IsSetByUser(&o.clusterListenSet).StringVar(&o.cluster.ListenAddress)
-	app.Flag("cluster.advertise-address", "Address under which the other nodes reach --cluster.listen-address. Default: derived.").StringVar(&o.cluster.AdvertiseAddress)
+		Default("0.0.0.0:9190").IsSetByUser(&o.clusterListenSet).StringVar(&o.server.Cluster.Node.ListenAddress)
+	app.Flag("cluster.advertise-address", "Address under which the other nodes reach --cluster.listen-address. Default: derived.").StringVar(&o.server.Cluster.Node.AdvertiseAddress)
 	o.access.flags(app)
-	app.Flag("cluster.peer", "Address of another node. Can be repeated. A name is tried with all of its addresses, again and again.").StringsVar(&o.cluster.Peers)
+	app.Flag("cluster.peer", "Address of another node. Can be repeated. A name is tried with all of its addresses, again and again.").StringsVar(&o.server.Cluster.Node.Peers)
 	app.Flag("cluster.kubernetes", "Find the other nodes by the API of Kubernetes: they are the pods of this pod's StatefulSet. The service account must be allowed to list pods. The default of --node.id is the pod's name then, that of --cluster.bootstrap-expect 3. A node whose pod the StatefulSet has dropped leaves the cluster.").
-		BoolVar(&o.kubernetes)
+		BoolVar(&o.server.Cluster.Kubernetes)
 	app.Flag("cluster.bootstrap-expect", "How many nodes form a new cluster, once. Ignored by a node that belongs to one.").
-		Default("1").IsSetByUser(&o.expectSet).IntVar(&o.cluster.BootstrapExpect)
+		Default("1").IsSetByUser(&o.bootstrapExpectSet).IntVar(&o.server.Cluster.Node.BootstrapExpect)
 	app.Flag("cluster.island-after", "How long a node that reaches no majority waits before it scrapes and alerts by itself. 0: for ever.").
-		Default("15s").SetValue(&o.islandAfter)
+		Default("15s").SetValue((*model.Duration)(&o.server.Cluster.IslandAfter))
 	app.Flag("cluster.digest-interval", "How often all nodes compare hashes of their data. 0 switches that off.").
-		Default("1h").SetValue(&o.digestInterval)
+		Default("1h").SetValue((*model.Duration)(&o.server.Cluster.DigestInterval))
 	app.Flag("raft.log-store", "What keeps the Raft log: wal or boltdb. Fixed for the life of the data directory.").
-		Default(raftlog.WAL).EnumVar(&o.cluster.LogStore, raftlog.WAL, raftlog.BoltDB)
+		Default(raftlog.WAL).EnumVar(&o.server.Cluster.Node.LogStore, raftlog.WAL, raftlog.BoltDB)
 	app.Flag("raft.unshipped-log-size", "Maximum number of bytes of Raft log that a node keeps for remote_write stores that have not got it yet. What is older is not sent to them any more. Based on powers-of-2, so 1KB is 1024B.").
-		Default("1GiB").BytesVar((*units.Base2Bytes)(&o.cluster.UnshippedLogBytes))
+		Default("1GiB").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.UnshippedLogBytes))
 	app.Flag("cluster.snapshot-max-rate", "Maximum number of bytes per second of Raft snapshots that this node sends to nodes which are too far behind for the log. 0 means no limit. Based on powers-of-2, so 1KB is 1024B.").
-		Default("64MiB").BytesVar((*units.Base2Bytes)(&o.cluster.SnapshotMaxRate))
+		Default("64MiB").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.SnapshotMaxRate))
 }
 
 // tuningFlags are hidden: the defaults fit, and tests need freezes, snapshots and a short log within seconds. 0 is the
 // default of the package that the value goes to.
 func (o *options) tuningFlags(app *kingpin.Application) {
 	app.Flag("storage.freeze-samples", "After how many samples a memtable is frozen. 0: 128 Mi.").
-		Hidden().Default("0").Int64Var(&o.storage.FreezeSamples)
+		Hidden().Default("0").Int64Var(&o.server.Storage.Options.FreezeSamples)
 	app.Flag("raft.snapshot-entries", "After how many log entries a Raft snapshot is made. 0: 200000.").
-		Hidden().Default("0").Int64Var(&o.cluster.SnapshotEntries)
+		Hidden().Default("0").Int64Var(&o.server.Cluster.Node.SnapshotEntries)
 	app.Flag("raft.snapshot-log-bytes", "After how much log a Raft snapshot is made. 0: 16MB.").
-		Hidden().Default("0B").BytesVar((*units.Base2Bytes)(&o.cluster.SnapshotLogBytes))
+		Hidden().Default("0B").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.SnapshotLogBytes))
 	app.Flag("raft.trailing-log-bytes", "How much log stays behind a Raft snapshot. 0: 64MB.").
-		Hidden().Default("0B").BytesVar((*units.Base2Bytes)(&o.cluster.TrailingLogBytes))
+		Hidden().Default("0B").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.TrailingLogBytes))
 	app.Flag("raft.log-segment-bytes", "Size of a segment of the Raft log. 0: 64MB.").
 		Hidden().Default("0B").BytesVar(&o.logSegmentBytes)
 }
@@ -230,72 +202,89 @@ func (o *options) tuningFlags(app *kingpin.Application) {
 // pageFlags are flags of Prometheus's web handler beyond those that every server has.
 func (o *options) pageFlags(app *kingpin.Application) {
 	app.Flag("web.config.file", "[EXPERIMENTAL] Path to configuration file that can enable TLS or authentication.").
-		Default("").StringVar(&o.webConfigFile)
+		Default("").StringVar(&o.server.Web.ConfigFile)
 	app.Flag("web.max-notifications-subscribers", "Limits the maximum number of subscribers that can concurrently receive live notifications. If the limit is reached, new subscription requests will be denied until existing connections close.").
-		Default("16").IntVar(&o.maxNotifications)
+		Default("16").IntVar(&o.server.Web.MaxNotificationSubscribers)
 	app.Flag("web.route-prefix", "Prefix for the internal routes of web endpoints. Defaults to path of --web.external-url.").
-		PlaceHolder("<path>").StringVar(&o.api.Site.RoutePrefix)
+		PlaceHolder("<path>").StringVar(&o.server.Web.API.Site.RoutePrefix)
 	app.Flag("web.user-assets", "Path to static asset directory, available at /user.").
-		PlaceHolder("<path>").StringVar(&o.api.Pages.UserAssets)
+		PlaceHolder("<path>").StringVar(&o.server.Web.API.Pages.UserAssets)
 	app.Flag("web.enable-lifecycle", "Enable shutdown and reload via HTTP request.").
-		Default("false").BoolVar(&o.api.Lifecycle.Enable)
+		Default("false").BoolVar(&o.server.Web.API.Lifecycle.Enable)
 	app.Flag("web.enable-otlp-receiver", "Enable API endpoint accepting OTLP write requests.").
-		Default("false").BoolVar(&o.api.Write.EnableOTLP)
+		Default("false").BoolVar(&o.server.Web.API.Write.EnableOTLP)
 	app.Flag("web.console.templates", "Path to the console template directory, available at /consoles.").
-		Default("consoles").StringVar(&o.api.Pages.ConsoleTemplates)
+		Default("consoles").StringVar(&o.server.Web.API.Pages.ConsoleTemplates)
 	app.Flag("web.console.libraries", "Path to the console library directory.").
-		Default("console_libraries").StringVar(&o.api.Pages.ConsoleLibraries)
+		Default("console_libraries").StringVar(&o.server.Web.API.Pages.ConsoleLibraries)
 	app.Flag("web.page-title", "Document title of Prometheus instance.").
-		Default("Deucalion Time Series Collection and Processing Server").StringVar(&o.api.Pages.Title)
+		Default("Deucalion Time Series Collection and Processing Server").StringVar(&o.server.Web.API.Pages.Title)
 	app.Flag("web.search.max-limit", "Hard upper bound on the \"limit\" query parameter accepted by the experimental search API (--enable-feature=search-api). Requests with a higher limit are rejected with HTTP 400. 0 disables the cap.").
-		Default("10000").IntVar(&o.api.Search.MaxLimit)
+		Default("10000").IntVar(&o.server.Web.API.Search.MaxLimit)
 }
 
 // check refuses values that parse and still make no sense.
 func (o *options) check() error {
-	if o.kubernetes && !o.expectSet {
-		o.cluster.BootstrapExpect = nodesOfKubernetes
+	if o.server.Cluster.Kubernetes && !o.bootstrapExpectSet {
+		o.server.Cluster.Node.BootstrapExpect = kubernetesBootstrapExpect
 	}
 	if err := errors.Join(o.ignored.check(), o.checkAccess()); err != nil {
 		return err
 	}
-	switch after := time.Duration(o.islandAfter); {
+	switch after := o.server.Cluster.IslandAfter; {
 	case after != 0 && after < island.MinAfter:
 		return fmt.Errorf("--cluster.island-after must be 0 or at least %s: an election takes a moment", island.MinAfter)
-	case o.cluster.BootstrapExpect < 1:
-		return fmt.Errorf("--cluster.bootstrap-expect must be at least 1, got %d", o.cluster.BootstrapExpect)
-	case o.maxConcurrency < 1:
-		return fmt.Errorf("--query.max-concurrency must be at least 1, got %d", o.maxConcurrency)
-	case o.maxConnections < 1:
-		return fmt.Errorf("--web.max-connections must be at least 1, got %d", o.maxConnections)
-	case o.api.RemoteRead.Concurrency < 0:
-		return fmt.Errorf("--storage.remote.read-concurrent-limit must not be negative, got %d", o.api.RemoteRead.Concurrency)
-	case o.api.Search.MaxLimit < 0:
-		return fmt.Errorf("--web.search.max-limit must be non-negative; got %d (use 0 to disable the cap)", o.api.Search.MaxLimit)
-	case o.cluster.MinFree < 0:
-		return fmt.Errorf("--storage.min-free must not be negative, got %s", units.Base2Bytes(o.cluster.MinFree))
-	case o.api.Reads.MaxStaleness <= 0:
-		return fmt.Errorf("--query.max-staleness must be positive, got %s", model.Duration(o.api.Reads.MaxStaleness))
-	case o.cluster.UnshippedLogBytes <= 0:
-		return fmt.Errorf("--raft.unshipped-log-size must be positive, got %s", units.Base2Bytes(o.cluster.UnshippedLogBytes))
-	case o.cluster.SnapshotMaxRate < 0:
-		return fmt.Errorf("--cluster.snapshot-max-rate must not be negative, got %s", units.Base2Bytes(o.cluster.SnapshotMaxRate))
+	case o.server.Cluster.Node.BootstrapExpect < 1:
+		return fmt.Errorf("--cluster.bootstrap-expect must be at least 1, got %d", o.server.Cluster.Node.BootstrapExpect)
+	case o.server.Query.MaxConcurrency < 1:
+		return fmt.Errorf("--query.max-concurrency must be at least 1, got %d", o.server.Query.MaxConcurrency)
+	case o.server.Web.MaxConnections < 1:
+		return fmt.Errorf("--web.max-connections must be at least 1, got %d", o.server.Web.MaxConnections)
+	case o.server.Web.API.RemoteRead.Concurrency < 0:
+		return fmt.Errorf("--storage.remote.read-concurrent-limit must not be negative, got %d", o.server.Web.API.RemoteRead.Concurrency)
+	case o.server.Web.API.Search.MaxLimit < 0:
+		return fmt.Errorf("--web.search.max-limit must be non-negative; got %d (use 0 to disable the cap)", o.server.Web.API.Search.MaxLimit)
+	case o.server.Cluster.Node.MinFree < 0:
+		return fmt.Errorf("--storage.min-free must not be negative, got %s", units.Base2Bytes(o.server.Cluster.Node.MinFree))
+	case o.server.Web.API.Reads.MaxStaleness <= 0:
+		return fmt.Errorf("--query.max-staleness must be positive, got %s", model.Duration(o.server.Web.API.Reads.MaxStaleness))
+	case o.server.Cluster.Node.UnshippedLogBytes <= 0:
+		return fmt.Errorf("--raft.unshipped-log-size must be positive, got %s", units.Base2Bytes(o.server.Cluster.Node.UnshippedLogBytes))
+	case o.server.Cluster.Node.SnapshotMaxRate < 0:
+		return fmt.Errorf("--cluster.snapshot-max-rate must not be negative, got %s", units.Base2Bytes(o.server.Cluster.Node.SnapshotMaxRate))
 	case o.process.memLimitRatio <= 0 || o.process.memLimitRatio > 1:
 		return errors.New("--auto-gomemlimit.ratio must be greater than 0 and less than or equal to 1")
-	case strings.TrimSpace(o.dataDir) == "":
+	case strings.TrimSpace(o.server.DataDir) == "":
 		return fmt.Errorf("--storage.tsdb.path must not be empty")
 	}
 	return nil
 }
 
-// retention is what the two flags say together: 15 days unless one of them is given.
-func (o *options) retention() keep {
-	r := keep{time: time.Duration(o.retentionTime), size: int64(o.retentionSize)}
-	if r.time == 0 && r.size == 0 {
-		r.time = defaultRetention
-	}
-	if r.time < 0 { // more than 292 years overflow; Prometheus makes them 100
-		r.time = maxRetention
-	}
-	return r
+// monitoringFlags are those of scraping, rules and notifications, with Prometheus's names and defaults. The scrape package
+// reads two of them from its package variables, and has no other way.
+func (o *options) monitoringFlags(app *kingpin.Application) {
+	app.Flag("scrape.shard", "Which nodes scrape: spread (each target by one of all live nodes) or leader.").
+		Default("spread").EnumVar((*string)(&o.server.Scrape.Mode), "spread", "leader")
+	app.Flag("scrape.adjust-timestamps", "Adjust scrape timestamps by up to `scrape.timestamp-tolerance` to align them to the intended schedule.").
+		Hidden().Default("true").BoolVar(&scrape.AlignScrapeTimestamps)
+	app.Flag("scrape.timestamp-tolerance", "Timestamp tolerance.").
+		Hidden().Default("2ms").DurationVar(&scrape.ScrapeTimestampTolerance)
+	app.Flag("scrape.discovery-reload-interval", "Interval used by scrape manager to throttle target groups updates.").
+		Hidden().Default("5s").SetValue(&o.server.Scrape.Scrape.DiscoveryReloadInterval)
+	app.Flag("rules.alert.for-outage-tolerance", "Max time to tolerate prometheus outage for restoring \"for\" state of alert.").
+		Default("1h").SetValue((*model.Duration)(&o.server.Rules.OutageTolerance))
+	app.Flag("rules.alert.for-grace-period", "Minimum duration between alert and restored \"for\" state. This is maintained only for alerts with configured \"for\" time greater than grace period.").
+		Default("10m").SetValue((*model.Duration)(&o.server.Rules.ForGracePeriod))
+	app.Flag("rules.alert.resend-delay", "Minimum amount of time to wait before resending an alert to Alertmanager.").
+		Default("1m").SetValue((*model.Duration)(&o.server.Rules.ResendDelay))
+	app.Flag("rules.max-concurrent-evals", "Global concurrency limit for independent rules that can run concurrently. When set, \"query.max-concurrency\" may need to be adjusted accordingly.").
+		Default("4").Int64Var(&o.server.Rules.MaxConcurrentEvals)
+	app.Flag("alertmanager.notification-queue-capacity", "The capacity of the queue for pending Alertmanager notifications.").
+		Default("10000").IntVar(&o.server.Rules.QueueCapacity)
+	app.Flag("alertmanager.notification-batch-size", "The maximum number of notifications per batch to send to the Alertmanager.").
+		Default(strconv.Itoa(notifier.DefaultMaxBatchSize)).IntVar(&o.server.Rules.MaxBatchSize)
+	app.Flag("alertmanager.drain-notification-queue-on-shutdown", "Send any outstanding Alertmanager notifications when shutting down. If false, any outstanding Alertmanager notifications will be dropped when shutting down.").
+		Default("true").BoolVar(&o.server.Rules.Drain)
+	app.Flag("storage.remote.flush-deadline", "How long to wait flushing sample on shutdown or config reload.").
+		Default("1m").SetValue((*model.Duration)(&o.server.RemoteWrite.FlushDeadline))
 }

@@ -15,7 +15,7 @@ import (
 // ignored are flags of Prometheus that are accepted, so that a command line need not be changed, and have no effect.
 // /api/v1/status/flags shows them with their defaults, whatever the command line says: a Thanos sidecar reads some to see
 // whether it can upload the blocks, and would wait for them for ever.
-type ignored struct {
+type ignoredFlags struct {
 	set          []*ignoredFlag
 	delayCompact string
 }
@@ -26,7 +26,7 @@ type ignoredFlag struct {
 }
 
 // flags adds them. Values are checked as in Prometheus.
-func (g *ignored) flags(app *kingpin.Application) {
+func (g *ignoredFlags) flags(app *kingpin.Application) {
 	const (
 		noWAL    = "there is no write-ahead log beside Raft's"
 		ownTiers = "memtables are flushed and blocks merged by rules of their own"
@@ -58,7 +58,7 @@ func (g *ignored) flags(app *kingpin.Application) {
 
 // check refuses what somebody relies on. Who lets a Prometheus wait for the uploads of a Thanos sidecar has told the sidecar not to look at the flags:
 // it would get ready, find no blocks and upload nothing.
-func (g *ignored) check() error {
+func (g *ignoredFlags) check() error {
 	if g.delayCompact == "" {
 		return nil
 	}
@@ -66,16 +66,16 @@ func (g *ignored) check() error {
 		"take the object storage away from the sidecar, and give its file to --objstore.config-file")
 }
 
-// ignoredValues are the values of these flags that hold, given or not.
-func ignoredValues() (map[string]string, error) {
+// ignoredFlagDefaults are the values of these flags that hold, given or not.
+func ignoredFlagDefaults() (map[string]string, error) {
 	app := kingpin.New("", "")
-	(&ignored{}).flags(app)
+	(&ignoredFlags{}).flags(app)
 	_, err := app.Parse(nil)
-	return shownFlags(app), err
+	return flagValues(app), err
 }
 
 // warn tells the operator which of them the command line has.
-func (g *ignored) warn(logger *slog.Logger) {
+func (g *ignoredFlags) warn(logger *slog.Logger) {
 	for _, f := range g.set {
 		if f.byUser {
 			logger.Warn("This flag has no effect", "flag", "--"+f.name, "reason", f.why)

@@ -6,10 +6,10 @@ package main
 import (
 	"bytes"
 	"context"
-	"math"
-	"net"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -77,47 +77,6 @@ func TestVersionAndHelp(t *testing.T) {
 	}
 }
 
-func TestRetention(t *testing.T) {
-	for name, tc := range map[string]struct {
-		args []string
-		time time.Duration
-		size int64
-		text string
-	}{
-		"neither":  {nil, 15 * 24 * time.Hour, 0, "15d"},
-		"time":     {[]string{"--storage.tsdb.retention.time=30d"}, 30 * 24 * time.Hour, 0, "30d"},
-		"size":     {[]string{"--storage.tsdb.retention.size=512MB"}, 0, 512 << 20, "512MiB"},
-		"both":     {[]string{"--storage.tsdb.retention.time=1d", "--storage.tsdb.retention.size=1GB"}, 24 * time.Hour, 1 << 30, "1d or 1GiB"},
-		"zero":     {[]string{"--storage.tsdb.retention.time=0s"}, 15 * 24 * time.Hour, 0, "15d"},
-		"for ever": {[]string{"--storage.tsdb.retention.time=200y"}, 200 * 365 * 24 * time.Hour, 0, "200y"},
-	} {
-		o, err := parse(t, tc.args...)
-		require.NoError(t, err, name)
-		require.Equal(t, keep{tc.time, tc.size}, o.retention(), name)
-		require.Equal(t, tc.text, o.retention().String(), name)
-	}
-	require.Equal(t, maxRetention, (&options{retentionTime: math.MinInt64}).retention().time)
-}
-
-func TestExternalURL(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	s := &server{listeners: []net.Listener{l}, tls: true}
-	u, err := computeExternalURL("", s)
-	require.NoError(t, err)
-	require.Equal(t, "https", u.Scheme)
-	_, port, _ := net.SplitHostPort(l.Addr().String())
-	require.Equal(t, port, u.Port())
-	u, err = computeExternalURL("https://example.com/prom/", s)
-	require.NoError(t, err)
-	require.Equal(t, "/prom", u.Path)
-	for _, bad := range []string{`"https://x"`, "https://exa mple.com", "'x"} {
-		_, err = computeExternalURL(bad, s)
-		require.Error(t, err, bad)
-	}
-}
-
 // A node that others could reach without a key does not start, and says what to do.
 func TestNoNodeIsOpenByMistake(t *testing.T) {
 	for _, args := range [][]string{
@@ -132,7 +91,7 @@ func TestNoNodeIsOpenByMistake(t *testing.T) {
 		for _, flag := range []string{"--cluster.key-file=k", "--cluster.tls-config=c", "--cluster.insecure"} {
 			o, err := parse(t, append([]string{flag}, args...)...)
 			require.NoError(t, err, "%v %v", flag, args)
-			require.NotContains(t, o.cluster.ListenAddress, "127.0.0.1")
+			require.NotContains(t, o.server.Cluster.Node.ListenAddress, "127.0.0.1")
 		}
 	}
 	for _, args := range [][]string{
@@ -145,7 +104,7 @@ func TestNoNodeIsOpenByMistake(t *testing.T) {
 	}
 	alone, err := parse(t)
 	require.NoError(t, err)
-	require.Equal(t, "127.0.0.1:9190", alone.cluster.ListenAddress, "nobody is to join it")
+	require.Equal(t, "127.0.0.1:9190", alone.server.Cluster.Node.ListenAddress, "nobody is to join it")
 	_, err = parse(t, "--cluster.key-file=k", "--cluster.insecure")
 	require.ErrorContains(t, err, "only one of")
 }
@@ -168,4 +127,47 @@ func TestKeygen(t *testing.T) {
 	info, err := os.Stat(made)
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o600), info.Mode().Perm())
+}
+
+// Flags that have no effect here are accepted and warned about.
+func TestIgnoredFlags(t *testing.T) {
+	o, err := parse(t, "--storage.tsdb.wal-compression", "--storage.tsdb.no-lockfile")
+	require.NoError(t, err)
+	var log bytes.Buffer
+	o.ignored.warn(slog.New(slog.NewTextHandler(&log, nil)))
+	require.Equal(t, 2, strings.Count(log.String(), "This flag has no effect"), log.String())
+	_, err = parse(t, "--storage.tsdb.min-block-duration=nonsense")
+	require.Error(t, err)
+}
+
+// A Thanos sidecar uploads the blocks of a Prometheus with these two flags. Here it would find none, and say nothing. It
+// refuses to start when it sees that the two differ. With the third flag it does not look.
+func TestThanosSidecarSeesThatItCannotUpload(t *testing.T) {
+	o, err := parse(t, "--storage.tsdb.min-block-duration=2h", "--storage.tsdb.max-block-duration=2h", "--storage.tsdb.path=d")
+	require.NoError(t, err)
+	require.Equal(t, "2h", o.server.Web.API.Status.Flags["storage.tsdb.min-block-duration"])
+	require.Equal(t, "31d", o.server.Web.API.Status.Flags["storage.tsdb.max-block-duration"])
+	require.Empty(t, o.server.Web.API.Status.Flags["storage.tsdb.delay-compact-file.path"])
+	require.Equal(t, "d", o.server.Web.API.Status.Flags["storage.tsdb.path"])
+	_, err = parse(t, "--storage.tsdb.delay-compact-file.path=/prometheus/thanos.shipper.json")
+	require.ErrorContains(t, err, "--objstore.config-file")
+	_, err = parse(t, "--storage.tsdb.delay-compact-file.path=")
+	require.NoError(t, err)
+}
+
+func TestFlagsFillServerConfig(t *testing.T) {
+	o, err := parse(t)
+	require.NoError(t, err)
+	require.Zero(t, o.server.Storage.RetentionTime, "the server chooses the default")
+	require.True(t, o.server.File.Optional)
+	require.True(t, o.server.Cluster.ScaleMinFree)
+
+	o, err = parse(t, "--storage.tsdb.retention.time=200y", "--storage.tsdb.retention.size=512MB",
+		"--config.file=prometheus.yml", "--storage.min-free=1GiB", "--raft.log-segment-bytes=1MB")
+	require.NoError(t, err)
+	require.Equal(t, 200*365*24*time.Hour, o.server.Storage.RetentionTime)
+	require.Equal(t, int64(512<<20), o.server.Storage.RetentionSize)
+	require.Equal(t, 1<<20, o.server.Cluster.Node.LogSegmentBytes)
+	require.False(t, o.server.File.Optional, "a file that is named explicitly must exist")
+	require.False(t, o.server.Cluster.ScaleMinFree)
 }

@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -55,8 +54,6 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		return nil
 	})
 }
-
-func readable(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
 // importSet holds the blocks that the import command sends.
 type importSet struct {

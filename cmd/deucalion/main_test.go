@@ -22,6 +22,8 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/node"
 )
 
 // asProgram makes this test binary be the program, so that tests run real processes without building one more.
@@ -176,7 +178,7 @@ func TestSecondSignal(t *testing.T) {
 	begin := time.Now()
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGINT))
 	require.Equal(t, 1, p.exitCode(t))
-	require.Less(t, time.Since(begin), drainTimeout/2)
+	require.Less(t, time.Since(begin), node.DrainTimeout/2)
 	require.Contains(t, p.log.String(), "second signal (interrupt)")
 }
 
@@ -259,4 +261,12 @@ func TestStatusOfAProcess(t *testing.T) {
 			require.True(t, strings.Contains(text, w), "%s: no %s", path, w)
 		}
 	}
+}
+
+func TestConfigErrorEndsTheProgram(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "c.yml")
+	require.NoError(t, os.WriteFile(file, []byte("global: {scrape_interval: x}"), 0o600))
+	var out bytes.Buffer
+	require.Equal(t, exitUsage, run(context.Background(), []string{"--config.file=" + file}, &out, &out))
+	require.Contains(t, out.String(), "Error loading config (--config.file="+file)
 }

@@ -135,7 +135,7 @@ scrape_configs:
 		require.Positive(t, metricValue(t, text, "prometheus_tsdb_"+name), name)
 	}
 	require.InDelta(t, float64(time.Now().Add(-30*time.Minute).Unix()), metricValue(t, text, "prometheus_tsdb_lowest_timestamp_seconds"), 60)
-	require.Contains(t, text, `version="`+prometheusVersion+"+deucalion.")
+	require.Regexp(t, `version="3\.\d+\.\d+\+deucalion\.`, text)
 
 	_, stats, err := get(base + "/api/v1/status/tsdb")
 	require.NoError(t, err)

@@ -22,6 +22,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/survivor"
+	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -59,44 +60,44 @@ func (r *recovery) run(ctx context.Context, in io.Reader, stdout, stderr io.Writ
 			best, bestDir = other, dir
 		}
 	}
-	node, release, err := show(ctx, r.dirs[0], stdout, logger)
+	remains, release, err := show(ctx, r.dirs[0], stdout, logger)
 	if err != nil {
 		return err
 	}
 	defer release()
 	switch {
 	case r.force:
-	case best != nil && best.Newer(node):
+	case best != nil && best.Newer(remains):
 		return fmt.Errorf("node %s has more, index %d of term %d, than node %s, index %d of term %d; recover that one: deucalion recover %s",
-			best.NodeID, best.Index, best.Term, node.NodeID, node.Index, node.Term, bestDir)
-	case node.Index < r.expectIndex:
-		return fmt.Errorf("node %s has only index %d, and %d is expected; recover the node that has it", node.NodeID, node.Index, r.expectIndex)
+			best.NodeID, best.Index, best.Term, remains.NodeID, remains.Index, remains.Term, bestDir)
+	case remains.Index < r.expectIndex:
+		return fmt.Errorf("node %s has only index %d, and %d is expected; recover the node that has it", remains.NodeID, remains.Index, r.expectIndex)
 	}
-	if err := r.confirm(node, in, stdout); err != nil {
+	if err := r.confirm(remains, in, stdout); err != nil {
 		return err
 	}
-	aside, err := node.Recover(ctx)
+	aside, err := remains.Recover(ctx)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(stdout, "Node %s is now a cluster of its own, with the new id %s. Start it as before. Start the other nodes with empty data directories: they join it.\n"+
-		"The old Raft state is in %s. Delete it when you are sure that you do not need it.\n", node.NodeID, node.ClusterID, aside)
+		"The old Raft state is in %s. Delete it when you are sure that you do not need it.\n", remains.NodeID, remains.ClusterID, aside)
 	return nil
 }
 
 // show reads all that a directory has, and tells of it. The caller calls release.
 func show(ctx context.Context, dir string, stdout io.Writer, logger *slog.Logger) (_ *survivor.Remains, release func(), err error) {
-	node, release, err := openRemains(dir, logger)
+	remains, release, err := openRemains(dir, logger)
 	if err != nil {
 		return nil, nil, err
 	}
 	fmt.Fprintf(stdout, "Reading %s...\n", dir)
-	if err := node.Replay(ctx); err != nil {
+	if err := remains.Replay(ctx); err != nil {
 		release()
 		return nil, nil, fmt.Errorf("read %s: %w", dir, err)
 	}
-	showRemains(stdout, dir, node)
-	return node, release, nil
+	showRemains(stdout, dir, remains)
+	return remains, release, nil
 }
 
 // openRemains takes the directory from a node that might run.
@@ -107,16 +108,16 @@ func openRemains(dir string, logger *slog.Logger) (*survivor.Remains, func(), er
 	if err := checkOwner(dir); err != nil {
 		return nil, nil, err
 	}
-	lock, err := lockDataDir(dir)
+	lock, err := node.LockDir(dir)
 	if err != nil {
 		return nil, nil, fmt.Errorf("stop the node first: %w", err)
 	}
-	node, err := survivor.Open(dir, logger)
+	remains, err := survivor.Open(dir, logger)
 	if err != nil {
 		return nil, nil, errors.Join(err, lock.Release())
 	}
-	return node, func() {
-		if err := errors.Join(node.Close(), lock.Release()); err != nil {
+	return remains, func() {
+		if err := errors.Join(remains.Close(), lock.Release()); err != nil {
 			logger.Warn("Closing the data directory", "dir", dir, "err", err)
 		}
 	}, nil
@@ -139,26 +140,26 @@ func checkOwner(dir string) error {
 	return fmt.Errorf("%s belongs to user %s, who runs the node: run the command as that user, as in: sudo -u '%s' deucalion recover", dir, name, name)
 }
 
-func showRemains(w io.Writer, dir string, node *survivor.Remains) {
+func showRemains(w io.Writer, dir string, remains *survivor.Remains) {
 	newest := "none"
-	if node.Newest != storage.NoTime {
-		newest = readable(node.Newest)
+	if remains.Newest != storage.NoTime {
+		newest = readable(remains.Newest)
 	}
-	fmt.Fprintf(w, "\nNode %s of cluster %s, in %s\n", node.NodeID, node.ClusterID, dir)
-	fmt.Fprintf(w, "  last index     %d of term %d, written %s\n", node.Index, node.Term, node.Written.UTC().Format(time.RFC3339))
+	fmt.Fprintf(w, "\nNode %s of cluster %s, in %s\n", remains.NodeID, remains.ClusterID, dir)
+	fmt.Fprintf(w, "  last index     %d of term %d, written %s\n", remains.Index, remains.Term, remains.Written.UTC().Format(time.RFC3339))
 	fmt.Fprintf(w, "  newest sample  %s\n", newest)
-	fmt.Fprintf(w, "  voters         %s\n", strings.Join(node.Voters, ", "))
-	for _, p := range node.Problems {
+	fmt.Fprintf(w, "  voters         %s\n", strings.Join(remains.Voters, ", "))
+	for _, p := range remains.Problems {
 		fmt.Fprintf(w, "  lost           %s\n", p)
 	}
 	fmt.Fprintln(w)
 }
 
 // confirm asks whether to go on.
-func (r *recovery) confirm(node *survivor.Remains, in io.Reader, w io.Writer) error {
-	others := cmp.Or(strings.Join(node.Others(), ", "), "other nodes")
+func (r *recovery) confirm(remains *survivor.Remains, in io.Reader, w io.Writer) error {
+	others := cmp.Or(strings.Join(remains.Others(), ", "), "other nodes")
 	fmt.Fprintf(w, "This makes node %s a cluster of one, for good. What only %s had is lost. The last entries of the log may never have been acknowledged to a writer; they are kept.\n"+
-		"Do it only if a majority cannot come back: else start those nodes, and nothing is lost. Their old data cannot join again.\n", node.NodeID, others)
+		"Do it only if a majority cannot come back: else start those nodes, and nothing is lost. Their old data cannot join again.\n", remains.NodeID, others)
 	if r.yes {
 		return nil
 	}

@@ -19,6 +19,8 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/server"
 )
 
 var update = flag.Bool("update", false, "write the references anew")
@@ -65,17 +67,17 @@ func TestMetricsReference(t *testing.T) {
 	o, err := parse(t, "--storage.tsdb.path="+t.TempDir(), "--web.listen-address=127.0.0.1:0", "--cluster.listen-address=127.0.0.1:0",
 		"--config.file="+conf, "--objstore.config-file="+bucket)
 	require.NoError(t, err)
-	logger := slog.New(slog.DiscardHandler)
-	c, err := loadConfig(o, o.features.parser(), logger)
+	registry := prometheus.NewRegistry()
+	o.server.Logger, o.server.Registry = slog.New(slog.DiscardHandler), registry
+	srv, err := server.New(o.server)
 	require.NoError(t, err)
-	n, err := startNode(o, c, nil, logger)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.stop()) }()
+	require.NoError(t, srv.Start())
+	defer func() { require.NoError(t, srv.Stop()) }()
 
 	all := make(chan *prometheus.Desc)
 	go func() {
 		defer close(all)
-		n.registry.Describe(all)
+		registry.Describe(all)
 	}()
 	var rows []string
 	for d := range all {

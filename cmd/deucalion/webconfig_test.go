@@ -128,7 +128,7 @@ basic_auth_users: {me: '`+string(hash)+`'}
 
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGTERM))
 	require.Equal(t, exitOK, p.exitCode(t), "%s", p.log)
-	require.NotContains(t, p.log.String(), "Requests were cut off")
+	require.NotContains(t, p.log.String(), "Aborted in-flight HTTP requests")
 }
 
 // Without TLS gRPC clients speak HTTP/2 from the first byte, to every address that is listened on.
@@ -172,6 +172,4 @@ func TestWebConfigRefused(t *testing.T) {
 		require.Contains(t, strings.ReplaceAll(out.String(), `\"`, `"`), why, text)
 		require.Contains(t, out.String(), "web configuration file "+filepath.Join(dir, "web.yml"))
 	}
-	_, err := readWebConfig(filepath.Join(dir, "absent.yml"))
-	require.ErrorIs(t, err, os.ErrNotExist)
 }

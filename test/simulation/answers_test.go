@@ -46,7 +46,7 @@ func (s *scribe) look(m *machine, mint, maxt int64, x *labels.Matcher) error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		index, _ := p.fsm.Applied()
-		got, err := samplesOf(ctx, p.all, mint, maxt, x)
+		got, err := samplesOf(ctx, p.longTerm.Queryable, mint, maxt, x)
 		if err != nil {
 			s.errors.Add(1)
 			return err

@@ -73,7 +73,7 @@ func (w *world) dropLocal() {
 // query returns all samples of a series. A warning counts as an error.
 func (w *world) query(ls labels.Labels) (row []sample, err error) {
 	err = w.machines[0].use(func(p *process) error {
-		got, err := samplesOf(w.Context(), p.all, 0, math.MaxInt64, named(ls))
+		got, err := samplesOf(w.Context(), p.longTerm.Queryable, 0, math.MaxInt64, named(ls))
 		row = got[ls.String()]
 		return err
 	})
@@ -95,7 +95,10 @@ func (w *world) catalog() catalog.Catalog {
 }
 
 func (w *world) adopt(r ship.AdoptRequest) (plan *ship.AdoptPlan) {
-	w.must(func(ctx context.Context, p *process) (err error) { plan, err = p.admin.Adopt(ctx, r); return err })
+	w.must(func(ctx context.Context, p *process) (err error) {
+		plan, err = p.longTerm.Admin.Adopt(ctx, r)
+		return err
+	})
 	time.Sleep(time.Minute)
 	return plan
 }
@@ -126,7 +129,7 @@ func TestBucketRepairsFromLocalSamples(t *testing.T) {
 		flipped[len(flipped)/2] ^= 1
 		w.setObject(blocks[1].ULID, "chunks/000001", string(flipped))
 		w.must(func(ctx context.Context, p *process) error {
-			v, err := p.admin.Verify(ctx, blocks[1].ULID)
+			v, err := p.longTerm.Admin.Verify(ctx, blocks[1].ULID)
 			if err == nil {
 				require.Contains(w, v.Fault, "SHA-256")
 			}
@@ -183,7 +186,7 @@ func TestBucketLossAffectsOneBlock(t *testing.T) {
 		w.requireSamples(orders, all)
 
 		forget := func() error {
-			return w.machines[0].use(func(p *process) error { _, err := p.admin.Forget(w.Context(), lost.ULID); return err })
+			return w.machines[0].use(func(p *process) error { _, err := p.longTerm.Admin.Forget(w.Context(), lost.ULID); return err })
 		}
 		require.ErrorContains(w, forget(), "still exists")
 		for _, name := range []string{"meta.json", "index", "chunks/000001"} {

@@ -153,7 +153,7 @@ func (s *scribe) recall() {
 	time.Sleep(time.Minute)
 	s.w.within(wellAfter, func() error {
 		return s.w.machines[0].use(func(p *process) error {
-			got, err := samplesOf(context.Background(), p.all, s.from, s.to, everything)
+			got, err := samplesOf(context.Background(), p.longTerm.Queryable, s.from, s.to, everything)
 			if err != nil {
 				return err
 			}

@@ -155,7 +155,7 @@ func (s *sharing) sharedNight(rng *rand.Rand, kind int) {
 	if kind == 3 {
 		s.checkForeignUnchanged()
 		w.must(func(ctx context.Context, p *process) error {
-			_, err := p.admin.Adopt(ctx, ship.AdoptRequest{Match: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "replica", "a")}})
+			_, err := p.longTerm.Admin.Adopt(ctx, ship.AdoptRequest{Match: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "replica", "a")}})
 			return err
 		})
 		clear(s.foreign)
@@ -210,12 +210,12 @@ func (s *sharing) replaceCluster() {
 	}
 	w.push(labels.FromStrings("__name__", "m", "pod", trialPod), scraped(time.Now().Add(-time.Minute).UnixMilli(), time.Now().UnixMilli()))
 	w.must(func(ctx context.Context, p *process) error {
-		_, err := p.admin.Adopt(ctx, ship.AdoptRequest{})
+		_, err := p.longTerm.Admin.Adopt(ctx, ship.AdoptRequest{})
 		return err
 	})
 	time.Sleep(time.Minute)
 	w.must(func(ctx context.Context, p *process) error {
-		got, err := samplesOf(ctx, p.all, s.from, s.shipped-1, labels.MustNewMatcher(labels.MatchNotEqual, "pod", trialPod))
+		got, err := samplesOf(ctx, p.longTerm.Queryable, s.from, s.shipped-1, labels.MustNewMatcher(labels.MatchNotEqual, "pod", trialPod))
 		if err != nil {
 			return err
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/ship"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -72,7 +73,7 @@ func (s *scribe) keepPace() {
 			_ = m.use(func(p *process) error {
 				oldest, err := p.fsm.StartTime()
 				if newest := p.fsm.MaxTime(); newest >= oldest {
-					late = max(late, time.Duration(newest-max(oldest, p.notShipped()))*time.Millisecond)
+					late = max(late, time.Duration(newest-max(oldest, ship.NotUploaded(p.fsm, p.cloud != nil)))*time.Millisecond)
 				}
 				return err
 			})

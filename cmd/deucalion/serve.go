@@ -1,0 +1,86 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/deucaliondb/deucalion/server"
+)
+
+// serve runs srv until ctx is canceled, a termination signal arrives or the server stops by itself.
+// SIGHUP reloads the configuration.
+func serve(ctx context.Context, srv *server.Server, logger *slog.Logger) error {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	defer signal.Stop(signals)
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer close(hangups)
+	defer signal.Stop(hangups)
+	go func() {
+		for range hangups {
+			srv.Reload()
+		}
+	}()
+
+	select {
+	case err := <-async(srv.Start):
+		if err != nil {
+			return err
+		}
+	case sig := <-signals:
+		// Startup can take long, because it may read all data. Exiting now is as safe as a crash.
+		logger.Info("Received a signal during startup, exiting immediately", "signal", sig.String())
+		return nil
+	}
+
+	signaled, err := waitForStop(ctx, srv, signals, logger)
+	stopped := async(srv.Stop)
+	for {
+		select {
+		case stopErr := <-stopped:
+			return errors.Join(err, stopErr)
+		case sig := <-signals:
+			if signaled {
+				return errors.Join(err, fmt.Errorf("shutdown aborted by a second signal (%s)", sig))
+			}
+			// The sender does not know that a shutdown is in progress, so this counts as the first.
+			signaled = true
+			logger.Info("Received a signal while stopping; send a second one to exit immediately", "signal", sig.String())
+		}
+	}
+}
+
+// waitForStop blocks until the server should be stopped. It reports whether a signal was the reason,
+// and returns the error if the server has failed.
+func waitForStop(ctx context.Context, srv *server.Server, signals <-chan os.Signal, logger *slog.Logger) (signaled bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := async(func() error { return srv.Wait(ctx) })
+	select {
+	case sig := <-signals:
+		logger.Info("Received a signal, stopping gracefully; send a second one to exit immediately", "signal", sig.String())
+		cancel()
+		return true, <-done
+	case err := <-done:
+		if err == nil && ctx.Err() != nil {
+			logger.Info("Stopping gracefully")
+		}
+		return false, err
+	}
+}
+
+// async runs f in a new goroutine and returns a channel that receives its result.
+func async(f func() error) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- f() }()
+	return result
+}

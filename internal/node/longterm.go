@@ -1,0 +1,146 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/prometheus/prometheus/model/labels"
+	promstorage "github.com/prometheus/prometheus/storage"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/history/ship"
+)
+
+// maintenanceCacheBytes is the size of the bucket cache if queries against the bucket are disabled.
+// Deletes and imports of old samples still have to read blocks.
+const maintenanceCacheBytes = 256 << 20
+
+// LongTermOptions configure OpenLongTerm.
+type LongTermOptions struct {
+	// OpenBucket connects to the object storage. It is nil if the node has no long-term storage.
+	OpenBucket func() (objstore.Bucket, error)
+	// CacheBytes is the maximum size of the on-disk cache. 0 disables queries against the bucket.
+	CacheBytes int64
+	// FileLabels returns the external labels in this node's configuration file.
+	FileLabels func() labels.Labels
+}
+
+// LongTerm combines the local samples with those in long-term storage. A node without a bucket has
+// one too, which only serves local samples.
+type LongTerm struct {
+	// Queryable is the source for queries. It includes the samples written in island mode.
+	Queryable promstorage.SampleAndChunkQueryable
+	// Exact returns every sample as it is stored. See api.Config.Exact.
+	Exact promstorage.SampleAndChunkQueryable
+	// Admin implements the bucket admin API. StartUploads sets it if there is a bucket.
+	Admin *ship.Admin
+
+	opts    LongTermOptions
+	repl    *Replication
+	catalog *catalog.Reader
+	bucket  *bucket.Later // nil without a bucket
+	samples *cold.Samples // exact samples, local and in the bucket; nil without a bucket
+}
+
+// OpenLongTerm opens long-term storage for reading. It connects lazily, so the node can start while
+// the bucket is unreachable.
+func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error) {
+	l := &LongTerm{opts: o, repl: r, catalog: catalog.NewReader(r.FSM)}
+	if o.OpenBucket != nil {
+		if err := l.openCache(env); err != nil {
+			return nil, err
+		}
+	}
+	exact := ship.NewSamples(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
+	queryable := ship.NewSamples(r.FSM, r.Island.Source(), r.bucketCache, false)
+	l.Exact, l.Queryable = exact, queryable
+	if l.bucket == nil {
+		return l, nil
+	}
+	l.samples = exact
+	env.Shutdown.Go(exact.Run)
+	backfill := &ship.Old{Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Appender, Labels: l.externalLabels, Dir: r.bucketCache.Dir}
+	r.Imports.KeepOld(backfill.Put)
+	if o.CacheBytes == 0 {
+		l.Exact = r.FSM.ExactQueryable()
+		queryable.Disabled = "samples in object storage are left out of this result because this node runs with --objstore.cache-size=0"
+	}
+	return l, nil
+}
+
+func (l *LongTerm) openCache(env Env) (err error) {
+	if l.opts.FileLabels().IsEmpty() {
+		return ship.ErrNoLabels
+	}
+	l.bucket = bucket.OpenLater(l.opts.OpenBucket)
+	l.repl.bucketCache, err = cold.Open(cold.Options{
+		Bucket: l.bucket, Dir: filepath.Join(env.Dir, "objstore-cache"),
+		Bytes:  cmp.Or(l.opts.CacheBytes, maintenanceCacheBytes),
+		Room:   func(bytes int64) bool { return l.repl.Cluster.Fits(env.Dir, bytes) == nil },
+		Logger: env.ComponentLogger("history"), Registerer: env.Registerer,
+	})
+	return err
+}
+
+// StartUploads uploads, compacts and expires blocks while this node is the leader. It does nothing
+// if there is no bucket.
+func (l *LongTerm) StartUploads(env Env) error {
+	if l.bucket == nil {
+		return nil
+	}
+	o := ship.Options{
+		Open: l.bucket.Open, Cluster: l.repl.Cluster, FSM: l.repl.FSM, Appendable: l.repl.Appender,
+		Labels: l.externalLabels, FileLabels: l.opts.FileLabels, Samples: l.samples, Incomplete: l.pendingBackfill,
+		Logger: env.ComponentLogger("ship"), Registerer: env.Registerer,
+	}
+	if err := ship.Start(o); err != nil {
+		return err
+	}
+	l.Admin = ship.NewAdmin(o)
+	return nil
+}
+
+// HasBucket reports whether this node is configured with a bucket.
+func (l *LongTerm) HasBucket() bool { return l.bucket != nil }
+
+// MinTime returns the lowest timestamp that a query can return, in milliseconds, or math.MaxInt64
+// if there are no samples.
+func (l *LongTerm) MinTime() int64 {
+	t, _ := l.repl.FSM.StartTime() // StartTime never fails.
+	if l.bucket == nil || l.opts.CacheBytes == 0 {
+		return t
+	}
+	if c, err := l.catalog.Get(); err == nil && len(c.Blocks) > 0 {
+		t = min(t, c.Blocks[0].MinTime)
+	}
+	return t
+}
+
+// externalLabels returns the external labels that are in effect in the cluster.
+func (l *LongTerm) externalLabels() labels.Labels {
+	return l.repl.Cluster.ExternalLabels(l.opts.FileLabels())
+}
+
+// pendingBackfill returns an error while old samples may still arrive, either from a node that was
+// in island mode or from the migration of a Prometheus data directory. Uploads wait for them.
+func (l *LongTerm) pendingBackfill(term context.Context) error {
+	if !l.repl.Island.Settled(term) {
+		return errors.New("samples written during a quorum loss are still being backfilled")
+	}
+	for _, m := range l.repl.Cluster.Members() {
+		if m.Told[adopt.Attribute] != nil {
+			return fmt.Errorf("node %s is migrating a Prometheus data directory", m.ID)
+		}
+	}
+	return nil
+}

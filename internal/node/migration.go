@@ -1,0 +1,17 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"github.com/deucaliondb/deucalion/history/adopt"
+)
+
+// StartMigration imports, in the background, the blocks and the write-ahead log that a Prometheus
+// server has left in the data directory. The migration stops when the cluster shuts down.
+func StartMigration(env Env, r *Replication) *adopt.Adopter {
+	return adopt.Start(adopt.Options{
+		Dir: env.Dir, Cluster: r.Cluster, FSM: r.FSM, Imports: r.Imports, Appendable: r.Appender,
+		Logger: env.ComponentLogger("adopt"), Registerer: env.Registerer,
+	})
+}

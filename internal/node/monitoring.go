@@ -1,0 +1,58 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/monitor/ruler"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
+)
+
+// migrationWait bounds how long rules wait for the newest samples of a migrated Prometheus data
+// directory. The rules need those samples to restore the state of their alerts.
+const migrationWait = time.Minute
+
+// StartScraper starts the scraper, which has no targets until a configuration is applied to it. It
+// sets the fields of o that refer to other components. Tests may preset o.Appendable.
+func StartScraper(env Env, r *Replication, quarantine *suspects.Suspects, o scraper.Options) (*scraper.Scraper, error) {
+	if o.Appendable == nil {
+		o.Appendable = r.Island
+	}
+	o.Cluster, o.Source, o.Suspects = r.Island.Scraping(), r.Island.Source(), quarantine
+	o.Logger, o.Registerer = env.Logger, env.Registerer
+	s, err := scraper.New(o)
+	if err != nil {
+		return nil, fmt.Errorf("start scraping: %w", err)
+	}
+	s.Start()
+	env.Shutdown.DeferBestEffort(scrapeTimeout, s.Stop, env.Logger, "Aborted in-flight scrapes during shutdown")
+	return s, nil
+}
+
+// StartRuler starts the ruler, which evaluates rules and sends alerts while this node is the leader
+// or in island mode. The caller sets the query engine and its source in o, and StartRuler sets the
+// fields that refer to the other components.
+func StartRuler(env Env, r *Replication, quarantine *suspects.Suspects, migration *adopt.Adopter, o ruler.Options) (*ruler.Ruler, error) {
+	ruling := r.Island.Ruling(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, migrationWait)
+		defer cancel()
+		migration.AwaitNewest(ctx)
+	})
+	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Island.ForRules(), quarantine
+	o.Logger, o.Registerer = env.Logger, env.Registerer
+	rules, err := ruler.New(o)
+	if err != nil {
+		return nil, fmt.Errorf("start rules: %w", err)
+	}
+	env.Shutdown.DeferTimeout(rulesTimeout, func(ctx context.Context) error {
+		rules.Stop(ctx)
+		return nil
+	})
+	return rules, nil
+}

@@ -1,0 +1,54 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// State is the local copy of the replicated state.
+type State struct {
+	FSM *fsm.FSM
+
+	snapshots *snapshots.Store
+	// bucketCache is set by OpenLongTerm. It is closed together with the FSM, because leader tasks
+	// use both until the cluster has shut down.
+	bucketCache *cold.Store
+}
+
+// OpenState opens the state machine and restores the newest Raft snapshot into it. With
+// startTimestamps, the start timestamps of samples are stored.
+func OpenState(env Env, opts storage.Options, startTimestamps bool) (*State, error) {
+	store, err := snapshots.Open(env.Dir, env.Logger)
+	if err != nil {
+		return nil, fmt.Errorf("open snapshots: %w", err)
+	}
+	f, err := fsm.Open(fsm.Options{
+		Dir: env.Dir, Storage: opts, StartTimestamps: startTimestamps,
+		Logger: env.ComponentLogger("fsm"), Registerer: env.Registerer,
+	}, "")
+	if err != nil {
+		return nil, err
+	}
+	s := &State{FSM: f, snapshots: store}
+	env.Shutdown.Defer(s.close)
+	if err := store.Restore(f); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *State) close() error {
+	var err error
+	if s.bucketCache != nil {
+		err = s.bucketCache.Close()
+	}
+	return errors.Join(err, s.FSM.Close())
+}

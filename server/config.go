@@ -1,0 +1,128 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/promql"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/remotestore"
+	"github.com/deucaliondb/deucalion/monitor/ruler"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// Config configures a Server. Most fields correspond to a flag of the deucalion command, and
+// docs/reference/flags.md lists their defaults. The zero value is not a usable configuration.
+//
+// Some fields are the option structs of other packages. The caller sets their plain values, such
+// as limits and timeouts. The server sets the fields that refer to other components.
+type Config struct {
+	// DataDir is the directory for everything that the node stores.
+	DataDir  string
+	File     FileConfig
+	Features Features
+
+	Web      WebConfig
+	Storage  StorageConfig
+	LongTerm LongTermConfig
+	Cluster  ClusterConfig
+	Query    QueryConfig
+
+	Scrape      scraper.Options
+	Rules       ruler.Options
+	RemoteWrite remotestore.ShipperOptions
+
+	// Logger is required.
+	Logger *slog.Logger
+	// Registry receives all metrics and is served at /metrics. If it is nil, the server creates one.
+	Registry *prometheus.Registry
+	// ApplyRuntime, if not nil, is called with the result of Server.RuntimeConfig whenever the
+	// configuration file is applied. These settings affect the whole process, so the server leaves
+	// them to its caller.
+	ApplyRuntime func(config.RuntimeConfig) error
+}
+
+// FileConfig says how the Prometheus configuration file is loaded.
+type FileConfig struct {
+	Path string
+	// Optional makes the server use Prometheus's built-in defaults if the file does not exist.
+	Optional bool
+	// AutoReload reloads the file when it, or a file that it refers to, has changed. The files are
+	// checked every AutoReloadInterval, but at most once per second.
+	AutoReload         bool
+	AutoReloadInterval time.Duration
+}
+
+// WebConfig configures the HTTP server.
+type WebConfig struct {
+	// ListenAddresses must have at least one element. The first is advertised to the other nodes.
+	ListenAddresses []string
+	// ConfigFile is the path of the exporter-toolkit file for TLS and basic authentication, or "".
+	ConfigFile string
+	// ExternalURL is the URL under which users reach the node. If it is empty, it is derived from
+	// the host name and the first listen address.
+	ExternalURL string
+	// CORSOrigin is a regular expression for the allowed origins. It is fully anchored.
+	CORSOrigin  string
+	ReadTimeout time.Duration
+	// MaxConnections limits the connections that are served concurrently, across all listeners.
+	MaxConnections int
+	// MaxNotificationSubscribers limits the clients of /api/v1/notifications/live.
+	MaxNotificationSubscribers int
+	API                        api.Config
+}
+
+// StorageConfig configures the local storage.
+type StorageConfig struct {
+	Options storage.Options
+	// RetentionTime and RetentionSize (in bytes) apply if the configuration file sets no retention.
+	// If both are 0, samples are kept for 15 days.
+	RetentionTime time.Duration
+	RetentionSize int64
+	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no limit.
+	MaxSeries int64
+	// ReplicaLabels are the sorted names of the labels that distinguish the replicas of an HA pair.
+	ReplicaLabels []string
+}
+
+// LongTermConfig configures long-term storage in a bucket.
+type LongTermConfig struct {
+	// ConfigFile is the path of a Thanos object storage configuration. "" disables long-term storage.
+	ConfigFile string
+	// CacheBytes is the maximum size of the on-disk cache. 0 disables queries against the bucket.
+	CacheBytes int64
+	// Retention is how long blocks are kept in the bucket. 0 keeps them permanently.
+	Retention time.Duration
+}
+
+// ClusterConfig configures the node's membership in the cluster.
+type ClusterConfig struct {
+	Node cluster.Config
+	// ScaleMinFree lowers Node.MinFree on a small file system. See diskspace.DefaultMinFree.
+	ScaleMinFree bool
+	// DigestInterval is the time between consistency checks across the nodes. 0 disables them.
+	DigestInterval time.Duration
+	// IslandAfter is how long a node without quorum waits before it enters island mode, the degraded
+	// mode in which it scrapes and alerts on its own. 0 disables island mode.
+	IslandAfter time.Duration
+	// Kubernetes discovers the other nodes as the pods of this pod's StatefulSet.
+	Kubernetes bool
+	// KeySecret is the name of a Kubernetes Secret that holds the cluster key. If it is set, it
+	// replaces Node.Credentials.
+	KeySecret string
+}
+
+// QueryConfig configures the PromQL engine.
+type QueryConfig struct {
+	Engine promql.EngineOpts
+	// MaxConcurrency limits the queries that run concurrently. It must be at least 1.
+	MaxConcurrency int
+}

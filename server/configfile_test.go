@@ -1,0 +1,169 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// load loads text as the configuration file of a server that is configured with cfg.
+func load(t *testing.T, text string, cfg Config) (*configuration, error) {
+	t.Helper()
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(text), 0o600))
+	return loadFrom(dir, cfg)
+}
+
+// loadFrom is like load for the file prometheus.yml in dir.
+func loadFrom(dir string, cfg Config) (*configuration, error) {
+	cfg.File.Path = filepath.Join(dir, "prometheus.yml")
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	s, err := New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	return s.reloader.config(), nil
+}
+
+func TestConfigSettings(t *testing.T) {
+	for text, want := range map[string]entry.Settings{
+		"":                                {MaxExemplars: 100_000},
+		"global: {scrape_interval: 5s}":   {MaxExemplars: 100_000},
+		"storage: {}":                     {MaxExemplars: 100_000},
+		"scrape_configs: []\nrule_files:": {MaxExemplars: 100_000},
+		"storage: {tsdb: {out_of_order_time_window: 30m}}":                                   {OutOfOrderWindow: 30 * time.Minute, MaxExemplars: 100_000},
+		"storage: {exemplars: {max_exemplars: 7}}":                                           {MaxExemplars: 7},
+		"storage: {exemplars: {max_exemplars: 0}, tsdb: {out_of_order_time_window: 1500ms}}": {OutOfOrderWindow: 1500 * time.Millisecond},
+		"global: {external_labels: {a: b}, evaluation_interval: 30s}\nruntime: {gogc: 90}\n": {MaxExemplars: 100_000, ExternalLabels: labels.FromStrings("a", "b")},
+	} {
+		c, err := load(t, text, Config{})
+		require.NoError(t, err, text)
+		require.Equal(t, want, c.settings(), text)
+	}
+	c, err := load(t, "runtime: {log_level: info}", Config{})
+	require.NoError(t, err)
+	require.Equal(t, "info", c.logLevel, "the file wins")
+	c, err = load(t, "runtime: {gogc: 90}", Config{})
+	require.NoError(t, err)
+	require.Empty(t, c.logLevel)
+}
+
+func TestConfigRefused(t *testing.T) {
+	for _, text := range []string{
+		"nonsense: 1", "global: {scrape_interval: x}", "{",
+		"scrape_config_files: [scrape.yml]", "rule_files: [rules.yml]",
+	} {
+		dir := t.TempDir()
+		for name, content := range map[string]string{
+			"prometheus.yml": text, "scrape.yml": "scrape_configs: [{}]", "rules.yml": "groups: [{name: a, rules: [{expr: '('}]}]",
+		} {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+		}
+		_, err := loadFrom(dir, Config{})
+		require.Error(t, err, text)
+	}
+	_, err := loadFrom(t.TempDir(), Config{})
+	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+// The hash tells of every byte that counts, and not of where the files are.
+func TestConfigHash(t *testing.T) {
+	write := func(files map[string]string) string {
+		dir := t.TempDir()
+		for name, content := range files {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+		}
+		h, err := hashFiles(filepath.Join(dir, "c.yml"), []string{filepath.Join(dir, "*.rules")}, labels.EmptyLabels())
+		require.NoError(t, err)
+		return h
+	}
+	base := write(map[string]string{"c.yml": "a", "x.rules": "b", "y.rules": "c"})
+	require.Len(t, base, 16)
+	require.Equal(t, base, write(map[string]string{"c.yml": "a", "x.rules": "b", "y.rules": "c"}), "in another directory")
+	for name, files := range map[string]map[string]string{
+		"file":    {"c.yml": "A", "x.rules": "b", "y.rules": "c"},
+		"rules":   {"c.yml": "a", "x.rules": "b", "y.rules": "C"},
+		"missing": {"c.yml": "a", "x.rules": "b"},
+		"renamed": {"c.yml": "a", "x.rules": "b", "z.rules": "c"},
+		"moved":   {"c.yml": "a", "x.rules": "bc", "y.rules": ""},
+	} {
+		require.NotEqual(t, base, write(files), name)
+	}
+
+	hash := func(pod string) string {
+		t.Setenv("POD", pod)
+		c, err := load(t, "global: {external_labels: {replica: '${POD}'}}", Config{})
+		require.NoError(t, err)
+		return c.hash
+	}
+	require.Equal(t, hash("a"), hash("a"))
+	require.NotEqual(t, hash("a"), hash("b"), "what variables stand for counts")
+}
+
+// Prometheus refuses it too, at a start and at a reload.
+func TestStartTimestampsNeedXOR2(t *testing.T) {
+	for text, want := range map[string]chunkenc.Encoding{
+		"": chunkenc.EncXOR2, "storage: {tsdb: {chunk_encoding: {floats: xor2}}}": chunkenc.EncXOR2, "storage: {tsdb: {chunk_encoding: {floats: xor}}}": chunkenc.EncNone,
+	} {
+		f := Features{names: []string{"st-storage"}}
+		c, err := load(t, text, Config{Features: f})
+		if want == chunkenc.EncNone {
+			require.ErrorContains(t, err, "do not store start timestamps")
+			continue
+		}
+		require.NoError(t, err)
+		require.Equal(t, want, floatEncoding(c.file, f))
+		require.Equal(t, want == chunkenc.EncXOR2 && text != "", floatEncoding(c.file, Features{}) == chunkenc.EncXOR2, "without the feature the file alone counts")
+	}
+}
+
+// An optional file is used if it exists. Otherwise the built-in defaults apply.
+func TestOptionalConfigFile(t *testing.T) {
+	cfg := Config{File: FileConfig{Optional: true}}
+	c, err := loadFrom(t.TempDir(), cfg)
+	require.NoError(t, err)
+	require.Equal(t, time.Minute, time.Duration(c.file.GlobalConfig.EvaluationInterval))
+	c, err = load(t, "global: {evaluation_interval: 7s}", cfg)
+	require.NoError(t, err)
+	require.Equal(t, 7*time.Second, time.Duration(c.file.GlobalConfig.EvaluationInterval))
+}
+
+func TestConfigWarnsAboutIgnoredSettings(t *testing.T) {
+	for text, warnings := range map[string]int{
+		"storage: {tsdb: {stale_series_compaction_threshold: 0.5, chunk_encoding: {floats: xor2}}}": 1,
+		"storage: {tsdb: {chunk_encoding: {floats: xor}}}":                                          0,
+		"": 0,
+	} {
+		var log bytes.Buffer
+		_, err := load(t, text, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		require.NoError(t, err)
+		require.Equal(t, warnings, strings.Count(log.String(), "This setting of the configuration file has no effect"), text)
+	}
+}
+
+// Oversized labels must cause an error rather than a panic, because a reload reaches all nodes at
+// the same time.
+func TestTooLongExternalLabels(t *testing.T) {
+	for size, want := range map[int]string{
+		storage.MaxLabelBytes: "external_labels are too long",
+		16<<20 + 1:            "cannot be read: String too long",
+	} {
+		_, err := load(t, "global: {external_labels: {a: "+strings.Repeat("x", size)+"}}", Config{})
+		require.ErrorContains(t, err, want)
+	}
+}

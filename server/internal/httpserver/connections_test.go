@@ -1,0 +1,86 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package httpserver
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
+)
+
+// openHalf sends the beginning of a request, and then nothing.
+func openHalf(t *testing.T, address, text string) net.Conn {
+	t.Helper()
+	conn, err := net.Dial("tcp", address)
+	require.NoError(t, err)
+	t.Cleanup(func() { conn.Close() })
+	_, err = io.WriteString(conn, text)
+	require.NoError(t, err)
+	return conn
+}
+
+// One connection is served at once here, and four may be open.
+func TestConnectionsBeyondTheLimit(t *testing.T) {
+	s, err := Listen([]string{"127.0.0.1:0"}, 1, "", slog.New(slog.DiscardHandler), prometheus.NewRegistry())
+	require.NoError(t, err)
+	s.connections.maxOpen = 4
+	begun, end := make(chan struct{}), make(chan struct{})
+	s.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/slow":
+			close(begun)
+			<-end
+		case "/endless":
+			for err := error(nil); err == nil; {
+				_, err = w.Write(make([]byte, 1<<20))
+			}
+		}
+	}), time.Minute, make(chan error, 1))
+	defer func() { require.NoError(t, s.Stop(context.Background())) }()
+	address := s.Addr().String()
+	answer := func(conn net.Conn) *http.Response {
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))
+		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		require.NoError(t, err)
+		return res
+	}
+	ask := func(path string) (net.Conn, *http.Response) {
+		conn := openHalf(t, address, "GET "+path+" HTTP/1.1\r\nHost: x\r\n\r\n")
+		return conn, answer(conn)
+	}
+
+	slow := openHalf(t, address, "GET /slow HTTP/1.1\r\nHost: x\r\n\r\n")
+	<-begun
+	first, res := ask("/")
+	require.Equal(t, http.StatusServiceUnavailable, res.StatusCode)
+	require.NotEmpty(t, res.Header.Get("Retry-After"))
+	for _, path := range []string{"/-/healthy", "/prefix/-/ready"} {
+		_, res := ask(path)
+		require.Equal(t, http.StatusOK, res.StatusCode, path)
+	}
+	_, res = ask("/-/healthy") // the fifth
+	require.Equal(t, http.StatusOK, res.StatusCode)
+	_, err = first.Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF, "it has waited longest for its client")
+	close(end)
+	require.Equal(t, http.StatusOK, answer(slow).StatusCode, "what is served is not closed")
+	_, res = ask("/")
+	require.Equal(t, http.StatusOK, res.StatusCode)
+
+	deaf := openHalf(t, address, "GET /endless HTTP/1.1\r\nHost: x\r\n\r\n")
+	defer deaf.Close() // before the server stops
+	require.Eventually(t, func() bool {
+		conn, res := ask("/")
+		defer conn.Close()
+		return res.StatusCode == http.StatusOK
+	}, time.Minute, 50*time.Millisecond, "a client that does not read is not being served")
+}

@@ -1,0 +1,137 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/util/runutil"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/statefulset"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+const (
+	// keyTimeout bounds the first read of the cluster key. It outlasts a brief outage of the API.
+	keyTimeout = time.Minute
+	// keyRefreshInterval is how often the Secret is checked for a new cluster key.
+	keyRefreshInterval = 30 * time.Second
+	// volumeTimeout bounds the lookup of the data volume. It is short because it delays every start.
+	volumeTimeout = 2 * time.Second
+)
+
+// setUpKubernetes fills in the fields of cfg.Node that come from the Kubernetes API. It returns this
+// pod's StatefulSet if cfg.Kubernetes is set, and nil otherwise.
+func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, err error) {
+	failures := promauto.With(env.Registerer).NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_cluster_key_secret_failures_total",
+		Help: "Total number of failed attempts to refresh the cluster key from the Secret of --cluster.key-secret.",
+	})
+	if !cfg.Kubernetes && cfg.KeySecret == "" {
+		return nil, nil
+	}
+	set, err := statefulset.Own()
+	if err != nil {
+		return nil, fmt.Errorf("connect to the Kubernetes API: %w", err)
+	}
+	if cfg.Kubernetes {
+		pods = set
+		useStatefulSet(env, &cfg.Node, set)
+	}
+	if cfg.KeySecret != "" {
+		file := filepath.Join(env.Dir, "cluster.key")
+		cfg.Node.Credentials = func(id string) (*wire.Credentials, error) { return wire.Keys(file, id) }
+		err = syncClusterKey(env, set.Secret(cfg.KeySecret), file, failures)
+	}
+	return pods, err
+}
+
+// useStatefulSet makes the pods of set the nodes of the cluster. The pod name is the default node ID,
+// because it is stable even if the pod loses its volume.
+func useStatefulSet(env node.Env, c *cluster.Config, set *statefulset.Set) {
+	c.Siblings = set
+	if _, err := identity.Read(env.Dir); err != nil && c.NodeID == "" {
+		c.NodeID = set.Pod()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), volumeTimeout)
+	defer cancel()
+	dir, err := filepath.Abs(env.Dir)
+	if err == nil {
+		c.EphemeralDir, err = set.Ephemeral(ctx, dir)
+	}
+	if err != nil {
+		env.Logger.Warn("Failed to determine whether the data directory is on an ephemeral volume", "err", err)
+	}
+}
+
+// syncClusterKey copies the cluster key from secret to file, so that the node can also start while
+// the Kubernetes API is down. It refreshes the copy until shutdown, so keys can be rotated in a
+// Secret in the same way as in a key file.
+func syncClusterKey(env node.Env, secret *statefulset.Secret, file string, failures prometheus.Counter) error {
+	update := func(ctx context.Context) error {
+		cached, _ := os.ReadFile(file) // The file does not exist on the first start.
+		// If the Secret has no key, for example because it was recreated, it gets the cached one.
+		fallback := cached
+		if len(cached) == 0 {
+			fallback = []byte(wire.NewKey())
+		}
+		key, err := secret.Entry(ctx, "cluster.key", fallback)
+		if err != nil || bytes.Equal(cached, key) {
+			return err
+		}
+		if err := os.WriteFile(file+durable.TmpSuffix, key, 0o600); err != nil {
+			return err
+		}
+		return os.Rename(file+durable.TmpSuffix, file)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), keyTimeout)
+	defer cancel()
+	err := runutil.Retry(time.Second, ctx.Done(), func() error {
+		err := update(ctx)
+		if cached, _ := os.ReadFile(file); err != nil && len(cached) > 0 {
+			env.Logger.Warn("Failed to read the cluster key from the Secret; using the copy in the data directory", "err", err)
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("read the cluster key from the Secret: %w", err)
+	}
+	env.Shutdown.Go(func(ctx context.Context) {
+		for cluster.Sleep(ctx, keyRefreshInterval); ctx.Err() == nil; cluster.Sleep(ctx, keyRefreshInterval) {
+			if err := update(ctx); err != nil && ctx.Err() == nil {
+				failures.Inc()
+				env.Logger.Warn("Failed to refresh the cluster key from the Secret", "err", err)
+			}
+		}
+	})
+	return nil
+}
+
+// probeOverride returns the function for api.StatusOptions.PassProbe, which lets a Kubernetes probe
+// succeed although the node is not ready. That is needed in two cases:
+//   - A node in island mode cannot become ready while the other nodes are down. A failing startup
+//     probe would restart it repeatedly, which only causes gaps in the data.
+//   - A node without quorum may need a rolling update to proceed, while the update waits for this
+//     node to become ready.
+func probeOverride(pods *statefulset.Set, c *cluster.Node, httpAddr, clusterAddr string) func(ctx context.Context, island bool) bool {
+	_, httpPort, _ := net.SplitHostPort(httpAddr)
+	_, clusterPort, _ := net.SplitHostPort(clusterAddr)
+	probes := pods.Probes(httpPort, clusterPort)
+	return func(ctx context.Context, island bool) bool {
+		return island && probes.StartAwaited(ctx) || !c.HasMajority() && probes.UpdateAwaited(ctx)
+	}
+}

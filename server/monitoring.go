@@ -1,0 +1,105 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/discovery"
+	// Registers all service discovery mechanisms of Prometheus. Its build tags select a subset, for
+	// example remove_all_sd together with enable_kubernetes_sd.
+	_ "github.com/prometheus/prometheus/plugins"
+
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/monitor/remotestore"
+	"github.com/deucaliondb/deucalion/monitor/ruler"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
+)
+
+// monitoring holds the components that scrape targets, evaluate rules and send samples to
+// remote-write endpoints. They start separately, because other shutdown steps run between theirs.
+type monitoring struct {
+	shared
+	env        node.Env
+	repl       *node.Replication
+	quarantine *suspects.Suspects
+	sdMetrics  *discovery.SDMetrics // shared by the discovery of targets and of Alertmanagers
+
+	scraper *scraper.Scraper
+	ruler   *ruler.Ruler
+}
+
+func newMonitoring(env node.Env, sh shared, repl *node.Replication, quarantine *suspects.Suspects) (*monitoring, error) {
+	sdMetrics, err := discovery.CreateAndRegisterSDMetrics(env.Registerer)
+	if err != nil {
+		return nil, fmt.Errorf("register service discovery metrics: %w", err)
+	}
+	if err := discovery.RegisterK8sClientMetricsWithPrometheus(env.Registerer); err != nil {
+		return nil, fmt.Errorf("register Kubernetes client metrics: %w", err)
+	}
+	return &monitoring{shared: sh, env: env, repl: repl, quarantine: quarantine, sdMetrics: sdMetrics}, nil
+}
+
+func (m *monitoring) startScraper(o scraper.Options) (err error) {
+	f := m.features
+	o.Scrape.EnableStartTimestampZeroIngestion = f.has("created-timestamp-zero-ingestion")
+	o.Scrape.ParseST = f.has("created-timestamp-zero-ingestion") || f.has("st-storage")
+	o.Scrape.SynthesizeST = f.has("st-synthesis")
+	o.Scrape.EnableTypeAndUnitLabels = f.has("type-and-unit-labels")
+	o.Scrape.EnableOpenMetrics2 = f.has("openmetrics2")
+	o.Scrape.EnableZstdScrape = f.has("zstd-scrape")
+	o.SDMetrics, o.Features = m.sdMetrics, m.featureRegistry
+	if m.scraper, err = node.StartScraper(m.env, m.repl, m.quarantine, o); err != nil {
+		return err
+	}
+	m.reloader.subscribe("scrape", m.scraper.ApplyConfig)
+	return nil
+}
+
+func (m *monitoring) startRuler(o ruler.Options, q *queryPath, migration *adopt.Adopter, externalURL *url.URL) (err error) {
+	o.Source, o.Engine, o.Parser = q.source, q.engine, m.parser
+	o.ConcurrentEvals = m.features.has("concurrent-rule-eval")
+	o.SDMetrics, o.Features = m.sdMetrics, m.featureRegistry
+	if m.ruler, err = node.StartRuler(m.env, m.repl, m.quarantine, migration, o); err != nil {
+		return err
+	}
+	m.repl.Cluster.WhileLeading(m.warnLocalAddresses)
+	m.reloader.subscribe("rules", func(c *config.Config) error { return m.ruler.ApplyConfig(c, externalURL) })
+	return nil
+}
+
+// warnLocalAddresses warns about addresses in the configuration file, such as localhost, that refer
+// to a different machine on each node. It runs when this node becomes the leader, because the
+// nodes and their machines are known by then.
+func (m *monitoring) warnLocalAddresses(context.Context) {
+	if _, many := m.repl.Cluster.Machines(); !many {
+		return
+	}
+	for _, r := range scraper.LocalReceivers(m.reloader.config().file) {
+		m.env.Logger.Warn("Address refers to a different machine on each node; use an address that is the same from all nodes",
+			"setting", r[0], "address", r[1])
+	}
+}
+
+// startRemoteWrite sends committed samples to the remote_write endpoints of the configuration file.
+// Samples that scrapes and rules write after it has stopped are sent by the next leader, which
+// resumes from the recorded log position.
+func (m *monitoring) startRemoteWrite(o remotestore.ShipperOptions) error {
+	o.Log, o.FSM, o.Dir = m.repl.Cluster, m.repl.FSM, m.env.Dir
+	o.TypeAndUnitLabels = m.features.has("type-and-unit-labels")
+	o.Logger, o.Registerer = m.env.ComponentLogger("remote"), m.env.Registerer
+	sender, err := remotestore.NewShipper(o)
+	if err != nil {
+		return err
+	}
+	m.reloader.subscribe("remote_storage", sender.ApplyConfig)
+	m.env.Shutdown.DeferBestEffort(node.RemoteWriteTimeout, sender.Stop, m.env.Logger,
+		"Aborted remote write during shutdown; the next leader sends the remaining samples")
+	return nil
+}

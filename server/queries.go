@@ -1,0 +1,94 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/promql"
+	promstorage "github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/logging"
+
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/monitor/remotestore"
+)
+
+// queryPath serves the reads of the HTTP API and of rules.
+type queryPath struct {
+	budget *admission.Budget
+	// source merges the local samples, long-term storage and the remote_read endpoints.
+	source promstorage.SampleAndChunkQueryable
+	engine *admission.Engine
+}
+
+// newReadBudget returns the memory budget that all reads share.
+func newReadBudget(env node.Env, cfg QueryConfig, f *fsm.FSM, quarantine *suspects.Suspects) *admission.Budget {
+	budget := admission.New(admission.Options{
+		Patience: cfg.Engine.Timeout, Series: f.SeriesCount,
+		Hold: func(ctx context.Context, text string) (func(), error) {
+			return quarantine.Begin(ctx, suspects.Read, text)
+		},
+		Logger: env.ComponentLogger("reads"), Registerer: env.Registerer,
+	})
+	env.Shutdown.Defer(budget.Close)
+	return budget
+}
+
+// newQueryPath adds the remote_read endpoints of the configuration file to stored, and creates the
+// PromQL engine with the same settings as Prometheus.
+func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Budget, f *fsm.FSM, stored promstorage.SampleAndChunkQueryable) (*queryPath, error) {
+	reader := remotestore.NewReader(f, stored, env.ComponentLogger("remote"))
+	sh.reloader.subscribe("remote_read", reader.ApplyConfig)
+	q := &queryPath{budget: budget, source: budget.Charge(reader, admission.Listed)}
+
+	o := cfg.Engine
+	o.Logger = env.ComponentLogger("query engine")
+	o.Reg = env.Registerer
+	// The tracker limits concurrency, and after a crash it logs the queries that were running.
+	tracker, err := promql.NewActiveQueryTracker(env.Dir, cfg.MaxConcurrency, o.Logger)
+	if err != nil {
+		return nil, err
+	}
+	o.ActiveQueryTracker = tracker
+	o.NoStepSubqueryIntervalFn = func(int64) int64 {
+		return time.Duration(sh.reloader.config().file.GlobalConfig.EvaluationInterval).Milliseconds()
+	}
+	o.EnableAtModifier = true
+	o.EnableNegativeOffset = true
+	o.EnablePerStepStats = sh.features.has("promql-per-step-stats")
+	o.EnableDelayedNameRemoval = sh.features.has("promql-delayed-name-removal")
+	o.EnableTypeAndUnitLabels = sh.features.has("type-and-unit-labels")
+	o.UseStartTimestamps = sh.features.has("use-start-timestamps")
+	o.EnableQueryCost = sh.features.has("query-cost")
+	o.FeatureRegistry = sh.featureRegistry
+	o.Parser = sh.parser
+	q.engine = budget.NewEngine(o, cfg.MaxConcurrency)
+	env.Shutdown.Defer(q.engine.Close) // This also closes the tracker.
+	sh.reloader.subscribe("query_engine", func(c *config.Config) error {
+		if g := c.GlobalConfig; o.EnableQueryCost {
+			q.engine.SetQueryLimits(g.QueryMaxSeries, g.QueryMaxSamplesRead, time.Duration(g.QueryMaxDuration))
+		}
+		return setQueryLog(q.engine, c.GlobalConfig.QueryLogFile)
+	})
+	return q, nil
+}
+
+// setQueryLog makes engine log its queries to file. An empty name disables the query log.
+func setQueryLog(engine *admission.Engine, file string) error {
+	if file == "" {
+		engine.SetQueryLogger(nil)
+		return nil
+	}
+	l, err := logging.NewJSONFileLogger(file)
+	if err != nil {
+		return err
+	}
+	engine.SetQueryLogger(l)
+	return nil
+}

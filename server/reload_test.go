@@ -1,0 +1,115 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/node"
+)
+
+// newTestReloader returns a reloader that has loaded file and works without a cluster.
+func newTestReloader(t *testing.T, file FileConfig) *reloader {
+	t.Helper()
+	s, err := New(Config{File: file, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	r := s.reloader
+	r.inForce = func(own labels.Labels) labels.Labels { return own }
+	r.share = func(context.Context) error { return nil }
+	return r
+}
+
+// Without a leader a reload tells what is in force and what is not. The file is good, so no alert on bad files fires.
+func TestReloadWithoutLeader(t *testing.T) {
+	r := newTestReloader(t, FileConfig{Path: filepath.Join(t.TempDir(), "c.yml"), Optional: true})
+	r.share = func(ctx context.Context) error {
+		_, ok := ctx.Deadline()
+		require.True(t, ok)
+		return cluster.ErrNoLeader
+	}
+	err := r.reload()
+	require.ErrorIs(t, err, cluster.ErrNoLeader)
+	require.ErrorContains(t, err, "this node has the new configuration, but")
+	ok, _ := r.lastReload()
+	require.True(t, ok)
+}
+
+// A file that has changed since it was read is found, whoever has read it, and one that has not is not read again.
+func TestAutoReloadKnowsWhatIsInForce(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "c.yml")
+	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
+	write("global: {scrape_interval: 11s}")
+	r := newTestReloader(t, FileConfig{Path: file, AutoReload: true})
+	applied, refuse := 0, error(nil)
+	r.subscribe("count", func(*config.Config) error { applied++; return refuse })
+	write("global: {scrape_interval: 12s}") // while the node starts
+	require.NoError(t, r.applyInitial())
+	require.Equal(t, 1, applied)
+	r.reloadIfChanged()
+	require.Equal(t, 2, applied)
+	r.reloadIfChanged()
+	require.Equal(t, 2, applied)
+
+	write("global: {scrape_interval: 13s}")
+	require.NoError(t, r.reload()) // by signal or request
+	require.Equal(t, 3, applied)
+	r.reloadIfChanged()
+	require.Equal(t, 3, applied, "it is in force already")
+
+	write("global: {scrape_interval: 14s}")
+	refuse = fmt.Errorf("not now")
+	r.reloadIfChanged()
+	require.Equal(t, 4, applied)
+	refuse = nil
+	r.reloadIfChanged()
+	require.Equal(t, 5, applied, "tried again")
+	r.reloadIfChanged()
+	require.Equal(t, 5, applied)
+
+	write("nonsense: [")
+	r.reloadIfChanged()
+	require.False(t, r.status.Load().ok)
+	write("global: {scrape_interval: 14s}") // the file in force, again
+	r.reloadIfChanged()
+	require.True(t, r.status.Load().ok)
+	require.Equal(t, 6, applied)
+}
+
+// A reload can block on a component, for example on a rule evaluation, until the shutdown stops that
+// component. The shutdown must therefore not wait for the reload first.
+func TestStopDuringReload(t *testing.T) {
+	r := newTestReloader(t, FileConfig{Path: filepath.Join(t.TempDir(), "c.yml"), Optional: true})
+	reloading, aborted := make(chan struct{}), make(chan struct{})
+	r.subscribe("slow", func(*config.Config) error {
+		close(reloading)
+		<-aborted
+		return nil
+	})
+	requests := make(chan struct{}, 1)
+	var shutdown node.Shutdown
+	shutdown.DeferTimeout(node.ReloadTimeout, r.wait)
+	shutdown.DeferFunc(func() { close(aborted) })
+	shutdown.DeferFunc(r.startWatching(requests))
+	requests <- struct{}{}
+	<-reloading
+	stopped := make(chan error, 1)
+	go func() { stopped <- shutdown.Run(context.Background()) }()
+	select {
+	case err := <-stopped:
+		require.NoError(t, err)
+	case <-time.After(30 * time.Second):
+		t.Fatal("the shutdown is blocked by the reload")
+	}
+}

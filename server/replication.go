@@ -1,0 +1,66 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"net"
+	"strings"
+
+	"github.com/prometheus/common/version"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/node"
+)
+
+// replicationOptions returns the options for joining the cluster. httpAddr is advertised to the
+// other nodes.
+func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
+	cfg := &s.cfg
+	c := cfg.Cluster.Node
+	c.HTTPAddress = httpAddr.String()
+	c.Version = version.Version
+	c.MaxStaleness = cfg.Web.API.Reads.MaxStaleness
+	c.Settings, c.Retention = s.localSettings, s.localRetention
+	c.OnFatal = s.reportFatal
+	if cfg.Cluster.ScaleMinFree {
+		c.MinFree = min(c.MinFree, diskspace.DefaultMinFree(cfg.DataDir))
+	}
+	return node.ReplicationOptions{
+		Cluster: c,
+		BeforeStart: func(n *cluster.Node) {
+			n.BeforeTerm(s.reloader.syncExternalLabels)
+			n.Show("config_hash", func() any { return s.reloader.config().hash })
+		},
+		DigestInterval:  cfg.Cluster.DigestInterval,
+		MaxSeries:       cfg.Storage.MaxSeries,
+		HasBucket:       cfg.LongTerm.ConfigFile != "",
+		ZeroSamples:     cfg.Features.has("created-timestamp-zero-ingestion"),
+		StartTimestamps: cfg.Features.has("st-storage"),
+		IslandAfter:     cfg.Cluster.IslandAfter,
+		IslandChanged:   replaceableNotification(s.notifications),
+	}
+}
+
+// localSettings returns the replicated settings according to this node's flags and configuration
+// file. They take effect once a majority of the voters has the same values.
+func (s *Server) localSettings() entry.Settings {
+	settings := s.reloader.config().settings()
+	settings.ReplicaLabels = strings.Join(s.cfg.Storage.ReplicaLabels, "\n")
+	if settings.Bucket = s.cfg.LongTerm.ConfigFile != ""; settings.Bucket {
+		settings.BucketRetention = s.cfg.LongTerm.Retention
+	}
+	return settings
+}
+
+// localRetention returns the retention that this node is configured with.
+func (s *Server) localRetention() cluster.Retention {
+	c := s.reloader.config()
+	limits := c.retention(s.cfg.DataDir)
+	return cluster.Retention{
+		Time: limits.time, Size: limits.size,
+		Percentage: c.file.StorageConfig.TSDBConfig.Retention.Percentage,
+	}
+}

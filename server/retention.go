@@ -1,0 +1,63 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"strings"
+	"time"
+
+	"github.com/alecthomas/units"
+	"github.com/prometheus/common/model"
+	promruntime "github.com/prometheus/prometheus/util/runtime"
+)
+
+const (
+	defaultRetention = 15 * 24 * time.Hour
+	maxRetention     = 100 * 365 * 24 * time.Hour
+)
+
+// retentionLimits say when samples are deleted. A limit of 0 is disabled.
+type retentionLimits struct {
+	time time.Duration
+	size int64 // bytes of blocks
+}
+
+func (r retentionLimits) String() string {
+	var parts []string
+	if r.time != 0 {
+		parts = append(parts, model.Duration(r.time).String())
+	}
+	if r.size != 0 {
+		parts = append(parts, units.Base2Bytes(r.size).String())
+	}
+	return strings.Join(parts, " or ")
+}
+
+// retention returns the limits that apply if the configuration file sets none.
+func (c StorageConfig) retention() retentionLimits {
+	r := retentionLimits{time: c.RetentionTime, size: c.RetentionSize}
+	if r.time == 0 && r.size == 0 {
+		r.time = defaultRetention
+	}
+	if r.time < 0 { // More than 292 years overflow. Prometheus uses 100 years in that case.
+		r.time = maxRetention
+	}
+	return r
+}
+
+// retention is the limits of the file, or the flags' where it has none, see setConfigDefaults. dir is on the file system
+// that a percentage is of.
+func (c *configuration) retention(dir string) retentionLimits {
+	r := c.file.StorageConfig.TSDBConfig.Retention
+	out := retentionLimits{time: time.Duration(r.Time), size: int64(r.Size)}
+	if r.Percentage > 0 {
+		if total := promruntime.FsSize(dir); total > 0 {
+			out.size = int64(float64(total) * r.Percentage / 100)
+		}
+	}
+	if out.time < 0 { // more than 292 years overflow; Prometheus makes them 100
+		out.time = maxRetention
+	}
+	return out
+}

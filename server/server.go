@@ -1,0 +1,175 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package server runs one node of a Deucalion cluster: a Prometheus server whose samples are
+// replicated with Raft. The deucalion command is a thin wrapper that adds flags and signal handling.
+//
+//	srv, err := server.New(cfg)
+//	if err != nil {
+//		return err
+//	}
+//	if err := srv.Start(); err != nil {
+//		return err
+//	}
+//	err = srv.Wait(ctx)
+//	return errors.Join(err, srv.Stop())
+//
+// Run one Server per process, because the Prometheus libraries keep configuration defaults, the
+// tracer provider and some metrics in global variables.
+//
+// To see how the components fit together, read start.go.
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/features"
+	"github.com/prometheus/prometheus/util/notifications"
+
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// Server is one node of a Deucalion cluster. It cannot be restarted after Stop.
+type Server struct {
+	cfg           Config
+	logger        *slog.Logger
+	parser        parser.Parser
+	features      features.Collector           // served at /api/v1/features
+	notifications *notifications.Notifications // served at /api/v1/notifications
+	reloader      *reloader
+
+	// The components, in the order in which start creates them.
+	activity    *node.Activity
+	web         *webServer
+	replication *node.Replication
+	quarantine  *suspects.Suspects
+	longTerm    *node.LongTerm
+	queries     *queryPath
+	monitoring  *monitoring
+	shutdown    node.Shutdown
+
+	reloadRequests chan struct{} // see Reload
+	quit           chan struct{} // closed by a request to /-/quit
+	serveErr       chan error    // receives the error if the HTTP server fails
+	fatal          chan error    // receives the error if the process must exit immediately
+	failed         bool          // whether Wait has returned a fatal error
+}
+
+// New loads and validates the configuration file. It does not open the data directory or any port.
+func New(cfg Config) (*Server, error) {
+	cfg.File.AutoReload = cfg.File.AutoReload || cfg.Features.has("auto-reload-config")
+	cfg.Registry = cmp.Or(cfg.Registry, prometheus.NewRegistry())
+	setConfigDefaults(cfg.Features, cfg.Storage.retention(), cfg.Logger)
+	s := &Server{
+		cfg: cfg, logger: cfg.Logger, parser: cfg.Features.parser(),
+		features:       featureRegistry(cfg.Features, cfg.File.AutoReload),
+		reloadRequests: make(chan struct{}, 1),
+		quit:           make(chan struct{}),
+		serveErr:       make(chan error, 1),
+		fatal:          make(chan error, 1),
+	}
+	loader := configLoader{file: cfg.File, features: cfg.Features, parser: s.parser, logger: s.logger}
+	initial, err := loader.load()
+	if err != nil {
+		return nil, err
+	}
+	registerProcessMetrics(cfg.Registry)
+	s.notifications = notifications.NewNotifications(cfg.Web.MaxNotificationSubscribers, cfg.Registry)
+	s.reloader = newReloader(loader, initial, s.notifications, s.logger, cfg.Registry)
+	return s, nil
+}
+
+// RuntimeConfig returns the runtime section of the current configuration file. Its LogLevel is empty
+// if the file does not set one. Safe for concurrent use.
+func (s *Server) RuntimeConfig() config.RuntimeConfig {
+	c := s.reloader.config()
+	section := c.file.Runtime
+	section.LogLevel = config.LogLevel(c.logLevel)
+	return section
+}
+
+// Start starts all components and returns once HTTP is being served. The node may still be catching
+// up with the cluster then, which /-/ready reports. If Start fails, it stops the components that it
+// has started, and Stop must not be called.
+func (s *Server) Start() error {
+	s.notifications.AddNotification(startingNotification)
+	if err := s.start(); err != nil {
+		return errors.Join(durable.Explain(err, s.cfg.DataDir), s.shutdown.Run(context.Background()))
+	}
+	return nil
+}
+
+// Reload requests a reload of the configuration file, as SIGHUP does in Prometheus, and returns
+// without waiting for it. The result is logged and exported as a metric. A request made during
+// Start is handled once Start is done. Safe for concurrent use.
+func (s *Server) Reload() {
+	select {
+	case s.reloadRequests <- struct{}{}:
+	default: // A reload is already pending.
+	}
+}
+
+// Wait blocks until the server should be stopped. It returns nil if ctx is canceled or a client has
+// requested /-/quit, and an error if the server has failed. Call Stop after Wait has returned.
+//
+// An error that wraps fsm.ErrOtherLog means that the local state has diverged from the Raft log of
+// the cluster. A new process recovers from that without an operator.
+func (s *Server) Wait(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-s.quit:
+		s.logger.Info("Received termination request via web service, stopping gracefully")
+		return nil
+	case err := <-s.serveErr:
+		return fmt.Errorf("serve HTTP: %w", err)
+	case err := <-s.fatal:
+		s.failed = true
+		if errors.Is(err, fsm.ErrOtherLog) {
+			// The in-flight work did not cause this exit, so it must not be quarantined.
+			_ = errors.Join(s.quarantine.Stop(), s.activity.Close())
+		}
+		return fmt.Errorf("fatal error: %w", err)
+	}
+}
+
+// Stop shuts the server down gracefully, which takes at most about 90 seconds. It must be called
+// only once.
+//
+// After a fatal error, such as a failed disk, Stop returns immediately and the caller must exit the
+// process. Nothing is flushed and leadership is not transferred, because the disk or the state
+// cannot be trusted, and because the cluster cannot elect a new leader while a broken one still
+// sends heartbeats.
+func (s *Server) Stop() error {
+	if s.failed {
+		return nil
+	}
+	s.notifications.AddNotification(shuttingDownNotification)
+	stopped := make(chan error, 1)
+	go func() { stopped <- s.shutdown.Run(context.Background()) }()
+	select {
+	case err := <-stopped:
+		return err
+	case err := <-s.fatal:
+		return fmt.Errorf("while stopping: %w", err)
+	}
+}
+
+// reportFatal passes err to Wait or Stop. It never blocks, because the caller may hold locks that
+// the shutdown needs.
+func (s *Server) reportFatal(err error) {
+	select {
+	case s.fatal <- err:
+	default: // Only the first error is kept.
+	}
+}

@@ -1,0 +1,120 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"fmt"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/features"
+
+	"github.com/deucaliondb/deucalion/internal/node"
+)
+
+// start creates and starts the components. Each step registers its cleanup with env.Shutdown, so
+// the shutdown order is this function read from bottom to top. Components that subscribe to the
+// reloader receive a new configuration in the order in which they appear here.
+func (s *Server) start() (err error) {
+	cfg := &s.cfg
+	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Shutdown: &s.shutdown}
+
+	// Local state.
+	if err := node.LockDataDir(env); err != nil {
+		return err
+	}
+	s.activity = node.OpenActivity(env)
+	state, err := openState(env, cfg, s.reloader)
+	if err != nil {
+		return err
+	}
+	// A reload can block on any component below, and only returns when that component stops. So the
+	// shutdown waits for a reload after stopping those components, and before closing the state.
+	env.Shutdown.DeferTimeout(node.ReloadTimeout, s.reloader.wait)
+
+	// Bind the HTTP ports before joining, so that a wrong flag does not make the node join the
+	// cluster and leave again.
+	if s.web, err = listen(env, cfg.Web); err != nil {
+		return err
+	}
+
+	// Replication.
+	pods, err := setUpKubernetes(env, &cfg.Cluster)
+	if err != nil {
+		return err
+	}
+	if s.replication, err = node.StartReplication(env, state, s.replicationOptions(s.web.Addr())); err != nil {
+		return err
+	}
+	s.reloader.setCluster(s.replication.Cluster)
+	s.quarantine = node.StartQuarantine(env, s.replication.Cluster, s.activity)
+
+	// Query path.
+	budget := newReadBudget(env, cfg.Query, state.FSM, s.quarantine)
+	if s.longTerm, err = openLongTerm(env, cfg.LongTerm, s.replication, s.reloader); err != nil {
+		return err
+	}
+	if s.queries, err = newQueryPath(env, s.shared(), cfg.Query, budget, state.FSM, s.longTerm.Queryable); err != nil {
+		return err
+	}
+	// In-flight requests are drained while the node is still a member of the cluster.
+	env.Shutdown.DeferBestEffort(node.DrainTimeout, s.web.Stop, s.logger, "Aborted in-flight HTTP requests during shutdown")
+
+	// Scraping and rules. Tracing comes first, because a new tracing configuration replaces the
+	// tracer provider that scrapes use.
+	if s.monitoring, err = newMonitoring(env, s.shared(), s.replication, s.quarantine); err != nil {
+		return err
+	}
+	startTracing(env, s.reloader, func() { s.monitoring.scraper.Guard() })
+	if err := s.monitoring.startScraper(cfg.Scrape); err != nil {
+		return err
+	}
+	// Leadership is transferred after the ruler has flushed its results and alerts, and before HTTP
+	// is drained, so that rule evaluation resumes on another node right away.
+	s.replication.DeferLeadershipTransfer(env)
+	migration := node.StartMigration(env, s.replication)
+	if err := s.monitoring.startRuler(cfg.Rules, s.queries, migration, s.web.externalURL); err != nil {
+		return err
+	}
+	s.replication.EnableIsland(env)
+
+	if err := s.longTerm.StartUploads(env); err != nil {
+		return fmt.Errorf("--objstore.config-file=%s: %w", cfg.LongTerm.ConfigFile, err)
+	}
+	handler, err := s.newHandler(env, pods)
+	if err != nil {
+		return err
+	}
+	// Remote write stops before the ruler does. It may wait for a slow endpoint, and no node would
+	// evaluate rules during that wait if the ruler had already stopped.
+	if err := s.monitoring.startRemoteWrite(cfg.RemoteWrite); err != nil {
+		return err
+	}
+
+	// All components exist now, so apply the configuration file and start serving.
+	if cfg.ApplyRuntime != nil {
+		s.reloader.subscribe("runtime", func(*config.Config) error { return cfg.ApplyRuntime(s.RuntimeConfig()) })
+	}
+	if err := s.reloader.applyInitial(); err != nil {
+		return err
+	}
+	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
+	env.Shutdown.DeferFunc(s.reloader.startWatching(s.reloadRequests))
+	s.web.Serve(handler, cfg.Web.ReadTimeout, s.serveErr)
+	// The shutdown begins by failing the readiness check, so that clients turn to other nodes.
+	env.Shutdown.DeferFunc(s.replication.Cluster.StopServing)
+	return nil
+}
+
+// shared holds the dependencies that the query path and monitoring have in common.
+type shared struct {
+	features        Features
+	featureRegistry features.Collector
+	parser          parser.Parser
+	reloader        *reloader
+}
+
+func (s *Server) shared() shared {
+	return shared{features: s.cfg.Features, featureRegistry: s.features, parser: s.parser, reloader: s.reloader}
+}

@@ -1,0 +1,129 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/relabel"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster/statefulset"
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/server/internal/httpserver"
+)
+
+// webServer is the HTTP server together with the URL under which users reach it.
+type webServer struct {
+	*httpserver.Server
+	externalURL *url.URL
+}
+
+// listen binds the HTTP ports, but does not serve them yet.
+func listen(env node.Env, cfg WebConfig) (*webServer, error) {
+	srv, err := httpserver.Listen(cfg.ListenAddresses, cfg.MaxConnections, cfg.ConfigFile, env.Logger, env.Registerer)
+	if err != nil {
+		return nil, err
+	}
+	externalURL, err := computeExternalURL(cfg.ExternalURL, srv.Addr(), srv.TLS())
+	if err != nil {
+		return nil, fmt.Errorf("parse external URL %q: %w", cfg.ExternalURL, err)
+	}
+	return &webServer{Server: srv, externalURL: externalURL}, nil
+}
+
+// newHandler returns the handler for the HTTP API and the web UI, which expose all components. pods
+// is nil unless the nodes are discovered through Kubernetes.
+func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, error) {
+	cfg, repl := &s.cfg, s.replication
+	origin, err := relabel.NewRegexp(cfg.Web.CORSOrigin)
+	if err != nil {
+		return nil, fmt.Errorf("could not compile CORS regex string %q: %w", cfg.Web.CORSOrigin, err)
+	}
+	c := cfg.Web.API
+	c.FSM, c.Cluster = repl.FSM, repl.Cluster
+	c.Scraping, c.Ruler = s.monitoring.scraper.Manager(), s.monitoring.ruler
+	c.PrometheusConfig = func() config.Config { return *s.reloader.config().file }
+	c.Features = s.features
+	c.Logger, c.Registerer = env.ComponentLogger("web"), env.Registerer
+	c.Gatherer = aliasGatherer{cfg.Registry}
+
+	c.Source, c.Budget, c.Engine, c.Parser = s.queries.source, s.queries.budget, s.queries.engine, s.parser
+	c.Exact, c.Oldest = s.longTerm.Exact, s.longTerm.MinTime
+	c.LookbackDelta = cfg.Query.Engine.LookbackDelta
+	c.Reads.Timeout = cfg.Query.Engine.Timeout
+	c.Search.Enable = cfg.Features.has("search-api")
+	c.QueryCost = cfg.Features.has("query-cost")
+
+	c.Write.TypeAndUnitLabels = cfg.Features.has("type-and-unit-labels")
+	c.Write.ZeroSamples = cfg.Features.has("created-timestamp-zero-ingestion")
+	c.Write.ConvertDelta = cfg.Features.has("otlp-deltatocumulative")
+	c.Write.NativeDelta = cfg.Features.has("otlp-native-delta-ingestion")
+	c.Write.Hold = func(ctx context.Context, text string) (func(), error) {
+		return s.quarantine.Begin(ctx, suspects.Write, text)
+	}
+
+	c.Site.ListenAddress = cfg.Web.ListenAddresses[0]
+	c.Site.ExternalURL = s.web.externalURL
+	c.Site.CORSOrigin = origin.Regexp
+
+	c.Status.BuildInfo = buildInfo()
+	c.Status.Retention = func() string { return s.reloader.config().retention(cfg.DataDir).String() }
+	c.Status.LastReload = s.reloader.lastReload
+	c.Status.Notifications = s.notifications
+	c.Status.Island = repl.Island.Notice
+	if pods != nil {
+		c.Status.PassProbe = probeOverride(pods, repl.Cluster, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
+	}
+
+	c.Admin.Imports, c.Admin.Digests = repl.Imports, repl.Digests
+	c.Admin.ChangesFull = func() bool {
+		return (s.longTerm.HasBucket() || repl.FSM.Settings().Bucket) && repl.FSM.ChangesFull()
+	}
+	if s.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
+		c.Admin.Bucket = s.longTerm.Admin
+	}
+	c.Lifecycle.Reload = s.reloader.reload
+	c.Lifecycle.Quit = func() { close(s.quit) }
+	return api.New(c)
+}
+
+// computeExternalURL parses the external URL s as Prometheus does. If s is empty, the URL is derived
+// from the host name and the port of addr.
+func computeExternalURL(s string, addr net.Addr, tls bool) (*url.URL, error) {
+	if s == "" {
+		host, err := os.Hostname()
+		if err != nil {
+			return nil, err
+		}
+		_, port, err := net.SplitHostPort(addr.String())
+		if err != nil {
+			return nil, err
+		}
+		s = "http://" + net.JoinHostPort(host, port) + "/"
+		if tls {
+			s = strings.Replace(s, "http", "https", 1)
+		}
+	}
+	if strings.Trim(s, `"'`) != s {
+		return nil, errors.New("URL must not begin or end with quotes")
+	}
+	u, err := url.Parse(s)
+	if err != nil {
+		return nil, err
+	}
+	if u.Path = strings.TrimRight(u.Path, "/"); u.Path != "" && !strings.HasPrefix(u.Path, "/") {
+		u.Path = "/" + u.Path
+	}
+	return u, nil
+}
