@@ -14,12 +14,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/alecthomas/units"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -42,6 +45,7 @@ type configuration struct {
 // configLoader reads the configuration file.
 type configLoader struct {
 	file     FileConfig
+	defaults prompatch.ConfigDefaults
 	features Features
 	parser   parser.Parser
 	logger   *slog.Logger
@@ -64,9 +68,9 @@ func (l configLoader) load() (_ *configuration, err error) {
 		c.sum = l.checksum() // first: what changes from now on is found
 	}
 	if path == "" {
-		c.file, err = config.Load("", l.logger)
+		c.file, err = l.defaults.Load("", l.logger)
 	} else {
-		c.file, err = config.LoadFile(path, false, l.logger)
+		c.file, err = l.defaults.LoadFile(path, l.logger)
 	}
 	if err != nil {
 		return nil, err
@@ -153,4 +157,20 @@ func warnIgnored(c *config.Config, logger *slog.Logger) {
 	if tsdb.StaleSeriesCompactionThreshold != 0 {
 		warn("storage.tsdb.stale_series_compaction_threshold", "a memtable is frozen as a whole every 30 minutes")
 	}
+}
+
+// configDefaults returns the values of the settings that the configuration file leaves out.
+func configDefaults(cfg *Config) prompatch.ConfigDefaults {
+	retention := cfg.Storage.retention()
+	d := prompatch.ConfigDefaults{
+		LogLevel:           noLevel,
+		Retention:          config.TSDBRetentionConfig{Time: model.Duration(retention.time), Size: units.Base2Bytes(retention.size)},
+		ExtraScrapeMetrics: cfg.Features.has("extra-scrape-metrics"),
+		PreferProtobuf:     cfg.Features.has("created-timestamp-zero-ingestion") || cfg.Features.has("st-storage"),
+	}
+	if d.PreferProtobuf {
+		cfg.Logger.Info("Changed default scrape_protocols to prefer PrometheusProto format",
+			"global.scrape_protocols", fmt.Sprint(config.DefaultProtoFirstScrapeProtocols))
+	}
+	return d
 }

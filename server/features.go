@@ -5,14 +5,10 @@ package server
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
 
-	"github.com/alecthomas/units"
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/template"
@@ -71,22 +67,6 @@ func ParseFeatures(lists []string, logger *slog.Logger) (Features, error) {
 		return Features{}, errors.New("cannot enable otlp-deltatocumulative and otlp-native-delta-ingestion features at the same time")
 	}
 	return f, nil
-}
-
-// setConfigDefaults changes what the configuration file has by default. The library reads these defaults from its
-// package variables, and has no other way.
-func setConfigDefaults(f Features, retention retentionLimits, logger *slog.Logger) {
-	config.DefaultRuntimeConfig.LogLevel = noLevel
-	config.DefaultConfig.Runtime = config.DefaultRuntimeConfig
-	config.DefaultTSDBRetentionConfig = config.TSDBRetentionConfig{Time: model.Duration(retention.time), Size: units.Base2Bytes(retention.size)}
-	if f.has("extra-scrape-metrics") {
-		config.DefaultGlobalConfig.ExtraScrapeMetrics = new(true)
-	}
-	if f.has("created-timestamp-zero-ingestion") || f.has("st-storage") {
-		config.DefaultGlobalConfig.ScrapeProtocols = config.DefaultProtoFirstScrapeProtocols
-		logger.Info("Changed default scrape_protocols to prefer PrometheusProto format", "global.scrape_protocols", fmt.Sprint(config.DefaultGlobalConfig.ScrapeProtocols))
-	}
-	config.DefaultConfig.GlobalConfig = config.DefaultGlobalConfig
 }
 
 // parser is the one for all expressions.

@@ -12,8 +12,12 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/node"
 )
+
+// configHashField shows the hash of each node's configuration in /api/v1/cluster.
+var configHashField = attribute.NewField[string]("config_hash")
 
 // replicationOptions returns the options for joining the cluster. httpAddr is advertised to the
 // other nodes.
@@ -32,7 +36,7 @@ func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
 		Cluster: c,
 		BeforeStart: func(n *cluster.Node) {
 			n.BeforeTerm(s.reloader.syncExternalLabels)
-			n.Show("config_hash", func() any { return s.reloader.config().hash })
+			configHashField.Publish(n, func() string { return s.reloader.config().hash })
 		},
 		DigestInterval:  cfg.Cluster.DigestInterval,
 		MaxSeries:       cfg.Storage.MaxSeries,

@@ -14,8 +14,8 @@
 //	err = srv.Wait(ctx)
 //	return errors.Join(err, srv.Stop())
 //
-// Run one Server per process, because the Prometheus libraries keep configuration defaults, the
-// tracer provider and some metrics in global variables.
+// Run one Server per process, because the Prometheus libraries keep the tracer provider and some
+// metrics in global variables.
 //
 // To see how the components fit together, read start.go.
 package server
@@ -69,7 +69,6 @@ type Server struct {
 func New(cfg Config) (*Server, error) {
 	cfg.File.AutoReload = cfg.File.AutoReload || cfg.Features.has("auto-reload-config")
 	cfg.Registry = cmp.Or(cfg.Registry, prometheus.NewRegistry())
-	setConfigDefaults(cfg.Features, cfg.Storage.retention(), cfg.Logger)
 	s := &Server{
 		cfg: cfg, logger: cfg.Logger, parser: cfg.Features.parser(),
 		features:       featureRegistry(cfg.Features, cfg.File.AutoReload),
@@ -78,7 +77,7 @@ func New(cfg Config) (*Server, error) {
 		serveErr:       make(chan error, 1),
 		fatal:          make(chan error, 1),
 	}
-	loader := configLoader{file: cfg.File, features: cfg.Features, parser: s.parser, logger: s.logger}
+	loader := configLoader{file: cfg.File, defaults: configDefaults(&cfg), features: cfg.Features, parser: s.parser, logger: s.logger}
 	initial, err := loader.load()
 	if err != nil {
 		return nil, err

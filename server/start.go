@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 
 	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // start creates and starts the components. Each step registers its cleanup with env.Shutdown, so
@@ -19,6 +20,7 @@ import (
 func (s *Server) start() (err error) {
 	cfg := &s.cfg
 	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Shutdown: &s.shutdown}
+	prompatch.InstallFastRate() // This must precede the first query.
 
 	// Local state.
 	if err := node.LockDataDir(env); err != nil {

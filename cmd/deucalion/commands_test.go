@@ -84,7 +84,7 @@ func TestMembershipCommands(t *testing.T) {
 		require.Equal(t, exitOK, run(t.Context(), []string{command, "--help"}, &out, &out))
 		require.Contains(t, out.String(), "--url")
 		require.Equal(t, exitUsage, run(t.Context(), append([]string{command, "--no-such"}, args...), &out, &out))
-		require.Equal(t, exitFailed, run(t.Context(), append([]string{command, "--url=http://127.0.0.1:1"}, args...), &out, &out))
+		require.Equal(t, exitFailed, run(t.Context(), append([]string{command, "--url=http://" + downAddress(t)}, args...), &out, &out))
 	}
 }
 
@@ -138,7 +138,7 @@ func TestDigestCommand(t *testing.T) {
 	}
 	var out bytes.Buffer
 	require.Equal(t, 2, run(t.Context(), []string{"digest", "--no-such"}, &out, &out))
-	require.Equal(t, 2, run(t.Context(), []string{"digest", "--url=http://127.0.0.1:1"}, &out, &out))
+	require.Equal(t, 2, run(t.Context(), []string{"digest", "--url=http://" + downAddress(t)}, &out, &out))
 	require.Equal(t, 0, run(t.Context(), []string{"digest", "--help"}, &out, &out))
 	require.Equal(t, 2, run(t.Context(), []string{"--node.id=x", "digest"}, &out, &out), "a command comes first")
 }
@@ -172,7 +172,7 @@ func TestHealthcheckCommand(t *testing.T) {
 		"not ready":   {[]string{"--url=" + plain.URL + "/p/-/ready"}, 1, "503 Service Unavailable: no leader"},
 		"elsewhere":   {[]string{"--url=" + plain.URL + "/moved"}, 1, "302"},
 		"hangs":       {[]string{"--url=" + plain.URL + "/hangs", "--timeout=50ms"}, 1, "deadline exceeded"},
-		"down":        {[]string{"--url=http://127.0.0.1:1"}, 1, "refused"},
+		"down":        {[]string{"--url=http://" + downAddress(t)}, 1, "refused"},
 		"certificate": {[]string{"--url=" + secure.URL + "/-/ready"}, 1, "certificate"},
 		"any":         {[]string{"--url=" + secure.URL + "/-/ready", "--insecure"}, 0, ""},
 		"help":        {[]string{"--help"}, 0, "/-/healthy"},

@@ -14,18 +14,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 )
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	var ports freeport.Ports
-	t.Cleanup(ports.Release)
-	port, err := ports.Take()
-	require.NoError(t, err)
-	return port
-}
 
 func parse(t *testing.T, args ...string) (*options, error) {
 	t.Helper()

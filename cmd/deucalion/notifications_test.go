@@ -93,7 +93,7 @@ func TestNotifications(t *testing.T) {
 
 // A node that waits for the others says that it is starting.
 func TestNotificationOfTheStart(t *testing.T) {
-	p := launch(t, t.TempDir(), "--cluster.bootstrap-expect=3", "--cluster.peer=127.0.0.1:1")
+	p := launch(t, t.TempDir(), "--cluster.bootstrap-expect=3", "--cluster.peer="+downAddress(t))
 	base := "http://" + awaitListening(t, p)
 	require.Eventually(t, func() bool {
 		code, _, err := get(base + "/-/healthy")
@@ -104,7 +104,8 @@ func TestNotificationOfTheStart(t *testing.T) {
 
 // Passwords in URLs and headers reach the servers that they are for, and nobody else.
 func TestSecretsOfTheConfiguration(t *testing.T) {
-	var asked sync.Map // paths that came with the secrets
+	target := downAddress(t)
+	var asked sync.Map // paths that were requested with the secrets
 	others := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if user, password, _ := r.BasicAuth(); user != "me" || password != "s3cret" {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -112,7 +113,7 @@ func TestSecretsOfTheConfiguration(t *testing.T) {
 		}
 		if r.URL.Path == "/sd" {
 			w.Header().Set("Content-Type", "application/json")
-			fmt.Fprint(w, `[{"targets": ["127.0.0.1:1"]}]`)
+			fmt.Fprintf(w, `[{"targets": [%q]}]`, target)
 		} else if r.Header.Get("X-Token") != "s3cret" {
 			return
 		} else if r.URL.Path == "/read" {
@@ -147,7 +148,7 @@ scrape_configs: [{job_name: j, http_sd_configs: [{url: '%[1]s/sd'}]}]
 		look()
 		_, written := asked.Load("/write")
 		_, read := asked.Load("/read")
-		return written && read && strings.Contains(shown["/api/v1/targets"], "127.0.0.1:1/metrics")
+		return written && read && strings.Contains(shown["/api/v1/targets"], target+"/metrics")
 	}, 60*time.Second, 100*time.Millisecond, "%s", p.log)
 	require.Contains(t, shown["/api/v1/query?query=m"], others.URL+"/read")
 

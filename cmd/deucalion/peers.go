@@ -6,7 +6,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/url"
@@ -18,8 +17,15 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+)
+
+var (
+	migrationAttr = attribute.NewKey[adopt.Progress]("adopting")
+	catchUpField  = attribute.NewField[snapshots.Progress]("catch_up")
 )
 
 func runPeers(ctx context.Context, args []string, stdout, stderr io.Writer) int {
@@ -66,11 +72,10 @@ func peerNotes(n peers.Status) string {
 	add("disk ", n.Disk)
 	add("damaged: ", n.Damaged)
 	add("", n.Err)
-	var old adopt.Progress
-	if raw := n.Told[adopt.Attribute]; raw != nil && json.Unmarshal(raw, &old) == nil {
+	if old, ok := migrationAttr.Get(n).LastKnown(); ok {
 		notes = append(notes, fmt.Sprintf("adopting old data, %d of %d blocks", old.Done, old.Blocks))
 	}
-	if n.Told["catch_up"] != nil {
+	if catchUpField.Get(n).Reported() {
 		notes = append(notes, "fetching a snapshot")
 	}
 	return strings.ReplaceAll(strings.Join(notes, "; "), "\n", " ")

@@ -102,13 +102,13 @@ func TestAlertsAndDashboardsForPrometheus(t *testing.T) {
 	require.NoError(t, os.WriteFile(rules, []byte("groups: [{name: g, rules: [{alert: A, expr: vector(1)}]}]"), 0o600))
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, `
 global: {scrape_interval: 100ms, scrape_timeout: 100ms, evaluation_interval: 100ms}
-rule_files: [%q]
-alerting: {alertmanagers: [{static_configs: [{targets: ["127.0.0.1:1"]}]}]}
-remote_write: [{url: "http://127.0.0.1:1"}]
+rule_files: [%[1]q]
+alerting: {alertmanagers: [{static_configs: [{targets: ["%[3]s"]}]}]}
+remote_write: [{url: "http://%[3]s"}]
 scrape_configs:
-- {job_name: prometheus, static_configs: [{targets: ["127.0.0.1:%d"]}]}
-- {job_name: found, http_sd_configs: [{url: "http://127.0.0.1:1"}]}
-`, rules, port), 0o600))
+- {job_name: prometheus, static_configs: [{targets: ["127.0.0.1:%[2]d"]}]}
+- {job_name: found, http_sd_configs: [{url: "http://%[3]s"}]}
+`, rules, port, downAddress(t)), 0o600))
 	data := filepath.Join(dir, "data")
 	args := []string{"--config.file=" + file, fmt.Sprint("--web.listen-address=127.0.0.1:", port)}
 	p := launch(t, data, args...)

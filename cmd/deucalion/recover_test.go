@@ -62,7 +62,7 @@ func TestRecoverCommand(t *testing.T) {
 	require.Contains(t, out, "Node n2 is now a cluster of its own")
 	require.Empty(t, warnings)
 
-	base := launch(t, more, "--cluster.peer=127.0.0.1:1", "--cluster.bootstrap-expect=3").ready(t)
+	base := launch(t, more, "--cluster.peer="+downAddress(t), "--cluster.bootstrap-expect=3").ready(t)
 	_, answer, err := get(base + "/api/v1/query?query=count_over_time(kept[1h])")
 	require.NoError(t, err)
 	require.Contains(t, answer, `"5"]`)

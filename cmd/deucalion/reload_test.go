@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
 // SIGHUP and a changed file bring a new configuration into force; a bad one leaves the old one there, and says so.
@@ -140,9 +141,7 @@ func TestNodesWithDifferentConfigurations(t *testing.T) {
 				}
 				got := map[string]string{}
 				for _, n := range answer.Data.Nodes {
-					var hash string
-					n.Hear("config_hash", &hash)
-					got[n.ID] = hash
+					got[n.ID] = attribute.NewField[string]("config_hash").Get(n).Value
 				}
 				if !maps.Equal(got, want) {
 					return false

@@ -14,7 +14,6 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
@@ -138,7 +137,7 @@ func (l *LongTerm) pendingBackfill(term context.Context) error {
 		return errors.New("samples written during a quorum loss are still being backfilled")
 	}
 	for _, m := range l.repl.Cluster.Members() {
-		if m.Told[adopt.Attribute] != nil {
+		if migrationAttr.Get(m).Reported() { // A stale report counts too.
 			return fmt.Errorf("node %s is migrating a Prometheus data directory", m.ID)
 		}
 	}

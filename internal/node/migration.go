@@ -5,7 +5,11 @@ package node
 
 import (
 	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
+
+// migrationAttr is reported by a node while it migrates a Prometheus data directory.
+var migrationAttr = attribute.NewKey[adopt.Progress]("adopting")
 
 // StartMigration imports, in the background, the blocks and the write-ahead log that a Prometheus
 // server has left in the data directory. The migration stops when the cluster shuts down.

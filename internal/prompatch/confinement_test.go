@@ -51,9 +51,6 @@ func TestPatchesAreConfined(t *testing.T) {
 			if dir == "internal/prompatch" && technique != initFunc {
 				return
 			}
-			if technique == globalVariable && path.Base(name) == "features.go" { // remove when the server uses ConfigDefaults
-				return
-			}
 			e := exception{dir, technique}
 			if exceptions[e] == "" || used[e] {
 				t.Errorf("%s: %s is not allowed here; add an explicit function to internal/prompatch instead", fset.Position(pos), technique)

@@ -25,7 +25,7 @@ const (
 )
 
 // ranks orders the top-level folders: a package imports only from folders of a lower rank, or its own.
-var ranks = map[string]int{"internal": 0, "ui": 0, "storage": 1, "fsm": 2, "cluster": 3, "monitor": 4, "history": 5, "api": 6, "cmd": 7, "test": 8}
+var ranks = map[string]int{"internal": 0, "ui": 0, "storage": 1, "fsm": 2, "cluster": 3, "monitor": 4, "history": 5, "api": 6, "server": 7, "cmd": 8, "test": 9}
 
 // exceptions are imports against the order that are meant.
 var exceptions = map[string]string{
@@ -41,7 +41,16 @@ type pkg struct {
 
 func (p pkg) path() string { return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/") }
 
-func (p pkg) top() string { return strings.Split(p.path(), "/")[0] }
+func (p pkg) top() string { return layer(p.path()) }
+
+// layer returns the key in ranks for a package path. internal/node is the part of the server that
+// the simulation shares, so it has the rank of the server.
+func layer(path string) string {
+	if path == "internal/node" {
+		return "server"
+	}
+	return strings.Split(path, "/")[0]
+}
 
 // files lists all Go files of the package, tests and files for other build tags too.
 func (p pkg) files() []string {
@@ -87,7 +96,7 @@ func allowed(p pkg, imported string) error {
 	if !ours {
 		return nil
 	}
-	top := strings.Split(to, "/")[0]
+	top := layer(to)
 	if exception := exceptions[p.top()]; exception != "" && (to == exception || strings.HasPrefix(to, exception+"/")) {
 		return nil
 	}
@@ -96,7 +105,7 @@ func allowed(p pkg, imported string) error {
 		return fmt.Errorf("%s: folder %q has no rank in this test", p.path(), p.top())
 	}
 	if rank, known := ranks[top]; !known || rank > from {
-		return fmt.Errorf("%s imports %s: against cmd -> api -> history -> monitor -> cluster -> fsm -> storage", p.path(), to)
+		return fmt.Errorf("%s imports %s: against cmd -> server -> api -> history -> monitor -> cluster -> fsm -> storage", p.path(), to)
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func fill(v reflect.Value) {
 func declaredInSource(t *testing.T) map[string][]string {
 	t.Helper()
 	packages := map[string][]*ast.File{}
-	for _, top := range []string{"api", "cluster", "cmd", "history", "monitor"} {
+	for _, top := range []string{"api", "cluster", "cmd", "history", "internal/node", "monitor", "server"} {
 		require.NoError(t, filepath.WalkDir("../../"+top, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
