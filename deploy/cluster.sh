@@ -2,10 +2,14 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# cluster.sh [BINARY [DIR]]: three nodes on loopback until Ctrl-C, which stops them; one that ends by itself is started again.
-# HTTP 9090 9092 9094; 9190 9192 9194 for each other. Data in DIR/n1 ..., logs in DIR/n1.log ...
-# The nodes scrape themselves and evaluate the alerts of deploy/prometheus. DEUCALION_FLAGS holds flags for all nodes;
-# with --config.file they do what that file says instead.
+# Usage: cluster.sh [BINARY [DIR]]
+#
+# Runs three nodes on the loopback interface until Ctrl-C, and restarts any node that exits. The
+# HTTP ports are 9090, 9092 and 9094, and the cluster ports are 9190, 9192 and 9194. Node n1 keeps
+# its data in DIR/n1 and logs to DIR/n1.log, and likewise for n2 and n3.
+#
+# By default, the nodes scrape each other and evaluate the alerts in deploy/prometheus.
+# DEUCALION_FLAGS adds flags to all nodes; pass --config.file there to use another configuration.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -19,7 +23,7 @@ stop() {
   echo "stopping"
   kill -TERM "${pids[@]}" 2>/dev/null || true
   wait "${pids[@]}" || true
-  echo "all stopped; data are kept in $dir"
+  echo "all stopped; the data is kept in $dir"
 }
 
 mkdir -p "$dir"
@@ -39,7 +43,8 @@ EOF
 fi
 start() { # NUMBER
   local i=$1
-  # A session of its own, where there are such: Ctrl-C reaches this script alone, which then stops the nodes.
+  # Use a new session if setsid is available, so that Ctrl-C reaches only this script, which then
+  # stops the nodes.
   $(command -v setsid) "$bin" \
     --node.id="n$i" \
     --storage.tsdb.path="$dir/n$i" \
@@ -62,7 +67,7 @@ for i in 1 2 3; do
   port=$((9088 + 2 * i))
   until (exec 3<>"/dev/tcp/127.0.0.1/$port" && printf 'GET /-/ready HTTP/1.0\r\n\r\n' >&3 && head -n 1 <&3 | grep -q ' 200 ') 2>/dev/null; do
     if ! kill -0 "${pids[i]}" 2>/dev/null; then
-      echo "n$i has ended; its log $dir/n$i.log ends so:" >&2
+      echo "n$i exited; last lines of $dir/n$i.log:" >&2
       tail -n 20 "$dir/n$i.log" >&2
       exit 1
     fi
@@ -70,14 +75,14 @@ for i in 1 2 3; do
   done
   echo "n$i is ready: http://127.0.0.1:$port (pid ${pids[i]}, log $dir/n$i.log)"
 done
-echo "Ctrl-C stops all three. A node that ends, by kill -9 for instance, is started again after 5 s."
+echo "Ctrl-C stops all three. A node that exits, for example after kill -9, is restarted after 5 s."
 while sleep 1; do
   for i in 1 2 3; do
     if ! kill -0 "${pids[i]}" 2>/dev/null; then
-      echo "n$i has ended; see $dir/n$i.log"
+      echo "n$i exited; see $dir/n$i.log"
       sleep 5
       start "$i"
-      echo "n$i is started again (pid ${pids[i]})"
+      echo "n$i restarted (pid ${pids[i]})"
     fi
   done
 done

@@ -1,36 +1,41 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# Three nodes, a load balancer and what surrounds them. From this directory:
+# Three nodes, a load balancer, Alertmanager and Grafana. Run this from this directory:
 #
 #   docker compose up --build --detach
 #
-# On this machine (DEUCALION_BIND, 127.0.0.1 unless it is set):
+# Ports are published on DEUCALION_BIND (default 127.0.0.1):
 #
-#   9090              HAProxy: the API for Grafana, remote write and whoever asks
-#   9091, 9092, 9093  the nodes one by one
+#   9090              HAProxy: the API for Grafana, remote write and other clients
+#   9091, 9092, 9093  the individual nodes
 #   9094              Alertmanager
 #   8404              HAProxy's /metrics and /stats
 #   3000              Grafana, user admin, password GRAFANA_PASSWORD (admin)
 #
-# The nodes speak to each other (9190) on a network of their own, with a key that the service "key" makes once. They have fixed
-# addresses, because the name of a container that is down does not resolve. DEUCALION_CLUSTER_NET and
-# DEUCALION_CLIENT_NET move the networks if 172.30.90.0/24 and 172.30.91.0/24 are taken.
-# What is edited and reloaded is mounted as a directory: editors put a new file in the place of the old one, and a file
-# that is mounted by itself stays the old one. A change of haproxy.cfg takes effect with "docker compose restart haproxy".
-# All of this is one machine: it shows how the cluster behaves, and survives no more than that machine does.
+# The nodes talk to each other on port 9190 in a separate network, using a key that the "key"
+# service generates once. They have fixed addresses because the name of a stopped container does not
+# resolve. Set DEUCALION_CLUSTER_NET and DEUCALION_CLIENT_NET if 172.30.90.0/24 or 172.30.91.0/24 is
+# already in use.
+#
+# Reloadable configuration is mounted as a directory, because editors replace files and a
+# single-file mount would keep the old one. After changing haproxy.cfg, run "docker compose restart
+# haproxy".
+#
+# Everything runs on one machine, so this setup demonstrates the cluster but is not highly
+# available.
 
 x-node: &node
   image: deucalion:${DEUCALION_VERSION:-latest}
   build:
     context: ../..
     dockerfile: deploy/docker/Dockerfile
-    target: ${DEUCALION_TARGET:-release} # prebuilt: see "make image"
+    target: ${DEUCALION_TARGET:-release} # for "prebuilt", see "make image"
     args:
       VERSION: ${DEUCALION_VERSION:-latest}
   restart: unless-stopped
   depends_on: {key: {condition: service_completed_successfully}}
-  stop_grace_period: 2m # hand-over, drain and the last snapshot: 90 s at the most
+  stop_grace_period: 2m # leadership transfer, drain and final snapshot take up to 90 s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -44,7 +49,7 @@ x-node: &node
 services:
   key:
     <<: *node
-    command: [keygen, /data/cluster.key] # the image's /data belongs to its user
+    command: [keygen, /data/cluster.key] # /data is writable by the image's user
     restart: "no"
     depends_on: {}
     healthcheck: {disable: true}

@@ -1,9 +1,9 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# The image of a node. "make image" builds it. Without a registry, "make image TARGET=prebuilt" packs a binary that is
-# built outside; that stage is before the one with the compiler because the classic builder builds every stage up to
-# its target.
+# The Deucalion image, built by "make image". "make image TARGET=prebuilt" packages a binary built
+# on the host, and needs no registry. That stage comes before the compiler stage because the classic
+# builder builds every stage up to its target.
 ARG GO_VERSION=1.26
 
 FROM scratch AS base
@@ -11,17 +11,18 @@ ARG VERSION=unknown
 ARG REVISION=unknown
 ARG CREATED=1970-01-01T00:00:00Z
 LABEL org.opencontainers.image.title="Deucalion" \
-      org.opencontainers.image.description="One logical Prometheus server made of three nodes" \
+      org.opencontainers.image.description="A highly available Prometheus server, replicated with Raft" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.source="https://github.com/deucaliondb/deucalion" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}" \
       org.opencontainers.image.created="${CREATED}"
 USER 65534:65534
-# HTTP and gRPC; the other nodes.
+# 9090 serves HTTP and gRPC; 9190 is the cluster port.
 EXPOSE 9090 9190
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2m --retries=3 CMD ["/bin/deucalion", "healthcheck"]
-# A link to deucalion. What signals a Prometheus looks for a process of this name, such as the Prometheus Operator.
+# This is a symlink to deucalion, because tools that signal Prometheus, such as the Prometheus
+# Operator, look for a process with this name.
 ENTRYPOINT ["/bin/prometheus"]
 CMD ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/data"]
 

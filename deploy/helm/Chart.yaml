@@ -3,7 +3,7 @@
 
 apiVersion: v2
 name: deucalion
-description: A Prometheus made of three nodes that replicate every sample. The objects are those of deploy/kubernetes.
+description: A highly available Prometheus server that replicates every sample across three nodes.
 type: application
 version: 0.1.0
 appVersion: latest

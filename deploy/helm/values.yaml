@@ -3,37 +3,40 @@
 
 image:
   repository: deucalion
-  tag: "" # the chart's appVersion
+  tag: "" # defaults to the chart's appVersion
 
-# Nodes; 3 or 5.
+# Number of nodes: 3 or 5.
 replicas: 3
 
-# GOMEMLIMIT follows from the memory limit.
+# GOMEMLIMIT is derived from the memory limit.
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 4Gi}
 
 storage:
   size: 50Gi
-  className: "" # the cluster's default
+  className: "" # defaults to the default storage class
 
-# How long samples are kept, such as 30d; the server's default if empty.
+# How long to keep samples, such as 30d. If empty, the server's default applies.
 retention: ""
 
-# Name of a Secret of yours whose entry objstore.yml describes an object storage, for history beyond the retention. A config of yours must have external_labels then.
+# Name of an existing Secret whose objstore.yml entry configures long-term storage. If you also set
+# config, it must define external_labels.
 objstore: ""
 
-# Name of a Secret of yours with the key of the cluster in its entry cluster.key. If empty, the chart makes the Secret, and the nodes the key.
+# Name of an existing Secret whose cluster.key entry holds the cluster key. If empty, the chart
+# creates the Secret and the nodes generate the key.
 keySecret: ""
 
-# More flags for every node.
+# Additional flags for every node.
 extraArgs: []
 
-# prometheus.yml and rules.yml, as text; those of files/ if empty. A change takes effect without a restart.
+# The contents of prometheus.yml and rules.yml. If empty, the files in files/ are used. Changes are
+# reloaded without a restart.
 config: ""
 rules: ""
 
-# For a Prometheus of the Prometheus Operator that watches the nodes from outside.
+# Creates a ServiceMonitor, so that a separate Prometheus managed by the Operator scrapes the nodes.
 serviceMonitor:
   enabled: false
   interval: 15s

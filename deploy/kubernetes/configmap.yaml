@@ -1,7 +1,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# A change takes effect without a restart, a minute or so later (--config.auto-reload). All nodes read the same.
+# Shared by all nodes. Changes are reloaded automatically after about a minute
+# (--config.auto-reload).
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -13,7 +14,7 @@ data:
       evaluation_interval: 15s
     rule_files: [rules.yml]
     scrape_configs:
-    # The nodes themselves, under one job, as deploy/grafana and deploy/prometheus/alerts.yml want it.
+    # Scrape all nodes under one job, as the dashboard and the alerting rules expect.
     - job_name: deucalion
       kubernetes_sd_configs:
       - role: pod
@@ -23,10 +24,10 @@ data:
       - {source_labels: [__meta_kubernetes_pod_container_port_name], action: keep, regex: http}
       - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
       - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
-      # The address of a pod changes, its name does not.
+      # Use the pod name, which is stable, instead of the address.
       - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}
   rules.yml: |
-    # See deploy/prometheus/dead-mans-switch.yml. deploy/prometheus/alerts.yml belongs to a Prometheus outside.
+    # See deploy/prometheus/dead-mans-switch.yml. Load alerts.yml in an external Prometheus instead.
     groups:
     - name: deucalion-dead-mans-switch
       interval: 30s

@@ -1,7 +1,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# kubectl apply --kustomize deploy/kubernetes. An overlay sets the namespace, the image and the size of the volumes.
+# Apply with "kubectl apply --kustomize deploy/kubernetes". Use an overlay to set the namespace, the
+# image and the volume size.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 labels:

@@ -1,7 +1,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# HTTP from everywhere; the port between the nodes, which also has a key, among the pods alone.
+# Allows HTTP from anywhere. The cluster port, which also requires the key, is reachable only from
+# the Deucalion pods.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

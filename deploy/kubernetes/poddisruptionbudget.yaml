@@ -1,7 +1,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# Drains of machines wait until a node that was moved is ready again.
+# Makes a drain wait until the previously evicted pod is ready again.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,7 +1,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# The key of the cluster. The first node makes it.
+# Holds the cluster key, which the first node generates.
 apiVersion: v1
 kind: Secret
 metadata:

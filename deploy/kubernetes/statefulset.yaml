@@ -8,8 +8,8 @@ metadata:
 spec:
   serviceName: deucalion-nodes
   replicas: 3
-  # All at once: the first start needs all three, and so does one after a failure of everything. Updates still go one
-  # by one, and wait for the pod to be ready.
+  # Start all pods in parallel, because no pod becomes ready alone, either at bootstrap or after a
+  # full outage. Updates still replace one pod at a time and wait for it to be ready.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   selector:
@@ -19,7 +19,7 @@ spec:
       labels: {app.kubernetes.io/name: deucalion}
     spec:
       serviceAccountName: deucalion
-      terminationGracePeriodSeconds: 130 # preStop; hand-over, drain and the last snapshot: 90 s at the most
+      terminationGracePeriodSeconds: 130 # preStop, plus up to 90 s for a graceful shutdown
       securityContext:
         runAsNonRoot: true
         runAsUser: 65534
@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine are lost together, and a majority with them.
+          # Two nodes on one machine would fail together and break the quorum.
           requiredDuringSchedulingIgnoredDuringExecution:
           - topologyKey: kubernetes.io/hostname
             labelSelector:
@@ -46,9 +46,9 @@ spec:
         args:
         - --config.file=/etc/deucalion/prometheus.yml
         - --config.auto-reload
-        - --storage.tsdb.path=/data/deucalion # below the mount: lost+found is not ours
+        - --storage.tsdb.path=/data/deucalion # a subdirectory, to avoid lost+found
         - --node.id=$(POD_NAME)
-        - --cluster.advertise-address=[$(POD_IP)]:9190 # the brackets are for IPv6, and do no harm with IPv4
+        - --cluster.advertise-address=[$(POD_IP)]:9190 # IPv6 needs the brackets, and IPv4 accepts them
         - --cluster.key-secret=deucalion
         - --cluster.bootstrap-expect=3
         - --cluster.peer=deucalion-nodes:9190
@@ -60,16 +60,19 @@ spec:
         ports:
         - {name: http, containerPort: 9090}
         - {name: cluster, containerPort: 9190}
-        # The process stops listening soon after it is told to end. By then no endpoint may name it any more. Kubernetes
-        # 1.30 or newer; the image has no shell to sleep with.
+        # The process stops listening soon after SIGTERM, so wait until the pod has been removed
+        # from the endpoints. The sleep action needs Kubernetes 1.30; the image has no shell to run
+        # sleep.
         lifecycle: {preStop: {sleep: {seconds: 5}}}
-        # Nothing listens before both kept snapshots are checked and the newest is loaded. After damage that reads all data,
-        # and must not be cut short, for it would begin anew. An hour is enough for 180 GB at 50 MB/s; with more allow more.
+        # The node listens only after it has verified both snapshots and loaded the newest. After
+        # corruption, this reads all data, and an interrupted start begins from scratch. One hour is
+        # enough for 180 GB at 50 MB/s; allow more time for more data.
         startupProbe:
           httpGet: {path: /-/healthy, port: http}
           periodSeconds: 5
           failureThreshold: 720
-        # A node without a leader, say, is not ready, and a restart would not help it.
+        # Liveness must not use /-/ready: a restart would not help a node that has no leader, for
+        # example.
         livenessProbe:
           httpGet: {path: /-/healthy, port: http}
           periodSeconds: 10
@@ -86,7 +89,7 @@ spec:
           capabilities: {drop: [ALL]}
         resources:
           requests: {cpu: "1", memory: 2Gi}
-          limits: {memory: 4Gi} # GOMEMLIMIT follows from it
+          limits: {memory: 4Gi} # GOMEMLIMIT is derived from this limit
         volumeMounts:
         - {name: data, mountPath: /data}
         - {name: config, mountPath: /etc/deucalion, readOnly: true}

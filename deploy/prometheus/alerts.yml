@@ -1,72 +1,80 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# Alerts for a Deucalion cluster. Load the file with rule_files in the Prometheus that scrapes the nodes (one that does
-# not live in the cluster it watches; 2.42 or newer), all nodes of a cluster under one job. severity is "critical" for what wakes
-# somebody up and "warning" for what can wait for the morning.
+# Alerting rules for a Deucalion cluster. Add this file to rule_files of the Prometheus (2.42 or
+# newer) that scrapes the nodes. That server must be outside the cluster, and must scrape all nodes
+# of a cluster under one job. Alerts with severity "critical" should page someone, and those with
+# severity "warning" can wait for working hours. The runbooks are in docs/how-to/runbooks.md.
 groups:
 - name: deucalion-cluster
   rules:
-  # The other alerts are about series of the nodes, and end when there are none. A cluster that was taken away for good
-  # fires this for a day.
+  # The other alerts depend on the nodes' series, so they resolve when all nodes are down. This alert
+  # fires for a day after a cluster is decommissioned.
   - alert: DeucalionAllNodesDown
     expr: group by (job) (last_over_time(deucalion_raft_voters[1d])) unless on (job) group by (job) (deucalion_raft_voters)
     for: 1m
     labels:
       severity: critical
     annotations:
-      summary: 'No node of cluster {{ $labels.job }} is scraped.'
-      description: 'All nodes are down, or this Prometheus reaches none. Start them with their data directories: a majority of the voters is enough. What is acknowledged is on their disks.'
+      summary: 'No node of cluster {{ $labels.job }} can be scraped.'
+      description: 'All nodes are down, or this Prometheus cannot reach any of them. Start the nodes with their data directories; a quorum of the voters is enough. Acknowledged writes are safe on their disks.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionallnodesdown
   - alert: DeucalionNoLeader
     expr: sum by (job) (deucalion_raft_is_leader) == 0
     for: 30s
-    keep_firing_for: 2m # until DeucalionAllNodesDown fires, should the last node go
+    keep_firing_for: 2m # if the last node fails too, keep firing until DeucalionAllNodesDown does
     labels:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has no leader.'
-      description: 'Nothing can be written, and linearizable reads fail. See which nodes run and whether they reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down: a majority of the voters is enough. Only when a majority is lost for good, follow docs/how-to/quorum-loss.md.'
+      description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
   - alert: DeucalionNoQuorum
     expr: sum by (job) (prometheus_ready and on (job, instance) deucalion_raft_voters) < floor(max by (job) (deucalion_raft_voters) / 2) + 1
     for: 1m
-    keep_firing_for: 2m # as above
+    keep_firing_for: 2m # see DeucalionNoLeader
     labels:
       severity: critical
     annotations:
-      summary: 'Only {{ $value }} nodes of cluster {{ $labels.job }} are ready, which is no majority.'
-      description: 'Writes fail or are about to. /-/ready of each node says what it waits for. Start the nodes that are down first.'
+      summary: 'Only {{ $value }} nodes of cluster {{ $labels.job }} are ready, which is less than a quorum.'
+      description: 'Writes are failing or about to fail. /-/ready on each node reports what the node is waiting for. Start the nodes that are down first.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   - alert: DeucalionNodeDown
     expr: max by (job) (deucalion_raft_voters) - count by (job) (deucalion_raft_voters) > 0
     for: 2m
     labels:
       severity: warning
     annotations:
-      summary: '{{ $value }} nodes of cluster {{ $labels.job }} are not scraped.'
-      description: 'The cluster works while a majority does; one more failure may end that. Start the node, or, if it is gone for good, remove it from the cluster and add another.'
+      summary: '{{ $value }} nodes of cluster {{ $labels.job }} cannot be scraped.'
+      description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedown
   - alert: DeucalionNoFailureTolerance
     expr: max by (job) (deucalion_raft_failure_tolerance) == 0 and max by (job) (deucalion_raft_voters_heard) < max by (job) (deucalion_raft_voters)
     for: 5m
     labels:
       severity: warning
     annotations:
-      summary: 'One more failure ends all writes to cluster {{ $labels.job }}.'
-      description: 'Some voters are missing, and the others are just a majority, or none. A node that was stopped on purpose counts until it is removed. "deucalion peers" names the missing ones: start them again, or, if they are gone for good, remove each with "deucalion remove-peer --id=ID".'
-  # The series of a node that has just died is gone, so it is looked for in the past.
+      summary: 'One more failure will stop all writes to cluster {{ $labels.job }}.'
+      description: 'Some voters are unreachable, and the rest are at most a bare quorum. A node that was stopped on purpose counts as a voter until it is removed. "deucalion peers" lists the missing voters. Start them or, if they are permanently gone, remove each with "deucalion remove-peer --id=ID".'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnofailuretolerance
+  # A node that has just crashed has no current series, so look back with last_over_time.
   - alert: DeucalionRestarting
     expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) last_over_time(deucalion_raft_voters[30m])
     labels:
       severity: warning
     annotations:
-      summary: 'Node {{ $labels.instance }} was started {{ $value }} times in 30 minutes.'
-      description: 'The end of its log says why it ends: a log entry of a newer version (upgrade this node), a disk that fails writes (replace it), or damage that its repair does not mend. A process that was killed, for want of memory say, leaves no end: then the next start says in the log, and last_end in /api/v1/cluster, what it was doing and how much memory it used. DeucalionNodeDown may come and go meanwhile.'
+      summary: 'Node {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
+      description: 'The end of the log gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, for example by the OOM killer, the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster. DeucalionNodeDown may fire intermittently.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrestarting
   - alert: DeucalionNodeNotReady
     expr: prometheus_ready == 0 and on (job, instance) deucalion_raft_voters
     for: 10m
     labels:
       severity: warning
     annotations:
-      summary: 'Node {{ $labels.instance }} runs and is not ready.'
-      description: 'It takes no queries. The answer of /-/ready and the log say why: no contact to a leader, catching up, or a stopped state machine.'
+      summary: 'Node {{ $labels.instance }} is running but not ready.'
+      description: 'The node does not serve queries. /-/ready and the log give the reason, such as no contact with a leader, a catch-up in progress or a stopped state machine.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
   - alert: DeucalionNodeStale
     expr: deucalion_cluster_staleness_seconds > 30
     for: 2m
@@ -74,36 +82,41 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} may be {{ $value | humanizeDuration }} behind the leader.'
-      description: 'It answers bounded reads with 503. If entries wait to be applied (commit index above applied index), the node is too slow or its disk is; if not, it does not reach the leader.'
+      description: 'The node rejects bounded reads with status 503. If its commit index is above its applied index, the node or its disk is too slow. Otherwise it cannot reach the leader.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodestale
   - alert: DeucalionLeaderFlapping
     expr: max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) > 4
     labels:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} changed its leader {{ $value | humanize }} times in 15 minutes.'
-      description: 'Every election stops writes for about a second. Usual causes: CPU or disk starvation of the leader (log write latency), packet loss between the nodes, a node that restarts again and again.'
+      description: 'Each election pauses writes for about a second. Common causes are a leader that is starved of CPU or disk I/O (check the log write latency), packet loss between the nodes, and a node in a crash loop.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionleaderflapping
   - alert: DeucalionClockOff
     expr: abs(deucalion_cluster_clock_offset_seconds) > 10
     for: 1m
     labels:
       severity: warning
     annotations:
-      summary: 'The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}.'
-      description: 'By the clocks of the other nodes. The node is not ready, does not lead if another can, scrapes nothing, and answers 503 to samples about which the clocks disagree. Set its clock right and see to it that NTP runs; it resumes by itself.'
+      summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
+      description: 'The offset is relative to the clocks of the other nodes. The node is not ready, gives up leadership if another node can lead, stops scraping, and returns status 503 for samples whose validity depends on which clock is right. Correct the clock and make sure that NTP is running. The node resumes automatically.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionclockoff
   - alert: DeucalionNodeIDConflict
     expr: increase(deucalion_gossip_node_id_conflicts_total[15m]) > 0
     labels:
       severity: critical
     annotations:
-      summary: 'Node {{ $labels.instance }} sees two live nodes with one node id.'
-      description: 'A data directory was copied, or two nodes were given one --node.id. Stop the newer one at once, empty its data directory and give it an id of its own: two nodes with one vote can lose acknowledged writes.'
+      summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
+      description: 'A data directory was copied, or two nodes have the same --node.id. Stop the newer node immediately, empty its data directory and give it a unique ID. Two nodes that share one vote can lose acknowledged writes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
   - alert: DeucalionDutyFailing
     expr: increase(deucalion_cluster_duty_failures_total[30m]) > 5
     labels:
       severity: warning
     annotations:
-      summary: 'Leader {{ $labels.instance }} keeps failing at its duty {{ $labels.duty }}.'
-      description: 'retention: old data is not dropped and the disk fills up. settings: a changed configuration does not take effect. membership: nodes are not added or promoted. digest: the data of the nodes is not compared. The log of the leader says why.'
+      summary: 'The periodic task {{ $labels.duty }} keeps failing on leader {{ $labels.instance }}.'
+      description: 'The effect depends on the task. retention: old data is not dropped and the disks fill up. settings: configuration changes do not take effect. membership: nodes are not added or promoted. digest: consistency checks do not run. The log of the leader has the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondutyfailing
 
   - alert: DeucalionRulesNotEvaluated
     expr: sum by (job) (deucalion_rules_evaluating) == 0
@@ -111,15 +124,17 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: 'No node of cluster {{ $labels.job }} evaluates rules.'
-      description: 'No alert of the cluster fires and nothing is recorded. Without a majority no node evaluates: see DeucalionNoLeader. With a leader, its log says why the rules could not be taken over.'
+      summary: 'No node of cluster {{ $labels.job }} is evaluating rules.'
+      description: 'The cluster sends no alerts and records no series. If there is no leader, see DeucalionNoLeader. Otherwise the log of the leader explains why it could not start evaluating rules.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesnotevaluated
   - alert: DeucalionRuleTakeoverFailing
     expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
     labels:
       severity: warning
     annotations:
-      summary: 'Node {{ $labels.instance }} could not take over the state of rules from the leader before.'
-      description: 'Alerts that were pending begin anew, and those that fired may be notified as resolved and again. The log of the node names the rules and says why.'
+      summary: 'Node {{ $labels.instance }} could not restore the rule state of the previous leader.'
+      description: 'Pending alerts start over, and firing alerts may resolve and fire again. The log of the node lists the affected rules and the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionruletakeoverfailing
 
 - name: deucalion-integrity
   rules:
@@ -129,35 +144,40 @@ groups:
       severity: critical
     annotations:
       summary: 'The state machine of {{ $labels.instance }} has stopped.'
-      description: 'A log entry breaks an invariant; the log of the node tells which. The node has left Raft and serves no more. Keep its data directory for the report, empty it, and let the node fetch its state from the others.'
+      description: 'A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests. Save a copy of its data directory for a bug report, then empty the directory and let the node fetch its state from the others.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatemachinefailed
   - alert: DeucalionDigestMismatch
     expr: max by (job) (deucalion_cluster_digest_mismatch) > 0
     labels:
       severity: critical
     annotations:
-      summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or one cannot read its own.'
-      description: 'This must never happen: a broken disk, memory or a bug. /api/v1/cluster and "deucalion digest" say which node it is. Take it out of the load balancer, keep its data directory for the report, empty it, and let the node fetch its state from the others. If a majority differs from each other, stop and report first.'
+      summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
+      description: 'This indicates faulty hardware or a bug. /api/v1/cluster and "deucalion digest" identify the node. Remove it from the load balancer, save a copy of its data directory for a bug report, then empty the directory and let the node fetch its state from the others. If no majority agrees, do not wipe any node; report the problem first.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   - alert: DeucalionBlockDamaged
     expr: deucalion_storage_damaged == 1
     labels:
       severity: critical
     annotations:
-      summary: 'A block on the disk of {{ $labels.instance }} is not what was written.'
-      description: 'Reads of it fail; no wrong answer is given. The log of the node names the file. In a cluster the node exits, for its supervisor to start it again, and repairs the block from the others (DeucalionStateHealed tells afterwards); it waits with that until all others are well, so see to those first. A node without others needs a backup. Check the disk: it has changed or lost what was written to it.'
+      summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
+      description: 'Reads of the block fail instead of returning wrong results. The log of the node names the file. Once all other nodes are healthy, the node exits so that its supervisor restarts it, and repairs the block from its peers, so fix any other unhealthy node first. A single node must be restored from a backup. Check the disk, because it has altered or lost data.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
   - alert: DeucalionBlocksUnreadable
     expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
     labels:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
-      description: 'So it is not known whether they are good. Too many open files, permissions that were changed, or a disk that fails: the log of the node names the file, the reason and what to do. Nothing is moved or deleted because of it.'
+      description: 'The blocks could not be verified. Common causes are too many open files, changed permissions and a failing disk. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
   - alert: DeucalionStateHealed
     expr: sum by (job, instance, what) (deucalion_cluster_heals_total) > 0 and on (job, instance) time() - process_start_time_seconds < 24 * 3600
     labels:
       severity: warning
     annotations:
-      summary: 'The last start of {{ $labels.instance }} found its Raft {{ $labels.what }} damaged.'
-      description: 'It has set that aside and gets it back from the others, or, a snapshot, from the one before and the log; /-/ready and deucalion_cluster_recovering tell when it has. Nothing is lost, but the disk has changed or lost what was written to it: check it. The log of the node names the file and where it was put.'
+      summary: 'Node {{ $labels.instance }} found corrupt Raft state ({{ $labels.what }}) at its last start.'
+      description: 'The node moved the corrupt files aside. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. /-/ready and deucalion_cluster_recovering show when it is done. No data is lost, but check the disk, because it has altered or lost data. The log of the node gives the file and its new location.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatehealed
 
 - name: deucalion-writes
   rules:
@@ -167,41 +187,47 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: '{{ $value | humanizePercentage }} of the proposals of {{ $labels.instance }} fail.'
-      description: 'Writers get 503 and try again; nothing is lost while their queues hold. result="overloaded": too much is in flight, see DeucalionWritesNearLimit. result="no_leader": see the leader. Else see the log of the node.'
+      summary: '{{ $value | humanizePercentage }} of the Raft proposals of {{ $labels.instance }} are failing.'
+      description: 'Writers get status 503 and retry, so nothing is lost until their queues overflow. For result="overloaded", see DeucalionWritesNearLimit. For result="no_leader", see DeucalionNoLeader. For result="disk_full", see DeucalionDiskLow. Otherwise check the log of the node.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionproposalsfailing
   - alert: DeucalionWritesNearLimit
     expr: deucalion_cluster_proposal_inflight_bytes / deucalion_cluster_proposal_inflight_limit_bytes > 0.8
     for: 5m
     labels:
       severity: warning
     annotations:
-      summary: 'Writes in flight on {{ $labels.instance }} are at {{ $value | humanizePercentage }} of the limit.'
-      description: 'Beyond it writers get 503. The cluster commits more slowly than it is written to: look at the log write latency of a majority of nodes, at the CPU of the leader, and at frozen memtables.'
+      summary: 'In-flight writes on {{ $labels.instance }} are at {{ $value | humanizePercentage }} of the limit.'
+      description: 'Above the limit, writers get status 503. Writes arrive faster than the cluster commits them. Check the log write latency on a majority of the nodes, the CPU usage of the leader, and the number of frozen memtables.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesnearlimit
   - alert: DeucalionLogWriteSlow
     expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(deucalion_raft_log_write_duration_seconds_bucket[5m]))) > 0.5
     for: 10m
     labels:
       severity: warning
     annotations:
-      summary: 'One of a hundred writes to the Raft log of {{ $labels.instance }} takes {{ $value | humanizeDuration }}.'
-      description: 'Its disk is slow to fsync: another process, a failing device, or a used-up burst budget. On the leader or on a majority this is the latency of every write. Past five seconds the node stops itself.'
+      summary: 'The 99th percentile of the Raft log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
+      description: 'The disk is slow to fsync, for example because of another process, a failing device or exhausted burst credits. If this affects the leader or a majority of the nodes, it delays every write. The node exits if a write takes more than five seconds.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionlogwriteslow
   - alert: DeucalionSamplesRefused
     expr: sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) / (sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) + sum by (job) (rate(deucalion_remote_write_samples_total[10m]))) > 0.01
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: 'Cluster {{ $labels.job }} refuses {{ $value | humanizePercentage }} of the samples.'
-      description: 'deucalion_remote_write_refused_samples_total says for which reason. duplicate: two writers send the same series with different values. out_of_order or too_old: late data; consider a larger out-of-order window. out_of_bounds: a writer with a wrong clock. invalid_*: a broken exporter. The answer of each write names the first few series.'
+      summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
+      description: 'The reason label of deucalion_remote_write_refused_samples_total gives the cause. duplicate: two writers send the same series with different values. out_of_order or too_old: samples arrive late; consider a larger out-of-order window. out_of_bounds: a writer has a wrong clock. invalid_*: an exporter is broken. The response to each write lists the first few affected series.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsamplesrefused
   - alert: DeucalionNewestSampleOff
     expr: abs(deucalion_fsm_max_time_seconds - time()) > 900 and on (job, instance) sum by (job, instance) (rate(deucalion_fsm_entries_applied_total{kind="append"}[5m])) > 0
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: 'The newest sample of {{ $labels.instance }} is {{ $value | humanizeDuration }} away from now, and samples arrive.'
-      description: 'The newest timestamp decides what is too old. In the future: a writer (or this Prometheus) has a wrong clock, and honest samples may be refused. In the past: only old data is written, a backfill or senders with a long queue.'
-  # The cluster forgets a replica that is gone for good after an hour, or after the out-of-order window if that is longer. Then this ends.
+      summary: 'The newest sample on {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the current time, although samples are arriving.'
+      description: 'The newest timestamp determines which samples are too old. If it is in the future, a writer or this Prometheus has a wrong clock, and valid samples may be rejected. If it is in the past, only old data is being written, by a backfill or by senders with a backlog.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewestsampleoff
+  # This alert resolves when the cluster forgets a decommissioned replica: after an hour, or after
+  # the out-of-order window if that is longer.
   - alert: DeucalionReplicaSilent
     expr: time() - max by (job, sender) (deucalion_replica_newest_sample_timestamp_seconds) > 300 and on (job) time() - max by (job) (deucalion_replica_newest_sample_timestamp_seconds) < 300
     for: 5m
@@ -209,7 +235,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Replica {{ $labels.sender }} has sent nothing to cluster {{ $labels.job }} for {{ $value | humanizeDuration }}.'
-      description: 'Another replica sends, and the series that both have go on without a gap. They end if that one fails too. See whether the replica runs, and what its log says of remote_write. If it was taken away for good, nothing is to be done: this alert ends by itself.'
+      description: 'Another replica is still sending, so the series that both have continue without a gap, but they will stop if that replica fails too. Check that the silent replica is running, and check its log for remote_write errors. If it was decommissioned, this alert resolves by itself.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreplicasilent
 
 - name: deucalion-memory
   rules:
@@ -219,30 +246,34 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: 'Cluster {{ $labels.job }} has {{ $value | humanizePercentage }} of the series that its smallest node bears.'
-      description: 'At the limit new series are refused, and known ones go on. The page Storage and "series" in /api/v1/cluster name the metrics and labels that grow, and the node that sets the limit. Remove the label at its source and delete the series, which makes room at once; or give the node more memory, or raise --storage.max-series.'
+      summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
+      description: 'At the limit, new series are rejected, while existing series still accept samples. The Storage page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   - alert: DeucalionNewSeriesRefused
     expr: sum by (job) (increase(deucalion_remote_write_refused_samples_total{reason="too_many_series"}[5m]) or increase(deucalion_appender_refused_samples_total{reason="too_many_series"}[5m])) > 0
     labels:
       severity: critical
     annotations:
-      summary: 'Cluster {{ $labels.job }} takes no new series.'
-      description: 'It has as many as its smallest node bears, or a node is short of memory (deucalion_series_memory_short). New targets and new pods are missing, and alerts on them do not fire. What to do is as for DeucalionSeriesNearLimit.'
+      summary: 'Cluster {{ $labels.job }} is rejecting new series.'
+      description: 'The cluster has reached the series limit of its smallest node, or a node is low on memory (deucalion_series_memory_short). New targets and pods are missing, and alerts on them do not fire. The remedies are the same as for DeucalionSeriesNearLimit.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   - alert: DeucalionReadsRefused
     expr: sum by (job, reason) (increase(deucalion_reads_ended_total{reason=~"too_large|busy|memory"}[10m])) > 10
     for: 10m
     labels:
       severity: warning
     annotations:
-      summary: 'Cluster {{ $labels.job }} refuses queries for want of memory ({{ $labels.reason }}).'
-      description: 'too_large: a query does not fit into a node, even alone; ask for fewer series, a shorter range or a longer step. busy and memory: there are more queries at once than the memory bears. Give the nodes more of it, or use recording rules for what dashboards ask all the time.'
+      summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
+      description: 'too_large: a single query needs more memory than a node has; select fewer series, a shorter range or a longer step. busy or memory: too many queries run at once; add memory, or use recording rules for frequent dashboard queries.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
     labels:
       severity: critical
     annotations:
-      summary: 'Cluster {{ $labels.job }} holds back a {{ $labels.kind }}, in the midst of which two nodes have ended.'
-      description: 'held_back in /api/v1/cluster and the page Cluster name it. Everything else goes on. One node tries it again after ten minutes or more, and may end: remove the target, the rule or the query until then, and report the cause from the logs of the nodes.'
+      summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when two nodes crashed.'
+      description: 'held_back in /api/v1/cluster and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionworkheldback
 
 - name: deucalion-storage
   rules:
@@ -252,7 +283,8 @@ groups:
       severity: critical
     annotations:
       summary: 'The disk of {{ $labels.instance }} is nearly full.'
-      description: 'At 1 the node is not ready and hands leadership over, at 2 it takes no more entries; it resumes by itself. Make room or enlarge the disk: shorten the retention, remove user snapshots in snapshots/ below the data directory. Never remove files of raft/, snapshots-raft/ or live/ by hand.'
+      description: 'At value 1 the node is not ready and transfers leadership; at value 2 it accepts no more log entries. It resumes automatically. Enlarge the disk, shorten the retention, or delete user snapshots from snapshots/ in the data directory. Never delete files from raft/, snapshots-raft/ or live/.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondisklow
   - alert: DeucalionDiskFullSoon
     expr: predict_linear(deucalion_storage_free_bytes[6h], 24 * 3600) < 0 and deucalion_storage_free_bytes < 50 * 2 ^ 30
     for: 1h
@@ -260,75 +292,84 @@ groups:
       severity: warning
     annotations:
       summary: 'The disk of {{ $labels.instance }} will be full within a day.'
-      description: 'Enlarge it, shorten the retention, or set a size-based one. Look for user snapshots that nobody needs any more.'
+      description: 'Enlarge the disk, shorten the retention, or set a size-based retention. Also check for user snapshots that are no longer needed.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondiskfullsoon
   - alert: DeucalionRetentionSizeExceeded
     expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
     for: 1h
     labels:
       severity: warning
     annotations:
-      summary: 'The blocks of {{ $labels.instance }} take {{ $value | humanizePercentage }} of its retention size.'
-      description: 'Old samples are dropped only when a majority of the nodes is above the limit. This one holds the same samples in more room, mostly because it could not merge its blocks (deucalion_storage_merge_failures_total, deucalion_storage_disk_low), or has a lower limit than the others. If all nodes are above it, the oldest samples wait for their upload: see DeucalionHistoryDropPending.'
+      summary: 'The blocks of {{ $labels.instance }} take up {{ $value | humanizePercentage }} of its retention size.'
+      description: 'Old samples are dropped only when a majority of the nodes exceeds the limit. This node either has a lower limit than the others, or needs more space for the same samples, usually because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionsizeexceeded
   - alert: DeucalionFlushFailing
     expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
     labels:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot write blocks.'
-      description: 'Mostly a full disk; the log of the node tells. It tries again for ever, memory grows meanwhile, and writes wait once too many memtables are frozen. Where the disk itself fails a write, the process exits instead: see DeucalionRestarting.'
+      description: 'The usual cause is a full disk; the log of the node has the error. The node keeps retrying, its memory usage grows, and writes stall once too many memtables are frozen. On a disk I/O error the process exits instead; see DeucalionRestarting.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionflushfailing
   - alert: DeucalionMemtablesWaiting
     expr: deucalion_storage_frozen_memtables > deucalion_storage_frozen_memtables_limit / 2
     for: 10m
     labels:
       severity: warning
     annotations:
-      summary: '{{ $value }} memtables of {{ $labels.instance }} wait to be flushed.'
-      description: 'At the limit writes wait. The disk is too slow for what is written, or flushes fail (DeucalionFlushFailing).'
+      summary: '{{ $value }} memtables of {{ $labels.instance }} are waiting to be flushed.'
+      description: 'Writes stall when the limit is reached. The disk is too slow for the write load, or flushes are failing (see DeucalionFlushFailing).'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmemtableswaiting
   - alert: DeucalionWritesStalled
     expr: rate(deucalion_storage_freeze_stall_seconds_total[5m]) > 0.1
     for: 5m
     labels:
       severity: critical
     annotations:
-      summary: 'Writes wait {{ $value | humanizePercentage }} of the time for the flusher of {{ $labels.instance }}.'
-      description: 'All memtables are full and unflushed. Write less, give the node a faster disk, or look for failing flushes. On a follower this makes it fall behind; on the leader it slows every write.'
+      summary: 'Writes on {{ $labels.instance }} spend {{ $value | humanizePercentage }} of the time waiting for flushes.'
+      description: 'All memtables are full and waiting to be flushed. Reduce the write load, use a faster disk, or check for failing flushes. A stalled follower falls behind, and a stalled leader slows down every write.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesstalled
   - alert: DeucalionSnapshotFailing
     expr: sum by (job, instance) (increase(deucalion_raft_snapshots_total{result="error"}[15m])) > 0 or sum by (job, instance) (increase(deucalion_fsm_snapshot_failures_total[15m])) > 0
     for: 5m
     labels:
       severity: warning
     annotations:
-      summary: 'Snapshots of {{ $labels.instance }} fail.'
-      description: 'The Raft log cannot be shortened and grows until the disk is full. The log of the node tells why: mostly a full disk, or snapshots-raft/ on another file system than live/.'
+      summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
+      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, and snapshots-raft/ being on a different file system than live/.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
   - alert: DeucalionSnapshotTooOld
     expr: deucalion_raft_snapshot_age_seconds > 4 * 3600 and deucalion_raft_last_log_index - deucalion_raft_snapshot_index > 10000
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: 'The newest snapshot of {{ $labels.instance }} is {{ $value | humanizeDuration }} old, and much was logged since.'
-      description: 'A crashed node replays everything after it, so restarts become slow, and the log grows. Look for failing snapshots and for a flusher that does not keep up.'
+      summary: 'The newest snapshot of {{ $labels.instance }} is {{ $value | humanizeDuration }} old, and many entries have been logged since.'
+      description: 'After a crash, the node replays every entry since the snapshot, so restarts are slow and the log keeps growing. Check for failing snapshots and for flushes that are not keeping up.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshottooold
   - alert: DeucalionRaftLogLarge
     expr: deucalion_raft_log_size_bytes > 4 * 2 ^ 30
     for: 30m
     labels:
       severity: warning
     annotations:
-      summary: 'The Raft log of {{ $labels.instance }} takes {{ $value | humanize1024 }}B.'
-      description: 'It is not shortened as it should be: see the snapshots of the node. A restart replays what is above the newest snapshot.'
+      summary: 'The Raft log of {{ $labels.instance }} takes up {{ $value | humanize1024 }}B.'
+      description: 'The log is not being truncated. Check whether the snapshots of the node succeed. A restart replays all entries after the newest snapshot.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionraftloglarge
 
 - name: deucalion-history
   rules:
   # Every node exports the stall, also while the leader has no bucket and attempts no upload. Samples
-  # that are still inside the out-of-order window are not due, so a long window is no stall.
+  # that are still inside the out-of-order window are not due, so a long window is not a stall.
   - alert: DeucalionHistoryNotShipped
     expr: deucalion_retention_upload_stall_seconds > 15 * 60 or increase(deucalion_ship_failures_total[1h]) > 10
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: 'Uploads of {{ $labels.instance }} to object storage are stalled or failing.'
-      description: 'Retention keeps the samples that are not uploaded, so the disks fill up; DeucalionHistoryDropPending fires before it gives up. The Storage page and the log of the leader name the cause: no access to the bucket, a leader without --objstore.config-file, missing external_labels, or a missing block.'
+      summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
+      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The Storage page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
   - alert: DeucalionHistoryDropPending
     expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
     for: 10m
@@ -337,62 +378,70 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
       description: 'Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. The retention size must also hold the out-of-order window.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
   - alert: DeucalionHistoryLost
     expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
     labels:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} dropped about {{ $value | humanizeDuration }} of samples that were never uploaded to object storage.'
-      description: 'The log of {{ $labels.instance }} names the time range and the limit that forced the drop. Only a backup can restore the samples. The loss continues until uploads work again or the retention is raised.'
+      description: 'The log of {{ $labels.instance }} gives the time range and the limit that forced the drop. Only a backup can restore the samples. The loss continues until uploads work again or the retention is raised.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorylost
   - alert: DeucalionHistoryUnreadable
     expr: increase(deucalion_history_fetch_failures_total[5m]) > 0
     for: 10m
     labels:
       severity: warning
     annotations:
-      summary: 'Queries on {{ $labels.instance }} do not get what they need from the object storage.'
-      description: 'Queries of old history get an error, 503 or 422; those of what the nodes keep go on. The error and the log of the node say why: no way to the object storage, an access key that has expired, a missing object. It goes on by itself.'
-  # All nodes report the next three gauges. The leader's value stands for the cluster.
+      summary: 'Queries on {{ $labels.instance }} cannot read from object storage.'
+      description: 'Queries for old data fail with status 503 or 422, while queries for local data still work. The error and the log of the node give the cause, such as an unreachable bucket, expired credentials or a missing object. Queries recover automatically once it is fixed.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryunreadable
+  # All nodes report the next three gauges. Use the leader's value to alert once per cluster.
   - alert: DeucalionHistoryBlocksMissing
     expr: deucalion_ship_missing_blocks > 0 and on (job, instance) deucalion_raft_is_leader == 1
     for: 15m
     labels:
       severity: critical
     annotations:
-      summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or left out.'
-      description: 'Queries of their time fail or carry a warning. `deucalion bucket ls` names them. If something else deletes objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket; see docs/how-to/long-term-storage.md.'
+      summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
+      description: 'Queries of their time ranges fail or carry a warning. `deucalion bucket ls` lists the blocks. If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
   - alert: DeucalionHistoryAwaitsAdoption
     expr: deucalion_ship_blocks_awaiting_adoption > 0 and on (job, instance) deucalion_raft_is_leader == 1
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: 'Deletes or the retention of cluster {{ $labels.job }} wait for the adoption of {{ $value }} blocks.'
+      summary: 'Cluster {{ $labels.job }} cannot apply deletes or retention to {{ $value }} blocks until they are adopted.'
       description: 'The samples are hidden from queries, but stay in object storage because this cluster did not write the blocks. If no other server needs them, run `deucalion bucket adopt`.'
-  # A disk rollback fences the cluster for one hour, which does not alert.
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryawaitsadoption
+  # A disk rollback fences the cluster for one hour, which must not trigger this alert.
   - alert: DeucalionHistorySecondWriter
     expr: deucalion_ship_fenced == 1 and on (job, instance) deucalion_raft_is_leader == 1
     for: 75m
     labels:
       severity: warning
     annotations:
-      summary: 'A copy of cluster {{ $labels.job }} writes to the same object storage.'
-      description: 'A clone of the disks runs with the same external labels. Both copies upload blocks, but neither compacts or deletes any. Stop the clone, or change its external labels.'
+      summary: 'A clone of cluster {{ $labels.job }} is writing to the same bucket.'
+      description: 'A clone of the disks is running with the same external labels. Both copies upload blocks, but neither compacts or deletes any. Stop the clone, or change its external labels.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorysecondwriter
   - alert: DeucalionHistoryForeignChanges
     expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
     labels:
       severity: warning
     annotations:
-      summary: 'Something else changes the blocks of cluster {{ $labels.job }} in the object storage.'
-      description: 'This is usually Thanos Compact: stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log names the blocks.'
+      summary: 'Another program is modifying the blocks of cluster {{ $labels.job }} in object storage.'
+      description: 'This is usually Thanos Compact. Stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryforeignchanges
   - alert: DeucalionHistoryCacheFailing
     expr: increase(deucalion_history_cache_failures_total[15m]) > 0
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: 'Node {{ $labels.instance }} cannot keep on its disk what it fetches from the object storage.'
-      description: 'Queries are answered, but fetch the same again and again, which is slow and costs requests. Look at the room on the disk, and at who owns objstore-cache/ below the data directory; the log of the node says more.'
+      summary: 'Node {{ $labels.instance }} cannot write to its object storage cache.'
+      description: 'Queries succeed, but they fetch the same data repeatedly, which is slow and increases request costs. Check the free disk space and the ownership of objstore-cache/ in the data directory. The log of the node has the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorycachefailing
 
 - name: deucalion-repair
   rules:
@@ -402,15 +451,17 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: 'Node {{ $labels.instance }} wants to catch up and receives nothing.'
-      description: 'It is too far behind for the log and fetches a snapshot from the leader. Look for a firewall between the cluster ports, for a leader that changes, and for a full disk on the node.'
+      summary: 'The snapshot catch-up of {{ $labels.instance }} is making no progress.'
+      description: 'The node is too far behind to replay the log, and needs a snapshot from the leader. Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupstuck
   - alert: DeucalionCatchUpFailing
     expr: increase(deucalion_raft_catchup_failures_total[30m]) > 5
     labels:
       severity: warning
     annotations:
-      summary: 'Catching up of {{ $labels.instance }} fails again and again.'
-      description: 'The log of the node says why. What was fetched is kept, so a cure lets it go on where it stopped.'
+      summary: 'The snapshot catch-up of {{ $labels.instance }} keeps failing.'
+      description: 'The log of the node has the error. The data fetched so far is kept, so the catch-up resumes where it stopped once the cause is fixed.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupfailing
   - alert: DeucalionRecovering
     expr: deucalion_cluster_recovering == 1
     for: 1h
@@ -418,7 +469,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} has been recovering for an hour.'
-      description: 'It has lost its log or its vote, or was started empty, and does not count for the quorum until it has all back from the others. See whether bytes are fetched (deucalion_raft_catchup_fetched_bytes_total); if not, see DeucalionCatchUpStuck.'
+      description: 'The node lost its log or its vote, or was started with an empty directory, and cannot vote until it has caught up. Check whether deucalion_raft_catchup_fetched_bytes_total is increasing. If not, see DeucalionCatchUpStuck.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrecovering
 
 - name: deucalion-configuration
   rules:
@@ -429,31 +481,35 @@ groups:
       severity: warning
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} have {{ $value }} different configurations.'
-      description: 'Rules change with the leader. config_hash and external_labels in /api/v1/cluster tell which node has which. Give all nodes the same configuration, rule and scrape files and the same environment variables in external_labels, and reload them.'
+      description: 'The rules in effect depend on which node is the leader. config_hash and external_labels in /api/v1/cluster show the configuration of each node. Give all nodes the same configuration, rule and scrape files and the same environment variables in external_labels, then reload them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   - alert: DeucalionSettingDiffers
     expr: deucalion_cluster_setting_differs == 1
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: 'Node {{ $labels.instance }} is configured with another {{ $labels.setting }} than its cluster uses.'
-      description: 'Cluster-wide settings follow a majority of the voters, so this value has no effect now, but it takes effect once a majority has it. settings_differences in /api/v1/cluster and the log of the node show both values. Configure all nodes alike, then reload or restart them.'
+      summary: 'The {{ $labels.setting }} setting of {{ $labels.instance }} differs from the value that its cluster uses.'
+      description: 'Cluster-wide settings follow a majority of the voters, so this value has no effect now, but it takes effect once a majority has it. settings_differences in /api/v1/cluster and the log of the node show both values. Give all nodes the same value, then reload or restart them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsettingdiffers
   - alert: DeucalionConfigurationReloadFailed
     expr: prometheus_config_last_reload_successful == 0 and on (job, instance) deucalion_raft_voters
     for: 5m
     labels:
       severity: warning
     annotations:
-      summary: 'Node {{ $labels.instance }} goes on with an old configuration: the last reload failed.'
-      description: 'The log of the node names what is wrong with the new one. Mend the file and send SIGHUP (or POST /-/reload with --web.enable-lifecycle); the old configuration stays in force meanwhile.'
+      summary: 'The last configuration reload failed on {{ $labels.instance }}.'
+      description: 'The log of the node has the error. The previous configuration stays in effect. Fix the file, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
   - alert: DeucalionImportWaiting
     expr: deucalion_raft_import_waiting == 1
     for: 5m
     labels:
       severity: critical
     annotations:
-      summary: 'Node {{ $labels.instance }} applies nothing: it lacks the blocks of an import.'
-      description: 'It fetches them from the other nodes as soon as one of them that has them is in reach. Start the nodes that are down; the log names the import.'
+      summary: 'Node {{ $labels.instance }} cannot apply the log because it lacks the blocks of an import.'
+      description: 'The node fetches the blocks as soon as it can reach a peer that has them. Start the nodes that are down. The log of the node identifies the import.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionimportwaiting
 
 - name: deucalion-remote-write
   rules:
@@ -462,5 +518,6 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: 'The remote store {{ $labels.remote_name }} of cluster {{ $labels.job }} misses samples for good.'
-      description: 'It was behind for longer than the log is kept for it (--raft.unshipped-log-size). See why it is slow or refuses (prometheus_remote_storage_* and the log of the leader).'
+      summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
+      description: 'The endpoint fell further behind than the Raft log that is retained for it (--raft.unshipped-log-size). Check prometheus_remote_storage_* and the log of the leader to see why it is slow or rejects samples.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing

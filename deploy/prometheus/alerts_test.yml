@@ -1,12 +1,12 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# Unit tests of alerts.yml: promtool test rules alerts_test.yml
+# Unit tests for alerts.yml. Run them with: promtool test rules alerts_test.yml
 rule_files:
 - alerts.yml
 evaluation_interval: 30s
 tests:
-- name: a healthy cluster is silent
+- name: no alert fires on a healthy cluster
   interval: 30s
   input_series:
   - series: deucalion_raft_voters{job="d",instance="a"}
@@ -76,7 +76,7 @@ tests:
   - {eval_time: 25m, alertname: DeucalionStateHealed}
   - {eval_time: 25m, alertname: DeucalionDigestMismatch}
 
-- name: one node of three dies
+- name: one of three nodes crashes
   interval: 30s
   input_series:
   - series: deucalion_raft_voters{job="d",instance="a"}
@@ -97,11 +97,12 @@ tests:
     exp_alerts:
     - exp_labels: {job: d, severity: warning}
       exp_annotations:
-        summary: 1 nodes of cluster d are not scraped.
-        description: 'The cluster works while a majority does; one more failure may end that. Start the node, or, if it is gone for good, remove it from the cluster and add another.'
+        summary: 1 nodes of cluster d cannot be scraped.
+        description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
+        runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedown
   - {eval_time: 10m, alertname: DeucalionNoQuorum}
 
-- name: a cluster of five is made smaller, and nobody removes the two that were stopped
+- name: two of five nodes are stopped but not removed
   interval: 30s
   input_series:
   - series: deucalion_raft_voters{job="d",instance="a"}
@@ -125,7 +126,7 @@ tests:
     exp_samples:
     - {labels: 'ALERTS{alertname="DeucalionNoFailureTolerance",alertstate="firing",job="d",severity="warning"}', value: 1}
 
-- name: the survivor of three nodes
+- name: only one of three nodes survives
   interval: 30s
   input_series:
   - series: deucalion_raft_voters{job="d",instance="a"}
@@ -144,15 +145,17 @@ tests:
     exp_alerts:
     - exp_labels: {job: d, severity: critical}
       exp_annotations:
-        summary: Only 0 nodes of cluster d are ready, which is no majority.
-        description: 'Writes fail or are about to. /-/ready of each node says what it waits for. Start the nodes that are down first.'
+        summary: Only 0 nodes of cluster d are ready, which is less than a quorum.
+        description: 'Writes are failing or about to fail. /-/ready on each node reports what the node is waiting for. Start the nodes that are down first.'
+        runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   - eval_time: 5m
     alertname: DeucalionNoLeader
     exp_alerts:
     - exp_labels: {job: d, severity: critical}
       exp_annotations:
         summary: Cluster d has no leader.
-        description: 'Nothing can be written, and linearizable reads fail. See which nodes run and whether they reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down: a majority of the voters is enough. Only when a majority is lost for good, follow docs/how-to/quorum-loss.md.'
+        description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
+        runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
   promql_expr_test:
   - expr: ALERTS{alertname=~"DeucalionNodeNotReady|DeucalionNodeStale",alertstate="firing"}
     eval_time: 15m
@@ -162,7 +165,7 @@ tests:
     - labels: ALERTS{alertname="DeucalionNodeStale",alertstate="firing",instance="a",job="d",severity="warning"}
       value: 1
 
-- name: two nodes of three die, and then the last
+- name: two of three nodes crash, and then the third
   interval: 30s
   input_series:
   - series: deucalion_raft_voters{job="d",instance="a"}
@@ -183,7 +186,7 @@ tests:
     values: 0x9 stale
   - series: deucalion_raft_is_leader{job="d",instance="c"}
     values: 0x9 stale
-  # A cluster beside it is well.
+  # A second cluster stays healthy.
   - series: deucalion_raft_voters{job="well",instance="w"}
     values: 1x3000
   - series: prometheus_ready{job="well",instance="w"}
@@ -196,10 +199,11 @@ tests:
     exp_alerts:
     - exp_labels: {job: d, severity: critical}
       exp_annotations:
-        summary: No node of cluster d is scraped.
-        description: 'All nodes are down, or this Prometheus reaches none. Start them with their data directories: a majority of the voters is enough. What is acknowledged is on their disks.'
+        summary: No node of cluster d can be scraped.
+        description: 'All nodes are down, or this Prometheus cannot reach any of them. Start the nodes with their data directories; a quorum of the voters is enough. Acknowledged writes are safe on their disks.'
+        runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionallnodesdown
   promql_expr_test:
-  # Two nodes are gone since minute 5, the last one since minute 10.
+  # Two nodes are down from minute 5, and the third from minute 10.
   - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
     eval_time: 9m
     exp_samples:
@@ -214,7 +218,7 @@ tests:
     exp_samples:
     - {labels: '{alertname="DeucalionAllNodesDown"}', value: 1}
 
-- name: a node that ends again and again
+- name: a node in a crash loop
   interval: 30s
   input_series:
   - series: deucalion_raft_voters{job="d",instance="a"}
@@ -233,7 +237,7 @@ tests:
     exp_samples:
     - {labels: 'ALERTS{alertname="DeucalionRestarting",alertstate="firing",instance="a",job="d",severity="warning"}', value: 1}
 
-- name: everything else that can be wrong with a node
+- name: other node failures
   interval: 30s
   input_series:
   - series: deucalion_fsm_failed{job="d",instance="a"}
@@ -330,7 +334,7 @@ tests:
     - {labels: '{alertname="DeucalionCatchUpStuck"}', value: 1}
     - {labels: '{alertname="DeucalionCatchUpFailing"}', value: 1}
 
-- name: a clock that is slow
+- name: a clock that is behind
   interval: 30s
   input_series:
   - series: deucalion_cluster_clock_offset_seconds{job="d",instance="a"}
@@ -363,7 +367,7 @@ tests:
     - {labels: '{alertname="DeucalionRulesNotEvaluated"}', value: 1}
     - {labels: '{alertname="DeucalionRuleTakeoverFailing"}', value: 1}
 
-- name: slow ones
+- name: alerts with long pending periods
   interval: 5m
   input_series:
   - series: deucalion_cluster_recovering{job="d",instance="a"}
@@ -393,12 +397,12 @@ tests:
     - {labels: '{alertname="DeucalionRaftLogLarge"}', value: 1}
     - {labels: '{alertname="DeucalionRetentionSizeExceeded"}', value: 1}
     - {labels: '{alertname="DeucalionDiskFullSoon"}', value: 1}
-  # The alert of a repair goes away by itself.
+  # The alert about a repair resolves by itself.
   - expr: count by (alertname) (ALERTS{alertstate="firing",alertname="DeucalionStateHealed"})
     eval_time: 25h
     exp_samples: []
 
-- name: the object storage
+- name: object storage failures
   interval: 1m
   input_series:
   - series: deucalion_raft_is_leader{job="d",instance="a"}
@@ -413,13 +417,13 @@ tests:
     values: 0x9 0+1x80
   - series: deucalion_ship_missing_blocks{job="d",instance="a"}
     values: 0x9 2x80
-  - series: deucalion_ship_missing_blocks{job="d",instance="b"} # of a time when it led
+  - series: deucalion_ship_missing_blocks{job="d",instance="b"} # left over from when this node was the leader
     values: 7x90
   - series: deucalion_ship_foreign_changes_total{job="d",instance="a"}
     values: 0x9 1x80
   - series: deucalion_history_cache_failures_total{job="d",instance="b"}
     values: 0x9 0+1x80
-  # A single failure is nothing.
+  # A single failure does not trigger an alert.
   - series: deucalion_ship_failures_total{job="d",instance="c"}
     values: 0x9 1x80
   - series: deucalion_history_fetch_failures_total{job="d",instance="c"}
@@ -507,7 +511,7 @@ tests:
     exp_samples:
     - {labels: '{alertname="DeucalionHistoryDropPending",job="size"}', value: 1}
 
-- name: configurations and remote stores
+- name: configuration and remote-write failures
   interval: 1m
   input_series:
   - series: deucalion_config_hash_info{job="d",instance="a",hash="x"}
@@ -553,7 +557,7 @@ tests:
     exp_samples:
     - {labels: '{instance="a",setting="objstore.retention"}', value: 1}
 
-- name: too much for the memory of a node
+- name: memory limits
   interval: 1m
   input_series:
   - series: deucalion_fsm_series{job="d",instance="a"}
@@ -588,9 +592,10 @@ tests:
     - {labels: '{alertname="DeucalionReadsRefused",job="d"}', value: 1}
     - {labels: '{alertname="DeucalionWorkHeldBack",job="d"}', value: 1}
 
-# prometheus-0 falls silent after 4 minutes. Nothing was ever heard of gone, and the cluster forgets it after 13 minutes. In the cluster "quiet" both
-# fall silent, and "none" has no replicas. The node b is behind.
-- name: one of a pair of senders falls silent
+# Replica prometheus-0 stops sending after 4 minutes. Replica "gone" sends nothing during the test,
+# and the cluster forgets it after 13 minutes. In cluster "quiet" both replicas stop sending, and
+# cluster "none" has no replicas. Node b lags behind the others.
+- name: one replica of an HA pair stops sending
   interval: 1m
   input_series:
   - series: deucalion_replica_newest_sample_timestamp_seconds{job="d",instance="a",sender="prometheus-0"}
@@ -623,4 +628,5 @@ tests:
     - exp_labels: {job: d, sender: prometheus-0, severity: warning}
       exp_annotations:
         summary: Replica prometheus-0 has sent nothing to cluster d for 12m 0s.
-        description: 'Another replica sends, and the series that both have go on without a gap. They end if that one fails too. See whether the replica runs, and what its log says of remote_write. If it was taken away for good, nothing is to be done: this alert ends by itself.'
+        description: 'Another replica is still sending, so the series that both have continue without a gap, but they will stop if that replica fails too. Check that the silent replica is running, and check its log for remote_write errors. If it was decommissioned, this alert resolves by itself.'
+        runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreplicasilent

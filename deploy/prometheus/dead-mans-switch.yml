@@ -1,11 +1,12 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# The dead man's switch: name this file under rule_files of the cluster itself, not of the Prometheus that watches it.
-# The alert fires for as long as the cluster evaluates rules and reaches its Alertmanagers. Route it to something outside
-# that raises an alarm when it hears nothing (a heartbeat monitor), with a group_interval and a repeat_interval both well
-# below that one's patience: an Alertmanager repeats a notification only when it looks at the group, which it does every
-# group_interval (5 minutes by default).
+# A dead man's switch. Add this file to rule_files of the cluster itself, not of the Prometheus that
+# monitors it. The alert fires as long as the cluster evaluates rules and reaches its Alertmanagers.
+# Route it to an external heartbeat service that pages when notifications stop. Set both
+# group_interval and repeat_interval well below the timeout of that service, because Alertmanager
+# repeats a notification only when it flushes the group, which happens every group_interval (5
+# minutes by default).
 #
 #   route:
 #     routes:
@@ -24,4 +25,5 @@ groups:
       severity: none
     annotations:
       summary: 'This alert always fires.'
-      description: 'When it stops, no rule is evaluated or no notification arrives: the cluster has no majority, or the way to the Alertmanagers or from there is broken.'
+      description: 'If it stops, rules are not being evaluated or notifications are not being delivered. The cluster is down or has no quorum, or the path to or from Alertmanager is broken.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondeadmansswitch

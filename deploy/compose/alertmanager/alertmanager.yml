@@ -1,8 +1,9 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# Alerts are shown and go nowhere. The switch is a route of its own, for a service that raises an alarm when it hears nothing.
-# Its group_interval and its repeat_interval both have to be below the patience of that service.
+# Alerts are visible in Alertmanager but are not sent anywhere. The dead man's switch has its own
+# route, for an external heartbeat service. Its group_interval and repeat_interval must both be
+# shorter than the timeout of that service.
 route:
   receiver: nobody
   group_by: [alertname, job]

@@ -1,13 +1,15 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# The same on all three nodes. A change takes effect with POST /-/reload on each (docs/how-to/docker-compose.md). No signals
-# through the engine: it takes any for a stop by hand, and does not start the node again when that ends.
+# Shared by all three nodes. To apply a change, POST /-/reload to each node (see
+# docs/how-to/docker-compose.md). Do not send signals through the container engine: it treats any
+# signal as a manual stop, and no longer restarts the node when it exits.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
-# Those of deploy/prometheus. alerts.yml is here so that there is something to see; in earnest a Prometheus outside the cluster evaluates it.
+# The rules from deploy/prometheus. alerts.yml is loaded here for demonstration only; in production,
+# a Prometheus outside the cluster should evaluate it.
 rule_files:
 - /etc/deucalion/rules/alerts.yml
 - /etc/deucalion/rules/dead-mans-switch.yml

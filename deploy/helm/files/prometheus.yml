@@ -2,11 +2,11 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
   {{- if .Values.objstore }}
-  external_labels: {cluster: {{ .Release.Namespace }}-{{ .Release.Name }}} # by which the blocks in the object storage are told from others
+  external_labels: {cluster: {{ .Release.Namespace }}-{{ .Release.Name }}} # identifies this cluster's blocks in object storage
   {{- end }}
 rule_files: [rules.yml]
 scrape_configs:
-# The nodes themselves, under one job, as deploy/grafana and deploy/prometheus/alerts.yml want it.
+# Scrape all nodes under one job, as the dashboard and the alerting rules expect.
 - job_name: deucalion
   kubernetes_sd_configs:
   - role: pod
@@ -16,5 +16,5 @@ scrape_configs:
   - {source_labels: [__meta_kubernetes_pod_container_port_name], action: keep, regex: http}
   - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
   - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
-  # The address of a pod changes, its name does not.
+  # Use the pod name, which is stable, instead of the address.
   - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}

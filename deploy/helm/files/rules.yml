@@ -1,4 +1,4 @@
-# See deploy/prometheus/dead-mans-switch.yml. deploy/prometheus/alerts.yml belongs to a Prometheus outside.
+# See deploy/prometheus/dead-mans-switch.yml. Load alerts.yml in an external Prometheus instead.
 groups:
 - name: deucalion-dead-mans-switch
   interval: 30s

@@ -1,7 +1,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# For the discovery of the pods that are scraped, in this namespace alone, and for the key of the cluster.
+# Allows the nodes to discover pods in this namespace and to access the cluster key.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,7 +1,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# A change takes effect without a restart, a minute or so later (--config.auto-reload). All nodes read the same.
+# Shared by all nodes. Changes are reloaded automatically after about a minute
+# (--config.auto-reload).
 apiVersion: v1
 kind: ConfigMap
 metadata:

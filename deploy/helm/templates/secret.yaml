@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 
 {{- if not .Values.keySecret }}
-# The key of the cluster. The first node makes it. Helm would take it away again when it upgrades a release whose template had one.
+# Holds the cluster key, which the first node generates. The template must not contain a key,
+# because Helm would remove it again during an upgrade.
 {{- $old := lookup "v1" "Secret" .Release.Namespace .Release.Name }}
 apiVersion: v1
 kind: Secret

@@ -1,7 +1,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# What clients use: the ready nodes.
+# The Service for clients. It routes to ready nodes only.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,7 +12,8 @@ spec:
   ports:
   - {name: http, port: 9090, targetPort: http}
 ---
-# How the nodes find each other: also those that are not ready, for without the others none gets ready.
+# The headless Service for peer discovery. It includes nodes that are not ready, because a node
+# cannot become ready without its peers.
 apiVersion: v1
 kind: Service
 metadata:

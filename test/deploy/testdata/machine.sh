@@ -2,8 +2,10 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# machine.sh DIR REPOSITORY: makes the mount namespace that it runs in a machine of its own. What is written to the
-# directories below goes into DIR, and to nobody else.
+# Usage: machine.sh DIR REPOSITORY
+#
+# Makes the current mount namespace behave like a separate machine. Writes to the directories
+# mounted below go to DIR and are invisible outside the namespace.
 set -euo pipefail
 dir=$1
 for path in /etc /usr/local "$2"; do
@@ -15,4 +17,4 @@ mkdir -p "$dir/state"
 mount --bind "$dir/state" /var/lib
 mount -t tmpfs tmpfs /run
 echo up
-while :; do sleep 1; done # bash buries the processes whose parents have gone
+while :; do sleep 1; done # bash, as PID 1, reaps orphaned processes

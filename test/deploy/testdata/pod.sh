@@ -2,8 +2,10 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# pod.sh DIR VOLUME MOUNT NAME COMMAND...: runs the command of a container with DIR as its files, as a kubelet does: not as root, and only the volume can be
-# written. The namespaces that it runs in are its own.
+# Usage: pod.sh DIR VOLUME MOUNT NAME COMMAND...
+#
+# Runs a container's command with DIR as its root file system, as a kubelet would: as a non-root
+# user, with only the volume writable. The caller must provide new namespaces.
 set -euo pipefail
 dir=$1
 volume=$2

@@ -1,7 +1,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# All nodes behind the load balancer are one Prometheus.
+# Grafana sees the nodes behind the load balancer as one Prometheus.
 apiVersion: 1
 datasources:
 - name: Deucalion
