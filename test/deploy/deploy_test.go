@@ -34,18 +34,20 @@ import (
 
 const (
 	scrapes  = 10
-	interval = 15 * time.Second // as the samples tell; the test does not wait that long
+	interval = 15 * time.Second // spacing of the stored timestamps; the test does not actually wait
 )
 
-// dependent alerts may fire on a healthy cluster: they judge the machine.
-var dependent = []string{"DeucalionLogWriteSlow", "DeucalionDiskFullSoon"}
+// hostDependentAlerts may fire on a healthy cluster, because they depend on the test machine's
+// disk.
+var hostDependentAlerts = []string{"DeucalionLogWriteSlow", "DeucalionDiskFullSoon"}
 
-// TestAgainstNodes scrapes three nodes under load as Prometheus does, and evaluates all expressions on that.
+// TestAgainstNodes scrapes three nodes under load, and evaluates every dashboard and alert
+// expression on the result.
 func TestAgainstNodes(t *testing.T) {
-	c := harness.New(t, withStores(t)...)
+	c := harness.New(t, optionalFeatureFlags(t)...)
 	harness.Leader(t, c)
 	db := teststorage.New(t)
-	have := known{}
+	have := exposedMetrics{}
 	now := time.Now()
 	for i := range scrapes {
 		load(t, c, i)
@@ -61,7 +63,7 @@ func TestAgainstNodes(t *testing.T) {
 			if err := have.check(x.text); err != nil {
 				t.Errorf("%s: %v: %s", x.where, err, x.text)
 			} else if len(eval(x.text)) == 0 {
-				t.Errorf("%s shows nothing: %s", x.where, x.text)
+				t.Errorf("%s returns no data: %s", x.where, x.text)
 			}
 		}
 	})
@@ -69,15 +71,16 @@ func TestAgainstNodes(t *testing.T) {
 		for _, r := range readAlerts(t) {
 			if err := have.check(r.Expr); err != nil {
 				t.Errorf("%s: %v", r.Alert, err)
-			} else if v := eval(r.Expr); len(v) > 0 && !slices.Contains(dependent, r.Alert) {
+			} else if v := eval(r.Expr); len(v) > 0 && !slices.Contains(hostDependentAlerts, r.Alert) {
 				t.Errorf("%s fires on a healthy cluster: %s", r.Alert, v)
 			}
 		}
 	})
 }
 
-// withStores gives the flags for a remote_write store that takes everything, for an object storage, and for replicas that send: some metrics are of those.
-func withStores(t *testing.T) []string {
+// optionalFeatureFlags returns flags that enable a remote-write endpoint, object storage and HA
+// deduplication, because some metrics exist only with those features.
+func optionalFeatureFlags(t *testing.T) []string {
 	t.Helper()
 	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
 	t.Cleanup(store.Close)
@@ -87,7 +90,7 @@ func withStores(t *testing.T) []string {
 	return []string{"--config.file=" + config, "--objstore.config-file=" + objects, "--web.remote-write-receiver.replica-label=replica"}
 }
 
-// load does a little of everything that a node counts.
+// load runs one round of writes, queries and admin requests, so that the nodes' metrics have data.
 func load(t *testing.T, c *local.Cluster, round int) {
 	t.Helper()
 	now := time.Now().UnixMilli()
@@ -101,11 +104,12 @@ func load(t *testing.T, c *local.Cluster, round int) {
 			})
 		}
 		require.NoError(t, cl.Write(t.Context(), series))
-		require.NoError(t, cl.Write(t.Context(), series), "a retry")
-		require.NoError(t, cl.Write(t.Context(), []prompb.TimeSeries{{ // as one of several replicas
+		require.NoError(t, cl.Write(t.Context(), series), "an exact retry must succeed")
+		// Each node receives this series from a different HA replica.
+		require.NoError(t, cl.Write(t.Context(), []prompb.TimeSeries{{
 			Labels: client.Labels("__name__", "shared", "replica", n.Name), Samples: []prompb.Sample{{Timestamp: now, Value: 1}},
 		}}))
-		if i == 0 { // one sample of two hundred, so that no alert takes notice
+		if i == 0 { // Few enough rejections that no alert fires.
 			series[0].Samples[0].Value++
 			require.ErrorIs(t, cl.Write(t.Context(), series[:1]), client.ErrStatus)
 		}
@@ -129,8 +133,9 @@ func load(t *testing.T, c *local.Cluster, round int) {
 	require.NoError(t, err)
 }
 
-// scrape stores what a node tells, as if at a given time.
-func scrape(t *testing.T, n *local.Server, db *teststorage.TestStorage, have known, at time.Time) {
+// scrape stores the node's current metrics in db with the timestamp at, and records their names in
+// have.
+func scrape(t *testing.T, n *local.Server, db *teststorage.TestStorage, have exposedMetrics, at time.Time) {
 	t.Helper()
 	cl := n.Client()
 	defer cl.Close()
@@ -176,11 +181,11 @@ func evaluator(t *testing.T, db *teststorage.TestStorage, at time.Time) func(str
 	}
 }
 
-// TestAlertsFire runs the unit tests of the alerts, with the promtool of the machine.
+// TestAlertsFire runs the unit tests of the alerting rules with the installed promtool.
 func TestAlertsFire(t *testing.T) {
 	tool, err := exec.LookPath("promtool")
 	if err != nil {
-		t.Skip("no promtool here; test/scripts/debian-prometheus.sh installs one")
+		t.Skip("promtool is not installed; test/scripts/debian-prometheus.sh installs it")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -29,13 +29,13 @@ const (
 	switchFile    = "../../deploy/prometheus/dead-mans-switch.yml"
 )
 
-// expression is a PromQL expression of a file.
+// expression is a PromQL expression from the dashboard.
 type expression struct {
-	where string // for messages
-	text  string // variables of Grafana replaced
+	where string // location, for failure messages
+	text  string // with Grafana variables substituted
 }
 
-// dashboard is what the tests need of Grafana's model.
+// dashboard is the part of Grafana's dashboard model that the tests use.
 type dashboard struct {
 	SchemaVersion int     `json:"schemaVersion"`
 	Panels        []panel `json:"panels"`
@@ -74,7 +74,7 @@ var (
 	labelValues = regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
 )
 
-// panelExpressions are those that draw something.
+// panelExpressions returns the queries of all panels.
 func (d dashboard) panelExpressions() (out []expression) {
 	for _, p := range d.Panels {
 		for _, target := range p.Targets {
@@ -84,7 +84,7 @@ func (d dashboard) panelExpressions() (out []expression) {
 	return out
 }
 
-// variableExpressions are those that fill the variables, as queries that name their label.
+// variableExpressions returns an equivalent PromQL query for each label_values variable.
 func (d dashboard) variableExpressions(t *testing.T) (out []expression) {
 	t.Helper()
 	for _, v := range d.Templating.List {
@@ -117,7 +117,8 @@ func readRules(t *testing.T, file string) []rulefmt.Rule {
 	return out
 }
 
-// metricNames gives the metrics that an expression selects, with the labels that it matches them by.
+// metricNames returns the metrics that an expression selects, each with the label names in its
+// matchers.
 func metricNames(text string) (map[string][]string, error) {
 	expr, err := newParser().ParseExpr(text)
 	if err != nil {
@@ -142,10 +143,10 @@ func metricNames(text string) (map[string][]string, error) {
 	return out, nil
 }
 
-// known are the label names of each metric that the nodes have.
-type known map[string]map[string]bool
+// exposedMetrics maps each metric that the nodes expose to its label names.
+type exposedMetrics map[string]map[string]bool
 
-func (k known) add(ls labels.Labels) {
+func (k exposedMetrics) add(ls labels.Labels) {
 	name := ls.Get(model.MetricNameLabel)
 	if k[name] == nil {
 		k[name] = map[string]bool{}
@@ -153,8 +154,8 @@ func (k known) add(ls labels.Labels) {
 	ls.Range(func(l labels.Label) { k[name][l.Name] = true })
 }
 
-// check tells what of an expression the nodes do not have.
-func (k known) check(text string) error {
+// check returns an error if the expression uses a metric or label that the nodes do not expose.
+func (k exposedMetrics) check(text string) error {
 	selected, err := metricNames(text)
 	if err != nil {
 		return err
@@ -172,19 +173,20 @@ func (k known) check(text string) error {
 	return nil
 }
 
-// The dashboard must be usable: everything named, described and with a unit, nothing twice, nothing on top of another.
+// TestDashboardIsComplete checks that every panel has a unique title, a description and a unit, and
+// that no panels overlap or repeat a query.
 func TestDashboardIsComplete(t *testing.T) {
 	d := readDashboard(t)
 	require.GreaterOrEqual(t, d.SchemaVersion, 39)
 	ids, titles, places, exprs := map[int]bool{}, map[string]bool{}, map[[2]int]string{}, map[string]string{}
 	rows := 0
 	for _, p := range d.Panels {
-		require.False(t, ids[p.ID], "id of %q", p.Title)
-		require.False(t, titles[p.Title], "title %q", p.Title)
+		require.False(t, ids[p.ID], "duplicate ID in panel %q", p.Title)
+		require.False(t, titles[p.Title], "duplicate title %q", p.Title)
 		ids[p.ID], titles[p.Title] = true, true
 		for x := p.GridPos.X; x < p.GridPos.X+p.GridPos.W; x++ {
 			for y := p.GridPos.Y; y < p.GridPos.Y+p.GridPos.H; y++ {
-				require.Empty(t, places[[2]int{x, y}], "%q is on top of it", p.Title)
+				require.Empty(t, places[[2]int{x, y}], "panel %q overlaps another panel", p.Title)
 				places[[2]int{x, y}] = p.Title
 			}
 		}
@@ -193,11 +195,11 @@ func TestDashboardIsComplete(t *testing.T) {
 			continue
 		}
 		require.NotEmpty(t, p.Description, p.Title)
-		require.True(t, p.FieldConfig.Defaults.Unit != "" || len(p.FieldConfig.Defaults.Mappings) > 0, "unit of %q", p.Title)
+		require.True(t, p.FieldConfig.Defaults.Unit != "" || len(p.FieldConfig.Defaults.Mappings) > 0, "panel %q has no unit", p.Title)
 		require.NotEmpty(t, p.Targets, p.Title)
 		for _, q := range p.Targets {
 			require.NotEmpty(t, q.LegendFormat, p.Title)
-			require.Empty(t, exprs[q.Expr], "%q shows the same", p.Title)
+			require.Empty(t, exprs[q.Expr], "panel %q repeats the query of another panel", p.Title)
 			exprs[q.Expr] = p.Title
 			require.NotContains(t, variables.Replace(q.Expr), "$", p.Title)
 		}
@@ -205,7 +207,8 @@ func TestDashboardIsComplete(t *testing.T) {
 	require.GreaterOrEqual(t, rows, 7)
 }
 
-// An alert must say what to do.
+// TestAlertsAreComplete checks that every alert has a unique name, a severity, a summary and a
+// description long enough to give advice.
 func TestAlertsAreComplete(t *testing.T) {
 	names := map[string]bool{}
 	for _, r := range readAlerts(t) {
@@ -219,7 +222,7 @@ func TestAlertsAreComplete(t *testing.T) {
 	require.NotEmpty(t, names)
 }
 
-// The dead man's switch fires on a server that has nothing else.
+// TestDeadMansSwitchAlwaysFires checks that the alert fires on a server that has no data.
 func TestDeadMansSwitchAlwaysFires(t *testing.T) {
 	rules := readRules(t, switchFile)
 	require.Len(t, rules, 1)
@@ -227,7 +230,9 @@ func TestDeadMansSwitchAlwaysFires(t *testing.T) {
 	require.Len(t, evaluator(t, teststorage.New(t), time.Now())(rules[0].Expr), 1)
 }
 
-// An Alertmanager repeats a notification no more often than it looks at its group, by default every five minutes.
+// TestDeadMansSwitchBeatsEveryMinute checks that the example routes set both intervals.
+// Alertmanager repeats a notification at most once per group_interval, which defaults to five
+// minutes.
 func TestDeadMansSwitchBeatsEveryMinute(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/compose/alertmanager/alertmanager.yml")
 	require.NoError(t, err)

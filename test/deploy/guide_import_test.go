@@ -15,21 +15,21 @@ import (
 	"github.com/deucaliondb/deucalion/test/netns"
 )
 
-// oldServer starts the Prometheus that the guide's reader has. Its data directory is that of the guide.
+// oldServer starts the Prometheus to migrate from, with the data directory that the guide uses.
 const oldServer = `
 mkdir /etc/old
 echo 'scrape_configs: [{job_name: old, scrape_interval: 1s, static_configs: [{targets: [old:9090]}]}]' >/etc/old/prometheus.yml
 setsid prometheus --config.file=/etc/old/prometheus.yml --storage.tsdb.path=/var/lib/prometheus --web.enable-admin-api </dev/null >/var/lib/old.log 2>&1 &
 `
 
-// TestImportGuide does what the guide says about the history of an old server, word by word. A cluster of one will do:
-// what an import does on three nodes test/admin shows.
+// TestImportGuide runs the documented commands for importing the data of a running Prometheus. One
+// node is enough, because test/admin covers imports into three nodes.
 func TestImportGuide(t *testing.T) {
 	if err := netns.Check(); err != nil {
 		t.Skip(err)
 	}
 	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("no prometheus here; test/scripts/debian-prometheus.sh installs one")
+		t.Skip("prometheus is not installed; test/scripts/debian-prometheus.sh installs it")
 	}
 	net, err := netns.New(92, 2)
 	require.NoError(t, err)
@@ -40,28 +40,28 @@ func TestImportGuide(t *testing.T) {
 		m.must(t, "make build\ninstall -m 755 bin/deucalion /usr/local/bin/")
 	}
 	old.must(t, oldServer)
-	old.says(t, "curl -s 'localhost:9090/api/v1/query?query=up'", `"1"`)
+	old.awaitOutput(t, "curl -s 'localhost:9090/api/v1/query?query=up'", `"1"`)
 	var before struct{ Data struct{ Result []any } }
 	require.NoError(t, json.Unmarshal([]byte(old.must(t, "curl -s 'localhost:9090/api/v1/query?query=time()'")), &before))
 	at := fmt.Sprintf("%.3f", before.Data.Result[0])
 
-	// The node has the samples of that time from the import alone, for it starts later.
+	// The node starts after that time, so only the import can give it those samples.
 	node.must(t, "echo 'scrape_configs: [{job_name: old, scrape_interval: 1s, static_configs: [{targets: [old:9090]}]}]' >/etc/prometheus.yml\n"+
 		"setsid deucalion --config.file=/etc/prometheus.yml --storage.tsdb.path=/var/lib/deucalion --web.enable-admin-api </dev/null >/var/lib/node.log 2>&1 &")
 	up := func(at string) string { return "curl -s 'node1:9090/api/v1/query?query=up&time=" + at + "'" }
-	old.says(t, up(""), `"1"`)
+	old.awaitOutput(t, up(""), `"1"`)
 	require.NotContains(t, old.must(t, up(at)), `"1"`)
 
-	blocks, text := guide(t, "start/migrate-from-prometheus.md", "## Run both for a while")
+	blocks, text := guide(t, "start/migrate-from-prometheus.md", "## Run side by side")
 	require.Contains(t, text, "with `--web.enable-admin-api`")
 	require.Len(t, blocks, 1)
 	snapshot, transfer, found := strings.Cut(blocks[0], "\n")
 	require.True(t, found)
-	var made struct{ Data struct{ Name string } }
-	require.NoError(t, json.Unmarshal([]byte(old.must(t, "{ "+snapshot+"\n} 2>/dev/null")), &made))
+	var created struct{ Data struct{ Name string } }
+	require.NoError(t, json.Unmarshal([]byte(old.must(t, "{ "+snapshot+"\n} 2>/dev/null")), &created))
 	require.Contains(t, transfer, "/NAME")
-	transfer = strings.ReplaceAll(transfer, "/NAME", "/"+made.Data.Name)
-	for range 2 { // it may be repeated
+	transfer = strings.ReplaceAll(transfer, "/NAME", "/"+created.Data.Name)
+	for range 2 { // The guide says that the import can be repeated.
 		old.must(t, transfer)
 		require.Contains(t, old.must(t, up(at)), `"1"`)
 	}

@@ -21,8 +21,8 @@ import (
 
 var shellBlock = regexp.MustCompile("(?ms)^( *)```sh\n(.*?)^ *```$")
 
-// guide reads the shell blocks of a section of a page of docs/, and the commands that its sentences name.
-func guide(t *testing.T, page, section string) (blocks []string, named string) {
+// guide returns the shell code blocks and the full text of a section of a page in docs/.
+func guide(t *testing.T, page, section string) (blocks []string, sectionText string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/" + page)
 	require.NoError(t, err)
@@ -32,26 +32,28 @@ func guide(t *testing.T, page, section string) (blocks []string, named string) {
 		rest = rest[:end[0]]
 	}
 	for _, m := range shellBlock.FindAllStringSubmatch(rest, -1) {
-		indent := regexp.MustCompile("(?m)^" + m[1]) // in a list
+		indent := regexp.MustCompile("(?m)^" + m[1]) // blocks in a list are indented
 		blocks = append(blocks, indent.ReplaceAllString(m[2], ""))
 	}
 	return blocks, rest
 }
 
-// checks parts the commands that only look from those that do something.
-func checks(block string) (do string, look []string) {
+// splitChecks separates the curl commands in a block, which only check the result, from the setup
+// commands.
+func splitChecks(block string) (setup string, checks []string) {
 	var lines []string
 	for line := range strings.Lines(block) {
 		if strings.HasPrefix(line, "curl ") {
-			look = append(look, line)
+			checks = append(checks, line)
 		} else {
 			lines = append(lines, line)
 		}
 	}
-	return strings.Join(lines, ""), look
+	return strings.Join(lines, ""), checks
 }
 
-// The overlay that the guide shows changes the image of the nodes.
+// TestOverlay checks that the documented Kustomize overlay matches the manifests and replaces their
+// image.
 func TestOverlay(t *testing.T) {
 	_, text := guide(t, "how-to/kubernetes.md", "## Kustomize")
 	m := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(text)
@@ -69,18 +71,18 @@ func TestOverlay(t *testing.T) {
 	pod := named[*appsv1.StatefulSet](t, manifests(t), "").Spec.Template.Spec
 	name, _, _ := strings.Cut(pod.Containers[0].Image, ":")
 	require.Equal(t, name, overlay.Images[0].Name)
-	require.Contains(t, text, "kubectl create namespace "+overlay.Namespace+"\n", "nothing else makes it")
+	require.Contains(t, text, "kubectl create namespace "+overlay.Namespace+"\n", "the guide must create the namespace")
 	require.Contains(t, text, "--namespace "+overlay.Namespace+" rollout status statefulset/"+named[*appsv1.StatefulSet](t, manifests(t), "").Name)
 }
 
-// TestThreeMachines does what the guide says about three machines and a balancer, word by word, each on a machine of
-// its own.
+// TestThreeMachines runs the documented commands for installing three nodes and a load balancer,
+// each on a separate simulated machine.
 func TestThreeMachines(t *testing.T) {
 	if err := netns.Check(); err != nil {
 		t.Skip(err)
 	}
 	if _, err := exec.LookPath("haproxy"); err != nil {
-		t.Skip("no haproxy here; test/scripts/debian-haproxy.sh installs one")
+		t.Skip("haproxy is not installed; test/scripts/debian-haproxy.sh installs it")
 	}
 	net, err := netns.New(91, 4)
 	require.NoError(t, err)
@@ -93,10 +95,10 @@ func TestThreeMachines(t *testing.T) {
 	}
 	nodes, balancer := all[:3], all[3]
 
-	blocks, text := guide(t, "how-to/high-availability.md", "## With the binary")
+	blocks, text := guide(t, "how-to/high-availability.md", "## Install the binary")
 	require.Len(t, blocks, 2)
-	start, look := checks(blocks[1])
-	require.Len(t, look, 1)
+	start, checks := splitChecks(blocks[1])
+	require.Len(t, checks, 1)
 	for i, m := range all {
 		m.must(t, "cat >>/etc/hosts <<END\n"+hosts.String()+"END\n")
 		if m == balancer {
@@ -109,27 +111,27 @@ func TestThreeMachines(t *testing.T) {
 		m.must(t, start)
 	}
 	for _, m := range nodes {
-		m.says(t, look[0], "is Ready")
+		m.awaitOutput(t, checks[0], "is Ready")
 		require.Equal(t, "deucalion\n", m.must(t, `ps -o user= -p "$(cat /run/deucalion.unit)"`))
 	}
 
-	blocks, _ = guide(t, "how-to/high-availability.md", "## The balancer")
+	blocks, _ = guide(t, "how-to/high-availability.md", "## Load balancer")
 	require.Len(t, blocks, 1)
-	install, inspect := checks(blocks[0])
+	install, inspect := splitChecks(blocks[0])
 	balancer.must(t, install)
 	for _, h := range net.Hosts[:3] {
-		balancer.says(t, inspect[0], h.Addr+":9190")
+		balancer.awaitOutput(t, inspect[0], h.Addr+":9190")
 	}
 	query := "curl -s 'localhost:9090/api/v1/query?query=sum(up)'"
-	balancer.says(t, query, `"3"`)
+	balancer.awaitOutput(t, query, `"3"`)
 
 	for _, command := range []string{"systemctl reload deucalion", "systemctl restart deucalion"} {
 		require.Contains(t, text, "`"+command+"`")
 		for _, m := range nodes {
 			m.must(t, command)
 			require.Contains(t, balancer.must(t, query), `"status":"success"`)
-			m.says(t, look[0], "is Ready")
+			m.awaitOutput(t, checks[0], "is Ready")
 		}
 	}
-	balancer.says(t, query, `"3"`)
+	balancer.awaitOutput(t, query, `"3"`)
 }

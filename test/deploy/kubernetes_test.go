@@ -26,7 +26,7 @@ import (
 
 const kubernetesDir = "../../deploy/kubernetes"
 
-// newObject makes an object of the type that a manifest says it is of.
+// newObject returns an empty object of the given API version and kind.
 func newObject(m metav1.TypeMeta) (metav1.Object, error) {
 	switch m.APIVersion + " " + m.Kind {
 	case "v1 ConfigMap":
@@ -51,7 +51,7 @@ func newObject(m metav1.TypeMeta) (metav1.Object, error) {
 	return nil, fmt.Errorf("no type for %s %s", m.APIVersion, m.Kind)
 }
 
-// decode reads manifests as an API server with strict validation does: a field that it does not know is an error.
+// decode parses manifests like an API server with strict validation, so unknown fields are errors.
 func decode(text []byte) ([]metav1.Object, error) {
 	var out []metav1.Object
 	for _, doc := range bytes.Split(text, []byte("\n---\n")) {
@@ -71,7 +71,8 @@ func decode(text []byte) ([]metav1.Object, error) {
 	return out, nil
 }
 
-// manifests reads all files that the kustomization names, and insists that it names all.
+// manifests returns the objects in all files that the kustomization lists. It fails the test if a
+// file in the directory is not listed.
 func manifests(t *testing.T) []metav1.Object {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(kubernetesDir, "kustomization.yaml"))
@@ -86,7 +87,7 @@ func manifests(t *testing.T) []metav1.Object {
 	require.NoError(t, yaml.UnmarshalStrict(text, &k))
 	entries, err := os.ReadDir(kubernetesDir)
 	require.NoError(t, err)
-	require.Len(t, entries, len(k.Resources)+1, "the kustomization names every file beside it")
+	require.Len(t, entries, len(k.Resources)+1, "the kustomization must list every file in its directory")
 	var out []metav1.Object
 	for _, name := range k.Resources {
 		text, err := os.ReadFile(filepath.Join(kubernetesDir, name))
@@ -98,7 +99,7 @@ func manifests(t *testing.T) []metav1.Object {
 	return out
 }
 
-// named finds the object of a type by its name; "" takes any.
+// named returns the object of type T with the given name. An empty name matches any object.
 func named[T metav1.Object](t *testing.T, all []metav1.Object, name string) T {
 	t.Helper()
 	for _, o := range all {
@@ -111,12 +112,13 @@ func named[T metav1.Object](t *testing.T, all []metav1.Object, name string) T {
 	return none
 }
 
-// The nodes find each other before they are ready, and have names that last.
+// TestKubernetesNodes checks that the pods have stable node IDs, can discover each other before
+// they are ready, and have suitable probes and security settings.
 func TestKubernetesNodes(t *testing.T) {
 	all := manifests(t)
 	set := named[*appsv1.StatefulSet](t, all, "")
 	require.EqualValues(t, 3, *set.Spec.Replicas)
-	require.Equal(t, appsv1.ParallelPodManagement, set.Spec.PodManagementPolicy, "the first start needs all nodes at once")
+	require.Equal(t, appsv1.ParallelPodManagement, set.Spec.PodManagementPolicy, "bootstrapping needs all pods to start in parallel")
 	nodes := named[*corev1.Service](t, all, set.Spec.ServiceName)
 	require.Equal(t, corev1.ClusterIPNone, nodes.Spec.ClusterIP)
 	require.True(t, nodes.Spec.PublishNotReadyAddresses)
@@ -126,16 +128,16 @@ func TestKubernetesNodes(t *testing.T) {
 	pod := set.Spec.Template
 	c := pod.Spec.Containers[0]
 	require.Contains(t, c.Args, "--node.id=$(POD_NAME)")
-	require.Contains(t, c.Args, "--cluster.advertise-address=[$(POD_IP)]:9190", "also an IPv6 address")
+	require.Contains(t, c.Args, "--cluster.advertise-address=[$(POD_IP)]:9190", "the brackets are required for IPv6")
 	require.Contains(t, c.Args, "--cluster.key-secret="+named[*corev1.Secret](t, all, "").Name)
 	require.Contains(t, c.Args, "--cluster.peer="+nodes.Name+":9190")
 	require.Contains(t, c.Args, fmt.Sprintf("--cluster.bootstrap-expect=%d", *set.Spec.Replicas))
 	require.Equal(t, "/-/ready", c.ReadinessProbe.HTTPGet.Path)
 	require.Equal(t, "/-/healthy", c.LivenessProbe.HTTPGet.Path)
 	require.Equal(t, "/-/healthy", c.StartupProbe.HTTPGet.Path)
-	require.GreaterOrEqual(t, c.StartupProbe.PeriodSeconds*c.StartupProbe.FailureThreshold, int32(3600), "a start may read all data")
+	require.GreaterOrEqual(t, c.StartupProbe.PeriodSeconds*c.StartupProbe.FailureThreshold, int32(3600), "the startup probe must allow time to read all data")
 	require.NotNil(t, c.Lifecycle)
-	require.NotNil(t, c.Lifecycle.PreStop.Sleep, "clients come until the endpoints have changed; the image has no shell")
+	require.NotNil(t, c.Lifecycle.PreStop.Sleep, "the pod must keep serving until it is removed from the endpoints, and the image has no shell")
 	wait := c.Lifecycle.PreStop.Sleep.Seconds
 	require.GreaterOrEqual(t, wait, int64(c.ReadinessProbe.PeriodSeconds*c.ReadinessProbe.FailureThreshold))
 	require.GreaterOrEqual(t, *pod.Spec.TerminationGracePeriodSeconds, wait+100, "a graceful stop takes up to 90 s")
@@ -145,7 +147,8 @@ func TestKubernetesNodes(t *testing.T) {
 	require.Equal(t, "kubernetes.io/hostname", pod.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey)
 }
 
-// Everything is about the same pods, and every port that is named is one of theirs.
+// TestKubernetesReferences checks that all selectors match the pods, and that all named ports
+// exist.
 func TestKubernetesReferences(t *testing.T) {
 	all := manifests(t)
 	pod := named[*appsv1.StatefulSet](t, all, "").Spec.Template
@@ -180,14 +183,15 @@ func TestKubernetesReferences(t *testing.T) {
 			for _, rule := range o.Spec.Ingress {
 				for _, p := range rule.Ports {
 					require.Contains(t, ports, p.Port.StrVal)
-					require.Equal(t, p.Port.StrVal == "http", len(rule.From) == 0, "%s: all but HTTP is for the pods alone", p.Port.StrVal)
+					require.Equal(t, p.Port.StrVal == "http", len(rule.From) == 0, "port %s: only HTTP may be open to other pods", p.Port.StrVal)
 				}
 			}
 		}
 	}
 }
 
-// The configuration loads, as that for Compose does, and its switch is that of deploy/prometheus.
+// TestKubernetesConfig checks that the Kubernetes and Compose configurations load, and that the
+// dead man's switch matches the one in deploy/prometheus.
 func TestKubernetesConfig(t *testing.T) {
 	_, err := config.LoadFile("../../deploy/compose/prometheus/prometheus.yml", false, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)

@@ -23,12 +23,13 @@ import (
 	"github.com/deucaliondb/deucalion/test/netns"
 )
 
-// machine has a network, processes, and an /etc, /usr/local and /var/lib of its own, and a copy of the repository to
-// write into. What runs on it ends with the test.
+// machine simulates a host with Linux namespaces. It has its own network, processes, /etc,
+// /usr/local and /var/lib, and a writable copy of the repository. Its processes are killed when the
+// test ends.
 type machine struct {
 	*netns.Host
-	root string // of the repository
-	init string // process id of its first process
+	root string // repository root
+	init string // host PID of the machine's init process
 }
 
 func startMachine(t *testing.T, host *netns.Host) *machine {
@@ -44,7 +45,7 @@ func startMachine(t *testing.T, host *netns.Host) *machine {
 	require.NoError(t, err)
 	m := &machine{Host: host, root: root}
 	t.Cleanup(func() {
-		if init, err := strconv.Atoi(m.init); err == nil { // with it all others end
+		if init, err := strconv.Atoi(m.init); err == nil { // Killing init kills all other processes.
 			require.NoError(t, syscall.Kill(init, syscall.SIGKILL))
 			<-p.Done()
 		}
@@ -57,10 +58,10 @@ func startMachine(t *testing.T, host *netns.Host) *machine {
 			}
 		}
 	})
-	harness.Await(t, time.Minute, "a machine", func(context.Context) error {
+	harness.Await(t, time.Minute, "the machine to start", func(context.Context) error {
 		text, err := os.ReadFile(log)
 		if err != nil || !strings.Contains(string(text), "up\n") {
-			return errors.Join(err, errors.New("it is not up"))
+			return errors.Join(err, errors.New("the machine has not started yet"))
 		}
 		children, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(p.PID()), "task", strconv.Itoa(p.PID()), "children"))
 		m.init = strings.TrimSpace(string(children))
@@ -69,7 +70,8 @@ func startMachine(t *testing.T, host *netns.Host) *machine {
 	return m
 }
 
-// run executes commands in the repository, as the machine's root. The programs in testdata/bin come first.
+// run executes shell commands as root in the machine's copy of the repository. The fakes in
+// testdata/bin come first in PATH.
 func (m *machine) run(ctx context.Context, commands string) (string, error) {
 	bin, err := filepath.Abs("testdata/bin")
 	if err != nil {
@@ -91,8 +93,8 @@ func (m *machine) must(t *testing.T, commands string) string {
 	return out
 }
 
-// says waits until commands succeed and print want.
-func (m *machine) says(t *testing.T, commands, want string) {
+// awaitOutput retries commands until they succeed and their output contains want.
+func (m *machine) awaitOutput(t *testing.T, commands, want string) {
 	t.Helper()
 	harness.Await(t, time.Minute, commands, func(ctx context.Context) error {
 		out, err := m.run(ctx, commands)

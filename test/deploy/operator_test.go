@@ -35,17 +35,17 @@ import (
 	"github.com/deucaliondb/deucalion/test/netns"
 )
 
-// kubernetes has the pods of a StatefulSet. There is no kubelet: what the image holds runs with the arguments, mounts and rights of the container, and a
-// server answers for the API.
+// kubernetes simulates the pods of a StatefulSet without a kubelet. It runs the image's files with
+// the container's arguments, mounts and permissions, and serves a fake Kubernetes API.
 type kubernetes struct {
 	t     *testing.T
 	net   *netns.Net
 	set   *appsv1.StatefulSet
-	files map[string]string // in the volumes
-	image string            // folder
+	files map[string]string // contents of the mounted volumes, by path
+	image string            // directory with the image's files
 	api   *httptest.Server
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // protects the fields below
 	pods   map[string]corev1.Pod
 	secret corev1.Secret
 }
@@ -65,7 +65,7 @@ func startKubernetes(t *testing.T, set *appsv1.StatefulSet) *kubernetes {
 	k.net, err = netns.New(93, int(*k.set.Spec.Replicas))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, k.net.Close()) })
-	k.api = httptest.NewUnstartedServer(http.HandlerFunc(k.answer))
+	k.api = httptest.NewUnstartedServer(http.HandlerFunc(k.serveAPI))
 	require.NoError(t, k.api.Listener.Close())
 	k.api.Listener, err = net.Listen("tcp", k.net.Addr+":0")
 	require.NoError(t, err)
@@ -74,8 +74,8 @@ func startKubernetes(t *testing.T, set *appsv1.StatefulSet) *kubernetes {
 	return k
 }
 
-// answer lists the pods, and has one Secret.
-func (k *kubernetes) answer(w http.ResponseWriter, r *http.Request) {
+// serveAPI implements the fake Kubernetes API: listing pods, and reading and patching one Secret.
+func (k *kubernetes) serveAPI(w http.ResponseWriter, r *http.Request) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch what, _ := strings.CutPrefix(r.URL.Path, "/api/v1/namespaces/monitoring/"); {
@@ -105,8 +105,8 @@ func (k *kubernetes) answer(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(list)
 }
 
-// note tells the API of pod i.
-func (k *kubernetes) note(i int, ready bool) (name string) {
+// registerPod adds or updates pod i in the fake API and returns its name.
+func (k *kubernetes) registerPod(i int, ready bool) (name string) {
 	name = fmt.Sprintf("%s-%d", k.set.Name, i)
 	yes := true
 	p := corev1.Pod{
@@ -122,8 +122,8 @@ func (k *kubernetes) note(i int, ready bool) (name string) {
 	return name
 }
 
-// old starts pod i with a stock Prometheus that scrapes itself.
-func (k *kubernetes) old(i int, volume string) (name string, p *local.Process) {
+// startPrometheus starts pod i with an unmodified Prometheus that scrapes itself.
+func (k *kubernetes) startPrometheus(i int, volume string) (name string, p *local.Process) {
 	k.t.Helper()
 	dir := k.t.TempDir()
 	config := filepath.Join(dir, "prometheus.yml")
@@ -132,13 +132,14 @@ func (k *kubernetes) old(i int, volume string) (name string, p *local.Process) {
 	p, err := local.StartProcess(args[0], args[1:], filepath.Join(dir, "log"))
 	require.NoError(k.t, err)
 	k.t.Cleanup(func() { require.NoError(k.t, p.Kill()) })
-	return k.note(i, true), p
+	return k.registerPod(i, true), p
 }
 
-// container is the process of a pod. The one that has started it would leave it behind, for it has become another user's.
+// container is the process of a pod. It must be killed directly: it runs as another user, so it
+// would outlive the unshare process that started it.
 type container struct{ unshare *local.Process }
 
-// pid of the process, 0 if it has ended.
+// pid returns the PID of the container's process, or 0 if it has exited.
 func (c container) pid() int {
 	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", c.unshare.PID()))
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(children)))
@@ -154,7 +155,7 @@ func (c container) kill(t *testing.T) {
 	require.NoError(t, c.unshare.Kill())
 }
 
-// start starts pod i with the image of the object.
+// start starts pod i with the Deucalion image.
 func (k *kubernetes) start(i int, volume string) (name string, p container) {
 	k.t.Helper()
 	dir := k.t.TempDir()
@@ -166,7 +167,7 @@ func (k *kubernetes) start(i int, volume string) (name string, p container) {
 	out, err := exec.CommandContext(k.t.Context(), "cp", "-a", k.image+"/.", dir).CombinedOutput()
 	require.NoError(k.t, err, "%s", out)
 	c := k.set.Spec.Template.Spec.Containers[0]
-	require.Empty(k.t, c.Command, "the image has an entrypoint")
+	require.Empty(k.t, c.Command, "the container must use the image's entrypoint")
 	for _, m := range c.VolumeMounts {
 		if m.SubPath == "" {
 			require.NoError(k.t, os.MkdirAll(filepath.Join(dir, m.MountPath), 0o755))
@@ -181,13 +182,13 @@ func (k *kubernetes) start(i int, volume string) (name string, p container) {
 	write(account+"token", "token")
 	write(account+"namespace", "monitoring")
 	write(account+"ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: k.api.Certificate().Raw})))
-	hosts := k.net.Addr + " example.com\n" // for which the certificate is
+	hosts := k.net.Addr + " example.com\n" // the name in httptest's certificate
 	for _, h := range k.net.Hosts {
 		hosts += h.Addr + " " + k.set.Spec.ServiceName + "\n"
 	}
 	write("etc/hosts", hosts)
 
-	name = k.note(i, false)
+	name = k.registerPod(i, false)
 	script, err := filepath.Abs("testdata/pod.sh")
 	require.NoError(k.t, err)
 	data := slices.IndexFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return !m.ReadOnly })
@@ -210,7 +211,7 @@ func (k *kubernetes) start(i int, volume string) (name string, p container) {
 	return name, p
 }
 
-// voters tells why the nodes are not yet a cluster.
+// voters returns a check that succeeds once every node reports exactly the given live voters.
 func (k *kubernetes) voters(names []string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for i, h := range k.net.Hosts {
@@ -230,14 +231,15 @@ func (k *kubernetes) voters(names []string) func(context.Context) error {
 				}
 			}
 			if !slices.Equal(got, names) {
-				return fmt.Errorf("%s knows the voters %s", names[i], got)
+				return fmt.Errorf("%s reports the voters %s", names[i], got)
 			}
 		}
 		return nil
 	}
 }
 
-// The nodes of the manifests find each other, and make a key that all have.
+// TestKubernetesPods checks that the pods of the shipped manifests discover each other and generate
+// a shared key.
 func TestKubernetesPods(t *testing.T) {
 	all := manifests(t)
 	k := startKubernetes(t, named[*appsv1.StatefulSet](t, all, ""))
@@ -249,30 +251,32 @@ func TestKubernetesPods(t *testing.T) {
 		name, _ := k.start(i, t.TempDir())
 		names = append(names, name)
 	}
-	harness.Await(t, time.Minute, "a cluster", k.voters(names))
+	harness.Await(t, time.Minute, "the cluster to form", k.voters(names))
 	require.Len(t, k.secret.Data["cluster.key"], len(wire.NewKey()))
 }
 
-// A pair of Prometheus servers becomes the object of the guide, and a cluster of three, without a word about who the nodes are. Kubernetes replaces the last pod
-// first, and goes on when that is ready. A pod that has lost its volume is the same node again.
+// TestPrometheusOperator migrates a Prometheus HA pair to a three-node cluster with the documented
+// Operator resource, which lists no peers. Like Kubernetes, it replaces the pods from the last to
+// the first, and waits for each to be ready. It then checks that a pod which has lost its volume
+// rejoins as the same node, and that a rollback and a second migration work.
 func TestPrometheusOperator(t *testing.T) {
 	text, err := os.ReadFile("testdata/operator.json") // see test/operator
 	require.NoError(t, err)
-	var made struct {
+	var generated struct {
 		Sets   []*appsv1.StatefulSet `json:"sets"`
 		Config string                `json:"config"`
 	}
-	require.NoError(t, json.Unmarshal(text, &made))
-	k := startKubernetes(t, made.Sets[0])
-	k.files["etc/prometheus/config_out/prometheus.env.yaml"] = made.Config
+	require.NoError(t, json.Unmarshal(text, &generated))
+	k := startKubernetes(t, generated.Sets[0])
+	k.files["etc/prometheus/config_out/prometheus.env.yaml"] = generated.Config
 	k.files["etc/prometheus/web_config/web-config.yaml"] = ""
 	k.files["etc/prometheus/secrets/deucalion/cluster.key"] = wire.NewKey()
 	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("no prometheus here; test/scripts/debian-prometheus.sh installs one")
+		t.Skip("prometheus is not installed; test/scripts/debian-prometheus.sh installs it")
 	}
 	volumes := []string{t.TempDir(), t.TempDir(), t.TempDir()}
-	first, old0 := k.old(0, volumes[0])
-	second, old1 := k.old(1, volumes[1])
+	first, old0 := k.startPrometheus(0, volumes[0])
+	second, old1 := k.startPrometheus(1, volumes[1])
 	old := func(i int) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r, err := client.New("http://"+k.net.Hosts[i].Addr+":9090").Query(ctx, `count_over_time(up{job="old"}[1h]) > 2`, time.Now().UnixMilli())
@@ -282,7 +286,7 @@ func TestPrometheusOperator(t *testing.T) {
 			return err
 		}
 	}
-	harness.Await(t, time.Minute, "a pair", old(1))
+	harness.Await(t, time.Minute, "the HA pair to collect samples", old(1))
 	third, last := k.start(2, volumes[2])
 	names := []string{first, second, third}
 	probe := func(i int, agent string) func(context.Context) error {
@@ -294,17 +298,17 @@ func TestPrometheusOperator(t *testing.T) {
 			return r.Err()
 		}
 	}
-	harness.Await(t, time.Minute, "the first node", probe(2, "kube-probe/1.34"))
+	harness.Await(t, time.Minute, "the first node to be ready", probe(2, "kube-probe/1.34"))
 	require.ErrorIs(t, probe(2, "")(t.Context()), client.ErrStatus)
 	require.NoError(t, old1.Stop(time.Minute))
 	_, node1 := k.start(1, volumes[1])
-	harness.Await(t, time.Minute, "the second node", probe(1, "kube-probe/1.34"))
+	harness.Await(t, time.Minute, "the second node to be ready", probe(1, "kube-probe/1.34"))
 	require.NoError(t, old0.Stop(time.Minute))
 	_, node0 := k.start(0, volumes[0])
 	voters := k.voters(names)
-	harness.Await(t, time.Minute, "a cluster", voters)
+	harness.Await(t, time.Minute, "the cluster to form", voters)
 	for i := range names {
-		harness.Await(t, time.Minute, "the samples of the pair", old(i))
+		harness.Await(t, time.Minute, "the samples of the HA pair to be migrated", old(i))
 	}
 	comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", last.pid()))
 	require.NoError(t, err)
@@ -313,14 +317,14 @@ func TestPrometheusOperator(t *testing.T) {
 	last.kill(t)
 	volumes[2] = t.TempDir()
 	_, last = k.start(2, volumes[2])
-	harness.Await(t, time.Minute, "the last pod with an empty volume", voters)
+	harness.Await(t, time.Minute, "the last pod to rejoin with an empty volume", voters)
 
 	node0.kill(t)
-	k.old(0, volumes[0])
-	harness.Await(t, time.Minute, "the old image, with what it had", old(0))
+	k.startPrometheus(0, volumes[0])
+	harness.Await(t, time.Minute, "Prometheus to serve its old data after a rollback", old(0))
 	node1.kill(t)
-	k.old(1, volumes[1])
+	k.startPrometheus(1, volumes[1])
 	last.kill(t)
 	k.start(2, volumes[2])
-	harness.Await(t, time.Minute, "a second move, to a node that knows the cluster of the first", probe(2, "kube-probe/1.34"))
+	harness.Await(t, time.Minute, "a node that belongs to the first cluster to be ready in a second migration", probe(2, "kube-probe/1.34"))
 }

@@ -19,11 +19,11 @@ const (
 	defaultsFile = "../../deploy/systemd/deucalion.default"
 )
 
-// The unit is one that systemd takes, once the program is where it says.
+// TestUnit validates the unit with systemd-analyze, after pointing it at the test binary.
 func TestUnit(t *testing.T) {
 	tool, err := exec.LookPath("systemd-analyze")
 	if err != nil {
-		t.Skip("no systemd here")
+		t.Skip("systemd-analyze is not installed")
 	}
 	text, err := os.ReadFile(unitFile)
 	require.NoError(t, err)
@@ -33,10 +33,11 @@ func TestUnit(t *testing.T) {
 	require.NoError(t, os.WriteFile(unit, []byte(strings.ReplaceAll(string(text), program, os.Getenv("DEUCALION_BIN"))), 0o644))
 	out, err := exec.CommandContext(t.Context(), tool, "verify", unit).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.NotContains(t, string(out), unit, "a warning about the unit")
+	require.NotContains(t, string(out), unit, "systemd-analyze warned about the unit")
 }
 
-// Every flag that a file of deploy/ or a page of docs/ gives to the server is one of its flags.
+// TestFlagsExist checks that the server has every flag that the deployment files and the
+// installation guide pass to it.
 func TestFlagsExist(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), os.Getenv("DEUCALION_BIN"), "--help").CombinedOutput()
 	require.NoError(t, err)

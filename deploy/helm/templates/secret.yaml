@@ -2,8 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 
 {{- if not .Values.keySecret }}
-# Holds the cluster key, which the first node generates. The template must not contain a key,
-# because Helm would remove it again during an upgrade.
+# Holds the cluster key, which the first node generates. An existing key is copied into the
+# template, because Helm would otherwise delete it when it upgrades a release whose template
+# contained a key.
 {{- $old := lookup "v1" "Secret" .Release.Namespace .Release.Name }}
 apiVersion: v1
 kind: Secret
