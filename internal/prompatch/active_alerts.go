@@ -21,7 +21,7 @@ import (
 // alerts start over after every leader change. With another key, each restored alert would be
 // resolved and created again.
 //
-// Tests: TestActiveAlerts, and TestAlertsAsTheyWere in monitor/ruler.
+// Tests: TestActiveAlerts, and TestFailoverPreservesAlerts in monitor/ruler.
 //
 // Upstream fix: a method of rules.AlertingRule that sets its active alerts.
 func ActiveAlerts(rule *rules.AlertingRule) (map[uint64]*rules.Alert, error) {

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package appender writes what a node scrapes and records into the replicated log, by the interfaces of Prometheus.
+// Package appender implements Prometheus's storage.AppendableV2 on top of the Raft log. Scrapes and
+// rule evaluations write their samples through it.
 package appender
 
 import (
@@ -15,40 +16,44 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
-// Options configure an Appendable.
+// Options configures an Appendable.
 type Options struct {
-	// FSM is this node's state, Proposer its way into the log.
+	// FSM is this node's state machine, and Proposer submits entries to the Raft log.
 	FSM      *fsm.FSM
 	Proposer fsm.Proposer
-	// Clock bounds timestamps; without one nothing does.
+	// Clock limits the timestamps that are accepted. If it is nil, there is no limit.
 	Clock Clock
-	// ZeroSamples makes start timestamps into samples with the value zero, as the feature
-	// created-timestamp-zero-ingestion of Prometheus does.
+	// ZeroSamples ingests start timestamps as samples with the value zero, like Prometheus's
+	// feature created-timestamp-zero-ingestion.
 	ZeroSamples bool
-	// Timeout bounds a Commit whose context has no deadline (default 10 s).
+	// Timeout limits the duration of each commit. The default is 10 seconds.
 	Timeout    time.Duration
-	Logger     *slog.Logger // default: none
+	Logger     *slog.Logger // If nil, nothing is logged.
 	Registerer prometheus.Registerer
 }
 
-// Clock is what this package needs of *cluster.Node's.
+// Clock is the part of the cluster's clock that this package uses.
 type Clock interface {
-	// OwnTimes bounds the samples that this node stamps itself.
+	// OwnTimes returns the range of valid timestamps for samples that this node produces itself. A
+	// zero oldest means that there is no lower bound.
 	OwnTimes() (oldest, newest time.Time)
 }
 
-// Appendable is the way into the replicated log for what this node scrapes and records.
-// A commit returns when the samples are on a majority of disks and applied, or with an error that says nothing about
-// them; then the same samples may be sent again, which does no harm. Goroutine-safe; an appender belongs to one goroutine.
+// Appendable writes the samples of scrapes and rules to the Raft log.
+//
+// A commit succeeds once the samples are durable on a quorum of nodes and have been applied. If it
+// fails, the samples may or may not have been stored, and it is safe to send them again.
+//
+// An Appendable is safe for concurrent use, but its appenders are not.
 type Appendable struct {
-	opts    Options
-	refused *prometheus.CounterVec
+	opts     Options
+	rejected *prometheus.CounterVec
 }
 
-// New registers its metrics with o.Registerer.
+// New returns an Appendable and registers its metrics with o.Registerer.
 func New(o Options) *Appendable {
 	if o.Timeout <= 0 {
 		o.Timeout = 10 * time.Second
@@ -56,22 +61,26 @@ func New(o Options) *Appendable {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	a := &Appendable{opts: o, refused: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
+	a := &Appendable{opts: o, rejected: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_appender_refused_samples_total",
-		Help: "Samples of scrapes and rules that were refused, by reason.",
+		Help: "Total number of samples from scrapes and rules that were rejected, by reason.",
 	}, []string{"reason"})}
-	for _, r := range fsm.Refusals { // an alert sees no increase from nothing to one
+	// Export every series from the start, so that increase() sees the first rejection.
+	for _, r := range fsm.Refusals {
 		a.Refused(r, 0)
 	}
 	return a
 }
 
-// AppenderV2 implements storage.AppendableV2. ctx bounds the Commit.
+// AppenderV2 implements storage.AppendableV2. Canceling ctx aborts the appender's Commit.
 func (a *Appendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	b := &appender{to: a, ctx: ctx, batch: a.opts.FSM.NewBatch(), oldest: math.MinInt64, newest: math.MaxInt64, told: map[fsm.Reason]int{}}
+	b := &appender{
+		appendable: a, ctx: ctx, batch: a.opts.FSM.NewBatch(),
+		oldest: math.MinInt64, newest: math.MaxInt64, returned: map[fsm.Reason]int{},
+	}
 	claim := ClaimOf(ctx)
 	b.batch.Claim(claim)
-	b.rule, b.scrape = claim.Owner != "", claim.Slot.Target != 0
+	b.fromRule, b.fromScrape = claim.Owner != "", claim.Slot.Target != 0
 	if a.opts.Clock != nil {
 		oldest, newest := a.opts.Clock.OwnTimes()
 		b.newest = newest.UnixMilli()
@@ -82,20 +91,15 @@ func (a *Appendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	return b
 }
 
-// Refused counts n samples that were refused.
+// Refused adds n to the number of samples that were rejected for reason r.
 func (a *Appendable) Refused(r fsm.Reason, n int) {
-	a.refused.WithLabelValues(r.String()).Add(float64(n))
+	a.rejected.WithLabelValues(r.String()).Add(float64(n))
 }
 
-type claimKey struct{}
+var _ kv.Writer = (*Appendable)(nil)
 
-// WithClaim adds a claim to what an appender with this context commits.
-func WithClaim(ctx context.Context, c entry.Claim) context.Context {
-	return context.WithValue(ctx, claimKey{}, c)
-}
-
-// ClaimOf returns the claim of WithClaim, an empty one if there is none.
-func ClaimOf(ctx context.Context) entry.Claim {
-	c, _ := ctx.Value(claimKey{}).(entry.Claim)
-	return c
+// Put writes changes to the replicated key-value store, with term as the fencing term. It uses the
+// same proposer and timeout as a commit of samples.
+func (a *Appendable) Put(ctx context.Context, term uint64, changes kv.Changes) error {
+	return fsm.KVWriter{Proposer: a.opts.Proposer, Timeout: a.opts.Timeout}.Put(ctx, term, changes)
 }

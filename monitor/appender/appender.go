@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"runtime"
 	"slices"
 	"strings"
 
@@ -23,57 +22,65 @@ import (
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
-var errEnded = errors.New("appender was committed or rolled back before")
+var errClosed = errors.New("appender was already committed or rolled back")
 
-// appender implements storage.AppenderV2. Append reports what the state of this node refuses: if Commit reported it, a whole
-// scrape would fail. The log decides in the end.
+// appender implements storage.AppenderV2. Append checks each sample against the local state and
+// reports rejections right away, because an error from Commit would fail the whole scrape. The
+// final decision is made when the log entry is applied.
 type appender struct {
-	to     *Appendable
-	ctx    context.Context
-	batch  *fsm.Batch         // nil after the end
-	oldest int64              // ms; earlier samples are refused
-	newest int64              // ms; later samples are refused
-	told   map[fsm.Reason]int // refusals that Append has returned
+	appendable *Appendable
+	ctx        context.Context
+	batch      *fsm.Batch         // Nil after Commit or Rollback.
+	oldest     int64              // Earlier samples are rejected. In milliseconds.
+	newest     int64              // Later samples are rejected. In milliseconds.
+	returned   map[fsm.Reason]int // Number of rejections that Append has returned.
 
-	rule       bool // has made the samples
-	scrape     bool // likewise
-	complained bool // see tooMany
+	fromRule      bool // Whether the samples come from a rule.
+	fromScrape    bool // Whether the samples come from a scrape.
+	limitReported bool // Whether Append has returned the series limit error.
 }
 
-func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64, h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options) (storage.SeriesRef, error) {
+// Append implements storage.AppenderV2.
+func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
 	if b.batch == nil {
-		return 0, errEnded
+		return 0, errClosed
 	}
-	if b.scrape && ofTarget(o.MetricFamilyName) {
-		b.batch.ScrapedAt(t) // samples of the target may have times of their own
+	if b.fromScrape && isReportMetric(o.MetricFamilyName) {
+		// Use the report's timestamp, because a target may set its own on other samples.
+		b.batch.ScrapedAt(t)
 	}
 	ref, err := b.add(ref, ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}, o)
-	if err == nil && b.to.opts.ZeroSamples {
+	if err == nil && b.appendable.opts.ZeroSamples {
 		b.batch.Start(st, t, h, fh)
 	}
 	if err != nil || h == nil && fh == nil && math.Float64bits(v) == value.StaleNaN {
 		return ref, err
 	}
 	for _, e := range o.Exemplars {
-		if CheckSize(e.Labels) == nil { // an exemplar is no reason to lose its sample
+		if CheckSize(e.Labels) == nil { // Drop an oversized exemplar, but keep its sample.
 			b.batch.Exemplar(e)
 		}
 	}
-	if o.MetricFamilyName != "" && o.Metadata != (metadata.Metadata{}) && !ofTarget(o.MetricFamilyName) { // Prometheus shows no metadata of the scraper's own series
+	// Prometheus exposes no metadata for report metrics.
+	if o.MetricFamilyName != "" && o.Metadata != (metadata.Metadata{}) && !isReportMetric(o.MetricFamilyName) {
 		b.batch.Metadata(o.MetricFamilyName, o.Metadata)
 	}
 	return ref, nil
 }
 
-// ofTarget tells whether name is what the scraper calls one of its few series of each target (up, scrape_...): it ends in a byte that
-// no name has.
-func ofTarget(name string) bool { return strings.HasSuffix(name, "\xff") }
+// isReportMetric reports whether name is one of the metrics that Prometheus adds to every scrape,
+// such as up or scrape_duration_seconds. Internally their names end in the byte 0xff, which no
+// valid name contains.
+func isReportMetric(name string) bool { return strings.HasSuffix(name, "\xff") }
 
-// add puts a sample into the batch and returns the ref of its series: any number but zero that stays the same, for the
-// scraper tracks the staleness of series by it. It means nothing to us: the label set finds the series.
+// add adds a sample to the batch and returns a reference for its series. The scrape loop tracks
+// staleness by reference, so the reference must be stable and nonzero. It has no other meaning,
+// because series are looked up by their labels.
 func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o storage.AppendV2Options) (storage.SeriesRef, error) {
 	if ls.IsEmpty() {
-		return 0, errors.New("sample without labels")
+		return 0, errors.New("sample has no labels")
 	}
 	if err := CheckSize(ls); err != nil {
 		return 0, err
@@ -81,16 +88,18 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 	if name, duplicate := ls.HasDuplicateLabelNames(); duplicate {
 		return 0, fmt.Errorf(`label name "%s" is not unique`, name)
 	}
-	if x.T < b.oldest || x.T > b.newest { // one in the future would make the whole cluster refuse those of the present
-		b.to.Refused(fsm.OutOfBounds, 1)
+	// A sample in the future would make the whole cluster reject current samples.
+	if x.T < b.oldest || x.T > b.newest {
+		b.appendable.Refused(fsm.OutOfBounds, 1)
 		return 0, storage.ErrOutOfBounds
 	}
 	b.batch.Series(ls)
-	if ofTarget(o.MetricFamilyName) || b.rule && strings.HasPrefix(ls.Get(model.MetricNameLabel), "ALERTS") {
+	if isReportMetric(o.MetricFamilyName) || b.fromRule && strings.HasPrefix(ls.Get(model.MetricNameLabel), "ALERTS") {
 		b.batch.Reserved()
 	}
-	if o.RejectOutOfOrder && x.T < b.batch.NewestTime() { // at the newest time, the value decides
-		if b.taken(x.T) {
+	// At an equal timestamp, the outcome depends on the value.
+	if o.RejectOutOfOrder && x.T < b.batch.NewestTime() {
+		if b.slotTaken(x.T) {
 			return RefOf(ref, ls), nil
 		}
 		return 0, storage.ErrOutOfOrderSample
@@ -108,17 +117,17 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 	}
 	b.batch.Add(x)
 	switch r := b.batch.Verdict(); {
-	case r == fsm.Accepted, b.taken(x.T):
+	case r == fsm.Accepted, b.slotTaken(x.T):
 		return RefOf(ref, ls), nil
 	case r == fsm.TooManySeries:
-		return 0, b.tooMany()
+		return 0, b.seriesLimitError()
 	default:
-		b.told[r]++
-		return 0, refusal(r)
+		b.returned[r]++
+		return 0, storageError(r)
 	}
 }
 
-// CheckSize tells which label of a series is too large to be stored.
+// CheckSize returns an error that names the largest label if ls is too large to be stored.
 func CheckSize(ls labels.Labels) error {
 	if ls.ByteSize() <= own.MaxLabelBytes {
 		return nil
@@ -133,27 +142,34 @@ func CheckSize(ls labels.Labels) error {
 		ls.Get(model.MetricNameLabel), largest.Name, len(largest.Value), ls.ByteSize(), own.MaxLabelBytes)
 }
 
-// taken tells whether another node has scraped the target at t, so that nothing of this scrape will be kept.
-func (b *appender) taken(t int64) bool {
-	if !b.scrape {
+// slotTaken reports whether another node has already scraped the target in the scrape slot that
+// contains t. In that case the whole scrape will be discarded.
+func (b *appender) slotTaken(t int64) bool {
+	if !b.fromScrape {
 		return false
 	}
 	b.batch.ScrapedAt(t)
 	return b.batch.Taken()
 }
 
-// tooMany is what a new series gets for which there is no room. A scrape has no error that leaves out one sample and says why: it goes
-// on as if nothing was wrong, without a ref, so that the scraper does not end the series later. Commit logs it. A rule that does not
-// record all that it should is not healthy. One error makes it so; others would fill the log.
-func (b *appender) tooMany() error {
-	if !b.rule || b.complained {
+// seriesLimitError returns the error for a new series that exceeds the series limit.
+//
+// For a scrape it returns nil, because no error makes the scrape loop skip a single sample and give
+// the right reason. Commit logs the rejection instead. The series gets no reference, so the scrape
+// loop will not write a stale marker for it.
+//
+// For a rule it returns an error, so that the rule is marked unhealthy. It does so only once,
+// because further errors would flood the log.
+func (b *appender) seriesLimitError() error {
+	if !b.fromRule || b.limitReported {
 		return nil
 	}
-	b.complained = true
+	b.limitReported = true
 	return fsm.ErrTooManySeries
 }
 
-// RefOf is the ref of a series that had ref before, 0 if it had none.
+// RefOf returns the reference to hand out for the series ls: ref itself if it is nonzero, and
+// otherwise a nonzero value derived from the labels.
 func RefOf(ref storage.SeriesRef, ls labels.Labels) storage.SeriesRef {
 	if ref == 0 {
 		ref = storage.SeriesRef(ls.Hash() | 1<<63)
@@ -161,60 +177,50 @@ func RefOf(ref storage.SeriesRef, ls labels.Labels) storage.SeriesRef {
 	return ref
 }
 
-// refusal is the error that Prometheus's storage returns for r. It calls what is too old out of bounds unless it takes
-// samples out of order: a scrape goes on without such a sample, and fails on any other error.
-func refusal(r fsm.Reason) error {
+// storageError returns the error that Prometheus's TSDB would return for r.
+//
+// TSDB reports a sample that is too old as out of bounds, unless out-of-order ingestion is enabled.
+// The scrape loop skips a sample that is out of bounds, but fails the whole scrape on errors that
+// it does not know, so the result matches both errors.
+func storageError(r fsm.Reason) error {
 	if r == fsm.TooOld {
 		return fmt.Errorf("%w: %w", storage.ErrOutOfBounds, r.Err())
 	}
 	return r.Err()
 }
 
-// Commit implements storage.AppenderTransaction. Samples that the log refuses although this node's state did not are
-// counted and logged, and no error, as in Prometheus.
+// Commit implements storage.AppenderTransaction. Samples that passed Append but are rejected when
+// the entry is applied are counted and logged. As in Prometheus, they do not cause an error.
 func (b *appender) Commit() error {
 	if b.batch == nil {
-		return errEnded
+		return errClosed
 	}
-	defer b.Rollback() // gives the memory back
+	defer b.Rollback() // Releases the batch's memory.
 	if Panicking() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(b.ctx, b.to.opts.Timeout)
+	ctx, cancel := context.WithTimeout(b.ctx, b.appendable.opts.Timeout)
 	defer cancel()
-	out, err := b.batch.Commit(ctx, b.to.opts.Proposer)
+	out, err := b.batch.Commit(ctx, b.appendable.opts.Proposer)
 	if errors.Is(err, fsm.ErrBehind) {
-		b.to.opts.Logger.Warn("New series are left out until the next time", "err", err)
+		b.appendable.opts.Logger.Warn("Skipped new series because this node is lagging; they will be added by the next scrape or evaluation", "err", err)
 		err = nil
 	}
 	if err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
 	for r, n := range out.Refused {
-		b.to.Refused(r, n)
-		if n > b.told[r] {
-			b.to.opts.Logger.Warn(complaint(out, r), "num_dropped", n-b.told[r], "example", example(out, r))
+		b.appendable.Refused(r, n)
+		if n > b.returned[r] {
+			b.appendable.opts.Logger.Warn(logMessage(out, r), "num_dropped", n-b.returned[r], "example", exampleSeries(out, r))
 		}
 	}
 	return nil
 }
 
-// Panicking tells whether a panic is passing through this goroutine. Prometheus commits a scrape in a deferred function, also when it has
-// taken a part of the answer only. Whoever recovers tells of the failure.
-func Panicking() bool {
-	var room [64]uintptr
-	frames := runtime.CallersFrames(room[:runtime.Callers(2, room[:])])
-	for more := true; more; {
-		var f runtime.Frame
-		if f, more = frames.Next(); f.Function == "runtime.gopanic" {
-			return true
-		}
-	}
-	return false
-}
-
-// complaint is what Prometheus logs of a scrape with samples that were refused for r, or what the state machine itself says of them.
-func complaint(out fsm.Outcome, r fsm.Reason) string {
+// logMessage returns the log message for samples that were rejected for reason r. It is the same as
+// in Prometheus, except for the series limit, where the state machine supplies the text.
+func logMessage(out fsm.Outcome, r fsm.Reason) string {
 	switch {
 	case r == fsm.TooManySeries && out.Advice != "":
 		return out.Advice
@@ -227,8 +233,9 @@ func complaint(out fsm.Outcome, r fsm.Reason) string {
 	}
 }
 
-// example is the series of a sample that was refused for r; the last one, since add has told of the first.
-func example(out fsm.Outcome, r fsm.Reason) string {
+// exampleSeries returns the series of a sample that was rejected for reason r. It picks the last
+// one, because Append has already reported the first ones.
+func exampleSeries(out fsm.Outcome, r fsm.Reason) string {
 	for _, s := range slices.Backward(out.RefusedSamples) {
 		if s.Reason == r {
 			return s.Labels.String()
@@ -237,9 +244,10 @@ func example(out fsm.Outcome, r fsm.Reason) string {
 	return ""
 }
 
+// Rollback implements storage.AppenderTransaction.
 func (b *appender) Rollback() error {
 	if b.batch == nil {
-		return errEnded
+		return errClosed
 	}
 	b.batch.Release()
 	b.batch = nil

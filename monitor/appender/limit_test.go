@@ -20,7 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
-// Where there is no room for new series, a scrape keeps its known ones and tells once what is missing. A rule is not healthy.
+// At the series limit, a scrape keeps its existing series and logs the dropped ones once. A rule
+// gets an error, which marks it unhealthy.
 func TestAppenderSeriesLimit(t *testing.T) {
 	log := testnode.NewSolo(t)
 	registry := prometheus.NewRegistry()
@@ -42,13 +43,13 @@ func TestAppenderSeriesLimit(t *testing.T) {
 	log.FSM.LimitSeries(fsm.SeriesLimit{Series: 2, Node: "n1"})
 
 	refs, errs := write(t.Context(), scraped, "1", "2", "3", "4")
-	require.Equal(t, make([]error, 4), errs, "any other error fails the scrape, or is logged as something else")
+	require.Equal(t, make([]error, 4), errs, "an error would fail the scrape or be logged with the wrong reason")
 	require.NotZero(t, refs[1])
-	require.Zero(t, refs[2], "the scraper would end it later")
+	require.Zero(t, refs[2], "with a reference, the scrape loop would write a stale marker later")
 	require.EqualValues(t, 2, log.FSM.SeriesCount())
 	require.Equal(t, 1, strings.Count(lines.String(), "\n"), lines.String())
 	require.Contains(t, lines.String(), "m grows by its label id")
-	require.Equal(t, map[string]float64{"too_many_series": 2}, RefusedSamples(t, registry))
+	require.Equal(t, map[string]float64{"too_many_series": 2}, RejectedSamples(t, registry))
 
 	rule := WithClaim(t.Context(), entry.Claim{Owner: "group"})
 	_, errs = write(rule, promstorage.AppendV2Options{RejectOutOfOrder: true}, "1", "3", "4")

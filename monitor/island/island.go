@@ -1,15 +1,20 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package island keeps monitoring alive on a node that reaches no majority.
+// Package island implements island mode, a degraded mode in which a node without a quorum keeps
+// scraping and alerting.
 //
-// Nothing can be written to the replicated state then. So the node becomes an island: it scrapes all targets, evaluates all rules
-// and notifies Alertmanagers by itself, as one server of a pair that has lost the other. What it collects goes to a store of its
-// own, and its answers join that with the replicated state. Several islands do the same work: each can be the last one.
+// Without a quorum, nothing can be written to the replicated state. A node in island mode (an
+// "island") scrapes all targets, evaluates all rules and notifies Alertmanagers on its own, like
+// one replica of a Prometheus HA pair. It writes to a local store, and its queries merge that store
+// with the replicated state. Every island does all of the work, because any of them may be the last
+// node left.
 //
-// When there is a leader again, the islands end, and the history of the cluster has a hole. The leader has each island fill it, one
-// after the other, with what nobody else had (heal.go). While the majority worked on without this node there is no hole, and the store
-// is dropped. The replicated state tells holes from that: see record.go.
+// Once there is a leader again, the nodes leave island mode, and the cluster's data has a gap. The
+// leader has each former island backfill the samples that are still missing (recovery.go,
+// backfill.go). If the rest of the cluster kept its quorum while the node was cut off, there is no
+// gap and the local store is simply deleted. A heartbeat in the replicated state distinguishes the
+// two cases (outages.go).
 package island
 
 import (
@@ -34,234 +39,247 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
 
-// MinAfter is the least that Options.After may be, but for 0.
+// MinAfter is the smallest valid value of Options.After, other than 0.
 const MinAfter = 5 * time.Second
 
 const (
-	lookEvery = 250 * time.Millisecond
-	saveEvery = time.Second
-	// restartPatience is how long an island that was restarted looks for a majority before it goes on.
-	restartPatience = 3 * time.Second
-	// openAgain is the pause after a store that could not be opened: that may take long, and the disk may be full.
-	openAgain = 10 * time.Second
+	checkInterval = 250 * time.Millisecond
+	saveInterval  = time.Second
+	// restartGracePeriod is how long a node that restarts with a local store waits for a quorum
+	// before it returns to island mode.
+	restartGracePeriod = 3 * time.Second
+	// openRetryDelay is the delay after a failure to open the local store. Opening can be slow, and
+	// the disk may be full.
+	openRetryDelay = 10 * time.Second
 )
 
-// Options configure an Island. All fields must be given.
+// Options configures an Island. All fields are required.
 type Options struct {
-	Dir        string        // data directory of the node
-	After      time.Duration // how long a node goes without a majority before it is an island; 0: for ever
+	Dir        string        // The node's data directory.
+	After      time.Duration // Time without a quorum before island mode starts. 0 disables it.
 	Cluster    *cluster.Node
 	FSM        *fsm.FSM
 	Imports    *imports.Importer
 	Appendable *appender.Appendable
-	Changed    func(notice string) // is told what Notice says, whenever that changes
-	// StartTimestamps keeps those of samples, see fsm.Options.
+	Changed    func(notice string) // Called with the new result of Notice whenever it changes.
+	// StartTimestamps enables the storage of start timestamps. See fsm.Options.
 	StartTimestamps bool
 	Logger          *slog.Logger
 	Registerer      prometheus.Registerer
 }
 
-// Island is what a node does while it reaches no majority, and afterwards. Goroutine-safe.
+// Island manages a node's island mode, the degraded mode without a quorum, and the recovery
+// afterwards. Safe for concurrent use.
 type Island struct {
-	opts    Options
-	logger  *slog.Logger
-	filled  prometheus.Counter
-	errors  prometheus.Counter
-	limit   liblog.Limiter
-	running sync.WaitGroup
-	life    context.Context // ends with Stop
-	stop    context.CancelFunc
-	duties  []func(context.Context) // run while it is one; constant after Start
+	opts       Options
+	logger     *slog.Logger
+	backfilled prometheus.Counter
+	failures   prometheus.Counter
+	logLimiter liblog.Limiter
+	running    sync.WaitGroup
+	ctx        context.Context // Canceled by Stop.
+	stop       context.CancelFunc
+	tasks      []func(context.Context) // Run during island mode. Constant after Start.
 
-	active atomic.Pointer[life] // nil: there is a majority, or the time is not up
+	active atomic.Pointer[episode] // Nil unless the node is in island mode.
 
-	settled   atomic.Uint64         // newest term in which nothing was left to do after an outage
-	recording sync.Mutex            // held while the record is changed
-	filling   sync.Mutex            // held while the store fills a hole; before mu
-	mu        sync.Mutex            // held while active or store change
-	store     atomic.Pointer[store] // nil: none
-	refused   time.Time             // when the store could not be opened; protected by mu
+	settled      atomic.Uint64         // The latest term in which recovery was complete.
+	recordMu     sync.Mutex            // Serializes updates of the outage record.
+	backfillMu   sync.Mutex            // Held during a backfill. Acquired before mu.
+	mu           sync.Mutex            // Serializes changes to active and store.
+	store        atomic.Pointer[store] // Nil if there is no local store.
+	openFailedAt time.Time             // When opening the store last failed. Protected by mu.
 }
 
-// life is the time of being an island.
-type life struct {
+// episode is one continuous period of island mode.
+type episode struct {
 	*store
-	since   time.Time // of the last contact
+	since   time.Time // Time of the last contact with a quorum.
 	cancel  context.CancelFunc
-	running sync.WaitGroup // duties
+	running sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
 
-// New makes one that does nothing before Start.
+// New returns an Island, which does nothing until Start is called.
 func New(o Options) *Island {
 	metrics := promauto.With(o.Registerer)
 	i := &Island{
 		opts: o, logger: o.Logger,
-		filled: metrics.NewCounter(prometheus.CounterOpts{
-			Name: "deucalion_island_filled_samples_total", Help: "Samples of this node that have filled holes in the history of the cluster.",
+		backfilled: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_island_filled_samples_total",
+			Help: "Total number of samples that this node collected in island mode (without a quorum) and backfilled afterwards.",
 		}),
-		errors: metrics.NewCounter(prometheus.CounterOpts{
-			Name: "deucalion_island_failures_total", Help: "Failed attempts to begin as an island, to keep its state, or to fill holes afterwards.",
+		failures: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_island_failures_total",
+			Help: "Total number of failures to enter island mode, to persist its state, or to backfill samples afterwards.",
 		}),
 	}
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "deucalion_island", Help: "1 while this node reaches no majority and scrapes, evaluates and notifies by itself.",
+		Name: "deucalion_island",
+		Help: "Whether this node is in island mode, in which it scrapes, evaluates rules and sends alerts without a quorum.",
 	}, func() float64 {
 		if i.active.Load() != nil {
 			return 1
 		}
 		return 0
 	})
-	i.life, i.stop = context.WithCancel(context.Background())
+	i.ctx, i.stop = context.WithCancel(context.Background())
 	o.Cluster.HandlePeers(peerPath, i)
-	o.Cluster.Tell(attribute, i.tell)
+	statusAttribute.Publish(o.Cluster, i.status)
 	return i
 }
 
 func (i *Island) dir() string { return filepath.Join(i.opts.Dir, "island") }
 
-// Start begins to watch for the loss of the majority.
+// Start starts watching for a loss of quorum.
 func (i *Island) Start() {
 	i.opts.Cluster.WhileLeading(i.lead)
 	i.running.Go(i.watch)
 }
 
-// Stop ends it. What it has collected stays on the disk for the next start.
+// Stop leaves island mode and stops all background work. The local store stays on disk for the next
+// start.
 func (i *Island) Stop() error {
 	i.stop()
 	i.running.Wait()
-	i.filling.Lock()
-	defer i.filling.Unlock()
+	i.backfillMu.Lock()
+	defer i.backfillMu.Unlock()
 	if s := i.store.Swap(nil); s != nil {
 		return s.close()
 	}
 	return nil
 }
 
+// watch enters and leaves island mode as the node loses and regains contact with a quorum. It also
+// saves the local rule state periodically.
 func (i *Island) watch() {
-	defer i.end()
+	defer i.leave()
 	contact := time.Now()
 	_, err := os.Stat(i.dir())
-	left := err == nil // by an island that has ended without a majority
-	if left && i.opts.After > restartPatience {
-		contact = contact.Add(restartPatience - i.opts.After)
+	leftoverStore := err == nil // The node was stopped before it could backfill.
+	if leftoverStore && i.opts.After > restartGracePeriod {
+		contact = contact.Add(restartGracePeriod - i.opts.After)
 	}
-	look, save := time.Tick(lookEvery), time.Tick(saveEvery)
+	check, save := time.Tick(checkInterval), time.Tick(saveInterval)
 	for {
 		select {
-		case <-i.life.Done():
+		case <-i.ctx.Done():
 			return
 		case <-save:
-			if left {
+			if leftoverStore {
 				i.mu.Lock()
-				left = i.open() != nil
+				leftoverStore = i.ensureStore() != nil
 				i.mu.Unlock()
 			}
-			i.save()
-		case <-look:
+			i.saveRuleState()
+		case <-check:
 			if c := i.opts.Cluster.Contact(); c.After(contact) {
 				contact = c
 			}
-			alone := i.opts.After > 0 && time.Since(contact) >= i.opts.After && i.member()
-			switch was := i.active.Load() != nil; {
-			case alone && !was:
-				i.begin(contact)
-			case !alone && was:
-				i.end()
+			noQuorum := i.opts.After > 0 && time.Since(contact) >= i.opts.After && i.isMember()
+			switch wasActive := i.active.Load() != nil; {
+			case noQuorum && !wasActive:
+				i.enter(contact)
+			case !noQuorum && wasActive:
+				i.leave()
 			}
 		}
 	}
 }
 
-// member tells whether this node belongs to a cluster that could go on without it.
-func (i *Island) member() bool {
+// isMember reports whether this node is a working member of a cluster that has been formed.
+func (i *Island) isMember() bool {
 	err := i.opts.Cluster.Ready()
 	return len(i.opts.Cluster.Voters()) > 0 && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed)
 }
 
-// open opens the store, or makes one. i.mu is held.
-func (i *Island) open() error {
+// ensureStore opens or creates the local store, unless it is already open. i.mu must be held.
+func (i *Island) ensureStore() error {
 	if i.store.Load() != nil {
 		return nil
 	}
-	if time.Since(i.refused) < openAgain {
+	if time.Since(i.openFailedAt) < openRetryDelay {
 		return errNotYet
 	}
 	s, err := openStore(i.dir(), i.opts.StartTimestamps, i.logger)
 	if err != nil {
-		i.refused = time.Now()
-		i.errors.Inc()
-		i.logger.Error("Cannot open the store for the time without a majority, trying again", "dir", i.dir(), "err", err)
+		i.openFailedAt = time.Now()
+		i.failures.Inc()
+		i.logger.Error("Cannot open the local store for island mode, will retry", "dir", i.dir(), "err", err)
 		return err
 	}
 	i.store.Store(s)
 	return nil
 }
 
-func (i *Island) begin(since time.Time) {
+// enter enters island mode, unless the local store cannot be opened. since is the time of the last
+// contact with a quorum.
+func (i *Island) enter(since time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.open() != nil {
+	if i.ensureStore() != nil {
 		return
 	}
-	if err := i.opts.Cluster.ReplayKnown(i.life); err != nil {
-		i.errors.Inc()
-		i.logger.Error("Some of what this node knew before its restart is missing until there is a majority", "err", err)
+	if err := i.opts.Cluster.ReplayKnown(i.ctx); err != nil {
+		i.failures.Inc()
+		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored", "err", err)
 	}
-	l := &life{store: i.store.Load(), since: since}
-	r, err := i.record()
+	e := &episode{store: i.store.Load(), since: since}
+	r, err := i.readRecord()
 	if err != nil {
-		i.logger.Error("The record of outages is unreadable", "err", err)
+		i.logger.Error("Cannot decode the outage record", "err", err)
 	}
-	if !r.behind(l.newest()) {
-		l.forget()
+	if !r.olderThan(e.newest()) {
+		e.clearValues()
 	}
-	ctx, cancel := context.WithCancel(context.WithValue(ruler.Alone(i.life), storeKey{}, l.store))
-	l.cancel = cancel
-	i.active.Store(l)
-	for _, duty := range i.duties {
-		l.running.Go(func() { duty(ctx) })
+	ctx, cancel := context.WithCancel(context.WithValue(ruler.Alone(i.ctx), storeKey{}, e.store))
+	e.cancel = cancel
+	i.active.Store(e)
+	for _, task := range i.tasks {
+		e.running.Go(func() { task(ctx) })
 	}
-	i.logger.Warn("No majority: this node is an island, and goes on scraping, alerting and answering by itself", "since", since.UTC())
-	i.opts.Changed(l.notice())
+	i.logger.Warn("Quorum lost, entering island mode: this node scrapes, evaluates rules and serves queries on its own", "since", since.UTC())
+	i.opts.Changed(e.notice())
 }
 
-// end returns when the rules have ended. Nobody closes the store before.
-func (i *Island) end() {
+// leave leaves island mode and waits for its tasks, including rule evaluation, to stop. It holds
+// i.mu, so the store cannot be closed before then.
+func (i *Island) leave() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	l := i.active.Swap(nil)
-	if l == nil {
+	e := i.active.Swap(nil)
+	if e == nil {
 		return
 	}
-	l.cancel()
-	l.running.Wait()
-	i.logger.Info("In contact with a majority again: this node is no island any more", "since", l.since.UTC())
+	e.cancel()
+	e.running.Wait()
+	i.logger.Info("Quorum restored, leaving island mode", "since", e.since.UTC())
 	i.opts.Changed("")
 }
 
-// save keeps what the rules know.
-func (i *Island) save() {
+// saveRuleState persists the rule state in the local store.
+func (i *Island) saveRuleState() {
 	s := i.store.Load()
 	if s == nil {
 		return
 	}
 	if err := s.save(); err != nil {
-		i.errors.Inc()
-		if i.limit.Allow("save") {
-			i.logger.Warn("The state of the rules is not kept, trying again", "err", err)
+		i.failures.Inc()
+		if i.logLimiter.Allow("save") {
+			i.logger.Warn("Cannot persist the rule state in island mode, will retry", "err", err)
 		}
 	}
 }
 
-// Notice tells people that this node is an island, since when, and what to do; "" while it is none.
+// Notice returns a message for operators that says since when the node has been in island mode and
+// how to recover. It returns "" if the node is not in island mode.
 func (i *Island) Notice() string {
-	if l := i.active.Load(); l != nil {
-		return l.notice()
+	if e := i.active.Load(); e != nil {
+		return e.notice()
 	}
 	return ""
 }
 
-func (l *life) notice() string {
-	return fmt.Sprintf("This node has reached no majority since %s. It scrapes and alerts by itself, and takes no writes of clients. "+
-		"Start the other nodes again; if their data is lost, see deucalion recover.", l.since.UTC().Format(time.RFC3339))
+func (e *episode) notice() string {
+	return fmt.Sprintf("This node has had no quorum since %s. It scrapes and alerts on its own (island mode) and rejects writes from clients. "+
+		"Restart the other nodes; if their data is lost, see deucalion recover.", e.since.UTC().Format(time.RFC3339))
 }

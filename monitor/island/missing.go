@@ -18,88 +18,93 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// missing makes dir a block of the samples of the store that state lacks, from mint to maxt, and tells whether there are any. Of a
-// series, state lacks those to which none of its own is near: several islands scrape a target at nearly the same time.
-func (s *store) missing(ctx context.Context, state storage.Queryable, dir string, mint, maxt int64) (some bool, err error) {
-	own, err := s.db.Querier(mint, maxt)
+// writeMissing writes a block to dir with the samples between mint and maxt that are in the local
+// store but not in state, and reports whether there are any. A sample counts as present if state
+// has a sample of the same series within half a scrape interval, because several islands scrape a
+// target at slightly different times.
+func (s *store) writeMissing(ctx context.Context, state storage.Queryable, dir string, mint, maxt int64) (wrote bool, err error) {
+	local, err := s.db.Querier(mint, maxt)
 	if err != nil {
 		return false, err
 	}
-	defer func() { err = errors.Join(err, own.Close()) }()
-	replicated, err := state.Querier(mint-blockTime.Milliseconds(), maxt+blockTime.Milliseconds())
+	defer func() { err = errors.Join(err, local.Close()) }()
+	replicated, err := state.Querier(mint-backfillBlockDuration.Milliseconds(), maxt+backfillBlockDuration.Milliseconds())
 	if err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, replicated.Close()) }()
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	m, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: ulid.Make(), MinTime: mint, MaxTime: maxt + 1}, func() storage.SeriesSet {
-		theirs := replicated.Select(ctx, true, nil, all)
-		return &lackingSet{SeriesSet: own.Select(ctx, true, nil, all), theirs: theirs, more: theirs.Next()}
+		existing := replicated.Select(ctx, true, nil, all)
+		return &missingSeriesSet{SeriesSet: local.Select(ctx, true, nil, all), replicated: existing, more: existing.Next()}
 	})
 	return m.Stats.NumSamples > 0, err
 }
 
-// lackingSet are series without the samples to which one of theirs is near.
-type lackingSet struct {
+// missingSeriesSet iterates over the local series and omits the samples that are already
+// replicated. Both sets must be sorted.
+type missingSeriesSet struct {
 	storage.SeriesSet
-	theirs storage.SeriesSet
-	more   bool // theirs has a current series
+	replicated storage.SeriesSet
+	more       bool // Whether replicated has a current series.
 }
 
-func (s *lackingSet) Next() bool {
+func (s *missingSeriesSet) Next() bool {
 	if !s.SeriesSet.Next() {
 		return false
 	}
-	for s.more && labels.Compare(s.theirs.At().Labels(), s.SeriesSet.At().Labels()) < 0 {
-		s.more = s.theirs.Next()
+	for s.more && labels.Compare(s.replicated.At().Labels(), s.SeriesSet.At().Labels()) < 0 {
+		s.more = s.replicated.Next()
 	}
 	return true
 }
 
-func (s *lackingSet) At() storage.Series {
-	mine := s.SeriesSet.At()
-	if s.more && labels.Equal(s.theirs.At().Labels(), mine.Labels()) {
-		return lacking{mine, s.theirs.At()}
+func (s *missingSeriesSet) At() storage.Series {
+	local := s.SeriesSet.At()
+	if s.more && labels.Equal(s.replicated.At().Labels(), local.Labels()) {
+		return missingSeries{local, s.replicated.At()}
 	}
-	return mine
+	return local
 }
 
-func (s *lackingSet) Err() error { return errors.Join(s.SeriesSet.Err(), s.theirs.Err()) }
+func (s *missingSeriesSet) Err() error { return errors.Join(s.SeriesSet.Err(), s.replicated.Err()) }
 
-// lacking is a series without the samples to which one of state is near.
-type lacking struct {
+// missingSeries is a local series without the samples that are close to a replicated sample.
+type missingSeries struct {
 	storage.Series
-	state storage.Series
+	replicated storage.Series
 }
 
-func (l lacking) Iterator(chunkenc.Iterator) chunkenc.Iterator {
-	return &lackingIterator{
-		Iterator: l.Series.Iterator(nil), state: l.state.Iterator(nil), near: l.interval() / 2, before: math.MinInt64 / 2, after: math.MinInt64 / 2,
+func (l missingSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
+	return &missingIterator{
+		Iterator: l.Series.Iterator(nil), replicated: l.replicated.Iterator(nil), tolerance: l.interval() / 2, before: math.MinInt64 / 2, after: math.MinInt64 / 2,
 	}
 }
 
-// interval is the least time between two samples; that of a series with one sample is taken to be two seconds.
-func (l lacking) interval() int64 {
-	least, last := int64(math.MaxInt64), int64(math.MinInt64)
+// interval estimates the scrape interval in milliseconds as the smallest distance between two
+// samples. It assumes two seconds for a series with a single sample.
+func (l missingSeries) interval() int64 {
+	smallest, last := int64(math.MaxInt64), int64(math.MinInt64)
 	for it := l.Series.Iterator(nil); it.Next() != chunkenc.ValNone; last = it.AtT() {
 		if last != math.MinInt64 {
-			least = min(least, it.AtT()-last)
+			smallest = min(smallest, it.AtT()-last)
 		}
 	}
-	if least == math.MaxInt64 {
+	if smallest == math.MaxInt64 {
 		return 2000
 	}
-	return least
+	return smallest
 }
 
-type lackingIterator struct {
+type missingIterator struct {
 	chunkenc.Iterator
-	state         chunkenc.Iterator
-	near          int64
-	before, after int64 // times of state on both sides of the current sample; after is the largest integer at the end
+	replicated chunkenc.Iterator
+	tolerance  int64
+	// Replicated timestamps around the current sample. after is MaxInt64 if none follows.
+	before, after int64
 }
 
-func (l *lackingIterator) Next() chunkenc.ValueType {
+func (l *missingIterator) Next() chunkenc.ValueType {
 	for {
 		v := l.Iterator.Next()
 		if v == chunkenc.ValNone {
@@ -108,14 +113,14 @@ func (l *lackingIterator) Next() chunkenc.ValueType {
 		t := l.AtT()
 		for l.after < t {
 			l.before, l.after = l.after, math.MaxInt64
-			if l.state.Next() != chunkenc.ValNone {
-				l.after = l.state.AtT()
+			if l.replicated.Next() != chunkenc.ValNone {
+				l.after = l.replicated.AtT()
 			}
 		}
-		if t-l.before > l.near && l.after-t > l.near {
+		if t-l.before > l.tolerance && l.after-t > l.tolerance {
 			return v
 		}
 	}
 }
 
-func (l *lackingIterator) Err() error { return errors.Join(l.Iterator.Err(), l.state.Err()) }
+func (l *missingIterator) Err() error { return errors.Join(l.Iterator.Err(), l.replicated.Err()) }

@@ -35,34 +35,35 @@ func write(t *testing.T, s *store, name string, times ...int64) {
 	require.NoError(t, app.Commit())
 }
 
-// Two islands have scraped the same target at the same slots, but not at the same millisecond. One of them was restarted.
+// Two islands scraped the same target in the same slots, a few milliseconds apart. One of them
+// missed some scrapes because it was restarted.
 func TestMissing(t *testing.T) {
 	const begin = int64(1_700_000_000_000)
-	own, state := openTestStore(t), openTestStore(t)
-	write(t, own, "both", begin+3, begin+15_000, begin+30_040, begin+45_000, begin+60_001)
+	local, state := openTestStore(t), openTestStore(t)
+	write(t, local, "both", begin+3, begin+15_000, begin+30_040, begin+45_000, begin+60_001)
 	write(t, state, "both", begin, begin+15_000, begin+60_000)
-	write(t, own, "one", begin+20)
+	write(t, local, "one", begin+20)
 	write(t, state, "one", begin)
-	write(t, own, "own", begin, begin+15_000)
+	write(t, local, "own", begin, begin+15_000)
 	write(t, state, "theirs", begin)
 	dir := t.TempDir()
-	some, err := own.missing(t.Context(), state.db, filepath.Join(dir, ulid.Make().String()), begin-1, begin+time.Hour.Milliseconds())
+	wrote, err := local.writeMissing(t.Context(), state.db, filepath.Join(dir, ulid.Make().String()), begin-1, begin+time.Hour.Milliseconds())
 	require.NoError(t, err)
-	require.True(t, some)
-	require.Equal(t, map[string][]int64{"both": {begin + 30_040, begin + 45_000}, "own": {begin, begin + 15_000}}, timesOf(t, dir))
+	require.True(t, wrote)
+	require.Equal(t, map[string][]int64{"both": {begin + 30_040, begin + 45_000}, "own": {begin, begin + 15_000}}, timestampsByMetric(t, dir))
 
 	again := filepath.Join(t.TempDir(), "fill")
-	some, err = own.missing(t.Context(), own.db, again, begin-1, begin+time.Hour.Milliseconds())
+	wrote, err = local.writeMissing(t.Context(), local.db, again, begin-1, begin+time.Hour.Milliseconds())
 	require.NoError(t, err)
-	require.False(t, some)
+	require.False(t, wrote)
 	_, err = os.Stat(again)
-	require.ErrorIs(t, err, os.ErrNotExist, "a store that has been filled is filled once more")
+	require.ErrorIs(t, err, os.ErrNotExist, "a repeated backfill wrote a block")
 }
 
-// timesOf are the times of all samples in the blocks below dir, by metric.
-func timesOf(t *testing.T, dir string) map[string][]int64 {
+// timestampsByMetric returns the timestamps of all samples in the blocks in dir.
+func timestampsByMetric(t *testing.T, dir string) map[string][]int64 {
 	t.Helper()
-	require.NoError(t, os.Mkdir(filepath.Join(dir, "wal"), 0o755)) // the reader wants one
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "wal"), 0o755)) // OpenDBReadOnly requires it.
 	db, err := tsdb.OpenDBReadOnly(dir, "", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()

@@ -21,27 +21,27 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// keepTime bounds how old the samples of an island get. An outage that is longer loses its beginning.
-const keepTime = 60 * 24 * time.Hour
+// retention is the retention time of the local store. A longer outage loses its oldest samples.
+const retention = 60 * 24 * time.Hour
 
-// store is what an island keeps on its disk. Goroutine-safe.
+// store is the local storage of island mode. Safe for concurrent use. Its files are:
 //
-//	<dir>/samples/    a tsdb.DB
-//	<dir>/values.json  what its rules would have put into the replicated state
+//	<dir>/samples/     a tsdb.DB
+//	<dir>/values.json  the rule state that would have gone to the replicated key-value store
 type store struct {
 	dir   string
 	db    *tsdb.DB
-	users sync.WaitGroup // appenders and queriers
+	users sync.WaitGroup // Tracks open appenders and queriers.
 
-	mu     sync.Mutex // protects the following
-	closed bool
-	values map[string][]byte // nil: removed
-	dirty  bool              // the file says something older
-	asked  map[string]bool   // see first
+	mu         sync.Mutex // Protects the fields below.
+	closed     bool
+	values     map[string][]byte // Changes to the rule state. A nil value is a deletion.
+	dirty      bool              // Whether values has changed since the last save.
+	seenOwners map[string]bool   // The owners that firstUse has seen.
 }
 
-func openStore(dir string, starts bool, logger *slog.Logger) (*store, error) {
-	s := &store{dir: dir, values: map[string][]byte{}, asked: map[string]bool{}}
+func openStore(dir string, startTimestamps bool, logger *slog.Logger) (*store, error) {
+	s := &store{dir: dir, values: map[string][]byte{}, seenOwners: map[string]bool{}}
 	b, err := os.ReadFile(s.valuesFile())
 	if err == nil {
 		err = json.Unmarshal(b, &s.values)
@@ -50,9 +50,9 @@ func openStore(dir string, starts bool, logger *slog.Logger) (*store, error) {
 		return nil, fmt.Errorf("%s: %w", s.valuesFile(), err)
 	}
 	o := tsdb.DefaultOptions()
-	o.RetentionDuration = keepTime.Milliseconds()
-	o.NoLockfile = true // the data directory has one
-	if starts {
+	o.RetentionDuration = retention.Milliseconds()
+	o.NoLockfile = true // The data directory is already locked.
+	if startTimestamps {
 		o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
 	}
 	s.db, err = tsdb.Open(filepath.Join(dir, "samples"), logger, nil, o, nil)
@@ -61,16 +61,16 @@ func openStore(dir string, starts bool, logger *slog.Logger) (*store, error) {
 
 func (s *store) valuesFile() string { return filepath.Join(s.dir, "values.json") }
 
-// forget drops the values: the replicated state knows more.
-func (s *store) forget() {
+// clearValues discards the local rule state. It is called when the replicated state is newer.
+func (s *store) clearValues() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dirty = s.dirty || len(s.values) > 0
 	clear(s.values)
 }
 
-// enter keeps the store open until leave is called, unless it is closed.
-func (s *store) enter() bool {
+// acquire keeps the store open until release is called. It returns false if the store is closed.
+func (s *store) acquire() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed {
@@ -79,9 +79,9 @@ func (s *store) enter() bool {
 	return !s.closed
 }
 
-func (s *store) leave() { s.users.Done() }
+func (s *store) release() { s.users.Done() }
 
-// close waits for appenders and queriers.
+// close saves the values, waits for all appenders and queriers, and closes the store.
 func (s *store) close() error {
 	err := s.save()
 	s.mu.Lock()
@@ -91,7 +91,7 @@ func (s *store) close() error {
 	return errors.Join(err, s.db.Close())
 }
 
-// put takes what a claim would have put into the replicated state.
+// put records changes that would have gone to the replicated key-value store.
 func (s *store) put(values map[string][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,16 +99,16 @@ func (s *store) put(values map[string][]byte) {
 	s.dirty = s.dirty || len(values) > 0
 }
 
-// first tells whether this is the first call for an owner of series.
-func (s *store) first(owner string) bool {
+// firstUse reports whether this is the first call for the given owner of series.
+func (s *store) firstUse(owner string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	again := s.asked[owner]
-	s.asked[owner] = true
-	return !again
+	seen := s.seenOwners[owner]
+	s.seenOwners[owner] = true
+	return !seen
 }
 
-// value is what the rules of this island have put under key.
+// value returns the local value of key, and whether the key has been changed locally.
 func (s *store) value(key string) (v []byte, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,7 +116,7 @@ func (s *store) value(key string) (v []byte, ok bool) {
 	return v, ok
 }
 
-// overlay writes those below prefix into replicated.
+// overlay applies the local changes to keys with the given prefix to replicated.
 func (s *store) overlay(replicated map[string][]byte, prefix string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +131,8 @@ func (s *store) overlay(replicated map[string][]byte, prefix string) {
 	}
 }
 
-// save writes the values, if they are new. A crash loses a second of them: the rules then evaluate the same times again.
+// save writes the values to disk if they have changed. A crash loses up to saveInterval of changes,
+// which only causes rules to be evaluated again for the same timestamps.
 func (s *store) save() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,7 +147,7 @@ func (s *store) save() error {
 	return err
 }
 
-// newest is the time of the newest sample, zero if there is none.
+// newest returns the time of the newest sample, or the zero time if the store is empty.
 func (s *store) newest() time.Time {
 	t := s.db.Head().MaxTime()
 	for _, b := range s.db.Blocks() {

@@ -42,7 +42,7 @@ func (n *shipNode) restart() {
 	n.t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), testnode.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testnode.Timeout)
 	defer cancel()
 	require.NoError(n.t, n.Shutdown(ctx))
 	require.NoError(n.t, n.shipper.Stop(ctx))
@@ -77,7 +77,7 @@ func startShipCluster(t *testing.T, to *sink) []*shipNode {
 		n.startShipper()
 		nodes = append(nodes, n)
 	}
-	testnode.EndAll(t, nodes, func(ctx context.Context, n *shipNode) {
+	testnode.StopOnCleanup(t, nodes, func(ctx context.Context, n *shipNode) {
 		_, _ = n.Shutdown(ctx), n.shipper.Stop(ctx) // the steps that had no time are errors
 		require.NoError(t, n.FSM.Close())
 	})
@@ -102,7 +102,7 @@ func awaitShipping(t *testing.T, nodes []*shipNode) {
 			}
 		}
 		return true
-	}, testnode.Patience, 10*time.Millisecond)
+	}, testnode.Timeout, 10*time.Millisecond)
 }
 
 // shipWriters write samples through all nodes, each until it is acknowledged.
@@ -156,7 +156,7 @@ func committed(t *testing.T, nodes []*shipNode) (index uint64) {
 		var err error
 		index, err = testnode.Leader(t, nodes).ReadIndex(ctx)
 		return err == nil
-	}, testnode.Patience, 10*time.Millisecond)
+	}, testnode.Timeout, 10*time.Millisecond)
 	return index
 }
 
@@ -171,7 +171,7 @@ func (n *shipNode) awaitNoTerm() {
 	select {
 	case <-term.ended:
 		n.shipper.ending.Wait()
-	case <-time.After(testnode.Patience):
+	case <-time.After(testnode.Timeout):
 		n.t.Error("the term does not end")
 	}
 }
@@ -191,13 +191,13 @@ func TestShipThroughFailovers(t *testing.T) {
 	unnoted := uint64(0) // entries that a failover may repeat
 	for round := range rounds {
 		before := w.written()
-		require.Eventually(t, func() bool { return w.written() > before+200 }, testnode.Patience, 10*time.Millisecond)
+		require.Eventually(t, func() bool { return w.written() > before+200 }, testnode.Timeout, 10*time.Millisecond)
 		l := testnode.Leader(t, nodes)
 		at, _ := l.FSM.ShippedFrom()
 		require.Eventually(t, func() bool { // under constant load
 			now, _ := l.FSM.ShippedFrom()
 			return now > at+100
-		}, testnode.Patience, 10*time.Millisecond)
+		}, testnode.Timeout, 10*time.Millisecond)
 		noted, _ := l.FSM.ShippedFrom()
 		if round%2 == 1 {
 			l.restart()

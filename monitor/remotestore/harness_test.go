@@ -176,7 +176,7 @@ func (s *sink) await(t *testing.T, want ...string) {
 		}
 		return len(missing) == 0
 	}
-	end := time.Now().Add(testnode.Patience)
+	end := time.Now().Add(testnode.Timeout)
 	for !ok() {
 		if time.Now().After(end) {
 			require.Empty(t, missing[:min(5, len(missing))], "%d of %d are missing", len(missing), len(want))
@@ -254,7 +254,7 @@ func (s *solo) add(name string, t int64, v float64) string {
 // ready waits until the leader knows where every remote store begins.
 func (s *solo) ready(n int) {
 	s.t.Helper()
-	require.Eventually(s.t, func() bool { return len(s.log.FSM.Shipped()) == n }, testnode.Patience, 5*time.Millisecond)
+	require.Eventually(s.t, func() bool { return len(s.log.FSM.Shipped()) == n }, testnode.Timeout, 5*time.Millisecond)
 }
 
 func (s *solo) metric(name string) (sum float64) { return testnode.Sum(s.t, s.registry, name) }

@@ -72,7 +72,7 @@ func TestShipAllTypes(t *testing.T) {
 				to.mu.Lock()
 				defer to.mu.Unlock()
 				return to.metadata["m"] == "what it means"
-			}, testnode.Patience, 10*time.Millisecond)
+			}, testnode.Timeout, 10*time.Millisecond)
 			require.NotContains(t, to.seen(), dropped)
 			require.NotContains(t, to.seen(), refused)
 			require.Zero(t, to.repeats())
@@ -95,7 +95,7 @@ func TestShipPositionRests(t *testing.T) {
 		i, _ := s.log.FSM.ShippedFrom()
 		return i
 	}
-	require.Eventually(t, func() bool { return position() >= applied }, testnode.Patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return position() >= applied }, testnode.Timeout, 10*time.Millisecond)
 	noted, _ := s.log.FSM.Applied()
 	s.resign()
 	s.lead() // the first thing that it does is to note what has moved
@@ -114,7 +114,7 @@ func TestShipToStoreThatIsAway(t *testing.T) {
 	for i := range 100 {
 		want = append(want, s.add(fmt.Sprint("m", i%7), int64(1000+i), float64(i)))
 	}
-	require.Eventually(t, func() bool { return to.attempts() > 3 }, testnode.Patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return to.attempts() > 3 }, testnode.Timeout, 10*time.Millisecond)
 	start, _ := s.log.FSM.ShippedFrom()
 	require.Less(t, start, uint64(10))
 	s.resign()
@@ -132,11 +132,11 @@ func TestShipRewinds(t *testing.T) {
 	s.ready(1)
 	to.set(http.StatusServiceUnavailable)
 	want := s.add("m", 1000, 1)
-	require.Eventually(t, func() bool { return to.attempts() > 0 }, testnode.Patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return to.attempts() > 0 }, testnode.Timeout, 5*time.Millisecond)
 	loseData(s)
 	to.set(0)
 	to.await(t, want, s.add("m", 2000, 2))
-	require.Eventually(t, func() bool { return to.seen()[want] > 1 }, testnode.Patience, 5*time.Millisecond, "sent again")
+	require.Eventually(t, func() bool { return to.seen()[want] > 1 }, testnode.Timeout, 5*time.Millisecond, "sent again")
 	require.Positive(t, s.metric("deucalion_remote_storage_rewinds_total"))
 }
 
@@ -201,7 +201,7 @@ func TestShipConfigChanges(t *testing.T) {
 			}
 		}
 		return false
-	}, testnode.Patience, 20*time.Millisecond)
+	}, testnode.Timeout, 20*time.Millisecond)
 	a.await(t, s.add("m", 3000, 3), s.add("n", 3000, 4))
 	require.NotContains(t, b.seen(), `{__name__="m", cluster="x"} 3000 3`)
 	require.Zero(t, a.repeats())
@@ -241,7 +241,7 @@ func TestShipStopEndsInTime(t *testing.T) {
 	s.ready(2)
 	to.await(t, s.add("m", 1000, 1))
 	written, _ := s.log.FSM.Applied()
-	require.Eventually(t, func() bool { return s.metric("prometheus_remote_storage_samples_pending") > 0 }, testnode.Patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return s.metric("prometheus_remote_storage_samples_pending") > 0 }, testnode.Timeout, 5*time.Millisecond)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	began := time.Now()

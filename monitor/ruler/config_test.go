@@ -17,7 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// managerMetrics counts the metrics of Prometheus's managers, which are there on the node that evaluates.
+// managerMetrics returns the number of series that n exports for Prometheus's rule manager and
+// notifier. Only the node that evaluates rules has any.
 func managerMetrics(t *testing.T, n *ruleNode) (count int) {
 	t.Helper()
 	families, err := n.Registry.Gather()
@@ -44,8 +45,8 @@ func (n *ruleNode) setRules(text string) {
 	require.NoError(n.t, os.WriteFile(n.rules, []byte(text), 0o644))
 }
 
-// Rule files count as they were at the last reload that succeeded, on whichever node; the managers' metrics move with
-// the leadership, any number of times.
+// Every leader uses the rule files as of its last successful reload. The metrics of the rule
+// manager and notifier follow the leadership through repeated transfers.
 func TestRuleFilesAreReadByReloads(t *testing.T) {
 	t.Parallel()
 	nodes := startRulers(t, "groups: [{name: g, rules: [{record: old, expr: '1'}]}]", newReceiver(t))
@@ -53,11 +54,11 @@ func TestRuleFilesAreReadByReloads(t *testing.T) {
 	for range 4 {
 		n := evaluator(t, nodes)
 		require.Equal(t, []string{"old"}, n.ruleNames())
-		require.Len(t, n.ruler.Alertmanagers(), 1, "a new leader knows them")
+		require.Len(t, n.ruler.Alertmanagers(), 1, "a new leader must already know the Alertmanagers")
 		for _, other := range nodes {
-			require.Eventually(t, func() bool { // a term that is over needs a moment to end
+			require.Eventually(t, func() bool { // The previous term takes a moment to stop.
 				return other == n == (managerMetrics(t, other) > 0) && other == n == (len(other.ruler.RuleGroups()) > 0)
-			}, 30*time.Second, 10*time.Millisecond, "%s, %s evaluates", other.ID(), n.ID())
+			}, 30*time.Second, 10*time.Millisecond, "wrong metrics or groups on %s while %s is evaluating", other.ID(), n.ID())
 		}
 		n.transfer()
 		require.Eventually(t, func() bool { return n.ruler.RuleGroups() == nil }, 30*time.Second, time.Millisecond)
@@ -80,37 +81,37 @@ func TestRuleFilesAreReadByReloads(t *testing.T) {
 	}, 30*time.Second, 10*time.Millisecond)
 }
 
-// A configuration that a notifier refuses is refused by all nodes, as by a Prometheus that starts: none keeps it for the
-// day it leads. On the leader alerts go on.
-func TestUnusableAlertmanagerIsRefusedByAllNodes(t *testing.T) {
+// Every node rejects a configuration that the notifier would reject, as Prometheus does at startup,
+// so no follower keeps it for later. The leader keeps sending alerts.
+func TestUnusableAlertmanagerIsRejectedByAllNodes(t *testing.T) {
 	t.Parallel()
 	am := newReceiver(t)
 	nodes := startRulers(t, "groups: [{name: g, rules: [{alert: A, expr: vector(1)}]}]", am)
 	n := evaluator(t, nodes)
-	require.Eventually(t, func() bool { return len(am.of("A")) > 0 }, 30*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return len(am.alertsNamed("A")) > 0 }, 30*time.Second, 10*time.Millisecond)
 	for _, other := range nodes {
 		good := other.conf
 		broken := strings.TrimSuffix(good, "]}\n") + ", {tls_config: {ca_file: /none.pem}, static_configs: [{targets: ['x:1']}]}]}\n"
-		for range 8 { // the library looks at the two sections in any order
+		for range 8 { // Prometheus applies the two Alertmanager sections in random order.
 			other.conf = broken
 			require.ErrorContains(t, other.tryApply(), "none.pem", "leader: %t", other == n)
 		}
 		other.conf = good
 	}
 	n = evaluator(t, nodes)
-	sent := len(am.of("A"))
-	require.Eventually(t, func() bool { return len(am.of("A")) > sent }, 30*time.Second, 10*time.Millisecond)
+	sent := len(am.alertsNamed("A"))
+	require.Eventually(t, func() bool { return len(am.alertsNamed("A")) > sent }, 30*time.Second, 10*time.Millisecond)
 	n.transfer()
 	require.Eventually(t, func() bool { return evaluator(t, nodes) != n }, 30*time.Second, 10*time.Millisecond)
 	require.Len(t, evaluator(t, nodes).ruler.Alertmanagers(), 1)
 }
 
-// probeDiscovery looks at something when the discovery takes it up.
+// probeDiscovery calls a function when the discovery manager creates its discoverer.
 type probeDiscovery struct {
-	look func()
+	onCreate func()
 }
 
-// The configuration package knows only what is registered before it is first used.
+// Package config knows only the discovery types that were registered before its first use.
 func init() { discovery.RegisterConfig(&probeDiscovery{}) }
 
 func (*probeDiscovery) Name() string { return "probe" }
@@ -120,12 +121,12 @@ func (*probeDiscovery) NewDiscovererMetrics(prometheus.Registerer, discovery.Ref
 }
 
 func (d *probeDiscovery) NewDiscoverer(discovery.DiscovererOptions) (discovery.Discoverer, error) {
-	d.look()
+	d.onCreate()
 	return discovery.StaticConfig{}.NewDiscoverer(discovery.DiscovererOptions{})
 }
 
-// What the discovery finds first with a new configuration must meet the new notifier: the old one takes it away, and
-// static Alertmanagers are not found again.
+// The first discovery result after a reload must reach the reloaded notifier. If it arrived earlier
+// it would be lost, because static Alertmanagers are not discovered a second time.
 func TestNotifierIsReloadedBeforeItsDiscovery(t *testing.T) {
 	t.Parallel()
 	nodes := startRulers(t, "groups: []", newReceiver(t))
@@ -134,12 +135,12 @@ func TestNotifierIsReloadedBeforeItsDiscovery(t *testing.T) {
 	n := evaluator(t, nodes)
 	conf, err := config.Load(n.conf, promslog.NewNopLogger())
 	require.NoError(t, err)
-	am, looked := conf.AlertingConfig.AlertmanagerConfigs[0], false
-	am.ServiceDiscoveryConfigs = append(am.ServiceDiscoveryConfigs, &probeDiscovery{look: func() {
-		looked = true
-		require.Empty(t, n.ruler.Alertmanagers(), "the section has changed, so the new notifier knows of none yet")
+	am, called := conf.AlertingConfig.AlertmanagerConfigs[0], false
+	am.ServiceDiscoveryConfigs = append(am.ServiceDiscoveryConfigs, &probeDiscovery{onCreate: func() {
+		called = true
+		require.Empty(t, n.ruler.Alertmanagers(), "the notifier must already have dropped the Alertmanagers of the old section")
 	}})
 	require.NoError(t, n.ruler.ApplyConfig(conf, &url.URL{Scheme: "http", Host: "deucalion"}))
-	require.True(t, looked)
+	require.True(t, called)
 	require.Eventually(t, found, 30*time.Second, 10*time.Millisecond)
 }

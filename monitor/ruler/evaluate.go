@@ -19,40 +19,44 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/suspects"
 )
 
-// groupState is what a term knows of a group, also after a reload has put another rules.Group in its place.
+// groupState is the state of a rule group within a term. It survives reloads, which replace the
+// rules.Group.
 type groupState struct {
-	mu     sync.Mutex // held while the group is evaluated; protects the following
-	last   time.Time  // slot of the newest evaluation, also of earlier leaders
-	behind bool       // the slots between last and now came due without a leader, or the log did not take them
-	// foreign: its alerts may go on with what a Prometheus has left, see foreignAlerts.
-	foreign bool
+	mu     sync.Mutex // Held during evaluation. Protects the fields below.
+	last   time.Time  // Slot of the latest evaluation, by this or an earlier leader.
+	behind bool       // Whether slots after last were missed and need to be evaluated.
+	// migrated is set until the group's alerts have been restored from the data of a migrated
+	// Prometheus server. See hasMigratedAlerts.
+	migrated bool
 
-	group  *rules.Group // that the following is of
+	group  *rules.Group // The group from which alerts was built.
 	alerts map[string][]alertingRule
 }
 
-// alertingRule is a rule with the key of its alerts.
+// alertingRule is an alerting rule with the ID under which its alerts are stored.
 type alertingRule struct {
 	*rules.AlertingRule
-	key   string
-	texts texts
+	alertsID string
+	size     templateSize
 }
 
-// stateOf returns the state of a group, which has none before its first evaluation.
+// stateOf returns the state of g, creating it if necessary.
 func (t *term) stateOf(g *rules.Group) *groupState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	key := keyOf(g)
+	key := groupKey(g)
 	if t.groups[key] == nil {
 		t.groups[key] = &groupState{}
 	}
 	return t.groups[key]
 }
 
-// know looks the alerting rules of g up by their expressions: that is what Prometheus tells of a rule when it notifies.
-func (s *groupState) know(g *rules.Group) {
+// indexAlertingRules indexes the alerting rules of g by expression, because the expression is the
+// only thing that identifies a rule in a call to rules.NotifyFunc.
+func (s *groupState) indexAlertingRules(g *rules.Group) {
 	if s.group == g {
 		return
 	}
@@ -60,34 +64,38 @@ func (s *groupState) know(g *rules.Group) {
 	for i, id := range ruleIDs(g) {
 		if rule, ok := g.Rules()[i].(*rules.AlertingRule); ok {
 			expr := rule.Query().String()
-			s.alerts[expr] = append(s.alerts[expr], alertingRule{rule, alertsKey(keyOf(g), id), textsOf(rule)})
+			s.alerts[expr] = append(s.alerts[expr], alertingRule{rule, alertsID(groupKey(g), id), templateSizeOf(rule)})
 		}
 	}
 }
 
-// evaluate implements rules.GroupEvalIterationFunc. The first evaluation of a term also evaluates the slots that came due
-// without a leader. Queries use the time of the slot, so the results are those of an evaluation in time.
+// evaluate implements rules.GroupEvalIterationFunc. Before the slot ts, it evaluates any slots that
+// were missed, for example while there was no leader. Queries run at the time of their slot, so the
+// results are the same as if they had run on schedule.
 func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	s := t.stateOf(g)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if ahead := s.last.Sub(ts); ahead > g.Interval()+clockSkew {
-		t.clockBack(g, s, ahead+g.Interval())
+		t.rewind(g, s, ahead+g.Interval())
 	}
-	if wait := t.from.Sub(ts); wait > 0 && wait <= t.firstScrapes()+g.Interval()+clockSkew || !s.last.Before(ts) { // the clock of the last leader may have been ahead
+	// Skip slots before notBefore, unless the wait is so long that the clock must have moved back.
+	// Also skip slots that have been evaluated: s.last can be after ts if the previous leader's
+	// clock was ahead.
+	if wait := t.notBefore.Sub(ts); wait > 0 && wait <= t.firstScrapeDelay()+g.Interval()+clockSkew || !s.last.Before(ts) {
 		return
 	}
-	// A leader that is cut off takes itself for one for a moment more.
+	// A partitioned leader believes for a short time that it is still the leader, so ask a quorum.
 	bounded, cancel := context.WithTimeout(ctx, g.Interval())
-	err := t.ruler.confirm(bounded)
+	err := t.ruler.confirmLeader(bounded)
 	cancel()
 	if err != nil {
 		s.behind = !s.last.IsZero()
 		t.ruler.metrics.unconfirmed.Inc()
-		t.logger.Warn("Rule group not evaluated", "group", g.Name(), "file", g.File(), "err", err)
+		t.logger.Warn("Skipped rule group evaluation: cannot confirm that this node is the leader", "group", g.Name(), "file", g.File(), "err", err)
 		return
 	}
-	s.know(g)
+	s.indexAlertingRules(g)
 	slot := ts
 	if s.behind {
 		since := s.last
@@ -102,9 +110,9 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 			return
 		}
 		s.last = slot
-		if s.foreign {
+		if s.migrated {
 			g.RestoreForState(slot)
-			s.foreign = false
+			s.migrated = false
 		}
 		if slot.Before(t.began) {
 			t.ruler.metrics.late.Inc()
@@ -113,25 +121,29 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	s.behind = false
 }
 
-// clockBack lets a group go on whose clock was ahead and has been set right. s.mu is held.
-func (t *term) clockBack(g *rules.Group, s *groupState, ahead time.Duration) {
-	t.logger.Warn("The clock has been set back, rules go on by the new time", "group", g.Name(), "file", g.File(), "by", ahead)
+// rewind moves a group's state back in time after a clock that was ahead has been corrected, so
+// that evaluation continues. s.mu must be held.
+func (t *term) rewind(g *rules.Group, s *groupState, ahead time.Duration) {
+	t.logger.Warn("Clock moved backwards, continuing rule evaluation at the new time", "group", g.Name(), "file", g.File(), "by", ahead)
 	s.last, s.behind = s.last.Add(-ahead), false
 	for _, rule := range g.AlertingRules() {
-		rule.ForEachActiveAlert(func(a *rules.Alert) { setBack(a, ahead) }) // under the lock of the rule
+		// The callback runs under the rule's lock.
+		rule.ForEachActiveAlert(func(a *rules.Alert) { shiftBack(a, ahead) })
 	}
 }
 
-// evaluateSlot returns false if the slot must be evaluated again: the group was stopped before its first rule, or the log took nothing of
-// a rule, as in the middle of a transfer of the leadership.
+// evaluateSlot evaluates g at slot. It returns false if the slot must be evaluated again, because
+// the group was stopped before its first rule or because a commit found no leader, as happens
+// during a leadership transfer.
 func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, slot time.Time) bool {
 	start := time.Now()
 	e := &evaluation{state: s, slot: slot}
 	ctx = context.WithValue(ctx, evaluationKey{}, e)
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
-	e.end()
+	e.endRules()
 	done := 0
-	unknown := map[string]bool{} // by name: rules of the same name have their series together
+	// Rules without a known result. Rules with the same name share their series.
+	unknown := map[string]bool{}
 	for _, rule := range g.Rules() {
 		if errors.Is(rule.LastError(), cluster.ErrNoLeader) {
 			return false
@@ -140,7 +152,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		if reached {
 			done++
 		}
-		if !reached || !refusedAtMost(rule.LastError()) {
+		if !reached || !committed(rule.LastError()) {
 			unknown[rule.Name()] = true
 		}
 	}
@@ -148,31 +160,35 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		return done > 0
 	}
 	if err := t.finish(ctx, g, slot, unknown); err != nil && ctx.Err() == nil {
-		t.logger.Warn("The end of an evaluation is not recorded yet", "group", g.Name(), "file", g.File(), "err", err)
+		t.logger.Warn("Cannot commit the stale markers and position of a rule group, will retry at the next evaluation", "group", g.Name(), "file", g.File(), "err", err)
 	}
 	return true
 }
 
-// refusedAtMost tells whether a rule was evaluated and its samples committed, but for those that somebody else has written.
-func refusedAtMost(err error) bool {
-	return err == nil || errors.Is(err, storage.ErrOutOfOrderSample) || errors.Is(err, storage.ErrTooOldSample) || errors.Is(err, storage.ErrDuplicateSampleForTimestamp)
+// committed reports whether a rule's last error means that the rule was evaluated and its samples
+// were committed, apart from samples that conflicted with another writer.
+func committed(err error) bool {
+	return err == nil || errors.Is(err, storage.ErrOutOfOrderSample) ||
+		errors.Is(err, storage.ErrTooOldSample) || errors.Is(err, storage.ErrDuplicateSampleForTimestamp)
 }
 
-// finish ends the series that the evaluation of slot has not written. A rules.Group does that for those of its own evaluations;
-// these are of earlier leaders. Those of rules that are unknown stay for the next time. The appender records the slot if no
-// rule had anything to record.
+// finish writes stale markers for the group's series that the evaluation at slot did not write.
+// Prometheus does this only for series that it has evaluated itself, which excludes those of
+// earlier leaders. The series of rules in unknown are left for the next evaluation. The commit also
+// records the group's position, in case no rule has done so.
 func (t *term) finish(ctx context.Context, g *rules.Group, slot time.Time, unknown map[string]bool) error {
 	at := timestamp.FromTime(slot.Add(-g.QueryOffset()))
 	app := t.AppenderV2(ctx)
-	for _, ls := range t.ruler.opts.State.Owned(groupPrefix+keyOf(g), at) {
+	for _, ls := range t.ruler.opts.State.Owned(ownerName(groupKey(g)), at) {
 		if !unknown[ruleOf(ls)] {
-			_, _ = app.Append(0, ls, 0, at, math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{}) // refused if somebody else writes it now
+			// Rejected if the series has another writer by now.
+			_, _ = app.Append(0, ls, 0, at, math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})
 		}
 	}
 	return app.Commit()
 }
 
-// ruleOf is the name of the rule that has recorded a series.
+// ruleOf returns the name of the rule that recorded a series.
 func ruleOf(ls labels.Labels) string {
 	switch name := ls.Get(model.MetricNameLabel); name {
 	case "ALERTS", "ALERTS_FOR_STATE":
@@ -182,8 +198,50 @@ func ruleOf(ls labels.Labels) string {
 	}
 }
 
-// catchUp evaluates at once what is due, without waiting for the next slot of the group.
+// catchUp evaluates the missed slots of g immediately, without waiting for its next slot.
 func (t *term) catchUp(g *rules.Group) {
 	ctx := promql.NewOriginContext(t.ctx, map[string]any{"ruleGroup": map[string]string{"file": g.File(), "name": g.Name()}})
 	t.evaluate(ctx, g, g.EvalTimestamp(time.Now().UnixNano()))
 }
+
+// evaluation is a single evaluation of a rule group. It is attached to the context that Prometheus
+// passes to the query, notify and append functions.
+type evaluation struct {
+	state *groupState
+	slot  time.Time
+
+	notifications sync.Map // Maps a rule's context to its notification.
+	queryCaches   sync.Map // Maps a rule's context to its queryCache.
+
+	mu      sync.Mutex // Protects untrack.
+	untrack []func()   // Each function ends the crash-loop tracking of one running rule.
+}
+
+// beginRule registers a rule with crash-loop protection, and fails if the rule is quarantined. If
+// rules run sequentially, it also marks the previous rule as finished.
+func (e *evaluation) beginRule(ctx context.Context, o Options, rule string) error {
+	done, err := o.Suspects.Begin(ctx, suspects.Rule, groupKey(e.state.group)+";"+rule)
+	if err != nil {
+		return err
+	}
+	if !o.ConcurrentEvals {
+		e.endRules()
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.untrack = append(e.untrack, done)
+	return nil
+}
+
+// endRules marks all rules that have begun as finished.
+func (e *evaluation) endRules() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, done := range e.untrack {
+		done()
+	}
+	e.untrack = nil
+}
+
+// evaluationKey is the context key for the current evaluation.
+type evaluationKey struct{}

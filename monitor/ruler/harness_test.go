@@ -33,7 +33,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
 
-// interval is how often the rules of these tests are evaluated.
+// interval is the default evaluation interval in these tests.
 const interval = 2 * time.Second
 
 // ruleNode is a node with a Ruler.
@@ -41,9 +41,9 @@ type ruleNode struct {
 	*testnode.Node
 	t       *testing.T
 	conf    string
-	rules   string // path of the rule file, the same for all nodes
+	rules   string // Path of the rule file, which all nodes share.
 	ruler   *ruler.Ruler
-	deposed atomic.Bool // the others have another leader, which this node has not heard of
+	deposed atomic.Bool // Simulates a new leader that this node has not noticed yet.
 }
 
 func (n *ruleNode) ConfirmLeader(ctx context.Context) error {
@@ -53,7 +53,7 @@ func (n *ruleNode) ConfirmLeader(ctx context.Context) error {
 	return n.Node.ConfirmLeader(ctx)
 }
 
-// startRulers forms a cluster of three whose rules are the given groups and whose alerts go to am.
+// startRulers starts a three-node cluster that evaluates the given rules and sends alerts to am.
 func startRulers(t *testing.T, rules string, am *receiver) []*ruleNode {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "rules.yml")
@@ -66,9 +66,9 @@ func startRulers(t *testing.T, rules string, am *receiver) []*ruleNode {
 		n.startRuler()
 		nodes = append(nodes, n)
 	}
-	testnode.EndAll(t, nodes, func(ctx context.Context, n *ruleNode) {
+	testnode.StopOnCleanup(t, nodes, func(ctx context.Context, n *ruleNode) {
 		n.ruler.Stop(ctx)
-		_ = n.Shutdown(ctx) // the steps that had no time are errors
+		_ = n.Shutdown(ctx) // Fails because ctx is already canceled.
 		require.NoError(t, n.FSM.Close())
 	})
 	return nodes
@@ -105,9 +105,9 @@ func (n *ruleNode) tryApply() error {
 	return n.ruler.ApplyConfig(conf, &url.URL{Scheme: "http", Host: "deucalion"})
 }
 
-// transfer moves the leadership away from n. It tries for as long as the machine may be to blame: Raft gives a transfer up
-// after an election timeout, and a node that is busy does not answer in time. What was given up may still happen, and the
-// nodes elect at their own will, too.
+// transfer moves leadership away from n. It retries errors that a busy machine can cause, because
+// Raft abandons a transfer after one election timeout. An abandoned transfer may still complete,
+// and the nodes may also hold an election on their own.
 func (n *ruleNode) transfer() {
 	n.t.Helper()
 	for end := time.Now().Add(30 * time.Second); ; {
@@ -118,19 +118,19 @@ func (n *ruleNode) transfer() {
 		}
 		busy := err == nil || errors.Is(err, cluster.ErrTransfer) || errors.Is(err, cluster.ErrNoLeader) ||
 			strings.Contains(err.Error(), "no other voter is alive")
-		require.True(n.t, busy && time.Now().Before(end), "%s leads: %v", leader, err)
+		require.True(n.t, busy && time.Now().Before(end), "cannot transfer leadership, the leader is %s: %v", leader, err)
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// metric is the sum over all labels of one of n's counters or gauges.
+// metric returns the sum of one of n's counters or gauges over all label values.
 func (n *ruleNode) metric(name string) float64 {
 	n.t.Helper()
 	return testnode.Sum(n.t, n.Registry, name)
 }
 
-// times are the timestamps of a series' samples.
-func (n *ruleNode) times(matchers ...*labels.Matcher) (out []int64, values []float64) {
+// samples returns the timestamps and values of the matching series.
+func (n *ruleNode) samples(matchers ...*labels.Matcher) (out []int64, values []float64) {
 	n.t.Helper()
 	q, err := n.FSM.Querier(0, 1<<60)
 	require.NoError(n.t, err)
@@ -151,7 +151,7 @@ func equal(name, value string) *labels.Matcher {
 	return labels.MustNewMatcher(labels.MatchEqual, name, value)
 }
 
-// evaluator waits for the node that evaluates the rules.
+// evaluator waits until a node evaluates the rules, and returns it.
 func evaluator(t *testing.T, nodes []*ruleNode) *ruleNode {
 	t.Helper()
 	var found *ruleNode
@@ -163,16 +163,16 @@ func evaluator(t *testing.T, nodes []*ruleNode) *ruleNode {
 			}
 		}
 		return false
-	}, 30*time.Second, 10*time.Millisecond, "nobody evaluates")
+	}, 30*time.Second, 10*time.Millisecond, "no node evaluates the rules")
 	return found
 }
 
-// receiver is an Alertmanager that only writes down.
+// receiver is a fake Alertmanager that records the alerts it receives.
 type receiver struct {
 	server *httptest.Server
-	gate   sync.RWMutex // who locks it holds requests up
+	gate   sync.RWMutex // Lock it to block requests.
 
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // Protects the fields below.
 	requests int
 	sent     []received
 }
@@ -191,7 +191,7 @@ func newReceiver(t *testing.T) *receiver {
 		}
 		r.gate.RLock()
 		defer r.gate.RUnlock()
-		if req.Context().Err() != nil { // the sender has given up
+		if req.Context().Err() != nil { // The sender canceled the request.
 			return
 		}
 		r.mu.Lock()
@@ -205,15 +205,15 @@ func newReceiver(t *testing.T) *receiver {
 
 func (r *receiver) address() string { return strings.TrimPrefix(r.server.URL, "http://") }
 
-// count is the number of requests.
+// count returns the number of requests received.
 func (r *receiver) count() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.requests
 }
 
-// of are the notifications of an alert in order of their arrival.
-func (r *receiver) of(name string) (out []received) {
+// alertsNamed returns the notifications for the named alert, in order of arrival.
+func (r *receiver) alertsNamed(name string) (out []received) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, a := range r.sent {

@@ -6,72 +6,73 @@ package ruler
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/notifier"
-
-	"github.com/deucaliondb/deucalion/monitor/scraper"
+	"github.com/prometheus/prometheus/rules"
 )
 
-// drainTimeout bounds the sending of what is queued when the node stops.
+// drainTimeout limits the time spent sending queued alerts during shutdown.
 const drainTimeout = 10 * time.Second
 
-// maxNotifyAnswer bounds what is read of the answer to a notification; only its status matters.
-const maxNotifyAnswer = 64 << 10
+// maxNotifyResponseBytes limits how much of an Alertmanager's response is read. Only the status
+// code matters.
+const maxNotifyResponseBytes = 64 << 10
 
-// termNotifier notifies Alertmanagers for one term. The queue ends with the term: an alert that waited in it while
-// another node led would contradict what that one has sent.
+// termNotifier sends alerts to Alertmanagers for one term. Its queue is discarded with the term,
+// because an alert that stayed queued while another node was the leader could contradict that
+// leader's alerts.
 type termNotifier struct {
-	manager *notifier.Manager
-	confirm func(context.Context) error
-	by      http.RoundTripper // nil: what the configuration says
-	life    context.Context   // of requests to Alertmanagers
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+	manager       *notifier.Manager
+	confirmLeader func(context.Context) error
+	transport     http.RoundTripper // If nil, the client from the configuration is used.
+	ctx           context.Context   // Canceling it aborts requests to Alertmanagers.
+	cancel        context.CancelFunc
+	wg            sync.WaitGroup
 }
 
-// beginNotify starts it, knowing the Alertmanagers that the discovery has found so far.
-func (r *Ruler) beginNotify(ctx context.Context, p *plan, reg prometheus.Registerer) (*termNotifier, error) {
-	n := &termNotifier{confirm: r.confirm, by: r.opts.Transport}
-	// Not ctx: a graceful stop drains the queue after the rules have ended.
-	n.life, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
+// startNotifier starts a notifier that knows the Alertmanagers discovered so far.
+func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg prometheus.Registerer) (*termNotifier, error) {
+	n := &termNotifier{confirmLeader: r.confirmLeader, transport: r.opts.Transport}
+	// Detach from ctx, because a graceful shutdown drains the queue after the rules have stopped.
+	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	n.manager = notifier.NewManager(&notifier.Options{
 		QueueCapacity: r.opts.QueueCapacity, MaxBatchSize: r.opts.MaxBatchSize, DrainOnShutdown: r.opts.Drain,
 		Do: n.do, Registerer: reg,
-	}, p.conf.GlobalConfig.MetricNameValidationScheme, r.logger.With("component", "notifier"))
-	if err := n.manager.ApplyConfig(p.conf); err != nil {
+	}, cfg.conf.GlobalConfig.MetricNameValidationScheme, r.logger.With("component", "notifier"))
+	if err := n.manager.ApplyConfig(cfg.conf); err != nil {
 		n.cancel()
 		return nil, fmt.Errorf("notifier: %w", err)
 	}
-	groups, changed := r.found.latest()
+	groups, changed := r.discovery.latest()
 	feed := make(chan map[string][]*targetgroup.Group)
 	n.wg.Go(func() {
 		defer n.cancel()
 		n.manager.Run(feed)
 	})
-	// The manager takes the second one when it has done the first: no alert comes before it knows where to send it.
+	// Send twice. The manager accepts the second update only after it has processed the first, so
+	// it knows the Alertmanagers before the first alert arrives.
 	feed <- groups
 	feed <- groups
 	n.wg.Go(func() {
 		for {
 			select {
-			case <-n.life.Done():
+			case <-n.ctx.Done():
 				return
 			case <-changed:
 			}
-			groups, changed = r.found.latest()
+			groups, changed = r.discovery.latest()
 			select {
-			case <-n.life.Done():
+			case <-n.ctx.Done():
 			case feed <- groups:
 			}
 		}
@@ -79,32 +80,34 @@ func (r *Ruler) beginNotify(ctx context.Context, p *plan, reg prometheus.Registe
 	return n, nil
 }
 
-// checkNotifier tells whether a notifier takes c: a node that does not lead has none yet, and one that refuses a
-// configuration, for a file with a certificate that is not there, say, is left without the queues of its Alertmanagers.
+// checkNotifier returns an error if a notifier would reject c, for example because a certificate
+// file is missing. It uses a temporary notifier, because followers have none, and because a running
+// notifier loses its Alertmanager queues when it rejects a configuration.
 func checkNotifier(c *config.Config) error {
 	m := notifier.NewManager(&notifier.Options{}, c.GlobalConfig.MetricNameValidationScheme, slog.New(slog.DiscardHandler))
 	return m.ApplyConfig(c)
 }
 
-// do sends a request to an Alertmanager, if a majority confirms that this node still leads: alerts wait in the queue, and
-// a leader that was deposed may not know it yet. The leadership may end while the request is on its way; the next leader
-// then sends the same alert with the same start.
+// do sends a request to an Alertmanager after a quorum has confirmed that this node is still the
+// leader. The check is needed because alerts may have been queued for a while, and a deposed leader
+// may not have noticed yet. If leadership is lost while the request is in flight, the next leader
+// sends the same alert with the same start time.
 func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(n.life, cancel)()
-	if err := n.confirm(ctx); err != nil {
+	defer context.AfterFunc(n.ctx, cancel)()
+	if err := n.confirmLeader(ctx); err != nil {
 		return nil, err
 	}
-	if n.by != nil {
-		client = &http.Client{Transport: n.by}
+	if n.transport != nil {
+		client = &http.Client{Transport: n.transport}
 	}
 	resp, err := client.Do(req.WithContext(ctx))
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxNotifyAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxNotifyResponseBytes))
 	if err != nil {
 		return nil, err
 	}
@@ -112,8 +115,9 @@ func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Re
 	return resp, nil
 }
 
-// end stops it. While the term lasts, what is queued is sent if the options say so.
-func (n *termNotifier) end(term context.Context) {
+// stop stops the notifier. If Options.Drain is set, it first sends the queued alerts, for as long
+// as the term lasts.
+func (n *termNotifier) stop(term context.Context) {
 	if term.Err() != nil {
 		n.cancel()
 	}
@@ -123,50 +127,30 @@ func (n *termNotifier) end(term context.Context) {
 	n.wg.Wait()
 }
 
-// alertmanagers discovers Alertmanagers on every node, so that a new leader knows them when it fires its first alert.
-type alertmanagers struct {
-	manager *discovery.Manager
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-
-	mu     sync.Mutex // protects the following
-	groups map[string][]*targetgroup.Group
-	moved  chan struct{} // closed and replaced when groups change
+// notification holds the alerts that an alerting rule is about to send to Alertmanagers.
+type notification struct {
+	rules []alertingRule // The rule, and any others in its group with the same expression.
+	send  func()
 }
 
-func findAlertmanagers(o Options) (*alertmanagers, error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	a := &alertmanagers{cancel: cancel, moved: make(chan struct{})}
-	a.manager = discovery.NewManager(ctx, o.Logger.With("component", "discovery manager notify"), o.Registerer, o.SDMetrics, discovery.Name("notify"), scraper.BoundDiscovery())
-	if a.manager == nil {
-		cancel()
-		return nil, errors.New("alertmanager discovery: metrics cannot be registered")
+// send implements rules.NotifyFunc. Prometheus calls it, then opens an appender with the same
+// context and commits it. The alerts are held until that commit, so that the next leader knows
+// every alert that Alertmanagers have received. They are sent even if the commit fails, because
+// they may be about the cause of the failure, such as full disks.
+func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
+	if t.islandMode { // See Alone.
+		alerts = slices.DeleteFunc(alerts, func(a *rules.Alert) bool { return !a.ResolvedAt.IsZero() && a.FiredAt.Before(t.began) })
 	}
-	a.wg.Go(func() { _ = a.manager.Run() }) // ends with its context's error
-	a.wg.Go(func() {
-		for groups := range a.manager.SyncCh() {
-			groups = scraper.FitLabels(groups, o.Logger)
-			a.mu.Lock()
-			a.groups = groups
-			close(a.moved)
-			a.moved = make(chan struct{})
-			a.mu.Unlock()
+	for _, a := range alerts {
+		// ValidUntil is relative to the evaluation timestamp, so Alertmanager would treat the
+		// alerts of a late evaluation as resolved. Make it relative to now. The alerts are copies,
+		// so they can be modified.
+		a.ValidUntil = a.ValidUntil.Add(time.Since(a.LastSentAt))
+	}
+	e := ctx.Value(evaluationKey{}).(*evaluation)
+	e.notifications.Store(ctx, notification{rules: e.state.alerts[expr], send: func() {
+		if len(alerts) > 0 && t.ctx.Err() == nil {
+			rules.SendAlerts(t.notifier.manager, t.config.Load().externalURL.String())(ctx, expr, alerts...)
 		}
-	})
-	return a, nil
-}
-
-// latest returns what was found, and a channel that is closed when that changes.
-func (a *alertmanagers) latest() (map[string][]*targetgroup.Group, <-chan struct{}) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.groups, a.moved
-}
-
-func (a *alertmanagers) applyConfig(c *config.Config) error {
-	configs := make(map[string]discovery.Configs)
-	for name, am := range c.AlertingConfig.AlertmanagerConfigs.ToMap() {
-		configs[name] = am.ServiceDiscoveryConfigs
-	}
-	return a.manager.ApplyConfig(configs)
+	}})
 }

@@ -4,7 +4,6 @@
 package ruler
 
 import (
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -16,35 +15,41 @@ import (
 )
 
 const (
-	// failoverTime is the longest time without a leader after which rules continue as if nothing had happened.
+	// failoverTime is the longest time without a leader that does not count as an outage. The slots
+	// missed during that time are evaluated late.
 	failoverTime = time.Minute
-	// clockSkew is how far the clock of the last leader may have been ahead.
+	// clockSkew is how far the previous leader's clock may have been ahead of this node's.
 	clockSkew = 20 * time.Second
 )
 
-// resume gives the groups, which do not run yet, the state that the last leader has left. After an outage it does with
-// alerts what Prometheus does after a restart, and nothing is evaluated before the targets have been scraped again: else
-// alerts would end for lack of data.
+// resume restores the state that the previous leader left into the groups, which must not be
+// running yet. After an outage, it treats alerts as Prometheus does after a restart. It also delays
+// evaluation until targets have been scraped again, because alerts would otherwise resolve for lack
+// of data.
 func (t *term) resume(now time.Time) {
-	left := t.ruler.opts.State.Values(alertsPrefix)
+	stored := map[string][]byte{} // By alertsID.
+	for _, item := range storedAlerts.List(t.ruler.opts.State) {
+		stored[item.ID] = item.Value
+	}
 	positions := t.positions()
-	down := outageSince(positions, now)
-	if t.alone || !down.IsZero() {
-		t.from = now.Add(t.firstScrapes())
+	outageStart := outageSince(positions, now)
+	if t.islandMode || !outageStart.IsZero() {
+		t.notBefore = now.Add(t.firstScrapeDelay())
 	}
-	if !down.IsZero() {
-		t.logger.Info("No rule was evaluated for a while, waiting for the first scrapes", "since", down, "until", t.from)
+	if !outageStart.IsZero() {
+		t.logger.Info("Rules were not evaluated during an outage, waiting for the first scrapes before resuming", "since", outageStart, "until", t.notBefore)
 	}
-	foreign := len(positions) == 0 && t.foreignAlerts(now)
+	migrated := len(positions) == 0 && t.hasMigratedAlerts(now)
 	groups := t.rules.RuleGroups()
-	renamed := leftByRule(left, groups)
+	orphaned := orphanedAlerts(stored, groups)
 	for _, g := range groups {
-		key := keyOf(g)
+		key := groupKey(g)
 		p, known := positions[key]
 		s := t.stateOf(g)
-		// What came due before the first scrapes on an island is not made up for: on old data it may fire what has ended elsewhere.
-		s.last, s.behind = p.Slot, known && down.IsZero() && !t.alone
-		s.foreign = foreign
+		// In island mode, do not catch up on slots before the first scrapes. Old data could fire
+		// alerts that have been resolved elsewhere.
+		s.last, s.behind = p.Slot, known && outageStart.IsZero() && !t.islandMode
+		s.migrated = migrated
 		ahead := time.Duration(0)
 		if s.last.After(now.Add(g.Interval() + clockSkew)) {
 			ahead = s.last.Sub(now)
@@ -52,32 +57,34 @@ func (t *term) resume(now time.Time) {
 		}
 		for i, id := range ruleIDs(g) {
 			rule, ok := g.Rules()[i].(*rules.AlertingRule)
-			if ok && foreign {
-				rule.SetRestored(false) // so that its first evaluation does not write over what there is to restore
+			if ok && migrated {
+				rule.SetRestored(false) // Keeps the first evaluation from overwriting ALERTS_FOR_STATE.
 			}
-			value := left[alertsKey(key, id)]
+			value := stored[alertsID(key, id)]
 			if !known {
-				value = renamed[id]
+				value = orphaned[id]
 			}
 			if !ok || value == nil {
 				continue
 			}
 			rule.SetEvaluationTimestamp(p.Slot)
-			if err := t.resumeAlerts(rule, value, ahead, down, now); err != nil {
+			if err := t.restoreAlerts(rule, value, ahead, outageStart, now); err != nil {
 				t.ruler.metrics.failures.Inc()
-				t.logger.Error("Alerts of a rule begin anew", "alertname", rule.Name(), "group", g.Name(), "file", g.File(), "err", err)
+				t.logger.Error("Cannot restore the alerts of a rule from the previous leader; they start over",
+					"alertname", rule.Name(), "group", g.Name(), "file", g.File(), "err", err)
 			}
 		}
 	}
 }
 
-// firstScrapes is how long the targets may need to be scraped.
-func (t *term) firstScrapes() time.Duration {
-	return time.Duration(t.plan.Load().conf.GlobalConfig.ScrapeInterval)
+// firstScrapeDelay returns how long it may take until all targets have been scraped once.
+func (t *term) firstScrapeDelay() time.Duration {
+	return time.Duration(t.config.Load().conf.GlobalConfig.ScrapeInterval)
 }
 
-// foreignAlerts tells whether a Prometheus has left alerts, whose data this cluster has taken over.
-func (t *term) foreignAlerts(now time.Time) bool {
+// hasMigratedAlerts reports whether the storage has recent ALERTS_FOR_STATE series. If the cluster
+// has never evaluated a rule, they come from a Prometheus server whose data was migrated.
+func (t *term) hasMigratedAlerts(now time.Time) bool {
 	q, err := t.ruler.opts.Source.Querier(now.Add(-t.ruler.opts.OutageTolerance).UnixMilli(), now.UnixMilli())
 	if err != nil {
 		return false
@@ -86,22 +93,22 @@ func (t *term) foreignAlerts(now time.Time) bool {
 	return q.Select(t.ctx, false, nil, labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "ALERTS_FOR_STATE")).Next()
 }
 
-// positions are those of all groups that have been evaluated, by key.
+// positions returns the positions of all groups that have been evaluated, by group key.
 func (t *term) positions() map[string]position {
 	out := map[string]position{}
-	for name, value := range t.ruler.opts.State.Values(groupPrefix) {
-		var p position
-		if err := json.Unmarshal(value, &p); err != nil {
+	for _, item := range groupPositions.List(t.ruler.opts.State) {
+		if item.Err != nil {
 			t.ruler.metrics.failures.Inc()
-			t.logger.Error("Position of a rule group is unreadable", "group", name, "err", err)
+			t.logger.Error("Cannot decode the stored position of a rule group", "group", ownerName(item.ID), "err", item.Err)
 		}
-		out[name[len(groupPrefix):]] = p
+		out[item.ID] = item.Value
 	}
 	return out
 }
 
-// outageSince returns since when no group was evaluated, if that is longer than a change of the leader takes. The group
-// with the shortest interval tells how long that is: one with a long interval misses nothing in a long outage.
+// outageSince returns the time of the latest evaluation of any group if it is too long ago for a
+// leader failover, and the zero time otherwise. The threshold depends on the shortest interval,
+// because a group with a long interval may miss nothing even in a long outage.
 func outageSince(positions map[string]position, now time.Time) time.Time {
 	var newest time.Time
 	shortest := time.Duration(0)
@@ -119,24 +126,25 @@ func outageSince(positions map[string]position, now time.Time) time.Time {
 	return newest
 }
 
-// leftByRule finds the alerts of groups that are not there any more by the id of the rule: a group may have been renamed.
-func leftByRule(left map[string][]byte, groups []*rules.Group) map[string][]byte {
-	there := map[string]bool{}
+// orphanedAlerts returns the stored alerts of groups that no longer exist, by rule ID. They are
+// needed because a group may only have been renamed.
+func orphanedAlerts(stored map[string][]byte, groups []*rules.Group) map[string][]byte {
+	exists := map[string]bool{}
 	for _, g := range groups {
-		there[keyOf(g)] = true
+		exists[groupKey(g)] = true
 	}
 	out := map[string][]byte{}
-	for key, value := range left {
-		if group, rule := splitAlertsKey(key); !there[group] {
+	for key, value := range stored {
+		if group, rule := splitAlertsID(key); !exists[group] {
 			out[rule] = value
 		}
 	}
 	return out
 }
 
-// resumeAlerts puts saved alerts into a rule that has not been evaluated. They were not sent in this term: the next
-// evaluation sends them, also the ends of those that are over.
-func (t *term) resumeAlerts(rule *rules.AlertingRule, value []byte, ahead time.Duration, down, now time.Time) error {
+// restoreAlerts adds the stored alerts in value to a rule that has not been evaluated yet. They
+// count as not yet sent, so the next evaluation sends all of them, including resolved ones.
+func (t *term) restoreAlerts(rule *rules.AlertingRule, value []byte, ahead time.Duration, outageStart, now time.Time) error {
 	alerts, err := decodeAlerts(value)
 	if err != nil {
 		return fmt.Errorf("decode alerts: %w", err)
@@ -146,8 +154,8 @@ func (t *term) resumeAlerts(rule *rules.AlertingRule, value []byte, ahead time.D
 		return err
 	}
 	for _, a := range alerts {
-		setBack(a, ahead)
-		if down.IsZero() || t.afterOutage(rule, a, down, now) {
+		shiftBack(a, ahead)
+		if outageStart.IsZero() || t.adjustForOutage(rule, a, outageStart, now) {
 			active[a.Labels.Hash()] = a
 			t.ruler.metrics.restored.Inc()
 		}
@@ -155,8 +163,8 @@ func (t *term) resumeAlerts(rule *rules.AlertingRule, value []byte, ahead time.D
 	return nil
 }
 
-// setBack moves an alert in time, so that it is as old as before.
-func setBack(a *rules.Alert, by time.Duration) {
+// shiftBack moves all timestamps of an alert back, so that its age survives a clock correction.
+func shiftBack(a *rules.Alert, by time.Duration) {
 	for _, at := range []*time.Time{&a.ActiveAt, &a.FiredAt, &a.ResolvedAt, &a.LastSentAt, &a.ValidUntil, &a.KeepFiringSince} {
 		if !at.IsZero() {
 			*at = at.Add(-by)
@@ -164,11 +172,12 @@ func setBack(a *rules.Alert, by time.Duration) {
 	}
 }
 
-// afterOutage tells whether an alert goes on after an outage, by the rules of rules.Group.RestoreForState: the time that
-// nothing was evaluated does not count for what is pending, and nothing fires within the grace period.
-func (t *term) afterOutage(rule *rules.AlertingRule, a *rules.Alert, down, now time.Time) bool {
+// adjustForOutage reports whether an alert survives an outage, and adjusts it like
+// rules.Group.RestoreForState: the outage does not count toward the "for" duration of a pending
+// alert, and no pending alert fires within the grace period.
+func (t *term) adjustForOutage(rule *rules.AlertingRule, a *rules.Alert, outageStart, now time.Time) bool {
 	o := t.ruler.opts
-	if now.Sub(down) > o.OutageTolerance {
+	if now.Sub(outageStart) > o.OutageTolerance {
 		return false
 	}
 	if a.State != rules.StatePending {
@@ -177,7 +186,7 @@ func (t *term) afterOutage(rule *rules.AlertingRule, a *rules.Alert, down, now t
 	if rule.HoldDuration() < o.ForGracePeriod {
 		return false
 	}
-	remaining := max(rule.HoldDuration()-down.Sub(a.ActiveAt), o.ForGracePeriod)
+	remaining := max(rule.HoldDuration()-outageStart.Sub(a.ActiveAt), o.ForGracePeriod)
 	a.ActiveAt = now.Add(remaining - rule.HoldDuration())
 	return true
 }

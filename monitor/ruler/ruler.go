@@ -1,8 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ruler evaluates rules and notifies Alertmanagers on the leader, with the rules and notifier packages of Prometheus.
-// What the leader knows of them is in the replicated state, and the next leader goes on from there: see state.go.
+// Package ruler evaluates rules and sends alerts to Alertmanagers on the leader, using Prometheus's
+// rules and notifier packages.
+//
+// The leader stores the progress of each rule group and the active alerts in the replicated
+// key-value store, so the next leader continues where it stopped (state.go, resume.go). In this
+// package, a "slot" is a timestamp at which a group is scheduled to be evaluated.
 package ruler
 
 import (
@@ -17,7 +21,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/promql"
@@ -28,94 +31,97 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 )
 
 const (
-	beginAgain   = 5 * time.Second       // after a term that could not begin
-	confirmAgain = 50 * time.Millisecond // after a question whether this node leads
+	startRetryDelay   = 5 * time.Second       // After a failure to start evaluation.
+	confirmRetryDelay = 50 * time.Millisecond // After a failure to confirm leadership.
 )
 
-// Cluster is what a Ruler needs of *cluster.Node, which describes it.
+// Cluster is the part of *cluster.Node that a Ruler uses. The methods are documented there.
 type Cluster interface {
 	WhileLeading(fn func(ctx context.Context))
 	ConfirmLeader(ctx context.Context) error
 }
 
-// Options configure a Ruler. All fields must be given unless they say otherwise.
+// Options configures a Ruler. All fields are required unless noted otherwise.
 type Options struct {
 	Cluster Cluster
-	// Appendable, an *appender.Appendable, takes what rules record, State is where it goes, and Engine queries Source, which
-	// is that state and perhaps more.
+	// Appendable receives the samples that rules record, together with the rule state. It must
+	// honor appender.WithClaim, as *appender.Appendable does. State reads that state back. Engine
+	// runs queries against Source, which must include the recorded samples.
 	Appendable storage.AppendableV2
 	State      State
 	Source     storage.Queryable
 	Engine     promql.QueryEngine
-	// Suspects holds back what other nodes may have died of; may be nil.
+	// Suspects quarantines rules that may have crashed other nodes. Optional.
 	Suspects *suspects.Suspects
-	// Parser is the one that Engine was made with.
+	// Parser must be the parser that Engine uses.
 	Parser parser.Parser
 
-	// OutageTolerance, ForGracePeriod and ResendDelay are the flags --rules.alert.* of Prometheus.
+	// OutageTolerance, ForGracePeriod and ResendDelay correspond to Prometheus's --rules.alert.*
+	// flags.
 	OutageTolerance, ForGracePeriod, ResendDelay time.Duration
-	// ConcurrentEvals evaluates independent rules of a group at once, at most MaxConcurrentEvals of all groups.
+	// ConcurrentEvals enables concurrent evaluation of the independent rules in a group.
+	// MaxConcurrentEvals limits the concurrency across all groups.
 	ConcurrentEvals    bool
 	MaxConcurrentEvals int64
 
-	// QueueCapacity (alerts for each Alertmanager), MaxBatchSize and Drain are the flags --alertmanager.* of Prometheus.
+	// QueueCapacity (in alerts per Alertmanager), MaxBatchSize and Drain correspond to Prometheus's
+	// --alertmanager.* flags.
 	QueueCapacity, MaxBatchSize int
 	Drain                       bool
-	// Transport takes the place of what the configuration says of the way to Alertmanagers, for tests; may be nil.
+	// Transport replaces the configured HTTP client for Alertmanagers in tests. Optional.
 	Transport http.RoundTripper
 
-	// SDMetrics are those of the service discovery of the whole process.
+	// SDMetrics holds the service discovery metrics that all discovery managers share.
 	SDMetrics *discovery.SDMetrics
-	// Features is shown by /api/v1/features; may be nil.
+	// Features collects the features listed by /api/v1/features. Optional.
 	Features   features.Collector
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Ruler evaluates rules and notifies Alertmanagers while this node leads. Prometheus's managers live for one term.
-// Goroutine-safe.
+// Ruler evaluates rules and sends alerts while this node is the leader. It creates a new rule
+// manager and notifier for each term. Safe for concurrent use.
 type Ruler struct {
-	opts    Options
-	logger  *slog.Logger
-	metrics *rulerMetrics
-	found   *alertmanagers
+	opts      Options
+	logger    *slog.Logger
+	metrics   *rulerMetrics
+	discovery *alertmanagerDiscovery
 
-	applyMu sync.Mutex // held while a configuration is put in force; protects the following
-	plan    *plan      // nil before the first ApplyConfig
+	applyMu sync.Mutex    // Held while a configuration is applied. Protects config.
+	config  *loadedConfig // Nil before the first ApplyConfig.
 
-	planned  chan struct{}   // closed by the first ApplyConfig
-	stopping context.Context // ended by Stop
-	stop     context.CancelFunc
-	aborted  context.Context // ended when Stop has no more time
-	abort    context.CancelFunc
-	termMu   sync.Mutex           // held for the length of a term
-	current  atomic.Pointer[term] // nil while this node does not evaluate
+	configured chan struct{}   // Closed by the first ApplyConfig.
+	stopping   context.Context // Canceled by Stop.
+	stop       context.CancelFunc
+	aborted    context.Context // Canceled when the context of Stop is done.
+	abort      context.CancelFunc
+	termMu     sync.Mutex           // Held for the duration of a term.
+	current    atomic.Pointer[term] // Nil while this node is not evaluating rules.
 }
 
-// New registers its metrics and starts looking for Alertmanagers. It evaluates nothing before the first ApplyConfig.
-// Stop ends it.
+// New returns a Ruler, registers its metrics and starts Alertmanager discovery. No rules are
+// evaluated before the first ApplyConfig. The caller must call Stop.
 func New(o Options) (*Ruler, error) {
-	r := &Ruler{opts: o, logger: o.Logger.With("component", "rules"), planned: make(chan struct{})}
+	r := &Ruler{opts: o, logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
 	r.metrics = newRulerMetrics(o.Registerer, func() bool { return r.current.Load() != nil })
 	var err error
-	if r.found, err = findAlertmanagers(o); err != nil {
+	if r.discovery, err = startAlertmanagerDiscovery(o); err != nil {
 		return nil, err
 	}
 	o.Cluster.WhileLeading(r.lead)
 	return r, nil
 }
 
-// ApplyConfig puts the rule files, the global section and the alerting section of c in force. It works on every node: one
-// that does not lead reads and checks the files, and keeps what it has read for the day it leads. After an error the
-// former configuration stays. It waits while a term begins.
+// ApplyConfig applies the rule files and the global and alerting sections of c. Followers also read
+// and validate the files, and keep their contents in case they become the leader. On error, the
+// previous configuration stays in effect. ApplyConfig blocks while a term is starting.
 func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
-	p, err := newPlan(c, externalURL, r.opts.Parser, r.logger)
+	loaded, err := loadConfig(c, externalURL, r.opts.Parser, r.logger)
 	if err != nil {
 		return err
 	}
@@ -125,18 +131,20 @@ func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
 	if t := r.current.Load(); t != nil {
-		if err := t.apply(p); err != nil {
-			return errors.Join(err, r.found.applyConfig(r.plan.conf)) // the notifier wants to be told again what there is
+		if err := t.apply(loaded); err != nil {
+			// Make discovery resend the Alertmanagers to the notifier.
+			return errors.Join(err, r.discovery.applyConfig(r.config.conf))
 		}
 	}
-	// After the notifier: the former one would take away what is found, and static Alertmanagers are not found again.
-	if err := r.found.applyConfig(c); err != nil {
+	// Reload discovery after the notifier. Otherwise the old configuration of the notifier could
+	// consume the update, and static Alertmanagers are not discovered a second time.
+	if err := r.discovery.applyConfig(c); err != nil {
 		return fmt.Errorf("alertmanager discovery: %w", err)
 	}
-	if r.plan == nil {
-		close(r.planned)
+	if r.config == nil {
+		close(r.configured)
 	}
-	r.plan = p
+	r.config = loaded
 	return nil
 }
 
@@ -147,64 +155,67 @@ func (r *Ruler) lead(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.aborted, cancel)()
-	evaluating, end := context.WithCancel(ctx)
-	defer end()
-	defer context.AfterFunc(r.stopping, end)()
+	evaluating, stopEvaluating := context.WithCancel(ctx)
+	defer stopEvaluating()
+	defer context.AfterFunc(r.stopping, stopEvaluating)()
 	select {
-	case <-r.planned:
+	case <-r.configured:
 	case <-evaluating.Done():
 	}
 	for evaluating.Err() == nil {
-		if t := r.beginTerm(ctx); t != nil {
+		if t := r.startTerm(ctx); t != nil {
 			<-evaluating.Done()
 			r.current.Store(nil)
-			t.end()
+			t.stop()
 			return
 		}
-		cluster.Sleep(evaluating, beginAgain)
+		cluster.Sleep(evaluating, startRetryDelay)
 	}
 }
 
-// beginTerm returns nil when it did not succeed.
-func (r *Ruler) beginTerm(ctx context.Context) *term {
+// startTerm starts rule evaluation. On failure it logs the error and returns nil.
+func (r *Ruler) startTerm(ctx context.Context) *term {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	t, err := r.newTerm(ctx, r.plan)
+	t, err := r.newTerm(ctx, r.config)
 	if err != nil {
 		r.metrics.failures.Inc()
-		r.logger.Error("Rules are not evaluated, trying again", "err", err)
+		r.logger.Error("Cannot start rule evaluation, will retry", "err", err)
 		return nil
 	}
 	r.current.Store(t)
 	return t
 }
 
-// confirm returns nil when this node leads, and tries for as long as ctx lasts.
-func (r *Ruler) confirm(ctx context.Context) error {
+// confirmLeader returns nil once a quorum has confirmed that this node is the leader. It retries
+// until ctx is done.
+func (r *Ruler) confirmLeader(ctx context.Context) error {
 	for {
 		err := r.opts.Cluster.ConfirmLeader(ctx)
 		if err == nil {
 			return nil
 		}
-		if cluster.Sleep(ctx, confirmAgain); ctx.Err() != nil {
+		if cluster.Sleep(ctx, confirmRetryDelay); ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}
 }
 
-// Stop ends evaluation for good, when the rules under way are done. If this node leads, it sends the alerts that are
-// queued when Drain says so, for at most 10 s: call it before the leadership is handed over, for only a leader sends. When
-// ctx ends, it cuts both short.
+// Stop permanently stops evaluation, after the rules in flight have finished. If this node is the
+// leader and Options.Drain is set, it then sends the queued alerts for up to 10 seconds. Call Stop
+// before transferring leadership, because only the leader sends alerts. Canceling ctx aborts both
+// steps.
 func (r *Ruler) Stop(ctx context.Context) {
 	defer context.AfterFunc(ctx, r.abort)()
 	r.stop()
 	r.termMu.Lock()
 	defer r.termMu.Unlock()
-	r.found.cancel()
-	r.found.wg.Wait()
+	r.discovery.cancel()
+	r.discovery.wg.Wait()
 }
 
-// Evaluates is nil when the rules are evaluated on this node, confirmed by a majority after the call. Bounded by ctx.
+// Evaluates returns nil if this node evaluates rules and a quorum confirms its leadership after the
+// start of the call. It gives up when ctx is done.
 func (r *Ruler) Evaluates(ctx context.Context) error {
 	if r.current.Load() == nil {
 		return errors.New("rules are not evaluated on this node")
@@ -213,70 +224,36 @@ func (r *Ruler) Evaluates(ctx context.Context) error {
 		return err
 	}
 	if r.current.Load() == nil {
-		return errors.New("rules are not evaluated on this node any more")
+		return errors.New("rules are no longer evaluated on this node")
 	}
 	return nil
 }
 
-// RuleGroups are the groups that this node evaluates.
+// RuleGroups returns the groups that this node evaluates.
 func (r *Ruler) RuleGroups() []*rules.Group {
-	return ofTerm(r, func(t *term) []*rules.Group { return t.rules.RuleGroups() })
+	return fromCurrentTerm(r, func(t *term) []*rules.Group { return t.rules.RuleGroups() })
 }
 
-// AlertingRules are those of the groups that this node evaluates.
+// AlertingRules returns the alerting rules that this node evaluates.
 func (r *Ruler) AlertingRules() []*rules.AlertingRule {
-	return ofTerm(r, func(t *term) []*rules.AlertingRule { return t.rules.AlertingRules() })
+	return fromCurrentTerm(r, func(t *term) []*rules.AlertingRule { return t.rules.AlertingRules() })
 }
 
-// Alertmanagers are those that this node notifies.
+// Alertmanagers returns the Alertmanagers to which this node sends alerts.
 func (r *Ruler) Alertmanagers() []*url.URL {
-	return ofTerm(r, func(t *term) []*url.URL { return t.notify.manager.Alertmanagers() })
+	return fromCurrentTerm(r, func(t *term) []*url.URL { return t.notifier.manager.Alertmanagers() })
 }
 
-// DroppedAlertmanagers were discovered and dropped by relabelling.
+// DroppedAlertmanagers returns the Alertmanagers that were discovered but dropped by relabeling.
 func (r *Ruler) DroppedAlertmanagers() []*url.URL {
-	return ofTerm(r, func(t *term) []*url.URL { return t.notify.manager.DroppedAlertmanagers() })
+	return fromCurrentTerm(r, func(t *term) []*url.URL { return t.notifier.manager.DroppedAlertmanagers() })
 }
 
-// ofTerm returns what a term has, nil while this node does not evaluate.
-func ofTerm[T any](r *Ruler, of func(*term) []T) []T {
+// fromCurrentTerm calls get with the current term. It returns nil if this node is not evaluating
+// rules.
+func fromCurrentTerm[T any](r *Ruler, get func(*term) []T) []T {
 	if t := r.current.Load(); t != nil {
-		return of(t)
+		return get(t)
 	}
 	return nil
-}
-
-type rulerMetrics struct {
-	unconfirmed prometheus.Counter
-	late        prometheus.Counter
-	restored    prometheus.Counter
-	failures    prometheus.Counter
-	// term has the metrics of managers that live for one term. On the nodes that do not lead they are absent: the time of
-	// the last evaluation, say, must not look as if it had stood still.
-	term *libmetrics.Collector
-}
-
-func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMetrics {
-	term := &libmetrics.Collector{}
-	reg.MustRegister(term)
-	f := promauto.With(reg)
-	f.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "deucalion_rules_evaluating",
-		Help: "1 on the node that evaluates rules and notifies Alertmanagers.",
-	}, func() float64 {
-		if evaluates() {
-			return 1
-		}
-		return 0
-	})
-	counter := func(name, help string) prometheus.Counter {
-		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	}
-	return &rulerMetrics{
-		term:        term,
-		unconfirmed: counter("deucalion_rules_unconfirmed_evaluations_total", "Evaluations of rule groups left out because no majority confirmed the leadership of this node."),
-		late:        counter("deucalion_rules_late_evaluations_total", "Evaluations of rule groups that a change of leader had delayed and that this node has made up for."),
-		restored:    counter("deucalion_rules_restored_alerts_total", "Alerts that this node took over from the leader before it."),
-		failures:    counter("deucalion_rules_takeover_failures_total", "Rules whose state could not be taken over from the leader before, and terms without rules for another error."),
-	}
 }

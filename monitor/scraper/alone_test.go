@@ -98,7 +98,7 @@ func (a *alone) awaitHealth(t *testing.T, n int, up func(job string) bool) {
 			}
 		}
 		return active == n
-	}, testnode.Patience, 10*time.Millisecond)
+	}, testnode.Timeout, 10*time.Millisecond)
 }
 
 // values are the samples of a metric that a job has.

@@ -113,7 +113,7 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 			}
 		}
 		return true
-	}, testnode.Patience, 20*time.Millisecond)
+	}, testnode.Timeout, 20*time.Millisecond)
 
 	require.NoError(t, n.Stop(t.Context()))
 	for job := range pages {
@@ -154,6 +154,6 @@ scrape_configs:
 `, s.Listener.Addr(), s.URL))
 	n.awaitHealth(t, 1, func(string) bool { return false })
 	require.EqualError(t, n.Manager().TargetsActive()["endless"][0].LastError(), "body size limit exceeded")
-	require.Eventually(t, func() bool { return told.Load() > 0 }, testnode.Patience, 10*time.Millisecond)
-	require.Eventually(t, func() bool { return n.metric(t, "prometheus_sd_http_failures_total") > 0 }, testnode.Patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return told.Load() > 0 }, testnode.Timeout, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return n.metric(t, "prometheus_sd_http_failures_total") > 0 }, testnode.Timeout, 10*time.Millisecond)
 }

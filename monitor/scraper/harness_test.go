@@ -59,7 +59,7 @@ func startScrapers(t *testing.T, mode scraper.ShardMode, settings entry.Settings
 		n.start(mode)
 		nodes = append(nodes, n)
 	}
-	testnode.EndAll(t, nodes, func(ctx context.Context, n *scrapeNode) {
+	testnode.StopOnCleanup(t, nodes, func(ctx context.Context, n *scrapeNode) {
 		_, _ = n.scraper.Stop(ctx), n.Shutdown(ctx) // the steps that had no time are errors
 		require.NoError(t, n.FSM.Close())
 	})
@@ -67,7 +67,7 @@ func startScrapers(t *testing.T, mode scraper.ShardMode, settings entry.Settings
 		n.configure(yaml)
 	}
 	for _, n := range nodes {
-		require.Eventually(t, func() bool { return n.Ready() == nil }, testnode.Patience, 10*time.Millisecond)
+		require.Eventually(t, func() bool { return n.Ready() == nil }, testnode.Timeout, 10*time.Millisecond)
 	}
 	return nodes
 }

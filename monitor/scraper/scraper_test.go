@@ -55,7 +55,7 @@ func settled(t *testing.T, f *farm, n int, ok func(owners map[string]string) boo
 		}
 		found = owners
 		return true
-	}, testnode.Patience, 100*time.Millisecond)
+	}, testnode.Timeout, 100*time.Millisecond)
 	return found
 }
 
@@ -91,7 +91,7 @@ func TestTargetsMoveWithoutStaleMarkers(t *testing.T) {
 				strings.Replace(farmed(f, sd), "scrape_interval: 1s", "scrape_interval: 2s", 1))
 			before := settled(t, f, targets, ownedBy("n1", "n2", "n3"))
 			since := time.Now().Add(-5 * time.Second)
-			ctx, cancel := context.WithTimeout(t.Context(), testnode.Patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testnode.Timeout)
 			defer cancel()
 			require.NoError(t, nodes[0].scraper.Stop(ctx))
 			stopped := time.Now()
@@ -131,7 +131,7 @@ func requireOneAtATime(t *testing.T, all map[string][]visit, interval time.Durat
 	slices.Sort(both)
 	require.NotEmpty(t, both, "nothing has moved")
 	require.Less(t, both[(len(both)-1)*9/10], interval*3/2, "two nodes at once, for so long: %v", both)
-	require.Less(t, both[len(both)-1], interval+testnode.Patience, "two nodes at once, for so long: %v", both)
+	require.Less(t, both[len(both)-1], interval+testnode.Timeout, "two nodes at once, for so long: %v", both)
 }
 
 // A target that discovery drops gets its stale marker, new ones are scraped, and a pool without targets stays.
@@ -152,7 +152,7 @@ func TestDiscoveryIsFollowed(t *testing.T) {
 				}
 			}
 			return gone == 20
-		}, testnode.Patience, 100*time.Millisecond)
+		}, testnode.Timeout, 100*time.Millisecond)
 		require.Equal(t, []string{"farm"}, n.scraper.Manager().ScrapePools())
 	}
 	writeTargets(t, sd, 25)
@@ -170,7 +170,7 @@ func TestLeaderScrapes(t *testing.T) {
 	writeTargets(t, sd, 10)
 	nodes := startScrapers(t, scraper.ShardLeader, entry.Settings{}, farmed(f, sd))
 	var leader *scrapeNode
-	for end := time.Now().Add(2 * testnode.Patience); ; {
+	for end := time.Now().Add(2 * testnode.Timeout); ; {
 		leader = testnode.Leader(t, nodes)
 		settled(t, f, 10, ownedBy(leader.ID()))
 		err := leader.TransferLeadership(t.Context(), "")
@@ -231,9 +231,9 @@ scrape_configs:
 			}
 			require.Eventually(t, func() bool {
 				return last("machine", 1) == "1" && last("machine", 2) == "2" && last("machine", 3) == "3" && last("up", 3) == "1"
-			}, testnode.Patience, 100*time.Millisecond)
+			}, testnode.Timeout, 100*time.Millisecond)
 			require.NoError(t, nodes[2].scraper.Stop(t.Context()))
-			require.Eventually(t, func() bool { return last("up", 3) == "0" && last("up", 1) == "1" }, testnode.Patience, 100*time.Millisecond)
+			require.Eventually(t, func() bool { return last("up", 3) == "0" && last("up", 1) == "1" }, testnode.Timeout, 100*time.Millisecond)
 
 			all := reader.samples("machine")
 			require.Len(t, all, 3)

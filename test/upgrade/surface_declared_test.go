@@ -119,7 +119,7 @@ func declaredInSource(t *testing.T) map[string][]string {
 	slices.Sort(names)
 	return map[string][]string{
 		"attribute names":          slices.Compact(names),
-		"type of attribute island": jsonNames(packages["../../monitor/island"], "told"),
+		"type of attribute island": jsonNames(packages["../../monitor/island"], "nodeStatus"),
 	}
 }
 

@@ -10,11 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An outage counts if a node can have been an island in it, or what that node has collected would be lost. A new leader alone is none.
-func TestOutagesCount(t *testing.T) {
+// A gap between heartbeats must count as an outage if a node can have entered island mode during
+// it, or that node's samples would be discarded. A leader failover must not count.
+func TestHeartbeatTiming(t *testing.T) {
 	const failover = 2 * time.Second
 	for _, after := range []time.Duration{0, MinAfter, 7 * time.Second, 15 * time.Second, time.Hour} {
-		every, outage := (&Options{After: after}).beats()
+		every, outage := (&Options{After: after}).heartbeatTiming()
 		require.Greater(t, outage, every+failover, after)
 		if after > 0 {
 			require.LessOrEqual(t, outage, after)

@@ -15,9 +15,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Prometheus's packages panic for a label above 16 MiB, concurrently evaluated rules in goroutines that nobody can recover. The rule
-// that makes one fails with a reason, and the others go on.
-func TestTooLongLabelsFailTheirRule(t *testing.T) {
+// Prometheus panics on a label larger than 16 MiB, and with concurrent evaluation it does so in a
+// goroutine where the panic cannot be recovered. A rule that produces such a label must fail with
+// an explanation, and the other rules must continue.
+func TestOversizedLabelsFailOnlyTheirRule(t *testing.T) {
 	megabytes := func(n int) string {
 		return `{{ $x := printf "%999999s" $labels.i }}` + strings.Repeat("{{ $x }}", n)
 	}
@@ -32,12 +33,13 @@ func TestTooLongLabelsFailTheirRule(t *testing.T) {
   - {alert: Repeated, expr: long, annotations: {text: '{{ $labels.text }} {{ $labels.text }}'}}
   - {record: after, expr: vector(1)}
 `, megabytes(17), megabytes(17), megabytes(2))
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20)) // 16 MiB for all alerts of a rule
+	// Allows 16 MiB for all alerts of a rule.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20))
 	for _, concurrent := range []bool{false, true} {
 		t.Run(fmt.Sprintf("concurrent=%t", concurrent), func(t *testing.T) {
-			s := newSuccession(t, content)
+			s := newFailoverHarness(t, content)
 			s.ruler.opts.ConcurrentEvals, s.ruler.opts.MaxConcurrentEvals = concurrent, 4
-			s.next()
+			s.failOver()
 			s.write(`x{i="1"}`, 0, 1)
 			s.write(`x{i="2"}`, 0, 1)
 			s.write(`long{text="`+strings.Repeat("x", 600_000)+`"}`, 0, 1)
@@ -56,7 +58,7 @@ func TestTooLongLabelsFailTheirRule(t *testing.T) {
 			require.Contains(t, failed["Annotation"], `labels or annotations of alert "Annotation" cannot be built`)
 			require.Contains(t, failed["Smaller"], `labels and annotations of alert "Smaller" are too long: more than 1048576 bytes`)
 			require.Contains(t, failed["Repeated"], `labels and annotations of alert "Repeated" are too long`)
-			require.Contains(t, failed["Together"], `labels and annotations of all alerts "Together" together are too long`)
+			require.Contains(t, failed["Together"], `labels and annotations of all alerts of rule "Together" are too long in total`)
 			require.Contains(t, failed["joined"], `labels of a result of rule "joined" are too long`)
 			require.Len(t, s.live(`ALERTS{alertname="Good"}`, 0), 2)
 			require.Len(t, s.live(`{__name__=~"before|after"}`, 0), 2)
@@ -67,9 +69,10 @@ func TestTooLongLabelsFailTheirRule(t *testing.T) {
 	}
 }
 
-// Labels of rules are built when they are loaded: that would end all nodes of one configuration.
-func TestTooLongTextsOfRulesAreNotLoaded(t *testing.T) {
-	s := newSuccession(t, "  - {record: a, expr: vector(1)}\n")
+// Prometheus builds a rule's labels when it loads the rule, so an oversized label would crash every
+// node that has the same configuration.
+func TestOversizedTemplatesAreRejectedOnLoad(t *testing.T) {
+	s := newFailoverHarness(t, "  - {record: a, expr: vector(1)}\n")
 	long := strings.Repeat("x", storage.MaxLabelBytes)
 	for _, content := range []string{
 		"groups: [{name: g, rules: [{alert: Big, expr: vector(1), annotations: {text: " + long + "}}]}]",

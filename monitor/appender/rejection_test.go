@@ -22,28 +22,30 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Prometheus's callers tell by the error whether one sample is left out or the whole scrape fails.
-func TestAppenderRefusals(t *testing.T) {
+// Append returns the errors that Prometheus uses to decide between skipping one sample and failing
+// the whole scrape.
+func TestAppendErrors(t *testing.T) {
 	log := testnode.NewSolo(t)
 	a := New(Options{FSM: log.FSM, Proposer: log, Registerer: prometheus.NewRegistry()})
 	now := int64(1_700_000_000_000)
 	appendTo := func(name string, ts int64, v float64) error {
 		app := a.AppenderV2(t.Context())
-		_, refused := app.Append(0, labels.FromStrings("__name__", name), 0, ts, v, nil, nil, promstorage.AppendV2Options{RejectOutOfOrder: true}) // as rules do
+		// Rules set RejectOutOfOrder.
+		_, appendErr := app.Append(0, labels.FromStrings("__name__", name), 0, ts, v, nil, nil, promstorage.AppendV2Options{RejectOutOfOrder: true})
 		require.NoError(t, app.Commit())
-		return refused
+		return appendErr
 	}
 	require.NoError(t, appendTo("m", now, 1))
-	require.NoError(t, appendTo("m", now, 1), "another rule gives the same")
+	require.NoError(t, appendTo("m", now, 1), "two rules may produce the same sample")
 	require.ErrorIs(t, appendTo("m", now, 2), promstorage.ErrDuplicateSampleForTimestamp)
 	require.ErrorIs(t, appendTo("m", now-1, 1), promstorage.ErrOutOfOrderSample)
 
 	tooOld := appendTo("ancient", now-2*time.Hour.Milliseconds(), 1)
-	require.ErrorIs(t, tooOld, promstorage.ErrOutOfBounds, "a scrape goes on only after this one")
+	require.ErrorIs(t, tooOld, promstorage.ErrOutOfBounds, "the scrape loop continues only after this error")
 	require.ErrorIs(t, tooOld, promstorage.ErrTooOldSample)
 }
 
-// What is too large fails its scrape or rule by name. An exemplar that is too large is left out.
+// Oversized labels cause an error that names the metric. An oversized exemplar is dropped.
 func TestAppenderLargeLabels(t *testing.T) {
 	log := testnode.NewSolo(t)
 	a := New(Options{FSM: log.FSM, Proposer: log, Registerer: prometheus.NewRegistry()})
@@ -68,8 +70,9 @@ func TestAppenderLargeLabels(t *testing.T) {
 	require.Len(t, found[0].Exemplars, 1)
 }
 
-// A scrape does not fail for a sample that only the log refuses. It is counted and logged as one that was refused at once.
-func TestAppenderLateRefusals(t *testing.T) {
+// A sample that is rejected only when the entry is applied does not fail the scrape. It is counted
+// and logged like a sample that Append rejected.
+func TestRejectionsAtApplyTime(t *testing.T) {
 	log := testnode.NewSolo(t)
 	now := int64(1_700_000_000_000)
 	_, err := testnode.Write(t.Context(), log.FSM, log, func(b *fsm.Batch) {
@@ -82,10 +85,10 @@ func TestAppenderLateRefusals(t *testing.T) {
 
 	var lines bytes.Buffer
 	registry := prometheus.NewRegistry()
-	behind := New(Options{
+	lagging := New(Options{
 		FSM: testnode.NewSolo(t).FSM, Proposer: log, Registerer: registry, Logger: slog.New(slog.NewTextHandler(&lines, nil)), ZeroSamples: true,
 	})
-	app := behind.AppenderV2(t.Context())
+	app := lagging.AppenderV2(t.Context())
 	for name, ts := range map[string]int64{"a": now, "b": now - 1, "c": now} {
 		_, err := app.Append(0, labels.FromStrings("__name__", name), now-2, ts, 2, nil, nil, promstorage.AppendV2Options{})
 		require.NoError(t, err)
@@ -94,15 +97,15 @@ func TestAppenderLateRefusals(t *testing.T) {
 	q, err := log.FSM.Querier(now-2, now-2)
 	require.NoError(t, err)
 	defer q.Close()
-	began := q.Select(t.Context(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "c"))
-	require.True(t, began.Next(), "the counter has a sample of when it began")
+	set := q.Select(t.Context(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "c"))
+	require.True(t, set.Next(), "missing zero sample at the start timestamp")
 	require.Contains(t, lines.String(), `msg="Error on ingesting out-of-order samples" num_dropped=1 example="{__name__=\"b\"}"`)
 	require.Contains(t, lines.String(), `msg="Error on ingesting samples with different value but same timestamp" num_dropped=1 example="{__name__=\"a\"}"`)
-	require.Equal(t, map[string]float64{"duplicate": 1, "out_of_order": 1}, RefusedSamples(t, registry))
+	require.Equal(t, map[string]float64{"duplicate": 1, "out_of_order": 1}, RejectedSamples(t, registry))
 }
 
-// RefusedSamples is what the metric counts, by reason.
-func RefusedSamples(t *testing.T, from prometheus.Gatherer) map[string]float64 {
+// RejectedSamples returns the number of rejected samples by reason.
+func RejectedSamples(t *testing.T, from prometheus.Gatherer) map[string]float64 {
 	t.Helper()
 	families, err := from.Gather()
 	require.NoError(t, err)

@@ -1,0 +1,87 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package testnode
+
+import (
+	"context"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// Solo is a state machine with an in-memory log and no Raft. Call Lead to run the leader's work.
+type Solo struct {
+	FSM  *fsm.FSM
+	Lead func(context.Context) // The function most recently passed to WhileLeading.
+
+	mu      sync.Mutex // Protects the fields below.
+	entries [][]byte   // entries[i] has the log index i+1.
+	first   uint64     // Entries before this index have been truncated.
+}
+
+// NewSolo opens an empty state machine, which is closed when the test finishes.
+func NewSolo(tb testing.TB) *Solo {
+	tb.Helper()
+	f, err := fsm.Open(fsm.Options{Dir: tb.TempDir(), Storage: storage.Options{Manual: true}}, "")
+	require.NoError(tb, err)
+	tb.Cleanup(func() { require.NoError(tb, f.Close()) })
+	return &Solo{FSM: f}
+}
+
+// WhileLeading stores fn in l.Lead.
+func (l *Solo) WhileLeading(fn func(context.Context)) { l.Lead = fn }
+
+// Propose appends an entry to the log and applies it immediately.
+func (l *Solo) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.entries = append(l.entries, entry)
+	index := uint64(len(l.entries))
+	r := l.FSM.Apply(index, 1, entry)
+	l.FSM.Publish(index, 1)
+	return r, nil
+}
+
+// ReadIndex returns the index of the latest entry.
+func (l *Solo) ReadIndex(context.Context) (uint64, error) {
+	index, _ := l.FSM.Applied()
+	return index, nil
+}
+
+// AppliedEntry returns the entry at index, or cluster.ErrCompacted if it has been truncated.
+func (l *Solo) AppliedEntry(index uint64) ([]byte, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if index < l.first {
+		return nil, cluster.ErrCompacted
+	}
+	return l.entries[index-1], nil
+}
+
+// FirstLogIndex returns the index of the oldest entry that has not been truncated.
+func (l *Solo) FirstLogIndex() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(l.first, 1)
+}
+
+// Truncate removes all entries except the latest.
+func (l *Solo) Truncate() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.first = uint64(len(l.entries))
+}
+
+// Write creates a batch, calls fill to add samples to it, and commits it.
+func Write(ctx context.Context, f *fsm.FSM, to fsm.Proposer, fill func(b *fsm.Batch)) (fsm.Outcome, error) {
+	b := f.NewBatch()
+	defer b.Release()
+	fill(b)
+	return b.Commit(ctx, to)
+}

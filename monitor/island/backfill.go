@@ -1,0 +1,92 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+)
+
+const (
+	// backfillBlockDuration is the time range of each block that a backfill imports.
+	backfillBlockDuration = 2 * time.Hour
+	// outageMargin extends a recorded outage at both ends, because the recorded times are
+	// approximate and scrapes resume one by one.
+	outageMargin = 15 * time.Second
+)
+
+// backfill imports the samples that this node collected during outages and that the cluster lacks,
+// and then deletes the local store. It is idempotent, because it skips existing samples.
+func (i *Island) backfill(ctx context.Context) error {
+	i.backfillMu.Lock()
+	defer i.backfillMu.Unlock()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(i.ctx, cancel)()
+	s := i.store.Load()
+	if s == nil {
+		return nil
+	}
+	index, err := i.opts.Cluster.ReadIndex(ctx)
+	if err == nil {
+		err = i.opts.FSM.Wait(ctx, index)
+	}
+	if err != nil {
+		return err
+	}
+	r, err := i.readRecord()
+	if err != nil {
+		return err
+	}
+	dir := filepath.Join(i.dir(), "fill")
+	if err := os.RemoveAll(dir); err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	oldest, err := s.db.StartTime()
+	if err != nil {
+		return err
+	}
+	var blocks []string
+	for _, o := range r.Outages {
+		if o.To.Add(outageMargin).UnixMilli() < oldest {
+			continue
+		}
+		for from, end := o.From.Add(-outageMargin), o.To.Add(outageMargin); from.Before(end); from = from.Add(backfillBlockDuration) {
+			to := min(from.Add(backfillBlockDuration).UnixMilli(), end.UnixMilli()) - 1
+			block := filepath.Join(dir, strconv.FormatInt(from.UnixMilli(), 10))
+			wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from.UnixMilli(), to)
+			if err != nil {
+				return err
+			}
+			if wrote {
+				blocks = append(blocks, block)
+			}
+		}
+	}
+	if len(blocks) > 0 {
+		report, err := i.opts.Imports.ImportBlocks(ctx, blocks...)
+		if err != nil {
+			return err
+		}
+		i.backfilled.Add(float64(report.Samples))
+		i.logger.Info("Backfilled the samples that this node collected during quorum loss", "samples", report.Samples, "blocks", len(report.Blocks))
+	}
+	return i.deleteStore(s)
+}
+
+// deleteStore closes and deletes the local store, unless the node is in island mode again.
+func (i *Island) deleteStore(s *store) error {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.active.Load() != nil {
+		return nil
+	}
+	i.store.Store(nil)
+	return errors.Join(s.close(), os.RemoveAll(i.dir()))
+}

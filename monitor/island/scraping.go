@@ -1,0 +1,74 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
+)
+
+// Scraping is the scraper's view of the cluster. In island mode, this node appears to be the only
+// member, and the scraper's attributes are hidden from other nodes.
+type Scraping struct {
+	*cluster.Node
+	island     *Island
+	attributes map[string]func() any
+}
+
+// Scraping returns the view for a scraper, which must be created before Start.
+func (i *Island) Scraping() *Scraping { return &Scraping{i.opts.Cluster, i, map[string]func() any{}} }
+
+// Ready returns nil if this node should scrape.
+func (s *Scraping) Ready() error {
+	err := s.Node.Ready()
+	if s.island.active.Load() != nil && !scraper.Barred(err) {
+		return nil
+	}
+	return err
+}
+
+// Leader returns the ID of the leader, which is this node in island mode.
+func (s *Scraping) Leader() (string, bool) {
+	if s.island.active.Load() != nil {
+		return s.ID(), true
+	}
+	return s.Node.Leader()
+}
+
+// Members returns the members of the cluster, or only this node in island mode.
+func (s *Scraping) Members() []cluster.Member {
+	if s.island.active.Load() == nil {
+		return s.Node.Members()
+	}
+	self := cluster.Member{ID: s.ID(), Told: map[string]json.RawMessage{}}
+	for name, value := range s.attributes {
+		if b, err := json.Marshal(value()); err == nil && string(b) != "null" {
+			self.Told[name] = b
+		}
+	}
+	return []cluster.Member{self}
+}
+
+// Tell implements scraper.Cluster by calling PublishAttribute.
+func (s *Scraping) Tell(name string, value func() any) { s.PublishAttribute(name, value) }
+
+// PublishAttribute publishes a node attribute. In island mode, only this node sees it.
+func (s *Scraping) PublishAttribute(name string, value func() any) {
+	s.attributes[name] = value
+	s.Node.PublishAttribute(name, func() any {
+		if s.island.active.Load() != nil {
+			return nil
+		}
+		return value()
+	})
+}
+
+// WhileLeading runs fn while this node is the leader or in island mode.
+func (s *Scraping) WhileLeading(fn func(context.Context)) {
+	s.Node.WhileLeading(fn)
+	s.island.tasks = append(s.island.tasks, fn)
+}

@@ -1,0 +1,31 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/attribute"
+)
+
+// nodeStatus is the node attribute that describes a node's island mode.
+type nodeStatus struct {
+	Since  time.Time `json:"since,omitzero"`  // Start of the quorum loss. Zero unless in island mode.
+	Store  bool      `json:"store,omitempty"` // Whether the node has a local store.
+	Newest time.Time `json:"newest,omitzero"` // Time of the newest sample in the local store.
+}
+
+// statusAttribute publishes a node's nodeStatus to its peers.
+var statusAttribute = attribute.NewKey[nodeStatus]("island")
+
+func (i *Island) status() nodeStatus {
+	var status nodeStatus
+	if e := i.active.Load(); e != nil {
+		status.Since = e.since
+	}
+	if s := i.store.Load(); s != nil {
+		status.Store, status.Newest = true, s.newest()
+	}
+	return status
+}

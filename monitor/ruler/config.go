@@ -1,0 +1,63 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/url"
+	"path/filepath"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/rulefmt"
+	"github.com/prometheus/prometheus/promql/parser"
+)
+
+// loadedConfig is a configuration together with the contents of its rule files at the time it was
+// loaded. A node that becomes the leader later must not pick up edits that were never reloaded.
+type loadedConfig struct {
+	conf        *config.Config
+	externalURL *url.URL
+	files       []string
+	groups      map[string]*rulefmt.RuleGroups // By file name.
+}
+
+// loadConfig reads and validates the rule files of c.
+func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *slog.Logger) (*loadedConfig, error) {
+	out := &loadedConfig{conf: c, externalURL: external, groups: map[string]*rulefmt.RuleGroups{}}
+	for _, pattern := range c.RuleFiles {
+		files, err := filepath.Glob(pattern)
+		if err != nil {
+			return nil, fmt.Errorf("rule files %q: %w", pattern, err)
+		}
+		for _, file := range files {
+			if out.groups[file] != nil {
+				continue
+			}
+			groups, errs := rulefmt.ParseFile(file, false, c.GlobalConfig.MetricNameValidationScheme, p, logger)
+			if len(errs) > 0 {
+				return nil, fmt.Errorf("rule file %q: %w", file, errors.Join(errs...))
+			}
+			if err := checkTemplateSizes(groups); err != nil {
+				return nil, fmt.Errorf("rule file %q: %w", file, err)
+			}
+			out.files = append(out.files, file)
+			out.groups[file] = groups
+		}
+	}
+	return out, nil
+}
+
+// Load implements rules.GroupLoader. It returns the file's contents as of the last reload.
+func (t *term) Load(file string, _ bool, _ model.ValidationScheme) (*rulefmt.RuleGroups, []error) {
+	if g := t.config.Load().groups[file]; g != nil {
+		return g, nil
+	}
+	return nil, []error{fmt.Errorf("rule file %q is not part of the configuration", file)}
+}
+
+// Parse implements rules.GroupLoader.
+func (t *term) Parse(expr string) (parser.Expr, error) { return t.ruler.opts.Parser.ParseExpr(expr) }

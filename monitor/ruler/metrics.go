@@ -1,0 +1,50 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
+)
+
+type rulerMetrics struct {
+	unconfirmed prometheus.Counter
+	late        prometheus.Counter
+	restored    prometheus.Counter
+	failures    prometheus.Counter
+	// term collects the metrics of the current term's rule manager and notifier. Followers do not
+	// export them, because a metric such as the time of the last evaluation would look stuck.
+	term *libmetrics.Collector
+}
+
+func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMetrics {
+	term := &libmetrics.Collector{}
+	reg.MustRegister(term)
+	f := promauto.With(reg)
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_rules_evaluating",
+		Help: "Whether this node evaluates rules and sends alerts to Alertmanagers.",
+	}, func() float64 {
+		if evaluates() {
+			return 1
+		}
+		return 0
+	})
+	counter := func(name, help string) prometheus.Counter {
+		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+	}
+	return &rulerMetrics{
+		term: term,
+		unconfirmed: counter("deucalion_rules_unconfirmed_evaluations_total",
+			"Total number of rule group evaluations that were skipped because no quorum confirmed this node's leadership."),
+		late: counter("deucalion_rules_late_evaluations_total",
+			"Total number of rule group evaluations that were missed during a leader change and run late by this node."),
+		restored: counter("deucalion_rules_restored_alerts_total",
+			"Total number of alerts that this node restored from the previous leader."),
+		failures: counter("deucalion_rules_takeover_failures_total",
+			"Total number of failures to restore rule state from the previous leader or to start rule evaluation."),
+	}
+}
