@@ -19,12 +19,12 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// shipNode is a node of a real cluster that ships.
+// shipNode is a node of a real cluster, with a Shipper.
 type shipNode struct {
-	t  *testing.T
-	to *sink
+	t    *testing.T
+	sink *sink
 
-	mu sync.RWMutex // held to read while the node is used, to write while it is stopped and started
+	mu sync.RWMutex // Read-locked while the node is in use, write-locked during a restart.
 	*testnode.Node
 	shipper *Shipper
 }
@@ -34,10 +34,10 @@ func (n *shipNode) startShipper() {
 	var err error
 	n.shipper, err = NewShipper(ShipperOptions{Log: n.Node.Node, FSM: n.FSM, Dir: n.Config.Dir, Logger: n.Config.Logger, Registerer: n.Registry})
 	require.NoError(n.t, err)
-	require.NoError(n.t, n.shipper.ApplyConfig(n.to.conf(n.t)))
+	require.NoError(n.t, n.shipper.ApplyConfig(n.sink.conf(n.t)))
 }
 
-// restart ends the node without a word of where its shipper was, and starts it again.
+// restart stops the node before its Shipper can record the final positions, and starts it again.
 func (n *shipNode) restart() {
 	n.t.Helper()
 	n.mu.Lock()
@@ -51,11 +51,12 @@ func (n *shipNode) restart() {
 	n.startShipper()
 }
 
-// write commits one sample and returns what the sink is to get.
+// write commits one sample and returns it in the form in which the sink records it.
 func (n *shipNode) write(ctx context.Context, i int) (string, error) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
-	ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(i%99)) // a series has one of three writers, so all comes in order
+	// Each series has a single writer, so its samples are in order.
+	ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(i%99))
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	out, err := testnode.Write(ctx, n.FSM, n, func(b *fsm.Batch) {
@@ -63,25 +64,25 @@ func (n *shipNode) write(ctx context.Context, i int) (string, error) {
 		b.Add(storage.Sample{T: int64(1_000_000 + i), V: float64(i)})
 	})
 	if err == nil && len(out.Refused) > 0 {
-		n.t.Errorf("sample %d is refused: %v", i, out.Refused)
+		n.t.Errorf("sample %d was rejected: %v", i, out.Refused)
 	}
 	return fmt.Sprintf("%s %d %v", ls, 1_000_000+i, float64(i)), err
 }
 
-func startShipCluster(t *testing.T, to *sink) []*shipNode {
+func startShipCluster(t *testing.T, dst *sink) []*shipNode {
 	t.Helper()
 	var nodes []*shipNode
-	conf := cluster.Config{TrailingLogBytes: 1, SnapshotEntries: 300} // the log is truncated all the time
+	conf := cluster.Config{TrailingLogBytes: 1, SnapshotEntries: 300} // Truncate the log frequently.
 	for _, node := range testnode.StartCluster(t, conf) {
-		n := &shipNode{t: t, to: to, Node: node}
+		n := &shipNode{t: t, sink: dst, Node: node}
 		n.startShipper()
 		nodes = append(nodes, n)
 	}
 	testnode.StopOnCleanup(t, nodes, func(ctx context.Context, n *shipNode) {
-		_, _ = n.Shutdown(ctx), n.shipper.Stop(ctx) // the steps that had no time are errors
+		_, _ = n.Shutdown(ctx), n.shipper.Stop(ctx) // Both fail because ctx is already canceled.
 		require.NoError(t, n.FSM.Close())
 	})
-	for _, n := range nodes { // later starts find each other by the addresses of this one
+	for _, n := range nodes { // Keep the current addresses across restarts.
 		n.Config.ListenAddress = n.Address()
 		n.Config.Peers = nil
 		for _, other := range nodes {
@@ -92,7 +93,7 @@ func startShipCluster(t *testing.T, to *sink) []*shipNode {
 	return nodes
 }
 
-// awaitShipping waits until all nodes are ready and one of them knows where to begin.
+// awaitShipping waits until all nodes are ready and know the endpoint's initial position.
 func awaitShipping(t *testing.T, nodes []*shipNode) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -105,14 +106,14 @@ func awaitShipping(t *testing.T, nodes []*shipNode) {
 	}, testnode.Timeout, 10*time.Millisecond)
 }
 
-// shipWriters write samples through all nodes, each until it is acknowledged.
+// shipWriters writes samples through all nodes, and retries each until it is acknowledged.
 type shipWriters struct {
 	nodes []*shipNode
 	wg    sync.WaitGroup
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // Protects the fields below.
 	acked  []string
-	failed int // attempts; what they have written may be in the log twice
+	failed int // Number of failed attempts. Their samples may be in the log twice.
 }
 
 const shipWriterCount = 3
@@ -147,7 +148,7 @@ func (w *shipWriters) written() int {
 	return len(w.acked)
 }
 
-// committed is an index that covers all that any node has applied.
+// committed returns an index that is at least as high as any node's applied index.
 func committed(t *testing.T, nodes []*shipNode) (index uint64) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -160,8 +161,8 @@ func committed(t *testing.T, nodes []*shipNode) (index uint64) {
 	return index
 }
 
-// awaitNoTerm waits until nothing is sent by the terms of n that are over.
-func (n *shipNode) awaitNoTerm() {
+// awaitTermEnd waits until the past terms of n have stopped sending.
+func (n *shipNode) awaitTermEnd() {
 	n.shipper.mu.Lock()
 	term := n.shipper.term
 	n.shipper.mu.Unlock()
@@ -169,59 +170,60 @@ func (n *shipNode) awaitNoTerm() {
 		return
 	}
 	select {
-	case <-term.ended:
-		n.shipper.ending.Wait()
+	case <-term.done:
+		n.shipper.stoppingFeeds.Wait()
 	case <-time.After(testnode.Timeout):
-		n.t.Error("the term does not end")
+		n.t.Error("the term did not end")
 	}
 }
 
-// Leaders are replaced and stopped, without a word of where they were, while others write. What is sent twice was written
-// after the last position that was noted, and before the old leader had ended.
-func TestShipThroughFailovers(t *testing.T) {
+// Under write load, leaders are replaced and restarted without recording their final positions. All
+// samples must arrive. The only duplicates are samples written after the last recorded position and
+// before the old leader stopped.
+func TestRemoteWriteAcrossFailovers(t *testing.T) {
 	t.Parallel()
-	const rounds = 2 // a transfer and a restart
-	to := newSink(t)
-	nodes := startShipCluster(t, to)
+	const rounds = 2 // One leadership transfer and one restart.
+	dst := newSink(t)
+	nodes := startShipCluster(t, dst)
 	ctx, cancel := context.WithCancel(t.Context())
 	w := &shipWriters{nodes: nodes}
 	w.start(ctx)
 	_, term := testnode.Leader(t, nodes).FSM.Applied()
-	calm := true         // no elections but those of the test
-	unnoted := uint64(0) // entries that a failover may repeat
+	onlyPlannedElections := true // Whether all elections were caused by the test.
+	unrecorded := uint64(0)      // Number of entries that the failovers may send again.
 	for round := range rounds {
 		before := w.written()
 		require.Eventually(t, func() bool { return w.written() > before+200 }, testnode.Timeout, 10*time.Millisecond)
 		l := testnode.Leader(t, nodes)
 		at, _ := l.FSM.ShippedFrom()
-		require.Eventually(t, func() bool { // under constant load
+		require.Eventually(t, func() bool { // The position must advance under constant load.
 			now, _ := l.FSM.ShippedFrom()
 			return now > at+100
 		}, testnode.Timeout, 10*time.Millisecond)
-		noted, _ := l.FSM.ShippedFrom()
+		recorded, _ := l.FSM.ShippedFrom()
 		if round%2 == 1 {
 			l.restart()
 		} else if l.TransferLeadership(t.Context(), "") == nil {
-			l.awaitNoTerm()
+			l.awaitTermEnd()
 		} else {
-			calm = false
+			onlyPlannedElections = false
 		}
-		unnoted += committed(t, nodes) - noted
+		unrecorded += committed(t, nodes) - recorded
 	}
 	cancel()
 	w.wg.Wait()
-	to.await(t, w.acked...)
+	dst.await(t, w.acked...)
 	skipped := 0.0
 	for _, n := range nodes {
 		skipped += testnode.Sum(t, n.Registry, "deucalion_remote_storage_skipped_entries_total")
 	}
 	require.Zero(t, skipped)
 	_, last := testnode.Leader(t, nodes).FSM.Applied()
-	// A write that was under way when the leader changed is in the log twice, perhaps.
-	limit := int(unnoted) + w.failed + shipWriterCount*rounds
-	t.Logf("%d samples acknowledged, all arrived, %d repeated, of at most %d, in %d terms", len(w.acked), to.repeats(), limit, last-term+1)
-	if calm && last-term == rounds {
-		require.LessOrEqual(t, to.repeats(), limit, "only what was not noted is sent again")
+	// A write that was in flight during a leader change may be in the log twice.
+	limit := int(unrecorded) + w.failed + shipWriterCount*rounds
+	t.Logf("%d samples acknowledged and delivered, %d duplicates (limit %d), %d terms", len(w.acked), dst.duplicates(), limit, last-term+1)
+	if onlyPlannedElections && last-term == rounds {
+		require.LessOrEqual(t, dst.duplicates(), limit, "only samples after the recorded position may be sent again")
 	}
-	require.Less(t, to.repeats(), len(w.acked), "each failover repeats a stretch, not everything")
+	require.Less(t, dst.duplicates(), len(w.acked), "a failover must not resend the whole log")
 }

@@ -21,43 +21,46 @@ import (
 )
 
 const (
-	// settleShare: Under constant load the feed pauses now and then until everything has been delivered, so that a
-	// position is known. A pause lasts about as long as the queue waits for its last batch to fill. The time between two
-	// pauses is this many times as long. What has arrived since the last pause is sent again after a failover.
-	settleShare = 5
-	settlePoll  = 100 * time.Millisecond
-	feedRetry   = time.Second
-	forgetEvery = 10 * time.Minute
+	// drainRatio is the time between two drains, as a multiple of the batch deadline. Under
+	// constant load, the feed periodically pauses until the queue is empty, because only then does
+	// it know which entries have been delivered. A drain takes about one batch deadline. After a
+	// failover, everything since the last drain is sent again.
+	drainRatio        = 5
+	drainPollInterval = 100 * time.Millisecond
+	feedRetryDelay    = time.Second
+	pruneInterval     = 10 * time.Minute
 )
 
-// feed brings the log to one remote store while this node leads, from a position on.
+// feed reads the Raft log from a given position and passes it to the queue of one remote-write
+// endpoint. It runs while this node is the leader.
 type feed struct {
-	shipper *Shipper
-	store   *remoteStore
+	shipper  *Shipper
+	endpoint *endpoint
 
-	stop  context.CancelFunc // ends run
-	flush context.Context    // set before stop: how long the queue may send what it has
-	done  chan struct{}      // closed when run has returned
+	cancel context.CancelFunc // Makes run return.
+	flush  context.Context    // Limits the queue's final flush. Set before cancel is called.
+	done   chan struct{}      // Closed when the feed has stopped.
 
-	delivered atomic.Pointer[mark] // everything up to it has arrived
+	delivered atomic.Pointer[logPosition] // All entries up to this position have been delivered.
 
-	// The following are run's own.
-	queue *queue
-	fed   mark // everything up to it has been given to the queue
+	// The fields below belong to the feed's goroutine.
+	queue    *queue
+	enqueued logPosition // All entries up to this position have been passed to the queue.
 }
 
-// mark is a place in the log.
-type mark struct {
-	index  uint64
-	append uint64 // newest append entry at or below index that the feed has met, or 0
+// logPosition is a position in the Raft log.
+type logPosition struct {
+	index      uint64
+	lastAppend uint64 // Index of the latest append entry seen at or before index, or 0.
 }
 
-// start lets the feed run from the mark of prev, when that has ended, or else from index on.
+// start starts the feed after index. If prev is not nil, the feed instead waits for prev to stop
+// and continues from its position.
 func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
-	ctx, f.stop = context.WithCancel(ctx)
+	ctx, f.cancel = context.WithCancel(ctx)
 	f.done = make(chan struct{})
-	f.delivered.Store(&mark{index: index})
-	f.shipper.metrics.begin(f.store.name)
+	f.delivered.Store(&logPosition{index: index})
+	f.shipper.metrics.initEndpoint(f.endpoint.name)
 	go func() {
 		defer close(f.done)
 		if prev != nil {
@@ -70,16 +73,17 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 	}()
 }
 
-// end stops the feed, which sends what the queue has until flush ends. done tells when it has ended.
-func (f *feed) end(flush context.Context) {
+// stop stops the feed without waiting. The queue keeps sending its contents until flush is done.
+// f.done is closed once the feed has stopped.
+func (f *feed) stop(flush context.Context) {
 	f.flush = flush
-	f.stop()
+	f.cancel()
 }
 
-// run is the life of one queue: until ctx ends, or the queue has thrown data away. The next one begins at what has been
-// delivered.
+// run opens a queue and feeds it until ctx is done or the queue has dropped data. The next queue
+// starts from the last delivered position.
 func (f *feed) run(ctx context.Context) {
-	q, err := f.shipper.openQueue(f.store)
+	q, err := f.shipper.openQueue(f.endpoint)
 	if err != nil {
 		f.retryLater(ctx, "queue", err)
 		return
@@ -91,7 +95,7 @@ func (f *feed) run(ctx context.Context) {
 	inner, cancel := context.WithCancel(ctx)
 	wg.Go(func() { f.sendMetadata(inner) })
 	wg.Go(func() {
-		<-inner.Done() // a full queue holds the feed up until it is closed
+		<-inner.Done() // Close the queue from this goroutine, because a full queue blocks the feed.
 		flush := inner
 		if ctx.Err() != nil && f.flush != nil {
 			flush = f.flush
@@ -99,100 +103,102 @@ func (f *feed) run(ctx context.Context) {
 		f.shipper.metrics.queues.Remove(q.registry)
 		flushed = q.close(flush)
 	})
-	f.fed = *f.delivered.Load()
-	f.ship(ctx)
+	f.enqueued = *f.delivered.Load()
+	f.fillQueue(ctx)
 	cancel()
 	wg.Wait()
 	if flushed {
-		f.noteDelivered()
+		f.markDelivered()
 	} else if ctx.Err() == nil {
-		f.shipper.metrics.rewinds.WithLabelValues(f.store.name).Inc()
-		f.shipper.opts.Logger.Warn("The queue of a remote store has thrown data away, sending again", "remote_name", f.store.name, "from", f.delivered.Load().index)
+		f.shipper.metrics.rewinds.WithLabelValues(f.endpoint.name).Inc()
+		f.shipper.opts.Logger.Warn("Remote-write queue dropped data, resending from the last delivered position",
+			"remote_name", f.endpoint.name, "from", f.delivered.Load().index)
 	}
 }
 
-// noteDelivered notes that all that the queue was given has arrived.
-func (f *feed) noteDelivered() {
-	fed := f.fed
-	f.delivered.Store(&fed)
+// markDelivered records that everything passed to the queue has been delivered.
+func (f *feed) markDelivered() {
+	enqueued := f.enqueued
+	f.delivered.Store(&enqueued)
 }
 
-// ship feeds the queue until ctx ends, or the queue has thrown data away or is closed.
-func (f *feed) ship(ctx context.Context) {
+// fillQueue feeds the queue until ctx is done, or until the queue has dropped data or is closed.
+func (f *feed) fillQueue(ctx context.Context) {
 	reader := f.shipper.opts.FSM.NewLogReader()
-	settled, forgotten := time.Now(), time.Now()
-	again, _ := f.shipper.opts.FSM.Applied() // up to here an earlier queue may have sent something
-	f.queue.client.repeats.Store(f.fed.index < again && f.store.config.ProtobufMessage == remoteapi.WriteV1MessageType)
-	stretch := settleShare * f.store.batchDeadline()
+	lastDrain, lastPrune := time.Now(), time.Now()
+	resendUntil, _ := f.shipper.opts.FSM.Applied() // An earlier queue may have sent entries up to this index.
+	f.queue.client.mayRepeat.Store(f.enqueued.index < resendUntil && f.endpoint.config.ProtobufMessage == remoteapi.WriteV1MessageType)
+	drainInterval := drainRatio * f.endpoint.batchDeadline()
 	for ctx.Err() == nil {
 		applied, _ := f.shipper.opts.FSM.Applied()
-		idle := f.fed.index >= applied
+		idle := f.enqueued.index >= applied
 		switch {
-		case idle && f.fed.append == f.delivered.Load().append:
-			f.noteDelivered() // nothing for the remote store since
-			if f.shipper.opts.FSM.Wait(ctx, f.fed.index+1) != nil {
-				cluster.Sleep(ctx, feedRetry)
+		case idle && f.enqueued.lastAppend == f.delivered.Load().lastAppend:
+			f.markDelivered() // None of the entries since the last delivery had samples.
+			if f.shipper.opts.FSM.Wait(ctx, f.enqueued.index+1) != nil {
+				cluster.Sleep(ctx, feedRetryDelay)
 			}
-		case idle || time.Since(settled) >= stretch:
+		case idle || time.Since(lastDrain) >= drainInterval:
 			switch pending, err := f.queue.pending(); {
-			case err != nil || !pending && f.queue.client.lossy():
+			case err != nil || !pending && f.queue.client.mayHaveDropped():
 				return
 			case !pending:
-				f.noteDelivered()
-				settled = time.Now()
-				if f.fed.index >= again {
-					f.queue.client.repeats.Store(false)
+				f.markDelivered()
+				lastDrain = time.Now()
+				if f.enqueued.index >= resendUntil {
+					f.queue.client.mayRepeat.Store(false)
 				}
 			default:
-				cluster.Sleep(ctx, settlePoll)
+				cluster.Sleep(ctx, drainPollInterval)
 			}
-		case !f.entry(ctx, reader):
+		case !f.feedNext(ctx, reader):
 			return
 		}
-		if time.Since(forgotten) >= forgetEvery {
-			if left := reader.Forget(f.fed.index); left != nil {
-				f.queue.forget(left)
+		if time.Since(lastPrune) >= pruneInterval {
+			if remaining := reader.Forget(f.enqueued.index); remaining != nil {
+				f.queue.pruneSeries(remaining)
 			}
-			forgotten = time.Now()
+			lastPrune = time.Now()
 		}
 	}
 }
 
-// entry feeds the next entry of the log. It returns false when the queue has been closed.
-func (f *feed) entry(ctx context.Context, reader *fsm.LogReader) bool {
-	next := f.fed.index + 1
+// feedNext passes the next log entry to the queue. It returns false if the queue has been closed.
+func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) bool {
+	next := f.enqueued.index + 1
 	data, err := f.shipper.opts.Log.AppliedEntry(next)
 	switch {
 	case errors.Is(err, cluster.ErrCompacted):
-		f.skip(next)
+		f.skipCompacted(next)
 		return true
 	case err != nil:
 		f.retryLater(ctx, "read", err)
 		return true
 	case entry.KindOf(data) != entry.KindAppend:
-		f.fed.index = next
+		f.enqueued.index = next
 		return true
 	}
 	added, err := reader.Read(next, data)
-	if err != nil { // it was applied, so it can be read, but for a bug
+	if err != nil { // Only a bug can cause this, because the entry has been applied.
 		f.retryLater(ctx, "read", err)
 		return true
 	}
 	if added.Lost > 0 {
-		f.shipper.metrics.lost.WithLabelValues(f.store.name).Add(float64(added.Lost))
-		f.shipper.opts.Logger.Warn("Samples cannot be shipped, their series were dropped as idle meanwhile", "remote_name", f.store.name, "index", next, "count", added.Lost)
+		f.shipper.metrics.lost.WithLabelValues(f.endpoint.name).Add(float64(added.Lost))
+		f.shipper.opts.Logger.Warn("Cannot send samples by remote write because their idle series were evicted before the samples were read",
+			"remote_name", f.endpoint.name, "index", next, "count", added.Lost)
 	}
 	if !f.queue.append(added) {
 		return false
 	}
-	f.fed = mark{next, next}
+	f.enqueued = logPosition{next, next}
 	return true
 }
 
-// skip goes on where the log of this node begins.
-func (f *feed) skip(next uint64) {
+// skipCompacted advances the feed to the first entry that this node's log still contains.
+func (f *feed) skipCompacted(next uint64) {
 	first, applied := f.shipper.opts.Log.FirstLogIndex(), uint64(0)
-	if first <= next { // empty, or changed meanwhile
+	if first <= next { // The log is empty, or it has changed since the read.
 		if applied, _ = f.shipper.opts.FSM.Applied(); first == 0 {
 			first = applied + 1
 		}
@@ -200,25 +206,27 @@ func (f *feed) skip(next uint64) {
 	if first <= next {
 		return
 	}
-	f.shipper.metrics.skipped.WithLabelValues(f.store.name).Add(float64(first - next))
-	f.shipper.opts.Logger.Error("The log does not hold any more what a remote store has not got yet; this is left out", "remote_name", f.store.name, "from", next, "to", first-1)
-	f.fed.index = first - 1
+	f.shipper.metrics.skipped.WithLabelValues(f.endpoint.name).Add(float64(first - next))
+	f.shipper.opts.Logger.Error("Remote write fell behind Raft log compaction; the samples in these entries will not be sent",
+		"remote_name", f.endpoint.name, "from", next, "to", first-1)
+	f.enqueued.index = first - 1
 }
 
 func (f *feed) retryLater(ctx context.Context, step string, err error) {
 	f.shipper.metrics.failures.WithLabelValues(step).Inc()
-	f.shipper.opts.Logger.Error("Shipping to a remote store failed, trying again", "remote_name", f.store.name, "step", step, "err", err)
-	cluster.Sleep(ctx, feedRetry)
+	f.shipper.opts.Logger.Error("Remote write failed, will retry",
+		"remote_name", f.endpoint.name, "step", step, "err", err)
+	cluster.Sleep(ctx, feedRetryDelay)
 }
 
-// sendMetadata sends all metadata now and then, which is how remote write 1.0 has it.
+// sendMetadata periodically sends all metric metadata, as Prometheus does for Remote-Write 1.0.
 func (f *feed) sendMetadata(ctx context.Context) {
-	c := f.store.config
+	c := f.endpoint.config
 	if !c.MetadataConfig.Send || c.ProtobufMessage != remoteapi.WriteV1MessageType {
 		return
 	}
-	pause := time.Duration(c.MetadataConfig.SendInterval)
-	for cluster.Sleep(ctx, pause); ctx.Err() == nil; cluster.Sleep(ctx, pause) {
+	interval := time.Duration(c.MetadataConfig.SendInterval)
+	for cluster.Sleep(ctx, interval); ctx.Err() == nil; cluster.Sleep(ctx, interval) {
 		var all []scrape.MetricMetadata
 		for family, list := range f.shipper.opts.FSM.MetricMetadata() {
 			for _, m := range list {

@@ -28,16 +28,17 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// sink is a remote store that remembers what it got.
+// sink is a fake remote-write endpoint that records what it receives.
 type sink struct {
 	*httptest.Server
 
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // Protects the fields below.
 	got      map[string]int
 	metadata map[string]string
-	status   int // instead of taking anything, if not 0
+	status   int // If nonzero, every request fails with this status.
 	tries    int
-	ordered  map[string]int64 // newest timestamps, if not nil: a request with an older sample is refused as a whole
+	// Latest timestamp by series. If not nil, requests with older samples are rejected.
+	ordered map[string]int64
 }
 
 func newSink(t *testing.T) *sink {
@@ -47,14 +48,14 @@ func newSink(t *testing.T) *sink {
 	return s
 }
 
-// ServeHTTP takes both versions of the protocol.
+// ServeHTTP accepts Remote-Write 1.0 and 2.0.
 func (s *sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	status := s.status
 	s.tries++
 	s.mu.Unlock()
 	if status != 0 {
-		http.Error(w, "told so", status)
+		http.Error(w, "injected failure", status)
 		return
 	}
 	body, err := io.ReadAll(r.Body)
@@ -64,7 +65,7 @@ func (s *sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if strings.Contains(r.Header.Get("Content-Type"), "io.prometheus.write.v2") {
-		s.takeV2(w, body)
+		s.receiveV2(w, body)
 		return
 	}
 	req, err := remote.DecodeWriteRequest(strings.NewReader(string(body)))
@@ -104,7 +105,7 @@ func (s *sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *sink) takeV2(w http.ResponseWriter, body []byte) {
+func (s *sink) receiveV2(w http.ResponseWriter, body []byte) {
 	req, err := remote.DecodeWriteV2Request(strings.NewReader(string(body)))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -136,7 +137,7 @@ func (s *sink) takeV2(w http.ResponseWriter, body []byte) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (s *sink) set(status int) {
+func (s *sink) setStatus(status int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status = status
@@ -154,15 +155,15 @@ func (s *sink) attempts() int {
 	return s.tries
 }
 
-// repeats counts what came more than once.
-func (s *sink) repeats() (n int) {
+// duplicates returns the number of samples that were received again.
+func (s *sink) duplicates() (n int) {
 	for _, times := range s.seen() {
 		n += times - 1
 	}
 	return n
 }
 
-// await waits until all of want has come.
+// await waits until all of want has been received.
 func (s *sink) await(t *testing.T, want ...string) {
 	t.Helper()
 	var missing []string
@@ -185,21 +186,22 @@ func (s *sink) await(t *testing.T, want ...string) {
 	}
 }
 
-// conf loads a configuration file with one remote_write section for the sink, with more lines of it.
+// conf returns a configuration with one remote_write section for the sink. more holds additional
+// lines for that section.
 func (s *sink) conf(t *testing.T, more ...string) *config.Config {
 	t.Helper()
-	return loadShip(t, fmt.Sprintf("remote_write:\n- url: %s/\n  queue_config: {batch_send_deadline: 50ms, min_backoff: 10ms, max_backoff: 100ms}\n  %s\n",
+	return loadConfig(t, fmt.Sprintf("remote_write:\n- url: %s/\n  queue_config: {batch_send_deadline: 50ms, min_backoff: 10ms, max_backoff: 100ms}\n  %s\n",
 		s.URL, strings.Join(more, "\n  ")))
 }
 
-func loadShip(t *testing.T, text string) *config.Config {
+func loadConfig(t *testing.T, text string) *config.Config {
 	t.Helper()
 	c, err := config.Load(text, promslog.NewNopLogger())
 	require.NoError(t, err, text)
 	return c
 }
 
-// solo is a Shipper over a testnode.Solo.
+// solo is a Shipper on a testnode.Solo.
 type solo struct {
 	*Shipper
 	t        *testing.T
@@ -225,7 +227,7 @@ func newSolo(t *testing.T, c *config.Config) *solo {
 	return s
 }
 
-// lead begins a term, which resign ends.
+// lead starts a leadership term, which lasts until resign is called.
 func (s *solo) lead() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -239,7 +241,7 @@ func (s *solo) lead() {
 	}
 }
 
-// add commits a float and returns what the sink is to get.
+// add commits a float sample and returns it in the form in which the sink records it.
 func (s *solo) add(name string, t int64, v float64) string {
 	s.t.Helper()
 	ls := labels.FromStrings("__name__", name)
@@ -251,8 +253,8 @@ func (s *solo) add(name string, t int64, v float64) string {
 	return fmt.Sprintf("%s %d %v", ls, t, v)
 }
 
-// ready waits until the leader knows where every remote store begins.
-func (s *solo) ready(n int) {
+// awaitPositions waits until the positions of n endpoints have been recorded.
+func (s *solo) awaitPositions(n int) {
 	s.t.Helper()
 	require.Eventually(s.t, func() bool { return len(s.log.FSM.Shipped()) == n }, testnode.Timeout, 5*time.Millisecond)
 }

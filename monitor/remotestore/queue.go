@@ -25,16 +25,17 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// queue is Prometheus's queue manager for one remote store. One goroutine feeds it; close may be called beside.
+// queue wraps Prometheus's queue manager for one endpoint. A single goroutine feeds it, but close
+// may be called concurrently.
 type queue struct {
 	storage  *remote.WriteStorage
 	manager  *remote.QueueManager
-	client   *shipClient
-	registry *prometheus.Registry // the queue's alone
+	client   *queueClient
+	registry *prometheus.Registry // Holds only this queue's metrics.
 	epoch    int
 }
 
-// makeEmptyWAL makes the WAL that every queue manager insists on watching, in <dir>/wal.
+// makeEmptyWAL creates an empty WAL in <dir>/wal, because every queue manager watches one.
 func makeEmptyWAL(dir string) error {
 	wal := filepath.Join(dir, "wal")
 	if err := os.RemoveAll(wal); err != nil {
@@ -46,10 +47,10 @@ func makeEmptyWAL(dir string) error {
 	return os.WriteFile(wlog.SegmentName(wal, 0), nil, 0o666)
 }
 
-// openQueue starts a queue.
-func (s *Shipper) openQueue(r *remoteStore) (*queue, error) {
-	q := &queue{client: newShipClient(&r.client, s.metrics.refused.WithLabelValues(r.name)), registry: prometheus.NewRegistry()}
-	logger := slog.New(untilAbandoned{s.opts.Logger.Handler(), q.client.abandoned})
+// openQueue creates and starts a queue for r.
+func (s *Shipper) openQueue(r *endpoint) (*queue, error) {
+	q := &queue{client: newQueueClient(&r.client, s.metrics.rejected.WithLabelValues(r.name)), registry: prometheus.NewRegistry()}
+	logger := slog.New(mutingHandler{s.opts.Logger.Handler(), q.client.abandoned})
 	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, s.opts.FlushDeadline, nil, s.opts.TypeAndUnitLabels)
 	conf := *r.config
 	conf.Name, conf.QueueConfig.BatchSendDeadline = r.name, model.Duration(r.batchDeadline())
@@ -67,20 +68,21 @@ func (s *Shipper) openQueue(r *remoteStore) (*queue, error) {
 	return q, nil
 }
 
-// append hands over what an entry has added. It waits while the queue is full; false means that the queue was closed
-// meanwhile, and some of it was not taken.
+// append enqueues the data that one log entry has added, and blocks while the queue is full. It
+// returns false if the queue was closed before it accepted all of the data.
 func (q *queue) append(a *fsm.Added) bool {
 	q.manager.StoreSeries(a.Series, q.epoch)
 	q.manager.StoreMetadata(a.Metadata)
-	q.announce(a)
+	q.reportIngestion(a)
 	return q.manager.Append(a.Floats) && q.manager.AppendHistograms(slices.Concat(a.Histograms[:]...)) &&
 		q.manager.AppendFloatHistograms(slices.Concat(a.FloatHistograms[:]...)) && q.manager.AppendExemplars(a.Exemplars)
 }
 
-// announce tells the queue how much comes in: it works out from that how many shards it needs.
-func (q *queue) announce(a *fsm.Added) {
+// reportIngestion reports the number of incoming samples to the queue, which derives its number of
+// shards from that rate.
+func (q *queue) reportIngestion(a *fsm.Added) {
 	app := q.storage.AppenderV2(context.Background())
-	count := func(t int64) { // which is all that an append does here
+	count := func(t int64) { // This appender only counts samples and stores nothing.
 		_, _ = app.Append(0, labels.EmptyLabels(), 0, t, 0, nil, nil, storage.AppendV2Options{})
 	}
 	for _, x := range a.All() {
@@ -92,14 +94,14 @@ func (q *queue) announce(a *fsm.Added) {
 	_ = app.Commit()
 }
 
-// forget lets go of all series but the remaining ones.
-func (q *queue) forget(remaining []walrecord.RefSeries) {
+// pruneSeries removes all series except remaining from the queue's series cache.
+func (q *queue) pruneSeries(remaining []walrecord.RefSeries) {
 	q.epoch++
 	q.manager.UpdateSeriesSegment(remaining, q.epoch)
 	q.manager.SeriesReset(q.epoch)
 }
 
-// pending tells whether something that was handed over has neither been sent nor given up by the rules of the queue.
+// pending reports whether any enqueued data has been neither sent nor dropped by the queue.
 func (q *queue) pending() (bool, error) {
 	families, err := q.registry.Gather()
 	if err != nil {
@@ -118,13 +120,14 @@ func (q *queue) pending() (bool, error) {
 	return false, nil
 }
 
-// close ends the queue. It sends what it has until ctx ends, at most for the flush deadline, and returns whether all
-// has been sent. Waits for an attempt to be repeated are not cut short: it may last for a flush deadline more.
+// close stops the queue and reports whether all of its data was sent. The queue flushes until ctx
+// is done, for at most the flush deadline. A retry backoff cannot be interrupted, so close may
+// return up to one flush deadline after ctx is done.
 func (q *queue) close(ctx context.Context) (flushed bool) {
 	stop := context.AfterFunc(ctx, q.client.abandon)
-	_ = q.storage.Close() // has no errors
+	_ = q.storage.Close() // Always returns nil.
 	stop()
-	flushed = !q.client.lossy()
+	flushed = !q.client.mayHaveDropped()
 	q.client.abandon()
 	return flushed
 }

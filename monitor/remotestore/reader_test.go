@@ -40,8 +40,8 @@ func readerFSM(t *testing.T, from, to int64) *fsm.FSM {
 	return l.FSM
 }
 
-// times returns the timestamps of m, and how many warnings came with them.
-func times(t *testing.T, q promstorage.SampleAndChunkQueryable) (ts []int64, warnings int) {
+// queryTimestamps returns the timestamps of the metric m, and the number of warnings.
+func queryTimestamps(t *testing.T, q promstorage.SampleAndChunkQueryable) (ts []int64, warnings int) {
 	t.Helper()
 	x, err := q.Querier(0, 100)
 	require.NoError(t, err)
@@ -59,12 +59,12 @@ func times(t *testing.T, q promstorage.SampleAndChunkQueryable) (ts []int64, war
 }
 
 func TestReaderMerges(t *testing.T) {
-	local, far := readerFSM(t, 10, 14), readerFSM(t, 1, 12)
-	handler := remote.NewReadHandler(testnode.Logger(t), nil, far.ExactQueryable(), func() config.Config { return config.DefaultConfig }, 1e6, 10, 1<<20)
-	var asked atomic.Int32
+	local, remoteFSM := readerFSM(t, 10, 14), readerFSM(t, 1, 12)
+	handler := remote.NewReadHandler(testnode.Logger(t), nil, remoteFSM.ExactQueryable(), func() config.Config { return config.DefaultConfig }, 1e6, 10, 1<<20)
+	var requests atomic.Int32
 	var broken atomic.Bool
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked.Add(1)
+		requests.Add(1)
 		if broken.Load() {
 			http.Error(w, "broken", http.StatusInternalServerError)
 			return
@@ -78,65 +78,67 @@ func TestReaderMerges(t *testing.T) {
 	recent := []int64{10, 11, 12, 13, 14}
 	all := append([]int64{1, 2, 3, 4, 5, 6, 7, 8, 9}, recent...)
 
-	got, _ := times(t, r)
+	got, _ := queryTimestamps(t, r)
 	require.Equal(t, recent, got)
 	section := fmt.Sprintf("remote_read: [{url: '%s'}]\n", server.URL)
-	require.NoError(t, r.ApplyConfig(loadShip(t, section)))
-	require.Zero(t, asked.Load())
-	got, warnings := times(t, r)
+	require.NoError(t, r.ApplyConfig(loadConfig(t, section)))
+	require.Zero(t, requests.Load())
+	got, warnings := queryTimestamps(t, r)
 	require.Equal(t, all, got)
 	require.Zero(t, warnings)
-	require.EqualValues(t, 1, asked.Load())
+	require.EqualValues(t, 1, requests.Load())
 	require.Positive(t, testnode.Sum(t, reg, "prometheus_remote_read_client_queries_total"))
 
 	broken.Store(true)
-	got, warnings = times(t, r)
+	got, warnings = queryTimestamps(t, r)
 	require.Equal(t, recent, got)
-	require.Equal(t, 1, warnings, "its errors are no errors")
+	require.Equal(t, 1, warnings, "an endpoint's error must become a warning")
 	broken.Store(false)
 
-	require.Error(t, r.ApplyConfig(loadShip(t, section[:len(section)-2]+fmt.Sprintf(", {url: '%s'}]\n", server.URL))), "twice the same")
-	require.NoError(t, r.ApplyConfig(loadShip(t, "")))
-	before := asked.Load()
-	got, _ = times(t, r)
+	require.Error(t, r.ApplyConfig(loadConfig(t, section[:len(section)-2]+fmt.Sprintf(", {url: '%s'}]\n", server.URL))), "duplicate sections must be rejected")
+	require.NoError(t, r.ApplyConfig(loadConfig(t, "")))
+	before := requests.Load()
+	got, _ = queryTimestamps(t, r)
 	require.Equal(t, recent, got)
-	require.Equal(t, before, asked.Load())
+	require.Equal(t, before, requests.Load())
 
-	// What is wholly within the local data is not asked for, but in the first hours, when it is not whole yet.
-	require.NoError(t, r.ApplyConfig(loadShip(t, section)))
+	// A range that local data covers is not read remotely, except for the first hours, in which
+	// local data may be incomplete.
+	require.NoError(t, r.ApplyConfig(loadConfig(t, section)))
 	const margin = 4 * 3600 * 1000
 	for mint, more := range map[int64]int32{11: 1, 10 + margin: 1, 11 + margin: 0} {
-		before = asked.Load()
+		before = requests.Load()
 		x, err := r.Querier(mint, 20+margin)
 		require.NoError(t, err)
 		set := x.Select(t.Context(), true, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m"))
 		require.Equal(t, mint == 11, set.Next())
 		require.NoError(t, set.Err())
 		require.NoError(t, x.Close())
-		require.Equal(t, before+more, asked.Load(), "from %d", mint)
+		require.Equal(t, before+more, requests.Load(), "from %d", mint)
 	}
 }
 
-// What a store answers becomes labels in goroutines of the library, which would end the process. Both forms of an answer are tried, and with
-// one store beside the local data and with two.
-func TestReaderBearsTooLongLabels(t *testing.T) {
+// Prometheus decodes the labels of a response in its own goroutines, where a panic would crash the
+// process. The test covers a label that causes a panic and one that only exceeds the limit, each
+// with one endpoint and with two.
+func TestReaderSurvivesOversizedLabels(t *testing.T) {
 	local := readerFSM(t, 10, 14)
 	for name, size := range map[string]int{"panic": 16<<20 + 1, "too long": 1 << 20} {
-		for _, stores := range []int{1, 2} {
-			t.Run(fmt.Sprint(name, " ", stores), func(t *testing.T) {
-				answer := marshalRead(t, strings.Repeat("x", size))
+		for _, endpoints := range []int{1, 2} {
+			t.Run(fmt.Sprint(name, " ", endpoints), func(t *testing.T) {
+				response := marshalRead(t, strings.Repeat("x", size))
 				section := "remote_read:\n"
-				for range stores {
+				for range endpoints {
 					server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 						w.Header().Set("Content-Type", "application/x-protobuf")
-						_, _ = w.Write(answer)
+						_, _ = w.Write(response)
 					}))
 					defer server.Close()
 					section += fmt.Sprintf("- {url: '%s', read_recent: true}\n", server.URL)
 				}
 				r := NewReader(local, local, testnode.Logger(t))
-				require.NoError(t, r.ApplyConfig(loadShip(t, section)))
-				got, warnings := times(t, r)
+				require.NoError(t, r.ApplyConfig(loadConfig(t, section)))
+				got, warnings := queryTimestamps(t, r)
 				require.Equal(t, []int64{10, 11, 12, 13, 14}, got)
 				require.Positive(t, warnings)
 			})

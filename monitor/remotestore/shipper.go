@@ -1,8 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package remotestore talks to the remote stores of the configuration file. The leader sends what is committed to those of
-// remote_write, from a replicated position on, and every node reads from those of remote_read.
+// Package remotestore implements the remote_write and remote_read sections of the configuration
+// file.
+//
+// A Shipper on the leader reads committed samples from the Raft log and sends them to the
+// remote-write endpoints. The position of each endpoint is replicated, so that a new leader can
+// continue from there. A Reader on every node merges remote-read results into queries.
 package remotestore
 
 import (
@@ -11,22 +15,18 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
-	"github.com/deucaliondb/deucalion/storage"
 )
 
-// ShipLog is what shipping needs of *cluster.Node, which describes it.
+// ShipLog is the part of *cluster.Node that a Shipper uses. The methods are documented there.
 type ShipLog interface {
 	WhileLeading(fn func(ctx context.Context))
 	Propose(ctx context.Context, entry []byte) (fsm.Result, error)
@@ -34,46 +34,49 @@ type ShipLog interface {
 	FirstLogIndex() uint64
 }
 
-// ShipperOptions configure a Shipper.
+// ShipperOptions configures a Shipper.
 type ShipperOptions struct {
 	Log ShipLog
 	FSM *fsm.FSM
-	// Dir is the data directory; remote-write in it is the Shipper's.
+	// Dir is the data directory. The Shipper owns its subdirectory remote-write.
 	Dir string
-	// FlushDeadline is how long a queue may send what it has when it ends, as --storage.remote.flush-deadline (default 1 min).
+	// FlushDeadline is how long a queue may keep sending when it is stopped. It corresponds to
+	// --storage.remote.flush-deadline. The default is one minute.
 	FlushDeadline time.Duration
-	// TypeAndUnitLabels is the feature type-and-unit-labels.
+	// TypeAndUnitLabels enables the feature type-and-unit-labels.
 	TypeAndUnitLabels bool
 	Logger            *slog.Logger
 	Registerer        prometheus.Registerer
 }
 
-// Shipper sends what is committed to the remote stores of the configuration file, from the leader, with Prometheus's
-// queue managers. How far each of them has got is kept in the log: the next leader goes on there. Goroutine-safe.
+// Shipper sends committed samples to the configured remote-write endpoints while this node is the
+// leader, using Prometheus's queue managers. It records the position of each endpoint in the Raft
+// log, so that the next leader continues from there. Safe for concurrent use.
 type Shipper struct {
 	opts    ShipperOptions
 	metrics *shipMetrics
-	dir     string // of the empty WAL
+	dir     string // Parent directory of the empty WAL.
 
-	mu      sync.Mutex // protects the following
-	want    []*remoteStore
-	changed chan struct{}   // closed and replaced when want changes
-	stopped context.Context // set by Stop: how long that may take
-	term    *shipTerm       // the newest one, or nil
+	mu        sync.Mutex // Protects the fields below.
+	endpoints []*endpoint
+	changed   chan struct{}   // Closed and replaced when endpoints changes.
+	stopped   context.Context // The context passed to Stop. Nil before that.
+	term      *shipTerm       // The latest term, or nil.
 
-	ending sync.WaitGroup // feeds of terms that are over
+	stoppingFeeds sync.WaitGroup // Tracks feeds that are stopping.
 }
 
-// NewShipper registers its metrics with o.Registerer, and ships whenever this node leads. Without ApplyConfig there are no
-// remote stores.
+// NewShipper returns a Shipper that sends whenever this node is the leader, and registers its
+// metrics with o.Registerer. It has no endpoints until ApplyConfig is called.
 func NewShipper(o ShipperOptions) (*Shipper, error) {
 	if o.FlushDeadline <= 0 {
 		o.FlushDeadline = time.Minute
 	}
 	dir := filepath.Join(o.Dir, "remote-write")
 	if err := makeEmptyWAL(dir); err != nil {
-		return nil, fmt.Errorf("directory of remote write: %w", err)
+		return nil, fmt.Errorf("prepare remote-write directory: %w", err)
 	}
+	// Fail at startup if the Prometheus version does not support the patch.
 	probe := remote.NewWriteStorage(nil, nil, dir, time.Second, nil, false)
 	_, err := prompatch.QueueManager(probe)
 	if err = errors.Join(err, probe.Close()); err != nil {
@@ -84,102 +87,45 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 	return s, nil
 }
 
-// ApplyConfig takes the remote stores of c, on any node. Queues whose section has not changed go on. On an error nothing
-// changes.
+// ApplyConfig applies the remote_write sections of c. It may be called on any node. Queues whose
+// section is unchanged keep running. On error, nothing changes.
 func (s *Shipper) ApplyConfig(c *config.Config) error {
-	want, err := remoteStores(c)
+	endpoints, err := newEndpoints(c)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.want = want
+	s.endpoints = endpoints
 	close(s.changed)
 	s.changed = make(chan struct{})
 	return nil
 }
 
-// Stop ends the shipping: the queues send what they have, for the flush deadline at most and until a second before ctx
-// ends, and what has arrived is noted in the log. It must be called while the node still takes part. It waits for all
-// goroutines, but not longer than ctx: a queue that waits to repeat an attempt ends within a flush deadline by itself,
-// without sending anything more.
+// Stop stops remote write. The queues are flushed for at most the flush deadline, and only until
+// one second before the deadline of ctx. Then the final positions are recorded in the Raft log, so
+// Stop must be called while the node can still commit entries.
+//
+// Stop waits for all goroutines until ctx is done. A queue that is still in a retry backoff by then
+// stops by itself within one flush deadline, and sends nothing more.
 func (s *Shipper) Stop(ctx context.Context) error {
 	s.mu.Lock()
 	s.stopped = ctx
 	t := s.term
 	s.mu.Unlock()
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		if t != nil {
 			t.cancel()
-			<-t.ended
+			<-t.done
 		}
-		s.ending.Wait()
+		s.stoppingFeeds.Wait()
 	}()
 	select {
-	case <-ended:
+	case <-done:
 		return nil
 	case <-ctx.Done():
-		return errors.New("queues that wait to repeat an attempt were not waited for")
-	}
-}
-
-// shipMetrics are the metrics of a Shipper.
-type shipMetrics struct {
-	position *prometheus.GaugeVec
-	behind   *prometheus.GaugeVec
-	skipped  *prometheus.CounterVec
-	lost     *prometheus.CounterVec
-	rewinds  *prometheus.CounterVec
-	refused  *prometheus.CounterVec
-	failures *prometheus.CounterVec
-	// queues has the metrics of the library's queues. What they say of a WAL is left out, for there is none, and so is the
-	// highest timestamp, which is the same for all.
-	queues *libmetrics.Collector
-}
-
-const highestTimestamp = "prometheus_remote_storage_highest_timestamp_in_seconds"
-
-func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
-	p := promauto.With(reg)
-	gauge := func(name, help string) *prometheus.GaugeVec {
-		return p.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{"remote_name"})
-	}
-	counter := func(name, help, label string) *prometheus.CounterVec {
-		return p.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
-	}
-	m := &shipMetrics{
-		position: gauge("deucalion_remote_storage_position", "Log index up to which everything has been delivered to the remote store. On the leader only."),
-		behind:   gauge("deucalion_remote_storage_behind_entries", "Log entries that the queue of the remote store has not taken up yet. On the leader only."),
-		skipped:  counter("deucalion_remote_storage_skipped_entries_total", "Log entries that the remote store will never get, for this node's log does not hold them any more.", "remote_name"),
-		lost:     counter("deucalion_remote_storage_lost_samples_total", "Samples that the remote store will never get, for their series had been dropped from the series table before they were read.", "remote_name"),
-		rewinds:  counter("deucalion_remote_storage_rewinds_total", "Times a queue had thrown data away, which was then read and sent again.", "remote_name"),
-		refused:  counter("deucalion_remote_storage_repeats_refused_total", "Samples that the remote store refused while they may have been sent before, by an earlier leader.", "remote_name"),
-		failures: counter("deucalion_remote_storage_failures_total", "Failed steps of shipping, which are tried again: read (of the log), queue (start of one), position (noting it in the log).", "step"),
-		queues: &libmetrics.Collector{Wanted: func(name string) bool {
-			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp
-		}},
-	}
-	for _, step := range []string{"read", "queue", "position"} {
-		m.failures.WithLabelValues(step)
-	}
-	p.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: highestTimestamp,
-		Help: "Highest timestamp that has been accepted, in seconds since epoch. 0 when no data has been received yet.",
-	}, func() float64 {
-		if t := f.MaxTime(); t != storage.NoTime {
-			return float64(t / 1000)
-		}
-		return 0
-	})
-	reg.MustRegister(m.queues)
-	return m
-}
-
-// begin exports the counters of a remote store from the start: an alert on a rate needs the zero.
-func (m *shipMetrics) begin(name string) {
-	for _, v := range []*prometheus.CounterVec{m.skipped, m.lost, m.rewinds, m.refused} {
-		v.WithLabelValues(name)
+		return errors.New("timed out waiting for remote-write queues that are in a retry backoff")
 	}
 }

@@ -14,54 +14,58 @@ import (
 )
 
 const (
-	// noteEvery is how often positions that have moved are noted in the log: each time is an entry.
-	noteEvery   = 2 * time.Second
-	noteTimeout = 5 * time.Second
-	// replaceGrace is how long a queue whose section has changed may send what it has. The new one sends the rest.
+	// recordInterval is how often positions that have advanced are recorded. Each time costs a log
+	// entry.
+	recordInterval = 2 * time.Second
+	recordTimeout  = 5 * time.Second
+	// replaceGrace is how long a queue whose section has changed may flush. Its successor sends the
+	// rest.
 	replaceGrace = 5 * time.Second
-	// noteReserve is what Stop keeps of its time for noting in the log what has arrived.
-	noteReserve = time.Second
-	// forgetAfter is how long a position is kept that the leader's file does not name: the files of the nodes are
-	// not changed at one moment.
-	forgetAfter = 10 * time.Minute
+	// recordReserve is the part of Stop's deadline that is reserved for recording the final
+	// positions.
+	recordReserve = time.Second
+	// orphanRetention is how long a position is kept after its endpoint has disappeared from the
+	// leader's configuration. The delay is needed because the nodes' files do not all change at
+	// once.
+	orphanRetention = 10 * time.Minute
 )
 
-// shipTerm is the shipping of one term of leadership.
+// shipTerm is the state of a Shipper during one leadership term.
 type shipTerm struct {
 	*Shipper
 	cancel  context.CancelFunc
-	ended   chan struct{}
-	feeds   map[string]*feed     // by key
-	missing map[string]time.Time // positions of no remote store, by the time when that was found
+	done    chan struct{}
+	feeds   map[string]*feed     // By endpoint key.
+	orphans map[string]time.Time // When each position without an endpoint was first noticed.
 }
 
-// begin returns a new term with its context, nil after Stop.
-func (s *Shipper) begin(ctx context.Context) (*shipTerm, context.Context) {
+// startTerm returns a new term and its context, or nil after Stop.
+func (s *Shipper) startTerm(ctx context.Context) (*shipTerm, context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopped != nil {
 		return nil, nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	s.term = &shipTerm{Shipper: s, cancel: cancel, ended: make(chan struct{}), feeds: map[string]*feed{}, missing: map[string]time.Time{}}
+	s.term = &shipTerm{Shipper: s, cancel: cancel, done: make(chan struct{}), feeds: map[string]*feed{}, orphans: map[string]time.Time{}}
 	return s.term, ctx
 }
 
-// lead ships until ctx ends.
+// lead runs the feeds and records their positions until ctx is done.
 func (s *Shipper) lead(ctx context.Context) {
-	t, ctx := s.begin(ctx)
+	t, ctx := s.startTerm(ctx)
 	if t == nil {
 		return
 	}
-	defer close(t.ended)
-	defer t.end()
-	tick := time.Tick(noteEvery)
+	defer close(t.done)
+	defer t.stop()
+	tick := time.Tick(recordInterval)
 	for {
 		s.mu.Lock()
-		want, changed := s.want, s.changed
+		endpoints, changed := s.endpoints, s.changed
 		s.mu.Unlock()
-		t.reconcile(ctx, want)
-		t.note(ctx)
+		t.reconcile(ctx, endpoints)
+		t.recordPositions(ctx)
 		select {
 		case <-ctx.Done():
 			return
@@ -71,52 +75,52 @@ func (s *Shipper) lead(ctx context.Context) {
 	}
 }
 
-// reconcile starts and ends feeds until there is one for each remote store.
-func (t *shipTerm) reconcile(ctx context.Context, want []*remoteStore) {
+// reconcile starts and stops feeds so that there is exactly one for each endpoint.
+func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 	keys := map[string]bool{}
-	for _, r := range want {
+	for _, r := range endpoints {
 		keys[r.key] = true
 		old := t.feeds[r.key]
-		if old != nil && old.store.sameQueue(r) {
-			old.store.client.Store(r.client.Load())
+		if old != nil && old.endpoint.sameQueue(r) {
+			old.endpoint.client.Store(r.client.Load())
 			continue
 		}
-		f := &feed{shipper: t.Shipper, store: r}
+		f := &feed{shipper: t.Shipper, endpoint: r}
 		index, known := t.opts.FSM.Shipped()[r.key]
-		if !known { // a new one gets what comes from now on
+		if !known { // A new endpoint receives only the samples written from now on.
 			index, _ = t.opts.FSM.Applied()
 		}
 		if old != nil {
-			t.replace(old)
+			t.retire(old)
 		}
-		t.opts.Logger.Info("Shipping to a remote store", "remote_name", r.name, "from", index+1)
+		t.opts.Logger.Info("Starting remote write", "remote_name", r.name, "from", index+1)
 		f.start(context.WithoutCancel(ctx), index, old)
 		t.feeds[r.key] = f
 	}
 	for key, f := range t.feeds {
 		if !keys[key] {
-			t.replace(f)
+			t.retire(f)
 			delete(t.feeds, key)
 		}
 	}
 }
 
-// replace ends a feed, in the background.
-func (t *shipTerm) replace(f *feed) {
+// retire stops a feed and lets it flush in the background.
+func (t *shipTerm) retire(f *feed) {
 	flush, cancel := context.WithTimeout(context.Background(), replaceGrace)
-	f.end(flush)
-	t.metrics.position.DeleteLabelValues(f.store.name)
-	t.metrics.behind.DeleteLabelValues(f.store.name)
-	t.ending.Go(func() {
+	f.stop(flush)
+	t.metrics.position.DeleteLabelValues(f.endpoint.name)
+	t.metrics.behind.DeleteLabelValues(f.endpoint.name)
+	t.stoppingFeeds.Go(func() {
 		<-f.done
 		cancel()
 	})
 }
 
-// end stops all feeds. Without Stop the leadership is lost: the next leader sends everything again that has not been
-// noted, so that nothing is gained by flushing. With it, this waits until they have flushed or may not any more, and notes
-// how far they have got.
-func (t *shipTerm) end() {
+// stop stops all feeds. If leadership was lost, it does not flush them, because the next leader
+// resends everything after the recorded positions anyway. If Shipper.Stop was called, it waits
+// until the feeds have flushed or run out of time, and then records their positions.
+func (t *shipTerm) stop() {
 	t.mu.Lock()
 	stop := t.stopped
 	t.mu.Unlock()
@@ -124,14 +128,14 @@ func (t *shipTerm) end() {
 	if stop != nil {
 		flushFor = t.opts.FlushDeadline
 		if end, ok := stop.Deadline(); ok {
-			flushFor = min(flushFor, time.Until(end)-noteReserve)
+			flushFor = min(flushFor, time.Until(end)-recordReserve)
 		}
 	}
 	flush, cancel := context.WithTimeout(cmp.Or(stop, context.Background()), flushFor)
 	defer cancel()
 	for _, f := range t.feeds {
-		f.end(flush)
-		t.ending.Go(func() { <-f.done })
+		f.stop(flush)
+		t.stoppingFeeds.Go(func() { <-f.done })
 	}
 	for _, f := range t.feeds {
 		select {
@@ -140,46 +144,47 @@ func (t *shipTerm) end() {
 		}
 	}
 	if stop != nil {
-		t.note(stop)
+		t.recordPositions(stop)
 	}
 	t.metrics.position.Reset()
 	t.metrics.behind.Reset()
 }
 
-// note puts the positions that have moved into the log. It does so only for entries that mean something to the remote
-// stores, or its own entry would be the reason for the next.
-func (t *shipTerm) note(ctx context.Context) {
+// recordPositions writes the positions that have advanced to the Raft log. A position counts as
+// advanced only if it has passed an entry with samples. Otherwise each recorded position would
+// cause another.
+func (t *shipTerm) recordPositions(ctx context.Context) {
 	known := t.opts.FSM.Shipped()
 	applied, _ := t.opts.FSM.Applied()
 	out := entry.Shipped{Positions: map[string]uint64{}}
 	for key, f := range t.feeds {
 		at := f.delivered.Load()
 		old, ok := known[key]
-		if !ok || at.append > old {
+		if !ok || at.lastAppend > old {
 			out.Positions[key] = at.index
 		}
-		t.metrics.position.WithLabelValues(f.store.name).Set(float64(at.index))
-		t.metrics.behind.WithLabelValues(f.store.name).Set(float64(applied - min(applied, at.index)))
+		t.metrics.position.WithLabelValues(f.endpoint.name).Set(float64(at.index))
+		t.metrics.behind.WithLabelValues(f.endpoint.name).Set(float64(applied - min(applied, at.index)))
 	}
 	for key := range known {
 		if t.feeds[key] != nil {
-			delete(t.missing, key)
-		} else if since, ok := t.missing[key]; !ok {
-			t.missing[key] = time.Now()
-		} else if time.Since(since) >= forgetAfter {
+			delete(t.orphans, key)
+		} else if since, ok := t.orphans[key]; !ok {
+			t.orphans[key] = time.Now()
+		} else if time.Since(since) >= orphanRetention {
 			out.Forget = append(out.Forget, key)
 		}
 	}
 	if len(out.Positions)+len(out.Forget) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	_, err := t.opts.Log.Propose(ctx, entry.EncodeShipped(out))
 	switch {
 	case err == nil, errors.Is(err, cluster.ErrLevel), errors.Is(err, cluster.ErrStopped), errors.Is(err, context.Canceled):
 	default:
 		t.metrics.failures.WithLabelValues("position").Inc()
-		t.opts.Logger.Warn("The positions of the remote stores are not noted in the log, trying again", "err", err)
+		t.opts.Logger.Warn("Cannot record remote-write positions in the Raft log, will retry", "err", err)
 	}
 }

@@ -12,46 +12,47 @@ import (
 	"time"
 )
 
-// farm plays any number of targets: it is the HTTP proxy of the scrape configuration, so that their names, and with them
-// the sharding, are the same in each run. Nodes tell who they are by a header of their own configuration.
-type farm struct {
+// targetFarm simulates any number of targets. It acts as the HTTP proxy of the scrape
+// configuration, so the targets have the same addresses, and therefore the same owners, in every
+// run. Nodes identify themselves with the X-Node header.
+type targetFarm struct {
 	*httptest.Server
-	answer http.HandlerFunc // nil: one gauge
-	window time.Duration    // in which each target is scraped twice at least
+	handler http.HandlerFunc // If nil, every target serves a single gauge.
+	window  time.Duration    // Long enough for each target to be scraped at least twice.
 
-	mu      sync.Mutex // protects scrapes
-	scrapes map[string][]visit
+	mu      sync.Mutex // Protects scrapes.
+	scrapes map[string][]scrapeRequest
 }
 
-type visit struct {
+type scrapeRequest struct {
 	node string
 	at   time.Time
 }
 
-func newFarm(t *testing.T) *farm {
-	f := &farm{window: 3 * time.Second, scrapes: map[string][]visit{}}
+func newFarm(t *testing.T) *targetFarm {
+	f := &targetFarm{window: 3 * time.Second, scrapes: map[string][]scrapeRequest{}}
 	f.Server = httptest.NewServer(http.HandlerFunc(f.serve))
 	t.Cleanup(f.Close)
 	return f
 }
 
-func (f *farm) serve(w http.ResponseWriter, r *http.Request) {
+func (f *targetFarm) serve(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
-	f.scrapes[r.URL.Host] = append(f.scrapes[r.URL.Host], visit{r.Header.Get("X-Node"), time.Now()})
+	f.scrapes[r.URL.Host] = append(f.scrapes[r.URL.Host], scrapeRequest{r.Header.Get("X-Node"), time.Now()})
 	f.mu.Unlock()
-	if f.answer != nil {
-		f.answer(w, r)
+	if f.handler != nil {
+		f.handler(w, r)
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4")
 	fmt.Fprintln(w, "answer 42")
 }
 
-// visits are the scrapes of each target since a time.
-func (f *farm) visits(since time.Time) map[string][]visit {
+// requests returns the scrapes of each target after since.
+func (f *targetFarm) requests(since time.Time) map[string][]scrapeRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	out := map[string][]visit{}
+	out := map[string][]scrapeRequest{}
 	for target, all := range f.scrapes {
 		for _, v := range all {
 			if v.at.After(since) {
@@ -62,10 +63,10 @@ func (f *farm) visits(since time.Time) map[string][]visit {
 	return out
 }
 
-// owners are the nodes that scraped each target since a time; an error unless each of n targets has one, which came at
-// least twice.
-func (f *farm) owners(since time.Time, n int) (map[string]string, error) {
-	visits := f.visits(since)
+// owners returns the node that has scraped each target after since. It fails unless there are n
+// targets, and each was scraped at least twice and by only one node.
+func (f *targetFarm) owners(since time.Time, n int) (map[string]string, error) {
+	visits := f.requests(since)
 	if len(visits) != n {
 		return nil, fmt.Errorf("%d of %d targets were scraped", len(visits), n)
 	}

@@ -27,27 +27,29 @@ func (s *Scraper) Guard() {
 // observe attaches an attempt to the running scrape of t, if Guard has been called.
 func (s *Scraper) observe(t *scrape.Target) {
 	if s.guarded.Load() {
-		prompatch.ObserveScrape(t, &attempt{scraper: s, target: t, last: t.LastScrape(), failure: t.LastError(), began: time.Now()})
+		prompatch.ObserveScrape(t, &attempt{
+			scraper: s, target: t, lastScrape: t.LastScrape(), lastErr: t.LastError(), start: time.Now(),
+		})
 	}
 }
 
 // attempt is a single scrape of a target. It implements prompatch.ScrapeObserver.
 type attempt struct {
-	scraper *Scraper
-	target  *scrape.Target
-	last    time.Time // Time of the previous scrape by this node, or zero.
-	failure error     // Error of the previous scrape.
-	began   time.Time
+	scraper    *Scraper
+	target     *scrape.Target
+	lastScrape time.Time // Time of the previous scrape by this node, or zero.
+	lastErr    error     // Error of the previous scrape.
+	start      time.Time
 
 	mayBeLarge bool   // Whether the response is subject to the memory limiter.
-	placed     bool   // Whether the scrape holds one of the memory limiter's permits.
+	hasPermit  bool   // Whether the scrape holds one of the memory limiter's permits.
 	done       func() // Ends the tracking for crash-loop protection. May be nil.
 }
 
 // BeforeRequest registers the scrape with the memory limiter and with crash-loop protection. If the
 // target is quarantined, it returns a canceled context, so that the request fails with the reason.
 func (a *attempt) BeforeRequest(ctx context.Context) context.Context {
-	ctx = a.scraper.pressure.enter(ctx, a)
+	ctx = a.scraper.limiter.register(ctx, a)
 	var err error
 	if a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, a.target.URL().Redacted()); err != nil {
 		canceled, cancel := context.WithCancelCause(ctx)
@@ -57,22 +59,22 @@ func (a *attempt) BeforeRequest(ctx context.Context) context.Context {
 	return ctx
 }
 
-func (a *attempt) BeforeRead() { a.scraper.pressure.await(a) }
+func (a *attempt) BeforeRead() { a.scraper.limiter.acquire(a) }
 
-func (a *attempt) BeforeParse() { a.scraper.pressure.read(a) }
+func (a *attempt) BeforeParse() { a.scraper.limiter.finishReading(a) }
 
-func (a *attempt) AfterParse(bodyBytes int64) { a.scraper.pressure.sized(a, bodyBytes) }
+func (a *attempt) AfterParse(bodyBytes int64) { a.scraper.limiter.recordSize(a, bodyBytes) }
 
 // BeforeCommit ends the tracking for crash-loop protection, because the response can no longer
 // crash this node. Commits are slow while nodes are crashing, so a scrape that is only waiting for
 // the Raft log would be blamed wrongly.
 func (a *attempt) BeforeCommit() { a.stopTracking() }
 
-func (a *attempt) Panicked(reason any, stack []byte) { a.scraper.survive(a, reason, stack) }
+func (a *attempt) Panicked(reason any, stack []byte) { a.scraper.handlePanic(a, reason, stack) }
 
 func (a *attempt) Done() {
-	a.scraper.pressure.read(a) // In case the scrape did not get as far as parsing.
-	a.scraper.pressure.leave(a)
+	a.scraper.limiter.finishReading(a) // In case the scrape did not get as far as parsing.
+	a.scraper.limiter.release(a)
 	a.stopTracking()
 }
 

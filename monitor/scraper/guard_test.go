@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
-// page is what a target answers: a healthy one, or one that the library panics at.
+// page holds two responses of a target: a good one, and a bad one that makes Prometheus panic.
 type page struct{ kind, good, bad string }
 
 const (
@@ -46,8 +46,9 @@ func delimited(t *testing.T, metrics map[string]string) string {
 	return out.String()
 }
 
-// A target whose answer makes the library panic fails like any other, with a reason. Nothing of that answer is stored, its series end, and it comes
-// back when its answer is right again. Others lose nothing.
+// A scrape that panics fails like any other scrape, with an explanation. None of its samples are
+// stored, its series are marked stale, and the target recovers once its response is valid again.
+// Other targets are not affected.
 func TestScrapePanicIsRecovered(t *testing.T) {
 	large := strings.Repeat("x", 17_000_000)
 	lines := strings.Repeat("some text, \\n and a quote \\\" in it\n", 500_000)
@@ -62,8 +63,8 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 	if raceDetector {
 		pages = map[string]page{"text": pages["text"]}
 	}
-	pages["planted"] = page{text, "early 1\nlate 1\n", "early 1\nplanted 1\nlate 1\n"}
-	var sick atomic.Bool
+	pages["injected"] = page{text, "early 1\nlate 1\n", "early 1\ninjected 1\nlate 1\n"}
+	var serveBad atomic.Bool
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p, ok := pages[r.URL.Path[1:]]
 		if !ok {
@@ -72,7 +73,7 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 		}
 		w.Header().Set("Content-Type", p.kind)
 		body := p.good
-		if sick.Load() {
+		if serveBad.Load() {
 			body = p.bad
 		}
 		_, _ = w.Write([]byte(body))
@@ -89,15 +90,15 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 	yaml += fmt.Sprintf("- {job_name: good, static_configs: [{targets: ['%s']}]}\n", s.Listener.Addr())
 	yaml += fmt.Sprintf("- {job_name: found, static_configs: [{targets: ['%s'], labels: {team: %s}}]}\n", s.Listener.Addr(), large)
 
-	n := startAlone(t, yaml)
+	n := startSingleNode(t, yaml)
 	n.awaitHealth(t, len(pages)+2, func(job string) bool { return job != "found" })
-	sick.Store(true)
+	serveBad.Store(true)
 	n.awaitHealth(t, len(pages)+2, func(job string) bool { return job == "good" })
-	reasons := map[string]string{"planted": "the scrape panicked: planted", "found": `label team of service discovery is too large \(17000000 bytes`}
+	reasons := map[string]string{"injected": "the scrape panicked: injected", "found": `label team of service discovery is too large \(17000000 bytes`}
 	for job := range pages {
 		reasons[job] = cmp.Or(reasons[job], `labels are too large \(metric: job_info.*limit: 1048576`)
 	}
-	require.Eventually(t, func() bool { // on a slow machine, some of these scrapes just take too long
+	require.Eventually(t, func() bool { // On a slow machine, some scrapes time out before they panic.
 		for job, targets := range n.Manager().TargetsActive() {
 			if err := targets[0].LastError(); err != nil && regexp.MustCompile(reasons[job]).MatchString(err.Error()) {
 				delete(reasons, job)
@@ -105,8 +106,9 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 		}
 		return len(reasons) == 0
 	}, time.Minute, 20*time.Millisecond, "%v", reasons)
-	sick.Store(false)
-	require.Eventually(t, func() bool { // a target tells its health before its samples are there
+	serveBad.Store(false)
+	// A target's health is updated before its samples are committed.
+	require.Eventually(t, func() bool {
 		for job := range pages {
 			if !strings.HasSuffix(n.values(t, "late", job), "stale 1 ") {
 				return false
@@ -126,10 +128,12 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 	require.Equal(t, n.values(t, "up", "good"), n.values(t, "healthy", "good"))
 }
 
-// A target or a service discovery whose answer never ends fails, and its node goes on.
-func TestEndlessAnswers(t *testing.T) {
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20)) // what the limits are made from
-	var told atomic.Int64
+// An endless response from a target or from service discovery causes an error, and the node keeps
+// running.
+func TestEndlessResponses(t *testing.T) {
+	// The size limits are derived from this.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20))
+	var sdBytes atomic.Int64
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/sd" {
 			w.Header().Set("Content-Type", "application/json")
@@ -141,12 +145,12 @@ func TestEndlessAnswers(t *testing.T) {
 				return
 			}
 			if r.URL.Path == "/sd" {
-				told.Add(int64(n))
+				sdBytes.Add(int64(n))
 			}
 		}
 	}))
 	defer s.Close()
-	n := startAlone(t, fmt.Sprintf(`
+	n := startSingleNode(t, fmt.Sprintf(`
 global: {scrape_interval: 1s, scrape_timeout: 1s}
 scrape_configs:
 - {job_name: endless, body_size_limit: 1GB, static_configs: [{targets: ['%s']}]}
@@ -154,6 +158,6 @@ scrape_configs:
 `, s.Listener.Addr(), s.URL))
 	n.awaitHealth(t, 1, func(string) bool { return false })
 	require.EqualError(t, n.Manager().TargetsActive()["endless"][0].LastError(), "body size limit exceeded")
-	require.Eventually(t, func() bool { return told.Load() > 0 }, testnode.Timeout, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return sdBytes.Load() > 0 }, testnode.Timeout, 10*time.Millisecond)
 	require.Eventually(t, func() bool { return n.metric(t, "prometheus_sd_http_failures_total") > 0 }, testnode.Timeout, 10*time.Millisecond)
 }

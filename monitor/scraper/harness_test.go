@@ -30,37 +30,39 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
-// scrapeNode is a node of a cluster with real disks and sockets that scrapes.
+// scrapeNode is a node of a real cluster, with a Scraper.
 type scrapeNode struct {
 	*testnode.Node
-	t       *testing.T
-	scraper *scraper.Scraper
-	apart   bool // each node is on a machine of its own
+	t          *testing.T
+	scraper    *scraper.Scraper
+	ownMachine bool // Whether to pretend that each node has its own machine.
 }
 
-// Machines lets nodes on loopback be on many machines.
+// Machines overrides the cluster's result, so that nodes on loopback can appear to be on different
+// machines.
 func (n *scrapeNode) Machines() (map[string]string, bool) {
 	machines, many := n.Node.Machines()
 	for id := range machines {
-		if n.apart {
+		if n.ownMachine {
 			machines[id], many = id, true
 		}
 	}
 	return machines, many
 }
 
-// startScrapers forms a cluster of three whose nodes scrape by a configuration, in which NODE stands for the id. They are on
-// one machine unless settings say otherwise.
+// startScrapers starts a three-node cluster that scrapes with the given configuration, in which
+// NODE is replaced by each node's ID. The nodes share a machine unless settings.ManyMachines is
+// set.
 func startScrapers(t *testing.T, mode scraper.ShardMode, settings entry.Settings, yaml string) []*scrapeNode {
 	t.Helper()
 	var nodes []*scrapeNode
 	for _, node := range testnode.StartCluster(t, cluster.Config{Settings: func() entry.Settings { return settings }}) {
-		n := &scrapeNode{Node: node, t: t, apart: settings.ManyMachines}
+		n := &scrapeNode{Node: node, t: t, ownMachine: settings.ManyMachines}
 		n.start(mode)
 		nodes = append(nodes, n)
 	}
 	testnode.StopOnCleanup(t, nodes, func(ctx context.Context, n *scrapeNode) {
-		_, _ = n.scraper.Stop(ctx), n.Shutdown(ctx) // the steps that had no time are errors
+		_, _ = n.scraper.Stop(ctx), n.Shutdown(ctx) // Both fail because ctx is already canceled.
 		require.NoError(t, n.FSM.Close())
 	})
 	for _, n := range nodes {
@@ -81,7 +83,7 @@ func (n *scrapeNode) start(mode scraper.ShardMode) {
 		Cluster: n, Mode: mode, SDMetrics: sd, Logger: n.Config.Logger, Registerer: n.Registry,
 		Appendable: appender.New(appender.Options{
 			FSM: n.FSM, Proposer: n, Registerer: n.Registry, ZeroSamples: true,
-			Timeout: time.Hour, // a stop does not wait for it, also that of the last node
+			Timeout: time.Hour, // Stop must not wait for this timeout, even on the last node.
 		}),
 		Scrape: scrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond), ParseST: true},
 	})
@@ -96,7 +98,8 @@ func (n *scrapeNode) configure(yaml string) {
 	require.NoError(n.t, n.scraper.ApplyConfig(cfg))
 }
 
-// samples are the values of the series with a name, in this node's state, by labels. A stale marker is "stale".
+// samples returns the values of the named metric in this node's state, by series. Stale markers
+// appear as "stale".
 func (n *scrapeNode) samples(name string) map[string][]string {
 	n.t.Helper()
 	return samples(n.t, n.FSM, name)
@@ -117,14 +120,14 @@ func samples(t *testing.T, from storage.Queryable, name string) map[string][]str
 				require.NoError(t, it.Err())
 				break
 			}
-			out[s.Labels().String()] = append(out[s.Labels().String()], show(it, kind))
+			out[s.Labels().String()] = append(out[s.Labels().String()], formatSample(it, kind))
 		}
 	}
 	require.NoError(t, set.Err())
 	return out
 }
 
-func show(it chunkenc.Iterator, kind chunkenc.ValueType) string {
+func formatSample(it chunkenc.Iterator, kind chunkenc.ValueType) string {
 	if kind != chunkenc.ValFloat {
 		_, h := it.AtFloatHistogram(nil)
 		return "histogram of " + fmt.Sprint(h.Count)

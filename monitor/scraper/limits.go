@@ -23,65 +23,72 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// bounded returns a configuration with all jobs in it, and a body_size_limit that this node can bear for each. A job may set a lower one.
-func (s *Scraper) bounded(cfg *config.Config) (*config.Config, error) {
+// limitBodySize returns a copy of cfg in which all jobs are inlined and have a body_size_limit that
+// fits this node's memory. A job may set a lower limit.
+func (s *Scraper) limitBodySize(cfg *config.Config) (*config.Config, error) {
 	jobs, err := cfg.GetScrapeConfigs()
 	if err != nil {
 		return nil, err
 	}
-	// A series takes 150 bytes of an answer, and twelve times as much once it is stored: a target that exceeds this would fill half of this node.
-	most := units.Base2Bytes(memory.Share(1./24, 1<<30))
-	out := *cfg // the API shows the user's
+	// A series takes about 150 bytes in a response and twelve times that in storage, so a target at
+	// this limit would fill half of the node's memory.
+	limit := units.Base2Bytes(memory.Share(1./24, 1<<30))
+	out := *cfg // Copy it, because the API shows the user's original.
 	out.ScrapeConfigs, out.ScrapeConfigFiles = make([]*config.ScrapeConfig, len(jobs)), nil
 	for i, job := range jobs {
 		own := *job
-		if own.BodySizeLimit > most {
-			s.logger.Warn("body_size_limit is more than this node can bear", "job", job.JobName, "set", own.BodySizeLimit, "used", most)
+		if own.BodySizeLimit > limit {
+			s.logger.Warn("body_size_limit is too high for this node's memory, using a lower limit",
+				"job", job.JobName, "set", own.BodySizeLimit, "used", limit)
 		}
-		if own.BodySizeLimit <= 0 || own.BodySizeLimit > most {
-			own.BodySizeLimit = most
+		if own.BodySizeLimit <= 0 || own.BodySizeLimit > limit {
+			own.BodySizeLimit = limit
 		}
 		out.ScrapeConfigs[i] = &own
 	}
 	return &out, nil
 }
 
-// BoundDiscovery is for each discovery manager: http_sd_configs read an answer into memory to its end, and all nodes ask the same server. HTTP/2 would
-// hide where an answer begins.
+// BoundDiscovery returns a discovery manager option that limits the size of HTTP responses. Every
+// discovery manager needs it, because http_sd_configs reads a whole response into memory and all
+// nodes query the same server, so one response could crash them all. It disables HTTP/2, which
+// would hide where a response begins.
 func BoundDiscovery() func(*discovery.Manager) {
-	most := memory.Share(1./32, 256<<20)
+	limit := memory.Share(1./32, 256<<20)
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		return &boundConn{Conn: conn, most: most}, nil
+		return &limitedConn{Conn: conn, limit: limit}, nil
 	}
 	return discovery.HTTPClientOptions(common.WithDialContextFunc(dial), common.WithHTTP2Disabled())
 }
 
-// boundConn fails when an answer gets too long.
-type boundConn struct {
+// limitedConn is a connection whose Read fails if a response exceeds the limit.
+type limitedConn struct {
 	net.Conn
-	most int64
-	read atomic.Int64 // since the last request
+	limit int64
+	read  atomic.Int64 // Bytes read since the last request.
 }
 
-func (c *boundConn) Write(b []byte) (int, error) {
+func (c *limitedConn) Write(b []byte) (int, error) {
 	c.read.Store(0)
 	return c.Conn.Write(b)
 }
 
-func (c *boundConn) Read(b []byte) (int, error) {
+func (c *limitedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.read.Add(int64(n)) > c.most {
-		return 0, fmt.Errorf("the answer of this service discovery is larger than %d bytes, which is as much as this node can bear", c.most)
+	if c.read.Add(int64(n)) > c.limit {
+		return 0, fmt.Errorf("service discovery response exceeds the limit of %d bytes, which is derived from this node's memory", c.limit)
 	}
 	return n, err
 }
 
-// FitLabels makes what service discovery has found safe for Prometheus's managers, which panic at a label above 16 MiB. A target with labels
-// that are too large loses the largest of them. Its scrapes fail for a reason that /api/v1/targets shows; an Alertmanager works without.
+// FitLabels removes oversized labels from a discovery result, because Prometheus's managers panic
+// on a label larger than 16 MiB. It modifies and returns found. A target whose labels are too large
+// loses the largest ones. Its scrapes then fail with an error that /api/v1/targets shows, while an
+// Alertmanager keeps working without the labels.
 func FitLabels(found map[string][]*targetgroup.Group, logger *slog.Logger) map[string][]*targetgroup.Group {
 	for job, groups := range found {
 		for i, g := range groups {
@@ -89,8 +96,9 @@ func FitLabels(found map[string][]*targetgroup.Group, logger *slog.Logger) map[s
 			if !slices.ContainsFunc(g.Targets, func(own model.LabelSet) bool { return shared+labelBytes(own) > storage.MaxLabelBytes }) {
 				continue
 			}
-			groups[i] = fit(g)
-			logger.Warn("Service discovery gave labels that are too large", "job", job, "group", fmt.Sprintf("%.100s", g.Source), "limit", storage.MaxLabelBytes)
+			groups[i] = dropLargeLabels(g)
+			logger.Warn("Service discovery returned labels that are too large, dropping them",
+				"job", job, "group", fmt.Sprintf("%.100s", g.Source), "limit", storage.MaxLabelBytes)
 		}
 	}
 	return found
@@ -103,8 +111,9 @@ func labelBytes(ls model.LabelSet) (n int) {
 	return n
 }
 
-// fit gives each target of a group all labels for itself, those that are not too large.
-func fit(g *targetgroup.Group) *targetgroup.Group {
+// dropLargeLabels returns a copy of g in which each target holds all of its labels itself, except
+// those that are too large.
+func dropLargeLabels(g *targetgroup.Group) *targetgroup.Group {
 	out := &targetgroup.Group{Source: g.Source}
 	for _, own := range g.Targets {
 		all := g.Labels.Merge(own)
@@ -117,7 +126,8 @@ func fit(g *targetgroup.Group) *targetgroup.Group {
 			}
 			size := len(all[largest])
 			delete(all, largest)
-			all[scrape.UnixSocketLabel] = model.LabelValue(fmt.Sprintf("label %.30s of service discovery is too large (%d bytes)", largest, size)) // see notThere
+			// Makes the scrape fail with this message. See markUnreachable.
+			all[scrape.UnixSocketLabel] = model.LabelValue(fmt.Sprintf("label %.30s of service discovery is too large (%d bytes)", largest, size))
 		}
 		out.Targets = append(out.Targets, all)
 	}

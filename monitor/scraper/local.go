@@ -12,31 +12,32 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 	"github.com/prometheus/prometheus/scrape"
 	"go.yaml.in/yaml/v2"
 )
 
-// A target is local when its address means another thing on each machine, as localhost does. Each machine has its own,
-// and the series of each must tell which.
+// This file handles machine-local targets. A target is local if its address refers to something
+// different on each machine, as localhost does. Each machine's instance of such a target is scraped
+// separately, and its series must identify the machine.
 
-// nodeLabel tells the machine of a local target whose instance label does not.
+// nodeLabel identifies the machine of a local target if the instance label cannot.
 const nodeLabel = "deucalion_node"
 
-// containerLabel is on what docker_sd_configs find.
+// containerLabel is present on the targets that docker_sd_configs discovers.
 const containerLabel = "__meta_docker_container_id"
 
-// localNames are the names of the machine itself in the hosts files of Debian, Red Hat, Docker and Podman.
+// localNames holds the names for the local machine in the hosts files of Debian, Red Hat, Docker
+// and Podman.
 var localNames = map[string]bool{
 	"localhost": true, "localhost.localdomain": true, "localhost4": true, "localhost4.localdomain4": true,
 	"localhost6": true, "localhost6.localdomain6": true, "ip6-localhost": true, "ip6-loopback": true,
 	"host.docker.internal": true, "gateway.docker.internal": true, "host.containers.internal": true,
 }
 
-// localHost tells whether a host is another one on each machine, and whether it is the machine itself under its usual
-// names.
+// localHost reports whether host refers to something different on each machine, and whether it is
+// one of the usual names or addresses of the machine itself.
 func localHost(host string) (local, usual bool) {
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
 	if localNames[host] || strings.HasSuffix(host, ".localhost") {
@@ -51,7 +52,7 @@ func localHost(host string) (local, usual bool) {
 	return usual || ip.IsLoopback() || ip.IsLinkLocalUnicast(), usual
 }
 
-// splitHost finds the host in host, host:port or a URL.
+// splitHost splits a host, host:port or URL into the host and the text around it.
 func splitHost(s string) (before, host, after string) {
 	if i := strings.Index(s, "://"); i >= 0 {
 		before, s = s[:i+3], s[i+3:]
@@ -59,13 +60,14 @@ func splitHost(s string) (before, host, after string) {
 	if i := strings.IndexAny(s, "/?#"); i >= 0 {
 		s, after = s[:i], s[i:]
 	}
-	if i := strings.LastIndexByte(s, '@'); i >= 0 { // name and password
+	if i := strings.LastIndexByte(s, '@'); i >= 0 { // Skip the username and password.
 		before, s = before+s[:i+1], s[i+1:]
 	}
 	if end := strings.IndexByte(s, ']'); strings.HasPrefix(s, "[") && end > 0 {
 		return before, s[1:end], s[end+1:] + after
 	}
-	if i := strings.IndexByte(s, ':'); i >= 0 && i == strings.LastIndexByte(s, ':') { // else it is an IPv6 address
+	// Several colons mean an IPv6 address.
+	if i := strings.IndexByte(s, ':'); i >= 0 && i == strings.LastIndexByte(s, ':') {
 		return before, s[:i], s[i:] + after
 	}
 	return before, s, after
@@ -77,21 +79,23 @@ func isLocal(address string) bool {
 	return local
 }
 
-// localTarget tells whether a target is local. found are its labels before relabelling, ls those after it.
-func localTarget(cfg *config.ScrapeConfig, found, ls labels.Labels) bool {
-	if ls.Get(scrape.UnixSocketLabel) != "" || found.Get(containerLabel) != "" && localDocker(cfg) {
+// localTarget reports whether a target is local. discovered holds its labels before relabeling, and
+// ls those after relabeling.
+func localTarget(cfg *config.ScrapeConfig, discovered, ls labels.Labels) bool {
+	if ls.Get(scrape.UnixSocketLabel) != "" || discovered.Get(containerLabel) != "" && localDocker(cfg) {
 		return true
 	}
-	return isLocal(ls.Get(model.AddressLabel)) && !remoteProxy(cfg, ls) && !asksForOther(found, ls)
+	return isLocal(ls.Get(model.AddressLabel)) && !remoteProxy(cfg, ls) && !probesRemoteTarget(discovered, ls)
 }
 
-// localDocker tells whether a job finds the containers of this machine.
+// localDocker reports whether a job discovers the containers of the local Docker daemon.
 func localDocker(cfg *config.ScrapeConfig) bool {
 	for _, sd := range cfg.ServiceDiscoveryConfigs {
 		if sd.Name() != "docker" {
 			continue
 		}
-		var c struct { // by way of YAML, for the type's package needs the client of Docker
+		// Convert through YAML, because importing the real type would link the Docker client.
+		var c struct {
 			Host string `yaml:"host"`
 		}
 		text, err := yaml.Marshal(sd)
@@ -102,9 +106,10 @@ func localDocker(cfg *config.ScrapeConfig) bool {
 	return false
 }
 
-// remoteProxy tells whether a target is reached through a proxy on another machine, to which localhost is itself.
+// remoteProxy reports whether a target is scraped through a proxy on another machine. In that case
+// localhost means the proxy's machine, whichever node scrapes.
 func remoteProxy(cfg *config.ScrapeConfig, ls labels.Labels) bool {
-	proxy := cfg.HTTPClientConfig.ProxyConfig // a copy: Proxy writes to it
+	proxy := cfg.HTTPClientConfig.ProxyConfig // Copy it, because Proxy modifies its receiver.
 	find := proxy.Proxy()
 	if find == nil {
 		return false
@@ -113,25 +118,28 @@ func remoteProxy(cfg *config.ScrapeConfig, ls labels.Labels) bool {
 	return err == nil && via != nil && !isLocal(via.Host)
 }
 
-// asksForOther tells whether a target is an exporter that is asked about something else than its machine, as the blackbox
-// exporter is: relabelling puts that into a parameter, by convention the one named target. One answer is enough then.
-func asksForOther(found, ls labels.Labels) bool {
-	if asked := ls.Get(model.ParamLabelPrefix + "target"); asked != "" {
-		return !isLocal(asked)
+// probesRemoteTarget reports whether a target is a multi-target exporter, such as the blackbox
+// exporter, that probes something other than its own machine. Relabeling passes the probe's target
+// in a URL parameter, by convention named target. One scrape per cluster is enough for such a
+// target.
+func probesRemoteTarget(discovered, ls labels.Labels) bool {
+	if probed := ls.Get(model.ParamLabelPrefix + "target"); probed != "" {
+		return !isLocal(probed)
 	}
-	if isLocal(found.Get(model.AddressLabel)) {
+	if isLocal(discovered.Get(model.AddressLabel)) {
 		return false
 	}
 	other := false
 	ls.Range(func(l labels.Label) {
-		other = other || strings.HasPrefix(l.Name, model.ParamLabelPrefix) && found.Get(l.Name) != l.Value
+		other = other || strings.HasPrefix(l.Name, model.ParamLabelPrefix) && discovered.Get(l.Name) != l.Value
 	})
 	return other
 }
 
-// nameMachine returns the labels of a discovered local target, own being its own ones, so that its series tell their
-// machine: its name stands in the instance label in the place of localhost. Where the instance label is set by the user,
-// or may come from elsewhere, there is a label more.
+// nameMachine returns a copy of own, the discovered labels of a local target, that makes the
+// target's series identify its machine. The machine's name replaces localhost in the instance
+// label. If the user sets the instance label, or if series may get a different one, nodeLabel is
+// added.
 func nameMachine(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.LabelSet, name string) model.LabelSet {
 	plain, err := scrape.PopulateLabels(b, cfg, own, group)
 	if err != nil {
@@ -151,7 +159,8 @@ func nameMachine(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 	return out
 }
 
-// replacesInstance tells whether series may have another instance label than their target.
+// replacesInstance reports whether a job's series may end up with an instance label other than
+// their target's.
 func replacesInstance(cfg *config.ScrapeConfig) bool {
 	for _, r := range cfg.MetricRelabelConfigs {
 		switch r.Action {
@@ -173,32 +182,4 @@ func replacesInstance(cfg *config.ScrapeConfig) bool {
 		}
 	}
 	return cfg.HonorLabels
-}
-
-// LocalReceivers returns where c sends to or reads from a service that is another one on each machine, as setting and
-// address. Only the leader does so, hence a change of the leader is a change of the service.
-func LocalReceivers(c *config.Config) [][2]string {
-	var out [][2]string
-	add := func(setting, address string) {
-		if isLocal(address) {
-			out = append(out, [2]string{setting, address})
-		}
-	}
-	for _, am := range c.AlertingConfig.AlertmanagerConfigs {
-		for _, sd := range am.ServiceDiscoveryConfigs {
-			static, _ := sd.(discovery.StaticConfig)
-			for _, g := range static {
-				for _, target := range g.Targets {
-					add("alertmanagers", string(target[model.AddressLabel]))
-				}
-			}
-		}
-	}
-	for _, rw := range c.RemoteWriteConfigs {
-		add("remote_write", rw.URL.Host)
-	}
-	for _, rr := range c.RemoteReadConfigs {
-		add("remote_read", rr.URL.Host)
-	}
-	return out
 }

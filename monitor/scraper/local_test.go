@@ -17,13 +17,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// publicLabels are the labels, without the job, of the targets of a configuration as node n1 scrapes them, n1 and n2 being on machines
-// of their own.
-func publicLabels(t *testing.T, c *catalogue, self string, members ...string) []string {
+// publicLabels returns the labels, except job, of the targets that node self scrapes. The nodes n1
+// and n2 are on different machines.
+func publicLabels(t *testing.T, c *catalog, self string, members ...string) []string {
 	t.Helper()
 	s := spread(self, members...)
 	s.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
-	sets, _ := c.own(s, nil)
+	sets, _ := c.ownTargets(s, nil)
 	b := labels.NewBuilder(labels.EmptyLabels())
 	out := []string{}
 	for _, g := range sets["j"] {
@@ -37,7 +37,8 @@ func publicLabels(t *testing.T, c *catalogue, self string, members ...string) []
 	return out
 }
 
-// Each machine has its own target at an address like localhost, and its series tell which. All others have one scraper.
+// A target with an address like localhost is scraped once per machine, and its labels identify the
+// machine. Any other target is scraped by a single node.
 func TestLocalTargets(t *testing.T) {
 	const blackbox = `  params: {module: [icmp]}
   relabel_configs:
@@ -50,61 +51,61 @@ func TestLocalTargets(t *testing.T) {
 	for name, test := range map[string]struct {
 		yaml   string
 		target model.LabelSet
-		want   string // labels on n2; "": not local
+		want   string // The labels on n2, or "" if the target is not local.
 	}{
-		"localhost":             {"", address("localhost:9100"), `instance="n2:9100"`},
-		"capitals and a dot":    {"", address("LocalHost.:9100"), `instance="n2:9100"`},
-		"below localhost":       {"", address("node.localhost:9100"), `instance="n2:9100"`},
-		"without a port":        {"", address("localhost"), `instance="n2"`},
-		"Debian's IPv6 name":    {"", address("ip6-localhost:9100"), `instance="n2:9100"`},
-		"a container's machine": {"", address("host.docker.internal:9100"), `instance="n2:9100"`},
-		"loopback":              {"", address("127.0.0.1:9100"), `instance="n2:9100"`},
-		"IPv6 loopback":         {"", address("[::1]:9100"), `instance="n2:9100"`},
-		"IPv4 in IPv6":          {"", address("[::ffff:127.0.0.1]:9100"), `instance="n2:9100"`},
-		"any address":           {"", address("0.0.0.0:9100"), `instance="n2:9100"`},
-		"any IPv6 address":      {"", address("[::]:9100"), `instance="n2:9100"`},
-		"another loopback":      {"", address("127.0.1.1:9100"), `deucalion_node="n2", instance="127.0.1.1:9100"`},
-		"cloud metadata":        {"", address("169.254.169.254:80"), `deucalion_node="n2", instance="169.254.169.254:80"`},
-		"link-local":            {"", address("[fe80::1%eth0]:9100"), `deucalion_node="n2", instance="[fe80::1%eth0]:9100"`},
-		"a host":                {"", address("web1:9100"), ""},
-		"an address":            {"", address("10.0.0.1:9100"), ""},
-		"an IPv6 address":       {"", address("[2001:db8::1]:9100"), ""},
-		"a deceptive name":      {"", address("localhost.example.com:9100"), ""},
+		"localhost":                   {"", address("localhost:9100"), `instance="n2:9100"`},
+		"upper case and trailing dot": {"", address("LocalHost.:9100"), `instance="n2:9100"`},
+		"subdomain of localhost":      {"", address("node.localhost:9100"), `instance="n2:9100"`},
+		"without a port":              {"", address("localhost"), `instance="n2"`},
+		"Debian's IPv6 name":          {"", address("ip6-localhost:9100"), `instance="n2:9100"`},
+		"container host":              {"", address("host.docker.internal:9100"), `instance="n2:9100"`},
+		"loopback":                    {"", address("127.0.0.1:9100"), `instance="n2:9100"`},
+		"IPv6 loopback":               {"", address("[::1]:9100"), `instance="n2:9100"`},
+		"IPv4 in IPv6":                {"", address("[::ffff:127.0.0.1]:9100"), `instance="n2:9100"`},
+		"any address":                 {"", address("0.0.0.0:9100"), `instance="n2:9100"`},
+		"any IPv6 address":            {"", address("[::]:9100"), `instance="n2:9100"`},
+		"another loopback":            {"", address("127.0.1.1:9100"), `deucalion_node="n2", instance="127.0.1.1:9100"`},
+		"cloud metadata":              {"", address("169.254.169.254:80"), `deucalion_node="n2", instance="169.254.169.254:80"`},
+		"link-local":                  {"", address("[fe80::1%eth0]:9100"), `deucalion_node="n2", instance="[fe80::1%eth0]:9100"`},
+		"a host":                      {"", address("web1:9100"), ""},
+		"an address":                  {"", address("10.0.0.1:9100"), ""},
+		"an IPv6 address":             {"", address("[2001:db8::1]:9100"), ""},
+		"a deceptive name":            {"", address("localhost.example.com:9100"), ""},
 
-		"socket":                     {"", model.LabelSet{model.AddressLabel: "app", scrape.UnixSocketLabel: "/run/app.sock"}, `deucalion_node="n2", instance="app"`},
-		"own containers":             {strings.Replace(docker, "HOST", "unix:///var/run/docker.sock", 1), container, `deucalion_node="n2", instance="172.17.0.2:80"`},
-		"containers of this machine": {strings.Replace(docker, "HOST", "tcp://127.0.0.1:2375", 1), container, `deucalion_node="n2", instance="172.17.0.2:80"`},
-		"containers elsewhere":       {strings.Replace(docker, "HOST", "tcp://docker1:2375", 1), container, ""},
+		"socket":                {"", model.LabelSet{model.AddressLabel: "app", scrape.UnixSocketLabel: "/run/app.sock"}, `deucalion_node="n2", instance="app"`},
+		"local Docker socket":   {strings.Replace(docker, "HOST", "unix:///var/run/docker.sock", 1), container, `deucalion_node="n2", instance="172.17.0.2:80"`},
+		"local Docker over TCP": {strings.Replace(docker, "HOST", "tcp://127.0.0.1:2375", 1), container, `deucalion_node="n2", instance="172.17.0.2:80"`},
+		"remote Docker":         {strings.Replace(docker, "HOST", "tcp://docker1:2375", 1), container, ""},
 
-		"proxy":             {"  proxy_url: http://proxy:3128", address("localhost:9100"), ""},
-		"proxy not used":    {"  proxy_url: http://proxy:3128\n  no_proxy: localhost", address("localhost:9100"), `instance="n2:9100"`},
-		"local proxy":       {"  proxy_url: http://localhost:3128", address("localhost:9100"), `instance="n2:9100"`},
-		"other via a proxy": {"  proxy_url: http://localhost:3128", address("web1:9100"), ""},
+		"proxy":                       {"  proxy_url: http://proxy:3128", address("localhost:9100"), ""},
+		"proxy not used":              {"  proxy_url: http://proxy:3128\n  no_proxy: localhost", address("localhost:9100"), `instance="n2:9100"`},
+		"local proxy":                 {"  proxy_url: http://localhost:3128", address("localhost:9100"), `instance="n2:9100"`},
+		"remote host via local proxy": {"  proxy_url: http://localhost:3128", address("web1:9100"), ""},
 
 		"probe":                {blackbox, address("https://example.org/x"), ""},
 		"probe of itself":      {blackbox, address("http://localhost:3000/x"), `deucalion_node="n2", instance="http://localhost:3000/x"`},
 		"probe by a parameter": {"  params: {target: [example.org]}", address("localhost:9115"), ""},
 		"other parameter":      {"  params: {'collect[]': [cpu]}", address("localhost:9100"), `instance="n2:9100"`},
-		"parameter of a name of its own": {
+		"probe by a custom parameter": {
 			"  relabel_configs: [{source_labels: [__address__], target_label: __param_ups}, {target_label: __address__, replacement: 'localhost:9995'}]",
 			address("ups1"), "",
 		},
 
 		"instance given": {"", model.LabelSet{model.AddressLabel: "localhost:9100", "instance": "web"}, `deucalion_node="n2", instance="web"`},
-		"instance relabelled": {
+		"instance relabeled": {
 			"  relabel_configs: [{source_labels: [__address__], regex: '(.*):.*', target_label: instance}]", address("localhost:9100"),
 			`deucalion_node="n2", instance="localhost"`,
 		},
-		"address relabelled": {
+		"address relabeled": {
 			"  relabel_configs: [{source_labels: [__address__], target_label: instance}, {target_label: __address__, replacement: 'localhost:9100'}]",
 			address("web"), `deucalion_node="n2", instance="web"`,
 		},
-		"instance of the metrics":          {"  honor_labels: true", address("localhost:9100"), `deucalion_node="n2", instance="n2:9100"`},
+		"honor_labels":                     {"  honor_labels: true", address("localhost:9100"), `deucalion_node="n2", instance="n2:9100"`},
 		"instance replaced in the metrics": {"  metric_relabel_configs: [{target_label: instance, replacement: x}]", address("localhost:9100"), `deucalion_node="n2", instance="n2:9100"`},
 		"instance dropped in the metrics":  {"  metric_relabel_configs: [{regex: inst.*, action: labeldrop}]", address("localhost:9100"), `deucalion_node="n2", instance="n2:9100"`},
 		"other changes to metrics":         {"  metric_relabel_configs: [{regex: id, action: labeldrop}, {source_labels: [__name__], regex: go_.*, action: drop}]", address("localhost:9100"), `instance="n2:9100"`},
 	} {
-		c := catalogueOf(t, test.yaml, &targetgroup.Group{Source: "s", Targets: []model.LabelSet{test.target}})
+		c := catalogOf(t, test.yaml, &targetgroup.Group{Source: "s", Targets: []model.LabelSet{test.target}})
 		all := append(publicLabels(t, c, "n1", "n1", "n2"), publicLabels(t, c, "n2", "n1", "n2")...)
 		if test.want == "" {
 			require.Len(t, all, 1, name)
@@ -116,38 +117,40 @@ func TestLocalTargets(t *testing.T) {
 	}
 }
 
-// While a machine's nodes are away another one notes that its local targets are down. When they come back they go on with
-// the same series. The containers of another machine are not known.
-func TestLocalTargetsOfAMachineThatIsAway(t *testing.T) {
-	c := catalogueOf(t, "  docker_sd_configs: [{host: 'unix:///var/run/docker.sock'}]",
+// While all nodes of a machine are down, another node reports its local targets as down. When they
+// return, they continue the same series. Containers are an exception, because other machines cannot
+// discover them.
+func TestLocalTargetsOfDownMachine(t *testing.T) {
+	c := catalogOf(t, "  docker_sd_configs: [{host: 'unix:///var/run/docker.sock'}]",
 		addresses("localhost:9100"), &targetgroup.Group{Source: "d", Targets: []model.LabelSet{{model.AddressLabel: "172.17.0.2:80", containerLabel: "c0ffee"}}})
 	require.Equal(t, []string{`instance="n1:9100"`, `instance="n2:9100"`, `deucalion_node="n1", instance="172.17.0.2:80"`}, publicLabels(t, c, "n1", "n1"))
 	alone, both := spread("n1", "n1"), spread("n1", "n1", "n2")
 	alone.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
 	both.machines = alone.machines
-	come, gone := c.moves(alone, both)
-	require.Zero(t, come)
-	require.Len(t, gone["j"], 1)
-	come, gone = c.moves(both, alone)
-	require.Equal(t, 1, come)
-	require.Empty(t, gone)
-	sets, _ := c.own(alone, nil)
+	movedIn, movedOut := c.moves(alone, both)
+	require.Zero(t, movedIn)
+	require.Len(t, movedOut["j"], 1)
+	movedIn, movedOut = c.moves(both, alone)
+	require.Equal(t, 1, movedIn)
+	require.Empty(t, movedOut)
+	sets, _ := c.ownTargets(alone, nil)
 	require.NotContains(t, sets["j"][0].Targets[0], model.LabelName(scrape.UnixSocketLabel))
-	require.NotEmpty(t, sets["j"][0].Targets[1][scrape.UnixSocketLabel], "it would ask this machine")
+	require.NotEmpty(t, sets["j"][0].Targets[1][scrape.UnixSocketLabel], "the scrape would reach the wrong machine")
 }
 
-// A cluster on one machine has the series of Prometheus. When a second machine comes they end, and others begin.
+// A cluster on a single machine has the same series as Prometheus. When a second machine joins,
+// those series go stale and new ones start.
 func TestLocalTargetsOfOneMachine(t *testing.T) {
-	c := catalogueOf(t, "", addresses("localhost:9100"))
+	c := catalogOf(t, "", addresses("localhost:9100"))
 	one := spread("n1", "n1")
-	sets, n := c.own(one, nil)
+	sets, n := c.ownTargets(one, nil)
 	require.Equal(t, 1, n.count())
 	require.Equal(t, addresses("localhost:9100").Targets, sets["j"][0].Targets)
 	two := spread("n1", "n1", "n2")
 	two.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
-	come, gone := c.moves(one, two)
-	require.Equal(t, 1, come)
-	require.Empty(t, gone, "the old series must get its stale marker")
+	movedIn, movedOut := c.moves(one, two)
+	require.Equal(t, 1, movedIn)
+	require.Empty(t, movedOut, "the old series must not be handed over, because it needs a stale marker")
 }
 
 func TestMachines(t *testing.T) {

@@ -5,5 +5,5 @@
 
 package scraper_test
 
-// raceDetector makes everything ten times as slow.
+// raceDetector reports whether the race detector, which slows tests down tenfold, is enabled.
 const raceDetector = false

@@ -1,9 +1,14 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package scraper scrapes the targets of a cluster with the discovery and scrape packages of Prometheus, each target by one
-// node at a time. The targets are spread over the live nodes by rendezvous hashing of their URLs. Every node works that out
-// for itself from gossip, and nothing is agreed on.
+// Package scraper distributes the scraping of targets across the nodes of a cluster, using
+// Prometheus's discovery and scrape packages.
+//
+// Every node runs service discovery for all targets, and scrapes only those that it owns. Targets
+// are assigned to the live nodes by rendezvous hashing of their URLs. Each node computes the
+// assignment on its own from the gossiped member list, without consensus. Two nodes may therefore
+// scrape a target for a short time. The state machine then keeps only the first scrape in each
+// scrape slot, which is one interval of one target.
 package scraper
 
 import (
@@ -18,14 +23,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/features"
@@ -33,16 +36,15 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
-// managerReload is how long the scrape manager may hold back a new division of the targets. The interval that the user
-// has asked for bounds how often discovery is followed, see spread.
-const managerReload = model.Duration(100 * time.Millisecond)
+// managerReloadInterval is how long the scrape manager may delay a new assignment of targets. The
+// user's reload interval applies only to discovery updates. See runAssignment.
+const managerReloadInterval = model.Duration(100 * time.Millisecond)
 
-// Cluster is what a Scraper needs of *cluster.Node, which describes it.
+// Cluster is the part of *cluster.Node that a Scraper uses. The methods are documented there.
 type Cluster interface {
 	ID() string
 	Leader() (id string, ok bool)
@@ -56,92 +58,95 @@ type Cluster interface {
 	WhileLeading(fn func(ctx context.Context))
 }
 
-// Options configure a Scraper.
+// Options configures a Scraper.
 type Options struct {
 	Cluster    Cluster
 	Appendable storage.AppendableV2
-	// Source has what Appendable wrote.
+	// Source queries the samples that were written to Appendable.
 	Source storage.Queryable
-	// Suspects holds back what other nodes may have died of; may be nil.
+	// Suspects quarantines targets that may have crashed other nodes. Optional.
 	Suspects *suspects.Suspects
-	// Mode is ShardSpread unless it is ShardLeader. It must be the same on all nodes.
+	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread. It
+	// must be the same on all nodes.
 	Mode ShardMode
-	// Scrape is what Prometheus's flags and features set. Its DiscoveryReloadInterval is the least time between two
-	// updates by discovery (default 5 s); metadata is always appended.
+	// Scrape holds the options that Prometheus derives from flags and features. Its
+	// DiscoveryReloadInterval is the minimum time between two discovery updates, 5 seconds by
+	// default. Metadata is always appended.
 	Scrape scrape.Options
-	// SDMetrics are the metrics of the service discoveries, which other discovery managers share.
+	// SDMetrics holds the service discovery metrics that all discovery managers share.
 	SDMetrics  *discovery.SDMetrics
-	Features   features.Collector // may be nil
+	Features   features.Collector // Optional.
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Scraper scrapes this node's share of the targets: between Prometheus's discovery manager, which finds the same targets
-// on all nodes, and its scrape manager stands a filter that lets through what this node owns. Its methods are
-// goroutine-safe.
+// Scraper scrapes the targets that are assigned to this node. It sits between Prometheus's
+// discovery manager and scrape manager, and passes on only the targets that this node owns. Safe
+// for concurrent use.
 type Scraper struct {
-	cluster   Cluster
-	suspects  *suspects.Suspects
-	logger    *slog.Logger
-	mode      ShardMode
-	pause     time.Duration // between updates by discovery
-	discovery *discovery.Manager
-	manager   *scrape.Manager
-	out       chan map[string][]*targetgroup.Group // to the scrape manager; the newest alone counts
+	cluster           Cluster
+	suspects          *suspects.Suspects
+	logger            *slog.Logger
+	mode              ShardMode
+	discoveryInterval time.Duration // Minimum time between discovery updates.
+	discovery         *discovery.Manager
+	manager           *scrape.Manager
+	// Feeds the scrape manager. Holds only the latest update.
+	updates chan map[string][]*targetgroup.Group
 
-	options  scrape.Options
-	to       abortableAppendable
-	source   storage.Queryable
-	guarded  atomic.Bool
-	pressure pressure
-	mine     atomic.Pointer[jobs] // set before the first scrape
+	options    scrape.Options
+	appendable scrapeAppendable
+	source     storage.Queryable
+	guarded    atomic.Bool
+	limiter    memoryLimiter
+	active     atomic.Pointer[activeJobs] // Set before the first scrape.
 
-	found *findings
+	comparer *discoveryComparer
 
 	targets prometheus.Gauge
 	moves   *prometheus.CounterVec
 	panics  prometheus.Counter
 
-	ctx     context.Context
-	cancel  context.CancelFunc
-	abort   context.CancelFunc // of commits that wait
-	running sync.WaitGroup
-	leading atomic.Bool
-	taking  atomic.Bool   // this node takes part
-	wake    chan struct{} // the share may have changed, or the configuration
-	leave   chan struct{} // closed by Stop
-	left    sync.Once
-	configs atomic.Pointer[map[string]*config.ScrapeConfig] // that ApplyConfig has left for spread, nil: none
+	ctx           context.Context
+	cancel        context.CancelFunc
+	abort         context.CancelFunc // Aborts pending commits.
+	running       sync.WaitGroup
+	leading       atomic.Bool
+	participating atomic.Bool   // Whether this node offers to scrape.
+	wake          chan struct{} // Signals a change of leadership, configuration or peers' targets.
+	stopping      chan struct{} // Closed by Stop.
+	stopOnce      sync.Once
+	// Set by ApplyConfig, taken by runAssignment.
+	pendingConfigs atomic.Pointer[map[string]*config.ScrapeConfig]
 }
 
-// New makes a Scraper that scrapes nothing before Start and ApplyConfig.
+// New returns a Scraper. It scrapes nothing until Start and ApplyConfig have been called.
 func New(o Options) (*Scraper, error) {
 	s := &Scraper{
-		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode, pause: time.Duration(o.Scrape.DiscoveryReloadInterval),
-		source: o.Source, out: make(chan map[string][]*targetgroup.Group, 1), wake: make(chan struct{}, 1), leave: make(chan struct{}),
+		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
+		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
+		source:            o.Source,
+		updates:           make(chan map[string][]*targetgroup.Group, 1),
+		wake:              make(chan struct{}, 1), stopping: make(chan struct{}),
 	}
-	if s.pause <= 0 {
-		s.pause = 5 * time.Second
+	if s.discoveryInterval <= 0 {
+		s.discoveryInterval = 5 * time.Second
 	}
-	s.found = &findings{cluster: o.Cluster, logger: o.Logger}
-	o.Cluster.HandlePeers(foundPath, s.found)
-	o.Cluster.Tell(attribute, func() any {
-		if s.taking.Load() {
-			return true
-		}
-		return nil
-	})
-	o.Cluster.Tell(foundAttribute, s.found.tellHash)
+	s.comparer = &discoveryComparer{cluster: o.Cluster, logger: o.Logger}
+	o.Cluster.HandlePeers(targetsPath, s.comparer)
+	publisher := attribute.PublisherFunc(o.Cluster.Tell)
+	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participating.Load() })
+	targetsAttribute.PublishOptional(publisher, s.comparer.ownHash)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.discovery = discovery.NewManager(s.ctx, o.Logger.With("component", "discovery manager scrape"), o.Registerer, o.SDMetrics,
 		discovery.Name("scrape"), discovery.FeatureRegistry(o.Features), BoundDiscovery())
 	if s.discovery == nil {
-		return nil, errors.New("discovery manager was not made; the log says why")
+		return nil, errors.New("cannot create the scrape discovery manager; see the log for details")
 	}
 	options := o.Scrape
-	options.PassMetadataInContext = true // the guard knows the target by it
-	options.DiscoveryReloadInterval = managerReload
-	options.AppendMetadata = true // /api/v1/metadata comes from the replicated state
+	options.PassMetadataInContext = true // The scrape hook and the appendable need the target.
+	options.DiscoveryReloadInterval = managerReloadInterval
+	options.AppendMetadata = true // /api/v1/metadata is served from the replicated state.
 	options.FeatureRegistry = o.Features
 	// With the same hostname on all nodes, a target that moves keeps its scrape slots.
 	if err := prompatch.SetScrapeHostname(&options, "deucalion"); err != nil {
@@ -149,107 +154,81 @@ func New(o Options) (*Scraper, error) {
 	}
 	s.options = options
 	var err error
-	s.to.AppendableV2 = o.Appendable
-	s.to.observe = s.observe
-	s.to.run = rand.Uint64()
-	s.to.ctx, s.abort = context.WithCancel(context.Background())
-	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"), logging.NewJSONFileLogger, nil, s.to, o.Registerer)
+	s.appendable.AppendableV2 = o.Appendable
+	s.appendable.observe = s.observe
+	s.appendable.runID = rand.Uint64()
+	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
+	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
+		logging.NewJSONFileLogger, nil, s.appendable, o.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("scrape manager: %w", err)
 	}
 	metrics := promauto.With(o.Registerer)
-	s.targets = metrics.NewGauge(prometheus.GaugeOpts{Name: "deucalion_scrape_targets", Help: "Targets that this node scrapes."})
+	s.targets = metrics.NewGauge(prometheus.GaugeOpts{
+		Name: "deucalion_scrape_targets",
+		Help: "Number of targets that this node scrapes.",
+	})
 	s.moves = metrics.NewCounterVec(prometheus.CounterOpts{
-		Name: "deucalion_scrape_shard_moves_total", Help: "Targets that came to this node from others, or went to them, because the nodes that scrape had changed.",
+		Name: "deucalion_scrape_shard_moves_total",
+		Help: "Total number of targets that moved to (in) or from (out) this node because the set of scraping nodes changed.",
 	}, []string{"direction"})
 	s.panics = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_panics_total",
-		Help: "Scrapes that failed by a panic: the answer of a target was what Prometheus's packages cannot take, such as a label above 16 MiB.",
+		Help: "Total number of scrapes that failed with a panic, for example because a label was larger than 16 MiB.",
 	})
-	s.pressure = pressure{logger: o.Logger, places: make(chan struct{}, atOnce), reading: map[*attempt]context.CancelCauseFunc{}, large: map[*scrape.Target]bool{}}
-	s.pressure.gaveUp = metrics.NewCounter(prometheus.CounterOpts{
-		Name: "deucalion_scrape_given_up_total", Help: "Answers of targets that were not read to their end because this node was short of memory.",
+	s.limiter = memoryLimiter{
+		logger: o.Logger, permits: make(chan struct{}, maxLargeScrapes),
+		reading: map[*attempt]context.CancelCauseFunc{}, large: map[*scrape.Target]bool{},
+	}
+	s.limiter.aborted = metrics.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_scrape_given_up_total",
+		Help: "Total number of scrapes that were aborted while reading the response because this node was low on memory.",
 	})
 	s.moves.WithLabelValues("in")
 	s.moves.WithLabelValues("out")
 	return s, nil
 }
 
-// Manager is Prometheus's, for what it shows of the targets of this node.
+// Manager returns Prometheus's scrape manager, which lists the targets of this node.
 func (s *Scraper) Manager() *scrape.Manager { return s.manager }
 
-// ApplyConfig puts a configuration in force. It waits for the scrapes that it ends, each of which may take its timeout.
+// ApplyConfig applies a new configuration. It waits for the scrapes that it stops, each of which
+// may take up to its scrape timeout.
 func (s *Scraper) ApplyConfig(cfg *config.Config) error {
-	cfg, err := s.bounded(cfg)
+	cfg, err := s.limitBodySize(cfg)
 	if err != nil {
 		return err
 	}
-	found := make(map[string]discovery.Configs, len(cfg.ScrapeConfigs))
+	sdConfigs := make(map[string]discovery.Configs, len(cfg.ScrapeConfigs))
 	configs := make(map[string]*config.ScrapeConfig, len(cfg.ScrapeConfigs))
 	for _, job := range cfg.ScrapeConfigs {
-		found[job.JobName] = job.ServiceDiscoveryConfigs
+		sdConfigs[job.JobName] = job.ServiceDiscoveryConfigs
 		configs[job.JobName] = job
 	}
-	// First the scrape manager, which must know a job before its targets.
+	// Update the scrape manager first, because it must know a job before it receives its targets.
 	err = s.manager.ApplyConfig(cfg)
-	s.configs.Store(&configs)
-	s.nudge()
-	return errors.Join(err, s.discovery.ApplyConfig(found))
+	s.pendingConfigs.Store(&configs)
+	s.wakeUp()
+	return errors.Join(err, s.discovery.ApplyConfig(sdConfigs))
 }
 
-// Start begins to discover and to scrape.
+// Start starts service discovery and scraping.
 func (s *Scraper) Start() {
-	s.running.Go(func() { _ = s.discovery.Run() }) // ends with the context's error
-	s.running.Go(func() { _ = s.manager.Run(s.out) })
-	s.running.Go(s.spread)
-	s.running.Go(func() { s.pressure.run(s.ctx) })
-	s.running.Go(s.takePart)
-	s.running.Go(func() { s.found.compare(s.ctx, s.nudge) })
+	s.running.Go(func() { _ = s.discovery.Run() }) // Run only returns the context's error.
+	s.running.Go(func() { _ = s.manager.Run(s.updates) })
+	s.running.Go(s.runAssignment)
+	s.running.Go(func() { s.limiter.run(s.ctx) })
+	s.running.Go(s.runParticipation)
+	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
 	if s.mode == ShardLeader {
 		s.cluster.WhileLeading(s.lead)
 	}
 }
 
-func (s *Scraper) nudge() {
+// wakeUp makes runAssignment check for changes.
+func (s *Scraper) wakeUp() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
-}
-
-// abortableAppendable lets Stop end commits that wait. The context of a scrape pool does not help here: it ends only when
-// nothing is being appended any more.
-type abortableAppendable struct {
-	storage.AppendableV2
-	observe func(*scrape.Target) // Called at the start of each scrape.
-	ctx     context.Context
-	run     uint64 // differs between the nodes, and between the lives of one
-}
-
-func (a abortableAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	if t, ok := scrape.TargetFromContext(ctx); ok {
-		a.observe(t)
-		return a.of(t)
-	}
-	return a.AppendableV2.AppenderV2(a.ctx)
-}
-
-// of is the appender of one scrape.
-func (a abortableAppendable) of(t *scrape.Target) storage.AppenderV2 {
-	every, err := model.ParseDuration(t.GetValue(model.ScrapeIntervalLabel))
-	if err != nil { // then it is not scraped either
-		return a.AppendableV2.AppenderV2(a.ctx)
-	}
-	return a.AppendableV2.AppenderV2(appender.WithClaim(a.ctx, entry.Claim{Slot: entry.Slot{
-		Target: slotOf(t), By: a.run, Every: time.Duration(every).Milliseconds(),
-	}}))
-}
-
-// slotOf tells the targets apart that are scraped apart, and is the same on nodes of all versions.
-func slotOf(t *scrape.Target) uint64 {
-	h := xxhash.New()
-	write := func(s string) { _, _ = h.WriteString(s + "\xff") } // a hash takes everything
-	write(t.URL().String())
-	t.LabelsRange(func(l labels.Label) { write(l.Name); write(l.Value) })
-	return h.Sum64() | 1
 }

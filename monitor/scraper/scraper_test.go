@@ -21,8 +21,9 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
-// farmed is a configuration that scrapes a farm every second, its targets given in the JSON form of file_sd.
-func farmed(f *farm, sd string) string {
+// farmConfig returns a configuration that scrapes f every second, with the targets in the file_sd
+// file sd.
+func farmConfig(f *targetFarm, sd string) string {
 	return fmt.Sprintf(`
 global: {scrape_interval: 1s, scrape_timeout: 1s}
 scrape_configs:
@@ -44,8 +45,9 @@ func writeTargets(t *testing.T, path string, n int) {
 	require.NoError(t, os.Rename(path+".new", path))
 }
 
-// settled waits until each of n targets is scraped by exactly one node, and returns which.
-func settled(t *testing.T, f *farm, n int, ok func(owners map[string]string) bool) map[string]string {
+// awaitOwners waits until each of n targets is scraped by exactly one node and ok accepts the
+// result. It returns the owner of each target.
+func awaitOwners(t *testing.T, f *targetFarm, n int, ok func(owners map[string]string) bool) map[string]string {
 	t.Helper()
 	var found map[string]string
 	require.Eventually(t, func() bool {
@@ -74,8 +76,8 @@ func ownedBy(want ...string) func(map[string]string) bool {
 	return func(owners map[string]string) bool { return slices.Equal(ownersOf(owners), want) }
 }
 
-// A node that stops hands its targets over: the others go on with them, nothing is scraped twice for longer than an
-// interval, and no series is marked stale.
+// A stopping node hands its targets over. The other nodes continue scraping them, no target has two
+// scrapers for longer than an interval, and no series is marked stale.
 func TestTargetsMoveWithoutStaleMarkers(t *testing.T) {
 	t.Parallel()
 	const targets = 60
@@ -88,36 +90,37 @@ func TestTargetsMoveWithoutStaleMarkers(t *testing.T) {
 			sd := filepath.Join(t.TempDir(), "sd.json")
 			writeTargets(t, sd, targets)
 			nodes := startScrapers(t, scraper.ShardSpread, entry.Settings{OutOfOrderWindow: window},
-				strings.Replace(farmed(f, sd), "scrape_interval: 1s", "scrape_interval: 2s", 1))
-			before := settled(t, f, targets, ownedBy("n1", "n2", "n3"))
+				strings.Replace(farmConfig(f, sd), "scrape_interval: 1s", "scrape_interval: 2s", 1))
+			before := awaitOwners(t, f, targets, ownedBy("n1", "n2", "n3"))
 			since := time.Now().Add(-5 * time.Second)
 			ctx, cancel := context.WithTimeout(t.Context(), testnode.Timeout)
 			defer cancel()
 			require.NoError(t, nodes[0].scraper.Stop(ctx))
 			stopped := time.Now()
-			after := settled(t, f, targets, ownedBy("n2", "n3"))
+			after := awaitOwners(t, f, targets, ownedBy("n2", "n3"))
 			for target, owner := range before {
 				if owner != "n1" {
-					require.Equal(t, owner, after[target], "%s has moved without need", target)
+					require.Equal(t, owner, after[target], "%s moved although its owner is still running", target)
 				}
 			}
-			// A marker would come 2.1 intervals after the last scrape.
+			// A stale marker would be written 2.1 intervals after the last scrape.
 			time.Sleep(time.Until(stopped.Add(3 * every)))
-			requireNoMarkers(t, nodes[1])
-			requireOneAtATime(t, f.visits(since), every)
+			requireNoStaleMarkers(t, nodes[1])
+			requireShortOverlap(t, f.requests(since), every)
 		})
 	}
 }
 
-// requireOneAtATime insists that two nodes come for no longer than an interval to the same target. Their visits are due at
-// the same moments, and may be late by half of one; on a busy machine a tenth of them by more.
-func requireOneAtATime(t *testing.T, all map[string][]visit, interval time.Duration) {
+// requireShortOverlap checks that two nodes scrape the same target for at most one interval. It
+// allows scrapes to be half an interval late, and allows more for a tenth of the targets in case
+// the machine is busy.
+func requireShortOverlap(t *testing.T, all map[string][]scrapeRequest, interval time.Duration) {
 	t.Helper()
-	var both []time.Duration
-	for _, visits := range all {
+	var overlaps []time.Duration
+	for _, requests := range all {
 		first, last := map[string]time.Time{}, map[string]time.Time{}
 		var order []string
-		for _, v := range visits {
+		for _, v := range requests {
 			if _, ok := first[v.node]; !ok {
 				first[v.node] = v.at
 				order = append(order, v.node)
@@ -125,23 +128,24 @@ func requireOneAtATime(t *testing.T, all map[string][]visit, interval time.Durat
 			last[v.node] = v.at
 		}
 		for i := 1; i < len(order); i++ {
-			both = append(both, last[order[i-1]].Sub(first[order[i]]))
+			overlaps = append(overlaps, last[order[i-1]].Sub(first[order[i]]))
 		}
 	}
-	slices.Sort(both)
-	require.NotEmpty(t, both, "nothing has moved")
-	require.Less(t, both[(len(both)-1)*9/10], interval*3/2, "two nodes at once, for so long: %v", both)
-	require.Less(t, both[len(both)-1], interval+testnode.Timeout, "two nodes at once, for so long: %v", both)
+	slices.Sort(overlaps)
+	require.NotEmpty(t, overlaps, "no target has moved")
+	require.Less(t, overlaps[(len(overlaps)-1)*9/10], interval*3/2, "two nodes scraped a target for too long: %v", overlaps)
+	require.Less(t, overlaps[len(overlaps)-1], interval+testnode.Timeout, "two nodes scraped a target for too long: %v", overlaps)
 }
 
-// A target that discovery drops gets its stale marker, new ones are scraped, and a pool without targets stays.
+// A target that disappears from discovery is marked stale, its empty scrape pool remains, and new
+// targets are scraped.
 func TestDiscoveryIsFollowed(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t)
 	sd := filepath.Join(t.TempDir(), "sd.json")
 	writeTargets(t, sd, 20)
-	nodes := startScrapers(t, scraper.ShardSpread, entry.Settings{}, farmed(f, sd))
-	settled(t, f, 20, ownedBy("n1", "n2", "n3"))
+	nodes := startScrapers(t, scraper.ShardSpread, entry.Settings{}, farmConfig(f, sd))
+	awaitOwners(t, f, 20, ownedBy("n1", "n2", "n3"))
 	writeTargets(t, sd, 0)
 	for _, n := range nodes {
 		require.Eventually(t, func() bool {
@@ -156,7 +160,7 @@ func TestDiscoveryIsFollowed(t *testing.T) {
 		require.Equal(t, []string{"farm"}, n.scraper.Manager().ScrapePools())
 	}
 	writeTargets(t, sd, 25)
-	settled(t, f, 25, ownedBy("n1", "n2", "n3"))
+	awaitOwners(t, f, 25, ownedBy("n1", "n2", "n3"))
 	for _, n := range nodes {
 		n.configure("global: {}")
 		require.Empty(t, n.scraper.Manager().ScrapePools())
@@ -168,24 +172,26 @@ func TestLeaderScrapes(t *testing.T) {
 	f := newFarm(t)
 	sd := filepath.Join(t.TempDir(), "sd.json")
 	writeTargets(t, sd, 10)
-	nodes := startScrapers(t, scraper.ShardLeader, entry.Settings{}, farmed(f, sd))
+	nodes := startScrapers(t, scraper.ShardLeader, entry.Settings{}, farmConfig(f, sd))
 	var leader *scrapeNode
 	for end := time.Now().Add(2 * testnode.Timeout); ; {
 		leader = testnode.Leader(t, nodes)
-		settled(t, f, 10, ownedBy(leader.ID()))
+		awaitOwners(t, f, 10, ownedBy(leader.ID()))
 		err := leader.TransferLeadership(t.Context(), "")
 		if err == nil {
 			break
 		}
-		require.True(t, time.Now().Before(end), err) // a busy machine elects at its own will, too
+		// Retry, because a busy machine causes spurious elections.
+		require.True(t, time.Now().Before(end), err)
 	}
 	next := testnode.Leader(t, slices.DeleteFunc(slices.Clone(nodes), func(n *scrapeNode) bool { return n == leader }))
-	settled(t, f, 10, ownedBy(next.ID()))
-	requireNoMarkers(t, next)
+	awaitOwners(t, f, 10, ownedBy(next.ID()))
+	requireNoStaleMarkers(t, next)
 }
 
-// requireNoMarkers insists that no series was marked stale, but those of targets that did not answer in time.
-func requireNoMarkers(t *testing.T, n *scrapeNode) {
+// requireNoStaleMarkers checks that no series was marked stale, except for targets with a failed
+// scrape.
+func requireNoStaleMarkers(t *testing.T, n *scrapeNode) {
 	t.Helper()
 	failed := map[string]bool{}
 	for series, values := range n.samples("up") {
@@ -199,15 +205,16 @@ func requireNoMarkers(t *testing.T, n *scrapeNode) {
 	}
 }
 
-// Three machines with one configuration have an exporter at localhost each. All three are there, no series ever has samples
-// of two of them, and that of a node which stops shows that it is down.
+// Three machines share a configuration, and each runs an exporter on localhost. All three exporters
+// are scraped, no series mixes samples from two of them, and the exporter of a stopped node is
+// reported as down.
 func TestLocalhostOnThreeMachines(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []scraper.ShardMode{scraper.ShardSpread, scraper.ShardLeader} {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
 			f := newFarm(t)
-			f.answer = func(w http.ResponseWriter, r *http.Request) {
+			f.handler = func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Content-Type", "text/plain; version=0.0.4")
 				fmt.Fprintln(w, "machine", r.Header.Get("X-Node")[1:])
 			}
@@ -247,7 +254,8 @@ scrape_configs:
 	}
 }
 
-// Nodes may find different targets, as in files that an agent on each machine writes: all of them are scraped.
+// All targets are scraped even if the nodes discover different ones, as with files that an agent
+// writes on each machine.
 func TestNodesFindDifferentTargets(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t)
@@ -256,8 +264,8 @@ func TestNodesFindDifferentTargets(t *testing.T) {
 		text := fmt.Sprintf(`[{"targets": ["a.%[1]s:80", "b.%[1]s:80", "c.%[1]s:80", "d.%[1]s:80", "all:80"]}]`, node)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, node+".json"), []byte(text), 0o600))
 	}
-	startScrapers(t, scraper.ShardSpread, entry.Settings{}, farmed(f, filepath.Join(dir, "NODE.json")))
-	settled(t, f, 13, func(owners map[string]string) bool {
+	startScrapers(t, scraper.ShardSpread, entry.Settings{}, farmConfig(f, filepath.Join(dir, "NODE.json")))
+	awaitOwners(t, f, 13, func(owners map[string]string) bool {
 		for target, owner := range owners {
 			if target != "all:80" && target[2:] != owner+":80" {
 				return false

@@ -11,44 +11,44 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// ShardMode says how the targets are divided among the nodes. It does not matter to local ones: a node on the same machine
-// scrapes them.
+// ShardMode selects how targets are assigned to nodes. It does not apply to machine-local targets,
+// which are always scraped by a node on their machine.
 type ShardMode string
 
 const (
-	// ShardSpread divides them among all nodes that take part.
+	// ShardSpread distributes the targets across all participating nodes.
 	ShardSpread ShardMode = "spread"
-	// ShardLeader lets the leader scrape all of them.
+	// ShardLeader assigns all targets to the leader.
 	ShardLeader ShardMode = "leader"
 )
 
-// share says which targets this node scrapes, and which the others. It is not changed once made. The zero value scrapes
-// nothing.
-type share struct {
-	self     string
-	members  []string  // those who take part, sorted
-	dividers []string  // those of them who divide what is not local
-	machines []machine // by name; none while the cluster has known one machine only
-	missing  keySets   // what this node finds and others do not, by node
+// assignment determines which node scrapes each target. It is immutable. The zero value assigns
+// nothing to this node.
+type assignment struct {
+	self       string
+	members    []string  // The participating nodes, sorted.
+	candidates []string  // The members that may own non-local targets.
+	machines   []machine // Sorted by name. Empty if the cluster has only ever had one machine.
+	missing    keySets   // By node, the targets that it has not discovered.
 }
 
-// machine is where nodes run.
+// machine is a host that runs one or more nodes.
 type machine struct {
-	name  string // the first of its nodes
+	name  string // The smallest of its node IDs.
 	nodes []string
 }
 
-// keySets are sets of targets, by job or by node.
+// keySets holds sets of target hashes, by job or by node.
 type keySets map[string]map[uint64]bool
 
-func (s keySets) add(of string, key uint64) {
-	if s[of] == nil {
-		s[of] = map[uint64]bool{}
+func (s keySets) add(name string, key uint64) {
+	if s[name] == nil {
+		s[name] = map[uint64]bool{}
 	}
-	s[of][key] = true
+	s[name][key] = true
 }
 
-// count tells how many targets they have.
+// count returns the total number of targets in all sets.
 func (s keySets) count() (n int) {
 	for _, keys := range s {
 		n += len(keys)
@@ -56,7 +56,7 @@ func (s keySets) count() (n int) {
 	return n
 }
 
-// machinesOf sorts nodes by their machines.
+// machinesOf groups nodes by machine. byNode maps each node to its machine.
 func machinesOf(byNode map[string]string) []machine {
 	var out []machine
 	at := map[string]int{}
@@ -72,35 +72,38 @@ func machinesOf(byNode map[string]string) []machine {
 	return out
 }
 
-// scraper is the node that scrapes a target which is not local, "" if there is none.
-func (s *share) scraper(key uint64) string { return owner(s.finders(s.dividers, key), key) }
-
-// scraperAt is the node that scrapes a local target, given the nodes on its machine. While none of them takes part another
-// one does, which can only note that the target is down: away is true then.
-func (s *share) scraperAt(nodes []string, key uint64) (node string, away bool) {
-	there := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(s.members, node) })
-	if len(there) > 0 {
-		return owner(there, key), false
-	}
-	return s.scraper(key), true
+// owner returns the node that scrapes a non-local target, or "" if there is none.
+func (s *assignment) owner(key uint64) string {
+	return rendezvousOwner(s.discoverers(s.candidates, key), key)
 }
 
-// finders are the nodes that find a target, or may: of some it is not known.
-func (s *share) finders(nodes []string, key uint64) []string {
+// localOwner returns the node that scrapes a local target, given the nodes on its machine. If none
+// of them participates, it returns a node on another machine and down is true. That node can only
+// report the target as down.
+func (s *assignment) localOwner(nodes []string, key uint64) (node string, down bool) {
+	participating := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(s.members, node) })
+	if len(participating) > 0 {
+		return rendezvousOwner(participating, key), false
+	}
+	return s.owner(key), true
+}
+
+// discoverers returns those of nodes that are not known to lack the target.
+func (s *assignment) discoverers(nodes []string, key uint64) []string {
 	if len(s.missing) == 0 {
 		return nodes
 	}
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return s.missing[node][key] })
 }
 
-// owner is the member that scrapes the target with this key: the one whose id gives the highest hash with it (rendezvous
-// hashing). A member that leaves gives up its own targets and no others move; one that joins takes an equal part from
-// each of the others. "" without members.
-func owner(members []string, key uint64) string {
+// rendezvousOwner returns the member whose ID has the highest hash together with key, or "" if
+// there are no members. When a member leaves, only its own targets move. When a member joins, it
+// takes an equal share from each of the others.
+func rendezvousOwner(members []string, key uint64) string {
 	var best string
 	var top uint64
-	var room [64]byte
-	input := binary.LittleEndian.AppendUint64(room[:0], key)
+	var buf [64]byte
+	input := binary.LittleEndian.AppendUint64(buf[:0], key)
 	for _, m := range members {
 		if h := xxhash.Sum64(append(input, m...)); best == "" || h > top {
 			best, top = m, h
@@ -109,8 +112,9 @@ func owner(members []string, key uint64) string {
 	return best
 }
 
-// targetKey identifies a target for sharding: what is asked, not which labels the answer gets. So two groups of labels
-// of one address are scraped by one node, and duplicates, which the scrape manager drops, meet there.
+// targetKey identifies a target for sharding. It depends on the job and the URL but not on the
+// labels, so all targets with the same URL go to one node, whose scrape manager can then drop
+// duplicates.
 func targetKey(job, url string) uint64 {
 	return xxhash.Sum64String(job + "\xff" + url)
 }

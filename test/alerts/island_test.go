@@ -101,7 +101,7 @@ func TestLostMajority(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if !strings.Contains(string(resp.Body), "had no quorum since") {
+			if !strings.Contains(string(resp.Body), "reached no majority since") {
 				return fmt.Errorf("%s says %s", path, resp.Body)
 			}
 		}
@@ -164,7 +164,7 @@ func fresh(ctx context.Context, cl *client.Client) error {
 	if err != nil {
 		return err
 	}
-	if body := string(resp.Body); !strings.Contains(body, `"50"`) || !strings.Contains(body, "had no quorum since") {
+	if body := string(resp.Body); !strings.Contains(body, `"50"`) || !strings.Contains(body, "reached no majority since") {
 		return errors.New(body)
 	}
 	return nil

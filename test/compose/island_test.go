@@ -25,7 +25,7 @@ func TestBalancerWithoutMajority(t *testing.T) {
 	ask := func(warned bool) func(context.Context) error {
 		return func(ctx context.Context) error {
 			resp, err := cl.Get(ctx, "/api/v1/query", url.Values{"query": {"up or vector(1)"}})
-			if err == nil && strings.Contains(string(resp.Body), "had no quorum since") != warned {
+			if err == nil && strings.Contains(string(resp.Body), "reached no majority since") != warned {
 				err = errors.New(string(resp.Body))
 			}
 			return err

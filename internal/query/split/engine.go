@@ -1,11 +1,17 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package split has several processors evaluate one range query: each takes some of its steps.
+// Package split evaluates a PromQL range query on several CPUs by splitting its steps into
+// subranges.
 //
-// Prometheus's engine knows of one query only. It waits for a place, times out, is logged and counted as ever. When it begins to evaluate the query, it
-// gets another expression: one that selects the answer. That comes from the parts, which a second engine evaluates over the same series. If there is
-// anything special about it, an error or a limit that is near, the second engine evaluates the query once more in one piece, and that counts.
+// The main Prometheus engine sees a single query, which is queued, timed out, logged and counted as
+// usual. When that engine starts to evaluate the query, the expression is replaced with a selector
+// that returns the finished result (see prompatch.ReplaceExpression). A second engine computes that
+// result by evaluating the subranges in parallel, over series that are selected only once.
+//
+// If a subrange fails, if the subranges together exceed the sample limit, or if a warning depends
+// on the order of evaluation, the second engine evaluates the query again without splitting. So the
+// outcome is always that of the unsplit query.
 package split
 
 import (
@@ -19,41 +25,45 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// Engine is a promql.Engine that may evaluate range queries in parts.
+// Engine is a promql.Engine that can split range queries.
 type Engine struct {
 	*promql.Engine
-	part *promql.Engine // of parts: it counts and logs nothing
-	most int            // samples of one query
-	// least is how many steps a part has at least.
-	least int64
-	// whole tells that no query is cut: each pays for what it reads.
-	whole  bool
-	logged atomic.Bool
+	worker     *promql.Engine // Evaluates subranges. It has no metrics or query log.
+	maxSamples int            // The sample limit of one query.
+	// minSteps is the minimum number of steps in a subrange.
+	minSteps int64
+	// disabled turns splitting off. It is set if query costs are enabled, because each subrange
+	// would be charged for its own reads.
+	disabled bool
+	logged   atomic.Bool
 }
 
-// leastSteps is enough for a part to take longer than what it costs to begin one.
-const leastSteps = 16
+// defaultMinSteps is large enough that evaluating a subrange costs more than starting it.
+const defaultMinSteps = 16
 
-// New returns an engine with the options.
+// New returns an engine with the given options. It also calls prompatch.InstallFastRate.
 func New(o promql.EngineOpts) *Engine {
 	prompatch.InstallFastRate()
-	e := &Engine{Engine: promql.NewEngine(o), most: o.MaxSamples, least: leastSteps, whole: o.EnableQueryCost}
+	e := &Engine{Engine: promql.NewEngine(o), maxSamples: o.MaxSamples, minSteps: defaultMinSteps, disabled: o.EnableQueryCost}
 	o.Reg, o.FeatureRegistry, o.ActiveQueryTracker, o.EnablePerStepStats = nil, nil, nil, false
-	e.part = promql.NewEngine(o)
+	e.worker = promql.NewEngine(o)
 	return e
 }
 
-// SetQueryLogger is that of promql.Engine. While there is a log, no query is cut: it tells how many samples a query had in memory at once.
+// SetQueryLogger is like promql.Engine.SetQueryLogger. Queries are not split while a logger is set,
+// because the query log reports peak samples, which splitting changes.
 func (e *Engine) SetQueryLogger(l promql.QueryLogger) {
 	e.logged.Store(l != nil)
 	e.Engine.SetQueryLogger(l)
 }
 
 // NewRangeQuery implements promql.QueryEngine. The result is a *Query.
-func (e *Engine) NewRangeQuery(ctx context.Context, data storage.Queryable, o promql.QueryOpts, text string, start, end time.Time, step time.Duration) (promql.Query, error) {
+func (e *Engine) NewRangeQuery(ctx context.Context, data storage.Queryable, o promql.QueryOpts, text string,
+	start, end time.Time, step time.Duration,
+) (promql.Query, error) {
 	q := &Query{engine: e, data: data}
-	q.another = func(data storage.Queryable) (promql.Query, error) {
-		return e.part.NewRangeQuery(ctx, data, o, text, start, end, step)
+	q.newWorkerQuery = func(data storage.Queryable) (promql.Query, error) {
+		return e.worker.NewRangeQuery(ctx, data, o, text, start, end, step)
 	}
 	var err error
 	if q.Query, err = e.Engine.NewRangeQuery(ctx, q, o, text, start, end, step); err != nil {
@@ -63,7 +73,8 @@ func (e *Engine) NewRangeQuery(ctx context.Context, data storage.Queryable, o pr
 	return q, nil
 }
 
-type key struct{}
+type noSplitKey struct{}
 
-// Whole returns a context whose queries are evaluated in one piece: somebody wants to know how many samples they have in memory at once.
-func Whole(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, true) }
+// Whole returns a context in which queries are not split. Use it if the caller reports the query's
+// peak samples, which splitting changes.
+func Whole(ctx context.Context) context.Context { return context.WithValue(ctx, noSplitKey{}, true) }

@@ -16,92 +16,99 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// Query is a range query.
+// Query is a range query that may be split.
 type Query struct {
 	promql.Query
-	// Most is in how many parts Exec may evaluate the query. It is set before that.
+	// Most is the maximum number of subranges. It must be set before Exec is called. A value below
+	// 2 disables splitting.
 	Most int
 
-	engine  *Engine
-	data    storage.Queryable
-	another func(storage.Queryable) (promql.Query, error) // the same query for the other engine
-	perStep bool
-	visible bool // to somebody who wants to know how many samples there were at once
+	engine         *Engine
+	data           storage.Queryable
+	newWorkerQuery func(storage.Queryable) (promql.Query, error) // Creates the same query on Engine.worker.
+	perStep        bool
+	noSplit        bool // Whether the query must not be split, as when its peak samples are reported.
 }
 
 // Exec implements promql.Query.
 func (q *Query) Exec(ctx context.Context) *promql.Result {
-	q.visible = q.perStep || q.engine.whole || q.engine.logged.Load() || ctx.Value(key{}) != nil
+	q.noSplit = q.perStep || q.engine.disabled || q.engine.logged.Load() || ctx.Value(noSplitKey{}) != nil
 	return q.Query.Exec(ctx)
 }
 
-// Querier implements storage.Queryable. The engine calls it when it begins to evaluate the query, and looks at the expression after that.
+// Querier implements storage.Queryable. The engine calls it just before it evaluates the query,
+// which is the moment to replace the expression if the query is split.
 func (q *Query) Querier(mint, maxt int64) (storage.Querier, error) {
 	data, err := q.data.Querier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
 	s := q.Statement().(*parser.EvalStmt)
-	cuts := q.cuts(s)
-	if len(cuts) < 2 {
+	ranges := q.subranges(s)
+	if len(ranges) < 2 {
 		return data, nil
 	}
-	selects := q.selects()
-	if len(selects) == 0 {
+	selections := q.selections()
+	if len(selections) == 0 {
 		return data, nil
 	}
-	return &answer{Querier: data, of: q, whole: span{s.Start, s.End}, replaced: prompatch.ReplaceExpression(q.Query), cuts: cuts, selects: selects}, nil
+	return &resultQuerier{
+		Querier: data, query: q, fullRange: timeRange{s.Start, s.End},
+		replaced: prompatch.ReplaceExpression(q.Query), subranges: ranges, selections: selections,
+	}, nil
 }
 
-// span is a part of the steps of a query.
-type span struct{ start, end time.Time }
+// timeRange is a range of steps, including both ends.
+type timeRange struct{ start, end time.Time }
 
-// cuts returns the parts in which a query is evaluated.
-func (q *Query) cuts(s *parser.EvalStmt) []span {
+// subranges returns the subranges into which the query is split, or nil if it is not split.
+func (q *Query) subranges(s *parser.EvalStmt) []timeRange {
 	start, step := s.Start.UnixMilli(), s.Interval.Milliseconds()
-	if q.Most < 2 || q.visible || step < 1 {
+	if q.Most < 2 || q.noSplit || step < 1 {
 		return nil
 	}
 	steps := (s.End.UnixMilli()-start)/step + 1
-	n := min(int64(q.Most), steps/q.engine.least)
-	if n < 2 || !independent(s.Expr, time.Duration(steps/n*step)*time.Millisecond) {
+	n := min(int64(q.Most), steps/q.engine.minSteps)
+	if n < 2 || !splittable(s.Expr, time.Duration(steps/n*step)*time.Millisecond) {
 		return nil
 	}
-	out := make([]span, n)
+	out := make([]timeRange, n)
 	for i := range n {
-		out[i] = span{time.UnixMilli(start + steps*i/n*step), time.UnixMilli(start + (steps*(i+1)/n-1)*step)}
+		out[i] = timeRange{time.UnixMilli(start + steps*i/n*step), time.UnixMilli(start + (steps*(i+1)/n-1)*step)}
 	}
 	return out
 }
 
-// selection is what the engine selects for one selector of a query.
+// selection holds the arguments with which the engine calls Select for one selector.
 type selection struct {
 	hints    *storage.SelectHints
 	matchers []*labels.Matcher
 }
 
-var errPlanned = errors.New("only planned")
+var errDryRun = errors.New("dry run finished")
 
-// selects has the other engine tell what it selects for the whole query. It returns nil if the query fails before that.
-func (q *Query) selects() []selection {
-	p := &planned{Querier: storage.NoopQuerier()}
-	plan, err := q.another(storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return p, nil }))
+// selections returns the Select calls that the engine makes for the full range, by doing a dry run.
+// It returns nil if the query fails before it reads any series.
+func (q *Query) selections() []selection {
+	p := &dryRunQuerier{Querier: storage.NoopQuerier()}
+	dryRun, err := q.newWorkerQuery(storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return p, nil }))
 	if err != nil {
 		return nil
 	}
-	defer plan.Close()
-	if err := plan.Exec(context.Background()).Err; !errors.Is(err, errPlanned) {
+	defer dryRun.Close()
+	if err := dryRun.Exec(context.Background()).Err; !errors.Is(err, errDryRun) {
 		return nil
 	}
-	return p.all
+	return p.selections
 }
 
-type planned struct {
+// dryRunQuerier records the calls to Select, and fails the query when it reads a series.
+type dryRunQuerier struct {
 	storage.Querier
-	all []selection
+	selections []selection
 }
 
-func (p *planned) Select(_ context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	p.all = append(p.all, selection{h, ms})
-	return storage.ErrSeriesSet(errPlanned)
+func (p *dryRunQuerier) Select(_ context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	p.selections = append(p.selections, selection{h, ms})
+	return storage.ErrSeriesSet(errDryRun)
 }

@@ -35,11 +35,12 @@ func options() promql.EngineOpts {
 	}
 }
 
-// begin is when the data begins, which lasts for a day.
+// begin is the start of the test data, which covers one day.
 var begin = time.UnixMilli(1_700_000_000_000)
 
-// random is a TSDB with gauges, counters, buckets and histograms that come, stop, and begin again.
-func random(t *testing.T, r *rand.Rand) storage.Queryable {
+// randomData returns a TSDB with gauges, counters, and classic and native histograms, all with gaps
+// and resets.
+func randomData(t *testing.T, r *rand.Rand) storage.Queryable {
 	db := teststorage.New(t)
 	a := db.Appender(t.Context())
 	for i := range 60 {
@@ -66,7 +67,7 @@ func random(t *testing.T, r *rand.Rand) storage.Queryable {
 			require.NoError(t, err)
 		}
 	}
-	for i := range 12 { // buckets that fit together
+	for i := range 12 { // Classic histograms with consistent buckets.
 		ls := labels.FromStrings("__name__", "whole_bucket", "job", fmt.Sprint(i%3), "le", []string{"0.1", "1", "5", "+Inf"}[i/3])
 		for n := range int64(1440) {
 			_, err := a.Append(0, ls, begin.UnixMilli()+n*60_000, float64(n*n*int64(i/3+1)))
@@ -76,14 +77,15 @@ func random(t *testing.T, r *rand.Rand) storage.Queryable {
 	require.NoError(t, a.Commit())
 	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
 		q, err := db.Querier(mint, maxt)
-		return sharing{q}, err
+		return sharingQuerier{q}, err
 	})
 }
 
-// sharing has series that can be shared: their samples are in lists.
-type sharing struct{ storage.Querier }
+// sharingQuerier loads the samples of each series into a slice, so that the series implement
+// Shared.
+type sharingQuerier struct{ storage.Querier }
 
-func (s sharing) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+func (s sharingQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	return &sharedSet{s.Querier.Select(ctx, sorted, h, ms...)}
 }
 
@@ -111,8 +113,9 @@ func (s sharedSeries) From(t int64) storage.Series {
 	return storage.NewListSeries(s.Labels(), s.all[i:])
 }
 
-// expressions have their steps apart from each other. The engine itself sums up in a random order what functions of instant vectors give.
-var expressions = []string{
+// splittableQueries can be split. The list avoids sums over functions of instant vectors, because
+// the engine adds those in random order.
+var splittableQueries = []string{
 	`gauge`, `-gauge`, `gauge offset 10m`, `gauge > 0`, `rate(a_total[5m])`, `sum(rate({__name__=~"a_total|b_total"}[7m]))`, `sum by (job) (gauge)`,
 	`avg without (i) (increase(b_total[20m]))`, `histogram_quantile(0.9, sum by (le, job) (rate(seconds_bucket[10m])))`, `topk(2, gauge)`,
 	`histogram_quantile(0.9, seconds_bucket)`, `histogram_quantile(0.9, sum by (le, job) (rate(whole_bucket[10m])))`, `histogram_quantile(0.5, rate(native[10m]))`, `native`, `histogram_count(native)`, `rate(native[1h])`,
@@ -123,24 +126,24 @@ var expressions = []string{
 	`changes(a_total[30m])`, `resets(a_total[30m])`, `predict_linear(gauge[30m], 600)`, `limitk(3, gauge)`, `sort(gauge)`, `histogram_avg(rate(native[10m]))`,
 }
 
-// dependent have to be left whole.
-var dependent = []string{
+// unsplittableQueries must not be split.
+var unsplittableQueries = []string{
 	`gauge @ end()`, `sum(gauge @ start())`, `max_over_time(gauge[1h:5m])`, `quantile(scalar(gauge{i="0"}), gauge)`, `rate(a_total[10h])`, `vector(1)`, `time()`,
 	`topk(scalar(count(gauge)) / 10, gauge)`, `gauge + gauge @ 1700000000`,
 }
 
-// outcome is all that somebody sees of a query.
+// outcome is everything about a query's result that a client can observe.
 type outcome struct {
 	value, err, samples string
 	warnings            []string
 }
 
-func run(t *testing.T, e promql.QueryEngine, data storage.Queryable, text string, start, end time.Time, step time.Duration, most int) outcome {
+func run(t *testing.T, e promql.QueryEngine, data storage.Queryable, text string, start, end time.Time, step time.Duration, limit int) outcome {
 	q, err := e.NewRangeQuery(t.Context(), data, nil, text, start, end, step)
 	require.NoError(t, err, text)
 	defer q.Close()
 	if p, ok := q.(*Query); ok {
-		p.Most = most
+		p.Most = limit
 	}
 	before := *q.Statement().(*parser.EvalStmt)
 	r := q.Exec(t.Context())
@@ -168,67 +171,68 @@ func run(t *testing.T, e promql.QueryEngine, data storage.Queryable, text string
 	return out
 }
 
-// same shows only the first line that differs.
-func same(t *testing.T, whole, cut outcome, format string, args ...any) {
+// requireSameOutcome compares two outcomes, and reports only the first line that differs.
+func requireSameOutcome(t *testing.T, unsplit, split outcome, format string, args ...any) {
 	t.Helper()
-	a, b := strings.Split(whole.value, "\n"), strings.Split(cut.value, "\n")
+	a, b := strings.Split(unsplit.value, "\n"), strings.Split(split.value, "\n")
 	for i := range min(len(a), len(b)) {
 		require.Equal(t, a[i], b[i], fmt.Sprintf(format, args...))
 	}
-	whole.value, cut.value = fmt.Sprint(len(a)), fmt.Sprint(len(b))
-	require.Equal(t, whole, cut, fmt.Sprintf(format, args...))
+	unsplit.value, split.value = fmt.Sprint(len(a)), fmt.Sprint(len(b))
+	require.Equal(t, unsplit, split, fmt.Sprintf(format, args...))
 }
 
-// A query in parts has the result, the warnings and the statistics of the same query in one piece, bit for bit.
+// A split query has the same result, warnings and statistics as the unsplit query, bit for bit.
 func TestSplitMatchesUnsplit(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	data := random(t, r)
+	data := randomData(t, r)
 	e := New(options())
-	for _, text := range slices.Concat(expressions, dependent) {
+	for _, text := range slices.Concat(splittableQueries, unsplittableQueries) {
 		for range 2 {
 			start := begin.Add(time.Duration(r.Int64N(int64(12 * time.Hour))))
 			step := time.Duration(1+r.Int64N(600_000)) * time.Millisecond
 			end := start.Add(time.Duration(r.Int64N(200)) * step)
-			whole := run(t, e.Engine, data, text, start, end, step, 0)
-			for _, most := range []int{2, 5} {
-				same(t, whole, run(t, e, data, text, start, end, step, most), "%s from %s to %s, step %s, in %d parts", text, start, end, step, most)
+			unsplit := run(t, e.Engine, data, text, start, end, step, 0)
+			for _, limit := range []int{2, 5} {
+				requireSameOutcome(t, unsplit, run(t, e, data, text, start, end, step, limit), "%s from %s to %s, step %s, in %d subranges", text, start, end, step, limit)
 			}
 		}
 	}
 }
 
-func TestWhatIsCut(t *testing.T) {
+func TestWhichQueriesAreSplit(t *testing.T) {
 	e := New(options())
-	cuts := func(text string) int {
+	subranges := func(text string) int {
 		q, err := e.NewRangeQuery(t.Context(), nil, nil, text, begin, begin.Add(5*time.Hour), 5*time.Minute)
 		require.NoError(t, err)
 		q.(*Query).Most = 2
-		return len(q.(*Query).cuts(q.Statement().(*parser.EvalStmt)))
+		return len(q.(*Query).subranges(q.Statement().(*parser.EvalStmt)))
 	}
-	for _, text := range expressions {
-		require.Equal(t, 2, cuts(text), text)
+	for _, text := range splittableQueries {
+		require.Equal(t, 2, subranges(text), text)
 	}
-	for _, text := range dependent {
-		require.Zero(t, cuts(text), text)
+	for _, text := range unsplittableQueries {
+		require.Zero(t, subranges(text), text)
 	}
 }
 
-// Errors are those of the query in one piece, and a limit that only the whole query exceeds holds.
+// A split query fails with the same errors as the unsplit query, even if only the full range
+// exceeds the sample limit.
 func TestErrors(t *testing.T) {
-	data := random(t, rand.New(rand.NewPCG(3, 4)))
+	data := randomData(t, rand.New(rand.NewPCG(3, 4)))
 	end := begin.Add(24 * time.Hour)
 	for _, text := range []string{`gauge + on (job) gauge`, `label_replace(label_replace(gauge, "i", "", "", ""), "le", "", "", "")`, `label_replace(gauge, "x", "", "i", "(")`} {
 		e := New(options())
-		whole := run(t, e.Engine, data, text, begin, end, time.Minute, 0)
-		require.NotEmpty(t, whole.err, text)
-		require.Equal(t, whole, run(t, e, data, text, begin, end, time.Minute, 4))
+		unsplit := run(t, e.Engine, data, text, begin, end, time.Minute, 0)
+		require.NotEmpty(t, unsplit.err, text)
+		require.Equal(t, unsplit, run(t, e, data, text, begin, end, time.Minute, 4))
 	}
 	o := options()
 	for _, text := range []string{`rate(a_total[5m])`, `sum(gauge)`, `gauge * 2`} {
-		for most := 6000; most < 60_000; most += 9000 {
-			o.MaxSamples = most
+		for limit := 6000; limit < 60_000; limit += 9000 {
+			o.MaxSamples = limit
 			e := New(o)
-			same(t, run(t, e.Engine, data, text, begin, end, time.Minute, 0), run(t, e, data, text, begin, end, time.Minute, 2), "%s with %d samples", text, most)
+			requireSameOutcome(t, run(t, e.Engine, data, text, begin, end, time.Minute, 0), run(t, e, data, text, begin, end, time.Minute, 2), "%s with %d samples", text, limit)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -242,10 +246,10 @@ func TestErrors(t *testing.T) {
 	require.ErrorAs(t, q.Exec(ctx).Err, new(promql.ErrQueryCanceled))
 }
 
-// cutting is an engine that cuts whatever it can.
-type cutting struct{ *Engine }
+// splittingEngine splits every query that can be split.
+type splittingEngine struct{ *Engine }
 
-func (c cutting) NewRangeQuery(ctx context.Context, data storage.Queryable, o promql.QueryOpts, text string, start, end time.Time, step time.Duration) (promql.Query, error) {
+func (c splittingEngine) NewRangeQuery(ctx context.Context, data storage.Queryable, o promql.QueryOpts, text string, start, end time.Time, step time.Duration) (promql.Query, error) {
 	q, err := c.Engine.NewRangeQuery(ctx, data, o, text, start, end, step)
 	if err == nil {
 		q.(*Query).Most = 3
@@ -257,21 +261,21 @@ type sharingStorage struct{ storage.Storage }
 
 func (s sharingStorage) Querier(mint, maxt int64) (storage.Querier, error) {
 	q, err := s.Storage.Querier(mint, maxt)
-	return sharing{q}, err
+	return sharingQuerier{q}, err
 }
 
-// Prometheus's own tests hold for queries in parts of two steps.
+// Prometheus's own PromQL tests pass with subranges as short as two steps.
 func TestPromQL(t *testing.T) {
 	o := options()
 	o.Parser, o.EnableDelayedNameRemoval, o.UseStartTimestamps = parser.NewParser(promqltest.TestParserOpts), true, true
 	e := New(o)
-	e.least = 2
-	promqltest.RunBuiltinTestsWithStorage(t, cutting{e}, func(t testing.TB) storage.Storage { return sharingStorage{promqltest.NewBuiltinTestStorage(t)} })
+	e.minSteps = 2
+	promqltest.RunBuiltinTestsWithStorage(t, splittingEngine{e}, func(t testing.TB) storage.Storage { return sharingStorage{promqltest.NewBuiltinTestStorage(t)} })
 }
 
-// Who is told how many samples a query had in memory at once hears what it takes in one piece.
+// Wherever peak samples are reported, they are those of the unsplit query.
 func TestPeakSamples(t *testing.T) {
-	data := random(t, rand.New(rand.NewPCG(5, 6)))
+	data := randomData(t, rand.New(rand.NewPCG(5, 6)))
 	e := New(options())
 	peak := func(ctx context.Context, e promql.QueryEngine) int {
 		q, err := e.NewRangeQuery(ctx, data, nil, `rate(a_total[10m])`, begin, begin.Add(12*time.Hour), time.Minute)
@@ -280,12 +284,12 @@ func TestPeakSamples(t *testing.T) {
 		require.NoError(t, q.Exec(ctx).Err)
 		return q.Stats().Samples.PeakSamples
 	}
-	whole := peak(t.Context(), e.Engine)
-	require.Greater(t, peak(t.Context(), cutting{e}), whole)
-	require.Equal(t, whole, peak(Whole(t.Context()), cutting{e}))
+	unsplit := peak(t.Context(), e.Engine)
+	require.Greater(t, peak(t.Context(), splittingEngine{e}), unsplit)
+	require.Equal(t, unsplit, peak(Whole(t.Context()), splittingEngine{e}))
 	l, err := logging.NewJSONFileLogger(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
 	e.SetQueryLogger(l)
 	defer e.SetQueryLogger(nil)
-	require.Equal(t, whole, peak(t.Context(), cutting{e}))
+	require.Equal(t, unsplit, peak(t.Context(), splittingEngine{e}))
 }

@@ -10,11 +10,12 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-var errDepends = errors.New("the steps depend on each other")
+var errNotSplittable = errors.New("the steps depend on each other")
 
-// independent tells whether each step of an expression can be evaluated without the others, and none looks back for longer than most: what a part reads
-// before its first step is read twice.
-func independent(e parser.Expr, most time.Duration) bool {
+// splittable reports whether e selects data, each of its steps can be evaluated independently of
+// the others, and no range selector is longer than maxRange. Long ranges make splitting wasteful,
+// because the samples before a subrange's first step are read twice.
+func splittable(e parser.Expr, maxRange time.Duration) bool {
 	selects := false
 	return parser.Walk(visitor(func(n parser.Node) bool {
 		switch n := n.(type) {
@@ -22,19 +23,19 @@ func independent(e parser.Expr, most time.Duration) bool {
 			selects = true
 			return n.Timestamp == nil && !n.Anchored && !n.Smoothed
 		case *parser.MatrixSelector:
-			return n.Range <= most
+			return n.Range <= maxRange
 		case *parser.SubqueryExpr:
 			return false
 		case *parser.Call:
-			return n.Func.Name != "info" // it selects more while it is evaluated
+			return n.Func.Name != "info" // info selects further series during evaluation.
 		case *parser.AggregateExpr:
-			return constant(n.Param) // warnings name the largest one of all steps
+			return isConstant(n.Param) // Warnings quote the largest parameter across all steps.
 		}
 		return true
 	}), e, nil) == nil && selects
 }
 
-func constant(e parser.Expr) bool {
+func isConstant(e parser.Expr) bool {
 	switch e.(type) {
 	case nil, *parser.NumberLiteral, *parser.StringLiteral:
 		return true
@@ -42,13 +43,13 @@ func constant(e parser.Expr) bool {
 	return false
 }
 
-// visitor ends a walk where it returns false.
+// visitor is a parser.Visitor that stops the walk when the function returns false.
 type visitor func(parser.Node) bool
 
 // Visit implements parser.Visitor.
 func (v visitor) Visit(n parser.Node, _ []parser.Node) (parser.Visitor, error) {
 	if n != nil && !v(n) {
-		return nil, errDepends
+		return nil, errNotSplittable
 	}
 	return v, nil
 }

@@ -1,0 +1,236 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package split
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/util/annotations"
+	"github.com/prometheus/prometheus/util/stats"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
+)
+
+// resultQuerier is the querier of a split query. It evaluates the subranges, and returns their
+// combined result as the series of the selector that replaced the query's expression.
+type resultQuerier struct {
+	storage.Querier // Queries the underlying data.
+	query           *Query
+	replaced        *prompatch.ReplacedExpression
+	fullRange       timeRange
+	subranges       []timeRange
+	selections      []selection
+
+	ctx       context.Context
+	selected  []seriesList // The series of each element of selections.
+	evaluated bool
+	series    []storage.Series
+	warnings  annotations.Annotations
+	samples   stats.QuerySamples
+	err       error // An error from the underlying querier.
+	queries   []promql.Query
+}
+
+// seriesList is a materialized series set that can be read repeatedly.
+type seriesList struct {
+	series   []storage.Series
+	warnings annotations.Annotations
+}
+
+// Select implements storage.Querier.
+func (a *resultQuerier) Select(ctx context.Context, _ bool, _ *storage.SelectHints, _ ...*labels.Matcher) storage.SeriesSet {
+	a.ctx = ctx
+	return resultSet{a}
+}
+
+// Close implements storage.Querier. The engine calls it after it has the result and before it
+// reports the query's statistics.
+func (a *resultQuerier) Close() error {
+	for _, q := range a.queries {
+		q.Close()
+	}
+	a.replaced.Restore()
+	if a.evaluated {
+		a.replaced.SetSampleStats(a.samples)
+	}
+	return a.Querier.Close()
+}
+
+// resultSet iterates over the result of a split query.
+type resultSet struct{ *resultQuerier }
+
+// Next implements storage.SeriesSet. The first call evaluates the query, so that the engine counts
+// the time as evaluation time.
+func (s resultSet) Next() bool {
+	if s.evaluated {
+		s.series = s.series[1:]
+	} else {
+		s.evaluated = true
+		s.evaluate()
+	}
+	return len(s.series) > 0
+}
+
+// At implements storage.SeriesSet.
+func (s resultSet) At() storage.Series { return s.series[0] }
+
+// Err implements storage.SeriesSet.
+func (s resultSet) Err() error { return s.err }
+
+// Warnings implements storage.SeriesSet.
+func (s resultSet) Warnings() annotations.Annotations { return s.warnings }
+
+// evaluate computes the result, and falls back to the unsplit query where the two could differ.
+func (a *resultQuerier) evaluate() {
+	if a.err = a.selectSeries(); a.err != nil {
+		return
+	}
+	if !a.allShared() {
+		a.subranges = []timeRange{a.fullRange}
+	}
+	values, err := a.run(a.subranges...)
+	needsRetry := err != nil || a.samples.PeakSamples > a.query.engine.maxSamples || hasOrderDependentWarning(a.warnings)
+	if needsRetry && len(a.subranges) > 1 && a.ctx.Err() == nil {
+		values, err = a.run(a.fullRange)
+	}
+	if err != nil {
+		a.series = []storage.Series{errorSeries{err}}
+		return
+	}
+	a.series = make([]storage.Series, len(values))
+	for i, s := range values {
+		a.series[i] = promql.NewStorageSeries(s)
+	}
+}
+
+// hasOrderDependentWarning reports whether ws has a warning whose text includes a number that
+// depends on the order in which steps are evaluated.
+func hasOrderDependentWarning(ws annotations.Annotations) bool {
+	for _, w := range ws {
+		if errors.Is(w, annotations.HistogramQuantileForcedMonotonicityInfo) || errors.Is(w, annotations.StartTimeOverlapWarning) {
+			return true
+		}
+	}
+	return false
+}
+
+// selectSeries selects the series for the full range, once for all subranges.
+func (a *resultQuerier) selectSeries() error {
+	sets := make([]storage.SeriesSet, len(a.selections))
+	for i, s := range a.selections {
+		sets[i] = a.Querier.Select(a.ctx, false, s.hints, s.matchers...)
+	}
+	for _, set := range sets {
+		var l seriesList
+		for set.Next() {
+			if err := a.ctx.Err(); err != nil {
+				return err
+			}
+			l.series = append(l.series, set.At())
+		}
+		l.warnings = set.Warnings()
+		if err := set.Err(); err != nil {
+			a.warnings = l.warnings
+			return err
+		}
+		a.selected = append(a.selected, l)
+	}
+	return nil
+}
+
+// run evaluates the given subranges concurrently and concatenates their results.
+func (a *resultQuerier) run(ranges ...timeRange) (promql.Matrix, error) {
+	results, queries := make([]*promql.Result, len(ranges)), make([]promql.Query, len(ranges))
+	for i, c := range ranges {
+		q, err := a.query.newWorkerQuery(a.queryable(c))
+		if err != nil {
+			return nil, err
+		}
+		prompatch.SetRange(q, c.start, c.end)
+		queries[i], a.queries = q, append(a.queries, q)
+	}
+	var others sync.WaitGroup
+	for i := range ranges[1:] {
+		others.Go(func() {
+			defer func() {
+				// The unsplit retry panics again, on a goroutine that recovers.
+				if cause := recover(); cause != nil {
+					results[i+1] = &promql.Result{Err: fmt.Errorf("panic: %v", cause)}
+				}
+			}()
+			results[i+1] = queries[i+1].Exec(a.ctx)
+		})
+	}
+	func() {
+		defer others.Wait()
+		results[0] = queries[0].Exec(a.ctx)
+	}()
+	var all promql.Matrix
+	a.warnings, a.samples = nil, stats.QuerySamples{}
+	for i, r := range results {
+		a.addStats(queries[i].Stats().Samples)
+		values, err := r.Matrix()
+		if err != nil {
+			return nil, err
+		}
+		a.warnings.Merge(r.Warnings)
+		all = concat(all, values)
+	}
+	return all, nil
+}
+
+// addStats adds the statistics of one subrange. The sum of the peaks is at least the peak of the
+// unsplit query.
+func (a *resultQuerier) addStats(s *stats.QuerySamples) {
+	a.samples.PeakSamples += s.PeakSamples
+	a.samples.TotalSamples += s.TotalSamples
+	a.samples.SamplesRead += s.SamplesRead
+	a.samples.TotalSeries = s.TotalSeries
+}
+
+// concat appends the points of b to those of the same series in a. Both must be sorted by labels.
+func concat(a, b promql.Matrix) promql.Matrix {
+	if len(a) == 0 {
+		return b
+	}
+	out := make(promql.Matrix, 0, max(len(a), len(b)))
+	for len(a) > 0 && len(b) > 0 {
+		switch c := labels.Compare(a[0].Metric, b[0].Metric); {
+		case c < 0:
+			out, a = append(out, a[0]), a[1:]
+		case c > 0:
+			out, b = append(out, b[0]), b[1:]
+		default:
+			s := a[0]
+			// Cap the slice, because its spare capacity may belong to another series.
+			s.Floats = append(s.Floats[:len(s.Floats):len(s.Floats)], b[0].Floats...)
+			s.Histograms = append(s.Histograms[:len(s.Histograms):len(s.Histograms)], b[0].Histograms...)
+			out, a, b = append(out, s), a[1:], b[1:]
+		}
+	}
+	return append(append(out, a...), b...)
+}
+
+// errorSeries is a series whose iterator fails. The engine returns such an error unwrapped.
+type errorSeries struct{ err error }
+
+func (errorSeries) Labels() labels.Labels { return labels.EmptyLabels() }
+
+func (f errorSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
+	return errorIterator{chunkenc.NewNopIterator(), f.err}
+}
+
+type errorIterator struct {
+	chunkenc.Iterator
+	err error
+}
+
+func (f errorIterator) Err() error { return f.err }

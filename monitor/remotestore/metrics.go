@@ -1,0 +1,82 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package remotestore
+
+import (
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// shipMetrics holds the metrics of a Shipper.
+type shipMetrics struct {
+	position *prometheus.GaugeVec
+	behind   *prometheus.GaugeVec
+	skipped  *prometheus.CounterVec
+	lost     *prometheus.CounterVec
+	rewinds  *prometheus.CounterVec
+	rejected *prometheus.CounterVec
+	failures *prometheus.CounterVec
+	// queues collects the metrics of Prometheus's queues. It omits the WAL metrics, because there
+	// is no WAL, and the highest timestamp, which is the same for all queues.
+	queues *libmetrics.Collector
+}
+
+const highestTimestamp = "prometheus_remote_storage_highest_timestamp_in_seconds"
+
+func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
+	p := promauto.With(reg)
+	gauge := func(name, help string) *prometheus.GaugeVec {
+		return p.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{"remote_name"})
+	}
+	counter := func(name, help, label string) *prometheus.CounterVec {
+		return p.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
+	}
+	m := &shipMetrics{
+		position: gauge("deucalion_remote_storage_position",
+			"Raft log index up to which all samples have been delivered to the remote-write endpoint. Exported by the leader only."),
+		behind: gauge("deucalion_remote_storage_behind_entries",
+			"Number of applied Raft log entries not yet known to be delivered to the remote-write endpoint. Exported by the leader only."),
+		skipped: counter("deucalion_remote_storage_skipped_entries_total",
+			"Total number of Raft log entries that were never sent to the remote-write endpoint because the log had been compacted.", "remote_name"),
+		lost: counter("deucalion_remote_storage_lost_samples_total",
+			"Total number of samples that were never sent to the remote-write endpoint because their series had been evicted from the series table.", "remote_name"),
+		rewinds: counter("deucalion_remote_storage_rewinds_total",
+			"Total number of times that a remote-write queue dropped data, which was then read from the Raft log and sent again.", "remote_name"),
+		rejected: counter("deucalion_remote_storage_repeats_refused_total",
+			"Total number of samples that the remote-write endpoint rejected and that an earlier leader may have delivered already.", "remote_name"),
+		failures: counter("deucalion_remote_storage_failures_total",
+			"Total number of remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
+		queues: &libmetrics.Collector{Wanted: func(name string) bool {
+			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp
+		}},
+	}
+	for _, step := range []string{"read", "queue", "position"} {
+		m.failures.WithLabelValues(step)
+	}
+	p.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: highestTimestamp,
+		Help: "Highest timestamp that has been accepted, in seconds since epoch. 0 when no data has been received yet.",
+	}, func() float64 {
+		if t := f.MaxTime(); t != storage.NoTime {
+			return float64(t / 1000)
+		}
+		return 0
+	})
+	reg.MustRegister(m.queues)
+	return m
+}
+
+// initEndpoint exports the counters of an endpoint with the value zero, so that rate() sees their
+// first increase.
+func (m *shipMetrics) initEndpoint(name string) {
+	for _, v := range []*prometheus.CounterVec{m.skipped, m.lost, m.rewinds, m.rejected} {
+		v.WithLabelValues(name)
+	}
+}

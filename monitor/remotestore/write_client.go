@@ -1,0 +1,157 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package remotestore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/klauspost/compress/snappy"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/prometheus/prometheus/storage/remote"
+)
+
+// errAbandoned stops the retries of a queue whose result no longer matters.
+var errAbandoned = errors.New("remote write was stopped on this node")
+
+// metadataKey marks the context of metadata requests, which do not come from a shard.
+type metadataKey struct{}
+
+// queueClient wraps the remote.WriteClient of one queue and detects whether the queue has dropped
+// data, which Prometheus does not report. A queue drops data if its shards do not finish within the
+// flush deadline when it reshards or stops. It then cancels the context that all requests of those
+// shards share.
+type queueClient struct {
+	// The endpoint's client. A reload may replace it to change secrets.
+	inner     *atomic.Pointer[remote.WriteClient]
+	abandoned context.Context
+	abandon   context.CancelFunc
+	mayRepeat atomic.Bool        // Whether Remote-Write 1.0 requests may repeat samples. See resend.
+	rejected  prometheus.Counter // Counts samples that were rejected even when sent alone.
+
+	mu     sync.Mutex      // Protects the fields below.
+	shards context.Context // Context of the latest set of shards that sent a request.
+	lost   bool
+}
+
+func newQueueClient(inner *atomic.Pointer[remote.WriteClient], rejected prometheus.Counter) *queueClient {
+	c := &queueClient{inner: inner, rejected: rejected}
+	c.abandoned, c.abandon = context.WithCancel(context.Background())
+	return c
+}
+
+func (c *queueClient) Name() string { return (*c.inner.Load()).Name() }
+
+func (c *queueClient) Endpoint() string { return (*c.inner.Load()).Endpoint() }
+
+// Store implements remote.WriteClient.
+func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remote.WriteResponseStats, error) {
+	fromShard := ctx.Value(metadataKey{}) == nil
+	if fromShard {
+		c.observeShards(ctx)
+	}
+	if c.abandoned.Err() != nil {
+		return remote.WriteResponseStats{}, errAbandoned
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.abandoned, cancel)()
+	stats, err := (*c.inner.Load()).Store(ctx, req, attempt)
+	if fromShard && c.mayRepeat.Load() && isPermanentRejection(err) {
+		stats, err = remote.WriteResponseStats{}, c.resend(ctx, req, attempt)
+	}
+	if err != nil && c.abandoned.Err() != nil {
+		err = errAbandoned // Keeps the queue from retrying.
+	}
+	return stats, err
+}
+
+// observeShards records the context of the shards that are sending. A new set of shards starts only
+// after the old set has stopped, so data was lost if the old context has been canceled.
+func (c *queueClient) observeShards(ctx context.Context) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.shards != nil && c.shards.Done() != ctx.Done() && c.shards.Err() != nil {
+		c.lost = true
+	}
+	c.shards = ctx
+}
+
+// mayHaveDropped reports whether the queue has dropped data or may have done so.
+func (c *queueClient) mayHaveDropped() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lost || c.abandoned.Err() != nil || c.shards != nil && c.shards.Err() != nil
+}
+
+// badRequest is the prefix of the error that Prometheus's client returns for HTTP status 400, which
+// is a permanent rejection.
+const badRequest = "server returned HTTP status 400"
+
+// resend bisects a request that the endpoint has rejected, to deliver its acceptable samples.
+//
+// After a failover, requests contain samples that the previous leader had already delivered. With
+// Remote-Write 1.0, a Prometheus receiver without an out-of-order window rejects the whole request,
+// including the new samples, if a single sample is out of order. So resend tries each half, and
+// splits rejected halves again. A sample that is rejected on its own is either a duplicate or
+// invalid. On a transient error resend stops, and the queue retries the whole request.
+func (c *queueClient) resend(ctx context.Context, req []byte, attempt int) error {
+	w, err := remote.DecodeWriteRequest(bytes.NewReader(req))
+	if err != nil {
+		return err
+	}
+	return c.sendHalves(ctx, w.Timeseries, attempt)
+}
+
+// sendHalves sends each half of series, which the endpoint has rejected as a whole.
+func (c *queueClient) sendHalves(ctx context.Context, series []prompb.TimeSeries, attempt int) error {
+	if len(series) <= 1 {
+		c.rejected.Add(float64(len(series)))
+		return nil
+	}
+	half := len(series) / 2
+	for _, batch := range [][]prompb.TimeSeries{series[:half], series[half:]} {
+		b, err := (&prompb.WriteRequest{Timeseries: batch}).Marshal()
+		if err != nil {
+			return err
+		}
+		_, err = (*c.inner.Load()).Store(ctx, snappy.Encode(nil, b), attempt)
+		if isPermanentRejection(err) {
+			err = c.sendHalves(ctx, batch, attempt)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func isPermanentRejection(err error) bool {
+	return err != nil && !errors.As(err, &remote.RecoverableError{}) && strings.HasPrefix(err.Error(), badRequest)
+}
+
+// mutingHandler is a log handler that discards all records once its queue has been abandoned,
+// because an abandoned queue logs every remaining batch as failed.
+type mutingHandler struct {
+	slog.Handler
+	abandoned context.Context
+}
+
+func (h mutingHandler) Enabled(ctx context.Context, l slog.Level) bool {
+	return h.abandoned.Err() == nil && h.Handler.Enabled(ctx, l)
+}
+
+func (h mutingHandler) WithAttrs(as []slog.Attr) slog.Handler {
+	return mutingHandler{h.Handler.WithAttrs(as), h.abandoned}
+}
+
+func (h mutingHandler) WithGroup(name string) slog.Handler {
+	return mutingHandler{h.Handler.WithGroup(name), h.abandoned}
+}

@@ -1,0 +1,86 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+)
+
+// scrapingAttribute is reported by the nodes that participate in scraping. Only its presence
+// matters. A stale report counts too, for as long as the node is in the member list.
+var scrapingAttribute = attribute.NewKey[bool]("scrape")
+
+const (
+	// participationInterval is how often a node decides whether it participates in scraping.
+	participationInterval = 250 * time.Millisecond
+	// participationGrace is how long a node keeps scraping while it is not ready for a transient
+	// reason, such as an election. This is in addition to the time that a node without a leader
+	// takes to become unready.
+	participationGrace = 5 * time.Second
+)
+
+// runParticipation keeps s.participating, which peers see as scrapingAttribute, up to date until
+// Stop is called.
+func (s *Scraper) runParticipation() {
+	tick := time.Tick(participationInterval)
+	defer s.participating.Store(false)
+	var p participation
+	for {
+		s.participating.Store(p.update(s.cluster.Ready(), time.Now()))
+		select {
+		case <-s.stopping:
+			return
+		case <-tick:
+		}
+	}
+}
+
+// participation tracks whether a node participates in scraping.
+type participation struct {
+	active    bool
+	lastReady time.Time // When the node was last ready.
+}
+
+// update takes the result of Cluster.Ready and reports whether the node participates.
+func (p *participation) update(err error, now time.Time) bool {
+	switch {
+	case err == nil:
+		p.active, p.lastReady = true, now
+	case Barred(err):
+		p.active = false
+	default:
+		p.active = p.active && now.Sub(p.lastReady) < participationGrace
+	}
+	return p.active
+}
+
+// Barred reports whether a node that is not ready because of err must stop scraping immediately,
+// without a grace period.
+func Barred(err error) bool {
+	return errors.Is(err, cluster.ErrStopped) || errors.Is(err, cluster.ErrDiskFull) ||
+		errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrFSMFailed)
+}
+
+// lead makes this node scrape all targets for the duration of a leadership term. It is used in
+// ShardLeader mode.
+func (s *Scraper) lead(term context.Context) {
+	select {
+	case <-s.stopping:
+		return
+	default:
+	}
+	s.leading.Store(true)
+	s.wakeUp()
+	select {
+	case <-term.Done():
+	case <-s.ctx.Done():
+	}
+	s.leading.Store(false)
+	s.wakeUp()
+}

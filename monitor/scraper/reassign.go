@@ -1,0 +1,124 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"reflect"
+	"time"
+)
+
+// memberPollInterval is how often the member list is read without a notification from gossip. The
+// list also depends on the Raft configuration, whose changes cause no notification.
+const memberPollInterval = 500 * time.Millisecond
+
+// runAssignment sends this node's targets to the scrape manager whenever the discovered targets or
+// the assignment change, until s.ctx is done. A new assignment takes effect immediately. Discovery
+// updates take effect at most once per s.discoveryInterval.
+func (s *Scraper) runAssignment() {
+	c := catalog{logger: s.logger}
+	current, handingOver := &assignment{}, &handover{}
+	var pending targetSets // The discovery update that is not applied yet, or nil.
+	tick := time.Tick(memberPollInterval)
+	var due <-chan time.Time // Fires when the next update is allowed. Nil if it is allowed now.
+	clock := newWallClock()
+	for {
+		if by := clock.jump(); by != 0 && c.sets != nil {
+			s.logger.Info("System clock jumped, restarting scrapes", "by", by)
+			s.stopAllScrapes(&c)
+			s.updateTargets(&c, current, handingOver)
+		}
+		changed := s.cluster.MembersChanged()
+		if now := s.currentAssignment(current); !reflect.DeepEqual(now, current) {
+			s.reassign(&c, current, now, handingOver)
+			current = now
+		}
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-changed:
+		case <-tick:
+		case <-s.wake:
+			if configs := s.pendingConfigs.Swap(nil); configs != nil {
+				c.setConfigs(*configs)
+				if c.sets != nil {
+					s.updateTargets(&c, current, handingOver)
+				}
+			}
+		case discovered := <-s.discovery.SyncCh():
+			if discovered != nil { // Nil means that the channel was closed.
+				pending = FitLabels(discovered, s.logger)
+			}
+		case <-due:
+			due = nil
+		case <-handingOver.expired:
+			s.finishHandover(handingOver, &c, current)
+		}
+		if due == nil && pending != nil {
+			c.update(pending)
+			s.updateTargets(&c, current, handingOver)
+			pending, due = nil, time.After(s.discoveryInterval)
+		}
+	}
+}
+
+// currentAssignment computes the assignment, given the previous one.
+//
+// A node takes its own participation from the member list, as its peers do, so it stops scraping
+// when they take over. A node that has just started or is partitioned does not see the leader in
+// that list. It keeps the previous members, because otherwise it would consider all other nodes
+// dead and scrape every target.
+func (s *Scraper) currentAssignment(before *assignment) *assignment {
+	now := &assignment{self: s.cluster.ID(), missing: s.comparer.missingElsewhere()}
+	if machines, many := s.cluster.Machines(); many {
+		now.machines = machinesOf(machines)
+	}
+	leader, known := s.cluster.Leader()
+	seesLeader, participating := false, false
+	for _, m := range s.cluster.Members() {
+		seesLeader = seesLeader || known && m.ID == leader
+		if scrapingAttribute.Get(m).Reported() {
+			now.members = append(now.members, m.ID)
+			participating = participating || m.ID == now.self
+		}
+	}
+	if participating && !seesLeader {
+		now.members = before.members
+	}
+	switch {
+	case s.mode != ShardLeader:
+		now.candidates = now.members
+	case s.leading.Load():
+		now.candidates = []string{now.self}
+	}
+	return now
+}
+
+// reassign switches from one assignment to another.
+func (s *Scraper) reassign(c *catalog, from, to *assignment, handingOver *handover) {
+	movedIn, movedOut := c.moves(from, to)
+	s.moves.WithLabelValues("in").Add(float64(movedIn))
+	s.moves.WithLabelValues("out").Add(float64(movedOut.count()))
+	handingOver.add(movedOut)
+	if c.sets == nil {
+		return
+	}
+	s.logger.Info("Scrape target assignment changed", "members", to.members, "targets_in", movedIn, "targets_out", movedOut.count())
+	s.updateTargets(c, to, handingOver)
+}
+
+// updateTargets sends the scrape manager the targets that this node owns, plus those that it is
+// still handing over. It does not block: it replaces an update that the manager has not received
+// yet.
+func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *handover) {
+	s.comparer.setOwn(c.keys())
+	sets, targets := c.ownTargets(current, handingOver.targets)
+	s.targets.Set(float64(targets.count()))
+	s.active.Store(&activeJobs{c.configs, targets})
+	s.limiter.resetSizes()
+	select {
+	case <-s.updates:
+	default:
+	}
+	s.updates <- sets
+}

@@ -1,0 +1,136 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper_test
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/discovery"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
+)
+
+// singleNode is a Scraper on a fake single-node cluster without Raft.
+type singleNode struct {
+	*testnode.Solo
+	*scraper.Scraper
+	registry   *prometheus.Registry
+	attributes map[string]func() any
+}
+
+func (a *singleNode) ID() string                          { return "n1" }
+func (a *singleNode) Leader() (string, bool)              { return "n1", true }
+func (a *singleNode) Ready() error                        { return nil }
+func (a *singleNode) MembersChanged() <-chan struct{}     { return nil }
+func (a *singleNode) Machines() (map[string]string, bool) { return nil, false }
+func (a *singleNode) HandlePeers(string, http.Handler)    {}
+func (a *singleNode) Tell(name string, value func() any)  { a.attributes[name] = value }
+
+func (a *singleNode) AskPeer(context.Context, string, string, string, http.Header, io.Reader) (*http.Response, error) {
+	return nil, cluster.ErrStopped
+}
+
+func (a *singleNode) Members() []cluster.Member {
+	m := cluster.Member{ID: a.ID(), Told: map[string]json.RawMessage{}}
+	for name, value := range a.attributes {
+		if v := value(); v != nil {
+			m.Told[name], _ = json.Marshal(v)
+		}
+	}
+	return []cluster.Member{m}
+}
+
+// startSingleNode starts a guarded Scraper with the given configuration.
+func startSingleNode(t *testing.T, yaml string) *singleNode {
+	t.Helper()
+	a := &singleNode{Solo: testnode.NewSolo(t), registry: prometheus.NewRegistry(), attributes: map[string]func() any{}}
+	sd, err := discovery.CreateAndRegisterSDMetrics(a.registry)
+	require.NoError(t, err)
+	a.Scraper, err = scraper.New(scraper.Options{
+		Cluster: a, Source: a.FSM, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
+		Appendable: panickingAppendable{appender.New(appender.Options{FSM: a.FSM, Proposer: a, Registerer: a.registry})},
+		Scrape:     scrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond)},
+	})
+	require.NoError(t, err)
+	a.Guard()
+	cfg, err := config.Load(yaml, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	require.NoError(t, a.ApplyConfig(cfg))
+	a.Start()
+	t.Cleanup(func() { _ = a.Stop(context.Background()) })
+	return a
+}
+
+// awaitHealth waits until there are n targets, and each is up or down as the function up says for
+// its job.
+func (a *singleNode) awaitHealth(t *testing.T, n int, up func(job string) bool) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		active := 0
+		for job, targets := range a.Manager().TargetsActive() {
+			for _, target := range targets {
+				active++
+				want := scrape.HealthBad
+				if up(job) {
+					want = scrape.HealthGood
+				}
+				if target.Health() != want {
+					return false
+				}
+			}
+		}
+		return active == n
+	}, testnode.Timeout, 10*time.Millisecond)
+}
+
+// values returns the sample values of a job's metric, each followed by a space.
+func (a *singleNode) values(t *testing.T, name, job string) (out string) {
+	t.Helper()
+	for ls, values := range samples(t, a.FSM, name) {
+		if strings.Contains(ls, `job="`+job+`"`) {
+			out += strings.Join(values, " ") + " "
+		}
+	}
+	return out
+}
+
+func (a *singleNode) metric(t *testing.T, name string) float64 {
+	return testnode.Sum(t, a.registry, name)
+}
+
+// panickingAppendable simulates a bug in Prometheus by panicking on the metric "injected".
+type panickingAppendable struct{ storage.AppendableV2 }
+
+func (p panickingAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
+	return panickingAppender{p.AppendableV2.AppenderV2(ctx)}
+}
+
+type panickingAppender struct{ storage.AppenderV2 }
+
+func (a panickingAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	if ls.Get("__name__") == "injected" {
+		panic("injected")
+	}
+	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
+}
