@@ -70,7 +70,7 @@ var (
 //
 // Relies on: the span and attribute names above; the scrape span's End being deferred directly and
 // before anything else; and each scrape creating its appender after it starts that span and before
-// it sends the request.
+// it sends the request. A scrape that panics still commits, which appender.Panicking detects.
 //
 // If that changes: scraping continues, but silently loses panic recovery, the memory limit for
 // large responses, or crash-loop protection. Only the tests detect this.

@@ -203,7 +203,8 @@ func (b *appender) Commit() error {
 	defer cancel()
 	out, err := b.batch.Commit(ctx, b.appendable.opts.Proposer)
 	if errors.Is(err, fsm.ErrBehind) {
-		b.appendable.opts.Logger.Warn("Skipped new series because this node is lagging; they will be added by the next scrape or evaluation", "err", err)
+		b.appendable.opts.Logger.Warn("Skipped new series because this node is lagging; they will be added by the next scrape or evaluation",
+			"err", err)
 		err = nil
 	}
 	if err != nil {

@@ -75,7 +75,8 @@ func (i *Island) backfill(ctx context.Context) error {
 			return err
 		}
 		i.backfilled.Add(float64(report.Samples))
-		i.logger.Info("Backfilled the samples that this node collected during quorum loss", "samples", report.Samples, "blocks", len(report.Blocks))
+		i.logger.Info("Backfilled the samples that this node collected during quorum loss",
+			"samples", report.Samples, "blocks", len(report.Blocks))
 	}
 	return i.deleteStore(s)
 }

@@ -221,7 +221,8 @@ func (i *Island) enter(since time.Time) {
 	}
 	if err := i.opts.Cluster.ReplayKnown(i.ctx); err != nil {
 		i.failures.Inc()
-		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored", "err", err)
+		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored",
+			"err", err)
 	}
 	e := &episode{store: i.store.Load(), since: since}
 	r, err := i.readRecord()
@@ -237,7 +238,8 @@ func (i *Island) enter(since time.Time) {
 	for _, task := range i.tasks {
 		e.running.Go(func() { task(ctx) })
 	}
-	i.logger.Warn("Quorum lost, entering island mode: this node scrapes, evaluates rules and serves queries on its own", "since", since.UTC())
+	i.logger.Warn("Quorum lost, entering island mode: this node scrapes, evaluates rules and serves queries on its own",
+		"since", since.UTC())
 	i.opts.Changed(e.notice())
 }
 

@@ -77,7 +77,8 @@ type missingSeries struct {
 
 func (l missingSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
 	return &missingIterator{
-		Iterator: l.Series.Iterator(nil), replicated: l.replicated.Iterator(nil), tolerance: l.interval() / 2, before: math.MinInt64 / 2, after: math.MinInt64 / 2,
+		Iterator: l.Series.Iterator(nil), replicated: l.replicated.Iterator(nil), tolerance: l.interval() / 2,
+		before: math.MinInt64 / 2, after: math.MinInt64 / 2,
 	}
 }
 

@@ -55,12 +55,16 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	return warningSeriesSet{q.Querier.Select(ctx, sorted, hints, matchers...), q}
 }
 
-func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, matchers ...*labels.Matcher) ([]string, annotations.Annotations, error) {
+func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints,
+	matchers ...*labels.Matcher,
+) ([]string, annotations.Annotations, error) {
 	values, warnings, err := q.Querier.LabelValues(ctx, name, hints, matchers...)
 	return values, q.warn(warnings), err
 }
 
-func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, matchers ...*labels.Matcher) ([]string, annotations.Annotations, error) {
+func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints,
+	matchers ...*labels.Matcher,
+) ([]string, annotations.Annotations, error) {
 	names, warnings, err := q.Querier.LabelNames(ctx, hints, matchers...)
 	return names, q.warn(warnings), err
 }

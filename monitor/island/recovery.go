@@ -51,7 +51,8 @@ func (i *Island) lead(term context.Context) {
 			wait = checkInterval
 		case term.Err() == nil:
 			i.failures.Inc()
-			i.logger.Warn("Recovery from quorum loss is incomplete: cannot restore rule state or backfill samples, will retry", "err", err)
+			i.logger.Warn("Recovery from quorum loss is incomplete: cannot restore rule state or backfill samples, will retry",
+				"err", err)
 		}
 		cluster.Sleep(term, wait)
 	}

@@ -51,7 +51,8 @@ func newEndpoints(c *config.Config) ([]*endpoint, error) {
 			r.key = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(r.key)))
 		}
 		client, err := remote.NewWriteClient(r.name, &remote.ClientConfig{
-			URL: section.URL, WriteProtoMsg: section.ProtobufMessage, Timeout: section.RemoteTimeout, HTTPClientConfig: section.HTTPClientConfig, Headers: section.Headers,
+			URL: section.URL, WriteProtoMsg: section.ProtobufMessage, Timeout: section.RemoteTimeout,
+			HTTPClientConfig: section.HTTPClientConfig, Headers: section.Headers,
 			SigV4Config: section.SigV4Config, AzureADConfig: section.AzureADConfig, GoogleIAMConfig: section.GoogleIAMConfig,
 			RetryOnRateLimit: section.QueueConfig.RetryOnRateLimit, RoundRobinDNS: section.RoundRobinDNS,
 		})

@@ -230,7 +230,9 @@ func (f *feed) sendMetadata(ctx context.Context) {
 		var all []scrape.MetricMetadata
 		for family, list := range f.shipper.opts.FSM.MetricMetadata() {
 			for _, m := range list {
-				all = append(all, scrape.MetricMetadata{MetricFamily: family, Type: cmp.Or(m.Type, model.MetricTypeUnknown), Help: m.Help, Unit: m.Unit})
+				all = append(all, scrape.MetricMetadata{
+					MetricFamily: family, Type: cmp.Or(m.Type, model.MetricTypeUnknown), Help: m.Help, Unit: m.Unit,
+				})
 			}
 		}
 		f.queue.manager.AppendWatcherMetadata(context.WithValue(ctx, metadataKey{}, true), all)

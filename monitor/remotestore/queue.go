@@ -109,7 +109,8 @@ func (q *queue) pending() (bool, error) {
 	}
 	for _, f := range families {
 		switch f.GetName() {
-		case "prometheus_remote_storage_samples_pending", "prometheus_remote_storage_histograms_pending", "prometheus_remote_storage_exemplars_pending":
+		case "prometheus_remote_storage_samples_pending", "prometheus_remote_storage_histograms_pending",
+			"prometheus_remote_storage_exemplars_pending":
 			for _, m := range f.GetMetric() {
 				if m.GetGauge().GetValue() != 0 {
 					return true, nil

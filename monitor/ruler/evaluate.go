@@ -92,7 +92,8 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	if err != nil {
 		s.behind = !s.last.IsZero()
 		t.ruler.metrics.unconfirmed.Inc()
-		t.logger.Warn("Skipped rule group evaluation: cannot confirm that this node is the leader", "group", g.Name(), "file", g.File(), "err", err)
+		t.logger.Warn("Skipped rule group evaluation: cannot confirm that this node is the leader",
+			"group", g.Name(), "file", g.File(), "err", err)
 		return
 	}
 	s.indexAlertingRules(g)
@@ -124,7 +125,8 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 // rewind moves a group's state back in time after a clock that was ahead has been corrected, so
 // that evaluation continues. s.mu must be held.
 func (t *term) rewind(g *rules.Group, s *groupState, ahead time.Duration) {
-	t.logger.Warn("Clock moved backwards, continuing rule evaluation at the new time", "group", g.Name(), "file", g.File(), "by", ahead)
+	t.logger.Warn("Clock moved backwards, continuing rule evaluation at the new time",
+		"group", g.Name(), "file", g.File(), "by", ahead)
 	s.last, s.behind = s.last.Add(-ahead), false
 	for _, rule := range g.AlertingRules() {
 		// The callback runs under the rule's lock.
@@ -160,7 +162,8 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		return done > 0
 	}
 	if err := t.finish(ctx, g, slot, unknown); err != nil && ctx.Err() == nil {
-		t.logger.Warn("Cannot commit the stale markers and position of a rule group, will retry at the next evaluation", "group", g.Name(), "file", g.File(), "err", err)
+		t.logger.Warn("Cannot commit the stale markers and position of a rule group, will retry at the next evaluation",
+			"group", g.Name(), "file", g.File(), "err", err)
 	}
 	return true
 }

@@ -37,7 +37,8 @@ func (t *term) resume(now time.Time) {
 		t.notBefore = now.Add(t.firstScrapeDelay())
 	}
 	if !outageStart.IsZero() {
-		t.logger.Info("Rules were not evaluated during an outage, waiting for the first scrapes before resuming", "since", outageStart, "until", t.notBefore)
+		t.logger.Info("Rules were not evaluated during an outage, waiting for the first scrapes before resuming",
+			"since", outageStart, "until", t.notBefore)
 	}
 	migrated := len(positions) == 0 && t.hasMigratedAlerts(now)
 	groups := t.rules.RuleGroups()

@@ -44,7 +44,7 @@ type Cluster interface {
 	ConfirmLeader(ctx context.Context) error
 }
 
-// Options configures a Ruler. All fields are required unless noted otherwise.
+// Options configures a Ruler. All fields are required unless marked optional.
 type Options struct {
 	Cluster Cluster
 	// Appendable receives the samples that rules record, together with the rule state. It must

@@ -73,7 +73,8 @@ func (c *catalog) identify(b *labels.Builder, cfg *config.ScrapeConfig, g *targe
 	for i, own := range g.Targets {
 		var panicked any
 		if out[i], panicked = identifyOne(b, cfg, own, g.Labels); panicked != nil {
-			c.logger.Error("Ignoring target because relabeling it panicked", "job", cfg.JobName, "address", addressOf(own, g.Labels), "err", panicked)
+			c.logger.Error("Ignoring target because relabeling it panicked",
+				"job", cfg.JobName, "address", addressOf(own, g.Labels), "err", panicked)
 		}
 	}
 	return out

@@ -79,8 +79,8 @@ func (c *discoveryComparer) ownHash() (string, bool) {
 	return "", false
 }
 
-// missingElsewhere returns, by node, the targets that this node has discovered and that node has
-// not.
+// missingElsewhere returns, for each peer, the targets that this node has discovered but the peer
+// has not.
 func (c *discoveryComparer) missingElsewhere() keySets {
 	if missing := c.missing.Load(); missing != nil {
 		return *missing
@@ -155,7 +155,8 @@ func (c *discoveryComparer) compare(ctx context.Context, peers map[string]*peerT
 		return false
 	}
 	c.missing.Store(&missing)
-	c.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it", "missing", counts)
+	c.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it",
+		"missing", counts)
 	return true
 }
 

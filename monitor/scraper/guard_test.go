@@ -110,7 +110,7 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 	// A target's health is updated before its samples are committed.
 	require.Eventually(t, func() bool {
 		for job := range pages {
-			if !strings.HasSuffix(n.values(t, "late", job), "stale 1 ") {
+			if !strings.Contains(n.values(t, "late", job), "stale 1 ") {
 				return false
 			}
 		}

@@ -103,7 +103,8 @@ func (s *Scraper) reassign(c *catalog, from, to *assignment, handingOver *handov
 	if c.sets == nil {
 		return
 	}
-	s.logger.Info("Scrape target assignment changed", "members", to.members, "targets_in", movedIn, "targets_out", movedOut.count())
+	s.logger.Info("Scrape target assignment changed",
+		"members", to.members, "targets_in", movedIn, "targets_out", movedOut.count())
 	s.updateTargets(c, to, handingOver)
 }
 
