@@ -13,50 +13,55 @@ import (
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
 
-// Ref is a series' place in the active memtable. The zero Ref knows nothing.
-// It belongs to the caller, who keeps one a series and passes it to each
-// Append; a Ref of a former memtable is recognised and renewed.
+// Ref caches the position of a series in the active memtable. The caller keeps one Ref per series
+// and passes it to every Append. The zero value is an empty cache. Append detects a Ref that points
+// into an earlier memtable and updates it.
 type Ref struct{ gen, ref uint32 }
 
-// ForgetRefs tells that the caller no longer has the Refs of some series, which may come back with others. Applier only.
-func (s *Store) ForgetRefs() { s.active.forgotten = true }
+// ForgetRefs declares that the caller has discarded the Refs of some series, so a series that is
+// already in the active memtable may be appended to with a zero Ref. Must be called from the apply
+// goroutine.
+func (s *Store) ForgetRefs() { s.active.refsForgotten = true }
 
-// Appender adds samples to the active memtable. It must end with Commit or
-// Rollback before anything else is called by the applier.
+// Appender adds samples to the active memtable. The apply goroutine must call Commit or Rollback
+// before it calls any other method of the Store.
 type Appender struct {
 	s *Store
 	m *memtable
-	// next takes a sample that a delete hides in m, and all after it: what is written after a delete is visible, also inside
-	// its range. It becomes the active memtable with the Commit.
+	// next is created for the first sample that falls under one of m's deletes, and receives that
+	// sample and all later ones. This is necessary because a sample written after a delete must be
+	// visible, even inside the deleted range. Commit makes next the active memtable.
 	next *memtable
 }
 
-// Appender returns an Appender. Applier only, one at a time.
+// Appender returns a new Appender. Only one may be in use at a time. Must be called from the apply
+// goroutine.
 func (s *Store) Appender() Appender { return Appender{s: s, m: s.active} }
 
-// Append adds a sample that was admitted: its series has no sample at that
-// timestamp. Histograms belong to the store from here on.
+// Append adds a sample. The caller must have checked that the series has no sample at that
+// timestamp. The store takes ownership of the sample's histogram.
 func (a *Appender) Append(r *Ref, ls labels.Labels, x Sample) {
 	if a.next == nil && a.m.hides(ls, x.T) {
 		a.next = a.s.newMemtable()
 	}
 	m := cmp.Or(a.next, a.m)
 	if r.gen != m.gen && !(plant.StaleSeriesRef && m.Has(storage.SeriesRef(r.ref))) {
-		r.gen, r.ref = m.gen, uint32(m.seriesOf(ls))
+		r.gen, r.ref = m.gen, uint32(m.getOrAddSeries(ls))
 	}
 	m.Append(storage.SeriesRef(r.ref), mem.Sample(x))
 }
 
-// Float is Append for a float without a start timestamp. It returns false, and has done nothing, if it needs the labels of the series.
+// Float is a fast path of Append for a float without a start timestamp. If it would need the labels
+// of the series, it does nothing and returns false, and the caller must use Append.
 func (a *Appender) Float(r Ref, t int64, v float64) bool {
-	if r.gen != a.m.gen || a.next != nil || t <= a.m.hiddenTo {
+	if r.gen != a.m.gen || a.next != nil || t <= a.m.maxDeletedTime {
 		return false
 	}
 	a.m.AppendFloat(storage.SeriesRef(r.ref), t, v)
 	return true
 }
 
-// Commit makes the samples visible to queries. An error is a broken invariant.
+// Commit makes the samples visible to queries. An error indicates a broken invariant.
 func (a *Appender) Commit() error {
 	if err := a.m.Commit(); err != nil || a.next == nil {
 		return err
@@ -64,12 +69,12 @@ func (a *Appender) Commit() error {
 	if err := a.next.Commit(); err != nil {
 		return err
 	}
-	a.s.swap(a.next)
+	a.s.rotateMemtable(a.next)
 	return nil
 }
 
-// Rollback drops the samples.
+// Rollback discards the appended samples.
 func (a *Appender) Rollback() {
 	a.m.Rollback()
-	a.s.ForgetRefs() // some are of next
+	a.s.ForgetRefs() // Some Refs may now point into a.next, which is discarded.
 }

@@ -9,48 +9,53 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// block is a block that queries read, with what is deleted of it. That is kept in memory, and gets to the disk with a snapshot or a merge: after a restart the
-// log brings the deletes back.
+// block is an installed block together with its deletes. The deletes are kept in memory and reach
+// the disk only through a snapshot or a compaction. That is safe because log replay restores them
+// after a restart.
 type block struct {
 	*blocks.Block
-	gone                // layout.mu protects it
-	settling sync.Mutex // held by who works out new tombstones
+	deleteState            // Guarded by storeState.mu.
+	resolveMu   sync.Mutex // Held while new tombstones are computed.
 }
 
-// gone is what does not count of a block at one moment.
-type gone struct {
-	dead  *blocks.Tombstones
-	dels  []Deletion  // not in dead yet; only appended to, so readers keep what they have
-	doubt *duplicates // of an imported block that is not compared with the others yet, else nil
+// deleteState describes which samples of a block are hidden at one point in time.
+type deleteState struct {
+	tombs *blocks.Tombstones
+	// Deletes have not been resolved into tombstones yet. The slice is append-only, so readers can
+	// keep using their copy.
+	deletes []Deletion
+	dedup   *importDedup // dedup is set for an imported block that has not been deduplicated yet.
 }
 
-// held is a block with what is gone of it at one moment.
-type held struct {
+// blockView is a block with its deleteState at one point in time.
+type blockView struct {
 	b *block
-	gone
+	deleteState
 }
 
-func (b *block) heldLocked() held { return held{b, b.gone} }
+func (b *block) viewLocked() blockView { return blockView{b, b.deleteState} }
 
-// newBlock takes over the caller's pin.
+// newBlock wraps b and takes over the caller's pin on it.
 func newBlock(b *blocks.Block, dels []Deletion) *block {
-	return &block{Block: b, gone: gone{dead: blocks.NewTombstones(), dels: within(dels, b.MinTime(), b.MaxTime()-1)}}
+	return &block{Block: b, deleteState: deleteState{tombs: blocks.NewTombstones(), deletes: overlappingDeletes(dels, b.MinTime(), b.MaxTime()-1)}}
 }
 
-// load brings in a block that is below dir, with its tombstones.
-func (d *disk) load(dir string, f blocks.Files) (*block, error) {
+// loadBlock hard-links the block f from dir into the store's directory, opens it and reads its
+// tombstones.
+func (s *storeState) loadBlock(dir string, f blocks.Files) (*block, error) {
 	dead, err := blocks.ReadTombstones(f.Dir(dir))
 	if err != nil {
 		return nil, err
 	}
-	b, err := d.files.Link(dir, f)
+	b, err := s.folder.Link(dir, f)
 	if err != nil {
 		return nil, err
 	}
 	out := newBlock(b, nil)
-	out.dead = dead
+	out.tombs = dead
 	return out, nil
 }
 
-// tombstones counts the deleted ranges of the block: that of a delete whose series are not known yet as one.
-func (g gone) tombstones() uint64 { return g.dead.N + uint64(len(g.dels)) }
+// numTombstones returns the number of deleted ranges in the block. An unresolved delete counts as
+// one, because the series that it matches are not known yet.
+func (g deleteState) numTombstones() uint64 { return g.tombs.N + uint64(len(g.deletes)) }

@@ -10,15 +10,17 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// Content is what Reset puts into a Store. Who does not pass it on must Close it.
+// Content is a set of loaded blocks and memtables, ready to be installed with Reset. The caller
+// must either pass it to Reset or Close it.
 type Content struct {
 	blocks []*block
-	mems   []*memtable // oldest first, the last one is to be active
+	mems   []*memtable // Oldest first. The last one becomes the active memtable.
 }
 
-// Load opens blocks that Snapshot.Persist has put below dir. They are hard-linked, so both must be on one file system. On an error
-// nothing is left. Any goroutine may call it.
-func (s *layout) Load(dir string, from []blocks.Files) (_ *Content, err error) {
+// Load opens the blocks that Snapshot.Persist wrote to dir. The files are hard-linked, so dir must
+// be on the same file system as the store. On error, everything opened so far is released. Safe for
+// concurrent use.
+func (s *storeState) Load(dir string, from []blocks.Files) (_ *Content, err error) {
 	c := &Content{}
 	defer func() {
 		if err != nil {
@@ -27,7 +29,7 @@ func (s *layout) Load(dir string, from []blocks.Files) (_ *Content, err error) {
 	}()
 	for _, f := range from {
 		if !f.InMemory() {
-			b, err := s.load(dir, f)
+			b, err := s.loadBlock(dir, f)
 			if err != nil {
 				return nil, err
 			}
@@ -44,10 +46,11 @@ func (s *layout) Load(dir string, from []blocks.Files) (_ *Content, err error) {
 	if len(c.mems) == 0 {
 		c.mems = append(c.mems, s.newMemtable())
 	}
-	// There is more than one only if the snapshot was put together from those of two nodes, see LinkBlock.
+	// A snapshot has several memtables only if it was assembled from the snapshots of two nodes.
+	// See LinkBlock.
 	slices.SortFunc(c.mems, func(a, b *memtable) int { return cmp.Compare(a.pos, b.pos) })
 	return c, nil
 }
 
-// Close gives up what was loaded.
+// Close releases the loaded blocks.
 func (c *Content) Close() { unpin(c.blocks...) }

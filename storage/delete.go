@@ -14,32 +14,33 @@ import (
 )
 
 const (
-	// maxPendingDeletes bounds the deletes that a block has in memory and not in its tombstones. Beyond it Delete waits
-	// for the settler. Each makes queries of the block a little slower.
+	// maxPendingDeletes limits the deletes per block that are not resolved into tombstones yet,
+	// because each one slows down queries of the block a little. Above the limit, Delete stalls.
 	maxPendingDeletes = 8192
-	// maxActiveDeletes is how many deletes the active memtable bears before it is frozen: late samples are compared with
-	// each of them.
+	// maxActiveDeletes is the number of deletes above which the active memtable is frozen, because
+	// every out-of-order sample must be checked against each of them.
 	maxActiveDeletes = 64
 )
 
-// Deletion is a delete of the samples in the closed range [Mint, Maxt] of every series that one of the selectors matches.
+// Deletion deletes the samples in the closed range [Mint, Maxt] from every series that matches at
+// least one of the selectors.
 type Deletion struct {
 	Mint, Maxt int64
 	Selectors  [][]*labels.Matcher
 }
 
-// overlaps tells whether the closed range [mint, maxt] holds anything to delete.
+// overlaps reports whether d overlaps the closed range [mint, maxt].
 func (d Deletion) overlaps(mint, maxt int64) bool { return d.Mint <= maxt && mint <= d.Maxt }
 
-// Matches tells whether the delete concerns the series.
+// Matches reports whether at least one selector matches the series.
 func (d Deletion) Matches(ls labels.Labels) bool {
 	return slices.ContainsFunc(d.Selectors, func(ms []*labels.Matcher) bool {
 		return !slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) })
 	})
 }
 
-// within returns those of the deletes that concern the closed range.
-func within(dels []Deletion, mint, maxt int64) (out []Deletion) {
+// overlappingDeletes returns the deletes that overlap the closed range [mint, maxt].
+func overlappingDeletes(dels []Deletion, mint, maxt int64) (out []Deletion) {
 	for _, d := range dels {
 		if d.overlaps(mint, maxt) {
 			out = append(out, d)
@@ -48,13 +49,14 @@ func within(dels []Deletion, mint, maxt int64) (out []Deletion) {
 	return out
 }
 
-// hides tells whether one of the deletes concerns the sample of a series at t.
+// hides reports whether one of the deletes covers the sample of series ls at time t.
 func hides(dels []Deletion, ls labels.Labels, t int64) bool {
 	return slices.ContainsFunc(dels, func(d Deletion) bool { return d.overlaps(t, t) && d.Matches(ls) })
 }
 
-// Hidden returns the times in the closed range [mint, maxt] that the deletes hide of a series. The range must not reach
-// the largest int64: Intervals.Add panics on a second interval that does.
+// Hidden returns the intervals within the closed range [mint, maxt] that dels delete from series
+// ls. maxt must be less than math.MaxInt64, because Intervals.Add panics on a second interval that
+// ends there.
 func Hidden(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs tombstones.Intervals) {
 	for _, d := range dels {
 		if d.overlaps(mint, maxt) && d.Matches(ls) {
@@ -64,13 +66,17 @@ func Hidden(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs tombstones
 	return ivs
 }
 
-// Delete removes the samples in the closed range [mint, maxt] of every series that one of the selectors matches. Samples
-// that are appended later are not affected, also inside the range. It only takes a note: from now on queries leave the
-// samples out, and the settler finds out in its own time which they are. So nobody waits for a disk, unless thousands of
-// deletes wait for the settler. Applier only.
+// Delete removes the samples in the closed range [mint, maxt] from every series that matches at
+// least one of the selectors. Samples appended later are not affected, even inside the range.
+//
+// Delete only records the deletion in memory. Queries filter out the samples from then on, and a
+// background goroutine resolves the deletion into tombstones. Delete therefore does not wait for
+// disk I/O unless a block has more than maxPendingDeletes unresolved deletes.
+//
+// Must be called from the apply goroutine.
 func (s *Store) Delete(mint, maxt int64, selectors ...[]*labels.Matcher) error {
 	d := Deletion{mint, maxt, selectors}
-	hit, err := s.active.matched(d)
+	hit, err := s.active.affectedBy(d)
 	if err != nil {
 		return err
 	}
@@ -84,21 +90,22 @@ func (s *Store) Delete(mint, maxt int64, selectors ...[]*labels.Matcher) error {
 	}
 	for _, b := range s.blocks {
 		if d.overlaps(b.MinTime(), b.MaxTime()-1) {
-			b.dels = append(b.dels, d)
+			b.deletes = append(b.deletes, d)
 		}
 	}
-	if s.mergeDels != nil {
-		*s.mergeDels = append(*s.mergeDels, d)
+	if s.compactionDeletes != nil {
+		*s.compactionDeletes = append(*s.compactionDeletes, d)
 	}
-	s.m.deletes.Inc()
-	kick(s.kickSettle)
-	return s.stallLocked("Writes wait: deletes come faster than the blocks' indexes can be read for them", func() bool {
-		return slices.ContainsFunc(s.blocks, func(b *block) bool { return len(b.dels) > maxPendingDeletes })
+	s.metrics.deletes.Inc()
+	kick(s.kickResolve)
+	return s.stallLocked("Write stall: deletes are arriving faster than they can be resolved into tombstones", func() bool {
+		return slices.ContainsFunc(s.blocks, func(b *block) bool { return len(b.deletes) > maxPendingDeletes })
 	})
 }
 
-// matched tells whether the memtable has a series that is deleted from.
-func (m *memtable) matched(d Deletion) (bool, error) {
+// affectedBy reports whether d overlaps the time range of the memtable and matches one of its
+// series.
+func (m *memtable) affectedBy(d Deletion) (bool, error) {
 	if mint, maxt := m.Bounds(); m.Empty() || !d.overlaps(mint, maxt) {
 		return false, nil
 	}
@@ -108,7 +115,8 @@ func (m *memtable) matched(d Deletion) (bool, error) {
 	}
 	defer ir.Close()
 	for _, ms := range d.Selectors {
-		p, err := tsdb.PostingsForMatchers(context.Background(), ir, slices.Clone(ms)...) // it sorts them
+		// Clone, because PostingsForMatchers sorts its arguments.
+		p, err := tsdb.PostingsForMatchers(context.Background(), ir, slices.Clone(ms)...)
 		if err == nil && p.Next() {
 			return true, nil
 		}
@@ -122,18 +130,19 @@ func (m *memtable) matched(d Deletion) (bool, error) {
 	return false, nil
 }
 
-// deleteLocked hides samples that the memtable has now. Readers keep the deletes that they know: a running query does not
-// see this one.
+// deleteLocked applies d to the samples that the memtable holds now. Running queries are not
+// affected, because they keep their own copy of m.deletes.
 func (m *memtable) deleteLocked(d Deletion) {
 	mint, maxt := m.Bounds()
 	if d.overlaps(mint, maxt) {
-		m.dels = append(m.dels, Deletion{max(d.Mint, mint), min(d.Maxt, maxt), d.Selectors})
-		m.hiddenTo = max(m.hiddenTo, min(d.Maxt, maxt))
+		m.deletes = append(m.deletes, Deletion{max(d.Mint, mint), min(d.Maxt, maxt), d.Selectors})
+		m.maxDeletedTime = max(m.maxDeletedTime, min(d.Maxt, maxt))
 	}
 }
 
-// hides tells whether a sample that is to be appended would be taken for one that a delete has removed. Applier only,
-// which alone changes the deletes of the active memtable.
+// hides reports whether a new sample would be hidden by one of the memtable's earlier deletes. Must
+// be called from the apply goroutine. It needs no lock, because only that goroutine changes the
+// deletes of the active memtable.
 func (m *memtable) hides(ls labels.Labels, t int64) bool {
-	return t <= m.hiddenTo && hides(m.dels, ls, t)
+	return t <= m.maxDeletedTime && hides(m.deletes, ls, t)
 }

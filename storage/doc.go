@@ -1,50 +1,52 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package storage keeps the samples of one node in tiers made of Prometheus
-// TSDB parts.
+// Package storage stores the samples of one node. It is a log-structured store built from parts of
+// the Prometheus TSDB, with three tiers:
 //
-//	active   one memtable (package mem), receives appends
-//	frozen   immutable memtables, waiting to be flushed
-//	blocks   immutable TSDB blocks, merged in the background
+//	active  one memtable (package mem) that receives appends
+//	frozen  immutable memtables that are waiting to be flushed
+//	blocks  immutable TSDB blocks, compacted in the background
 //
-// The package knows nothing of Raft. Its caller (package fsm) feeds it from one
-// goroutine, in log order: Append, Delete, SetCutoff, Import, Snapshot. What is stored
-// is decided there; how it is laid out is decided here, and never changes an
-// answer: two stores fed alike answer alike, whatever each has flushed, merged
-// or cleaned.
+// The package knows nothing about Raft. Its caller, package fsm, calls Append, Delete, SetCutoff,
+// Import and Snapshot in log order from a single goroutine, the apply goroutine. The caller decides
+// which samples are stored (the logical state), and this package decides how (the physical layout).
+// The layout never affects query results: two stores that received the same calls return the same
+// results, regardless of their flushes, compactions and tombstone cleanups.
 //
-// # Nothing here is trusted after a restart
+// # Durability
 //
-// A store is opened in an emptied directory, from the hard links of a
-// snapshot, and the log is replayed on top. So installing a block is not
-// atomic on disk and need not be; only Snapshot output is fsynced and
-// checksummed. And so a delete need not touch the disk: it lies in memory until a
-// snapshot or a merge writes tombstones.
+// The store's directory is not trusted after a restart. Open empties it, the blocks of the newest
+// snapshot are hard-linked into it, and the log is replayed on top. Installing a block therefore
+// does not have to be atomic on disk; only the output of a Snapshot has to be synced and
+// checksummed. For the same reason, a delete does not touch the disk. It stays in memory until a
+// snapshot writes it as tombstones or a compaction removes the samples.
 //
-// # Who may do what
+// # Background work
 //
-// One goroutine, the applier, calls the methods of Store itself: they change logical state. Other goroutines belong to the
-// store, and leave that state as it is. Each part of Store embeds the one that it builds on:
+// Only the apply goroutine changes the logical state. The store's own goroutines only change the
+// physical layout, or verify it:
 //
-//	disk      has the folder of blocks, and reports what is wrong with the disk
-//	layout    lists memtables and blocks, and what is deleted of each; queries read it
-//	flusher   turns frozen memtables into blocks
-//	settler   finds the samples that deletes and other blocks hide
-//	merger    rewrites blocks
-//	scrubber  compares blocks with their checksums
+//	flush.go       writes frozen memtables to blocks
+//	tombstones.go  resolves deletes, and the duplicates in imported blocks, into tombstones
+//	compact.go     compacts blocks
+//	scrub.go       verifies the checksums of blocks
+//	memtable.go    indexes the new series of the active memtable
 //
-// A block is written once, opened once, and never changes: see package blocks. A query, a snapshot and a merge pin the same one, each with what is
-// deleted of it at its moment.
+// Blocks are immutable, opened once and reference counted (see package blocks). Queries, snapshots
+// and compactions share the same open block, each with the deletes that applied when it started.
 //
-// # Locks
+// # Locking
 //
-// They are taken in this order:
+// Locks are acquired in this order:
 //
-//	merger.compactMu                                            while blocks are rewritten
-//	duplicates.mu, block.settling or memtable.flushing          one of them, while a block is read or written
-//	layout.mu                                                   for moments
+//  1. Store.compactMu, held for the duration of a compaction or tombstone cleanup.
+//  2. At most one of importDedup.mu, block.resolveMu and memtable.flushMu, held while a block is
+//     read or written.
+//  3. storeState.mu, held only briefly.
 //
-// Nobody who holds layout.mu uses a disk or takes another lock of this package, but that of the folder of blocks. What it guards is replaced or appended to,
-// never changed: who has read it may go on without the lock.
+// Code that holds storeState.mu must not do disk I/O or acquire another lock of this package. It
+// may acquire the lock of the blocks.Folder. The slices and tombstones that storeState.mu guards
+// are replaced or appended to, but never modified in place, so a reader can keep using its copy
+// after unlocking.
 package storage

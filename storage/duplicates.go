@@ -13,39 +13,42 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 )
 
-// intervals are times by series.
-type intervals map[storage.SeriesRef]tombstones.Intervals
+// seriesIntervals holds time intervals for each series of a block.
+type seriesIntervals map[storage.SeriesRef]tombstones.Intervals
 
-// duplicates finds out which samples of an imported block have no effect, because there was a sample of that series at that
-// time already. That takes as long as reading both, so it is done after the import; until then queries and look-ups prefer
-// what others have (see tier.rank).
+// importDedup finds the samples of an imported block that are duplicates, because their series
+// already had a sample at that timestamp. This requires reading both the block and the existing
+// data, so it runs after the import. Until it finishes, queries and lookups prefer the existing
+// samples (see tier.rank).
 //
-// What was there at the import is held by a querier. So it does not matter what is deleted, written or merged meanwhile:
-// deletes of that time hide the imported samples too, and later samples come to times that the import does not have.
-type duplicates struct {
-	rank  uint64 // of two imported blocks the lower one was there first
-	count func(ImportStats)
+// An open querier pins the data that existed at the time of the import, so the result does not
+// depend on concurrent deletes, writes or compactions. Later deletes hide the imported samples too,
+// and later appends are only admitted at timestamps that the import does not have.
+type importDedup struct {
+	rank   uint64 // Of two imported blocks, the one with the lower rank was imported first.
+	report func(ImportStats)
 
-	mu    sync.Mutex // protects the following; held while blocks are compared
-	there *querier   // nil once it is over
-	found intervals  // nil if it is over without a result
-	added int64      // constant once it is over
+	mu       sync.Mutex      // mu guards the fields below. It is held for the whole comparison.
+	existing *querier        // Nil once finished or closed.
+	found    seriesIntervals // Nil if closed before the comparison finished.
+	added    int64           // Number of samples that are not duplicates. Immutable once finished.
 }
 
-// find returns the duplicates in b. It may be called again, also after an error. A nil d has none.
-func (d *duplicates) find(ctx context.Context, b *tsdb.Block) (intervals, error) {
+// find returns the duplicates in b, computing them on the first call. It can be called repeatedly,
+// and retries after an error. A nil importDedup has no duplicates.
+func (d *importDedup) find(ctx context.Context, b *tsdb.Block) (seriesIntervals, error) {
 	if d == nil {
 		return nil, nil
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.there != nil {
-		found, n, err := d.there.shadow(ctx, b)
+	if d.existing != nil {
+		found, n, err := d.existing.findDuplicates(ctx, b)
 		if err != nil {
 			return nil, err
 		}
 		d.found, d.added = found, int64(b.Meta().Stats.NumSamples)-n
-		if err := d.endLocked(ImportStats{Added: d.added, Refused: n}); err != nil {
+		if err := d.finishLocked(ImportStats{Added: d.added, Refused: n}); err != nil {
 			return nil, err
 		}
 	}
@@ -55,36 +58,36 @@ func (d *duplicates) find(ctx context.Context, b *tsdb.Block) (intervals, error)
 	return d.found, nil
 }
 
-// end is for a block that is gone. It may be called again.
-func (d *duplicates) end() error {
+// close abandons the comparison when the block is removed. It is idempotent.
+func (d *importDedup) close() error {
 	if d == nil {
 		return nil
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.there == nil {
+	if d.existing == nil {
 		return nil
 	}
-	return d.endLocked(ImportStats{})
+	return d.finishLocked(ImportStats{})
 }
 
-func (d *duplicates) endLocked(st ImportStats) error {
-	err := d.there.Close()
-	d.there = nil
-	d.count(st)
+func (d *importDedup) finishLocked(st ImportStats) error {
+	err := d.existing.Close()
+	d.existing = nil
+	d.report(st)
 	return err
 }
 
-// imported adds up what is found out of the blocks of one import.
-type imported struct {
-	left, added, refused atomic.Int64
-	done                 func(ImportStats)
+// importProgress sums the results for the blocks of one import, and calls done after the last one.
+type importProgress struct {
+	remaining, added, duplicates atomic.Int64
+	done                         func(ImportStats)
 }
 
-func (i *imported) count(st ImportStats) {
+func (i *importProgress) add(st ImportStats) {
 	i.added.Add(st.Added)
-	i.refused.Add(st.Refused)
-	if i.left.Add(-1) == 0 {
-		i.done(ImportStats{Added: i.added.Load(), Refused: i.refused.Load()})
+	i.duplicates.Add(st.Refused)
+	if i.remaining.Add(-1) == 0 {
+		i.done(ImportStats{Added: i.added.Load(), Refused: i.duplicates.Load()})
 	}
 }

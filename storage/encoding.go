@@ -20,27 +20,28 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// SetFloatEncoding sets the encoding of floats in blocks that are written from now on: chunkenc.EncXOR or EncXOR2. It has an effect as soon as
-// all nodes can read it.
-func (d *disk) SetFloatEncoding(e chunkenc.Encoding) { d.floatEncoding.Store(uint32(e)) }
+// SetFloatEncoding sets the float encoding for blocks written from now on, either chunkenc.EncXOR
+// or chunkenc.EncXOR2. XOR2 takes effect only once all nodes can read it (see Options.Newer).
+func (s *storeState) SetFloatEncoding(e chunkenc.Encoding) { s.floatEncoding.Store(uint32(e)) }
 
-func (d *disk) floats() chunkenc.Encoding {
-	if chunkenc.Encoding(d.floatEncoding.Load()) == chunkenc.EncXOR2 && d.opts.Newer() {
+func (s *storeState) effectiveFloatEncoding() chunkenc.Encoding {
+	if chunkenc.Encoding(s.floatEncoding.Load()) == chunkenc.EncXOR2 && s.opts.Newer() {
 		return chunkenc.EncXOR2
 	}
 	return chunkenc.EncXOR
 }
 
-// errNewer: a block has chunks that not all nodes of the cluster can read yet.
-var errNewer = errors.New("chunks in a newer encoding")
+// errNewerEncoding means that a block has chunks that some nodes of the cluster cannot read yet.
+var errNewerEncoding = errors.New("block has chunks in an encoding that some nodes cannot read yet")
 
-// readable tells whether all nodes read chunks in this encoding.
-func (d *disk) readable(e chunkenc.Encoding) bool {
-	return view.Common(e) || d.opts.Newer()
+// readable reports whether all nodes can read chunks with encoding e.
+func (s *storeState) readable(e chunkenc.Encoding) bool {
+	return view.Common(e) || s.opts.Newer()
 }
 
-// makeCommon writes a block anew, in its place, if it has chunks that not every version of Prometheus and Thanos reads.
-func makeCommon(ctx context.Context, dir string) error {
+// makeCompatible rewrites the block in dir in place if it has chunks that some versions of
+// Prometheus or Thanos cannot read.
+func makeCompatible(ctx context.Context, dir string) error {
 	common := true
 	err := withBlock(dir, func(b *tsdb.Block) error {
 		return eachSeries(b, func(x blockSeries) error {
@@ -60,7 +61,8 @@ func makeCommon(ctx context.Context, dir string) error {
 	return Reencode(ctx, dir, false)
 }
 
-// Reencode writes the samples of a block anew, in its place, each in the oldest encoding that can hold it. Start timestamps stay or not.
+// Reencode rewrites the block in dir in place, using the oldest chunk encoding that can hold each
+// sample. Start timestamps are kept only if starts is true.
 func Reencode(ctx context.Context, dir string, starts bool) error {
 	made := dir + "-older"
 	err := withBlock(dir, func(b *tsdb.Block) (err error) {

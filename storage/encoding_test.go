@@ -25,7 +25,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// Blocks of a newer Prometheus have floats and histograms in encodings of their own, and start timestamps.
+// Blocks from a newer Prometheus, which have start timestamps and new float and histogram
+// encodings, can be imported.
 func TestImportNewerEncodings(t *testing.T) {
 	o := tsdb.DefaultOptions()
 	o.FloatChunkEncoding, o.EnableSTStorage = chunkenc.EncXOR2, true
@@ -73,10 +74,11 @@ func TestImportNewerEncodings(t *testing.T) {
 		return out
 	}
 	require.True(t, encodings(found[0])[chunkenc.EncXOR2])
-	histograms := writeStarts(t, samples)
+	histograms := writeStartTimestampBlock(t, samples)
 	require.Equal(t, map[chunkenc.Encoding]bool{chunkenc.EncHistogramST: true, chunkenc.EncFloatHistogramST: true}, encodings(histograms))
 
-	for i := range 8 { // trusted or not, samples of both blocks, and nodes that know the encodings or not
+	// All combinations of trusted, source block, and cluster support for the encodings.
+	for i := range 8 {
 		trusted, known := i%2 == 1, i >= 4
 		src, dst := filepath.Join(t.TempDir(), "src"), t.TempDir()
 		want := 3 * samples
@@ -108,13 +110,14 @@ func TestImportNewerEncodings(t *testing.T) {
 		}))
 		names, err := os.ReadDir(dst)
 		require.NoError(t, err)
-		require.Len(t, names, 1, "nothing is left of the attempt")
+		require.Len(t, names, 1, "the first attempt must leave no files behind")
 	}
 	require.NoError(t, db.Close())
 }
 
-// writeStarts makes a block of histograms with start timestamps, which TSDB itself does not write yet.
-func writeStarts(t *testing.T, samples int64) string {
+// writeStartTimestampBlock writes a block of histograms with start timestamps by hand, because TSDB
+// does not write those yet.
+func writeStartTimestampBlock(t *testing.T, samples int64) string {
 	dir := filepath.Join(t.TempDir(), "block")
 	cw, err := chunks.NewWriter(filepath.Join(dir, "chunks"))
 	require.NoError(t, err)
@@ -151,9 +154,9 @@ func writeStarts(t *testing.T, samples int64) string {
 	return dir
 }
 
-// A flush writes floats in the encoding that is set, and a merge goes back to another one.
+// Flushes and compactions both write floats in the currently configured encoding.
 func TestFloatEncoding(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	of := func() (out []chunkenc.Encoding) {
 		for _, b := range x.blocks {
 			require.NoError(t, eachSeries(b.Block.Block, func(s blockSeries) error {
@@ -172,6 +175,6 @@ func TestFloatEncoding(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.ElementsMatch(t, []chunkenc.Encoding{chunkenc.EncXOR2, chunkenc.EncXOR}, of())
-	require.NoError(t, x.rewrite([]ulid.ULID{x.blocks[0].Files.ULID, x.blocks[1].Files.ULID}))
+	require.NoError(t, x.compact([]ulid.ULID{x.blocks[0].Files.ULID, x.blocks[1].Files.ULID}))
 	require.Equal(t, []chunkenc.Encoding{chunkenc.EncXOR}, of())
 }

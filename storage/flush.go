@@ -15,18 +15,17 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// bytesPerSample is what a sample takes on disk, generously; it only sizes
-// preallocations.
+// bytesPerSample is a generous estimate of the size of a sample on disk. It is only used to
+// preallocate chunk segments.
 const bytesPerSample = 4
 
-// flusher turns frozen memtables into blocks. A failure (a full disk, say) is tried again for ever: the samples are in the
-// log, and the applier is held up before memory runs out.
-type flusher struct{ *layout }
-
-// FlushOne writes the oldest frozen memtable into blocks and installs them; it
-// reports whether there was one. The flusher calls it; with Options.Manual the
-// caller does, from one goroutine at a time.
-func (s flusher) FlushOne() (bool, error) {
+// FlushOne writes the oldest frozen memtable to blocks and installs them. It reports whether there
+// was a memtable to flush.
+//
+// A background goroutine calls FlushOne and keeps retrying after failures such as a full disk. That
+// is safe because the samples are in the log, and because writes stall before memory runs out. If
+// Options.Manual is set, the caller must call FlushOne, from one goroutine at a time.
+func (s *storeState) FlushOne() (bool, error) {
 	s.mu.RLock()
 	if len(s.frozen) == 0 || s.closed {
 		s.mu.RUnlock()
@@ -37,27 +36,27 @@ func (s flusher) FlushOne() (bool, error) {
 	s.mu.RUnlock()
 	defer m.release()
 
-	made, err := s.flushed(m)
+	made, err := s.flushMemtable(m)
 	if err != nil {
-		return true, s.noteWriteError(err)
+		return true, s.reportWriteError(err)
 	}
 	fault.Point(fault.FlushBeforeInstall)
 	s.installFlushed(m, made)
 	fault.Point(fault.FlushAfterInstall)
-	s.m.flushes.Inc()
-	kick(s.kickMerge)
+	s.metrics.flushes.Inc()
+	kick(s.kickCompact)
 	return true, nil
 }
 
-// installFlushed swaps a memtable for its blocks, which get its deletes.
-func (s flusher) installFlushed(m *memtable, made []*blocks.Block) {
+// installFlushed replaces a memtable with its flushed blocks, which inherit its deletes.
+func (s *storeState) installFlushed(m *memtable, made []*blocks.Block) {
 	s.mu.Lock()
 	i := slices.Index(s.frozen, m)
-	if i < 0 { // the store was reset
+	if i < 0 { // The store was reset during the flush.
 		s.mu.Unlock()
 		return
 	}
-	dels := m.dels
+	dels := m.deletes
 	if plant.LoseDeleteAtFlush {
 		dels = nil
 	}
@@ -71,22 +70,25 @@ func (s flusher) installFlushed(m *memtable, made []*blocks.Block) {
 	s.dropExpiredLocked()
 	s.drained.Broadcast()
 	s.mu.Unlock()
-	kick(s.kickSettle)
+	kick(s.kickResolve)
 	m.release()
 }
 
-// flushed returns the blocks of a frozen memtable, one a partition, with all its samples, the deleted ones too. They are written once, by the
-// flusher or by a snapshot, whoever asks first. The caller holds a reference of the memtable, and pins what it keeps for longer.
-func (d *disk) flushed(m *memtable) (_ []*blocks.Block, err error) {
-	m.flushing.Lock()
-	defer m.flushing.Unlock()
+// flushMemtable returns the blocks of a frozen memtable, one per partition. They contain all of its
+// samples, including deleted ones. The blocks are written only once, for the first caller, which is
+// either FlushOne or a snapshot.
+//
+// The caller must hold a reference to m, and must pin any block that it uses after releasing m.
+func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
+	m.flushMu.Lock()
+	defer m.flushMu.Unlock()
 	if m.blocks != nil {
 		return m.blocks, nil
 	}
 	start := time.Now()
 	made := []*blocks.Block{}
 	defer func() {
-		if err != nil { // on a full disk the next attempt needs the room
+		if err != nil { // If the disk is full, the next attempt needs the space.
 			for _, b := range made {
 				b.Unpin()
 			}
@@ -95,20 +97,20 @@ func (d *disk) flushed(m *memtable) (_ []*blocks.Block, err error) {
 	mint, maxt := m.Bounds()
 	for _, p := range m.Partitions() {
 		lo, hi := max(p*partition, mint), min((p+1)*partition-1, maxt)
-		b, err := d.files.Make(d.ctx, tsdb.BlockMeta{MinTime: lo, MaxTime: hi + 1}, m.pos, m.Samples()*bytesPerSample, m.Reader(lo, hi))
+		b, err := s.folder.Make(s.ctx, tsdb.BlockMeta{MinTime: lo, MaxTime: hi + 1}, m.pos, m.Samples()*bytesPerSample, m.Reader(lo, hi))
 		if b != nil {
 			made = append(made, b)
 		}
-		if d.opts.afterWrite != nil {
-			err = d.opts.afterWrite(err)
+		if s.opts.afterWrite != nil {
+			err = s.opts.afterWrite(err)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("flush memtable: %w", err)
 		}
 	}
-	d.m.flushSeconds.Observe(time.Since(start).Seconds())
-	if len(made) > 0 { // queries for the present need no other one
-		if err := made[len(made)-1].Remember(d.ctx, m.Ordered()); err != nil {
+	s.metrics.flushSeconds.Observe(time.Since(start).Seconds())
+	if len(made) > 0 { // Queries for recent data only read the newest block, so cache only its labels.
+		if err := made[len(made)-1].Remember(s.ctx, m.Ordered()); err != nil {
 			return nil, fmt.Errorf("flush memtable: %w", err)
 		}
 	}

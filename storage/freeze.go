@@ -9,39 +9,43 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 )
 
-// MaybeFreeze freezes the active memtable if it is full. It waits when too many memtables are unflushed, and fails only when
-// the store is closed. Applier only, after each commit.
+// MaybeFreeze freezes the active memtable if it is full. It stalls while too many memtables are
+// waiting to be flushed, and fails only if the store is closed. Must be called from the apply
+// goroutine after each commit.
 func (s *Store) MaybeFreeze() error {
 	full := s.active.Samples() >= s.opts.FreezeSamples
-	limit := maxSmall
+	limit := maxFrozenTotal
 	if full {
 		limit = maxFrozen
 	}
 	s.mu.Lock()
 	behind := func() bool { return len(s.frozen) >= limit }
-	err := s.stallLocked("Writes wait: memtables are filled faster than they are flushed", behind)
+	err := s.stallLocked("Write stall: memtables are filling up faster than they can be flushed", behind)
 	waiting := len(s.frozen)
 	s.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	// Deletes alone are no reason to run ahead of the flusher: small memtables cost more than one with some more of them.
-	if full || len(s.active.dels) > maxActiveDeletes && waiting < maxFrozen/2 {
+	// Freeze because of deletes only if flushes are keeping up. Many small memtables cost more than
+	// one memtable with a few extra deletes.
+	if full || len(s.active.deletes) > maxActiveDeletes && waiting < maxFrozen/2 {
 		s.Freeze()
 	}
 	return nil
 }
 
-// Freeze makes the active memtable immutable and starts an empty one, in no time. An empty memtable stays active. Applier only.
+// Freeze makes the active memtable immutable and replaces it with an empty one. It does no I/O. An
+// empty memtable stays active. Must be called from the apply goroutine.
 func (s *Store) Freeze() {
 	if s.active.Empty() {
 		return
 	}
-	s.swap(s.newMemtable())
+	s.rotateMemtable(s.newMemtable())
 }
 
-// swap makes next the active memtable, and leaves the one before to the flusher. Applier only.
-func (s *Store) swap(next *memtable) {
+// rotateMemtable queues the active memtable for flushing and makes next the active one. Must be
+// called from the apply goroutine.
+func (s *Store) rotateMemtable(next *memtable) {
 	m := s.active
 	m.pos = s.pos
 	s.mu.Lock()
@@ -49,11 +53,12 @@ func (s *Store) swap(next *memtable) {
 	s.frozen = append(s.frozen, m)
 	s.active = next
 	fault.Point(fault.FreezeSwapped)
-	s.m.freezes.Inc()
+	s.metrics.freezes.Inc()
 	kick(s.kickFlush)
 }
 
-// stallLocked holds up the applier while a background goroutine is too far behind. It ends with Close.
+// stallLocked blocks the apply goroutine while behind returns true, or until the store is closed.
+// s.mu must be held for writing; it is released while waiting.
 func (s *Store) stallLocked(why string, behind func() bool) error {
 	if s.opts.Manual || !behind() {
 		return nil
@@ -63,7 +68,7 @@ func (s *Store) stallLocked(why string, behind func() bool) error {
 	for behind() && !s.closed {
 		s.drained.Wait()
 	}
-	s.m.stallSeconds.Add(time.Since(start).Seconds())
+	s.metrics.stallSeconds.Add(time.Since(start).Seconds())
 	if s.closed {
 		return ErrClosed
 	}

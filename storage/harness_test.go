@@ -23,13 +23,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// deadline bounds every wait of a test: far above what any takes.
+// deadline is the timeout for every wait in a test. It is far longer than any wait should take.
 const deadline = 30 * time.Second
 
 // base is the start of a partition.
 const base = int64(230_000) * partition
 
-// tester is a store with its applier.
+// tester wraps a Store and plays the role of the apply goroutine.
 type tester struct {
 	*Store
 	t    testing.TB
@@ -49,8 +49,9 @@ func openStore(t testing.TB, o Options) *tester {
 	return x
 }
 
-// manual is a store that freezes, flushes and merges when it is told to.
-func manual(t testing.TB) *tester {
+// openManual opens a store without background goroutines, so the test decides when to flush and
+// compact.
+func openManual(t testing.TB) *tester {
 	return openStore(t, Options{Manual: true})
 }
 
@@ -58,7 +59,7 @@ func series(name string) labels.Labels {
 	return labels.FromStrings(model.MetricNameLabel, name, "job", "test")
 }
 
-// add appends one float sample and may freeze, as the state machine does.
+// add appends one float sample and calls MaybeFreeze, as the state machine does.
 func (x *tester) add(name string, ts int64, v float64) {
 	x.t.Helper()
 	require.NoError(x.t, x.tryAdd(name, ts, v))
@@ -77,7 +78,7 @@ func (x *tester) tryAdd(name string, ts int64, v float64) error {
 	return x.MaybeFreeze()
 }
 
-// fill adds n samples a minute apart.
+// fill adds n samples, one minute apart, with the values 0 to n-1.
 func (x *tester) fill(name string, from int64, n int) {
 	x.t.Helper()
 	for i := range n {
@@ -100,7 +101,7 @@ func (x *tester) flush() {
 
 func (x *tester) freezeFlush() { x.freeze(); x.flush() }
 
-func (x *tester) mergeAll() (n int) {
+func (x *tester) compactAll() (n int) {
 	x.t.Helper()
 	for ; ; n++ {
 		worked, err := x.MergeOne()
@@ -120,7 +121,7 @@ func (x *tester) delete(pattern string, mint, maxt int64) {
 	require.NoError(x.t, x.Delete(mint, maxt, named(pattern)))
 }
 
-// dump lists what a querier finds, times counted from base.
+// dump formats all float samples of q, one line per series. Timestamps are in minutes since base.
 func dump(t testing.TB, q promstorage.Querier) string {
 	t.Helper()
 	ss := q.Select(t.Context(), true, nil, named(".+")...)
@@ -151,13 +152,13 @@ func (x *tester) between(mint, maxt int64) string {
 	return dump(x.t, q)
 }
 
-// eventually waits for a condition.
+// eventually waits until ok returns true.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	require.Eventually(t, ok, deadline, 2*time.Millisecond, what)
 }
 
-// live lists the directories below the live one.
+// live returns the names of the block directories in the store's directory.
 func (x *tester) live() []string {
 	es, err := os.ReadDir(x.opts.Dir)
 	require.NoError(x.t, err)
@@ -168,13 +169,13 @@ func (x *tester) live() []string {
 	return out
 }
 
-// noLeftovers waits until nothing but the installed blocks is there.
+// noLeftovers waits until the store's directory contains only the installed blocks.
 func (x *tester) noLeftovers() {
 	x.t.Helper()
-	eventually(x.t, "leftovers in the live directory", func() bool { return len(x.live()) == len(x.BlockMetas()) })
+	eventually(x.t, "obsolete blocks were not removed from the store's directory", func() bool { return len(x.live()) == len(x.BlockMetas()) })
 }
 
-// fileWith returns a file below dir that holds text, or "".
+// fileWith returns the name of a file under dir that contains text, or "" if there is none.
 func fileWith(t testing.TB, dir, text string) (found string) {
 	t.Helper()
 	require.NoError(t, filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
@@ -185,7 +186,7 @@ func fileWith(t testing.TB, dir, text string) (found string) {
 			}
 		}
 		if os.IsNotExist(err) {
-			return nil // a block in the middle of its removal
+			return nil // The block is being removed.
 		}
 		return err
 	}))

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// growing is histogram i of a counter. Bucket 3 is empty in the first five, and others all the time, so that a chunk
-// may have to keep empty ones.
-func growing(i int) *histogram.Histogram {
+// growingHistogram returns sample i of a counter histogram. Bucket 3 is empty in the first five
+// samples and some other buckets are always empty, so a chunk may have to store empty buckets.
+func growingHistogram(i int) *histogram.Histogram {
 	n := uint64(i + 1)
 	h := &histogram.Histogram{
 		Count: 3 * n, Sum: float64(n),
@@ -35,7 +35,7 @@ func growing(i int) *histogram.Histogram {
 func (x *tester) addHistograms(i int) {
 	x.t.Helper()
 	ts := base + int64(i)*60_000
-	for name, s := range map[string]Sample{"int": {T: ts, H: growing(i)}, "float": {T: ts, FH: growing(i).ToFloat(nil)}} {
+	for name, s := range map[string]Sample{"int": {T: ts, H: growingHistogram(i)}, "float": {T: ts, FH: growingHistogram(i).ToFloat(nil)}} {
 		if x.refs[name] == nil {
 			x.refs[name] = &Ref{}
 		}
@@ -45,7 +45,7 @@ func (x *tester) addHistograms(i int) {
 	}
 }
 
-// histograms reads all samples of a series as float histograms.
+// histograms reads all samples of it as float histograms.
 func histograms(t testing.TB, it chunkenc.Iterator, reuse, asInt bool) (out []*histogram.FloatHistogram) {
 	t.Helper()
 	var h *histogram.Histogram
@@ -66,12 +66,13 @@ func histograms(t testing.TB, it chunkenc.Iterator, reuse, asInt bool) (out []*h
 	return out
 }
 
-// TestHistogramsOfAnyLayout: what is read equals what was written, with Equals, which functions and operators
-// of PromQL use, whatever else is in the chunk and wherever it begins.
-func TestHistogramsOfAnyLayout(t *testing.T) {
+// Histograms read back equal to those written, regardless of the other samples in the chunk and of
+// where the chunk starts. The test compares with Equals, because PromQL functions and operators use
+// it.
+func TestHistogramsIndependentOfLayout(t *testing.T) {
 	const n = 12
 	for freezeAt := range n {
-		x := manual(t)
+		x := openManual(t)
 		for i := range n {
 			if i == freezeAt {
 				x.freezeFlush()
@@ -89,7 +90,7 @@ func TestHistogramsOfAnyLayout(t *testing.T) {
 						what := fmt.Sprintf("%s: frozen before %d, exact %v, reuse %v, as int %v", ss.At().Labels(), freezeAt, exact, reuse, asInt)
 						require.Len(t, got, n, what)
 						for i := range got {
-							want := growing(i).ToFloat(nil).Compact(0)
+							want := growingHistogram(i).ToFloat(nil).Compact(0)
 							require.True(t, want.Equals(got[i]), "%s: sample %d is %v (%v), want %v", what, i, got[i], got[i].PositiveSpans, want)
 						}
 					}
@@ -106,7 +107,7 @@ func TestHistogramsOfAnyLayout(t *testing.T) {
 			i := 0
 			for it := cs.At().Iterator(nil); it.Next(); {
 				for _, got := range histograms(t, it.At().Chunk.Iterator(nil), false, false) {
-					require.Equal(t, growing(i).ToFloat(nil).Compact(0).String(), got.Compact(0).String(), "%s: chunks, frozen before %d, sample %d", cs.At().Labels(), freezeAt, i)
+					require.Equal(t, growingHistogram(i).ToFloat(nil).Compact(0).String(), got.Compact(0).String(), "%s: chunks, frozen before %d, sample %d", cs.At().Labels(), freezeAt, i)
 					i++
 					all++
 				}

@@ -9,9 +9,10 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 )
 
-// Which histograms the log takes must never change: while a cluster is upgraded, two versions decide on the same entry. Prometheus's packages have
-// become stricter before, so these are the rules of Prometheus 3.16, for ever. Writers are held to those of the package in go.mod, see package
-// monitor/appender and api/remotewrite.
+// The set of histograms that the log accepts must never change, because during a rolling upgrade
+// two versions apply the same entry. Prometheus has tightened its validation before, so this file
+// freezes the rules of Prometheus 3.16. Clients are additionally checked against the rules of the
+// Prometheus version in go.mod; see packages monitor/appender and api/remotewrite.
 
 const (
 	minExponential = -4

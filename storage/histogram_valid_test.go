@@ -12,9 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The rules of the log are those of Prometheus 3.16. When this fails with a newer one, its package decides otherwise: the log must not follow. Then
-// the test is to hold what both say alike, and that writers are refused what the package refuses.
-func TestHistogramsAreValidAsEver(t *testing.T) {
+// The state machine validates histograms as Prometheus 3.16 does. If this test fails after a
+// Prometheus upgrade, upstream has changed its rules, and the state machine must not follow.
+// Instead, change the test to check the cases on which both agree, and that clients are rejected
+// for histograms that upstream rejects.
+func TestHistogramValidationIsFrozen(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	pick := func(of ...float64) float64 { return of[rng.IntN(len(of))] }
 	spans := func() (out []histogram.Span, n int) {

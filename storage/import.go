@@ -25,68 +25,73 @@ import (
 // ImportStats counts the samples of an import.
 type ImportStats struct {
 	Added   int64
-	Refused int64 // there was a sample of that series at that time
+	Refused int64 // Duplicates: the series already had a sample at that timestamp.
 }
 
 const (
-	// aheadKeep is how long a block is kept open for an import that does not come.
-	aheadKeep = time.Hour
-	// aheadBlocks bounds their number.
-	aheadBlocks = 4096
+	// preloadTTL is how long a preloaded block stays open if its import never arrives.
+	preloadTTL = time.Hour
+	// maxPreloadedBlocks limits the number of preloaded blocks.
+	maxPreloadedBlocks = 4096
 )
 
-// ahead is a block that is open for an import to come.
-type ahead struct {
+// preloadedBlock is a block that was opened for an upcoming import.
+type preloadedBlock struct {
 	*block
 	since time.Time
 }
 
-// LookAhead opens the blocks below dir for an Import that is to come soon, on another goroutine than the applier's. It has
-// no effect but that the Import need not touch the disk.
-func (s *layout) LookAhead(ctx context.Context, dir string, from []blocks.Files) error {
+// LookAhead opens the given blocks in dir for an upcoming Import, so that the Import needs no disk
+// I/O. It has no other effect. It should not be called from the apply goroutine.
+func (s *storeState) LookAhead(ctx context.Context, dir string, from []blocks.Files) error {
 	for _, f := range from {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		b, err := s.load(dir, f)
+		b, err := s.loadBlock(dir, f)
 		if err != nil {
-			return fmt.Errorf("open block %s for an import: %w", f.ULID, err)
+			return fmt.Errorf("open block %s for import: %w", f.ULID, err)
 		}
-		unpin(s.expect(b)...)
+		unpin(s.addPreloaded(b)...)
 	}
 	return nil
 }
 
-// expect keeps b for an import, and returns those that are not to be kept any more.
-func (s *layout) expect(b *block) (drop []*block) {
+// addPreloaded keeps b open for an import. It returns the blocks that the caller must unpin: those
+// that expired or that b replaces, and b itself if it cannot be kept.
+func (s *storeState) addPreloaded(b *block) (drop []*block) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for id, a := range s.ahead {
-		if id == b.Files.ULID || time.Since(a.since) > aheadKeep {
+	for id, a := range s.preloaded {
+		if id == b.Files.ULID || time.Since(a.since) > preloadTTL {
 			drop = append(drop, a.block)
-			delete(s.ahead, id)
+			delete(s.preloaded, id)
 		}
 	}
-	if s.closed || len(s.ahead) >= aheadBlocks {
+	if s.closed || len(s.preloaded) >= maxPreloadedBlocks {
 		return append(drop, b)
 	}
-	s.ahead[b.Files.ULID] = ahead{b, time.Now()}
+	s.preloaded[b.Files.ULID] = preloadedBlock{b, time.Now()}
 	return drop
 }
 
-// expected returns a block that LookAhead has opened, or nil.
-func (s *layout) expected(id ulid.ULID) *block {
+// takePreloaded removes and returns a block that LookAhead opened, or nil if there is none.
+func (s *storeState) takePreloaded(id ulid.ULID) *block {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	a := s.ahead[id]
-	delete(s.ahead, id)
+	a := s.preloaded[id]
+	delete(s.preloaded, id)
 	return a.block
 }
 
-// Import adds blocks made by PrepareImport, which lie below dir and stay there: they are hard-linked. What is there
-// already wins, and of two blocks the earlier one. All of it becomes visible at once. Which samples have no effect is
-// found out afterwards, in the background, and told to done, on any goroutine. Nothing has changed if there is an error.
-// Applier only.
+// Import atomically adds blocks that PrepareImport created in dir. The files are hard-linked and
+// stay in dir. Existing samples win over imported ones, and an earlier block in from wins over a
+// later one.
+//
+// Duplicates are identified afterwards in the background. The counts are then passed to done, which
+// may run on any goroutine. If Import returns an error, the stored samples are unchanged.
+//
+// Must be called from the apply goroutine.
 func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) error {
 	var fresh []*block
 	undo := func(err error) error {
@@ -94,43 +99,45 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 		return fmt.Errorf("import blocks: %w", durable.MarkDamage(err))
 	}
 	for _, f := range from {
-		b := s.expected(f.ULID)
+		b := s.takePreloaded(f.ULID)
 		if b == nil {
 			var err error
-			if b, err = s.load(dir, f); err != nil {
+			if b, err = s.loadBlock(dir, f); err != nil {
 				return undo(err)
 			}
 		}
 		b.Files.Pos = s.pos
 		fresh = append(fresh, b)
 	}
-	s.freezeBefore(fresh)
-	there, err := s.present(fresh)
+	s.freezeIfOverlapping(fresh)
+	there, err := s.existingQueriers(fresh)
 	if err != nil {
 		return undo(err)
 	}
-	all := &imported{done: done}
-	all.left.Store(int64(len(fresh)))
+	all := &importProgress{done: done}
+	all.remaining.Store(int64(len(fresh)))
 	for i, b := range fresh {
-		b.doubt = &duplicates{rank: s.gen.Add(1), count: all.count, there: there[i]}
-		b.Ended = b.doubt.end
+		b.dedup = &importDedup{rank: s.gen.Add(1), report: all.add, existing: there[i]}
+		b.Ended = b.dedup.close
 	}
 	s.mu.Lock()
 	s.replaceLocked(nil, fresh)
 	s.dropExpiredLocked()
 	s.mu.Unlock()
-	kick(s.kickCompare)
+	kick(s.kickDedup)
 	return nil
 }
 
-// present returns for each of the blocks a querier of what is there in its time, the blocks before it included.
-func (s *layout) present(bs []*block) (qs []*querier, err error) {
+// existingQueriers returns, for each block in bs, a querier over the data that already exists in
+// the block's time range, including the blocks that precede it in bs.
+func (s *storeState) existingQueriers(bs []*block) (qs []*querier, err error) {
 	for i, b := range bs {
 		q, err := s.querier(b.MinTime(), b.MaxTime()-1, false)
 		if err == nil {
 			qs = append(qs, q)
 			for _, b := range bs[:i] {
-				err = cmp.Or(err, q.addHeld(b.heldLocked())) // nobody else knows the block
+				// No lock is needed, because b is not installed yet.
+				err = cmp.Or(err, q.addBlock(b.viewLocked()))
 			}
 		}
 		if err != nil {
@@ -143,17 +150,17 @@ func (s *layout) present(bs []*block) (qs []*querier, err error) {
 	return qs, nil
 }
 
-// freezeBefore freezes the active memtable if it has samples in the time of the blocks: what comes later must not be taken
-// for what was there at the import.
-func (s *Store) freezeBefore(bs []*block) {
+// freezeIfOverlapping freezes the active memtable if it overlaps one of the blocks in time.
+// Otherwise later appends could be mistaken for samples that existed before the import.
+func (s *Store) freezeIfOverlapping(bs []*block) {
 	mint, maxt := s.active.Bounds()
 	if slices.ContainsFunc(bs, func(b *block) bool { return b.OverlapsClosedInterval(mint, maxt) }) {
 		s.Freeze()
 	}
 }
 
-// addHeld makes q see a block that is not installed.
-func (q *querier) addHeld(h held) error {
+// addBlock adds a block to q. The block does not have to be installed.
+func (q *querier) addBlock(h blockView) error {
 	if !h.b.OverlapsClosedInterval(q.MinTime, q.MaxTime) {
 		return nil
 	}
@@ -166,9 +173,10 @@ func (q *querier) addHeld(h held) error {
 	return nil
 }
 
-// shadow returns the time ranges of b that already have samples in q, by series, and counts the samples of b in them.
-func (q *querier) shadow(ctx context.Context, b *tsdb.Block) (intervals, int64, error) {
-	found := intervals{}
+// findDuplicates returns, per series, the intervals of b whose samples also exist in q, and the
+// number of those samples.
+func (q *querier) findDuplicates(ctx context.Context, b *tsdb.Block) (seriesIntervals, int64, error) {
+	found := seriesIntervals{}
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	there := q.Select(ctx, true, nil, all)
 	more, refused := there.Next(), int64(0)
@@ -183,9 +191,9 @@ func (q *querier) shadow(ctx context.Context, b *tsdb.Block) (intervals, int64, 
 			more = there.Next()
 		}
 		if !more || !labels.Equal(there.At().Labels(), x.labels) {
-			return nil // its chunks need not be read
+			return nil // No need to read the chunks of this series.
 		}
-		ivs, n, err := x.shadow(there.At().Iterator(nil))
+		ivs, n, err := x.findDuplicates(there.At().Iterator(nil))
 		if len(ivs) > 0 {
 			found[x.ref] = ivs
 		}
@@ -195,8 +203,9 @@ func (q *querier) shadow(ctx context.Context, b *tsdb.Block) (intervals, int64, 
 	return found, refused, errors.Join(err, there.Err())
 }
 
-// shadow is querier.shadow for one series, of which there has the samples.
-func (x blockSeries) shadow(there chunkenc.Iterator) (ivs tombstones.Intervals, n int64, err error) {
+// findDuplicates is like querier.findDuplicates for a single series, whose existing samples are in
+// the given iterator.
+func (x blockSeries) findDuplicates(there chunkenc.Iterator) (ivs tombstones.Intervals, n int64, err error) {
 	has, joined := there.Next(), false
 	var it chunkenc.Iterator
 	for _, m := range x.chunks {

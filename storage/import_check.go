@@ -22,52 +22,53 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// ErrImport marks a block that cannot be imported.
+// ErrImport is wrapped by the errors returned for a block that cannot be imported.
 var ErrImport = errors.New("block cannot be imported")
 
-// Prepared is a block that may be imported.
+// Prepared describes a validated block that is ready for Import.
 type Prepared struct {
 	blocks.Files
 	Series, Samples uint64
 }
 
-// PrepareImport makes in the directory dst a block of our own with the samples of
-// the foreign one in the directory src, which may be changed. All of it is read.
-// ErrImport tells of a wrong checksum or order, of what an append could not have
-// written, and of samples newer than maxTime (milliseconds). The result has a name
-// that nobody else uses, no tombstones, and is on disk, but for the names in dst. Not
-// for the applier's goroutine.
+// PrepareImport validates the foreign block in the directory src and writes its samples to a new
+// block in the directory dst. It reads the whole block and may modify src. It returns an ErrImport
+// for a checksum mismatch, for series or samples that are out of order, for data that an append
+// would have rejected, and for samples newer than maxTime (in milliseconds).
 //
-// A trusted block comes from a server on this machine. Its samples are not decoded, and
-// its files are hard-linked if they can stay as they are.
-func (d *disk) PrepareImport(ctx context.Context, src, dst string, maxTime int64, trusted bool) (Prepared, error) {
-	p, err := d.prepareImport(ctx, src, dst, maxTime, trusted)
-	if errors.Is(err, errNewer) {
+// The new block has a fresh ULID and no tombstones. Its files are synced, but the directory dst is
+// not. PrepareImport must not be called from the apply goroutine.
+//
+// Set trusted for a block that was written by a server on this machine. Its samples are not
+// decoded, and its files are hard-linked if they need no changes.
+func (s *storeState) PrepareImport(ctx context.Context, src, dst string, maxTime int64, trusted bool) (Prepared, error) {
+	p, err := s.prepareImport(ctx, src, dst, maxTime, trusted)
+	if errors.Is(err, errNewerEncoding) {
 		if err = Reencode(ctx, src, false); err == nil {
-			p, err = d.prepareImport(ctx, src, dst, maxTime, false)
+			p, err = s.prepareImport(ctx, src, dst, maxTime, false)
 		}
 	}
 	return p, err
 }
 
-func (d *disk) prepareImport(ctx context.Context, src, dst string, maxTime int64, trusted bool) (Prepared, error) {
+func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime int64, trusted bool) (Prepared, error) {
 	m, err := blocks.ReadMeta(src)
 	if err != nil {
 		return Prepared{}, fmt.Errorf("%w: %w", ErrImport, err)
 	}
-	if err := withBlock(src, labelsFit); err != nil {
+	if err := withBlock(src, checkLabelSizes); err != nil {
 		return Prepared{}, fmt.Errorf("%w: %s: %w", ErrImport, m.ULID, err)
 	}
 	if trusted {
-		if p, err := d.linkTrusted(ctx, src, dst, maxTime); err == nil {
+		if p, err := s.linkTrusted(ctx, src, dst, maxTime); err == nil {
 			return p, nil
 		}
 	}
-	// Written anew, for then the index is one that we made, without what others
-	// may have left out of theirs or put into it. The bytes of chunks are copied.
+	// Rewrite the block so that we build the index ourselves and do not depend on what another
+	// writer included or omitted. Chunks are copied byte for byte.
 	var made blocks.Files
 	err = withBlock(src, func(b *tsdb.Block) (err error) {
-		made, err = d.files.Write(ctx, dst, tsdb.BlockMeta{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, b.Size(), b)
+		made, err = s.folder.Write(ctx, dst, tsdb.BlockMeta{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, b.Size(), b)
 		return err
 	})
 	switch {
@@ -76,11 +77,11 @@ func (d *disk) prepareImport(ctx context.Context, src, dst string, maxTime int64
 	case err != nil:
 		return Prepared{}, fmt.Errorf("%w: %s: %w", ErrImport, m.ULID, err)
 	case len(made.Files) == 0:
-		return Prepared{}, fmt.Errorf("%w: %s holds no samples", ErrImport, m.ULID)
+		return Prepared{}, fmt.Errorf("%w: %s has no samples", ErrImport, m.ULID)
 	}
 	dir := made.Dir(dst)
-	c := checker{ctx: ctx, readable: d.readable, maxTime: maxTime, mint: math.MaxInt64, maxt: math.MinInt64}
-	if err := withBlock(dir, c.block); err != nil {
+	c := blockChecker{ctx: ctx, readable: s.readable, maxTime: maxTime, mint: math.MaxInt64, maxt: math.MinInt64}
+	if err := withBlock(dir, c.checkBlock); err != nil {
 		err = errors.Join(err, os.RemoveAll(dir))
 		if ctx.Err() != nil {
 			return Prepared{}, ctx.Err()
@@ -88,20 +89,20 @@ func (d *disk) prepareImport(ctx context.Context, src, dst string, maxTime int64
 		return Prepared{}, fmt.Errorf("%w: %s: %w", ErrImport, m.ULID, err)
 	}
 	out := Prepared{Series: c.nSeries, Samples: c.nSamples}
-	out.Files, err = adopt(dir, made, c.mint, c.maxt)
+	out.Files, err = finalizeMeta(dir, made, c.mint, c.maxt)
 	return out, err
 }
 
-// errChanged: files with deleted samples cannot stay as they are.
-var errChanged = errors.New("samples are deleted of the block")
+// errHasTombstones means that a block has deleted samples, so it must be rewritten and not linked.
+var errHasTombstones = errors.New("block has tombstones")
 
-func (d *disk) linkTrusted(ctx context.Context, src, dst string, maxTime int64) (out Prepared, err error) {
-	c := checker{ctx: ctx, readable: d.readable, maxTime: maxTime, trusting: true, mint: math.MaxInt64, maxt: math.MinInt64}
+func (s *storeState) linkTrusted(ctx context.Context, src, dst string, maxTime int64) (out Prepared, err error) {
+	c := blockChecker{ctx: ctx, readable: s.readable, maxTime: maxTime, trusted: true, mint: math.MaxInt64, maxt: math.MinInt64}
 	err = withBlock(src, func(b *tsdb.Block) error {
 		if b.Meta().Stats.NumTombstones > 0 {
-			return errChanged
+			return errHasTombstones
 		}
-		return c.block(b)
+		return c.checkBlock(b)
 	})
 	if err != nil {
 		return out, err
@@ -115,12 +116,13 @@ func (d *disk) linkTrusted(ctx context.Context, src, dst string, maxTime int64) 
 		return out, errors.Join(err, os.RemoveAll(dir))
 	}
 	out = Prepared{Series: c.nSeries, Samples: c.nSamples}
-	out.Files, err = adopt(dir, made, c.mint, c.maxt)
+	out.Files, err = finalizeMeta(dir, made, c.mint, c.maxt)
 	return out, err
 }
 
-// adopt gives the block in dir the bounds that its samples have.
-func adopt(dir string, f blocks.Files, mint, maxt int64) (blocks.Files, error) {
+// finalizeMeta rewrites the meta.json in dir with the block's new ULID and the actual time range of
+// its samples, and syncs the block.
+func finalizeMeta(dir string, f blocks.Files, mint, maxt int64) (blocks.Files, error) {
 	m, err := blocks.ReadMeta(dir)
 	if err != nil {
 		return f, err
@@ -136,30 +138,30 @@ func adopt(dir string, f blocks.Files, mint, maxt int64) (blocks.Files, error) {
 	return f.Noted(dir)
 }
 
-// checker looks at every sample of a block, or, trusting, at every chunk.
-type checker struct {
+// blockChecker validates every sample of a block, or only every chunk if trusted is set.
+type blockChecker struct {
 	ctx               context.Context
 	readable          func(chunkenc.Encoding) bool
-	maxTime           int64 // that a sample may have
-	trusting          bool
+	maxTime           int64 // Highest allowed timestamp.
+	trusted           bool
 	last              labels.Labels
 	mint, maxt        int64
 	nSeries, nSamples uint64
 }
 
-func (c *checker) block(b *tsdb.Block) error {
+func (c *blockChecker) checkBlock(b *tsdb.Block) error {
 	return eachSeries(b, func(x blockSeries) error {
 		if c.nSeries > 0 && labels.Compare(c.last, x.labels) >= 0 {
-			return fmt.Errorf("series %s comes after %s", x.labels, c.last)
+			return fmt.Errorf("series are out of order: %s follows %s", x.labels, c.last)
 		}
 		c.last = x.labels
 		c.nSeries++
 		err := c.ctx.Err()
 		if err == nil && !Storable(x.labels) {
-			err = errors.New("labels that cannot be stored")
+			err = errors.New("invalid label set")
 		}
 		if err == nil {
-			err = c.samples(x)
+			err = c.checkSamples(x)
 		}
 		if err != nil {
 			return fmt.Errorf("series %s: %w", x.labels, err)
@@ -168,7 +170,7 @@ func (c *checker) block(b *tsdb.Block) error {
 	})
 }
 
-func (c *checker) samples(x blockSeries) error {
+func (c *blockChecker) checkSamples(x blockSeries) error {
 	last := int64(math.MinInt64)
 	var it chunkenc.Iterator
 	for _, m := range x.chunks {
@@ -178,13 +180,13 @@ func (c *checker) samples(x blockSeries) error {
 		}
 		switch e := chk.Encoding(); {
 		case !chunkenc.IsValidEncoding(e):
-			return fmt.Errorf("chunk encoding %s is not one that can be stored", e)
+			return fmt.Errorf("unsupported chunk encoding %s", e)
 		case !c.readable(e):
-			return errNewer
+			return errNewerEncoding
 		}
-		if c.trusting {
+		if c.trusted {
 			if m.MinTime <= last || m.MaxTime > c.maxTime {
-				return fmt.Errorf("chunk from %d to %d comes after %d", m.MinTime, m.MaxTime, last)
+				return fmt.Errorf("chunk from %d to %d is in the future or overlaps the previous chunk, which ends at %d", m.MinTime, m.MaxTime, last)
 			}
 			last = m.MaxTime
 			c.nSamples += uint64(chk.NumSamples())
@@ -196,10 +198,10 @@ func (c *checker) samples(x blockSeries) error {
 		for vt := it.Next(); vt != chunkenc.ValNone; vt = it.Next() {
 			t := it.AtT()
 			if t <= last && (last != math.MinInt64 || t < last) {
-				return fmt.Errorf("sample at %d comes after the one at %d", t, last)
+				return fmt.Errorf("samples are out of order: timestamp %d follows %d", t, last)
 			}
 			if first && t != m.MinTime {
-				return fmt.Errorf("chunk begins at %d, the index says %d", t, m.MinTime)
+				return fmt.Errorf("chunk starts at %d, but the index says %d", t, m.MinTime)
 			}
 			last, first = t, false
 			switch {
@@ -214,7 +216,7 @@ func (c *checker) samples(x blockSeries) error {
 			return err
 		}
 		if first || last != m.MaxTime {
-			return fmt.Errorf("chunk ends at %d, the index says %d", last, m.MaxTime)
+			return fmt.Errorf("chunk ends at %d, but the index says %d", last, m.MaxTime)
 		}
 		c.mint, c.maxt = min(c.mint, m.MinTime), max(c.maxt, m.MaxTime)
 	}
@@ -225,12 +227,12 @@ func (c *checker) samples(x blockSeries) error {
 type blockSeries struct {
 	ref    storage.SeriesRef
 	labels labels.Labels
-	chunks []chunks.Meta // in order of time, at least one
+	chunks []chunks.Meta // In time order. Never empty.
 	reader tsdb.ChunkReader
 }
 
-// eachSeries calls f for each series of the block, in the order of their labels.
-// Tombstones are not looked at. The labels may be kept, the rest not.
+// eachSeries calls f for each series of the block in label order, ignoring tombstones. f may retain
+// the labels, but no other field of its argument.
 func eachSeries(b *tsdb.Block, f func(blockSeries) error) error {
 	ir, err := b.Index()
 	if err != nil {
@@ -269,7 +271,7 @@ func eachSeries(b *tsdb.Block, f func(blockSeries) error) error {
 func (x blockSeries) open(m chunks.Meta) (chunkenc.Chunk, error) {
 	c, iterable, err := x.reader.ChunkOrIterable(m)
 	if err == nil && iterable != nil {
-		err = errors.New("a chunk of a block is none")
+		err = errors.New("block returned an iterable instead of a chunk")
 	}
 	return c, err
 }

@@ -15,9 +15,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// labelsFit fails if a series of a foreign block has labels that are too long. Older servers, and those that were built otherwise, store
-// labels that Prometheus's packages panic of here.
-func labelsFit(b *tsdb.Block) error {
+// checkLabelSizes returns an error if the labels of a series in a foreign block exceed
+// MaxLabelBytes. Older Prometheus servers, and those built with other tags, can store labels that
+// make the labels package panic in this binary.
+func checkLabelSizes(b *tsdb.Block) error {
 	ir, err := b.Index()
 	if err != nil {
 		return err
@@ -34,14 +35,14 @@ func labelsFit(b *tsdb.Block) error {
 		if err := ir.Series(p.At(), &sb, &chunks); err != nil {
 			return err
 		}
-		if !fits(&sb) {
-			return fmt.Errorf("labels of a series of the metric %q are too long: more than %d bytes", metricOf(ir, p.At()), MaxLabelBytes)
+		if !withinLabelLimit(&sb) {
+			return fmt.Errorf("labels of a series of the metric %q are too long: more than %d bytes", metricName(ir, p.At()), MaxLabelBytes)
 		}
 	}
 	return p.Err()
 }
 
-func fits(sb *labels.ScratchBuilder) (ok bool) {
+func withinLabelLimit(sb *labels.ScratchBuilder) (ok bool) {
 	defer func() {
 		if recover() != nil {
 			ok = false
@@ -51,8 +52,9 @@ func fits(sb *labels.ScratchBuilder) (ok bool) {
 	return ls.ByteSize() <= MaxLabelBytes
 }
 
-// metricOf finds the name of a series without building its labels.
-func metricOf(ir tsdb.IndexReader, ref storage.SeriesRef) string {
+// metricName returns the metric name of a series, truncated to 512 bytes, without building its
+// label set.
+func metricName(ir tsdb.IndexReader, ref storage.SeriesRef) string {
 	names, _ := ir.SortedLabelValues(context.Background(), model.MetricNameLabel, nil)
 	for _, name := range names {
 		p, err := ir.Postings(context.Background(), model.MetricNameLabel, name)

@@ -21,7 +21,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// hugeLabel unpacks a block of TSDB built with the tag slicelabels: one series of the metric "huge" has a label of 16 MiB and a byte.
+// hugeLabel unpacks a block written by a TSDB built with the slicelabels tag. One series of the
+// metric "huge" has a label of 16 MiB plus one byte.
 func hugeLabel(t *testing.T) string {
 	f, err := os.Open("testdata/huge-label.tar.gz")
 	require.NoError(t, err)
@@ -46,7 +47,8 @@ func hugeLabel(t *testing.T) string {
 	}
 }
 
-// longLabel makes a block with a label that Prometheus's packages bear.
+// longLabel writes a block with a label that exceeds MaxLabelBytes, but that Prometheus code can
+// handle.
 func longLabel(t *testing.T) string {
 	dir := t.TempDir()
 	w, err := tsdb.NewBlockWriter(slog.New(slog.DiscardHandler), dir, math.MaxInt64/4)
@@ -61,12 +63,12 @@ func longLabel(t *testing.T) string {
 	return filepath.Join(dir, id.String())
 }
 
-// A block of another server may hold what would end each node that reads it.
-func TestImportRefusesTooLongLabels(t *testing.T) {
+// A foreign block may contain labels that would crash every node that reads it.
+func TestImportRejectsOversizedLabels(t *testing.T) {
 	for name, block := range map[string]func(*testing.T) string{"huge": hugeLabel, "long": longLabel} {
 		for _, trusted := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
-				x := manual(t)
+				x := openManual(t)
 				_, err := x.PrepareImport(t.Context(), block(t), t.TempDir(), math.MaxInt64, trusted)
 				require.ErrorIs(t, err, ErrImport)
 				require.ErrorContains(t, err, `labels of a series of the metric "huge" are too long: more than 1048576 bytes`)

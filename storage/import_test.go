@@ -20,8 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// prepared makes a block of samples of series("a"), one a minute, that can be
-// imported into x from dir.
+// prepared writes a block with n samples of series("a"), one minute apart, and prepares it in dir
+// for import into x.
 func (x *tester) prepared(dir string, from int64, n int, v float64) Prepared {
 	x.t.Helper()
 	src := x.t.TempDir()
@@ -44,15 +44,16 @@ func (x *tester) prepared(dir string, from int64, n int, v float64) Prepared {
 	return p
 }
 
-// importAll imports blocks and compares them with the others.
+// importAll imports blocks and deduplicates them.
 func (x *tester) importAll(dir string, from ...Prepared) ImportStats {
 	x.t.Helper()
 	done := x.beginImport(dir, from...)
-	x.compareAll()
+	x.deduplicateAll()
 	return <-done
 }
 
-// beginImport leaves the blocks as they are at first.
+// beginImport imports blocks without deduplicating them. The channel receives the result once that
+// is done.
 func (x *tester) beginImport(dir string, from ...Prepared) <-chan ImportStats {
 	x.t.Helper()
 	var files []blocks.Files
@@ -64,7 +65,7 @@ func (x *tester) beginImport(dir string, from ...Prepared) <-chan ImportStats {
 	return done
 }
 
-func (x *tester) compareAll() {
+func (x *tester) deduplicateAll() {
 	x.t.Helper()
 	for {
 		worked, err := x.CompareOne()
@@ -75,34 +76,35 @@ func (x *tester) compareAll() {
 	}
 }
 
-// What is there at the import wins, whatever comes before and after it, and whenever the blocks are compared. Minutes 0 to
-// 3 are there before, the import has 0 to 9.
-func TestImportLosesToWhatIsThere(t *testing.T) {
+// Existing samples win over imported ones, regardless of the operations before and after the import
+// and of when deduplication runs. Minutes 0 to 3 exist beforehand, and the import has minutes 0 to
+// 9.
+func TestExistingSamplesWinOverImport(t *testing.T) {
 	const m = int64(60_000)
 	for name, tc := range map[string]struct {
 		before, after func(x *tester)
 		refused       int64
 		want          string
 	}{
-		"nothing":            {refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"freeze":             {before: (*tester).freeze, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"flush":              {before: (*tester).freezeFlush, after: (*tester).freezeFlush, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"write before":       {before: func(x *tester) { x.add("a", base+7*m, 1) }, refused: 5, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=1 8=-5 9=-5\n"},
-		"delete before":      {before: func(x *tester) { x.delete("a", base+3*m, base+5*m) }, refused: 3, want: "a: 0=0 1=1 2=2 3=-5 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"delete after":       {after: func(x *tester) { x.delete("a", base+3*m, base+5*m) }, refused: 4, want: "a: 0=0 1=1 2=2 6=-5 7=-5 8=-5 9=-5\n"},
-		"written anew after": {after: func(x *tester) { x.delete("a", base+3*m, base+5*m); x.add("a", base+4*m, 77) }, refused: 4, want: "a: 0=0 1=1 2=2 4=77 6=-5 7=-5 8=-5 9=-5\n"},
-		"merge after": {after: func(x *tester) {
+		"nothing":       {refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
+		"freeze":        {before: (*tester).freeze, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
+		"flush":         {before: (*tester).freezeFlush, after: (*tester).freezeFlush, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
+		"write before":  {before: func(x *tester) { x.add("a", base+7*m, 1) }, refused: 5, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=1 8=-5 9=-5\n"},
+		"delete before": {before: func(x *tester) { x.delete("a", base+3*m, base+5*m) }, refused: 3, want: "a: 0=0 1=1 2=2 3=-5 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
+		"delete after":  {after: func(x *tester) { x.delete("a", base+3*m, base+5*m) }, refused: 4, want: "a: 0=0 1=1 2=2 6=-5 7=-5 8=-5 9=-5\n"},
+		"rewrite after": {after: func(x *tester) { x.delete("a", base+3*m, base+5*m); x.add("a", base+4*m, 77) }, refused: 4, want: "a: 0=0 1=1 2=2 4=77 6=-5 7=-5 8=-5 9=-5\n"},
+		"compaction after": {after: func(x *tester) {
 			x.fill("z", base+9*partition, 1)
 			x.freezeFlush()
-			x.mergeAll()
+			x.compactAll()
 			x.delete("z", base, math.MaxInt64)
 		}, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
 		"clean after":  {before: (*tester).freezeFlush, after: func(x *tester) { require.NoError(x.t, x.Clean(x.t.Context())) }, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
 		"reset before": {before: func(x *tester) { require.NoError(x.t, x.reset("", nil, NoTime)) }, want: "a: 0=-5 1=-5 2=-5 3=-5 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
 	} {
 		for _, ahead := range []bool{false, true} {
-			t.Run(fmt.Sprint(name, " ahead: ", ahead), func(t *testing.T) {
-				x := manual(t)
+			t.Run(fmt.Sprint(name, " preloaded: ", ahead), func(t *testing.T) {
+				x := openManual(t)
 				x.fill("a", base, 4)
 				dir := filepath.Dir(x.opts.Dir)
 				p := x.prepared(dir, base, 10, -5)
@@ -125,11 +127,11 @@ func TestImportLosesToWhatIsThere(t *testing.T) {
 					}
 					return "a:" + out + "\n"
 				}
-				require.Equal(t, tc.want, x.all(), "before they are compared")
+				require.Equal(t, tc.want, x.all(), "before deduplication")
 				require.Equal(t, tc.want, lookedUp())
 				snap := x.Snapshot()
 				defer snap.Release()
-				x.compareAll()
+				x.deduplicateAll()
 				require.Equal(t, ImportStats{Added: 10 - tc.refused, Refused: tc.refused}, <-done)
 				require.Equal(t, tc.want, x.all())
 				require.Equal(t, tc.want, lookedUp())
@@ -142,7 +144,7 @@ func TestImportLosesToWhatIsThere(t *testing.T) {
 					}
 					made, err := persist(t.Context(), dst)
 					require.NoError(t, err)
-					y := manual(t)
+					y := openManual(t)
 					require.NoError(t, y.reset(dst, made, NoTime))
 					require.Equal(t, tc.want, y.all(), "in a snapshot")
 				}
@@ -151,9 +153,10 @@ func TestImportLosesToWhatIsThere(t *testing.T) {
 	}
 }
 
-// Deletes may come while imported blocks are compared with the others; the race detector tells.
+// Deletes may arrive while imported blocks are preloaded or deduplicated. This test relies on the
+// race detector.
 func TestDeleteRacesImport(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 10)
 	x.freezeFlush()
 	dir := filepath.Dir(x.opts.Dir)
@@ -166,7 +169,7 @@ func TestDeleteRacesImport(t *testing.T) {
 		}
 	}()
 	for range 100 {
-		x.delete("a", base+1, base+1) // between two samples
+		x.delete("a", base+1, base+1) // Between two samples, so nothing is deleted.
 	}
 	<-ended
 	done := x.beginImport(dir, p)
@@ -183,12 +186,12 @@ func TestDeleteRacesImport(t *testing.T) {
 	require.Equal(t, ImportStats{Refused: 10}, <-done)
 }
 
-// A second import of the same adds no block.
+// Importing the same timestamps twice adds only one block.
 func TestImportTwice(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	dir := filepath.Dir(x.opts.Dir)
 	a, b := x.prepared(dir, base, 10, 1), x.prepared(dir, base, 10, 2)
-	require.Equal(t, ImportStats{Added: 10, Refused: 10}, x.importAll(dir, a, b), "of two blocks the first wins")
+	require.Equal(t, ImportStats{Added: 10, Refused: 10}, x.importAll(dir, a, b), "the first of two blocks must win")
 	require.Len(t, x.BlockMetas(), 1)
 	got, _, err := x.Lookup(nil, series("a"), base)
 	require.NoError(t, err)
@@ -196,20 +199,20 @@ func TestImportTwice(t *testing.T) {
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, a.ULID.String())))
 	_, found, err := x.Lookup(nil, series("a"), base+60_000)
 	require.NoError(t, err)
-	require.True(t, found, "links keep the files")
+	require.True(t, found, "hard links must keep the files alive")
 }
 
-// What is opened for an import that never comes is closed with the store, or by a reset.
-func TestLookAheadInVain(t *testing.T) {
-	x := manual(t)
+// Blocks preloaded for an import that never arrives are closed by Reset or Close.
+func TestUnusedPreloadIsReleased(t *testing.T) {
+	x := openManual(t)
 	dir := filepath.Dir(x.opts.Dir)
 	p := x.prepared(dir, base, 10, 1)
 	for range 3 {
 		require.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{p.Files}))
-		require.Len(t, x.ahead, 1)
+		require.Len(t, x.preloaded, 1)
 	}
 	require.NoError(t, x.reset("", nil, NoTime))
-	require.Empty(t, x.ahead)
+	require.Empty(t, x.preloaded)
 	x.noLeftovers()
 	require.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{p.Files}))
 }

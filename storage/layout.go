@@ -5,6 +5,7 @@ package storage
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,31 +13,46 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// layout is where the samples are: in which memtables and blocks, and what is deleted of each. Any goroutine may read it.
-// The applier and the background goroutines change it.
-type layout struct {
-	*disk
-	cutoff atomic.Int64
-	wg     sync.WaitGroup // of all goroutines of the store
+// storeState is the part of a Store that is shared with snapshots, metrics and the background
+// goroutines. Its methods are safe for concurrent use.
+type storeState struct {
+	opts    Options
+	folder  *blocks.Folder
+	metrics *metrics
 
-	kickFlush, kickMerge, kickSettle, kickCompare chan struct{} // see kick
+	ctx    context.Context // Canceled by Interrupt and Close.
+	cancel context.CancelFunc
+	wg     sync.WaitGroup // Tracks all background goroutines.
 
-	// mu protects the following. Nobody who holds it uses the disk: queries and the applier wait for it.
-	mu        sync.RWMutex
-	active    *memtable
-	frozen    []*memtable         // oldest first
-	blocks    []*block            // by min time
-	resets    int                 // counts calls of Reset
-	mergeDels *[]Deletion         // that have come since the merge under way began; nil if there is none
-	ahead     map[ulid.ULID]ahead // blocks that are to be imported
-	drained   sync.Cond           // a frozen memtable went away, or deletes are settled; L is mu
-	closed    bool
+	cutoff        atomic.Int64  // See Cutoff. Written with mu held.
+	gen           atomic.Uint64 // Last memtable generation or import rank that was assigned.
+	floatEncoding atomic.Uint32 // See SetFloatEncoding.
+
+	// These channels wake the background goroutines. See kick.
+	kickFlush, kickCompact, kickResolve, kickDedup, kickScrub chan struct{}
+
+	// mu guards the fields below. It must never be held during disk I/O, because queries and the
+	// apply goroutine wait for it.
+	mu     sync.RWMutex
+	active *memtable
+	frozen []*memtable // Oldest first.
+	blocks []*block    // Sorted by min time.
+	resets int         // Number of calls to Reset.
+	// compactionDeletes collects the deletes that arrive during the running compaction. It is nil
+	// if no compaction is running.
+	compactionDeletes *[]Deletion
+	preloaded         map[ulid.ULID]preloadedBlock // Blocks opened for upcoming imports.
+	// drained is signaled when a frozen memtable is removed or deletes are resolved. Its locker is
+	// mu.
+	drained sync.Cond
+	closed  bool
 }
 
-// kick wakes a background goroutine; a wake-up that is pending already is enough.
+// kick wakes a background goroutine. It does not block, because one pending wake-up is enough.
 func kick(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -44,8 +60,8 @@ func kick(c chan struct{}) {
 	}
 }
 
-// pinned returns all blocks, for the caller to unpin.
-func (s *layout) pinned() []*block {
+// pinBlocks pins and returns all installed blocks. The caller must unpin them.
+func (s *storeState) pinBlocks() []*block {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, b := range s.blocks {
@@ -54,9 +70,9 @@ func (s *layout) pinned() []*block {
 	return slices.Clone(s.blocks)
 }
 
-// replaceLocked takes the blocks in old out of the set and puts the new ones in.
-// Old blocks go once their readers and pins are gone.
-func (s *layout) replaceLocked(old, fresh []*block) {
+// replaceLocked uninstalls the blocks in old and installs those in fresh. An old block is deleted
+// from disk once it has no more pins and readers.
+func (s *storeState) replaceLocked(old, fresh []*block) {
 	kept := slices.DeleteFunc(slices.Clone(s.blocks), func(b *block) bool { return slices.Contains(old, b) })
 	s.blocks = append(kept, fresh...)
 	slices.SortFunc(s.blocks, func(a, b *block) int {
@@ -71,50 +87,52 @@ func unpin(bs ...*block) {
 	}
 }
 
-func (s *layout) dropExpiredLocked() {
+func (s *storeState) dropExpiredLocked() {
 	cutoff := s.cutoff.Load()
-	old := slices.DeleteFunc(slices.Clone(s.blocks), func(b *block) bool { return b.MaxTime() > cutoff }) // it is exclusive
+	// MaxTime is exclusive.
+	old := slices.DeleteFunc(slices.Clone(s.blocks), func(b *block) bool { return b.MaxTime() > cutoff })
 	s.replaceLocked(old, nil)
 }
 
-func (s *layout) resetCount() int {
+func (s *storeState) resetCount() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.resets
 }
 
-// Cutoff is the retention limit in milliseconds: samples below it are gone.
-func (s *layout) Cutoff() int64 { return s.cutoff.Load() }
+// Cutoff returns the retention cutoff in milliseconds. Samples older than the cutoff are expired.
+func (s *storeState) Cutoff() int64 { return s.cutoff.Load() }
 
-func (s *layout) blocksSizeLocked() (n int64) {
+func (s *storeState) blocksSizeLocked() (n int64) {
 	for _, b := range s.blocks {
 		n += b.Size()
 	}
 	return n
 }
 
-// BlocksSize is the number of bytes of all blocks.
-func (s *layout) BlocksSize() int64 {
+// BlocksSize returns the total size of the installed blocks in bytes.
+func (s *storeState) BlocksSize() int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.blocksSizeLocked()
 }
 
-// BlockMetas describes the installed blocks, by min time.
-func (s *layout) BlockMetas() []tsdb.BlockMeta {
+// BlockMetas returns the metadata of the installed blocks, sorted by min time.
+func (s *storeState) BlockMetas() []tsdb.BlockMeta {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	ms := make([]tsdb.BlockMeta, len(s.blocks))
 	for i, b := range s.blocks {
 		ms[i] = b.Meta()
-		ms[i].Stats.NumTombstones = b.tombstones()
+		ms[i].Stats.NumTombstones = b.numTombstones()
 	}
 	return ms
 }
 
-// Partitions are the numbers of the windows of plan.Partition that may have samples. They are true for those that may have got some
-// after the position since, see SetPosition. Deletes do not count.
-func (s *layout) Partitions(since uint64) map[int64]bool {
+// Partitions returns the partitions that may contain samples, numbered as by plan.Window with width
+// plan.Partition. The value is true if the partition may have received samples after the log
+// position since (see SetPosition). Deletes do not count as changes.
+func (s *storeState) Partitions(since uint64) map[int64]bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	all := map[int64]bool{}
@@ -133,9 +151,9 @@ func (s *layout) Partitions(since uint64) map[int64]bool {
 	return all
 }
 
-// CutoffForSize returns the lowest cutoff that brings the blocks down to limit
-// bytes. ok is false when they are within the limit as they are.
-func (s *layout) CutoffForSize(limit int64) (cutoff int64, ok bool) {
+// CutoffForSize returns the lowest cutoff that reduces the total size of the blocks to at most
+// limit bytes. ok is false if the blocks are already within the limit.
+func (s *storeState) CutoffForSize(limit int64) (cutoff int64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	size := s.blocksSizeLocked()

@@ -13,11 +13,12 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// LinkBlock hard-links block f from the directory src into the directory dst, with more deletes, and returns the files of the new one. The old one stays
-// as it is. Names in dst are not synced yet.
+// LinkBlock hard-links the block f from the directory src into the directory dst, applies dels to
+// the copy, and returns the copy's files. The original is not modified. The directory entries in
+// dst are not synced.
 func LinkBlock(ctx context.Context, src, dst string, f blocks.Files, dels []Deletion) (blocks.Files, error) {
 	dir := f.Dir(src)
-	dels = within(dels, f.MinTime, f.MaxTime-1)
+	dels = overlappingDeletes(dels, f.MinTime, f.MaxTime-1)
 	switch {
 	case len(dels) == 0:
 		return f.Link(dir, dst, nil)
@@ -27,7 +28,7 @@ func LinkBlock(ctx context.Context, src, dst string, f blocks.Files, dels []Dele
 	dead, err := blocks.ReadTombstones(dir)
 	if err == nil {
 		err = withBlock(dir, func(b *tsdb.Block) (err error) {
-			dead, err = deleted(ctx, b, gone{dead: dead, dels: dels}, nil)
+			dead, err = computeTombstones(ctx, b, deleteState{tombs: dead, deletes: dels}, nil)
 			return err
 		})
 	}

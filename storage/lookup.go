@@ -22,18 +22,18 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// Lookup finds the sample of one series at one timestamp, in whatever tier it
-// is. r is the series' Ref if the caller has one (nil: none); it makes the
-// look-up in the active memtable cheap. Goroutine-safe, but r must not be
-// changed meanwhile. Stale markers are found as floats or as histograms. Damage
-// is an ErrDamaged.
-func (s *layout) Lookup(r *Ref, ls labels.Labels, t int64) (x Sample, found bool, err error) {
+// Lookup returns the sample of series ls at timestamp t, searching all tiers. A stale marker may be
+// returned as a float or as a histogram. If the data is corrupt, the error is a durable.ErrDamaged.
+//
+// r is the Ref of the series and may be nil. It speeds up the lookup in the active memtable. Lookup
+// is safe for concurrent use, but r must not be modified during the call.
+func (s *storeState) Lookup(r *Ref, ls labels.Labels, t int64) (x Sample, found bool, err error) {
 	if t < s.cutoff.Load() {
 		return Sample{}, false, nil
 	}
 	_, ts, readers, err := s.openTiers(t, t)
-	for i := len(readers) - 1; i >= 0 && err == nil && !found; i-- { // newest first
-		if hides(ts[i].dels, ls, t) {
+	for i := len(readers) - 1; i >= 0 && err == nil && !found; i-- { // Newest tier first.
+		if hides(ts[i].deletes, ls, t) {
 			continue
 		}
 		var known storage.SeriesRef
@@ -44,14 +44,16 @@ func (s *layout) Lookup(r *Ref, ls labels.Labels, t int64) (x Sample, found bool
 	}
 	_ = closeTiers(ts, readers)
 	if err != nil {
-		return Sample{}, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkDamage(s.noteReadError(err)))
+		return Sample{}, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkDamage(s.reportReadError(err)))
 	}
 	return x, found, nil
 }
 
-// Around returns the times of the samples of a series that are next to t, before it and from it on, as far as they are within reach: NoTime, and the largest
-// integer, if there is none. Stale markers are none, but for one at t. Goroutine-safe.
-func (s *layout) Around(ls labels.Labels, t, reach int64) (before, after int64, err error) {
+// Around returns the timestamps of the last sample of series ls before t and of its first sample at
+// or after t, looking at most reach milliseconds in each direction. If there is no such sample,
+// before is NoTime and after is math.MaxInt64. Stale markers are ignored, except for one exactly at
+// t. Safe for concurrent use.
+func (s *storeState) Around(ls labels.Labels, t, reach int64) (before, after int64, err error) {
 	before, after = NoTime, math.MaxInt64
 	q, err := s.querier(t-reach, t+reach, false)
 	if err != nil {
@@ -63,12 +65,12 @@ func (s *layout) Around(ls labels.Labels, t, reach int64) (before, after int64, 
 	set := q.Select(context.Background(), false, nil, ms...)
 	for set.Next() {
 		if !labels.Equal(set.At().Labels(), ls) {
-			continue // it has more of them
+			continue // A different series with additional labels.
 		}
 		it := set.At().Iterator(nil)
 		for k := it.Next(); k != chunkenc.ValNone && after == math.MaxInt64; k = it.Next() {
 			switch at := it.AtT(); {
-			case at != t && endsAt(it, k):
+			case at != t && atStaleMarker(it, k):
 			case at < t:
 				before = at
 			default:
@@ -78,13 +80,13 @@ func (s *layout) Around(ls labels.Labels, t, reach int64) (before, after int64, 
 		err = errors.Join(err, it.Err())
 	}
 	if err = errors.Join(err, set.Err()); err != nil {
-		err = fmt.Errorf("look around %s at %d: %w", ls, t, durable.MarkDamage(err))
+		err = fmt.Errorf("look up samples of %s around %d: %w", ls, t, durable.MarkDamage(err))
 	}
 	return before, after, err
 }
 
-// endsAt tells whether the iterator is at a stale marker.
-func endsAt(it chunkenc.Iterator, k chunkenc.ValueType) bool {
+// atStaleMarker reports whether the iterator's current sample is a stale marker.
+func atStaleMarker(it chunkenc.Iterator, k chunkenc.ValueType) bool {
 	if k == chunkenc.ValFloat {
 		_, v := it.At()
 		return value.IsStaleNaN(v)
@@ -93,7 +95,7 @@ func endsAt(it chunkenc.Iterator, k chunkenc.ValueType) bool {
 	return value.IsStaleNaN(h.Sum)
 }
 
-// tierReader has the open parts of a tier.
+// tierReader holds the open readers of a tier.
 type tierReader struct {
 	index      tsdb.IndexReader
 	chunks     tsdb.ChunkReader
@@ -147,9 +149,9 @@ func (o tierReader) lookup(ref storage.SeriesRef, ls labels.Labels, t int64) (Sa
 	return Sample{}, false, nil
 }
 
-// find returns the ref of the series with exactly these labels, or 0. Postings
-// of the three longest values are intersected: those tend to be selective, and
-// every further list costs more than it saves.
+// find returns the ref of the series with exactly these labels, or 0 if there is none. It only
+// intersects the postings of the three longest label values. Those tend to be selective, and each
+// further list costs more than it saves.
 func (o tierReader) find(ls labels.Labels) (storage.SeriesRef, error) {
 	var all []labels.Label
 	ls.Range(func(l labels.Label) { all = append(all, l) })

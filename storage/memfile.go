@@ -24,23 +24,27 @@ import (
 )
 
 const (
-	// ripeSamples of each series make a memtable worth a flush, which costs most for the series: two chunks. For few series
-	// it takes leastRipe.
-	ripeSamples = 240
-	leastRipe   = 12 << 20
+	// A memtable is worth flushing once it has flushSamplesPerSeries samples (two chunks) per
+	// series, because the cost of a flush mostly depends on the number of series. With few series,
+	// minFlushSamples applies instead.
+	flushSamplesPerSeries = 240
+	minFlushSamples       = 12 << 20
 )
 
-// Known returns the labels of a series as the caller has them, and where the caller keeps its Ref; nil if it does not know the series.
+// Known returns the caller's own copy of a label set and a pointer to the caller's Ref for that
+// series. The pointer is nil if the caller does not know the series.
 type Known func(labels.Labels) (labels.Labels, *Ref)
 
-// ripe tells whether it is time to flush the memtable. Until then a snapshot writes it as it is. Applier only.
-func (m *memtable) ripe() bool {
+// worthFlushing reports whether a snapshot should flush the memtable to blocks. Otherwise the
+// snapshot writes it to a memtable file. Must be called from the apply goroutine.
+func (m *memtable) worthFlushing() bool {
 	series, _ := m.Counts()
 	mint, maxt := m.Bounds()
-	return m.Samples() >= max(ripeSamples*int64(series), leastRipe) || maxt-mint >= partition || len(m.dels) > 0
+	return m.Samples() >= max(flushSamplesPerSeries*int64(series), minFlushSamples) || maxt-mint >= partition || len(m.deletes) > 0
 }
 
-// writeMemFile puts a block below dst that has the samples of m in memory's own form.
+// writeMemFile writes m to a memtable file, which holds the samples in their in-memory format, in a
+// new block directory under dst.
 func writeMemFile(ctx context.Context, dst string, m *mem.Mark, f blocks.Files) (blocks.Files, error) {
 	f.ULID = ulid.Make()
 	dir := f.Dir(dst)
@@ -61,8 +65,8 @@ func writeMemFile(ctx context.Context, dst string, m *mem.Mark, f blocks.Files) 
 	return f, err
 }
 
-// readMemFile returns the samples of such a block. They do not stay in the file: its bytes are compared with their checksum once,
-// before, and it has none that a later read could look at.
+// readMemFile loads a memtable file completely into memory. The file has no internal checksums that
+// later reads could verify, so its checksum is verified once, before this call.
 func readMemFile(under string, f blocks.Files) (*mem.Table, error) {
 	file, err := os.Open(filepath.Join(f.Dir(under), blocks.MemtableName))
 	if err != nil {
@@ -76,26 +80,28 @@ func readMemFile(under string, f blocks.Files) (*mem.Table, error) {
 	return t, nil
 }
 
-// introduce gives the caller a Ref of each series that it knows, so that the memtable can go on. Applier only.
-func (m *memtable) introduce(known Known) {
+// restoreRefs fills in the caller's Ref for each series that the caller knows, so that appends to a
+// loaded memtable can continue. Must be called from the apply goroutine.
+func (m *memtable) restoreRefs(known Known) {
 	m.Share(func(ref storage.SeriesRef, ls labels.Labels) labels.Labels {
 		if own, r := known(ls); r != nil {
 			*r = Ref{m.gen, uint32(ref)}
 			return own
 		}
-		m.forgotten = true
+		m.refsForgotten = true
 		return ls
 	})
 }
 
-// deleteFromMemFile puts the block without what the deletes hit below dst.
+// deleteFromMemFile copies the memtable file f from src to dst, omitting the samples that dels
+// delete.
 func deleteFromMemFile(ctx context.Context, f blocks.Files, src, dst string, dels []Deletion) (blocks.Files, error) {
 	t, err := readMemFile(src, f)
 	if err != nil {
 		return blocks.Files{}, err
 	}
 	mint, maxt := t.Bounds()
-	x := tier{r: t.Reader(mint, maxt), mint: mint, maxt: maxt, dels: dels, gaps: true}
+	x := tier{r: t.Reader(mint, maxt), mint: mint, maxt: maxt, deletes: dels, hasDeletes: true}
 	r, err := x.open()
 	if err != nil {
 		return blocks.Files{}, err

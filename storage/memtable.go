@@ -16,41 +16,49 @@ import (
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
 
-// prepareEvery is how long a new series may wait until it is found without work, see mem.Table.Prepare.
-const prepareEvery = time.Second
+// prepareInterval is how often new series are added to the postings of the active memtable. See
+// mem.Table.Prepare.
+const prepareInterval = time.Second
 
-// memtable holds samples in memory. It is born active, is frozen once, then
-// flushed, and goes away with its last reference.
+// memtable holds samples in memory. It starts out active, is frozen once and then flushed. It is
+// released when its reference count drops to zero.
 type memtable struct {
 	*mem.Table
-	gen uint32 // unique within the process, for one freeze a second for a century; series refs are valid within one generation only
+	// gen identifies the memtable, because series refs are only valid within one generation. At one
+	// freeze per second, it stays unique for a century.
+	gen uint32
 
-	// Written by the applier while the memtable is active, read after its freeze.
-	forgotten bool   // a series may come back under another Ref, see ForgetRefs
-	pos       uint64 // of the newest entry that it may hold samples of; set by the freeze
+	// The apply goroutine writes these fields while the memtable is active. Other goroutines read
+	// them only after the freeze.
+	refsForgotten bool   // An existing series may be appended to without its Ref. See ForgetRefs.
+	pos           uint64 // Log position of the newest entry that may have samples here. Set on freeze.
 
-	// layout.mu protects the following.
-	dels []Deletion // clamped to the samples of that moment; only appended to, so readers keep what they have
+	// deletes is guarded by storeState.mu. Each delete is clamped to the time range that the
+	// memtable had when it arrived. The slice is append-only, so readers can keep using their copy.
+	deletes []Deletion
 
-	hiddenTo int64 // no sample above it is hidden by dels; applier only
+	// maxDeletedTime is the highest timestamp that deletes cover. Only the apply goroutine uses it.
+	maxDeletedTime int64
 
-	// flushing protects the following; it is held while they are written.
-	flushing sync.Mutex
-	// blocks hold all samples of this memtable, the deleted ones too; nil as long as they are not written. They have a pin.
+	// flushMu guards blocks and is held while they are written.
+	flushMu sync.Mutex
+	// blocks hold all samples of the memtable, including deleted ones. It is nil until the memtable
+	// is flushed. The memtable holds one pin on each block.
 	blocks []*blocks.Block
 
-	refs atomic.Int64 // starts at 1, the reference of the tier list
+	refs atomic.Int64 // refs is the reference count. It starts at 1, for the store's own reference.
 }
 
-func (d *disk) newMemtable() *memtable {
-	m := &memtable{Table: mem.New(), gen: uint32(d.gen.Add(1)), hiddenTo: math.MinInt64}
+func (s *storeState) newMemtable() *memtable {
+	m := &memtable{Table: mem.New(), gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64}
 	m.refs.Store(1)
 	return m
 }
 
-// prepareLoop spares the first query after a start or a snapshot the work that all series are to the active memtable.
+// prepareLoop periodically adds new series to the postings of the active memtable. After a start or
+// a snapshot all series are new, and the first query would otherwise have to index them.
 func (s *Store) prepareLoop() {
-	t := time.NewTicker(prepareEvery)
+	t := time.NewTicker(prepareInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -69,23 +77,26 @@ func (s *Store) prepareLoop() {
 
 func (m *memtable) acquire() { m.refs.Add(1) }
 
-// release gives a reference back; the last one those of its blocks. A nil memtable has none.
+// release drops a reference. Dropping the last one unpins the flushed blocks. It is a no-op on a
+// nil memtable.
 func (m *memtable) release() {
 	if m == nil || m.refs.Add(-1) != 0 {
 		return
 	}
-	m.flushing.Lock()
-	defer m.flushing.Unlock()
+	m.flushMu.Lock()
+	defer m.flushMu.Unlock()
 	for _, b := range m.blocks {
 		b.Unpin()
 	}
 }
 
-// seriesOf returns the place of a series that has no Ref of this memtable. Applier only.
-func (m *memtable) seriesOf(ls labels.Labels) storage.SeriesRef {
-	if m.forgotten {
+// getOrAddSeries returns the ref for a series whose Ref does not point into this memtable, adding
+// the series if necessary. Must be called from the apply goroutine.
+func (m *memtable) getOrAddSeries(ls labels.Labels) storage.SeriesRef {
+	if m.refsForgotten {
 		ix, _ := m.Reader(math.MinInt64, math.MaxInt64).Index()
-		if ref, err := (tierReader{index: ix}).find(ls); err == nil && ref != 0 { // it reads memory alone
+		// This only reads memory.
+		if ref, err := (tierReader{index: ix}).find(ls); err == nil && ref != 0 {
 			return ref
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -19,26 +17,19 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// merger rewrites blocks: many into one, and one without what is deleted of it.
-type merger struct {
-	settler
-	lowDisk atomic.Bool
-	// compactMu makes merge and clean take turns: both replace blocks.
-	compactMu sync.Mutex
-}
-
-// SetLowDisk tells whether the disk is nearly full. While it is, no blocks are
-// merged: a merge needs room for its result before it frees that of its sources.
-func (s *merger) SetLowDisk(low bool) {
+// SetLowDisk sets whether the disk is nearly full. Compactions are paused while it is, because a
+// compaction needs space for its output before it frees its inputs.
+func (s *Store) SetLowDisk(low bool) {
 	s.lowDisk.Store(low)
-	kick(s.kickMerge)
+	kick(s.kickCompact)
 }
 
-// LowDisk is what SetLowDisk was told last.
-func (s *merger) LowDisk() bool { return s.lowDisk.Load() }
+// LowDisk returns the value last passed to SetLowDisk.
+func (s *Store) LowDisk() bool { return s.lowDisk.Load() }
 
-// MergeOne merges the blocks that the plan names, unless the disk is low; it reports whether there were any.
-func (s *merger) MergeOne() (bool, error) {
+// MergeOne runs the next compaction that package plan selects, and reports whether there was one.
+// It does nothing while disk space is low.
+func (s *Store) MergeOne() (bool, error) {
 	if s.LowDisk() {
 		return false, nil
 	}
@@ -57,27 +48,28 @@ func (s *merger) MergeOne() (bool, error) {
 		return false, nil
 	}
 	start := time.Now()
-	if err := s.noteWriteError(s.rewrite(chosen)); err != nil {
+	if err := s.reportWriteError(s.compact(chosen)); err != nil {
 		return true, err
 	}
-	s.m.merges.Inc()
-	s.m.mergeSeconds.Observe(time.Since(start).Seconds())
+	s.metrics.compactions.Inc()
+	s.metrics.compactionSeconds.Observe(time.Since(start).Seconds())
 	return true, nil
 }
 
-// rewrite replaces the blocks by one that holds their samples without the
-// deleted ones, or by none if nothing is left. compactMu is held.
+// compact replaces the source blocks with one block that omits their deleted samples, or with no
+// block if no samples remain. s.compactMu must be held.
 //
-// What is deleted from its begin on is in layout.mergeDels, and hides samples of the result.
-func (s *merger) rewrite(sources []ulid.ULID) error {
+// Deletes that arrive during the compaction are collected in s.compactionDeletes and applied to the
+// output block.
+func (s *Store) compact(sources []ulid.ULID) error {
 	s.mu.Lock()
-	var old []held
+	var old []blockView
 	for _, b := range s.blocks {
 		if slices.Contains(sources, b.Files.ULID) {
-			old = append(old, b.heldLocked())
+			old = append(old, b.viewLocked())
 		}
 	}
-	if s.closed || len(old) != len(sources) { // dropped by retention or a reset meanwhile
+	if s.closed || len(old) != len(sources) { // Retention or a Reset has dropped a source.
 		s.mu.Unlock()
 		return nil
 	}
@@ -85,26 +77,26 @@ func (s *merger) rewrite(sources []ulid.ULID) error {
 		h.b.Pin()
 		defer h.b.Unpin()
 	}
-	s.mergeDels = &[]Deletion{}
+	s.compactionDeletes = &[]Deletion{}
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.mergeDels = nil
+		s.compactionDeletes = nil
 	}()
 	resets := s.resets
 	s.mu.Unlock()
 
-	made, err := s.merge(old)
+	made, err := s.writeCompacted(old)
 	if err != nil {
-		return s.noteDamage(s.noteReadError(err))
+		return s.reportCorruption(s.reportReadError(err))
 	}
 	fault.Point(fault.MergeBeforeInstall)
-	s.installMerged(old, made, resets)
+	s.installCompacted(old, made, resets)
 	return nil
 }
 
-// merge makes one block of several; it is nil if nothing is left of them.
-func (s *merger) merge(old []held) (*blocks.Block, error) {
+// writeCompacted writes the output block of a compaction. It returns nil if no samples remain.
+func (s *Store) writeCompacted(old []blockView) (*blocks.Block, error) {
 	var from []blocks.Source
 	for _, h := range old {
 		x, err := h.source(s.ctx)
@@ -113,15 +105,17 @@ func (s *merger) merge(old []held) (*blocks.Block, error) {
 		}
 		from = append(from, x)
 	}
-	return s.files.MakeOf(s.ctx, from...)
+	return s.folder.MakeOf(s.ctx, from...)
 }
 
-// installMerged swaps the sources for the block made of them, which may be nil.
-func (s *merger) installMerged(sources []held, made *blocks.Block, resets int) {
+// installCompacted replaces the source blocks with the output block, which may be nil.
+func (s *Store) installCompacted(sources []blockView, made *blocks.Block, resets int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var left []*block // of the sources
-	expired := true   // those that are not: queries hide what is below the cutoff, so the result is still right
+	var left []*block // Sources that are still installed.
+	// Whether all other sources were dropped by retention. If so, the output is still correct,
+	// because queries hide samples below the cutoff.
+	expired := true
 	for _, h := range sources {
 		if slices.Contains(s.blocks, h.b) {
 			left = append(left, h.b)
@@ -131,27 +125,30 @@ func (s *merger) installMerged(sources []held, made *blocks.Block, resets int) {
 	}
 	var fresh []*block
 	if made != nil {
-		dels := *s.mergeDels
+		dels := *s.compactionDeletes
 		if plant.LoseDeleteAtMerge {
 			dels = nil
 		}
 		fresh = []*block{newBlock(made, dels)}
 	}
-	if s.closed || s.resets != resets || !expired { // the store was closed or reset
+	if s.closed || s.resets != resets || !expired { // The store was closed or reset.
 		unpin(fresh...)
 		return
 	}
 	s.replaceLocked(left, fresh)
 	s.dropExpiredLocked()
-	kick(s.kickSettle)
+	kick(s.kickResolve)
 }
 
-// Clean rewrites every block that holds deleted samples, and every frozen
-// memtable that does, and returns when they are gone from the disk. Freeze first, or the active memtable brings some there
-// later. Deletes that come later are not waited for. After a Reset meanwhile it begins again,
-// with what is there then. It may run at any time, on any goroutine but the
-// applier's.
-func (s *merger) Clean(ctx context.Context) error {
+// Clean runs a tombstone cleanup. It rewrites every block that contains deleted samples, after
+// waiting for frozen memtables with deletes to be flushed, and returns when all of them are
+// replaced. Call Freeze first, or a later flush of the active memtable may write deleted samples to
+// disk.
+//
+// Clean does not wait for deletes that arrive after it starts. If the store is Reset during the
+// call, Clean starts over on the new content. It may be called at any time from any goroutine
+// except the apply goroutine.
+func (s *Store) Clean(ctx context.Context) error {
 	for {
 		before := s.resetCount()
 		if err := s.cleanOnce(ctx); err != nil || s.resetCount() == before {
@@ -160,13 +157,13 @@ func (s *merger) Clean(ctx context.Context) error {
 	}
 }
 
-func (s *merger) cleanOnce(ctx context.Context) error {
+func (s *Store) cleanOnce(ctx context.Context) error {
 	if err := s.awaitDeletesFlushed(ctx); err != nil {
 		return err
 	}
 	s.compactMu.Lock()
 	defer s.compactMu.Unlock()
-	dirty, err := s.dirty()
+	dirty, err := s.blocksWithTombstones()
 	if err != nil {
 		return err
 	}
@@ -174,22 +171,23 @@ func (s *merger) cleanOnce(ctx context.Context) error {
 		if err := errors.Join(ctx.Err(), s.ctx.Err()); err != nil {
 			return err
 		}
-		if err := s.noteWriteError(s.rewrite([]ulid.ULID{id})); err != nil {
+		if err := s.reportWriteError(s.compact([]ulid.ULID{id})); err != nil {
 			return err
 		}
-		s.m.cleans.Inc()
+		s.metrics.cleanedBlocks.Inc()
 	}
 	return nil
 }
 
-// dirty lists the blocks that hold deleted samples, those of imports that had no effect included.
-func (s *merger) dirty() (out []ulid.ULID, err error) {
-	for _, b := range s.pinned() {
+// blocksWithTombstones returns the blocks that contain deleted samples or duplicates from an
+// import.
+func (s *Store) blocksWithTombstones() (out []ulid.ULID, err error) {
+	for _, b := range s.pinBlocks() {
 		if err == nil {
-			err = errors.Join(s.compare(b), s.settle(b, nil))
+			err = errors.Join(s.deduplicate(b), s.resolveDeletes(b, nil))
 		}
 		s.mu.RLock()
-		if b.dead.N > 0 {
+		if b.tombs.N > 0 {
 			out = append(out, b.Files.ULID)
 		}
 		s.mu.RUnlock()
@@ -198,9 +196,8 @@ func (s *merger) dirty() (out []ulid.ULID, err error) {
 	return out, err
 }
 
-// awaitDeletesFlushed waits until the memtables that hold deleted samples now
-// have become blocks.
-func (s *merger) awaitDeletesFlushed(ctx context.Context) error {
+// awaitDeletesFlushed waits until all frozen memtables that currently have deletes are flushed.
+func (s *Store) awaitDeletesFlushed(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -208,9 +205,9 @@ func (s *merger) awaitDeletesFlushed(ctx context.Context) error {
 	})()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var last *memtable // the oldest is flushed first
+	var last *memtable // Memtables are flushed in order, so wait for the newest one.
 	for _, m := range s.frozen {
-		if len(m.dels) > 0 {
+		if len(m.deletes) > 0 {
 			last = m
 		}
 	}

@@ -16,62 +16,62 @@ import (
 )
 
 const (
-	// partition is the time span of the blocks that a flush writes, in
-	// milliseconds.
+	// partition is the maximum time span of a flushed block, in milliseconds.
 	partition = plan.Partition
 
-	// samplesShare is the part of the memory that the samples of the active memtable may take on a small machine, sampleBytes what one
-	// takes.
+	// samplesShare is the fraction of memory that the samples of the active memtable may use on a
+	// small machine. sampleBytes is the estimated size of one sample in memory.
 	samplesShare, sampleBytes = 0.1, 4.0
-	// maxFrozen bounds the memory held by full memtables that wait for the flusher.
-	// Beyond it MaybeFreeze blocks, and with it the applier.
+	// maxFrozen limits the memory held by full memtables that are waiting to be flushed. At the
+	// limit, MaybeFreeze stalls the apply goroutine.
 	maxFrozen = 8
-	// maxSmall bounds all of them: snapshots, imports and writes into a deleted range freeze memtables that are not full,
-	// and do not wait for the flusher.
-	maxSmall = 8 * maxFrozen
+	// maxFrozenTotal limits the number of frozen memtables of any size. Snapshots, imports and
+	// writes into a deleted range freeze memtables that are not full, without waiting for flushes.
+	maxFrozenTotal = 8 * maxFrozen
 )
 
 // Options configure a Store.
 type Options struct {
-	// Dir is the live directory. Open empties it.
+	// Dir is the directory for the live blocks. Open deletes its contents.
 	Dir string
 
-	// FreezeSamples freezes the active memtable after that many samples. It bounds memory when no snapshot freezes it
-	// earlier, as one mostly does. Default 128 Mi, and less with little memory.
+	// FreezeSamples is the number of samples at which the active memtable is frozen. It bounds
+	// memory use, although a snapshot usually freezes the memtable earlier. The default is 128 Mi,
+	// or less on a machine with little memory.
 	FreezeSamples int64
 
-	// MaxBlockSpan bounds the time span of a merged block; a tenth of what the
-	// cutoff keeps does so, too. Longer blocks are cheaper to query, but are dropped
-	// later by retention. Default 31 days.
+	// MaxBlockSpan limits the time span of a compacted block. The span is also limited to a tenth
+	// of the retention period. Longer blocks are cheaper to query, but retention drops them later.
+	// The default is 31 days.
 	MaxBlockSpan time.Duration
 
-	// ScrubInterval is how often all blocks are compared with the checksums that
-	// they were written with, at 32 MiB/s. Zero: only when a read has met damage.
+	// ScrubInterval is how often the checksums of all blocks are verified, reading at 32 MiB/s. If
+	// it is zero, a scrub only runs after a read has encountered corruption.
 	ScrubInterval time.Duration
 
-	// OnDamage is called, on a goroutine of the store, when a block turns out not
-	// to be what was written. The store goes on: reads of what is damaged fail.
+	// OnDamage is called from one of the store's goroutines when a block is found to be corrupt.
+	// The store keeps running, but reads of the corrupt data fail.
 	OnDamage func(error)
 
-	// OnWriteError is called, on any goroutine, when the disk has failed a write or a
-	// sync of a flush, a merge or a snapshot. The error is an ErrWrite. The flusher or
-	// the merger does nothing more after it.
+	// OnWriteError is called, from any goroutine, when a write or fsync fails during a flush,
+	// compaction or snapshot. The error is a durable.ErrWrite. The background goroutine that
+	// encountered it exits.
 	OnWriteError func(error)
 
-	// Newer tells whether blocks may have what binaries of former versions do not know: XOR2 chunks and start timestamps.
-	// Default: they may.
+	// Newer reports whether blocks may use features that older binaries cannot read: XOR2 chunks
+	// and start timestamps. The default always returns true.
 	Newer func() bool
 
-	// Manual switches the background work off; the caller calls FlushOne, MergeOne, SettleOne and CompareOne. For tests that
-	// need a schedule of their own.
+	// Manual disables the background goroutines. The caller must call FlushOne, MergeOne, SettleOne
+	// and CompareOne instead. It is meant for tests that control the schedule.
 	Manual bool
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 
-	// afterWrite may give a flush another result, in tests of failing disks.
+	// afterWrite lets tests replace the result of a flush to simulate a failing disk.
 	afterWrite func(error) error
-	// onDisk is called before files are made or read, in tests of slow disks.
+	// onDisk is called before files are created or read, so that tests can simulate a slow disk.
 	onDisk func()
 }
 
@@ -93,5 +93,5 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// NoTime stands for "no timestamp yet" in cutoffs and largest timestamps.
+// NoTime is the value of a cutoff or maximum timestamp that has not been set yet.
 const NoTime = int64(math.MinInt64)

@@ -27,31 +27,32 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// waiting takes log output, and is sent to when Freeze has to wait.
-type waiting chan struct{}
+// stallLog is a log writer that receives a value whenever a write stall is logged.
+type stallLog chan struct{}
 
-func (w waiting) Write(p []byte) (int, error) {
-	if bytes.Contains(p, []byte("Writes wait")) {
+func (w stallLog) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("Write stall")) {
 		w <- struct{}{}
 	}
 	return len(p), nil
 }
 
-func (w waiting) await(t *testing.T) {
+func (w stallLog) await(t *testing.T) {
 	select {
 	case <-w:
 	case <-time.After(deadline):
-		t.Fatal("the applier does not wait")
+		t.Fatal("writes did not stall")
 	}
 }
 
-// stuck is a store whose flushes fail until mend is called, and whose applier waits for them: done is told when it goes on.
-func stuck(t *testing.T) (x *tester, mend func(), done chan error) {
-	waits := make(waiting, 1)
+// stalledStore returns a store whose flushes fail until repair is called, with a write stalled on
+// them. done receives the result of that write.
+func stalledStore(t *testing.T) (x *tester, mend func(), done chan error) {
+	waits := make(stallLog, 1)
 	var mended atomic.Bool
 	x = openStore(t, Options{FreezeSamples: 1, Logger: slog.New(slog.NewTextHandler(waits, nil)), afterWrite: func(err error) error {
 		if !mended.Load() {
-			return errors.New("it does not work")
+			return errors.New("injected flush error")
 		}
 		return err
 	}})
@@ -60,38 +61,38 @@ func stuck(t *testing.T) (x *tester, mend func(), done chan error) {
 	}
 	done = make(chan error, 1)
 	go func() { done <- x.tryAdd("a", base+int64(maxFrozen)*60_000, 1) }()
-	eventually(t, "a failed flush", func() bool { return testutil.ToFloat64(x.m.flushFailures) > 0 })
+	eventually(t, "a failed flush", func() bool { return testutil.ToFloat64(x.metrics.flushFailures) > 0 })
 	waits.await(t)
-	require.Empty(t, done, "the applier waits")
+	require.Empty(t, done, "the write must be stalled")
 	return x, func() { mended.Store(true) }, done
 }
 
-// Freeze waits when too many memtables are unflushed, and goes on when one is.
+// Writes stall when too many memtables are unflushed, and resume after a flush.
 func TestBackpressure(t *testing.T) {
-	x, mend, done := stuck(t)
-	require.Equal(t, maxFrozen+1, strings.Count(x.all(), "="), "queries go on")
+	x, mend, done := stalledStore(t)
+	require.Equal(t, maxFrozen+1, strings.Count(x.all(), "="), "queries must keep working")
 	mend()
 	select {
 	case err := <-done:
 		require.NoError(t, err)
 	case <-time.After(deadline):
-		t.Fatal("the applier waits for ever")
+		t.Fatal("the write did not resume")
 	}
-	eventually(t, "all is flushed", func() bool { return x.frozenCount() == 0 })
+	eventually(t, "all memtables are flushed", func() bool { return x.frozenCount() == 0 })
 	require.Equal(t, maxFrozen+1, strings.Count(x.all(), "="))
-	require.Positive(t, testutil.ToFloat64(x.m.stallSeconds))
+	require.Positive(t, testutil.ToFloat64(x.metrics.stallSeconds))
 }
 
-// Delete waits when thousands of others are not worked into the blocks, and goes on when they are.
+// Delete stalls when too many deletes are unresolved, and resumes once they are resolved.
 func TestBackpressureOfDeletes(t *testing.T) {
-	waits := make(waiting, 1)
+	waits := make(stallLog, 1)
 	var disk hungDisk
 	x := openStore(t, Options{Logger: slog.New(slog.NewTextHandler(waits, nil)), onDisk: disk.use})
 	x.fill("a", base, 10)
 	x.freeze()
 	eventually(t, "a block", func() bool { return len(x.BlockMetas()) == 1 })
 	goOn := disk.hang()
-	x.delete("a", base, base) // the settler waits for the disk with it
+	x.delete("a", base, base) // Resolving this delete hangs on the disk.
 	done := make(chan error, 1)
 	go func() {
 		var err error
@@ -101,25 +102,26 @@ func TestBackpressureOfDeletes(t *testing.T) {
 		done <- err
 	}()
 	waits.await(t)
-	require.Empty(t, done, "the applier waits")
-	require.Equal(t, "a: 2=2 3=3 4=4 5=5 6=6 7=7 8=8 9=9\n", x.all(), "queries go on")
+	require.Empty(t, done, "the deletes must be stalled")
+	require.Equal(t, "a: 2=2 3=3 4=4 5=5 6=6 7=7 8=8 9=9\n", x.all(), "queries must keep working")
 	goOn()
 	select {
 	case err := <-done:
 		require.NoError(t, err)
 	case <-time.After(deadline):
-		t.Fatal("the applier waits for ever")
+		t.Fatal("the deletes did not resume")
 	}
 }
 
-// Close ends a wait for the flusher.
+// Close ends a write stall.
 func TestCloseEndsBackpressure(t *testing.T) {
-	x, _, done := stuck(t)
+	x, _, done := stalledStore(t)
 	require.NoError(t, x.Close())
 	require.ErrorIs(t, <-done, ErrClosed)
 }
 
-// Close at any moment of flushes, merges and cleans; goleak looks at the rest.
+// Close is safe at any point during flushes, compactions and tombstone cleanups. goleak checks that
+// no goroutine is left.
 func TestCloseWhileWorking(t *testing.T) {
 	for i := range 15 {
 		x := openStore(t, Options{FreezeSamples: 30})
@@ -133,12 +135,13 @@ func TestCloseWhileWorking(t *testing.T) {
 		select {
 		case <-cleaned:
 		case <-time.After(deadline):
-			t.Fatal("Clean outlives Close")
+			t.Fatal("Clean did not return after Close")
 		}
 	}
 }
 
-// hungDisk hangs for whoever uses it between hang and goOn.
+// hungDisk blocks all disk access from the call to hang until the function that hang returns is
+// called.
 type hungDisk struct {
 	hanging atomic.Pointer[chan struct{}]
 	waiting atomic.Int64
@@ -161,9 +164,10 @@ func (d *hungDisk) hang() (goOn func()) {
 	}
 }
 
-// While anything in the background waits for a disk that hangs, writes, deletes, imports, snapshots and queries go on: all
-// that the applier does, and all that holds a lock which others need, is done in memory.
-func TestNobodyWaitsForAHungDisk(t *testing.T) {
+// Writes, deletes, imports, snapshots and queries keep working while background work is blocked on
+// a hung disk. This holds because neither the apply goroutine nor the holder of a lock that others
+// need does disk I/O.
+func TestHungDiskDoesNotBlockForeground(t *testing.T) {
 	for i, work := range []struct {
 		name string
 		do   func(x *tester) error
@@ -174,7 +178,7 @@ func TestNobodyWaitsForAHungDisk(t *testing.T) {
 		{"merge", func(x *tester) error { _, err := x.MergeOne(); return err }},
 		{"clean", func(x *tester) error { return x.Clean(x.t.Context()) }},
 		{"scrub", func(x *tester) error { return x.scrub(rate.NewLimiter(rate.Inf, blocks.ReadSize)) }},
-		{"look ahead", func(x *tester) error {
+		{"preload", func(x *tester) error {
 			dir := filepath.Join(filepath.Dir(x.opts.Dir), "other")
 			return x.LookAhead(x.t.Context(), dir, []blocks.Files{x.prepared(dir, base, 3, 1).Files})
 		}},
@@ -183,8 +187,9 @@ func TestNobodyWaitsForAHungDisk(t *testing.T) {
 	}
 }
 
-// hungDuring has the applier work while the disk hangs for work. late tells it to write into a deleted range, else to take
-// a snapshot: both need another memtable.
+// hungDuring runs the operations of the apply goroutine while work is blocked on the disk. It
+// always writes into a deleted range and, unless skipSnapshot is set, takes a snapshot first.
+// Either one rotates the memtable.
 func hungDuring(t *testing.T, work func(x *tester) error, late bool) {
 	const m = int64(60_000)
 	var disk hungDisk
@@ -209,11 +214,11 @@ func hungDuring(t *testing.T, work func(x *tester) error, late bool) {
 	goOn := disk.hang()
 	worked, served := make(chan error, 1), make(chan struct{})
 	go func() { worked <- work(x) }()
-	eventually(t, "the work waits for the disk", func() bool { return disk.waiting.Load() > 0 })
+	eventually(t, "the background work blocks on the disk", func() bool { return disk.waiting.Load() > 0 })
 	go func() {
 		defer close(served)
 		for i := range 10 {
-			x.delete(fmt.Sprint("m", i), math.MinInt64, now+3*m) // old and new samples
+			x.delete(fmt.Sprint("m", i), math.MinInt64, now+3*m) // Covers both old and new samples.
 		}
 		if !late {
 			defer x.Snapshot().Release()
@@ -229,14 +234,14 @@ func hungDuring(t *testing.T, work func(x *tester) error, late bool) {
 	select {
 	case <-served:
 	case <-time.After(deadline):
-		t.Error("somebody waits for the disk")
+		t.Error("a foreground operation blocked on the disk")
 	}
 	goOn()
 	<-served
 	require.NoError(t, <-worked)
 }
 
-// A disk that is full of what failed flushes left could not be flushed to any more.
+// A failed flush removes its partial output. Otherwise retries on a full disk could never succeed.
 func TestFailedFlushLeavesNothing(t *testing.T) {
 	writes := 0
 	x := openStore(t, Options{Manual: true, afterWrite: func(err error) error {
@@ -261,7 +266,7 @@ func TestFailedFlushLeavesNothing(t *testing.T) {
 }
 
 func TestMarkWrite(t *testing.T) {
-	// The memory of a process at an address where nothing is gives EIO to both.
+	// Both reading and writing an unmapped address in /proc/self/mem fail with EIO.
 	mem, err := os.OpenFile("/proc/self/mem", os.O_RDWR, 0)
 	if err != nil {
 		t.Skip(err)
@@ -281,7 +286,7 @@ func TestMarkWrite(t *testing.T) {
 	}
 }
 
-// What the disk has failed is told, and not tried again.
+// A disk write error is reported to OnWriteError, and the flush is not retried.
 func TestFailedFlushIsNotRetried(t *testing.T) {
 	var tries atomic.Int64
 	told := make(chan error, 10)
@@ -295,13 +300,13 @@ func TestFailedFlushIsNotRetried(t *testing.T) {
 	case err := <-told:
 		require.ErrorIs(t, err, durable.ErrWrite)
 	case <-time.After(deadline):
-		require.FailNow(t, "nobody is told")
+		require.FailNow(t, "OnWriteError was not called")
 	}
 	kick(x.kickFlush)
 	x.add("a", base+60*60_000, 1)
 	x.freeze()
-	time.Sleep(2 * retryMin) // when another failure would have been tried again
+	time.Sleep(2 * retryMin) // Long enough for a retry to have happened.
 	require.EqualValues(t, 1, tries.Load())
 	require.Empty(t, told)
-	require.NotEmpty(t, x.all(), "queries go on")
+	require.NotEmpty(t, x.all(), "queries must keep working")
 }

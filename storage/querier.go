@@ -12,28 +12,30 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// Querier returns a querier over all tiers for the closed range [mint, maxt],
-// clamped by retention. Its results depend on the logical state alone: sorted
-// series, samples trimmed to the range, exact label names and values, no
-// histogram reset hints (they follow chunk boundaries). A series may come
-// without samples, which PromQL drops; Exact queriers never return one.
-func (s *layout) Querier(mint, maxt int64) (storage.Querier, error) {
+// Querier returns a querier over all tiers for the closed range [mint, maxt], clamped to the
+// retention cutoff.
+//
+// Results depend only on the logical state and not on the physical layout: series are sorted,
+// samples are trimmed to the range, label names and values are exact, and counter reset hints are
+// removed because they depend on chunk boundaries. The exception is that a series may be returned
+// without samples, which PromQL ignores. Use ExactQuerier to avoid that.
+func (s *storeState) Querier(mint, maxt int64) (storage.Querier, error) {
 	return s.querier(mint, maxt, false)
 }
 
-// ExactQuerier is Querier without series that have no sample in the range, and
-// with every stale marker shown as a float: the log does not say which type a
-// marker has, each memtable guesses it. For readers of raw samples.
-func (s *layout) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
+// ExactQuerier is like Querier, but is meant for readers of raw samples. It omits series without
+// samples in the range, and returns every stale marker as a float, because the log does not record
+// the type of a marker and each memtable has to guess it.
+func (s *storeState) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
 	return s.querier(mint, maxt, true)
 }
 
-func (s *layout) querier(mint, maxt int64, exact bool) (*querier, error) {
+func (s *storeState) querier(mint, maxt int64, exact bool) (*querier, error) {
 	mint, ts, rs, err := s.openTiers(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
-	q := &querier{Querier: view.Querier{MinTime: mint, MaxTime: maxt, Exact: exact, Note: s.noteReadError}}
+	q := &querier{Querier: view.Querier{MinTime: mint, MaxTime: maxt, Exact: exact, Note: s.reportReadError}}
 	for i, t := range ts {
 		q.add(t, rs[i])
 	}
@@ -44,10 +46,10 @@ func (q *querier) add(t tier, r tierReader) {
 	q.tiers, q.readers, q.Sources = append(q.tiers, t), append(q.readers, r), append(q.Sources, t.source(r, q.MinTime, q.MaxTime))
 }
 
-// ChunkQuerier returns a chunk querier. Chunks are encoded anew from the exact
-// samples: those on disk differ between nodes and straddle the range, the
-// cutoff and deletes.
-func (s *layout) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
+// ChunkQuerier returns a chunk querier that re-encodes the samples of an ExactQuerier. The chunks
+// on disk cannot be returned directly, because they differ between nodes and may straddle the query
+// range, the cutoff or a delete.
+func (s *storeState) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	q, err := s.querier(mint, maxt, true)
 	if err != nil {
 		return nil, err
@@ -55,16 +57,16 @@ func (s *layout) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	return chunkQuerier{q}, nil
 }
 
-// querier is a view.Querier that gives the tiers up.
+// querier adds Close, which releases the tiers, to a view.Querier.
 type querier struct {
 	view.Querier
 	tiers   []tier
-	readers []tierReader // of the tiers, in their order
+	readers []tierReader // readers[i] reads tiers[i].
 }
 
 func (q *querier) Close() error {
 	tiers, readers := q.tiers, q.readers
-	q.tiers, q.readers, q.Sources = nil, nil, nil // it may be closed again
+	q.tiers, q.readers, q.Sources = nil, nil, nil // Make Close idempotent.
 	return closeTiers(tiers, readers)
 }
 

@@ -18,14 +18,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A query beside a change of the cutoff sees what was there before or after it, nothing in between.
+// A query that races with a cutoff change sees either the old or the new state, never a mix.
 func TestQueryRacesCutoff(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 3)
 	x.fill("a", base+partition, 3)
 	x.freezeFlush()
 	require.Len(t, x.BlockMetas(), 2)
-	x.mu.Lock() // as SetCutoff does; the query comes to this lock first
+	x.mu.Lock() // Do the work of SetCutoff by hand, so that the query blocks on the lock.
 	got := make(chan string, 1)
 	go func() {
 		q, err := x.Querier(math.MinInt64, math.MaxInt64)
@@ -37,7 +37,7 @@ func TestQueryRacesCutoff(t *testing.T) {
 		got <- dump(t, q)
 	}()
 	for range 1000 {
-		runtime.Gosched() // the query begins
+		runtime.Gosched() // Let the query start.
 	}
 	x.cutoff.Store(base + partition + 60_000)
 	x.dropExpiredLocked()
@@ -45,10 +45,10 @@ func TestQueryRacesCutoff(t *testing.T) {
 	require.Equal(t, "a: 121=1 122=2\n", <-got)
 }
 
-// Clean gives the space back, and no file holds what was deleted.
+// Tombstone cleanup frees disk space and leaves no deleted samples in any file.
 func TestCleanErases(t *testing.T) {
-	x := manual(t)
-	// A chunk begins with its first value as it is, so it can be found in a file.
+	x := openManual(t)
+	// The first value of a chunk is stored uncompressed, so it can be searched for in the files.
 	const secret = 1234.5678
 	needle := string(binary.BigEndian.AppendUint64(nil, math.Float64bits(secret)))
 	for i := range int64(4) {
@@ -64,13 +64,13 @@ func TestCleanErases(t *testing.T) {
 	x.freeze()
 	want := x.all()
 	require.Equal(t, 1, strings.Count(want, "\n"))
-	require.NotEmpty(t, fileWith(t, x.opts.Dir, needle), "a delete alone leaves the samples on disk")
+	require.NotEmpty(t, fileWith(t, x.opts.Dir, needle), "a delete alone must leave the samples on disk")
 	size := x.BlocksSize()
 
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- x.Clean(ctx) }() // waits for the flush of the frozen memtable
+	go func() { done <- x.Clean(ctx) }() // Waits for the frozen memtable to be flushed.
 	for len(done) == 0 {
 		_, err := x.FlushOne()
 		require.NoError(t, err)
@@ -80,16 +80,16 @@ func TestCleanErases(t *testing.T) {
 	require.Zero(t, x.tombstones())
 	require.Less(t, x.BlocksSize(), size/2)
 	require.Equal(t, want, x.all())
-	require.Len(t, x.BlockMetas(), 4, "of the frozen memtable nothing is left")
+	require.Len(t, x.BlockMetas(), 4, "the fully deleted memtable must leave no block")
 	x.noLeftovers()
 	require.Empty(t, fileWith(t, x.opts.Dir, needle))
 }
 
 func TestCleanIsInterrupted(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 3)
 	x.delete("a", base, base)
-	x.freeze() // and nobody flushes
+	x.freeze() // The memtable is never flushed, so Clean blocks.
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- x.Clean(ctx) }()
@@ -100,10 +100,10 @@ func TestCleanIsInterrupted(t *testing.T) {
 	require.ErrorIs(t, <-done, ErrClosed)
 }
 
-// A clean that a reset overtakes begins again: what it was asked for is done with what is there now.
-func TestCleanOverReset(t *testing.T) {
+// A tombstone cleanup that races with a Reset starts over and cleans the new content.
+func TestCleanRestartsAfterReset(t *testing.T) {
 	dirty := func() *tester {
-		x := manual(t)
+		x := openManual(t)
 		x.fill("a", base, 3)
 		x.freezeFlush()
 		x.delete("a", base, base)
@@ -118,8 +118,8 @@ func TestCleanOverReset(t *testing.T) {
 	blocks, err := snap.Persist(t.Context(), dir)
 	require.NoError(t, err)
 	reset := sync.OnceFunc(func() { assert.NoError(t, x.reset(dir, blocks, NoTime)) })
-	require.NoError(t, x.Clean(asked{t.Context(), func() {
-		if x.mu.TryLock() { // it knows which blocks to rewrite
+	require.NoError(t, x.Clean(errHookContext{t.Context(), func() {
+		if x.mu.TryLock() { // By now Clean has chosen the blocks to rewrite.
 			x.mu.Unlock()
 			reset()
 		}
@@ -128,19 +128,19 @@ func TestCleanOverReset(t *testing.T) {
 	require.Zero(t, x.tombstones())
 }
 
-// asked calls f whenever somebody wants to know whether it has ended.
-type asked struct {
+// errHookContext is a context that calls f on every call to Err.
+type errHookContext struct {
 	context.Context
 	f func()
 }
 
-func (c asked) Err() error {
+func (c errHookContext) Err() error {
 	c.f()
 	return c.Context.Err()
 }
 
 func TestCutoff(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	for i := range int64(3) {
 		x.fill("a", base+i*partition, 3)
 		x.freezeFlush()
@@ -150,7 +150,7 @@ func TestCutoff(t *testing.T) {
 	require.Equal(t, base, x.StartTime())
 
 	x.SetCutoff(base + partition + 60_000)
-	require.Len(t, x.BlockMetas(), 2, "a block wholly below is dropped")
+	require.Len(t, x.BlockMetas(), 2, "a block entirely below the cutoff must be dropped")
 	const want = "a: 121=1 122=2 240=0 241=1 242=2 360=0 361=1 362=2\n"
 	require.Equal(t, want, x.all())
 	require.Equal(t, "a: 121=1\n", x.between(math.MinInt64, base+partition+60_000))
@@ -161,7 +161,7 @@ func TestCutoff(t *testing.T) {
 	require.False(t, found)
 	x.noLeftovers()
 
-	x.SetCutoff(base) // never goes back
+	x.SetCutoff(base) // SetCutoff never lowers the cutoff.
 	require.Equal(t, base+partition+60_000, x.Cutoff())
 	require.Equal(t, want, x.all())
 
@@ -169,20 +169,20 @@ func TestCutoff(t *testing.T) {
 	require.Empty(t, x.all())
 	require.Empty(t, x.BlockMetas())
 	x.freezeFlush()
-	require.Empty(t, x.BlockMetas(), "a memtable that is expired when it is flushed leaves no block")
+	require.Empty(t, x.BlockMetas(), "flushing an expired memtable must leave no block")
 	x.noLeftovers()
 }
 
-// The disk holds little more than retention keeps, however blocks are merged.
-func TestMergedBlocksExpire(t *testing.T) {
-	x := manual(t)
+// Despite compaction, the blocks on disk cover little more than the retention period.
+func TestCompactedBlocksExpire(t *testing.T) {
+	x := openManual(t)
 	const kept = 24 * partition
 	most := int64(0)
 	for now := base; now < base+4*kept; now += partition {
 		x.fill("a", now, 2)
 		x.freezeFlush()
 		x.SetCutoff(now - kept)
-		x.mergeAll()
+		x.compactAll()
 		most = max(most, now-x.BlockMetas()[0].MinTime)
 	}
 	require.Less(t, len(x.BlockMetas()), 13)
@@ -190,7 +190,7 @@ func TestMergedBlocksExpire(t *testing.T) {
 }
 
 func TestCutoffForSize(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	_, ok := x.CutoffForSize(0)
 	require.False(t, ok)
 	for i := range int64(3) {

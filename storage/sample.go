@@ -12,16 +12,16 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// Sample is one sample: a float, or a histogram if one of the pointers is set.
+// Sample is a float sample, or a histogram sample if H or FH is set.
 type Sample struct {
-	ST int64 // when its counter or histogram began, 0 if that is not known; see Same
+	ST int64 // Start timestamp of the counter or histogram, or 0 if unknown. Same ignores it.
 	T  int64
 	V  float64
 	H  *histogram.Histogram
 	FH *histogram.FloatHistogram
 }
 
-// SampleAt returns the current sample of it, which is of type vt.
+// SampleAt returns the current sample of the iterator, whose value type must be vt.
 func SampleAt(it chunkenc.Iterator, vt chunkenc.ValueType) (x Sample) {
 	if vt != chunkenc.ValNone {
 		x.ST = it.AtST()
@@ -37,13 +37,14 @@ func SampleAt(it chunkenc.Iterator, vt chunkenc.ValueType) (x Sample) {
 	return x
 }
 
-// MaxLabelBytes bounds names and values of one series together, by every way in. What people bring is a hundred times smaller; above
-// 16 MiB a single label makes Prometheus's packages panic, in goroutines that nobody can recover. The log takes longer ones all the
-// same: some may be in it.
+// MaxLabelBytes limits the total size of the label names and values of a series on every ingestion
+// path. Real label sets are a hundred times smaller. A single label above 16 MiB makes Prometheus
+// code panic in goroutines where we cannot recover. The state machine still accepts larger label
+// sets, because existing logs may contain them.
 const MaxLabelBytes = 1 << 20
 
-// Storable tells whether TSDB takes the labels: not empty, sorted, each name
-// once, no empty value.
+// Storable reports whether TSDB accepts the label set: it must be non-empty and sorted, with unique
+// names and no empty values.
 func Storable(ls labels.Labels) bool {
 	ok, last := !ls.IsEmpty(), ""
 	ls.Range(func(l labels.Label) {
@@ -53,16 +54,16 @@ func Storable(ls labels.Labels) bool {
 	return ok
 }
 
-// maxTimestamp bounds timestamps either way, in milliseconds: 17 million years.
-// Far beyond, TSDB's arithmetic wraps round and it refuses the sample, which
-// would stop every node.
+// maxTimestamp limits the absolute value of timestamps, in milliseconds, to about 17 million years.
+// Far beyond that, TSDB's arithmetic overflows and it rejects the sample, which would stop every
+// node.
 const maxTimestamp = int64(1) << 49
 
-// ValidTime tells whether TSDB takes the timestamp.
+// ValidTime reports whether t is within the supported timestamp range.
 func ValidTime(t int64) bool { return -maxTimestamp <= t && t <= maxTimestamp }
 
-// Valid tells whether TSDB takes the timestamp and the histogram. It is a pure
-// function of the sample, so all nodes agree.
+// Valid reports whether the timestamp and the histogram, if any, are valid. The result depends only
+// on the sample, so all nodes agree on it.
 func (x Sample) Valid() bool {
 	switch {
 	case !ValidTime(x.T):
@@ -76,8 +77,9 @@ func (x Sample) Valid() bool {
 	}
 }
 
-// Computable tells whether PromQL can calculate with the histogram: it never ends if the zero bucket is not a finite range. The log takes
-// such histograms all the same, for some may be in it.
+// Computable reports whether PromQL can evaluate the sample. PromQL loops forever on a histogram
+// whose zero bucket is not a finite range. The state machine still accepts such histograms, because
+// existing logs may contain them.
 func (x Sample) Computable() bool {
 	width := 0.0
 	switch {
@@ -89,10 +91,11 @@ func (x Sample) Computable() bool {
 	return width >= 0 && width <= math.MaxFloat64
 }
 
-// Same tells whether the two samples have the same value. Stale markers are all
-// equal, whatever type a memtable gave them. Histograms are compared without
-// empty buckets: those follow a sample's neighbours in its chunk. Start timestamps are not compared: who sends a sample again may
-// do it by a protocol that has none.
+// Same reports whether two samples have the same value.
+//
+// All stale markers are equal, whichever type a memtable gave them. Empty histogram buckets are
+// ignored, because they depend on the neighboring samples in the chunk. Start timestamps are
+// ignored, because a client may resend a sample over a protocol that does not carry them.
 func (a Sample) Same(b Sample) bool {
 	switch {
 	case a.IsStale() || b.IsStale():
@@ -106,7 +109,7 @@ func (a Sample) Same(b Sample) bool {
 	}
 }
 
-// IsStale tells whether x ends its series.
+// IsStale reports whether x is a stale marker.
 func (x Sample) IsStale() bool {
 	switch {
 	case x.H != nil:

@@ -15,18 +15,15 @@ import (
 )
 
 const (
-	// scrubDelay is when the first pass begins. What a start does not verify, the
-	// chunk segments, should not wait for a whole interval.
+	// scrubDelay is the delay before the first scrub. Startup does not verify chunk segments, so
+	// they should not have to wait for a full scrub interval.
 	scrubDelay = time.Minute
-	scrubRate  = 32 << 20 // bytes per second, far below what a disk gives
+	scrubRate  = 32 << 20 // Bytes per second, far below the throughput of a disk.
 )
 
-// scrubber finds blocks that the disk has changed.
-type scrubber struct{ *layout }
-
-// scrubLoop compares all blocks with their checksums, again and again unless
-// Options.ScrubInterval is 0, and at once when damage has been met.
-func (s scrubber) scrubLoop() {
+// scrubLoop verifies the checksums of all blocks every Options.ScrubInterval, unless that is 0.
+// When woken by Scrub, it verifies them immediately and without a rate limit.
+func (s *storeState) scrubLoop() {
 	wait := min(scrubDelay, s.opts.ScrubInterval)
 	for {
 		var due <-chan time.Time
@@ -47,27 +44,27 @@ func (s scrubber) scrubLoop() {
 			return
 		}
 		wait = s.opts.ScrubInterval
-		s.m.scrubs.Inc()
-		s.m.scrubSeconds.Set(time.Since(start).Seconds())
+		s.metrics.scrubs.Inc()
+		s.metrics.scrubSeconds.Set(time.Since(start).Seconds())
 		switch {
 		case err == nil:
-			s.m.damaged.Set(0) // retention may have removed what was damaged
+			s.metrics.corrupt.Set(0) // Retention may have dropped the corrupt block.
 		case errors.Is(err, durable.ErrDamaged):
-			_ = s.noteDamage(err)
+			_ = s.reportCorruption(err)
 		default:
-			s.m.scrubFailures.Inc()
-			s.opts.Logger.Error("Cannot read all blocks to compare them with their checksums, trying again", "in", scrubDelay,
+			s.metrics.scrubFailures.Inc()
+			s.opts.Logger.Error("Failed to read all blocks for checksum verification, will retry", "in", scrubDelay,
 				"err", err, "advice", durable.Advice(err, filepath.Dir(s.opts.Dir)))
 			wait = scrubDelay
 		}
 	}
 }
 
-// scrub reads all blocks that are installed when it begins. The error names all files that are not what they were, and is an
-// ErrDamaged then, and those that could not be read.
-func (s scrubber) scrub(l *rate.Limiter) error {
+// scrub verifies all blocks that are installed when it starts. The error lists every file that is
+// corrupt or unreadable. It is a durable.ErrDamaged if at least one file is corrupt.
+func (s *storeState) scrub(l *rate.Limiter) error {
 	var errs []error
-	for _, b := range s.pinned() {
+	for _, b := range s.pinBlocks() {
 		if s.ctx.Err() == nil {
 			s.opts.onDisk()
 			errs = append(errs, b.Files.Scrub(s.ctx, b.Dir(), l))

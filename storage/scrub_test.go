@@ -26,7 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// flipBit changes a file in place, as a failing disk does.
+// flipBit corrupts one bit of a file in place.
 func flipBit(t *testing.T, name string, at int64) {
 	t.Helper()
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
@@ -41,7 +41,7 @@ func flipBit(t *testing.T, name string, at int64) {
 }
 
 func TestScrub(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 100)
 	x.freezeFlush()
 	x.fill("a", base+partition, 100)
@@ -62,8 +62,9 @@ func TestScrub(t *testing.T) {
 	}
 }
 
-// damagedStore has two blocks, one of them with tombstones, and what it has reported.
-func damagedStore(t *testing.T) (x *tester, found *[]error) {
+// storeWithDelete returns a store with two blocks, one of which has a delete, and the errors that
+// the store passes to OnDamage.
+func storeWithDelete(t *testing.T) (x *tester, found *[]error) {
 	found = &[]error{}
 	x = openStore(t, Options{Manual: true, OnDamage: func(err error) { *found = append(*found, err) }})
 	x.fill("a", base, 100)
@@ -74,8 +75,9 @@ func damagedStore(t *testing.T) (x *tester, found *[]error) {
 	return x, found
 }
 
-// digit is the offset of a digit of the block's min time in meta.json: with one bit changed it is another one.
-func digit(t *testing.T, name string) int64 {
+// minTimeDigit returns the offset of a digit of minTime in a meta.json. Flipping its low bit keeps
+// the JSON valid.
+func minTimeDigit(t *testing.T, name string) int64 {
 	t.Helper()
 	b, err := os.ReadFile(name)
 	require.NoError(t, err)
@@ -84,19 +86,19 @@ func digit(t *testing.T, name string) int64 {
 	return int64(at) + int64(len(`"minTime": `)) + 3
 }
 
-// What has rotted gets into no snapshot, as far as that can be told without reading all.
-func TestDamageIsNotCopied(t *testing.T) {
-	x, found := damagedStore(t)
+// Corruption that can be detected without reading all data is not copied into a snapshot.
+func TestCorruptionIsNotCopied(t *testing.T) {
+	x, found := storeWithDelete(t)
 	p := x.Snapshot()
 	dir := t.TempDir()
-	made, err := p.Persist(t.Context(), dir) // with tombstones
+	made, err := p.Persist(t.Context(), dir) // Writes a tombstones file.
 	require.NoError(t, err)
 	p.Release()
 	require.NoError(t, x.reset(dir, made, NoTime))
 	l := rate.NewLimiter(rate.Inf, blocks.ReadSize)
 	require.NoError(t, x.scrub(l))
 	name := filepath.Join(x.blocks[0].Dir(), "meta.json")
-	at := digit(t, name)
+	at := minTimeDigit(t, name)
 	flipBit(t, name, at)
 	err = x.scrub(l)
 	require.ErrorIs(t, err, durable.ErrDamaged)
@@ -114,15 +116,16 @@ func TestDamageIsNotCopied(t *testing.T) {
 	require.NoError(t, x.scrub(l))
 }
 
-// A snapshot has the deletes of its moment in its files.
+// Checksums stay valid, in the store and in snapshots, when deletes arrive before and during a
+// snapshot.
 func TestScrubAfterDeletes(t *testing.T) {
-	x, found := damagedStore(t)
+	x, found := storeWithDelete(t)
 	l := rate.NewLimiter(rate.Inf, blocks.ReadSize)
 	for i := range int64(3) {
 		x.delete("a", base+partition+i*120_000, base+partition+i*120_000)
 		require.NoError(t, x.scrub(l))
 		p := x.Snapshot()
-		x.delete("a", base+600_000+i*120_000, base+600_000+i*120_000) // while it is not linked
+		x.delete("a", base+600_000+i*120_000, base+600_000+i*120_000) // Before Persist links the block.
 		dir := t.TempDir()
 		made, err := p.Persist(t.Context(), dir)
 		require.NoError(t, err)
@@ -134,8 +137,9 @@ func TestScrubAfterDeletes(t *testing.T) {
 	require.Empty(t, *found)
 }
 
-// storeWithDamage has a block of ten samples of series("a") with a bit flipped in the named file.
-func storeWithDamage(t *testing.T, o Options, file string) (x *tester, name string) {
+// storeWithCorruption returns a store with one block of ten samples of series("a"), with one bit
+// flipped in the given file.
+func storeWithCorruption(t *testing.T, o Options, file string) (x *tester, name string) {
 	x = openStore(t, o)
 	x.fill("a", base, 10)
 	x.freeze()
@@ -147,27 +151,28 @@ func storeWithDamage(t *testing.T, o Options, file string) (x *tester, name stri
 	b, err := os.ReadFile(name)
 	require.NoError(t, err)
 	at := int64(len(b) - 5)
-	if file == "index" { // the first series comes after the symbols, at a multiple of 16
+	if file == "index" { // The first series follows the symbol table, aligned to 16 bytes.
 		at = (5+4+int64(binary.BigEndian.Uint32(b[5:]))+4+15)/16*16 + 2
 	}
 	flipBit(t, name, at)
 	return x, name
 }
 
-const someChunks, theIndex = "chunks/000001", "index"
+const chunksFile, indexFile = "chunks/000001", "index"
 
-// Whoever works a delete or an import into the blocks tells of damage; the applier has gone on.
-func TestSettlerMeetsDamage(t *testing.T) {
+// Corruption found while resolving a delete or deduplicating an import is reported to OnDamage,
+// because the apply goroutine has already moved on.
+func TestBackgroundWorkReportsCorruption(t *testing.T) {
 	for name, tc := range map[string]struct {
 		file string
 		do   func(x *tester) error
 	}{
-		"delete": {theIndex, func(x *tester) error {
+		"delete": {indexFile, func(x *tester) error {
 			x.delete("a", base, base+1)
 			_, err := x.SettleOne()
 			return err
 		}},
-		"import": {someChunks, func(x *tester) error {
+		"import": {chunksFile, func(x *tester) error {
 			dir := filepath.Dir(x.opts.Dir)
 			x.beginImport(dir, x.prepared(dir, base, 2, 1))
 			_, err := x.CompareOne()
@@ -176,7 +181,7 @@ func TestSettlerMeetsDamage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var found []error
-			x, _ := storeWithDamage(t, Options{
+			x, _ := storeWithCorruption(t, Options{
 				Manual: true, OnDamage: func(err error) { found = append(found, err) },
 			}, tc.file)
 			err := tc.do(x)
@@ -186,7 +191,8 @@ func TestSettlerMeetsDamage(t *testing.T) {
 	}
 }
 
-// Damage that somebody meets is an error, and is looked for at once, also by a store that scrubs nothing by itself.
+// A read that encounters corruption fails and triggers an immediate scrub, even if periodic scrubs
+// are disabled.
 func TestScrubOnDemand(t *testing.T) {
 	lookUp := func(x *tester) error {
 		_, _, err := x.Lookup(nil, series("a"), base+1)
@@ -198,9 +204,9 @@ func TestScrubOnDemand(t *testing.T) {
 		meet  func(x *tester) error
 		says  string
 	}{
-		"look-up":             {someChunks, 0, lookUp, durable.ErrDamaged.Error()},
-		"look-up of a series": {theIndex, 0, lookUp, durable.ErrDamaged.Error()},
-		"query": {someChunks, time.Hour, func(x *tester) error {
+		"look-up":              {chunksFile, 0, lookUp, durable.ErrDamaged.Error()},
+		"look-up in the index": {indexFile, 0, lookUp, durable.ErrDamaged.Error()},
+		"query": {chunksFile, time.Hour, func(x *tester) error {
 			q, err := x.Querier(base, base+partition)
 			require.NoError(t, err)
 			defer q.Close()
@@ -211,16 +217,16 @@ func TestScrubOnDemand(t *testing.T) {
 			}
 			return it.Err()
 		}, "checksum mismatch"},
-		"clean": {someChunks, 0, func(x *tester) error {
+		"clean": {chunksFile, 0, func(x *tester) error {
 			x.delete("a", base, base)
 			return x.Clean(t.Context())
 		}, "checksum"},
-		"asked for":   {someChunks, 0, func(x *tester) error { x.Scrub(); return nil }, ""},
-		"in its time": {someChunks, 200 * time.Millisecond, func(*tester) error { return nil }, ""},
+		"explicit scrub": {chunksFile, 0, func(x *tester) error { x.Scrub(); return nil }, ""},
+		"periodic scrub": {chunksFile, 200 * time.Millisecond, func(*tester) error { return nil }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			found := make(chan error, 1)
-			x, name := storeWithDamage(t, Options{ScrubInterval: tc.every, OnDamage: func(err error) {
+			x, name := storeWithCorruption(t, Options{ScrubInterval: tc.every, OnDamage: func(err error) {
 				select {
 				case found <- err:
 				default:
@@ -234,13 +240,13 @@ func TestScrubOnDemand(t *testing.T) {
 				require.ErrorIs(t, err, durable.ErrDamaged)
 				require.ErrorContains(t, err, name)
 			case <-time.After(deadline):
-				require.FailNow(t, "the damage was not looked for")
+				require.FailNow(t, "no scrub reported the corruption")
 			}
 		})
 	}
 }
 
-// What the system does not let anybody read may be good: nothing is repaired because of it.
+// A file that the OS refuses to read may be intact, so it must not be reported as corrupt.
 func TestUnreadableIsNotDamaged(t *testing.T) {
 	var found []error
 	x := openStore(t, Options{Manual: true, OnDamage: func(err error) { found = append(found, err) }})
@@ -262,8 +268,8 @@ func TestUnreadableIsNotDamaged(t *testing.T) {
 		}
 	}
 	require.Empty(t, found)
-	require.NoError(t, os.Remove(filepath.Join(block.Dir(), theIndex)))
-	require.ErrorIs(t, x.scrub(rate.NewLimiter(rate.Inf, blocks.ReadSize)), durable.ErrDamaged, "a file that is missing tells something")
+	require.NoError(t, os.Remove(filepath.Join(block.Dir(), indexFile)))
+	require.ErrorIs(t, x.scrub(rate.NewLimiter(rate.Inf, blocks.ReadSize)), durable.ErrDamaged, "a missing file must count as corruption")
 }
 
 func TestRefused(t *testing.T) {

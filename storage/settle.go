@@ -18,29 +18,31 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// settler finds out which samples of the blocks do not count: by deletes, and of imported blocks by what others have.
-type settler struct{ *layout }
-
-// SettleOne finds the series of one block that deletes concern, and notes them in its tombstones, which stay in memory; it
-// reports whether there was a block with such deletes. The settler calls it; with Options.Manual the caller may.
-func (s settler) SettleOne() (bool, error) {
-	dels := func(b *block) int { return len(b.dels) } // each has its turn, also while deletes go on coming
-	return s.doMost(dels, func(b *block) error { return s.settle(b, nil) })
+// SettleOne resolves the pending deletes of one block into in-memory tombstones, and reports
+// whether any block had pending deletes. A background goroutine calls it, unless Options.Manual is
+// set.
+func (s *storeState) SettleOne() (bool, error) {
+	// Pick the block with the most pending deletes, so that no block starves while deletes keep
+	// arriving.
+	dels := func(b *block) int { return len(b.deletes) }
+	return s.processBusiestBlock(dels, func(b *block) error { return s.resolveDeletes(b, nil) })
 }
 
-// CompareOne finds out which samples of one imported block have no effect, and hides them for good; it reports whether
-// there was such a block. A goroutine of the store calls it; with Options.Manual the caller may.
-func (s settler) CompareOne() (bool, error) {
-	return s.doMost(func(b *block) int {
-		if b.doubt == nil {
+// CompareOne finds the duplicate samples of one imported block and hides them with tombstones. It
+// reports whether any block was waiting for this. A background goroutine calls it, unless
+// Options.Manual is set.
+func (s *storeState) CompareOne() (bool, error) {
+	return s.processBusiestBlock(func(b *block) int {
+		if b.dedup == nil {
 			return 0
 		}
 		return 1
-	}, s.compare)
+	}, s.deduplicate)
 }
 
-// doMost calls do for the block that has the most todo; it reports whether one had any.
-func (s settler) doMost(todo func(*block) int, do func(*block) error) (bool, error) {
+// processBusiestBlock calls do on the block for which todo returns the highest count. It reports
+// whether any block had a positive count.
+func (s *storeState) processBusiestBlock(todo func(*block) int, do func(*block) error) (bool, error) {
 	s.mu.RLock()
 	var most *block
 	for _, b := range s.blocks {
@@ -58,10 +60,11 @@ func (s settler) doMost(todo func(*block) int, do func(*block) error) (bool, err
 	return true, do(most)
 }
 
-// compare finds out which samples of b are duplicates, if it is not known yet.
-func (s settler) compare(b *block) error {
+// deduplicate resolves the duplicates of b into tombstones, if b is an imported block for which
+// that has not happened yet. It uninstalls a block that contains only duplicates.
+func (s *storeState) deduplicate(b *block) error {
 	s.mu.RLock()
-	d := b.doubt
+	d := b.dedup
 	s.mu.RUnlock()
 	if d == nil {
 		return nil
@@ -69,9 +72,9 @@ func (s settler) compare(b *block) error {
 	s.opts.onDisk()
 	found, err := d.find(s.ctx, b.Block.Block)
 	if err != nil {
-		return s.noteDamage(durable.MarkDamage(s.noteReadError(err)))
+		return s.reportCorruption(durable.MarkDamage(s.reportReadError(err)))
 	}
-	if err := s.settle(b, found); err != nil {
+	if err := s.resolveDeletes(b, found); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -79,49 +82,52 @@ func (s settler) compare(b *block) error {
 	if d.added == 0 && slices.Contains(s.blocks, b) {
 		s.replaceLocked([]*block{b}, nil)
 	}
-	kick(s.kickMerge)
+	kick(s.kickCompact)
 	return nil
 }
 
-// settle brings the tombstones of b up to date. dup are its duplicates, if it is an import of which they have just been found.
-func (s settler) settle(b *block, dup intervals) error {
-	b.settling.Lock()
-	defer b.settling.Unlock()
+// resolveDeletes turns the pending deletes of b into tombstones. If the duplicates of b have just
+// been found, they are passed in dup and become tombstones too.
+func (s *storeState) resolveDeletes(b *block, dup seriesIntervals) error {
+	b.resolveMu.Lock()
+	defer b.resolveMu.Unlock()
 	s.mu.RLock()
-	old := b.gone
+	old := b.deleteState
 	s.mu.RUnlock()
-	if len(old.dels) == 0 && dup == nil {
+	if len(old.deletes) == 0 && dup == nil {
 		return nil
 	}
 	s.opts.onDisk()
-	dead, err := deleted(s.ctx, b.Block.Block, old, dup)
+	dead, err := computeTombstones(s.ctx, b.Block.Block, old, dup)
 	if err != nil {
-		return s.noteDamage(err)
+		return s.reportCorruption(err)
 	}
 	fault.Point(fault.DeleteHalf)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b.dead, b.dels = dead, slices.Clone(b.dels[len(old.dels):])
+	b.tombs, b.deletes = dead, slices.Clone(b.deletes[len(old.deletes):])
 	if dup != nil {
-		b.doubt = nil
+		b.dedup = nil
 	}
 	s.drained.Broadcast()
 	return nil
 }
 
-// source returns the block as it is to be read without all that is gone of it, and that more deletes hit.
-func (h held) source(ctx context.Context, more ...Deletion) (x blocks.Source, err error) {
+// source returns the block with tombstones for all of its hidden samples and for the additional
+// deletes in more.
+func (h blockView) source(ctx context.Context, more ...Deletion) (x blocks.Source, err error) {
 	x.Block = h.b.Block
-	dup, err := h.doubt.find(ctx, x.Block.Block)
+	dup, err := h.dedup.find(ctx, x.Block.Block)
 	if err == nil {
-		h.dels = slices.Concat(h.dels, more)
-		x.Dead, err = deleted(ctx, x.Block.Block, h.gone, dup)
+		h.deletes = slices.Concat(h.deletes, more)
+		x.Dead, err = computeTombstones(ctx, x.Block.Block, h.deleteState, dup)
 	}
 	return x, err
 }
 
-// deleted returns the tombstones of b with its duplicates and with what the deletes hit. It reads the index alone.
-func deleted(ctx context.Context, b *tsdb.Block, g gone, dup intervals) (*blocks.Tombstones, error) {
+// computeTombstones returns the union of the tombstones in g, the duplicates in dup, and the
+// intervals that the pending deletes in g match in b. It only reads the index.
+func computeTombstones(ctx context.Context, b *tsdb.Block, g deleteState, dup seriesIntervals) (*blocks.Tombstones, error) {
 	more := tombstones.NewMemTombstones()
 	for ref, ivs := range dup {
 		more.AddInterval(ref, ivs...)
@@ -131,21 +137,22 @@ func deleted(ctx context.Context, b *tsdb.Block, g gone, dup intervals) (*blocks
 		return nil, err
 	}
 	defer ir.Close()
-	for _, d := range within(g.dels, b.MinTime(), b.MaxTime()-1) {
+	for _, d := range overlappingDeletes(g.deletes, b.MinTime(), b.MaxTime()-1) {
 		for _, ms := range d.Selectors {
-			if err := d.addTo(ctx, more, ir, ms); err != nil {
+			if err := d.addTombstones(ctx, more, ir, ms); err != nil {
 				return nil, fmt.Errorf("delete from block %s: %w", b.Dir(), durable.MarkDamage(err))
 			}
 		}
 	}
 	if more.Total() == 0 {
-		return g.dead, nil
+		return g.tombs, nil
 	}
-	return blocks.NewTombstones(g.dead, more), nil
+	return blocks.NewTombstones(g.tombs, more), nil
 }
 
-func (d Deletion) addTo(ctx context.Context, out *tombstones.MemTombstones, ir tsdb.IndexReader, ms []*labels.Matcher) error {
-	p, err := tsdb.PostingsForMatchers(ctx, ir, slices.Clone(ms)...) // it sorts them
+func (d Deletion) addTombstones(ctx context.Context, out *tombstones.MemTombstones, ir tsdb.IndexReader, ms []*labels.Matcher) error {
+	// Clone, because PostingsForMatchers sorts its arguments.
+	p, err := tsdb.PostingsForMatchers(ctx, ir, slices.Clone(ms)...)
 	if err != nil {
 		return err
 	}
@@ -156,7 +163,8 @@ func (d Deletion) addTo(ctx context.Context, out *tombstones.MemTombstones, ir t
 			return err
 		}
 		if slices.ContainsFunc(chks, func(c chunks.Meta) bool { return c.OverlapsClosedInterval(d.Mint, d.Maxt) }) {
-			// Not beyond the samples: Intervals.Add panics on a second interval that ends at the largest int64.
+			// Clamp to the series' samples, because Intervals.Add panics on a second interval that
+			// ends at math.MaxInt64.
 			out.AddInterval(p.At(), tombstones.Interval{Mint: max(d.Mint, chks[0].MinTime), Maxt: min(d.Maxt, chks[len(chks)-1].MaxTime)})
 		}
 	}

@@ -16,16 +16,17 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/split"
 )
 
-// The parts of a query read the same series at once, each from its own time on, while samples come.
+// The subqueries of a split query can read the same series concurrently, each from its own start
+// time, while samples are appended.
 func TestSharedSeries(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	for i := range 5 {
 		x.fill(fmt.Sprint("a", i), base, 200)
 	}
 	x.freezeFlush()
 	for i := range 5 {
 		x.fill(fmt.Sprint("a", i), base+200*60_000, 100)
-		x.add(fmt.Sprint("a", i), base+150*60_000+1, 7) // late
+		x.add(fmt.Sprint("a", i), base+150*60_000+1, 7) // Out of order.
 	}
 	x.delete("a1", base+10*60_000, base+20*60_000)
 	q, err := x.Querier(math.MinInt64, math.MaxInt64)
@@ -45,7 +46,7 @@ func TestSharedSeries(t *testing.T) {
 					i++
 				}
 				if got := samplesOf(s.From(at)); fmt.Sprint(got) != fmt.Sprint(want[i:]) {
-					t.Errorf("%s from %d: %v instead of %v", s.Labels(), from, got, want[i:])
+					t.Errorf("%s from minute %d: got %v, want %v", s.Labels(), from, got, want[i:])
 				}
 			})
 		}

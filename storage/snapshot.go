@@ -19,57 +19,60 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// Snapshot holds the samples of one moment, by references, until Release. One goroutine at a time may use it.
+// Snapshot is a point-in-time view of a Store. It holds references to blocks and memtables until
+// Release is called. It is not safe for concurrent use.
 type Snapshot struct {
-	s      *layout
-	blocks []held
-	mems   []frozenAt // that are not in blocks yet
-	live   *live      // may be nil
+	s      *storeState
+	blocks []blockView
+	mems   []frozenView // Frozen memtables that the snapshot has not flushed yet.
+	active *activeView  // Nil if the active memtable was empty or was frozen for the snapshot.
 	cutoff int64
 	once   sync.Once
 }
 
-// frozenAt is a frozen memtable with the deletes that it had.
-type frozenAt struct {
-	m    *memtable
-	dels []Deletion
+// frozenView is a frozen memtable with the deletes that it had when the snapshot was taken.
+type frozenView struct {
+	m       *memtable
+	deletes []Deletion
 }
 
-// live is what the active memtable has at the moment of a snapshot.
-type live struct {
+// activeView is the content of the active memtable when the snapshot was taken.
+type activeView struct {
 	m     *memtable
 	mark  *mem.Mark
 	files blocks.Files
 }
 
-// Snapshot takes hold of all samples. It copies nothing. The active memtable stays active until a flush is worth it. Who needs
-// all samples in blocks calls Freeze first: PersistClean and ExactQuerier do. Applier only.
+// Snapshot returns a point-in-time view of all samples without copying them. It freezes the active
+// memtable if that is worth flushing, and otherwise leaves it active. Callers that need all samples
+// in blocks, such as users of PersistClean and Snapshot.ExactQuerier, must call Freeze first. Must
+// be called from the apply goroutine.
 func (s *Store) Snapshot() *Snapshot {
-	p := &Snapshot{s: s.layout, cutoff: s.cutoff.Load()}
-	if m := s.active; !m.Empty() && !m.ripe() {
+	p := &Snapshot{s: s.storeState, cutoff: s.cutoff.Load()}
+	if m := s.active; !m.Empty() && !m.worthFlushing() {
 		if mark := m.Mark(); mark != nil {
 			m.acquire()
 			mint, maxt := m.Bounds()
-			p.live = &live{m, mark, blocks.Files{MinTime: mint, MaxTime: maxt + 1, Pos: s.pos}}
+			p.active = &activeView{m, mark, blocks.Files{MinTime: mint, MaxTime: maxt + 1, Pos: s.pos}}
 		}
 	}
-	if p.live == nil {
+	if p.active == nil {
 		s.Freeze()
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, b := range s.blocks {
 		b.Pin()
-		p.blocks = append(p.blocks, b.heldLocked())
+		p.blocks = append(p.blocks, b.viewLocked())
 	}
 	for _, m := range s.frozen {
 		m.acquire()
-		p.mems = append(p.mems, frozenAt{m, m.dels})
+		p.mems = append(p.mems, frozenView{m, m.deletes})
 	}
 	return p
 }
 
-// Release gives up what the snapshot holds. What Persist made stays.
+// Release drops the snapshot's references. It does not remove files written by Persist.
 func (p *Snapshot) Release() {
 	p.once.Do(func() {
 		for _, h := range p.blocks {
@@ -78,24 +81,25 @@ func (p *Snapshot) Release() {
 		for _, f := range p.mems {
 			f.m.release()
 		}
-		if p.live != nil {
-			p.live.mark.Release()
-			p.live.m.release()
+		if p.active != nil {
+			p.active.mark.Release()
+			p.active.m.release()
 		}
 	})
 }
 
-// Flush makes blocks of the frozen memtables, and gives up their memory. It is not left to the flusher, which after a Reset no longer knows them.
+// Flush writes the snapshot's frozen memtables to blocks and releases them. The snapshot cannot
+// rely on background flushes, because the store forgets these memtables on Reset.
 func (p *Snapshot) Flush() error {
 	for len(p.mems) > 0 {
 		f := p.mems[0]
-		made, err := p.s.flushed(f.m)
+		made, err := p.s.flushMemtable(f.m)
 		if err != nil {
-			return p.s.noteWriteError(err)
+			return p.s.reportWriteError(err)
 		}
 		for _, b := range made {
 			b.Pin()
-			p.blocks = append(p.blocks, newBlock(b, f.dels).heldLocked())
+			p.blocks = append(p.blocks, newBlock(b, f.deletes).viewLocked())
 		}
 		f.m.release()
 		p.mems = p.mems[1:]
@@ -103,18 +107,19 @@ func (p *Snapshot) Flush() error {
 	return nil
 }
 
-// Persist puts the samples as blocks into dst, an existing directory on the
-// same file system, and returns their files with checksums. Frozen memtables are
-// flushed for it; data that is in blocks already is linked, not copied. What is in the
-// active memtable gets into a block that only Reset and LinkBlock know. When it
-// returns, everything below dst is on disk. Not for the applier's goroutine.
+// Persist writes the snapshot as blocks to dst and returns their files with checksums. dst must be
+// an existing directory on the same file system as the store.
+//
+// Frozen memtables are flushed first, and blocks are hard-linked and not copied. The active
+// memtable is written as a memtable file, which only Load and LinkBlock can read. Everything under
+// dst is synced when Persist returns. It must not be called from the apply goroutine.
 func (p *Snapshot) Persist(ctx context.Context, dst string) ([]blocks.Files, error) {
 	return p.persist(ctx, dst, nil, false)
 }
 
-// PersistClean is Persist for other readers of the directory: deleted and
-// expired samples are really gone from its blocks. (A stock Prometheus knows no
-// cutoff, and panics on a series with two tombstones, see hidden.)
+// PersistClean is like Persist, but rewrites blocks so that deleted and expired samples are
+// physically removed. Use it when other programs read the directory: stock Prometheus does not know
+// the cutoff, and can panic on a series with two tombstones (see Hidden).
 func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files, error) {
 	if p.cutoff == NoTime {
 		return p.persist(ctx, dst, nil, true)
@@ -123,11 +128,12 @@ func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files
 	return p.persist(ctx, dst, []Deletion{{math.MinInt64, p.cutoff - 1, [][]*labels.Matcher{all}}}, true)
 }
 
-// PersistCommon is PersistClean in chunks that every version of Prometheus and Thanos reads, without start timestamps.
+// PersistCommon is like PersistClean, but drops start timestamps and only writes chunk encodings
+// that every version of Prometheus and Thanos can read.
 func (p *Snapshot) PersistCommon(ctx context.Context, dst string) error {
 	made, err := p.PersistClean(ctx, dst)
 	for i := 0; err == nil && i < len(made); i++ {
-		err = p.s.noteWriteError(makeCommon(ctx, made[i].Dir(dst)))
+		err = p.s.reportWriteError(makeCompatible(ctx, made[i].Dir(dst)))
 	}
 	return err
 }
@@ -145,32 +151,32 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, cle
 		switch {
 		case err != nil:
 		case clean && x.Dead.N > 0:
-			f, err = p.s.files.Merge(ctx, dst, x)
+			f, err = p.s.folder.Merge(ctx, dst, x)
 		default:
 			f, err = f.Link(h.b.Dir(), dst, x.Dead)
 		}
 		if err != nil {
-			return nil, p.s.noteDamage(p.s.noteWriteError(err))
+			return nil, p.s.reportCorruption(p.s.reportWriteError(err))
 		}
 		if len(f.Files) > 0 {
 			out = append(out, f)
 		}
 	}
-	if p.live != nil {
-		f, err := writeMemFile(ctx, dst, p.live.mark, p.live.files)
+	if p.active != nil {
+		f, err := writeMemFile(ctx, dst, p.active.mark, p.active.files)
 		if err != nil {
-			return nil, p.s.noteWriteError(err)
+			return nil, p.s.reportWriteError(err)
 		}
 		out = append(out, f)
 	}
-	return out, p.s.noteWriteError(durable.SyncTree(dst))
+	return out, p.s.reportWriteError(durable.SyncTree(dst))
 }
 
-// ExactQuerier is Store.ExactQuerier over the snapshot, after Flush.
+// ExactQuerier is like Store.ExactQuerier, but reads the snapshot. Flush must be called first.
 func (p *Snapshot) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
-	q := &querier{Querier: view.Querier{MinTime: max(mint, p.cutoff), MaxTime: maxt, Exact: true, Note: p.s.noteReadError}}
+	q := &querier{Querier: view.Querier{MinTime: max(mint, p.cutoff), MaxTime: maxt, Exact: true, Note: p.s.reportReadError}}
 	for _, h := range p.blocks {
-		if err := q.addHeld(h); err != nil {
+		if err := q.addBlock(h); err != nil {
 			return nil, errors.Join(err, q.Close())
 		}
 	}

@@ -6,6 +6,8 @@ package storage
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -24,35 +26,41 @@ const (
 	retryMax = time.Minute
 )
 
-// Store holds the samples of one node. Its own methods are for the applier; those of its parts are for any goroutine, unless
-// they say something else.
+// Store holds the samples of one node. Methods that change the logical state say so by requiring
+// the apply goroutine. All other methods are safe for concurrent use.
 type Store struct {
-	*layout
-	flusher
-	merger
-	scrubber
+	*storeState
 
-	pos uint64 // see SetPosition; applier only
+	// pos is the current log position (see SetPosition). Only the apply goroutine uses it.
+	pos uint64
+	// lowDisk pauses compactions. See SetLowDisk.
+	lowDisk atomic.Bool
+	// compactMu serializes compactions and tombstone cleanups, because both replace blocks.
+	compactMu sync.Mutex
 }
 
-// Open empties o.Dir and opens an empty store in it.
+// Open deletes the contents of o.Dir and opens an empty store in it.
 func Open(o Options) (*Store, error) {
 	o.setDefaults()
 	wakeUp := func() chan struct{} { return make(chan struct{}, 1) }
-	l := &layout{
-		disk:      &disk{opts: o, kickScrub: wakeUp()},
-		kickFlush: wakeUp(), kickMerge: wakeUp(), kickSettle: wakeUp(), kickCompare: wakeUp(),
-		ahead: map[ulid.ULID]ahead{},
+	l := &storeState{
+		opts:        o,
+		kickFlush:   wakeUp(),
+		kickCompact: wakeUp(),
+		kickResolve: wakeUp(),
+		kickDedup:   wakeUp(),
+		kickScrub:   wakeUp(),
+		preloaded:   map[ulid.ULID]preloadedBlock{},
 	}
 	l.drained.L = &l.mu
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.m = newMetrics(o.Registerer, l)
+	l.metrics = newMetrics(o.Registerer, l)
 	var err error
-	if l.files, err = blocks.OpenFolder(o.Dir, l.m.compactor, o.Logger, o.onDisk, l.floats); err != nil {
+	if l.folder, err = blocks.OpenFolder(o.Dir, l.metrics.compactor, o.Logger, o.onDisk, l.effectiveFloatEncoding); err != nil {
 		l.cancel()
 		return nil, err
 	}
-	s := &Store{layout: l, flusher: flusher{l}, merger: merger{settler: settler{l}}, scrubber: scrubber{l}}
+	s := &Store{storeState: l}
 	c, err := s.Load("", nil)
 	if err != nil {
 		s.cancel()
@@ -60,13 +68,15 @@ func Open(o Options) (*Store, error) {
 	}
 	s.Reset(c, NoTime, nil)
 	if !o.Manual {
-		s.wg.Go(func() { s.work("Flushing a memtable", s.FlushOne, s.kickFlush, s.m.flushFailures) })
-		s.wg.Go(func() { s.work("Merging blocks", s.MergeOne, s.kickMerge, s.m.mergeFailures) })
+		s.wg.Go(func() { s.runWorker("Memtable flush failed", s.FlushOne, s.kickFlush, s.metrics.flushFailures) })
 		s.wg.Go(func() {
-			s.work("Finding the samples that a delete hides", s.SettleOne, s.kickSettle, s.m.settleFailures)
+			s.runWorker("Block compaction failed", s.MergeOne, s.kickCompact, s.metrics.compactionFailures)
 		})
 		s.wg.Go(func() {
-			s.work("Comparing an imported block with the others", s.CompareOne, s.kickCompare, s.m.settleFailures)
+			s.runWorker("Failed to resolve deletes into tombstones", s.SettleOne, s.kickResolve, s.metrics.resolveFailures)
+		})
+		s.wg.Go(func() {
+			s.runWorker("Failed to deduplicate an imported block", s.CompareOne, s.kickDedup, s.metrics.resolveFailures)
 		})
 		s.wg.Go(s.scrubLoop)
 		s.wg.Go(s.prepareLoop)
@@ -74,21 +84,21 @@ func Open(o Options) (*Store, error) {
 	return s, nil
 }
 
-// work does one after the other until there is nothing left to do, and again at
-// each kick. What failed is tried again, but not what the disk itself has
-// failed (ErrWrite).
-func (s *Store) work(name string, one func() (bool, error), kick <-chan struct{}, failures prometheus.Counter) {
+// runWorker calls step until it reports that there is no more work, and then waits for the next
+// kick. It retries errors with exponential backoff, except that it exits after a disk write failure
+// (durable.ErrWrite).
+func (s *Store) runWorker(name string, one func() (bool, error), kick <-chan struct{}, failures prometheus.Counter) {
 	wait := retryMin
 	for s.ctx.Err() == nil {
 		worked, err := one()
 		switch {
 		case errors.Is(err, durable.ErrWrite):
 			failures.Inc()
-			s.opts.Logger.Error(name+"; no other will be tried", "err", err)
+			s.opts.Logger.Error(name+"; not retrying after a disk write error", "err", err)
 			return
 		case err != nil && s.ctx.Err() == nil:
 			failures.Inc()
-			s.opts.Logger.Error(name+"; will try again", "in", wait, "err", err)
+			s.opts.Logger.Error(name+"; will retry", "in", wait, "err", err)
 			select {
 			case <-time.After(wait):
 			case <-s.ctx.Done():
@@ -107,23 +117,25 @@ func (s *Store) work(name string, one func() (bool, error), kick <-chan struct{}
 	}
 }
 
-// Reset replaces the content of the store by c, and sets the cutoff. known is asked for the series of the active memtable; it may be nil.
-// Running flushes and merges are discarded; running queries keep what they read. Applier only.
+// Reset replaces the content of the store with c and sets the cutoff. known, which may be nil, is
+// called for each series of the new active memtable. The results of running flushes and compactions
+// are discarded. Running queries keep reading the old content. Must be called from the apply
+// goroutine.
 func (s *Store) Reset(c *Content, cutoff int64, known Known) {
 	active := c.mems[len(c.mems)-1]
 	if known == nil {
 		known = func(labels.Labels) (labels.Labels, *Ref) { return labels.EmptyLabels(), nil }
 	}
-	active.introduce(known)
+	active.restoreRefs(known)
 	s.mu.Lock()
 	mems := append(s.frozen, s.active)
 	s.frozen, s.active = c.mems[:len(c.mems)-1], active
 	s.resets++
 	s.replaceLocked(s.blocks, c.blocks)
-	for _, a := range s.ahead {
+	for _, a := range s.preloaded {
 		s.replaceLocked([]*block{a.block}, nil)
 	}
-	clear(s.ahead)
+	clear(s.preloaded)
 	s.cutoff.Store(cutoff)
 	s.drained.Broadcast()
 	s.mu.Unlock()
@@ -131,11 +143,11 @@ func (s *Store) Reset(c *Content, cutoff int64, known Known) {
 		m.release()
 	}
 	kick(s.kickFlush)
-	kick(s.kickMerge)
+	kick(s.kickCompact)
 }
 
-// Close stops the background work and waits for it, and for running queries'
-// blocks. Nothing is flushed: what matters is in the log.
+// Close stops the background goroutines and waits for them, and for queries that are still reading
+// blocks. It does not flush memtables, because their samples are in the log.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -147,7 +159,9 @@ func (s *Store) Close() error {
 	s.drained.Broadcast()
 	installed := s.blocks
 	s.mu.Unlock()
-	for _, b := range installed { // they read other blocks, for the end of which those wait that were replaced
+	// Close the queriers of pending import deduplications first. They keep other blocks open, and
+	// the removal of a replaced block waits for its readers.
+	for _, b := range installed {
 		if b.Ended != nil {
 			_ = b.Ended()
 		}
@@ -156,10 +170,10 @@ func (s *Store) Close() error {
 	s.mu.Lock()
 	mems := append(s.frozen, s.active)
 	installed = s.blocks
-	for _, a := range s.ahead {
+	for _, a := range s.preloaded {
 		installed = append(installed, a.block)
 	}
-	s.active, s.frozen, s.blocks, s.ahead = nil, nil, nil, nil
+	s.active, s.frozen, s.blocks, s.preloaded = nil, nil, nil, nil
 	s.mu.Unlock()
 	for _, m := range mems {
 		m.release()
@@ -168,16 +182,16 @@ func (s *Store) Close() error {
 	for _, b := range installed {
 		errs = append(errs, b.Close())
 	}
-	s.files.Close()
+	s.folder.Close()
 	return errors.Join(errs...)
 }
 
-// SetPosition tells the position in the log of what is appended and deleted from
-// now on. Blocks carry it, see blocks.Files.Pos. Applier only.
+// SetPosition sets the log position of subsequent appends and deletes. Blocks record it in
+// blocks.Files.Pos. Must be called from the apply goroutine.
 func (s *Store) SetPosition(pos uint64) { s.pos = pos }
 
-// SetCutoff raises the retention limit; LowerCutoff lowers it. Blocks wholly
-// below are dropped. Applier only.
+// SetCutoff raises the retention cutoff to t and drops the blocks that are entirely below it. It
+// never lowers the cutoff; see LowerCutoff. Must be called from the apply goroutine.
 func (s *Store) SetCutoff(t int64) {
 	if t <= s.cutoff.Load() {
 		return
@@ -188,7 +202,8 @@ func (s *Store) SetCutoff(t int64) {
 	s.dropExpiredLocked()
 }
 
-// LowerCutoff lowers the retention limit. What was below it must have been deleted. Applier only.
+// LowerCutoff lowers the retention cutoff to t. The caller must first delete all samples below the
+// old cutoff, or they could become visible again. Must be called from the apply goroutine.
 func (s *Store) LowerCutoff(t int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,23 +16,23 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// No test leaves a goroutine behind.
+// TestMain checks that no test leaks a goroutine.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// Deletes that come between the making of a block and its installation hit it.
+// Deletes that arrive between writing a block and installing it apply to the block.
 func TestDeleteRacesFlush(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 10)
 	x.fill("b", base, 10)
 	x.freeze()
 	m := x.frozen[0]
-	x.delete("a", base, base+60_000) // before the flush begins
-	raw, err := x.flushed(m)
+	x.delete("a", base, base+60_000) // Before the flush starts.
+	raw, err := x.flushMemtable(m)
 	require.NoError(t, err)
-	x.delete("a", base+5*60_000, base+6*60_000) // raw blocks are written
+	x.delete("a", base+5*60_000, base+6*60_000) // After the blocks are written.
 	x.delete("b", math.MinInt64, math.MaxInt64)
 	x.delete("none", math.MinInt64, math.MaxInt64)
-	x.add("b", base+3*60_000, 33) // written after the delete
+	x.add("b", base+3*60_000, 33) // Written after the delete, so it stays visible.
 	const want = "a: 2=2 3=3 4=4 7=7 8=8 9=9\nb: 3=33\n"
 	require.Equal(t, want, x.all())
 	x.installFlushed(m, raw)
@@ -45,9 +45,9 @@ func TestDeleteRacesFlush(t *testing.T) {
 	x.noLeftovers()
 }
 
-// Whether a node still has the chunks of a series that is deleted shows nowhere.
-func TestDeletedSeriesDoesNotShow(t *testing.T) {
-	x := manual(t)
+// A deleted series is never returned, whether or not its chunks still exist.
+func TestDeletedSeriesIsHidden(t *testing.T) {
+	x := openManual(t)
 	x.fill("a", base, 10)
 	x.fill("b", base, 10)
 	x.delete("a", math.MinInt64, math.MaxInt64)
@@ -70,29 +70,29 @@ func TestDeletedSeriesDoesNotShow(t *testing.T) {
 	x.fill("c", base, 10)
 	x.freezeFlush()
 	x.delete("c", math.MinInt64, math.MaxInt64)
-	require.Equal(t, []string{"b"}, shown(), "from a block")
+	require.Equal(t, []string{"b"}, shown(), "after a delete from a block")
 	require.NoError(t, x.Clean(t.Context()))
 	require.Equal(t, []string{"b"}, shown())
 }
 
-// merging is a store with three blocks and what rewrite has of them once the merged
-// block is there.
-func merging(t *testing.T) (*tester, []held, *blocks.Block) {
-	x := manual(t)
+// midCompaction returns a store with three blocks, stopped in the middle of compact: the output is
+// written but not installed. It also returns the sources and the output.
+func midCompaction(t *testing.T) (*tester, []blockView, *blocks.Block) {
+	x := openManual(t)
 	for i := range int64(3) {
 		x.fill("a", base+i*partition, 3)
 		x.fill("b", base+i*partition, 3)
 		x.freezeFlush()
 	}
 	x.mu.Lock()
-	x.mergeDels = &[]Deletion{}
-	var old []held
+	x.compactionDeletes = &[]Deletion{}
+	var old []blockView
 	for _, b := range x.blocks {
 		b.Pin()
-		old = append(old, b.heldLocked())
+		old = append(old, b.viewLocked())
 	}
 	x.mu.Unlock()
-	made, err := x.merge(old)
+	made, err := x.writeCompacted(old)
 	require.NoError(t, err)
 	for _, h := range old {
 		h.b.Unpin()
@@ -100,16 +100,16 @@ func merging(t *testing.T) (*tester, []held, *blocks.Block) {
 	return x, old, made
 }
 
-// The same with a merge, and a retention that drops what is being merged.
+// Deletes, retention and resets that happen during a compaction apply to its output.
 func TestDeleteRacesMerge(t *testing.T) {
 	t.Run("delete", func(t *testing.T) {
-		x, old, made := merging(t)
+		x, old, made := midCompaction(t)
 		x.delete("a", math.MinInt64, base+partition+60_000)
 		x.delete("b", base, base)
-		require.Len(t, *x.mergeDels, 2)
+		require.Len(t, *x.compactionDeletes, 2)
 		want := x.all()
 		require.Equal(t, "a: 122=2 240=0 241=1 242=2\nb: 1=1 2=2 120=0 121=1 122=2 240=0 241=1 242=2\n", want)
-		x.installMerged(old, made, 1)
+		x.installCompacted(old, made, 1)
 		require.Len(t, x.BlockMetas(), 1)
 		require.Equal(t, want, x.all())
 		require.NoError(t, x.Clean(t.Context()))
@@ -117,20 +117,20 @@ func TestDeleteRacesMerge(t *testing.T) {
 		x.noLeftovers()
 	})
 	t.Run("retention", func(t *testing.T) {
-		x, old, made := merging(t)
+		x, old, made := midCompaction(t)
 		x.SetCutoff(base + partition)
 		want := x.all()
 		require.Equal(t, "a: 120=0 121=1 122=2 240=0 241=1 242=2\nb: 120=0 121=1 122=2 240=0 241=1 242=2\n", want)
-		x.installMerged(old, made, 1)
+		x.installCompacted(old, made, 1)
 		require.Len(t, x.BlockMetas(), 1)
 		require.Equal(t, want, x.all())
 		x.noLeftovers()
 	})
 	t.Run("reset", func(t *testing.T) {
-		x, old, made := merging(t)
+		x, old, made := midCompaction(t)
 		require.NoError(t, x.reset("", nil, NoTime))
-		x.installMerged(old, made, 1)
-		require.Empty(t, x.BlockMetas(), "the result of a merge of former blocks is dropped")
+		x.installCompacted(old, made, 1)
+		require.Empty(t, x.BlockMetas(), "the output of a compaction from before the reset must be discarded")
 		require.Empty(t, x.all())
 		x.noLeftovers()
 	})
@@ -147,13 +147,13 @@ func TestMaybeFreeze(t *testing.T) {
 	x.fill("a", base, 19)
 	require.Empty(t, x.frozen)
 	x.add("b", base-100, 1)
-	require.Len(t, x.frozen, 1, "twenty samples")
+	require.Len(t, x.frozen, 1, "20 samples must trigger a freeze")
 	require.NoError(t, x.MaybeFreeze())
-	require.Len(t, x.frozen, 1, "an empty memtable stays")
+	require.Len(t, x.frozen, 1, "an empty memtable must not be frozen")
 }
 
 func TestResetAndReopen(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 3)
 	x.freezeFlush()
 	x.add("a", base+180_000, 3)
@@ -169,11 +169,11 @@ func TestResetAndReopen(t *testing.T) {
 	require.Equal(t, base, x.Cutoff())
 	x.noLeftovers()
 
-	files[0].ULID[3]++ // a block that is not there
+	files[0].ULID[3]++ // Refer to a block that does not exist.
 	x.add("c", base, 1)
 	want = x.all()
 	require.ErrorIs(t, x.reset(dst, files, NoTime), os.ErrNotExist)
-	require.Equal(t, want, x.all(), "on an error nothing changes")
+	require.Equal(t, want, x.all(), "a failed load must not change the store")
 	x.noLeftovers()
 
 	require.NoError(t, x.Close())
@@ -182,6 +182,6 @@ func TestResetAndReopen(t *testing.T) {
 	_, _, err = x.Lookup(nil, series("a"), base)
 	require.ErrorIs(t, err, ErrClosed)
 	y := openStore(t, Options{Dir: x.opts.Dir, Manual: true})
-	require.Empty(t, y.all(), "a store that is opened is empty")
+	require.Empty(t, y.all(), "a reopened store must be empty")
 	y.noLeftovers()
 }

@@ -21,66 +21,67 @@ import (
 // tier is one source of a query: a memtable or a block.
 type tier struct {
 	r          tsdb.BlockReader
-	m          *memtable  // nil for a block
-	mint, maxt int64      // closed bounds of its samples
-	dels       []Deletion // that are not in its tombstones
-	gaps       bool       // it may hold deleted samples
-	// rank is 0 but for imported blocks that are not compared with the others yet. Of two samples at one time that of the
-	// lower rank counts.
+	m          *memtable  // Nil for a block.
+	mint, maxt int64      // Inclusive bounds of the samples.
+	deletes    []Deletion // Deletes that are not in the tombstones of r.
+	hasDeletes bool       // Whether the tier may contain deleted samples.
+	// rank is 0, except for imported blocks that have not been deduplicated yet. If two tiers have
+	// a sample at the same timestamp, the one with the lower rank wins.
 	rank uint64
 }
 
-// tiersLocked lists the tiers that may have samples in [mint, maxt], those whose samples count most last. Memtables
-// among them are acquired; s.mu is held to read, and until the readers of the
-// blocks are open.
-func (s *layout) tiersLocked(mint, maxt int64) []tier {
+// tiersLocked returns the tiers that may have samples in [mint, maxt], in order of increasing
+// precedence. It acquires a reference to each returned memtable. s.mu must be held for reading
+// until the readers of the returned blocks are open.
+func (s *storeState) tiersLocked(mint, maxt int64) []tier {
 	var ts []tier
 	for _, b := range s.blocks {
 		if b.MinTime() <= maxt && mint < b.MaxTime() {
-			ts = append(ts, b.heldLocked().tier())
+			ts = append(ts, b.viewLocked().tier())
 		}
 	}
 	slices.SortStableFunc(ts, func(a, b tier) int { return cmp.Compare(b.rank, a.rank) })
 	for _, m := range s.memtablesLocked() {
-		r := m.Reader(mint, maxt) // before Bounds, so that it sees nothing beyond
+		// Call Reader before Bounds, so that the reader sees no samples outside the bounds.
+		r := m.Reader(mint, maxt)
 		if lo, hi := m.Bounds(); lo <= maxt && mint <= hi {
 			m.acquire()
-			ts = append(ts, tier{r: r, m: m, mint: lo, maxt: hi, dels: m.dels, gaps: len(m.dels) > 0})
+			ts = append(ts, tier{r: r, m: m, mint: lo, maxt: hi, deletes: m.deletes, hasDeletes: len(m.deletes) > 0})
 		}
 	}
 	return ts
 }
 
-// memtablesLocked lists the memtables that have samples, the oldest first.
-func (s *layout) memtablesLocked() []*memtable {
+// memtablesLocked returns the non-empty memtables, oldest first.
+func (s *storeState) memtablesLocked() []*memtable {
 	if s.active == nil || s.active.Empty() {
 		return s.frozen
 	}
 	return append(slices.Clip(s.frozen), s.active)
 }
 
-func (h held) tier() tier {
-	t := tier{r: blocks.Source{Block: h.b.Block, Dead: h.dead}, mint: h.b.MinTime(), maxt: h.b.MaxTime() - 1, dels: h.dels, gaps: h.tombstones() > 0}
-	if h.doubt != nil {
-		t.rank = h.doubt.rank
+func (h blockView) tier() tier {
+	t := tier{r: blocks.Source{Block: h.b.Block, Dead: h.tombs}, mint: h.b.MinTime(), maxt: h.b.MaxTime() - 1, deletes: h.deletes, hasDeletes: h.numTombstones() > 0}
+	if h.dedup != nil {
+		t.rank = h.dedup.rank
 	}
 	return t
 }
 
-// heldChunks is enough for a day of most series.
+// heldChunks is the value of view.Source.Held. It covers a day of samples for most series.
 const heldChunks = 64
 
-// source is the tier as its reader shows it to a query of the range.
+// source returns the view.Source that reads the tier through r, for a query of [mint, maxt].
 func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
 	s := &view.Source{Index: r.index, Chunks: r.chunks, MinTime: t.mint, MaxTime: t.maxt, Rank: t.rank, Held: heldChunks, Mapped: t.m == nil}
-	if !t.gaps {
+	if !t.hasDeletes {
 		return s
 	}
-	dels := within(t.dels, mint, maxt)
+	dels := overlappingDeletes(t.deletes, mint, maxt)
 	s.Gone = func(ref storage.SeriesRef, ls labels.Labels) (tombstones.Intervals, error) {
 		gone, err := r.tombstones.Get(ref)
 		if len(dels) > 0 {
-			gone = slices.Clone(gone) // Add changes it
+			gone = slices.Clone(gone) // Add modifies the slice in place.
 			for _, iv := range Hidden(dels, ls, t.mint, t.maxt) {
 				gone = gone.Add(iv)
 			}
@@ -90,10 +91,9 @@ func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
 	return s
 }
 
-// openTiers opens a reader of each tier that may have samples in the range, and
-// returns the start of the range, clamped by retention: the cutoff and the tiers
-// are those of one moment.
-func (s *layout) openTiers(mint, maxt int64) (int64, []tier, []tierReader, error) {
+// openTiers opens a reader for each tier that may have samples in [mint, maxt]. It also returns
+// mint clamped to the cutoff, so that the cutoff and the tiers are read atomically.
+func (s *storeState) openTiers(mint, maxt int64) (int64, []tier, []tierReader, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
@@ -112,7 +112,7 @@ func (s *layout) openTiers(mint, maxt int64) (int64, []tier, []tierReader, error
 	return mint, ts, rs, nil
 }
 
-// closeTiers ends what openTiers began.
+// closeTiers closes the readers and releases the memtables that openTiers returned.
 func closeTiers(ts []tier, rs []tierReader) (err error) {
 	for _, r := range rs {
 		err = errors.Join(err, r.Close())
@@ -123,9 +123,9 @@ func closeTiers(ts []tier, rs []tierReader) (err error) {
 	return err
 }
 
-// StartTime is the smallest timestamp of all tiers in milliseconds, or the
-// largest int64 if they are empty.
-func (s *layout) StartTime() int64 {
+// StartTime returns the lowest timestamp of all tiers in milliseconds, or math.MaxInt64 if the
+// store is empty.
+func (s *storeState) StartTime() int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	t := int64(math.MaxInt64)

@@ -19,13 +19,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// A Ref of a former memtable is renewed: heads number their series from 1 again.
+// A Ref into an earlier memtable must be renewed, because each memtable numbers its series from 1.
 func TestStaleRef(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.add("a", base, 1)
 	x.add("b", base, 2)
 	x.freeze()
-	x.add("b", base+60_000, 3) // gets the number that a had
+	x.add("b", base+60_000, 3) // Gets the ref that "a" had before.
 	x.add("a", base+60_000, 4)
 	require.Equal(t, "a: 0=1 1=4\nb: 0=2 1=3\n", x.all())
 	got, found, err := x.Lookup(x.refs["a"], series("b"), base)
@@ -34,18 +34,19 @@ func TestStaleRef(t *testing.T) {
 	require.Equal(t, 2.0, got.V)
 	_, found, err = x.Lookup(nil, labels.FromStrings(model.MetricNameLabel, "a"), base)
 	require.NoError(t, err)
-	require.False(t, found, "a part of the labels is not the series")
+	require.False(t, found, "a subset of the labels must not match the series")
 }
 
-// A query keeps its view and its files through everything, and lets go of them.
+// An open querier keeps its view and its files through every layout change, and releases them on
+// Close.
 func TestQueryOutlivesTiers(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 3)
 	x.freezeFlush()
 	x.fill("a", base+1800_000, 3)
 	x.freeze()
 	x.fill("a", base+3600_000, 3)
-	x.add("a", base+3590_000, 7) // makes the head own files
+	x.add("a", base+3590_000, 7) // Out of order.
 	want := x.all()
 	q, err := x.Querier(math.MinInt64, math.MaxInt64)
 	require.NoError(t, err)
@@ -54,33 +55,33 @@ func TestQueryOutlivesTiers(t *testing.T) {
 	require.Equal(t, want, dump(t, q), "after freeze and flush")
 	x.fill("z", base+5*partition, 1)
 	x.freezeFlush()
-	require.Positive(t, x.mergeAll())
-	require.Equal(t, want, dump(t, q), "after a merge")
+	require.Positive(t, x.compactAll())
+	require.Equal(t, want, dump(t, q), "after a compaction")
 	x.delete("a", math.MinInt64, math.MaxInt64)
 	require.Equal(t, want, dump(t, q), "after a delete")
 	require.NoError(t, x.Clean(t.Context()))
-	require.Equal(t, want, dump(t, q), "after a clean")
+	require.Equal(t, want, dump(t, q), "after a tombstone cleanup")
 	x.SetCutoff(base + 100*partition)
 	require.NoError(t, x.reset("", nil, NoTime))
 	require.Equal(t, want, dump(t, q), "after a reset")
 	require.Empty(t, x.all())
-	require.Greater(t, len(x.live()), 2, "the query holds files")
+	require.Greater(t, len(x.live()), 2, "the querier must keep its files")
 
 	require.NoError(t, q.Close())
-	require.NoError(t, q.Close(), "a second time does no harm")
+	require.NoError(t, q.Close(), "Close must be idempotent")
 	x.noLeftovers()
 }
 
-// A snapshot holds its moment whatever comes after.
-func TestSnapshotOfTheMoment(t *testing.T) {
-	x := manual(t)
+// A snapshot is not affected by later changes to the store.
+func TestSnapshotIsolation(t *testing.T) {
+	x := openManual(t)
 	x.fill("a", base, 3)
 	x.fill("b", base, 3)
 	x.freezeFlush()
-	x.delete("a", base, base) // a block with tombstones
+	x.delete("a", base, base) // A block with a delete.
 	x.fill("a", base+partition, 3)
 	x.freeze()
-	x.delete("a", base+partition, base+partition) // a frozen memtable with deletes
+	x.delete("a", base+partition, base+partition) // A frozen memtable with a delete.
 	x.fill("a", base+2*partition, 2)
 	want := x.all()
 	snap := x.Snapshot()
@@ -89,11 +90,11 @@ func TestSnapshotOfTheMoment(t *testing.T) {
 	x.flush()
 	x.delete("b", math.MinInt64, math.MaxInt64)
 	require.NoError(t, x.Clean(t.Context()))
-	x.mergeAll()
+	x.compactAll()
 	x.SetCutoff(base + 100*partition)
 	require.Empty(t, x.all())
 
-	for range 2 { // a Persist may be tried again
+	for range 2 { // Persist can be retried.
 		dst := t.TempDir()
 		files, err := snap.Persist(t.Context(), dst)
 		require.NoError(t, err)
@@ -104,15 +105,15 @@ func TestSnapshotOfTheMoment(t *testing.T) {
 		require.NoError(t, y.reset(dst, files, NoTime))
 		require.Equal(t, want, y.all())
 		x.delete("a", math.MinInt64, math.MaxInt64)
-		y.delete("b", math.MinInt64, math.MaxInt64) // must not reach the snapshot either
+		y.delete("b", math.MinInt64, math.MaxInt64) // Must not affect the snapshot either.
 	}
 	snap.Release()
 	snap.Release()
 	x.noLeftovers()
 }
 
-// Reset takes the memtables of a snapshot out of the flusher's hands: Persist
-// must not wait for it for ever.
+// After a Reset the store no longer flushes the memtables of an earlier snapshot, so Persist must
+// not wait for that.
 func TestSnapshotOutlivesReset(t *testing.T) {
 	for _, background := range []bool{false, true} {
 		x := openStore(t, Options{Manual: !background})
@@ -137,10 +138,10 @@ func TestSnapshotOutlivesReset(t *testing.T) {
 	}
 }
 
-// A reset may bring back the very blocks that a flush under way is about to install:
-// the flush must not take them for its own.
+// A Reset may install the same blocks that a running flush is about to install. The flush must not
+// treat them as its own.
 func TestResetWhileFlushing(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 10)
 	x.freeze()
 	snap := x.Snapshot()
@@ -150,7 +151,7 @@ func TestResetWhileFlushing(t *testing.T) {
 	snap.Release()
 
 	m := x.frozen[0]
-	m.acquire() // as FlushOne does before it writes
+	m.acquire() // As FlushOne does before it writes.
 	require.NoError(t, x.reset(dir, files, NoTime))
 	x.installFlushed(m, m.blocks)
 	m.release()
@@ -162,7 +163,7 @@ func TestResetWhileFlushing(t *testing.T) {
 }
 
 func TestPersistIsCancelled(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	x.fill("a", base, 3)
 	x.freezeFlush()
 	snap := x.Snapshot()
@@ -172,12 +173,12 @@ func TestPersistIsCancelled(t *testing.T) {
 	_, err := snap.Persist(ctx, t.TempDir())
 	require.ErrorIs(t, err, context.Canceled)
 	_, err = snap.Persist(t.Context(), filepath.Join(t.TempDir(), "absent", "below"))
-	require.NoError(t, err, "directories are made")
+	require.NoError(t, err, "Persist must create missing directories")
 }
 
-// A limit counts series that have samples, wherever the empty ones stand.
+// The limit only counts series that have samples.
 func TestSelectLimit(t *testing.T) {
-	x := manual(t)
+	x := openManual(t)
 	for _, name := range []string{"a", "b", "c", "d"} {
 		x.add(name, base, 1)
 	}
@@ -196,13 +197,14 @@ func TestSelectLimit(t *testing.T) {
 	require.Equal(t, []string{"b", "c"}, got)
 }
 
-// A range that two nodes have in other memtables and blocks gives the same files, with what a query finds in that range.
-func TestWriteBlockDependsOnSamplesAlone(t *testing.T) {
+// Two stores with the same samples but different layouts write identical block files, which contain
+// the samples that a query returns for that range.
+func TestWriteBlockIsDeterministic(t *testing.T) {
 	const m = int64(60_000)
 	dir := t.TempDir()
 	var files [2]blocks.Files
 	for i := range files {
-		x := manual(t)
+		x := openManual(t)
 		x.fill("a", base, 100)
 		if i == 0 {
 			x.freezeFlush()
@@ -211,7 +213,7 @@ func TestWriteBlockDependsOnSamplesAlone(t *testing.T) {
 		x.delete("a", base+20*m, base+29*m)
 		if i == 0 {
 			x.freezeFlush()
-			x.mergeAll()
+			x.compactAll()
 		}
 		mint, maxt := base+10*m, base+80*m
 		out := filepath.Join(dir, string(rune('x'+i)))
@@ -237,7 +239,7 @@ func TestWriteBlockDependsOnSamplesAlone(t *testing.T) {
 	require.Equal(t, files[0], files[1])
 }
 
-func TestWriteBlockOfNothing(t *testing.T) {
+func TestWriteEmptyBlock(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "out")
 	meta, err := blocks.Write(t.Context(), out, tsdb.BlockMeta{}, promstorage.EmptySeriesSet)
 	require.NoError(t, err)

@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package digest hashes the replicated state. Nodes at the same log index must get
-// the same, whatever the layout of their files: what a layout may change is left out.
+// Package digest hashes the replicated state for the consistency check between nodes. Nodes at the
+// same log index must compute the same hashes, so everything that depends on the physical layout of
+// their storage is excluded.
 package digest
 
 import (
@@ -20,7 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// Range is the digest of the samples of a range.
+// Range is the digest of the samples in a time range.
 type Range struct {
 	entry.TimeRange
 	Series  uint64 `json:"series"`
@@ -28,10 +29,14 @@ type Range struct {
 	Hash    string `json:"hash"`
 }
 
-// State hashes what must be equal on all nodes and is not a sample. Index and
-// term are left out: those of the entry are the same by themselves. So are the
-// pending cleans, which are how far this node is, and the list of deletes, of
-// which a node that came from an old snapshot knows less.
+// State hashes the replicated state other than the samples.
+//
+// It excludes the index and term, which are those of the digest entry on every node. It also
+// excludes the pending tombstone cleanups, which reflect local progress, and the list of recent
+// deletes, which is shorter on a node that was restored from an old snapshot.
+//
+// Fields that were added in later versions are only hashed if they are set, so that older versions
+// compute the same hash.
 func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 	h := newHasher()
 	c := s.Header
@@ -39,13 +44,13 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 		h.i64(v)
 	}
 	h.str(c.Settings.ClusterID)
-	if s := c.Settings.ReplicaLabels; s != "" { // likewise
+	if s := c.Settings.ReplicaLabels; s != "" {
 		h.str(s)
 	}
-	if ls := c.Settings.ExternalLabels; !ls.IsEmpty() { // else the hash is that of versions which do not know them
+	if ls := c.Settings.ExternalLabels; !ls.IsEmpty() {
 		h.labels(ls)
 	}
-	if c.Settings.Bucket { // false below entry.LevelOwnership, so older releases get the same hash
+	if c.Settings.Bucket { // False below entry.LevelOwnership, so older releases compute the same hash.
 		h.str("bucket")
 		h.i64(int64(c.Settings.BucketRetention))
 	}
@@ -84,14 +89,14 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 			h.str(m.Help)
 		}
 	}
-	if len(c.Shipped) > 0 { // else the hash is that of versions which do not know it
+	if len(c.Shipped) > 0 {
 		h.u64(uint64(len(c.Shipped)))
 		for _, name := range entry.SortedKeys(c.Shipped) {
 			h.str(name)
 			h.u64(c.Shipped[name])
 		}
 	}
-	if len(s.Owners)+len(s.Values) > 0 { // likewise
+	if len(s.Owners)+len(s.Values) > 0 {
 		h.u64(uint64(len(s.Owners)))
 		for _, x := range s.Owners {
 			h.str(x.Name)
@@ -106,14 +111,15 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 			h.str(string(s.Values[key]))
 		}
 	}
-	if len(s.Pairs) > 0 { // likewise
+	if len(s.Pairs) > 0 {
 		h.pairs(s)
 	}
 	return h.text(), nil
 }
 
-// Samples hashes those of a range, which q is for, series by series in the order of their labels. Series
-// without samples in the range do not count: they exist in some layouts only.
+// Samples hashes the samples in the range x, series by series in label order. q must cover x.
+// Series without samples in the range are skipped, because whether they exist depends on the
+// layout.
 func Samples(ctx context.Context, q promstorage.Querier, x entry.TimeRange, p *Pacer) (out Range, err error) {
 	out.TimeRange = x
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
@@ -152,33 +158,34 @@ func Samples(ctx context.Context, q promstorage.Querier, x entry.TimeRange, p *P
 }
 
 const (
-	// slice is how long a digest works before it rests rest times as
-	// long: a fifth of one core.
-	slice = 20 * time.Millisecond
-	rest  = 4
+	// A Pacer works for at least workSlice, and then sleeps restFactor times as long as it worked.
+	// This uses a fifth of one CPU core.
+	workSlice  = 20 * time.Millisecond
+	restFactor = 4
 )
 
-// Pacer spreads work out.
+// Pacer throttles hashing to limit its CPU use.
 type Pacer struct {
 	hurry bool
 	since time.Time
 	n     int
 }
 
-// NewPacer returns one that rests, unless somebody waits and it must hurry.
+// NewPacer returns a Pacer. If hurry is true, it never sleeps.
 func NewPacer(hurry bool) *Pacer { return &Pacer{hurry: hurry, since: time.Now()} }
 
-// Step is called often; it looks at the clock now and then.
+// Step must be called for each unit of work. Every 1024 calls, it sleeps if necessary and returns
+// the error of ctx.
 func (p *Pacer) Step(ctx context.Context) error {
 	if p.n++; p.n&1023 != 0 {
 		return nil
 	}
 	worked := time.Since(p.since)
-	if p.hurry || worked < slice {
+	if p.hurry || worked < workSlice {
 		return ctx.Err()
 	}
 	select {
-	case <-time.After(rest * worked):
+	case <-time.After(restFactor * worked):
 	case <-ctx.Done():
 	}
 	p.since = time.Now()

@@ -18,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// hasher feeds values to xxhash in an encoding without ambiguities.
+// hasher writes values to xxhash in an unambiguous encoding.
 type hasher struct {
 	d   *xxhash.Digest
 	buf []byte
@@ -32,7 +32,7 @@ func (h *hasher) reset() {
 }
 
 func (h *hasher) flush() {
-	_, _ = h.d.Write(h.buf) // never fails
+	_, _ = h.d.Write(h.buf) // Never fails.
 	h.buf = h.buf[:0]
 }
 
@@ -68,26 +68,26 @@ func (h *hasher) labels(ls labels.Labels) {
 	})
 }
 
-// Types of samples in a hash.
+// Tags for the type of a hashed sample.
 const (
 	hashFloat = iota
 	hashStale
 	hashHistogram
 	hashFloatHistogram
-	hashStart          // comes before the type, with the start timestamp, if there is one
-	hashGauge = 1 << 8 // or-ed to the type of a histogram
+	hashStart          // Precedes the start timestamp, if any, which is hashed before the type.
+	hashGauge = 1 << 8 // ORed into the type of a gauge histogram.
 )
 
-// sample hashes the current sample of it and returns its time. What a layout may
-// change does not count: the type of a stale marker, the reset hint of a counter,
-// the spans and empty buckets of a histogram.
+// sample hashes the iterator's current sample and returns its timestamp. It ignores details that
+// depend on the layout: the type of a stale marker, the counter reset hint, and the spans and empty
+// buckets of a histogram.
 func (h *hasher) sample(it chunkenc.Iterator, vt chunkenc.ValueType) int64 {
 	return h.value(storage.SampleAt(it, vt))
 }
 
 func (h *hasher) value(x storage.Sample) int64 {
 	h.i64(x.T)
-	if x.ST != 0 { // data without have the hash that they always had
+	if x.ST != 0 { // Samples without a start timestamp hash as in older versions.
 		h.u64(hashStart)
 		h.i64(x.ST)
 	}
@@ -107,7 +107,7 @@ func (h *hasher) value(x storage.Sample) int64 {
 	return x.T
 }
 
-// pairs hashes what is known of replicas and of the series that they send.
+// pairs hashes the HA deduplication state of the replicas and their series.
 func (h *hasher) pairs(s *snapshot.State) {
 	h.u64(uint64(s.Header.LastReplica))
 	h.u64(uint64(len(s.Header.Replicas)))
@@ -158,12 +158,12 @@ func (h *hasher) floatHistogram(x *histogram.FloatHistogram) {
 	h.floats(x.CustomValues)
 }
 
-// buckets hashes those of each side that are not empty, with their indexes.
+// buckets hashes the index and count of the non-empty buckets on each side.
 func buckets[C histogram.BucketCount](h *hasher, bits func(C) uint64, sides ...histogram.BucketIterator[C]) {
 	for _, it := range sides {
 		used := uint64(0)
 		for it.Next() {
-			if b := it.At(); b.Count != 0 { // nor the negative zero
+			if b := it.At(); b.Count != 0 { // Also skips negative zero.
 				h.i64(int64(b.Index))
 				h.u64(bits(b.Count))
 				used++

@@ -20,7 +20,7 @@ func TestPacer(t *testing.T) {
 	for range 1024 {
 		err = p.Step(ctx)
 	}
-	require.ErrorIs(t, err, context.DeadlineExceeded, "it rests, until it is told to end")
+	require.ErrorIs(t, err, context.DeadlineExceeded, "the pacer must sleep until the context is done")
 
 	p = NewPacer(false)
 	start, steps := time.Now(), 0
@@ -32,5 +32,5 @@ func TestPacer(t *testing.T) {
 		}
 		steps++
 	}
-	require.LessOrEqual(t, steps, 24, "5 ms each; at full speed it would be 60")
+	require.LessOrEqual(t, steps, 24, "each step takes 5ms, so 60 would fit without throttling")
 }

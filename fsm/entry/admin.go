@@ -14,50 +14,55 @@ import (
 	"github.com/prometheus/prometheus/tsdb/encoding"
 )
 
-// EncodeNoop makes an entry without effect. A new leader proposes one: its
-// application shows that the leader knows everything committed before its term.
+// EncodeNoop returns an entry that has no effect. A new leader proposes one, because applying it
+// proves that the leader has applied everything committed before its term.
 func EncodeNoop() []byte { return seal(newEntry(KindNoop)) }
 
-// EncodeTerm is EncodeNoop with a random number. So two terms that have begun with one number at one index can be told apart, which
-// happens where disks are put back to an earlier state. Nobody reads it, but it is in the sum of the entry.
+// EncodeTerm returns a no-op entry that contains a random nonce. The nonce is never decoded, but it
+// changes the entry's checksum. This distinguishes two terms that start with the same number at the
+// same index, which can happen after disks are rolled back to an earlier state.
 func EncodeTerm(nonce uint64) []byte {
 	return seal(binary.LittleEndian.AppendUint64(newEntry(KindNoop), nonce))
 }
 
-// Cutoff is the new retention limit in milliseconds.
+// Cutoff is an entry that raises the retention cutoff. Its value is in milliseconds.
 type Cutoff int64
 
-// EncodeCutoff makes an entry that raises the retention limit to t
-// (milliseconds): samples below are gone at once. t may be storage.NoTime or a
-// limit that holds already; the entry then only drops idle series ids.
+// EncodeCutoff returns an entry that raises the retention cutoff to t, in milliseconds. Older
+// samples become invisible immediately. If t is storage.NoTime or not above the current cutoff, the
+// entry only drops the IDs of idle series.
 func EncodeCutoff(t int64) []byte {
 	return seal(binary.AppendVarint(newEntry(KindCutoff), t))
 }
 
-// ClockBack is the time in milliseconds to which the clocks of the nodes were set back.
+// ClockBack is an entry that records that the nodes' clocks were set back. Its value is the new
+// time in milliseconds.
 type ClockBack int64
 
-// EncodeClockBack makes an entry that lets series go on at t though they have later samples. Those stay, and those of the same time are
-// decided as ever.
+// EncodeClockBack returns an entry that lets series accept samples from t on, even if they have
+// later samples. Those samples are kept, and the usual rules apply to a new sample with the same
+// timestamp as an existing one.
 func EncodeClockBack(t int64) []byte {
 	return seal(binary.AppendVarint(newEntry(KindClockBack), t))
 }
 
-// Clean is the id of a clean.
+// Clean is an entry that requests a tombstone cleanup. Its value is the task ID.
 type Clean string
 
-// EncodeClean makes an entry upon which every node rewrites its blocks that
-// hold deleted samples. WaitTask(id) tells when this node has.
+// EncodeClean returns an entry that makes every node rewrite its blocks that contain deleted
+// samples. FSM.WaitTask(id) waits for the local node to finish.
 func EncodeClean(id string) []byte { return seal(AppendString(newEntry(KindClean), id)) }
 
-// UserSnapshot asks every node for a snapshot of the state at the entry's index
-// in <data>/snapshots/<Name>. WaitTask(ID) tells when this node has it.
+// UserSnapshot is an entry that makes every node write a snapshot of the state at the entry's index
+// to <data>/snapshots/<Name>. FSM.WaitTask(ID) waits for the local node to finish.
 type UserSnapshot struct {
 	ID, Name string
-	Common   bool // in chunks that every version of Prometheus and Thanos reads, so without start timestamps
+	// Common restricts the snapshot to chunk encodings that every version of Prometheus and Thanos
+	// can read, which drops start timestamps.
+	Common bool
 }
 
-// EncodeUserSnapshot makes the entry.
+// EncodeUserSnapshot returns the entry for s.
 func EncodeUserSnapshot(s UserSnapshot) []byte {
 	k := KindUserSnapshot
 	if s.Common {
@@ -66,18 +71,18 @@ func EncodeUserSnapshot(s UserSnapshot) []byte {
 	return seal(AppendString(AppendString(newEntry(k), s.ID), s.Name))
 }
 
-// Delete removes the samples that exist at its log index, in the closed range
-// [Mint, Maxt] (milliseconds), of every series that one of the selectors
-// matches. All selectors take effect together.
+// Delete is an entry that removes samples in the closed range [Mint, Maxt], in milliseconds, from
+// every series that matches at least one selector. It only affects samples that exist at its log
+// index. All selectors take effect atomically.
 type Delete struct {
-	// ID makes the delete idempotent: one that was applied already has no effect,
-	// so a retry after a lost answer cannot delete what was written meanwhile.
+	// ID makes the delete idempotent. An ID that was already applied has no effect, so a retry
+	// after a lost response cannot delete samples written in between.
 	ID         string
 	Selectors  [][]*labels.Matcher
 	Mint, Maxt int64
 }
 
-// EncodeDelete makes a delete entry.
+// EncodeDelete returns the entry for d.
 func EncodeDelete(d Delete) []byte {
 	b := AppendString(newEntry(KindDelete), d.ID)
 	b = binary.AppendVarint(b, d.Mint)
@@ -118,7 +123,7 @@ func decodeDelete(p []byte) (Delete, error) {
 	return out, Done(&d)
 }
 
-// MaxDigestRanges bounds the ranges of one digest.
+// MaxDigestRanges is the maximum number of time ranges in a Digest.
 const MaxDigestRanges = 16
 
 // TimeRange is a closed range of timestamps in milliseconds.
@@ -127,21 +132,21 @@ type TimeRange struct {
 	Maxt int64 `json:"maxt"`
 }
 
-// Contains tells whether all of x lies in r.
+// Contains reports whether x lies entirely within r.
 func (r TimeRange) Contains(x TimeRange) bool { return r.Mint <= x.Mint && x.Maxt <= r.Maxt }
 
-// Digest asks every node for hashes of its logical state at the entry's index:
-// one of the tables, and one of the samples of each range. WaitDigest(ID) returns
-// this node's.
+// Digest is an entry that requests a consistency check. Every node hashes its logical state at the
+// entry's index, producing one hash for the tables and one for the samples in each range.
+// FSM.WaitDigest(ID) returns the local node's result.
 type Digest struct {
 	ID string
-	// Hurry makes the node work at full speed: somebody waits. Else it leaves most
-	// of a core to the rest.
+	// Hurry makes nodes hash at full speed, because a user is waiting. Otherwise they use a
+	// fraction of one CPU core.
 	Hurry  bool
-	Ranges []TimeRange // at most MaxDigestRanges
+	Ranges []TimeRange // At most MaxDigestRanges.
 }
 
-// EncodeDigest makes the entry.
+// EncodeDigest returns the entry for d.
 func EncodeDigest(d Digest) []byte {
 	b := AppendString(newEntry(KindDigest), d.ID)
 	hurry := byte(0)
@@ -161,7 +166,7 @@ func decodeDigest(p []byte) (Digest, error) {
 	hurry := d.Byte()
 	n := d.Uvarint64()
 	if d.Err() == nil && (hurry > 1 || n > MaxDigestRanges) {
-		return Digest{}, fmt.Errorf("%w: digest of %d ranges, flag %d", ErrFormat, n, hurry)
+		return Digest{}, fmt.Errorf("%w: digest has %d ranges and hurry flag %d", ErrFormat, n, hurry)
 	}
 	x.Hurry = hurry == 1
 	for ; n > 0 && d.Err() == nil; n-- {
@@ -170,25 +175,27 @@ func decodeDigest(p []byte) (Digest, error) {
 	return x, Done(&d)
 }
 
-// Settings are what must be the same on all nodes, whatever their configuration
-// files say. An entry replaces all of them.
+// Settings are the parameters that must be the same on all nodes, regardless of their configuration
+// files. A settings entry replaces all of them.
 type Settings struct {
-	// OutOfOrderWindow is how far behind the newest sample of all a sample may be
-	// that is older than the newest of its own series. Zero: never. Resolution
-	// 1 ms. As storage.tsdb.out_of_order_time_window of Prometheus.
+	// OutOfOrderWindow is how far an out-of-order sample may lag behind the newest sample of any
+	// series, like Prometheus's storage.tsdb.out_of_order_time_window. Zero rejects all
+	// out-of-order samples. The resolution is 1ms.
 	OutOfOrderWindow time.Duration `json:"out_of_order_window_ns"`
-	// MaxExemplars bounds the exemplars kept, all series together; zero keeps none.
+	// MaxExemplars limits the total number of stored exemplars. Zero disables exemplar storage.
 	MaxExemplars int64 `json:"max_exemplars"`
-	// ClusterID is drawn at random by the first leader and never changes.
+	// ClusterID is chosen at random by the first leader and never changes.
 	ClusterID string `json:"cluster_id"`
-	// MinVersion is the lowest entry-format level that a member must know.
+	// MinVersion is the log format level that the cluster uses. Every member must support it. See
+	// Level.
 	MinVersion uint32 `json:"min_version"`
-	// ExternalLabels are those in force: global.external_labels of Prometheus.
+	// ExternalLabels are the global.external_labels in effect.
 	ExternalLabels labels.Labels `json:"external_labels,omitzero"`
-	// ManyMachines is set for ever once the nodes are on more than one machine.
-	// From then on the series of targets at localhost tell which.
+	// ManyMachines is set permanently once the nodes run on more than one host. From then on, the
+	// series of localhost targets identify the host.
 	ManyMachines bool `json:"many_machines,omitzero"`
-	// ReplicaLabels are the names of the labels by which replicas differ that send the same series, each on a line.
+	// ReplicaLabels is a newline-separated list of the label names that distinguish the replicas of
+	// an HA pair.
 	ReplicaLabels string `json:"replica_labels,omitzero"`
 	// Bucket reports whether the cluster keeps its history in object storage. It is false below
 	// LevelOwnership.
@@ -198,8 +205,9 @@ type Settings struct {
 	BucketRetention time.Duration `json:"bucket_retention_ns,omitzero"`
 }
 
-// TakenOff are the names of the labels that writers take off, for they only tell which of several replicas has sent a series. None until all nodes know what
-// to do then.
+// TakenOff returns the names of the replica labels, which proposers remove from incoming series
+// because they only identify the sending replica. It returns nil until all nodes support HA
+// deduplication (LevelPairs).
 func (s Settings) TakenOff() []string {
 	if s.ReplicaLabels == "" || s.MinVersion < LevelPairs {
 		return nil
@@ -207,12 +215,12 @@ func (s Settings) TakenOff() []string {
 	return strings.Split(s.ReplicaLabels, "\n")
 }
 
-// EncodeSettings makes a settings entry. Settings are rare and grow with
-// versions, hence JSON.
+// EncodeSettings returns the entry for s. The payload is JSON, because settings entries are rare
+// and new versions add fields.
 func EncodeSettings(s Settings) []byte {
 	b, err := json.Marshal(s)
 	if err != nil {
-		panic(fmt.Sprintf("settings are plain values: %v", err))
+		panic(fmt.Sprintf("encode settings: %v", err))
 	}
 	return seal(append(newEntry(KindSettings), b...))
 }

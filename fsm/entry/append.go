@@ -19,21 +19,24 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// The payload of an append is a list of sections: a tag, the length (4 bytes,
-// little endian), and floats, see appendFloats, or a record of Prometheus's WAL (package tsdb/record). Refs
-// in records of known series are series ids. Refs in records of fresh series
-// are positions in the series section of the same entry.
+// section is the tag of a section in the payload of an append entry.
 //
-// Tags rise strictly, so each occurs at most once. Positions of samples
-// (Refusal.Pos) count through the sample sections in this order.
+// The payload is a sequence of sections. Each consists of a tag (1 byte), a length (4 bytes, little
+// endian) and the content. Floats have their own encoding (see appendFloats); series, histograms
+// and exemplars are Prometheus WAL records (package tsdb/record). In the sections for known series,
+// refs are series IDs. In the sections for fresh series, refs are indexes into the entry's series
+// section.
+//
+// Tags are strictly increasing, so each occurs at most once. The position of a sample
+// (fsm.Refusal.Pos) counts through the sample sections in that order.
 type section byte
 
 const (
-	knownSections  section = 0x10 // plus one of the sec constants below
+	knownSections  section = 0x10 // Base tag. Add one of the sec constants below.
 	seriesSection  section = 0x20
-	freshSections  section = 0x20 // plus one of the sec constants below
+	freshSections  section = 0x20 // Base tag. Add one of the sec constants below.
 	metaSection    section = 0x30
-	claimSection   section = 0x40
+	optionsSection section = 0x40
 	slotSection    section = 0x50
 	replicaSection section = 0x60
 )
@@ -42,36 +45,36 @@ const (
 	secFloats section = iota + 1
 	secHistograms
 	secFloatHistograms
-	secCustomHistograms // custom buckets have record types of their own
+	secCustomHistograms // Custom buckets have their own record types.
 	secCustomFloatHistograms
 	secExemplars
-	secStarts // start timestamps of the samples in the sections before, see appendStarts
+	secStarts // Start timestamps of the samples in the preceding sections. See appendStarts.
 )
 
-// Native histograms and those with custom buckets have record types of their own,
-// and so lists of their own.
+// Indexes into Samples.Histograms and Samples.FloatHistograms. Exponential histograms and those
+// with custom buckets have different record types, so they are kept in separate lists.
 const (
 	native = iota
 	custom
 )
 
-func list(customBuckets bool) int {
+func histogramList(customBuckets bool) int {
 	if customBuckets {
 		return custom
 	}
 	return native
 }
 
-// Samples are samples and exemplars that refer to their series in one way, by
-// id or by position.
+// Samples is a set of samples and exemplars that all refer to their series in the same way: either
+// by series ID, or by index into Append.Series.
 type Samples struct {
 	Floats          []record.RefSample
-	Histograms      [2][]record.RefHistogramSample // native, custom
+	Histograms      [2][]record.RefHistogramSample // Indexed by native and custom.
 	FloatHistograms [2][]record.RefFloatHistogramSample
 	Exemplars       []record.RefExemplar
 }
 
-// Reset empties s, keeps the memory, and lets go of what it pointed to.
+// Reset empties s. It keeps the allocated slices, but clears the pointers in them.
 func (s *Samples) Reset() {
 	clear(s.Exemplars)
 	s.Floats, s.Exemplars = s.Floats[:0], s.Exemplars[:0]
@@ -82,7 +85,7 @@ func (s *Samples) Reset() {
 	}
 }
 
-// Len is the number of samples; exemplars are not counted.
+// Len returns the number of samples, not counting exemplars.
 func (s *Samples) Len() int {
 	n := len(s.Floats)
 	for i := range s.Histograms {
@@ -91,21 +94,21 @@ func (s *Samples) Len() int {
 	return n
 }
 
-// Add appends a sample to the list of its type.
+// Add appends a sample to the list for its type.
 func (s *Samples) Add(ref chunks.HeadSeriesRef, x storage.Sample) {
 	switch {
 	case x.H != nil:
-		l := &s.Histograms[list(x.H.UsesCustomBuckets())]
+		l := &s.Histograms[histogramList(x.H.UsesCustomBuckets())]
 		*l = append(*l, record.RefHistogramSample{Ref: ref, ST: x.ST, T: x.T, H: x.H})
 	case x.FH != nil:
-		l := &s.FloatHistograms[list(x.FH.UsesCustomBuckets())]
+		l := &s.FloatHistograms[histogramList(x.FH.UsesCustomBuckets())]
 		*l = append(*l, record.RefFloatHistogramSample{Ref: ref, ST: x.ST, T: x.T, FH: x.FH})
 	default:
 		s.Floats = append(s.Floats, record.RefSample{Ref: ref, ST: x.ST, T: x.T, V: x.V})
 	}
 }
 
-// All gives every sample, in the order of positions.
+// All iterates over all samples in position order.
 func (s *Samples) All() iter.Seq2[chunks.HeadSeriesRef, storage.Sample] {
 	return func(yield func(chunks.HeadSeriesRef, storage.Sample) bool) {
 		for i := range s.Floats {
@@ -134,18 +137,19 @@ type Metadata struct {
 	metadata.Metadata
 }
 
-// Append is a decoded append. Its memory is used again for the next one.
+// Append is a decoded append entry. It can be reused for the next entry to avoid allocations.
 type Append struct {
 	Known, Fresh Samples
 	Series       []record.RefSeries
 	Metadata     []Metadata
 	Claim        Claim
-	Replica      string // who has sent the samples, if others may send the same; see package pairs
+	// Replica is the name of the HA replica that sent the samples, or empty. See package pairs.
+	Replica string
 
-	buf []byte // of Encode
+	buf []byte // Scratch buffer for Encode.
 }
 
-// Reset empties e and keeps its memory.
+// Reset empties e, keeping its allocated memory.
 func (e *Append) Reset() {
 	e.Known.Reset()
 	e.Fresh.Reset()
@@ -154,15 +158,15 @@ func (e *Append) Reset() {
 	e.Series, e.Metadata, e.Claim, e.Replica = e.Series[:0], e.Metadata[:0], Claim{}, ""
 }
 
-// Len is the number of samples.
+// Len returns the number of samples.
 func (e *Append) Len() int { return e.Known.Len() + e.Fresh.Len() }
 
-// Plain tells whether all samples are floats, and all series are known.
+// Plain reports whether all samples are floats of known series.
 func (e *Append) Plain() bool { return len(e.Series) == 0 && len(e.Known.Floats) == e.Len() }
 
 func (e *Append) exemplars() int { return len(e.Known.Exemplars) + len(e.Fresh.Exemplars) }
 
-// Mixed tells whether there are samples of more than one type.
+// Mixed reports whether the entry has samples of more than one type.
 func (e *Append) Mixed() bool {
 	floats, ints := len(e.Known.Floats)+len(e.Fresh.Floats), 0
 	for i := range e.Known.Histograms {
@@ -172,10 +176,11 @@ func (e *Append) Mixed() bool {
 	return n != floats && n != ints && floats+ints > 0
 }
 
-// Encode makes the log entry.
+// Encode returns e as a log entry.
 func (e *Append) Encode() []byte {
 	size := 0
-	for _, s := range e.Series { // what takes most room, in an entry whose buffer has none yet
+	// Preallocate for the labels, which are the largest part of an entry that has any.
+	for _, s := range e.Series {
 		size += int(s.Labels.ByteSize()) + 16
 	}
 	b := append(slices.Grow(e.buf[:0], size), newEntry(KindAppend)...)
@@ -185,20 +190,22 @@ func (e *Append) Encode() []byte {
 	b = e.Fresh.encode(b, freshSections, &enc)
 	b = putSection(b, metaSection, len(e.Metadata), func(b []byte) []byte { return EncodeMetadata(e.Metadata, b) })
 	if !e.Claim.empty() {
-		b = putSection(b, claimSection, 1, e.Claim.encode)
+		b = putSection(b, optionsSection, 1, e.Claim.encode)
 	}
 	if e.Claim.Slot.Target != 0 {
 		b = putSection(b, slotSection, 1, e.Claim.Slot.encode)
 	}
 	b = putSection(b, replicaSection, len(e.Replica), func(b []byte) []byte { return append(b, e.Replica...) })
 	e.buf = seal(b)
-	return slices.Clone(e.buf) // the proposer keeps the copy, which is no larger than it must be
+	// The proposer retains the result, so return a copy without spare capacity.
+	return slices.Clone(e.buf)
 }
 
 func (s *Samples) encode(b []byte, base section, enc *record.Encoder) []byte {
 	b = putSection(b, base+secFloats, len(s.Floats), func(b []byte) []byte { return appendFloats(b, s.Floats) })
 	b = putSection(b, base+secHistograms, len(s.Histograms[native]), func(b []byte) []byte {
-		b, _ = enc.HistogramSamples(s.Histograms[native], b) // what it leaves out has custom buckets: there are none here
+		// The leftover result is histograms with custom buckets, and this list has none.
+		b, _ = enc.HistogramSamples(s.Histograms[native], b)
 		return b
 	})
 	b = putSection(b, base+secFloatHistograms, len(s.FloatHistograms[native]), func(b []byte) []byte {
@@ -229,14 +236,14 @@ func putSection(b []byte, tag section, n int, f func([]byte) []byte) []byte {
 	return b
 }
 
-// Decode reads the payload of an append into e, whose memory it uses again.
+// Decode decodes the payload of an append entry into e, reusing its memory.
 func (e *Append) Decode(p []byte) error {
 	e.Reset()
 	dec := record.NewDecoder(nil, slog.New(slog.DiscardHandler))
 	var last section
 	for len(p) > 0 {
 		if len(p) < 5 {
-			return fmt.Errorf("%w: append ends within a section head", ErrFormat)
+			return fmt.Errorf("%w: append has a truncated section header", ErrFormat)
 		}
 		tag, n := section(p[0]), int(binary.LittleEndian.Uint32(p[1:]))
 		if n > len(p)-5 || tag <= last {
@@ -250,8 +257,8 @@ func (e *Append) Decode(p []byte) error {
 			e.Replica = string(rec)
 		case tag == slotSection:
 			e.Claim.Slot, err = decodeSlot(rec)
-		case tag == claimSection:
-			e.Claim, err = decodeClaim(rec)
+		case tag == optionsSection:
+			e.Claim, err = decodeWriteOptions(rec)
 		case tag == metaSection:
 			e.Metadata, err = DecodeMetadata(rec, e.Metadata)
 		case tag == seriesSection:
@@ -272,10 +279,10 @@ func (e *Append) Decode(p []byte) error {
 	return e.Fresh.checkRefs(len(e.Series))
 }
 
-// checkRefs refuses refs that are not positions in a list of n series.
+// checkRefs returns an error if a ref is not a valid index into a list of n series.
 func (s *Samples) checkRefs(n int) error {
 	bad := func(ref chunks.HeadSeriesRef) error {
-		return fmt.Errorf("%w: sample of series %d, the entry brings %d", ErrFormat, ref, n)
+		return fmt.Errorf("%w: sample refers to series %d, but the entry has %d series", ErrFormat, ref, n)
 	}
 	for i := range s.Exemplars {
 		if ref := s.Exemplars[i].Ref; uint64(ref) >= uint64(n) {
@@ -290,7 +297,7 @@ func (s *Samples) checkRefs(n int) error {
 	return nil
 }
 
-// recordTypes are the types of record that encode makes.
+// recordTypes maps each section to the WAL record type that it contains.
 var recordTypes = [...]record.Type{
 	secHistograms:            record.HistogramSamples,
 	secFloatHistograms:       record.FloatHistogramSamples,
@@ -328,7 +335,7 @@ func (s *Samples) decode(sec section, rec []byte, dec *record.Decoder) (err erro
 	return err
 }
 
-// EncodeMetadata makes the content of a metadata section.
+// EncodeMetadata appends the content of a metadata section to b.
 func EncodeMetadata(ms []Metadata, b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(ms)))
 	for _, m := range ms {
@@ -339,7 +346,7 @@ func EncodeMetadata(ms []Metadata, b []byte) []byte {
 	return b
 }
 
-// DecodeMetadata appends what such a section has.
+// DecodeMetadata decodes the content of a metadata section and appends the result to ms.
 func DecodeMetadata(p []byte, ms []Metadata) ([]Metadata, error) {
 	d := encoding.Decbuf{B: p}
 	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {

@@ -10,19 +10,22 @@ import (
 	"github.com/prometheus/prometheus/tsdb/encoding"
 )
 
-// Claim is what a node adds to the samples of its own work, such as rules and scrapes. It is in the same log entry, so the next
-// leader finds both or neither. The state machine does not know what owners, keys and values mean.
+// Claim holds the write options that a node attaches to samples that it produces itself, such as
+// rule results and scrapes. They are in the same log entry as the samples, so a new leader sees
+// either both or neither. The state machine does not interpret owner names, keys or values.
 type Claim struct {
-	// Term, if it is not 0, is the Raft term that the samples belong to. Once another leader's term has begun, the whole
-	// entry is refused with ErrTermOver: what a deposed leader still writes cannot undo what the next one has done.
+	// Term is the fencing term, or 0 for none. If another leader's term has started by the time the
+	// entry is applied, the whole entry is rejected with fsm.ErrTermOver. This keeps a deposed
+	// leader from overwriting the work of its successor.
 	Term uint64
-	// Owner, if it is not "", owns each series whose newest sample it wrote, until somebody else writes a newer one or it
-	// ends the series with a stale marker. Its stale markers for series that it does not own are refused with NotOwner.
+	// Owner, if not empty, becomes the owner of each series whose newest sample it writes. It
+	// remains the owner until another writer appends a newer sample, or it writes a stale marker.
+	// Its stale markers for series that it does not own are rejected with fsm.NotOwner.
 	Owner string
-	// Values go into the replicated table of values. A nil value deletes its key. The table is in memory on all nodes, and
-	// in each snapshot.
+	// Values are writes to the replicated key-value store. A nil value deletes its key. Every node
+	// keeps the whole store in memory and writes it to each snapshot.
 	Values map[string][]byte
-	// Slot, if it has a target, makes the samples one scrape of that.
+	// Slot, if its Target is set, marks the samples as one scrape of that target.
 	Slot Slot
 }
 
@@ -33,14 +36,15 @@ func (c Claim) encode(b []byte) []byte {
 	return EncodeValues(c.Values, b)
 }
 
-func decodeClaim(p []byte) (c Claim, err error) {
+func decodeWriteOptions(p []byte) (c Claim, err error) {
 	d := encoding.Decbuf{B: p}
 	c.Term, c.Owner = d.Uvarint64(), ReadString(&d)
 	c.Values = DecodeValues(&d)
 	return c, Done(&d)
 }
 
-// EncodeValues writes for each key whether it has a value, and that. A key without one is deleted.
+// EncodeValues appends the encoding of values to b: the number of keys, and then for each key in
+// sorted order the key, followed by either a 0 byte for a delete, or a 1 byte and the value.
 func EncodeValues(values map[string][]byte, b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(values)))
 	for _, key := range SortedKeys(values) {
@@ -54,7 +58,7 @@ func EncodeValues(values map[string][]byte, b []byte) []byte {
 	return b
 }
 
-// DecodeValues reads what EncodeValues wrote.
+// DecodeValues decodes the output of EncodeValues. Errors are recorded in d.
 func DecodeValues(d *encoding.Decbuf) map[string][]byte {
 	n := d.Uvarint64()
 	if n == 0 {
@@ -70,20 +74,22 @@ func DecodeValues(d *encoding.Decbuf) map[string][]byte {
 		case has == 1:
 			values[key] = []byte(ReadString(d))
 		default:
-			d.E = fmt.Errorf("%w: value of type %d", ErrFormat, has)
+			d.E = fmt.Errorf("%w: unknown value type %d", ErrFormat, has)
 		}
 	}
 	return values
 }
 
-// Slot says that an append is one scrape of a target. Two nodes may scrape the same one for a moment, when it moves from one to the other.
-// The first of them in the log has its interval, and what the other has found there is left out whole: samples that lie next to each
-// other would come from two moments, and a counter would seem to go back.
+// Slot identifies an append as one scrape of a target.
+//
+// While a target moves between nodes, both may briefly scrape it. The first scrape in the log wins
+// its interval, and the other node's scrape in that interval is discarded entirely. Otherwise
+// adjacent samples would come from two unrelated scrapes, and a counter could appear to decrease.
 type Slot struct {
-	Target uint64 // a hash; 0: the append is no scrape
-	By     uint64 // which run of which node
-	At     int64  // ms
-	Every  int64  // ms, the interval
+	Target uint64 // Hash of the target, or 0 if the append is not a scrape.
+	By     uint64 // Identifies the process that scraped: one run of one node.
+	At     int64  // Scrape time in milliseconds.
+	Every  int64  // Scrape interval in milliseconds.
 }
 
 func (s Slot) encode(b []byte) []byte {

@@ -14,28 +14,28 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// MaxSamples and MaxSeries bound an entry to about 256 KiB: above, Raft costs more
-// CPU for each byte. Only a series with more samples makes a larger one.
+// MaxSamples and MaxSeries limit an entry to about 256 KiB, above which Raft uses more CPU per
+// byte. An entry is only larger if a single series has more than MaxSamples samples.
 const (
 	MaxSamples = 16 << 10
 	MaxSeries  = 1 << 10
 )
 
-type at struct {
+type seriesTime struct {
 	ref chunks.HeadSeriesRef
 	t   int64
 }
 
-func (a at) compare(b at) int {
+func (a seriesTime) compare(b seriesTime) int {
 	if a.ref == b.ref {
 		return cmp.Compare(a.t, b.t)
 	}
 	return cmp.Compare(a.ref, b.ref)
 }
 
-// Normalise sorts each list by series and time, which also makes the deltas of the
-// records small, and removes second samples of one series at one time. The first
-// stays; again tells dropped that the value is the same.
+// Normalise sorts each list by series and time, which also keeps the encoded deltas small. Of
+// several samples with the same series and timestamp, it keeps the first and calls dropped for the
+// others. The argument again is true if the dropped sample has the same value as the kept one.
 func (s *Samples) Normalise(dropped func(ref chunks.HeadSeriesRef, x storage.Sample, again bool)) {
 	if !inOrder(s.Floats) {
 		s.sortFloats(dropped)
@@ -43,34 +43,38 @@ func (s *Samples) Normalise(dropped func(ref chunks.HeadSeriesRef, x storage.Sam
 	if s.Len() == len(s.Floats) {
 		return
 	}
-	seen := make(map[at]storage.Sample, s.Len())
+	seen := make(map[seriesTime]storage.Sample, s.Len())
 	for _, x := range s.Floats {
-		seen[at{x.Ref, x.T}] = storage.Sample{T: x.T, V: x.V}
+		seen[seriesTime{x.Ref, x.T}] = storage.Sample{T: x.T, V: x.V}
 	}
 	again := func(ref chunks.HeadSeriesRef, x storage.Sample) bool {
-		old, found := seen[at{ref, x.T}]
+		old, found := seen[seriesTime{ref, x.T}]
 		if found {
 			dropped(ref, x, old.Same(x))
 		} else {
-			seen[at{ref, x.T}] = x
+			seen[seriesTime{ref, x.T}] = x
 		}
 		return found
 	}
 	for i, l := range s.Histograms {
-		slices.SortStableFunc(l, func(a, b record.RefHistogramSample) int { return at{a.Ref, a.T}.compare(at{b.Ref, b.T}) })
+		slices.SortStableFunc(l, func(a, b record.RefHistogramSample) int {
+			return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T})
+		})
 		s.Histograms[i] = slices.DeleteFunc(l, func(r record.RefHistogramSample) bool {
 			return again(r.Ref, storage.Sample{T: r.T, H: r.H})
 		})
 	}
 	for i, l := range s.FloatHistograms {
-		slices.SortStableFunc(l, func(a, b record.RefFloatHistogramSample) int { return at{a.Ref, a.T}.compare(at{b.Ref, b.T}) })
+		slices.SortStableFunc(l, func(a, b record.RefFloatHistogramSample) int {
+			return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T})
+		})
 		s.FloatHistograms[i] = slices.DeleteFunc(l, func(r record.RefFloatHistogramSample) bool {
 			return again(r.Ref, storage.Sample{T: r.T, FH: r.FH})
 		})
 	}
 }
 
-// inOrder tells whether no sample has to be moved or dropped, as in most requests.
+// inOrder reports whether xs is sorted and free of duplicates, as it is in most requests.
 func inOrder(xs []record.RefSample) bool {
 	for i := 1; i < len(xs); i++ {
 		if a, b := &xs[i-1], &xs[i]; a.Ref > b.Ref || a.Ref == b.Ref && a.T >= b.T {
@@ -81,7 +85,7 @@ func inOrder(xs []record.RefSample) bool {
 }
 
 func (s *Samples) sortFloats(dropped func(ref chunks.HeadSeriesRef, x storage.Sample, again bool)) {
-	order := func(a, b record.RefSample) int { return at{a.Ref, a.T}.compare(at{b.Ref, b.T}) }
+	order := func(a, b record.RefSample) int { return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T}) }
 	slices.SortStableFunc(s.Floats, order)
 	kept := s.Floats[:0]
 	for _, x := range s.Floats {
@@ -95,23 +99,24 @@ func (s *Samples) sortFloats(dropped func(ref chunks.HeadSeriesRef, x storage.Sa
 	s.Floats = kept
 }
 
-// Relabel turns samples of known series into samples of series that come with
-// their labels. All ids of e are in names.
+// Relabel returns an Append in which the known series of e are fresh series, identified by labels
+// instead of IDs. names must contain every series ID in e.
 func (e *Append) Relabel(names map[uint64]labels.Labels) *Append {
 	out := &Append{Series: slices.Clone(e.Series), Fresh: e.Fresh, Metadata: e.Metadata, Claim: e.Claim, Replica: e.Replica}
 	at := make(map[string]chunks.HeadSeriesRef, len(out.Series))
 	for i, s := range out.Series {
 		at[string(s.Labels.Bytes(nil))] = chunks.HeadSeriesRef(i)
 	}
-	out.Fresh.take(&e.Known, func(id chunks.HeadSeriesRef) chunks.HeadSeriesRef {
+	out.Fresh.addAll(&e.Known, func(id chunks.HeadSeriesRef) chunks.HeadSeriesRef {
 		ls := names[uint64(id)]
-		return bring(out, at, string(ls.Bytes(nil)), ls)
+		return internSeries(out, at, string(ls.Bytes(nil)), ls)
 	})
 	return out
 }
 
-// bring returns the position of a series in e.Series, and puts it there if at does not know it.
-func bring[K comparable](e *Append, at map[K]chunks.HeadSeriesRef, key K, ls labels.Labels) chunks.HeadSeriesRef {
+// internSeries returns the index of a series in e.Series, appending the series if its key is not
+// yet in the map at.
+func internSeries[K comparable](e *Append, at map[K]chunks.HeadSeriesRef, key K, ls labels.Labels) chunks.HeadSeriesRef {
 	ref, ok := at[key]
 	if !ok {
 		ref = chunks.HeadSeriesRef(len(e.Series))
@@ -121,8 +126,8 @@ func bring[K comparable](e *Append, at map[K]chunks.HeadSeriesRef, key K, ls lab
 	return ref
 }
 
-// take adds all of other. ref tells what a series is called here.
-func (s *Samples) take(other *Samples, ref func(chunks.HeadSeriesRef) chunks.HeadSeriesRef) {
+// addAll adds all samples and exemplars of other, translating their series refs with ref.
+func (s *Samples) addAll(other *Samples, ref func(chunks.HeadSeriesRef) chunks.HeadSeriesRef) {
 	for r, x := range other.All() {
 		s.Add(ref(r), x)
 	}
@@ -132,7 +137,8 @@ func (s *Samples) take(other *Samples, ref func(chunks.HeadSeriesRef) chunks.Hea
 	}
 }
 
-// Cut makes entries of a bounded size, each with all samples of its series; none if e is empty.
+// Cut splits e into entries within MaxSamples and MaxSeries, keeping the samples of each series
+// together. It returns nil if e is empty.
 func (e *Append) Cut() []*Append {
 	size := e.Len() + e.exemplars()
 	switch {
@@ -142,13 +148,13 @@ func (e *Append) Cut() []*Append {
 		return []*Append{e}
 	}
 	var out []*Append
-	for _, part := range e.Known.cut() {
+	for _, part := range e.Known.split() {
 		out = append(out, &Append{Known: *part})
 	}
-	for _, part := range e.Fresh.cut() {
+	for _, part := range e.Fresh.split() {
 		n := &Append{}
 		at := map[chunks.HeadSeriesRef]chunks.HeadSeriesRef{}
-		n.Fresh.take(part, func(r chunks.HeadSeriesRef) chunks.HeadSeriesRef { return bring(n, at, r, e.Series[r].Labels) })
+		n.Fresh.addAll(part, func(r chunks.HeadSeriesRef) chunks.HeadSeriesRef { return internSeries(n, at, r, e.Series[r].Labels) })
 		out = append(out, n)
 	}
 	if len(out) == 0 {
@@ -161,8 +167,9 @@ func (e *Append) Cut() []*Append {
 	return out
 }
 
-// cut returns parts of s, each with all that belongs to its series.
-func (s *Samples) cut() []*Samples {
+// split splits s into parts of bounded size, keeping the samples and exemplars of each series
+// together.
+func (s *Samples) split() []*Samples {
 	count := map[chunks.HeadSeriesRef]int{}
 	for ref := range s.All() {
 		count[ref]++

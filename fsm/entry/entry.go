@@ -1,11 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package entry is the format of log entries. It knows nothing of the state that
-// they change.
+// Package entry defines the format of Raft log entries. It only encodes and decodes them; package
+// fsm applies them.
 //
-// An entry is a version byte, a kind byte, a payload and a CRC-32C of all before
-// it. Each kind has a type, with what encodes and decodes it beside.
+// An entry consists of a version byte, a kind byte, a payload, and a CRC-32C of all preceding bytes
+// (little endian). Each kind has a Go type and an Encode function, and is read with Decode.
 package entry
 
 import (
@@ -23,36 +23,40 @@ import (
 )
 
 var (
-	// ErrFormat is an entry that this version cannot read. The node must stop: to skip it would make this node differ
-	// from the others.
+	// ErrFormat means that this version cannot read an entry. The node must stop, because skipping
+	// the entry would make its state diverge from the other nodes.
 	ErrFormat = errors.New("unreadable log entry")
-	// ErrNewer is what a newer version has made. Nothing is wrong with it; this node must be upgraded.
+	// ErrNewer means that data was written by a newer version. The data is not corrupt, but this
+	// node must be upgraded to read it.
 	ErrNewer = errors.New("made by a newer version")
-	// ErrSection is a part of an entry, or of a snapshot's state, that this version does not know.
+	// ErrSection means that an entry or a snapshot's state file has a section that this version
+	// does not know.
 	ErrSection = errors.New("unknown section or record")
 )
 
 const (
-	// version is the version of the entry format. A new kind needs no new version,
-	// but must not be proposed before every member knows it.
+	// version is the version of the entry framing. A new kind does not need a new version, but must
+	// not be proposed until every member supports it.
 	version = 2
 
-	headSize = 2 // version and kind
-	// SumBytes is how many bytes at the end of an entry are its checksum.
+	headerSize = 2 // The version and kind bytes.
+	// SumBytes is the size of the checksum at the end of an entry.
 	SumBytes = 4
 )
 
 func newEntry(k Kind) []byte { return []byte{version, byte(k)} }
 
-// seal appends the checksum: not every log store verifies what it reads.
+// seal appends the checksum. Entries carry their own, because not every log store verifies the data
+// that it reads.
 func seal(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, durable.Castagnoli))
 }
 
-// Open checks an entry and returns its kind and payload, which share b's memory.
+// Open verifies the checksum and version of an entry, and returns its kind and payload. The payload
+// aliases b.
 func Open(b []byte) (Kind, []byte, error) {
-	if len(b) < headSize+SumBytes {
-		return 0, nil, fmt.Errorf("%w: %d bytes", ErrFormat, len(b))
+	if len(b) < headerSize+SumBytes {
+		return 0, nil, fmt.Errorf("%w: entry is only %d bytes long", ErrFormat, len(b))
 	}
 	body, tail := b[:len(b)-SumBytes], b[len(b)-SumBytes:]
 	if want, got := binary.LittleEndian.Uint32(tail), crc32.Checksum(body, durable.Castagnoli); want != got {
@@ -62,21 +66,21 @@ func Open(b []byte) (Kind, []byte, error) {
 	case v < version:
 		return 0, nil, fmt.Errorf("%w: format version %d is older than the first release", ErrFormat, v)
 	case v > version:
-		return 0, nil, fmt.Errorf("%w, %w: format version %d; this node knows %d and must be upgraded", ErrFormat, ErrNewer, v, version)
+		return 0, nil, fmt.Errorf("%w, %w: format version %d; this node supports version %d and must be upgraded", ErrFormat, ErrNewer, v, version)
 	}
-	return Kind(body[1]), body[headSize:], nil
+	return Kind(body[1]), body[headerSize:], nil
 }
 
-// SortedKeys is the order in which maps are encoded.
+// SortedKeys returns the keys of m in sorted order, which makes the encoding of maps deterministic.
 func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// AppendString encodes a string with its length.
+// AppendString appends s to b, prefixed with its length as a uvarint.
 func AppendString(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// ReadString reads a string of its own: the decoder's shares the entry's memory, and
-// panics on a length of 2^63 or more.
+// ReadString decodes a string written by AppendString and returns a copy. Decbuf's own method is
+// not used, because its result aliases the entry and it panics on a length of 2^63 or more.
 func ReadString(d *encoding.Decbuf) string {
 	n := d.Uvarint64()
 	if n > uint64(d.Len()) {
@@ -88,7 +92,7 @@ func ReadString(d *encoding.Decbuf) string {
 	return s
 }
 
-// Done reports a decoding error, or bytes that are left.
+// Done returns an ErrFormat if d has encountered an error or has unread bytes.
 func Done(d *encoding.Decbuf) error {
 	if err := d.Err(); err != nil {
 		return fmt.Errorf("%w: %w", ErrFormat, err)
@@ -99,11 +103,12 @@ func Done(d *encoding.Decbuf) error {
 	return nil
 }
 
-// walk reads a record without keeping anything.
-type walk struct{ encoding.Decbuf }
+// scanner is a Decbuf with helpers that validate untrusted input without allocating.
+type scanner struct{ encoding.Decbuf }
 
-// count reads the number of things of at least size bytes each.
-func (w *walk) count(size int) int {
+// count reads the number of elements in a list. It fails if the remaining input cannot hold that
+// many elements of at least size bytes.
+func (w *scanner) count(size int) int {
 	n := w.Uvarint64()
 	if n > uint64(w.Len()/size) {
 		w.E = encoding.ErrInvalidSize

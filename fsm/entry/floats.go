@@ -14,10 +14,16 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 )
 
-// A section of floats has their number, their series and times, and their values. The samples of a scrape have one time and
-// follow each other in series, so series and times are runs: of a number of samples, each as far from the one before in both.
-// Whole numbers, and those with few binary digits, end with bytes that are 0. Those are left out: for each two values there is a
-// byte with the number of bytes that follow of the first (in the upper half) and of the second, and then these bytes.
+// appendFloats appends the content of a float section to b. The section has three parts:
+//
+//   - The number of samples, as a uvarint.
+//   - The refs and timestamps, run-length encoded. A run is a sample count (uvarint), a ref delta
+//     and a time delta (varints). Each sample in the run differs from its predecessor by both
+//     deltas. This is compact because the samples of a scrape have one timestamp and consecutive
+//     refs.
+//   - The values, big endian and without trailing zero bytes, which integers and other numbers with
+//     few significant bits have. Values come in pairs: one byte holds the length of the first (high
+//     nibble) and of the second (low nibble), and the bytes of both follow.
 
 func appendFloats(b []byte, xs []record.RefSample) []byte {
 	b = binary.AppendUvarint(b, uint64(len(xs)))
@@ -46,7 +52,7 @@ func appendFloats(b []byte, xs []record.RefSample) []byte {
 	return b
 }
 
-// decodeFloats appends what such a section has.
+// decodeFloats decodes the content of a float section and appends the samples to xs.
 func decodeFloats(p []byte, xs []record.RefSample) ([]record.RefSample, error) {
 	d := encoding.Decbuf{B: p}
 	count := d.Uvarint64()
@@ -58,7 +64,7 @@ func decodeFloats(p []byte, xs []record.RefSample) ([]record.RefSample, error) {
 	for len(xs) < end && d.E == nil {
 		n, series, time := d.Uvarint64(), d.Varint64(), d.Varint64()
 		if n == 0 || n > uint64(end-len(xs)) {
-			return xs, fmt.Errorf("%w: a run of %d floats, of %d", ErrFormat, n, end-len(xs))
+			return xs, fmt.Errorf("%w: run of %d floats with %d remaining", ErrFormat, n, end-len(xs))
 		}
 		for range n {
 			last.Ref += chunks.HeadSeriesRef(series)

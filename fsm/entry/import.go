@@ -13,29 +13,30 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// Import adds the samples of whole blocks, which the members have on their disks
-// already: the entry only lists their files. A sample at a time that is taken has
-// no effect; of two blocks of the import the earlier one wins.
+// Import is an entry that adds the samples of whole blocks. It only lists the files, which the
+// members must already have on disk. Existing samples win over imported ones, and an earlier block
+// in the list wins over a later one.
 type Import struct {
-	// ID names the directory of the files, and makes the import idempotent: see
-	// Delete.ID.
+	// ID is the name of the directory that holds the files. It also makes the import idempotent,
+	// like Delete.ID.
 	ID     string
-	Blocks []blocks.Files // made by PrepareImport; without Pos
-	// Term, unless it is 0, is the only Raft term in which the import has an effect: a leader has asked for it.
+	Blocks []blocks.Files // Created by storage.Store.PrepareImport. Pos is not encoded.
+	// Term is the fencing term, or 0 for none. If set, the import only takes effect in that Raft
+	// term. It is used for imports that the leader starts itself.
 	Term uint64
 }
 
-// Bytes is the size of all files.
+// Bytes returns the total size of all files.
 func (x Import) Bytes() int64 { return blocks.TotalBytes(x.Blocks) }
 
-// importID and importFile are what may become a name on the disk.
+// importID and importFile match the only names that an import may use on disk.
 var (
 	importID   = regexp.MustCompile(`^[0-9a-f]{16}$`)
 	importFile = regexp.MustCompile(`^(meta\.json|index|tombstones|chunks/[0-9]{6})$`)
 )
 
-// Check tells whether the import names nothing but the files of blocks. Whoever
-// gets one from elsewhere must ask.
+// Check returns an error unless the ID and all paths are valid names for the files of a block. It
+// must be called on any Import received from another node.
 func (x Import) Check() error {
 	if !importID.MatchString(x.ID) {
 		return fmt.Errorf("%w: import id %q", ErrFormat, x.ID)
@@ -50,7 +51,7 @@ func (x Import) Check() error {
 	return nil
 }
 
-// EncodeImport makes the entry.
+// EncodeImport returns the entry for x.
 func EncodeImport(x Import) []byte {
 	b := AppendString(newEntry(KindImport), x.ID)
 	b = binary.AppendUvarint(b, uint64(len(x.Blocks)))
@@ -69,14 +70,14 @@ func EncodeImport(x Import) []byte {
 	return seal(b)
 }
 
-// The least that a block and a file take in an entry.
+// The minimum encoded sizes of a block and of a file, in bytes.
 const (
 	minImportBlock = 16 + 3
 	minImportFile  = 2 + 4
 )
 
-// DecodeImport returns the import of an entry that Check has passed; ok is false
-// if it is of another kind.
+// DecodeImport decodes an import entry and validates it with Check. ok is false if the entry is of
+// another kind or invalid.
 func DecodeImport(entry []byte) (x Import, ok bool) {
 	if KindOf(entry) != KindImport {
 		return Import{}, false
@@ -89,7 +90,7 @@ func DecodeImport(entry []byte) (x Import, ok bool) {
 }
 
 func decodeImport(p []byte) (Import, error) {
-	w := walk{encoding.Decbuf{B: p}}
+	w := scanner{encoding.Decbuf{B: p}}
 	x := Import{ID: ReadString(&w.Decbuf)}
 	for n := w.count(minImportBlock); n > 0 && w.Err() == nil; n-- {
 		var b blocks.Files

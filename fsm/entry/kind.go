@@ -9,10 +9,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/encoding"
 )
 
-// Level is the newest level of the log format that this binary knows. A level is
-// raised whenever the log may hold something that older binaries cannot read: a
-// new kind of entry, or a new meaning of an old one. What a cluster may use is
-// Settings.MinVersion, which its leader raises once every member knows it.
+// Level is the newest log format level that this binary supports. It is raised whenever the log may
+// contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
+// existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
+// member supports the new level.
 const Level = 9
 
 // LevelOwnership is the first level at which the bucket catalog records the owner of each block,
@@ -20,33 +20,37 @@ const Level = 9
 // can be lowered.
 const LevelOwnership = 9
 
-// LevelLoneExemplars is from where on an append keeps exemplars of series that have no samples of late: a restored backup has
-// those.
+// LevelLoneExemplars is the first level at which an append keeps the exemplars of series without
+// recent samples. Restoring a backup produces such exemplars.
 const LevelLoneExemplars = 5
 
-// LevelEndedSeries is from where on a delete drops the series that it leaves without a sample of late, and a stale marker makes no
-// series: both would take room that others need.
+// LevelEndedSeries is the first level at which a delete drops the series that it leaves without
+// recent samples, and at which a stale marker does not create a series. Such series would use up
+// capacity that others need.
 const LevelEndedSeries = 6
 
-// LevelSlots is from where on an append may tell which scrape it is, see Slot.
+// LevelSlots is the first level at which an append may carry a scrape Slot.
 const LevelSlots = 6
 
-// LevelTerms is from where on a state tells of which log it is, see snapshot.Terms.
+// LevelTerms is the first level at which the state records which log it was built from. See
+// snapshot.Terms.
 const LevelTerms = 6
 
-// LevelPairs is from where on an append may tell which of several replicas has sent it.
+// LevelPairs is the first level at which an append may name the HA replica that sent it.
 const LevelPairs = 8
 
-// LevelStarts is from where on samples may have start timestamps, in the log and in blocks, and blocks may have XOR2 chunks.
+// LevelStarts is the first level at which samples may have start timestamps, both in the log and in
+// blocks, and at which blocks may have XOR2 chunks.
 const LevelStarts = 7
 
-// LevelHistory is from where on deletes and imports are noted for the history in the object storage.
+// LevelHistory is the first level at which deletes and imports are recorded for long-term storage.
 const LevelHistory = 6
 
-// Kind is the second byte of an entry. The numbers are on disk.
+// Kind is the type of an entry, stored in its second byte. The values are persisted and must not
+// change.
 type Kind byte
 
-// The kinds of entries, each with a type of its name.
+// The kinds of entries. Most decode to the type of the same name.
 const (
 	KindAppend         Kind = 1
 	KindDelete         Kind = 2
@@ -59,42 +63,41 @@ const (
 	KindShipped        Kind = 9
 	KindImport         Kind = 10
 	KindClockBack      Kind = 11
-	KindCommonSnapshot Kind = 12 // a UserSnapshot that is Common
+	KindCommonSnapshot Kind = 12 // A UserSnapshot with Common set.
 	KindLowerCutoff    Kind = 13
 	KindGuardedCutoff  Kind = 14
 )
 
-// kinds tells the name of each kind, which is the value of a metrics label, the
-// level at which it appeared, and how its payload is read. A kind that is not in
-// it is unknown.
+// kinds holds, for each known kind, its name (used as a metric label value), the level that
+// introduced it, and the decoder for its payload.
 var kinds = [...]struct {
 	name   string
 	level  uint32
 	decode func(payload []byte) (any, error)
 }{
-	KindAppend:         {"append", 1, nil}, // see Decode
-	KindDelete:         {"delete", 1, as(decodeDelete)},
-	KindClean:          {"clean", 1, short(func(d *encoding.Decbuf) any { return Clean(ReadString(d)) })},
-	KindCutoff:         {"cutoff", 1, short(func(d *encoding.Decbuf) any { return Cutoff(d.Varint64()) })},
-	KindUserSnapshot:   {"snapshot", 1, short(func(d *encoding.Decbuf) any { return UserSnapshot{ReadString(d), ReadString(d), false} })},
+	KindAppend:         {"append", 1, nil}, // Decode handles appends itself.
+	KindDelete:         {"delete", 1, untyped(decodeDelete)},
+	KindClean:          {"clean", 1, fromDecbuf(func(d *encoding.Decbuf) any { return Clean(ReadString(d)) })},
+	KindCutoff:         {"cutoff", 1, fromDecbuf(func(d *encoding.Decbuf) any { return Cutoff(d.Varint64()) })},
+	KindUserSnapshot:   {"snapshot", 1, fromDecbuf(func(d *encoding.Decbuf) any { return UserSnapshot{ReadString(d), ReadString(d), false} })},
 	KindNoop:           {"noop", 1, func([]byte) (any, error) { return nil, nil }},
-	KindSettings:       {"settings", 1, as(decodeSettings)},
-	KindDigest:         {"digest", 2, as(decodeDigest)},
-	KindShipped:        {"shipped", 3, as(decodeShipped)},
-	KindImport:         {"import", 5, as(decodeImport)},
-	KindCommonSnapshot: {"common_snapshot", 7, short(func(d *encoding.Decbuf) any { return UserSnapshot{ReadString(d), ReadString(d), true} })},
-	KindClockBack:      {"clock_back", 6, short(func(d *encoding.Decbuf) any { return ClockBack(d.Varint64()) })},
-	KindLowerCutoff:    {"lower_cutoff", LevelOwnership, short(func(d *encoding.Decbuf) any { return LowerCutoff(d.Varint64()) })},
-	KindGuardedCutoff:  {"guarded_cutoff", LevelOwnership, short(func(d *encoding.Decbuf) any { return GuardedCutoff{d.Varint64(), d.Uvarint64()} })},
+	KindSettings:       {"settings", 1, untyped(decodeSettings)},
+	KindDigest:         {"digest", 2, untyped(decodeDigest)},
+	KindShipped:        {"shipped", 3, untyped(decodeShipped)},
+	KindImport:         {"import", 5, untyped(decodeImport)},
+	KindCommonSnapshot: {"common_snapshot", 7, fromDecbuf(func(d *encoding.Decbuf) any { return UserSnapshot{ReadString(d), ReadString(d), true} })},
+	KindClockBack:      {"clock_back", 6, fromDecbuf(func(d *encoding.Decbuf) any { return ClockBack(d.Varint64()) })},
+	KindLowerCutoff:    {"lower_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any { return LowerCutoff(d.Varint64()) })},
+	KindGuardedCutoff:  {"guarded_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any { return GuardedCutoff{d.Varint64(), d.Uvarint64()} })},
 }
 
-// as forgets the type of what decode returns.
-func as[T any](decode func([]byte) (T, error)) func([]byte) (any, error) {
+// untyped adapts a typed decoder to the signature in kinds.
+func untyped[T any](decode func([]byte) (T, error)) func([]byte) (any, error) {
 	return func(p []byte) (any, error) { return decode(p) }
 }
 
-// short is for payloads of a few values.
-func short(decode func(*encoding.Decbuf) any) func([]byte) (any, error) {
+// fromDecbuf adapts a function that reads a few fields to the signature in kinds.
+func fromDecbuf(decode func(*encoding.Decbuf) any) func([]byte) (any, error) {
 	return func(p []byte) (any, error) {
 		d := encoding.Decbuf{B: p}
 		x := decode(&d)
@@ -102,8 +105,8 @@ func short(decode func(*encoding.Decbuf) any) func([]byte) (any, error) {
 	}
 }
 
-// Decode reads the payload of an entry of kind k into the type for it. An append
-// is read into a, whose memory it uses again. Errors are ErrFormat.
+// Decode decodes the payload of an entry of kind k into the type for that kind. An append is
+// decoded into a, reusing its memory. All errors wrap ErrFormat.
 func Decode(k Kind, p []byte, a *Append) (x any, err error) {
 	switch {
 	case k == KindAppend:
@@ -121,7 +124,8 @@ func (k Kind) String() string {
 	return kinds[k].name
 }
 
-// Level is what a node must know to apply an entry of this kind; 0 for an unknown kind.
+// Level returns the log format level that a node must support to apply an entry of this kind, or 0
+// if the kind is unknown.
 func (k Kind) Level() uint32 {
 	if int(k) >= len(kinds) {
 		return 0
@@ -129,9 +133,10 @@ func (k Kind) Level() uint32 {
 	return kinds[k].level
 }
 
-// KindOf returns the kind of an encoded entry without checking it; 0 for what is too short.
+// KindOf returns the kind of an encoded entry without verifying the entry. It returns 0 if b is too
+// short.
 func KindOf(b []byte) Kind {
-	if len(b) < headSize {
+	if len(b) < headerSize {
 		return 0
 	}
 	return Kind(b[1])

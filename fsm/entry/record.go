@@ -11,17 +11,16 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 )
 
-// maxLabel bounds a label name or value: package labels panics on longer ones.
+// maxLabel is the maximum length of a label name or value. Package labels panics on longer ones.
 const maxLabel = 1<<24 - 1
 
-var errSchema = errors.New("histogram schema that this section cannot hold")
+var errSchema = errors.New("invalid histogram schema for this section")
 
-// checkRecord walks a record of an append entry before TSDB decodes it. The
-// decoder trusts counts (it allocates, or loops, as often as they say) and
-// leaves out histograms of a schema that it does not know, which would shift the
-// positions of all that follow.
+// checkRecord validates a WAL record before TSDB's decoder sees it. That decoder trusts the counts
+// in a record for its allocations and loops. It also silently skips histograms with an unknown
+// schema, which would shift the positions of all later samples.
 func checkRecord(rec []byte, want record.Type) error {
-	w := walk{encoding.Decbuf{B: rec}}
+	w := scanner{encoding.Decbuf{B: rec}}
 	if record.Type(w.Byte()) != want {
 		return ErrSection
 	}
@@ -29,7 +28,7 @@ func checkRecord(rec []byte, want record.Type) error {
 		return nil
 	}
 	if want != record.Series {
-		w.Skip(16) // the first ref and time
+		w.Skip(16) // The base ref and timestamp.
 	}
 	for w.Len() > 0 && w.Err() == nil {
 		switch want {
@@ -53,7 +52,7 @@ func checkRecord(rec []byte, want record.Type) error {
 	return w.Err()
 }
 
-func (w *walk) labels() {
+func (w *scanner) labels() {
 	for range 2 * w.count(2) {
 		n := w.count(1)
 		if n > maxLabel {
@@ -63,8 +62,8 @@ func (w *walk) labels() {
 	}
 }
 
-func (w *walk) histogram(float, custom bool) {
-	w.Skip(1) // the reset hint
+func (w *scanner) histogram(float, custom bool) {
+	w.Skip(1) // The counter reset hint.
 	schema := int32(w.Varint64())
 	w.Skip(8)
 	if float {
@@ -74,12 +73,12 @@ func (w *walk) histogram(float, custom bool) {
 		w.Uvarint64()
 	}
 	w.Skip(8)
-	for range 2 { // spans
+	for range 2 { // Positive and negative spans.
 		for range 2 * w.count(2) {
 			w.Uvarint64()
 		}
 	}
-	for range 2 { // buckets
+	for range 2 { // Positive and negative buckets.
 		if float {
 			w.Skip(8 * w.count(8))
 			continue

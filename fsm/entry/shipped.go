@@ -11,22 +11,23 @@ import (
 )
 
 const (
-	// MaxRemotes bounds the remote stores whose positions are kept.
+	// MaxRemotes is the maximum number of remote-write endpoints whose positions are tracked.
 	MaxRemotes = 256
-	// MaxRemoteName bounds the name of one, in bytes.
+	// MaxRemoteName is the maximum length of an endpoint's name in bytes.
 	MaxRemoteName = 1024
 )
 
-// Shipped tells how much of the log has been delivered to remote stores.
+// Shipped is an entry that records how much of the log has been sent to remote-write endpoints.
 type Shipped struct {
-	// Positions are log indexes by the names of the remote stores: all entries up to it have arrived, or never will.
-	// At most MaxRemotes. A position never falls.
+	// Positions maps at most MaxRemotes endpoint names to log indexes. All entries up to the index
+	// have been delivered or permanently dropped. A position never decreases.
 	Positions map[string]uint64
-	// Forget names stores that are shipped to no more; at most MaxRemotes. It is done before Positions are set.
+	// Forget lists at most MaxRemotes endpoints that are no longer in use. They are removed before
+	// Positions is applied.
 	Forget []string
 }
 
-// EncodeShipped makes the entry.
+// EncodeShipped returns the entry for s.
 func EncodeShipped(s Shipped) []byte {
 	b := binary.AppendUvarint(newEntry(KindShipped), uint64(len(s.Forget)))
 	for _, name := range s.Forget {
@@ -44,7 +45,7 @@ func decodeShipped(p []byte) (s Shipped, err error) {
 	count := func() uint64 {
 		n := d.Uvarint64()
 		if n > MaxRemotes && d.E == nil {
-			d.E = fmt.Errorf("more than %d remote stores", MaxRemotes)
+			d.E = fmt.Errorf("more than %d remote-write endpoints", MaxRemotes)
 		}
 		return n
 	}
@@ -57,7 +58,7 @@ func decodeShipped(p []byte) (s Shipped, err error) {
 		}
 		name := ReadString(&d)
 		if len(name) > MaxRemoteName {
-			return Shipped{}, fmt.Errorf("%w: name of a remote store of %d bytes", ErrFormat, len(name))
+			return Shipped{}, fmt.Errorf("%w: remote-write endpoint name is %d bytes long", ErrFormat, len(name))
 		}
 		s.Positions[name] = d.Uvarint64()
 	}

@@ -10,11 +10,15 @@ import (
 	"github.com/prometheus/prometheus/tsdb/encoding"
 )
 
-// Start timestamps have a section of their own, which an append without them lacks. They are in the order of the samples, as
-// runs: twice their number, and one more if they have a start timestamp, which follows as the difference to the one before. All
-// counters of a process have nearly the same.
+// Start timestamps are stored in a separate section, which is omitted if no sample has one. They
+// are in sample order and run-length encoded, because all counters of a process have nearly the
+// same start timestamp.
+//
+// A run of n samples without a start timestamp is the uvarint 2n. A run of n samples with the same
+// start timestamp is the uvarint 2n+1, followed by the difference from the previous non-zero start
+// timestamp as a varint.
 
-// starts gives the place of each start timestamp, in the order of positions.
+// starts yields a pointer to the start timestamp of each sample, in position order.
 func (s *Samples) starts(yield func(*int64) bool) {
 	for i := range s.Floats {
 		if !yield(&s.Floats[i].ST) {
@@ -35,7 +39,8 @@ func (s *Samples) starts(yield func(*int64) bool) {
 	}
 }
 
-// hasStarts is asked for each entry. So it does without starts, which takes ten times as long.
+// hasStarts reports whether any sample has a start timestamp. It runs for every entry, so it avoids
+// the starts iterator, which is ten times slower.
 func (s *Samples) hasStarts() bool {
 	for i := range s.Floats {
 		if s.Floats[i].ST != 0 {
@@ -80,7 +85,7 @@ func (s *Samples) appendStarts(b []byte) []byte {
 	return b
 }
 
-// decodeStarts gives the samples that are there already what such a section has.
+// decodeStarts decodes a start timestamp section into the samples that were already decoded.
 func (s *Samples) decodeStarts(p []byte) error {
 	d := encoding.Decbuf{B: p}
 	n, now, last := uint64(0), int64(0), int64(0)
@@ -92,14 +97,14 @@ func (s *Samples) decodeStarts(p []byte) error {
 				now = last
 			}
 			if n == 0 || d.E != nil {
-				return fmt.Errorf("%w: start timestamps end too early", ErrFormat)
+				return fmt.Errorf("%w: fewer start timestamps than samples", ErrFormat)
 			}
 		}
 		*st = now
 		n--
 	}
 	if n > 0 {
-		return fmt.Errorf("%w: start timestamps of %d samples that are not there", ErrFormat, n)
+		return fmt.Errorf("%w: %d more start timestamps than samples", ErrFormat, n)
 	}
 	return Done(&d)
 }

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package exemplars keeps the exemplars that the log has brought.
+// Package exemplars stores the exemplars of the replicated state in a ring buffer. The state
+// machine adds them in log order, so all nodes hold the same exemplars.
 package exemplars
 
 import (
@@ -22,29 +23,33 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// maxRing bounds the ring, whatever the settings say: TSDB takes its memory at once, 64 bytes each, and an entry for
-// which no node has the memory would end each of them as often as it starts.
+// maxRing caps the size of the ring regardless of the settings. TSDB allocates the whole ring up
+// front, at 64 bytes per exemplar. A settings entry with a size that does not fit in memory would
+// otherwise crash every node on every start.
 const maxRing = 10_000_000
 
-// Ring is the ring of exemplars: TSDB's, fed from the log alone.
+// Ring wraps TSDB's circular exemplar storage with deterministic admission rules. IsNewest and
+// ExemplarQuerier are safe for concurrent use. All other methods must be called from the apply
+// goroutine.
 type Ring struct {
 	m *tsdb.ExemplarMetrics
 
 	ring atomic.Pointer[tsdb.CircularExemplarStorage]
-	size int64 // of ring; applier only
+	size int64 // Capacity of ring.
 
-	// order lists what the ring holds, from next on the oldest first, and held has the hashes. TSDB knows again only the
-	// newest exemplar of a series, and a sender that got no answer sends all of them again. Applier only.
-	held  map[uint64]struct{}
-	order []snapshot.Exemplar
-	next  int
-	last  map[uint64]*lastExemplar // by the hash of the series
+	// hashes and order mirror the content of the ring. order is circular, with the oldest exemplar
+	// at next. They are needed to detect duplicates, because TSDB only recognizes the newest
+	// exemplar of a series, while a client that retries a request resends all of them.
+	hashes map[uint64]struct{}
+	order  []snapshot.Exemplar
+	next   int
+	last   map[uint64]*lastExemplar // Keyed by the hash of the series.
 }
 
-// exemplarHash tells exemplars apart, as TSDB does.
+// exemplarHash returns a hash of the fields that TSDB compares to identify an exemplar.
 func exemplarHash(ls labels.Labels, x exemplar.Exemplar) uint64 {
 	if x.Value == 0 {
-		x.Value = 0 // for TSDB, -0 is the same
+		x.Value = 0 // Normalize -0, which TSDB treats as equal to 0.
 	}
 	var b [32]byte
 	for i, v := range []uint64{hashOf(ls), hashOf(x.Labels), uint64(x.Ts), math.Float64bits(x.Value)} {
@@ -53,83 +58,89 @@ func exemplarHash(ls labels.Labels, x exemplar.Exemplar) uint64 {
 	return xxhash.Sum64(b[:])
 }
 
-// New returns an empty one, without room.
+// New returns a Ring with a capacity of zero.
 func New(reg prometheus.Registerer) *Ring {
 	e := &Ring{m: tsdb.NewExemplarMetrics(reg)}
 	e.Reset(0, nil)
 	return e
 }
 
-// Reset replaces the ring by one with the exemplars xs. Queries see the one or the other.
+// Reset replaces the ring with one of the given size that contains xs. Queries see either the old
+// or the new ring.
 func (e *Ring) Reset(size int64, xs []snapshot.Exemplar) {
 	size = min(size, maxRing)
 	s, err := tsdb.NewCircularExemplarStorage(size, e.m, 0)
 	ring, ok := s.(*tsdb.CircularExemplarStorage)
 	if err != nil || !ok {
-		panic("tsdb.NewCircularExemplarStorage changed: it neither fails nor returns another type in the version in go.mod")
+		panic("tsdb.NewCircularExemplarStorage failed or returned an unexpected type; its behavior has changed upstream")
 	}
 	for _, x := range xs {
-		_ = ring.AddExemplar(x.Series, x.Exemplar) // as add
+		// The error is ignored for the same reason as in Add.
+		_ = ring.AddExemplar(x.Series, x.Exemplar)
 	}
 	e.ring.Store(ring)
 	e.size = size
-	e.list()
+	e.rebuildIndex()
 }
 
-// Resize keeps the newest exemplars. Applier only.
+// Resize changes the capacity, keeping the newest exemplars.
 func (e *Ring) Resize(size int64) {
 	if size = min(size, maxRing); size != e.size {
 		e.ring.Load().Resize(size)
 		e.size = size
-		e.list()
+		e.rebuildIndex()
 	}
 }
 
-// list fills held and order from the ring.
-func (e *Ring) list() {
-	e.held, e.order, e.next, e.last = map[uint64]struct{}{}, nil, 0, map[uint64]*lastExemplar{}
+// rebuildIndex rebuilds hashes, order and last from the ring.
+func (e *Ring) rebuildIndex() {
+	e.hashes, e.order, e.next, e.last = map[uint64]struct{}{}, nil, 0, map[uint64]*lastExemplar{}
 	_ = e.ring.Load().IterateExemplars(func(ls labels.Labels, x exemplar.Exemplar) error {
-		e.hold(exemplarHash(ls, x), snapshot.Exemplar{Series: ls, Exemplar: x})
+		e.track(exemplarHash(ls, x), snapshot.Exemplar{Series: ls, Exemplar: x})
 		return nil
 	})
 }
 
-// hold notes an exemplar that the ring has taken, and its hash, and forgets the one in whose place it is.
-func (e *Ring) hold(k uint64, x snapshot.Exemplar) {
-	e.held[k] = struct{}{}
-	e.noteLast(x)
+// track records an exemplar with hash k that was added to the ring, and forgets the one that it
+// evicted.
+func (e *Ring) track(k uint64, x snapshot.Exemplar) {
+	e.hashes[k] = struct{}{}
+	e.trackLast(x)
 	if int64(len(e.order)) < e.size {
 		e.order = append(e.order, x)
 		return
 	}
 	old := e.order[e.next]
-	delete(e.held, exemplarHash(old.Series, old.Exemplar))
-	e.dropLast(old)
+	delete(e.hashes, exemplarHash(old.Series, old.Exemplar))
+	e.untrackLast(old)
 	e.order[e.next] = x
 	e.next = (e.next + 1) % len(e.order)
 }
 
-// Add stores an exemplar; false: the ring refuses it (out of order, too long, no room at all). Applier only.
+// Add stores an exemplar unless it is already present. It returns false if the exemplar is rejected
+// because it is out of order, its labels are invalid or too long, or the ring has no capacity.
 func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool {
 	k := exemplarHash(ls, x)
-	if _, again := e.held[k]; again {
+	if _, again := e.hashes[k]; again {
 		return true
 	}
-	if !e.takes(ls, x) {
+	if !e.accepts(ls, x) {
 		return false
 	}
-	_ = e.ring.Load().AddExemplar(ls, x) // should its rules change, queries lack what the log has taken
-	e.hold(k, snapshot.Exemplar{Series: ls, Exemplar: x})
+	// If TSDB's rules become stricter, queries miss the exemplar, but the replicated state must
+	// still include it.
+	_ = e.ring.Load().AddExemplar(ls, x)
+	e.track(k, snapshot.Exemplar{Series: ls, Exemplar: x})
 	return true
 }
 
-// IsNewest tells whether the series has x already and nothing newer. What else the ring refuses the log decides, so that the
-// sender is told.
+// IsNewest reports whether x is already the newest exemplar of its series. Proposers use it to skip
+// duplicates. They leave all other rejections to the state machine, so that the client is informed.
 func (e *Ring) IsNewest(ls labels.Labels, x exemplar.Exemplar) bool {
 	return errors.Is(e.ring.Load().ValidateExemplar(ls, x), storage.ErrDuplicateExemplar)
 }
 
-// Copy lists all exemplars in an order in which add takes them again. Applier only.
+// Copy returns all exemplars, oldest first, which is an order in which Reset accepts them.
 func (e *Ring) Copy() []snapshot.Exemplar {
 	return slices.Concat(e.order[e.next:], e.order[:e.next])
 }

@@ -13,36 +13,37 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// Which exemplars the log takes must never change: while a cluster is upgraded, two versions decide on the same entry. So these are the rules of
-// Prometheus 3.16, for ever, and not those of the package in go.mod.
+// The set of exemplars that the state machine accepts must never change, because during a rolling
+// upgrade two versions apply the same entry. This file therefore freezes the rules of Prometheus
+// 3.16, independent of the version in go.mod.
 
-// maxExemplarRunes bounds the names and values of an exemplar's labels together.
+// maxExemplarRunes limits the total length of an exemplar's label names and values.
 const maxExemplarRunes = 128
 
-// lastExemplar is the newest one of a series in the ring.
+// lastExemplar is the newest exemplar of a series in the ring.
 type lastExemplar struct {
 	exemplar.Exemplar
-	held int // of the series
+	count int // Number of exemplars of the series in the ring.
 }
 
-func (e *Ring) noteLast(x snapshot.Exemplar) {
+func (e *Ring) trackLast(x snapshot.Exemplar) {
 	h := hashOf(x.Series)
 	if e.last[h] == nil {
 		e.last[h] = &lastExemplar{}
 	}
-	e.last[h].Exemplar = x.Exemplar // none that is older is taken
-	e.last[h].held++
+	e.last[h].Exemplar = x.Exemplar // x is the newest, because older exemplars are rejected.
+	e.last[h].count++
 }
 
-func (e *Ring) dropLast(x snapshot.Exemplar) {
+func (e *Ring) untrackLast(x snapshot.Exemplar) {
 	h := hashOf(x.Series)
-	if e.last[h].held--; e.last[h].held == 0 {
+	if e.last[h].count--; e.last[h].count == 0 {
 		delete(e.last, h)
 	}
 }
 
-// takes tells whether an exemplar that is not there may be stored.
-func (e *Ring) takes(ls labels.Labels, x exemplar.Exemplar) bool {
+// accepts reports whether an exemplar that is not in the ring yet may be stored.
+func (e *Ring) accepts(ls labels.Labels, x exemplar.Exemplar) bool {
 	if _, twice := x.Labels.HasDuplicateLabelNames(); twice || e.size == 0 {
 		return false
 	}
@@ -61,7 +62,8 @@ func (e *Ring) takes(ls labels.Labels, x exemplar.Exemplar) bool {
 	return x.Value != last.Value || hashOf(x.Labels) >= hashOf(last.Labels)
 }
 
-// hashOf is labels.Labels.Hash as it was in Prometheus 3.16: of each name and value after its length, which takes one byte, or four from 255 on.
+// hashOf is labels.Labels.Hash as of Prometheus 3.16. It hashes each name and value prefixed with
+// its length, which takes one byte, or four bytes for lengths of 255 and more.
 func hashOf(ls labels.Labels) uint64 {
 	b := make([]byte, 0, 512)
 	add := func(s string) {

@@ -15,8 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The rules of the log are those of Prometheus 3.16, see TestHistogramsAreValidAsEver.
-func TestExemplarsAreTakenAsEver(t *testing.T) {
+// The state machine accepts the same exemplars as Prometheus 3.16. If this test fails after a
+// Prometheus upgrade, see TestHistogramValidationIsFrozen in package storage.
+func TestExemplarValidationIsFrozen(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	e := New(prometheus.NewRegistry())
 	e.Reset(20, nil)
@@ -30,7 +31,7 @@ func TestExemplarsAreTakenAsEver(t *testing.T) {
 		case 1:
 			x.Labels = labels.EmptyLabels()
 		}
-		if _, again := e.held[exemplarHash(ls, x)]; again {
+		if _, again := e.hashes[exemplarHash(ls, x)]; again {
 			continue
 		}
 		want := e.ring.Load().ValidateExemplar(ls, x) == nil

@@ -21,7 +21,7 @@ const (
 	every = int64(15_000)
 )
 
-// outage is a time in which a replica is dead, or its link or target is down.
+// outage is a period during which a replica, its network link or its target is down.
 type outage struct{ from, to int64 }
 
 func within(t int64, all []outage) (end int64, in bool) {
@@ -33,7 +33,8 @@ func within(t int64, all []outage) (end int64, in bool) {
 	return 0, false
 }
 
-// drawOutages draws up to three of at most so many milliseconds.
+// drawOutages returns up to three random outages, each lasting at most the given number of
+// milliseconds.
 func drawOutages(rng *rand.Rand, chance float64, most int64) (out []outage) {
 	for range 3 {
 		if from := rng.Int64N(hour); rng.Float64() < chance {
@@ -43,14 +44,15 @@ func drawOutages(rng *rand.Rand, chance float64, most int64) (out []outage) {
 	return out
 }
 
-// arrival is a sample on its way.
+// arrival is a sample with the time at which it reaches the cluster.
 type arrival struct {
 	sent
 	at int64
 }
 
-// drawHour is what arrives in an hour from two replicas that scrape one counter. Dead ones lose what they have not sent. With worse, links and targets fail
-// too, and one request in ten comes again.
+// drawHour simulates two replicas that scrape one counter for an hour, and returns the samples in
+// order of arrival. A replica that crashes loses its unsent samples. If worse is set, links and
+// targets also fail, and one request in ten is retried.
 func drawHour(rng *rand.Rand, worse bool) (all []arrival) {
 	for by := Replica(1); by <= 2; by++ {
 		dead := drawOutages(rng, 0.4, 600_000)
@@ -91,8 +93,8 @@ func drawHour(rng *rand.Rand, worse bool) (all []arrival) {
 	return all
 }
 
-// faults counts the gaps of more than one and a half intervals that something that was sent could have filled, samples that are twice there, and counters that
-// seem to go back.
+// faults counts three kinds of defects in the stored series: gaps of more than 1.5 intervals that a
+// sent sample could have filled, scrapes stored from both replicas, and apparent counter resets.
 func faults(stored []sent, all []arrival) (holes, doubles, resets int) {
 	for i := 1; i < len(stored); i++ {
 		a, b := stored[i-1], stored[i]
@@ -114,8 +116,8 @@ func faults(stored []sent, all []arrival) (holes, doubles, resets int) {
 	return holes, doubles, resets
 }
 
-// While replicas die and return, no sample is missing that either has sent, and none is there twice.
-func TestHours(t *testing.T) {
+// While replicas crash and recover, the stored series has no avoidable gaps and no duplicates.
+func TestSimulatedOutages(t *testing.T) {
 	for _, c := range []struct {
 		worse       bool
 		hours, most int
@@ -124,14 +126,14 @@ func TestHours(t *testing.T) {
 		holes, doubles, resets, stored := 0, 0, 0, 0
 		for range c.hours {
 			all := drawHour(rng, c.worse)
-			s := &series{late: true}
+			s := &series{allowOOO: true}
 			for _, x := range all {
-				s.take(x.sent)
+				s.append(x.sent)
 			}
 			h, d, r := faults(s.stored, all)
 			holes, doubles, resets, stored = holes+h, doubles+d, resets+r, stored+len(s.stored)
 		}
-		require.LessOrEqual(t, holes, c.most, "only several failures at once may leave a hole")
+		require.LessOrEqual(t, holes, c.most, "only simultaneous failures may leave a gap")
 		require.Zero(t, doubles)
 		require.Zero(t, resets)
 		require.Greater(t, stored, c.hours*100)

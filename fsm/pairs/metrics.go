@@ -5,18 +5,20 @@ package pairs
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// sender is the label that names a replica. It is not "replica": people give that name to the label which is taken off. The nodes' own metrics and the alerts on them
-// come back through the replicas, and would pass for samples of the one that they name.
+// sender is the metric label that names a replica. It is not called "replica", because that is the
+// usual name of the label that deduplication removes. The nodes' own metrics, and alerts on them,
+// are written back through the replicas and would be mistaken for samples from the replica that
+// they describe.
 const sender = "sender"
 
 var (
 	replicaNewest = prometheus.NewDesc("deucalion_replica_newest_sample_timestamp_seconds",
-		"Time of the newest sample that a replica has sent, stored or not.", []string{sender}, nil)
+		"Timestamp of the newest sample received from the replica, whether stored or deduplicated.", []string{sender}, nil)
 	replicaSeries = prometheus.NewDesc("deucalion_replica_series",
-		"Series whose samples are stored from this replica.", []string{sender}, nil)
+		"Number of series for which the replica is the elected replica.", []string{sender}, nil)
 )
 
-// Collector shows the replicas that the function lists.
+// Collector exports metrics for the replicas that the function returns.
 type Collector func() []Known
 
 // Describe implements prometheus.Collector.

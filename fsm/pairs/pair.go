@@ -1,12 +1,16 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pairs makes one series of what two senders know of a target: replicas of one Prometheus, mostly. They see the same thing
-// at other moments, so the samples of one, the holder, are stored. The newest of the other is kept beside them, as the spare. So there is
-// no gap when the holder falls silent: whoever comes next finds the sample that would have been missed.
+// Package pairs implements HA deduplication. It builds one series from the samples of several
+// senders that observe the same target, usually the replicas of a Prometheus HA pair.
 //
-// All of it follows from the order of the log. No clock and no timeout decides: how long a silence is follows from the interval of the
-// series itself.
+// Replicas scrape at different offsets, so for each series only the samples of one of them, the
+// elected replica, are stored. The newest sample of another replica is kept aside as the standby
+// sample. When the elected replica goes silent, the standby sample fills the gap that the failover
+// would otherwise leave.
+//
+// All decisions follow from the order of the log and the timestamps of the samples. There are no
+// clocks or timeouts: the failover delay is derived from the scrape interval of each series.
 package pairs
 
 import (
@@ -16,79 +20,91 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Replica is the number of a sender, see Senders. 0 is none.
+// Replica is the number that Senders assigns to a replica. 0 means none.
 type Replica uint32
 
-// unknownInterval is how long the holder of a series may be silent whose interval is not known yet, in milliseconds.
+// unknownInterval is the scrape interval, in milliseconds, that is assumed until the actual
+// interval of a series is known.
 const unknownInterval = 5 * 60_000
 
-// never is the begin of a stretch that has not begun.
+// never is the value of Pair.Since after a stale marker.
 const never = math.MaxInt64
 
-// Pair is what is known of a series that replicas send. The zero value is that of a series without a sample of theirs.
+// Pair is the deduplication state of one series. The zero value describes a series that has no
+// samples from replicas.
 type Pair struct {
-	// Holder is whose samples are stored; 0: those of the next who sends one.
+	// Holder is the elected replica, whose samples are stored. If it is 0, the next replica that
+	// sends a sample is elected.
 	Holder Replica
-	// Newest has sent the newest sample that is stored. A holder may have got that from a spare.
+	// Newest is the replica that sent the newest stored sample. It differs from Holder if that was
+	// a standby sample, or just after a failover.
 	Newest Replica
-	// Last has sent the newest sample of all, stored or not.
+	// Last is the replica that most recently sent a sample, whether or not it was stored.
 	Last Replica
-	// Every is the interval of the series in milliseconds, 0 as long as it is not known.
+	// Every is the scrape interval of the series in milliseconds, or 0 if it is not known yet.
 	Every uint32
-	// Ago is by how much the newest sample of the holder is older than the newest that is stored, if that was a spare of another one.
+	// Ago is the time in milliseconds from the elected replica's newest sample to the newest stored
+	// sample, if that was another replica's standby sample. Otherwise it is 0.
 	Ago uint32
-	// Odd: the newest distance of two samples of a sender was not the interval.
+	// Odd is true if the latest distance between two samples of one replica differed from Every.
 	Odd bool
-	// Since is from when on the series has no hole.
+	// Since is the timestamp since which the stored series has no gaps.
 	Since int64
-	// Alone is after when Last has been the only one who sends the series: there the rules for all samples hold.
+	// Alone is the timestamp after which only Last has sent this series. Out-of-order samples after
+	// it skip deduplication.
 	Alone int64
 	Spare Spare
 }
 
-// Spare is the newest sample of a replica that is not the holder, or was not when it came.
+// Spare is the standby sample of a series: the newest sample from a replica that was not elected
+// when the sample arrived.
 type Spare struct {
 	storage.Sample
-	By     Replica // 0: there is none
-	Timely bool    // it came in time, and its sender has the series still
+	By     Replica // The replica that sent it, or 0 if there is no standby sample.
+	Timely bool    // The sample arrived on time, and its replica can still scrape the series.
 }
 
-// Verdict is what becomes of a sample.
+// Verdict is the result of deduplicating a sample.
 type Verdict struct {
-	// Twin: it is left out, for its twin is stored, or it became the spare. Else the rules for all samples decide, and who stores it says so, see
-	// Stored.
+	// Twin is true if the sample is deduplicated: either an equivalent sample is stored, or it
+	// became the standby sample. Otherwise the normal admission rules apply, and the caller must
+	// call Stored if it stores the sample as the newest one.
 	Twin bool
-	// Hole, if it is not 0, is the interval by which the sample, which is late, is left out unless it lies in a hole, see Fills.
+	// Hole, if not 0, is the scrape interval to pass to Fills. The sample is out of order, and is
+	// deduplicated unless it fills a gap.
 	Hole int64
-	// Bridge is to be stored before, unless it is nil.
+	// Bridge, if not nil, is a standby sample that the caller must store first to fill a gap.
 	Bridge *Spare
 }
 
 var (
-	usual = Verdict{}
-	twin  = Verdict{Twin: true}
+	admit        = Verdict{}
+	deduplicated = Verdict{Twin: true}
 )
 
-// Sender tells who sends a sample, and whether he comes before another one of the two: the first one holds a series when both are there.
+// Sender identifies the replica that sent a sample. Before reports whether it takes precedence over
+// another replica. While both are healthy, the one that takes precedence is elected.
 type Sender struct {
 	Replica
 	Before func(Replica) bool
 }
 
-// Next decides on a sample of a series whose newest stored one is at last. down: it says that the sender does not reach the target.
+// Next deduplicates the sample x and updates the state. last is the timestamp of the newest stored
+// sample of the series. down is true if x says that the sender cannot reach the target.
 func (p *Pair) Next(x storage.Sample, down bool, by Sender, last int64) Verdict {
 	distance := p.distance(x, by.Replica, last)
-	v := p.next(x, down, by, last)
+	v := p.decide(x, down, by, last)
 	if distance > 0 {
-		p.learn(distance)
+		p.learnInterval(distance)
 	}
-	if v.Twin { // so is it when it comes again
+	if v.Twin { // Make sure that a retry of x is deduplicated too.
 		p.Alone = max(p.Alone, x.T)
 	}
 	return v
 }
 
-// distance is that of x to the sample that its sender had before, 0 if it is not known.
+// distance returns the time between x and the previous sample from the same replica, or 0 if it is
+// not known.
 func (p *Pair) distance(x storage.Sample, by Replica, last int64) int64 {
 	switch {
 	case p.Holder == 0 || x.T <= last || x.IsStale():
@@ -103,9 +119,11 @@ func (p *Pair) distance(x storage.Sample, by Replica, last int64) int64 {
 	return 0
 }
 
-// learn takes the distance of two samples of one sender for the interval. That grows slowly, and changes with the second odd distance in a row. A scrape that fails
-// makes one long distance, and a sender that starts again at another offset a short one.
-func (p *Pair) learn(distance int64) {
+// learnInterval updates Every from the distance between two samples of one replica. A single
+// irregular distance is ignored, because a failed scrape causes one long distance, and a restart at
+// another offset one short distance. Every changes on the second irregular distance in a row, and
+// grows by at most half per step.
+func (p *Pair) learnInterval(distance int64) {
 	every := int64(p.Every)
 	odd := every > 0 && max(distance-every, every-distance) > every/20+slack
 	if !odd || p.Odd {
@@ -118,7 +136,7 @@ func (p *Pair) learn(distance int64) {
 	p.Odd = odd
 }
 
-func (p *Pair) next(x storage.Sample, down bool, by Sender, last int64) Verdict {
+func (p *Pair) decide(x storage.Sample, down bool, by Sender, last int64) Verdict {
 	if p.Last != by.Replica {
 		if p.Alone = max(p.Alone, last, x.T); p.Last == 0 {
 			p.Alone = storage.NoTime
@@ -126,97 +144,105 @@ func (p *Pair) next(x storage.Sample, down bool, by Sender, last int64) Verdict 
 		p.Last = by.Replica
 	}
 	switch {
-	case p.Newest == 0: // nothing of a replica is stored
-		return usual
+	case p.Newest == 0: // No sample from a replica is stored yet.
+		return admit
 	case x.T <= last:
-		return p.late(x, down, by.Replica, last)
+		return p.outOfOrder(x, down, by.Replica, last)
 	case p.Holder == 0 && x.IsStale():
-		return twin // it has ended
+		return deduplicated // The series is already marked stale.
 	case p.Holder == 0:
-		return usual
+		return admit
 	case p.Spare.By == by.Replica && x.T <= p.Spare.T:
-		return twin // it comes again
+		return deduplicated // A retry.
 	case p.Holder == by.Replica:
-		return p.ofHolder(x, down, by.Replica, last)
+		return p.fromElected(x, down, by.Replica, last)
 	}
-	return p.ofOther(x, down, by, last)
+	return p.fromStandby(x, down, by, last)
 }
 
-func (p *Pair) ofHolder(x storage.Sample, down bool, by Replica, last int64) Verdict {
+func (p *Pair) fromElected(x storage.Sample, down bool, by Replica, last int64) Verdict {
 	every := cmp.Or(int64(p.Every), unknownInterval)
-	if (down || x.IsStale()) && p.Spare.By != 0 && p.Spare.By != by && p.Spare.Timely && 2*(x.T-p.Spare.T) < 3*every { // the other one has the target still
-		p.hold(p.Spare.By)
+	// Fail over if the elected replica has lost the target and the standby still reaches it.
+	if (down || x.IsStale()) && p.Spare.By != 0 && p.Spare.By != by && p.Spare.Timely && 2*(x.T-p.Spare.T) < 3*every {
+		p.elect(p.Spare.By)
 		if p.Spare.T > last && 2*(p.Spare.T-last) >= every {
 			return Verdict{Twin: true, Bridge: new(p.Spare)}
 		}
-		return twin
+		return deduplicated
 	}
 	if x.IsStale() {
-		return usual
+		return admit
 	}
 	if p.Spare.By != 0 && 2*(x.T-last) < int64(p.Every) {
-		return twin // of what was stored from the other one
+		return deduplicated // Too close to the sample that was stored from the other replica.
 	}
-	return Verdict{Bridge: p.bridge(x, by, last)}
+	return Verdict{Bridge: p.gapFiller(x, by, last)}
 }
 
-func (p *Pair) ofOther(x storage.Sample, down bool, by Sender, last int64) Verdict {
+func (p *Pair) fromStandby(x storage.Sample, down bool, by Sender, last int64) Verdict {
 	own := p.Spare.By == by.Replica
 	if x.IsStale() {
 		p.Spare.Timely = p.Spare.Timely && !own
-		return twin
+		return deduplicated
 	}
 	every := cmp.Or(p.interval(x, by.Replica), unknownInterval)
 	gap := x.T - last
 	switch {
-	case 2*gap >= 3*every: // the holder is silent
-		v := Verdict{Bridge: p.bridge(x, by.Replica, last)}
+	case 2*gap >= 3*every: // The elected replica is silent, so fail over.
+		v := Verdict{Bridge: p.gapFiller(x, by.Replica, last)}
 		before := Spare{}
-		if p.Newest == p.Holder { // its time tells how long the former holder takes from one sample to the next
+		// Keep the timestamp of the old replica's last sample, to measure its interval when it
+		// returns.
+		if p.Newest == p.Holder {
 			before = Spare{Sample: storage.Sample{T: last}, By: p.Holder}
 		}
-		p.hold(by.Replica)
+		p.elect(by.Replica)
 		p.Spare = before
 		return v
-	case own && p.Spare.Timely && !down && by.Before(p.Holder): // the second one in time: he is back
-		p.hold(by.Replica)
-		p.keep(x, by.Replica, true)
+	// The preferred replica has sent two timely samples in a row, so fail back.
+	case own && p.Spare.Timely && !down && by.Before(p.Holder):
+		p.elect(by.Replica)
+		p.setStandby(x, by.Replica, true)
 		if 2*gap >= every {
-			return usual
+			return admit
 		}
-		return twin
-	case !own && p.Spare.By != 0 && 2*(p.Spare.T-last) >= every: // of a third one, and needed
-		return twin
+		return deduplicated
+	// The standby sample is from a third replica and is needed to fill a gap.
+	case !own && p.Spare.By != 0 && 2*(p.Spare.T-last) >= every:
+		return deduplicated
 	}
-	p.keep(x, by.Replica, !down)
-	return twin
+	p.setStandby(x, by.Replica, !down)
+	return deduplicated
 }
 
-// late decides on a sample that is not newer than the newest.
-func (p *Pair) late(x storage.Sample, down bool, by Replica, last int64) Verdict {
+// outOfOrder deduplicates a sample that is not newer than the newest stored sample.
+func (p *Pair) outOfOrder(x storage.Sample, down bool, by Replica, last int64) Verdict {
 	if x.T > p.Alone {
-		return usual
+		return admit
 	}
 	if x.IsStale() {
-		return twin
+		return deduplicated
 	}
 	every := cmp.Or(p.interval(x, by), unknownInterval)
 	if by != p.Holder && (p.Spare.By == 0 || x.T > p.Spare.T) {
-		p.keep(x, by, !down && last-x.T < every) // the other one's came first, and that is all
+		// Within one interval, x is still timely: the other replica's sample merely arrived first.
+		p.setStandby(x, by, !down && last-x.T < every)
 	}
 	if x.T >= p.Since {
-		return twin
+		return deduplicated
 	}
 	return Verdict{Hole: every}
 }
 
-func (p *Pair) hold(by Replica) { p.Holder, p.Ago = by, 0 }
+func (p *Pair) elect(by Replica) { p.Holder, p.Ago = by, 0 }
 
-func (p *Pair) keep(x storage.Sample, by Replica, timely bool) {
+func (p *Pair) setStandby(x storage.Sample, by Replica, timely bool) {
 	p.Spare = Spare{x, by, timely}
 }
 
-// interval is that of the series, or that of the sender if it is shorter and learn would take it.
+// interval returns the scrape interval of the series. It returns the distance between x and the
+// same replica's standby sample instead if the interval is unknown, or if that distance is shorter
+// and learnInterval would accept it.
 func (p *Pair) interval(x storage.Sample, by Replica) int64 {
 	every := int64(p.Every)
 	if p.Spare.By == by && x.T > p.Spare.T {
@@ -227,8 +253,9 @@ func (p *Pair) interval(x storage.Sample, by Replica) int64 {
 	return every
 }
 
-// bridge returns the spare if it lies in the hole that there would be before x.
-func (p *Pair) bridge(x storage.Sample, by Replica, last int64) *Spare {
+// gapFiller returns the standby sample if it lies in the gap that storing x would otherwise leave,
+// and nil if not.
+func (p *Pair) gapFiller(x storage.Sample, by Replica, last int64) *Spare {
 	every := p.interval(x, by)
 	if p.Spare.By != 0 && every > 0 && 2*(x.T-last) >= 3*every && 2*(p.Spare.T-last) >= every && 2*(x.T-p.Spare.T) >= every {
 		return new(p.Spare)
@@ -236,14 +263,15 @@ func (p *Pair) bridge(x storage.Sample, by Replica, last int64) *Spare {
 	return nil
 }
 
-// slack is by how much the distance of two samples may exceed what it should be, in milliseconds: scrapes are not that exact.
+// slack is the tolerance for scrape jitter, in milliseconds.
 const slack = 5
 
-// Stored notes that a sample was stored which is newer than the one at last.
+// Stored updates the state after the caller has stored x. last is the timestamp of the previous
+// newest sample, and must be less than x.T.
 func (p *Pair) Stored(x storage.Sample, by Replica, last int64) {
 	switch {
 	case x.IsStale():
-		p.hold(0)
+		p.elect(0)
 		p.Since = never
 	case last == storage.NoTime || p.Since == never || p.Every > 0 && 2*(x.T-last) > 3*int64(p.Every)+2*slack:
 		p.Since = x.T
@@ -251,7 +279,7 @@ func (p *Pair) Stored(x storage.Sample, by Replica, last int64) {
 	switch {
 	case x.IsStale():
 	case p.Holder == 0, p.Holder == by:
-		p.hold(by)
+		p.elect(by)
 	default:
 		p.Ago = uint32(min(int64(p.Ago)+x.T-last, math.MaxUint32))
 	}
@@ -260,7 +288,8 @@ func (p *Pair) Stored(x storage.Sample, by Replica, last int64) {
 	}
 }
 
-// LowerTimes makes what is known no later than at.
+// LowerTimes clamps the timestamps in the state to at, after the clocks were set back. It discards
+// a standby sample that is newer.
 func (p *Pair) LowerTimes(at int64) {
 	if p.Spare.T > at {
 		p.Spare = Spare{}
@@ -270,10 +299,12 @@ func (p *Pair) LowerTimes(at int64) {
 	}
 }
 
-// Fills tells whether a late sample lies in a hole of its series, given its interval and the stored samples before and after: storage.NoTime, or the largest
-// integer, if there is none within one and a half intervals.
+// Fills reports whether an out-of-order sample at t fills a gap in a series with the scrape
+// interval every. before and after are the timestamps of the adjacent stored samples. They are
+// storage.NoTime and math.MaxInt64, respectively, if there is no such sample within 1.5 intervals.
 func Fills(t, every, before, after int64) bool {
-	near := func(from, to, halves int64) bool { // they may be as far apart as integers go
+	// Check for the sentinel values first, because the subtraction would overflow.
+	near := func(from, to, halves int64) bool {
 		return from != storage.NoTime && to != math.MaxInt64 && 2*(to-from) < halves*every
 	}
 	return t != after && !near(before, t, 1) && !near(t, after, 1) && !near(before, after, 3)

@@ -16,12 +16,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// series is one series as the state machine keeps it, without an out-of-order window unless late is set.
+// series models how the state machine stores one series. It accepts out-of-order samples only if
+// allowOOO is set.
 type series struct {
 	Pair
-	stored []sent // in the order of time
-	late   bool
-	refuse int
+	stored   []sent // In time order.
+	allowOOO bool
+	rejected int
 }
 
 // sent is a sample with its sender.
@@ -38,7 +39,7 @@ func (s *series) last() int64 {
 	return s.stored[len(s.stored)-1].T
 }
 
-func (s *series) take(x sent) {
+func (s *series) append(x sent) {
 	last := s.last()
 	v := s.Next(x.Sample, x.down, Sender{x.by, func(r Replica) bool { return x.by < r }}, last)
 	if b := v.Bridge; b != nil {
@@ -65,15 +66,16 @@ func (s *series) take(x sent) {
 		s.Stored(x.Sample, x.by, last)
 		s.stored = append(s.stored, x)
 	case slices.ContainsFunc(s.stored, func(o sent) bool { return o.T == x.T }):
-	case !s.late:
-		s.refuse++
+	case !s.allowOOO:
+		s.rejected++
 	default:
 		i, _ := slices.BinarySearchFunc(s.stored, x.T, func(o sent, t int64) int { return int(o.T - t) })
 		s.stored = slices.Insert(s.stored, i, x)
 	}
 }
 
-// parse reads samples: a30 is that of replica a at second 30, a30! a stale marker, a30- says that the target is down.
+// parse parses a list of samples. "a30" is a sample from replica a at second 30. The suffix "!"
+// makes it a stale marker, and "-" means that the target is down.
 func parse(text string) (out []sent) {
 	for _, f := range strings.Fields(text) {
 		x := sent{by: Replica(f[0]-'a') + 1, down: strings.HasSuffix(f, "-")}
@@ -113,13 +115,13 @@ func TestPair(t *testing.T) {
 		{"b loses the target, and a's samples arrive after b's", "b1 b16 a15 b31 a30 b46! a45 a60", "b1 b16 b31 a45 a60"},
 		{"the target is gone", "a0 b6 a15 b21 a30! b36!", "a0 a15 b36!"},
 		{"it comes back", "a0 b6 a15 b21 a30! b36! a45! b60 a75 b75", "a0 a15 b36! b60 b75"},
-		{"a has a backlog", "a0 b6 a15 b21 b36 b51 b66 a30 a45 a60", "a0 a15 b36 b51 b66"},
+		{"a sends a backlog", "a0 b6 a15 b21 b36 b51 b66 a30 a45 a60", "a0 a15 b36 b51 b66"},
 		{"b was restarted, and a has a backlog", "a0 b6 a15 b21 b36 b51 b111 b126 a30 a45 a60 a75 a90 a105", "a0 a15 b36 b51 a60 a75 a90 b111 b126"},
-		{"a's backlog follows the first sample of b after a hole", "a0 b1 a15 b16 a30 b31! b76 a46 a61", "a0 a15 a30 a46 a61 b76"},
+		{"a's backlog follows the first sample of b after a gap", "a0 b1 a15 b16 a30 b31! b76 a46 a61", "a0 a15 a30 a46 a61 b76"},
 		{"the interval grows", "a0 b5 a10 b15 a20 b25 a80 b110 a140 b170 a200 b230 a260 b290 a320 b350 a380 b410", "a0 a10 a20 b25 a80 b110 a140 b170 a200 a260 a320 a380"},
-		{"b has a sample before a's marker, and sends it after", "a0 a15 a30! b25 a60", "a0 a15 b25 a30! a60"},
-		{"b starts again at another offset", "a0 b3 a15 b18 a30 b33 b35 a45 b50 a60", "a0 a15 a30 a45 a60"},
-		{"a starts again at another offset", "a0 b6 a15 b21 a30 a33 b36 a48 b51 a63", "a0 a15 a30 a48 a63"},
+		{"b sends a sample older than a's stale marker after that marker", "a0 a15 a30! b25 a60", "a0 a15 b25 a30! a60"},
+		{"b restarts at another offset", "a0 b3 a15 b18 a30 b33 b35 a45 b50 a60", "a0 a15 a30 a45 a60"},
+		{"a restarts at another offset", "a0 b6 a15 b21 a30 a33 b36 a48 b51 a63", "a0 a15 a30 a48 a63"},
 		{"the interval shrinks", "a0 b20 a60 b80 a120 a135 b140 a150 b155 a165 b170 a180", "a0 a60 a120 a150 a165 a180"},
 		{"rules", "a0 b0 a15 b15 a30 b30 b45 b60", "a0 a15 a30 b45 b60"},
 		{"retries", "a0 b6 a15 a15 b21 b6 a30 b21 b36", "a0 a15 a30"},
@@ -127,20 +129,20 @@ func TestPair(t *testing.T) {
 		{"none reaches it", "a0 b6 a15- b21- a30- b36-", "a0 b21- b36-"},
 		{"alone", "a0 a15 a30 a45! a60 a61 a62", "a0 a15 a30 a45! a60 a61 a62"},
 	} {
-		s := &series{late: true}
+		s := &series{allowOOO: true}
 		for _, x := range parse(c.sent) {
-			s.take(x)
+			s.append(x)
 		}
 		require.Equal(t, c.stored, s.text(), "%s: %s", c.name, c.sent)
 	}
 }
 
-// Without a window, only what would fill a hole is refused.
+// Without an out-of-order window, only the samples that would fill a gap are rejected.
 func TestBacklogWithoutWindow(t *testing.T) {
 	s := &series{}
 	for _, x := range parse("a0 b6 a15 b21 b36 b51 b111 b126 a30 a45 a60 a75 a90 a105") {
-		s.take(x)
+		s.append(x)
 	}
 	require.Equal(t, "a0 a15 b36 b51 b111 b126", s.text())
-	require.Equal(t, 3, s.refuse)
+	require.Equal(t, 3, s.rejected)
 }

@@ -9,37 +9,42 @@ import (
 	"sync"
 )
 
-// Known is a replica that sends samples.
+// Known describes a replica that has sent samples.
 type Known struct {
 	Number Replica `json:"number"`
 	Name   string  `json:"name"`
-	// Newest is the time of its newest sample in milliseconds, stored or not.
+	// Newest is the timestamp of its newest sample in milliseconds, whether stored or deduplicated.
 	Newest int64 `json:"newest"`
-	// Held is how many series have their samples from it. Snapshots do not have it, for it follows from the series.
+	// Held is the number of series for which it is the elected replica. It is not stored in
+	// snapshots, because it is derived from the series.
 	Held int64 `json:"-"`
 }
 
-// Senders are the replicas that have sent something of late. The applier changes them, any goroutine may read.
+// Senders tracks the replicas that have sent samples recently. Only the apply goroutine may modify
+// it. Any goroutine may read it.
 type Senders struct {
-	mu     sync.RWMutex // protects the following
-	byName map[string]*Known
-	names  map[Replica]*Known
-	last   Replica // numbers are never given again
-	// standBy has those whose newest samples were left out, mostly. It is a hint for writers, and no part of the state.
+	mu       sync.RWMutex // mu guards the fields below.
+	byName   map[string]*Known
+	byNumber map[Replica]*Known
+	last     Replica // The last number assigned. Numbers are never reused.
+	// standBy is true for replicas whose latest samples were mostly deduplicated. It is a hint for
+	// proposers, and not part of the replicated state.
 	standBy map[string]bool
 }
 
-// Reset takes what a snapshot has, and the number that was given last.
+// Reset replaces the state with the replicas and the last assigned number from a snapshot.
 func (s *Senders) Reset(all []Known, last Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.byName, s.names, s.last, s.standBy = map[string]*Known{}, map[Replica]*Known{}, last, map[string]bool{}
+	s.byName, s.byNumber, s.last, s.standBy = map[string]*Known{}, map[Replica]*Known{}, last, map[string]bool{}
 	for _, k := range all {
-		s.byName[k.Name], s.names[k.Number] = &k, &k
+		s.byName[k.Name], s.byNumber[k.Number] = &k, &k
 	}
 }
 
-// Hear notes that a replica has sent samples up to newest, and returns what tells it from others.
+// Hear records that the named replica has sent samples up to the timestamp newest, and returns its
+// Sender. It assigns a number to a new replica. Replicas take precedence in the order of their
+// names.
 func (s *Senders) Hear(name string, newest int64) Sender {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,16 +52,18 @@ func (s *Senders) Hear(name string, newest int64) Sender {
 	if k == nil {
 		s.last++
 		k = &Known{Number: s.last, Name: name, Newest: newest}
-		s.byName[name], s.names[k.Number] = k, k
+		s.byName[name], s.byNumber[k.Number] = k, k
 	}
 	k.Newest = max(k.Newest, newest)
 	return Sender{k.Number, func(r Replica) bool {
-		other := s.names[r] // only the applier changes it, and asks
+		// No lock is needed, because only the apply goroutine calls this function or modifies the
+		// map.
+		other := s.byNumber[r]
 		return other != nil && name < other.Name
 	}}
 }
 
-// Note notes whether what a replica has sent was left out, mostly.
+// Note records whether the latest samples of the named replica were mostly deduplicated.
 func (s *Senders) Note(name string, leftOut bool) {
 	if s.StandsBy(name) == leftOut {
 		return
@@ -66,29 +73,31 @@ func (s *Senders) Note(name string, leftOut bool) {
 	s.standBy[name] = leftOut
 }
 
-// StandsBy tells what was noted last.
+// StandsBy reports whether the named replica is a standby, as last recorded by Note.
 func (s *Senders) StandsBy(name string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.standBy[name]
 }
 
-// Hold notes that a series goes from one holder to another. Both may be 0.
+// Hold updates the series counts when the elected replica of a series changes. Either argument may
+// be 0.
 func (s *Senders) Hold(from, to Replica) {
 	if from == to {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if k := s.names[from]; k != nil {
+	if k := s.byNumber[from]; k != nil {
 		k.Held--
 	}
-	if k := s.names[to]; k != nil {
+	if k := s.byNumber[to]; k != nil {
 		k.Held++
 	}
 }
 
-// Forget drops the replicas whose newest sample is older than a time, and that hold no series.
+// Forget removes the replicas that are not elected for any series and whose newest sample is older
+// than before.
 func (s *Senders) Forget(before int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,12 +105,12 @@ func (s *Senders) Forget(before int64) {
 		if k.Newest < before && k.Held == 0 {
 			delete(s.byName, name)
 			delete(s.standBy, name)
-			delete(s.names, k.Number)
+			delete(s.byNumber, k.Number)
 		}
 	}
 }
 
-// List returns all, by name, and the number that was given last.
+// List returns all replicas sorted by name, and the last assigned number.
 func (s *Senders) List() (all []Known, last Replica) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -1,7 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package refusals remembers which samples of log entries were not stored, for those who read the entries later.
+// Package refusals records which samples of recent log entries the state machine did not store.
+// Components that read the log later, such as remote write, use it to see the same samples as the
+// storage.
 package refusals
 
 import (
@@ -11,36 +13,38 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Also is a sample that was stored with an entry but is not in it: one that stood by since an earlier one, see package pairs.
+// Also is a sample that was stored while applying an entry, but is not part of that entry. It is a
+// standby sample from an earlier entry that fills a gap. See package pairs.
 type Also struct {
-	Series uint64 // id
+	Series uint64 // Series ID.
 	storage.Sample
 }
 
-// maxRefusals bounds the refusals remembered, in samples: 8 MiB, and as much again when each entry has but one.
+// maxRefusals limits the total number of runs and extra samples in a Log. That is 8 MiB of runs,
+// plus as much again in overhead if every entry has only one.
 const maxRefusals = 1 << 20
 
-// Log remembers which samples of the newest append entries were refused, for those who read the entries later.
-// The applier writes it.
+// Log holds the Refusals of the most recent append entries. The apply goroutine writes it. Safe for
+// concurrent use.
 type Log struct {
-	mu    sync.Mutex // protects the following
-	since uint64     // nothing is known of entries up to here
+	mu    sync.Mutex // mu guards the fields below.
+	since uint64     // There is no information about entries up to this index.
 	known map[uint64]Refusals
-	order []uint64 // indexes of known, oldest first
+	order []uint64 // The keys of known, oldest first.
 	size  int
 }
 
-// Refusals are what was not stored of one append entry, and what was beside it.
+// Refusals describes how the stored samples differ from those in one append entry.
 type Refusals struct {
-	None    bool // nothing was accepted
+	None    bool // The whole entry was rejected.
 	Refused []Run
 	Also    []Also
 }
 
-// Run is a run of positions, without its end.
+// Run is a half-open range [From, End) of sample positions.
 type Run struct{ From, End uint32 }
 
-// size is 0 for the zero value.
+// size returns how much v counts toward maxRefusals, which is 0 for the zero value.
 func (v Refusals) size() int {
 	if v.None {
 		return 1
@@ -48,7 +52,9 @@ func (v Refusals) size() int {
 	return len(v.Refused) + len(v.Also)
 }
 
-// Add remembers what was not stored of the entry at index: nothing at all, or these positions.
+// Add records the outcome of the entry at index. none means that the whole entry was rejected, also
+// lists the extra samples that were stored, and positions lists the samples that were not stored.
+// The oldest records are evicted when the Log is full.
 func (l *Log) Add(index uint64, none bool, also []Also, positions ...[]uint32) {
 	v := Refusals{none, runsOf(positions...), also}
 	if v.size() == 0 {
@@ -72,21 +78,23 @@ func (l *Log) Add(index uint64, none bool, also []Also, positions ...[]uint32) {
 	}
 }
 
-// Of returns the zero value for an entry of which nothing was refused, or nothing is known: then known is false.
+// Of returns the Refusals of the entry at index, which is the zero value if all samples were
+// stored. known is false if the Log has no information about the entry.
 func (l *Log) Of(index uint64) (v Refusals, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.known[index], index > l.since
 }
 
-// Skip notes that the entries up to index were applied elsewhere.
+// Skip records that the Log has no information about the entries up to index, because this node did
+// not apply them itself.
 func (l *Log) Skip(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.since = max(l.since, index)
 }
 
-// runsOf joins positions that follow each other.
+// runsOf sorts positions and combines consecutive ones into runs.
 func runsOf(positions ...[]uint32) (out []Run) {
 	all := slices.Concat(positions...)
 	slices.Sort(all)

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What is beyond the bound is forgotten, the oldest entries first. Positions that follow each other take the room of one.
+// A full Log evicts the oldest entries first. Consecutive positions count as a single run.
 func TestLogIsBounded(t *testing.T) {
 	var l Log
 	every, second := make([]uint32, maxRefusals/4), make([]uint32, maxRefusals/4)
@@ -18,7 +18,7 @@ func TestLogIsBounded(t *testing.T) {
 	}
 	for i := range uint64(10) {
 		l.Add(i+1, false, nil, second)
-		l.Add(i+1, false, nil, second) // a replay
+		l.Add(i+1, false, nil, second) // A replay must not count twice.
 	}
 	require.LessOrEqual(t, l.size, maxRefusals)
 	v, known := l.Of(1)

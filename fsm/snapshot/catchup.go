@@ -17,29 +17,29 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// maxHeader bounds the header of a state file: ids of requests and deletes, all
-// bounded themselves.
+// maxHeader limits the size of the header of a state file. Its largest parts, the request IDs and
+// the recent deletes, have their own limits.
 const maxHeader = 16 << 20
 
-// Base is a snapshot on this node's disk, of which a catch-up takes blocks.
+// Base is a local snapshot whose blocks a catch-up can reuse.
 type Base struct {
 	dir     string
 	header  Header
-	good    []blocks.Files
-	damaged []blocks.Files
+	intact  []blocks.Files
+	corrupt []blocks.Files
 	errs    []error
 }
 
-// OpenBase reads the snapshot in dir and compares every file with its checksum.
-// Damaged blocks are left out; what was in them is taken from elsewhere. The error
-// tells of a manifest or a state that cannot be used.
+// OpenBase opens the snapshot in dir and verifies the checksum of every file. Corrupt blocks are
+// excluded, so their samples are fetched from the other node. It returns an error if the manifest
+// or the state file is unusable.
 func OpenBase(ctx context.Context, dir string) (*Base, error) {
 	m, err := ReadManifest(dir)
 	if err != nil {
 		return nil, err
 	}
 	if m.Version < 2 {
-		return nil, fmt.Errorf("%w: %s: format version 1 tells not where blocks come from", ErrUnusable, dir)
+		return nil, fmt.Errorf("%w: %s: format version 1 does not record the log positions of blocks", ErrUnusable, dir)
 	}
 	if err := m.State.CheckFile(dir); err != nil {
 		return nil, unusable(err)
@@ -53,57 +53,58 @@ func OpenBase(ctx context.Context, dir string) (*Base, error) {
 			return nil, err
 		}
 		if err := f.Check(filepath.Join(dir, BlocksName), true, nil); err != nil {
-			b.damaged = append(b.damaged, f)
+			b.corrupt = append(b.corrupt, f)
 			b.errs = append(b.errs, err)
 			continue
 		}
-		b.good = append(b.good, f)
+		b.intact = append(b.intact, f)
 	}
 	return b, nil
 }
 
-// Index is the log index of the snapshot.
+// Index returns the log index of the snapshot.
 func (b *Base) Index() uint64 { return b.header.Index }
 
-// Damaged tells what is wrong with the blocks that cannot be used.
+// Damaged returns one error for each block that failed verification.
 func (b *Base) Damaged() []error { return b.errs }
 
-// CatchUp says how this node comes by the state of another node's snapshot: some
-// blocks are fetched from there, some are kept.
+// CatchUp is a plan for reconstructing another node's snapshot on this node. Some blocks are
+// fetched from that node, and others are kept from a local Base.
 type CatchUp struct {
-	Fetch []blocks.Files // of the offered snapshot
-	Keep  []blocks.Files // of the base
-	// Deletes are those that the base has missed. They are applied to what is kept.
+	Fetch []blocks.Files // Blocks of the offered snapshot.
+	Keep  []blocks.Files // Blocks of the base.
+	// Deletes are the deletes that were logged after the base. They are applied to the kept blocks.
 	Deletes []storage.Deletion
-	// Reason says why there is no base although one was given, else "".
+	// Reason explains why the given base could not be used. It is empty otherwise.
 	Reason string
 
 	offer Manifest
-	base  *Base // nil: nothing is kept
+	base  *Base // Nil if no blocks are kept.
 }
 
-// PlanCatchUp decides what of the offered snapshot is missing here. statePath is
-// the offered snapshot's state file, which has been fetched and compared with its
-// checksum; base may be nil.
+// PlanCatchUp determines which blocks of the offered snapshot this node must fetch. statePath is
+// the state file of the offered snapshot, which the caller has fetched and verified. base may be
+// nil.
 //
-// Blocks are made by each node for itself, so the two nodes' blocks cannot be told
-// to be equal by name. But base holds, by its nature, all samples logged up to its
-// index S. So an offered block whose position is at most S has nothing new, however
-// it was merged, and a block with a higher one is fetched. A sample that is both in
-// a kept block and in a fetched one has the same value in both: at the offered
-// index there is one, and the deletes after S, which the offer's state remembers,
-// are applied to the kept blocks. All of their samples are older than those deletes.
+// Each node writes its own blocks, so equal data cannot in general be recognized by block ID.
+// However, base contains all samples logged up to its index S. An offered block whose position is
+// at most S therefore has no new samples, however it was compacted, and only blocks with a higher
+// position are fetched.
+//
+// A sample that is in both a kept and a fetched block has the same value in both. It could only
+// have changed by being deleted and rewritten after S. The offered state lists all deletes after S,
+// and they are applied to the kept blocks, whose samples all predate those deletes.
 func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error) {
 	h, err := readHeader(statePath)
 	if err != nil {
 		return nil, err
 	}
 	if h.Index != offer.Index {
-		return nil, fmt.Errorf("%w: manifest and state are of index %d and %d", ErrUnusable, offer.Index, h.Index)
+		return nil, fmt.Errorf("%w: the manifest has index %d, but the state file has index %d", ErrUnusable, offer.Index, h.Index)
 	}
 	c := &CatchUp{offer: offer, base: base}
 	if base != nil {
-		if c.Reason = useless(base.header, h, offer.Version); c.Reason != "" {
+		if c.Reason = whyUnusable(base.header, h, offer.Version); c.Reason != "" {
 			c.base = nil
 		}
 	}
@@ -118,11 +119,11 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 		c.Deletes = nil
 	}
 	for _, o := range offer.Blocks {
-		if !base.has(o) {
+		if !base.covers(o) {
 			c.Fetch = append(c.Fetch, o)
 		}
 	}
-	for _, b := range base.good {
+	for _, b := range base.intact {
 		if b.MaxTime > h.Cutoff && c.needed(b) {
 			c.Keep = append(c.Keep, b)
 		}
@@ -130,40 +131,41 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 	return c, nil
 }
 
-// useless tells why a base with the header b is none for the offer h.
-func useless(b, h Header, version uint32) string {
+// whyUnusable returns the reason why a base with header b cannot be used for an offer with header
+// h, or "" if it can.
+func whyUnusable(b, h Header, version uint32) string {
 	switch {
 	case version < 2 || h.DeletesSince == nil:
-		return "the offered snapshot does not tell where its blocks come from"
+		return "the offered snapshot does not record the log positions of its blocks"
 	case b.Settings.ClusterID != h.Settings.ClusterID:
-		return "it is of cluster " + b.Settings.ClusterID
-	case !h.has(b):
-		return "it is of another log"
+		return "the local snapshot belongs to cluster " + b.Settings.ClusterID
+	case !h.descendsFrom(b):
+		return "the local snapshot has diverged from the cluster's log"
 	case b.Index > h.Index:
-		return "it is newer than the offered one"
+		return "the local snapshot is newer than the offered one"
 	case *h.DeletesSince > b.Index:
-		return "deletes that it has missed are no longer remembered"
+		return "the offered snapshot no longer lists all deletes since the local snapshot"
 	}
 	return ""
 }
 
-// has tells whether a base is an earlier state of the same log.
-func (h Header) has(base Header) bool {
+// descendsFrom reports whether base is an earlier state of the same log as h.
+func (h Header) descendsFrom(base Header) bool {
 	ok, _ := h.Terms.Has(base.Index, base.Terms.Newest())
 	return ok
 }
 
-// has tells whether all samples of the offered block are in good blocks of b.
-func (b *Base) has(o blocks.Files) bool {
-	if slices.ContainsFunc(b.good, o.SameSamples) {
+// covers reports whether all samples of the offered block o are in intact blocks of b.
+func (b *Base) covers(o blocks.Files) bool {
+	if slices.ContainsFunc(b.intact, o.SameSamples) {
 		return true
 	}
 	return o.Pos > 0 && o.Pos <= b.Index() &&
-		!slices.ContainsFunc(b.damaged, func(d blocks.Files) bool { return overlap(d, o) })
+		!slices.ContainsFunc(b.corrupt, func(d blocks.Files) bool { return overlap(d, o) })
 }
 
-// needed tells whether an offered block that is not fetched may have its samples in
-// the kept block b.
+// needed reports whether the base block b may hold the samples of an offered block that is not
+// fetched.
 func (c *CatchUp) needed(b blocks.Files) bool {
 	fetched := func(o blocks.Files) bool {
 		return slices.ContainsFunc(c.Fetch, func(f blocks.Files) bool { return f.ULID == o.ULID })
@@ -173,19 +175,19 @@ func (c *CatchUp) needed(b blocks.Files) bool {
 
 func overlap(a, b blocks.Files) bool { return a.MinTime < b.MaxTime && b.MinTime < a.MaxTime }
 
-// FetchBytes is the size of what is fetched.
+// FetchBytes returns the total size of the blocks to fetch.
 func (c *CatchUp) FetchBytes() int64 { return blocks.TotalBytes(c.Fetch) }
 
-// KeepBytes is the size of what is linked.
+// KeepBytes returns the total size of the kept blocks.
 func (c *CatchUp) KeepBytes() int64 { return blocks.TotalBytes(c.Keep) }
 
-// Assemble makes the snapshot in dst, an existing empty directory on the file system
-// of the others. fetched has a directory for each block of Fetch, which the caller
-// has compared with the checksums; all files are hard-linked. When Assemble returns,
-// everything below dst is on disk.
+// Assemble builds the snapshot in dst by hard-linking the fetched and kept files. dst must be an
+// existing empty directory on the same file system. fetched must contain a directory for each block
+// in c.Fetch, with checksums verified by the caller. Everything under dst is synced when Assemble
+// returns.
 //
-// A clean that this node has missed has not touched the blocks that it keeps, and is no longer in the log. So if they
-// hold deleted samples, the snapshot asks for a clean when it is restored.
+// This node may have missed a tombstone cleanup, which is no longer in the log and has not touched
+// the kept blocks. If they contain deleted samples, Assemble therefore sets Manifest.Clean.
 func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) error {
 	dir := filepath.Join(dst, BlocksName)
 	if err := os.Mkdir(dir, 0o777); err != nil {
@@ -227,7 +229,7 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 	return durable.SyncDir(dst)
 }
 
-// deletesAfter decodes the deletes with an index above from.
+// deletesAfter decodes the deletes whose log index is greater than from.
 func deletesAfter(list []Delete, from uint64) ([]storage.Deletion, error) {
 	var out []storage.Deletion
 	for _, l := range list {

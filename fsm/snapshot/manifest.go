@@ -16,22 +16,22 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// Manifest describes a snapshot directory: all its files with their checksums. It
-// is written last, as one line of JSON and one line with its CRC-32C in hex.
+// Manifest lists all files of a snapshot directory with their checksums. It is written last, as one
+// line of JSON followed by a line with the CRC-32C of the JSON in hex.
 type Manifest struct {
 	Version uint32         `json:"version"`
 	Index   uint64         `json:"index"`
 	Term    uint64         `json:"term"`
 	State   blocks.File    `json:"state"`
 	Blocks  []blocks.Files `json:"blocks"`
-	// Clean tells that who restores it shall rewrite the blocks with deleted samples, see CatchUp.Assemble.
+	// Clean requests a tombstone cleanup after the snapshot is restored. See CatchUp.Assemble.
 	Clean bool `json:"clean,omitempty"`
 }
 
-// Bytes is the size of all files that the manifest lists.
+// Bytes returns the total size of the files in the manifest.
 func (m Manifest) Bytes() int64 { return m.State.Size + blocks.TotalBytes(m.Blocks) }
 
-// ParseManifest checks and decodes the content of a manifest file.
+// ParseManifest verifies and decodes the content of a manifest file.
 func ParseManifest(b []byte) (Manifest, error) {
 	body, sum, ok := bytes.Cut(b, []byte("\n"))
 	if !ok || !bytes.Equal(sum, durable.AppendSum(nil, body)) && !plant.IgnoreChecksum {
@@ -42,7 +42,7 @@ func ParseManifest(b []byte) (Manifest, error) {
 		return Manifest{}, fmt.Errorf("%w: %s: %w", ErrUnusable, ManifestName, err)
 	}
 	if m.Version < 1 || m.Version > Version {
-		return Manifest{}, fmt.Errorf("%w, %w: %s has format version %d, this node knows 1 to %d and must be upgraded",
+		return Manifest{}, fmt.Errorf("%w, %w: %s has format version %d; this node supports versions 1 to %d and must be upgraded",
 			ErrUnusable, entry.ErrNewer, ManifestName, m.Version, Version)
 	}
 	if m.State.Path != StateName {
@@ -51,7 +51,8 @@ func ParseManifest(b []byte) (Manifest, error) {
 	return m, m.checkPaths()
 }
 
-// checkPaths keeps a manifest of another node from naming files elsewhere.
+// checkPaths rejects paths that escape the block directory, because the manifest may come from
+// another node.
 func (m Manifest) checkPaths() error {
 	for _, b := range m.Blocks {
 		for _, f := range b.Files {
@@ -63,7 +64,7 @@ func (m Manifest) checkPaths() error {
 	return nil
 }
 
-// ReadManifest reads the manifest of the snapshot in dir, and no other file.
+// ReadManifest reads the manifest of the snapshot in dir. It does not verify the other files.
 func ReadManifest(dir string) (Manifest, error) {
 	name := filepath.Join(dir, ManifestName)
 	b, err := os.ReadFile(name)
@@ -77,7 +78,7 @@ func ReadManifest(dir string) (Manifest, error) {
 	return m, nil
 }
 
-// Write makes the manifest file in dir and syncs it.
+// Write writes the manifest file in dir and syncs it.
 func (m Manifest) Write(dir string) error {
 	b, err := json.Marshal(m)
 	if err != nil {
@@ -86,7 +87,8 @@ func (m Manifest) Write(dir string) error {
 	return durable.WriteFile(filepath.Join(dir, ManifestName), durable.AppendSum(append(b, '\n'), b))
 }
 
-// unusable makes an error that tells of a wrong file an ErrUnusable. One of the system does not: the snapshot may be good.
+// unusable wraps err in ErrUnusable if it indicates a corrupt or missing file. Other OS errors are
+// returned unchanged, because the snapshot may be intact.
 func unusable(err error) error {
 	if durable.Refused(err) {
 		return err
@@ -94,10 +96,10 @@ func unusable(err error) error {
 	return fmt.Errorf("%w: %w", ErrUnusable, err)
 }
 
-// Verify checks that the snapshot in dir can be used, and returns its manifest. The
-// manifest, the state and the blocks' indexes are compared with their checksums, chunk
-// segments by size only unless full is set (see blocks.Files.Check). A file that
-// sums knows is not read again; sums may be nil. The error names the file.
+// Verify checks that the snapshot in dir is usable and returns its manifest. It verifies the
+// checksums of the manifest, the state file and the block indexes. For chunk segments it only
+// checks the size, unless full is set (see blocks.Files.Check). If sums is not nil, it caches
+// checksums across calls. The error names the offending file.
 func Verify(dir string, full bool, sums blocks.Sums) (Manifest, error) {
 	m, err := ReadManifest(dir)
 	if err != nil {
@@ -114,7 +116,8 @@ func Verify(dir string, full bool, sums blocks.Sums) (Manifest, error) {
 	return m, nil
 }
 
-// Verifier returns a function that checks snapshots, see Verify. It reads a file that is in more than one of them once.
+// Verifier returns a function that calls Verify with a shared checksum cache, so that a file that
+// is hard-linked into several snapshots is only read once.
 func Verifier(full bool) func(dir string) error {
 	sums := blocks.Sums{}
 	return func(dir string) error {

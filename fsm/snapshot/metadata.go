@@ -11,13 +11,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// Families has the distinct metadata of metric families, newest last. The lists are replaced, never changed.
+// Families maps the name of a metric family to its distinct metadata, newest last. The slices are
+// replaced, but never modified in place.
 type Families map[string][]metadata.Metadata
 
-// Generations is metadata by when it was written.
+// Generations holds metadata in two generations, by the time at which it was last written.
 type Generations struct{ Old, Young Families }
 
-// Of returns the distinct metadata of a family.
+// Of returns the distinct metadata of a family from both generations, newest last.
 func (g Generations) Of(family string) []metadata.Metadata {
 	old, young := g.Old[family], g.Young[family]
 	switch {
@@ -41,7 +42,7 @@ func (g Generations) All() Families {
 	return out
 }
 
-// List gives what families have, in no order of them.
+// List returns all metadata as a flat list. The order of the families is unspecified.
 func (fs Families) List() (out []entry.Metadata) {
 	for family, list := range fs {
 		for _, m := range list {

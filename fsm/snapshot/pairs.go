@@ -13,13 +13,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 )
 
-// Pair is what is known of a series that replicas send.
+// Pair is the HA deduplication state of the series with the given ID.
 type Pair struct {
 	ID uint64
 	pairs.Pair
 }
 
-// putPairs encodes a batch: the fields of each, and an append entry with the spares, whose refs are places in the batch.
+// putPairs appends a batch of pairs to b: their number, the fields of each pair, and an append
+// entry with the standby samples, whose refs are indexes into the batch.
 func putPairs(b []byte, all []Pair) []byte {
 	b = binary.AppendUvarint(b, uint64(len(all)))
 	var spares entry.Append

@@ -1,9 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package snapshot is the format of a snapshot directory: a manifest, a state file
-// and blocks. It also finds out which blocks a node must fetch from another one,
-// and which it has (see PlanCatchUp).
+// Package snapshot defines the format of a snapshot directory, which contains a manifest, a state
+// file and blocks. It also plans snapshot catch-up, by determining which blocks a node must fetch
+// from another node and which it already has (see PlanCatchUp).
 package snapshot
 
 import (
@@ -16,19 +16,19 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 )
 
-// ErrUnusable is a snapshot directory that is damaged or of a newer version.
+// ErrUnusable means that a snapshot directory is corrupt or was written by a newer version.
 var ErrUnusable = errors.New("unusable snapshot")
 
 const (
-	// Version is the version of the directory's format.
+	// Version is the newest version of the snapshot format. The versions added:
 	//
-	//	1  manifest, state, blocks
-	//	2  blocks with their times and positions; the deletes in the header
-	//	3  the newest samples as they lie in memory, see package storage/mem
-	//	4  what is known of series that replicas send; without any, a snapshot is written as version 3
+	//   - 1: the manifest, the state file and blocks.
+	//   - 2: the time range and log position of each block, and recent deletes in the header.
+	//   - 3: memtable files for the newest samples (see package storage/mem).
+	//   - 4: HA deduplication state. A snapshot without any is written as version 3.
 	Version = 4
 
-	// ManifestName is the file that describes a snapshot directory.
+	// ManifestName, StateName and BlocksName are the entries of a snapshot directory.
 	ManifestName = "manifest.json"
 	StateName    = "state"
 	BlocksName   = "blocks"
@@ -37,15 +37,15 @@ const (
 // State is the replicated state at one log index, without the samples.
 type State struct {
 	Header    Header
-	Series    []Series   // by id
-	Exemplars []Exemplar // in an order in which the ring takes them again
+	Series    []Series   // Sorted by ID.
+	Exemplars []Exemplar // In an order in which the exemplar ring accepts them.
 	Metadata  Generations
 	Owners    []Owner
-	Values    map[string][]byte // of claims
-	Pairs     []Pair            // by id
+	Values    map[string][]byte // The replicated key-value store.
+	Pairs     []Pair            // Sorted by ID.
 }
 
-// Version is that of the format which the state needs.
+// Version returns the oldest format version that s can be written as.
 func (s *State) Version() uint32 {
 	if len(s.Pairs) == 0 {
 		return 3
@@ -53,35 +53,41 @@ func (s *State) Version() uint32 {
 	return Version
 }
 
-// Header is the logical state without its tables.
+// Header holds the parts of the replicated state that are stored as JSON: everything except the
+// large tables.
 type Header struct {
-	Index         uint64         `json:"index"`
-	Term          uint64         `json:"term"`
-	MaxT          int64          `json:"max_time"`
-	Cutoff        int64          `json:"cutoff"`
-	StoredTo      int64          `json:"drop_horizon"` // up to here a series may have samples above its newest timestamp
+	Index  uint64 `json:"index"`
+	Term   uint64 `json:"term"`
+	MaxT   int64  `json:"max_time"`
+	Cutoff int64  `json:"cutoff"`
+	// StoredTo is the timestamp up to which a series may have stored samples that are newer than
+	// its LastT, because the series was dropped, samples were imported, or the clocks were set
+	// back.
+	StoredTo      int64          `json:"drop_horizon"`
 	NextID        uint64         `json:"next_series_id"`
 	Settings      entry.Settings `json:"settings"`
 	Requests      []string       `json:"requests,omitempty"`
 	PendingCleans []string       `json:"pending_cleans,omitempty"`
-	// DeletesSince is nil in version 1. Deletes has every delete with a higher index.
+	// Deletes contains every delete with a log index above DeletesSince. DeletesSince is nil in
+	// version 1.
 	DeletesSince *uint64  `json:"deletes_since,omitempty"`
 	Deletes      []Delete `json:"deletes,omitempty"`
-	// MetadataSince is when the young half of the metadata was begun.
+	// MetadataSince is the timestamp at which the young generation of metadata was started.
 	MetadataSince int64 `json:"metadata_since"`
-	// Shipped is empty before level 3.
+	// Shipped holds the log position of each remote-write endpoint. It is empty below format level
+	// 3.
 	Shipped map[string]uint64 `json:"shipped,omitempty"`
-	// Sum is of all entries, see Terms. Both are empty before level 6.
+	// Sum is a running hash of all applied entries. See Terms. Both are empty below format level 6.
 	Sum   uint64 `json:"sum,omitempty"`
 	Terms Terms  `json:"terms,omitempty"`
-	// StampedTo is the newest time that nodes have given to samples by their own clocks.
+	// StampedTo is the newest timestamp that a node has assigned to a sample from its own clock.
 	StampedTo int64 `json:"stamped_to,omitempty"`
-	// Replicas are those that are known, and LastReplica is the newest number that one was given.
+	// Replicas are the known HA replicas, and LastReplica is the last replica number assigned.
 	Replicas    []pairs.Known `json:"replicas,omitempty"`
 	LastReplica pairs.Replica `json:"last_replica,omitempty"`
 }
 
-// Delete is the payload of a delete entry.
+// Delete is the log index and encoded payload of a delete entry.
 type Delete struct {
 	Index   uint64 `json:"index"`
 	Payload []byte `json:"payload"`
@@ -101,8 +107,8 @@ type Exemplar struct {
 	exemplar.Exemplar
 }
 
-// Owner is the owner of some series, see entry.Claim.
+// Owner lists the series that belong to one owner. See entry.Claim.
 type Owner struct {
 	Name   string
-	Series []uint64 // ids, rising
+	Series []uint64 // Series IDs in ascending order.
 }

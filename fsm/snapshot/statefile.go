@@ -27,23 +27,27 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// The state file is a list of sections like those of an append entry: a tag, the
-// length (4 bytes, little endian), the content. It starts with the header and
-// ends with an empty end section; what is long comes in several sections.
+// section is the tag of a section in the state file.
+//
+// Like an append entry, the file is a sequence of sections, each with a tag (1 byte), a length (4
+// bytes, little endian) and the content. It starts with the header and ends with an empty stateEnd
+// section. Large tables are split across several sections.
 type section byte
 
 const (
-	stateHeader    section = 1 // JSON of Header
-	stateSeries    section = 2 // batch of series, see putSeries
-	stateExemplars section = 3 // batch: a series record, then an exemplar record that refers to it
-	stateMetadata  section = 4 // as metaSection of an append: the older half, then the younger one
-	stateEnd       section = 5
-	stateOwner     section = 6 // one owner, after all series; see Owner
-	stateValues    section = 7 // one value, as in a claim
-	statePairs     section = 8 // batch, after all series; see putPairs
+	stateHeader section = 1 // The Header as JSON.
+	stateSeries section = 2 // A batch of series. See putSeries.
+	// A batch: a WAL series record, then an exemplar record that refers to it.
+	stateExemplars section = 3
+	// Encoded as in an append entry. Occurs twice: the old generation, then the young one.
+	stateMetadata section = 4
+	stateEnd      section = 5
+	stateOwner    section = 6 // One Owner. Follows all series.
+	stateValues   section = 7 // One key-value pair. See entry.EncodeValues.
+	statePairs    section = 8 // A batch of pairs. Follows all series. See putPairs.
 )
 
-// stateBatch is how many series or exemplars one section holds.
+// stateBatch is the maximum number of series, exemplars or pairs in one section.
 const stateBatch = 1024
 
 type stateWriter struct {
@@ -65,7 +69,7 @@ func (w *stateWriter) put(tag section, f func([]byte) []byte) {
 	_, w.err = w.w.Write(w.buf)
 }
 
-// Write makes the state file in dir and syncs it.
+// Write creates the state file in dir, syncs it, and returns its size and checksum.
 func (s *State) Write(dir string) (blocks.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, StateName), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o666)
 	if err != nil {
@@ -112,7 +116,8 @@ func (s *State) Write(dir string) (blocks.File, error) {
 	return blocks.File{Path: StateName, Size: w.n, CRC32C: w.crc}, w.err
 }
 
-// putSeries encodes for each series id, newest timestamp, kind, labels.
+// putSeries appends the number of series to b, followed by the ID, newest timestamp, kind and
+// labels of each.
 func putSeries(b []byte, ss []Series) []byte {
 	e := encoding.Encbuf{B: b}
 	e.PutUvarint(len(ss))
@@ -139,8 +144,8 @@ func putExemplars(b []byte, xs []Exemplar) []byte {
 	return enc.Exemplars(refs, append(b, rec...))
 }
 
-// ReadState reads the state file in dir, whose checksum was verified before. The
-// series, which are many, go to add one by one and not into the state.
+// ReadState reads the state file in dir. The caller must have verified its checksum. Because there
+// are many series, they are passed to add one at a time and not stored in the returned State.
 func ReadState(dir string, add func(Series)) (*State, error) {
 	name := filepath.Join(dir, StateName)
 	f, err := os.Open(name)
@@ -165,7 +170,7 @@ func ReadState(dir string, add func(Series)) (*State, error) {
 	}
 }
 
-// readHeader reads the first section of a state file.
+// readHeader reads only the header, which is the first section of a state file.
 func readHeader(name string) (Header, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -174,7 +179,7 @@ func readHeader(name string) (Header, error) {
 	defer f.Close()
 	tag, b, err := readSection(bufio.NewReader(f), nil, maxHeader)
 	if err == nil && tag != stateHeader {
-		err = errors.New("it does not begin with a header")
+		err = errors.New("the first section is not a header")
 	}
 	s := &State{}
 	if err == nil {
@@ -186,7 +191,7 @@ func readHeader(name string) (Header, error) {
 	return s.Header, nil
 }
 
-// readSection reads a section of at most limit bytes, into buf if it is large enough.
+// readSection reads a section of at most limit bytes, reusing buf if it is large enough.
 func readSection(r io.Reader, buf []byte, limit uint32) (section, []byte, error) {
 	var head [5]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -194,7 +199,7 @@ func readSection(r io.Reader, buf []byte, limit uint32) (section, []byte, error)
 	}
 	n := binary.LittleEndian.Uint32(head[1:])
 	if n > limit {
-		return 0, buf, fmt.Errorf("section of %d bytes", n)
+		return 0, buf, fmt.Errorf("section of %d bytes exceeds the size limit", n)
 	}
 	buf = slices.Grow(buf[:0], int(n))[:n]
 	_, err := io.ReadFull(r, buf)

@@ -5,21 +5,23 @@ package snapshot
 
 import "slices"
 
-// Term is the beginning of a leader's term in a state: its first entry, and a hash of that and all entries before it.
+// Term records the start of a Raft term: the index of its first entry, and the hash of all entries
+// up to and including that one.
 type Term struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
 	Sum   uint64 `json:"sum"`
 }
 
-// Terms are the newest terms of a state, oldest first. With them one node tells whether another's state comes from the same log. Raft knows
-// entries by index and term alone, and where disks are put back to an earlier state, a term can begin twice.
+// Terms lists the most recent terms of a state, oldest first. It lets a node detect that another
+// node's state has diverged. Raft cannot do that, because it identifies entries by index and term
+// only, and a term can start twice after disks are rolled back to an earlier state.
 type Terms []Term
 
-// MaxTerms bounds what is kept.
+// MaxTerms is the number of terms that a state keeps.
 const MaxTerms = 64
 
-// Newest is the zero value if there is none.
+// Newest returns the most recent term, or the zero value if t is empty.
 func (t Terms) Newest() (last Term) {
 	if len(t) > 0 {
 		last = t[len(t)-1]
@@ -27,14 +29,15 @@ func (t Terms) Newest() (last Term) {
 	return last
 }
 
-// Has tells whether a state at an index, whose newest term is last, is an earlier one of the log that t is of, as far as t reaches. If not,
-// shared is an index up to which both have the same entries, 0 if none is known.
+// Has reports whether a state with the given index and newest term belongs to the log that t
+// describes, as far as t can show. If it does not, shared is an index up to which both have the
+// same entries, or 0 if none is known.
 func (t Terms) Has(index uint64, last Term) (ok bool, shared uint64) {
 	next := 0
 	if last.Term > 0 {
 		i := slices.IndexFunc(t, func(x Term) bool { return x.Term >= last.Term })
 		switch {
-		case i < 0: // it knows a newer term
+		case i < 0: // The other state has a newer term than any in t.
 			return true, 0
 		case t[i] == last:
 			shared, next = last.Index, i+1
@@ -45,10 +48,11 @@ func (t Terms) Has(index uint64, last Term) (ok bool, shared uint64) {
 	return next == len(t) || index < t[next].Index, shared
 }
 
-// Shared returns an index up to which a state at an index, whose newest terms are other, has the same entries as the log that t is of. What came before the
-// terms that are known counts as the same.
+// Shared returns an index up to which another state, with the given index and terms, has the same
+// entries as the log that t describes. Entries that precede the known terms are assumed to be the
+// same.
 func (t Terms) Shared(index uint64, other Terms) uint64 {
-	next, otherNext := 0, 0 // after the newest term that both have
+	next, otherNext := 0, 0 // Positions after the newest term that both have.
 	for i, x := range t {
 		if k := slices.Index(other, x); k >= 0 {
 			next, otherNext = i+1, k+1

@@ -15,15 +15,16 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// statsAge is how long the same Stats are told again, as in Prometheus.
-const statsAge = 30 * time.Second
+// statsTTL is how long the result of Stats is cached, as in Prometheus.
+const statsTTL = 30 * time.Second
 
-// Cardinality counts the series by their labels. That takes a second for a million of them. So it is done before anybody asks, and goes
-// on from the last time.
+// Cardinality counts the series of a Table by label. A full count takes a second per million
+// series, so the counts are updated incrementally, and Count can be called ahead of requests. The
+// zero value is ready to use. Safe for concurrent use, except for Rank.
 type Cardinality struct {
-	// mu protects the following. It is held while series are counted.
+	// mu guards the fields below. It is held while counting.
 	mu     sync.Mutex
-	seen   map[uint64]*Rows // what is in counts
+	seen   map[uint64]*Rows // The rows that counts reflects, by page number.
 	counts map[string]*valueCounts
 	label  string
 	limit  int
@@ -31,28 +32,31 @@ type Cardinality struct {
 	stats  *index.PostingsStats
 
 	grownAt, largestAt time.Time
-	grown              MetricSeries   // see growth
-	largest            []MetricSeries // see TopMetrics
+	grown              MetricSeries   // Cached result of Growth.
+	largest            []MetricSeries // Cached result of TopMetrics.
 }
 
+// Stats returns the cardinality statistics of t for Prometheus's TSDB status API. See Rank. The
+// result is cached for 30 seconds.
 func (c *Cardinality) Stats(t *Table, label string, limit int) *index.PostingsStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stats == nil || c.label != label || c.limit != limit || time.Since(c.at) > statsAge {
+	if c.stats == nil || c.label != label || c.limit != limit || time.Since(c.at) > statsTTL {
 		c.count(t.share())
 		c.label, c.limit, c.at, c.stats = label, limit, time.Now(), c.Rank(label, limit)
 	}
 	return c.stats
 }
 
-// Count brings the counts up to date.
+// Count updates the counts to the current content of t.
 func (c *Cardinality) Count(t *Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.count(t.share())
 }
 
-// count brings counts up to the given rows. They never change, see page.change: so the same rows have the same series.
+// count updates the counts to the given rows. Shared rows are immutable (see Page.mutableRows), so
+// a page with the same pointer as last time can be skipped.
 func (c *Cardinality) count(now map[uint64]*Rows) {
 	if c.counts == nil {
 		c.counts = map[string]*valueCounts{}
@@ -68,7 +72,7 @@ func (c *Cardinality) count(now map[uint64]*Rows) {
 	}
 	c.seen = now
 	for name, x := range c.counts {
-		if x.tidy(); x.used == 0 {
+		if x.compact(); x.used == 0 {
 			delete(c.counts, name)
 		}
 	}
@@ -101,9 +105,10 @@ func (c *Cardinality) add(s *Series, n int) {
 	})
 }
 
-// Rank lists the largest counts, at most limit of each kind.
+// Rank returns the highest counts as of the last update, with at most limit entries per statistic.
+// It does not lock c.
 func (c *Cardinality) Rank(label string, limit int) *index.PostingsStats {
-	byValue, values, bytes, pairs := top{limit: limit}, top{limit: limit}, top{limit: limit}, top{limit: limit}
+	byValue, values, bytes, pairs := topK{limit: limit}, topK{limit: limit}, topK{limit: limit}, topK{limit: limit}
 	n := 0
 	for name, x := range c.counts {
 		values.add(x.used, "", name)
@@ -122,13 +127,13 @@ func (c *Cardinality) Rank(label string, limit int) *index.PostingsStats {
 	}
 }
 
-// top keeps the largest counts, largest first.
-type top struct {
+// topK keeps the limit highest counts, in descending order.
+type topK struct {
 	limit int
 	stats []index.Stat
 }
 
-func (t *top) add(count int, prefix, name string) {
+func (t *topK) add(count int, prefix, name string) {
 	n := uint64(count)
 	if len(t.stats) == t.limit && (t.limit == 0 || n < t.stats[t.limit-1].Count) {
 		return
@@ -142,26 +147,28 @@ func (t *top) add(count int, prefix, name string) {
 }
 
 const (
-	// growthSample is how many of the newest series tell what grows, and by which label a metric does.
+	// growthSample is the number of newest series that are sampled to find the fastest-growing
+	// metric, and the label with the most values in a metric.
 	growthSample = 1000
-	// topMetrics is how many metrics TopMetrics names.
+	// topMetrics is the number of metrics that TopMetrics returns.
 	topMetrics = 5
-	// growthAge is how long the same is told again.
-	growthAge = 10 * time.Second
+	// growthTTL is how long the results of Growth and TopMetrics are cached.
+	growthTTL = 10 * time.Second
 )
 
-// MetricSeries is how many series a metric has, and the label that most of them differ in.
+// MetricSeries is the number of series of a metric, and the label with the most distinct values
+// among them.
 type MetricSeries struct {
 	Metric string `json:"metric"`
 	Series int    `json:"series"`
-	Label  string `json:"label,omitempty"` // "" if they are all alike
+	Label  string `json:"label,omitempty"` // Empty if no label has more than one value.
 }
 
-// TopMetrics are the metrics with most series, the largest first.
+// TopMetrics returns the metrics with the most series, in descending order.
 func (c *Cardinality) TopMetrics(t *Table) []MetricSeries {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.largestAt) < growthAge {
+	if time.Since(c.largestAt) < growthTTL {
 		return c.largest
 	}
 	all := t.share()
@@ -171,7 +178,7 @@ func (c *Cardinality) TopMetrics(t *Table) []MetricSeries {
 	if names == nil {
 		return nil
 	}
-	ranked := top{limit: topMetrics}
+	ranked := topK{limit: topMetrics}
 	for name, n := range names.all() {
 		ranked.add(n, "", name)
 	}
@@ -180,7 +187,7 @@ func (c *Cardinality) TopMetrics(t *Table) []MetricSeries {
 		samples[x.Name] = nil
 	}
 	wanting := len(samples)
-	newest(all, func(s *Series) bool {
+	eachNewestFirst(all, func(s *Series) bool {
 		name := s.Labels.Get(model.MetricNameLabel)
 		if have, ok := samples[name]; ok && len(have) < growthSample {
 			samples[name] = append(have, s.Labels)
@@ -191,21 +198,21 @@ func (c *Cardinality) TopMetrics(t *Table) []MetricSeries {
 		return wanting > 0
 	})
 	for _, x := range ranked.stats {
-		c.largest = append(c.largest, MetricSeries{x.Name, int(x.Count), widest(samples[x.Name])})
+		c.largest = append(c.largest, MetricSeries{x.Name, int(x.Count), mostVariedLabel(samples[x.Name])})
 	}
 	return c.largest
 }
 
-// Growth tells which metric most of the newest series belong to.
+// Growth returns the metric to which most of the newest series belong.
 func (c *Cardinality) Growth(t *Table) MetricSeries {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.grownAt) < growthAge {
+	if time.Since(c.grownAt) < growthTTL {
 		return c.grown
 	}
 	byName := map[string][]labels.Labels{}
 	n := 0
-	newest(t.share(), func(s *Series) bool {
+	eachNewestFirst(t.share(), func(s *Series) bool {
 		name := s.Labels.Get(model.MetricNameLabel)
 		byName[name] = append(byName[name], s.Labels)
 		n++
@@ -214,14 +221,14 @@ func (c *Cardinality) Growth(t *Table) MetricSeries {
 	c.grownAt, c.grown = time.Now(), MetricSeries{}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		if all := byName[name]; len(all) > c.grown.Series {
-			c.grown = MetricSeries{name, len(all), widest(all)}
+			c.grown = MetricSeries{name, len(all), mostVariedLabel(all)}
 		}
 	}
 	return c.grown
 }
 
-// newest calls fn with the series from the newest to the oldest, until it returns false.
-func newest(all map[uint64]*Rows, fn func(*Series) bool) {
+// eachNewestFirst calls fn for each series, from the newest to the oldest, until it returns false.
+func eachNewestFirst(all map[uint64]*Rows, fn func(*Series) bool) {
 	for _, page := range slices.Backward(slices.Sorted(maps.Keys(all))) {
 		for _, s := range slices.Backward(all[page].series[:]) {
 			if s != nil && !fn(s) {
@@ -231,8 +238,9 @@ func newest(all map[uint64]*Rows, fn func(*Series) bool) {
 	}
 }
 
-// widest is the label with most values, "" if none has two.
-func widest(all []labels.Labels) string {
+// mostVariedLabel returns the name of the label with the most distinct values, or "" if none has
+// more than one.
+func mostVariedLabel(all []labels.Labels) string {
 	values := map[string]map[string]struct{}{}
 	for _, ls := range all {
 		ls.Range(func(l labels.Label) {

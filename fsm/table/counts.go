@@ -9,13 +9,15 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/dict"
 )
 
-// valueCounts has the number of series for each value of a label.
+// valueCounts holds the number of series for each value of one label.
 type valueCounts struct {
 	values dict.Dict
-	series []int32 // by the number of the value
-	used   int     // values that have series
-	last   int     // the value that was counted last: series that came one after the other have most in common
-	bytes  int
+	series []int32 // Indexed by the value's number in values.
+	used   int     // Number of values with at least one series.
+	// last is the number of the most recently counted value. It saves a lookup, because consecutive
+	// series share most of their labels.
+	last  int
+	bytes int
 }
 
 func (c *valueCounts) add(value string, n int) {
@@ -33,7 +35,7 @@ func (c *valueCounts) add(value string, n int) {
 	}
 }
 
-// all gives the values that have series, and how many.
+// all yields each value that has series, with their number.
 func (c *valueCounts) all() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
 		for i, value := range c.values.Texts() {
@@ -44,8 +46,9 @@ func (c *valueCounts) all() iter.Seq2[string, int] {
 	}
 }
 
-// tidy forgets the values without series, once they are many. Each keeps all labels of a former series in memory.
-func (c *valueCounts) tidy() {
+// compact drops the values without series once there are many of them, because each one keeps the
+// whole label set of a dropped series in memory.
+func (c *valueCounts) compact() {
 	if len(c.series)-c.used <= c.used/8 {
 		return
 	}

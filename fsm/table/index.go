@@ -5,11 +5,13 @@ package table
 
 import "math/bits"
 
-// hashIndex finds series by the hashes of their keys. It takes one pointer for each, a quarter of what a map does: those of a bucket are
-// chained by Series.next. It grows by one bucket at a time, so nobody waits for it (Litwin, Linear hashing, 1980).
+// hashIndex is a hash table from key hashes to series. It needs one pointer per series, a quarter
+// of the memory of a Go map, because buckets are chained through Series.next. It grows by one
+// bucket at a time, so there are no rehashing pauses (Litwin, "Linear Hashing", 1980).
 type hashIndex struct {
-	classes uint64    // of hashes, 0: all; fewer in tests, to force collisions
-	buckets []*Series // at least one, and one for each series
+	// If not 0, hashes are reduced modulo classes. Tests use this to force collisions.
+	classes uint64
+	buckets []*Series // At least one, and at least as many as there are series.
 	series  int
 }
 
@@ -24,7 +26,7 @@ func (x *hashIndex) bucket(hash uint64) **Series {
 	n := uint64(len(x.buckets))
 	mask := uint64(1)<<bits.Len64(n) - 1
 	i := x.class(hash) & mask
-	if i >= n { // not split off yet
+	if i >= n { // Bucket i has not been split off yet.
 		i &= mask >> 1
 	}
 	return &x.buckets[i]
@@ -35,7 +37,7 @@ func (x *hashIndex) add(s *Series) {
 	if x.series++; x.series <= len(x.buckets) {
 		return
 	}
-	split := x.bucketBefore()
+	split := x.bucketToSplit()
 	s, *split = *split, nil
 	x.buckets = append(x.buckets, nil)
 	for s != nil {
@@ -45,8 +47,8 @@ func (x *hashIndex) add(s *Series) {
 	}
 }
 
-// bucketBefore is the one that has the series of the next new bucket until then.
-func (x *hashIndex) bucketBefore() **Series {
+// bucketToSplit returns the bucket that is split when the next bucket is added.
+func (x *hashIndex) bucketToSplit() **Series {
 	n := uint(len(x.buckets))
 	return &x.buckets[n-1<<(bits.Len(n)-1)]
 }

@@ -11,15 +11,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// AppendKey appends a label to the key of a series. The key has, for each label in order, the bytes
+// AppendKey appends a label to the key of a series. For each label in order, the key contains
 //
 //	0x0a len( 0x0a len name 0x12 len value )
 //
-// with lengths as varints: the labels of a TimeSeries as they stand on the wire in remote write 1.0. So a known series is found
-// without building its labels.
+// with the lengths as varints. This is the wire encoding of the labels of a TimeSeries in remote
+// write 1.0, so a known series can be found without decoding its labels.
 func AppendKey[T string | []byte](key []byte, name, value T) []byte {
 	n, v := len(name), len(value)
-	if n+v < 0x7c { // every length fits one byte, as for nearly all labels
+	if n+v < 0x7c { // Fast path: every length fits in one byte, as it does for nearly all labels.
 		key = append(key, 0x0a, byte(4+n+v), 0x0a, byte(n))
 		key = append(key, name...)
 		key = append(key, 0x12, byte(v))
@@ -35,7 +35,7 @@ func keyOf(key []byte, ls labels.Labels) []byte {
 	return key
 }
 
-// HasKey tells whether key is that of the label set.
+// HasKey reports whether key is the key of ls.
 func HasKey(ls labels.Labels, key []byte) bool {
 	ok := true
 	ls.Range(func(l labels.Label) {
@@ -60,19 +60,22 @@ func HasKey(ls labels.Labels, key []byte) bool {
 	return ok && len(key) == 0
 }
 
-// maxSummed is how many names and values a label set with a sum has at most.
+// maxSummed is the maximum number of names plus values in a label set that has a sum.
 const maxSummed = 128
 
-// Sums tells label sets apart by one number each, which is made of the hashes of their names and values. Requests of remote write
-// 2.0 have each text once, so its hash serves many series, and no label is read to know a series again.
+// Sums computes a 64-bit fingerprint (the sum) of a label set from the hashes of its names and
+// values. A remote write 2.0 request contains each string once, so one hash serves many series, and
+// a known series can be recognized without reading its labels.
 //
-// Two label sets have the same sum by a chance of about 2^-63, whoever chooses them: seed and factors are random and stay in this
-// process (multilinear hashing: Lemire and Kaser, Strongly universal string hashing is fast, 2014).
+// Two label sets collide with a probability of about 2^-63, even if chosen by an adversary, because
+// the seed and factors are random and never leave the process. This is multilinear hashing (Lemire
+// and Kaser, "Strongly Universal String Hashing Is Fast", 2014).
 type Sums struct {
 	Seed    maphash.Seed
-	factors [maxSummed]uint64 // by position
+	factors [maxSummed]uint64 // One for each position in the sequence of names and values.
 }
 
+// NewSums returns a Sums with a random seed and random factors.
 func NewSums() *Sums {
 	s := &Sums{Seed: maphash.MakeSeed()}
 	for i := range s.factors {
@@ -81,7 +84,7 @@ func NewSums() *Sums {
 	return s
 }
 
-// ofLabels is 0 for label sets that are too large.
+// ofLabels returns the sum of ls, or 0 if ls has too many labels.
 func (s *Sums) ofLabels(ls labels.Labels) (sum uint64) {
 	i := 0
 	ls.Range(func(l labels.Label) {
@@ -96,8 +99,9 @@ func (s *Sums) ofLabels(ls labels.Labels) (sum uint64) {
 	return sum
 }
 
-// OfPacked is the sum of a label set that is given by references to hashes: varints of one byte or two. It is 0 for any other, and if
-// one of them refers to nothing.
+// OfPacked returns the sum of a label set given as packed varint indexes into hashes. It returns 0
+// if an index is longer than two bytes or out of range, or if the number of indexes is odd or too
+// large.
 func (s *Sums) OfPacked(refs []byte, hashes []uint64) (sum uint64) {
 	n := 0
 	for i := 0; i < len(refs); i++ {

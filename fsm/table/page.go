@@ -22,29 +22,35 @@ const (
 	pageSize = 1 << pageBits
 )
 
-// Page has what is written for each sample, and what is read for each. It lies apart from the series: when one processor writes to a
-// line of memory, all others must fetch that line again. And who goes through many series by their ids reads nothing else.
+// Page holds the per-series fields that are read or written for every sample, for pageSize
+// consecutive IDs. They are kept apart from Series, because a write to a cache line invalidates it
+// for all other CPUs, and so that a scan over many IDs touches no other memory.
+//
+// Its methods must be called from the apply goroutine, except for LastT.
 type Page struct {
-	number uint64 // ids >> pageBits
+	number uint64 // The ID of any series in the page, shifted right by pageBits.
 
 	lastT [pageSize]atomic.Int64
-	refs  [pageSize]storage.Ref // the applier's own
-	sums  [pageSize]uint64      // they never change
+	refs  [pageSize]storage.Ref // Only used by the apply goroutine.
+	sums  [pageSize]uint64      // Immutable once set. See Sums.
 	used  int
 
-	// table.mu protects the following. The applier, which alone writes, reads rows without it.
+	// Table.mu guards rows and shared. Only the apply goroutine writes rows, so it may read them
+	// without the lock.
 	rows   *Rows
-	shared bool // others read rows, without a lock
+	shared bool // Other goroutines read rows without a lock, so it must be copied before a write.
 
-	// The applier's own: what is known of series that replicas send, nil if there are none.
+	// pairs is the HA deduplication state, or nil if no series in the page has any. Only the apply
+	// goroutine uses it.
 	pairs       *[pageSize]pairs.Pair
-	pairsShared bool // others read it
+	pairsShared bool // A Copy refers to pairs, so it must be copied before a write.
 }
 
-// Rows is what seldom changes of the series of a page. So a snapshot of a million series takes hold of them in no time.
+// Rows holds the fields of a page's series that rarely change. It is copy-on-write, so a snapshot
+// of a million series only has to copy one pointer per page.
 type Rows struct {
 	series [pageSize]*Series
-	owners *[pageSize]*Owner // nil until one of the series has an owner: those of remote write have none
+	owners *[pageSize]*Owner // Nil until a series has an owner. Series from remote write have none.
 	kinds  [pageSize]Kind
 }
 
@@ -55,8 +61,9 @@ func (r *Rows) owner(place uint64) *Owner {
 	return r.owners[place]
 }
 
-// change returns the rows to write to. table.mu is held.
-func (p *Page) change() *Rows {
+// mutableRows returns the rows for writing, copying them first if they are shared. Table.mu must be
+// held.
+func (p *Page) mutableRows() *Rows {
 	if p.shared {
 		own := *p.rows
 		if own.owners != nil {
@@ -67,45 +74,54 @@ func (p *Page) change() *Rows {
 	return p.rows
 }
 
-// place is where a series is in its page.
-func place(id uint64) uint64 { return id & (pageSize - 1) }
+// slot returns the index of a series within its page.
+func slot(id uint64) uint64 { return id & (pageSize - 1) }
 
-// Has tells whether the page is that of the id. p may be nil.
+// Has reports whether id belongs to the page. p may be nil.
 func (p *Page) Has(id uint64) bool { return p != nil && p.number == id>>pageBits }
 
-// Series is nil if the id was never given or is dropped. Applier only, like all that follow but LastT.
-func (p *Page) Series(id uint64) *Series { return p.rows.series[place(id)] }
+// Series returns the series with the given ID, or nil if the ID was never assigned or has been
+// dropped.
+func (p *Page) Series(id uint64) *Series { return p.rows.series[slot(id)] }
 
-// LastT is the largest timestamp written, in milliseconds, whatever was deleted or
-// imported since. The applier writes it.
-func (p *Page) LastT(id uint64) *atomic.Int64 { return &p.lastT[place(id)] }
+// LastT returns the highest timestamp appended to the series, in milliseconds. Deletes and imports
+// do not change it. Only the apply goroutine may write it.
+func (p *Page) LastT(id uint64) *atomic.Int64 { return &p.lastT[slot(id)] }
 
-func (p *Page) Ref(id uint64) *storage.Ref { return &p.refs[place(id)] }
+// Ref returns the cached position of the series in the active memtable.
+func (p *Page) Ref(id uint64) *storage.Ref { return &p.refs[slot(id)] }
 
-// Owner is nil if the series belongs to nobody.
-func (p *Page) Owner(id uint64) *Owner { return p.rows.owner(place(id)) }
+// Owner returns the owner of the series, or nil if it has none.
+func (p *Page) Owner(id uint64) *Owner { return p.rows.owner(slot(id)) }
 
-func (p *Page) Kind(id uint64) Kind { return p.rows.kinds[place(id)] }
+// Kind returns the type of the newest sample of the series.
+func (p *Page) Kind(id uint64) Kind { return p.rows.kinds[slot(id)] }
 
-// LastT is that of Page, and so are Ref, Owner and Kind.
+// LastT is like Page.LastT.
 func (s *Series) LastT() *atomic.Int64 { return s.page.LastT(s.ID) }
 
+// Ref is like Page.Ref.
 func (s *Series) Ref() *storage.Ref { return s.page.Ref(s.ID) }
 
+// Owner is like Page.Owner.
 func (s *Series) Owner() *Owner { return s.page.Owner(s.ID) }
 
+// Kind is like Page.Kind.
 func (s *Series) Kind() Kind { return s.page.Kind(s.ID) }
 
-// Sum tells the labels from others, see sums.
-func (s *Series) Sum() uint64 { return s.page.sums[place(s.ID)] }
+// Sum returns the fingerprint of the series' labels. See Sums.
+func (s *Series) Sum() uint64 { return s.page.sums[slot(s.ID)] }
 
+// SetKind sets the type of the newest sample of s. Must be called from the apply goroutine.
 func (t *Table) SetKind(s *Series, k Kind) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.page.change().kinds[place(s.ID)] = k
+	s.page.mutableRows().kinds[slot(s.ID)] = k
 }
 
-// Pair returns what is known of a series that replicas send, to be changed; nil if nothing is known and it is not to be made. Applier only.
+// Pair returns the HA deduplication state of s for modification. If its page has no such state,
+// Pair allocates it if make is true and returns nil otherwise. Must be called from the apply
+// goroutine.
 func (s *Series) Pair(make bool) *pairs.Pair {
 	p := s.page
 	switch {
@@ -117,19 +133,20 @@ func (s *Series) Pair(make bool) *pairs.Pair {
 	return p.Pair(s.ID)
 }
 
-// Pair returns what is known of a series that is Paired, to be changed.
+// Pair returns the HA deduplication state of a series for modification. The series must be Paired.
 func (p *Page) Pair(id uint64) *pairs.Pair {
 	if p.pairsShared {
 		own := *p.pairs
 		p.pairs, p.pairsShared = &own, false
 	}
-	return &p.pairs[place(id)]
+	return &p.pairs[slot(id)]
 }
 
-// Paired tells whether replicas send the series.
-func (p *Page) Paired(id uint64) bool { return p.pairs != nil && p.pairs[place(id)].Last != 0 }
+// Paired reports whether HA replicas have sent samples of the series.
+func (p *Page) Paired(id uint64) bool { return p.pairs != nil && p.pairs[slot(id)].Last != 0 }
 
-// ChangePairs calls change for those series that replicas send and that concerned is true for. Applier only.
+// ChangePairs calls change on the deduplication state of each Paired series for which concerned
+// returns true. Must be called from the apply goroutine.
 func (t *Table) ChangePairs(concerned func(labels.Labels, *pairs.Pair) bool, change func(*pairs.Pair)) {
 	for _, p := range t.pages {
 		if p.pairs == nil {
@@ -143,7 +160,8 @@ func (t *Table) ChangePairs(concerned func(labels.Labels, *pairs.Pair) bool, cha
 	}
 }
 
-// share returns the rows of all series, by the number of their page. They must not be changed, and never change. Goroutine-safe.
+// share returns an immutable view of the rows of all pages, by page number. The caller must not
+// modify it. Safe for concurrent use.
 func (t *Table) share() map[uint64]*Rows {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -155,21 +173,22 @@ func (t *Table) share() map[uint64]*Rows {
 	return out
 }
 
-// Copy is a table at one moment.
+// Copy is a point-in-time copy of a Table.
 type Copy struct {
-	of    *Table
+	table *Table
 	n     int64
-	pages []uint64 // rising
+	pages []uint64 // Page numbers in ascending order.
 	rows  map[uint64]*Rows
-	lastT [][pageSize]int64 // of pages
+	lastT [][pageSize]int64 // Parallel to pages.
 	pairs map[uint64]*[pageSize]pairs.Pair
 }
 
-// Copy returns the table as it is now. It must be released. Applier only.
+// Copy returns a point-in-time copy of the table, which the caller must Release. Must be called
+// from the apply goroutine.
 func (t *Table) Copy() *Copy {
-	c := &Copy{of: t, n: t.N.Load(), rows: t.share()}
+	c := &Copy{table: t, n: t.N.Load(), rows: t.share()}
 	c.pages = slices.Sorted(maps.Keys(c.rows))
-	if spare := t.spare.Swap(nil); spare != nil {
+	if spare := t.spareTimes.Swap(nil); spare != nil {
 		c.lastT = *spare
 	}
 	c.lastT = slices.Grow(c.lastT[:0], len(c.pages))[:len(c.pages)]
@@ -186,15 +205,17 @@ func (t *Table) Copy() *Copy {
 	return c
 }
 
-// Release lets the next copy have the memory: to get 8 MB for a million series can take longer than to fill them.
+// Release makes the copy's timestamp buffer available to the next copy. Allocating 8 MB for a
+// million series can take longer than filling it.
 func (c *Copy) Release() {
 	if own := c.lastT; own != nil {
 		c.lastT = nil
-		c.of.spare.Store(&own)
+		c.table.spareTimes.Store(&own)
 	}
 }
 
-// List tells of each series, by id, and of each owner, by name. Any goroutine may call it.
+// List returns all series sorted by ID, and all owners sorted by name. It may be called from any
+// goroutine.
 func (c *Copy) List() (all []snapshot.Series, owners []snapshot.Owner) {
 	all = make([]snapshot.Series, 0, c.n)
 	owned := map[string][]uint64{}
@@ -216,7 +237,8 @@ func (c *Copy) List() (all []snapshot.Series, owners []snapshot.Owner) {
 	return all, owners
 }
 
-// Pairs tells of the series that replicas send, by id. Any goroutine may call it.
+// Pairs returns the HA deduplication state of all Paired series, sorted by ID. It may be called
+// from any goroutine.
 func (c *Copy) Pairs() (all []snapshot.Pair) {
 	for _, k := range c.pages {
 		of := c.pairs[k]
@@ -229,12 +251,12 @@ func (c *Copy) Pairs() (all []snapshot.Pair) {
 	return all
 }
 
-// ResetPairs gives series, which are in t already, what is known of their senders.
+// ResetPairs restores the HA deduplication state from a snapshot. The series must already be in t.
 func (t *Table) ResetPairs(all []snapshot.Pair) error {
 	for _, x := range all {
 		s := t.ByID(x.ID)
 		if s == nil {
-			return fmt.Errorf("%w: senders of an unknown series", snapshot.ErrUnusable)
+			return fmt.Errorf("%w: deduplication state refers to an unknown series", snapshot.ErrUnusable)
 		}
 		*s.Pair(true) = x.Pair
 		t.Senders.Hold(0, x.Holder)
@@ -242,13 +264,15 @@ func (t *Table) ResetPairs(all []snapshot.Pair) error {
 	return nil
 }
 
-// Owner has written the newest samples of its series, see entry.Claim. Owners without series do not exist.
+// Owner is the writer of the newest samples of a set of series. See entry.Claim. The table only
+// keeps owners that have at least one series.
 type Owner struct {
 	name   string
-	series map[*Series]struct{} // table.mu protects it
+	series map[*Series]struct{} // Guarded by Table.mu.
 }
 
-// Owner returns the owner with this name, a new one if it has no series yet; nil for "". Applier only.
+// Owner returns the owner with the given name, or a new one if that name has no series yet. It
+// returns nil for the empty name. Must be called from the apply goroutine.
 func (t *Table) Owner(name string) *Owner {
 	if o := t.owners[name]; o != nil || name == "" {
 		return o
@@ -256,7 +280,7 @@ func (t *Table) Owner(name string) *Owner {
 	return &Owner{name: name, series: map[*Series]struct{}{}}
 }
 
-// Own gives s to o, which may be nil. Applier only.
+// Own makes o the owner of s. o may be nil. Must be called from the apply goroutine.
 func (t *Table) Own(s *Series, o *Owner) {
 	old := s.Owner()
 	if old == o {
@@ -270,17 +294,18 @@ func (t *Table) Own(s *Series, o *Owner) {
 			delete(t.owners, old.name)
 		}
 	}
-	r := s.page.change()
+	r := s.page.mutableRows()
 	if r.owners == nil {
 		r.owners = new([pageSize]*Owner)
 	}
-	if r.owners[place(s.ID)] = o; o != nil {
+	if r.owners[slot(s.ID)] = o; o != nil {
 		o.series[s] = struct{}{}
 		t.owners[o.name] = o
 	}
 }
 
-// Owned returns the labels of an owner's series, see entry.Claim, that have no sample at before or later, in milliseconds. Goroutine-safe.
+// Owned returns the labels of the owner's series whose newest sample is older than before, in
+// milliseconds. Safe for concurrent use.
 func (t *Table) Owned(owner string, before int64) (out []labels.Labels) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -294,14 +319,14 @@ func (t *Table) Owned(owner string, before int64) (out []labels.Labels) {
 	return out
 }
 
-// ResetOwners gives owners their series, which are in t already.
+// ResetOwners restores the owners from a snapshot. The series must already be in t.
 func (t *Table) ResetOwners(owners []snapshot.Owner) error {
 	for _, x := range owners {
 		o := t.Owner(x.Name)
 		for _, id := range x.Series {
 			s := t.ByID(id)
 			if s == nil || o == nil {
-				return fmt.Errorf("%w: owner %q of an unknown series", snapshot.ErrUnusable, x.Name)
+				return fmt.Errorf("%w: owner %q refers to an unknown series", snapshot.ErrUnusable, x.Name)
 			}
 			t.Own(s, o)
 		}

@@ -1,7 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package table is the table of series that a state machine has: ids, labels, newest samples and owners. It also counts them by their labels.
+// Package table implements the series table of the state machine. It maps between series IDs and
+// labels, and tracks the newest timestamp, the owner and the HA deduplication state of each series.
+// It also computes cardinality statistics.
 package table
 
 import (
@@ -16,60 +18,67 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Kind is the kind of a series' newest sample. A float stale marker takes
-// the type of what it ends; TSDB forgets that type at each freeze, so the log
-// state keeps it.
+// Kind is the type of the newest sample of a series. A float stale marker is converted to that
+// type. The memtable forgets the type on every freeze, so it is part of the replicated state.
 type Kind uint8
 
+// The sample types. The values are stored in snapshots and must not change.
 const (
 	Float          Kind = 0
 	Histogram      Kind = 1
 	FloatHistogram Kind = 2
 )
 
-// Series is one entry of the series table. It takes 64 bytes, which is what a processor gets from memory at once.
+// Series is a row of the series table. It is 64 bytes, the size of a cache line.
 type Series struct {
 	ID     uint64
 	Labels labels.Labels
 
-	page    *Page       // has more of it
-	Dropped atomic.Bool // no longer in the table: the id means nothing
-	keyLen  uint32      // of its key, see AppendKey
-	keySum  uint64      // hash of its key
-	next    *Series     // see hashIndex; Table.mu protects it
+	page    *Page       // Holds the remaining fields of the series.
+	Dropped atomic.Bool // Set when the series is removed from the table, which invalidates its ID.
+	keyLen  uint32      // Length of the key. See AppendKey.
+	keySum  uint64      // Hash of the key.
+	next    *Series     // Next series in the hashIndex bucket. Guarded by Table.mu.
 
-	// After came after this series in the newest request that had it: most senders keep their order. Two replicas have one each, so the
-	// second is for those whose samples are left out, see pairs.Senders.StandsBy.
+	// After is the series that followed this one in the latest request that contained it. It
+	// predicts the next series, because most clients send series in a stable order. The replicas of
+	// an HA pair have different orders, so the second element is for standbys (see
+	// pairs.Senders.StandsBy).
 	After [2]atomic.Pointer[Series]
 }
 
-// Table maps ids and labels to series. The applier changes it; proposers look
-// labels up.
+// Table maps IDs and labels to series. Only the apply goroutine modifies it. Proposers look up
+// series concurrently.
 type Table struct {
 	sums *Sums
 
-	NextID uint64 // the applier's own
-	N      atomic.Int64
-	Bytes  atomic.Int64 // of all labels
-	// Senders are the replicas that hold series.
-	Senders pairs.Senders
-	spare   atomic.Pointer[[][pageSize]int64] // see release
+	NextID uint64 // Only used by the apply goroutine.
+	// N is the number of series.
+	N     atomic.Int64
+	Bytes atomic.Int64 // Total size of all label sets.
+	// Senders tracks the HA replicas.
+	Senders    pairs.Senders
+	spareTimes atomic.Pointer[[][pageSize]int64] // A reusable timestamp buffer. See Copy.Release.
 
-	// mu protects the following. The applier, which alone writes, reads pages without it.
-	mu     sync.RWMutex
-	pages  map[uint64]*Page // by id >> pageBits; ids are never used again, so pages come and go
+	// mu guards the fields below. Only the apply goroutine writes them, so it may read pages
+	// without the lock.
+	mu sync.RWMutex
+	// Keyed by id >> pageBits. IDs are never reused, so empty pages are deleted.
+	pages  map[uint64]*Page
 	byHash hashIndex
 	owners map[string]*Owner
 }
 
+// New returns an empty table. classes must be 0, except in tests that force hash collisions by
+// limiting the number of distinct hashes.
 func New(sums *Sums, classes uint64) *Table {
 	t := &Table{sums: sums, pages: map[uint64]*Page{}, NextID: 1, byHash: hashIndex{classes: classes, buckets: []*Series{nil}}, owners: map[string]*Owner{}}
 	t.Senders.Reset(nil, 0)
 	return t
 }
 
-// ByID returns the series, or nil if the id was never given or is dropped.
-// Applier only.
+// ByID returns the series with the given ID, or nil if the ID was never assigned or has been
+// dropped. Must be called from the apply goroutine.
 func (t *Table) ByID(id uint64) *Series {
 	p := t.Page(id)
 	if p == nil {
@@ -78,10 +87,11 @@ func (t *Table) ByID(id uint64) *Series {
 	return p.Series(id)
 }
 
-// Page has the series with this id, if there is one. Applier only.
+// Page returns the page for a series ID, or nil if there is none. Must be called from the apply
+// goroutine.
 func (t *Table) Page(id uint64) *Page { return t.pages[id>>pageBits] }
 
-// LookUp is byID for everybody else. Goroutine-safe.
+// LookUp is like ByID, but safe for concurrent use.
 func (t *Table) LookUp(id uint64) *Series {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -90,13 +100,14 @@ func (t *Table) LookUp(id uint64) *Series {
 
 func (t *Table) hashKey(key []byte) uint64 { return t.byHash.class(maphash.Bytes(t.sums.Seed, key)) }
 
+// Hash returns the hash of ls for ByHash.
 func (t *Table) Hash(ls labels.Labels) uint64 {
 	var buf [512]byte
 	return t.hashKey(keyOf(buf[:0], ls))
 }
 
-// LeadingKey is the length of the key of s if raw begins with it, else 0. The hash of the key tells it from others, as Sums does, so no
-// label is read.
+// LeadingKey returns the length of the key of s if raw starts with that key, and 0 otherwise. It
+// only compares hashes, as with Sums, so it does not read the labels.
 func (s *Series) LeadingKey(seed maphash.Seed, raw []byte) int {
 	n := int(s.keyLen)
 	if len(raw) < n || maphash.Bytes(seed, raw[:n]) != s.keySum {
@@ -105,15 +116,15 @@ func (s *Series) LeadingKey(seed maphash.Seed, raw []byte) int {
 	return n
 }
 
-// ByKey returns the series, or nil. Goroutine-safe.
+// ByKey returns the series with the given key (see AppendKey), or nil. Safe for concurrent use.
 func (t *Table) ByKey(key []byte) *Series {
 	return t.find(t.hashKey(key), func(ls labels.Labels) bool { return HasKey(ls, key) })
 }
 
-// ByLabels returns the series, or nil. Goroutine-safe.
+// ByLabels returns the series with the given labels, or nil. Safe for concurrent use.
 func (t *Table) ByLabels(ls labels.Labels) *Series { return t.ByHash(t.Hash(ls), ls) }
 
-// ByHash is ByLabels for labels whose Hash is known.
+// ByHash is like ByLabels, for a caller that has already computed Hash(ls).
 func (t *Table) ByHash(hash uint64, ls labels.Labels) *Series {
 	return t.find(hash, func(own labels.Labels) bool { return labels.Equal(own, ls) })
 }
@@ -129,7 +140,7 @@ func (t *Table) find(hash uint64, same func(labels.Labels) bool) *Series {
 	return nil
 }
 
-// Add gives labels the next id. Applier only.
+// Add creates a series with the next ID. Must be called from the apply goroutine.
 func (t *Table) Add(ls labels.Labels) *Series {
 	s := t.insert(t.NextID, ls)
 	s.LastT().Store(storage.NoTime)
@@ -149,7 +160,7 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	}
 	i := id & (pageSize - 1)
 	s := &Series{ID: id, Labels: ls, page: p, keyLen: uint32(len(key)), keySum: keySum}
-	p.change().series[i], p.sums[i] = s, sum
+	p.mutableRows().series[i], p.sums[i] = s, sum
 	p.used++
 	t.byHash.add(s)
 	t.mu.Unlock()
@@ -158,14 +169,15 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	return s
 }
 
-// Restore adds a series of a snapshot. Applier only.
+// Restore adds a series from a snapshot. Must be called from the apply goroutine.
 func (t *Table) Restore(x snapshot.Series) {
 	s := t.insert(x.ID, x.Labels)
 	s.LastT().Store(x.LastT)
-	s.page.rows.kinds[place(s.ID)] = Kind(x.Kind)
+	s.page.rows.kinds[slot(s.ID)] = Kind(x.Kind)
 }
 
-// LowerTimes makes the newest samples of all series no later than at. Applier only.
+// LowerTimes clamps the newest timestamp of every series to at, after the clocks were set back.
+// Must be called from the apply goroutine.
 func (t *Table) LowerTimes(at int64) {
 	for _, p := range t.pages {
 		for i := range p.lastT {
@@ -177,7 +189,8 @@ func (t *Table) LowerTimes(at int64) {
 	t.ChangePairs(func(labels.Labels, *pairs.Pair) bool { return true }, func(p *pairs.Pair) { p.LowerTimes(at) })
 }
 
-// Drop removes the series that gone says, given their labels and the time of their newest sample. Applier only.
+// Drop removes the series for which gone returns true, given their labels and newest timestamp, and
+// returns their number. Must be called from the apply goroutine.
 func (t *Table) Drop(gone func(ls labels.Labels, lastT int64) bool) (dropped int) {
 	for k, p := range t.pages {
 		for i, s := range p.rows.series {
@@ -210,6 +223,6 @@ func (t *Table) unlink(s *Series) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.page.change().series[place(s.ID)] = nil
+	s.page.mutableRows().series[slot(s.ID)] = nil
 	t.byHash.remove(s)
 }

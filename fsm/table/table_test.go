@@ -14,8 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// While thousands of series come, go and come back, each is found if it is there, and all are counted as Prometheus does.
-func TestSeriesComeAndGo(t *testing.T) {
+// While thousands of series are added, dropped and added again, lookups find exactly the live ones,
+// and the cardinality statistics match Prometheus's.
+func TestSeriesChurn(t *testing.T) {
 	all := make([]labels.Labels, 3000)
 	for i := range all {
 		all[i] = labels.FromStrings("pod", fmt.Sprint(i), "job", fmt.Sprint(i/7), fmt.Sprint("rare_", i%500), "x")
@@ -24,7 +25,7 @@ func TestSeriesComeAndGo(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, classes))
 		table, there := New(NewSums(), classes), map[string]*Series{}
 		var counts Cardinality
-		for _, gone := range []int{0, 5, 5, 50, 95, 100, 5} { // percent
+		for _, gone := range []int{0, 5, 5, 50, 95, 100, 5} { // Percentage of series to drop.
 			for _, ls := range all {
 				if pod := ls.Get("pod"); there[pod] == nil && rng.IntN(2) == 0 {
 					there[pod] = table.Add(ls)
@@ -51,7 +52,7 @@ func TestSeriesComeAndGo(t *testing.T) {
 			require.ElementsMatch(t, want.CardinalityLabelStats, got.CardinalityLabelStats)
 			require.ElementsMatch(t, want.LabelValueStats, got.LabelValueStats)
 			if pods := counts.counts["pod"]; pods != nil {
-				require.Less(t, len(pods.values.Texts()), 2*len(there), "what is gone is forgotten")
+				require.Less(t, len(pods.values.Texts()), 2*len(there), "the values of dropped series must be released")
 			}
 		}
 	}

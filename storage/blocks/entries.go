@@ -23,52 +23,54 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// entries are the series in the index of a block. To find a name or a value, TSDB's own reader walks over up to 31 others: that is most of what it takes to
-// read the labels of a series. This one knows where each begins, for four bytes each.
-type entries struct {
-	dir     string
-	once    sync.Once
-	file    *fileutil.MmapFile
-	text    text
-	symbols []uint32 // where each begins
-	err     error
-	known   atomic.Pointer[known]
+// seriesTable decodes the series entries of a block's index. TSDB's own reader scans up to 31 other
+// symbols to look up one, which dominates the cost of reading a series' labels. seriesTable instead
+// stores the offset of every symbol, at a cost of four bytes each.
+type seriesTable struct {
+	dir        string
+	once       sync.Once
+	file       *fileutil.MmapFile
+	data       byteSlice
+	symbols    []uint32 // Offset of each symbol in data.
+	err        error
+	labelCache atomic.Pointer[labelCache]
 }
 
-// text implements index.ByteSlice.
-type text []byte
+// byteSlice implements index.ByteSlice.
+type byteSlice []byte
 
-func (b text) Len() int { return len(b) }
+func (b byteSlice) Len() int { return len(b) }
 
-func (b text) Range(start, end int) []byte { return b[start:end] }
+func (b byteSlice) Range(start, end int) []byte { return b[start:end] }
 
 const (
 	indexName = "index"
-	// versionAt is where the version of an index stands.
-	versionAt = 4
-	// entrySize is the unit of references in an index.
+	// versionOffset is the offset of the format version in an index file.
+	versionOffset = 4
+	// entrySize is the alignment of series entries. A series ref is the entry's offset divided by
+	// it.
 	entrySize = 16
 )
 
-func (e *entries) open() error {
+func (e *seriesTable) open() error {
 	e.once.Do(func() { e.err = e.load() })
 	return e.err
 }
 
-func (e *entries) load() error {
+func (e *seriesTable) load() error {
 	file, err := fileutil.OpenMmapFile(filepath.Join(e.dir, indexName))
 	if err != nil {
 		return err
 	}
-	e.file, e.text = file, file.Bytes()
-	if len(e.text) <= versionAt || e.text[versionAt] != index.FormatV2 {
-		return fmt.Errorf("%w: version of the index", errors.ErrUnsupported)
+	e.file, e.data = file, file.Bytes()
+	if len(e.data) <= versionOffset || e.data[versionOffset] != index.FormatV2 {
+		return fmt.Errorf("%w: index format version", errors.ErrUnsupported)
 	}
-	toc, err := index.NewTOCFromByteSlice(e.text)
+	toc, err := index.NewTOCFromByteSlice(e.data)
 	if err != nil {
 		return err
 	}
-	d := encoding.NewDecbufAt(e.text, int(toc.Symbols), durable.Castagnoli)
+	d := encoding.NewDecbufAt(e.data, int(toc.Symbols), durable.Castagnoli)
 	end := int(toc.Symbols) + 4 + d.Len()
 	e.symbols = make([]uint32, d.Be32int())
 	for i := range e.symbols {
@@ -78,47 +80,48 @@ func (e *entries) load() error {
 	return d.Err()
 }
 
-func (e *entries) symbol(_ context.Context, n uint32) (string, error) {
+func (e *seriesTable) symbol(_ context.Context, n uint32) (string, error) {
 	if int(n) >= len(e.symbols) {
-		return "", fmt.Errorf("there is no symbol %d", n)
+		return "", fmt.Errorf("unknown symbol %d", n)
 	}
-	d := encoding.Decbuf{B: e.text[e.symbols[n]:]}
+	d := encoding.Decbuf{B: e.data[e.symbols[n]:]}
 	b := d.UvarintBytes()
-	return unsafe.String(unsafe.SliceData(b), len(b)), d.Err() // labels.ScratchBuilder copies it
+	// No copy is needed, because labels.ScratchBuilder makes one.
+	return unsafe.String(unsafe.SliceData(b), len(b)), d.Err()
 }
 
-func (e *entries) close() error {
-	e.once.Do(func() {}) // nobody reads any more
+func (e *seriesTable) close() error {
+	e.once.Do(func() {}) // Prevent a later load. There are no readers left.
 	if e.file == nil {
 		return nil
 	}
 	return e.file.Close()
 }
 
-// Index is that of tsdb.BlockReader.
+// Index implements tsdb.BlockReader.
 func (b *Block) Index() (tsdb.IndexReader, error) {
 	x, err := b.Block.Index()
 	if err != nil {
 		return nil, err
 	}
-	if err := b.entries.open(); errors.Is(err, errors.ErrUnsupported) {
+	if err := b.series.open(); errors.Is(err, errors.ErrUnsupported) {
 		return x, nil
 	} else if err != nil {
 		return nil, errors.Join(fmt.Errorf("index of block %s: %w", b.Dir(), err), x.Close())
 	}
-	return &indexReader{x, &b.entries, index.Decoder{LookupSymbol: b.entries.symbol}, b.entries.known.Load()}, nil
+	return &indexReader{x, &b.series, index.Decoder{LookupSymbol: b.series.symbol}, b.series.labelCache.Load()}, nil
 }
 
 type indexReader struct {
 	tsdb.IndexReader
-	*entries
+	*seriesTable
 	decoder index.Decoder
-	known   *known // may be nil
+	cache   *labelCache // May be nil.
 }
 
 // Series implements tsdb.IndexReader.
 func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) error {
-	d := encoding.NewDecbufUvarintAt(x.text, int(ref)*entrySize, durable.Castagnoli)
+	d := encoding.NewDecbufUvarintAt(x.data, int(ref)*entrySize, durable.Castagnoli)
 	err := d.Err()
 	if err == nil {
 		err = x.decoder.Series(d.Get(), b, metas)

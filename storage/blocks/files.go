@@ -28,51 +28,56 @@ import (
 const (
 	metaName       = "meta.json"
 	tombstonesName = "tombstones"
-	// noTombstones is the size of a file that has none.
-	noTombstones = 9
-	// MemtableName is the only file of a block that was not made for queries: it has samples as they lie in memory.
+	// emptyTombstonesSize is the size of a tombstones file that contains no tombstones.
+	emptyTombstonesSize = 9
+	// MemtableName is the name of the only file in a memtable block. Such a block cannot be
+	// queried: the file holds samples in their in-memory format (see package mem).
 	MemtableName = "memtable"
-	// ReadSize is how much of a file is read at once.
+	// ReadSize is the buffer size for checksumming files.
 	ReadSize = 128 << 10
 )
 
-// File is one file of a block, with a slash-separated path below the block's directory.
+// File describes one file of a block. Path is slash-separated and relative to the block's
+// directory.
 type File struct {
 	Path   string `json:"path"`
 	Size   int64  `json:"size"`
 	CRC32C uint32 `json:"crc32c"`
 }
 
-// Files lists the files of one block, and where its samples come from.
+// Files describes a block: its files, its time range and its position in the log.
 type Files struct {
 	ULID ulid.ULID `json:"ulid"`
-	// MinTime and MaxTime (exclusive) bound the timestamps in milliseconds. Both are zero if unknown.
+	// MinTime (inclusive) and MaxTime (exclusive) bound the timestamps, in milliseconds. Both are
+	// zero if unknown.
 	MinTime int64 `json:"min_time"`
 	MaxTime int64 `json:"max_time"`
-	// Pos is the position in the log up to which samples may be in the block; zero if unknown. Blocks differ from node to node, yet
-	// who has applied the log up to Pos has all samples of the block.
+	// Pos is the highest log position from which the block may contain samples, or zero if unknown.
+	// Blocks differ between nodes, but any node that has applied the log up to Pos has all samples
+	// of this block.
 	Pos   uint64 `json:"pos"`
 	Files []File `json:"files"`
 }
 
-// Dir is where the block is below a directory of blocks.
+// Dir returns the block's directory within the given parent directory.
 func (f Files) Dir(under string) string { return filepath.Join(under, f.ULID.String()) }
 
-// InMemory tells whether the block is a memtable.
+// InMemory reports whether the block is a memtable file rather than a TSDB block.
 func (f Files) InMemory() bool { return len(f.Files) == 1 && f.Files[0].Path == MemtableName }
 
-// Tombstoned tells whether samples are deleted of the block.
+// Tombstoned reports whether the block has tombstones.
 func (f Files) Tombstoned() bool {
-	return slices.ContainsFunc(f.Files, func(x File) bool { return x.Path == tombstonesName && x.Size > noTombstones })
+	return slices.ContainsFunc(f.Files, func(x File) bool { return x.Path == tombstonesName && x.Size > emptyTombstonesSize })
 }
 
-// lasting is f without its tombstones, in which two copies of a block may differ.
-func (f Files) lasting() Files {
+// withoutTombstones returns f without the tombstones file, which may differ between two copies of a
+// block.
+func (f Files) withoutTombstones() Files {
 	f.Files = slices.DeleteFunc(slices.Clone(f.Files), func(x File) bool { return x.Path == tombstonesName })
 	return f
 }
 
-// Bytes is the size of all files.
+// Bytes returns the total size of the block's files.
 func (f Files) Bytes() (n int64) {
 	for _, x := range f.Files {
 		n += x.Size
@@ -80,7 +85,7 @@ func (f Files) Bytes() (n int64) {
 	return n
 }
 
-// TotalBytes is the size of all files of the blocks.
+// TotalBytes returns the total size of the files of all blocks in fs.
 func TotalBytes(fs []Files) (n int64) {
 	for _, f := range fs {
 		n += f.Bytes()
@@ -88,18 +93,18 @@ func TotalBytes(fs []Files) (n int64) {
 	return n
 }
 
-// SameSamples tells whether two copies of a block hold the same chunks and the same index. What is deleted of them may differ; former versions noted
-// that in meta.json, too.
+// SameSamples reports whether two copies of a block have the same chunks and index. It ignores the
+// tombstones, and also meta.json, because older versions recorded deletes there too.
 func (f Files) SameSamples(o Files) bool {
 	data := func(f Files) []File {
-		xs := slices.DeleteFunc(f.lasting().Files, func(x File) bool { return x.Path == metaName })
+		xs := slices.DeleteFunc(f.withoutTombstones().Files, func(x File) bool { return x.Path == metaName })
 		slices.SortFunc(xs, func(a, b File) int { return strings.Compare(a.Path, b.Path) })
 		return xs
 	}
 	return f.ULID == o.ULID && slices.Equal(data(f), data(o))
 }
 
-// Sum lists the files of the block in dir with their checksums.
+// Sum returns f with the time range, files and checksums of the block in dir.
 func Sum(dir string, f Files) (Files, error) {
 	meta, err := ReadMeta(dir)
 	if err != nil {
@@ -117,7 +122,8 @@ func Sum(dir string, f Files) (Files, error) {
 	return f, err
 }
 
-// Noted is f after a change of meta.json.
+// Noted returns f with its time range and the checksum of meta.json updated. Call it after
+// rewriting the meta.json in dir.
 func (f Files) Noted(dir string) (Files, error) {
 	m, err := ReadMeta(dir)
 	if err != nil {
@@ -139,7 +145,7 @@ func sumOf(dir, path string) (File, error) {
 	return File{path, fi.Size(), crc}, err
 }
 
-// ReadMeta reads what TSDB notes of the block in dir.
+// ReadMeta reads the meta.json of the block in dir.
 func ReadMeta(dir string) (m tsdb.BlockMeta, err error) {
 	name := filepath.Join(dir, metaName)
 	b, err := os.ReadFile(name)
@@ -152,7 +158,7 @@ func ReadMeta(dir string) (m tsdb.BlockMeta, err error) {
 	return m, nil
 }
 
-// WriteMeta replaces meta.json, and syncs it.
+// WriteMeta atomically replaces the meta.json in dir. It syncs the file, but not the directory.
 func WriteMeta(dir string, m tsdb.BlockMeta) error {
 	m.Version = 1
 	b, err := json.MarshalIndent(m, "", "\t")
@@ -166,7 +172,7 @@ func WriteMeta(dir string, m tsdb.BlockMeta) error {
 	return os.Rename(name+durable.TmpSuffix, name)
 }
 
-// sumFile checksums a file, and reads it no faster than l allows; nil is no limit.
+// sumFile returns the CRC-32C of a file. If l is not nil, it limits the read rate.
 func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -189,13 +195,16 @@ func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err
 	}
 }
 
-// Check compares the block below dir with the list: all files by size, and by checksum too, but for the chunk segments unless full is set: TSDB checks
-// the CRC of each chunk when it reads it, so a damaged one is an error and never a wrong answer, while most of an index has no such guard. Reading all
-// segments takes as long as the disk needs for all data.
+// Check verifies the block, whose parent directory is dir, against f. It checks the size and
+// checksum of every file, but skips the checksums of chunk segments unless full is set, because
+// that would read nearly all data on the disk. Skipping them is safe because TSDB verifies the CRC
+// of each chunk on read, so a corrupt chunk causes an error and never a wrong result. Most of the
+// index has no such protection.
 //
-// The error is an ErrDamaged if a file is not what was written, or is not there; any other says that it could not be read.
+// The error is a durable.ErrDamaged if a file is corrupt or missing. Any other error means that a
+// file could not be read.
 //
-// A file that sums knows is not read again; what is read gets into it, unless it is nil.
+// If sums is not nil, it caches checksums across calls.
 func (f Files) Check(dir string, full bool, sums Sums) error {
 	for _, x := range f.Files {
 		if err := x.check(f.Dir(dir), full || !strings.HasPrefix(x.Path, "chunks/"), sums.sum); err != nil {
@@ -205,8 +214,9 @@ func (f Files) Check(dir string, full bool, sums Sums) error {
 	return nil
 }
 
-// Scrub reads all files of the block in dir, no faster than l allows, and compares them with the list. The error names all that are not what they were,
-// and is an ErrDamaged then, and those that could not be read.
+// Scrub verifies the size and checksum of every file of the block in dir, at the rate that l
+// allows. The error lists every file that is corrupt or unreadable. It is a durable.ErrDamaged if
+// at least one file is corrupt.
 func (f Files) Scrub(ctx context.Context, dir string, l *rate.Limiter) error {
 	var errs []error
 	for _, x := range f.Files {
@@ -215,12 +225,13 @@ func (f Files) Scrub(ctx context.Context, dir string, l *rate.Limiter) error {
 	return errors.Join(errs...)
 }
 
-// Sums are the checksums of files as they were read, by inode: directories with hard links to the same files are checked in one reading.
+// Sums caches file checksums by inode, so that a file that is hard-linked into several directories
+// is only read once.
 type Sums map[inode]uint32
 
 type inode struct{ dev, ino uint64 }
 
-// sum returns the checksum of a file.
+// sum returns the checksum of a file, from the cache if possible.
 func (s Sums) sum(name string, fi os.FileInfo) (uint32, error) {
 	st, ok := fi.Sys().(*syscall.Stat_t)
 	if s == nil || !ok {
@@ -237,10 +248,10 @@ func (s Sums) sum(name string, fi os.FileInfo) (uint32, error) {
 	return crc, err
 }
 
-// CheckFile compares the file in dir with x, by size and checksum.
+// CheckFile verifies the size and checksum of the file x in the block directory dir.
 func (x File) CheckFile(dir string) error { return x.check(dir, true, Sums(nil).sum) }
 
-// check is CheckFile with the checksum that sum takes; if summed is not set, it compares the size alone.
+// check verifies the size of the file and, if summed is set, the checksum that sum returns for it.
 func (x File) check(dir string, summed bool, sum func(string, os.FileInfo) (uint32, error)) error {
 	name := filepath.Join(dir, filepath.FromSlash(x.Path))
 	fi, err := os.Stat(name)
@@ -248,7 +259,7 @@ func (x File) check(dir string, summed bool, sum func(string, os.FileInfo) (uint
 		return durable.Missing(err)
 	}
 	if fi.Size() != x.Size {
-		return fmt.Errorf("%w: %s has %d bytes, it was written with %d", durable.ErrDamaged, name, fi.Size(), x.Size)
+		return fmt.Errorf("%w: %s has %d bytes, expected %d", durable.ErrDamaged, name, fi.Size(), x.Size)
 	}
 	if !summed {
 		return nil
@@ -256,7 +267,7 @@ func (x File) check(dir string, summed bool, sum func(string, os.FileInfo) (uint
 	if crc, err := sum(name, fi); err != nil {
 		return durable.Missing(err)
 	} else if crc != x.CRC32C && !plant.IgnoreChecksum {
-		return fmt.Errorf("%w: %s has CRC-32C %08x, it was written with %08x", durable.ErrDamaged, name, crc, x.CRC32C)
+		return fmt.Errorf("%w: %s has CRC-32C %08x, expected %08x", durable.ErrDamaged, name, crc, x.CRC32C)
 	}
 	return nil
 }

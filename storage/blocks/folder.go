@@ -17,46 +17,52 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// Folder has the blocks that a node reads, each in a directory of its own. It begins empty: what counts after a restart is hard-linked elsewhere.
-// Goroutine-safe.
+// Folder manages the directory of a node's live blocks, with one subdirectory per block. It starts
+// out empty, because the blocks that must survive a restart are hard-linked into snapshots. Safe
+// for concurrent use.
 type Folder struct {
 	dir     string
 	logger  *slog.Logger
 	metrics *tsdb.CompactorMetrics
-	onDisk  func()                   // is called before files are made or read
-	floats  func() chunkenc.Encoding // of new blocks
+	onDisk  func()                   // Test hook, called before files are created or read.
+	floats  func() chunkenc.Encoding // Returns the float encoding for new blocks.
 	pool    chunkenc.Pool
-	n       atomic.Uint64 // numbers directories: a block may come back while the one before is still read
+	// dirSeq makes directory names unique, because a block may be linked again while its previous
+	// copy still has readers.
+	dirSeq atomic.Uint64
 
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // mu guards the fields below.
 	closed   bool
 	removals sync.WaitGroup
 }
 
-// OpenFolder empties dir. floats is asked for the encoding of floats before a block is written.
+// OpenFolder deletes the contents of dir and returns a Folder for it. onDisk is called before files
+// are created or read. floats is called before each block is written, and returns the float
+// encoding to use.
 func OpenFolder(dir string, m *tsdb.CompactorMetrics, logger *slog.Logger, onDisk func(), floats func() chunkenc.Encoding) (*Folder, error) {
 	if err := os.RemoveAll(dir); err != nil {
-		return nil, fmt.Errorf("empty the directory of blocks: %w", err)
+		return nil, fmt.Errorf("empty block directory: %w", err)
 	}
 	return &Folder{dir: dir, logger: logger, metrics: m, onDisk: onDisk, floats: floats, pool: chunkenc.NewPool()}, os.MkdirAll(dir, 0o777)
 }
 
-// Block is a block in a Folder. It is written once and never changes. It stays until the last of those who need it calls Unpin.
+// Block is an open, immutable block in a Folder. It is reference counted with Pin and Unpin.
 type Block struct {
 	*tsdb.Block
 	Files Files
-	// Ended is called, if it is set, when nobody needs the block any more.
+	// Ended, if set, is called after the last Unpin, before the block is removed.
 	Ended func() error
 
-	folder  *Folder
-	pins    atomic.Int32
-	entries entries
+	folder *Folder
+	pins   atomic.Int32
+	series seriesTable
 }
 
-// Pin keeps the block.
+// Pin increments the reference count, which keeps the block open and on disk.
 func (b *Block) Pin() { b.pins.Add(1) }
 
-// Unpin ends a pin. The last one removes the block, in the background: its readers may take a while.
+// Unpin decrements the reference count. When the count reaches zero, the block is closed and
+// deleted in the background, because closing waits for its readers.
 func (b *Block) Unpin() {
 	if b.pins.Add(-1) > 0 {
 		return
@@ -78,12 +84,12 @@ func (b *Block) remove() {
 	if b.Ended != nil {
 		err = b.Ended()
 	}
-	if err := errors.Join(err, b.Close(), b.entries.close(), os.RemoveAll(b.Dir())); err != nil {
-		b.folder.logger.Warn("Removing a block that is not needed any more", "block", b.Dir(), "err", err)
+	if err := errors.Join(err, b.Close(), b.series.close(), os.RemoveAll(b.Dir())); err != nil {
+		b.folder.logger.Warn("Failed to remove an obsolete block", "block", b.Dir(), "err", err)
 	}
 }
 
-// Close waits until the blocks are removed that nobody needs.
+// Close waits for pending block removals to finish.
 func (f *Folder) Close() {
 	f.mu.Lock()
 	f.closed = true
@@ -91,44 +97,46 @@ func (f *Folder) Close() {
 	f.removals.Wait()
 }
 
-// Link brings a block in that is below the directory from, by hard links, without its tombstones. The caller has a pin.
+// Link hard-links the block x, except for its tombstones, from the parent directory from into the
+// folder, and opens it. The returned block is pinned for the caller.
 func (f *Folder) Link(from string, x Files) (*Block, error) {
 	f.onDisk()
-	dir := filepath.Join(f.dir, fmt.Sprintf("%s-%d", x.ULID, f.n.Add(1)))
-	own := x.lasting()
+	dir := filepath.Join(f.dir, fmt.Sprintf("%s-%d", x.ULID, f.dirSeq.Add(1)))
+	own := x.withoutTombstones()
 	if err := own.link(x.Dir(from), dir); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	return f.open(dir, own)
 }
 
-// Make writes a block here, see Write. It returns nil if there are no samples. The caller has a pin.
+// Make writes a block into the folder, as Write does, and opens it. The returned block is pinned
+// for the caller. It is nil if there are no samples.
 func (f *Folder) Make(ctx context.Context, m tsdb.BlockMeta, pos uint64, size int64, from ...tsdb.BlockReader) (*Block, error) {
 	x, err := f.Write(ctx, f.dir, m, size, from...)
 	x.Pos = pos
-	return f.made(x, err)
+	return f.openWritten(x, err)
 }
 
-// MakeOf is Make for one block of several, see Merge.
+// MakeOf is like Make, but compacts existing blocks, as Merge does.
 func (f *Folder) MakeOf(ctx context.Context, from ...Source) (*Block, error) {
-	return f.made(f.Merge(ctx, f.dir, from...))
+	return f.openWritten(f.Merge(ctx, f.dir, from...))
 }
 
-func (f *Folder) made(x Files, err error) (*Block, error) {
+func (f *Folder) openWritten(x Files, err error) (*Block, error) {
 	if err != nil || len(x.Files) == 0 {
 		return nil, err
 	}
 	return f.open(x.Dir(f.dir), x)
 }
 
-// open opens the block in dir. An attempt that fails leaves nothing.
+// open opens the block in dir. On failure it removes dir.
 func (f *Folder) open(dir string, x Files) (*Block, error) {
 	b, err := tsdb.OpenBlock(f.logger, dir, f.pool, nil)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open block %s: %w", dir, err), os.RemoveAll(dir))
 	}
-	x.MinTime, x.MaxTime = b.MinTime(), b.MaxTime() // manifests of version 1 do not have them
-	out := &Block{Block: b, Files: x, folder: f, entries: entries{dir: dir}}
+	x.MinTime, x.MaxTime = b.MinTime(), b.MaxTime() // Version 1 manifests do not record the time range.
+	out := &Block{Block: b, Files: x, folder: f, series: seriesTable{dir: dir}}
 	out.Pin()
 	return out, nil
 }

@@ -13,19 +13,21 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// For some minutes after a flush, queries for the present look for each series in memory and in the newest block. So the labels that memory has anyway are
-// remembered for the block, too.
+// For a few minutes after a flush, a query for recent data reads each series from both the active
+// memtable and the newest block. To avoid decoding the labels from the block's index, the block
+// temporarily keeps the label sets that are in memory anyway.
 
-// rememberFor is how long. Queries look back for five minutes, if they are not told otherwise.
-const rememberFor = 10 * time.Minute
+// labelCacheTTL is how long labels stay cached. The default query lookback is five minutes.
+const labelCacheTTL = 10 * time.Minute
 
-// known are labels of series.
-type known struct {
-	refs   []uint32 // in ascending order
+// labelCache maps series refs to label sets.
+type labelCache struct {
+	refs   []uint32 // In ascending order.
 	labels []labels.Labels
 }
 
-// Remember keeps the labels of the block's series that are among inMemory, which is in the order of labels, for some minutes.
+// Remember caches the label sets in inMemory that belong to series of the block, for labelCacheTTL.
+// inMemory must be sorted.
 func (b *Block) Remember(ctx context.Context, inMemory []labels.Labels) error {
 	r, err := b.Index()
 	if err != nil {
@@ -37,7 +39,7 @@ func (b *Block) Remember(ctx context.Context, inMemory []labels.Labels) error {
 	if err != nil {
 		return err
 	}
-	k := &known{}
+	k := &labelCache{}
 	var s labels.ScratchBuilder
 	var ls labels.Labels
 	for all.Next() {
@@ -52,14 +54,15 @@ func (b *Block) Remember(ctx context.Context, inMemory []labels.Labels) error {
 			k.refs, k.labels = append(k.refs, uint32(all.At())), append(k.labels, inMemory[0])
 		}
 	}
-	b.entries.known.Store(k)
-	time.AfterFunc(rememberFor, func() { b.entries.known.Store(nil) })
+	b.series.labelCache.Store(k)
+	time.AfterFunc(labelCacheTTL, func() { b.series.labelCache.Store(nil) })
 	return all.Err()
 }
 
-// Known returns the labels of a series if they are remembered. at is where an earlier one was found, 0 at first; the result says where to go on.
+// Known returns the cached labels of a series, if there are any. at is a cursor for lookups in
+// ascending ref order: pass 0 first, and then the value that the previous call returned.
 func (x *indexReader) Known(ref storage.SeriesRef, at int) (labels.Labels, int, bool) {
-	k := x.known
+	k := x.cache
 	if k == nil {
 		return labels.EmptyLabels(), 0, false
 	}

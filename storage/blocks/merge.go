@@ -13,49 +13,52 @@ import (
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
 
-// fullChunk is how many samples chunks have at most after they were put together. In TSDB a chunk has 120, and up to twice as many.
-const fullChunk = 180
+// maxCoalescedSamples is the maximum number of samples in a coalesced chunk. TSDB's chunks normally
+// have 120 samples, and at most twice as many.
+const maxCoalescedSamples = 180
 
-// fullXOR2 is that of XOR2 chunks: from the 127th sample on, each takes more room.
-const fullXOR2 = 120
+// maxCoalescedSamplesXOR2 is the same limit for XOR2 chunks, in which every sample from the 127th
+// on takes more space.
+const maxCoalescedSamplesXOR2 = 120
 
-// merger merges the chunks of one series for a compactor, as TSDB does, and puts small ones together: memtables that were frozen
-// early have left them, and each takes room in the index and time of queries. Floats get the encoding that floats says; those with start
-// timestamps fit into XOR2 alone.
-func merger(floats chunkenc.Encoding) storage.VerticalChunkSeriesMergeFunc {
+// newChunkMerger returns the function that merges the chunks of a series during compaction. It
+// works like TSDB's, but also coalesces the small chunks left by memtables that were frozen early,
+// because every chunk costs index space and query time. Floats are written with the given encoding,
+// unless they have start timestamps, which require XOR2.
+func newChunkMerger(floats chunkenc.Encoding) storage.VerticalChunkSeriesMergeFunc {
 	overlapping := storage.NewCompactingChunkSeriesMergerWithFloatEncoding(storage.ChainedSeriesMerge, func() chunkenc.Encoding { return floats })
 	return func(series ...storage.ChunkSeries) storage.ChunkSeries {
 		merged := overlapping(series...)
 		return &storage.ChunkSeriesEntry{Lset: merged.Labels(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
 			in := merged.Iterator(nil)
-			return &joined{in: in, floats: floats, more: in.Next()}
+			return &coalescingIterator{in: in, floats: floats, more: in.Next()}
 		}}
 	}
 }
 
-// joined implements chunks.Iterator.
-type joined struct {
+// coalescingIterator is a chunks.Iterator that combines adjacent small float chunks.
+type coalescingIterator struct {
 	in     chunks.Iterator
 	floats chunkenc.Encoding
-	more   bool // in has a chunk that is not in cur
+	more   bool // Whether in is positioned at a chunk that is not part of cur.
 	cur    chunks.Meta
-	parts  []chunkenc.Chunk // that cur is made of
+	parts  []chunkenc.Chunk // The input chunks that make up cur.
 	err    error
 }
 
-func (j *joined) At() chunks.Meta { return j.cur }
+func (j *coalescingIterator) At() chunks.Meta { return j.cur }
 
-func (j *joined) Err() error { return errors.Join(j.err, j.in.Err()) }
+func (j *coalescingIterator) Err() error { return errors.Join(j.err, j.in.Err()) }
 
-func (j *joined) Next() bool {
+func (j *coalescingIterator) Next() bool {
 	if !j.more || j.err != nil {
 		return false
 	}
 	j.cur = j.in.At()
 	j.parts = append(j.parts[:0], j.cur.Chunk)
-	size, most := j.cur.Chunk.NumSamples(), fullChunk
+	size, most := j.cur.Chunk.NumSamples(), maxCoalescedSamples
 	if j.floats == chunkenc.EncXOR2 || j.cur.Chunk.Encoding() == chunkenc.EncXOR2 {
-		most = fullXOR2
+		most = maxCoalescedSamplesXOR2
 	}
 	for j.more = j.in.Next(); j.more; j.more = j.in.Next() {
 		next := j.in.At()
@@ -72,30 +75,32 @@ func (j *joined) Next() bool {
 	return j.err == nil
 }
 
-// encodingOf is that of the chunk that the parts become, if floats without start timestamps have one.
+// encodingOf returns the encoding for the chunk that combines parts. floats is the encoding for
+// floats without start timestamps.
 func encodingOf(parts []chunkenc.Chunk, floats chunkenc.Encoding) chunkenc.Encoding {
 	e := parts[0].Encoding()
 	if !chunkenc.CompatibleValues(e, floats) {
-		return e // histograms
+		return e // Histograms keep their encoding.
 	}
 	for _, c := range parts {
-		if c.Encoding() == chunkenc.EncXOR2 && c.Bytes()[startsByte] != 0 {
+		if c.Encoding() == chunkenc.EncXOR2 && c.Bytes()[stHeaderOffset] != 0 {
 			return chunkenc.EncXOR2
 		}
 	}
 	return floats
 }
 
-// startsByte of an XOR2 chunk, after the number of its samples, is 0 if there is no start timestamp.
-const startsByte = 2
+// stHeaderOffset is the offset of the byte in an XOR2 chunk that follows the sample count. The byte
+// is 0 if the chunk has no start timestamps.
+const stHeaderOffset = 2
 
-// recode puts floats into one chunk.
+// recode encodes the float samples of parts as a single chunk with encoding e.
 func recode(parts []chunkenc.Chunk, e chunkenc.Encoding) (chunkenc.Chunk, error) {
 	size := 0
 	for _, c := range parts {
 		size += c.NumSamples()
 	}
-	if e == chunkenc.EncXOR && size <= fullChunk {
+	if e == chunkenc.EncXOR && size <= maxCoalescedSamples {
 		times, values := make([]int64, 0, size), make([]float64, 0, size)
 		err := eachFloat(parts, func(_, t int64, v float64) { times, values = append(times, t), append(values, v) })
 		if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// chunkOf has n samples from a time on, each with its time as value.
+// chunkOf returns a chunk of n samples at consecutive timestamps starting at from. Each value
+// equals its timestamp.
 func chunkOf(t *testing.T, from, n int64) chunks.Meta {
 	t.Helper()
 	c := chunkenc.NewXORChunk()
@@ -25,14 +26,14 @@ func chunkOf(t *testing.T, from, n int64) chunks.Meta {
 	return chunks.Meta{Chunk: c, MinTime: from, MaxTime: from + n - 1}
 }
 
-// Small chunks become one, and no sample is lost or changed.
-func TestMergeOfSmallChunks(t *testing.T) {
+// Compaction coalesces small chunks without losing or changing samples.
+func TestCoalesceSmallChunks(t *testing.T) {
 	series := func(cs ...chunks.Meta) storage.ChunkSeries {
 		return &storage.ChunkSeriesEntry{Lset: labels.FromStrings("a", "b"), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
 			return storage.NewListChunkSeriesIterator(cs...)
 		}}
 	}
-	merged := merger(chunkenc.EncXOR)(
+	merged := newChunkMerger(chunkenc.EncXOR)(
 		series(chunkOf(t, 0, 30), chunkOf(t, 200, 120), chunkOf(t, 400, 100)),
 		series(chunkOf(t, 50, 30), chunkOf(t, 90, 30), chunkOf(t, 330, 10), chunkOf(t, 500, 21)),
 	)

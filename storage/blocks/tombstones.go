@@ -14,17 +14,18 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 )
 
-// Tombstones tell which samples of a block are deleted. They are replaced and never changed, so readers keep theirs.
+// Tombstones is the set of deleted intervals of a block. It is immutable, so readers can keep using
+// it after it has been replaced.
 type Tombstones struct {
 	*tombstones.MemTombstones
-	N uint64 // their number
+	N uint64 // Number of tombstones.
 }
 
-// NewTombstones returns those of any source.
+// NewTombstones returns the union of the tombstones in the given readers.
 func NewTombstones(from ...tombstones.Reader) *Tombstones {
 	t := &Tombstones{MemTombstones: tombstones.NewMemTombstones()}
 	for _, r := range from {
-		_ = r.Iter(func(ref storage.SeriesRef, ivs tombstones.Intervals) error { // never fails
+		_ = r.Iter(func(ref storage.SeriesRef, ivs tombstones.Intervals) error { // Never fails.
 			t.AddInterval(ref, ivs...)
 			return nil
 		})
@@ -33,35 +34,37 @@ func NewTombstones(from ...tombstones.Reader) *Tombstones {
 	return t
 }
 
-// ReadTombstones reads those that lie with the block in dir.
+// ReadTombstones reads the tombstones file of the block in dir.
 func ReadTombstones(dir string) (*Tombstones, error) {
 	r, _, err := tombstones.ReadTombstones(dir)
 	if err != nil {
-		return nil, fmt.Errorf("tombstones of block %s: %w", dir, err)
+		return nil, fmt.Errorf("read tombstones of block %s: %w", dir, err)
 	}
 	return NewTombstones(r), nil
 }
 
-// Close keeps a reader from emptying what others read.
+// Close does nothing, because the tombstones are shared between readers.
 func (*Tombstones) Close() error { return nil }
 
-// Source is a block as it is read, with tombstones that are not in its files.
+// Source is a tsdb.BlockReader that reads a block with the in-memory tombstones in Dead instead of
+// those in its directory.
 type Source struct {
 	*Block
 	Dead *Tombstones
 }
 
-// Tombstones is that of tsdb.BlockReader.
+// Tombstones implements tsdb.BlockReader.
 func (s Source) Tombstones() (tombstones.Reader, error) { return s.Dead, nil }
 
 var _ tsdb.BlockReader = Source{}
 
-// Link makes a directory below dst with hard links to the files of the block in dir, and with these tombstones; nil: with its own. Nothing is
-// synced but the tombstones. The block stays as it is.
+// Link creates a copy of the block in dir under the parent directory dst, using hard links, and
+// returns its files. If dead is not nil, it replaces the block's tombstones in the copy. Only a
+// newly written tombstones file is synced. The original is not modified.
 func (f Files) Link(dir, dst string, dead *Tombstones) (Files, error) {
 	to := f.Dir(dst)
 	if dead != nil {
-		f = f.lasting()
+		f = f.withoutTombstones()
 	}
 	if err := f.link(dir, to); err != nil || dead == nil || dead.N == 0 {
 		return f, err
@@ -74,7 +77,8 @@ func (f Files) Link(dir, dst string, dead *Tombstones) (Files, error) {
 	return f, err
 }
 
-// link checks sizes, and what is small by its checksum.
+// link hard-links the block's files. It verifies the size of every file, and the checksums of the
+// small ones.
 func (f Files) link(from, to string) error {
 	for _, x := range f.Files {
 		if err := x.check(from, x.Path == metaName || x.Path == tombstonesName, Sums(nil).sum); err != nil {

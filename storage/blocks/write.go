@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package blocks has TSDB's blocks: it writes, links, opens, checks and removes them. A block is written once and never changes; what is deleted of it is
-// kept beside it.
+// Package blocks writes, hard-links, opens, verifies and removes the TSDB blocks of a
+// storage.Store. Blocks are immutable. Deletes are tracked separately, as Tombstones.
 package blocks
 
 import (
@@ -26,12 +26,13 @@ import (
 
 const (
 	minSegment = int64(1 << 20)
-	// seriesSegment is for blocks of unknown size.
-	seriesSegment = 64 << 20
+	// defaultSegment is the chunk segment size for blocks of unknown size.
+	defaultSegment = 64 << 20
 )
 
-// Write makes a block below dir of the samples that the readers have from m.MinTime to before m.MaxTime, of about size bytes, and lists its files. Without
-// samples there is no block, and no file in the list.
+// Write creates a block under dir from the samples that the readers have in [m.MinTime, m.MaxTime),
+// and returns its files. size is an estimate of the block's size in bytes. If there are no samples,
+// no block is created and the file list is empty.
 func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size int64, from ...tsdb.BlockReader) (Files, error) {
 	f.onDisk()
 	defer func(start time.Time) {
@@ -44,10 +45,11 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	}
 	x := Files{ULID: m.ULID}
 	floats := f.floats()
-	// Segments are allocated in full at first: for a small block that is time, and disk space that may not be there.
+	// Segments are preallocated in full. For a small block, the default size would waste time and
+	// disk space that may not be available.
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)
 	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw *chunks.Writer, iw *index.Writer) error {
-		return tsdb.DefaultBlockPopulator{}.PopulateBlock(ctx, f.metrics, f.logger, f.pool, merger(floats), from, m, iw, chunkWriter{cw, floats, f.metrics, m.Compaction.Level}, tsdb.AllSortedPostings)
+		return tsdb.DefaultBlockPopulator{}.PopulateBlock(ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, m, iw, chunkWriter{cw, floats, f.metrics, m.Compaction.Level}, tsdb.AllSortedPostings)
 	})
 	if err != nil || m.Stats.NumSamples == 0 {
 		return Files{}, err
@@ -55,7 +57,8 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	return Sum(x.Dir(dir), x)
 }
 
-// Merge writes one block of several, or of one without what is deleted of it, see Write.
+// Merge compacts one or more blocks into a new block under dir, omitting deleted samples. Its
+// result is like that of Write.
 func (f *Folder) Merge(ctx context.Context, dir string, from ...Source) (Files, error) {
 	var metas []*tsdb.BlockMeta
 	var readers []tsdb.BlockReader
@@ -74,7 +77,8 @@ func (f *Folder) Merge(ctx context.Context, dir string, from ...Source) (Files, 
 	return x, err
 }
 
-// chunkWriter gives floats their encoding, and notes the chunks of new blocks, as TSDB's compactor does.
+// chunkWriter converts float chunks to the configured encoding. Like TSDB's compactor, it records
+// chunk metrics for level 1 blocks.
 type chunkWriter struct {
 	tsdb.ChunkWriter
 	floats  chunkenc.Encoding
@@ -82,7 +86,7 @@ type chunkWriter struct {
 	level   int
 }
 
-// WriteChunks is that of tsdb.ChunkWriter.
+// WriteChunks implements tsdb.ChunkWriter.
 func (w chunkWriter) WriteChunks(cs ...chunks.Meta) (err error) {
 	for i := range cs {
 		c := &cs[i]
@@ -101,11 +105,11 @@ func (w chunkWriter) WriteChunks(cs ...chunks.Meta) (err error) {
 	return w.ChunkWriter.WriteChunks(cs...)
 }
 
-// Write makes the new directory dir a block of series, and returns m with its statistics. open is called twice and must
-// return the same series each time, in the order of their labels. The files depend on nothing but the samples. If there are none,
-// no directory is left. It may run on any goroutine.
+// Write creates a block in the new directory dir and returns m with its statistics filled in. open
+// is called twice and must return the same series each time, sorted by labels. The output depends
+// only on the samples. If there are none, no directory is left behind. Safe for concurrent use.
 func Write(ctx context.Context, dir string, m tsdb.BlockMeta, open func() storage.SeriesSet) (tsdb.BlockMeta, error) {
-	return create(ctx, dir, m, seriesSegment, func(m *tsdb.BlockMeta, cw *chunks.Writer, iw *index.Writer) error {
+	return create(ctx, dir, m, defaultSegment, func(m *tsdb.BlockMeta, cw *chunks.Writer, iw *index.Writer) error {
 		if err := writeSymbols(ctx, iw, open()); err != nil {
 			return err
 		}
@@ -113,14 +117,15 @@ func Write(ctx context.Context, dir string, m tsdb.BlockMeta, open func() storag
 	})
 }
 
-// create makes the new directory dir a block that fill fills. Without samples, or after an error, there is none.
+// create creates a block in the new directory dir and calls fill to write its content. It removes
+// dir on error, or if the block has no samples.
 func create(ctx context.Context, dir string, m tsdb.BlockMeta, segment int64, fill func(*tsdb.BlockMeta, *chunks.Writer, *index.Writer) error) (_ tsdb.BlockMeta, err error) {
 	defer func() {
 		if err != nil || m.Stats.NumSamples == 0 {
 			err = errors.Join(err, os.RemoveAll(dir))
 		}
 	}()
-	m.Version = 1 // who ships a block writes it once more
+	m.Version = 1 // Set it in the returned meta too, because the uploader writes meta.json again.
 	chunkWriter, err := chunks.NewWriter(filepath.Join(dir, "chunks"), chunks.WithSegmentSize(segment))
 	if err != nil {
 		return m, err
@@ -135,7 +140,8 @@ func create(ctx context.Context, dir string, m tsdb.BlockMeta, segment int64, fi
 	return m, WriteMeta(dir, m)
 }
 
-// writeSymbols writes the strings of all labels, which an index has before its series.
+// writeSymbols writes all label names and values to the symbol table, which must precede the series
+// in an index.
 func writeSymbols(ctx context.Context, w *index.Writer, set storage.SeriesSet) error {
 	symbols := map[string]struct{}{}
 	for set.Next() {

@@ -18,80 +18,88 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 )
 
-// A file has the samples of a Table as they lie in memory. To write it costs a small part of what a block does, for nothing is
-// sorted, and to read it a small part of what the appends did. It begins with a byte for the version of the format. Then sections
-// follow, of some series each:
+// A memtable file holds the samples of a Table in their in-memory format. It is much cheaper to
+// write than a block, because nothing is sorted, and much cheaper to read than replaying the
+// appends.
 //
-//	length of the index, length of the chunks   4 bytes each, big endian
-//	index    for each series its labels as in TSDB's log, and two lists: the chunks in the order of time, those of late samples
-//	chunks   one after the other
+// The file starts with one byte for the format version. A sequence of sections follows, each
+// covering up to sectionSeries series:
 //
-// A list begins with its length. For each chunk it has the encoding, the first time, the time to the last sample, and the number
-// of bytes. The file has no checksum of its own.
+//   - the length of the index and the length of the chunk data, 4 bytes each, big endian
+//   - the index: for each series, its labels encoded as in TSDB's WAL, then the list of in-order
+//     chunks in time order, then the list of out-of-order chunks
+//   - the chunk data, concatenated in the order of the index
+//
+// A chunk list starts with its length (uvarint). For each chunk it holds the encoding (1 byte), the
+// first timestamp (varint), the difference between the last and first timestamps (uvarint), and the
+// size in bytes (uvarint). The file contains no checksum.
 const (
-	fileVersion   = 1
-	sectionHead   = 8
-	sectionSeries = 256
+	fileVersion       = 1
+	sectionHeaderSize = 8
+	sectionSeries     = 256
 )
 
-var errFile = errors.New("not a file of samples in memory")
+var errFile = errors.New("invalid memtable file")
 
-// Mark is the content of a Table at one moment. It must be released.
+// Mark is a point-in-time snapshot of a Table. It must be released with Release.
 type Mark struct {
 	t       *Table
 	commits uint32
 	series  int
 }
 
-// marked is what the run of a series had before it was first changed after a Mark.
-type marked struct {
+// markedState is the state of a series' in-order samples when the Mark was taken. It is saved
+// before the first later change to the series.
+type markedState struct {
 	maxt int64
-	n    uint8 // samples in the open chunk
+	n    uint8 // Number of samples in the open chunk.
 }
 
-// Mark keeps what the Table holds now for Mark.Write, in no time. It returns nil while there is another Mark. For the writer.
+// Mark takes a snapshot of the Table for Mark.Write, without copying any samples. It returns nil if
+// another Mark has not been released yet. Must be called by the writer.
 func (t *Table) Mark() *Mark {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.marked != nil {
 		return nil
 	}
-	t.marked, t.mark = make([]*[pageSize]marked, len(t.pages)), t.commits
+	t.marked, t.mark = make([]*[pageSize]markedState, len(t.pages)), t.commits
 	return &Mark{t, t.commits, t.series}
 }
 
-// keep notes what a series had at the Mark, if there is one. t.mu is held.
-func (t *Table) keep(ref uint32, had marked) {
+// saveForMark saves the state of a series for the current Mark, if there is one. t.mu must be held.
+func (t *Table) saveForMark(ref uint32, had markedState) {
 	page, i := int(ref-1)>>pageBits, (ref-1)&(pageSize-1)
 	if page >= len(t.marked) {
 		return
 	}
 	if t.marked[page] == nil {
-		t.marked[page] = new([pageSize]marked)
+		t.marked[page] = new([pageSize]markedState)
 	}
 	t.marked[page][i] = had
 }
 
-// Release ends the Mark. Any goroutine may call it, once.
+// Release releases the Mark. It must be called exactly once, from any goroutine.
 func (m *Mark) Release() {
 	m.t.mu.Lock()
 	defer m.t.mu.Unlock()
 	m.t.marked = nil
 }
 
-// Write writes the file, in small pieces, between which the Table goes on. Any goroutine may call it.
+// Write writes the snapshot to w as a memtable file. It holds the Table's lock for one section at a
+// time, so appends can continue. It may be called from any goroutine.
 func (m *Mark) Write(ctx context.Context, w io.Writer) error {
 	_, err := w.Write([]byte{fileVersion})
 	var index encoding.Encbuf
 	var data []byte
 	for first := 0; first < m.series && err == nil; first += sectionSeries {
-		index.B, data = append(index.B[:0], make([]byte, sectionHead)...), data[:0]
+		index.B, data = append(index.B[:0], make([]byte, sectionHeaderSize)...), data[:0]
 		m.t.mu.RLock()
 		for i := first; i < min(first+sectionSeries, m.series) && err == nil; i++ {
 			data, err = m.encode(i, &index, data)
 		}
 		m.t.mu.RUnlock()
-		binary.BigEndian.PutUint32(index.B, uint32(len(index.B)-sectionHead))
+		binary.BigEndian.PutUint32(index.B, uint32(len(index.B)-sectionHeaderSize))
 		binary.BigEndian.PutUint32(index.B[4:], uint32(len(data)))
 		for _, b := range [][]byte{index.B, data} {
 			if err == nil {
@@ -103,20 +111,21 @@ func (m *Mark) Write(ctx context.Context, w io.Writer) error {
 	return err
 }
 
-// encode appends series i, from 0, as it was at the Mark, unless it had no samples.
+// encode appends the series with the zero-based index i, as of the Mark, to index and data. It
+// skips a series that had no samples.
 func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) ([]byte, error) {
 	s := m.t.at(storage.SeriesRef(i + 1))
-	var few [4]part
-	run := s.parts(few[:0])
+	var few [4]chunkPrefix
+	run := s.appendChunks(few[:0])
 	if s.commit > m.commits {
-		run = m.t.marked[i>>pageBits][i&(pageSize-1)].cut(run)
+		run = m.t.marked[i>>pageBits][i&(pageSize-1)].truncate(run)
 	}
-	late, err := s.late.at(m.commits)
+	late, err := s.ooo.chunksAt(m.commits)
 	if len(run)+len(late) == 0 {
 		return data, err
 	}
 	record.EncodeLabels(index, s.labels)
-	for _, list := range [][]part{run, late} {
+	for _, list := range [][]chunkPrefix{run, late} {
 		index.PutUvarint(len(list))
 		for _, c := range list {
 			index.PutByte(byte(c.encoding))
@@ -130,25 +139,25 @@ func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) ([]byte, error
 	return data, err
 }
 
-// part is a chunk of which the first n samples count.
-type part struct {
+// chunkPrefix is the first n samples of a chunk.
+type chunkPrefix struct {
 	chunk
 	n int
 }
 
-// parts appends the chunks of r.
-func (r *run) parts(out []part) []part {
-	for _, c := range r.rest().full {
-		out = append(out, part{c, c.samples()})
+// appendChunks appends all chunks of r to out, including the open one.
+func (r *run) appendChunks(out []chunkPrefix) []chunkPrefix {
+	for _, c := range r.extraOrZero().full {
+		out = append(out, chunkPrefix{c, c.samples()})
 	}
 	if r.n > 0 {
-		out = append(out, part{r.current(), int(r.n)})
+		out = append(out, chunkPrefix{r.current(), int(r.n)})
 	}
 	return out
 }
 
-// cut leaves what there was at the Mark.
-func (m marked) cut(all []part) []part {
+// truncate removes the samples that were appended after the Mark.
+func (m markedState) truncate(all []chunkPrefix) []chunkPrefix {
 	for i := range all {
 		c := &all[i]
 		if c.mint > m.maxt {
@@ -161,28 +170,28 @@ func (m marked) cut(all []part) []part {
 	return all
 }
 
-// at lists the chunks of late samples after so many commits. l may be nil.
-func (l *late) at(commits uint32) (out []part, err error) {
+// chunksAt returns the out-of-order chunks as of the given commit number. l may be nil.
+func (l *outOfOrder) chunksAt(commits uint32) (out []chunkPrefix, err error) {
 	if l == nil {
 		return nil, nil
 	}
-	have := l.lateSamples
+	have := l.oooSamples
 	if l.commit > commits {
 		have = l.marked
 	}
 	more, err := encode(have.samples)
 	for _, c := range slices.Concat(have.full, more) {
-		out = append(out, part{c, c.samples()})
+		out = append(out, chunkPrefix{c, c.samples()})
 	}
 	return out, err
 }
 
-// Read returns the Table that a file of so many bytes tells of.
+// Read reads a memtable file of the given size in bytes and returns its Table.
 func Read(r io.Reader, size int64) (*Table, error) {
 	t := New()
-	head := make([]byte, sectionHead)
+	head := make([]byte, sectionHeaderSize)
 	if _, err := io.ReadFull(r, head[:1]); err != nil || head[0] != fileVersion {
-		return nil, errors.Join(fmt.Errorf("%w: it does not begin with version %d", errFile, fileVersion), err)
+		return nil, errors.Join(fmt.Errorf("%w: expected format version %d", errFile, fileVersion), err)
 	}
 	var index []byte
 	for size--; size > 0; {
@@ -190,11 +199,11 @@ func Read(r io.Reader, size int64) (*Table, error) {
 			return nil, fmt.Errorf("%w: %w", errFile, err)
 		}
 		n, m := int64(binary.BigEndian.Uint32(head)), int64(binary.BigEndian.Uint32(head[4:]))
-		if size -= sectionHead + n + m; size < 0 {
-			return nil, fmt.Errorf("%w: it ends too early", errFile)
+		if size -= sectionHeaderSize + n + m; size < 0 {
+			return nil, fmt.Errorf("%w: file is truncated", errFile)
 		}
 		index = slices.Grow(index[:0], int(n))[:n]
-		data := make([]byte, m) // the chunks stay in it
+		data := make([]byte, m) // Not reused, because the chunks keep pointing into it.
 		for _, b := range [][]byte{index, data} {
 			if _, err := io.ReadFull(r, b); err != nil {
 				return nil, fmt.Errorf("%w: %w", errFile, err)
@@ -213,19 +222,19 @@ func (t *Table) readSection(index, data []byte) error {
 	for d.Len() > 0 && d.Err() == nil {
 		s := t.at(t.Add(dec.DecodeLabels(&d)))
 		if full := t.readChunks(&d, &data); len(full) > 0 {
-			s.change().full, s.maxt = full, full[len(full)-1].maxt
+			s.ensureExtra().full, s.maxt = full, full[len(full)-1].maxt
 		}
 		if late := t.readChunks(&d, &data); len(late) > 0 {
-			s.late = newLate(late)
+			s.ooo = newOutOfOrder(late)
 		}
 	}
 	if len(data) > 0 {
-		return errors.Join(d.Err(), fmt.Errorf("%d bytes belong to no series", len(data)))
+		return errors.Join(d.Err(), fmt.Errorf("%d bytes of chunk data belong to no series", len(data)))
 	}
 	return d.Err()
 }
 
-// readChunks takes a list of chunks from d, and their bytes from the front of data.
+// readChunks decodes a chunk list from d and consumes the chunks' bytes from the front of data.
 func (t *Table) readChunks(d *encoding.Decbuf, data *[]byte) (out []chunk) {
 	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {
 		c := chunk{encoding: chunkenc.Encoding(d.Byte()), mint: d.Varint64()}
@@ -244,7 +253,9 @@ func (t *Table) readChunks(d *encoding.Decbuf, data *[]byte) (out []chunk) {
 	return out
 }
 
-// Share lets the caller replace the labels of each series by equal ones that it has in memory anyway. For a Table that nobody else knows.
+// Share replaces the labels of each series with the equal label set that own returns, so that the
+// Table and the caller share one copy in memory. It must be called before any other goroutine uses
+// the Table.
 func (t *Table) Share(own func(storage.SeriesRef, labels.Labels) labels.Labels) {
 	for i := range t.series {
 		ref := storage.SeriesRef(i + 1)

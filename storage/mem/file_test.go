@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// writer appends random samples: mostly in order, some late, some histograms.
+// writer appends random samples. Most are in-order floats; some are out of order or histograms.
 type writer struct {
 	*Table
 	rng  *rand.Rand
@@ -46,8 +46,9 @@ func (w *writer) commit(t testing.TB, at int64) {
 	require.NoError(t, w.Commit())
 }
 
-// A file has what there was at the Mark, however much came before it was written. What is read from it goes on like the first Table.
-func TestFileIsTheMoment(t *testing.T) {
+// A memtable file contains exactly the samples present at the Mark, however many were appended
+// before it was written. The Table read from the file accepts further appends.
+func TestFileMatchesMark(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 8))
 	for range 4 {
 		w := &writer{Table: New(), rng: rng, seen: map[[2]int64]bool{}}
@@ -63,7 +64,7 @@ func TestFileIsTheMoment(t *testing.T) {
 			want, samples := read(t, all(w.Table)), w.Samples()
 			parts := w.Partitions()
 			m := w.Mark()
-			require.Nil(t, w.Mark(), "one at a time")
+			require.Nil(t, w.Mark(), "only one Mark may exist at a time")
 			for range rng.IntN(150) {
 				at++
 				w.commit(t, at)

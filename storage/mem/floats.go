@@ -11,28 +11,30 @@ import (
 )
 
 const (
-	// firstBytes is the room that the first chunk of a series begins with.
-	firstBytes = 64
-	// wordBytes is how many bytes are written at once.
+	// initialChunkBytes is the initial capacity of the first chunk of a series.
+	initialChunkBytes = 64
+	// wordBytes is the number of bytes that write stores at once.
 	wordBytes = 8
-	// noZeros stands for leading before the first value that has changed.
-	noZeros = 0xff
-	// windowBits is what it costs to write a window, see run.writeChange.
+	// noWindow is the value of run.leading until the first value change in a chunk.
+	noWindow = 0xff
+	// windowBits is the number of bits needed to declare a new window. See run.writeChange.
 	windowBits = 11
 )
 
-// addFloat appends a sample to the open chunk of floats. Its format is that of chunkenc.XORChunk, which describes it; here,
-// all that the next sample needs lies in the series itself. To get it from memory is most of what an append costs with many series.
+// addFloat appends a sample to the open float chunk, in the format of chunkenc.XORChunk. Unlike in
+// TSDB, the encoder state is stored inline in the series, because with many series the cost of an
+// append is dominated by cache misses.
 func (r *run) addFloat(t int64, v float64) {
 	value := math.Float64bits(v)
 	switch {
-	case r.n > 1 && t-r.maxt == r.step: // what addTime does for most
+	case r.n > 1 && t-r.maxt == r.step: // Fast path of addTime for a regular interval.
 		r.maxt = t
 		r.n++
 		r.writeChange(word{0, 1}, value^r.value)
 	case r.n == 0:
-		r.bytes = binary.AppendVarint(append(r.bytes, 0, 0), t) // with room for the number of samples
-		r.free, r.leading, r.trailing = 0, noZeros, 0
+		// The two zero bytes are reserved for the sample count.
+		r.bytes = binary.AppendVarint(append(r.bytes, 0, 0), t)
+		r.free, r.leading, r.trailing = 0, noWindow, 0
 		r.write(value, 64)
 		r.maxt, r.n = t, 1
 	default:
@@ -41,30 +43,33 @@ func (r *run) addFloat(t int64, v float64) {
 	r.value = value
 }
 
-// word are bits that are to be written, the low n of them. A sample is written at once, if it has no more than 64.
+// word holds pending output in the low n bits of bits. It lets a sample of up to 64 bits be written
+// with a single store.
 type word struct {
 	bits uint64
 	n    int
 }
 
-// and appends the low n bits of x.
-func (w word) and(x uint64, n int) word { return word{w.bits<<n | x, w.n + n} }
+// append returns w followed by the n bits of x.
+func (w word) append(x uint64, n int) word { return word{w.bits<<n | x, w.n + n} }
 
-// addTime begins a sample that is not the first one of the chunk. It returns what is still to be written of its time.
+// addTime encodes the timestamp of a sample other than the first in the chunk. It returns the bits
+// that the caller still has to write.
 func (r *run) addTime(t int64) (w word) {
 	step := t - r.maxt
 	if r.n == 1 {
 		r.bytes = binary.AppendUvarint(r.bytes, uint64(step))
 	} else {
-		w = r.addStep(step - r.step)
+		w = r.addDeltaOfDelta(step - r.step)
 	}
 	r.step, r.maxt = step, t
 	r.n++
 	return w
 }
 
-// addStep tells by how much the time between two samples has changed.
-func (r *run) addStep(d int64) word {
+// addDeltaOfDelta encodes d, the change in the interval between samples. It returns the bits that
+// the caller still has to write.
+func (r *run) addDeltaOfDelta(d int64) word {
 	fits := func(n int) bool { return -(1<<(n-1)-1) <= d && d <= 1<<(n-1) }
 	low := func(n int) uint64 { return uint64(d) & (1<<n - 1) }
 	switch {
@@ -83,49 +88,51 @@ func (r *run) addStep(d int64) word {
 	}
 }
 
-// writeChange writes w, and the bits in which two values differ: those of a window, between zeros that are left out. A value goes into
-// the window of the one before, unless it does not fit, or a window of its own is worth what it costs. TSDB's encoder keeps a window as
-// long as it can, and needs more room.
+// writeChange writes w followed by x, the XOR of a value with its predecessor. Only a window of x
+// is written, without the leading and trailing zeros. The previous window is reused unless x does
+// not fit in it, or a narrower window saves more bits than it costs to declare. TSDB's encoder
+// reuses a window for as long as it can, which takes more space.
 func (r *run) writeChange(w word, x uint64) {
 	if x == 0 {
 		r.write(w.bits<<1, w.n+1)
 		return
 	}
 	leading, trailing := zeros(x)
-	if r.leading != noZeros && leading >= r.leading && trailing >= r.trailing && leading-r.leading+trailing-r.trailing <= windowBits {
-		w = w.and(0b10, 2)
+	if r.leading != noWindow && leading >= r.leading && trailing >= r.trailing && leading-r.leading+trailing-r.trailing <= windowBits {
+		w = w.append(0b10, 2)
 	} else {
 		w = r.openWindow(w, leading, trailing)
 	}
 	r.writeWindow(w, x)
 }
 
-// zeros are those before and after the bits of x that are written. The format has room for 31 of the former.
+// zeros returns the number of leading and trailing zero bits of x. The format limits the leading
+// zeros to 31.
 func zeros(x uint64) (leading, trailing uint8) {
 	return min(uint8(bits.LeadingZeros64(x)), 31), uint8(bits.TrailingZeros64(x))
 }
 
 func (r *run) openWindow(w word, leading, trailing uint8) word {
 	r.leading, r.trailing = leading, trailing
-	n := uint64(64-leading-trailing) & 63 // 0 stands for 64
-	return w.and(0b11<<windowBits|uint64(leading)<<6|n, 2+windowBits)
+	n := uint64(64-leading-trailing) & 63 // 64 is encoded as 0.
+	return w.append(0b11<<windowBits|uint64(leading)<<6|n, 2+windowBits)
 }
 
-// writeWindow writes w, and the bits of x that are in the window.
+// writeWindow writes w followed by the bits of x that are in the current window.
 func (r *run) writeWindow(w word, x uint64) {
 	n := int(64 - r.leading - r.trailing)
 	if w.n+n > 64 {
 		r.write(w.bits, w.n)
 		w = word{}
 	}
-	w = w.and(x>>r.trailing, n)
+	w = w.append(x>>r.trailing, n)
 	r.write(w.bits, w.n)
 }
 
-// room is for at least n bytes, and for all that the allocator gives beyond them anyway.
-func room(n int) []byte { return slices.Grow([]byte(nil), n) }
+// allocBytes returns an empty slice with a capacity of n, rounded up to the allocator's size class.
+func allocBytes(n int) []byte { return slices.Grow([]byte(nil), n) }
 
-// write appends the low n bits of x, n from 1 to 64.
+// write appends the low n bits of x to the open chunk. n must be between 1 and 64.
 func (r *run) write(x uint64, n int) {
 	x <<= 64 - n
 	if r.free > 0 {
@@ -138,8 +145,9 @@ func (r *run) write(x uint64, n int) {
 		n -= int(r.free)
 	}
 	size := len(r.bytes)
-	if cap(r.bytes)-size < wordBytes { // by less than append does: there is one for each series
-		r.bytes = append(room(size+size/4+2*wordBytes), r.bytes...)
+	// Grow more slowly than append would, because every series has such a buffer.
+	if cap(r.bytes)-size < wordBytes {
+		r.bytes = append(allocBytes(size+size/4+2*wordBytes), r.bytes...)
 	}
 	whole := (n + 7) / 8
 	binary.BigEndian.PutUint64(r.bytes[size:size+wordBytes], x)

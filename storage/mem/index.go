@@ -13,10 +13,11 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// indexReader implements tsdb.IndexReader. It may name series that have no samples in the range, or none yet.
+// indexReader implements tsdb.IndexReader. Its postings may include series that have no samples in
+// the reader's range, or no samples yet.
 type indexReader struct {
 	*reader
-	newest bool // see Newest
+	newest bool // See Newest.
 }
 
 func (indexReader) Close() error { return nil }
@@ -24,7 +25,7 @@ func (indexReader) Close() error { return nil }
 func (x indexReader) Symbols() index.StringIter { return index.NewStringListIter(x.index().symbols()) }
 
 func (x indexReader) Postings(ctx context.Context, name string, values ...string) (index.Postings, error) {
-	return x.index().with(ctx, name, values...), nil
+	return x.index().forValues(ctx, name, values...), nil
 }
 
 func (x indexReader) PostingsForLabelMatching(ctx context.Context, name string, match func(string) bool) index.Postings {
@@ -35,20 +36,20 @@ func (x indexReader) PostingsForAllLabelValues(ctx context.Context, name string)
 	return x.index().matching(ctx, name, func(string) bool { return true })
 }
 
-// errUnasked answers what package storage and the queriers of TSDB do not ask.
-var errUnasked = errors.New("samples in memory are not asked for labels by matchers, nor for shards")
+// errUnsupported is returned for calls that neither package storage nor TSDB's queriers make.
+var errUnsupported = errors.New("memtable index does not support label queries by matchers or postings, or sharding")
 
 func (indexReader) ShardedPostings(index.Postings, uint64, uint64) index.Postings {
-	return index.ErrPostings(errUnasked)
+	return index.ErrPostings(errUnsupported)
 }
 
 func (indexReader) LabelNamesFor(context.Context, index.Postings) ([]string, error) {
-	return nil, errUnasked
+	return nil, errUnsupported
 }
 
 func (x indexReader) LabelValues(_ context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, error) {
 	if len(ms) > 0 {
-		return nil, errUnasked
+		return nil, errUnsupported
 	}
 	values := slices.Clone(x.index().labelValues(name))
 	if hints != nil && hints.Limit > 0 && len(values) > hints.Limit {
@@ -65,18 +66,20 @@ func (x indexReader) SortedLabelValues(ctx context.Context, name string, hints *
 
 func (x indexReader) LabelNames(_ context.Context, ms ...*labels.Matcher) ([]string, error) {
 	if len(ms) > 0 {
-		return nil, errUnasked
+		return nil, errUnsupported
 	}
 	names := x.index().labelNames()
 	slices.Sort(names)
 	return names, nil
 }
 
-// rankedShare is the part of all series from which on they are sorted by their ranks, which take a look at all series.
+// SortedPostings uses the cached ranks if the postings contain at least 1/rankedShare of all
+// series. For fewer series it sorts directly, because using the ranks takes time proportional to
+// the total number of series.
 const rankedShare = 32
 
-// SortedPostings implements tsdb.IndexReader: it sorts by labels. To compare the labels of many series again for each query
-// would take most of its time, so their order is kept.
+// SortedPostings implements tsdb.IndexReader. The label order of all series is cached, because
+// comparing the labels of many series would otherwise dominate each query.
 func (x indexReader) SortedPostings(p index.Postings) index.Postings {
 	refs, err := index.ExpandPostings(p)
 	if err != nil {
@@ -100,7 +103,7 @@ func (x indexReader) SortedPostings(p index.Postings) index.Postings {
 	return index.NewListPostings(slices.DeleteFunc(byRank, func(r storage.SeriesRef) bool { return r == 0 }))
 }
 
-// Ordered returns the labels of all series in their order.
+// Ordered returns the label sets of all series, sorted.
 func (t *Table) Ordered() []labels.Labels {
 	ranks := t.ranks()
 	all := make([]labels.Labels, len(ranks))
@@ -112,8 +115,8 @@ func (t *Table) Ordered() []labels.Labels {
 	return all
 }
 
-// ranks returns the place of each series in the order by labels. Those that are new since the last call are sorted and merged
-// with the others.
+// ranks returns the position of each series in label order, indexed by ref-1. The result is cached.
+// Series added since the last call are sorted and merged into the cached order.
 func (t *Table) ranks() []uint32 {
 	var old []uint32
 	if o := t.order.Load(); o != nil {

@@ -9,29 +9,32 @@ import (
 	"slices"
 )
 
-// maxLate is how many late samples a series keeps as they are. More are encoded: they would take much memory, and time to
-// put the next one in its place.
-const maxLate = 128
+// maxRawOOO is the number of out-of-order samples that a series keeps unencoded. Beyond that they
+// are encoded into chunks, because raw samples use a lot of memory and make insertion slow.
+const maxRawOOO = 128
 
-// late are samples that were older than the newest of their series when they came.
-type late struct {
-	lateSamples
-	commit uint32      // the newest that has changed them
-	marked lateSamples // what there was when they were first changed after a Mark
+// outOfOrder holds the samples that were older than the newest sample of their series on arrival.
+type outOfOrder struct {
+	oooSamples
+	commit uint32     // The last commit that changed the samples.
+	marked oooSamples // The samples as of the newest Mark, saved before the first later change.
 }
 
-type lateSamples struct {
-	samples []Sample // in the order of time; replaced or appended to, so that readers keep what they have
-	full    []chunk  // of earlier ones; each is in order, and they may overlap
+type oooSamples struct {
+	// samples is in time order. It is only replaced or appended to, so readers can keep using their
+	// copy.
+	samples []Sample
+	// full holds samples that arrived earlier. Each chunk is in time order, but chunks may overlap.
+	full []chunk
 }
 
-func newLate(full []chunk) *late { return &late{lateSamples: lateSamples{full: full}} }
+func newOutOfOrder(full []chunk) *outOfOrder { return &outOfOrder{oooSamples: oooSamples{full: full}} }
 
-func (l *late) add(x Sample, commit, mark uint32) (begun int, err error) {
+func (l *outOfOrder) add(x Sample, commit, mark uint32) (begun int, err error) {
 	if l.commit <= mark {
-		l.marked = l.lateSamples
+		l.marked = l.oooSamples
 	}
-	if len(l.samples) >= maxLate && l.commit != commit {
+	if len(l.samples) >= maxRawOOO && l.commit != commit {
 		full, err := encode(l.samples)
 		if err != nil {
 			return 0, err
@@ -51,16 +54,17 @@ func (l *late) add(x Sample, commit, mark uint32) (begun int, err error) {
 	return begun, nil
 }
 
-// encode makes chunks of samples that are in the order of time.
+// encode encodes samples, which must be in time order, into chunks.
 func encode(all []Sample) ([]chunk, error) {
 	r := run{maxt: math.MinInt64}
 	for _, x := range all {
-		if _, err := r.add(x.copy()); err != nil { // who appends a histogram may change it
+		// Copy, because a chunk appender may modify the histogram.
+		if _, err := r.add(x.copy()); err != nil {
 			return nil, err
 		}
 	}
 	r.close()
-	return r.rest().full, nil
+	return r.extraOrZero().full, nil
 }
 
 func byTime(x Sample, t int64) int { return cmp.Compare(x.T, t) }

@@ -8,60 +8,62 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// Newest returns the index for those who ask for the newest sample in the closed range alone. Mostly it is at hand, without the others.
+// Newest returns an index reader for queries that only need the newest sample of each series in the
+// closed range [mint, maxt]. That sample is usually available without decoding a chunk.
 func (x indexReader) Newest(mint, maxt int64) tsdb.IndexReader {
 	r := *x.reader
 	r.from, r.to = max(r.from, mint), min(r.to, maxt)
 	return indexReader{&r, true}
 }
 
-// plain tells whether the newest sample is a float without a start timestamp, and is kept in the series itself.
-func (s *series) plain() bool { return s.late == nil && s.bytes != nil }
+// newestIsInline reports whether the newest sample is a float without a start timestamp that can be
+// read from s.maxt and s.value.
+func (s *series) newestIsInline() bool { return s.ooo == nil && s.bytes != nil }
 
-// single is a chunk of one float.
-type single struct {
-	chunkenc.Chunk // nil
+// singleSampleChunk is a read-only chunk with one float sample.
+type singleSampleChunk struct {
+	chunkenc.Chunk // Always nil. Only the methods below may be called.
 	t              int64
 	v              float64
 }
 
-func (*single) Encoding() chunkenc.Encoding { return chunkenc.EncXOR }
+func (*singleSampleChunk) Encoding() chunkenc.Encoding { return chunkenc.EncXOR }
 
-func (*single) NumSamples() int { return 1 }
+func (*singleSampleChunk) NumSamples() int { return 1 }
 
-func (s *single) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
+func (s *singleSampleChunk) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	i, ok := it.(*singleIterator)
 	if !ok {
 		i = &singleIterator{}
 	}
-	*i = singleIterator{Iterator: chunkenc.NewNopIterator(), of: s}
+	*i = singleIterator{Iterator: chunkenc.NewNopIterator(), chunk: s}
 	return i
 }
 
 type singleIterator struct {
-	chunkenc.Iterator // without samples
-	of                *single
-	begun, ended      bool
+	chunkenc.Iterator  // A no-op iterator that supplies the remaining methods.
+	chunk              *singleSampleChunk
+	started, exhausted bool
 }
 
 func (i *singleIterator) Next() chunkenc.ValueType {
-	i.begun, i.ended = true, i.begun
-	return i.now()
+	i.started, i.exhausted = true, i.started
+	return i.valueType()
 }
 
 func (i *singleIterator) Seek(t int64) chunkenc.ValueType {
-	i.begun = true
-	i.ended = i.ended || t > i.of.t
-	return i.now()
+	i.started = true
+	i.exhausted = i.exhausted || t > i.chunk.t
+	return i.valueType()
 }
 
-func (i *singleIterator) now() chunkenc.ValueType {
-	if i.ended {
+func (i *singleIterator) valueType() chunkenc.ValueType {
+	if i.exhausted {
 		return chunkenc.ValNone
 	}
 	return chunkenc.ValFloat
 }
 
-func (i *singleIterator) At() (int64, float64) { return i.of.t, i.of.v }
+func (i *singleIterator) At() (int64, float64) { return i.chunk.t, i.chunk.v }
 
-func (i *singleIterator) AtT() int64 { return i.of.t }
+func (i *singleIterator) AtT() int64 { return i.chunk.t }

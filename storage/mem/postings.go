@@ -15,40 +15,44 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/dict"
 )
 
-// postings are the series by label. They answer as index.MemPostings, in a fifth of its memory: series are added in the order of
-// their numbers, and none is taken out, so the numbers can be stored as their differences.
+// postings is an inverted index from label pairs to series. It returns the same results as
+// index.MemPostings in a fifth of the memory. Series are added in ref order and never removed, so
+// the lists can be delta encoded.
 type postings struct {
 	mu    sync.Mutex
-	names map[string]*values
-	added int // series
+	names map[string]*valueIndex
+	added int // Number of series indexed so far.
 }
 
-// values are those of one label name.
-type values struct {
+// valueIndex holds the values of one label name and their postings.
+type valueIndex struct {
 	dict.Dict
-	of    []seriesOf // by the number of the value
-	lists [][]byte   // see appendRef; what was read of one under the lock may be used after it
+	postings []valuePostings // Indexed by the value's number in Dict.
+	// lists are encoded by appendRef. They are append-only, so a slice read under the lock stays
+	// valid after unlocking.
+	lists [][]byte
 }
 
-// seriesOf has the series of a value. Many values have one only, as those that tell pods and requests apart.
-type seriesOf struct {
+// valuePostings locates the series that have one label value. It avoids allocating a list for a
+// value with a single series, which is common for labels such as pod or request IDs.
+type valuePostings struct {
 	last uint32
-	list uint32 // its place in values.lists, from 1; 0: there is only last
+	list uint32 // One-based index into valueIndex.lists, or 0 if last is the only series.
 }
 
-// add adds a series, whose number is higher than all before.
+// add indexes one label of a series. ref must be higher than those of all earlier series.
 func (p *postings) add(name, value string, ref uint32) {
 	v := p.names[name]
 	if v == nil {
-		v = &values{}
+		v = &valueIndex{}
 		p.names[name] = v
 	}
 	number, added := v.Add(value)
 	if added {
-		v.of = append(v.of, seriesOf{last: ref})
+		v.postings = append(v.postings, valuePostings{last: ref})
 		return
 	}
-	s := &v.of[number]
+	s := &v.postings[number]
 	if s.list == 0 {
 		v.lists = append(v.lists, appendRef(nil, 0, s.last))
 		s.list = uint32(len(v.lists))
@@ -58,10 +62,11 @@ func (p *postings) add(name, value string, ref uint32) {
 	s.last = ref
 }
 
-// everySeries is the name and the value that all series have, see index.AllPostingsKey.
+// everySeries is the label name and value under which all series are indexed. See
+// index.AllPostingsKey.
 const everySeries = ""
 
-// labelNames returns them in no order.
+// labelNames returns all label names, unsorted.
 func (p *postings) labelNames() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,7 +79,7 @@ func (p *postings) labelNames() []string {
 	return names
 }
 
-// labelValues returns them in no order. The caller does not write to them.
+// labelValues returns the values of a label, unsorted. The caller must not modify the result.
 func (p *postings) labelValues(name string) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,7 +89,7 @@ func (p *postings) labelValues(name string) []string {
 	return nil
 }
 
-// symbols returns all names and values in their order.
+// symbols returns all label names and values, sorted and deduplicated.
 func (p *postings) symbols() []string {
 	texts := append(p.labelNames(), everySeries)
 	for _, name := range texts {
@@ -94,8 +99,8 @@ func (p *postings) symbols() []string {
 	return slices.Compact(texts)
 }
 
-// with returns the series that have one of the values.
-func (p *postings) with(ctx context.Context, name string, texts ...string) index.Postings {
+// forValues returns the series whose label has one of the given values.
+func (p *postings) forValues(ctx context.Context, name string, texts ...string) index.Postings {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	v := p.names[name]
@@ -111,7 +116,8 @@ func (p *postings) with(ctx context.Context, name string, texts ...string) index
 	return v.union(ctx, numbers)
 }
 
-// matching returns the series whose value of the label matches. It does so without the lock, for an expression may take long.
+// matching returns the series whose value for the label satisfies match. It calls match without
+// holding the lock, because a regular expression can be slow.
 func (p *postings) matching(ctx context.Context, name string, match func(string) bool) index.Postings {
 	var numbers []uint32
 	for i, text := range p.labelValues(name) {
@@ -130,13 +136,14 @@ func (p *postings) matching(ctx context.Context, name string, match func(string)
 	return p.names[name].union(ctx, numbers)
 }
 
-// union returns the series of some values. The lock is held.
-func (v *values) union(ctx context.Context, numbers []uint32) index.Postings {
+// union returns the series that have one of the values with the given numbers. postings.mu must be
+// held.
+func (v *valueIndex) union(ctx context.Context, numbers []uint32) index.Postings {
 	var lists []index.Postings
 	var single []storage.SeriesRef
 	for _, n := range numbers {
-		if s := v.of[n]; s.list > 0 {
-			lists = append(lists, &refs{list: v.lists[s.list-1]})
+		if s := v.postings[n]; s.list > 0 {
+			lists = append(lists, &deltaPostings{list: v.lists[s.list-1]})
 		} else {
 			single = append(single, storage.SeriesRef(s.last))
 		}
@@ -148,11 +155,12 @@ func (v *values) union(ctx context.Context, numbers []uint32) index.Postings {
 	return index.Merge(ctx, lists...)
 }
 
-// Prepare does what the next reader would have to wait for.
+// Prepare indexes all new series, so that the next reader does not have to.
 func (t *Table) Prepare() { t.index() }
 
-// index returns the postings of all series. New series are added by the next reader, or by Prepare. The writer does not wait for that:
-// after a start or a snapshot, all series are new.
+// index brings the postings up to date and returns them. New series are indexed lazily, by the next
+// reader or by Prepare. This keeps the work off the writer, which matters after a start or a
+// snapshot, when all series are new.
 func (t *Table) index() *postings {
 	p := &t.postings
 	p.mu.Lock()

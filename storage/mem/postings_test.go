@@ -19,7 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Each question has the answer of TSDB's own postings, however far apart the series of a value are.
+// Every call returns the same result as on TSDB's MemPostings, for both dense and sparse postings
+// lists.
 func TestPostings(t *testing.T) {
 	ctx := t.Context()
 	rng := rand.New(rand.NewPCG(5, 6))
@@ -95,7 +96,8 @@ func TestPostings(t *testing.T) {
 	require.ErrorIs(t, x.PostingsForLabelMatching(canceled, "own", func(string) bool { return true }).Err(), context.Canceled)
 }
 
-// Queries go on while series are added, and see those that were there.
+// Postings can be read while series are added, and contain exactly the series that existed when
+// they were created.
 func TestPostingsGrow(t *testing.T) {
 	table := New()
 	var readers sync.WaitGroup

@@ -18,8 +18,9 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
-// Reader returns the samples in the closed range [mint, maxt] for the queriers and compactors of TSDB. It sees whole commits
-// and none that come later, but for late samples.
+// Reader returns a tsdb.BlockReader over the samples in the closed range [mint, maxt], for use by
+// TSDB's queriers and compactors. The reader sees all earlier commits in full. It does not see
+// later commits, except for their out-of-order samples.
 func (t *Table) Reader(mint, maxt int64) tsdb.BlockReader {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -42,13 +43,13 @@ func (r *reader) Meta() tsdb.BlockMeta { return tsdb.BlockMeta{MinTime: r.from, 
 
 func (*reader) Size() int64 { return 0 }
 
-// chunkReader finds each chunk in its Meta, where indexReader.Series has put it.
+// chunkReader returns the chunk that indexReader.Series stored in the chunks.Meta.
 type chunkReader struct{}
 
 func (chunkReader) Close() error { return nil }
 
 func (chunkReader) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.Iterable, error) {
-	if c, ok := m.Chunk.(*merged); ok {
+	if c, ok := m.Chunk.(*mergedChunk); ok {
 		return nil, c, nil
 	}
 	return m.Chunk, nil, nil
@@ -66,28 +67,28 @@ func (x indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, met
 		return nil
 	}
 	*metas = (*metas)[:0]
-	until := s.until(x.commits)
-	if x.newest && until == s.maxt && s.plain() && x.from <= until && until <= x.to {
-		*metas = append(*metas, chunks.Meta{Chunk: &single{t: until, v: math.Float64frombits(s.value)}, MinTime: until, MaxTime: until})
+	until := s.visibleMaxTime(x.commits)
+	if x.newest && until == s.maxt && s.newestIsInline() && x.from <= until && until <= x.to {
+		*metas = append(*metas, chunks.Meta{Chunk: &singleSampleChunk{t: until, v: math.Float64frombits(s.value)}, MinTime: until, MaxTime: until})
 		return nil
 	}
-	for _, c := range s.rest().full {
+	for _, c := range s.extraOrZero().full {
 		if err := x.add(c, until, metas); err != nil {
 			return err
 		}
 	}
 	if s.n > 0 && x.from <= s.maxt && s.mint() <= min(x.to, until) {
-		if err := x.add(s.grown(true), until, metas); err != nil {
+		if err := x.add(s.readableChunk(true), until, metas); err != nil {
 			return err
 		}
 	}
-	if s.late != nil && !plant.ForgetOutOfOrder {
-		return x.merge(s.late, metas)
+	if s.ooo != nil && !plant.ForgetOutOfOrder {
+		return x.mergeOOO(s.ooo, metas)
 	}
 	return nil
 }
 
-// add adds a chunk if it has samples in the range, none of them later than until.
+// add appends c to metas, truncated after the timestamp until, if it overlaps the reader's range.
 func (x indexReader) add(c chunk, until int64, metas *[]chunks.Meta) error {
 	maxt := min(c.maxt, until)
 	if c.mint > min(x.to, maxt) || maxt < x.from {
@@ -95,21 +96,22 @@ func (x indexReader) add(c chunk, until int64, metas *[]chunks.Meta) error {
 	}
 	open, err := c.open()
 	if maxt < c.maxt {
-		open = &cut{open, maxt}
+		open = &truncatedChunk{open, maxt}
 	}
 	*metas = append(*metas, chunks.Meta{Chunk: open, MinTime: c.mint, MaxTime: maxt})
 	return err
 }
 
-// merge puts one Meta with the late samples, if there are any, into the place of all others.
-func (x indexReader) merge(l *late, metas *[]chunks.Meta) error {
+// mergeOOO replaces metas with a single Meta that merges them with the out-of-order samples. It
+// does nothing if there are no out-of-order samples in the reader's range.
+func (x indexReader) mergeOOO(l *outOfOrder, metas *[]chunks.Meta) error {
 	var all []chunks.Meta
 	for _, c := range l.full {
 		if err := x.add(c, c.maxt, &all); err != nil {
 			return err
 		}
 	}
-	m := &merged{}
+	m := &mergedChunk{}
 	i, _ := slices.BinarySearchFunc(l.samples, x.from, byTime)
 	j, there := slices.BinarySearchFunc(l.samples, x.to, byTime)
 	if there {
@@ -133,43 +135,43 @@ func (x indexReader) merge(l *late, metas *[]chunks.Meta) error {
 	return nil
 }
 
-// cut is a chunk of which the reader is not to see the last samples.
-type cut struct {
+// truncatedChunk hides the samples of a chunk that are newer than until.
+type truncatedChunk struct {
 	chunkenc.Chunk
 	until int64
 }
 
-func (c *cut) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
-	if e, ok := it.(*ending); ok {
+func (c *truncatedChunk) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
+	if e, ok := it.(*truncatedIterator); ok {
 		it = e.Iterator
 	}
-	return &ending{c.Chunk.Iterator(it), c.until}
+	return &truncatedIterator{c.Chunk.Iterator(it), c.until}
 }
 
-// ending is an iterator that ends after some time.
-type ending struct {
+// truncatedIterator stops after the timestamp until.
+type truncatedIterator struct {
 	chunkenc.Iterator
 	until int64
 }
 
-func (e *ending) Next() chunkenc.ValueType { return e.at(e.Iterator.Next()) }
+func (e *truncatedIterator) Next() chunkenc.ValueType { return e.at(e.Iterator.Next()) }
 
-func (e *ending) Seek(t int64) chunkenc.ValueType { return e.at(e.Iterator.Seek(t)) }
+func (e *truncatedIterator) Seek(t int64) chunkenc.ValueType { return e.at(e.Iterator.Seek(t)) }
 
-func (e *ending) at(v chunkenc.ValueType) chunkenc.ValueType {
+func (e *truncatedIterator) at(v chunkenc.ValueType) chunkenc.ValueType {
 	if v != chunkenc.ValNone && e.AtT() > e.until {
 		return chunkenc.ValNone
 	}
 	return v
 }
 
-// merged are parts of a series that may overlap.
-type merged struct {
-	chunkenc.Chunk // nil
+// mergedChunk is a chunkenc.Iterable over parts of a series that may overlap.
+type mergedChunk struct {
+	chunkenc.Chunk // Always nil. Embedded so that a mergedChunk fits into chunks.Meta.
 	parts          []chunkenc.Iterable
 }
 
-func (m *merged) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
+func (m *mergedChunk) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	all := make([]chunkenc.Iterator, len(m.parts))
 	for i, p := range m.parts {
 		all[i] = p.Iterator(nil)
@@ -184,22 +186,23 @@ func (l samples) Iterator(chunkenc.Iterator) chunkenc.Iterator {
 	return storage.NewListSeriesIteratorWithCopy(l)
 }
 
-func (l samples) Get(i int) chunks.Sample { return one{&l[i]} }
+func (l samples) Get(i int) chunks.Sample { return sampleRef{&l[i]} }
 
 func (l samples) Len() int { return len(l) }
 
-// one implements chunks.Sample. Histograms are copied, for readers may change theirs.
-type one struct{ x *Sample }
+// sampleRef implements chunks.Sample. It returns copies of histograms, because readers may modify
+// them.
+type sampleRef struct{ x *Sample }
 
-func (s one) T() int64                { return s.x.T }
-func (s one) ST() int64               { return s.x.ST }
-func (s one) F() float64              { return s.x.V }
-func (s one) H() *histogram.Histogram { return s.x.copy().H }
-func (s one) FH() *histogram.FloatHistogram {
+func (s sampleRef) T() int64                { return s.x.T }
+func (s sampleRef) ST() int64               { return s.x.ST }
+func (s sampleRef) F() float64              { return s.x.V }
+func (s sampleRef) H() *histogram.Histogram { return s.x.copy().H }
+func (s sampleRef) FH() *histogram.FloatHistogram {
 	if s.x.H != nil {
 		return s.x.H.ToFloat(nil)
 	}
 	return s.x.copy().FH
 }
-func (s one) Copy() chunks.Sample      { return s }
-func (s one) Type() chunkenc.ValueType { return s.x.kind() }
+func (s sampleRef) Copy() chunks.Sample      { return s }
+func (s sampleRef) Type() chunkenc.ValueType { return s.x.kind() }

@@ -9,35 +9,37 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// stretch is the length of the parts of a list, each of which can be read alone.
-const stretch = 64
+// segmentSize is the size in bytes of a segment of a postings list. Each segment can be decoded
+// independently, which allows binary search.
+const segmentSize = 64
 
-// appendRef adds a number to a list of rising numbers. Each part of a list has one number as it is, and then the differences as varints.
-// A difference of zero ends it early.
+// appendRef appends ref to a delta-encoded postings list whose last element is last. Each segment
+// starts with an absolute ref (4 bytes, little endian), followed by uvarint deltas. A zero delta
+// marks padding up to the end of the segment.
 func appendRef(list []byte, last, ref uint32) []byte {
-	if at := len(list) % stretch; at > 0 {
-		var b [stretch]byte
-		if n := binary.PutUvarint(b[:], uint64(ref-last)); at+n <= stretch {
+	if at := len(list) % segmentSize; at > 0 {
+		var b [segmentSize]byte
+		if n := binary.PutUvarint(b[:], uint64(ref-last)); at+n <= segmentSize {
 			return append(list, b[:n]...)
 		}
-		list = append(list, make([]byte, stretch-at)...)
+		list = append(list, make([]byte, segmentSize-at)...)
 	}
 	return binary.LittleEndian.AppendUint32(list, ref)
 }
 
-// refs goes through a list. It implements index.Postings.
-type refs struct {
+// deltaPostings implements index.Postings for a list encoded by appendRef.
+type deltaPostings struct {
 	list []byte
-	at   int // what comes next
+	at   int // Offset of the next byte to decode.
 	ref  uint32
 }
 
-func (r *refs) At() storage.SeriesRef { return storage.SeriesRef(r.ref) }
+func (r *deltaPostings) At() storage.SeriesRef { return storage.SeriesRef(r.ref) }
 
-func (*refs) Err() error { return nil }
+func (*deltaPostings) Err() error { return nil }
 
-func (r *refs) Next() bool {
-	if r.at%stretch != 0 && r.at < len(r.list) {
+func (r *deltaPostings) Next() bool {
+	if r.at%segmentSize != 0 && r.at < len(r.list) {
 		d := uint64(r.list[r.at])
 		n := 1
 		if d >= 0x80 {
@@ -47,7 +49,7 @@ func (r *refs) Next() bool {
 			r.at, r.ref = r.at+n, r.ref+uint32(d)
 			return true
 		}
-		r.at += stretch - r.at%stretch
+		r.at += segmentSize - r.at%segmentSize
 	}
 	if r.at >= len(r.list) {
 		r.ref = 0
@@ -58,17 +60,17 @@ func (r *refs) Next() bool {
 	return true
 }
 
-func (r *refs) Seek(to storage.SeriesRef) bool {
+func (r *deltaPostings) Seek(to storage.SeriesRef) bool {
 	if r.At() >= to {
 		return true
 	}
-	// The part to look into is the last one that does not begin after the number.
-	next := (r.at + stretch - 1) / stretch
+	// Skip to the last segment whose first ref is not greater than the target.
+	next := (r.at + segmentSize - 1) / segmentSize
 	first := func(part int) storage.SeriesRef {
-		return storage.SeriesRef(binary.LittleEndian.Uint32(r.list[part*stretch:]))
+		return storage.SeriesRef(binary.LittleEndian.Uint32(r.list[part*segmentSize:]))
 	}
-	if end := (len(r.list) + stretch - 1) / stretch; next < end && first(next) <= to {
-		low, high := next, end // first(low) <= to, and all from high on are greater
+	if end := (len(r.list) + segmentSize - 1) / segmentSize; next < end && first(next) <= to {
+		low, high := next, end // Invariant: first(low) <= to, and first(i) > to for all i >= high.
 		for high-low > 1 {
 			if middle := (low + high) / 2; first(middle) <= to {
 				low = middle
@@ -76,7 +78,7 @@ func (r *refs) Seek(to storage.SeriesRef) bool {
 				high = middle
 			}
 		}
-		r.at = low * stretch
+		r.at = low * segmentSize
 	}
 	for r.Next() {
 		if r.At() >= to {

@@ -14,12 +14,12 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// maxChunk is how many samples a chunk takes, as in TSDB.
-const maxChunk = 120
+// maxChunkSamples is the maximum number of samples in a chunk, the same as TSDB's default.
+const maxChunkSamples = 120
 
-// Sample is one sample: a float, or a histogram if one of the pointers is set.
+// Sample is a float sample, or a histogram sample if H or FH is set.
 type Sample struct {
-	ST int64 // when its counter or histogram began, 0 if that is not known
+	ST int64 // Start timestamp of the counter or histogram, or 0 if unknown.
 	T  int64
 	V  float64
 	H  *histogram.Histogram
@@ -46,165 +46,175 @@ func (x Sample) kind() chunkenc.ValueType {
 	return chunkenc.ValFloat
 }
 
-// encoding is that of chunks for such samples, with or without start timestamps.
+// encoding returns the chunk encoding for the sample's type, with or without support for start
+// timestamps.
 func (x Sample) encoding(starts bool) chunkenc.Encoding {
 	return x.kind().ChunkEncoding(starts, starts)
 }
 
-// series has its samples in the order of time, and beside them those that came late.
+// series holds the in-order samples of a series in a run, and the out-of-order ones separately.
 type series struct {
 	run
 	labels labels.Labels
-	late   *late // may be nil
+	ooo    *outOfOrder // Nil if there are no out-of-order samples.
 }
 
-// add stores a sample, and returns how many chunks were begun. Only two samples of one commit may have the same time. Then the
-// first one counts. mark is the newest commit that a Mark knows.
+// add stores a sample and returns the number of chunks that it created. Two samples may have the
+// same timestamp only if they are in the same commit, in which case the first wins. mark is the
+// last commit included in the newest Mark.
 func (s *series) add(x Sample, commit, mark uint32) (int, error) {
 	if x.T > s.maxt {
-		s.enter(commit)
+		s.beginCommit(commit)
 		return s.run.add(x)
 	}
-	if s.commit == commit && x.T > s.before {
+	if s.commit == commit && x.T > s.prevMaxt {
 		if again, err := s.has(x.T); again || err != nil {
 			return 0, err
 		}
 	}
-	if s.late == nil {
-		s.late = newLate(nil)
+	if s.ooo == nil {
+		s.ooo = newOutOfOrder(nil)
 	}
-	return s.late.add(x, commit, mark)
+	return s.ooo.add(x, commit, mark)
 }
 
-// until is the newest timestamp of run that a reader sees which knows so many commits. A reader that stays while a series gets
-// the samples of two more sees the first of them.
-func (s *series) until(commits uint32) int64 {
+// visibleMaxTime returns the newest in-order timestamp that is visible to a reader created after
+// the given number of commits. Only one earlier version is kept, so a reader that stays open while
+// the series receives two more commits sees the first of them.
+func (s *series) visibleMaxTime(commits uint32) int64 {
 	if s.commit > commits {
-		return s.before
+		return s.prevMaxt
 	}
 	return s.maxt
 }
 
-// run are samples in the order of time: full chunks, and one that grows.
+// run is a sequence of samples in time order, stored as full chunks followed by one open chunk.
 type run struct {
-	// To append a float needs the following alone.
-	maxt              int64  // of all
-	before            int64  // maxt before the newest commit that has changed this
-	commit            uint32 // that commit
-	n                 uint8  // samples in the open chunk
-	free              uint8  // bits of the last byte
-	leading, trailing uint8  // zeros around the bits that the newest changed values differ in
-	value             uint64 // the newest
-	step              int64  // between the times of the two newest samples
-	bytes             []byte // of the open chunk, if it has plain floats
+	// Appending a plain float, one without a start timestamp, only touches these fields.
+	maxt              int64  // Timestamp of the newest sample.
+	prevMaxt          int64  // Value of maxt before commit.
+	commit            uint32 // The last commit that appended to the run.
+	n                 uint8  // Number of samples in the open chunk.
+	free              uint8  // Number of unused bits in the last byte of bytes.
+	leading, trailing uint8  // Zero bits on each side of the current XOR window.
+	value             uint64 // Bits of the newest value.
+	step              int64  // Interval between the two newest samples.
+	bytes             []byte // The open chunk, if it holds plain floats.
 
-	more *more // nil while the first chunk of plain floats is all that there is
+	extra *runExtra // Nil as long as the run is a single open chunk of plain floats.
 }
 
-// more is what a run does not need at first. Memory is shortest when all series begin a new Table, and the old one is not flushed yet.
-type more struct {
-	other *other // the open chunk, if it has histograms or start timestamps
-	full  []chunk
+// runExtra holds the fields that a new run does not need. It is allocated lazily because memory use
+// peaks just after a freeze, when all series start in a new Table and the old one is not flushed
+// yet.
+type runExtra struct {
+	open *tsdbChunk // The open chunk, if it holds histograms or start timestamps.
+	full []chunk
 }
 
-// rest returns r.more to be read.
-func (r *run) rest() more {
-	if r.more == nil {
-		return more{}
+// extraOrZero returns r.extra for reading, without allocating it.
+func (r *run) extraOrZero() runExtra {
+	if r.extra == nil {
+		return runExtra{}
 	}
-	return *r.more
+	return *r.extra
 }
 
-// change returns r.more to be written.
-func (r *run) change() *more {
-	if r.more == nil {
-		r.more = &more{}
+// ensureExtra returns r.extra for writing, allocating it if necessary.
+func (r *run) ensureExtra() *runExtra {
+	if r.extra == nil {
+		r.extra = &runExtra{}
 	}
-	return r.more
+	return r.extra
 }
 
-// mint is that of the open chunk, which has a sample.
+// mint returns the first timestamp of the open chunk, which must not be empty.
 func (r *run) mint() int64 {
 	if r.bytes == nil {
-		return r.more.other.mint
+		return r.extra.open.mint
 	}
 	t, _ := binary.Varint(r.bytes[2:])
 	return t
 }
 
-// other is a chunk that grows and is not one of plain floats.
-type other struct {
+// tsdbChunk is an open chunk that is written with TSDB's own appender. It is used for everything
+// except plain floats.
+type tsdbChunk struct {
 	chunkenc.Chunk
 	app  chunkenc.Appender
 	mint int64
 }
 
-// takes tells whether x can be the next sample of the chunk, which has n. One with start timestamps takes samples without.
-func (o *other) takes(x Sample, n uint8) bool {
+// accepts reports whether x can be appended to the chunk, which holds n samples. A chunk that
+// supports start timestamps also accepts samples without one.
+func (o *tsdbChunk) accepts(x Sample, n uint8) bool {
 	e := o.Encoding()
 	if e != x.encoding(true) && (x.ST != 0 || e != x.encoding(false)) {
 		return false
 	}
-	large := n >= chunkenc.MinSamplesPerHistogramChunk && len(o.Bytes()) > chunkenc.TargetBytesPerHistogramChunk // as in TSDB
+	// The same limit as in TSDB.
+	large := n >= chunkenc.MinSamplesPerHistogramChunk && len(o.Bytes()) > chunkenc.TargetBytesPerHistogramChunk
 	return e == chunkenc.EncXOR2 || !large
 }
 
-// chunk has all its samples. It never changes.
+// chunk is an immutable encoded chunk.
 type chunk struct {
 	encoding   chunkenc.Encoding
 	data       []byte
 	mint, maxt int64
 }
 
-// open returns the chunk for a reader.
+// open returns c as a chunkenc.Chunk.
 func (c chunk) open() (chunkenc.Chunk, error) { return chunkenc.FromData(c.encoding, c.data) }
 
-// countBits of the first two bytes of a chunk are the number of its samples. Those of histograms with start timestamps have the type
-// of the counter in the others.
+// countBits masks the sample count in the first two bytes of a chunk. Histogram chunks with start
+// timestamps keep the counter reset header in the remaining bits.
 const countBits = 1<<14 - 1
 
 func (c chunk) samples() int { return int(binary.BigEndian.Uint16(c.data) & countBits) }
 
-// setSamples has readers go by the first n samples, and pass over bytes that came later.
+// setSamples sets the sample count of an encoded chunk to n, so that readers ignore any later
+// bytes.
 func setSamples(data []byte, n int) {
 	binary.BigEndian.PutUint16(data, binary.BigEndian.Uint16(data)&^countBits|uint16(n))
 }
 
-// add appends a sample that is newer than all others, and returns how many chunks were begun. No chunk crosses the end of a
-// partition, so none has to be encoded again to be flushed.
+// add appends a sample that is newer than all others, and returns the number of chunks that it
+// created. Chunks never cross a partition boundary, so a flush does not have to split them.
 func (r *run) add(x Sample) (begun int, err error) {
-	if x.H != nil || x.FH != nil || x.ST != 0 || r.bytes == nil && r.goesOn(x) {
-		return r.addOther(x)
+	if x.H != nil || x.FH != nil || x.ST != 0 || r.bytes == nil && r.tsdbChunkAccepts(x) {
+		return r.addToTSDBChunk(x)
 	}
-	if !r.takesFloat(partitionOf(x.T), x.T) {
+	if !r.acceptsFloat(partitionOf(x.T), x.T) {
 		r.close()
-		r.bytes = room(r.likelyBytes())
+		r.bytes = allocBytes(r.likelyBytes())
 		begun = 1
 	}
 	r.addFloat(x.T, x.V)
 	return begun, nil
 }
 
-// enter notes that a commit is about to append.
-func (r *run) enter(commit uint32) {
+// beginCommit must be called before a commit appends to the run. It saves maxt for older readers.
+func (r *run) beginCommit(commit uint32) {
 	if r.commit != commit {
-		r.commit, r.before = commit, r.maxt
+		r.commit, r.prevMaxt = commit, r.maxt
 	}
 }
 
-// takesFloat tells whether a plain float at t is the next sample of the open chunk. Its partition begins at from.
-func (r *run) takesFloat(from, t int64) bool {
-	return from <= r.maxt && r.maxt < t && r.bytes != nil && r.n < maxChunk
+// acceptsFloat reports whether a plain float at t can be appended to the open chunk. from is the
+// start of t's partition.
+func (r *run) acceptsFloat(from, t int64) bool {
+	return from <= r.maxt && r.maxt < t && r.bytes != nil && r.n < maxChunkSamples
 }
 
-// goesOn tells whether x belongs into the open chunk, and that is not one of plain floats.
-func (r *run) goesOn(x Sample) bool {
-	o := r.rest().other
-	return o != nil && r.n < maxChunk && partitionOf(x.T) <= r.maxt && o.takes(x, r.n)
+// tsdbChunkAccepts reports whether the open chunk is a tsdbChunk and x can be appended to it.
+func (r *run) tsdbChunkAccepts(x Sample) bool {
+	o := r.extraOrZero().open
+	return o != nil && r.n < maxChunkSamples && partitionOf(x.T) <= r.maxt && o.accepts(x, r.n)
 }
 
-func (r *run) addOther(x Sample) (begun int, err error) {
-	if !r.goesOn(x) {
+func (r *run) addToTSDBChunk(x Sample) (begun int, err error) {
+	if !r.tsdbChunkAccepts(x) {
 		r.close()
 		begun++
 		c, err := chunkenc.NewEmptyChunk(x.encoding(x.ST != 0))
@@ -215,11 +225,11 @@ func (r *run) addOther(x Sample) (begun int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		r.change().other = &other{c, app, x.T}
+		r.ensureExtra().open = &tsdbChunk{c, app, x.T}
 	}
-	o := r.more.other
-	var c chunkenc.Chunk // another one, if the histogram does not fit into the chunk as it is
-	var same bool        // it has the samples of the old one, too
+	o := r.extra.open
+	var c chunkenc.Chunk // Set to a new chunk if the histogram does not fit the current one.
+	var same bool        // Whether c is a recoded chunk that includes the earlier samples.
 	switch {
 	case x.H != nil:
 		c, same, o.app, err = o.app.AppendHistogram(nil, x.ST, x.T, x.H, false)
@@ -237,37 +247,39 @@ func (r *run) addOther(x Sample) (begun int, err error) {
 			o.mint = x.T
 			begun++
 		}
-		r.more.other = &other{c, o.app, o.mint}
+		r.extra.open = &tsdbChunk{c, o.app, o.mint}
 	}
 	r.n++
 	r.maxt = x.T
 	return begun, nil
 }
 
-// partitionOf is when the partition of a timestamp begins.
+// partitionOf returns the start of the partition that contains t.
 func partitionOf(t int64) int64 { return plan.Window(t, plan.Partition) * plan.Partition }
 
-// likelyBytes is how large the next chunk of floats will be: as the last one, mostly. So it need not grow.
+// likelyBytes estimates the size of the next float chunk from the previous one, so that its buffer
+// rarely has to grow.
 func (r *run) likelyBytes() int {
-	full := r.rest().full
+	full := r.extraOrZero().full
 	if n := len(full); n > 0 && full[n-1].encoding == chunkenc.EncXOR {
 		last := len(full[n-1].data)
 		return last + last/16 + wordBytes
 	}
-	return firstBytes
+	return initialChunkBytes
 }
 
-// close ends the open chunk.
+// close moves the open chunk, if any, to the full chunks.
 func (r *run) close() {
 	if r.n > 0 {
-		m := r.change()
-		m.full = append(m.full, r.grown(false))
-		r.n, r.bytes, m.other = 0, nil, nil
+		m := r.ensureExtra()
+		m.full = append(m.full, r.readableChunk(false))
+		r.n, r.bytes, m.open = 0, nil, nil
 	}
 }
 
-// grown is the open chunk as it is now: a copy, if it may go on growing.
-func (r *run) grown(growing bool) chunk {
+// readableChunk returns the open chunk with its sample count filled in. If growing is set, it
+// copies the data, because later appends will modify it.
+func (r *run) readableChunk(growing bool) chunk {
 	c := r.current()
 	if growing {
 		c.data = slices.Clone(c.data)
@@ -278,18 +290,19 @@ func (r *run) grown(growing bool) chunk {
 	return c
 }
 
-// current is the open chunk, but for the number of its samples.
+// current returns the open chunk without copying it. For plain floats, the sample count in the data
+// is not filled in.
 func (r *run) current() chunk {
 	if r.bytes == nil {
-		o := r.more.other
+		o := r.extra.open
 		return chunk{o.Encoding(), o.Bytes(), o.mint, r.maxt}
 	}
 	return chunk{chunkenc.EncXOR, r.bytes, r.mint(), r.maxt}
 }
 
-// has tells whether there is a sample at t.
+// has reports whether the run has a sample at t.
 func (r *run) has(t int64) (bool, error) {
-	for _, c := range append(slices.Clip(r.rest().full), r.grown(true)) {
+	for _, c := range append(slices.Clip(r.extraOrZero().full), r.readableChunk(true)) {
 		if c.mint <= t && t <= c.maxt {
 			open, err := c.open()
 			if err != nil {

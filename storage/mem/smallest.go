@@ -9,8 +9,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// Smallest makes an XOR chunk of floats, at most 255 in the order of time, that takes as little room as the format allows. It knows all values before it writes the first,
-// so each window can be the best one for those to come, see run.writeChange. Any reader of XOR chunks reads it.
+// Smallest encodes at most 255 float samples, in time order, into the smallest XOR chunk that the
+// format allows. Because all values are known in advance, it can choose each window to suit the
+// values that follow (see run.writeChange). The result is a standard XOR chunk.
 func Smallest(times []int64, values []float64) (chunkenc.Chunk, error) {
 	r := run{maxt: math.MinInt64}
 	changes := make([]uint64, 0, len(values))
@@ -19,7 +20,7 @@ func Smallest(times []int64, values []float64) (chunkenc.Chunk, error) {
 			changes = append(changes, x)
 		}
 	}
-	best := windows(changes)
+	best := optimalWindows(changes)
 	for i, t := range times {
 		if i == 0 {
 			r.addFloat(t, values[0])
@@ -33,37 +34,39 @@ func Smallest(times []int64, values []float64) (chunkenc.Chunk, error) {
 			if best[0].first {
 				w = r.openWindow(w, best[0].leading, best[0].trailing)
 			} else {
-				w = w.and(0b10, 2)
+				w = w.append(0b10, 2)
 			}
 			r.writeWindow(w, x)
 			best = best[1:]
 		}
 		r.value = value
 	}
-	return r.grown(false).open()
+	return r.readableChunk(false).open()
 }
 
-// window is that of one change.
+// window is the XOR window chosen for one changed value.
 type window struct {
 	leading, trailing uint8
-	first             bool // it is not the one of the change before
+	// Whether the window is declared here rather than reused from the previous change.
+	first bool
 }
 
-// span is a run of changes that have one window. It begins with the change number from, and goes on.
+// span is a sequence of changes that share one window, starting at the index from.
 type span struct {
 	from              int
-	before            int // bits of all changes before, and of the window itself
+	before            int // Cost in bits of all earlier changes, plus the declaration of this window.
 	leading, trailing uint8
 }
 
 func (s *span) width() int { return 64 - int(s.leading) - int(s.trailing) }
 
-// windows chooses those that take the fewest bits in all. For each change it finds the best last span of all that end there; what comes
-// before is known by then.
-func windows(changes []uint64) []window {
-	last := make([]span, len(changes)) // the best one that ends with each change
-	var open []span                    // those that may still become the best one
-	bits := 0                          // of all changes so far
+// optimalWindows returns the window for each change that minimizes the total number of bits. It
+// uses dynamic programming: for each change it finds the best span that ends there, given the best
+// encodings of all shorter prefixes.
+func optimalWindows(changes []uint64) []window {
+	last := make([]span, len(changes)) // last[i] is the best span that ends with change i.
+	var open []span                    // Spans that may still become the best one.
+	bits := 0                          // Lowest cost of the changes so far.
 	for i, x := range changes {
 		leading, trailing := zeros(x)
 		open = append(open, span{i, bits + windowBits, leading, trailing})
@@ -75,7 +78,8 @@ func windows(changes []uint64) []window {
 			if n := s.before + (i+1-s.from)*s.width(); n < bits {
 				bits, last[i] = n, s
 			}
-			// The next one began later, so its window never gets wider than this one. If it is better even with the same, it stays so.
+			// Prune s if the next span is already at least as cheap. That span started later, so
+			// its window never gets wider than that of s, and s can never catch up.
 			if k+1 < len(open) && open[k+1].before <= s.before+(open[k+1].from-s.from)*s.width() {
 				continue
 			}

@@ -1,10 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package mem holds samples in memory: in chunks of TSDB, and without files.
+// Package mem implements the memtable of a storage.Store. It holds samples in memory, in TSDB's
+// chunk formats.
 //
-// It does less than tsdb.Head, and so takes less time and memory. A Table knows nothing of time windows or duplicates: whoever
-// appends has decided before what is stored, and knows the number of each series. Labels are never looked up to append.
+// A Table does less than tsdb.Head, and so needs less CPU and memory. It has no WAL, and does not
+// check time windows or reject duplicates, because the caller has already decided which samples to
+// store. The caller also keeps the ref of each series, so appends never look up labels.
 package mem
 
 import (
@@ -21,48 +23,51 @@ import (
 )
 
 const (
-	pageBits = 10
-	pageSize = 1 << pageBits
-	ahead    = 64
+	pageBits      = 10
+	pageSize      = 1 << pageBits
+	prefetchBatch = 64
 )
 
-// Table holds samples of many series. One goroutine writes: it calls Add, Append, Commit and Rollback. Any goroutine may read.
+// Table holds the samples of many series. A single goroutine, the writer, may call Add, Append,
+// Commit and Rollback. Any number of goroutines may read concurrently.
 type Table struct {
 	postings postings
-	order    atomic.Pointer[[]uint32] // see ranks
+	order    atomic.Pointer[[]uint32] // Cached result of ranks.
 
-	// The writer's own.
-	pending []pending
-	others  []Sample // those that are pending and more than a time and a float
-	samples int64
-	fetched int64 // keeps fetch from being optimised away
+	// These fields are only used by the writer.
+	pending      []pending
+	others       []Sample // Pending samples that have a histogram or a start timestamp.
+	samples      int64
+	prefetchSink int64 // Keeps the compiler from optimizing prefetch away.
 
-	// mu protects the following. The writer, which alone changes it, reads without it.
+	// mu guards the fields below. Only the writer modifies them, so it may read them without the
+	// lock.
 	mu         sync.RWMutex
-	pages      []*[pageSize]series // they grow and never move
+	pages      []*[pageSize]series // Pages never move, so pointers to series stay valid.
 	series     int
 	chunks     int
-	mint, maxt int64  // closed bounds of all samples
-	commits    uint32 // numbers the commits that had samples
-	mark       uint32 // the newest commit that the newest Mark knows
-	// marked is of that Mark, until it is released. Its pages are made when they are needed, for a million series take a while.
-	marked []*[pageSize]marked
+	mint, maxt int64  // Inclusive bounds of all samples.
+	commits    uint32 // Number of non-empty commits.
+	mark       uint32 // The last commit included in the newest Mark.
+	// marked holds the saved series states for the newest Mark until it is released. Its pages are
+	// allocated on demand, because allocating them for a million series at once is slow.
+	marked []*[pageSize]markedState
 }
 
-// pending is a sample that is not committed. It is small and without pointers, for there are many.
+// pending is an uncommitted sample. It is small and pointer-free because there are many of them.
 type pending struct {
 	ref   uint32
-	other uint32 // its position in Table.others, from 1; 0: it is not there
+	other uint32 // One-based index into Table.others, or 0 for a plain float.
 	t     int64
 	v     float64
 }
 
 // New returns an empty Table.
 func New() *Table {
-	return &Table{postings: postings{names: map[string]*values{}}, mint: math.MaxInt64, maxt: math.MinInt64}
+	return &Table{postings: postings{names: map[string]*valueIndex{}}, mint: math.MaxInt64, maxt: math.MinInt64}
 }
 
-// Add makes room for a series and returns its number. Each series may be added once.
+// Add creates a series and returns its ref. The caller must not add the same series twice.
 func (t *Table) Add(ls labels.Labels) storage.SeriesRef {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -75,19 +80,20 @@ func (t *Table) Add(ls labels.Labels) storage.SeriesRef {
 	return ref
 }
 
-// Has tells whether there is a series of this number.
+// Has reports whether ref is a series of the Table.
 func (t *Table) Has(ref storage.SeriesRef) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return ref > 0 && int(ref) <= t.series
 }
 
-// at returns a series that was added. t.mu is held to read, but by the writer.
+// at returns the series for a valid ref. Callers other than the writer must hold t.mu for reading.
 func (t *Table) at(ref storage.SeriesRef) *series {
 	return &t.pages[(ref-1)>>pageBits][(ref-1)&(pageSize-1)]
 }
 
-// Append adds a sample to a series that has none at its timestamp. Histograms belong to the Table from here on.
+// Append buffers a sample until Commit. The series must not already have a sample at that
+// timestamp. The Table takes ownership of the sample's histogram.
 func (t *Table) Append(ref storage.SeriesRef, x Sample) {
 	t.AppendFloat(ref, x.T, x.V)
 	if x.H != nil || x.FH != nil || x.ST != 0 {
@@ -96,35 +102,35 @@ func (t *Table) Append(ref storage.SeriesRef, x Sample) {
 	}
 }
 
-// AppendFloat is Append for a time and a float.
+// AppendFloat is like Append for a float without a start timestamp.
 func (t *Table) AppendFloat(ref storage.SeriesRef, at int64, v float64) {
 	t.pending = append(t.pending, pending{ref: uint32(ref), t: at, v: v})
 }
 
-// Commit makes what was appended visible, all at once. An error is a broken invariant.
+// Commit atomically makes the appended samples visible. An error indicates a broken invariant.
 func (t *Table) Commit() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.pending) > 0 {
 		t.commits++
 	}
-	var from, to int64 // the partition of the sample at hand
+	var from, to int64 // Bounds of the current sample's partition.
 	for i := range t.pending {
-		if i%ahead == 0 {
-			t.fetched += t.fetch(t.pending[i:min(i+ahead, len(t.pending))])
+		if i%prefetchBatch == 0 {
+			t.prefetchSink += t.prefetch(t.pending[i:min(i+prefetchBatch, len(t.pending))])
 		}
 		p := &t.pending[i]
 		s := t.at(storage.SeriesRef(p.ref))
 		if s.commit <= t.mark {
-			t.keep(p.ref, marked{s.maxt, s.n})
+			t.saveForMark(p.ref, markedState{s.maxt, s.n})
 		}
 		t.mint, t.maxt = min(t.mint, p.t), max(t.maxt, p.t)
 		if p.t < from || p.t >= to {
 			from = partitionOf(p.t)
 			to = from + plan.Partition
 		}
-		if p.other == 0 && s.takesFloat(from, p.t) {
-			s.enter(t.commits)
+		if p.other == 0 && s.acceptsFloat(from, p.t) {
+			s.beginCommit(t.commits)
 			s.addFloat(p.t, p.v)
 			continue
 		}
@@ -143,9 +149,9 @@ func (t *Table) Commit() error {
 	return nil
 }
 
-// fetch reads what an append of the samples needs. Processors ask the memory for many series at the same time, if nothing
-// that is done between depends on them.
-func (t *Table) fetch(ps []pending) (sum int64) {
+// prefetch loads the memory that appending ps will touch into the CPU cache. The loads do not
+// depend on each other, so the CPU can overlap their cache misses.
+func (t *Table) prefetch(ps []pending) (sum int64) {
 	for i := range ps {
 		sum += t.at(storage.SeriesRef(ps[i].ref)).maxt
 	}
@@ -157,13 +163,14 @@ func (t *Table) fetch(ps []pending) (sum int64) {
 	return sum
 }
 
-// Rollback drops what was appended since the last Commit. The series stay.
+// Rollback discards the samples appended since the last Commit. Added series are kept.
 func (t *Table) Rollback() {
 	clear(t.others)
 	t.pending, t.others = t.pending[:0], t.others[:0]
 }
 
-// Samples is their number. For the writer.
+// Samples returns the number of committed samples. Must be called by the writer, or after the last
+// Commit.
 func (t *Table) Samples() int64 { return t.samples }
 
 // Bounds returns the closed time range of all samples. An empty Table has mint > maxt.
@@ -173,10 +180,11 @@ func (t *Table) Bounds() (mint, maxt int64) {
 	return t.mint, t.maxt
 }
 
-// Empty tells whether there is no sample.
+// Empty reports whether the Table has no committed samples.
 func (t *Table) Empty() bool { mint, maxt := t.Bounds(); return mint > maxt }
 
-// Partitions are the numbers of the spans of plan.Partition that have samples, see plan.Window. For a Table that nobody appends to.
+// Partitions returns the partitions that contain samples in ascending order, numbered as by
+// plan.Window with width plan.Partition. It must not be called concurrently with appends.
 func (t *Table) Partitions() []int64 {
 	seen := map[int64]struct{}{}
 	last := int64(math.MinInt64)
@@ -187,19 +195,19 @@ func (t *Table) Partitions() []int64 {
 		}
 	}
 	chunks := func(cs []chunk) {
-		for _, c := range cs { // none crosses the end of a partition
+		for _, c := range cs { // A chunk never crosses a partition boundary.
 			note(c.mint)
 		}
 	}
 	for i := range t.series {
 		s := t.at(storage.SeriesRef(i + 1))
-		chunks(s.rest().full)
+		chunks(s.extraOrZero().full)
 		if s.n > 0 {
 			note(s.maxt)
 		}
-		if s.late != nil {
-			chunks(s.late.full)
-			for _, x := range s.late.samples {
+		if s.ooo != nil {
+			chunks(s.ooo.full)
+			for _, x := range s.ooo.samples {
 				note(x.T)
 			}
 		}
@@ -207,7 +215,7 @@ func (t *Table) Partitions() []int64 {
 	return slices.Sorted(maps.Keys(seen))
 }
 
-// Counts are the numbers of series and of chunks.
+// Counts returns the number of series and chunks.
 func (t *Table) Counts() (series, chunks int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -21,7 +21,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TSDB reads the chunks as those of its own. They are smaller, and none is smaller than one that is made with foresight.
+// TSDB can decode our float chunks. They are smaller overall than TSDB's own, and no chunk is
+// smaller than the one from Smallest.
 func TestFloatsAreXORChunks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	kinds := []func(last float64) float64{
@@ -42,14 +43,14 @@ func TestFloatsAreXORChunks(t *testing.T) {
 		r.maxt = math.MinInt64
 		var times []int64
 		var values []float64
-		for range 1 + rng.IntN(maxChunk) {
+		for range 1 + rng.IntN(maxChunkSamples) {
 			at += 1 + rng.Int64N(1<<rng.IntN(45))*int64(i%3)
 			v = kinds[rng.IntN(1+i%len(kinds))](v)
 			app.Append(0, at, v)
 			r.addFloat(at, v)
 			times, values = append(times, at), append(values, v)
 		}
-		grown, err := r.grown(true).open()
+		grown, err := r.readableChunk(true).open()
 		require.NoError(t, err)
 		best, err := Smallest(times, values)
 		require.NoError(t, err)
@@ -72,7 +73,7 @@ func TestFloatsAreXORChunks(t *testing.T) {
 	require.Less(t, smallest, ours)
 }
 
-// Windows are the best ones: no other choice takes fewer bits.
+// optimalWindows needs as few bits as the best choice found by brute force.
 func TestWindows(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 2000 {
@@ -82,7 +83,8 @@ func TestWindows(t *testing.T) {
 			changes[i] |= 1 << rng.IntN(60)
 		}
 		least := math.MaxInt
-		for choice := range 1 << (len(changes) - 1) { // a bit for each change that begins a window
+		// Bit i is set if a new window starts after change i.
+		for choice := range 1 << (len(changes) - 1) {
 			sum, from := 0, 0
 			for i := range changes {
 				if i+1 < len(changes) && choice&(1<<i) == 0 {
@@ -99,7 +101,7 @@ func TestWindows(t *testing.T) {
 			least = min(least, sum)
 		}
 		sum := 0
-		for i, w := range windows(changes) {
+		for i, w := range optimalWindows(changes) {
 			l, z := zeros(changes[i])
 			require.True(t, w.leading <= l && w.trailing <= z)
 			if sum += 64 - int(w.leading) - int(w.trailing); w.first {
@@ -112,7 +114,7 @@ func TestWindows(t *testing.T) {
 
 func name(i int) labels.Labels { return labels.FromStrings("__name__", fmt.Sprint("m", i)) }
 
-// read lists the samples of each series, in the order of their labels.
+// read formats the samples of each series, in label order.
 func read(t testing.TB, r tsdb.BlockReader) (out []string) {
 	t.Helper()
 	q, err := tsdb.NewBlockQuerier(r, math.MinInt64, math.MaxInt64)
@@ -143,20 +145,20 @@ func read(t testing.TB, r tsdb.BlockReader) (out []string) {
 
 func all(t *Table) tsdb.BlockReader { return t.Reader(math.MinInt64, math.MaxInt64) }
 
-// A reader sees whole commits, and none that came after it.
+// A reader sees earlier commits in full, and no later ones.
 func TestReaderSeesWholeCommits(t *testing.T) {
 	m := New()
 	a, b := m.Add(name(1)), m.Add(name(2))
-	require.Empty(t, read(t, all(m)), "series without samples")
-	for i := range int64(maxChunk) {
+	require.Empty(t, read(t, all(m)), "series without samples must not be returned")
+	for i := range int64(maxChunkSamples) {
 		m.Append(a, Sample{T: i, V: 1})
 	}
 	require.NoError(t, m.Commit())
 	before := all(m)
 	was := read(t, before)
-	m.Append(a, Sample{T: 1000, V: 2}) // begins another chunk
+	m.Append(a, Sample{T: 1000, V: 2}) // Starts a new chunk.
 	m.Append(b, Sample{T: 1000, V: 3})
-	require.Equal(t, was, read(t, all(m)), "not committed")
+	require.Equal(t, was, read(t, all(m)), "uncommitted samples must not be visible")
 	require.NoError(t, m.Commit())
 	require.Equal(t, was, read(t, before))
 	require.Len(t, read(t, all(m)), 2)
@@ -167,9 +169,9 @@ func TestReaderSeesWholeCommits(t *testing.T) {
 	require.EqualValues(t, 1000, maxt)
 }
 
-// In whatever order samples come, floats and histograms, they are read in the order of time. Of two in one commit with one time
-// the first one counts.
-func TestLateSamples(t *testing.T) {
+// Floats and histograms are read in time order, whatever order they arrive in. If two samples in
+// one commit have the same timestamp, the first wins.
+func TestOutOfOrderSamples(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 50 {
 		m := New()
@@ -201,12 +203,13 @@ func TestLateSamples(t *testing.T) {
 	}
 }
 
-// Readers and the writer do not disturb each other, and series come in the order of their labels.
-func TestReadWhileWritten(t *testing.T) {
+// Concurrent readers see whole commits, with the series in label order.
+func TestConcurrentReadAndWrite(t *testing.T) {
 	m := New()
 	done := make(chan struct{})
 	var wait sync.WaitGroup
-	var reading sync.RWMutex // the writer does not commit twice while somebody reads
+	// Keeps the writer from committing twice during one read. See visibleMaxTime.
+	var reading sync.RWMutex
 	for range 2 {
 		wait.Go(func() {
 			for {
@@ -219,10 +222,10 @@ func TestReadWhileWritten(t *testing.T) {
 				lines := read(t, all(m))
 				reading.RUnlock()
 				if !slices.IsSorted(lines) {
-					t.Error("not in the order of labels")
+					t.Error("series are not in label order")
 				}
 				if n := len(lines); n > 0 && strings.Count(lines[0], "=") != strings.Count(lines[n-1], "=") {
-					t.Errorf("half a commit: %s, %s", lines[0], lines[n-1])
+					t.Errorf("read a partial commit: %s, %s", lines[0], lines[n-1])
 				}
 			}
 		})
@@ -243,7 +246,7 @@ func TestReadWhileWritten(t *testing.T) {
 	wait.Wait()
 }
 
-// BenchmarkCommit appends to series that are not in the processor's cache.
+// BenchmarkCommit appends to more series than fit into the CPU cache.
 func BenchmarkCommit(b *testing.B) {
 	const series, batch = 200_000, 2000
 	m := New()

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package plan chooses which blocks of a store are merged. It knows nothing of files, so it can be tested without blocks.
+// Package plan selects the blocks of a storage.Store to compact next. It does no I/O, so it can be
+// tested without real blocks.
 package plan
 
 import (
@@ -14,10 +15,11 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// Partition is the time span of the smallest blocks, in milliseconds: Prometheus's default block duration.
+// Partition is the time span of the smallest blocks, in milliseconds. It equals Prometheus's
+// default block duration.
 const Partition = int64(2 * time.Hour / time.Millisecond)
 
-// Block is what the plan knows of a block. MaxTime is exclusive.
+// Block describes a block to the planner. MaxTime is exclusive.
 type Block struct {
 	ID               ulid.ULID
 	MinTime, MaxTime int64
@@ -25,17 +27,18 @@ type Block struct {
 }
 
 const (
-	// hotRuns is how many blocks a 2 h partition gathers before they are merged.
-	// Freezes come about every half hour, so a partition is merged about once
+	// maxHotBlocks is the number of blocks at which a partition that is still receiving samples is
+	// compacted. Memtables are frozen about every half hour, so a partition is compacted about once
 	// while it fills, and once more when it is complete.
-	hotRuns = 4
-	// levelFactor is how many windows of one level make one of the next: 2 h,
-	// 6 h, 18 h ... as in Prometheus.
+	maxHotBlocks = 4
+	// levelFactor is the ratio between the window widths of consecutive levels: 2h, 6h, 18h and so
+	// on, as in Prometheus.
 	levelFactor = 3
 )
 
-// MaxSpan bounds a merged block to a tenth of what retention keeps, as Prometheus does: a block stays on the disk
-// until all of it is expired. But not below the level after partitions.
+// MaxSpan returns the maximum time span of a compacted block, which never exceeds most. As in
+// Prometheus, it is a tenth of the retention period (now minus cutoff), because a block stays on
+// disk until all of it has expired. A short retention does not lower it below the first level, 6h.
 func MaxSpan(most time.Duration, now, cutoff int64) time.Duration {
 	if cutoff == math.MinInt64 || now < cutoff {
 		return most
@@ -44,12 +47,11 @@ func MaxSpan(most time.Duration, now, cutoff int64) time.Duration {
 	return time.Duration(min(most.Milliseconds(), tenth)) * time.Millisecond
 }
 
-// Next chooses the blocks to merge next, or none. now is the largest timestamp
-// of any block.
+// Next returns the blocks to compact next, or nil. now is the highest timestamp of any block.
 //
-// Prometheus's own plan is not used: it would merge any overlap at once, the
-// newest blocks included, and each late sample would rewrite the block that it
-// falls into.
+// Prometheus's planner is not used because it compacts every overlap immediately, even among the
+// newest blocks. Each out-of-order sample would then cause a rewrite of the block that it falls
+// into.
 func Next(blocks []Block, now int64, maxSpan time.Duration) []ulid.ULID {
 	if p := planPartitions(blocks, now); len(p) > 0 {
 		return p
@@ -57,22 +59,22 @@ func Next(blocks []Block, now int64, maxSpan time.Duration) []ulid.ULID {
 	return planLevels(blocks, now, maxSpan.Milliseconds())
 }
 
-// planPartitions merges the small blocks of one 2 h partition: any two or more
-// once the partition is complete and cold, hotRuns before.
+// planPartitions selects the blocks of one partition. It needs two blocks if the partition is
+// complete and cold, and maxHotBlocks otherwise.
 func planPartitions(blocks []Block, now int64) []ulid.ULID {
 	for start, group := range windows(blocks, Partition) {
 		cold := start+Partition+Partition/2 <= now
-		if len(group) >= hotRuns || (cold && len(group) >= 2) {
+		if len(group) >= maxHotBlocks || (cold && len(group) >= 2) {
 			return ids(group)
 		}
 	}
 	return nil
 }
 
-// planLevels merges complete windows into larger blocks. A block that came late
-// into a window that is merged already stays apart until there are two of them,
-// or they are a tenth of the large block: merging each at once would rewrite
-// everything for a few samples.
+// planLevels selects the blocks of one complete window for compaction into a larger block. Small
+// blocks that arrive in an already compacted window are left alone until there are two of them, or
+// they reach a tenth of the size of the large block. Compacting each one immediately would rewrite
+// the whole window for a few samples.
 func planLevels(blocks []Block, now, maxSpan int64) []ulid.ULID {
 	for w := Partition * levelFactor; w <= maxSpan; w *= levelFactor {
 		for start, group := range windows(blocks, w) {
@@ -96,8 +98,8 @@ func worthwhile(group []Block) bool {
 	return sum-largest >= largest/10
 }
 
-// windows groups the blocks that lie wholly in one aligned window of width w,
-// in order of time.
+// windows groups blocks by the aligned window of width w that fully contains them, and yields the
+// start and the blocks of each window in time order.
 func windows(blocks []Block, w int64) iter.Seq2[int64, []Block] {
 	groups := map[int64][]Block{}
 	for _, b := range blocks {
@@ -123,7 +125,8 @@ func ids(group []Block) []ulid.ULID {
 	return out
 }
 
-// Window numbers the aligned windows of width w; it returns that of t.
+// Window returns the number of the aligned window of width w that contains t, which is t/w rounded
+// toward negative infinity.
 func Window(t, w int64) int64 {
 	q := t / w
 	if t%w != 0 && t < 0 {

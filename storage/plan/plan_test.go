@@ -19,8 +19,8 @@ const (
 	mib  = int64(1 << 20)
 )
 
-// sp is a block [from, to) in hours; its id is its position in the list.
-func sp(from, to float64, bytes int64) Block {
+// block returns a Block that covers [from, to), in hours. Its ID is assigned by numbered.
+func block(from, to float64, bytes int64) Block {
 	return Block{MinTime: int64(from * float64(hour)), MaxTime: int64(to * float64(hour)), Bytes: bytes}
 }
 
@@ -35,36 +35,36 @@ func TestPlan(t *testing.T) {
 	for _, x := range []struct {
 		name  string
 		spans []Block
-		now   float64 // hours
+		now   float64 // In hours.
 		max   time.Duration
 		want  []int
 	}{
 		{name: "nothing"},
-		{name: "one block", spans: []Block{sp(0, 2, mib)}, now: 100},
-		{name: "hot partition, few", spans: []Block{sp(0, 0.5, mib), sp(0.5, 1, mib), sp(1, 1.5, mib)}, now: 1.5},
-		{name: "hot partition, enough", spans: []Block{sp(0, 0.5, mib), sp(0.5, 1, mib), sp(1, 1.5, mib), sp(1.5, 2, mib)}, now: 2, want: []int{0, 1, 2, 3}},
-		{name: "just complete is still hot", spans: []Block{sp(0, 1, mib), sp(1, 2, mib)}, now: 2.99},
-		{name: "cold partition", spans: []Block{sp(0, 1, mib), sp(1, 2, mib)}, now: 3, want: []int{0, 1}},
-		{name: "cold partition before hot", spans: []Block{sp(0, 1, mib), sp(1, 2, mib), sp(4, 4.1, mib)}, now: 4.1, want: []int{0, 1}},
-		{name: "negative times", spans: []Block{sp(-2, -1, mib), sp(-1, 0, mib), sp(0, 1, mib)}, now: 1, want: []int{0, 1}},
+		{name: "one block", spans: []Block{block(0, 2, mib)}, now: 100},
+		{name: "hot partition with too few blocks", spans: []Block{block(0, 0.5, mib), block(0.5, 1, mib), block(1, 1.5, mib)}, now: 1.5},
+		{name: "hot partition with enough blocks", spans: []Block{block(0, 0.5, mib), block(0.5, 1, mib), block(1, 1.5, mib), block(1.5, 2, mib)}, now: 2, want: []int{0, 1, 2, 3}},
+		{name: "recently completed partition is still hot", spans: []Block{block(0, 1, mib), block(1, 2, mib)}, now: 2.99},
+		{name: "cold partition", spans: []Block{block(0, 1, mib), block(1, 2, mib)}, now: 3, want: []int{0, 1}},
+		{name: "cold partition before hot", spans: []Block{block(0, 1, mib), block(1, 2, mib), block(4, 4.1, mib)}, now: 4.1, want: []int{0, 1}},
+		{name: "negative times", spans: []Block{block(-2, -1, mib), block(-1, 0, mib), block(0, 1, mib)}, now: 1, want: []int{0, 1}},
 
-		{name: "a level", spans: []Block{sp(0, 2, mib), sp(2, 4, mib), sp(4, 6, mib), sp(6, 8, mib)}, now: 8, want: []int{0, 1, 2}},
-		{name: "a level is not complete", spans: []Block{sp(0, 2, mib), sp(2, 4, mib), sp(4, 6, mib)}, now: 7.9},
-		{name: "not aligned", spans: []Block{sp(2, 4, mib), sp(4, 6, mib), sp(6, 8, mib), sp(8, 10, mib)}, now: 10, want: []int{0, 1}},
-		{name: "a level with a hole", spans: []Block{sp(0, 2, mib), sp(4, 6, mib)}, now: 8, want: []int{0, 1}},
-		{name: "second level", spans: []Block{sp(0, 6, mib), sp(6, 12, mib), sp(12, 18, mib), sp(18, 20, mib)}, now: 20, want: []int{0, 1, 2}},
-		{name: "lowest level first", spans: []Block{sp(0, 6, mib), sp(6, 12, mib), sp(12, 18, mib), sp(18, 20, mib), sp(20, 22, mib), sp(22, 24, mib)}, now: 26, want: []int{3, 4, 5}},
-		{name: "a block across a window is no part of it", spans: []Block{sp(0, 2, mib), sp(2, 4, mib), sp(4, 8, mib)}, now: 12, want: []int{0, 1}},
+		{name: "complete window", spans: []Block{block(0, 2, mib), block(2, 4, mib), block(4, 6, mib), block(6, 8, mib)}, now: 8, want: []int{0, 1, 2}},
+		{name: "incomplete window", spans: []Block{block(0, 2, mib), block(2, 4, mib), block(4, 6, mib)}, now: 7.9},
+		{name: "not aligned", spans: []Block{block(2, 4, mib), block(4, 6, mib), block(6, 8, mib), block(8, 10, mib)}, now: 10, want: []int{0, 1}},
+		{name: "window with a gap", spans: []Block{block(0, 2, mib), block(4, 6, mib)}, now: 8, want: []int{0, 1}},
+		{name: "second level", spans: []Block{block(0, 6, mib), block(6, 12, mib), block(12, 18, mib), block(18, 20, mib)}, now: 20, want: []int{0, 1, 2}},
+		{name: "lowest level first", spans: []Block{block(0, 6, mib), block(6, 12, mib), block(12, 18, mib), block(18, 20, mib), block(20, 22, mib), block(22, 24, mib)}, now: 26, want: []int{3, 4, 5}},
+		{name: "block that crosses a window boundary is excluded", spans: []Block{block(0, 2, mib), block(2, 4, mib), block(4, 8, mib)}, now: 12, want: []int{0, 1}},
 
-		{name: "one late block waits", spans: []Block{sp(0, 6, 100*mib), sp(3, 3.1, mib)}, now: 100},
-		{name: "a late block of some weight", spans: []Block{sp(0, 6, 100*mib), sp(3, 3.1, 10*mib)}, now: 100, want: []int{0, 1}},
-		{name: "several late blocks", spans: []Block{sp(0, 6, 100*mib), sp(1, 1.1, mib), sp(3, 3.1, mib)}, now: 100, want: []int{0, 1, 2}},
-		{name: "late blocks of one partition first", spans: []Block{sp(0, 6, 100*mib), sp(3, 3.1, mib), sp(3.1, 3.2, mib)}, now: 100, want: []int{1, 2}},
-		{name: "late in a larger window", spans: []Block{sp(0, 18, 100*mib), sp(3, 3.1, mib)}, now: 100},
+		{name: "one small out-of-order block is left alone", spans: []Block{block(0, 6, 100*mib), block(3, 3.1, mib)}, now: 100},
+		{name: "out-of-order block of a tenth of the size", spans: []Block{block(0, 6, 100*mib), block(3, 3.1, 10*mib)}, now: 100, want: []int{0, 1}},
+		{name: "several out-of-order blocks", spans: []Block{block(0, 6, 100*mib), block(1, 1.1, mib), block(3, 3.1, mib)}, now: 100, want: []int{0, 1, 2}},
+		{name: "out-of-order blocks in one partition first", spans: []Block{block(0, 6, 100*mib), block(3, 3.1, mib), block(3.1, 3.2, mib)}, now: 100, want: []int{1, 2}},
+		{name: "out-of-order block in a larger window", spans: []Block{block(0, 18, 100*mib), block(3, 3.1, mib)}, now: 100},
 
-		{name: "largest span", spans: []Block{sp(0, 6, mib), sp(6, 12, mib), sp(12, 18, mib)}, now: 100, max: 17 * time.Hour},
-		{name: "within the largest span", spans: []Block{sp(0, 6, mib), sp(6, 12, mib), sp(12, 18, mib)}, now: 100, max: 18 * time.Hour, want: []int{0, 1, 2}},
-		{name: "no levels at all", spans: []Block{sp(0, 2, mib), sp(2, 4, mib), sp(4, 6, mib)}, now: 100, max: 2 * time.Hour},
+		{name: "window exceeds the maximum span", spans: []Block{block(0, 6, mib), block(6, 12, mib), block(12, 18, mib)}, now: 100, max: 17 * time.Hour},
+		{name: "window equals the maximum span", spans: []Block{block(0, 6, mib), block(6, 12, mib), block(12, 18, mib)}, now: 100, max: 18 * time.Hour, want: []int{0, 1, 2}},
+		{name: "maximum span of one partition", spans: []Block{block(0, 2, mib), block(2, 4, mib), block(4, 6, mib)}, now: 100, max: 2 * time.Hour},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			if x.max == 0 {
@@ -79,8 +79,8 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// mergeOnce replaces the planned blocks by one, as MergeOne does.
-func mergeOnce(t *testing.T, spans []Block, chosen []ulid.ULID, next *uint16) []Block {
+// compactOnce replaces the chosen blocks with one, as Store.MergeOne does.
+func compactOnce(t *testing.T, spans []Block, chosen []ulid.ULID, next *uint16) []Block {
 	*next++
 	out := Block{ID: ulid.ULID{14: byte(*next >> 8), 15: byte(*next)}}
 	var kept []Block
@@ -96,25 +96,24 @@ func mergeOnce(t *testing.T, spans []Block, chosen []ulid.ULID, next *uint16) []
 		n++
 		out.MinTime, out.MaxTime, out.Bytes = min(out.MinTime, s.MinTime), max(out.MaxTime, s.MaxTime), out.Bytes+s.Bytes
 	}
-	require.Len(t, chosen, n, "every planned block is there, once")
-	require.GreaterOrEqual(t, n, 2, "a merge of one block would never end")
+	require.Len(t, chosen, n, "every planned block must exist and be listed once")
+	require.GreaterOrEqual(t, n, 2, "compacting a single block would loop forever")
 	return append(kept, out)
 }
 
-// Whatever the blocks, planning comes to an end; a merge stays within one aligned
-// window that is not too long; and what is not merged any more has no two blocks
-// that are alone in a cold partition.
-func TestPlanEnds(t *testing.T) {
+// For random sets of blocks, planning terminates, and every compacted block fits in one aligned
+// window no wider than the maximum span.
+func TestPlanTerminates(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		maxSpan := []time.Duration{2 * time.Hour, 18 * time.Hour, 31 * 24 * time.Hour}[seed%3]
 		var spans []Block
 		for range r.IntN(80) {
 			from := (r.Float64() - 0.2) * 300
-			if p := from - from/2; r.IntN(4) > 0 && p > 0 { // mostly within a partition
+			if p := from - from/2; r.IntN(4) > 0 && p > 0 { // Most blocks lie within one partition.
 				from = float64(int(from/2)*2) + r.Float64()
 			}
-			spans = append(spans, sp(from, from+0.01+r.Float64()*[]float64{1, 1, 1, 30}[r.IntN(4)], r.Int64N(100*mib)))
+			spans = append(spans, block(from, from+0.01+r.Float64()*[]float64{1, 1, 1, 30}[r.IntN(4)], r.Int64N(100*mib)))
 		}
 		spans = numbered(spans)
 		next := uint16(1000)
@@ -128,7 +127,7 @@ func TestPlanEnds(t *testing.T) {
 				break
 			}
 			require.Less(t, steps, 80, "seed %d", seed)
-			spans = mergeOnce(t, spans, chosen, &next)
+			spans = compactOnce(t, spans, chosen, &next)
 			requireWithinWindow(t, spans[len(spans)-1], maxSpan)
 		}
 	}
@@ -141,18 +140,17 @@ func requireWithinWindow(t *testing.T, s Block, maxSpan time.Duration) {
 			return
 		}
 	}
-	t.Fatalf("[%d, %d) fits into no window up to %v", s.MinTime, s.MaxTime, maxSpan)
+	t.Fatalf("block [%d, %d) fits in no aligned window up to %v wide", s.MinTime, s.MaxTime, maxSpan)
 }
 
-// A stream of regular flushes is written a bounded number of times, and leaves
-// few blocks.
+// With regular flushes, each byte is rewritten a bounded number of times and few blocks remain.
 func TestPlanWriteAmplification(t *testing.T) {
 	var spans []Block
 	var written, flushed int64
 	next := uint16(0)
-	for i := range 14 * 48 { // two weeks of half hours
+	for i := range 14 * 48 { // One flush every half hour for two weeks.
 		next++
-		s := sp(float64(i)/2, float64(i)/2+0.5, mib)
+		s := block(float64(i)/2, float64(i)/2+0.5, mib)
 		s.ID = ulid.ULID{14: byte(next >> 8), 15: byte(next)}
 		spans, flushed = append(spans, s), flushed+mib
 		for {
@@ -160,15 +158,15 @@ func TestPlanWriteAmplification(t *testing.T) {
 			if len(chosen) == 0 {
 				break
 			}
-			spans = mergeOnce(t, spans, chosen, &next)
+			spans = compactOnce(t, spans, chosen, &next)
 			written += spans[len(spans)-1].Bytes
 		}
 	}
 	require.Less(t, len(spans), 16)
-	require.LessOrEqual(t, written, 6*flushed, "each byte is merged once a level")
+	require.LessOrEqual(t, written, 6*flushed, "each byte must be compacted at most once per level")
 }
 
-// A merged block spans a tenth of what retention keeps.
+// A compacted block spans at most a tenth of the retention period.
 func TestMaxSpan(t *testing.T) {
 	const base = 230_000 * Partition
 	require.Equal(t, 31*24*time.Hour, MaxSpan(31*24*time.Hour, base, math.MinInt64))

@@ -12,35 +12,37 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// atOnce is how many samples are decoded together. An instant query needs one of a chunk.
-const atOnce = 24
+// decodeBatch is the number of samples decoded at a time. It is kept small because an instant query
+// needs only one sample of a chunk.
+const decodeBatch = 24
 
-// floats reads a chunkenc.XORChunk, which tells the format. It decodes some samples together: what the next one follows from stays in registers then, and to
-// ask for a sample takes next to nothing.
-type floats struct {
-	times  [atOnce]int64
-	values [atOnce]float64
-	at, n  int // the current one, and how many are decoded
+// xorIterator is a faster iterator for the format of chunkenc.XORChunk. It decodes samples in
+// batches, so that the decoder state stays in registers and Next and At are nearly free.
+type xorIterator struct {
+	times  [decodeBatch]int64
+	values [decodeBatch]float64
+	at, n  int // Index of the current sample in the batch, and size of the batch.
 
-	in          []byte // what is not in bits
-	bits        uint64 // the next ones, the highest first
-	have        int    // how many of them count
-	read, total int    // samples
+	in          []byte // Input that has not been loaded into bits yet.
+	bits        uint64 // Bit buffer. The next bit is the most significant one.
+	have        int    // Number of valid bits in the buffer.
+	read, total int    // Number of samples decoded so far, and in the whole chunk.
 	err         error
 
 	t, step           int64
 	value             uint64
-	leading, trailing int // zeros around the bits in which values differ
+	leading, trailing int // Zero bits on each side of the current XOR window.
 }
 
-// reset begins with the first sample.
-func (f *floats) reset(chunk []byte) {
+// reset positions the iterator before the first sample of chunk.
+func (f *xorIterator) reset(chunk []byte) {
 	f.at, f.n, f.read, f.total, f.in = -1, 0, 0, int(binary.BigEndian.Uint16(chunk)), chunk[2:]
 	f.bits, f.have, f.leading, f.trailing, f.err = 0, 0, 0, 0, nil
 }
 
-// first reads what the first samples have in whole bytes.
-func (f *floats) first() bool {
+// readHeader decodes the byte-aligned start of the chunk: the first sample and the interval to the
+// second. It returns false if the chunk is truncated.
+func (f *xorIterator) readHeader() bool {
 	t, n := binary.Varint(f.in)
 	if n <= 0 || len(f.in) < n+8 {
 		return false
@@ -58,31 +60,31 @@ func (f *floats) first() bool {
 	return true
 }
 
-func (f *floats) put() {
+func (f *xorIterator) put() {
 	f.times[f.n], f.values[f.n] = f.t, math.Float64frombits(f.value)
 	f.n++
 	f.read++
 }
 
-// more decodes the next samples.
-func (f *floats) more() chunkenc.ValueType {
+// nextBatch decodes the next batch and moves to its first sample.
+func (f *xorIterator) nextBatch() chunkenc.ValueType {
 	f.at, f.n = 0, 0
 	if f.err != nil || f.read == f.total {
 		return chunkenc.ValNone
 	}
-	if f.read == 0 && !f.first() {
+	if f.read == 0 && !f.readHeader() {
 		f.err = io.EOF
 	}
 	t, step, value, in, bits, have := f.t, f.step, f.value, f.in, f.bits, f.have
-	for f.err == nil && f.n < atOnce && f.read < f.total {
+	for f.err == nil && f.n < decodeBatch && f.read < f.total {
 		bits, have, in = fill(bits, have, in)
-		if f.read > 1 { // the second sample has had its step
+		if f.read > 1 { // readHeader has already read the interval of the second sample.
 			if bits>>63 == 0 {
 				bits <<= 1
 				have--
 			} else {
 				var change int64
-				change, bits, have, in = stepChange(bits, have, in)
+				change, bits, have, in = readDeltaOfDelta(bits, have, in)
 				step += change
 			}
 		}
@@ -95,7 +97,7 @@ func (f *floats) more() chunkenc.ValueType {
 				bits <<= 2
 				have -= 2
 			} else {
-				f.window(int(bits >> 51))
+				f.setWindow(int(bits >> 51))
 				bits <<= 13
 				have -= 13
 			}
@@ -109,7 +111,7 @@ func (f *floats) more() chunkenc.ValueType {
 				have -= size
 			} else {
 				var x uint64
-				x, bits, have, in = long(size, bits, have, in)
+				x, bits, have, in = readLong(size, bits, have, in)
 				value ^= x << uint(f.trailing)
 			}
 		}
@@ -128,8 +130,9 @@ func (f *floats) more() chunkenc.ValueType {
 	return chunkenc.ValFloat
 }
 
-// window sets which bits differ from now on: it has 11 bits that tell.
-func (f *floats) window(x int) {
+// setWindow sets the XOR window from the low 11 bits of x: 5 bits for the leading zeros and 6 for
+// the width.
+func (f *xorIterator) setWindow(x int) {
 	f.leading = x >> 6 & 31
 	size := x & 63
 	if size == 0 {
@@ -138,10 +141,11 @@ func (f *floats) window(x int) {
 	f.trailing = 64 - f.leading - size
 }
 
-// fill has at least 56 bits ready, or all that there are.
+// fill refills the bit buffer to at least 56 bits, or with all remaining input.
 func fill(bits uint64, have int, in []byte) (uint64, int, []byte) {
 	if len(in) >= 8 && have >= 0 {
-		bits |= binary.BigEndian.Uint64(in) >> have // some more than are counted: they come again
+		// This loads more bits than it counts. The next fill loads them again.
+		bits |= binary.BigEndian.Uint64(in) >> have
 		return bits, have | 56, in[(63-have)>>3:]
 	}
 	for have <= 56 && len(in) > 0 {
@@ -152,15 +156,17 @@ func fill(bits uint64, have int, in []byte) (uint64, int, []byte) {
 	return bits, have, in
 }
 
-// long takes the next n bits, from 33 to 64.
-func long(n int, bits uint64, have int, in []byte) (uint64, uint64, int, []byte) {
+// readLong consumes n bits, where n is between 33 and 64, and returns them with the new buffer
+// state.
+func readLong(n int, bits uint64, have int, in []byte) (uint64, uint64, int, []byte) {
 	high := bits >> (96 - n)
 	bits, have, in = fill(bits<<(n-32), have-n+32, in)
 	return high<<32 | bits>>32, bits << 32, have - 32, in
 }
 
-// stepChange takes by how much the time between two samples has changed.
-func stepChange(bits uint64, have int, in []byte) (int64, uint64, int, []byte) {
+// readDeltaOfDelta consumes a non-zero change in the interval between samples, and returns it with
+// the new buffer state.
+func readDeltaOfDelta(bits uint64, have int, in []byte) (int64, uint64, int, []byte) {
 	prefix, size := 4, 0
 	switch {
 	case bits>>62 == 0b10:
@@ -173,7 +179,7 @@ func stepChange(bits uint64, have int, in []byte) (int64, uint64, int, []byte) {
 	bits <<= prefix
 	have -= prefix
 	if size == 0 {
-		x, bits, have, in := long(64, bits, have, in)
+		x, bits, have, in := readLong(64, bits, have, in)
 		bits, have, in = fill(bits, have, in)
 		return int64(x), bits, have, in
 	}
@@ -185,21 +191,21 @@ func stepChange(bits uint64, have int, in []byte) (int64, uint64, int, []byte) {
 }
 
 // Next implements chunkenc.Iterator.
-func (f *floats) Next() chunkenc.ValueType {
+func (f *xorIterator) Next() chunkenc.ValueType {
 	if f.at+1 < f.n {
 		f.at++
 		return chunkenc.ValFloat
 	}
-	return f.more()
+	return f.nextBatch()
 }
 
 // Seek implements chunkenc.Iterator.
-func (f *floats) Seek(t int64) chunkenc.ValueType {
-	if f.at < 0 && f.more() == chunkenc.ValNone {
+func (f *xorIterator) Seek(t int64) chunkenc.ValueType {
+	if f.at < 0 && f.nextBatch() == chunkenc.ValNone {
 		return chunkenc.ValNone
 	}
 	for f.n > 0 && f.times[f.n-1] < t {
-		f.more()
+		f.nextBatch()
 	}
 	if f.n == 0 {
 		return chunkenc.ValNone
@@ -211,23 +217,23 @@ func (f *floats) Seek(t int64) chunkenc.ValueType {
 }
 
 // At implements chunkenc.Iterator.
-func (f *floats) At() (int64, float64) { return f.times[f.at], f.values[f.at] }
+func (f *xorIterator) At() (int64, float64) { return f.times[f.at], f.values[f.at] }
 
 // AtT implements chunkenc.Iterator.
-func (f *floats) AtT() int64 { return f.times[f.at] }
+func (f *xorIterator) AtT() int64 { return f.times[f.at] }
 
 // AtST implements chunkenc.Iterator.
-func (*floats) AtST() int64 { return 0 }
+func (*xorIterator) AtST() int64 { return 0 }
 
 // AtHistogram implements chunkenc.Iterator.
-func (*floats) AtHistogram(*histogram.Histogram) (int64, *histogram.Histogram) {
-	panic("there are no histograms among floats")
+func (*xorIterator) AtHistogram(*histogram.Histogram) (int64, *histogram.Histogram) {
+	panic("cannot call AtHistogram on a float chunk")
 }
 
 // AtFloatHistogram implements chunkenc.Iterator.
-func (*floats) AtFloatHistogram(*histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
-	panic("there are no histograms among floats")
+func (*xorIterator) AtFloatHistogram(*histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
+	panic("cannot call AtFloatHistogram on a float chunk")
 }
 
 // Err implements chunkenc.Iterator.
-func (f *floats) Err() error { return f.err }
+func (f *xorIterator) Err() error { return f.err }

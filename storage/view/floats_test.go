@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// chunk has n samples with all sizes of steps and values.
-func chunk(t testing.TB, r *rand.Rand, n int) *chunkenc.XORChunk {
+// randomChunk returns a chunk of n samples that exercises all sizes of timestamp and value deltas.
+func randomChunk(t testing.TB, r *rand.Rand, n int) *chunkenc.XORChunk {
 	c := chunkenc.NewXORChunk()
 	a, err := c.Appender()
 	require.NoError(t, err)
@@ -35,12 +35,13 @@ func chunk(t testing.TB, r *rand.Rand, n int) *chunkenc.XORChunk {
 	return c
 }
 
-// The samples are those that chunkenc reads, whatever is sought. A chunk that is cut off ends with an error.
-func TestFloats(t *testing.T) {
-	f := &floats{}
+// xorIterator returns the same samples as chunkenc's iterator for any sequence of Next and Seek
+// calls, and fails on a truncated chunk.
+func TestXORIterator(t *testing.T) {
+	f := &xorIterator{}
 	for seed := range uint64(20_000) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		c := chunk(t, r, r.IntN(130))
+		c := randomChunk(t, r, r.IntN(130))
 		if size := len(c.Bytes()); size > 2 {
 			f.reset(c.Bytes()[:2+r.IntN(size-2)])
 			for f.Next() != chunkenc.ValNone {
@@ -83,10 +84,10 @@ func BenchmarkFloats(b *testing.B) {
 		v += float64(r.IntN(100))
 		a.Append(0, i*15_000+r.Int64N(3), v)
 	}
-	for name, it := range map[string]chunkenc.Iterator{"chunkenc": c.Iterator(nil), "own": &floats{}} {
+	for name, it := range map[string]chunkenc.Iterator{"chunkenc": c.Iterator(nil), "own": &xorIterator{}} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
-				if f, ok := it.(*floats); ok {
+				if f, ok := it.(*xorIterator); ok {
 					f.reset(c.Bytes())
 				} else {
 					it = c.Iterator(it)

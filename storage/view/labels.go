@@ -20,10 +20,10 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// LabelValues implements storage.Querier: exactly the values of the series that
-// match and have a sample in the range.
+// LabelValues implements storage.Querier. It only returns values of matching series that have a
+// sample in the querier's range.
 func (q *Querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
-	return q.labels(hints, func(w *existing) error {
+	return q.labels(hints, func(w *labelCollector) error {
 		if len(ms) > 0 {
 			return w.addValues(ctx, name, ms)
 		}
@@ -31,14 +31,14 @@ func (q *Querier) LabelValues(ctx context.Context, name string, hints *storage.L
 		if err != nil {
 			return err
 		}
-		return w.add(values, func(v string) (bool, error) { return w.any(ctx, name, v) })
+		return w.add(values, func(v string) (bool, error) { return w.anyHasSample(ctx, name, v) })
 	})
 }
 
-// LabelNames implements storage.Querier: exactly the names of the series that
-// match and have a sample in the range.
+// LabelNames implements storage.Querier. It only returns names of matching series that have a
+// sample in the querier's range.
 func (q *Querier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
-	return q.labels(hints, func(w *existing) error {
+	return q.labels(hints, func(w *labelCollector) error {
 		if len(ms) > 0 {
 			return w.addNames(ctx, ms)
 		}
@@ -46,15 +46,15 @@ func (q *Querier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms 
 		if err != nil {
 			return err
 		}
-		return w.add(names, func(name string) (bool, error) { return w.any(ctx, name) })
+		return w.add(names, func(name string) (bool, error) { return w.anyHasSample(ctx, name) })
 	})
 }
 
-// labels gathers strings of all sources.
-func (q *Querier) labels(hints *storage.LabelHints, gather func(*existing) error) ([]string, annotations.Annotations, error) {
+// labels calls gather for each source and returns the sorted union of the collected strings.
+func (q *Querier) labels(hints *storage.LabelHints, gather func(*labelCollector) error) ([]string, annotations.Annotations, error) {
 	var found []string
 	for _, s := range q.Sources {
-		w := existing{Source: s, mint: q.MinTime, maxt: q.MaxTime, found: found}
+		w := labelCollector{Source: s, mint: q.MinTime, maxt: q.MaxTime, found: found}
 		if err := gather(&w); err != nil {
 			return nil, nil, q.Note(err)
 		}
@@ -66,31 +66,38 @@ func (q *Querier) labels(hints *storage.LabelHints, gather func(*existing) error
 	return found, nil, nil
 }
 
-// existing are the series of one source that have a sample in the range. The index alone names more: of some series all samples
-// are deleted, or out of the range. But both ends of a chunk are samples, so hardly a chunk has to be read.
-type existing struct {
+// labelCollector collects label names or values from the series of one source that have a sample in
+// [mint, maxt]. The index alone is not enough, because all samples of a series may be deleted or
+// outside the range. Chunks rarely have to be read, though, because a chunk always has samples at
+// its min and max times.
+type labelCollector struct {
 	*Source
 	mint, maxt int64
-	found      []string // sorted; of earlier sources, too
+	found      []string // Sorted. Includes the results from earlier sources.
 	b          labels.ScratchBuilder
 	metas      []chunks.Meta
 }
 
-// whole tells that every series of the source has a sample in the range: all of it lies there, and nothing is deleted.
-func (w *existing) whole() bool { return w.Gone == nil && w.MinTime >= w.mint && w.MaxTime <= w.maxt }
+// allInRange reports whether every series is known to have a sample in the range, because the
+// source lies entirely within the range and has no deletes.
+func (w *labelCollector) allInRange() bool {
+	return w.Gone == nil && w.MinTime >= w.mint && w.MaxTime <= w.maxt
+}
 
-// wholeBlock tells that the index of a block answers alone. In memory there is little to save.
-func (w *existing) wholeBlock() bool { return w.Mapped && w.whole() }
+// indexSuffices reports whether the source is a block whose index alone gives the result. The
+// shortcut would save little for a memtable.
+func (w *labelCollector) indexSuffices() bool { return w.Mapped && w.allInRange() }
 
-// addValues adds those of a label that matching series have.
-func (w *existing) addValues(ctx context.Context, name string, ms []*labels.Matcher) error {
-	p, err := tsdb.PostingsForMatchers(ctx, w.Index, slices.Clone(ms)...) // it sorts them
+// addValues adds the values that the label name has in the series matching ms.
+func (w *labelCollector) addValues(ctx context.Context, name string, ms []*labels.Matcher) error {
+	// Clone, because PostingsForMatchers sorts its arguments.
+	p, err := tsdb.PostingsForMatchers(ctx, w.Index, slices.Clone(ms)...)
 	if err != nil {
 		return err
 	}
 	of := func(ls labels.Labels, found map[string]bool) { found[ls.Get(name)] = true }
-	if !w.wholeBlock() {
-		return w.addOf(p, of)
+	if !w.indexSuffices() {
+		return w.addFromSeries(p, of)
 	}
 	refs, err := index.ExpandPostings(p)
 	if err != nil {
@@ -101,7 +108,7 @@ func (w *existing) addValues(ctx context.Context, name string, ms []*labels.Matc
 		return err
 	}
 	if len(refs) < len(values) {
-		return w.addOf(index.NewListPostings(refs), of)
+		return w.addFromSeries(index.NewListPostings(refs), of)
 	}
 	with := make([]index.Postings, len(values))
 	for i, v := range values {
@@ -121,28 +128,30 @@ func (w *existing) addValues(ctx context.Context, name string, ms []*labels.Matc
 	return w.add(found, nil)
 }
 
-// addNames adds those of the labels of matching series.
-func (w *existing) addNames(ctx context.Context, ms []*labels.Matcher) error {
-	p, err := tsdb.PostingsForMatchers(ctx, w.Index, slices.Clone(ms)...) // it sorts them
+// addNames adds the label names of the series matching ms.
+func (w *labelCollector) addNames(ctx context.Context, ms []*labels.Matcher) error {
+	// Clone, because PostingsForMatchers sorts its arguments.
+	p, err := tsdb.PostingsForMatchers(ctx, w.Index, slices.Clone(ms)...)
 	if err != nil {
 		return err
 	}
-	if !w.wholeBlock() {
-		return w.addOf(p, func(ls labels.Labels, found map[string]bool) { ls.Range(func(l labels.Label) { found[l.Name] = true }) })
+	if !w.indexSuffices() {
+		return w.addFromSeries(p, func(ls labels.Labels, found map[string]bool) { ls.Range(func(l labels.Label) { found[l.Name] = true }) })
 	}
-	names, err := w.Index.LabelNamesFor(ctx, w.ahead(p, false))
+	names, err := w.Index.LabelNamesFor(ctx, w.withPrefetch(p, false))
 	if err != nil {
 		return err
 	}
 	return w.add(names, nil)
 }
 
-// addOf adds strings of those series that have a sample.
-func (w *existing) addOf(p index.Postings, of func(labels.Labels, map[string]bool)) error {
+// addFromSeries adds the strings that of extracts from each series in p that has a sample in the
+// range.
+func (w *labelCollector) addFromSeries(p index.Postings, of func(labels.Labels, map[string]bool)) error {
 	found := map[string]bool{}
-	p = w.ahead(p, false)
+	p = w.withPrefetch(p, false)
 	for p.Next() {
-		has, err := w.has(p.At())
+		has, err := w.hasSample(p.At())
 		if err != nil {
 			return err
 		}
@@ -154,8 +163,9 @@ func (w *existing) addOf(p index.Postings, of func(labels.Labels, map[string]boo
 	return errors.Join(p.Err(), w.add(slices.Sorted(maps.Keys(found)), nil))
 }
 
-// add adds those of the sorted strings that a series with a sample has. Without has, all do.
-func (w *existing) add(more []string, has func(string) (bool, error)) error {
+// add merges the sorted strings in more into w.found. If has is not nil, it is used to skip strings
+// that belong to no series with a sample in the range.
+func (w *labelCollector) add(more []string, has func(string) (bool, error)) error {
 	all := make([]string, 0, max(len(w.found), len(more)))
 	old := w.found
 	for _, s := range more {
@@ -165,7 +175,7 @@ func (w *existing) add(more []string, has func(string) (bool, error)) error {
 		if len(old) > 0 && old[0] == s {
 			continue
 		}
-		if has != nil && !w.whole() {
+		if has != nil && !w.allInRange() {
 			if ok, err := has(s); !ok || err != nil {
 				if err != nil {
 					return err
@@ -174,7 +184,7 @@ func (w *existing) add(more []string, has func(string) (bool, error)) error {
 			}
 		}
 		if w.Mapped {
-			s = strings.Clone(s) // the index of the block may be unmapped later
+			s = strings.Clone(s) // The block's index may be unmapped later.
 		}
 		all = append(all, s)
 	}
@@ -182,8 +192,9 @@ func (w *existing) add(more []string, has func(string) (bool, error)) error {
 	return nil
 }
 
-// any tells whether a series with this label has a sample: one of the values, or any value.
-func (w *existing) any(ctx context.Context, name string, values ...string) (bool, error) {
+// anyHasSample reports whether a series with the label name has a sample in the range. If values
+// are given, the label must have one of them.
+func (w *labelCollector) anyHasSample(ctx context.Context, name string, values ...string) (bool, error) {
 	p := w.Index.PostingsForAllLabelValues
 	if len(values) > 0 {
 		p = func(ctx context.Context, name string) index.Postings {
@@ -196,15 +207,16 @@ func (w *existing) any(ctx context.Context, name string, values ...string) (bool
 	}
 	found := p(ctx, name)
 	for found.Next() {
-		if has, err := w.has(found.At()); has || err != nil {
+		if has, err := w.hasSample(found.At()); has || err != nil {
 			return has, err
 		}
 	}
 	return false, found.Err()
 }
 
-// has tells whether a series has a sample. Its labels are in w.b then.
-func (w *existing) has(ref storage.SeriesRef) (bool, error) {
+// hasSample reports whether a series has a sample in the range. It leaves the labels of the series
+// in w.b.
+func (w *labelCollector) hasSample(ref storage.SeriesRef) (bool, error) {
 	err := w.Index.Series(ref, &w.b, &w.metas)
 	if errors.Is(err, storage.ErrNotFound) {
 		return false, nil
@@ -225,15 +237,15 @@ func (w *existing) has(ref storage.SeriesRef) (bool, error) {
 		if len(gone) == 0 && (m.MinTime >= w.mint || m.MaxTime <= w.maxt) {
 			return true, nil
 		}
-		if found, err := w.hasIn(m, gone); found || err != nil {
+		if found, err := w.chunkHasSample(m, gone); found || err != nil {
 			return found, err
 		}
 	}
 	return false, nil
 }
 
-// hasIn reads a chunk.
-func (w *existing) hasIn(m chunks.Meta, gone tombstones.Intervals) (bool, error) {
+// chunkHasSample reads a chunk and reports whether it has an undeleted sample in the range.
+func (w *labelCollector) chunkHasSample(m chunks.Meta, gone tombstones.Intervals) (bool, error) {
 	c, several, err := w.Chunks.ChunkOrIterable(m)
 	if err != nil {
 		return false, err

@@ -13,63 +13,65 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// merged has the series of several sources in the order of their labels. Most series are in all of them, one after the other.
-type merged struct {
+// mergeSet merges the series of several sources in label order. It is optimized for the common case
+// that a series is in all sources, with consecutive time ranges.
+type mergeSet struct {
 	to   *trimSet
-	sets []*selected // those that have a series
+	sets []*sourceSet // The sets that are not exhausted yet.
 	cur  storage.Series
 	err  error
 }
 
-// mergeSets gives to the series that all sets have together.
-func mergeSets(to *trimSet, sets []*selected) storage.SeriesSet {
+// mergeSets makes the union of sets the input of to, and returns to.
+func mergeSets(to *trimSet, sets []*sourceSet) storage.SeriesSet {
 	if len(sets) == 1 {
 		to.SeriesSet = sets[0]
 		return to
 	}
-	m := &merged{to: to, sets: sets}
+	m := &mergeSet{to: to, sets: sets}
 	to.SeriesSet = m
 	for _, s := range sets {
-		s.joined = true // so that it goes to its first series
+		s.merging = true // Makes the first advance move s to its first series.
 	}
 	if to.newest {
-		slices.SortStableFunc(m.sets, func(a, b *selected) int { return cmp.Compare(b.lastTime(), a.lastTime()) })
+		slices.SortStableFunc(m.sets, func(a, b *sourceSet) int { return cmp.Compare(b.lastTime(), a.lastTime()) })
 	}
 	return to
 }
 
-func (s *selected) lastTime() int64 {
-	if s.source == nil { // it has failed
+func (s *sourceSet) lastTime() int64 {
+	if s.source == nil { // The selection failed.
 		return math.MinInt64
 	}
 	return s.source.MaxTime
 }
 
 // Next implements storage.SeriesSet.
-func (m *merged) Next() bool {
+func (m *mergeSet) Next() bool {
 	for m.advance() {
 		least := m.sets[0]
-		least.joined = true
+		least.merging = true
 		for i, s := range m.sets[1:] {
 			order := compare(s.key, least.key)
-			if s.joined = order <= 0; order < 0 {
+			if s.merging = order <= 0; order < 0 {
 				least = s
 				for _, before := range m.sets[:i+1] {
-					before.joined = false
+					before.merging = false
 				}
 			}
 		}
-		if m.join(least) {
+		if m.mergeCurrent(least) {
 			return true
 		}
 	}
 	return false
 }
 
-// advance has those sets go on whose series was taken, and tells whether there is more.
-func (m *merged) advance() bool {
+// advance moves on each set whose current series was consumed, and reports whether any series
+// remain.
+func (m *mergeSet) advance() bool {
 	for i := 0; i < len(m.sets) && m.err == nil; i++ {
-		if s := m.sets[i]; s.joined && !s.advance() {
+		if s := m.sets[i]; s.merging && !s.advance() {
 			m.err, m.sets = s.Err(), slices.Delete(m.sets, i, i+1)
 			i--
 		}
@@ -77,12 +79,14 @@ func (m *merged) advance() bool {
 	return m.err == nil && len(m.sets) > 0
 }
 
-// join makes one series of those with the least labels, unless none has samples in the range.
-func (m *merged) join(least *selected) bool {
-	all := make([]*series, 0, 8) // on the stack, where pointers cost nothing to write while garbage is collected
+// mergeCurrent sets m.cur to the merge of the current series of all sets that have the same labels
+// as least. It returns false on error, or if none of them has samples in the range.
+func (m *mergeSet) mergeCurrent(least *sourceSet) bool {
+	// Allocated on the stack, where storing pointers needs no GC write barrier.
+	all := make([]*series, 0, 8)
 	var ls labels.Labels
 	for _, s := range m.sets {
-		if !s.joined || len(all) > 0 && m.to.newest && all[0].surelyAfter(s.source.MaxTime, m.to) {
+		if !s.merging || len(all) > 0 && m.to.newest && all[0].surelyAfter(s.source.MaxTime, m.to) {
 			continue
 		}
 		if x := s.load(); x != nil {
@@ -90,7 +94,7 @@ func (m *merged) join(least *selected) bool {
 		} else if m.err = cmp.Or(m.err, s.err); m.err != nil {
 			return false
 		}
-		if !s.passing {
+		if !s.keyIsScratch {
 			ls = s.key
 		}
 	}
@@ -107,7 +111,7 @@ func (m *merged) join(least *selected) bool {
 	return true
 }
 
-// compare is labels.Compare, and faster for the same labels.
+// compare is labels.Compare with a fast path for equal label sets.
 func compare(a, b labels.Labels) int {
 	if labels.Equal(a, b) {
 		return 0
@@ -116,17 +120,18 @@ func compare(a, b labels.Labels) int {
 }
 
 // At implements storage.SeriesSet.
-func (m *merged) At() storage.Series { return m.cur }
+func (m *mergeSet) At() storage.Series { return m.cur }
 
 // Err implements storage.SeriesSet.
-func (m *merged) Err() error { return m.err }
+func (m *mergeSet) Err() error { return m.err }
 
 // Warnings implements storage.SeriesSet.
-func (*merged) Warnings() annotations.Annotations { return nil }
+func (*mergeSet) Warnings() annotations.Annotations { return nil }
 
-// merge merges one series of several sources.
+// merge merges the copies of one series from several sources. At equal timestamps, the source with
+// the lower rank wins.
 func merge(all []*series) storage.Series {
-	if out := join(all); out != nil {
+	if out := concat(all); out != nil {
 		return out
 	}
 	rank := func(s *series) uint64 { return s.parts[0].source.Rank }
@@ -135,7 +140,7 @@ func merge(all []*series) storage.Series {
 	for n < len(all) && rank(all[n]) == rank(all[0]) {
 		n++
 	}
-	var out storage.Series = join(all[:n])
+	var out storage.Series = concat(all[:n])
 	if out == (*series)(nil) {
 		same := make([]storage.Series, n)
 		for i, s := range all[:n] {
@@ -149,8 +154,9 @@ func merge(all []*series) storage.Series {
 	return out
 }
 
-// join puts one behind the other what does not overlap. It returns nil if something does.
-func join(all []*series) *series {
+// concat concatenates the copies of one series in time order. It returns nil if any of them
+// overlap.
+func concat(all []*series) *series {
 	if len(all) == 1 {
 		return all[0]
 	}
@@ -164,5 +170,5 @@ func join(all []*series) *series {
 			return nil
 		}
 	}
-	return &series{labels: all[0].labels, parts: parts, to: everything}
+	return &series{labels: all[0].labels, parts: parts, trim: noTrim}
 }

@@ -9,25 +9,29 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// An instant query asks for the newest sample of each series, and there may be very many series. So older chunks are left out as early as possible.
+// An instant query only needs the newest sample of each series, but may select very many series.
+// The code in this file skips older chunks as early as possible.
 
-// newestReader is an index that can leave out older samples itself.
+// newestReader is an index reader that can skip older samples itself.
 type newestReader interface {
-	// Newest returns the index for those who ask for the newest sample in the closed range alone.
+	// Newest returns an index reader for queries that only need the newest sample of each series in
+	// the closed range [mint, maxt].
 	Newest(mint, maxt int64) tsdb.IndexReader
 }
 
-// surelyAfter tells whether the series has a sample in the range, and all that are there are after t.
+// surelyAfter reports whether the series is known to have a sample in the range of in, and to have
+// only samples after t.
 func (s *series) surelyAfter(t int64, in *trimSet) bool {
 	p := &s.parts[0]
 	if p.source.Gone != nil || len(p.chunks) == 0 || p.mint <= t {
 		return false
 	}
 	last := p.chunks[len(p.chunks)-1]
-	return last.MinTime >= in.mint || last.MaxTime <= in.maxt // both ends of a chunk are samples
+	// A chunk has samples at its min and max times.
+	return last.MinTime >= in.mint || last.MaxTime <= in.maxt
 }
 
-// seekNewest goes to the newest sample, which is the only one then.
+// seekNewest positions the iterator so that it yields only the newest sample in the range.
 func (i *iterator) seekNewest() {
 	parts := i.parts
 	for k := len(parts) - 1; k >= 0 && !i.ready && i.failure() == nil; k-- {
@@ -40,11 +44,12 @@ func (i *iterator) seekNewest() {
 	}
 	i.chunks, i.parts = nil, nil
 	if !i.ready {
-		i.vt, i.floats = chunkenc.ValNone, nil
+		i.vt, i.fast = chunkenc.ValNone, nil
 	}
 }
 
-// newestIn goes to the newest sample of a chunk, if there is one.
+// newestIn moves to the newest sample in the range within the single chunk in one, and reports
+// whether there is such a sample.
 func (i *iterator) newestIn(one []chunks.Meta) bool {
 	i.chunks = one
 	if !i.openChunk() {
@@ -52,29 +57,29 @@ func (i *iterator) newestIn(one []chunks.Meta) bool {
 	}
 	var newest int64
 	switch {
-	case i.Iterator == i.spare:
-		i.vt = i.spare.seekLast(i.to.maxt)
+	case i.Iterator == i.xor:
+		i.vt = i.xor.seekLast(i.trim.maxt)
 		return i.vt != chunkenc.ValNone && i.AtT() >= i.from
 	case one[0].MinTime == one[0].MaxTime:
 		newest = one[0].MinTime
 	default:
 		newest = i.from - 1
-		for vt := i.Iterator.Seek(i.from); vt != chunkenc.ValNone && i.AtT() <= i.to.maxt; vt = i.Iterator.Next() {
+		for vt := i.Iterator.Seek(i.from); vt != chunkenc.ValNone && i.AtT() <= i.trim.maxt; vt = i.Iterator.Next() {
 			newest = i.AtT()
 		}
 		i.chunks = one
-		if i.plain.Err() != nil || newest < i.from || !i.openChunk() {
+		if i.raw.Err() != nil || newest < i.from || !i.openChunk() {
 			return false
 		}
 	}
 	i.vt = i.Iterator.Seek(newest)
-	return i.vt != chunkenc.ValNone && i.AtT() >= i.from && i.AtT() <= i.to.maxt
+	return i.vt != chunkenc.ValNone && i.AtT() >= i.from && i.AtT() <= i.trim.maxt
 }
 
-// seekLast goes to the last sample that is not after maxt, and ends there.
-func (f *floats) seekLast(maxt int64) chunkenc.ValueType {
+// seekLast moves to the last sample at or before maxt, and makes it the iterator's final sample.
+func (f *xorIterator) seekLast(maxt int64) chunkenc.ValueType {
 	t, v, found := int64(0), 0.0, false
-	for f.more() != chunkenc.ValNone {
+	for f.nextBatch() != chunkenc.ValNone {
 		n := f.n
 		for n > 0 && f.times[n-1] > maxt {
 			n--

@@ -10,7 +10,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// Overlay is a series with what another one, under it, has at other times.
+// Overlay returns a series with all samples of over, plus the samples of under at timestamps where
+// over has none.
 func Overlay(over, under storage.Series) storage.Series { return overlay{over, under} }
 
 type overlay struct {
@@ -28,9 +29,9 @@ func (s overlay) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 }
 
 type overlayIterator struct {
-	chunkenc.Iterator // over or under, whichever has the current sample
+	chunkenc.Iterator // Either over or under, whichever has the current sample.
 	over, under       chunkenc.Iterator
-	overT, underT     chunkenc.ValueType // of their current samples
+	overT, underT     chunkenc.ValueType // Value types of their current samples.
 	started           bool
 }
 

@@ -14,18 +14,20 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/hints"
 )
 
-// Querier answers from several sources for the closed range [MinTime, MaxTime]. It is a storage.Querier but for Close.
+// Querier merges several sources for the closed range [MinTime, MaxTime]. It implements all methods
+// of storage.Querier except Close.
 type Querier struct {
 	Sources          []*Source
 	MinTime, MaxTime int64
-	// Exact leaves out series without samples, and shows every stale marker as a float.
+	// Exact omits series without samples and returns every stale marker as a float.
 	Exact bool
-	// Note hears of each error that a read has met, and returns what to tell.
+	// Note is called with every read error, and returns the error to report to the caller. It must
+	// be set and must accept a nil error.
 	Note func(error) error
 }
 
-// Select is that of storage.Querier. The result is always sorted: the order of
-// series refs differs between nodes, and float sums depend on the order.
+// Select implements storage.Querier. The result is always sorted, because the order of series refs
+// differs between nodes and floating-point sums depend on the order.
 func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	mint, maxt, exact, limit := q.MinTime, q.MaxTime, q.Exact, 0
 	if h != nil {
@@ -35,12 +37,13 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 		return storage.EmptySeriesSet()
 	}
 	newest := hints.Newest(ctx) && !exact
-	sets := make([]*selected, len(q.Sources))
-	end := int64(math.MaxInt64) // to look at the time of each sample takes time, too
+	sets := make([]*sourceSet, len(q.Sources))
+	// Check each sample against maxt only if necessary, because the check is not free.
+	end := int64(math.MaxInt64)
 	var far sync.WaitGroup
 	for i, s := range q.Sources {
 		find := func() { sets[i] = s.find(ctx, mint, maxt, newest, ms...) }
-		if s.Ahead != nil { // it waits for others
+		if s.Ahead != nil { // The source does remote I/O, so select from it concurrently.
 			far.Go(find)
 		} else {
 			find()
@@ -50,7 +53,7 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 		}
 	}
 	far.Wait()
-	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, note: q.Note}, sets)
+	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, onError: q.Note}, sets)
 	if !exact && limit == 0 {
 		return trimmed
 	}

@@ -18,96 +18,107 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// So many chunks and series are allocated together.
+// Chunk metas and series are allocated in batches of these sizes.
 const (
-	arena       = 512
-	seriesArena = 64
+	metaBatchSize   = 512
+	seriesBatchSize = 64
 )
 
-// Source is a memtable or a block as one query reads it. TSDB's own querier reads each chunk between two samples that are asked for, while a graph of
-// weeks needs few of them, and passes each sample through more iterators.
+// Source is a memtable or a block, as seen by one query.
+//
+// It replaces TSDB's block querier, which reads every chunk between two requested samples, although
+// a graph over weeks needs few of them, and which passes each sample through more layers of
+// iterators.
 type Source struct {
 	Index            tsdb.IndexReader
 	Chunks           tsdb.ChunkReader
-	MinTime, MaxTime int64 // closed bounds of its samples
-	// Gone returns the times at which samples of a series are deleted; nil: none is. The result is not changed.
+	MinTime, MaxTime int64 // Inclusive bounds of the samples.
+	// Gone returns the deleted intervals of a series. Callers do not modify the result. Gone is nil
+	// if the source has no deletes.
 	Gone func(storage.SeriesRef, labels.Labels) (tombstones.Intervals, error)
-	// Rank decides which sample counts where two sources have one at the same time: that of the lower rank.
+	// Rank breaks ties between sources that have a sample at the same timestamp. The lower rank
+	// wins.
 	Rank uint64
-	// Held is how many chunks of a series are held from its selection on. Those of a series with more are looked up again when it is read: a query
-	// holds all its series at once, and over a year each has thousands of chunks.
+	// Held is the maximum number of chunk metas that Select keeps in memory per series. For a
+	// series with more, they are looked up again when it is iterated. This bounds memory, because a
+	// query holds all its series at once and a series has thousands of chunks per year.
 	Held int
-	// Ahead, if it is set, fetches what the series of a list need, their chunks too if withChunks, shortly before each is read.
+	// Ahead, if set, wraps postings to prefetch the index entry of each series shortly before it is
+	// read, and also its chunks if withChunks is true.
 	Ahead func(p index.Postings, withChunks bool) index.Postings
-	// Mapped tells that strings of the index are gone when it is closed.
+	// Mapped is true if the strings returned by Index become invalid when it is closed.
 	Mapped bool
 }
 
-// Select returns the series that match and have chunks in the closed range, in the order of their labels. Chunks may reach beyond the range.
+// Select returns the matching series that have chunks in the closed range [mint, maxt], sorted by
+// labels. The chunks may extend beyond the range.
 func (s *Source) Select(ctx context.Context, mint, maxt int64, ms ...*labels.Matcher) storage.SeriesSet {
 	return s.find(ctx, mint, maxt, false, ms...)
 }
 
-// find is Select. If only the newest sample of each series is needed, older chunks may be missing.
-func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...*labels.Matcher) *selected {
-	p, err := tsdb.PostingsForMatchers(ctx, s.Index, slices.Clone(ms)...) // it sorts them
+// find implements Select. If newest is set, only the newest sample of each series is needed, and
+// older chunks may be omitted.
+func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...*labels.Matcher) *sourceSet {
+	// Clone, because PostingsForMatchers sorts its arguments.
+	p, err := tsdb.PostingsForMatchers(ctx, s.Index, slices.Clone(ms)...)
 	if err != nil {
-		return &selected{err: err, postings: index.EmptyPostings()}
+		return &sourceSet{err: err, postings: index.EmptyPostings()}
 	}
-	out := &selected{source: s, index: s.Index, mint: mint, maxt: maxt, newest: newest && s.Gone == nil, postings: s.ahead(s.Index.SortedPostings(p), true)}
+	out := &sourceSet{source: s, index: s.Index, mint: mint, maxt: maxt, newest: newest && s.Gone == nil, postings: s.withPrefetch(s.Index.SortedPostings(p), true)}
 	if x, ok := s.Index.(newestReader); ok && out.newest {
 		out.index = x.Newest(mint, maxt)
 	}
-	out.known, _ = s.Index.(knowing)
+	out.cache, _ = s.Index.(labelCacher)
 	return out
 }
 
-// knowing is an index that may have the labels of series in memory.
-type knowing interface {
-	// Known returns the labels of a series, if they are there. at is where those of an earlier one were; it is 0 at first.
+// labelCacher is an index reader that may have the labels of some series cached in memory.
+type labelCacher interface {
+	// Known returns the cached labels of a series, if there are any. at is a cursor: pass 0 first,
+	// and then the value that the previous call returned.
 	Known(ref storage.SeriesRef, at int) (ls labels.Labels, now int, ok bool)
 }
 
-func (s *Source) ahead(p index.Postings, withChunks bool) index.Postings {
+func (s *Source) withPrefetch(p index.Postings, withChunks bool) index.Postings {
 	if s.Ahead == nil {
 		return p
 	}
 	return s.Ahead(p, withChunks)
 }
 
-type selected struct {
-	source     *Source
-	index      tsdb.IndexReader
-	known      knowing // may be nil
-	at         int     // see knowing
-	mint, maxt int64
-	newest     bool // only the chunk with the newest sample is needed
-	postings   index.Postings
+type sourceSet struct {
+	source      *Source
+	index       tsdb.IndexReader
+	cache       labelCacher // May be nil.
+	cacheCursor int         // Cursor for labelCacher.Known.
+	mint, maxt  int64
+	newest      bool // Only the chunk with the newest sample is needed.
+	postings    index.Postings
 
-	ref     storage.SeriesRef
-	key     labels.Labels // of the current series
-	passing bool          // key is overwritten by the next one
-	read    bool          // b and metas are of the current series
-	joined  bool          // the current series is a part of that of merged
-	b       labels.ScratchBuilder
-	scratch labels.Labels
-	metas   []chunks.Meta
+	ref          storage.SeriesRef
+	key          labels.Labels // Labels of the current series.
+	keyIsScratch bool          // Whether key points into scratch, which the next series overwrites.
+	decoded      bool          // Whether b and metas hold the current series.
+	merging      bool          // Whether the current series is part of the mergeSet's current series.
+	b            labels.ScratchBuilder
+	scratch      labels.Labels
+	metas        []chunks.Meta
 
-	free []chunks.Meta // of which each series takes a part
-	room []series      // for the next ones
-	cur  *series
-	err  error
+	freeMetas  []chunks.Meta // Unused remainder of the current batch of chunk metas.
+	freeSeries []series      // Unused remainder of the current batch of series.
+	cur        *series
+	err        error
 }
 
-// within returns the chunks, which are in order, that may have samples in the range.
-func within(metas []chunks.Meta, mint, maxt int64) []chunks.Meta {
+// overlappingChunks returns the chunks that overlap [mint, maxt]. metas must be in time order.
+func overlappingChunks(metas []chunks.Meta, mint, maxt int64) []chunks.Meta {
 	from := sort.Search(len(metas), func(i int) bool { return metas[i].MaxTime >= mint })
 	to := from + sort.Search(len(metas)-from, func(i int) bool { return metas[from+i].MinTime > maxt })
 	return metas[from:to]
 }
 
 // Next implements storage.SeriesSet.
-func (s *selected) Next() bool {
+func (s *sourceSet) Next() bool {
 	for s.advance() {
 		if s.cur = s.load(); s.cur != nil {
 			s.cur.labels = s.labels()
@@ -117,22 +128,24 @@ func (s *selected) Next() bool {
 	return false
 }
 
-// advance goes to the next series that matches.
-func (s *selected) advance() bool {
+// advance moves to the next matching series and loads its labels.
+func (s *sourceSet) advance() bool {
 	if s.err != nil || !s.postings.Next() {
 		return false
 	}
-	s.ref, s.read, s.passing = s.postings.At(), false, false
-	if s.known != nil {
+	s.ref, s.decoded, s.keyIsScratch = s.postings.At(), false, false
+	if s.cache != nil {
 		var ok bool
-		if s.key, s.at, ok = s.known.Known(s.ref, s.at); ok {
+		if s.key, s.cacheCursor, ok = s.cache.Known(s.ref, s.cacheCursor); ok {
 			return true
 		}
 	}
 	if !s.decode() {
 		return false
 	}
-	if s.passing = s.source.Mapped; s.passing { // most series are in other sources, too: one of them gives its labels
+	// Avoid allocating the labels. Most series are in other sources too, and one of those can
+	// supply them.
+	if s.keyIsScratch = s.source.Mapped; s.keyIsScratch {
 		s.b.Overwrite(&s.scratch)
 		s.key = s.scratch
 	} else {
@@ -141,26 +154,27 @@ func (s *selected) advance() bool {
 	return true
 }
 
-func (s *selected) decode() bool {
-	s.read = true
+func (s *sourceSet) decode() bool {
+	s.decoded = true
 	s.err = s.index.Series(s.ref, &s.b, &s.metas)
 	return s.err == nil
 }
 
-// labels are those of the current series, to be kept.
-func (s *selected) labels() labels.Labels {
-	if s.passing {
+// labels returns the labels of the current series in a form that the caller may retain.
+func (s *sourceSet) labels() labels.Labels {
+	if s.keyIsScratch {
 		return s.b.Labels()
 	}
 	return s.key
 }
 
-// load returns the current series without its labels, or nil if it has no samples in the range.
-func (s *selected) load() *series {
-	if !s.read && !s.decode() {
+// load returns the current series without its labels. It returns nil on error, or if the series has
+// no samples in the range.
+func (s *sourceSet) load() *series {
+	if !s.decoded && !s.decode() {
 		return nil
 	}
-	found := within(s.metas, s.mint, s.maxt)
+	found := overlappingChunks(s.metas, s.mint, s.maxt)
 	if len(found) == 0 {
 		return nil
 	}
@@ -175,42 +189,44 @@ func (s *selected) load() *series {
 		found = slices.DeleteFunc(found, func(m chunks.Meta) bool {
 			return (tombstones.Interval{Mint: m.MinTime, Maxt: m.MaxTime}).IsSubrange(gone)
 		})
-		if len(found) == 0 { // all is deleted; that its chunks are still there is this node's own business
+		// All samples are deleted. Whether the chunks still exist depends on this node's
+		// compactions and must not affect the result.
+		if len(found) == 0 {
 			return nil
 		}
 	}
 	p := part{source: s.source, ref: s.ref, mint: found[0].MinTime, maxt: found[len(found)-1].MaxTime, until: s.maxt}
 	if len(found) <= s.source.Held {
-		if len(s.free) < len(found) {
-			s.free = make([]chunks.Meta, max(arena, len(found)))
+		if len(s.freeMetas) < len(found) {
+			s.freeMetas = make([]chunks.Meta, max(metaBatchSize, len(found)))
 		}
-		p.chunks = s.free[:copy(s.free, found):len(found)]
-		s.free = s.free[len(found):]
+		p.chunks = s.freeMetas[:copy(s.freeMetas, found):len(found)]
+		s.freeMetas = s.freeMetas[len(found):]
 	}
-	if len(s.room) == 0 {
-		s.room = make([]series, seriesArena)
+	if len(s.freeSeries) == 0 {
+		s.freeSeries = make([]series, seriesBatchSize)
 	}
-	x := &s.room[0]
-	s.room = s.room[1:]
-	x.one[0], x.to = p, everything
+	x := &s.freeSeries[0]
+	s.freeSeries = s.freeSeries[1:]
+	x.one[0], x.trim = p, noTrim
 	x.parts = x.one[:]
 	return x
 }
 
 // At implements storage.SeriesSet.
-func (s *selected) At() storage.Series { return s.cur }
+func (s *sourceSet) At() storage.Series { return s.cur }
 
 // Err implements storage.SeriesSet.
-func (s *selected) Err() error { return cmp.Or(s.err, s.postings.Err()) }
+func (s *sourceSet) Err() error { return cmp.Or(s.err, s.postings.Err()) }
 
 // Warnings implements storage.SeriesSet.
-func (*selected) Warnings() annotations.Annotations { return nil }
+func (*sourceSet) Warnings() annotations.Annotations { return nil }
 
-// part is a series in one source.
+// part is the portion of a series that is stored in one source.
 type part struct {
 	source     *Source
 	ref        storage.SeriesRef
-	mint, maxt int64         // of its chunks in the range of the query
-	until      int64         // the end of that range
-	chunks     []chunks.Meta // nil: too many, see Source.Held
+	mint, maxt int64         // Bounds of the chunks that overlap the query range.
+	until      int64         // End of the query range.
+	chunks     []chunks.Meta // Nil if there are more than Source.Held.
 }

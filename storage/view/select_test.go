@@ -18,8 +18,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
 
-// table has samples of some series in [from, to), each with a value that tells its time.
-func table(rng *rand.Rand, from, to int64) *mem.Table {
+// randomTable returns a memtable with samples of a few series in [from, to). Each value equals its
+// timestamp.
+func randomTable(rng *rand.Rand, from, to int64) *mem.Table {
 	t := mem.New()
 	for s := range 5 {
 		ref := storage.SeriesRef(0)
@@ -36,8 +37,9 @@ func table(rng *rand.Rand, from, to int64) *mem.Table {
 	return t
 }
 
-// Whatever is asked of a series, in whatever order, the answer is that of TSDB's querier, which reads everything.
-func TestSelectAnswersAsTSDB(t *testing.T) {
+// Any sequence of Next and Seek calls returns the same results as TSDB's querier, which reads every
+// chunk.
+func TestSelectMatchesTSDB(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		mint, maxt := rng.Int64N(6000), 6000+rng.Int64N(20000)
@@ -46,14 +48,14 @@ func TestSelectAnswersAsTSDB(t *testing.T) {
 			at := rng.Int64N(20000)
 			gone = gone.Add(tombstones.Interval{Mint: at, Maxt: at + rng.Int64N(4000)})
 		}
-		var sets []*selected
+		var sets []*sourceSet
 		var queriers []storage.Querier
 		all := labels.MustNewMatcher(labels.MatchRegexp, "s", ".+")
 		for from := int64(0); from < 20000; {
 			to := from + 500 + rng.Int64N(12000)
-			samples := table(rng, from, to)
+			samples := randomTable(rng, from, to)
 			r := samples.Reader(0, 1<<40)
-			from = to - rng.Int64N(2)*300 // some overlap
+			from = to - rng.Int64N(2)*300 // Make some of the sources overlap.
 			q, err := tsdb.NewBlockQuerier(r, mint, maxt)
 			require.NoError(t, err)
 			queriers = append(queriers, q)
@@ -65,7 +67,7 @@ func TestSelectAnswersAsTSDB(t *testing.T) {
 			require.NoError(t, err)
 			sets = append(sets, s.find(t.Context(), mint, maxt, false, all))
 		}
-		got := mergeSets(&trimSet{mint: mint, maxt: maxt, note: func(err error) error { return err }}, sets)
+		got := mergeSets(&trimSet{mint: mint, maxt: maxt, onError: func(err error) error { return err }}, sets)
 		want := storage.NewMergeQuerier(queriers, nil, storage.ChainedSeriesMerge).Select(t.Context(), true, nil, all)
 		var it chunkenc.Iterator
 		for want.Next() {
@@ -96,7 +98,7 @@ func TestSelectAnswersAsTSDB(t *testing.T) {
 	}
 }
 
-// Who asks for the newest sample gets the last one that others find in the range.
+// A query for the newest sample returns the last sample that a full query finds in the range.
 func TestNewest(t *testing.T) {
 	note := func(err error) error { return err }
 	all := labels.MustNewMatcher(labels.MatchRegexp, "s", ".+")
@@ -105,12 +107,12 @@ func TestNewest(t *testing.T) {
 		mint := rng.Int64N(20000)
 		maxt := mint + rng.Int64N(3000)
 		gone := tombstones.Intervals{}.Add(tombstones.Interval{Mint: maxt - rng.Int64N(300), Maxt: maxt + rng.Int64N(300) - 200})
-		var every, newest []*selected
+		var every, newest []*sourceSet
 		for from := int64(0); from < 20000; {
 			to := from + 500 + rng.Int64N(12000)
-			samples := table(rng, from, to)
+			samples := randomTable(rng, from, to)
 			r := samples.Reader(0, 1<<40)
-			from = to - rng.Int64N(2)*300 // some overlap
+			from = to - rng.Int64N(2)*300 // Make some of the sources overlap.
 			s := &Source{Held: int(seed % 2 * 64), Rank: uint64(rng.IntN(30) / 29)}
 			if seed%3 == 0 {
 				s.Gone = func(storage.SeriesRef, labels.Labels) (tombstones.Intervals, error) { return gone, nil }
@@ -138,7 +140,7 @@ func TestNewest(t *testing.T) {
 			require.NoError(t, set.Err())
 			return out
 		}
-		want := found(mergeSets(&trimSet{mint: mint, maxt: maxt, note: note}, every))
-		require.Equal(t, want, found(mergeSets(&trimSet{mint: mint, maxt: maxt, newest: true, note: note}, newest)), "seed %d", seed)
+		want := found(mergeSets(&trimSet{mint: mint, maxt: maxt, onError: note}, every))
+		require.Equal(t, want, found(mergeSets(&trimSet{mint: mint, maxt: maxt, newest: true, onError: note}, newest)), "seed %d", seed)
 	}
 }

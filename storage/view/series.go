@@ -15,12 +15,12 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 )
 
-// series has parts that do not overlap, in order of time.
+// series is a storage.Series made of non-overlapping parts in time order.
 type series struct {
 	labels labels.Labels
 	parts  []part
-	one    [1]part // is parts, mostly
-	to     *trimSet
+	one    [1]part // Backing array of parts in the common case of a single part.
+	trim   *trimSet
 }
 
 // Labels implements storage.Series.
@@ -28,60 +28,63 @@ func (s *series) Labels() labels.Labels { return s.labels }
 
 // Iterator implements storage.Series.
 func (s *series) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
-	i := s.iterator(it, s.to.mint)
-	if s.to.newest {
+	i := s.iterator(it, s.trim.mint)
+	if s.trim.newest {
 		i.seekNewest()
 	}
 	return i
 }
 
-// From returns the series without what comes before t. Several goroutines may read it at once, as memtables and blocks allow that.
-func (s *series) From(t int64) storage.Series { return later{s, max(t, s.to.mint)} }
+// From returns the series without its samples before t. Several goroutines may iterate the series
+// concurrently, because memtables and blocks allow concurrent reads.
+func (s *series) From(t int64) storage.Series { return seriesFrom{s, max(t, s.trim.mint)} }
 
-type later struct {
+type seriesFrom struct {
 	*series
 	from int64
 }
 
-func (s later) Iterator(it chunkenc.Iterator) chunkenc.Iterator { return s.iterator(it, s.from) }
+func (s seriesFrom) Iterator(it chunkenc.Iterator) chunkenc.Iterator { return s.iterator(it, s.from) }
 
-// everything leaves samples as they are.
-var everything = &trimSet{mint: math.MinInt64, maxt: math.MaxInt64, note: func(err error) error { return err }}
+// noTrim is the trimSet that leaves samples unchanged.
+var noTrim = &trimSet{mint: math.MinInt64, maxt: math.MaxInt64, onError: func(err error) error { return err }}
 
 func (s *series) iterator(it chunkenc.Iterator, from int64) *iterator {
 	i, ok := it.(*iterator)
 	if !ok {
 		i = &iterator{}
 	}
-	*i = iterator{of: s.labels, parts: s.parts, to: s.to, from: from, plain: i.plain, spare: i.spare, read: i.read[:0], b: i.b}
+	*i = iterator{labels: s.labels, parts: s.parts, trim: s.trim, from: from, raw: i.raw, xor: i.xor, metaBuf: i.metaBuf[:0], b: i.b}
 	return i
 }
 
-// iterator reads a chunk only if a sample in it is asked for.
+// iterator iterates over a series. It reads a chunk only if a sample in it is requested.
 type iterator struct {
-	chunkenc.Iterator         // of the current chunk; nil before the first
-	floats            *floats // the same, if all its samples are asked for as they are
-	to                *trimSet
-	from              int64
-	of                labels.Labels
-	parts             []part               // after the current one
-	in                tsdb.ChunkReader     // of the current part
-	chunks            []chunks.Meta        // of the current part, after the current chunk
-	gone              tombstones.Intervals // of the current part
-	end               int64                // of the current chunk
-	vt                chunkenc.ValueType   // of the current sample
-	ready             bool                 // the current sample is the next one
-	err               error
+	chunkenc.Iterator // Iterator of the current chunk, or nil before the first.
+	// Same as Iterator if the chunk needs no filtering, otherwise nil. Used as a fast path.
+	fast             *xorIterator
+	trim             *trimSet
+	from             int64
+	labels           labels.Labels
+	parts            []part               // Parts after the current one.
+	chunkReader      tsdb.ChunkReader     // Chunk reader of the current part.
+	chunks           []chunks.Meta        // Remaining chunks of the current part.
+	deletedIntervals tombstones.Intervals // Deleted intervals of the current part.
+	end              int64                // Max time of the current chunk.
+	vt               chunkenc.ValueType   // Type of the current sample.
+	// Whether Next must return the current sample without advancing.
+	ready bool
+	err   error
 
-	shown   trimIterator      // of the current chunk, if it needs one
-	plain   chunkenc.Iterator // the newest one that a chunk has given, to be used again
-	spare   *floats           // to be used again
+	trimmed trimIterator      // Wraps the current chunk if it needs trimming.
+	raw     chunkenc.Iterator // Unwrapped iterator of the latest chunk, kept for reuse.
+	xor     *xorIterator      // Kept for reuse.
 	deleted tsdb.DeletedIterator
-	read    []chunks.Meta
+	metaBuf []chunks.Meta
 	b       labels.ScratchBuilder
 }
 
-// open goes on with the next chunk that ends at t or later.
+// open opens the next chunk that ends at or after t, and reports whether there is one.
 func (i *iterator) open(t int64) bool {
 	for i.failure() == nil {
 		i.chunks = i.chunks[sort.Search(len(i.chunks), func(k int) bool { return i.chunks[k].MaxTime >= t }):]
@@ -102,46 +105,46 @@ func (i *iterator) open(t int64) bool {
 func (i *iterator) openPart() {
 	p := &i.parts[0]
 	i.parts = i.parts[1:]
-	i.in, i.chunks, i.gone = p.source.Chunks, p.chunks, nil
+	i.chunkReader, i.chunks, i.deletedIntervals = p.source.Chunks, p.chunks, nil
 	if p.chunks == nil {
-		i.err = p.source.Index.Series(p.ref, &i.b, &i.read)
-		i.chunks = within(i.read, p.mint, p.until)
+		i.err = p.source.Index.Series(p.ref, &i.b, &i.metaBuf)
+		i.chunks = overlappingChunks(i.metaBuf, p.mint, p.until)
 	}
 	if p.source.Gone != nil && i.err == nil {
-		i.gone, i.err = p.source.Gone(p.ref, i.of)
+		i.deletedIntervals, i.err = p.source.Gone(p.ref, i.labels)
 	}
 }
 
 func (i *iterator) openChunk() bool {
 	m := i.chunks[0]
 	i.chunks = i.chunks[1:]
-	c, several, err := i.in.ChunkOrIterable(m)
+	c, several, err := i.chunkReader.ChunkOrIterable(m)
 	if i.err = err; err != nil {
 		return false
 	}
-	i.floats = nil
+	i.fast = nil
 	if x, ok := c.(*chunkenc.XORChunk); ok {
-		if i.spare == nil {
-			i.spare = &floats{}
+		if i.xor == nil {
+			i.xor = &xorIterator{}
 		}
-		i.spare.reset(x.Bytes())
-		i.plain = i.spare
-		if len(i.gone) == 0 && m.MaxTime <= i.to.maxt {
-			i.floats = i.spare
+		i.xor.reset(x.Bytes())
+		i.raw = i.xor
+		if len(i.deletedIntervals) == 0 && m.MaxTime <= i.trim.maxt {
+			i.fast = i.xor
 		}
 	} else if several != nil {
-		i.plain = several.Iterator(nil)
+		i.raw = several.Iterator(nil)
 	} else {
-		i.plain = c.Iterator(i.plain)
+		i.raw = c.Iterator(i.raw)
 	}
-	i.Iterator = i.plain
-	if len(i.gone) > 0 {
-		i.deleted = tsdb.DeletedIterator{Iter: i.Iterator, Intervals: i.gone}
+	i.Iterator = i.raw
+	if len(i.deletedIntervals) > 0 {
+		i.deleted = tsdb.DeletedIterator{Iter: i.Iterator, Intervals: i.deletedIntervals}
 		i.Iterator = &i.deleted
 	}
-	if i.to != everything && (several != nil || !chunkenc.CompatibleValues(c.Encoding(), chunkenc.EncXOR)) {
-		i.shown = trimIterator{Iterator: i.Iterator, set: i.to, started: true}
-		i.Iterator = &i.shown
+	if i.trim != noTrim && (several != nil || !chunkenc.CompatibleValues(c.Encoding(), chunkenc.EncXOR)) {
+		i.trimmed = trimIterator{Iterator: i.Iterator, set: i.trim, started: true}
+		i.Iterator = &i.trimmed
 	}
 	i.end = m.MaxTime
 	return true
@@ -149,7 +152,7 @@ func (i *iterator) openChunk() bool {
 
 // Next implements chunkenc.Iterator.
 func (i *iterator) Next() chunkenc.ValueType {
-	if f := i.floats; f != nil && f.at+1 < f.n {
+	if f := i.fast; f != nil && f.at+1 < f.n {
 		f.at++
 		return chunkenc.ValFloat
 	}
@@ -181,20 +184,21 @@ func (i *iterator) Seek(t int64) chunkenc.ValueType {
 	return i.find(max(t, i.from))
 }
 
-// find goes on with the first sample at t or later of the chunks that come.
+// find moves to the first sample at or after t in the remaining chunks.
 func (i *iterator) find(t int64) chunkenc.ValueType {
 	for i.open(t) {
 		if i.vt = i.Iterator.Seek(t); i.vt != chunkenc.ValNone {
 			return i.inRange()
 		}
 	}
-	i.vt, i.floats = chunkenc.ValNone, nil
+	i.vt, i.fast = chunkenc.ValNone, nil
 	return i.vt
 }
 
-// inRange ends the series with the range.
+// inRange returns the type of the current sample, or ends the iteration if the sample is past the
+// end of the range.
 func (i *iterator) inRange() chunkenc.ValueType {
-	if i.end > i.to.maxt && i.AtT() > i.to.maxt {
+	if i.end > i.trim.maxt && i.AtT() > i.trim.maxt {
 		i.vt, i.chunks, i.parts = chunkenc.ValNone, nil, nil
 	}
 	return i.vt
@@ -202,7 +206,7 @@ func (i *iterator) inRange() chunkenc.ValueType {
 
 // At implements chunkenc.Iterator.
 func (i *iterator) At() (int64, float64) {
-	if f := i.floats; f != nil {
+	if f := i.fast; f != nil {
 		return f.times[f.at], f.values[f.at]
 	}
 	return i.Iterator.At()
@@ -210,7 +214,7 @@ func (i *iterator) At() (int64, float64) {
 
 // AtT implements chunkenc.Iterator.
 func (i *iterator) AtT() int64 {
-	if f := i.floats; f != nil {
+	if f := i.fast; f != nil {
 		return f.times[f.at]
 	}
 	return i.Iterator.AtT()
@@ -218,18 +222,18 @@ func (i *iterator) AtT() int64 {
 
 // AtST implements chunkenc.Iterator.
 func (i *iterator) AtST() int64 {
-	if i.floats != nil {
+	if i.fast != nil {
 		return 0
 	}
 	return i.Iterator.AtST()
 }
 
 // Err implements chunkenc.Iterator.
-func (i *iterator) Err() error { return i.to.note(i.failure()) }
+func (i *iterator) Err() error { return i.trim.onError(i.failure()) }
 
 func (i *iterator) failure() error {
 	if i.err == nil && i.Iterator != nil {
-		return i.plain.Err()
+		return i.raw.Err()
 	}
 	return i.err
 }

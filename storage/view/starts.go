@@ -14,69 +14,73 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// Start timestamps are in chunks that Thanos, and Prometheus before 3.14, cannot read. What goes to them has none.
+// Start timestamps need chunk encodings that Thanos, and Prometheus before 3.14, cannot read. The
+// code in this file removes them from data that is sent to those readers.
 
-// Common tells whether every version of Prometheus and Thanos with native histograms reads chunks in this encoding.
+// Common reports whether every version of Prometheus and Thanos that supports native histograms can
+// read chunks with encoding e.
 func Common(e chunkenc.Encoding) bool {
 	return e == chunkenc.EncXOR || e == chunkenc.EncHistogram || e == chunkenc.EncFloatHistogram
 }
 
-// WithoutStarts hides the start timestamps of samples.
-func WithoutStarts(set storage.SeriesSet) storage.SeriesSet { return withoutStarts{set} }
+// WithoutStarts returns set with the start timestamps of all samples removed.
+func WithoutStarts(set storage.SeriesSet) storage.SeriesSet { return noStartSet{set} }
 
-type withoutStarts struct{ storage.SeriesSet }
+type noStartSet struct{ storage.SeriesSet }
 
-func (s withoutStarts) At() storage.Series {
+func (s noStartSet) At() storage.Series {
 	x := s.SeriesSet.At()
 	return &storage.SeriesEntry{Lset: x.Labels(), SampleIteratorFn: func(it chunkenc.Iterator) chunkenc.Iterator {
-		if old, ok := it.(noStart); ok {
+		if old, ok := it.(noStartIterator); ok {
 			it = old.Iterator
 		}
-		return noStart{x.Iterator(it)}
+		return noStartIterator{x.Iterator(it)}
 	}}
 }
 
-type noStart struct{ chunkenc.Iterator }
+type noStartIterator struct{ chunkenc.Iterator }
 
-func (noStart) AtST() int64 { return 0 }
+func (noStartIterator) AtST() int64 { return 0 }
 
-// CommonChunks returns q with chunks that all readers know, for those contexts that choose names.
+// CommonChunks wraps q so that it only returns chunk encodings for which Common is true,
+// re-encoding chunks as needed. This applies to the Select calls for whose context choose returns
+// true.
 func CommonChunks(q storage.ChunkQuerier, choose func(context.Context) bool) storage.ChunkQuerier {
-	return commonQuerier{q, choose}
+	return compatibleQuerier{q, choose}
 }
 
-type commonQuerier struct {
+type compatibleQuerier struct {
 	storage.ChunkQuerier
 	choose func(context.Context) bool
 }
 
-func (q commonQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
+func (q compatibleQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
 	set := q.ChunkQuerier.Select(ctx, sorted, hints, ms...)
 	if q.choose(ctx) {
-		return commonSet{set}
+		return compatibleSet{set}
 	}
 	return set
 }
 
-type commonSet struct{ storage.ChunkSeriesSet }
+type compatibleSet struct{ storage.ChunkSeriesSet }
 
-func (s commonSet) At() storage.ChunkSeries {
+func (s compatibleSet) At() storage.ChunkSeries {
 	x := s.ChunkSeriesSet.At()
 	return &storage.ChunkSeriesEntry{Lset: x.Labels(), ChunkIteratorFn: func(it chunks.Iterator) chunks.Iterator {
-		if old, ok := it.(*commonChunks); ok {
+		if old, ok := it.(*compatibleChunks); ok {
 			it = old.Iterator
 		}
-		return &commonChunks{Iterator: x.Iterator(it)}
+		return &compatibleChunks{Iterator: x.Iterator(it)}
 	}}
 }
 
-type commonChunks struct {
+type compatibleChunks struct {
 	chunks.Iterator
 	cur chunks.Meta
 	err error
 }
 
-func (c *commonChunks) Next() bool {
+func (c *compatibleChunks) Next() bool {
 	if c.err != nil || !c.Iterator.Next() {
 		return false
 	}
@@ -87,11 +91,12 @@ func (c *commonChunks) Next() bool {
 	return c.err == nil
 }
 
-func (c *commonChunks) At() chunks.Meta { return c.cur }
+func (c *compatibleChunks) At() chunks.Meta { return c.cur }
 
-func (c *commonChunks) Err() error { return errors.Join(c.err, c.Iterator.Err()) }
+func (c *compatibleChunks) Err() error { return errors.Join(c.err, c.Iterator.Err()) }
 
-// recode encodes a chunk anew, without start timestamps. The samples of one fit into one.
+// recode re-encodes a chunk without start timestamps. It returns an error if the samples do not fit
+// into a single chunk, which should not happen.
 func recode(from chunkenc.Chunk) (to chunkenc.Chunk, err error) {
 	it := from.Iterator(nil)
 	var app chunkenc.Appender
@@ -119,7 +124,7 @@ func recode(from chunkenc.Chunk) (to chunkenc.Chunk, err error) {
 		}
 		if err == nil && next != nil {
 			if to = next; !whole {
-				err = fmt.Errorf("the samples of a chunk in the encoding %s do not fit into one without start timestamps", from.Encoding())
+				err = fmt.Errorf("samples of a %s chunk do not fit into a single chunk without start timestamps", from.Encoding())
 			}
 		}
 		if err != nil {

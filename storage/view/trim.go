@@ -1,7 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package view makes series look the same whatever memtables and blocks their samples come from.
+// Package view implements queries over a set of memtables and blocks. It makes the results
+// independent of the physical layout, so that nodes with the same samples return the same results,
+// however they have flushed and compacted them.
 package view
 
 import (
@@ -13,36 +15,38 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// trimSet keeps the series of a set to the closed range [mint, maxt], and hides what depends on the layout: the reset hints and
-// the empty buckets of histograms, which follow chunk boundaries, and, if exact, the type of stale markers. Errors pass
-// through note.
+// trimSet trims the series of a set to the closed range [mint, maxt], and hides details that depend
+// on the physical layout. These are the counter reset hints and empty buckets of histograms, which
+// depend on chunk boundaries, and, if exact is set, the type of stale markers. All errors are
+// passed through onError.
 type trimSet struct {
 	storage.SeriesSet
 	mint, maxt int64
 	exact      bool
-	newest     bool // only the newest sample of each series is asked for
-	note       func(error) error
+	newest     bool // Only the newest sample of each series is needed.
+	onError    func(error) error
 }
 
-// At implements storage.SeriesSet. A series of this package trims itself: an iterator around its own would take much time for each sample.
+// At implements storage.SeriesSet. A *series does its own trimming, because wrapping its iterator
+// would add significant overhead per sample.
 func (s *trimSet) At() storage.Series {
 	x := s.SeriesSet.At()
 	if own, ok := x.(*series); ok {
-		own.to = s
+		own.trim = s
 		return own
 	}
 	return &trimSeries{x, s, s.mint}
 }
 
-func (s *trimSet) Err() error { return s.note(s.SeriesSet.Err()) }
+func (s *trimSet) Err() error { return s.onError(s.SeriesSet.Err()) }
 
 type trimSeries struct {
 	storage.Series
 	set  *trimSet
-	from int64 // not before the start of the set
+	from int64 // At least set.mint.
 }
 
-// From is that of series.
+// From is like series.From.
 func (s *trimSeries) From(t int64) storage.Series {
 	return &trimSeries{s.Series, s.set, max(t, s.from)}
 }
@@ -61,10 +65,10 @@ type trimIterator struct {
 	set     *trimSet
 	from    int64
 	started bool
-	stale   bool // the current sample is a histogram stale marker, shown as a float
+	stale   bool // The current sample is a histogram stale marker that is returned as a float.
 }
 
-func (t *trimIterator) Err() error { return t.set.note(t.Iterator.Err()) }
+func (t *trimIterator) Err() error { return t.set.onError(t.Iterator.Err()) }
 
 func (t *trimIterator) Next() chunkenc.ValueType {
 	if !t.started {
@@ -103,8 +107,8 @@ func (t *trimIterator) At() (int64, float64) {
 	return t.Iterator.At()
 }
 
-// AtHistogram implements chunkenc.Iterator. Without memory of the caller's, TSDB's iterators return their own, and go on
-// from what is in it: Compact would change that.
+// AtHistogram implements chunkenc.Iterator. It always passes a histogram to the underlying
+// iterator. Given nil, TSDB's iterators return their internal state, which Compact would corrupt.
 func (t *trimIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Histogram) {
 	if h == nil {
 		h = &histogram.Histogram{}
@@ -127,8 +131,8 @@ func (t *trimIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *hi
 	return ts, h.Compact(0)
 }
 
-// NonEmpty drops series without samples and ends after limit series (0: no
-// limit).
+// NonEmpty returns set without the series that have no samples. If limit is not 0, it returns at
+// most that many series.
 func NonEmpty(set storage.SeriesSet, limit int) storage.SeriesSet {
 	return &nonEmptySet{SeriesSet: set, limit: limit}
 }
