@@ -37,13 +37,16 @@ func (b *block) viewLocked() blockView { return blockView{b, b.deleteState} }
 
 // newBlock wraps b and takes over the caller's pin on it.
 func newBlock(b *blocks.Block, dels []Deletion) *block {
-	return &block{Block: b, deleteState: deleteState{tombs: blocks.NewTombstones(), deletes: overlappingDeletes(dels, b.MinTime(), b.MaxTime()-1)}}
+	return &block{Block: b, deleteState: deleteState{
+		tombs:   blocks.NewTombstones(),
+		deletes: overlappingDeletes(dels, b.MinTime(), b.MaxTime()-1),
+	}}
 }
 
 // loadBlock hard-links the block f from dir into the store's directory, opens it and reads its
 // tombstones.
 func (s *storeState) loadBlock(dir string, f blocks.Files) (*block, error) {
-	dead, err := blocks.ReadTombstones(f.Dir(dir))
+	tombs, err := blocks.ReadTombstones(f.Dir(dir))
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +55,7 @@ func (s *storeState) loadBlock(dir string, f blocks.Files) (*block, error) {
 		return nil, err
 	}
 	out := newBlock(b, nil)
-	out.tombs = dead
+	out.tombs = tombs
 	return out, nil
 }
 

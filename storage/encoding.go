@@ -42,7 +42,7 @@ func (s *storeState) readable(e chunkenc.Encoding) bool {
 // makeCompatible rewrites the block in dir in place if it has chunks that some versions of
 // Prometheus or Thanos cannot read.
 func makeCompatible(ctx context.Context, dir string) error {
-	common := true
+	compatible := true
 	err := withBlock(dir, func(b *tsdb.Block) error {
 		return eachSeries(b, func(x blockSeries) error {
 			for _, m := range x.chunks {
@@ -50,12 +50,12 @@ func makeCompatible(ctx context.Context, dir string) error {
 				if err != nil {
 					return err
 				}
-				common = common && view.Common(c.Encoding())
+				compatible = compatible && view.Common(c.Encoding())
 			}
 			return ctx.Err()
 		})
 	})
-	if err != nil || common {
+	if err != nil || compatible {
 		return err
 	}
 	return Reencode(ctx, dir, false)
@@ -64,7 +64,7 @@ func makeCompatible(ctx context.Context, dir string) error {
 // Reencode rewrites the block in dir in place, using the oldest chunk encoding that can hold each
 // sample. Start timestamps are kept only if starts is true.
 func Reencode(ctx context.Context, dir string, starts bool) error {
-	made := dir + "-older"
+	tmpDir := dir + "-older"
 	err := withBlock(dir, func(b *tsdb.Block) (err error) {
 		q, err := tsdb.NewBlockQuerier(b, math.MinInt64, math.MaxInt64)
 		if err != nil {
@@ -74,7 +74,7 @@ func Reencode(ctx context.Context, dir string, starts bool) error {
 		all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 		m := b.Meta()
 		m.Stats = tsdb.BlockStats{}
-		_, err = blocks.Write(ctx, made, m, func() storage.SeriesSet {
+		_, err = blocks.Write(ctx, tmpDir, m, func() storage.SeriesSet {
 			set := q.Select(ctx, true, nil, all)
 			if starts {
 				return set
@@ -86,5 +86,5 @@ func Reencode(ctx context.Context, dir string, starts bool) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(dir), os.Rename(made, dir), durable.SyncTree(dir))
+	return errors.Join(os.RemoveAll(dir), os.Rename(tmpDir, dir), durable.SyncTree(dir))
 }

@@ -36,12 +36,12 @@ func (s *storeState) FlushOne() (bool, error) {
 	s.mu.RUnlock()
 	defer m.release()
 
-	made, err := s.flushMemtable(m)
+	flushed, err := s.flushMemtable(m)
 	if err != nil {
 		return true, s.reportWriteError(err)
 	}
 	fault.Point(fault.FlushBeforeInstall)
-	s.installFlushed(m, made)
+	s.installFlushed(m, flushed)
 	fault.Point(fault.FlushAfterInstall)
 	s.metrics.flushes.Inc()
 	kick(s.kickCompact)
@@ -49,7 +49,7 @@ func (s *storeState) FlushOne() (bool, error) {
 }
 
 // installFlushed replaces a memtable with its flushed blocks, which inherit its deletes.
-func (s *storeState) installFlushed(m *memtable, made []*blocks.Block) {
+func (s *storeState) installFlushed(m *memtable, flushed []*blocks.Block) {
 	s.mu.Lock()
 	i := slices.Index(s.frozen, m)
 	if i < 0 { // The store was reset during the flush.
@@ -61,7 +61,7 @@ func (s *storeState) installFlushed(m *memtable, made []*blocks.Block) {
 		dels = nil
 	}
 	var fresh []*block
-	for _, b := range made {
+	for _, b := range flushed {
 		b.Pin()
 		fresh = append(fresh, newBlock(b, dels))
 	}
@@ -86,10 +86,10 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 		return m.blocks, nil
 	}
 	start := time.Now()
-	made := []*blocks.Block{}
+	flushed := []*blocks.Block{}
 	defer func() {
 		if err != nil { // If the disk is full, the next attempt needs the space.
-			for _, b := range made {
+			for _, b := range flushed {
 				b.Unpin()
 			}
 		}
@@ -99,7 +99,7 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 		lo, hi := max(p*partition, mint), min((p+1)*partition-1, maxt)
 		b, err := s.folder.Make(s.ctx, tsdb.BlockMeta{MinTime: lo, MaxTime: hi + 1}, m.pos, m.Samples()*bytesPerSample, m.Reader(lo, hi))
 		if b != nil {
-			made = append(made, b)
+			flushed = append(flushed, b)
 		}
 		if s.opts.afterWrite != nil {
 			err = s.opts.afterWrite(err)
@@ -109,11 +109,11 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 		}
 	}
 	s.metrics.flushSeconds.Observe(time.Since(start).Seconds())
-	if len(made) > 0 { // Queries for recent data only read the newest block, so cache only its labels.
-		if err := made[len(made)-1].Remember(s.ctx, m.Ordered()); err != nil {
+	if len(flushed) > 0 { // Queries for recent data only read the newest block, so cache only its labels.
+		if err := flushed[len(flushed)-1].Remember(s.ctx, m.Ordered()); err != nil {
 			return nil, fmt.Errorf("flush memtable: %w", err)
 		}
 	}
-	m.blocks = made
-	return made, nil
+	m.blocks = flushed
+	return flushed, nil
 }

@@ -59,11 +59,11 @@ func (s *Store) rotateMemtable(next *memtable) {
 
 // stallLocked blocks the apply goroutine while behind returns true, or until the store is closed.
 // s.mu must be held for writing; it is released while waiting.
-func (s *Store) stallLocked(why string, behind func() bool) error {
+func (s *Store) stallLocked(msg string, behind func() bool) error {
 	if s.opts.Manual || !behind() {
 		return nil
 	}
-	s.opts.Logger.Warn(why)
+	s.opts.Logger.Warn(msg)
 	start := time.Now()
 	for behind() && !s.closed {
 		s.drained.Wait()

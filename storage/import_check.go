@@ -12,11 +12,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -66,9 +63,9 @@ func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime
 	}
 	// Rewrite the block so that we build the index ourselves and do not depend on what another
 	// writer included or omitted. Chunks are copied byte for byte.
-	var made blocks.Files
+	var written blocks.Files
 	err = withBlock(src, func(b *tsdb.Block) (err error) {
-		made, err = s.folder.Write(ctx, dst, tsdb.BlockMeta{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, b.Size(), b)
+		written, err = s.folder.Write(ctx, dst, tsdb.BlockMeta{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, b.Size(), b)
 		return err
 	})
 	switch {
@@ -76,10 +73,10 @@ func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime
 		return Prepared{}, ctx.Err()
 	case err != nil:
 		return Prepared{}, fmt.Errorf("%w: %s: %w", ErrImport, m.ULID, err)
-	case len(made.Files) == 0:
+	case len(written.Files) == 0:
 		return Prepared{}, fmt.Errorf("%w: %s has no samples", ErrImport, m.ULID)
 	}
-	dir := made.Dir(dst)
+	dir := written.Dir(dst)
 	c := blockChecker{ctx: ctx, readable: s.readable, maxTime: maxTime, mint: math.MaxInt64, maxt: math.MinInt64}
 	if err := withBlock(dir, c.checkBlock); err != nil {
 		err = errors.Join(err, os.RemoveAll(dir))
@@ -89,13 +86,14 @@ func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime
 		return Prepared{}, fmt.Errorf("%w: %s: %w", ErrImport, m.ULID, err)
 	}
 	out := Prepared{Series: c.nSeries, Samples: c.nSamples}
-	out.Files, err = finalizeMeta(dir, made, c.mint, c.maxt)
+	out.Files, err = finalizeMeta(dir, written, c.mint, c.maxt)
 	return out, err
 }
 
 // errHasTombstones means that a block has deleted samples, so it must be rewritten and not linked.
 var errHasTombstones = errors.New("block has tombstones")
 
+// linkTrusted validates the chunk metadata of a trusted block and hard-links it into dst.
 func (s *storeState) linkTrusted(ctx context.Context, src, dst string, maxTime int64) (out Prepared, err error) {
 	c := blockChecker{ctx: ctx, readable: s.readable, maxTime: maxTime, trusted: true, mint: math.MaxInt64, maxt: math.MinInt64}
 	err = withBlock(src, func(b *tsdb.Block) error {
@@ -107,16 +105,16 @@ func (s *storeState) linkTrusted(ctx context.Context, src, dst string, maxTime i
 	if err != nil {
 		return out, err
 	}
-	made, err := blocks.Sum(src, blocks.Files{ULID: ulid.Make()})
+	written, err := blocks.Sum(src, blocks.Files{ULID: ulid.Make()})
 	if err != nil {
 		return out, err
 	}
-	dir := made.Dir(dst)
-	if made, err = made.Link(src, dst, nil); err != nil {
+	dir := written.Dir(dst)
+	if written, err = written.Link(src, dst, nil); err != nil {
 		return out, errors.Join(err, os.RemoveAll(dir))
 	}
 	out = Prepared{Series: c.nSeries, Samples: c.nSamples}
-	out.Files, err = finalizeMeta(dir, made, c.mint, c.maxt)
+	out.Files, err = finalizeMeta(dir, written, c.mint, c.maxt)
 	return out, err
 }
 
@@ -186,7 +184,8 @@ func (c *blockChecker) checkSamples(x blockSeries) error {
 		}
 		if c.trusted {
 			if m.MinTime <= last || m.MaxTime > c.maxTime {
-				return fmt.Errorf("chunk from %d to %d is in the future or overlaps the previous chunk, which ends at %d", m.MinTime, m.MaxTime, last)
+				return fmt.Errorf("chunk from %d to %d is in the future or overlaps the previous chunk, which ends at %d",
+					m.MinTime, m.MaxTime, last)
 			}
 			last = m.MaxTime
 			c.nSamples += uint64(chk.NumSamples())
@@ -221,57 +220,4 @@ func (c *blockChecker) checkSamples(x blockSeries) error {
 		c.mint, c.maxt = min(c.mint, m.MinTime), max(c.maxt, m.MaxTime)
 	}
 	return nil
-}
-
-// blockSeries is one series of a block.
-type blockSeries struct {
-	ref    storage.SeriesRef
-	labels labels.Labels
-	chunks []chunks.Meta // In time order. Never empty.
-	reader tsdb.ChunkReader
-}
-
-// eachSeries calls f for each series of the block in label order, ignoring tombstones. f may retain
-// the labels, but no other field of its argument.
-func eachSeries(b *tsdb.Block, f func(blockSeries) error) error {
-	ir, err := b.Index()
-	if err != nil {
-		return err
-	}
-	defer ir.Close()
-	cr, err := b.Chunks()
-	if err != nil {
-		return err
-	}
-	defer cr.Close()
-	k, v := index.AllPostingsKey()
-	p, err := ir.Postings(context.Background(), k, v)
-	if err != nil {
-		return err
-	}
-	p = ir.SortedPostings(p)
-	x := blockSeries{reader: cr}
-	var sb labels.ScratchBuilder
-	for p.Next() {
-		x.ref = p.At()
-		if err := ir.Series(x.ref, &sb, &x.chunks); err != nil {
-			return err
-		}
-		x.labels = sb.Labels()
-		if len(x.chunks) == 0 {
-			return fmt.Errorf("series %s has no chunks", x.labels)
-		}
-		if err := f(x); err != nil {
-			return err
-		}
-	}
-	return p.Err()
-}
-
-func (x blockSeries) open(m chunks.Meta) (chunkenc.Chunk, error) {
-	c, iterable, err := x.reader.ChunkOrIterable(m)
-	if err == nil && iterable != nil {
-		err = errors.New("block returned an iterable instead of a chunk")
-	}
-	return c, err
 }

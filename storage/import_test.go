@@ -83,32 +83,65 @@ func TestExistingSamplesWinOverImport(t *testing.T) {
 	const m = int64(60_000)
 	for name, tc := range map[string]struct {
 		before, after func(x *tester)
-		refused       int64
+		duplicates    int64
 		want          string
 	}{
-		"nothing":       {refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"freeze":        {before: (*tester).freeze, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"flush":         {before: (*tester).freezeFlush, after: (*tester).freezeFlush, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"write before":  {before: func(x *tester) { x.add("a", base+7*m, 1) }, refused: 5, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=1 8=-5 9=-5\n"},
-		"delete before": {before: func(x *tester) { x.delete("a", base+3*m, base+5*m) }, refused: 3, want: "a: 0=0 1=1 2=2 3=-5 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"delete after":  {after: func(x *tester) { x.delete("a", base+3*m, base+5*m) }, refused: 4, want: "a: 0=0 1=1 2=2 6=-5 7=-5 8=-5 9=-5\n"},
-		"rewrite after": {after: func(x *tester) { x.delete("a", base+3*m, base+5*m); x.add("a", base+4*m, 77) }, refused: 4, want: "a: 0=0 1=1 2=2 4=77 6=-5 7=-5 8=-5 9=-5\n"},
+		"nothing": {duplicates: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
+		"freeze": {
+			before:     (*tester).freeze,
+			duplicates: 4,
+			want:       "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n",
+		},
+		"flush": {
+			before:     (*tester).freezeFlush,
+			after:      (*tester).freezeFlush,
+			duplicates: 4,
+			want:       "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n",
+		},
+		"write before": {
+			before:     func(x *tester) { x.add("a", base+7*m, 1) },
+			duplicates: 5,
+			want:       "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=1 8=-5 9=-5\n",
+		},
+		"delete before": {
+			before:     func(x *tester) { x.delete("a", base+3*m, base+5*m) },
+			duplicates: 3,
+			want:       "a: 0=0 1=1 2=2 3=-5 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n",
+		},
+		"delete after": {
+			after:      func(x *tester) { x.delete("a", base+3*m, base+5*m) },
+			duplicates: 4,
+			want:       "a: 0=0 1=1 2=2 6=-5 7=-5 8=-5 9=-5\n",
+		},
+		"rewrite after": {
+			after:      func(x *tester) { x.delete("a", base+3*m, base+5*m); x.add("a", base+4*m, 77) },
+			duplicates: 4,
+			want:       "a: 0=0 1=1 2=2 4=77 6=-5 7=-5 8=-5 9=-5\n",
+		},
 		"compaction after": {after: func(x *tester) {
 			x.fill("z", base+9*partition, 1)
 			x.freezeFlush()
 			x.compactAll()
 			x.delete("z", base, math.MaxInt64)
-		}, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"clean after":  {before: (*tester).freezeFlush, after: func(x *tester) { require.NoError(x.t, x.Clean(x.t.Context())) }, refused: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
-		"reset before": {before: func(x *tester) { require.NoError(x.t, x.reset("", nil, NoTime)) }, want: "a: 0=-5 1=-5 2=-5 3=-5 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
+		}, duplicates: 4, want: "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n"},
+		"clean after": {
+			before:     (*tester).freezeFlush,
+			after:      func(x *tester) { require.NoError(x.t, x.Clean(x.t.Context())) },
+			duplicates: 4,
+			want:       "a: 0=0 1=1 2=2 3=3 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n",
+		},
+		"reset before": {
+			before: func(x *tester) { require.NoError(x.t, x.reset("", nil, NoTime)) },
+			want:   "a: 0=-5 1=-5 2=-5 3=-5 4=-5 5=-5 6=-5 7=-5 8=-5 9=-5\n",
+		},
 	} {
-		for _, ahead := range []bool{false, true} {
-			t.Run(fmt.Sprint(name, " preloaded: ", ahead), func(t *testing.T) {
+		for _, preload := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, " preloaded: ", preload), func(t *testing.T) {
 				x := openManual(t)
 				x.fill("a", base, 4)
 				dir := filepath.Dir(x.opts.Dir)
 				p := x.prepared(dir, base, 10, -5)
-				if ahead {
+				if preload {
 					require.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{p.Files}))
 				}
 				if tc.before != nil {
@@ -132,7 +165,7 @@ func TestExistingSamplesWinOverImport(t *testing.T) {
 				snap := x.Snapshot()
 				defer snap.Release()
 				x.deduplicateAll()
-				require.Equal(t, ImportStats{Added: 10 - tc.refused, Refused: tc.refused}, <-done)
+				require.Equal(t, ImportStats{Added: 10 - tc.duplicates, Refused: tc.duplicates}, <-done)
 				require.Equal(t, tc.want, x.all())
 				require.Equal(t, tc.want, lookedUp())
 				require.NoError(t, x.scrub(rate.NewLimiter(rate.Inf, blocks.ReadSize)))
@@ -161,9 +194,9 @@ func TestDeleteRacesImport(t *testing.T) {
 	x.freezeFlush()
 	dir := filepath.Dir(x.opts.Dir)
 	p := x.prepared(dir, base, 10, -5)
-	ended := make(chan struct{})
+	finished := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(finished)
 		for range 50 {
 			assert.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{p.Files}))
 		}
@@ -171,18 +204,18 @@ func TestDeleteRacesImport(t *testing.T) {
 	for range 100 {
 		x.delete("a", base+1, base+1) // Between two samples, so nothing is deleted.
 	}
-	<-ended
+	<-finished
 	done := x.beginImport(dir, p)
-	ended = make(chan struct{})
+	finished = make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(finished)
 		_, err := x.CompareOne()
 		assert.NoError(t, err)
 	}()
 	for len(done) == 0 {
 		x.delete("a", base+1, base+1)
 	}
-	<-ended
+	<-finished
 	require.Equal(t, ImportStats{Refused: 10}, <-done)
 }
 

@@ -5,8 +5,6 @@ package storage
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/prometheus/prometheus/tsdb"
 
@@ -25,23 +23,15 @@ func LinkBlock(ctx context.Context, src, dst string, f blocks.Files, dels []Dele
 	case f.InMemory():
 		return deleteFromMemFile(ctx, f, src, dst, dels)
 	}
-	dead, err := blocks.ReadTombstones(dir)
+	tombs, err := blocks.ReadTombstones(dir)
 	if err == nil {
 		err = withBlock(dir, func(b *tsdb.Block) (err error) {
-			dead, err = computeTombstones(ctx, b, deleteState{tombs: dead, deletes: dels}, nil)
+			tombs, err = computeTombstones(ctx, b, deleteState{tombs: tombs, deletes: dels}, nil)
 			return err
 		})
 	}
 	if err != nil {
 		return blocks.Files{}, err
 	}
-	return f.Link(dir, dst, dead)
-}
-
-func withBlock(dir string, f func(*tsdb.Block) error) error {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
-	if err != nil {
-		return fmt.Errorf("open block %s: %w", dir, err)
-	}
-	return errors.Join(f(b), b.Close())
+	return f.Link(dir, dst, tombs)
 }

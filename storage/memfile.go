@@ -107,7 +107,7 @@ func deleteFromMemFile(ctx context.Context, f blocks.Files, src, dst string, del
 		return blocks.Files{}, err
 	}
 	defer r.Close()
-	left := mem.New()
+	kept := mem.New()
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	set := x.source(r, mint, maxt).Select(ctx, mint, maxt, all)
 	var it chunkenc.Iterator
@@ -116,16 +116,16 @@ func deleteFromMemFile(ctx context.Context, f blocks.Files, src, dst string, del
 		it = set.At().Iterator(it)
 		for vt := it.Next(); vt != chunkenc.ValNone; vt = it.Next() {
 			if ref == 0 {
-				ref = left.Add(set.At().Labels())
+				ref = kept.Add(set.At().Labels())
 			}
-			left.Append(ref, mem.Sample(SampleAt(it, vt)))
+			kept.Append(ref, mem.Sample(SampleAt(it, vt)))
 		}
 		if err := it.Err(); err != nil {
 			return blocks.Files{}, err
 		}
 	}
-	if err := errors.Join(set.Err(), left.Commit()); err != nil {
+	if err := errors.Join(set.Err(), kept.Commit()); err != nil {
 		return blocks.Files{}, err
 	}
-	return writeMemFile(ctx, dst, left.Mark(), f)
+	return writeMemFile(ctx, dst, kept.Mark(), f)
 }

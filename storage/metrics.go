@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 )
 
+// metrics holds the metrics that the store updates. The others are computed at scrape time.
 type metrics struct {
 	freezes, flushes, compactions, cleanedBlocks, deletes prometheus.Counter
 	flushFailures, compactionFailures                     prometheus.Counter
@@ -52,10 +53,18 @@ func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
 		}
 		return n
 	})
-	gauge("frozen_memtables", "Number of frozen memtables waiting to be flushed.", func(s *storeState) float64 { return float64(len(s.frozen)) })
-	gauge("frozen_memtables_limit", "Number of frozen memtables at which writes stall.", func(*storeState) float64 { return maxFrozen })
-	gauge("blocks", "Number of blocks on disk.", func(s *storeState) float64 { return float64(len(s.blocks)) })
-	gauge("blocks_bytes", "Total size of all blocks on disk in bytes.", func(s *storeState) float64 { return float64(s.blocksSizeLocked()) })
+	gauge("frozen_memtables", "Number of frozen memtables waiting to be flushed.", func(s *storeState) float64 {
+		return float64(len(s.frozen))
+	})
+	gauge("frozen_memtables_limit", "Number of frozen memtables at which writes stall.", func(*storeState) float64 {
+		return maxFrozen
+	})
+	gauge("blocks", "Number of blocks on disk.", func(s *storeState) float64 {
+		return float64(len(s.blocks))
+	})
+	gauge("blocks_bytes", "Total size of all blocks on disk in bytes.", func(s *storeState) float64 {
+		return float64(s.blocksSizeLocked())
+	})
 	blocks := func(name, help string, counts func(*block) bool) {
 		gauge(name, help, func(s *storeState) (n float64) {
 			for _, b := range s.blocks {
@@ -66,7 +75,9 @@ func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
 			return n
 		})
 	}
-	blocks("blocks_with_tombstones", "Number of blocks that contain deleted samples.", func(b *block) bool { return b.numTombstones() > 0 })
+	blocks("blocks_with_tombstones", "Number of blocks that contain deleted samples.", func(b *block) bool {
+		return b.numTombstones() > 0
+	})
 	blocks("unsettled_blocks", "Number of blocks with deletes or import duplicates not yet resolved into tombstones.",
 		func(b *block) bool { return len(b.deletes) > 0 || b.dedup != nil })
 	return &metrics{
@@ -77,14 +88,22 @@ func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
 		deletes:            counter("deletes_total", "Total number of deletes applied."),
 		flushFailures:      counter("flush_failures_total", "Total number of failed memtable flushes."),
 		compactionFailures: counter("merge_failures_total", "Total number of failed block compactions."),
-		resolveFailures:    counter("settle_failures_total", "Total number of failures to resolve deletes or import duplicates into tombstones."),
-		scrubFailures:      counter("scrub_failures_total", "Total number of scrubs that could not read all block files."),
-		flushSeconds:       seconds("flush_seconds", "Duration of memtable flushes in seconds."),
-		compactionSeconds:  seconds("merge_seconds", "Duration of block compactions in seconds."),
-		stallSeconds:       counter("freeze_stall_seconds_total", "Total time in seconds that writes stalled waiting for memtables to be flushed or deletes to be resolved."),
-		scrubs:             counter("scrubs_total", "Total number of scrubs. A scrub verifies the checksums of all blocks."),
-		scrubSeconds:       f.NewGauge(prometheus.GaugeOpts{Name: "deucalion_storage_scrub_seconds", Help: "Duration of the last scrub in seconds."}),
-		corrupt:            f.NewGauge(prometheus.GaugeOpts{Name: "deucalion_storage_damaged", Help: "1 if a block on disk is corrupt, 0 otherwise."}),
-		compactor:          tsdb.NewCompactorMetrics(reg),
+		resolveFailures: counter("settle_failures_total",
+			"Total number of failures to resolve deletes or import duplicates into tombstones."),
+		scrubFailures:     counter("scrub_failures_total", "Total number of scrubs that could not read all block files."),
+		flushSeconds:      seconds("flush_seconds", "Duration of memtable flushes in seconds."),
+		compactionSeconds: seconds("merge_seconds", "Duration of block compactions in seconds."),
+		stallSeconds: counter("freeze_stall_seconds_total",
+			"Total time in seconds that writes stalled waiting for memtables to be flushed or deletes to be resolved."),
+		scrubs: counter("scrubs_total", "Total number of scrubs. A scrub verifies the checksums of all blocks."),
+		scrubSeconds: f.NewGauge(prometheus.GaugeOpts{
+			Name: "deucalion_storage_scrub_seconds",
+			Help: "Duration of the last scrub in seconds.",
+		}),
+		corrupt: f.NewGauge(prometheus.GaugeOpts{
+			Name: "deucalion_storage_damaged",
+			Help: "1 if a block on disk is corrupt, 0 otherwise.",
+		}),
+		compactor: tsdb.NewCompactorMetrics(reg),
 	}
 }

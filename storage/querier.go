@@ -75,3 +75,17 @@ type chunkQuerier struct{ *querier }
 func (q chunkQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
 	return storage.NewSeriesSetToChunkSet(q.querier.Select(ctx, true, hints, ms...))
 }
+
+// addBlock adds a block to q. The block does not have to be installed.
+func (q *querier) addBlock(h blockView) error {
+	if !h.b.OverlapsClosedInterval(q.MinTime, q.MaxTime) {
+		return nil
+	}
+	t := h.tier()
+	r, err := t.open()
+	if err != nil {
+		return err
+	}
+	q.add(t, r)
+	return nil
+}

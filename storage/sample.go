@@ -101,9 +101,11 @@ func (a Sample) Same(b Sample) bool {
 	case a.IsStale() || b.IsStale():
 		return a.IsStale() && b.IsStale()
 	case a.H != nil:
-		return b.H != nil && a.H.Copy().Compact(0).Equals(b.H.Copy().Compact(0)) && (a.H.CounterResetHint == histogram.GaugeType) == (b.H.CounterResetHint == histogram.GaugeType)
+		return b.H != nil && a.H.Copy().Compact(0).Equals(b.H.Copy().Compact(0)) &&
+			(a.H.CounterResetHint == histogram.GaugeType) == (b.H.CounterResetHint == histogram.GaugeType)
 	case a.FH != nil:
-		return b.FH != nil && a.FH.Copy().Compact(0).Equals(b.FH.Copy().Compact(0)) && (a.FH.CounterResetHint == histogram.GaugeType) == (b.FH.CounterResetHint == histogram.GaugeType)
+		return b.FH != nil && a.FH.Copy().Compact(0).Equals(b.FH.Copy().Compact(0)) &&
+			(a.FH.CounterResetHint == histogram.GaugeType) == (b.FH.CounterResetHint == histogram.GaugeType)
 	default:
 		return b.H == nil && b.FH == nil && math.Float64bits(a.V) == math.Float64bits(b.V)
 	}

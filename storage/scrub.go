@@ -73,3 +73,8 @@ func (s *storeState) scrub(l *rate.Limiter) error {
 	}
 	return errors.Join(errs...)
 }
+
+// Scrub starts verifying the checksums of all blocks in the background, without waiting for the
+// next scrub interval. Corruption is reported to Options.OnDamage. Scrub does nothing if
+// Options.Manual is set.
+func (s *storeState) Scrub() { kick(s.kickScrub) }

@@ -5,12 +5,7 @@ package storage
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
-	"errors"
-	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -199,10 +194,10 @@ func TestScrubOnDemand(t *testing.T) {
 		return err
 	}
 	for name, tc := range map[string]struct {
-		file  string
-		every time.Duration
-		meet  func(x *tester) error
-		says  string
+		file    string
+		every   time.Duration
+		trigger func(x *tester) error
+		wantErr string
 	}{
 		"look-up":              {chunksFile, 0, lookUp, durable.ErrDamaged.Error()},
 		"look-up in the index": {indexFile, 0, lookUp, durable.ErrDamaged.Error()},
@@ -232,8 +227,8 @@ func TestScrubOnDemand(t *testing.T) {
 				default:
 				}
 			}}, tc.file)
-			if err := tc.meet(x); tc.says != "" {
-				require.ErrorContains(t, err, tc.says)
+			if err := tc.trigger(x); tc.wantErr != "" {
+				require.ErrorContains(t, err, tc.wantErr)
 			}
 			select {
 			case err := <-found:
@@ -270,23 +265,4 @@ func TestUnreadableIsNotDamaged(t *testing.T) {
 	require.Empty(t, found)
 	require.NoError(t, os.Remove(filepath.Join(block.Dir(), indexFile)))
 	require.ErrorIs(t, x.scrub(rate.NewLimiter(rate.Inf, blocks.ReadSize)), durable.ErrDamaged, "a missing file must count as corruption")
-}
-
-func TestRefused(t *testing.T) {
-	for _, err := range []error{
-		syscall.EACCES, syscall.EPERM, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EIO, syscall.ETIMEDOUT, syscall.EAGAIN,
-		syscall.ESTALE, syscall.ENOSPC, syscall.EROFS, os.ErrDeadlineExceeded, context.DeadlineExceeded, context.Canceled,
-	} {
-		require.True(t, durable.Refused(fmt.Errorf("open index: %w", &fs.PathError{Op: "open", Path: "index", Err: err})), err)
-	}
-	for _, err := range []error{
-		nil, syscall.ENOENT, io.ErrUnexpectedEOF, io.EOF, errors.New("checksum mismatch"), syscall.EINVAL, syscall.ENOTDIR,
-		errors.Join(durable.ErrDamaged, syscall.EMFILE),
-	} {
-		require.False(t, durable.Refused(err), err)
-	}
-	require.ErrorContains(t, durable.Explain(syscall.EACCES, "/data"), "chown -R")
-	require.ErrorContains(t, durable.Explain(durable.Explain(syscall.EMFILE, "/data"), "/data"), "LimitNOFILE")
-	require.Equal(t, io.EOF, durable.Explain(io.EOF, "/data"))
-	require.NoError(t, durable.Explain(nil, "/data"))
 }

@@ -93,11 +93,11 @@ func (p *Snapshot) Release() {
 func (p *Snapshot) Flush() error {
 	for len(p.mems) > 0 {
 		f := p.mems[0]
-		made, err := p.s.flushMemtable(f.m)
+		written, err := p.s.flushMemtable(f.m)
 		if err != nil {
 			return p.s.reportWriteError(err)
 		}
-		for _, b := range made {
+		for _, b := range written {
 			b.Pin()
 			p.blocks = append(p.blocks, newBlock(b, f.deletes).viewLocked())
 		}
@@ -131,9 +131,9 @@ func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files
 // PersistCommon is like PersistClean, but drops start timestamps and only writes chunk encodings
 // that every version of Prometheus and Thanos can read.
 func (p *Snapshot) PersistCommon(ctx context.Context, dst string) error {
-	made, err := p.PersistClean(ctx, dst)
-	for i := 0; err == nil && i < len(made); i++ {
-		err = p.s.reportWriteError(makeCompatible(ctx, made[i].Dir(dst)))
+	written, err := p.PersistClean(ctx, dst)
+	for i := 0; err == nil && i < len(written); i++ {
+		err = p.s.reportWriteError(makeCompatible(ctx, written[i].Dir(dst)))
 	}
 	return err
 }

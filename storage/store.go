@@ -29,6 +29,7 @@ const (
 // Store holds the samples of one node. Methods that change the logical state say so by requiring
 // the apply goroutine. All other methods are safe for concurrent use.
 type Store struct {
+	// storeState is embedded because its exported methods are part of the API of Store.
 	*storeState
 
 	// pos is the current log position (see SetPosition). Only the apply goroutine uses it.
@@ -87,10 +88,10 @@ func Open(o Options) (*Store, error) {
 // runWorker calls step until it reports that there is no more work, and then waits for the next
 // kick. It retries errors with exponential backoff, except that it exits after a disk write failure
 // (durable.ErrWrite).
-func (s *Store) runWorker(name string, one func() (bool, error), kick <-chan struct{}, failures prometheus.Counter) {
+func (s *Store) runWorker(name string, step func() (bool, error), kick <-chan struct{}, failures prometheus.Counter) {
 	wait := retryMin
 	for s.ctx.Err() == nil {
-		worked, err := one()
+		worked, err := step()
 		switch {
 		case errors.Is(err, durable.ErrWrite):
 			failures.Inc()

@@ -61,7 +61,13 @@ func (s *storeState) memtablesLocked() []*memtable {
 }
 
 func (h blockView) tier() tier {
-	t := tier{r: blocks.Source{Block: h.b.Block, Dead: h.tombs}, mint: h.b.MinTime(), maxt: h.b.MaxTime() - 1, deletes: h.deletes, hasDeletes: h.numTombstones() > 0}
+	t := tier{
+		r:          blocks.Source{Block: h.b.Block, Dead: h.tombs},
+		mint:       h.b.MinTime(),
+		maxt:       h.b.MaxTime() - 1,
+		deletes:    h.deletes,
+		hasDeletes: h.numTombstones() > 0,
+	}
 	if h.dedup != nil {
 		t.rank = h.dedup.rank
 	}
@@ -73,20 +79,28 @@ const heldChunks = 64
 
 // source returns the view.Source that reads the tier through r, for a query of [mint, maxt].
 func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
-	s := &view.Source{Index: r.index, Chunks: r.chunks, MinTime: t.mint, MaxTime: t.maxt, Rank: t.rank, Held: heldChunks, Mapped: t.m == nil}
+	s := &view.Source{
+		Index:   r.index,
+		Chunks:  r.chunks,
+		MinTime: t.mint,
+		MaxTime: t.maxt,
+		Rank:    t.rank,
+		Held:    heldChunks,
+		Mapped:  t.m == nil,
+	}
 	if !t.hasDeletes {
 		return s
 	}
 	dels := overlappingDeletes(t.deletes, mint, maxt)
 	s.Gone = func(ref storage.SeriesRef, ls labels.Labels) (tombstones.Intervals, error) {
-		gone, err := r.tombstones.Get(ref)
+		deleted, err := r.tombstones.Get(ref)
 		if len(dels) > 0 {
-			gone = slices.Clone(gone) // Add modifies the slice in place.
+			deleted = slices.Clone(deleted) // Add modifies the slice in place.
 			for _, iv := range Hidden(dels, ls, t.mint, t.maxt) {
-				gone = gone.Add(iv)
+				deleted = deleted.Add(iv)
 			}
 		}
-		return gone, err
+		return deleted, err
 	}
 	return s
 }

@@ -10,7 +10,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -40,7 +39,10 @@ type Range struct {
 func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 	h := newHasher()
 	c := s.Header
-	for _, v := range []int64{c.MaxT, c.Cutoff, c.StoredTo, int64(c.NextID), int64(c.Settings.OutOfOrderWindow), c.Settings.MaxExemplars, int64(c.Settings.MinVersion)} {
+	for _, v := range []int64{
+		c.MaxT, c.Cutoff, c.StoredTo, int64(c.NextID),
+		int64(c.Settings.OutOfOrderWindow), c.Settings.MaxExemplars, int64(c.Settings.MinVersion),
+	} {
 		h.i64(v)
 	}
 	h.str(c.Settings.ClusterID)
@@ -155,39 +157,4 @@ func Samples(ctx context.Context, q promstorage.Querier, x entry.TimeRange, p *P
 	}
 	out.Hash = whole.text()
 	return out, set.Err()
-}
-
-const (
-	// A Pacer works for at least workSlice, and then sleeps restFactor times as long as it worked.
-	// This uses a fifth of one CPU core.
-	workSlice  = 20 * time.Millisecond
-	restFactor = 4
-)
-
-// Pacer throttles hashing to limit its CPU use.
-type Pacer struct {
-	hurry bool
-	since time.Time
-	n     int
-}
-
-// NewPacer returns a Pacer. If hurry is true, it never sleeps.
-func NewPacer(hurry bool) *Pacer { return &Pacer{hurry: hurry, since: time.Now()} }
-
-// Step must be called for each unit of work. Every 1024 calls, it sleeps if necessary and returns
-// the error of ctx.
-func (p *Pacer) Step(ctx context.Context) error {
-	if p.n++; p.n&1023 != 0 {
-		return nil
-	}
-	worked := time.Since(p.since)
-	if p.hurry || worked < workSlice {
-		return ctx.Err()
-	}
-	select {
-	case <-time.After(restFactor * worked):
-	case <-ctx.Done():
-	}
-	p.since = time.Now()
-	return ctx.Err()
 }

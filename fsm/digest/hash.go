@@ -118,7 +118,10 @@ func (h *hasher) pairs(s *snapshot.State) {
 	}
 	h.u64(uint64(len(s.Pairs)))
 	for _, x := range s.Pairs {
-		for _, v := range []uint64{x.ID, uint64(x.Holder), uint64(x.Newest), uint64(x.Last), uint64(x.Every), uint64(x.Ago), uint64(x.Spare.By)} {
+		for _, v := range []uint64{
+			x.ID, uint64(x.Holder), uint64(x.Newest), uint64(x.Last),
+			uint64(x.Every), uint64(x.Ago), uint64(x.Spare.By),
+		} {
 			h.u64(v)
 		}
 		h.i64(x.Since)

@@ -10,10 +10,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/metadata"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/storage"
@@ -129,12 +126,6 @@ func (s *Samples) All() iter.Seq2[chunks.HeadSeriesRef, storage.Sample] {
 			}
 		}
 	}
-}
-
-// Metadata is the metadata of one metric family.
-type Metadata struct {
-	Family string
-	metadata.Metadata
 }
 
 // Append is a decoded append entry. It can be reused for the next entry to avoid allocations.
@@ -333,26 +324,4 @@ func (s *Samples) decode(sec section, rec []byte, dec *record.Decoder) (err erro
 		s.Exemplars, err = dec.Exemplars(rec, s.Exemplars)
 	}
 	return err
-}
-
-// EncodeMetadata appends the content of a metadata section to b.
-func EncodeMetadata(ms []Metadata, b []byte) []byte {
-	b = binary.AppendUvarint(b, uint64(len(ms)))
-	for _, m := range ms {
-		for _, s := range []string{m.Family, string(m.Type), m.Unit, m.Help} {
-			b = AppendString(b, s)
-		}
-	}
-	return b
-}
-
-// DecodeMetadata decodes the content of a metadata section and appends the result to ms.
-func DecodeMetadata(p []byte, ms []Metadata) ([]Metadata, error) {
-	d := encoding.Decbuf{B: p}
-	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {
-		ms = append(ms, Metadata{ReadString(&d), metadata.Metadata{
-			Type: model.MetricType(ReadString(&d)), Unit: ReadString(&d), Help: ReadString(&d),
-		}})
-	}
-	return ms, Done(&d)
 }

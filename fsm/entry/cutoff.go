@@ -5,6 +5,16 @@ package entry
 
 import "encoding/binary"
 
+// Cutoff is an entry that raises the retention cutoff. Its value is in milliseconds.
+type Cutoff int64
+
+// EncodeCutoff returns an entry that raises the retention cutoff to t, in milliseconds. Older
+// samples become invisible immediately. If t is storage.NoTime or not above the current cutoff, the
+// entry only drops the IDs of idle series.
+func EncodeCutoff(t int64) []byte {
+	return seal(binary.AppendVarint(newEntry(KindCutoff), t))
+}
+
 // LowerCutoff is a new, lower retention cutoff in milliseconds, or storage.NoTime for none.
 type LowerCutoff int64
 

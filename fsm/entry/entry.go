@@ -66,7 +66,8 @@ func Open(b []byte) (Kind, []byte, error) {
 	case v < version:
 		return 0, nil, fmt.Errorf("%w: format version %d is older than the first release", ErrFormat, v)
 	case v > version:
-		return 0, nil, fmt.Errorf("%w, %w: format version %d; this node supports version %d and must be upgraded", ErrFormat, ErrNewer, v, version)
+		return 0, nil, fmt.Errorf("%w, %w: format version %d; this node supports version %d and must be upgraded",
+			ErrFormat, ErrNewer, v, version)
 	}
 	return Kind(body[1]), body[headerSize:], nil
 }

@@ -9,43 +9,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/encoding"
 )
 
-// Level is the newest log format level that this binary supports. It is raised whenever the log may
-// contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
-// existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
-// member supports the new level.
-const Level = 9
-
-// LevelOwnership is the first level at which the bucket catalog records the owner of each block,
-// Settings carries the values that a majority of the voters agrees on, and the retention cutoff
-// can be lowered.
-const LevelOwnership = 9
-
-// LevelLoneExemplars is the first level at which an append keeps the exemplars of series without
-// recent samples. Restoring a backup produces such exemplars.
-const LevelLoneExemplars = 5
-
-// LevelEndedSeries is the first level at which a delete drops the series that it leaves without
-// recent samples, and at which a stale marker does not create a series. Such series would use up
-// capacity that others need.
-const LevelEndedSeries = 6
-
-// LevelSlots is the first level at which an append may carry a scrape Slot.
-const LevelSlots = 6
-
-// LevelTerms is the first level at which the state records which log it was built from. See
-// snapshot.Terms.
-const LevelTerms = 6
-
-// LevelPairs is the first level at which an append may name the HA replica that sent it.
-const LevelPairs = 8
-
-// LevelStarts is the first level at which samples may have start timestamps, both in the log and in
-// blocks, and at which blocks may have XOR2 chunks.
-const LevelStarts = 7
-
-// LevelHistory is the first level at which deletes and imports are recorded for long-term storage.
-const LevelHistory = 6
-
 // Kind is the type of an entry, stored in its second byte. The values are persisted and must not
 // change.
 type Kind byte
@@ -75,20 +38,28 @@ var kinds = [...]struct {
 	level  uint32
 	decode func(payload []byte) (any, error)
 }{
-	KindAppend:         {"append", 1, nil}, // Decode handles appends itself.
-	KindDelete:         {"delete", 1, untyped(decodeDelete)},
-	KindClean:          {"clean", 1, fromDecbuf(func(d *encoding.Decbuf) any { return Clean(ReadString(d)) })},
-	KindCutoff:         {"cutoff", 1, fromDecbuf(func(d *encoding.Decbuf) any { return Cutoff(d.Varint64()) })},
-	KindUserSnapshot:   {"snapshot", 1, fromDecbuf(func(d *encoding.Decbuf) any { return UserSnapshot{ReadString(d), ReadString(d), false} })},
-	KindNoop:           {"noop", 1, func([]byte) (any, error) { return nil, nil }},
-	KindSettings:       {"settings", 1, untyped(decodeSettings)},
-	KindDigest:         {"digest", 2, untyped(decodeDigest)},
-	KindShipped:        {"shipped", 3, untyped(decodeShipped)},
-	KindImport:         {"import", 5, untyped(decodeImport)},
-	KindCommonSnapshot: {"common_snapshot", 7, fromDecbuf(func(d *encoding.Decbuf) any { return UserSnapshot{ReadString(d), ReadString(d), true} })},
-	KindClockBack:      {"clock_back", 6, fromDecbuf(func(d *encoding.Decbuf) any { return ClockBack(d.Varint64()) })},
-	KindLowerCutoff:    {"lower_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any { return LowerCutoff(d.Varint64()) })},
-	KindGuardedCutoff:  {"guarded_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any { return GuardedCutoff{d.Varint64(), d.Uvarint64()} })},
+	KindAppend: {"append", 1, nil}, // Decode handles appends itself.
+	KindDelete: {"delete", 1, untyped(decodeDelete)},
+	KindClean:  {"clean", 1, fromDecbuf(func(d *encoding.Decbuf) any { return Clean(ReadString(d)) })},
+	KindCutoff: {"cutoff", 1, fromDecbuf(func(d *encoding.Decbuf) any { return Cutoff(d.Varint64()) })},
+	KindUserSnapshot: {"snapshot", 1, fromDecbuf(func(d *encoding.Decbuf) any {
+		return UserSnapshot{ReadString(d), ReadString(d), false}
+	})},
+	KindNoop:     {"noop", 1, func([]byte) (any, error) { return nil, nil }},
+	KindSettings: {"settings", 1, untyped(decodeSettings)},
+	KindDigest:   {"digest", 2, untyped(decodeDigest)},
+	KindShipped:  {"shipped", 3, untyped(decodeShipped)},
+	KindImport:   {"import", 5, untyped(decodeImport)},
+	KindCommonSnapshot: {"common_snapshot", 7, fromDecbuf(func(d *encoding.Decbuf) any {
+		return UserSnapshot{ReadString(d), ReadString(d), true}
+	})},
+	KindClockBack: {"clock_back", 6, fromDecbuf(func(d *encoding.Decbuf) any { return ClockBack(d.Varint64()) })},
+	KindLowerCutoff: {"lower_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any {
+		return LowerCutoff(d.Varint64())
+	})},
+	KindGuardedCutoff: {"guarded_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any {
+		return GuardedCutoff{d.Varint64(), d.Uvarint64()}
+	})},
 }
 
 // untyped adapts a typed decoder to the signature in kinds.
@@ -117,6 +88,7 @@ func Decode(k Kind, p []byte, a *Append) (x any, err error) {
 	return kinds[k].decode(p)
 }
 
+// String returns the name of the kind, or "unknown".
 func (k Kind) String() string {
 	if k.Level() == 0 {
 		return "unknown"

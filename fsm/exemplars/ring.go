@@ -121,7 +121,7 @@ func (e *Ring) track(k uint64, x snapshot.Exemplar) {
 // because it is out of order, its labels are invalid or too long, or the ring has no capacity.
 func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool {
 	k := exemplarHash(ls, x)
-	if _, again := e.hashes[k]; again {
+	if _, exists := e.hashes[k]; exists {
 		return true
 	}
 	if !e.accepts(ls, x) {

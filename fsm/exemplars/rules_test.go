@@ -21,7 +21,7 @@ func TestExemplarValidationIsFrozen(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	e := New(prometheus.NewRegistry())
 	e.Reset(20, nil)
-	taken, refused := 0, 0
+	accepted, rejected := 0, 0
 	for i := range 20_000 {
 		ls := labels.FromStrings("__name__", fmt.Sprint("m", rng.IntN(8)))
 		x := exemplar.Exemplar{Ts: int64(i/50 + rng.IntN(4)), HasTs: true, Value: float64(rng.IntN(3)), Labels: labels.FromStrings("t", fmt.Sprint(rng.IntN(4)))}
@@ -31,19 +31,19 @@ func TestExemplarValidationIsFrozen(t *testing.T) {
 		case 1:
 			x.Labels = labels.EmptyLabels()
 		}
-		if _, again := e.hashes[exemplarHash(ls, x)]; again {
+		if _, exists := e.hashes[exemplarHash(ls, x)]; exists {
 			continue
 		}
 		want := e.ring.Load().ValidateExemplar(ls, x) == nil
 		require.Equal(t, want, e.Add(ls, x), "%s %+v", ls, x)
 		if want {
-			taken++
+			accepted++
 		} else {
-			refused++
+			rejected++
 		}
 	}
-	require.Greater(t, taken, 1000)
-	require.Greater(t, refused, 1000)
+	require.Greater(t, accepted, 1000)
+	require.Greater(t, rejected, 1000)
 	for _, s := range []string{"a", strings.Repeat("a", 254), strings.Repeat("a", 255), strings.Repeat("a", 70_000)} {
 		ls := labels.FromStrings("__name__", "m", "x", s)
 		require.Equal(t, ls.Hash(), hashOf(ls), len(s))

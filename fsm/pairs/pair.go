@@ -127,11 +127,11 @@ func (p *Pair) learnInterval(distance int64) {
 	every := int64(p.Every)
 	odd := every > 0 && max(distance-every, every-distance) > every/20+slack
 	if !odd || p.Odd {
-		most := int64(math.MaxUint32)
+		limit := int64(math.MaxUint32)
 		if p.Every > 0 {
-			most = min(most, int64(p.Every)*3/2)
+			limit = min(limit, int64(p.Every)*3/2)
 		}
-		p.Every = uint32(min(distance, most))
+		p.Every = uint32(min(distance, limit))
 	}
 	p.Odd = odd
 }
@@ -160,6 +160,7 @@ func (p *Pair) decide(x storage.Sample, down bool, by Sender, last int64) Verdic
 	return p.fromStandby(x, down, by, last)
 }
 
+// fromElected deduplicates an in-order sample from the elected replica.
 func (p *Pair) fromElected(x storage.Sample, down bool, by Replica, last int64) Verdict {
 	every := cmp.Or(int64(p.Every), unknownInterval)
 	// Fail over if the elected replica has lost the target and the standby still reaches it.
@@ -179,6 +180,7 @@ func (p *Pair) fromElected(x storage.Sample, down bool, by Replica, last int64) 
 	return Verdict{Bridge: p.gapFiller(x, by, last)}
 }
 
+// fromStandby deduplicates an in-order sample from a replica that is not elected.
 func (p *Pair) fromStandby(x storage.Sample, down bool, by Sender, last int64) Verdict {
 	own := p.Spare.By == by.Replica
 	if x.IsStale() {

@@ -65,7 +65,7 @@ func (l *Log) Add(index uint64, none bool, also []Also, positions ...[]uint32) {
 	if l.known == nil {
 		l.known = map[uint64]Refusals{}
 	}
-	if _, again := l.known[index]; !again {
+	if _, exists := l.known[index]; !exists {
 		l.order = append(l.order, index)
 	}
 	l.size += v.size() - l.known[index].size()

@@ -32,7 +32,10 @@ func putPairs(b []byte, all []Pair) []byte {
 		if x.Odd {
 			flags |= 2
 		}
-		for _, v := range []uint64{x.ID, uint64(x.Holder), uint64(x.Newest), uint64(x.Last), uint64(x.Every), uint64(x.Ago), uint64(x.Spare.By), flags} {
+		for _, v := range []uint64{
+			x.ID, uint64(x.Holder), uint64(x.Newest), uint64(x.Last),
+			uint64(x.Every), uint64(x.Ago), uint64(x.Spare.By), flags,
+		} {
 			b = binary.AppendUvarint(b, v)
 		}
 		b = binary.AppendVarint(binary.AppendVarint(b, x.Since), x.Alone)

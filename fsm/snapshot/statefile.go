@@ -263,7 +263,9 @@ func (s *State) readExemplars(p []byte) error {
 		if uint64(x.Ref) >= uint64(len(series)) {
 			return entry.ErrSection
 		}
-		s.Exemplars = append(s.Exemplars, Exemplar{series[x.Ref].Labels, exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true}})
+		s.Exemplars = append(s.Exemplars, Exemplar{series[x.Ref].Labels, exemplar.Exemplar{
+			Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true,
+		}})
 	}
 	return nil
 }

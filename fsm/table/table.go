@@ -72,7 +72,13 @@ type Table struct {
 // New returns an empty table. classes must be 0, except in tests that force hash collisions by
 // limiting the number of distinct hashes.
 func New(sums *Sums, classes uint64) *Table {
-	t := &Table{sums: sums, pages: map[uint64]*Page{}, NextID: 1, byHash: hashIndex{classes: classes, buckets: []*Series{nil}}, owners: map[string]*Owner{}}
+	t := &Table{
+		sums:   sums,
+		pages:  map[uint64]*Page{},
+		NextID: 1,
+		byHash: hashIndex{classes: classes, buckets: []*Series{nil}},
+		owners: map[string]*Owner{},
+	}
 	t.Senders.Reset(nil, 0)
 	return t
 }

@@ -23,23 +23,23 @@ func TestSeriesChurn(t *testing.T) {
 	}
 	for _, classes := range []uint64{0, 101} {
 		rng := rand.New(rand.NewPCG(1, classes))
-		table, there := New(NewSums(), classes), map[string]*Series{}
+		table, live := New(NewSums(), classes), map[string]*Series{}
 		var counts Cardinality
-		for _, gone := range []int{0, 5, 5, 50, 95, 100, 5} { // Percentage of series to drop.
+		for _, dropPercent := range []int{0, 5, 5, 50, 95, 100, 5} { // Percentage of series to drop.
 			for _, ls := range all {
-				if pod := ls.Get("pod"); there[pod] == nil && rng.IntN(2) == 0 {
-					there[pod] = table.Add(ls)
+				if pod := ls.Get("pod"); live[pod] == nil && rng.IntN(2) == 0 {
+					live[pod] = table.Add(ls)
 				}
 			}
 			for _, ls := range all {
-				if rng.IntN(100) < gone {
-					delete(there, ls.Get("pod"))
+				if rng.IntN(100) < dropPercent {
+					delete(live, ls.Get("pod"))
 				}
 			}
-			table.Drop(func(ls labels.Labels, _ int64) bool { return there[ls.Get("pod")] == nil })
+			table.Drop(func(ls labels.Labels, _ int64) bool { return live[ls.Get("pod")] == nil })
 			stock := index.NewMemPostings()
 			for i, ls := range all {
-				want := there[ls.Get("pod")]
+				want := live[ls.Get("pod")]
 				require.True(t, want == table.ByLabels(ls) && want == table.ByKey(keyOf(nil, ls)), ls)
 				if want != nil {
 					stock.Add(storage.SeriesRef(i+1), ls)
@@ -52,7 +52,7 @@ func TestSeriesChurn(t *testing.T) {
 			require.ElementsMatch(t, want.CardinalityLabelStats, got.CardinalityLabelStats)
 			require.ElementsMatch(t, want.LabelValueStats, got.LabelValueStats)
 			if pods := counts.counts["pod"]; pods != nil {
-				require.Less(t, len(pods.values.Texts()), 2*len(there), "the values of dropped series must be released")
+				require.Less(t, len(pods.values.Texts()), 2*len(live), "the values of dropped series must be released")
 			}
 		}
 	}

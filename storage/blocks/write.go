@@ -49,7 +49,10 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	// disk space that may not be available.
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)
 	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw *chunks.Writer, iw *index.Writer) error {
-		return tsdb.DefaultBlockPopulator{}.PopulateBlock(ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, m, iw, chunkWriter{cw, floats, f.metrics, m.Compaction.Level}, tsdb.AllSortedPostings)
+		w := chunkWriter{cw, floats, f.metrics, m.Compaction.Level}
+		return tsdb.DefaultBlockPopulator{}.PopulateBlock(
+			ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, m, iw, w, tsdb.AllSortedPostings,
+		)
 	})
 	if err != nil || m.Stats.NumSamples == 0 {
 		return Files{}, err
@@ -119,7 +122,10 @@ func Write(ctx context.Context, dir string, m tsdb.BlockMeta, open func() storag
 
 // create creates a block in the new directory dir and calls fill to write its content. It removes
 // dir on error, or if the block has no samples.
-func create(ctx context.Context, dir string, m tsdb.BlockMeta, segment int64, fill func(*tsdb.BlockMeta, *chunks.Writer, *index.Writer) error) (_ tsdb.BlockMeta, err error) {
+func create(
+	ctx context.Context, dir string, m tsdb.BlockMeta, segment int64,
+	fill func(*tsdb.BlockMeta, *chunks.Writer, *index.Writer) error,
+) (_ tsdb.BlockMeta, err error) {
 	defer func() {
 		if err != nil || m.Stats.NumSamples == 0 {
 			err = errors.Join(err, os.RemoveAll(dir))

@@ -41,51 +41,6 @@ const (
 
 var errFile = errors.New("invalid memtable file")
 
-// Mark is a point-in-time snapshot of a Table. It must be released with Release.
-type Mark struct {
-	t       *Table
-	commits uint32
-	series  int
-}
-
-// markedState is the state of a series' in-order samples when the Mark was taken. It is saved
-// before the first later change to the series.
-type markedState struct {
-	maxt int64
-	n    uint8 // Number of samples in the open chunk.
-}
-
-// Mark takes a snapshot of the Table for Mark.Write, without copying any samples. It returns nil if
-// another Mark has not been released yet. Must be called by the writer.
-func (t *Table) Mark() *Mark {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.marked != nil {
-		return nil
-	}
-	t.marked, t.mark = make([]*[pageSize]markedState, len(t.pages)), t.commits
-	return &Mark{t, t.commits, t.series}
-}
-
-// saveForMark saves the state of a series for the current Mark, if there is one. t.mu must be held.
-func (t *Table) saveForMark(ref uint32, had markedState) {
-	page, i := int(ref-1)>>pageBits, (ref-1)&(pageSize-1)
-	if page >= len(t.marked) {
-		return
-	}
-	if t.marked[page] == nil {
-		t.marked[page] = new([pageSize]markedState)
-	}
-	t.marked[page][i] = had
-}
-
-// Release releases the Mark. It must be called exactly once, from any goroutine.
-func (m *Mark) Release() {
-	m.t.mu.Lock()
-	defer m.t.mu.Unlock()
-	m.t.marked = nil
-}
-
 // Write writes the snapshot to w as a memtable file. It holds the Table's lock for one section at a
 // time, so appends can continue. It may be called from any goroutine.
 func (m *Mark) Write(ctx context.Context, w io.Writer) error {
@@ -115,17 +70,17 @@ func (m *Mark) Write(ctx context.Context, w io.Writer) error {
 // skips a series that had no samples.
 func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) ([]byte, error) {
 	s := m.t.at(storage.SeriesRef(i + 1))
-	var few [4]chunkPrefix
-	run := s.appendChunks(few[:0])
+	var buf [4]chunkPrefix
+	run := s.appendChunks(buf[:0])
 	if s.commit > m.commits {
 		run = m.t.marked[i>>pageBits][i&(pageSize-1)].truncate(run)
 	}
-	late, err := s.ooo.chunksAt(m.commits)
-	if len(run)+len(late) == 0 {
+	ooo, err := s.ooo.chunksAt(m.commits)
+	if len(run)+len(ooo) == 0 {
 		return data, err
 	}
 	record.EncodeLabels(index, s.labels)
-	for _, list := range [][]chunkPrefix{run, late} {
+	for _, list := range [][]chunkPrefix{run, ooo} {
 		index.PutUvarint(len(list))
 		for _, c := range list {
 			index.PutByte(byte(c.encoding))
@@ -137,53 +92,6 @@ func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) ([]byte, error
 		}
 	}
 	return data, err
-}
-
-// chunkPrefix is the first n samples of a chunk.
-type chunkPrefix struct {
-	chunk
-	n int
-}
-
-// appendChunks appends all chunks of r to out, including the open one.
-func (r *run) appendChunks(out []chunkPrefix) []chunkPrefix {
-	for _, c := range r.extraOrZero().full {
-		out = append(out, chunkPrefix{c, c.samples()})
-	}
-	if r.n > 0 {
-		out = append(out, chunkPrefix{r.current(), int(r.n)})
-	}
-	return out
-}
-
-// truncate removes the samples that were appended after the Mark.
-func (m markedState) truncate(all []chunkPrefix) []chunkPrefix {
-	for i := range all {
-		c := &all[i]
-		if c.mint > m.maxt {
-			return all[:i]
-		}
-		if c.maxt > m.maxt {
-			c.maxt, c.n = m.maxt, int(m.n)
-		}
-	}
-	return all
-}
-
-// chunksAt returns the out-of-order chunks as of the given commit number. l may be nil.
-func (l *outOfOrder) chunksAt(commits uint32) (out []chunkPrefix, err error) {
-	if l == nil {
-		return nil, nil
-	}
-	have := l.oooSamples
-	if l.commit > commits {
-		have = l.marked
-	}
-	more, err := encode(have.samples)
-	for _, c := range slices.Concat(have.full, more) {
-		out = append(out, chunkPrefix{c, c.samples()})
-	}
-	return out, err
 }
 
 // Read reads a memtable file of the given size in bytes and returns its Table.
@@ -224,8 +132,8 @@ func (t *Table) readSection(index, data []byte) error {
 		if full := t.readChunks(&d, &data); len(full) > 0 {
 			s.ensureExtra().full, s.maxt = full, full[len(full)-1].maxt
 		}
-		if late := t.readChunks(&d, &data); len(late) > 0 {
-			s.ooo = newOutOfOrder(late)
+		if ooo := t.readChunks(&d, &data); len(ooo) > 0 {
+			s.ooo = newOutOfOrder(ooo)
 		}
 	}
 	if len(data) > 0 {

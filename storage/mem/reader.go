@@ -69,7 +69,11 @@ func (x indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, met
 	*metas = (*metas)[:0]
 	until := s.visibleMaxTime(x.commits)
 	if x.newest && until == s.maxt && s.newestIsInline() && x.from <= until && until <= x.to {
-		*metas = append(*metas, chunks.Meta{Chunk: &singleSampleChunk{t: until, v: math.Float64frombits(s.value)}, MinTime: until, MaxTime: until})
+		*metas = append(*metas, chunks.Meta{
+			Chunk:   &singleSampleChunk{t: until, v: math.Float64frombits(s.value)},
+			MinTime: until,
+			MaxTime: until,
+		})
 		return nil
 	}
 	for _, c := range s.extraOrZero().full {
@@ -113,8 +117,8 @@ func (x indexReader) mergeOOO(l *outOfOrder, metas *[]chunks.Meta) error {
 	}
 	m := &mergedChunk{}
 	i, _ := slices.BinarySearchFunc(l.samples, x.from, byTime)
-	j, there := slices.BinarySearchFunc(l.samples, x.to, byTime)
-	if there {
+	j, found := slices.BinarySearchFunc(l.samples, x.to, byTime)
+	if found {
 		j++
 	}
 	if i < j {

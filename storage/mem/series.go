@@ -68,7 +68,7 @@ func (s *series) add(x Sample, commit, mark uint32) (int, error) {
 		return s.run.add(x)
 	}
 	if s.commit == commit && x.T > s.prevMaxt {
-		if again, err := s.has(x.T); again || err != nil {
+		if exists, err := s.has(x.T); exists || err != nil {
 			return 0, err
 		}
 	}
@@ -181,17 +181,17 @@ func setSamples(data []byte, n int) {
 
 // add appends a sample that is newer than all others, and returns the number of chunks that it
 // created. Chunks never cross a partition boundary, so a flush does not have to split them.
-func (r *run) add(x Sample) (begun int, err error) {
+func (r *run) add(x Sample) (created int, err error) {
 	if x.H != nil || x.FH != nil || x.ST != 0 || r.bytes == nil && r.tsdbChunkAccepts(x) {
 		return r.addToTSDBChunk(x)
 	}
 	if !r.acceptsFloat(partitionOf(x.T), x.T) {
 		r.close()
 		r.bytes = allocBytes(r.likelyBytes())
-		begun = 1
+		created = 1
 	}
 	r.addFloat(x.T, x.V)
-	return begun, nil
+	return created, nil
 }
 
 // beginCommit must be called before a commit appends to the run. It saves maxt for older readers.
@@ -213,10 +213,10 @@ func (r *run) tsdbChunkAccepts(x Sample) bool {
 	return o != nil && r.n < maxChunkSamples && partitionOf(x.T) <= r.maxt && o.accepts(x, r.n)
 }
 
-func (r *run) addToTSDBChunk(x Sample) (begun int, err error) {
+func (r *run) addToTSDBChunk(x Sample) (created int, err error) {
 	if !r.tsdbChunkAccepts(x) {
 		r.close()
-		begun++
+		created++
 		c, err := chunkenc.NewEmptyChunk(x.encoding(x.ST != 0))
 		if err != nil {
 			return 0, err
@@ -229,12 +229,12 @@ func (r *run) addToTSDBChunk(x Sample) (begun int, err error) {
 	}
 	o := r.extra.open
 	var c chunkenc.Chunk // Set to a new chunk if the histogram does not fit the current one.
-	var same bool        // Whether c is a recoded chunk that includes the earlier samples.
+	var recoded bool     // Whether c includes the earlier samples.
 	switch {
 	case x.H != nil:
-		c, same, o.app, err = o.app.AppendHistogram(nil, x.ST, x.T, x.H, false)
+		c, recoded, o.app, err = o.app.AppendHistogram(nil, x.ST, x.T, x.H, false)
 	case x.FH != nil:
-		c, same, o.app, err = o.app.AppendFloatHistogram(nil, x.ST, x.T, x.FH, false)
+		c, recoded, o.app, err = o.app.AppendFloatHistogram(nil, x.ST, x.T, x.FH, false)
 	default:
 		o.app.Append(x.ST, x.T, x.V)
 	}
@@ -242,16 +242,16 @@ func (r *run) addToTSDBChunk(x Sample) (begun int, err error) {
 		return 0, err
 	}
 	if c != nil {
-		if !same {
+		if !recoded {
 			r.close()
 			o.mint = x.T
-			begun++
+			created++
 		}
 		r.extra.open = &tsdbChunk{c, o.app, o.mint}
 	}
 	r.n++
 	r.maxt = x.T
-	return begun, nil
+	return created, nil
 }
 
 // partitionOf returns the start of the partition that contains t.

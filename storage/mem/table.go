@@ -138,11 +138,11 @@ func (t *Table) Commit() error {
 		if p.other > 0 {
 			x = t.others[p.other-1]
 		}
-		begun, err := s.add(x, t.commits, t.mark)
+		created, err := s.add(x, t.commits, t.mark)
 		if err != nil {
 			return err
 		}
-		t.chunks += begun
+		t.chunks += created
 	}
 	t.samples += int64(len(t.pending))
 	t.Rollback()
@@ -188,7 +188,7 @@ func (t *Table) Empty() bool { mint, maxt := t.Bounds(); return mint > maxt }
 func (t *Table) Partitions() []int64 {
 	seen := map[int64]struct{}{}
 	last := int64(math.MinInt64)
-	note := func(at int64) {
+	record := func(at int64) {
 		if p := plan.Window(at, plan.Partition); p != last {
 			last = p
 			seen[p] = struct{}{}
@@ -196,19 +196,19 @@ func (t *Table) Partitions() []int64 {
 	}
 	chunks := func(cs []chunk) {
 		for _, c := range cs { // A chunk never crosses a partition boundary.
-			note(c.mint)
+			record(c.mint)
 		}
 	}
 	for i := range t.series {
 		s := t.at(storage.SeriesRef(i + 1))
 		chunks(s.extraOrZero().full)
 		if s.n > 0 {
-			note(s.maxt)
+			record(s.maxt)
 		}
 		if s.ooo != nil {
 			chunks(s.ooo.full)
 			for _, x := range s.ooo.samples {
-				note(x.T)
+				record(x.T)
 			}
 		}
 	}

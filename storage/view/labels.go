@@ -224,9 +224,9 @@ func (w *labelCollector) hasSample(ref storage.SeriesRef) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	var gone tombstones.Intervals
+	var deleted tombstones.Intervals
 	if w.Gone != nil {
-		if gone, err = w.Gone(ref, w.b.Labels()); err != nil {
+		if deleted, err = w.Gone(ref, w.b.Labels()); err != nil {
 			return false, err
 		}
 	}
@@ -234,10 +234,10 @@ func (w *labelCollector) hasSample(ref storage.SeriesRef) (bool, error) {
 		if m.MaxTime < w.mint || m.MinTime > w.maxt {
 			continue
 		}
-		if len(gone) == 0 && (m.MinTime >= w.mint || m.MaxTime <= w.maxt) {
+		if len(deleted) == 0 && (m.MinTime >= w.mint || m.MaxTime <= w.maxt) {
 			return true, nil
 		}
-		if found, err := w.chunkHasSample(m, gone); found || err != nil {
+		if found, err := w.chunkHasSample(m, deleted); found || err != nil {
 			return found, err
 		}
 	}
@@ -245,17 +245,17 @@ func (w *labelCollector) hasSample(ref storage.SeriesRef) (bool, error) {
 }
 
 // chunkHasSample reads a chunk and reports whether it has an undeleted sample in the range.
-func (w *labelCollector) chunkHasSample(m chunks.Meta, gone tombstones.Intervals) (bool, error) {
-	c, several, err := w.Chunks.ChunkOrIterable(m)
+func (w *labelCollector) chunkHasSample(m chunks.Meta, deleted tombstones.Intervals) (bool, error) {
+	c, iterable, err := w.Chunks.ChunkOrIterable(m)
 	if err != nil {
 		return false, err
 	}
-	if several == nil {
-		several = c
+	if iterable == nil {
+		iterable = c
 	}
-	it := several.Iterator(nil)
+	it := iterable.Iterator(nil)
 	for vt := it.Seek(w.mint); vt != chunkenc.ValNone && it.AtT() <= w.maxt; vt = it.Next() {
-		if !(tombstones.Interval{Mint: it.AtT(), Maxt: it.AtT()}).IsSubrange(gone) {
+		if !(tombstones.Interval{Mint: it.AtT(), Maxt: it.AtT()}).IsSubrange(deleted) {
 			return true, nil
 		}
 	}

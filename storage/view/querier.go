@@ -1,6 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+// Package view implements queries over a set of memtables and blocks. It makes the results
+// independent of the physical layout, so that nodes with the same samples return the same results,
+// however they have flushed and compacted them.
 package view
 
 import (
@@ -40,11 +43,11 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 	sets := make([]*sourceSet, len(q.Sources))
 	// Check each sample against maxt only if necessary, because the check is not free.
 	end := int64(math.MaxInt64)
-	var far sync.WaitGroup
+	var remote sync.WaitGroup
 	for i, s := range q.Sources {
 		find := func() { sets[i] = s.find(ctx, mint, maxt, newest, ms...) }
 		if s.Ahead != nil { // The source does remote I/O, so select from it concurrently.
-			far.Go(find)
+			remote.Go(find)
 		} else {
 			find()
 		}
@@ -52,7 +55,7 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 			end = maxt
 		}
 	}
-	far.Wait()
+	remote.Wait()
 	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, onError: q.Note}, sets)
 	if !exact && limit == 0 {
 		return trimmed

@@ -64,7 +64,14 @@ func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...
 	if err != nil {
 		return &sourceSet{err: err, postings: index.EmptyPostings()}
 	}
-	out := &sourceSet{source: s, index: s.Index, mint: mint, maxt: maxt, newest: newest && s.Gone == nil, postings: s.withPrefetch(s.Index.SortedPostings(p), true)}
+	out := &sourceSet{
+		source:   s,
+		index:    s.Index,
+		mint:     mint,
+		maxt:     maxt,
+		newest:   newest && s.Gone == nil,
+		postings: s.withPrefetch(s.Index.SortedPostings(p), true),
+	}
 	if x, ok := s.Index.(newestReader); ok && out.newest {
 		out.index = x.Newest(mint, maxt)
 	}
@@ -86,6 +93,7 @@ func (s *Source) withPrefetch(p index.Postings, withChunks bool) index.Postings 
 	return s.Ahead(p, withChunks)
 }
 
+// sourceSet is the storage.SeriesSet of the matching series in one Source.
 type sourceSet struct {
 	source      *Source
 	index       tsdb.IndexReader
@@ -182,12 +190,12 @@ func (s *sourceSet) load() *series {
 		found = found[len(found)-1:]
 	}
 	if s.source.Gone != nil {
-		gone, err := s.source.Gone(s.ref, s.key)
+		deleted, err := s.source.Gone(s.ref, s.key)
 		if s.err = err; err != nil {
 			return nil
 		}
 		found = slices.DeleteFunc(found, func(m chunks.Meta) bool {
-			return (tombstones.Interval{Mint: m.MinTime, Maxt: m.MaxTime}).IsSubrange(gone)
+			return (tombstones.Interval{Mint: m.MinTime, Maxt: m.MaxTime}).IsSubrange(deleted)
 		})
 		// All samples are deleted. Whether the chunks still exist depends on this node's
 		// compactions and must not affect the result.

@@ -43,10 +43,10 @@ func TestSelectMatchesTSDB(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		mint, maxt := rng.Int64N(6000), 6000+rng.Int64N(20000)
-		gone := tombstones.Intervals{}
+		deleted := tombstones.Intervals{}
 		for range rng.IntN(4) {
 			at := rng.Int64N(20000)
-			gone = gone.Add(tombstones.Interval{Mint: at, Maxt: at + rng.Int64N(4000)})
+			deleted = deleted.Add(tombstones.Interval{Mint: at, Maxt: at + rng.Int64N(4000)})
 		}
 		var sets []*sourceSet
 		var queriers []storage.Querier
@@ -59,7 +59,7 @@ func TestSelectMatchesTSDB(t *testing.T) {
 			q, err := tsdb.NewBlockQuerier(r, mint, maxt)
 			require.NoError(t, err)
 			queriers = append(queriers, q)
-			s := &Source{Held: int(seed % 2 * 64), Gone: func(storage.SeriesRef, labels.Labels) (tombstones.Intervals, error) { return gone, nil }}
+			s := &Source{Held: int(seed % 2 * 64), Gone: func(storage.SeriesRef, labels.Labels) (tombstones.Intervals, error) { return deleted, nil }}
 			s.MinTime, s.MaxTime = samples.Bounds()
 			s.Index, err = r.Index()
 			require.NoError(t, err)
@@ -74,7 +74,7 @@ func TestSelectMatchesTSDB(t *testing.T) {
 			require.True(t, got.Next(), "seed %d", seed)
 			require.Equal(t, want.At().Labels(), got.At().Labels())
 			it = got.At().Iterator(it)
-			plain := &tsdb.DeletedIterator{Iter: want.At().Iterator(nil), Intervals: gone}
+			plain := &tsdb.DeletedIterator{Iter: want.At().Iterator(nil), Intervals: deleted}
 			for vt, at := chunkenc.ValFloat, mint; vt != chunkenc.ValNone; {
 				if rng.IntN(3) == 0 {
 					at += rng.Int64N(3000)
@@ -100,13 +100,13 @@ func TestSelectMatchesTSDB(t *testing.T) {
 
 // A query for the newest sample returns the last sample that a full query finds in the range.
 func TestNewest(t *testing.T) {
-	note := func(err error) error { return err }
+	onError := func(err error) error { return err }
 	all := labels.MustNewMatcher(labels.MatchRegexp, "s", ".+")
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 5))
 		mint := rng.Int64N(20000)
 		maxt := mint + rng.Int64N(3000)
-		gone := tombstones.Intervals{}.Add(tombstones.Interval{Mint: maxt - rng.Int64N(300), Maxt: maxt + rng.Int64N(300) - 200})
+		deleted := tombstones.Intervals{}.Add(tombstones.Interval{Mint: maxt - rng.Int64N(300), Maxt: maxt + rng.Int64N(300) - 200})
 		var every, newest []*sourceSet
 		for from := int64(0); from < 20000; {
 			to := from + 500 + rng.Int64N(12000)
@@ -115,7 +115,7 @@ func TestNewest(t *testing.T) {
 			from = to - rng.Int64N(2)*300 // Make some of the sources overlap.
 			s := &Source{Held: int(seed % 2 * 64), Rank: uint64(rng.IntN(30) / 29)}
 			if seed%3 == 0 {
-				s.Gone = func(storage.SeriesRef, labels.Labels) (tombstones.Intervals, error) { return gone, nil }
+				s.Gone = func(storage.SeriesRef, labels.Labels) (tombstones.Intervals, error) { return deleted, nil }
 			}
 			var err error
 			s.MinTime, s.MaxTime = samples.Bounds()
@@ -140,7 +140,7 @@ func TestNewest(t *testing.T) {
 			require.NoError(t, set.Err())
 			return out
 		}
-		want := found(mergeSets(&trimSet{mint: mint, maxt: maxt, onError: note}, every))
-		require.Equal(t, want, found(mergeSets(&trimSet{mint: mint, maxt: maxt, newest: true, onError: note}, newest)), "seed %d", seed)
+		want := found(mergeSets(&trimSet{mint: mint, maxt: maxt, onError: onError}, every))
+		require.Equal(t, want, found(mergeSets(&trimSet{mint: mint, maxt: maxt, newest: true, onError: onError}, newest)), "seed %d", seed)
 	}
 }

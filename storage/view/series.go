@@ -118,7 +118,7 @@ func (i *iterator) openPart() {
 func (i *iterator) openChunk() bool {
 	m := i.chunks[0]
 	i.chunks = i.chunks[1:]
-	c, several, err := i.chunkReader.ChunkOrIterable(m)
+	c, iterable, err := i.chunkReader.ChunkOrIterable(m)
 	if i.err = err; err != nil {
 		return false
 	}
@@ -132,8 +132,8 @@ func (i *iterator) openChunk() bool {
 		if len(i.deletedIntervals) == 0 && m.MaxTime <= i.trim.maxt {
 			i.fast = i.xor
 		}
-	} else if several != nil {
-		i.raw = several.Iterator(nil)
+	} else if iterable != nil {
+		i.raw = iterable.Iterator(nil)
 	} else {
 		i.raw = c.Iterator(i.raw)
 	}
@@ -142,7 +142,7 @@ func (i *iterator) openChunk() bool {
 		i.deleted = tsdb.DeletedIterator{Iter: i.Iterator, Intervals: i.deletedIntervals}
 		i.Iterator = &i.deleted
 	}
-	if i.trim != noTrim && (several != nil || !chunkenc.CompatibleValues(c.Encoding(), chunkenc.EncXOR)) {
+	if i.trim != noTrim && (iterable != nil || !chunkenc.CompatibleValues(c.Encoding(), chunkenc.EncXOR)) {
 		i.trimmed = trimIterator{Iterator: i.Iterator, set: i.trim, started: true}
 		i.Iterator = &i.trimmed
 	}

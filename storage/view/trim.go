@@ -1,9 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package view implements queries over a set of memtables and blocks. It makes the results
-// independent of the physical layout, so that nodes with the same samples return the same results,
-// however they have flushed and compacted them.
 package view
 
 import (

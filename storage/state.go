@@ -87,6 +87,7 @@ func unpin(bs ...*block) {
 	}
 }
 
+// dropExpiredLocked uninstalls the blocks that are entirely below the cutoff.
 func (s *storeState) dropExpiredLocked() {
 	cutoff := s.cutoff.Load()
 	// MaxTime is exclusive.
@@ -167,3 +168,7 @@ func (s *storeState) CutoffForSize(limit int64) (cutoff int64, ok bool) {
 	}
 	return cutoff, ok
 }
+
+// Interrupt cancels running flushes, compactions and tombstone cleanups, which return an error, and
+// prevents new ones from starting. Reads keep working. The caller must still call Close.
+func (s *storeState) Interrupt() { s.cancel() }

@@ -7,14 +7,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"math"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -23,7 +20,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/time/rate"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -47,11 +43,11 @@ func (w stallLog) await(t *testing.T) {
 
 // stalledStore returns a store whose flushes fail until repair is called, with a write stalled on
 // them. done receives the result of that write.
-func stalledStore(t *testing.T) (x *tester, mend func(), done chan error) {
+func stalledStore(t *testing.T) (x *tester, repair func(), done chan error) {
 	waits := make(stallLog, 1)
-	var mended atomic.Bool
+	var repaired atomic.Bool
 	x = openStore(t, Options{FreezeSamples: 1, Logger: slog.New(slog.NewTextHandler(waits, nil)), afterWrite: func(err error) error {
-		if !mended.Load() {
+		if !repaired.Load() {
 			return errors.New("injected flush error")
 		}
 		return err
@@ -64,14 +60,14 @@ func stalledStore(t *testing.T) (x *tester, mend func(), done chan error) {
 	eventually(t, "a failed flush", func() bool { return testutil.ToFloat64(x.metrics.flushFailures) > 0 })
 	waits.await(t)
 	require.Empty(t, done, "the write must be stalled")
-	return x, func() { mended.Store(true) }, done
+	return x, func() { repaired.Store(true) }, done
 }
 
 // Writes stall when too many memtables are unflushed, and resume after a flush.
 func TestBackpressure(t *testing.T) {
-	x, mend, done := stalledStore(t)
+	x, repair, done := stalledStore(t)
 	require.Equal(t, maxFrozen+1, strings.Count(x.all(), "="), "queries must keep working")
-	mend()
+	repair()
 	select {
 	case err := <-done:
 		require.NoError(t, err)
@@ -91,7 +87,7 @@ func TestBackpressureOfDeletes(t *testing.T) {
 	x.fill("a", base, 10)
 	x.freeze()
 	eventually(t, "a block", func() bool { return len(x.BlockMetas()) == 1 })
-	goOn := disk.hang()
+	resume := disk.hang()
 	x.delete("a", base, base) // Resolving this delete hangs on the disk.
 	done := make(chan error, 1)
 	go func() {
@@ -104,7 +100,7 @@ func TestBackpressureOfDeletes(t *testing.T) {
 	waits.await(t)
 	require.Empty(t, done, "the deletes must be stalled")
 	require.Equal(t, "a: 2=2 3=3 4=4 5=5 6=6 7=7 8=8 9=9\n", x.all(), "queries must keep working")
-	goOn()
+	resume()
 	select {
 	case err := <-done:
 		require.NoError(t, err)
@@ -155,7 +151,7 @@ func (d *hungDisk) use() {
 	}
 }
 
-func (d *hungDisk) hang() (goOn func()) {
+func (d *hungDisk) hang() (resume func()) {
 	c := make(chan struct{})
 	d.hanging.Store(&c)
 	return func() {
@@ -190,7 +186,7 @@ func TestHungDiskDoesNotBlockForeground(t *testing.T) {
 // hungDuring runs the operations of the apply goroutine while work is blocked on the disk. It
 // always writes into a deleted range and, unless skipSnapshot is set, takes a snapshot first.
 // Either one rotates the memtable.
-func hungDuring(t *testing.T, work func(x *tester) error, late bool) {
+func hungDuring(t *testing.T, work func(x *tester) error, skipSnapshot bool) {
 	const m = int64(60_000)
 	var disk hungDisk
 	x := openStore(t, Options{Manual: true, onDisk: disk.use})
@@ -211,7 +207,7 @@ func hungDuring(t *testing.T, work func(x *tester) error, late bool) {
 	x.fill("m2", now+3*m, 3)
 	require.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{second.Files}))
 
-	goOn := disk.hang()
+	resume := disk.hang()
 	worked, served := make(chan error, 1), make(chan struct{})
 	go func() { worked <- work(x) }()
 	eventually(t, "the background work blocks on the disk", func() bool { return disk.waiting.Load() > 0 })
@@ -220,7 +216,7 @@ func hungDuring(t *testing.T, work func(x *tester) error, late bool) {
 		for i := range 10 {
 			x.delete(fmt.Sprint("m", i), math.MinInt64, now+3*m) // Covers both old and new samples.
 		}
-		if !late {
+		if !skipSnapshot {
 			defer x.Snapshot().Release()
 		}
 		x.add("m1", now+2*m, 7)
@@ -236,77 +232,7 @@ func hungDuring(t *testing.T, work func(x *tester) error, late bool) {
 	case <-time.After(deadline):
 		t.Error("a foreground operation blocked on the disk")
 	}
-	goOn()
+	resume()
 	<-served
 	require.NoError(t, <-worked)
-}
-
-// A failed flush removes its partial output. Otherwise retries on a full disk could never succeed.
-func TestFailedFlushLeavesNothing(t *testing.T) {
-	writes := 0
-	x := openStore(t, Options{Manual: true, afterWrite: func(err error) error {
-		if writes++; writes%2 == 0 && writes < 10 {
-			return syscall.ENOSPC
-		}
-		return err
-	}})
-	x.fill("a", base, 10)
-	x.fill("a", base+partition, 10)
-	want := x.all()
-	x.freeze()
-	for range 4 {
-		_, err := x.FlushOne()
-		require.ErrorIs(t, err, syscall.ENOSPC)
-		x.noLeftovers()
-	}
-	x.flush()
-	require.Len(t, x.BlockMetas(), 2)
-	require.Equal(t, want, x.all())
-	x.noLeftovers()
-}
-
-func TestMarkWrite(t *testing.T) {
-	// Both reading and writing an unmapped address in /proc/self/mem fail with EIO.
-	mem, err := os.OpenFile("/proc/self/mem", os.O_RDWR, 0)
-	if err != nil {
-		t.Skip(err)
-	}
-	defer mem.Close()
-	_, written := mem.Write([]byte{1})
-	_, read := mem.Read(make([]byte, 1))
-	require.ErrorIs(t, written, syscall.EIO)
-	require.ErrorIs(t, read, syscall.EIO)
-	cleaned := errors.Join(&fs.PathError{Op: "remove", Path: "x", Err: syscall.ENOTEMPTY}, fmt.Errorf("write: %w", written))
-	for _, err := range []error{written, cleaned, fmt.Errorf("sync: %w", syscall.EIO), &fs.PathError{Op: "sync", Path: "x", Err: syscall.EIO}} {
-		require.ErrorIs(t, durable.MarkWrite(err), durable.ErrWrite)
-		require.ErrorIs(t, durable.MarkWrite(err), syscall.EIO)
-	}
-	for _, err := range []error{nil, read, syscall.ENOSPC, &fs.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}, errors.Join(read, syscall.ENOSPC)} {
-		require.Equal(t, err, durable.MarkWrite(err))
-	}
-}
-
-// A disk write error is reported to OnWriteError, and the flush is not retried.
-func TestFailedFlushIsNotRetried(t *testing.T) {
-	var tries atomic.Int64
-	told := make(chan error, 10)
-	x := openStore(t, Options{
-		OnWriteError: func(err error) { told <- err },
-		afterWrite:   func(error) error { tries.Add(1); return &fs.PathError{Op: "sync", Path: "index", Err: syscall.EIO} },
-	})
-	x.fill("a", base, 10)
-	x.freeze()
-	select {
-	case err := <-told:
-		require.ErrorIs(t, err, durable.ErrWrite)
-	case <-time.After(deadline):
-		require.FailNow(t, "OnWriteError was not called")
-	}
-	kick(x.kickFlush)
-	x.add("a", base+60*60_000, 1)
-	x.freeze()
-	time.Sleep(2 * retryMin) // Long enough for a retry to have happened.
-	require.EqualValues(t, 1, tries.Load())
-	require.Empty(t, told)
-	require.NotEmpty(t, x.all(), "queries must keep working")
 }

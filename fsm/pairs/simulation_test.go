@@ -95,14 +95,14 @@ func drawHour(rng *rand.Rand, worse bool) (all []arrival) {
 
 // faults counts three kinds of defects in the stored series: gaps of more than 1.5 intervals that a
 // sent sample could have filled, scrapes stored from both replicas, and apparent counter resets.
-func faults(stored []sent, all []arrival) (holes, doubles, resets int) {
+func faults(stored []sent, all []arrival) (gaps, duplicates, resets int) {
 	for i := 1; i < len(stored); i++ {
 		a, b := stored[i-1], stored[i]
 		if a.IsStale() || b.IsStale() {
 			continue
 		}
 		if 2*(b.T-a.T) < every {
-			doubles++
+			duplicates++
 		}
 		if b.V < a.V {
 			resets++
@@ -110,10 +110,10 @@ func faults(stored []sent, all []arrival) (holes, doubles, resets int) {
 		if 2*(b.T-a.T) > 3*every+2*slack && slices.ContainsFunc(all, func(x arrival) bool {
 			return !x.IsStale() && 2*(x.T-a.T) >= every && 2*(b.T-x.T) >= every
 		}) {
-			holes++
+			gaps++
 		}
 	}
-	return holes, doubles, resets
+	return gaps, duplicates, resets
 }
 
 // While replicas crash and recover, the stored series has no avoidable gaps and no duplicates.
@@ -123,7 +123,7 @@ func TestSimulatedOutages(t *testing.T) {
 		hours, most int
 	}{{false, 1500, 0}, {true, 1500, 3}} {
 		rng := rand.New(rand.NewPCG(1, 2))
-		holes, doubles, resets, stored := 0, 0, 0, 0
+		gaps, duplicates, resets, stored := 0, 0, 0, 0
 		for range c.hours {
 			all := drawHour(rng, c.worse)
 			s := &series{allowOOO: true}
@@ -131,10 +131,10 @@ func TestSimulatedOutages(t *testing.T) {
 				s.append(x.sent)
 			}
 			h, d, r := faults(s.stored, all)
-			holes, doubles, resets, stored = holes+h, doubles+d, resets+r, stored+len(s.stored)
+			gaps, duplicates, resets, stored = gaps+h, duplicates+d, resets+r, stored+len(s.stored)
 		}
-		require.LessOrEqual(t, holes, c.most, "only simultaneous failures may leave a gap")
-		require.Zero(t, doubles)
+		require.LessOrEqual(t, gaps, c.most, "only simultaneous failures may leave a gap")
+		require.Zero(t, duplicates)
 		require.Zero(t, resets)
 		require.Greater(t, stored, c.hours*100)
 	}

@@ -30,7 +30,9 @@ type oooSamples struct {
 
 func newOutOfOrder(full []chunk) *outOfOrder { return &outOfOrder{oooSamples: oooSamples{full: full}} }
 
-func (l *outOfOrder) add(x Sample, commit, mark uint32) (begun int, err error) {
+// add inserts x unless samples already has its timestamp, and returns the number of chunks that it
+// created. mark is the last commit included in the newest Mark.
+func (l *outOfOrder) add(x Sample, commit, mark uint32) (created int, err error) {
 	if l.commit <= mark {
 		l.marked = l.oooSamples
 	}
@@ -40,18 +42,18 @@ func (l *outOfOrder) add(x Sample, commit, mark uint32) (begun int, err error) {
 			return 0, err
 		}
 		l.full, l.samples = append(l.full, full...), nil
-		begun = len(full)
+		created = len(full)
 	}
 	l.commit = commit
-	i, there := slices.BinarySearchFunc(l.samples, x.T, byTime)
+	i, exists := slices.BinarySearchFunc(l.samples, x.T, byTime)
 	switch {
-	case there:
+	case exists:
 	case i == len(l.samples):
 		l.samples = append(l.samples, x)
 	default:
 		l.samples = slices.Concat(l.samples[:i], []Sample{x}, l.samples[i:])
 	}
-	return begun, nil
+	return created, nil
 }
 
 // encode encodes samples, which must be in time order, into chunks.

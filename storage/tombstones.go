@@ -44,20 +44,20 @@ func (s *storeState) CompareOne() (bool, error) {
 // whether any block had a positive count.
 func (s *storeState) processBusiestBlock(todo func(*block) int, do func(*block) error) (bool, error) {
 	s.mu.RLock()
-	var most *block
+	var busiest *block
 	for _, b := range s.blocks {
-		if n := todo(b); n > 0 && (most == nil || n > todo(most)) {
-			most = b
+		if n := todo(b); n > 0 && (busiest == nil || n > todo(busiest)) {
+			busiest = b
 		}
 	}
-	if most == nil || s.closed {
+	if busiest == nil || s.closed {
 		s.mu.RUnlock()
 		return false, nil
 	}
-	most.Pin()
+	busiest.Pin()
 	s.mu.RUnlock()
-	defer most.Unpin()
-	return true, do(most)
+	defer busiest.Unpin()
+	return true, do(busiest)
 }
 
 // deduplicate resolves the duplicates of b into tombstones, if b is an imported block for which
@@ -98,14 +98,14 @@ func (s *storeState) resolveDeletes(b *block, dup seriesIntervals) error {
 		return nil
 	}
 	s.opts.onDisk()
-	dead, err := computeTombstones(s.ctx, b.Block.Block, old, dup)
+	tombs, err := computeTombstones(s.ctx, b.Block.Block, old, dup)
 	if err != nil {
 		return s.reportCorruption(err)
 	}
 	fault.Point(fault.DeleteHalf)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b.tombs, b.deletes = dead, slices.Clone(b.deletes[len(old.deletes):])
+	b.tombs, b.deletes = tombs, slices.Clone(b.deletes[len(old.deletes):])
 	if dup != nil {
 		b.dedup = nil
 	}
@@ -165,7 +165,10 @@ func (d Deletion) addTombstones(ctx context.Context, out *tombstones.MemTombston
 		if slices.ContainsFunc(chks, func(c chunks.Meta) bool { return c.OverlapsClosedInterval(d.Mint, d.Maxt) }) {
 			// Clamp to the series' samples, because Intervals.Add panics on a second interval that
 			// ends at math.MaxInt64.
-			out.AddInterval(p.At(), tombstones.Interval{Mint: max(d.Mint, chks[0].MinTime), Maxt: min(d.Maxt, chks[len(chks)-1].MaxTime)})
+			out.AddInterval(p.At(), tombstones.Interval{
+				Mint: max(d.Mint, chks[0].MinTime),
+				Maxt: min(d.Maxt, chks[len(chks)-1].MaxTime),
+			})
 		}
 	}
 	return p.Err()

@@ -5,11 +5,15 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 )
 
@@ -90,4 +94,68 @@ func (i *importProgress) add(st ImportStats) {
 	if i.remaining.Add(-1) == 0 {
 		i.done(ImportStats{Added: i.added.Load(), Refused: i.duplicates.Load()})
 	}
+}
+
+// findDuplicates returns, per series, the intervals of b whose samples also exist in q, and the
+// number of those samples.
+func (q *querier) findDuplicates(ctx context.Context, b *tsdb.Block) (seriesIntervals, int64, error) {
+	found := seriesIntervals{}
+	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
+	existing := q.Select(ctx, true, nil, all)
+	more, duplicates := existing.Next(), int64(0)
+	if !more {
+		return found, 0, existing.Err()
+	}
+	err := eachSeries(b, func(x blockSeries) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		for more && labels.Compare(existing.At().Labels(), x.labels) < 0 {
+			more = existing.Next()
+		}
+		if !more || !labels.Equal(existing.At().Labels(), x.labels) {
+			return nil // No need to read the chunks of this series.
+		}
+		ivs, n, err := x.findDuplicates(existing.At().Iterator(nil))
+		if len(ivs) > 0 {
+			found[x.ref] = ivs
+		}
+		duplicates += n
+		return err
+	})
+	return found, duplicates, errors.Join(err, existing.Err())
+}
+
+// findDuplicates is like querier.findDuplicates for a single series, whose existing samples are in
+// the given iterator.
+func (x blockSeries) findDuplicates(existing chunkenc.Iterator) (ivs tombstones.Intervals, n int64, err error) {
+	existingType, inRun := existing.Next(), false
+	var it chunkenc.Iterator
+	for _, m := range x.chunks {
+		c, err := x.open(m)
+		if err != nil {
+			return nil, 0, err
+		}
+		it = c.Iterator(it)
+		for it.Next() != chunkenc.ValNone {
+			t := it.AtT()
+			for existingType != chunkenc.ValNone && existing.AtT() < t {
+				existingType = existing.Next()
+			}
+			if existingType == chunkenc.ValNone || existing.AtT() != t {
+				inRun = false
+				continue
+			}
+			if !inRun {
+				ivs = append(ivs, tombstones.Interval{Mint: t})
+			}
+			ivs[len(ivs)-1].Maxt = t
+			n++
+			inRun = true
+		}
+		if err := it.Err(); err != nil {
+			return nil, 0, err
+		}
+	}
+	return ivs, n, existing.Err()
 }

@@ -110,20 +110,20 @@ func recode(from chunkenc.Chunk) (to chunkenc.Chunk, err error) {
 			}
 		}
 		var next chunkenc.Chunk
-		whole := true
+		recoded := true
 		switch vt {
 		case chunkenc.ValHistogram:
 			t, h := it.AtHistogram(nil)
-			next, whole, app, err = app.AppendHistogram(nil, 0, t, h, false)
+			next, recoded, app, err = app.AppendHistogram(nil, 0, t, h, false)
 		case chunkenc.ValFloatHistogram:
 			t, h := it.AtFloatHistogram(nil)
-			next, whole, app, err = app.AppendFloatHistogram(nil, 0, t, h, false)
+			next, recoded, app, err = app.AppendFloatHistogram(nil, 0, t, h, false)
 		default:
 			t, v := it.At()
 			app.Append(0, t, v)
 		}
 		if err == nil && next != nil {
-			if to = next; !whole {
+			if to = next; !recoded {
 				err = fmt.Errorf("samples of a %s chunk do not fit into a single chunk without start timestamps", from.Encoding())
 			}
 		}

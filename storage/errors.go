@@ -10,10 +10,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// Interrupt cancels running flushes, compactions and tombstone cleanups, which return an error, and
-// prevents new ones from starting. Reads keep working. The caller must still call Close.
-func (s *storeState) Interrupt() { s.cancel() }
-
 // reportWriteError calls Options.OnWriteError if err is a disk write failure. It returns err,
 // marked as a durable.ErrWrite in that case.
 func (s *storeState) reportWriteError(err error) error {
@@ -44,8 +40,3 @@ func (s *storeState) reportCorruption(err error) error {
 	}
 	return err
 }
-
-// Scrub starts verifying the checksums of all blocks in the background, without waiting for the
-// next scrub interval. Corruption is reported to Options.OnDamage. Scrub does nothing if
-// Options.Manual is set.
-func (s *storeState) Scrub() { kick(s.kickScrub) }

@@ -237,3 +237,27 @@ func (*xorIterator) AtFloatHistogram(*histogram.FloatHistogram) (int64, *histogr
 
 // Err implements chunkenc.Iterator.
 func (f *xorIterator) Err() error { return f.err }
+
+// seekLast moves to the last sample at or before maxt, and makes it the iterator's final sample.
+func (f *xorIterator) seekLast(maxt int64) chunkenc.ValueType {
+	t, v, found := int64(0), 0.0, false
+	for f.nextBatch() != chunkenc.ValNone {
+		n := f.n
+		for n > 0 && f.times[n-1] > maxt {
+			n--
+		}
+		if n > 0 {
+			t, v, found = f.times[n-1], f.values[n-1], true
+		}
+		if n < f.n {
+			break
+		}
+	}
+	f.read = f.total
+	f.at, f.n = 0, 0
+	if !found || f.err != nil {
+		return chunkenc.ValNone
+	}
+	f.times[0], f.values[0], f.n = t, v, 1
+	return chunkenc.ValFloat
+}

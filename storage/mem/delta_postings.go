@@ -66,8 +66,8 @@ func (r *deltaPostings) Seek(to storage.SeriesRef) bool {
 	}
 	// Skip to the last segment whose first ref is not greater than the target.
 	next := (r.at + segmentSize - 1) / segmentSize
-	first := func(part int) storage.SeriesRef {
-		return storage.SeriesRef(binary.LittleEndian.Uint32(r.list[part*segmentSize:]))
+	first := func(segment int) storage.SeriesRef {
+		return storage.SeriesRef(binary.LittleEndian.Uint32(r.list[segment*segmentSize:]))
 	}
 	if end := (len(r.list) + segmentSize - 1) / segmentSize; next < end && first(next) <= to {
 		low, high := next, end // Invariant: first(low) <= to, and first(i) > to for all i >= high.

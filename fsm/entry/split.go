@@ -4,14 +4,11 @@
 package entry
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
-
-	"github.com/deucaliondb/deucalion/storage"
 )
 
 // MaxSamples and MaxSeries limit an entry to about 256 KiB, above which Raft uses more CPU per
@@ -20,84 +17,6 @@ const (
 	MaxSamples = 16 << 10
 	MaxSeries  = 1 << 10
 )
-
-type seriesTime struct {
-	ref chunks.HeadSeriesRef
-	t   int64
-}
-
-func (a seriesTime) compare(b seriesTime) int {
-	if a.ref == b.ref {
-		return cmp.Compare(a.t, b.t)
-	}
-	return cmp.Compare(a.ref, b.ref)
-}
-
-// Normalise sorts each list by series and time, which also keeps the encoded deltas small. Of
-// several samples with the same series and timestamp, it keeps the first and calls dropped for the
-// others. The argument again is true if the dropped sample has the same value as the kept one.
-func (s *Samples) Normalise(dropped func(ref chunks.HeadSeriesRef, x storage.Sample, again bool)) {
-	if !inOrder(s.Floats) {
-		s.sortFloats(dropped)
-	}
-	if s.Len() == len(s.Floats) {
-		return
-	}
-	seen := make(map[seriesTime]storage.Sample, s.Len())
-	for _, x := range s.Floats {
-		seen[seriesTime{x.Ref, x.T}] = storage.Sample{T: x.T, V: x.V}
-	}
-	again := func(ref chunks.HeadSeriesRef, x storage.Sample) bool {
-		old, found := seen[seriesTime{ref, x.T}]
-		if found {
-			dropped(ref, x, old.Same(x))
-		} else {
-			seen[seriesTime{ref, x.T}] = x
-		}
-		return found
-	}
-	for i, l := range s.Histograms {
-		slices.SortStableFunc(l, func(a, b record.RefHistogramSample) int {
-			return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T})
-		})
-		s.Histograms[i] = slices.DeleteFunc(l, func(r record.RefHistogramSample) bool {
-			return again(r.Ref, storage.Sample{T: r.T, H: r.H})
-		})
-	}
-	for i, l := range s.FloatHistograms {
-		slices.SortStableFunc(l, func(a, b record.RefFloatHistogramSample) int {
-			return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T})
-		})
-		s.FloatHistograms[i] = slices.DeleteFunc(l, func(r record.RefFloatHistogramSample) bool {
-			return again(r.Ref, storage.Sample{T: r.T, FH: r.FH})
-		})
-	}
-}
-
-// inOrder reports whether xs is sorted and free of duplicates, as it is in most requests.
-func inOrder(xs []record.RefSample) bool {
-	for i := 1; i < len(xs); i++ {
-		if a, b := &xs[i-1], &xs[i]; a.Ref > b.Ref || a.Ref == b.Ref && a.T >= b.T {
-			return false
-		}
-	}
-	return true
-}
-
-func (s *Samples) sortFloats(dropped func(ref chunks.HeadSeriesRef, x storage.Sample, again bool)) {
-	order := func(a, b record.RefSample) int { return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T}) }
-	slices.SortStableFunc(s.Floats, order)
-	kept := s.Floats[:0]
-	for _, x := range s.Floats {
-		if n := len(kept); n > 0 && order(kept[n-1], x) == 0 {
-			y := storage.Sample{T: x.T, V: x.V}
-			dropped(x.Ref, y, y.Same(storage.Sample{T: x.T, V: kept[n-1].V}))
-			continue
-		}
-		kept = append(kept, x)
-	}
-	s.Floats = kept
-}
 
 // Relabel returns an Append in which the known series of e are fresh series, identified by labels
 // instead of IDs. names must contain every series ID in e.
@@ -177,7 +96,7 @@ func (s *Samples) split() []*Samples {
 	for _, x := range s.Exemplars {
 		count[x.Ref]++
 	}
-	home := make(map[chunks.HeadSeriesRef]*Samples, len(count))
+	partOf := make(map[chunks.HeadSeriesRef]*Samples, len(count))
 	var parts []*Samples
 	size, series := 0, 0
 	for _, ref := range SortedKeys(count) {
@@ -187,13 +106,13 @@ func (s *Samples) split() []*Samples {
 		}
 		size += count[ref]
 		series++
-		home[ref] = parts[len(parts)-1]
+		partOf[ref] = parts[len(parts)-1]
 	}
 	for ref, x := range s.All() {
-		home[ref].Add(ref, x)
+		partOf[ref].Add(ref, x)
 	}
 	for _, x := range s.Exemplars {
-		home[x.Ref].Exemplars = append(home[x.Ref].Exemplars, x)
+		partOf[x.Ref].Exemplars = append(partOf[x.Ref].Exemplars, x)
 	}
 	return parts
 }

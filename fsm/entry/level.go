@@ -1,0 +1,41 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package entry
+
+// Level is the newest log format level that this binary supports. It is raised whenever the log may
+// contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
+// existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
+// member supports the new level.
+const Level = 9
+
+// LevelOwnership is the first level at which the bucket catalog records the owner of each block,
+// Settings carries the values that a majority of the voters agrees on, and the retention cutoff
+// can be lowered.
+const LevelOwnership = 9
+
+// LevelLoneExemplars is the first level at which an append keeps the exemplars of series without
+// recent samples. Restoring a backup produces such exemplars.
+const LevelLoneExemplars = 5
+
+// LevelEndedSeries is the first level at which a delete drops the series that it leaves without
+// recent samples, and at which a stale marker does not create a series. Such series would use up
+// capacity that others need.
+const LevelEndedSeries = 6
+
+// LevelSlots is the first level at which an append may carry a scrape Slot.
+const LevelSlots = 6
+
+// LevelTerms is the first level at which the state records which log it was built from. See
+// snapshot.Terms.
+const LevelTerms = 6
+
+// LevelPairs is the first level at which an append may name the HA replica that sent it.
+const LevelPairs = 8
+
+// LevelStarts is the first level at which samples may have start timestamps, both in the log and in
+// blocks, and at which blocks may have XOR2 chunks.
+const LevelStarts = 7
+
+// LevelHistory is the first level at which deletes and imports are recorded for long-term storage.
+const LevelHistory = 6
