@@ -26,8 +26,8 @@ const (
 	retryMax = time.Minute
 )
 
-// Store holds the samples of one node. Methods that change the logical state say so by requiring
-// the apply goroutine. All other methods are safe for concurrent use.
+// Store holds the samples of one node. Methods that change the logical state must be called from
+// the apply goroutine. The others are safe for concurrent use, unless documented otherwise.
 type Store struct {
 	// storeState is embedded because its exported methods are part of the API of Store.
 	*storeState
