@@ -16,38 +16,38 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// minHorizon is how far behind the newest sample of all any sample may be,
-// whatever the out-of-order window: as far as in Prometheus, whose head spans
-// half a block more than its newest hour.
+// minHorizon is how far a sample may lag behind the newest sample of any series, even without an
+// out-of-order window. It matches Prometheus, whose head accepts samples up to half a block range
+// (one hour) before its newest one.
 const minHorizon = int64(time.Hour / time.Millisecond)
 
-// horizon returns the lowest timestamp that is admitted: what is older is too old.
+// horizon returns the lowest timestamp that is admitted. Older samples are rejected as TooOld.
 func horizon(maxT, cutoff int64, window time.Duration) int64 {
 	if maxT == storage.NoTime {
 		return cutoff
 	}
 	behind := max(window.Milliseconds(), minHorizon)
-	if maxT < storage.NoTime+behind { // the difference would wrap round
+	if maxT < storage.NoTime+behind { // The subtraction would overflow.
 		return cutoff
 	}
 	return max(cutoff, maxT-behind)
 }
 
-// admit decides on one sample of a series:
+// admit decides whether to accept a sample. The first rule that matches applies:
 //
-//  1. below minValidTime: refused, too old;
-//  2. its timestamp has a sample: accepted without effect if the value is the
-//     same, so that a retry is harmless, else refused. The first write wins;
-//  3. newer than all that was written to its series: accepted;
-//  4. else out of order: accepted if there is a window.
+//   - A sample below minValidTime is rejected as too old.
+//   - If the series already has a sample at that timestamp, the first write wins. The same value is
+//     accepted without effect, which makes retries harmless, and a different value is rejected.
+//   - A sample that is newer than all others of its series is accepted.
+//   - Any other sample is out of order, and is accepted only if there is an out-of-order window.
 //
-// effect tells whether the sample is to be stored.
-// ref is nil and lastT storage.NoTime for a new series.
+// effect reports whether the sample must be stored. For a new series, ref is nil and lastT is
+// storage.NoTime.
 func (f *FSM) admit(ref *storage.Ref, ls labels.Labels, lastT int64, x storage.Sample) (r Reason, effect bool, err error) {
 	switch {
 	case x.T < f.minValidTime:
 		return TooOld, false, nil
-	case x.T > max(lastT, f.storedTo): // nothing can be there
+	case x.T > max(lastT, f.storedTo): // No stored sample can have this timestamp.
 		return Accepted, true, nil
 	}
 	old, found, err := f.store.Lookup(ref, ls, x.T)
@@ -76,8 +76,9 @@ func kindOf(x storage.Sample) table.Kind {
 	}
 }
 
-// typed gives a float stale marker the type of the series it ends.
-func typed(x storage.Sample, k table.Kind) storage.Sample {
+// typedStaleMarker converts a float stale marker to the sample type k of its series. It returns
+// other samples unchanged.
+func typedStaleMarker(x storage.Sample, k table.Kind) storage.Sample {
 	if x.H != nil || x.FH != nil || !value.IsStaleNaN(x.V) {
 		return x
 	}
@@ -100,8 +101,8 @@ type stamps struct{ stampedTo atomic.Int64 }
 // StampedTo is the newest time that nodes have given to samples by their own clocks, as far as this node knows: 0 if there is none. Goroutine-safe.
 func (s *stamps) StampedTo() int64 { return s.stampedTo.Load() }
 
-// stamped takes in the samples of a scrape or a rule.
-func (s *stamps) stamped(e *entry.Append) {
+// trackLocalTimestamps advances stampedTo past the samples of a scrape or rule evaluation.
+func (s *stamps) trackLocalTimestamps(e *entry.Append) {
 	t := e.Claim.Slot.At
 	if e.Claim.Owner != "" {
 		for _, samples := range []*entry.Samples{&e.Known, &e.Fresh} {
@@ -115,10 +116,15 @@ func (s *stamps) stamped(e *entry.Append) {
 	}
 }
 
-// applyClockBack makes t the newest time of all that have a later one. What is stored up to the former stays where it is, and is looked up.
+// applyClockBack recovers from clocks that ran ahead and were then corrected.
+//
+// Admission compares a sample with the newest timestamp of its series and of all series. If those
+// came from clocks that were hours ahead, all samples would be rejected for hours. The leader
+// therefore proposes an entry that lowers these timestamps to the current time t. The samples after
+// t stay stored, and storedTo ensures that admission still looks them up.
 func (f *FSM) applyClockBack(index uint64, t int64) error {
 	if t < 0 {
-		return nil // no leader says so, and differences could wrap round
+		return nil // No leader proposes a negative time, and subtracting from it could overflow.
 	}
 	f.storedTo = max(f.storedTo, f.maxT.Load())
 	f.maxT.Store(min(f.maxT.Load(), t))

@@ -18,20 +18,22 @@ import (
 )
 
 const (
-	// requestMemory is how many ids of deletes are remembered.
-	requestMemory = 1024
-	// refusedRetry is the pause between two attempts of a step that the system refuses.
-	refusedRetry = 250 * time.Millisecond
-	// refusedPatience is how long it is tried again, unless the disk is full.
-	refusedPatience = 10 * time.Second
-	// emptiedShare is the part of the series that left by deletes until the memtable is frozen for them.
-	emptiedShare = 8
+	// maxRequestIDs is the number of recent delete and import IDs that are kept to detect retries.
+	maxRequestIDs = 1024
+	// osRetryInterval is the pause between attempts of an operation that failed with an OS error.
+	osRetryInterval = 250 * time.Millisecond
+	// osRetryTimeout is how long such an operation is retried, unless the disk is full.
+	osRetryTimeout = 10 * time.Second
+	// The memtable is frozen once deletes have dropped more than 1/freezeAfterDropDivisor of the
+	// series.
+	freezeAfterDropDivisor = 8
 )
 
-// Apply applies one log entry. It must be called in log order, by the applier.
-// Its effect on queries may be seen at once; it counts as applied when Publish
-// says so. An entry that was refused by the rules is reported in the Result; an
-// entry that cannot be applied at all stops the FSM (see Failed).
+// Apply applies one log entry. It must be called from the apply goroutine, in log order.
+//
+// Queries may see the entry's effect immediately, but it counts as applied only after Publish.
+// Rejected samples and entries are reported in the Result. An entry that cannot be applied at all
+// stops the FSM; see Failed.
 func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	if err := f.Err(); err != nil {
 		return Result{Index: index, Err: err.Error()}
@@ -40,10 +42,10 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	if err != nil {
 		return f.fail(index, err)
 	}
-	f.m.entries.WithLabelValues(k.String()).Inc()
+	f.metrics.entries.WithLabelValues(k.String()).Inc()
 	f.store.SetPosition(index)
 	r := Result{Index: index}
-	x, err := f.decode(k, p, &f.entry)
+	x, err := f.decode(k, p, &f.decodeBuf)
 	if err != nil {
 		return f.fail(index, err)
 	}
@@ -53,7 +55,7 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	case entry.Delete:
 		err = f.applyDelete(index, x, p)
 	case entry.Clean:
-		f.applyClean(string(x))
+		f.applyCleanup(string(x))
 	case entry.Cutoff:
 		f.applyCutoff(int64(x))
 	case entry.GuardedCutoff:
@@ -85,69 +87,75 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	for i, x := range r.Refused {
 		positions[i] = x.Pos
 	}
-	f.refusals.Add(index, r.Unknown || r.Late || r.Taken, r.aside.also, positions, r.aside.leftOut)
+	f.refusals.Add(index, r.Unknown || r.Late || r.Taken, r.dedup.gapFills, positions, r.dedup.deduplicated)
 	return r
 }
 
 func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
-	if d.ID != "" && !f.requests.add(d.ID, struct{}{}, requestMemory) {
-		return nil // a retry after a lost answer
+	if d.ID != "" && !f.requestIDs.add(d.ID, struct{}{}, maxRequestIDs) {
+		return nil // The request was retried after a lost response.
 	}
 	f.deletes.add(index, payload)
-	f.noteChange(index, payload)
-	// Counted afterwards: who has read the new count must not find the samples.
-	defer f.erased.Add(1)
+	f.recordChange(index, payload)
+	// Increment the counter after the delete, so that a reader who sees the new count cannot find
+	// the deleted samples.
+	defer f.erasures.Add(1)
 	x := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors}
 	if err := f.store.Delete(x.Mint, x.Maxt, x.Selectors...); err != nil {
 		return err
 	}
-	f.forgetSpares(x)
+	f.dropStandbySamples(x)
 	if f.Settings().MinVersion >= entry.LevelEndedSeries {
-		f.dropEmptied(x)
+		f.dropEmptiedSeries(x)
 	}
 	return nil
 }
 
-// dropEmptied drops the series that a delete leaves without a sample at or above minValidTime. They are then as if idle, see applyCutoff.
-func (f *FSM) dropEmptied(d storage.Deletion) {
+// dropEmptiedSeries drops the series that a delete has left without samples at or above
+// minValidTime, just as applyCutoff drops idle series.
+func (f *FSM) dropEmptiedSeries(d storage.Deletion) {
 	if d.Mint > f.minValidTime {
 		return
 	}
 	t := f.table.Load()
 	n := t.Drop(func(ls labels.Labels, lastT int64) bool { return lastT <= d.Maxt && d.Matches(ls) })
-	f.forget(n)
-	if f.emptied += int64(n); f.emptied > t.N.Load()/emptiedShare {
-		f.emptied = 0
-		f.store.Freeze() // the memory of their samples is free as soon as the memtable is flushed
+	f.afterSeriesDropped(n)
+	if f.droppedSinceFreeze += int64(n); f.droppedSinceFreeze > t.N.Load()/freezeAfterDropDivisor {
+		f.droppedSinceFreeze = 0
+		f.store.Freeze() // Flushing the memtable frees the memory of the deleted samples.
 	}
 }
 
-// forget notes that series were dropped which have no sample at or above minValidTime.
-func (f *FSM) forget(dropped int) {
+// afterSeriesDropped updates the state after series without samples at or above minValidTime were
+// dropped from the series table.
+func (f *FSM) afterSeriesDropped(dropped int) {
 	if dropped == 0 {
 		return
 	}
-	// An admitted sample is at or above minValidTime, so it is newer than anything in
-	// the series dropped here: their ids and newest timestamps decide nothing any
-	// more. Should a wider window lower that, storedTo still remembers how
-	// far their samples may reach.
+	// Every admitted sample is at or above minValidTime, and thus newer than all samples of the
+	// dropped series, so admission no longer needs their IDs or newest timestamps. If a wider
+	// out-of-order window later lowers minValidTime, storedTo records how far their samples may
+	// reach.
 	f.storedTo = max(f.storedTo, f.minValidTime-1)
 	f.store.ForgetRefs()
-	f.m.seriesDropped.Add(float64(dropped))
+	f.metrics.seriesDropped.Add(float64(dropped))
 }
 
-// untilAllowed repeats a step that the system refuses, which is no broken invariant: the entry waits, and all after it.
-// For a full disk it waits for as long as it takes: this node is not ready then, and others lead. Anything else, such as too
-// many open files, must pass soon; an error then has this node restarted. Ends with Close.
-func (f *FSM) untilAllowed(index uint64, step func() error) error {
+// retryOSErrors runs step, and retries it if it fails for lack of an OS resource, because that does
+// not indicate a broken invariant. The entry and all later ones wait in the meantime.
+//
+// If the disk is full, it retries indefinitely; the node is then not ready, and another node leads.
+// Other errors, such as too many open files, are returned after osRetryTimeout, which leads to a
+// restart of the node. Close interrupts the retries.
+func (f *FSM) retryOSErrors(index uint64, step func() error) error {
 	err := step()
-	if !mayPass(err, 0) {
+	if !isRetryable(err, 0) {
 		return err
 	}
-	f.log.Error("A log entry waits: the system refuses what it needs", "index", index, "err", err, "advice", durable.Advice(err, f.opts.Dir))
+	f.log.Error("Cannot apply log entry because of an operating system error; retrying", "index", index, "err", err, "advice", durable.Advice(err, f.opts.Dir))
 	start := time.Now()
-	retry := time.Tick(refusedRetry)
-	for mayPass(err, time.Since(start)) {
+	retry := time.Tick(osRetryInterval)
+	for isRetryable(err, time.Since(start)) {
 		select {
 		case <-f.ctx.Done():
 			return err
@@ -155,16 +163,16 @@ func (f *FSM) untilAllowed(index uint64, step func() error) error {
 			err = step()
 		}
 	}
-	f.log.Info("The log entry waits no longer", "index", index, "err", err)
+	f.log.Info("Finished retrying log entry", "index", index, "err", err)
 	return err
 }
 
-// mayPass tells whether an error is worth another attempt, so long after the first.
-func mayPass(err error, waited time.Duration) bool {
+// isRetryable reports whether to retry after err, given the time since the first attempt.
+func isRetryable(err error, waited time.Duration) bool {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return true
 	}
-	return err != nil && durable.Refused(err) && !errors.Is(err, syscall.EIO) && waited < refusedPatience
+	return err != nil && durable.Refused(err) && !errors.Is(err, syscall.EIO) && waited < osRetryTimeout
 }
 
 func (f *FSM) applySettings(s entry.Settings) error {
@@ -186,45 +194,45 @@ func (f *FSM) applySettings(s entry.Settings) error {
 	return nil
 }
 
-// RenameCluster changes the cluster id, which no entry can. It is for a state that goes on without the other members of its
-// cluster. Applier only.
+// RenameCluster changes the cluster ID, which no log entry can do. It is used by forced recovery,
+// when a node continues without the other members. It must be called from the apply goroutine.
 func (f *FSM) RenameCluster(id string) {
 	s := f.Settings()
 	s.ClusterID = id
 	f.settings.Store(&s)
 }
 
-func (f *FSM) applyClean(id string) {
-	f.store.Freeze() // what is deleted of the active memtable is to go, too
-	f.tasks.clean(id)
+func (f *FSM) applyCleanup(id string) {
+	f.store.Freeze() // Deleted samples in the active memtable must be removed too.
+	f.tasks.startCleanup(id)
 }
 
 func (f *FSM) applyUserSnapshot(s entry.UserSnapshot, r *Result) {
-	if !validName(s.Name) {
-		r.Err = fmt.Sprintf("snapshot name %q: want letters, digits, dots, dashes and underscores", s.Name)
+	if !isValidSnapshotName(s.Name) {
+		r.Err = fmt.Sprintf("invalid snapshot name %q: use only letters, digits, dots, dashes and underscores", s.Name)
 		return
 	}
-	f.tasks.userSnapshot(s)
+	f.tasks.startUserSnapshot(s)
 }
 
-// codec knows the log entries up to a level.
+// decoder decodes log entries up to a log format level.
 type codec struct{ level uint32 }
 
-// Level is the newest level that this state machine knows.
+// Level returns the highest log format level that this state machine supports.
 func (c codec) Level() uint32 { return c.level }
 
-// Check returns an entry.ErrFormat if Apply would stop at an entry. A leader asks before it
-// puts one into the log, for one that cannot be applied stops all nodes, again at each
-// start. Goroutine-safe.
+// Check returns an error that wraps entry.ErrFormat if applying the entry would stop the FSM. The
+// leader calls it before proposing an entry, because an invalid entry in the log would stop all
+// nodes, and would do so again at every restart.
 //
-// Whether the files of an import are there is not checked: see ImportFiles.
+// Check does not verify that the files of an import exist; see ImportFiles.
 func (c codec) Check(b []byte) error {
 	k, p, err := entry.Open(b)
 	if err != nil {
 		return err
 	}
-	buf := checked.Get().(*entry.Append)
-	defer checked.Put(buf)
+	buf := checkBuffers.Get().(*entry.Append)
+	defer checkBuffers.Put(buf)
 	defer buf.Reset()
 	x, err := c.decode(k, p, buf)
 	if s, ok := x.(entry.Settings); ok && err == nil && c.checkLevel(s) != nil {
@@ -233,10 +241,10 @@ func (c codec) Check(b []byte) error {
 	return err
 }
 
-// checked are the buffers of Check.
-var checked = sync.Pool{New: func() any { return new(entry.Append) }}
+// checkBuffers holds decoding buffers for Check.
+var checkBuffers = sync.Pool{New: func() any { return new(entry.Append) }}
 
-// decode is entry.Decode, but refuses a kind that came after this state machine's level.
+// decode is like entry.Decode, but rejects entry kinds above the decoder's level.
 func (c codec) decode(k entry.Kind, p []byte, buf *entry.Append) (any, error) {
 	if l := k.Level(); l == 0 || l > c.level {
 		return nil, fmt.Errorf("%w, %w: kind %d; this node must be upgraded", entry.ErrFormat, entry.ErrNewer, k)
@@ -244,7 +252,7 @@ func (c codec) decode(k entry.Kind, p []byte, buf *entry.Append) (any, error) {
 	return entry.Decode(k, p, buf)
 }
 
-// checkLevel refuses settings of a cluster that has gone beyond this binary.
+// checkLevel returns an error if the cluster's format level is above the decoder's.
 func (c codec) checkLevel(s entry.Settings) error {
 	if s.MinVersion > c.level {
 		return fmt.Errorf("%w: the cluster needs version level %d, this binary knows %d: upgrade", entry.ErrNewer, s.MinVersion, c.level)

@@ -18,29 +18,31 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// appending is the application of one append entry.
-type appending struct {
-	f     *FSM
-	app   storage.Appender
-	r     *Result
-	owner *table.Owner    // may be nil
-	n     uint32          // samples of the entry so far
-	known []*table.Series // of the known samples, in the order of their sections
-	fresh []freshSeries
+// appendOp holds the state of applying one append entry.
+type appendOp struct {
+	f      *FSM
+	app    storage.Appender
+	result *Result
+	owner  *table.Owner    // Owner of the entry's series, or nil.
+	pos    uint32          // Position of the next sample in the entry.
+	known  []*table.Series // Series of the samples in entry.Append.Known, by position.
+	fresh  []freshSeries
 
-	sender pairs.Sender // of the entry; the zero value is no replica
+	sender pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
 	aside
 }
 
-// freshSeries is a series that came with its labels. It gets an id with its
-// first accepted sample; a refused sample never creates a series.
+// freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its
+// first accepted sample, so a rejected sample never creates a series.
 type freshSeries struct {
-	labels labels.Labels
-	hash   uint64        // of them, see table.Table.Hash
-	s      *table.Series // nil as long as it is in no table
-	bad    bool          // labels that cannot be stored
+	labels  labels.Labels
+	hash    uint64        // Hash of the labels; see table.Table.Hash.
+	s       *table.Series // Nil until the series is in the series table.
+	invalid bool          // The labels cannot be stored.
 }
 
+// applyAppend applies the samples, exemplars, metadata and key-value changes of an entry. It
+// applies nothing if the fencing term is over, the scrape slot is taken or a series ID is unknown.
 func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	if e.Claim.Term != 0 && e.Claim.Term != term {
 		r.Late = true
@@ -49,27 +51,27 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	if r.Taken = f.values.taken(e.Claim.Slot); r.Taken {
 		return nil
 	}
-	a := &appending{f: f, r: r, owner: f.table.Load().Owner(e.Claim.Owner)}
+	a := &appendOp{f: f, result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
 	plain, known := e.Plain(), false
 	if plain {
-		known = knows(f.table.Load(), e.Known.Floats)
+		known = hasAllSeries(f.table.Load(), e.Known.Floats)
 	} else {
 		a.known, known = f.resolve(&e.Known)
 	}
 	if !known {
 		r.Unknown = true
-		f.m.unknownIDs.Inc()
+		f.metrics.unknownIDs.Inc()
 		return nil
 	}
 	a.app = f.store.Appender()
 	if e.Replica != "" {
-		a.hear(e)
+		a.registerSender(e)
 	}
 	var err error
 	if plain {
-		err = a.floats(e.Known.Floats)
+		err = a.applyFloats(e.Known.Floats)
 	} else {
-		err = a.run(e)
+		err = a.applySamples(e)
 	}
 	if err != nil {
 		a.app.Rollback()
@@ -78,73 +80,74 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	if err := a.app.Commit(); err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
-	a.exemplars(e)
+	a.applyExemplars(e)
 	f.metadataMap.merge(e.Metadata)
 	f.values.put(e.Claim.Values)
 	f.values.take(e.Claim.Slot)
-	f.stamped(e)
+	f.trackLocalTimestamps(e)
 	if e.Replica != "" {
-		f.table.Load().Senders.Note(e.Replica, 2*len(a.leftOut) > int(a.n))
+		f.table.Load().Senders.Note(e.Replica, 2*len(a.deduplicated) > int(a.pos))
 	}
-	r.aside = a.aside
-	f.m.twins.Add(float64(len(a.leftOut)))
+	r.dedup = a.aside
+	f.metrics.deduplicated.Add(float64(len(a.deduplicated)))
 	for _, x := range r.Refused {
-		f.m.refused.WithLabelValues(x.Reason.String()).Inc()
+		f.metrics.rejected.WithLabelValues(x.Reason.String()).Inc()
 	}
-	f.m.samples.Add(float64(int(a.n) - len(r.Refused) - len(a.leftOut) + len(a.also)))
+	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.deduplicated) + len(a.gapFills)))
 	return f.store.MaybeFreeze()
 }
 
-// resolve finds the series of all known samples, in the order of their positions.
-// ok is false if one is gone.
+// resolve returns the series of each sample in s, by position. ok is false if a series ID is no
+// longer in the table. The result is valid until the next call.
 func (f *FSM) resolve(s *entry.Samples) (out []*table.Series, ok bool) {
-	out = f.hits[:0]
+	out = f.resolveBuf[:0]
 	t := f.table.Load()
 	for ref := range s.All() {
 		x := t.ByID(uint64(ref))
 		if x == nil {
 			return nil, false
 		}
-		x.LastT().Load() // All are read here, where nothing depends on what is read: so processors ask the memory for many at once.
+		// Prefetch the series. Nothing depends on these loads, so the CPU can overlap their cache
+		// misses.
+		x.LastT().Load()
 		x.After[0].Load()
 		out = append(out, x)
 	}
-	f.hits = out
+	f.resolveBuf = out
 	return out, true
 }
 
-// undecided is a sample of an entry: of a series in the table, or of one that
-// the entry brings.
-type undecided struct {
+// pendingSample is a sample of an entry that has not been accepted or rejected yet.
+type pendingSample struct {
 	pos   uint32
 	s     *table.Series
-	fresh *freshSeries // if s is nil
+	fresh *freshSeries // Set if s is nil.
 	x     storage.Sample
 }
 
-// run decides on all samples of the entry: in the order of their positions, or,
-// if floats and histograms are mixed, in the order of time. For a series may have
-// both, a histogram with its stale marker, say, and lists of their own would put
-// the marker first.
-func (a *appending) run(e *entry.Append) error {
+// applySamples applies all samples of the entry in order of position. If the entry mixes floats and
+// histograms, it applies them in order of time instead. A series may have both, such as a histogram
+// followed by a float stale marker, and because the entry lists each type separately, the marker
+// would otherwise be applied first.
+func (a *appendOp) applySamples(e *entry.Append) error {
 	t := a.f.table.Load()
 	for _, s := range e.Series {
 		hash := t.Hash(s.Labels)
-		a.fresh = append(a.fresh, freshSeries{labels: s.Labels, hash: hash, s: t.ByHash(hash, s.Labels), bad: !storage.Storable(s.Labels)})
+		a.fresh = append(a.fresh, freshSeries{labels: s.Labels, hash: hash, s: t.ByHash(hash, s.Labels), invalid: !storage.Storable(s.Labels)})
 	}
 	mixed := e.Mixed()
-	var all []undecided
+	var all []pendingSample
 	next := func(s *table.Series, fresh *freshSeries, x storage.Sample) error {
-		u := undecided{a.n, s, fresh, x}
-		a.n++
+		u := pendingSample{a.pos, s, fresh, x}
+		a.pos++
 		if mixed {
 			all = append(all, u)
 			return nil
 		}
-		return a.decide(u)
+		return a.applySample(u)
 	}
 	for _, x := range e.Known.All() {
-		if err := next(a.known[a.n], nil, x); err != nil {
+		if err := next(a.known[a.pos], nil, x); err != nil {
 			return err
 		}
 	}
@@ -153,40 +156,41 @@ func (a *appending) run(e *entry.Append) error {
 			return err
 		}
 	}
-	slices.SortStableFunc(all, func(a, b undecided) int { return cmp.Compare(a.x.T, b.x.T) })
+	slices.SortStableFunc(all, func(a, b pendingSample) int { return cmp.Compare(a.x.T, b.x.T) })
 	for _, u := range all {
-		if err := a.decide(u); err != nil {
+		if err := a.applySample(u); err != nil {
 			return err
 		}
 	}
-	slices.Sort(a.leftOut)
-	slices.SortFunc(a.r.Refused, func(a, b Refusal) int { return cmp.Compare(a.Pos, b.Pos) })
+	slices.Sort(a.deduplicated)
+	slices.SortFunc(a.result.Refused, func(a, b Refusal) int { return cmp.Compare(a.Pos, b.Pos) })
 	return nil
 }
 
-// decide admits or refuses a sample, and stores it.
-func (a *appending) decide(u undecided) error {
+// applySample validates and deduplicates a sample, and passes it on to admit.
+func (a *appendOp) applySample(u pendingSample) error {
 	s := u.s
 	if s == nil {
 		if u.fresh.s == nil {
-			u.fresh.s = a.f.table.Load().ByHash(u.fresh.hash, u.fresh.labels) // the entry may name it twice
+			// The entry may list the same labels twice.
+			u.fresh.s = a.f.table.Load().ByHash(u.fresh.hash, u.fresh.labels)
 		}
 		s = u.fresh.s
 	}
-	if !u.x.Valid() || s == nil && u.fresh.bad {
-		a.refuse(u, Invalid)
+	if !u.x.Valid() || s == nil && u.fresh.invalid {
+		a.reject(u, Invalid)
 		return nil
 	}
 	if s != nil && a.sender.Replica != 0 {
-		if out, err := a.leaveOut(u, s); out || err != nil {
+		if out, err := a.deduplicate(u, s); out || err != nil {
 			return err
 		}
 	}
 	return a.admit(u, s)
 }
 
-// admit stores a valid sample that is not left out, unless it is refused. s may be nil.
-func (a *appending) admit(u undecided, s *table.Series) error {
+// admit stores or rejects a valid sample that was not deduplicated. s is nil for a new series.
+func (a *appendOp) admit(u pendingSample, s *table.Series) error {
 	var r Reason
 	var effect bool
 	var err error
@@ -200,14 +204,15 @@ func (a *appending) admit(u undecided, s *table.Series) error {
 	if err != nil {
 		return err
 	}
-	if effect && a.owner != nil && u.x.IsStale() && (s == nil || s.Owner() != a.owner) { // an owner ends its own series only
+	// An owner may mark only its own series as stale.
+	if effect && a.owner != nil && u.x.IsStale() && (s == nil || s.Owner() != a.owner) {
 		r, effect = NotOwner, false
 	}
 	if s == nil && u.x.IsStale() && a.f.Settings().MinVersion >= entry.LevelEndedSeries {
-		effect = false // there is nothing to end
+		effect = false // A stale marker must not create a series.
 	}
 	if r != Accepted {
-		a.refuse(u, r)
+		a.reject(u, r)
 	}
 	if !effect {
 		return nil
@@ -216,23 +221,24 @@ func (a *appending) admit(u undecided, s *table.Series) error {
 		s = a.f.table.Load().Add(u.fresh.labels)
 		u.fresh.s = s
 	}
-	a.put(s, lastT, u.x, a.sender.Replica)
+	a.storeSample(s, lastT, u.x, a.sender.Replica)
 	return nil
 }
 
-func (a *appending) refuse(u undecided, r Reason) {
-	a.r.Refused = append(a.r.Refused, Refusal{u.pos, r})
+func (a *appendOp) reject(u pendingSample, r Reason) {
+	a.result.Refused = append(a.result.Refused, Refusal{u.pos, r})
 }
 
-// put stores a sample that was admitted, of a replica or, if by is 0, of anybody else.
-func (a *appending) put(s *table.Series, lastT int64, x storage.Sample, by pairs.Replica) {
+// storeSample stores an admitted sample. by is the HA replica that sent it, or 0 for any other
+// sender.
+func (a *appendOp) storeSample(s *table.Series, lastT int64, x storage.Sample, by pairs.Replica) {
 	kind := s.Kind()
-	x = typed(x, kind)
+	x = typedStaleMarker(x, kind)
 	a.app.Append(s.Ref(), s.Labels, x)
 	if x.T <= lastT {
 		return
 	}
-	a.noteSender(s, lastT, x, by)
+	a.updatePair(s, lastT, x, by)
 	s.LastT().Store(x.T)
 	if k := kindOf(x); k != kind {
 		a.f.table.Load().SetKind(s, k)
@@ -244,23 +250,25 @@ func (a *appending) put(s *table.Series, lastT int64, x storage.Sample, by pairs
 	if s.Owner() != owner {
 		a.f.table.Load().Own(s, owner)
 	}
-	a.newest(x.T)
+	a.advanceMaxTime(x.T)
 }
 
-// newest notes the time of a sample that was stored.
-func (a *appending) newest(t int64) {
+// advanceMaxTime raises maxT and minValidTime for a sample that was stored at t.
+func (a *appendOp) advanceMaxTime(t int64) {
 	if t > a.f.maxT.Load() {
 		a.f.maxT.Store(t)
 		a.f.minValidTime = a.f.lowestValidTime()
 	}
 }
 
-// exemplars adds the exemplars, and counts those that the ring refuses.
-func (a *appending) exemplars(e *entry.Append) {
+// applyExemplars adds the entry's exemplars to the ring buffer and counts the rejected ones.
+func (a *appendOp) applyExemplars(e *entry.Append) {
 	add := func(ls labels.Labels, x record.RefExemplar) {
 		kept := !ls.IsEmpty() && a.f.Ring.Add(ls, exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true})
-		if !kept && a.sender.Replica == 0 { // else it is older than one of the other replica, mostly
-			a.r.Exemplars++
+		// Rejections are not reported to HA replicas, because the usual cause is a newer exemplar
+		// from the other replica.
+		if !kept && a.sender.Replica == 0 {
+			a.result.Exemplars++
 		}
 	}
 	for _, x := range e.Known.Exemplars {
@@ -273,7 +281,7 @@ func (a *appending) exemplars(e *entry.Append) {
 	lone := a.f.Settings().MinVersion >= entry.LevelLoneExemplars
 	for _, x := range e.Fresh.Exemplars {
 		ls := labels.EmptyLabels()
-		if s := a.fresh[x.Ref]; s.s != nil || lone && !s.bad {
+		if s := a.fresh[x.Ref]; s.s != nil || lone && !s.invalid {
 			ls = s.labels
 		}
 		add(ls, x)

@@ -11,11 +11,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Nearly all entries have floats of known series and nothing else, and nearly all of these are newer than all that their series have. What
-// decide does with such a sample is done here, with what the pages of the series table have: no series is got from memory.
+// This file is the fast path of applyAppend. Nearly all entries contain only float samples of known
+// series, and nearly all of those samples are the newest of their series. For them, the fast path
+// has the same effect as applySample, but it reads only the pages of the series table and so avoids
+// a cache miss for each table.Series.
 
-// knows tells whether the table has the series of all samples.
-func knows(t *table.Table, xs []record.RefSample) bool {
+// hasAllSeries reports whether the table contains the series of all samples.
+func hasAllSeries(t *table.Table, xs []record.RefSample) bool {
 	var p *table.Page
 	for i := range xs {
 		id := uint64(xs[i].Ref)
@@ -31,12 +33,12 @@ func knows(t *table.Table, xs []record.RefSample) bool {
 	return true
 }
 
-// floats decides on samples whose series the table has.
-func (a *appending) floats(xs []record.RefSample) error {
+// applyFloats applies float samples whose series are all in the table.
+func (a *appendOp) applyFloats(xs []record.RefSample) error {
 	t := a.f.table.Load()
-	usual := a.float
+	usual := a.tryFloat
 	if a.sender.Replica != 0 {
-		usual = a.paired
+		usual = a.tryReplicaFloat
 	}
 	var p *table.Page
 	for i := range xs {
@@ -50,34 +52,37 @@ func (a *appending) floats(xs []record.RefSample) error {
 			return err
 		}
 		if !done {
-			if err := a.decide(undecided{a.n, p.Series(id), nil, storage.Sample{ST: x.ST, T: x.T, V: x.V}}); err != nil {
+			if err := a.applySample(pendingSample{a.pos, p.Series(id), nil, storage.Sample{ST: x.ST, T: x.T, V: x.V}}); err != nil {
 				return err
 			}
 		}
-		a.n++
+		a.pos++
 	}
 	return nil
 }
 
-// float stores a sample if it is like most. Else it returns false, and has done nothing.
-func (a *appending) float(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
-	if !a.isUsual(p, id, x) || p.Paired(id) || !a.app.Float(*p.Ref(id), x.T, x.V) {
+// tryFloat stores a sample if it qualifies for the fast path. Otherwise it has no effect and
+// returns false.
+func (a *appendOp) tryFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
+	if !a.isSimpleAppend(p, id, x) || p.Paired(id) || !a.app.Float(*p.Ref(id), x.T, x.V) {
 		return false, nil
 	}
 	p.LastT(id).Store(x.T)
-	a.newest(x.T)
+	a.advanceMaxTime(x.T)
 	return true, nil
 }
 
-// isUsual tells whether a sample is a float that would be admitted, and changes nothing but the newest sample of its series.
-func (a *appending) isUsual(p *table.Page, id uint64, x *record.RefSample) bool {
+// isSimpleAppend reports whether x would be admitted as the newest sample of a float series without
+// changing the type or owner of the series.
+func (a *appendOp) isSimpleAppend(p *table.Page, id uint64, x *record.RefSample) bool {
 	return x.T > max(p.LastT(id).Load(), a.f.storedTo) && x.T >= a.f.minValidTime && storage.ValidTime(x.T) && x.ST == 0 && !value.IsStaleNaN(x.V) &&
 		p.Kind(id) == table.Float && p.Owner(id) == a.owner
 }
 
-// paired is float for one of a pair. A zero may say that the target is down, which the name of the series tells.
-func (a *appending) paired(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
-	if x.V == 0 || !p.Paired(id) || !a.isUsual(p, id, x) {
+// tryReplicaFloat is like tryFloat for a sample from an HA replica. Zero values take the slow path,
+// because only the metric name shows whether a zero means that the target is down.
+func (a *appendOp) tryReplicaFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
+	if x.V == 0 || !p.Paired(id) || !a.isSimpleAppend(p, id, x) {
 		return false, nil
 	}
 	pair, last := p.Pair(id), p.LastT(id).Load()
@@ -85,18 +90,18 @@ func (a *appending) paired(p *table.Page, id uint64, x *record.RefSample) (done 
 	v := pair.Next(sample, false, a.sender, last)
 	switch {
 	case v.Bridge != nil || pair.Holder != before || before == 0 || !v.Twin && !a.app.Float(*p.Ref(id), x.T, x.V):
-		u, s := undecided{a.n, p.Series(id), nil, sample}, p.Series(id)
-		out, err := a.follow(u, s, before, last, v)
+		u, s := pendingSample{a.pos, p.Series(id), nil, sample}, p.Series(id)
+		out, err := a.applyVerdict(u, s, before, last, v)
 		if !out && err == nil {
 			err = a.admit(u, s)
 		}
 		return true, err
 	case v.Twin:
-		a.leftOut = append(a.leftOut, a.n)
+		a.deduplicated = append(a.deduplicated, a.pos)
 	default:
 		pair.Stored(sample, a.sender.Replica, last)
 		p.LastT(id).Store(x.T)
-		a.newest(x.T)
+		a.advanceMaxTime(x.T)
 	}
 	return true, nil
 }

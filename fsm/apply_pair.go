@@ -16,20 +16,22 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// aside is what became of an append entry beside what its sender is told. Readers of the log need it.
+// dedupResult describes what HA deduplication did with an append entry. The sender is not informed
+// of it, but LogReader needs it.
 type aside struct {
-	leftOut []uint32 // positions, rising
-	also    []refusals.Also
+	deduplicated []uint32 // Positions of the dropped samples, in ascending order.
+	// gapFills are earlier standby samples that were stored to fill gaps.
+	gapFills []refusals.Also
 }
 
-// Replicas are the known senders that have one of these labels. Who has sent exemplars alone is none yet. Goroutine-safe.
+// Replicas returns the known HA replicas. It omits those that have sent only exemplars so far.
 func (p *population) Replicas() []pairs.Known {
 	all, _ := p.table.Load().Senders.List()
 	return slices.DeleteFunc(all, func(k pairs.Known) bool { return k.Newest == storage.NoTime })
 }
 
-// hear notes who has sent the entry.
-func (a *appending) hear(e *entry.Append) {
+// registerSender records which HA replica sent the entry.
+func (a *appendOp) registerSender(e *entry.Append) {
 	newest := storage.NoTime
 	for _, s := range []*entry.Samples{&e.Known, &e.Fresh} {
 		for _, x := range s.All() {
@@ -39,21 +41,23 @@ func (a *appending) hear(e *entry.Append) {
 	a.sender = a.f.table.Load().Senders.Hear(e.Replica, newest)
 }
 
-// leaveOut tells whether a replica's sample is left out, for the other one's tells the same. It may store another one, which it would leave a hole without.
-func (a *appending) leaveOut(u undecided, s *table.Series) (bool, error) {
+// deduplicate reports whether a replica's sample is dropped because the other replica's sample
+// covers the same scrape. It may also store an earlier standby sample to fill a gap.
+func (a *appendOp) deduplicate(u pendingSample, s *table.Series) (bool, error) {
 	p := s.Pair(true)
 	before, last := p.Holder, s.LastT().Load()
 	down := u.x.H == nil && u.x.FH == nil && u.x.V == 0 && s.Labels.Get(model.MetricNameLabel) == "up"
-	return a.follow(u, s, before, last, p.Next(u.x, down, a.sender, last))
+	return a.applyVerdict(u, s, before, last, p.Next(u.x, down, a.sender, last))
 }
 
-// follow does what is decided on a sample of a pair, but for storing it, and tells whether it is left out. before was the holder until then, and last the time of
-// the newest sample.
-func (a *appending) follow(u undecided, s *table.Series, before pairs.Replica, last int64, v pairs.Verdict) (bool, error) {
+// applyVerdict carries out the deduplication verdict v for a sample and reports whether the sample
+// is dropped. If it is not, the caller must still admit it. before is the elected replica before
+// the verdict, and last is the newest timestamp of the series.
+func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.Replica, last int64, v pairs.Verdict) (bool, error) {
 	p := s.Pair(true)
 	a.f.table.Load().Senders.Hold(before, p.Holder)
 	if before != 0 && p.Holder != 0 && before != p.Holder {
-		a.f.m.replicaChanges.Inc()
+		a.f.metrics.replicaChanges.Inc()
 	}
 	if b := v.Bridge; b != nil && b.T >= a.f.minValidTime {
 		_, effect, err := a.f.admit(s.Ref(), s.Labels, last, b.Sample)
@@ -61,8 +65,8 @@ func (a *appending) follow(u undecided, s *table.Series, before pairs.Replica, l
 			return false, err
 		}
 		if effect {
-			a.put(s, last, b.Sample, b.By)
-			a.aside.also = append(a.aside.also, refusals.Also{Series: s.ID, Sample: b.Sample})
+			a.storeSample(s, last, b.Sample, b.By)
+			a.aside.gapFills = append(a.aside.gapFills, refusals.Also{Series: s.ID, Sample: b.Sample})
 		}
 	}
 	if v.Hole > 0 {
@@ -73,19 +77,19 @@ func (a *appending) follow(u undecided, s *table.Series, before pairs.Replica, l
 		v.Twin = !pairs.Fills(u.x.T, v.Hole, before, after)
 	}
 	if v.Twin {
-		a.aside.leftOut = append(a.aside.leftOut, u.pos)
+		a.aside.deduplicated = append(a.aside.deduplicated, u.pos)
 	}
 	return v.Twin, nil
 }
 
-// noteSender keeps what is known of the series up to date with what is stored.
-func (a *appending) noteSender(s *table.Series, lastT int64, x storage.Sample, by pairs.Replica) {
+// updatePair updates the deduplication state of a series after x was stored as its newest sample.
+func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by pairs.Replica) {
 	p := s.Pair(by != 0)
 	if p == nil || by == 0 && p.Last == 0 {
 		return
 	}
 	before := p.Holder
-	if by == 0 { // somebody who is no replica writes the series, too
+	if by == 0 { // A sender that is not an HA replica also writes this series.
 		*p = pairs.Pair{}
 	} else {
 		p.Stored(x, by, lastT)
@@ -93,8 +97,9 @@ func (a *appending) noteSender(s *table.Series, lastT int64, x storage.Sample, b
 	a.f.table.Load().Senders.Hold(before, p.Holder)
 }
 
-// forgetSpares lets no sample come back that stands by and is deleted now.
-func (p *population) forgetSpares(d storage.Deletion) {
+// dropStandbySamples discards the standby samples that a delete covers, so that they cannot be
+// stored later to fill a gap.
+func (p *population) dropStandbySamples(d storage.Deletion) {
 	p.table.Load().ChangePairs(func(ls labels.Labels, p *pairs.Pair) bool {
 		return p.Spare.By != 0 && d.Mint <= p.Spare.T && p.Spare.T <= d.Maxt && d.Matches(ls)
 	}, func(p *pairs.Pair) { p.Spare = pairs.Spare{} })

@@ -19,73 +19,76 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Batch collects the samples of one write request and commits them. First make
-// a series current (SeriesByKey, Series), then add its samples. A Batch is not
-// goroutine-safe; it comes from NewBatch and goes back with Release.
+// Batch collects the samples of one write request and commits them to the log. Callers select a
+// series with Series or one of the SeriesBy methods, which makes it the current series, and then
+// add its samples.
+//
+// A Batch is obtained from NewBatch and must be returned with Release. It is not safe for
+// concurrent use.
 type Batch struct {
 	f     *FSM
 	entry entry.Append
 
-	order     int           // which After of the series tells what comes next
-	cur       *table.Series // the current series, if this node knows it
-	curLabels labels.Labels // else its labels
-	curHash   uint64        // and their hash
-	curFresh  int           // and its position in entry.Series, -1 if it is not there
-	reserved  bool          // and whether it may use the reserve, see Reserved
-	curOff    bool          // samples of the current series are refused: its labels cannot be stored
-	known     []*table.Series
-	symbols   []uint64         // their hashes
-	fresh     map[uint64][]int // hash of labels -> positions in entry.Series
-	begun     int64            // bytes of the labels in entry.Series
+	predictor  int           // Index into table.Series.After that predicts the next series.
+	cur        *table.Series // The current series, or nil if it is not in the local table.
+	curLabels  labels.Labels // Labels of the current series if cur is nil.
+	curHash    uint64        // Hash of curLabels.
+	curFresh   int           // Index of curLabels in entry.Series, or -1.
+	reserved   bool          // The current series may exceed the limit; see Reserved.
+	curInvalid bool          // The labels of the current series cannot be stored.
+	known      []*table.Series
+	symbols    []uint64         // Hashes of the strings added by Symbol.
+	fresh      map[uint64][]int // Indexes in entry.Series by label hash.
+	freshBytes int64            // Size of the labels in entry.Series.
 
-	unconfirmed []unconfirmed
-	starts      bool   // start timestamps are kept
-	basis       uint64 // FSM.erased when the batch began
-	behind      bool   // new series were left out, and the log may know them
-	verdict     Reason // see Verdict
+	localVerdicts   []localVerdict
+	keepStarts      bool   // Start timestamps are stored.
+	erasuresAtStart uint64 // Value of FSM.erasures when the batch was created.
+	behind          bool   // New series were dropped that the cluster may already have.
+	verdict         Reason // Result of the last Add or Refuse.
 	tally
 }
 
-// unconfirmed is a sample that this node's state decides, if that is still the
-// state: the node may be behind the log.
-type unconfirmed struct {
+// localVerdict is a sample that was accepted or rejected based on this node's state. The node may
+// be behind the log, so Commit has to confirm the verdict.
+type localVerdict struct {
 	labels labels.Labels
-	s      *table.Series // nil if this node did not know it
+	s      *table.Series // Nil if the series was not in the local table.
 	x      storage.Sample
-	r      Reason // Accepted: an exact retry
+	r      Reason // Accepted means that the sample is an exact retry.
 }
 
 // NewBatch returns an empty batch.
 func (f *FSM) NewBatch() *Batch {
 	b := f.batches.Get().(*Batch)
-	b.f, b.basis = f, f.erased.Load()
-	b.starts = f.opts.StartTimestamps && f.settings.Load().MinVersion >= entry.LevelStarts
+	b.f, b.erasuresAtStart = f, f.erasures.Load()
+	b.keepStarts = f.opts.StartTimestamps && f.settings.Load().MinVersion >= entry.LevelStarts
 	return b
 }
 
-// Release empties the batch and gives its memory back. It must not be used
-// after.
+// Release returns the batch to a pool. The batch must not be used afterwards.
 func (b *Batch) Release() {
 	if n := len(b.entry.Series); n > 0 {
-		b.f.underWay.leave(leaving{b.out.Index, int64(n), b.begun})
+		b.f.pending.releaseAt(pendingRelease{b.out.Index, int64(n), b.freshBytes})
 	}
 	b.entry.Reset()
 	clear(b.known)
 	clear(b.fresh)
-	clear(b.unconfirmed)
-	clear(b.extras)
+	clear(b.localVerdicts)
+	clear(b.synthetic)
 	clear(b.repeats)
 	f := b.f
 	*b = Batch{
 		entry: b.entry, known: b.known[:0], symbols: b.symbols[:0], fresh: b.fresh,
-		unconfirmed: b.unconfirmed[:0], tally: tally{extras: b.extras[:0], repeats: b.repeats[:0]},
+		localVerdicts: b.localVerdicts[:0], tally: tally{synthetic: b.synthetic[:0], repeats: b.repeats[:0]},
 	}
 	f.batches.Put(b)
 }
 
-// SeriesByKey makes the series current that has this key, see AppendKey, if this node knows it. key is not kept.
+// SeriesByKey selects the series with the given key (see table.AppendKey), and reports whether it
+// is in the local series table. It does not retain key.
 func (b *Batch) SeriesByKey(key []byte) bool {
-	s := b.likely()
+	s := b.predictNext()
 	if s == nil || !table.HasKey(s.Labels, key) {
 		if s = b.f.table.Load().ByKey(key); s == nil {
 			return false
@@ -95,10 +98,12 @@ func (b *Batch) SeriesByKey(key []byte) bool {
 	return true
 }
 
-// SeriesByPrefix makes the series current that came after the current one last time, if raw begins with its key, and returns the length
-// of the key: else 0. What follows may belong to the labels of a series, too.
+// SeriesByPrefix selects the predicted next series if raw starts with that series' key, and returns
+// the length of the key. Otherwise it returns 0. The prediction is the series that followed the
+// current one in the previous request. The caller must check that the bytes after the key are not
+// further labels of the same series.
 func (b *Batch) SeriesByPrefix(raw []byte) int {
-	s := b.likely()
+	s := b.predictNext()
 	if s == nil {
 		return 0
 	}
@@ -109,15 +114,17 @@ func (b *Batch) SeriesByPrefix(raw []byte) int {
 	return n
 }
 
-// Symbol adds a name or value, to which SeriesBySymbols refers by its number, from 0.
+// Symbol adds a label name or value to the symbol table for SeriesBySymbols. Symbols are numbered
+// from 0.
 func (b *Batch) Symbol(text []byte) {
 	b.symbols = append(b.symbols, maphash.Bytes(b.f.sums.Seed, text))
 }
 
-// SeriesBySymbols makes the series current that came after the current one last time, if it has these labels: pairs of
-// references to the symbols of names and values, as varints. This node may know the series all the same if it has not.
+// SeriesBySymbols selects the predicted next series (see SeriesByPrefix) if it has the given
+// labels, and reports whether it did. packed holds pairs of varint references to the symbols of
+// names and values. A false result does not imply that the series is new.
 func (b *Batch) SeriesBySymbols(packed []byte) bool {
-	s := b.likely()
+	s := b.predictNext()
 	if s == nil || s.Sum() == 0 || s.Sum() != b.f.sums.OfPacked(packed, b.symbols) {
 		return false
 	}
@@ -125,12 +132,11 @@ func (b *Batch) SeriesBySymbols(packed []byte) bool {
 	return true
 }
 
-// Series makes the series with these labels current. They must be sorted and
-// have each name once; labels with an empty value are dropped. A label set that
-// is empty is refused with each of its samples.
+// Series selects the series with the given labels, which must be sorted and have unique names.
+// Labels with empty values are dropped. If the label set is empty, all of its samples are rejected.
 func (b *Batch) Series(ls labels.Labels) {
 	ls = ls.WithoutEmpty()
-	s := b.likely()
+	s := b.predictNext()
 	if s == nil || !labels.Equal(s.Labels, ls) {
 		t := b.f.table.Load()
 		b.curHash = t.Hash(ls)
@@ -140,12 +146,12 @@ func (b *Batch) Series(ls labels.Labels) {
 		b.setKnown(s)
 		return
 	}
-	b.cur, b.curLabels, b.curOff = nil, ls, !storage.Storable(ls)
-	b.curFresh, b.reserved = b.freshPlace(b.curHash, ls), false
+	b.cur, b.curLabels, b.curInvalid = nil, ls, !storage.Storable(ls)
+	b.curFresh, b.reserved = b.findFresh(b.curHash, ls), false
 }
 
-// freshPlace is the position in entry.Series of labels with this hash, -1 if they are not there.
-func (b *Batch) freshPlace(hash uint64, ls labels.Labels) int {
+// findFresh returns the index of ls in entry.Series, or -1.
+func (b *Batch) findFresh(hash uint64, ls labels.Labels) int {
 	for _, i := range b.fresh[hash] {
 		if labels.Equal(b.entry.Series[i].Labels, ls) {
 			return i
@@ -154,9 +160,10 @@ func (b *Batch) freshPlace(hash uint64, ls labels.Labels) int {
 	return -1
 }
 
-// begin has the entry bring a series that this node does not know, and returns its position there.
-func (b *Batch) begin(hash uint64, ls labels.Labels) int {
-	if i := b.freshPlace(hash, ls); i >= 0 {
+// addFresh adds a series that is not in the local table to the entry, unless it is already there,
+// and returns its index in entry.Series.
+func (b *Batch) addFresh(hash uint64, ls labels.Labels) int {
+	if i := b.findFresh(hash, ls); i >= 0 {
 		return i
 	}
 	i := len(b.entry.Series)
@@ -166,27 +173,28 @@ func (b *Batch) begin(hash uint64, ls labels.Labels) int {
 	}
 	b.fresh[hash] = append(b.fresh[hash], i)
 	size := int64(ls.ByteSize())
-	b.begun += size
-	b.f.underWay.add(1, size)
+	b.freshBytes += size
+	b.f.pending.add(1, size)
 	return i
 }
 
-// likely is the series that came after the current one last time, or nil.
-func (b *Batch) likely() *table.Series {
+// predictNext returns the series that followed the current one in the previous request, or nil.
+func (b *Batch) predictNext() *table.Series {
 	if b.cur == nil {
 		return nil
 	}
-	if s := b.cur.After[b.order].Load(); s != nil && !s.Dropped.Load() {
+	if s := b.cur.After[b.predictor].Load(); s != nil && !s.Dropped.Load() {
 		return s
 	}
 	return nil
 }
 
+// setKnown selects s and records it as the successor of the previously selected series.
 func (b *Batch) setKnown(s *table.Series) {
-	if b.cur != nil && b.cur != s && b.cur.After[b.order].Load() != s {
-		b.cur.After[b.order].Store(s)
+	if b.cur != nil && b.cur != s && b.cur.After[b.predictor].Load() != s {
+		b.cur.After[b.predictor].Store(s)
 	}
-	b.cur, b.curOff = s, false
+	b.cur, b.curInvalid = s, false
 	b.known = append(b.known, s)
 }
 
@@ -198,85 +206,92 @@ func (b *Batch) Labels() labels.Labels {
 	return b.curLabels
 }
 
-// target returns where samples of the current series go, and its ref there.
+// target returns the section of the entry that holds the current series' samples, and the series'
+// ref in that section.
 func (b *Batch) target() (*entry.Samples, chunks.HeadSeriesRef) {
 	if b.cur != nil {
 		return &b.entry.Known, chunks.HeadSeriesRef(b.cur.ID)
 	}
 	if b.curFresh < 0 {
-		b.curFresh = b.begin(b.curHash, b.curLabels)
+		b.curFresh = b.addFresh(b.curHash, b.curLabels)
 	}
 	return &b.entry.Fresh, chunks.HeadSeriesRef(b.curFresh)
 }
 
-// full tells whether the current series is a new one for which there is no room.
-func (b *Batch) full() bool {
-	return b.cur == nil && b.curFresh < 0 && b.f.full(b.f.applied.index.Load(), int64(b.curLabels.ByteSize()), b.reserved)
+// overLimit reports whether the current series is new and would exceed the series limit.
+func (b *Batch) overLimit() bool {
+	return b.cur == nil && b.curFresh < 0 && b.f.isFull(b.f.applied.index.Load(), int64(b.curLabels.ByteSize()), b.reserved)
 }
 
-// Reserved lets the current series begin where others find no room any more: one of the few that tell how things are.
+// Reserved allows the current series to be created even if the series limit has been reached, up to
+// a small reserve. It is meant for the few series that report on the monitoring itself, such as up
+// and ALERTS.
 func (b *Batch) Reserved() { b.reserved = true }
 
-// Add adds a sample of the current series. A histogram passes to the batch.
+// Add adds a sample to the current series. The batch takes ownership of a histogram.
 func (b *Batch) Add(x storage.Sample) {
-	if !b.starts {
+	if !b.keepStarts {
 		x.ST = 0
 	}
 	b.verdict = Accepted
-	if !b.decided(x) {
+	if !b.precheck(x) {
 		s, ref := b.target()
 		s.Add(ref, x)
 	}
 }
 
-// Replica tells which of several replicas has sent all that the batch holds, see package pairs.
+// Replica sets the HA replica that sent all samples of the batch. See package pairs.
 func (b *Batch) Replica(name string) {
-	b.entry.Replica, b.order = name, 0
+	b.entry.Replica, b.predictor = name, 0
 	if b.f.table.Load().Senders.StandsBy(name) {
-		b.order = 1
+		b.predictor = 1
 	}
 }
 
-// Claim sets the claim for all that the batch holds. Values alone are worth a log entry, an owner is not. The batch keeps
-// the values.
+// Claim sets the write options for the whole batch: the fencing term, series owner, key-value
+// changes and scrape slot. A batch without samples still produces a log entry if c has values, but
+// not if it only has an owner. The batch takes ownership of c.Values.
 func (b *Batch) Claim(c entry.Claim) { b.entry.Claim = c }
 
-// ScrapedAt completes the slot of the claim.
+// ScrapedAt sets the time of the scrape slot that was passed to Claim.
 func (b *Batch) ScrapedAt(t int64) { b.entry.Claim.Slot.At = t }
 
-// Exemplar adds an exemplar of the current series.
+// Exemplar adds an exemplar to the current series.
 func (b *Batch) Exemplar(e exemplar.Exemplar) {
-	if b.curOff || b.f.settings.Load().MaxExemplars == 0 || b.full() {
+	if b.curInvalid || b.f.settings.Load().MaxExemplars == 0 || b.overLimit() {
 		b.out.RefusedExemplars++
 		return
 	}
 	b.out.Exemplars++
 	if b.cur != nil && b.f.Ring.IsNewest(b.cur.Labels, e) {
-		return // a target shows its newest exemplar at each scrape
+		return // Targets expose their newest exemplar again at every scrape.
 	}
 	s, ref := b.target()
 	s.Exemplars = append(s.Exemplars, record.RefExemplar{Ref: ref, T: e.Ts, V: e.Value, Labels: e.Labels})
 }
 
-// Metadata adds the metadata of a metric family, unless it is known or finds no room. family is not kept.
+// Metadata adds the metadata of a metric family, unless it is already stored or exceeds the limits.
+// It does not retain family.
 func (b *Batch) Metadata(family string, m metadata.Metadata) {
 	if family != "" && b.f.metadataMap.wants(family, m) {
 		b.entry.Metadata = append(b.entry.Metadata, entry.Metadata{Family: strings.Clone(family), Metadata: m})
 	}
 }
 
-// Refuse counts a sample of the current series as refused; for what the caller
-// itself cannot accept, such as a timestamp in the far future.
+// Refuse counts a sample of the current series as rejected. It is for samples that the caller
+// itself rejects, such as those with a timestamp far in the future.
 func (b *Batch) Refuse(t int64, r Reason) {
 	b.verdict = r
-	b.refuse(b.Labels(), t, r)
+	b.reject(b.Labels(), t, r)
 }
 
-// Verdict is what this node's state says of the sample that was added last; what other writers do meanwhile may change
-// it. Accepted also when the log alone can tell.
+// Verdict returns the provisional result for the last added sample, based on this node's state.
+// Concurrent writes may change the final result. It also returns Accepted if only applying the
+// entry can decide.
 func (b *Batch) Verdict() Reason { return b.verdict }
 
-// NewestTime is the time of the current series' newest sample, as far as this node knows: math.MinInt64 if it has none.
+// NewestTime returns the timestamp of the current series' newest sample on this node, or
+// math.MinInt64 if there is none.
 func (b *Batch) NewestTime() int64 {
 	if b.cur == nil {
 		return math.MinInt64
@@ -284,68 +299,71 @@ func (b *Batch) NewestTime() int64 {
 	return b.cur.LastT().Load()
 }
 
-// decided keeps samples out of the log whose verdict is known already: so a
-// storm of retries costs this node look-ups, and the others nothing.
-func (b *Batch) decided(x storage.Sample) bool {
+// precheck reports whether the local state already determines the result for x, in which case x
+// stays out of the log. A flood of retries thus costs this node some lookups and the other nodes
+// nothing.
+func (b *Batch) precheck(x storage.Sample) bool {
 	switch {
-	case b.curOff, (x.H != nil || x.FH != nil) && !(x.Valid() && x.Computable()):
+	case b.curInvalid, (x.H != nil || x.FH != nil) && !(x.Valid() && x.Computable()):
 		b.Refuse(x.T, Invalid)
 		return true
 	case b.entry.Replica != "" && b.cur != nil:
-		return false // the log alone tells
+		return false // Deduplication happens only when the entry is applied.
 	case x.T < b.f.lowestValidTime():
 		r := TooOld
-		if x.T >= b.f.store.Cutoff() && b.has(x) {
-			r = Accepted // it comes again
+		if x.T >= b.f.store.Cutoff() && b.isStored(x) {
+			r = Accepted // An exact retry.
 		}
-		b.decideHere(x, r)
+		b.decideLocally(x, r)
 		return true
 	case b.cur == nil:
-		if !b.full() {
+		if !b.overLimit() {
 			return false
 		}
-		b.decideHere(x, TooManySeries)
+		b.decideLocally(x, TooManySeries)
 		return true
 	case x.T > b.cur.LastT().Load():
 		return false
 	}
-	return b.lookUp(x)
+	return b.precheckOld(x)
 }
 
-// has tells whether this node has just this sample.
-func (b *Batch) has(x storage.Sample) bool {
+// isStored reports whether this node already stores exactly this sample.
+func (b *Batch) isStored(x storage.Sample) bool {
 	old, found, err := b.f.store.Lookup(nil, b.Labels(), x.T)
 	return err == nil && found && old.Same(x)
 }
 
-// lookUp asks this node's state about a sample that is not newer than its
-// series. A failing look-up decides nothing: the log will.
-func (b *Batch) lookUp(x storage.Sample) bool {
+// precheckOld is precheck for a sample that is not newer than its series' newest sample. If the
+// lookup fails, the sample goes to the log.
+func (b *Batch) precheckOld(x storage.Sample) bool {
 	old, found, err := b.f.store.Lookup(nil, b.cur.Labels, x.T)
 	switch {
 	case err != nil:
 		return false
 	case found && old.Same(x):
-		b.decideHere(x, Accepted)
+		b.decideLocally(x, Accepted)
 	case found:
-		b.decideHere(x, Duplicate)
+		b.decideLocally(x, Duplicate)
 	default:
 		if b.f.settings.Load().OutOfOrderWindow == 0 {
-			b.verdict = OutOfOrder // and in the log all the same: another writer may have sent just this sample
+			// The sample still goes to the log, because another writer may have sent the same one,
+			// which would make this one a retry.
+			b.verdict = OutOfOrder
 		}
 		return false
 	}
 	return true
 }
 
-// decideHere keeps x out of the log unless Commit finds that r no longer holds.
-func (b *Batch) decideHere(x storage.Sample, r Reason) {
+// decideLocally keeps x out of the log, unless Commit finds that the verdict r no longer holds.
+func (b *Batch) decideLocally(x storage.Sample, r Reason) {
 	b.verdict = r
-	b.unconfirmed = append(b.unconfirmed, unconfirmed{b.Labels(), b.cur, x, r})
+	b.localVerdicts = append(b.localVerdicts, localVerdict{b.Labels(), b.cur, x, r})
 }
 
-// lowestValidTime is where admission begins, as this node knows it. The true one may be
-// higher, and lower after a change of settings.
+// lowestValidTime returns the lowest timestamp that this node's state admits. On a node that is
+// behind the log, the actual limit may be higher, or lower after a change of settings.
 func (f *FSM) lowestValidTime() int64 {
 	return horizon(f.maxT.Load(), f.store.Cutoff(), f.settings.Load().OutOfOrderWindow)
 }

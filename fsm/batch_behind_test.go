@@ -228,13 +228,13 @@ func TestRetryWhileADeleteIsApplied(t *testing.T) {
 		x := name(fmt.Sprint("x", i))
 		put(t, leader, l, x, base, 1)
 		l.catchUp(follower)
-		erased := follower.erased.Load()
+		erased := follower.erasures.Load()
 		l.apply(t, entry.EncodeDelete(entry.Delete{ID: x.String(), Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, x.Get(model.MetricNameLabel))}, Mint: base, Maxt: base}))
 		setWindow(t, l, time.Hour)
 		var wg sync.WaitGroup
 		wg.Go(func() { l.catchUp(follower) })
 		b := follower.NewBatch()
-		for end := time.Now().Add(deadline); follower.erased.Load() == erased && time.Now().Before(end); {
+		for end := time.Now().Add(deadline); follower.erasures.Load() == erased && time.Now().Before(end); {
 			runtime.Gosched() // until the applier is at the delete
 		}
 		b.Series(x)

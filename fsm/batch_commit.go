@@ -21,11 +21,11 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Proposer puts entries into the log. The implementation is in package cluster.
+// Proposer appends entries to the replicated log. It is implemented by package cluster.
 type Proposer interface {
-	// Propose returns when the entry is committed and applied on the node that
-	// proposed it to Raft, or ctx ends. It may put the entry into the log more
-	// than once: entries are idempotent. It keeps entry.
+	// Propose returns once the entry is committed and applied on the leader, or when ctx is done.
+	// It may append the entry more than once, which is safe because entries are idempotent. It
+	// takes ownership of entry.
 	Propose(ctx context.Context, entry []byte) (Result, error)
 	// ReadIndex returns a log index that covers every entry acknowledged before
 	// the call.
@@ -33,25 +33,27 @@ type Proposer interface {
 }
 
 const (
-	// maxUnknown is how often a batch is encoded anew because ids were dropped.
-	maxUnknown = 3
-	// proposeAtOnce is how many entries of one batch are under way together.
-	proposeAtOnce = 4
-	// maxCatchUp is how long a commit waits for this node's state to confirm its
-	// verdicts. A node that is further behind leaves them to the log.
+	// maxEncodeRounds limits how often a batch is encoded and proposed when series IDs that it uses
+	// are dropped concurrently.
+	maxEncodeRounds = 3
+	// maxParallelProposals is the number of entries of one batch that may be in flight at once.
+	maxParallelProposals = 4
+	// maxCatchUp is how long Commit waits for this node to catch up in order to confirm its local
+	// verdicts. After that, the samples are sent to the log instead.
 	maxCatchUp = 500 * time.Millisecond
 )
 
 var (
-	errUnknownIDs = errors.New("series ids vanish again and again")
+	errUnknownIDs = errors.New("series IDs were dropped repeatedly while committing the batch")
 	errNoState    = errors.New("scrape discarded: this node has not applied any log entry yet")
 )
 
-// Commit puts what was collected into the log and returns when it is applied. A
-// request with many samples becomes several entries, each series within one.
-// On an error nothing is known: some entries may be, or may become, committed;
-// to send everything again is harmless. With ErrBehind all is committed but new series. The batch cannot be used after, but for
-// Release.
+// Commit proposes the batch and returns once the leader has applied it. A large batch is split into
+// several entries, with all samples of a series in the same entry.
+//
+// After an error, any of the entries may be committed, now or later; it is safe to send all samples
+// again. The exception is ErrBehind, which means that everything except the new series was
+// committed. After Commit, only Release may be called.
 func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if err := b.checkLevelKnown(ctx, p); err != nil {
 		return Outcome{}, err
@@ -59,20 +61,20 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if b.f.Settings().MinVersion < entry.LevelSlots {
 		b.entry.Claim.Slot = entry.Slot{}
 	}
-	if err := b.confirm(ctx, p); err != nil {
+	if err := b.confirmVerdicts(ctx, p); err != nil {
 		return Outcome{}, err
 	}
 	if b.Taken() {
 		return Outcome{}, nil
 	}
-	b.addStarts()
+	b.addStartSamples()
 	e := &b.entry
-	if b.ambiguous() {
+	if b.mayAliasSeries() {
 		e = e.Relabel(b.labelsByID())
 	}
 	work := b.split(e)
 	for round := 0; len(work) > 0; round++ {
-		if round == maxUnknown {
+		if round == maxEncodeRounds {
 			return Outcome{}, errUnknownIDs
 		}
 		results, err := b.propose(ctx, p, work)
@@ -95,16 +97,16 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 		}
 		work = again
 	}
-	out := b.outcome(b.f.advice)
+	out := b.outcome(b.f.seriesLimitAdvice)
 	if b.behind {
 		return out, ErrBehind
 	}
 	return out, nil
 }
 
-// checkLevelKnown rejects a scrape on a restarted node that has applied nothing of the log yet. That
-// node does not know whether the cluster's level allows slots, and without its slot the scrape could
-// duplicate that of the target's previous owner.
+// checkLevelKnown rejects a scrape on a restarted node that has not applied any log entry yet. Such
+// a node does not know whether the cluster's format level supports scrape slots, and without its
+// slot the scrape could duplicate one by the target's previous owner.
 func (b *Batch) checkLevelKnown(ctx context.Context, p Proposer) error {
 	if applied, _ := b.f.Applied(); applied > 0 || b.entry.Claim.Slot.Target == 0 {
 		return nil
@@ -116,13 +118,16 @@ func (b *Batch) checkLevelKnown(ctx context.Context, p Proposer) error {
 	return err
 }
 
-// propose puts the entries of the batch into the log.
+// propose proposes the entries of the batch and returns their results in the same order.
 func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (_ []Result, err error) {
-	if b.entry.Claim.Term != 0 { // the leader's own: the next rule of a group waits for this one
+	// Fenced writes are the leader's own work; for example, the next rule of a group waits for this
+	// one.
+	if b.entry.Claim.Term != 0 {
 		ctx = hints.WithUrgent(ctx)
 	}
 	results := make([]Result, len(work))
-	// In order, the ids of new series rise as in the request, and the next one need not be sorted.
+	// Entries with new series are proposed sequentially. Their IDs then increase in request order,
+	// so the next request does not need to be sorted.
 	if len(work) == 1 || len(b.entry.Series) > 0 {
 		for i := 0; i < len(work) && err == nil; i++ {
 			results[i], err = p.Propose(ctx, work[i].Encode())
@@ -130,7 +135,7 @@ func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (
 		return results, err
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(proposeAtOnce)
+	g.SetLimit(maxParallelProposals)
 	for i, e := range work {
 		g.Go(func() (err error) {
 			results[i], err = p.Propose(ctx, e.Encode())
@@ -140,12 +145,13 @@ func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (
 	return results, g.Wait()
 }
 
-// Taken tells whether the batch is a scrape whose interval that of another node has, as far as this node knows. Nothing of it will be kept.
+// Taken reports whether the batch is a scrape whose slot another node has already filled, according
+// to this node's state. If so, none of the batch will be stored.
 func (b *Batch) Taken() bool { return b.f.values.taken(b.entry.Claim.Slot) }
 
-// ambiguous tells whether the series table changed while the batch was filled,
-// so that it may name one series by its id and by its labels.
-func (b *Batch) ambiguous() bool {
+// mayAliasSeries reports whether the series table changed while the batch was being filled, so that
+// the batch may refer to the same series both by ID and by labels.
+func (b *Batch) mayAliasSeries() bool {
 	if len(b.known) == 0 || len(b.entry.Series) == 0 {
 		return false
 	}
@@ -160,15 +166,15 @@ func (b *Batch) ambiguous() bool {
 	return slices.ContainsFunc(b.known, func(s *table.Series) bool { return s.Dropped.Load() })
 }
 
-// confirm confirms the verdicts that this node's state gave. Those that may
-// have changed since are left to the log.
-func (b *Batch) confirm(ctx context.Context, p Proposer) error {
-	if len(b.unconfirmed) == 0 {
+// confirmVerdicts catches up with the log and then finalizes the local verdicts. Samples whose
+// verdict may have changed are added to the entry instead.
+func (b *Batch) confirmVerdicts(ctx context.Context, p Proposer) error {
+	if len(b.localVerdicts) == 0 {
 		return nil
 	}
 	index, err := p.ReadIndex(ctx)
 	if err != nil {
-		return fmt.Errorf("confirm what this node knows of the samples: %w", err)
+		return fmt.Errorf("get read index to confirm local sample verdicts: %w", err)
 	}
 	wait, cancel := context.WithTimeout(ctx, maxCatchUp)
 	defer cancel()
@@ -183,51 +189,53 @@ func (b *Batch) confirm(ctx context.Context, p Proposer) error {
 	if !behind {
 		b.out.Index = index
 	}
-	kept, minValidTime := b.f.erased.Load() == b.basis, b.f.lowestValidTime()
-	for _, d := range b.unconfirmed {
+	kept, minValidTime := b.f.erasures.Load() == b.erasuresAtStart, b.f.lowestValidTime()
+	for _, d := range b.localVerdicts {
 		switch {
 		case d.r == TooManySeries:
-			b.confirmNew(d, behind)
+			b.confirmOverLimit(d, behind)
 		case behind, d.r == TooOld && d.x.T >= minValidTime, d.r != TooOld && !kept:
-			b.leave(d)
+			b.deferToLog(d)
 		case d.r == Accepted:
-			b.f.m.predecided.WithLabelValues("retry").Inc()
+			b.f.metrics.predecided.WithLabelValues("retry").Inc()
 			b.count(d.x, 1)
 		default:
-			b.f.m.predecided.WithLabelValues(d.r.String()).Inc()
-			b.refuse(d.labels, d.x.T, d.r)
+			b.f.metrics.predecided.WithLabelValues(d.r.String()).Inc()
+			b.reject(d.labels, d.x.T, d.r)
 		}
 	}
 	return nil
 }
 
-// leave leaves a sample to the log.
-func (b *Batch) leave(d unconfirmed) {
+// deferToLog adds a sample to the entry, so that Apply decides on it.
+func (b *Batch) deferToLog(d localVerdict) {
 	if d.s != nil {
 		b.entry.Known.Add(chunks.HeadSeriesRef(d.s.ID), d.x)
 	} else {
-		b.entry.Fresh.Add(chunks.HeadSeriesRef(b.begin(b.f.table.Load().Hash(d.labels), d.labels)), d.x)
+		b.entry.Fresh.Add(chunks.HeadSeriesRef(b.addFresh(b.f.table.Load().Hash(d.labels), d.labels)), d.x)
 	}
 }
 
-// confirmNew refuses a sample of a new series, unless the others knew the series before this node did.
-func (b *Batch) confirmNew(d unconfirmed, behind bool) {
+// confirmOverLimit rejects a sample that exceeded the series limit, unless catching up has shown
+// that the series already exists.
+func (b *Batch) confirmOverLimit(d localVerdict, behind bool) {
 	d.s = b.f.table.Load().ByLabels(d.labels)
 	switch {
 	case d.s != nil:
 		b.known = append(b.known, d.s)
-		b.leave(d)
+		b.deferToLog(d)
 	case behind:
 		b.behind = true
-	case d.x.IsStale(): // there is nothing to end
+	case d.x.IsStale(): // A stale marker would not have created the series anyway.
 		b.count(d.x, 1)
 	default:
-		b.f.m.predecided.WithLabelValues(d.r.String()).Inc()
-		b.refuse(d.labels, d.x.T, d.r)
+		b.f.metrics.predecided.WithLabelValues(d.r.String()).Inc()
+		b.reject(d.labels, d.x.T, d.r)
 	}
 }
 
-// collect turns positions of refused samples into labels, and counts.
+// collect adds the result of an entry to the outcome, translating the positions of rejected samples
+// to labels.
 func (b *Batch) collect(e *entry.Append, r Result) {
 	b.out.Index = max(b.out.Index, r.Index)
 	b.out.Exemplars -= int(r.Exemplars)
@@ -246,7 +254,7 @@ func (b *Batch) collect(e *entry.Append, r Result) {
 	pos := uint32(0)
 	decide := func(ls labels.Labels, x storage.Sample) {
 		if reason, ok := refused[pos]; ok {
-			b.refuse(ls, x.T, reason)
+			b.reject(ls, x.T, reason)
 		} else {
 			b.count(x, 1)
 		}
@@ -260,15 +268,15 @@ func (b *Batch) collect(e *entry.Append, r Result) {
 	}
 }
 
-// split drops what an entry must not hold (two samples of one series at one time)
-// and cuts entries of a bounded size.
+// split removes samples that repeat the series and timestamp of an earlier one, which an entry must
+// not contain, and splits e into entries of limited size.
 func (b *Batch) split(e *entry.Append) []*entry.Append {
-	names := sync.OnceValue(b.labelsByID) // of many series, and rarely needed
+	names := sync.OnceValue(b.labelsByID) // Built lazily, because it is large and rarely needed.
 	e.Known.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
-		b.repeats = append(b.repeats, repeat{names()[uint64(ref)], x, again})
+		b.repeats = append(b.repeats, repeatedSample{names()[uint64(ref)], x, again})
 	})
 	e.Fresh.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
-		b.repeats = append(b.repeats, repeat{e.Series[ref].Labels, x, again})
+		b.repeats = append(b.repeats, repeatedSample{e.Series[ref].Labels, x, again})
 	})
 	return e.Cut()
 }

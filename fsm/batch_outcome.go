@@ -15,25 +15,26 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Outcome is what became of the samples of a Batch: the verdict of the log, which
-// is the same on whatever node the batch was filled.
+// Outcome reports which samples of a Batch were accepted. It reflects the state of the log, so it
+// does not depend on the node that received them.
 type Outcome struct {
-	// Index is the log index of the last entry, or, if nothing had to be written,
-	// one at which all of it was there already. A read that waits for it sees all.
+	// Index is the log index of the batch's last entry or, if no entry was needed, an index at
+	// which all accepted samples already existed. A read that waits for it sees the whole batch.
 	Index uint64
-	// Accepted ones, exact retries included.
+	// Floats, Histograms and Exemplars count the accepted items, including exact retries.
 	Floats, Histograms, Exemplars int
-	// Refused counts the other samples by reason, RefusedSamples lists them.
+	// Refused counts the rejected samples by reason, and RefusedSamples lists them.
 	Refused        map[Reason]int
 	RefusedSamples []RefusedSample
-	// RefusedExemplars were not kept: a newer one of the series is there, the series
-	// is unknown, or Settings.MaxExemplars is zero.
+	// RefusedExemplars counts the exemplars that were not stored because the series has a newer
+	// one, the series is unknown, or Settings.MaxExemplars is zero.
 	RefusedExemplars int
-	// Advice says which series are too many, and what to do, if there are some that were refused as TooManySeries.
+	// Advice is set if samples were rejected as TooManySeries. It names the fastest-growing metric
+	// and suggests a remedy.
 	Advice string
 }
 
-// Join adds what became of other samples.
+// Join merges the outcome of another batch into o.
 func (o *Outcome) Join(x Outcome) {
 	o.Index, o.Advice = max(o.Index, x.Index), cmp.Or(o.Advice, x.Advice)
 	o.Floats, o.Histograms, o.Exemplars, o.RefusedExemplars = o.Floats+x.Floats, o.Histograms+x.Histograms, o.Exemplars+x.Exemplars, o.RefusedExemplars+x.RefusedExemplars
@@ -46,14 +47,14 @@ func (o *Outcome) Join(x Outcome) {
 	}
 }
 
-// RefusedSample is a sample that is not stored.
+// RefusedSample is a sample that was rejected.
 type RefusedSample struct {
 	Labels labels.Labels
 	T      int64
 	Reason Reason
 }
 
-// sampleKey names a sample; the labels are hashed.
+// sampleKey identifies a sample by label hash and timestamp.
 type sampleKey struct {
 	series uint64
 	t      int64
@@ -61,42 +62,43 @@ type sampleKey struct {
 
 func (s RefusedSample) key() sampleKey { return sampleKey{s.Labels.Hash(), s.T} }
 
-// repeat is a second sample of one series at one time. An entry holds only the
-// first, whose verdict decides on this one too.
-type repeat struct {
+// repeatedSample is a sample with the same series and timestamp as an earlier one in the batch. The
+// entry contains only the first, whose result also determines the result of this one.
+type repeatedSample struct {
 	labels labels.Labels
 	x      storage.Sample
-	same   bool // as the first
+	same   bool // The value equals that of the first sample.
 }
 
-// extra is a sample that nobody has sent, so that an Outcome leaves it out.
-type extra struct {
-	sample RefusedSample // without a reason
+// syntheticSample is a sample that the client did not send, and that the Outcome therefore
+// excludes.
+type syntheticSample struct {
+	sample RefusedSample // Reason is not set.
 	x      storage.Sample
-	to     *entry.Samples // where it is still to go, if it is
+	to     *entry.Samples // Section that addStartSamples adds it to; nil if already added.
 	ref    chunks.HeadSeriesRef
 }
 
-// tally becomes the Outcome of a Batch.
+// tally accumulates the Outcome of a Batch.
 type tally struct {
-	out     Outcome
-	extras  []extra
-	repeats []repeat
+	out       Outcome
+	synthetic []syntheticSample
+	repeats   []repeatedSample
 }
 
-// Extra adds a float sample that the writer has not sent itself. An Outcome leaves
-// it out, whatever becomes of it.
+// Extra adds a synthetic float sample, one that the client did not send, to the current series. The
+// Outcome excludes it, whether or not it is accepted.
 func (b *Batch) Extra(t int64, v float64) {
 	b.Add(storage.Sample{T: t, V: v})
-	b.extras = append(b.extras, extra{sample: RefusedSample{Labels: b.Labels(), T: t}, x: storage.Sample{T: t, V: v}})
+	b.synthetic = append(b.synthetic, syntheticSample{sample: RefusedSample{Labels: b.Labels(), T: t}, x: storage.Sample{T: t, V: v}})
 }
 
-// Start adds the sample with the value zero that says when the counter or
-// histogram of the current series began; t is the time of the sample that tells it,
-// and h or fh its value if it is a histogram. It is left out if the series has newer
-// samples, and always from the Outcome.
+// Start adds a synthetic zero sample at the time began, when the counter or histogram of the
+// current series started. t is the timestamp of the sample that carried the start time, and h or fh
+// is its value if it is a histogram. The zero sample is skipped if the series has newer samples.
+// The Outcome always excludes it.
 func (b *Batch) Start(began, t int64, h *histogram.Histogram, fh *histogram.FloatHistogram) {
-	if began <= 0 || began >= t || began <= b.NewestTime() || began < b.f.lowestValidTime() || b.curOff || b.full() {
+	if began <= 0 || began >= t || began <= b.NewestTime() || began < b.f.lowestValidTime() || b.curInvalid || b.overLimit() {
 		return
 	}
 	x := storage.Sample{T: began}
@@ -111,24 +113,24 @@ func (b *Batch) Start(began, t int64, h *histogram.Histogram, fh *histogram.Floa
 		}
 	}
 	to, ref := b.target()
-	b.extras = append(b.extras, extra{RefusedSample{Labels: b.Labels(), T: began}, x, to, ref})
+	b.synthetic = append(b.synthetic, syntheticSample{RefusedSample{Labels: b.Labels(), T: began}, x, to, ref})
 }
 
-// addStarts puts them behind the samples that were sent: of two at one time, the
-// first stays.
-func (b *Batch) addStarts() {
-	for _, s := range b.extras {
+// addStartSamples appends the samples from Start after the client's samples, so that the client's
+// sample wins if both have the same timestamp.
+func (b *Batch) addStartSamples() {
+	for _, s := range b.synthetic {
 		if s.to != nil {
 			s.to.Add(s.ref, s.x)
 		}
 	}
 }
 
-func (t *tally) refuse(ls labels.Labels, at int64, r Reason) {
+func (t *tally) reject(ls labels.Labels, at int64, r Reason) {
 	t.out.RefusedSamples = append(t.out.RefusedSamples, RefusedSample{ls, at, r})
 }
 
-// count adds n accepted samples of the type of x.
+// count adds n to the number of accepted samples of x's type.
 func (t *tally) count(x storage.Sample, n int) {
 	if x.H == nil && x.FH == nil {
 		t.out.Floats += n
@@ -137,10 +139,10 @@ func (t *tally) count(x storage.Sample, n int) {
 	}
 }
 
-// outcome is complete when the log has decided on all entries.
+// outcome returns the final Outcome. It must be called after all results were collected.
 func (t *tally) outcome(advice func() string) Outcome {
-	t.decideRepeats()
-	t.forgetExtras()
+	t.countRepeats()
+	t.excludeSynthetic()
 	for _, s := range t.out.RefusedSamples {
 		if t.out.Refused == nil {
 			t.out.Refused = map[Reason]int{}
@@ -153,7 +155,7 @@ func (t *tally) outcome(advice func() string) Outcome {
 	return t.out
 }
 
-func (t *tally) decideRepeats() {
+func (t *tally) countRepeats() {
 	if len(t.repeats) == 0 {
 		return
 	}
@@ -168,21 +170,21 @@ func (t *tally) decideRepeats() {
 		}
 		switch {
 		case r != Accepted:
-			t.refuse(x.labels, x.x.T, r)
+			t.reject(x.labels, x.x.T, r)
 		case x.same:
 			t.count(x.x, 1)
 		default:
-			t.refuse(x.labels, x.x.T, Duplicate)
+			t.reject(x.labels, x.x.T, Duplicate)
 		}
 	}
 }
 
-func (t *tally) forgetExtras() {
-	if len(t.extras) == 0 {
+func (t *tally) excludeSynthetic() {
+	if len(t.synthetic) == 0 {
 		return
 	}
-	left := make(map[sampleKey]int, len(t.extras))
-	for _, s := range t.extras {
+	left := make(map[sampleKey]int, len(t.synthetic))
+	for _, s := range t.synthetic {
 		left[s.sample.key()]++
 	}
 	t.out.RefusedSamples = slices.DeleteFunc(t.out.RefusedSamples, func(s RefusedSample) bool {
@@ -193,8 +195,8 @@ func (t *tally) forgetExtras() {
 		left[k]--
 		return true
 	})
-	for _, s := range t.extras {
-		if k := s.sample.key(); left[k] > 0 { // accepted
+	for _, s := range t.synthetic {
+		if k := s.sample.key(); left[k] > 0 { // The sample was accepted.
 			left[k]--
 			t.count(s.x, -1)
 		}

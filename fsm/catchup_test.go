@@ -106,7 +106,7 @@ func TestCatchUpCleans(t *testing.T) {
 	leader, follower, _ := chain(t, 3)
 	dst, _ := catchUp(t, persist(t, leader), openBase(t, persist(t, follower)))
 	require.NoError(t, follower.Restore(dst))
-	require.Empty(t, follower.tasks.outcomes.jobs.known, "not for nothing")
+	require.Empty(t, follower.tasks.results.jobs.known, "not for nothing")
 }
 
 // Blocks of the base that are damaged are replaced by those of the same time.
@@ -137,7 +137,7 @@ func TestCatchUpReplacesDamage(t *testing.T) {
 func TestCatchUpUselessBase(t *testing.T) {
 	leader, follower, l := chain(t, 3)
 	own := persist(t, follower)
-	for i := range deleteMemory + 1 {
+	for i := range maxLoggedDeletes + 1 {
 		l.apply(t, entry.EncodeDelete(entry.Delete{ID: fmt.Sprint(i), Mint: base, Maxt: base, Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "none")}}))
 	}
 	l.apply(t, entry.EncodeDelete(entry.Delete{ID: "x", Mint: base, Maxt: base, Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "a")}}))

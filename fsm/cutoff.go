@@ -13,17 +13,16 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// lastImportKey is the key of the value that holds the log index of the newest import.
 const lastImportKey = "import/last"
 
 // applyCutoff raises the retention cutoff to t, and drops idle series and old metadata.
 func (f *FSM) applyCutoff(t int64) {
 	f.store.SetCutoff(t)
-	f.erased.Add(1)
+	f.erasures.Add(1)
 	f.minValidTime = f.lowestValidTime()
 	f.metadataMap.expire(f.maxT.Load())
 	f.values.forgetSlots(f.minValidTime)
-	f.forget(f.table.Load().Drop(func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }))
+	f.afterSeriesDropped(f.table.Load().Drop(func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }))
 	f.table.Load().Senders.Forget(f.minValidTime)
 }
 
@@ -34,8 +33,8 @@ func (f *FSM) applyGuardedCutoff(c entry.GuardedCutoff) {
 	}
 }
 
-// recordImport records the log index of an import for applyGuardedCutoff.
-func (f *FSM) recordImport(index uint64) {
+// recordLastImport records the log index of an import for applyGuardedCutoff.
+func (f *FSM) recordLastImport(index uint64) {
 	if f.Settings().MinVersion >= entry.LevelOwnership {
 		f.values.put(map[string][]byte{lastImportKey: binary.AppendUvarint(nil, index)})
 	}
@@ -56,8 +55,9 @@ func (f *FSM) lowerCutoff(index uint64, t int64) error {
 	if err != nil {
 		return err
 	}
-	f.deletes.add(index, payload) // a node that catches up applies it to the blocks that it keeps
-	defer f.erased.Add(1)
+	// A node that catches up from a snapshot applies the delete to the blocks that it keeps.
+	f.deletes.add(index, payload)
+	defer f.erasures.Add(1)
 	if err := f.store.Delete(storage.NoTime, old-1, all...); err != nil {
 		return err
 	}

@@ -16,45 +16,46 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// digestMemory is how many results of digests a node keeps.
-const digestMemory = 16
+// maxDigestResults is the number of digest results that a node keeps.
+const maxDigestResults = 16
 
-// DigestResult is what one node found. Nodes at the same log index must agree in
-// StateHash and Ranges, whatever the layout of their files.
+// DigestResult is one node's result of a consistency check. Nodes at the same log index must agree
+// on StateHash and Ranges, regardless of the layout of their files.
 type DigestResult struct {
 	ID    string `json:"id"`
-	Index uint64 `json:"index"` // of the entry
-	// StateHash is of everything but samples: series table, settings, exemplars,
-	// metadata and the parameters of admission.
+	Index uint64 `json:"index"` // Log index of the digest entry.
+	// StateHash covers the state other than samples: the series table, settings, exemplars,
+	// metadata and admission parameters.
 	StateHash string        `json:"state_hash,omitempty"`
 	Ranges    []RangeDigest `json:"ranges,omitempty"`
 	Seconds   float64       `json:"seconds"`
-	Busy      bool          `json:"busy,omitempty"` // not computed: another digest was under way
+	Busy      bool          `json:"busy,omitempty"` // Skipped because another digest was running.
 	Err       string        `json:"err,omitempty"`
 }
 
-// RangeDigest is the digest of the samples of a range.
+// RangeDigest is the digest of the samples in a time range.
 type RangeDigest = digest.Range
 
-// digests computes one at a time, in the background.
+// digestRunner computes digests in the background, one at a time.
 type digests struct {
-	f       *FSM
-	results outcomes[DigestResult]
-	busy    atomic.Bool
-	from    atomic.Uint64 // entries at or below are not computed
+	f        *FSM
+	results  jobTracker[DigestResult]
+	busy     atomic.Bool
+	skipUpTo atomic.Uint64 // Digest entries up to this index are skipped.
 }
 
-// start takes hold of the state now and hashes it in the background, unless the entry is replayed. Applier only.
+// start takes a snapshot of the state and hashes it in the background. It skips entries that are
+// replayed at startup. It must be called from the apply goroutine.
 func (d *digests) start(index uint64, e entry.Digest) {
-	if index <= d.from.Load() {
+	if index <= d.skipUpTo.Load() {
 		return
 	}
-	job := d.results.begin(e.ID, digestMemory)
+	job := d.results.begin(e.ID, maxDigestResults)
 	if job == nil {
 		return
 	}
 	if !d.busy.CompareAndSwap(false, true) {
-		job.end(DigestResult{ID: e.ID, Index: index, Busy: true, Err: "busy with another digest"})
+		job.finish(DigestResult{ID: e.ID, Index: index, Busy: true, Err: "another digest is already running"})
 		return
 	}
 	d.f.store.Freeze()
@@ -69,41 +70,40 @@ func (d *digests) start(index uint64, e entry.Digest) {
 		if err != nil {
 			r.Err = err.Error()
 			if !errors.Is(err, context.Canceled) && !errors.Is(err, storage.ErrClosed) {
-				d.f.m.digestFailures.Inc()
-				d.f.log.Error("This node cannot compute a digest of its data", "id", r.ID, "index", r.Index, "err", err)
+				d.f.metrics.digestFailures.Inc()
+				d.f.log.Error("Failed to compute a digest of the local data", "id", r.ID, "index", r.Index, "err", err)
 			}
 		}
 		d.busy.Store(false)
-		job.end(r)
+		job.finish(r)
 	})
 }
 
-// SkipDigests makes this node pass over the digests up to index: those in the log
-// when it starts. Nobody waits for them any more, and a replay would hit upon
-// several at once.
-func (d *digests) SkipDigests(index uint64) { d.from.Store(index) }
+// SkipDigests makes this node skip the digest entries up to index, which is the end of the log at
+// startup. Nobody is waiting for their results any more, and replaying the log would start several
+// of them at once.
+func (d *digests) SkipDigests(index uint64) { d.skipUpTo.Store(index) }
 
-// WaitDigest waits for this node's result; ErrUnknownTask if the node knows no
-// digest with this id: its entry is not applied yet, or long ago, or was skipped
-// by a snapshot.
+// WaitDigest waits for this node's result of a digest. It returns ErrUnknownTask if the entry has
+// not been applied yet, was applied too long ago, or was skipped by restoring a snapshot.
 func (d *digests) WaitDigest(ctx context.Context, id string) (DigestResult, error) {
 	return d.results.wait(ctx, id)
 }
 
-// digest hashes the state that the snapshot holds.
+// digest hashes the state in the snapshot.
 func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, err error) {
 	start := time.Now()
 	p := digest.NewPacer(e.Hurry)
 	if err := s.samples.Flush(); err != nil {
 		return r, fmt.Errorf("write blocks: %w", err)
 	}
-	state := s.whole()
-	s.table.Release() // what follows may take long
+	state := s.fullState()
+	s.table.Release() // Release the table early, because hashing may take a long time.
 	r.StateHash, err = digest.State(ctx, state, p)
 	if err != nil {
 		return r, err
 	}
-	s.state = snapshot.State{} // its memory is not needed any more
+	s.state = snapshot.State{} // Free the memory before hashing the samples.
 	for _, x := range e.Ranges {
 		q, err := s.samples.ExactQuerier(x.Mint, x.Maxt)
 		if err != nil {
@@ -111,7 +111,7 @@ func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, 
 		}
 		rd, err := digest.Samples(ctx, q, x, p)
 		if err = errors.Join(err, q.Close()); err != nil {
-			return r, fmt.Errorf("samples from %d to %d: %w", x.Mint, x.Maxt, err)
+			return r, fmt.Errorf("hash samples from %d to %d: %w", x.Mint, x.Maxt, err)
 		}
 		r.Ranges = append(r.Ranges, rd)
 	}

@@ -169,7 +169,7 @@ func TestDigestEntry(t *testing.T) {
 	require.True(t, b.Busy)
 	require.NotEmpty(t, b.Err)
 	f.digests.busy.Store(false)
-	for i := range digestMemory {
+	for i := range maxDigestResults {
 		l.apply(t, entry.EncodeDigest(entry.Digest{ID: fmt.Sprint(i)}))
 		require.Empty(t, waitDigest(t, f, fmt.Sprint(i)).Err)
 	}

@@ -44,9 +44,9 @@ type Options struct {
 
 // FSM is the state machine. See the package comment for who may call what.
 type FSM struct {
-	opts  Options
-	m     *metrics
-	store *storage.Store
+	opts    Options
+	metrics *metrics
+	store   *storage.Store
 
 	// Parts with methods of their own.
 	*health
@@ -65,28 +65,28 @@ type FSM struct {
 	sums *table.Sums
 
 	// Logical state. The applier writes it; what others read is atomic.
-	settings     atomic.Pointer[entry.Settings]
-	maxT         atomic.Int64     // largest timestamp accepted, or storage.NoTime
-	minValidTime int64            // horizon(maxT, cutoff, window), kept up to date
-	storedTo     int64            // up to here a series may have samples above its newest timestamp: it was dropped, or they were imported
-	requests     recent[struct{}] // ids of deletes and imports that were applied
-	deletes      deleteLog        // the deletes themselves
-	emptied      int64            // series that deletes have dropped since they last froze the memtable; no part of the replicated state
-	refusals     refusals.Log
+	settings           atomic.Pointer[entry.Settings]
+	maxT               atomic.Int64        // largest timestamp accepted, or storage.NoTime
+	minValidTime       int64               // horizon(maxT, cutoff, window), kept up to date
+	storedTo           int64               // up to here a series may have samples above its newest timestamp: it was dropped, or they were imported
+	requestIDs         recentMap[struct{}] // ids of deletes and imports that were applied
+	deletes            deleteLog           // the deletes themselves
+	droppedSinceFreeze int64               // series that deletes have dropped since they last froze the memtable; no part of the replicated state
+	refusals           refusals.Log
 
-	// erased counts entries that have removed samples. A proposer that finds it
+	// erasures counts entries that have removed samples. A proposer that finds it
 	// unchanged after waiting for an index knows that what it saw before is still
 	// there at that index.
-	erased atomic.Uint64
+	erasures atomic.Uint64
 
-	entry entry.Append    // decoding buffer, the applier's own
-	hits  []*table.Series // series of the known samples of the entry, the applier's own
+	decodeBuf  entry.Append    // decoding buffer, the applier's own
+	resolveBuf []*table.Series // series of the known samples of the entry, the applier's own
 
 	batches sync.Pool // of *Batch
 
 	ctx        context.Context // ends with Close
 	cancel     context.CancelFunc
-	background sync.WaitGroup // tasks, digests and countLoop
+	background sync.WaitGroup // tasks, digests and cardinalityLoop
 }
 
 // Open empties <Dir>/live and opens a state machine with the state of the
@@ -96,10 +96,10 @@ func Open(o Options, from string) (*FSM, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if err := removeUnfinished(filepath.Join(o.Dir, "snapshots")); err != nil {
+	if err := removeUnfinishedSnapshots(filepath.Join(o.Dir, "snapshots")); err != nil {
 		o.Logger.Warn("Removing unfinished user snapshots", "err", err)
 	}
-	made, err := openMade(o.Dir)
+	made, err := openSnapshotLedger(o.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -118,11 +118,11 @@ func Open(o Options, from string) (*FSM, error) {
 	f.limit.Store(&SeriesLimit{})
 	f.Ring = exemplars.New(o.Registerer)
 	f.metadataMap = &metadataMap{}
-	f.adopt(&snapshot.State{Header: snapshot.Header{MaxT: storage.NoTime, StoredTo: storage.NoTime, MetadataSince: storage.NoTime}})
-	f.tasks = &tasks{f: f, made: made, open: map[*job[error]]string{}}
+	f.restoreTables(&snapshot.State{Header: snapshot.Header{MaxT: storage.NoTime, StoredTo: storage.NoTime, MetadataSince: storage.NoTime}})
+	f.tasks = &tasks{f: f, ledger: made, open: map[*job[error]]string{}}
 	f.digests = &digests{f: f}
-	f.m = newMetrics(o.Registerer, f)
-	f.background.Go(func() { f.countLoop(f.ctx) })
+	f.metrics = newMetrics(o.Registerer, f)
+	f.background.Go(func() { f.cardinalityLoop(f.ctx) })
 	if from == "" {
 		return f, nil
 	}
@@ -141,7 +141,7 @@ func (f *FSM) Close() error {
 }
 
 // Erasures counts the entries since Open that have removed samples: deletes, above all.
-func (f *FSM) Erasures() uint64 { return f.erased.Load() }
+func (f *FSM) Erasures() uint64 { return f.erasures.Load() }
 
 func (f *FSM) fail(index uint64, err error) Result {
 	err = fmt.Errorf("applying log entry %d: %w", index, durable.MarkWrite(err))

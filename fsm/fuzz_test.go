@@ -100,7 +100,7 @@ func FuzzSnapshot(f *testing.F) {
 	seeds(f, "snapshot", payloadOf)
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}) // a string of 2^64-1 bytes
 	fuzzKind(f, entry.KindUserSnapshot, entry.EncodeUserSnapshot, func(t *testing.T, s entry.UserSnapshot) {
-		if validName(s.Name) {
+		if isValidSnapshotName(s.Name) {
 			require.NotContains(t, s.Name, "/")
 			require.NotContains(t, []string{".", "..", ""}, s.Name)
 		}

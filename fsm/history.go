@@ -15,52 +15,58 @@ import (
 )
 
 const (
-	// HistoryPrefix is how the keys of all values begin that concern the history in the object storage. One call of Values returns them as they were at one
-	// moment.
+	// HistoryPrefix is the prefix of all keys that describe long-term storage. A single call of
+	// Values returns a consistent view of them.
 	HistoryPrefix = "history/"
-	// HistoryBlocks is the key of the list of its blocks. While there is one, deletes and imports are noted for it: what a node drops later must not come back
-	// from there as it was before.
+	// HistoryBlocks is the key of the list of blocks in the bucket. While it exists, deletes and
+	// imports are recorded as changes. Otherwise the bucket would serve outdated samples once
+	// retention has dropped the local ones.
 	HistoryBlocks = HistoryPrefix + "blocks"
-	// HistoryKept is the key of a time from which on the nodes have all samples, unless the retention has dropped them, in milliseconds.
+	// HistoryKept is the key of the time, in milliseconds, from which the nodes have all samples
+	// that retention has not dropped.
 	HistoryKept = HistoryPrefix + "kept"
-	// HistoryChange begins the keys of the notes, which end with the log index as 16 hexadecimal digits.
+	// HistoryChange is the prefix of the keys of recorded changes. It is followed by the log index
+	// as 16 hexadecimal digits.
 	HistoryChange = HistoryPrefix + "change/"
-	// maxChanges and maxChangeBytes bound the notes. The oldest are lost beyond that, so ChangesFull has deletes refused in time.
+	// maxChanges and maxChangeBytes limit the recorded changes. Beyond them the oldest changes are
+	// lost, so ChangesFull causes deletes to be rejected well before that.
 	maxChanges     = 16384
 	maxChangeBytes = 32 << 20
 )
 
-// Change is a delete, or, if it has no selectors, an import of samples.
+// Change is a delete or, if it has no selectors, an import, that long-term storage has to process.
 type Change struct {
 	Index uint64
 	storage.Deletion
 }
 
-// ChangeKey is the key of the note of a change.
+// ChangeKey returns the key of the change at a log index.
 func ChangeKey(index uint64) string { return fmt.Sprintf("%s%016x", HistoryChange, index) }
 
-// DecodeChange reads a value whose key begins with HistoryChange.
+// DecodeChange decodes a key that starts with HistoryChange, and its value.
 func DecodeChange(key string, value []byte) (c Change, err error) {
 	if c.Index, err = strconv.ParseUint(strings.TrimPrefix(key, HistoryChange), 16, 64); err != nil {
 		return c, err
 	}
 	x, err := entry.Decode(entry.KindDelete, value, nil)
 	if err != nil {
-		return c, fmt.Errorf("%s: %w", key, err)
+		return c, fmt.Errorf("decode %s: %w", key, err)
 	}
 	d := x.(entry.Delete)
 	c.Deletion = storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors}
 	return c, nil
 }
 
-// noteChange notes a change before it takes effect: who sees the one has the other. The payload is that of a delete.
-func (f *FSM) noteChange(index uint64, payload []byte) {
+// recordChange records a change for long-term storage. payload is that of a delete entry. It must
+// be called before the change takes effect, so that a reader who sees the effect also sees the
+// record.
+func (f *FSM) recordChange(index uint64, payload []byte) {
 	if f.Settings().MinVersion < entry.LevelHistory || f.Value(HistoryBlocks) == nil {
 		return
 	}
 	put := map[string][]byte{ChangeKey(index): slices.Clone(payload)}
 	notes := f.Values(HistoryChange)
-	count, bytes := changesOf(notes)
+	count, bytes := totalSize(notes)
 	for _, key := range entry.SortedKeys(notes) {
 		if count < maxChanges && bytes+len(payload) <= maxChangeBytes {
 			break
@@ -70,39 +76,43 @@ func (f *FSM) noteChange(index uint64, payload []byte) {
 	f.values.put(put)
 }
 
-func changesOf(notes map[string][]byte) (count, bytes int) {
+func totalSize(notes map[string][]byte) (count, bytes int) {
 	for _, v := range notes {
 		bytes += len(v)
 	}
 	return len(notes), bytes
 }
 
-// ChangesFull tells that so many changes wait for the object storage that no more should come.
+// ChangesFull reports whether so many changes are waiting for long-term storage that further ones
+// should be rejected.
 func (t *values) ChangesFull() bool {
-	count, bytes := changesOf(t.Values(HistoryChange))
+	count, bytes := totalSize(t.Values(HistoryChange))
 	return count > maxChanges/2 || bytes > maxChangeBytes/2
 }
 
-func (f *FSM) noteImport(index uint64, x entry.Import) {
+// recordImportChange records the time range of an import as a change for long-term storage.
+func (f *FSM) recordImportChange(index uint64, x entry.Import) {
 	mint, maxt := int64(math.MaxInt64), int64(math.MinInt64)
 	for _, b := range x.Blocks {
 		mint, maxt = min(mint, b.MinTime), max(maxt, b.MaxTime-1)
 	}
 	if mint <= maxt {
-		f.noteChange(index, ImportNote(mint, maxt))
+		f.recordChange(index, ImportNote(mint, maxt))
 	}
 }
 
-// ImportNote is the note of an import of samples in the closed range: any of them may have changed.
+// ImportNote returns the encoded change for an import into [mint, maxt]. It states that any sample
+// in that range may have changed.
 func ImportNote(mint, maxt int64) []byte {
 	_, payload, err := entry.Open(entry.EncodeDelete(entry.Delete{Mint: mint, Maxt: maxt}))
 	if err != nil {
-		panic(fmt.Sprintf("an entry that was just made: %v", err))
+		panic(fmt.Sprintf("cannot open a delete entry that was just encoded: %v", err))
 	}
 	return payload
 }
 
-// keepFrom notes that the nodes have no samples from before t, though their retention would allow it.
+// raiseHistoryKept records that the nodes have no samples before t, even though their retention
+// would allow them.
 func (t *values) keepFrom(time int64) {
 	if old := t.Value(HistoryKept); old != nil {
 		if was, err := strconv.ParseInt(string(old), 10, 64); err == nil && was < time {

@@ -42,7 +42,7 @@ func TestNotesOfDeletes(t *testing.T) {
 
 	for i := range 5 {
 		require.Equal(t, i > 1, f.ChangesFull(), i)
-		f.noteChange(uint64(100+i), []byte(strings.Repeat("x", maxChangeBytes/3)))
+		f.recordChange(uint64(100+i), []byte(strings.Repeat("x", maxChangeBytes/3)))
 	}
 	keys := slices.Sorted(maps.Keys(f.Values(HistoryChange)))
 	require.Equal(t, []string{ChangeKey(102), ChangeKey(103), ChangeKey(104)}, keys, "the oldest are forgotten")

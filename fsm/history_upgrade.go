@@ -18,9 +18,9 @@ const (
 	uploadPosition = "ship/until"
 )
 
-// savePastDeletes copies the remembered deletes into the values when a cluster with a bucket reaches
-// entry.LevelOwnership. Earlier levels forgot a delete as soon as the blocks were rewritten, but the
-// replaced blocks are now reviewed, and must not bring deleted samples back.
+// savePastDeletes copies the delete log into the key-value store when a cluster with a bucket
+// reaches entry.LevelOwnership. Earlier levels forgot a delete as soon as the blocks were
+// rewritten, but the replaced blocks are now reviewed, and must not bring deleted samples back.
 func (f *FSM) savePastDeletes() {
 	if f.Value(uploadPosition) == nil {
 		return
@@ -49,7 +49,8 @@ func (f *FSM) PastDeletes() (deletes []Change, complete bool, keys []string, err
 		if err != nil {
 			return nil, false, nil, err
 		}
-		// deleteBelow is no user's delete: it only removes samples that retention had dropped.
+		// Skip the internal deletes of lowerCutoff, which only remove samples that retention had
+		// dropped.
 		if internal := c.Mint == storage.NoTime && len(c.Selectors) == 1 && len(c.Selectors[0]) == 1 && c.Selectors[0][0].Value == ".*"; !internal {
 			deletes = append(deletes, c)
 		}

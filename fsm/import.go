@@ -12,57 +12,61 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// ImportFiles knows where the files of imports are.
+// ImportFiles provides the block files that import entries refer to.
 type ImportFiles interface {
-	// Ensure returns the directory with the blocks of x, each in a directory named by
-	// its ULID, all files present and right. It waits until they are, and logs that;
-	// an error means that they will never be, or that ctx ended, and stops the state
-	// machine. index is that of the entry.
+	// Ensure waits until all files of x are present and verified, and logs that it is waiting. It
+	// returns a directory that has a subdirectory for each block, named by its ULID. index is the
+	// log index of the entry.
+	//
+	// An error means that the files will never be available or that ctx is done. Any error other
+	// than ErrLeaveOut stops the state machine.
 	Ensure(ctx context.Context, index uint64, x entry.Import) (dir string, err error)
 }
 
 // importing is what this node knows of imports, no part of the replicated state.
 type importing struct {
 	importFiles ImportFiles
-	imports     outcomes[storage.ImportStats]
+	imports     jobTracker[storage.ImportStats]
 }
 
-// SetImportFiles must be called before the first Apply of an import.
+// SetImportFiles sets the source of imported blocks. It must be called before the first import is
+// applied.
 func (i *importing) SetImportFiles(files ImportFiles) { i.importFiles = files }
 
-// importMemory is how many outcomes of imports are remembered.
-const importMemory = 64
+// maxImportResults is the number of import results that a node keeps.
+const maxImportResults = 64
 
-// ImportOutcome tells what became of an import that this node has applied since its start; ErrUnknownTask if it knows
-// nothing of it. It waits until the import is compared with what was there, which goes on after the entry is applied.
+// ImportOutcome returns the statistics of an import that this node has applied since it started, or
+// ErrUnknownTask. It waits until the imported samples have been compared with the existing ones,
+// which continues in the background after the entry is applied.
 func (i *importing) ImportOutcome(ctx context.Context, id string) (storage.ImportStats, error) {
 	return i.imports.wait(ctx, id)
 }
 
 func (f *FSM) applyImport(index uint64, x entry.Import) error {
-	if !f.requests.add(x.ID, struct{}{}, requestMemory) {
-		return nil // a retry after a lost answer
+	if !f.requestIDs.add(x.ID, struct{}{}, maxRequestIDs) {
+		return nil // The request was retried after a lost response.
 	}
 	if f.importFiles == nil {
-		return errors.New("this node keeps no files of imports")
+		return errors.New("cannot apply import: this node has no source of import files")
 	}
 	dir, err := f.importFiles.Ensure(f.ctx, index, x)
 	if errors.Is(err, ErrLeaveOut) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("files of import %s: %w", x.ID, err)
+		return fmt.Errorf("get files of import %s: %w", x.ID, err)
 	}
-	f.noteImport(index, x)
-	f.recordImport(index)
-	f.imports.forget(x.ID) // from before a Restore
-	job := f.imports.begin(x.ID, importMemory)
-	err = f.untilAllowed(index, func() error {
+	f.recordImportChange(index, x)
+	f.recordLastImport(index)
+	f.imports.forget(x.ID) // There may be a result from before a Restore.
+	job := f.imports.begin(x.ID, maxImportResults)
+	err = f.retryOSErrors(index, func() error {
 		return f.store.Import(dir, x.Blocks, func(st storage.ImportStats) {
-			f.m.imported.WithLabelValues("added").Add(float64(st.Added))
-			f.m.imported.WithLabelValues("duplicate").Add(float64(st.Refused))
+			f.metrics.imported.WithLabelValues("added").Add(float64(st.Added))
+			f.metrics.imported.WithLabelValues("duplicate").Add(float64(st.Refused))
 			f.log.Info("Imported blocks", "id", x.ID, "index", index, "blocks", len(x.Blocks), "samples", st.Added, "duplicates", st.Refused)
-			job.end(st)
+			job.finish(st)
 		})
 	})
 	if err != nil {

@@ -119,7 +119,7 @@ func waitsForRoom(t *testing.T, f *FSM, filler string, apply func()) {
 	select {
 	case <-done:
 		require.FailNow(t, "the entry waits for nothing", "%v", f.Err())
-	case <-time.After(3 * refusedRetry):
+	case <-time.After(3 * osRetryInterval):
 	}
 	require.NoError(t, f.Err())
 	require.NoError(t, os.RemoveAll(filler))

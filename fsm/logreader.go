@@ -16,54 +16,64 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Added is what an append entry has added to the state, as records of Prometheus's WAL. Refs are the reader's own.
-// Samples whose time was taken by the same value are in it: a retry looks like the first attempt.
+// Added holds the data that an append entry added to the state, in the form of Prometheus WAL
+// records. Series refs are specific to the LogReader. Samples that were already stored with the
+// same value are included, so a retry looks like the first attempt.
 type Added struct {
-	Series   []record.RefSeries   // named for the first time by this reader
-	Metadata []record.RefMetadata // of these, and of others whose metadata changed
+	Series   []record.RefSeries   // Series that the reader returns for the first time.
+	Metadata []record.RefMetadata // For new series, and for series whose metadata changed.
 	entry.Samples
 
-	// Refused counts samples that the state machine had refused. Lost counts samples and exemplars whose series id
-	// has been dropped from the table since, before this reader saw it: nobody knows their labels any more.
+	// Refused counts the samples that the state machine rejected. Lost counts the samples and
+	// exemplars whose labels are unknown, because their series was dropped from the table before
+	// this reader first saw it.
 	Refused, Lost int
 }
 
-// freshRefs is where the refs of series begin that are in no table: their ids, if they had any, are gone.
-const freshRefs = uint64(1) << 62
+// firstSyntheticRef is the first ref that is assigned to series that are not in the series table
+// and therefore have no ID.
+const firstSyntheticRef = uint64(1) << 62
 
-// LogReader makes append entries that were applied before into samples, on any goroutine, but one at a time. It reads
-// the series table beside the applier. Which samples were refused is known of entries that this process has applied,
-// up to a million of the newest refusals; older ones pass for accepted. Of what replicas have sent, half is left out: there the state tells what is
-// stored.
+// LogReader converts applied append entries back into the samples that were accepted. It may run
+// concurrently with the apply goroutine, but is not itself safe for concurrent use.
+//
+// An entry does not record which of its samples were rejected. The FSM remembers that only for
+// entries that this process has applied, up to the latest million rejections. In older entries, all
+// samples are treated as accepted. The exception is entries from HA replicas, about half of whose
+// samples are deduplicated; for those, the reader looks up each sample in storage.
 type LogReader struct {
-	f     *FSM
-	entry entry.Append
-	out   Added
-	pos   uint32
-	bad   []refusals.Run // refused positions that are not passed yet
-	ask   bool           // they are not known, and the state tells
+	f            *FSM
+	entry        entry.Append
+	out          Added
+	pos          uint32
+	rejected     []refusals.Run // Remaining runs of rejected positions in the entry.
+	checkStorage bool           // The rejections are unknown, so samples are looked up in storage.
 
-	known     map[uint64]*toldSeries
-	unnamed   uint64 // series without an id so far
-	described uint64 // f.metadataMap.changes that the newest look-ups saw
+	known           map[uint64]*announcedSeries
+	syntheticRefs   uint64 // Number of synthetic refs assigned so far.
+	metadataVersion uint64 // Value of metadataMap.changes for the current entry.
 
-	// Series in doomed are named by no entry above doomedAt.
-	doomed   []uint64
-	doomedAt uint64
+	// dropped lists series that no entry after the index droppedAt refers to.
+	dropped   []uint64
+	droppedAt uint64
 }
 
-type toldSeries struct {
-	s         *table.Series // nil: in no table
-	labels    labels.Labels
-	described uint64
-	meta      metadata.Metadata
+// announcedSeries is a series that the reader has returned in Added.Series.
+type announcedSeries struct {
+	s               *table.Series // Nil if the series is not in the series table.
+	labels          labels.Labels
+	metadataVersion uint64
+	meta            metadata.Metadata
 }
 
-// NewLogReader returns a reader that knows no series.
-func (f *FSM) NewLogReader() *LogReader { return &LogReader{f: f, known: map[uint64]*toldSeries{}} }
+// NewLogReader returns a LogReader that has not returned any series yet.
+func (f *FSM) NewLogReader() *LogReader {
+	return &LogReader{f: f, known: map[uint64]*announcedSeries{}}
+}
 
-// Read decodes an entry, which must have been applied. Entries must come in the order of the log. The answer and the
-// slices in it are valid until the next call; what they point to stays. An entry that is no append adds nothing.
+// Read returns the data that an applied entry added. Entries must be passed in log order, and
+// entries other than appends add nothing. The result and its slices are valid until the next call,
+// but the labels and histograms that they refer to remain valid.
 func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 	r.out.Reset()
 	r.out = Added{Series: r.out.Series[:0], Metadata: r.out.Metadata[:0], Samples: r.out.Samples}
@@ -75,20 +85,21 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 		return nil, err
 	}
 	v, known := r.f.refusals.Of(index)
-	r.ask = !known && r.entry.Replica != ""
+	r.checkStorage = !known && r.entry.Replica != ""
 	if v.None {
 		r.out.Refused = r.entry.Len()
 		return &r.out, nil
 	}
-	for _, x := range v.Also { // they are older than what the entry has of their series
+	// Gap fills come first, because they are older than the entry's own samples of their series.
+	for _, x := range v.Also {
 		if id, ok := r.byID(chunks.HeadSeriesRef(x.Series)); ok {
 			r.out.Add(chunks.HeadSeriesRef(id), x.Sample)
 		}
 	}
-	r.pos, r.bad, r.described = 0, v.Refused, r.f.metadataMap.changes.Load()
-	r.samples(&r.entry.Known, r.byID)
-	fresh := make([]uint64, len(r.entry.Series)) // refs, 0 as long as not needed
-	r.samples(&r.entry.Fresh, func(ref chunks.HeadSeriesRef) (uint64, bool) {
+	r.pos, r.rejected, r.metadataVersion = 0, v.Refused, r.f.metadataMap.changes.Load()
+	r.addAccepted(&r.entry.Known, r.byID)
+	fresh := make([]uint64, len(r.entry.Series)) // Refs, assigned on first use.
+	r.addAccepted(&r.entry.Fresh, func(ref chunks.HeadSeriesRef) (uint64, bool) {
 		if fresh[ref] == 0 {
 			fresh[ref] = r.byLabels(r.entry.Series[ref].Labels)
 		}
@@ -97,13 +108,13 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 	return &r.out, nil
 }
 
-// take tells whether the next sample was accepted.
-func (r *LogReader) take() bool {
+// nextAccepted advances to the next sample and reports whether it was accepted.
+func (r *LogReader) nextAccepted() bool {
 	pos := r.pos
 	r.pos++
-	if len(r.bad) > 0 && r.bad[0].From <= pos {
-		if r.bad[0].End == r.pos {
-			r.bad = r.bad[1:]
+	if len(r.rejected) > 0 && r.rejected[0].From <= pos {
+		if r.rejected[0].End == r.pos {
+			r.rejected = r.rejected[1:]
 		}
 		r.out.Refused++
 		return false
@@ -111,8 +122,8 @@ func (r *LogReader) take() bool {
 	return true
 }
 
-// samples adds those of s that were accepted, in the order of positions.
-func (r *LogReader) samples(s *entry.Samples, find func(chunks.HeadSeriesRef) (uint64, bool)) {
+// addAccepted adds the accepted samples of s to the result, in order of position.
+func (r *LogReader) addAccepted(s *entry.Samples, find func(chunks.HeadSeriesRef) (uint64, bool)) {
 	resolve := func(ref *chunks.HeadSeriesRef) bool {
 		id, ok := find(*ref)
 		if !ok {
@@ -123,10 +134,10 @@ func (r *LogReader) samples(s *entry.Samples, find func(chunks.HeadSeriesRef) (u
 		return true
 	}
 	for ref, x := range s.All() {
-		if !r.take() || !resolve(&ref) {
+		if !r.nextAccepted() || !resolve(&ref) {
 			continue
 		}
-		if r.ask && !r.stored(ref, x) {
+		if r.checkStorage && !r.isStored(ref, x) {
 			r.out.Refused++
 			continue
 		}
@@ -139,78 +150,81 @@ func (r *LogReader) samples(s *entry.Samples, find func(chunks.HeadSeriesRef) (u
 	}
 }
 
-// stored tells whether the state has this sample. What cannot be read passes for stored.
-func (r *LogReader) stored(ref chunks.HeadSeriesRef, x storage.Sample) bool {
+// isStored reports whether storage contains the sample. If the lookup fails, it assumes so.
+func (r *LogReader) isStored(ref chunks.HeadSeriesRef, x storage.Sample) bool {
 	old, found, err := r.f.store.Lookup(nil, r.known[uint64(ref)].labels, x.T)
 	return err != nil || found && old.Same(x)
 }
 
-// byID returns the ref of a series that an entry names by its id.
+// byID returns the ref of a series that an entry identifies by its ID.
 func (r *LogReader) byID(ref chunks.HeadSeriesRef) (uint64, bool) {
 	id := uint64(ref)
 	if x := r.known[id]; x != nil {
-		r.tell(id, x.s, x.labels)
+		r.announce(id, x.s, x.labels)
 		return id, true
 	}
 	s := r.f.table.Load().LookUp(id)
 	if s == nil {
 		return 0, false
 	}
-	r.tell(id, s, s.Labels)
+	r.announce(id, s, s.Labels)
 	return id, true
 }
 
-// byLabels returns the ref of a series that came with its labels: its id, or a ref of our own when it is in no table.
+// byLabels returns the ref of a series that an entry identifies by its labels: its ID if it is in
+// the series table, and otherwise a synthetic ref.
 func (r *LogReader) byLabels(ls labels.Labels) uint64 {
 	s := r.f.table.Load().ByLabels(ls)
-	id := freshRefs + r.unnamed
+	id := firstSyntheticRef + r.syntheticRefs
 	if s != nil {
 		id = s.ID
 	} else {
-		r.unnamed++
+		r.syntheticRefs++
 	}
-	r.tell(id, s, ls)
+	r.announce(id, s, ls)
 	return id
 }
 
-// tell puts into the answer what is new of a series: its name, and its metadata if any have changed.
-func (r *LogReader) tell(id uint64, s *table.Series, ls labels.Labels) {
+// announce adds a series to the result if it is new to the reader, and adds its metadata if that
+// has changed.
+func (r *LogReader) announce(id uint64, s *table.Series, ls labels.Labels) {
 	ref := chunks.HeadSeriesRef(id)
 	x := r.known[id]
 	if x == nil {
-		x = &toldSeries{s: s, labels: ls}
+		x = &announcedSeries{s: s, labels: ls}
 		r.known[id] = x
 		r.out.Series = append(r.out.Series, record.RefSeries{Ref: ref, Labels: ls})
 	}
-	if x.described == r.described+1 {
+	if x.metadataVersion == r.metadataVersion+1 {
 		return
 	}
-	x.described = r.described + 1
-	if m, ok := r.f.metadataMap.of(ls.Get(model.MetricNameLabel)); ok && m != x.meta {
+	x.metadataVersion = r.metadataVersion + 1
+	if m, ok := r.f.metadataMap.lookup(ls.Get(model.MetricNameLabel)); ok && m != x.meta {
 		x.meta = m
 		r.out.Metadata = append(r.out.Metadata, record.RefMetadata{Ref: ref, Type: uint8(record.GetMetricType(m.Type)), Unit: m.Unit, Help: m.Help})
 	}
 }
 
-// Forget lets go of series that no entry above index names any more, and returns those that remain; nil if none went.
-// Call it now and then with the index of the entry read last.
+// Forget releases the series that no entry after index refers to. It returns the remaining series,
+// or nil if it released none. Call it periodically with the index of the last entry read.
 func (r *LogReader) Forget(index uint64) (remaining []record.RefSeries) {
-	gone := len(r.doomed) > 0
+	gone := len(r.dropped) > 0
 	if gone {
-		if r.doomedAt == 0 { // a call later: the entry that dropped them is published by now
-			r.doomedAt, _ = r.f.Applied()
+		// By this second call, the entry that dropped the series has been published.
+		if r.droppedAt == 0 {
+			r.droppedAt, _ = r.f.Applied()
 		}
-		if index < r.doomedAt {
+		if index < r.droppedAt {
 			return nil
 		}
 	}
-	for _, id := range r.doomed {
+	for _, id := range r.dropped {
 		delete(r.known, id)
 	}
-	r.doomed, r.doomedAt = nil, 0
+	r.dropped, r.droppedAt = nil, 0
 	for id, x := range r.known {
-		if x.s == nil || x.s.Dropped.Load() { // an entry that named it after that was refused
-			r.doomed = append(r.doomed, id)
+		if x.s == nil || x.s.Dropped.Load() { // Any later entry that used the ID was rejected.
+			r.dropped = append(r.dropped, id)
 		}
 	}
 	if !gone {

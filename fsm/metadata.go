@@ -19,30 +19,36 @@ import (
 )
 
 const (
-	// metadataLife is how long metadata stays at least after it was written, in milliseconds of the log's time. So what
-	// clients go on mentioning is written once in that time, and what they mention no more is gone after twice as long.
-	metadataLife = minHorizon
-	// maxMetadata bounds the bytes of names, units and help texts that are written in that time: several 100,000 metric
-	// families. What finds no room is not written either.
+	// metadataTTL is the minimum time for which metadata is kept after it was written, in
+	// milliseconds of sample time. Metadata that clients keep sending is written once per period,
+	// and metadata that they stop sending expires within two periods.
+	metadataTTL = minHorizon
+	// maxMetadata limits the bytes of names, units and help texts that are written per period,
+	// which is enough for several hundred thousand metric families. Metadata beyond the limit is
+	// not written to the log.
 	maxMetadata = 64 << 20
-	// maxPerFamily bounds the different metadata of one family. Targets may
-	// disagree; more than a few means a source that makes them up.
+	// maxPerFamily limits the distinct metadata of one family. Targets may disagree, but more than
+	// a few variants indicate a source that generates them.
 	maxPerFamily = 8
 )
 
-// metadataMap holds type, unit and help of metric families, from the log alone.
+// metadataMap holds the type, unit and help text of metric families, as derived from the log. It
+// keeps two generations: writes go to the young one, which replaces the old one once per
+// metadataTTL.
 type metadataMap struct {
+	// changes is incremented whenever the contents change.
 	changes atomic.Uint64
 
-	since int64 // when known.Young was begun; applier only
+	since int64 // Start of the young generation. Used only by the apply goroutine.
 
-	// mu protects the following.
+	// mu protects the fields below.
 	mu    sync.RWMutex
 	known snapshot.Generations
-	bytes int // of known.Young
+	bytes int // Size of known.Young.
 }
 
-// wants tells whether it is of use to write the metadata of a family now. Goroutine-safe.
+// wants reports whether writing m to the log would add it to the young generation. It is safe for
+// concurrent use.
 func (x *metadataMap) wants(family string, m metadata.Metadata) bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -58,7 +64,8 @@ func metadataSize(m entry.Metadata) int {
 	return len(m.Family) + len(m.Type) + len(m.Unit) + len(m.Help)
 }
 
-// merge adds what is wanted. Applier only.
+// merge adds the metadata that is new and within the limits. It must be called from the apply
+// goroutine.
 func (x *metadataMap) merge(ms []entry.Metadata) {
 	if len(ms) == 0 {
 		return
@@ -78,12 +85,13 @@ func (x *metadataMap) mergeLocked(ms []entry.Metadata) {
 	}
 }
 
-// expire forgets what was not written for long; now is the largest timestamp of the log. Applier only.
+// expire starts a new generation if metadataTTL has passed. now is the newest sample timestamp. It
+// must be called from the apply goroutine.
 func (x *metadataMap) expire(now int64) {
 	if x.since == storage.NoTime {
 		x.since = now
 	}
-	if now == storage.NoTime || now-x.since < metadataLife {
+	if now == storage.NoTime || now-x.since < metadataTTL {
 		return
 	}
 	x.since = now
@@ -99,7 +107,8 @@ func (x *metadataMap) copy() snapshot.Generations {
 	return snapshot.Generations{Old: maps.Clone(x.known.Old), Young: maps.Clone(x.known.Young)}
 }
 
-// reset replaces all by the generations of a snapshot, the older one first. Readers see the one or the other. Applier only.
+// reset atomically replaces the contents with those of a snapshot. It must be called from the apply
+// goroutine.
 func (x *metadataMap) reset(since int64, g snapshot.Generations) {
 	x.since = since
 	x.mu.Lock()
@@ -112,11 +121,12 @@ func (x *metadataMap) reset(since int64, g snapshot.Generations) {
 	x.changes.Add(1)
 }
 
-// MetricMetadata returns the distinct metadata of each metric family. The map is
-// the caller's; the slices must not be changed.
+// MetricMetadata returns the distinct metadata of each metric family. The caller owns the map, but
+// must not modify the slices.
 func (x *metadataMap) MetricMetadata() map[string][]metadata.Metadata { return x.copy().All() }
 
-// familySuffixes are what the series of a metric family have behind its name, by the types that have them.
+// familySuffixes lists the suffixes that series add to the name of their metric family, and the
+// metric types that use each.
 var familySuffixes = []struct {
 	suffix string
 	types  []model.MetricType
@@ -130,8 +140,8 @@ var familySuffixes = []struct {
 	{"_info", []model.MetricType{model.MetricTypeInfo}},
 }
 
-// of returns the newest metadata of the family that the metric belongs to.
-func (x *metadataMap) of(metric string) (metadata.Metadata, bool) {
+// lookup returns the newest metadata of the family that metric belongs to.
+func (x *metadataMap) lookup(metric string) (metadata.Metadata, bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if list := x.known.Of(metric); len(list) > 0 {

@@ -14,10 +14,10 @@ import (
 )
 
 type metrics struct {
-	entries, refused, imported, predecided *prometheus.CounterVec
-	samples, unknownIDs, seriesDropped     prometheus.Counter
-	twins, replicaChanges                  prometheus.Counter
-	snapshotHold, snapshotPersist          prometheus.Histogram
+	entries, rejected, imported, predecided *prometheus.CounterVec
+	samples, unknownIDs, seriesDropped      prometheus.Counter
+	deduplicated, replicaChanges            prometheus.Counter
+	snapshotHold, snapshotPersist           prometheus.Histogram
 
 	snapshotFailures, taskFailures, digestFailures prometheus.Counter
 }
@@ -30,8 +30,8 @@ func newMetrics(reg prometheus.Registerer, f *FSM) *metrics {
 	gauge := func(name, help string, v func() float64) {
 		p.NewGaugeFunc(prometheus.GaugeOpts{Name: "deucalion_fsm_" + name, Help: help}, v)
 	}
-	gauge("applied_index", "Log index up to which entries are applied.", func() float64 { return float64(f.applied.index.Load()) })
-	gauge("series", "Series in the replicated series table.", func() float64 { return float64(f.table.Load().N.Load()) })
+	gauge("applied_index", "Index of the last applied log entry.", func() float64 { return float64(f.applied.index.Load()) })
+	gauge("series", "Number of series in the replicated series table.", func() float64 { return float64(f.table.Load().N.Load()) })
 	gauge("max_time_seconds", "Largest timestamp accepted; NaN before the first sample.", func() float64 {
 		t := f.maxT.Load()
 		if t == storage.NoTime {
@@ -39,45 +39,45 @@ func newMetrics(reg prometheus.Registerer, f *FSM) *metrics {
 		}
 		return float64(t) / 1000
 	})
-	gauge("failed", "1 if a broken invariant stopped this node from applying the log.", func() float64 {
+	gauge("failed", "1 if this node has stopped applying the log because of a broken invariant, 0 otherwise.", func() float64 {
 		if f.Err() != nil {
 			return 1
 		}
 		return 0
 	})
-	gauge("tasks_running", "Cleans and user snapshots under way on this node.", func() float64 { return float64(f.tasks.running()) })
-	gauge("tasks_limit", "Cleans and user snapshots that may be under way at once; further ones are refused.", func() float64 { return maxRunningTasks })
+	gauge("tasks_running", "Number of tombstone cleanups and user snapshots running on this node.", func() float64 { return float64(f.tasks.running()) })
+	gauge("tasks_limit", "Maximum number of concurrent tombstone cleanups and user snapshots. Further ones are rejected.", func() float64 { return maxRunningTasks })
 	m := &metrics{
-		entries:       p.NewCounterVec(opts("entries_applied_total", "Log entries applied since the start."), []string{"kind"}),
-		refused:       p.NewCounterVec(opts("samples_refused_total", "Samples of applied entries that were refused."), []string{"reason"}),
-		samples:       p.NewCounter(opts("samples_applied_total", "Samples of applied entries that were accepted, retries included.")),
-		unknownIDs:    p.NewCounter(opts("unknown_id_entries_total", "Entries refused as a whole because they named a series that was dropped.")),
-		imported:      p.NewCounterVec(opts("samples_imported_total", "Samples of imported blocks, by what became of them."), []string{"result"}),
-		seriesDropped: p.NewCounter(opts("series_dropped_total", "Series dropped from the series table: they were idle, or deleted.")),
-		predecided:    p.NewCounterVec(opts("samples_predecided_total", "Samples that this node, as proposer, kept out of the log because its own state decides them."), []string{"reason"}),
+		entries:       p.NewCounterVec(opts("entries_applied_total", "Log entries applied since the process started."), []string{"kind"}),
+		rejected:      p.NewCounterVec(opts("samples_refused_total", "Samples in applied entries that were rejected."), []string{"reason"}),
+		samples:       p.NewCounter(opts("samples_applied_total", "Samples in applied entries that were accepted, including retries.")),
+		unknownIDs:    p.NewCounter(opts("unknown_id_entries_total", "Entries that were rejected because they referred to the ID of a dropped series.")),
+		imported:      p.NewCounterVec(opts("samples_imported_total", "Samples in imported blocks, by result."), []string{"result"}),
+		seriesDropped: p.NewCounter(opts("series_dropped_total", "Series dropped from the series table because they were idle or deleted.")),
+		predecided:    p.NewCounterVec(opts("samples_predecided_total", "Samples that this node did not propose, because its local state showed them to be retries or rejected."), []string{"reason"}),
 		snapshotHold: p.NewHistogram(prometheus.HistogramOpts{
-			Name: "deucalion_fsm_snapshot_seconds", Help: "Time that taking a snapshot held up the applier.",
+			Name: "deucalion_fsm_snapshot_seconds", Help: "Time for which taking a snapshot blocked the apply goroutine.",
 			Buckets: []float64{0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5},
 		}),
 		snapshotPersist: p.NewHistogram(prometheus.HistogramOpts{
-			Name: "deucalion_fsm_snapshot_persist_seconds", Help: "Time to write a snapshot, in the background.",
+			Name: "deucalion_fsm_snapshot_persist_seconds", Help: "Time taken to write a snapshot to disk in the background.",
 			Buckets: prometheus.ExponentialBuckets(0.01, 3, 10),
 		}),
 		snapshotFailures: p.NewCounter(opts("snapshot_failures_total", "Snapshots that could not be written.")),
-		taskFailures:     p.NewCounter(opts("task_failures_total", "Cleans and user snapshots that failed on this node.")),
-		digestFailures:   p.NewCounter(opts("digest_failures_total", "Digests that this node could not compute: it may be unable to read its own data.")),
+		taskFailures:     p.NewCounter(opts("task_failures_total", "Tombstone cleanups and user snapshots that failed on this node.")),
+		digestFailures:   p.NewCounter(opts("digest_failures_total", "Digests that this node failed to compute, which may mean that it cannot read its own data.")),
 	}
-	m.twins = p.NewCounter(prometheus.CounterOpts{
-		Name: "deucalion_replica_twin_samples_total", Help: "Samples of replicas that were left out because the other one's are stored.",
+	m.deduplicated = p.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_replica_twin_samples_total", Help: "Samples from HA replicas that were dropped as duplicates of the other replica's samples.",
 	})
 	m.replicaChanges = p.NewCounter(prometheus.CounterOpts{
-		Name: "deucalion_replica_changes_total", Help: "Series that went from one replica to another one.",
+		Name: "deucalion_replica_changes_total", Help: "Number of times that a series switched from one elected HA replica to another.",
 	})
 	if reg != nil {
 		reg.MustRegister(pairs.Collector(f.Replicas))
 	}
 	for _, r := range []Reason{TooOld, OutOfOrder, Duplicate, Invalid} {
-		m.refused.WithLabelValues(r.String())
+		m.rejected.WithLabelValues(r.String())
 	}
 	for _, r := range []string{"added", "duplicate"} {
 		m.imported.WithLabelValues(r)

@@ -22,25 +22,26 @@ import (
 // Settings returns the replicated settings.
 func (f *FSM) Settings() entry.Settings { return *f.settings.Load() }
 
-// MaxTime is the largest timestamp accepted, in milliseconds, or storage.NoTime.
+// MaxTime returns the largest accepted timestamp in milliseconds, or storage.NoTime.
 func (f *FSM) MaxTime() int64 { return f.maxT.Load() }
 
-// Cutoff is the retention limit in milliseconds, or storage.NoTime.
+// Cutoff returns the retention cutoff in milliseconds, or storage.NoTime. Older samples are hidden.
 func (f *FSM) Cutoff() int64 { return f.store.Cutoff() }
 
-// Storage is the store below, with what does not concern the log.
+// Storage returns the underlying store, for operations that do not involve the log.
 func (f *FSM) Storage() *storage.Store { return f.store }
 
-// Querier implements storage.Queryable of Prometheus over the replicated state.
+// Querier implements Prometheus's storage.Queryable over the replicated state.
 func (f *FSM) Querier(mint, maxt int64) (promstorage.Querier, error) {
 	return f.store.Querier(mint, maxt)
 }
 
+// ChunkQuerier implements Prometheus's storage.ChunkQueryable over the replicated state.
 func (f *FSM) ChunkQuerier(mint, maxt int64) (promstorage.ChunkQuerier, error) {
 	return f.store.ChunkQuerier(mint, maxt)
 }
 
-// ExactQueryable is for readers of raw samples, such as remote read: see
+// ExactQueryable returns a queryable for readers of raw samples, such as remote read. See
 // storage.Store.ExactQuerier.
 func (f *FSM) ExactQueryable() promstorage.SampleAndChunkQueryable { return exactQueryable{f} }
 
@@ -50,9 +51,9 @@ func (q exactQueryable) Querier(mint, maxt int64) (promstorage.Querier, error) {
 	return q.store.ExactQuerier(mint, maxt)
 }
 
-// Stats gives the cardinality statistics that Prometheus shows of its head, here
-// of the replicated series table: so they are the same on every node, but for the moment of their counting.
-// The CardinalityMetricsStats count series by the values of label.
+// Stats returns the cardinality statistics that Prometheus reports for its head block. They are
+// computed from the replicated series table, so nodes differ only in when they last counted. label
+// selects the label by whose values CardinalityMetricsStats counts series.
 func (f *FSM) Stats(label string, limit int) (*tsdb.Stats, error) {
 	start, err := f.StartTime()
 	return &tsdb.Stats{
@@ -61,20 +62,21 @@ func (f *FSM) Stats(label string, limit int) (*tsdb.Stats, error) {
 	}, err
 }
 
-// StartTime is the oldest timestamp that a query may find, in milliseconds, or
-// the largest int64 if there is none.
+// StartTime returns the oldest timestamp that a query can find, in milliseconds, or math.MaxInt64
+// if there are no samples.
 func (f *FSM) StartTime() (int64, error) {
 	return max(f.store.StartTime(), f.store.Cutoff()), nil
 }
 
-// Decided is the timestamp in milliseconds below which no sample is taken any more, storage.NoTime if there is none. Deletes and
-// imports may still change what is there.
+// Decided returns the timestamp in milliseconds below which appends are no longer accepted, or
+// storage.NoTime if there is none. Deletes and imports can still change older data.
 func (f *FSM) Decided() int64 {
 	return horizon(f.MaxTime(), storage.NoTime, f.Settings().OutOfOrderWindow)
 }
 
-// WriteBlock writes the samples from m.MinTime to before m.MaxTime as a block into a new directory, which the caller removes. It
-// returns m with the statistics of the block; if there are no samples there is no block. See package blocks. Goroutine-safe.
+// WriteBlock writes the samples in [m.MinTime, m.MaxTime) as a block into a new directory, which
+// the caller must remove. It returns m with the block's statistics filled in. If there are no
+// samples, it writes no block. See package blocks.
 func (f *FSM) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
 	tmp, err := os.MkdirTemp(filepath.Join(f.opts.Dir, "live"), "block-")
 	if err != nil {
@@ -90,8 +92,9 @@ func (f *FSM) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ t
 	return tmp, m, err
 }
 
-// Partitions are the numbers of the spans of two hours (see plan.Window) that may have samples. They are true for those
-// whose samples may be others than at log index since, also for want of knowledge. Goroutine-safe.
+// Partitions returns the numbers of the two-hour windows (see plan.Window) that may contain
+// samples. A window maps to true unless its samples are known to be unchanged since the log index
+// since.
 func (f *FSM) Partitions(since uint64) map[int64]bool {
 	all := f.store.Partitions(since)
 	if f.deletes.newest.Load() > since {

@@ -12,14 +12,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// recent is a map by id that forgets the oldest when it grows too large.
-type recent[V any] struct {
-	order []string // oldest first
+// recentMap is a map from IDs to values that evicts the oldest ID when it is full.
+type recentMap[V any] struct {
+	order []string // IDs, oldest first.
 	known map[string]V
 }
 
-// add returns false if the id is known already.
-func (r *recent[V]) add(id string, v V, limit int) bool {
+// add inserts id and reports whether it was new. limit is the capacity of the map.
+func (r *recentMap[V]) add(id string, v V, limit int) bool {
 	if _, ok := r.known[id]; ok {
 		return false
 	}
@@ -35,25 +35,27 @@ func (r *recent[V]) add(id string, v V, limit int) bool {
 	return true
 }
 
-// outcomes tells what became of the newest jobs to those who know their ids.
-type outcomes[T any] struct {
-	mu   sync.Mutex // protects the following
-	jobs recent[*job[T]]
+// jobTracker holds the results of the most recent background jobs by ID. It is safe for concurrent
+// use.
+type jobTracker[T any] struct {
+	mu   sync.Mutex // Protects jobs.
+	jobs recentMap[*job[T]]
 }
 
 type job[T any] struct {
-	outcome T // valid once done is closed
-	done    chan struct{}
+	result T // Valid once done is closed.
+	done   chan struct{}
 }
 
-// end must be called once.
-func (j *job[T]) end(outcome T) {
-	j.outcome = outcome
+// finish records the job's result. It must be called exactly once.
+func (j *job[T]) finish(outcome T) {
+	j.result = outcome
 	close(j.done)
 }
 
-// begin returns nil if the id is known: each job is done once.
-func (o *outcomes[T]) begin(id string, limit int) *job[T] {
+// begin registers a job. It returns nil if the ID is already known, so that each job runs only
+// once.
+func (o *jobTracker[T]) begin(id string, limit int) *job[T] {
 	j := &job[T]{done: make(chan struct{})}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -63,16 +65,17 @@ func (o *outcomes[T]) begin(id string, limit int) *job[T] {
 	return j
 }
 
-// forget makes begin take the id again.
-func (o *outcomes[T]) forget(id string) {
+// forget removes a job, so that begin accepts its ID again.
+func (o *jobTracker[T]) forget(id string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.jobs.known, id)
 	o.jobs.order = slices.DeleteFunc(o.jobs.order, func(x string) bool { return x == id })
 }
 
-// wait waits for the end of a job. ErrUnknownTask: it has not begun, or long ago.
-func (o *outcomes[T]) wait(ctx context.Context, id string) (outcome T, err error) {
+// wait waits for a job to finish. It returns ErrUnknownTask if the job has not begun or has been
+// evicted.
+func (o *jobTracker[T]) wait(ctx context.Context, id string) (outcome T, err error) {
 	o.mu.Lock()
 	j := o.jobs.known[id]
 	o.mu.Unlock()
@@ -81,27 +84,27 @@ func (o *outcomes[T]) wait(ctx context.Context, id string) (outcome T, err error
 	}
 	select {
 	case <-j.done:
-		return j.outcome, nil
+		return j.result, nil
 	case <-ctx.Done():
 		return outcome, ctx.Err()
 	}
 }
 
 const (
-	// deleteMemory and deleteMemoryBytes bound the deletes that are remembered.
-	deleteMemory      = 1024
-	deleteMemoryBytes = 1 << 20
+	// maxLoggedDeletes and maxLoggedDeleteBytes limit the size of a deleteLog.
+	maxLoggedDeletes     = 1024
+	maxLoggedDeleteBytes = 1 << 20
 )
 
-// deleteLog remembers the newest deletes, so that a node which missed some of them
-// can apply them to the blocks that it has, instead of getting all blocks anew. It
-// is part of the replicated state.
+// deleteLog holds the most recent deletes, so that a node that missed some of them can apply them
+// to its own blocks during snapshot catch-up instead of downloading all blocks again. It is part of
+// the replicated state.
 type deleteLog struct {
-	// since: every delete with a higher index is in list.
+	// list contains every delete with an index greater than since.
 	since uint64
-	list  []snapshot.Delete // by index
+	list  []snapshot.Delete // Sorted by index.
 	bytes int
-	// newest is the index of the newest delete that may be. Any goroutine may read it.
+	// newest is an upper bound for the index of the latest delete. Any goroutine may read it.
 	newest atomic.Uint64
 }
 
@@ -109,14 +112,15 @@ func (l *deleteLog) add(index uint64, payload []byte) {
 	l.list = append(l.list, snapshot.Delete{Index: index, Payload: slices.Clone(payload)})
 	l.bytes += len(payload)
 	l.newest.Store(index)
-	for len(l.list) > deleteMemory || l.bytes > deleteMemoryBytes {
+	for len(l.list) > maxLoggedDeletes || l.bytes > maxLoggedDeleteBytes {
 		l.since = l.list[0].Index
 		l.bytes -= len(l.list[0].Payload)
 		l.list = l.list[1:]
 	}
 }
 
-// reset takes what a snapshot at index has; one of format version 1 tells of no deletes, and since is nil.
+// reset loads the deletes of a snapshot taken at index. since is nil for snapshot format version 1,
+// which does not record deletes.
 func (l *deleteLog) reset(index uint64, since *uint64, list []snapshot.Delete) {
 	if since != nil {
 		index = *since

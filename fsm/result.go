@@ -14,22 +14,23 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// Result is what applying an entry gave. It is the same on every node.
+// Result is the result of applying an entry. It is the same on every node. If Unknown, Late or
+// Taken is set, no part of the entry was applied.
 type Result struct {
-	Index   uint64    // log index of the entry
-	Unknown bool      // the entry named a series id that is gone; nothing of it was applied
-	Late    bool      // the entry came after the term that it claims; nothing of it was applied
-	Taken   bool      // another node's scrape has the interval of this one; nothing of it was applied
-	Err     string    // why an entry other than an append was refused; "" if it was not
-	Refused []Refusal // of an append, by position
+	Index   uint64    // Log index of the entry.
+	Unknown bool      // The entry referred to the ID of a dropped series.
+	Late    bool      // The entry was not committed in its fencing term.
+	Taken   bool      // Another node's scrape has already filled the scrape slot.
+	Err     string    // Why an entry other than an append was rejected, or empty.
+	Refused []Refusal // Rejected samples of an append, sorted by position.
 
-	Exemplars uint32 // of an append: how many were not kept
+	Exemplars uint32 // Number of exemplars of an append that were not stored.
 
-	aside aside // this node alone knows it
+	dedup aside // Local to this node; not marshaled.
 }
 
-// Refusal names a sample of an append entry by its position among all samples
-// of the entry, in payload order.
+// Refusal identifies a rejected sample by its position among all samples of an append entry, in
+// payload order.
 type Refusal struct {
 	Pos    uint32
 	Reason Reason
@@ -37,7 +38,7 @@ type Refusal struct {
 
 const resultVersion = 1
 
-// MarshalBinary encodes r for the way from the leader to the proposing node.
+// MarshalBinary encodes r so that the leader can send it to the node that forwarded the entry.
 func (r Result) MarshalBinary() ([]byte, error) {
 	b := []byte{resultVersion, 0}
 	for bit, set := range []bool{r.Unknown, r.Late, r.Taken} {
@@ -54,11 +55,11 @@ func (r Result) MarshalBinary() ([]byte, error) {
 	return binary.AppendUvarint(b, uint64(r.Exemplars)), nil
 }
 
-// UnmarshalBinary decodes what MarshalBinary made.
+// UnmarshalBinary decodes the output of MarshalBinary.
 func (r *Result) UnmarshalBinary(b []byte) error {
 	d := encoding.Decbuf{B: b}
 	if v := d.Byte(); v != resultVersion && d.Err() == nil {
-		return fmt.Errorf("result version %d, want %d", v, resultVersion)
+		return fmt.Errorf("unsupported result version %d, expected %d", v, resultVersion)
 	}
 	flags := d.Byte()
 	*r = Result{
@@ -67,41 +68,43 @@ func (r *Result) UnmarshalBinary(b []byte) error {
 	}
 	n := d.Uvarint()
 	if n > d.Len()/2 {
-		return errors.New("result: more refusals than bytes")
+		return errors.New("decode result: the number of rejected samples exceeds the message size")
 	}
 	for range n {
 		r.Refused = append(r.Refused, Refusal{uint32(d.Uvarint()), Reason(d.Byte())})
 	}
 	r.Exemplars = uint32(d.Uvarint())
 	if d.Err() == nil && d.Len() > 0 {
-		return errors.New("result: trailing bytes")
+		return errors.New("decode result: trailing bytes")
 	}
 	return d.Err()
 }
 
-// Reason says why a sample was refused. The numbers travel over the network.
+// Reason says why a sample was rejected. The values are sent between nodes and must not change.
 type Reason uint8
 
-// Reasons, see admit.
+// The possible results for a sample.
 const (
 	Accepted    Reason = 0
-	TooOld      Reason = 1 // below the cutoff, or too far behind the newest sample
-	OutOfOrder  Reason = 2 // older than the series' newest, without an out-of-order window
-	Duplicate   Reason = 3 // the timestamp has another value
-	OutOfBounds Reason = 4 // too far in the future of the receiving node's clock
-	Invalid     Reason = 5 // labels or histogram that cannot be stored
-	NotOwner    Reason = 6 // a stale marker for a series that somebody else has written since, see entry.Claim
-	// TooManySeries: a new series beyond the SeriesLimit. Whoever fills a Batch decides that, the log never does.
+	TooOld      Reason = 1 // Below the retention cutoff, or too far behind the newest sample.
+	OutOfOrder  Reason = 2 // Older than the series' newest sample, with no out-of-order window.
+	Duplicate   Reason = 3 // A different value is already stored at the timestamp.
+	OutOfBounds Reason = 4 // Too far in the future by the receiving node's clock.
+	Invalid     Reason = 5 // The labels or the histogram cannot be stored.
+	NotOwner    Reason = 6 // A stale marker for a series with another owner; see entry.Claim.
+	// TooManySeries means that a new series would exceed the SeriesLimit. Only a Batch returns it;
+	// Apply never does.
 	TooManySeries Reason = 7
 )
 
-// Refusals are the reasons that writers are told.
+// Refusals lists the rejection reasons that are reported to clients.
 var Refusals = []Reason{TooOld, OutOfOrder, Duplicate, OutOfBounds, Invalid, TooManySeries}
 
-// ErrTooManySeries is why a new series is refused.
-var ErrTooManySeries = errors.New("too many series: no new ones are taken (/api/v1/cluster tells how many there may be, and what has most)")
+// ErrTooManySeries is the error for a new series that would exceed the SeriesLimit.
+var ErrTooManySeries = errors.New("too many series: new series are rejected (see /api/v1/cluster for the limit and the largest metrics)")
 
-// reasons has, for each, the value of the metrics label reason, and what Prometheus's storage would have returned.
+// reasons maps each Reason to its value of the "reason" metric label and to the error that
+// Prometheus's storage would return.
 var reasons = [...]struct {
 	label string
 	err   error
@@ -116,7 +119,7 @@ var reasons = [...]struct {
 	TooManySeries: {"too_many_series", ErrTooManySeries},
 }
 
-// known makes a reason of a newer version Invalid.
+// known maps reasons that were added by a newer version to Invalid.
 func (r Reason) known() Reason {
 	if int(r) >= len(reasons) {
 		return Invalid
@@ -124,26 +127,27 @@ func (r Reason) known() Reason {
 	return r
 }
 
+// String returns the value of the "reason" metric label.
 func (r Reason) String() string { return reasons[r.known()].label }
 
-// Err is an error of Prometheus's storage.
+// Err returns the equivalent error of Prometheus's storage, or nil for Accepted.
 func (r Reason) Err() error { return reasons[r.known()].err }
 
 var (
-	// ErrTermOver is returned for a batch that claims a Raft term which is over: another
-	// leader does this work now.
-	ErrTermOver = errors.New("the term of this leader is over")
-	// ErrBehind is returned for a batch with new series for which there is no room: the cluster may know them already, and this
-	// node may not. It is too far behind the log to tell.
-	ErrBehind = errors.New("this node is behind the log and cannot tell whether series are new; try again")
-	// ErrUnknownTask is returned for a clean, user snapshot or digest that this node
-	// does not remember.
+	// ErrTermOver is returned for a write whose fencing term is over, because another leader has
+	// taken over.
+	ErrTermOver = errors.New("write rejected because the leader's term is over")
+	// ErrBehind is returned for a batch whose apparently new series exceed the series limit, if
+	// this node is too far behind the log to determine whether the cluster already has them.
+	ErrBehind = errors.New("this node is too far behind the log to determine whether the series are new; try again")
+	// ErrUnknownTask is returned for a tombstone cleanup, user snapshot, digest or import that this
+	// node has no record of.
 	ErrUnknownTask = errors.New("unknown task")
-	// ErrLowDisk is why a node made no user snapshot.
+	// ErrLowDisk is returned if a node skipped a user snapshot for lack of free disk space.
 	ErrLowDisk = errors.New("the disk is nearly full")
-	// ErrLeaveOut is what ImportFiles.Ensure returns for an import that shall have no effect. Only where a single node is
-	// left may it do so: it would differ from the others.
-	ErrLeaveOut = errors.New("import is left out")
+	// ErrLeaveOut is returned by ImportFiles.Ensure to skip an import. That is allowed only if this
+	// is the last remaining node, because its state would diverge from that of any other.
+	ErrLeaveOut = errors.New("import skipped")
 	// ErrClosed is returned by waits that Close interrupts.
 	ErrClosed = errors.New("state machine is closed")
 )
@@ -154,7 +158,7 @@ func (r Result) appendError() error {
 	case r.Late:
 		return ErrTermOver
 	case r.Err != "":
-		return fmt.Errorf("append refused: %s", r.Err)
+		return fmt.Errorf("append rejected: %s", r.Err)
 	}
 	return nil
 }

@@ -24,66 +24,67 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Snapshot is the state at one log index. It holds memory and disk space until
-// Release.
+// Snapshot is the state at one log index. It holds memory and disk space until Release is called.
 type Snapshot struct {
 	f       *FSM
 	samples *storage.Snapshot
 	table   *table.Copy
-	state   snapshot.State // without the table
+	state   snapshot.State // Excludes the series table; see fullState.
 }
 
-// Snapshot takes hold of the state as of the newest published entry. It takes
-// milliseconds: blocks and memtables are referenced, tables are copied in memory.
-// Applier only.
+// Snapshot captures the state as of the last published entry. It takes only milliseconds, because
+// it references blocks and memtables and copies the tables in memory. It must be called from the
+// apply goroutine.
 func (f *FSM) Snapshot() (*Snapshot, error) {
 	if err := f.Err(); err != nil {
 		return nil, err
 	}
 	start := time.Now()
-	cleans := f.tasks.pendingCleans() // before the samples: one that ends meanwhile may have come too late for them
+	// List the cleanups before capturing the samples, because a cleanup that finishes in between
+	// may not be reflected in them.
+	cleans := f.tasks.pendingCleanups()
 	samples := f.store.Snapshot()
 	t := f.table.Load()
 	index, term := f.Applied()
 	s := &Snapshot{f: f, samples: samples, table: t.Copy(), state: snapshot.State{
 		Header: snapshot.Header{
 			Index: index, Term: term, MaxT: f.maxT.Load(), Cutoff: f.store.Cutoff(), StoredTo: f.storedTo,
-			NextID: t.NextID, Settings: f.Settings(), Requests: slices.Clone(f.requests.order), PendingCleans: cleans,
+			NextID: t.NextID, Settings: f.Settings(), Requests: slices.Clone(f.requestIDs.order), PendingCleans: cleans,
 			DeletesSince: new(f.deletes.since), Deletes: slices.Clone(f.deletes.list), MetadataSince: f.metadataMap.since, Shipped: f.Shipped(),
 			Sum: f.terms.sum, Terms: f.Terms(), StampedTo: f.StampedTo(),
 		},
 		Exemplars: f.Ring.Copy(), Metadata: f.metadataMap.copy(), Values: f.values.copy(),
 	}}
 	s.state.Header.Replicas, s.state.Header.LastReplica = t.Senders.List()
-	f.m.snapshotHold.Observe(time.Since(start).Seconds())
+	f.metrics.snapshotHold.Observe(time.Since(start).Seconds())
 	return s, nil
 }
 
-// Index is the log index of the state.
+// Index returns the log index of the snapshot.
 func (s *Snapshot) Index() uint64 { return s.state.Header.Index }
 
-// Release frees what the snapshot holds. What Persist wrote stays.
+// Release frees the snapshot's resources. Files written by Persist are not affected.
 func (s *Snapshot) Release() {
 	s.samples.Release()
 	s.table.Release()
 }
 
-// whole returns the state with its table. Not after Release.
-func (s *Snapshot) whole() *snapshot.State {
+// fullState returns the state including the series table. It must not be called after Release.
+func (s *Snapshot) fullState() *snapshot.State {
 	state := s.state
 	state.Series, state.Owners = s.table.List()
 	state.Pairs = s.table.Pairs()
 	return &state
 }
 
-// Persist writes the snapshot into dir, an existing empty directory on the file
-// system of the FSM's. Blocks are hard-linked. When it returns all is on disk.
-// It may run beside the applier, which it never holds up.
+// Persist durably writes the snapshot into dir, which must be an existing empty directory on the
+// same file system as Options.Dir, because blocks are hard-linked. It may run concurrently with the
+// apply goroutine and never blocks it.
 func (s *Snapshot) Persist(ctx context.Context, dir string) (err error) {
 	start := time.Now()
 	defer func() {
 		if err != nil {
-			s.f.m.snapshotFailures.Inc()
+			s.f.metrics.snapshotFailures.Inc()
 			s.f.NoteWriteError(err)
 		}
 	}()
@@ -95,7 +96,7 @@ func (s *Snapshot) Persist(ctx context.Context, dir string) (err error) {
 	if m.Blocks, err = s.samples.Persist(ctx, blocks); err != nil {
 		return fmt.Errorf("write blocks: %w", err)
 	}
-	state := s.whole() // no sooner: it takes memory for each series
+	state := s.fullState() // Done as late as possible, because it allocates memory for each series.
 	m.Version = state.Version()
 	if m.State, err = state.Write(dir); err != nil {
 		return fmt.Errorf("write state: %w", err)
@@ -104,13 +105,14 @@ func (s *Snapshot) Persist(ctx context.Context, dir string) (err error) {
 	if err := m.Write(dir); err != nil {
 		return fmt.Errorf("write manifest: %w", err)
 	}
-	s.f.m.snapshotPersist.Observe(time.Since(start).Seconds())
+	s.f.metrics.snapshotPersist.Observe(time.Since(start).Seconds())
 	return durable.SyncDir(dir)
 }
 
-// Restore replaces all state by that of the snapshot in dir and publishes its
-// index. The directory is hard-linked from, not changed. The caller has compared its files with their checksums, see snapshot.Verify. On an error the
-// state is what it was. Applier only.
+// Restore replaces the whole state with the snapshot in dir and publishes its index. It hard-links
+// the snapshot's files and does not modify dir. The caller must have verified their checksums with
+// snapshot.Verify. If Restore fails, the state is unchanged. It must be called from the apply
+// goroutine.
 func (f *FSM) Restore(dir string) error {
 	m, err := snapshot.ReadManifest(dir)
 	if err != nil {
@@ -118,12 +120,13 @@ func (f *FSM) Restore(dir string) error {
 	}
 	var samples *storage.Content
 	var unread error
-	var reading sync.WaitGroup // the two parts take about as long
+	// Load the samples and the tables in parallel, because they take about equally long.
+	var reading sync.WaitGroup
 	reading.Go(func() { samples, unread = f.store.Load(filepath.Join(dir, snapshot.BlocksName), m.Blocks) })
 	t, st, err := f.readState(dir, m)
 	reading.Wait()
 	err = cmp.Or(unread, err)
-	if err == nil { // what is damaged may tell any level
+	if err == nil { // The level of a corrupt snapshot is meaningless.
 		if err = f.checkLevel(st.Header.Settings); err != nil {
 			f.stop(err)
 		}
@@ -142,34 +145,35 @@ func (f *FSM) Restore(dir string) error {
 		return ls, nil
 	})
 	fault.Point(fault.RestoreHalf)
-	f.erased.Add(1)
+	f.erasures.Add(1)
 	if !plant.RestoreKeepsTables || f.table.Load().N.Load() == 0 {
 		f.table.Store(t)
 	}
-	f.adopt(st)
+	f.restoreTables(st)
 	f.refusals.Skip(h.Index)
 	cleans := h.PendingCleans
 	if m.Clean {
 		cleans = append(cleans, fmt.Sprint("catch-up-", h.Index))
 	}
 	for _, id := range cleans {
-		f.tasks.outcomes.forget(id) // what this node did of it, it did to blocks that are gone
-		f.tasks.clean(id)
+		// An earlier run of this cleanup worked on blocks that have been replaced.
+		f.tasks.results.forget(id)
+		f.tasks.startCleanup(id)
 	}
 	f.Publish(h.Index, h.Term)
 	f.log.Info("Restored a snapshot", "dir", dir, "index", h.Index, "term", h.Term, "series", t.N.Load(), "blocks", len(m.Blocks))
 	return nil
 }
 
-// adopt makes all of a state this one's, but for the samples and their series.
-func (f *FSM) adopt(st *snapshot.State) {
+// restoreTables loads everything from st except the samples and the series table.
+func (f *FSM) restoreTables(st *snapshot.State) {
 	h := st.Header
 	f.settings.Store(&h.Settings)
 	f.maxT.Store(h.MaxT)
 	f.storedTo = h.StoredTo
-	f.requests = recent[struct{}]{}
+	f.requestIDs = recentMap[struct{}]{}
 	for _, id := range h.Requests {
-		f.requests.add(id, struct{}{}, requestMemory)
+		f.requestIDs.add(id, struct{}{}, maxRequestIDs)
 	}
 	f.deletes.reset(h.Index, h.DeletesSince, h.Deletes)
 	f.positions.reset(h.Shipped)
@@ -181,7 +185,7 @@ func (f *FSM) adopt(st *snapshot.State) {
 	f.minValidTime = f.lowestValidTime()
 }
 
-// readState reads all but the samples.
+// readState reads everything from a snapshot except the samples.
 func (f *FSM) readState(dir string, m snapshot.Manifest) (*table.Table, *snapshot.State, error) {
 	t := table.New(f.sums, f.opts.classes)
 	st, err := snapshot.ReadState(dir, t.Restore)
@@ -191,7 +195,7 @@ func (f *FSM) readState(dir string, m snapshot.Manifest) (*table.Table, *snapsho
 	h := st.Header
 	t.NextID = h.NextID
 	if h.Index != m.Index || h.Term != m.Term {
-		return nil, nil, fmt.Errorf("%w: manifest and state are of index %d and %d", snapshot.ErrUnusable, m.Index, h.Index)
+		return nil, nil, fmt.Errorf("%w: the manifest has index %d, but the state has index %d", snapshot.ErrUnusable, m.Index, h.Index)
 	}
 	t.Senders.Reset(h.Replicas, h.LastReplica)
 	return t, st, errors.Join(t.ResetOwners(st.Owners), t.ResetPairs(st.Pairs))

@@ -66,7 +66,7 @@ func whole(t testing.TB, f *FSM) string {
 	t.Helper()
 	i, term := f.Applied()
 	ex := f.Ring.Copy()
-	return fmt.Sprintln(i, term, f.Settings(), f.Cutoff(), f.MaxTime(), f.requests.order, f.MetricMetadata(), ex) + tableDump(f) + "\n" + dump(t, f)
+	return fmt.Sprintln(i, term, f.Settings(), f.Cutoff(), f.MaxTime(), f.requestIDs.order, f.MetricMetadata(), ex) + tableDump(f) + "\n" + dump(t, f)
 }
 
 // Whoever asks while a snapshot is restored gets an answer from before or after.
@@ -362,7 +362,7 @@ func stateText(t *testing.T, f *FSM) string {
 	index, term := f.Applied()
 	tab := f.table.Load()
 	fmt.Fprintf(&sb, "index %d term %d max_time %d cutoff %d drop_horizon %d next_id %d requests %v\n",
-		index, term, f.MaxTime(), f.Cutoff(), f.storedTo, tab.NextID, f.requests.order)
+		index, term, f.MaxTime(), f.Cutoff(), f.storedTo, tab.NextID, f.requestIDs.order)
 	settings := strings.Replace(fmt.Sprintf("%+v", f.Settings()), " ReplicaLabels: Bucket:false BucketRetention:0s}", "}", 1) // older versions have none of them
 	fmt.Fprintf(&sb, "settings %s\n", settings)
 	all, _ := tab.Copy().List()

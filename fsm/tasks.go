@@ -22,42 +22,42 @@ import (
 )
 
 const (
-	// maxRunningTasks bounds the cleans and user snapshots under way: each of the
-	// latter holds memtables and links of blocks.
+	// maxRunningTasks limits the concurrent tombstone cleanups and user snapshots, because each
+	// user snapshot pins memtables and blocks.
 	maxRunningTasks = 16
-	// taskMemory is how many finished tasks are remembered for WaitTask.
-	taskMemory = 1024
+	// maxTaskResults is the number of tasks that are remembered for WaitTask.
+	maxTaskResults = 1024
 )
 
 var snapshotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
-func validName(s string) bool {
+func isValidSnapshotName(s string) bool {
 	return snapshotName.MatchString(s) && !strings.HasSuffix(s, durable.TmpSuffix)
 }
 
-// tasks runs what an entry asks each node to do in its own time.
+// taskRunner runs tombstone cleanups and user snapshots, which a log entry asks every node to
+// perform in the background.
 type tasks struct {
-	f        *FSM
-	made     *madeSnapshots
-	outcomes outcomes[error]
+	f       *FSM
+	ledger  *snapshotLedger
+	results jobTracker[error]
 
-	mu   sync.Mutex             // protects the following
-	open map[*job[error]]string // the ids of cleans, "" for user snapshots
+	mu   sync.Mutex             // Protects open.
+	open map[*job[error]]string // Running tasks: the ID for a cleanup, "" for a user snapshot.
 }
 
-// start runs work on a goroutine of its own, once for an id. It returns false
-// if it does not: for an id that is known, or when too many tasks are under way,
-// which then is the task's error.
+// start runs work in a new goroutine and reports whether it did. It does not if the ID is already
+// known, or if too many tasks are running, in which case the task fails with that error.
 func (t *tasks) start(id string, clean bool, work func(context.Context) error) bool {
-	j := t.outcomes.begin(id, taskMemory)
+	j := t.results.begin(id, maxTaskResults)
 	if j == nil {
 		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.open) >= maxRunningTasks {
-		t.f.m.taskFailures.Inc()
-		j.end(fmt.Errorf("%d cleans and snapshots are under way already; try again later", len(t.open)))
+		t.f.metrics.taskFailures.Inc()
+		j.finish(fmt.Errorf("%d tombstone cleanups and snapshots are already running; try again later", len(t.open)))
 		return false
 	}
 	t.open[j] = ""
@@ -67,13 +67,13 @@ func (t *tasks) start(id string, clean bool, work func(context.Context) error) b
 	t.f.background.Go(func() {
 		err := work(t.f.ctx)
 		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, storage.ErrClosed) {
-			t.f.m.taskFailures.Inc()
-			t.f.log.Error("A clean or user snapshot failed on this node", "id", id, "err", err)
+			t.f.metrics.taskFailures.Inc()
+			t.f.log.Error("Tombstone cleanup or user snapshot failed on this node", "id", id, "err", err)
 		}
 		t.mu.Lock()
 		delete(t.open, j)
 		t.mu.Unlock()
-		j.end(err)
+		j.finish(err)
 	})
 	return true
 }
@@ -84,28 +84,28 @@ func (t *tasks) running() int {
 	return len(t.open)
 }
 
-// pendingCleans lists the cleans that are not finished; a snapshot carries them,
-// so that a restart does not forget them.
-func (t *tasks) pendingCleans() []string {
+// pendingCleanups returns the IDs of the unfinished tombstone cleanups. Snapshots include them so
+// that they resume after a restart.
+func (t *tasks) pendingCleanups() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	ids := slices.Sorted(maps.Values(t.open))
 	return slices.Compact(slices.DeleteFunc(ids, func(id string) bool { return id == "" }))
 }
 
-func (t *tasks) clean(id string) {
+func (t *tasks) startCleanup(id string) {
 	t.start(id, true, func(ctx context.Context) error { return t.f.store.Clean(ctx) })
 }
 
-// userSnapshot takes hold of the state now and writes it in the background. One
-// that was made already (the log is replayed) is left as it is: it has the same
-// content, or somebody has moved or removed it.
-func (t *tasks) userSnapshot(s entry.UserSnapshot) {
+// startUserSnapshot captures the samples and writes them to disk in the background. It does nothing
+// if this node has already created the snapshot, which happens when the log is replayed: either the
+// snapshot still has the same content, or the operator has moved or removed it.
+func (t *tasks) startUserSnapshot(s entry.UserSnapshot) {
 	dst := filepath.Join(t.f.opts.Dir, "snapshots", s.Name)
 	var snap *storage.Snapshot
 	var err error
 	switch {
-	case t.made.has(s.Name):
+	case t.ledger.has(s.Name):
 	case t.f.store.LowDisk():
 		err = ErrLowDisk
 	default:
@@ -117,14 +117,14 @@ func (t *tasks) userSnapshot(s entry.UserSnapshot) {
 			return err
 		}
 		defer snap.Release()
-		_, err := os.Stat(dst) // if it is there, a crash came before its name was noted
+		_, err := os.Stat(dst) // It exists if the node crashed before recording its name.
 		if errors.Is(err, os.ErrNotExist) {
 			err = writeUserSnapshot(ctx, snap, dst, s.Common)
 		}
 		if err != nil {
 			return err
 		}
-		return t.made.add(s.Name)
+		return t.ledger.add(s.Name)
 	}) && snap != nil {
 		snap.Release()
 	}
@@ -153,8 +153,9 @@ func writeUserSnapshot(ctx context.Context, snap *storage.Snapshot, dst string, 
 	return errors.Join(durable.SyncDir(filepath.Dir(dst)), durable.SyncDir(filepath.Dir(filepath.Dir(dst))))
 }
 
-// removeUnfinished removes what is left of user snapshots that a crash has ended: links that hold room.
-func removeUnfinished(snapshots string) error {
+// removeUnfinishedSnapshots removes user snapshots that were interrupted by a crash, because their
+// hard links hold on to disk space.
+func removeUnfinishedSnapshots(snapshots string) error {
 	dirs, err := os.ReadDir(snapshots)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -167,31 +168,32 @@ func removeUnfinished(snapshots string) error {
 	return err
 }
 
-// WaitTask waits for this node's part of a clean or user snapshot and returns
-// its error; ErrUnknownTask if the node knows none with this id (its entry is
-// not applied yet, or long ago).
+// WaitTask waits until this node has finished a tombstone cleanup or user snapshot, and returns the
+// task's error. It returns ErrUnknownTask if the entry has not been applied yet or was applied too
+// long ago.
 func (t *tasks) WaitTask(ctx context.Context, id string) error {
-	failed, err := t.outcomes.wait(ctx, id)
+	failed, err := t.results.wait(ctx, id)
 	return cmp.Or(err, failed)
 }
 
-// madeName is a file beside the user snapshots' directory, which is the operator's.
-const madeName = "snapshots-made"
+// snapshotLedgerFile is the file of the snapshotLedger. It is outside the directory of user
+// snapshots, because that directory belongs to the operator.
+const snapshotLedgerFile = "snapshots-made"
 
-// madeSnapshots remembers the names of the newest user snapshots that this node
-// has made. Without it a replay of the log would make those again that somebody
-// has removed, mostly to have room. Goroutine-safe.
-type madeSnapshots struct {
+// snapshotLedger records the names of the latest user snapshots that this node has created. Without
+// it, replaying the log would recreate snapshots that the operator has removed, usually to free
+// disk space. It is safe for concurrent use.
+type snapshotLedger struct {
 	path string
 
-	adding sync.Mutex // protects the file; held while it is written
-	mu     sync.Mutex // protects names; the applier takes it, so never while the disk works
-	names  []string   // oldest first; who adds may read it without mu
+	writeMu sync.Mutex // Held while the file is written.
+	mu      sync.Mutex // Protects names. The apply goroutine takes it, so it is never held during I/O.
+	names   []string   // Oldest first. The holder of writeMu may read it without mu.
 }
 
-// openMade reads what dir has.
-func openMade(dir string) (*madeSnapshots, error) {
-	m := &madeSnapshots{path: filepath.Join(dir, madeName)}
+// openSnapshotLedger reads the ledger in the data directory dir.
+func openSnapshotLedger(dir string) (*snapshotLedger, error) {
+	m := &snapshotLedger{path: filepath.Join(dir, snapshotLedgerFile)}
 	b, err := os.ReadFile(m.path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
@@ -200,23 +202,23 @@ func openMade(dir string) (*madeSnapshots, error) {
 	return m, nil
 }
 
-func (m *madeSnapshots) has(name string) bool {
+func (m *snapshotLedger) has(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Contains(m.names, name)
 }
 
-// add is durable when it returns.
-func (m *madeSnapshots) add(name string) error {
-	m.adding.Lock()
-	defer m.adding.Unlock()
+// add durably records a name.
+func (m *snapshotLedger) add(name string) error {
+	m.writeMu.Lock()
+	defer m.writeMu.Unlock()
 	if slices.Contains(m.names, name) {
 		return nil
 	}
 	names := append(slices.Clone(m.names), name)
-	names = names[max(0, len(names)-taskMemory):]
+	names = names[max(0, len(names)-maxTaskResults):]
 	if err := durable.ReplaceFile(m.path, []byte(strings.Join(names, "\n")+"\n")); err != nil {
-		return fmt.Errorf("note that snapshot %s is made: %w", name, err)
+		return fmt.Errorf("record the creation of snapshot %s: %w", name, err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -129,7 +129,7 @@ func TestUserSnapshot(t *testing.T) {
 	require.Contains(t, l.propose(t, entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "bad", Name: "../x"})).Err, "snapshot name")
 	require.ErrorIs(t, f.WaitTask(t.Context(), "bad"), ErrUnknownTask)
 	for _, n := range []string{"", ".", "..", ".x", "a/b", "a.tmp", "-x"} {
-		require.False(t, validName(n), n)
+		require.False(t, isValidSnapshotName(n), n)
 	}
 	require.Empty(t, l.propose(t, entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "s", Name: "first"})).Err)
 	require.NoError(t, waitTask(t, f, "s"))
@@ -173,15 +173,15 @@ func TestUserSnapshotRemoved(t *testing.T) {
 
 // Names are forgotten some day, the oldest first.
 func TestMadeSnapshotsAreBounded(t *testing.T) {
-	m, err := openMade(t.TempDir())
+	m, err := openSnapshotLedger(t.TempDir())
 	require.NoError(t, err)
-	for i := range taskMemory {
+	for i := range maxTaskResults {
 		m.names = append(m.names, fmt.Sprint("n", i))
 	}
 	require.NoError(t, m.add("new"))
-	m, err = openMade(filepath.Dir(m.path))
+	m, err = openSnapshotLedger(filepath.Dir(m.path))
 	require.NoError(t, err)
-	require.Len(t, m.names, taskMemory)
+	require.Len(t, m.names, maxTaskResults)
 	require.False(t, m.has("n0"))
 	require.True(t, m.has("n1"))
 	require.True(t, m.has("new"))
@@ -189,7 +189,7 @@ func TestMadeSnapshotsAreBounded(t *testing.T) {
 
 // The applier asks for a name while another one is noted: it does not wait for the disk.
 func TestNotingASnapshotHoldsNobodyUp(t *testing.T) {
-	m, err := openMade(t.TempDir())
+	m, err := openSnapshotLedger(t.TempDir())
 	require.NoError(t, err)
 	m.mu.Lock() // as has does
 	done := make(chan error, 1)
@@ -231,12 +231,12 @@ func TestTooManyTasks(t *testing.T) {
 	}
 	l.apply(t, entry.EncodeClean("later"))
 	require.NoError(t, waitTask(t, f, "later"))
-	for i := range taskMemory + 10 {
+	for i := range maxTaskResults + 10 {
 		l.apply(t, entry.EncodeClean(fmt.Sprint("many", i)))
 		require.NoError(t, waitTask(t, f, fmt.Sprint("many", i)))
 	}
 	require.ErrorIs(t, f.WaitTask(t.Context(), "c0"), ErrUnknownTask)
-	require.LessOrEqual(t, len(f.tasks.outcomes.jobs.known), taskMemory)
+	require.LessOrEqual(t, len(f.tasks.results.jobs.known), maxTaskResults)
 }
 
 // Close does not wait for what a task has the store do, the rewriting of blocks above all.

@@ -210,7 +210,7 @@ func kindDump(f *FSM) string {
 		rows = append(rows, fmt.Sprintf("%06d %d", s.ID, s.Kind))
 	}
 	slices.Sort(rows)
-	return fmt.Sprint(f.minValidTime, f.requests.order, rows)
+	return fmt.Sprint(f.minValidTime, f.requestIDs.order, rows)
 }
 
 // dumpDirectory reads a user snapshot as a stock Prometheus would.

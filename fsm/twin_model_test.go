@@ -191,7 +191,7 @@ func (m *twinModel) floor() int64 {
 	return max(m.cutoff, m.maxT-max(m.settings.OutOfOrderWindow.Milliseconds(), 60*minute))
 }
 
-// leftOut tells whether a sample of a replica is left out, see package pairs.
+// deduplicated tells whether a sample of a replica is left out, see package pairs.
 func (m *twinModel) leftOut(s int, x storage.Sample, owner string, by pairs.Sender) bool {
 	row := m.table[s]
 	if row == nil {

@@ -274,7 +274,7 @@ func (w *twin) disturb(r *replica) {
 	}
 	if w.chance(r.clean) {
 		w.n++
-		r.f.tasks.clean(fmt.Sprint("local-", w.n)) // races with what follows; a crash interrupts it
+		r.f.tasks.startCleanup(fmt.Sprint("local-", w.n)) // races with what follows; a crash interrupts it
 	}
 	if w.chance(r.snapshot) {
 		var err error
