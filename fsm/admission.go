@@ -4,15 +4,10 @@
 package fsm
 
 import (
-	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -65,74 +60,8 @@ func (f *FSM) admit(ref *storage.Ref, ls labels.Labels, lastT int64, x storage.S
 	return Accepted, true, nil
 }
 
-func kindOf(x storage.Sample) table.Kind {
-	switch {
-	case x.H != nil:
-		return table.Histogram
-	case x.FH != nil:
-		return table.FloatHistogram
-	default:
-		return table.Float
-	}
-}
-
-// typedStaleMarker converts a float stale marker to the sample type k of its series. It returns
-// other samples unchanged.
-func typedStaleMarker(x storage.Sample, k table.Kind) storage.Sample {
-	if x.H != nil || x.FH != nil || !value.IsStaleNaN(x.V) {
-		return x
-	}
-	switch k {
-	case table.Histogram:
-		return storage.Sample{ST: x.ST, T: x.T, H: &histogram.Histogram{Sum: x.V}}
-	case table.FloatHistogram:
-		return storage.Sample{ST: x.ST, T: x.T, FH: &histogram.FloatHistogram{Sum: x.V}}
-	default:
-		return x
-	}
-}
-
-// A sample is admitted by how it lies to the newest one of its series, and to the newest one of all. Clocks that were hours ahead and are set right
-// would leave nothing to be admitted for hours. So the leader lets the log know.
-
-// stamps are the times that nodes give to samples.
-type stamps struct{ stampedTo atomic.Int64 }
-
-// StampedTo is the newest time that nodes have given to samples by their own clocks, as far as this node knows: 0 if there is none. Goroutine-safe.
-func (s *stamps) StampedTo() int64 { return s.stampedTo.Load() }
-
-// trackLocalTimestamps advances stampedTo past the samples of a scrape or rule evaluation.
-func (s *stamps) trackLocalTimestamps(e *entry.Append) {
-	t := e.Claim.Slot.At
-	if e.Claim.Owner != "" {
-		for _, samples := range []*entry.Samples{&e.Known, &e.Fresh} {
-			for _, x := range samples.All() {
-				t = max(t, x.T)
-			}
-		}
-	}
-	if t > s.stampedTo.Load() {
-		s.stampedTo.Store(t)
-	}
-}
-
-// applyClockBack recovers from clocks that ran ahead and were then corrected.
-//
-// Admission compares a sample with the newest timestamp of its series and of all series. If those
-// came from clocks that were hours ahead, all samples would be rejected for hours. The leader
-// therefore proposes an entry that lowers these timestamps to the current time t. The samples after
-// t stay stored, and storedTo ensures that admission still looks them up.
-func (f *FSM) applyClockBack(index uint64, t int64) error {
-	if t < 0 {
-		return nil // No leader proposes a negative time, and subtracting from it could overflow.
-	}
-	f.storedTo = max(f.storedTo, f.maxT.Load())
-	f.maxT.Store(min(f.maxT.Load(), t))
-	f.table.Load().LowerTimes(t)
-	if err := f.lowerCutoff(index, t-minHorizon); err != nil {
-		return err
-	}
-	f.minValidTime = f.lowestValidTime()
-	f.stampedTo.Store(min(f.stampedTo.Load(), t))
-	return nil
+// lowestValidTime returns the lowest timestamp that this node's state admits. On a node that is
+// behind the log, the actual limit may be higher, or lower after a change of settings.
+func (f *FSM) lowestValidTime() int64 {
+	return horizon(f.maxT.Load(), f.store.Cutoff(), f.settings.Load().OutOfOrderWindow)
 }

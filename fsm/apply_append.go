@@ -9,7 +9,9 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/model/exemplar"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -29,7 +31,7 @@ type appendOp struct {
 	fresh  []freshSeries
 
 	sender pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
-	aside
+	dedup  dedupResult
 }
 
 // freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its
@@ -48,7 +50,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		r.Late = true
 		return nil
 	}
-	if r.Taken = f.values.taken(e.Claim.Slot); r.Taken {
+	if r.Taken = isSlotTaken(&f.values, e.Claim.Slot); r.Taken {
 		return nil
 	}
 	a := &appendOp{f: f, result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
@@ -81,19 +83,19 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		return fmt.Errorf("commit: %w", err)
 	}
 	a.applyExemplars(e)
-	f.metadataMap.merge(e.Metadata)
+	f.metadata.merge(e.Metadata)
 	f.values.put(e.Claim.Values)
-	f.values.take(e.Claim.Slot)
+	takeSlot(&f.values, e.Claim.Slot)
 	f.trackLocalTimestamps(e)
 	if e.Replica != "" {
-		f.table.Load().Senders.Note(e.Replica, 2*len(a.deduplicated) > int(a.pos))
+		f.table.Load().Senders.Note(e.Replica, 2*len(a.dedup.deduplicated) > int(a.pos))
 	}
-	r.dedup = a.aside
-	f.metrics.deduplicated.Add(float64(len(a.deduplicated)))
+	r.dedup = a.dedup
+	f.metrics.deduplicated.Add(float64(len(a.dedup.deduplicated)))
 	for _, x := range r.Refused {
 		f.metrics.rejected.WithLabelValues(x.Reason.String()).Inc()
 	}
-	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.deduplicated) + len(a.gapFills)))
+	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.dedup.deduplicated) + len(a.dedup.gapFills)))
 	return f.store.MaybeFreeze()
 }
 
@@ -162,7 +164,7 @@ func (a *appendOp) applySamples(e *entry.Append) error {
 			return err
 		}
 	}
-	slices.Sort(a.deduplicated)
+	slices.Sort(a.dedup.deduplicated)
 	slices.SortFunc(a.result.Refused, func(a, b Refusal) int { return cmp.Compare(a.Pos, b.Pos) })
 	return nil
 }
@@ -285,5 +287,32 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 			ls = s.labels
 		}
 		add(ls, x)
+	}
+}
+
+func kindOf(x storage.Sample) table.Kind {
+	switch {
+	case x.H != nil:
+		return table.Histogram
+	case x.FH != nil:
+		return table.FloatHistogram
+	default:
+		return table.Float
+	}
+}
+
+// typedStaleMarker converts a float stale marker to the sample type k of its series. It returns
+// other samples unchanged.
+func typedStaleMarker(x storage.Sample, k table.Kind) storage.Sample {
+	if x.H != nil || x.FH != nil || !value.IsStaleNaN(x.V) {
+		return x
+	}
+	switch k {
+	case table.Histogram:
+		return storage.Sample{ST: x.ST, T: x.T, H: &histogram.Histogram{Sum: x.V}}
+	case table.FloatHistogram:
+		return storage.Sample{ST: x.ST, T: x.T, FH: &histogram.FloatHistogram{Sum: x.V}}
+	default:
+		return x
 	}
 }

@@ -97,7 +97,7 @@ func (a *appendOp) tryReplicaFloat(p *table.Page, id uint64, x *record.RefSample
 		}
 		return true, err
 	case v.Twin:
-		a.deduplicated = append(a.deduplicated, a.pos)
+		a.dedup.deduplicated = append(a.dedup.deduplicated, a.pos)
 	default:
 		pair.Stored(sample, a.sender.Replica, last)
 		p.LastT(id).Store(x.T)

@@ -6,7 +6,6 @@ package fsm
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -147,7 +146,7 @@ func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (
 
 // Taken reports whether the batch is a scrape whose slot another node has already filled, according
 // to this node's state. If so, none of the batch will be stored.
-func (b *Batch) Taken() bool { return b.f.values.taken(b.entry.Claim.Slot) }
+func (b *Batch) Taken() bool { return isSlotTaken(&b.f.values, b.entry.Claim.Slot) }
 
 // mayAliasSeries reports whether the series table changed while the batch was being filled, so that
 // the batch may refer to the same series both by ID and by labels.
@@ -164,74 +163,6 @@ func (b *Batch) mayAliasSeries() bool {
 		}
 	}
 	return slices.ContainsFunc(b.known, func(s *table.Series) bool { return s.Dropped.Load() })
-}
-
-// confirmVerdicts catches up with the log and then finalizes the local verdicts. Samples whose
-// verdict may have changed are added to the entry instead.
-func (b *Batch) confirmVerdicts(ctx context.Context, p Proposer) error {
-	if len(b.localVerdicts) == 0 {
-		return nil
-	}
-	index, err := p.ReadIndex(ctx)
-	if err != nil {
-		return fmt.Errorf("get read index to confirm local sample verdicts: %w", err)
-	}
-	wait, cancel := context.WithTimeout(ctx, maxCatchUp)
-	defer cancel()
-	err = b.f.Wait(wait, index)
-	behind := errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil
-	if err != nil && !behind {
-		return err
-	}
-	if b.Taken() {
-		return nil
-	}
-	if !behind {
-		b.out.Index = index
-	}
-	kept, minValidTime := b.f.erasures.Load() == b.erasuresAtStart, b.f.lowestValidTime()
-	for _, d := range b.localVerdicts {
-		switch {
-		case d.r == TooManySeries:
-			b.confirmOverLimit(d, behind)
-		case behind, d.r == TooOld && d.x.T >= minValidTime, d.r != TooOld && !kept:
-			b.deferToLog(d)
-		case d.r == Accepted:
-			b.f.metrics.predecided.WithLabelValues("retry").Inc()
-			b.count(d.x, 1)
-		default:
-			b.f.metrics.predecided.WithLabelValues(d.r.String()).Inc()
-			b.reject(d.labels, d.x.T, d.r)
-		}
-	}
-	return nil
-}
-
-// deferToLog adds a sample to the entry, so that Apply decides on it.
-func (b *Batch) deferToLog(d localVerdict) {
-	if d.s != nil {
-		b.entry.Known.Add(chunks.HeadSeriesRef(d.s.ID), d.x)
-	} else {
-		b.entry.Fresh.Add(chunks.HeadSeriesRef(b.addFresh(b.f.table.Load().Hash(d.labels), d.labels)), d.x)
-	}
-}
-
-// confirmOverLimit rejects a sample that exceeded the series limit, unless catching up has shown
-// that the series already exists.
-func (b *Batch) confirmOverLimit(d localVerdict, behind bool) {
-	d.s = b.f.table.Load().ByLabels(d.labels)
-	switch {
-	case d.s != nil:
-		b.known = append(b.known, d.s)
-		b.deferToLog(d)
-	case behind:
-		b.behind = true
-	case d.x.IsStale(): // A stale marker would not have created the series anyway.
-		b.count(d.x, 1)
-	default:
-		b.f.metrics.predecided.WithLabelValues(d.r.String()).Inc()
-		b.reject(d.labels, d.x.T, d.r)
-	}
 }
 
 // collect adds the result of an entry to the outcome, translating the positions of rejected samples

@@ -4,31 +4,28 @@
 package fsm
 
 import (
-	"encoding/binary"
-
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
-
-const lastImportKey = "import/last"
 
 // applyCutoff raises the retention cutoff to t, and drops idle series and old metadata.
 func (f *FSM) applyCutoff(t int64) {
 	f.store.SetCutoff(t)
 	f.erasures.Add(1)
 	f.minValidTime = f.lowestValidTime()
-	f.metadataMap.expire(f.maxT.Load())
-	f.values.forgetSlots(f.minValidTime)
+	f.metadata.expire(f.maxT.Load())
+	expireSlots(&f.values, f.minValidTime)
 	f.afterSeriesDropped(f.table.Load().Drop(func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }))
 	f.table.Load().Senders.Forget(f.minValidTime)
 }
 
 // applyGuardedCutoff raises the cutoff, unless the proposer has missed an import.
 func (f *FSM) applyGuardedCutoff(c entry.GuardedCutoff) {
-	if last, _ := binary.Uvarint(f.Value(lastImportKey)); last <= c.Seen {
+	if last, _, _ := kv.LastImport.Get(f); last <= c.Seen {
 		f.applyCutoff(c.To)
 	}
 }
@@ -36,7 +33,9 @@ func (f *FSM) applyGuardedCutoff(c entry.GuardedCutoff) {
 // recordLastImport records the log index of an import for applyGuardedCutoff.
 func (f *FSM) recordLastImport(index uint64) {
 	if f.Settings().MinVersion >= entry.LevelOwnership {
-		f.values.put(map[string][]byte{lastImportKey: binary.AppendUvarint(nil, index)})
+		var changes kv.Changes
+		kv.LastImport.Set(&changes, index)
+		f.values.apply(changes)
 	}
 }
 
@@ -63,7 +62,7 @@ func (f *FSM) lowerCutoff(index uint64, t int64) error {
 	}
 	// Readers load the cutoff before HistoryKept. In this order, none of them can conclude that the
 	// nodes have the samples below the old cutoff.
-	f.values.keepFrom(old)
+	f.raiseHistoryKept(old)
 	f.store.LowerCutoff(t)
 	f.minValidTime = f.lowestValidTime()
 	return nil

@@ -7,8 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -37,8 +40,13 @@ type DigestResult struct {
 type RangeDigest = digest.Range
 
 // digestRunner computes digests in the background, one at a time.
-type digests struct {
-	f        *FSM
+type digestRunner struct {
+	store        *storage.Store
+	takeSnapshot func() (*Snapshot, error)
+	background   *backgroundGroup
+	logger       *slog.Logger
+	failures     prometheus.Counter
+
 	results  jobTracker[DigestResult]
 	busy     atomic.Bool
 	skipUpTo atomic.Uint64 // Digest entries up to this index are skipped.
@@ -46,7 +54,7 @@ type digests struct {
 
 // start takes a snapshot of the state and hashes it in the background. It skips entries that are
 // replayed at startup. It must be called from the apply goroutine.
-func (d *digests) start(index uint64, e entry.Digest) {
+func (d *digestRunner) start(index uint64, e entry.Digest) {
 	if index <= d.skipUpTo.Load() {
 		return
 	}
@@ -58,20 +66,20 @@ func (d *digests) start(index uint64, e entry.Digest) {
 		job.finish(DigestResult{ID: e.ID, Index: index, Busy: true, Err: "another digest is already running"})
 		return
 	}
-	d.f.store.Freeze()
-	s, err := d.f.Snapshot()
-	d.f.background.Go(func() {
+	d.store.Freeze()
+	s, err := d.takeSnapshot()
+	d.background.run(func(ctx context.Context) {
 		var r DigestResult
 		if err == nil {
 			defer s.Release()
-			r, err = s.digest(d.f.ctx, e)
+			r, err = s.digest(ctx, e)
 		}
 		r.ID, r.Index = e.ID, index
 		if err != nil {
 			r.Err = err.Error()
 			if !errors.Is(err, context.Canceled) && !errors.Is(err, storage.ErrClosed) {
-				d.f.metrics.digestFailures.Inc()
-				d.f.log.Error("Failed to compute a digest of the local data", "id", r.ID, "index", r.Index, "err", err)
+				d.failures.Inc()
+				d.logger.Error("Failed to compute a digest of the local data", "id", r.ID, "index", r.Index, "err", err)
 			}
 		}
 		d.busy.Store(false)
@@ -82,12 +90,12 @@ func (d *digests) start(index uint64, e entry.Digest) {
 // SkipDigests makes this node skip the digest entries up to index, which is the end of the log at
 // startup. Nobody is waiting for their results any more, and replaying the log would start several
 // of them at once.
-func (d *digests) SkipDigests(index uint64) { d.skipUpTo.Store(index) }
+func (f *FSM) SkipDigests(index uint64) { f.digests.skipUpTo.Store(index) }
 
 // WaitDigest waits for this node's result of a digest. It returns ErrUnknownTask if the entry has
 // not been applied yet, was applied too long ago, or was skipped by restoring a snapshot.
-func (d *digests) WaitDigest(ctx context.Context, id string) (DigestResult, error) {
-	return d.results.wait(ctx, id)
+func (f *FSM) WaitDigest(ctx context.Context, id string) (DigestResult, error) {
+	return f.digests.results.wait(ctx, id)
 }
 
 // digest hashes the state in the snapshot.

@@ -1,35 +1,37 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fsm is the replicated state machine: it turns log entries into
-// samples, deletes and settings, and decides which sample is accepted.
+// Package fsm is the replicated state machine. It applies Raft log entries, such as samples, deletes
+// and settings, to local storage, and decides which samples are accepted.
 //
-// What is stored is a pure function of the log. Apply uses no wall clock, no
-// random number, no map order and no local setting; whoever proposes an entry
-// puts such values into it. How the samples lie on disk is package storage's
-// business, and never shows.
+// The state is a pure function of the log. Apply does not depend on the wall clock, random numbers,
+// map iteration order or local configuration; the proposer of an entry puts any such values into
+// the entry. The physical layout of the samples is left to package storage. It differs between
+// nodes, but never affects query results.
 //
-// Package entry has the format of log entries, and package snapshot that of a
-// directory with all of the state. Package digest hashes the same state, so that
-// nodes can compare theirs.
+// Package entry defines the format of log entries, and package snapshot the format of snapshots.
+// Package digest hashes the state so that nodes can check their consistency. DESIGN.md explains the
+// reasons behind the design.
 //
-// # Series ids
+// # Series IDs
 //
-// The FSM numbers series in log order. A proposer looks a series up in its own
-// copy of the table and writes the id; a series that it does not know travels
-// once, with its labels, in the same entry. Ids are never used again. A series
-// that was idle for so long that no sample could hit an old one (admission.go)
-// is dropped at a cutoff entry; an entry that still names its id is refused as
-// a whole, and the Batch that made it sends it again with labels.
+// The FSM assigns series IDs in log order and never reuses them. A proposer looks up each series in
+// its local copy of the series table and writes the ID into the entry. For a series that it does
+// not find, it includes the labels instead.
+//
+// A cutoff entry drops the series that have been idle for so long that no admissible sample can
+// collide with their old ones (see admission.go). An entry that still uses a dropped ID is rejected
+// as a whole, and its Batch proposes it again with labels.
 //
 // # Writing
 //
-// A Batch collects the samples of one request, drops what the node's own state
-// already decides, and commits the rest through a Proposer.
+// A Batch collects the samples of one request, filters out those that the local state already
+// shows to be retries or rejections, and commits the rest through a Proposer. A KVWriter commits
+// changes to the replicated key-value store; see package internal/kv.
 //
-// # Goroutines
+// # Concurrency
 //
-// Apply, Publish, Snapshot and Restore belong to one goroutine, the applier.
-// Everything else may be called from any. Cleans and user snapshots run on
-// goroutines of the FSM, which Close waits for.
+// Apply, Publish, Snapshot and Restore must be called from a single goroutine, the apply goroutine.
+// The other methods of FSM are safe for concurrent use unless documented otherwise. Tombstone
+// cleanups, user snapshots and digests run on background goroutines, which Close waits for.
 package fsm

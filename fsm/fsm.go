@@ -20,109 +20,143 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/refusals"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
 // Options configure an FSM.
 type Options struct {
-	// Dir is the data directory. The FSM owns live/ (emptied by Open) and
-	// snapshots/ (user snapshots) in it.
+	// Dir is the data directory. The FSM owns its subdirectories live/, which Open empties, and
+	// snapshots/, which holds user snapshots.
 	Dir string
-	// Storage tunes the tiers; its Dir, Logger and Registerer are set by Open.
+	// Storage configures the store. Open sets its Dir, Logger, Registerer and callbacks.
 	Storage    storage.Options
 	Logger     *slog.Logger
-	Registerer prometheus.Registerer // nil: metrics are not exported
-	// StartTimestamps keeps those of samples that are written on this node. What is in the log counts on all nodes, whatever this says.
+	Registerer prometheus.Registerer // If nil, no metrics are exported.
+	// StartTimestamps keeps the start timestamps of samples that are written through this node.
+	// Start timestamps that are in the log are stored by every node, regardless of this option.
 	StartTimestamps bool
-	// Level makes the state machine know no more than a binary of that level did;
-	// 0 means Level. For tests of upgrades.
+	// Level makes the state machine behave like a binary that supports only this log format level.
+	// 0 means entry.Level. It is meant for upgrade tests.
 	Level uint32
 
-	classes uint64 // see table
+	hashClasses uint64 // If set, limits the number of distinct label hashes to force collisions in tests.
 }
 
-// FSM is the state machine. See the package comment for who may call what.
+// FSM is the replicated state machine. See the package documentation for its concurrency rules.
 type FSM struct {
 	opts    Options
+	logger  *slog.Logger
 	metrics *metrics
-	store   *storage.Store
+	decoder decoder
 
-	// Parts with methods of their own.
-	*health
-	applied
-	values
-	positions
-	terms
-	*exemplars.Ring
-	*metadataMap
-	*tasks
-	*digests
-	population
-	codec
-	stamps
-	importing
-	sums *table.Sums
+	// The replicated state. Only the apply goroutine writes it. The fields that other goroutines
+	// read are atomic or have their own locks.
 
-	// Logical state. The applier writes it; what others read is atomic.
-	settings           atomic.Pointer[entry.Settings]
-	maxT               atomic.Int64        // largest timestamp accepted, or storage.NoTime
-	minValidTime       int64               // horizon(maxT, cutoff, window), kept up to date
-	storedTo           int64               // up to here a series may have samples above its newest timestamp: it was dropped, or they were imported
-	requestIDs         recentMap[struct{}] // ids of deletes and imports that were applied
-	deletes            deleteLog           // the deletes themselves
-	droppedSinceFreeze int64               // series that deletes have dropped since they last froze the memtable; no part of the replicated state
-	refusals           refusals.Log
+	// Ring holds the exemplars.
+	Ring       *exemplars.Ring
+	store      *storage.Store              // Samples.
+	table      atomic.Pointer[table.Table] // Series table.
+	metadata   metadataMap
+	values     kvTable
+	positions  sendPositions
+	terms      termHashes
+	deletes    deleteLog
+	requestIDs recentMap[struct{}] // Recently applied deletes and imports.
+	settings   atomic.Pointer[entry.Settings]
+	maxT       atomic.Int64 // See MaxTime.
+	stampedTo  atomic.Int64 // See StampedTo.
+	// minValidTime caches lowestValidTime for the apply goroutine.
+	minValidTime int64
+	// storedTo is the time up to which storage may have samples that the series table does not
+	// account for, because they were imported, their series was dropped, or the clock was set back.
+	// Admission must look up every sample up to this time.
+	storedTo int64
 
-	// erasures counts entries that have removed samples. A proposer that finds it
-	// unchanged after waiting for an index knows that what it saw before is still
-	// there at that index.
+	// Local state, which may differ between nodes.
+
+	applied       appliedIndex
+	health        *health
+	background    *backgroundGroup
+	tasks         *taskRunner
+	digests       *digestRunner
+	importFiles   ImportFiles
+	importResults jobTracker[storage.ImportStats]
+	limiter       seriesLimiter
+	cardinality   table.Cardinality
+	refusals      refusals.Log // Rejected samples of recent entries, for LogReader.
+	sums          *table.Sums  // Label hash function, shared by successive series tables.
+	batches       sync.Pool    // Holds *Batch.
+	// erasures counts the entries that have removed samples. If it is unchanged after a proposer has
+	// waited for an index, the samples that the proposer saw earlier still exist at that index.
 	erasures atomic.Uint64
 
-	decodeBuf  entry.Append    // decoding buffer, the applier's own
-	resolveBuf []*table.Series // series of the known samples of the entry, the applier's own
+	// Used only by the apply goroutine.
 
-	batches sync.Pool // of *Batch
-
-	ctx        context.Context // ends with Close
-	cancel     context.CancelFunc
-	background sync.WaitGroup // tasks, digests and cardinalityLoop
+	droppedSinceFreeze int64           // Series dropped by deletes since one last froze the memtable.
+	decodeBuf          entry.Append    // Reused by Apply.
+	resolveBuf         []*table.Series // Reused by resolve.
 }
 
-// Open empties <Dir>/live and opens a state machine with the state of the
-// snapshot directory from, or with an empty one if from is "". The snapshot must
-// be on the same file system as Dir, and is not changed.
+// Open empties <Dir>/live and returns a state machine that is restored from the snapshot directory
+// from, or is empty if from is "". The snapshot must be on the same file system as Dir, and is not
+// modified.
 func Open(o Options, from string) (*FSM, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if err := removeUnfinishedSnapshots(filepath.Join(o.Dir, "snapshots")); err != nil {
-		o.Logger.Warn("Removing unfinished user snapshots", "err", err)
+	userSnapshots := filepath.Join(o.Dir, "snapshots")
+	if err := removeUnfinishedSnapshots(userSnapshots); err != nil {
+		o.Logger.Warn("Failed to remove unfinished user snapshots", "err", err)
 	}
-	made, err := openSnapshotLedger(o.Dir)
+	ledger, err := openSnapshotLedger(o.Dir)
 	if err != nil {
 		return nil, err
 	}
+	f := &FSM{
+		opts:    o,
+		logger:  o.Logger,
+		decoder: decoder{level: cmp.Or(o.Level, entry.Level)},
+		health:  newHealth(o.Logger),
+		sums:    table.NewSums(),
+		batches: sync.Pool{New: func() any { return &Batch{} }},
+	}
 	so := o.Storage
-	f := &FSM{opts: o, codec: codec{cmp.Or(o.Level, entry.Level)}, health: newHealth(o.Logger), sums: table.NewSums()}
 	so.Dir, so.Logger, so.Registerer = filepath.Join(o.Dir, "live"), o.Logger, o.Registerer
-	so.OnDamage, so.OnWriteError = f.noteDamage, f.NoteWriteError
+	so.OnDamage, so.OnWriteError = f.health.markCorrupt, f.health.stopOnWriteError
 	so.Newer = func() bool { return f.Settings().MinVersion >= entry.LevelStarts }
 	if f.store, err = storage.Open(so); err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}
-	f.batches.New = func() any { return &Batch{} }
-	f.ctx, f.cancel = context.WithCancel(context.Background())
-	f.applied.closed = f.ctx.Done()
-	f.table.Store(table.New(f.sums, o.classes))
-	f.limit.Store(&SeriesLimit{})
+
 	f.Ring = exemplars.New(o.Registerer)
-	f.metadataMap = &metadataMap{}
-	f.restoreTables(&snapshot.State{Header: snapshot.Header{MaxT: storage.NoTime, StoredTo: storage.NoTime, MetadataSince: storage.NoTime}})
-	f.tasks = &tasks{f: f, ledger: made, open: map[*job[error]]string{}}
-	f.digests = &digests{f: f}
-	f.metrics = newMetrics(o.Registerer, f)
-	f.background.Go(func() { f.cardinalityLoop(f.ctx) })
+	f.table.Store(table.New(f.sums, o.hashClasses))
+	f.LimitSeries(SeriesLimit{})
+	f.restoreTables(&snapshot.State{
+		Header: snapshot.Header{MaxT: storage.NoTime, StoredTo: storage.NoTime, MetadataSince: storage.NoTime},
+	})
+
+	f.metrics = newMetrics(o.Registerer)
+	f.background = newBackgroundGroup()
+	f.applied.closed = f.background.ctx.Done()
+	f.tasks = &taskRunner{
+		store:       f.store,
+		snapshotDir: userSnapshots,
+		ledger:      ledger,
+		background:  f.background,
+		logger:      f.logger,
+		failures:    f.metrics.taskFailures,
+		open:        map[*job[error]]string{},
+	}
+	f.digests = &digestRunner{
+		store:        f.store,
+		takeSnapshot: f.Snapshot,
+		background:   f.background,
+		logger:       f.logger,
+		failures:     f.metrics.digestFailures,
+	}
+	registerStateMetrics(o.Registerer, f)
+	f.background.run(f.cardinalityLoop)
+
 	if from == "" {
 		return f, nil
 	}
@@ -132,25 +166,26 @@ func Open(o Options, from string) (*FSM, error) {
 	return f, nil
 }
 
-// Close stops the FSM's goroutines and waits for them. No Apply may run.
+// Close stops the background goroutines, waits for them and closes the store. It must not be called
+// concurrently with Apply.
 func (f *FSM) Close() error {
-	f.cancel()
-	f.store.Interrupt() // a clean may have hours of rewriting before it
-	f.background.Wait()
+	f.background.cancel()
+	f.store.Interrupt() // A tombstone cleanup could otherwise take hours to finish.
+	f.background.wg.Wait()
 	return f.store.Close()
 }
 
-// Erasures counts the entries since Open that have removed samples: deletes, above all.
-func (f *FSM) Erasures() uint64 { return f.erasures.Load() }
-
-func (f *FSM) fail(index uint64, err error) Result {
-	err = fmt.Errorf("applying log entry %d: %w", index, durable.MarkWrite(err))
-	// Damage of this node's disk is no end: the others can repair it. A wrong checksum tells so itself, whatever else
-	// may come from damage is looked for.
-	if errors.Is(err, durable.ErrDamaged) {
-		f.noteDamage(err)
-	}
-	f.stop(err)
-	f.store.Scrub()
-	return Result{Index: index, Err: f.Err().Error()}
+// backgroundGroup tracks the goroutines that Close cancels and waits for.
+type backgroundGroup struct {
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 }
+
+func newBackgroundGroup() *backgroundGroup {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &backgroundGroup{ctx: ctx, cancel: cancel}
+}
+
+// run calls fn in a new goroutine, with a context that Close cancels.
+func (g *backgroundGroup) run(fn func(context.Context)) { g.wg.Go(func() { fn(g.ctx) }) }

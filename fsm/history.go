@@ -11,9 +11,11 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
+// These constants repeat keys that package internal/kv declares, for use outside this module.
 const (
 	// HistoryPrefix is the prefix of all keys that describe long-term storage. A single call of
 	// Values returns a consistent view of them.
@@ -28,6 +30,9 @@ const (
 	// HistoryChange is the prefix of the keys of recorded changes. It is followed by the log index
 	// as 16 hexadecimal digits.
 	HistoryChange = HistoryPrefix + "change/"
+)
+
+const (
 	// maxChanges and maxChangeBytes limit the recorded changes. Beyond them the oldest changes are
 	// lost, so ChangesFull causes deletes to be rejected well before that.
 	maxChanges     = 16384
@@ -41,7 +46,7 @@ type Change struct {
 }
 
 // ChangeKey returns the key of the change at a log index.
-func ChangeKey(index uint64) string { return fmt.Sprintf("%s%016x", HistoryChange, index) }
+func ChangeKey(index uint64) string { return kv.HistoryChanges.Key(kv.HexID(index)).Name() }
 
 // DecodeChange decodes a key that starts with HistoryChange, and its value.
 func DecodeChange(key string, value []byte) (c Change, err error) {
@@ -61,33 +66,35 @@ func DecodeChange(key string, value []byte) (c Change, err error) {
 // be called before the change takes effect, so that a reader who sees the effect also sees the
 // record.
 func (f *FSM) recordChange(index uint64, payload []byte) {
-	if f.Settings().MinVersion < entry.LevelHistory || f.Value(HistoryBlocks) == nil {
+	if f.Settings().MinVersion < entry.LevelHistory || !kv.HistoryBlocks.Exists(f) {
 		return
 	}
-	put := map[string][]byte{ChangeKey(index): slices.Clone(payload)}
-	notes := f.Values(HistoryChange)
-	count, bytes := totalSize(notes)
-	for _, key := range entry.SortedKeys(notes) {
+	var changes kv.Changes
+	kv.HistoryChanges.Set(&changes, kv.HexID(index), slices.Clone(payload))
+	recorded := kv.HistoryChanges.List(f)
+	count, bytes := len(recorded), totalSize(recorded)
+	for _, oldest := range recorded {
 		if count < maxChanges && bytes+len(payload) <= maxChangeBytes {
 			break
 		}
-		count, bytes, put[key] = count-1, bytes-len(notes[key]), nil
+		kv.HistoryChanges.Delete(&changes, oldest.ID)
+		count, bytes = count-1, bytes-len(oldest.Value)
 	}
-	f.values.put(put)
+	f.values.apply(changes)
 }
 
-func totalSize(notes map[string][]byte) (count, bytes int) {
-	for _, v := range notes {
-		bytes += len(v)
+func totalSize(items []kv.Item[[]byte]) (bytes int) {
+	for _, item := range items {
+		bytes += len(item.Value)
 	}
-	return len(notes), bytes
+	return bytes
 }
 
 // ChangesFull reports whether so many changes are waiting for long-term storage that further ones
 // should be rejected.
-func (t *values) ChangesFull() bool {
-	count, bytes := totalSize(t.Values(HistoryChange))
-	return count > maxChanges/2 || bytes > maxChangeBytes/2
+func (f *FSM) ChangesFull() bool {
+	recorded := kv.HistoryChanges.List(f)
+	return len(recorded) > maxChanges/2 || totalSize(recorded) > maxChangeBytes/2
 }
 
 // recordImportChange records the time range of an import as a change for long-term storage.
@@ -113,10 +120,10 @@ func ImportNote(mint, maxt int64) []byte {
 
 // raiseHistoryKept records that the nodes have no samples before t, even though their retention
 // would allow them.
-func (t *values) keepFrom(time int64) {
-	if old := t.Value(HistoryKept); old != nil {
-		if was, err := strconv.ParseInt(string(old), 10, 64); err == nil && was < time {
-			t.put(map[string][]byte{HistoryKept: strconv.AppendInt(nil, time, 10)})
-		}
+func (f *FSM) raiseHistoryKept(t int64) {
+	if old, found, err := kv.HistoryKept.Get(f); found && err == nil && old < t {
+		var changes kv.Changes
+		kv.HistoryKept.Set(&changes, t)
+		f.values.apply(changes)
 	}
 }

@@ -7,8 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
+	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -23,15 +26,9 @@ type ImportFiles interface {
 	Ensure(ctx context.Context, index uint64, x entry.Import) (dir string, err error)
 }
 
-// importing is what this node knows of imports, no part of the replicated state.
-type importing struct {
-	importFiles ImportFiles
-	imports     jobTracker[storage.ImportStats]
-}
-
 // SetImportFiles sets the source of imported blocks. It must be called before the first import is
 // applied.
-func (i *importing) SetImportFiles(files ImportFiles) { i.importFiles = files }
+func (f *FSM) SetImportFiles(files ImportFiles) { f.importFiles = files }
 
 // maxImportResults is the number of import results that a node keeps.
 const maxImportResults = 64
@@ -39,8 +36,8 @@ const maxImportResults = 64
 // ImportOutcome returns the statistics of an import that this node has applied since it started, or
 // ErrUnknownTask. It waits until the imported samples have been compared with the existing ones,
 // which continues in the background after the entry is applied.
-func (i *importing) ImportOutcome(ctx context.Context, id string) (storage.ImportStats, error) {
-	return i.imports.wait(ctx, id)
+func (f *FSM) ImportOutcome(ctx context.Context, id string) (storage.ImportStats, error) {
+	return f.importResults.wait(ctx, id)
 }
 
 func (f *FSM) applyImport(index uint64, x entry.Import) error {
@@ -50,7 +47,7 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 	if f.importFiles == nil {
 		return errors.New("cannot apply import: this node has no source of import files")
 	}
-	dir, err := f.importFiles.Ensure(f.ctx, index, x)
+	dir, err := f.importFiles.Ensure(f.background.ctx, index, x)
 	if errors.Is(err, ErrLeaveOut) {
 		return nil
 	}
@@ -59,13 +56,13 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 	}
 	f.recordImportChange(index, x)
 	f.recordLastImport(index)
-	f.imports.forget(x.ID) // There may be a result from before a Restore.
-	job := f.imports.begin(x.ID, maxImportResults)
+	f.importResults.forget(x.ID) // There may be a result from before a Restore.
+	job := f.importResults.begin(x.ID, maxImportResults)
 	err = f.retryOSErrors(index, func() error {
 		return f.store.Import(dir, x.Blocks, func(st storage.ImportStats) {
 			f.metrics.imported.WithLabelValues("added").Add(float64(st.Added))
 			f.metrics.imported.WithLabelValues("duplicate").Add(float64(st.Refused))
-			f.log.Info("Imported blocks", "id", x.ID, "index", index, "blocks", len(x.Blocks), "samples", st.Added, "duplicates", st.Refused)
+			f.logger.Info("Imported blocks", "id", x.ID, "index", index, "blocks", len(x.Blocks), "samples", st.Added, "duplicates", st.Refused)
 			job.finish(st)
 		})
 	})
@@ -78,4 +75,45 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 	}
 	f.minValidTime = f.lowestValidTime()
 	return nil
+}
+
+const (
+	// osRetryInterval is the pause between attempts of an operation that failed with an OS error.
+	osRetryInterval = 250 * time.Millisecond
+	// osRetryTimeout is how long such an operation is retried, unless the disk is full.
+	osRetryTimeout = 10 * time.Second
+)
+
+// retryOSErrors runs step, and retries it if it fails for lack of an OS resource, because that does
+// not indicate a broken invariant. The entry and all later ones wait in the meantime.
+//
+// If the disk is full, it retries indefinitely; the node is then not ready, and another node leads.
+// Other errors, such as too many open files, are returned after osRetryTimeout, which leads to a
+// restart of the node. Close interrupts the retries.
+func (f *FSM) retryOSErrors(index uint64, step func() error) error {
+	err := step()
+	if !isRetryable(err, 0) {
+		return err
+	}
+	f.logger.Error("Cannot apply log entry because of an operating system error; retrying", "index", index, "err", err, "advice", durable.Advice(err, f.opts.Dir))
+	start := time.Now()
+	retry := time.Tick(osRetryInterval)
+	for isRetryable(err, time.Since(start)) {
+		select {
+		case <-f.background.ctx.Done():
+			return err
+		case <-retry:
+			err = step()
+		}
+	}
+	f.logger.Info("Finished retrying log entry", "index", index, "err", err)
+	return err
+}
+
+// isRetryable reports whether to retry after err, given the time since the first attempt.
+func isRetryable(err error, waited time.Duration) bool {
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return true
+	}
+	return err != nil && durable.Refused(err) && !errors.Is(err, syscall.EIO) && waited < osRetryTimeout
 }

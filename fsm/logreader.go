@@ -96,7 +96,7 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 			r.out.Add(chunks.HeadSeriesRef(id), x.Sample)
 		}
 	}
-	r.pos, r.rejected, r.metadataVersion = 0, v.Refused, r.f.metadataMap.changes.Load()
+	r.pos, r.rejected, r.metadataVersion = 0, v.Refused, r.f.metadata.changes.Load()
 	r.addAccepted(&r.entry.Known, r.byID)
 	fresh := make([]uint64, len(r.entry.Series)) // Refs, assigned on first use.
 	r.addAccepted(&r.entry.Fresh, func(ref chunks.HeadSeriesRef) (uint64, bool) {
@@ -199,7 +199,7 @@ func (r *LogReader) announce(id uint64, s *table.Series, ls labels.Labels) {
 		return
 	}
 	x.metadataVersion = r.metadataVersion + 1
-	if m, ok := r.f.metadataMap.lookup(ls.Get(model.MetricNameLabel)); ok && m != x.meta {
+	if m, ok := r.f.metadata.lookup(ls.Get(model.MetricNameLabel)); ok && m != x.meta {
 		x.meta = m
 		r.out.Metadata = append(r.out.Metadata, record.RefMetadata{Ref: ref, Type: uint8(record.GetMetricType(m.Type)), Unit: m.Unit, Help: m.Help})
 	}

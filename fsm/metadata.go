@@ -123,7 +123,7 @@ func (x *metadataMap) reset(since int64, g snapshot.Generations) {
 
 // MetricMetadata returns the distinct metadata of each metric family. The caller owns the map, but
 // must not modify the slices.
-func (x *metadataMap) MetricMetadata() map[string][]metadata.Metadata { return x.copy().All() }
+func (f *FSM) MetricMetadata() map[string][]metadata.Metadata { return f.metadata.copy().All() }
 
 // familySuffixes lists the suffixes that series add to the name of their metric family, and the
 // metric types that use each.

@@ -70,7 +70,7 @@ func TestMetadataExpires(t *testing.T) {
 	live(126)
 	expire(190)
 	require.Len(t, f.MetricMetadata(), 2)
-	require.Equal(t, f.metadataMap.copy(), newFSM(t, persist(t, f)).metadataMap.copy())
+	require.Equal(t, f.metadata.copy(), newFSM(t, persist(t, f)).metadata.copy())
 }
 
 // A target shows its newest exemplars at each scrape: they are written once.

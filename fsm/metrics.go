@@ -22,16 +22,68 @@ type metrics struct {
 	snapshotFailures, taskFailures, digestFailures prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer, f *FSM) *metrics {
+func newMetrics(reg prometheus.Registerer) *metrics {
 	p := promauto.With(reg)
 	opts := func(name, help string) prometheus.CounterOpts {
 		return prometheus.CounterOpts{Name: "deucalion_fsm_" + name, Help: help}
 	}
-	gauge := func(name, help string, v func() float64) {
-		p.NewGaugeFunc(prometheus.GaugeOpts{Name: "deucalion_fsm_" + name, Help: help}, v)
+	m := &metrics{
+		entries:  p.NewCounterVec(opts("entries_applied_total", "Log entries applied since the process started."), []string{"kind"}),
+		rejected: p.NewCounterVec(opts("samples_refused_total", "Samples in applied entries that were rejected."), []string{"reason"}),
+		samples: p.NewCounter(opts("samples_applied_total",
+			"Samples in applied entries that were accepted, including retries.")),
+		unknownIDs: p.NewCounter(opts("unknown_id_entries_total",
+			"Entries that were rejected because they referred to the ID of a dropped series.")),
+		imported: p.NewCounterVec(opts("samples_imported_total", "Samples in imported blocks, by result."), []string{"result"}),
+		seriesDropped: p.NewCounter(opts("series_dropped_total",
+			"Series dropped from the series table because they were idle or deleted.")),
+		predecided: p.NewCounterVec(opts("samples_predecided_total",
+			"Samples that this node did not propose, because its local state showed them to be retries or rejected."), []string{"reason"}),
+		snapshotHold: p.NewHistogram(prometheus.HistogramOpts{
+			Name:    "deucalion_fsm_snapshot_seconds",
+			Help:    "Time for which taking a snapshot blocked the apply goroutine.",
+			Buckets: []float64{0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5},
+		}),
+		snapshotPersist: p.NewHistogram(prometheus.HistogramOpts{
+			Name:    "deucalion_fsm_snapshot_persist_seconds",
+			Help:    "Time taken to write a snapshot to disk in the background.",
+			Buckets: prometheus.ExponentialBuckets(0.01, 3, 10),
+		}),
+		snapshotFailures: p.NewCounter(opts("snapshot_failures_total", "Snapshots that could not be written.")),
+		taskFailures: p.NewCounter(opts("task_failures_total",
+			"Tombstone cleanups and user snapshots that failed on this node.")),
+		digestFailures: p.NewCounter(opts("digest_failures_total",
+			"Digests that this node failed to compute, which may mean that it cannot read its own data.")),
 	}
-	gauge("applied_index", "Index of the last applied log entry.", func() float64 { return float64(f.applied.index.Load()) })
-	gauge("series", "Number of series in the replicated series table.", func() float64 { return float64(f.table.Load().N.Load()) })
+	m.deduplicated = p.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_replica_twin_samples_total",
+		Help: "Samples from HA replicas that were dropped as duplicates of the other replica's samples.",
+	})
+	m.replicaChanges = p.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_replica_changes_total",
+		Help: "Number of times that a series switched from one elected HA replica to another.",
+	})
+	for _, r := range []Reason{TooOld, OutOfOrder, Duplicate, Invalid} {
+		m.rejected.WithLabelValues(r.String())
+	}
+	for _, r := range []string{"added", "duplicate"} {
+		m.imported.WithLabelValues(r)
+	}
+	for _, r := range []string{TooOld.String(), Duplicate.String(), TooManySeries.String(), "retry"} {
+		m.predecided.WithLabelValues(r)
+	}
+	return m
+}
+
+// registerStateMetrics registers the metrics that are read from f when they are collected.
+func registerStateMetrics(reg prometheus.Registerer, f *FSM) {
+	gauge := func(name, help string, v func() float64) {
+		promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{Name: "deucalion_fsm_" + name, Help: help}, v)
+	}
+	gauge("applied_index", "Index of the last applied log entry.",
+		func() float64 { return float64(f.applied.index.Load()) })
+	gauge("series", "Number of series in the replicated series table.",
+		func() float64 { return float64(f.table.Load().N.Load()) })
 	gauge("max_time_seconds", "Largest timestamp accepted; NaN before the first sample.", func() float64 {
 		t := f.maxT.Load()
 		if t == storage.NoTime {
@@ -45,45 +97,11 @@ func newMetrics(reg prometheus.Registerer, f *FSM) *metrics {
 		}
 		return 0
 	})
-	gauge("tasks_running", "Number of tombstone cleanups and user snapshots running on this node.", func() float64 { return float64(f.tasks.running()) })
-	gauge("tasks_limit", "Maximum number of concurrent tombstone cleanups and user snapshots. Further ones are rejected.", func() float64 { return maxRunningTasks })
-	m := &metrics{
-		entries:       p.NewCounterVec(opts("entries_applied_total", "Log entries applied since the process started."), []string{"kind"}),
-		rejected:      p.NewCounterVec(opts("samples_refused_total", "Samples in applied entries that were rejected."), []string{"reason"}),
-		samples:       p.NewCounter(opts("samples_applied_total", "Samples in applied entries that were accepted, including retries.")),
-		unknownIDs:    p.NewCounter(opts("unknown_id_entries_total", "Entries that were rejected because they referred to the ID of a dropped series.")),
-		imported:      p.NewCounterVec(opts("samples_imported_total", "Samples in imported blocks, by result."), []string{"result"}),
-		seriesDropped: p.NewCounter(opts("series_dropped_total", "Series dropped from the series table because they were idle or deleted.")),
-		predecided:    p.NewCounterVec(opts("samples_predecided_total", "Samples that this node did not propose, because its local state showed them to be retries or rejected."), []string{"reason"}),
-		snapshotHold: p.NewHistogram(prometheus.HistogramOpts{
-			Name: "deucalion_fsm_snapshot_seconds", Help: "Time for which taking a snapshot blocked the apply goroutine.",
-			Buckets: []float64{0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5},
-		}),
-		snapshotPersist: p.NewHistogram(prometheus.HistogramOpts{
-			Name: "deucalion_fsm_snapshot_persist_seconds", Help: "Time taken to write a snapshot to disk in the background.",
-			Buckets: prometheus.ExponentialBuckets(0.01, 3, 10),
-		}),
-		snapshotFailures: p.NewCounter(opts("snapshot_failures_total", "Snapshots that could not be written.")),
-		taskFailures:     p.NewCounter(opts("task_failures_total", "Tombstone cleanups and user snapshots that failed on this node.")),
-		digestFailures:   p.NewCounter(opts("digest_failures_total", "Digests that this node failed to compute, which may mean that it cannot read its own data.")),
-	}
-	m.deduplicated = p.NewCounter(prometheus.CounterOpts{
-		Name: "deucalion_replica_twin_samples_total", Help: "Samples from HA replicas that were dropped as duplicates of the other replica's samples.",
-	})
-	m.replicaChanges = p.NewCounter(prometheus.CounterOpts{
-		Name: "deucalion_replica_changes_total", Help: "Number of times that a series switched from one elected HA replica to another.",
-	})
+	gauge("tasks_running", "Number of tombstone cleanups and user snapshots running on this node.",
+		func() float64 { return float64(f.tasks.running()) })
+	gauge("tasks_limit", "Maximum number of concurrent tombstone cleanups and user snapshots. Further ones are rejected.",
+		func() float64 { return maxRunningTasks })
 	if reg != nil {
 		reg.MustRegister(pairs.Collector(f.Replicas))
 	}
-	for _, r := range []Reason{TooOld, OutOfOrder, Duplicate, Invalid} {
-		m.rejected.WithLabelValues(r.String())
-	}
-	for _, r := range []string{"added", "duplicate"} {
-		m.imported.WithLabelValues(r)
-	}
-	for _, r := range []string{TooOld.String(), Duplicate.String(), TooManySeries.String(), "retry"} {
-		m.predecided.WithLabelValues(r)
-	}
-	return m
 }

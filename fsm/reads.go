@@ -14,13 +14,9 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
-
-// Settings returns the replicated settings.
-func (f *FSM) Settings() entry.Settings { return *f.settings.Load() }
 
 // MaxTime returns the largest accepted timestamp in milliseconds, or storage.NoTime.
 func (f *FSM) MaxTime() int64 { return f.maxT.Load() }
@@ -41,6 +37,11 @@ func (f *FSM) ChunkQuerier(mint, maxt int64) (promstorage.ChunkQuerier, error) {
 	return f.store.ChunkQuerier(mint, maxt)
 }
 
+// ExemplarQuerier implements Prometheus's storage.ExemplarQueryable over the replicated state.
+func (f *FSM) ExemplarQuerier(ctx context.Context) (promstorage.ExemplarQuerier, error) {
+	return f.Ring.ExemplarQuerier(ctx)
+}
+
 // ExactQueryable returns a queryable for readers of raw samples, such as remote read. See
 // storage.Store.ExactQuerier.
 func (f *FSM) ExactQueryable() promstorage.SampleAndChunkQueryable { return exactQueryable{f} }
@@ -49,17 +50,6 @@ type exactQueryable struct{ *FSM }
 
 func (q exactQueryable) Querier(mint, maxt int64) (promstorage.Querier, error) {
 	return q.store.ExactQuerier(mint, maxt)
-}
-
-// Stats returns the cardinality statistics that Prometheus reports for its head block. They are
-// computed from the replicated series table, so nodes differ only in when they last counted. label
-// selects the label by whose values CardinalityMetricsStats counts series.
-func (f *FSM) Stats(label string, limit int) (*tsdb.Stats, error) {
-	start, err := f.StartTime()
-	return &tsdb.Stats{
-		NumSeries: uint64(f.SeriesCount()), MinTime: start, MaxTime: f.maxT.Load(),
-		IndexPostingStats: f.cardinality.Stats(f.table.Load(), label, limit),
-	}, err
 }
 
 // StartTime returns the oldest timestamp that a query can find, in milliseconds, or math.MaxInt64

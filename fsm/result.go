@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -26,7 +25,7 @@ type Result struct {
 
 	Exemplars uint32 // Number of exemplars of an append that were not stored.
 
-	dedup aside // Local to this node; not marshaled.
+	dedup dedupResult // Local to this node; not marshaled.
 }
 
 // Refusal identifies a rejected sample by its position among all samples of an append entry, in
@@ -79,78 +78,6 @@ func (r *Result) UnmarshalBinary(b []byte) error {
 	}
 	return d.Err()
 }
-
-// Reason says why a sample was rejected. The values are sent between nodes and must not change.
-type Reason uint8
-
-// The possible results for a sample.
-const (
-	Accepted    Reason = 0
-	TooOld      Reason = 1 // Below the retention cutoff, or too far behind the newest sample.
-	OutOfOrder  Reason = 2 // Older than the series' newest sample, with no out-of-order window.
-	Duplicate   Reason = 3 // A different value is already stored at the timestamp.
-	OutOfBounds Reason = 4 // Too far in the future by the receiving node's clock.
-	Invalid     Reason = 5 // The labels or the histogram cannot be stored.
-	NotOwner    Reason = 6 // A stale marker for a series with another owner; see entry.Claim.
-	// TooManySeries means that a new series would exceed the SeriesLimit. Only a Batch returns it;
-	// Apply never does.
-	TooManySeries Reason = 7
-)
-
-// Refusals lists the rejection reasons that are reported to clients.
-var Refusals = []Reason{TooOld, OutOfOrder, Duplicate, OutOfBounds, Invalid, TooManySeries}
-
-// ErrTooManySeries is the error for a new series that would exceed the SeriesLimit.
-var ErrTooManySeries = errors.New("too many series: new series are rejected (see /api/v1/cluster for the limit and the largest metrics)")
-
-// reasons maps each Reason to its value of the "reason" metric label and to the error that
-// Prometheus's storage would return.
-var reasons = [...]struct {
-	label string
-	err   error
-}{
-	Accepted:      {"accepted", nil},
-	TooOld:        {"too_old", storage.ErrTooOldSample},
-	OutOfOrder:    {"out_of_order", storage.ErrOutOfOrderSample},
-	Duplicate:     {"duplicate", storage.ErrDuplicateSampleForTimestamp},
-	OutOfBounds:   {"out_of_bounds", storage.ErrOutOfBounds},
-	Invalid:       {"invalid", errors.New("invalid sample")},
-	NotOwner:      {"not_owner", storage.ErrOutOfOrderSample},
-	TooManySeries: {"too_many_series", ErrTooManySeries},
-}
-
-// known maps reasons that were added by a newer version to Invalid.
-func (r Reason) known() Reason {
-	if int(r) >= len(reasons) {
-		return Invalid
-	}
-	return r
-}
-
-// String returns the value of the "reason" metric label.
-func (r Reason) String() string { return reasons[r.known()].label }
-
-// Err returns the equivalent error of Prometheus's storage, or nil for Accepted.
-func (r Reason) Err() error { return reasons[r.known()].err }
-
-var (
-	// ErrTermOver is returned for a write whose fencing term is over, because another leader has
-	// taken over.
-	ErrTermOver = errors.New("write rejected because the leader's term is over")
-	// ErrBehind is returned for a batch whose apparently new series exceed the series limit, if
-	// this node is too far behind the log to determine whether the cluster already has them.
-	ErrBehind = errors.New("this node is too far behind the log to determine whether the series are new; try again")
-	// ErrUnknownTask is returned for a tombstone cleanup, user snapshot, digest or import that this
-	// node has no record of.
-	ErrUnknownTask = errors.New("unknown task")
-	// ErrLowDisk is returned if a node skipped a user snapshot for lack of free disk space.
-	ErrLowDisk = errors.New("the disk is nearly full")
-	// ErrLeaveOut is returned by ImportFiles.Ensure to skip an import. That is allowed only if this
-	// is the last remaining node, because its state would diverge from that of any other.
-	ErrLeaveOut = errors.New("import skipped")
-	// ErrClosed is returned by waits that Close interrupts.
-	ErrClosed = errors.New("state machine is closed")
-)
 
 // appendError returns the error for an append that was rejected as a whole, or nil.
 func (r Result) appendError() error {

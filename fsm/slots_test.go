@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -54,13 +55,13 @@ func TestIntervalHasOneScrape(t *testing.T) {
 
 	restored := newFSM(t, persist(t, f))
 	slot := entry.Slot{Target: 7, By: 1, At: base + 60_000, Every: every}
-	require.True(t, restored.values.taken(slot), "a snapshot knows it")
+	require.True(t, isSlotTaken(restored, slot), "a snapshot knows it")
 	slot.By = 3
-	require.False(t, restored.values.taken(slot))
+	require.False(t, isSlotTaken(restored, slot))
 
 	put(t, f, l, name("later"), base+24*3600_000, 1)
 	l.apply(t, entry.EncodeCutoff(0))
-	require.Empty(t, f.Values(slotPrefix), "targets that are gone are forgotten")
+	require.Empty(t, f.Values(kv.ScrapeSlots.Prefix()), "targets that are gone are forgotten")
 }
 
 // Two nodes scrape a target in one interval before either knows of the other. Who reads the log is told of the scrape that counts.

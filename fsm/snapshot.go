@@ -26,7 +26,9 @@ import (
 
 // Snapshot is the state at one log index. It holds memory and disk space until Release is called.
 type Snapshot struct {
-	f       *FSM
+	metrics *metrics
+	health  *health
+
 	samples *storage.Snapshot
 	table   *table.Copy
 	state   snapshot.State // Excludes the series table; see fullState.
@@ -42,19 +44,34 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 	start := time.Now()
 	// List the cleanups before capturing the samples, because a cleanup that finishes in between
 	// may not be reflected in them.
-	cleans := f.tasks.pendingCleanups()
+	cleanups := f.tasks.pendingCleanups()
 	samples := f.store.Snapshot()
 	t := f.table.Load()
 	index, term := f.Applied()
-	s := &Snapshot{f: f, samples: samples, table: t.Copy(), state: snapshot.State{
+	s := &Snapshot{metrics: f.metrics, health: f.health, samples: samples, table: t.Copy()}
+	s.state = snapshot.State{
 		Header: snapshot.Header{
-			Index: index, Term: term, MaxT: f.maxT.Load(), Cutoff: f.store.Cutoff(), StoredTo: f.storedTo,
-			NextID: t.NextID, Settings: f.Settings(), Requests: slices.Clone(f.requestIDs.order), PendingCleans: cleans,
-			DeletesSince: new(f.deletes.since), Deletes: slices.Clone(f.deletes.list), MetadataSince: f.metadataMap.since, Shipped: f.Shipped(),
-			Sum: f.terms.sum, Terms: f.Terms(), StampedTo: f.StampedTo(),
+			Index:         index,
+			Term:          term,
+			MaxT:          f.maxT.Load(),
+			Cutoff:        f.store.Cutoff(),
+			StoredTo:      f.storedTo,
+			NextID:        t.NextID,
+			Settings:      f.Settings(),
+			Requests:      slices.Clone(f.requestIDs.order),
+			PendingCleans: cleanups,
+			DeletesSince:  new(f.deletes.since),
+			Deletes:       slices.Clone(f.deletes.list),
+			MetadataSince: f.metadata.since,
+			Shipped:       f.Shipped(),
+			Sum:           f.terms.sum,
+			Terms:         f.Terms(),
+			StampedTo:     f.StampedTo(),
 		},
-		Exemplars: f.Ring.Copy(), Metadata: f.metadataMap.copy(), Values: f.values.copy(),
-	}}
+		Exemplars: f.Ring.Copy(),
+		Metadata:  f.metadata.copy(),
+		Values:    f.values.copy(),
+	}
 	s.state.Header.Replicas, s.state.Header.LastReplica = t.Senders.List()
 	f.metrics.snapshotHold.Observe(time.Since(start).Seconds())
 	return s, nil
@@ -84,8 +101,8 @@ func (s *Snapshot) Persist(ctx context.Context, dir string) (err error) {
 	start := time.Now()
 	defer func() {
 		if err != nil {
-			s.f.metrics.snapshotFailures.Inc()
-			s.f.NoteWriteError(err)
+			s.metrics.snapshotFailures.Inc()
+			s.health.stopOnWriteError(err)
 		}
 	}()
 	blocks := filepath.Join(dir, snapshot.BlocksName)
@@ -105,7 +122,7 @@ func (s *Snapshot) Persist(ctx context.Context, dir string) (err error) {
 	if err := m.Write(dir); err != nil {
 		return fmt.Errorf("write manifest: %w", err)
 	}
-	s.f.metrics.snapshotPersist.Observe(time.Since(start).Seconds())
+	s.metrics.snapshotPersist.Observe(time.Since(start).Seconds())
 	return durable.SyncDir(dir)
 }
 
@@ -119,16 +136,16 @@ func (f *FSM) Restore(dir string) error {
 		return err
 	}
 	var samples *storage.Content
-	var unread error
+	var loadErr error
 	// Load the samples and the tables in parallel, because they take about equally long.
 	var reading sync.WaitGroup
-	reading.Go(func() { samples, unread = f.store.Load(filepath.Join(dir, snapshot.BlocksName), m.Blocks) })
+	reading.Go(func() { samples, loadErr = f.store.Load(filepath.Join(dir, snapshot.BlocksName), m.Blocks) })
 	t, st, err := f.readState(dir, m)
 	reading.Wait()
-	err = cmp.Or(unread, err)
+	err = cmp.Or(loadErr, err)
 	if err == nil { // The level of a corrupt snapshot is meaningless.
-		if err = f.checkLevel(st.Header.Settings); err != nil {
-			f.stop(err)
+		if err = f.decoder.checkLevel(st.Header.Settings); err != nil {
+			f.health.stop(err)
 		}
 	}
 	if err != nil {
@@ -151,17 +168,17 @@ func (f *FSM) Restore(dir string) error {
 	}
 	f.restoreTables(st)
 	f.refusals.Skip(h.Index)
-	cleans := h.PendingCleans
+	cleanups := h.PendingCleans
 	if m.Clean {
-		cleans = append(cleans, fmt.Sprint("catch-up-", h.Index))
+		cleanups = append(cleanups, fmt.Sprint("catch-up-", h.Index))
 	}
-	for _, id := range cleans {
+	for _, id := range cleanups {
 		// An earlier run of this cleanup worked on blocks that have been replaced.
 		f.tasks.results.forget(id)
 		f.tasks.startCleanup(id)
 	}
 	f.Publish(h.Index, h.Term)
-	f.log.Info("Restored a snapshot", "dir", dir, "index", h.Index, "term", h.Term, "series", t.N.Load(), "blocks", len(m.Blocks))
+	f.logger.Info("Restored a snapshot", "dir", dir, "index", h.Index, "term", h.Term, "series", t.N.Load(), "blocks", len(m.Blocks))
 	return nil
 }
 
@@ -180,14 +197,14 @@ func (f *FSM) restoreTables(st *snapshot.State) {
 	f.terms.reset(h.Sum, h.Terms)
 	f.stampedTo.Store(h.StampedTo)
 	f.Ring.Reset(h.Settings.MaxExemplars, st.Exemplars)
-	f.metadataMap.reset(h.MetadataSince, st.Metadata)
+	f.metadata.reset(h.MetadataSince, st.Metadata)
 	f.values.reset(st.Values)
 	f.minValidTime = f.lowestValidTime()
 }
 
 // readState reads everything from a snapshot except the samples.
 func (f *FSM) readState(dir string, m snapshot.Manifest) (*table.Table, *snapshot.State, error) {
-	t := table.New(f.sums, f.opts.classes)
+	t := table.New(f.sums, f.opts.hashClasses)
 	st, err := snapshot.ReadState(dir, t.Restore)
 	if err != nil {
 		return nil, nil, err

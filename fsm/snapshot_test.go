@@ -79,7 +79,7 @@ func TestRestoreShowsNoHalf(t *testing.T) {
 		f.Ring.Add(name("x"), exemplarAt(base+int64(i), i))
 		ms = append(ms, entry.Metadata{Family: fmt.Sprint("family", i), Metadata: metadata.Metadata{Help: "h"}})
 	}
-	f.metadataMap.merge(ms)
+	f.metadata.merge(ms)
 	dir := persist(t, f)
 	done := make(chan struct{})
 	go func() {

@@ -8,16 +8,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -29,17 +26,16 @@ const (
 	maxTaskResults = 1024
 )
 
-var snapshotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
-
-func isValidSnapshotName(s string) bool {
-	return snapshotName.MatchString(s) && !strings.HasSuffix(s, durable.TmpSuffix)
-}
-
 // taskRunner runs tombstone cleanups and user snapshots, which a log entry asks every node to
 // perform in the background.
-type tasks struct {
-	f       *FSM
-	ledger  *snapshotLedger
+type taskRunner struct {
+	store       *storage.Store
+	snapshotDir string // Parent directory of the user snapshots.
+	ledger      *snapshotLedger
+	background  *backgroundGroup
+	logger      *slog.Logger
+	failures    prometheus.Counter
+
 	results jobTracker[error]
 
 	mu   sync.Mutex             // Protects open.
@@ -48,7 +44,7 @@ type tasks struct {
 
 // start runs work in a new goroutine and reports whether it did. It does not if the ID is already
 // known, or if too many tasks are running, in which case the task fails with that error.
-func (t *tasks) start(id string, clean bool, work func(context.Context) error) bool {
+func (t *taskRunner) start(id string, isCleanup bool, work func(context.Context) error) bool {
 	j := t.results.begin(id, maxTaskResults)
 	if j == nil {
 		return false
@@ -56,19 +52,19 @@ func (t *tasks) start(id string, clean bool, work func(context.Context) error) b
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.open) >= maxRunningTasks {
-		t.f.metrics.taskFailures.Inc()
+		t.failures.Inc()
 		j.finish(fmt.Errorf("%d tombstone cleanups and snapshots are already running; try again later", len(t.open)))
 		return false
 	}
 	t.open[j] = ""
-	if clean {
+	if isCleanup {
 		t.open[j] = id
 	}
-	t.f.background.Go(func() {
-		err := work(t.f.ctx)
+	t.background.run(func(ctx context.Context) {
+		err := work(ctx)
 		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, storage.ErrClosed) {
-			t.f.metrics.taskFailures.Inc()
-			t.f.log.Error("Tombstone cleanup or user snapshot failed on this node", "id", id, "err", err)
+			t.failures.Inc()
+			t.logger.Error("Tombstone cleanup or user snapshot failed on this node", "id", id, "err", err)
 		}
 		t.mu.Lock()
 		delete(t.open, j)
@@ -78,7 +74,7 @@ func (t *tasks) start(id string, clean bool, work func(context.Context) error) b
 	return true
 }
 
-func (t *tasks) running() int {
+func (t *taskRunner) running() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.open)
@@ -86,142 +82,26 @@ func (t *tasks) running() int {
 
 // pendingCleanups returns the IDs of the unfinished tombstone cleanups. Snapshots include them so
 // that they resume after a restart.
-func (t *tasks) pendingCleanups() []string {
+func (t *taskRunner) pendingCleanups() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	ids := slices.Sorted(maps.Values(t.open))
 	return slices.Compact(slices.DeleteFunc(ids, func(id string) bool { return id == "" }))
 }
 
-func (t *tasks) startCleanup(id string) {
-	t.start(id, true, func(ctx context.Context) error { return t.f.store.Clean(ctx) })
-}
-
-// startUserSnapshot captures the samples and writes them to disk in the background. It does nothing
-// if this node has already created the snapshot, which happens when the log is replayed: either the
-// snapshot still has the same content, or the operator has moved or removed it.
-func (t *tasks) startUserSnapshot(s entry.UserSnapshot) {
-	dst := filepath.Join(t.f.opts.Dir, "snapshots", s.Name)
-	var snap *storage.Snapshot
-	var err error
-	switch {
-	case t.ledger.has(s.Name):
-	case t.f.store.LowDisk():
-		err = ErrLowDisk
-	default:
-		t.f.store.Freeze()
-		snap = t.f.store.Snapshot()
-	}
-	if !t.start(s.ID, false, func(ctx context.Context) error {
-		if snap == nil {
-			return err
-		}
-		defer snap.Release()
-		_, err := os.Stat(dst) // It exists if the node crashed before recording its name.
-		if errors.Is(err, os.ErrNotExist) {
-			err = writeUserSnapshot(ctx, snap, dst, s.Common)
-		}
-		if err != nil {
-			return err
-		}
-		return t.ledger.add(s.Name)
-	}) && snap != nil {
-		snap.Release()
-	}
-}
-
-func writeUserSnapshot(ctx context.Context, snap *storage.Snapshot, dst string, common bool) error {
-	tmp := dst + durable.TmpSuffix
-	if err := os.RemoveAll(tmp); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(tmp, 0o777); err != nil {
-		return err
-	}
-	var err error
-	if common {
-		err = snap.PersistCommon(ctx, tmp)
-	} else {
-		_, err = snap.PersistClean(ctx, tmp)
-	}
-	if err != nil {
-		return errors.Join(err, os.RemoveAll(tmp))
-	}
-	if err := os.Rename(tmp, dst); err != nil {
-		return err
-	}
-	return errors.Join(durable.SyncDir(filepath.Dir(dst)), durable.SyncDir(filepath.Dir(filepath.Dir(dst))))
-}
-
-// removeUnfinishedSnapshots removes user snapshots that were interrupted by a crash, because their
-// hard links hold on to disk space.
-func removeUnfinishedSnapshots(snapshots string) error {
-	dirs, err := os.ReadDir(snapshots)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	for _, d := range dirs {
-		if strings.HasSuffix(d.Name(), durable.TmpSuffix) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(snapshots, d.Name())))
-		}
-	}
-	return err
+func (t *taskRunner) startCleanup(id string) {
+	t.start(id, true, func(ctx context.Context) error { return t.store.Clean(ctx) })
 }
 
 // WaitTask waits until this node has finished a tombstone cleanup or user snapshot, and returns the
 // task's error. It returns ErrUnknownTask if the entry has not been applied yet or was applied too
 // long ago.
-func (t *tasks) WaitTask(ctx context.Context, id string) error {
-	failed, err := t.results.wait(ctx, id)
+func (f *FSM) WaitTask(ctx context.Context, id string) error {
+	failed, err := f.tasks.results.wait(ctx, id)
 	return cmp.Or(err, failed)
 }
 
-// snapshotLedgerFile is the file of the snapshotLedger. It is outside the directory of user
-// snapshots, because that directory belongs to the operator.
-const snapshotLedgerFile = "snapshots-made"
-
-// snapshotLedger records the names of the latest user snapshots that this node has created. Without
-// it, replaying the log would recreate snapshots that the operator has removed, usually to free
-// disk space. It is safe for concurrent use.
-type snapshotLedger struct {
-	path string
-
-	writeMu sync.Mutex // Held while the file is written.
-	mu      sync.Mutex // Protects names. The apply goroutine takes it, so it is never held during I/O.
-	names   []string   // Oldest first. The holder of writeMu may read it without mu.
-}
-
-// openSnapshotLedger reads the ledger in the data directory dir.
-func openSnapshotLedger(dir string) (*snapshotLedger, error) {
-	m := &snapshotLedger{path: filepath.Join(dir, snapshotLedgerFile)}
-	b, err := os.ReadFile(m.path)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
-	}
-	m.names = strings.Fields(string(b))
-	return m, nil
-}
-
-func (m *snapshotLedger) has(name string) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Contains(m.names, name)
-}
-
-// add durably records a name.
-func (m *snapshotLedger) add(name string) error {
-	m.writeMu.Lock()
-	defer m.writeMu.Unlock()
-	if slices.Contains(m.names, name) {
-		return nil
-	}
-	names := append(slices.Clone(m.names), name)
-	names = names[max(0, len(names)-maxTaskResults):]
-	if err := durable.ReplaceFile(m.path, []byte(strings.Join(names, "\n")+"\n")); err != nil {
-		return fmt.Errorf("record the creation of snapshot %s: %w", name, err)
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.names = names
-	return nil
+func (f *FSM) applyCleanup(id string) {
+	f.store.Freeze() // Deleted samples in the active memtable must be removed too.
+	f.tasks.startCleanup(id)
 }

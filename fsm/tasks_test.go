@@ -103,7 +103,7 @@ func TestCleanEndsDuringSnapshot(t *testing.T) {
 	put(t, f, l, name("z"), base, 1)
 	put(t, f, l, name("z"), base+3*3600_000, 1) // so much time makes a snapshot freeze them
 
-	f.metadataMap.mu.Lock() // holds the snapshot up once it has frozen the samples of z and got hold of all
+	f.metadata.mu.Lock() // holds the snapshot up once it has frozen the samples of z and got hold of all
 	taken := make(chan *Snapshot, 1)
 	go func() {
 		s, err := f.Snapshot()
@@ -118,7 +118,7 @@ func TestCleanEndsDuringSnapshot(t *testing.T) {
 	_, err := f.Storage().FlushOne()
 	assert.NoError(t, err)
 	assert.NoError(t, waitTask(t, f, "c"))
-	f.metadataMap.mu.Unlock()
+	f.metadata.mu.Unlock()
 	s := <-taken
 	defer s.Release()
 	require.Equal(t, []string{"c"}, s.state.Header.PendingCleans)

@@ -25,6 +25,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -198,7 +199,7 @@ func (m *twinModel) addBlocks(blocks []map[int]map[int64]storage.Sample) {
 	m.happened["blocks imported"]++
 	if m.settings.MinVersion >= entry.LevelOwnership {
 		m.lastImport = uint64(m.index)
-		m.values[lastImportKey] = binary.AppendUvarint(nil, m.lastImport)
+		m.values[kv.LastImport.Name()] = binary.AppendUvarint(nil, m.lastImport)
 	}
 	for _, b := range blocks {
 		for s, xs := range b {

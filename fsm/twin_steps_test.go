@@ -172,7 +172,7 @@ func (w *twin) stepAppend(gs []genSample) {
 		w.apply(late.Encode(), nil, false)
 		w.happened["entry of a term that is over"]++
 	}
-	if w.replicas[0].f.values.taken(e.Claim.Slot) { // the others must find the same
+	if isSlotTaken(w.replicas[0].f, e.Claim.Slot) { // the others must find the same
 		w.apply(e.Encode(), nil, false)
 		w.happened["scrape of a slot that was taken"]++
 		return

@@ -26,6 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 	"github.com/deucaliondb/deucalion/storage"
@@ -186,7 +187,7 @@ func (w *twin) open(r *replica, from string) *FSM {
 		o.Storage.FreezeSamples = 100
 	}
 	if r.classes > 0 {
-		o.classes = r.classes
+		o.hashClasses = r.classes
 	}
 	f, err := Open(o, from)
 	require.NoError(w, err)
@@ -441,7 +442,7 @@ func (w *twin) compare() {
 		r.counted.Count(r.f.table.Load())
 		require.Equal(w, anew.Rank("g", 10), r.counted.Rank("g", 10), "%s: series by label, counted on from the last time", r.name)
 		values := r.f.Values("")
-		maps.DeleteFunc(values, func(key string, _ []byte) bool { return strings.HasPrefix(key, slotPrefix) })
+		maps.DeleteFunc(values, func(key string, _ []byte) bool { return strings.HasPrefix(key, kv.ScrapeSlots.Prefix()) })
 		require.Equal(w, w.model.values, values, "%s: values", r.name)
 		require.Equal(w, w.model.shipped, r.f.Shipped(), "%s: positions of remote stores", r.name)
 		require.Equal(w, w.model.settings, r.f.Settings(), "%s: settings", r.name)

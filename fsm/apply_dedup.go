@@ -18,15 +18,15 @@ import (
 
 // dedupResult describes what HA deduplication did with an append entry. The sender is not informed
 // of it, but LogReader needs it.
-type aside struct {
+type dedupResult struct {
 	deduplicated []uint32 // Positions of the dropped samples, in ascending order.
 	// gapFills are earlier standby samples that were stored to fill gaps.
 	gapFills []refusals.Also
 }
 
 // Replicas returns the known HA replicas. It omits those that have sent only exemplars so far.
-func (p *population) Replicas() []pairs.Known {
-	all, _ := p.table.Load().Senders.List()
+func (f *FSM) Replicas() []pairs.Known {
+	all, _ := f.table.Load().Senders.List()
 	return slices.DeleteFunc(all, func(k pairs.Known) bool { return k.Newest == storage.NoTime })
 }
 
@@ -66,7 +66,7 @@ func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.R
 		}
 		if effect {
 			a.storeSample(s, last, b.Sample, b.By)
-			a.aside.gapFills = append(a.aside.gapFills, refusals.Also{Series: s.ID, Sample: b.Sample})
+			a.dedup.gapFills = append(a.dedup.gapFills, refusals.Also{Series: s.ID, Sample: b.Sample})
 		}
 	}
 	if v.Hole > 0 {
@@ -77,7 +77,7 @@ func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.R
 		v.Twin = !pairs.Fills(u.x.T, v.Hole, before, after)
 	}
 	if v.Twin {
-		a.aside.deduplicated = append(a.aside.deduplicated, u.pos)
+		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)
 	}
 	return v.Twin, nil
 }
@@ -99,8 +99,8 @@ func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by
 
 // dropStandbySamples discards the standby samples that a delete covers, so that they cannot be
 // stored later to fill a gap.
-func (p *population) dropStandbySamples(d storage.Deletion) {
-	p.table.Load().ChangePairs(func(ls labels.Labels, p *pairs.Pair) bool {
+func (f *FSM) dropStandbySamples(d storage.Deletion) {
+	f.table.Load().ChangePairs(func(ls labels.Labels, p *pairs.Pair) bool {
 		return p.Spare.By != 0 && d.Mint <= p.Spare.T && p.Spare.T <= d.Maxt && d.Matches(ls)
 	}, func(p *pairs.Pair) { p.Spare = pairs.Spare{} })
 }

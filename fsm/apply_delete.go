@@ -1,0 +1,68 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// The memtable is frozen once deletes have dropped more than 1/freezeAfterDropDivisor of the
+// series.
+const freezeAfterDropDivisor = 8
+
+// Erasures returns the number of entries since Open that have removed samples, mainly deletes.
+func (f *FSM) Erasures() uint64 { return f.erasures.Load() }
+
+func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
+	if d.ID != "" && !f.requestIDs.add(d.ID, struct{}{}, maxRequestIDs) {
+		return nil // The request was retried after a lost response.
+	}
+	f.deletes.add(index, payload)
+	f.recordChange(index, payload)
+	// Increment the counter after the delete, so that a reader who sees the new count cannot find
+	// the deleted samples.
+	defer f.erasures.Add(1)
+	x := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors}
+	if err := f.store.Delete(x.Mint, x.Maxt, x.Selectors...); err != nil {
+		return err
+	}
+	f.dropStandbySamples(x)
+	if f.Settings().MinVersion >= entry.LevelEndedSeries {
+		f.dropEmptiedSeries(x)
+	}
+	return nil
+}
+
+// dropEmptiedSeries drops the series that a delete has left without samples at or above
+// minValidTime, just as applyCutoff drops idle series.
+func (f *FSM) dropEmptiedSeries(d storage.Deletion) {
+	if d.Mint > f.minValidTime {
+		return
+	}
+	t := f.table.Load()
+	n := t.Drop(func(ls labels.Labels, lastT int64) bool { return lastT <= d.Maxt && d.Matches(ls) })
+	f.afterSeriesDropped(n)
+	if f.droppedSinceFreeze += int64(n); f.droppedSinceFreeze > t.N.Load()/freezeAfterDropDivisor {
+		f.droppedSinceFreeze = 0
+		f.store.Freeze() // Flushing the memtable frees the memory of the deleted samples.
+	}
+}
+
+// afterSeriesDropped updates the state after series without samples at or above minValidTime were
+// dropped from the series table.
+func (f *FSM) afterSeriesDropped(dropped int) {
+	if dropped == 0 {
+		return
+	}
+	// Every admitted sample is at or above minValidTime, and thus newer than all samples of the
+	// dropped series, so admission no longer needs their IDs or newest timestamps. If a wider
+	// out-of-order window later lowers minValidTime, storedTo records how far their samples may
+	// reach.
+	f.storedTo = max(f.storedTo, f.minValidTime-1)
+	f.store.ForgetRefs()
+	f.metrics.seriesDropped.Add(float64(dropped))
+}

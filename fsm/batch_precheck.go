@@ -1,0 +1,156 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// localVerdict is a sample that was accepted or rejected based on this node's state. The node may
+// be behind the log, so Commit has to confirm the verdict.
+type localVerdict struct {
+	labels labels.Labels
+	s      *table.Series // Nil if the series was not in the local table.
+	x      storage.Sample
+	r      Reason // Accepted means that the sample is an exact retry.
+}
+
+// precheck reports whether the local state already determines the result for x, in which case x
+// stays out of the log. A flood of retries thus costs this node some lookups and the other nodes
+// nothing.
+func (b *Batch) precheck(x storage.Sample) bool {
+	switch {
+	case b.curInvalid, (x.H != nil || x.FH != nil) && !(x.Valid() && x.Computable()):
+		b.Refuse(x.T, Invalid)
+		return true
+	case b.entry.Replica != "" && b.cur != nil:
+		return false // Deduplication happens only when the entry is applied.
+	case x.T < b.f.lowestValidTime():
+		r := TooOld
+		if x.T >= b.f.store.Cutoff() && b.isStored(x) {
+			r = Accepted // An exact retry.
+		}
+		b.decideLocally(x, r)
+		return true
+	case b.cur == nil:
+		if !b.overLimit() {
+			return false
+		}
+		b.decideLocally(x, TooManySeries)
+		return true
+	case x.T > b.cur.LastT().Load():
+		return false
+	}
+	return b.precheckOld(x)
+}
+
+// isStored reports whether this node already stores exactly this sample.
+func (b *Batch) isStored(x storage.Sample) bool {
+	old, found, err := b.f.store.Lookup(nil, b.Labels(), x.T)
+	return err == nil && found && old.Same(x)
+}
+
+// precheckOld is precheck for a sample that is not newer than its series' newest sample. If the
+// lookup fails, the sample goes to the log.
+func (b *Batch) precheckOld(x storage.Sample) bool {
+	old, found, err := b.f.store.Lookup(nil, b.cur.Labels, x.T)
+	switch {
+	case err != nil:
+		return false
+	case found && old.Same(x):
+		b.decideLocally(x, Accepted)
+	case found:
+		b.decideLocally(x, Duplicate)
+	default:
+		if b.f.settings.Load().OutOfOrderWindow == 0 {
+			// The sample still goes to the log, because another writer may have sent the same one,
+			// which would make this one a retry.
+			b.verdict = OutOfOrder
+		}
+		return false
+	}
+	return true
+}
+
+// decideLocally keeps x out of the log, unless Commit finds that the verdict r no longer holds.
+func (b *Batch) decideLocally(x storage.Sample, r Reason) {
+	b.verdict = r
+	b.localVerdicts = append(b.localVerdicts, localVerdict{b.Labels(), b.cur, x, r})
+}
+
+// confirmVerdicts catches up with the log and then finalizes the local verdicts. Samples whose
+// verdict may have changed are added to the entry instead.
+func (b *Batch) confirmVerdicts(ctx context.Context, p Proposer) error {
+	if len(b.localVerdicts) == 0 {
+		return nil
+	}
+	index, err := p.ReadIndex(ctx)
+	if err != nil {
+		return fmt.Errorf("get read index to confirm local sample verdicts: %w", err)
+	}
+	wait, cancel := context.WithTimeout(ctx, maxCatchUp)
+	defer cancel()
+	err = b.f.Wait(wait, index)
+	behind := errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil
+	if err != nil && !behind {
+		return err
+	}
+	if b.Taken() {
+		return nil
+	}
+	if !behind {
+		b.out.Index = index
+	}
+	kept, minValidTime := b.f.erasures.Load() == b.erasuresAtStart, b.f.lowestValidTime()
+	for _, d := range b.localVerdicts {
+		switch {
+		case d.r == TooManySeries:
+			b.confirmOverLimit(d, behind)
+		case behind, d.r == TooOld && d.x.T >= minValidTime, d.r != TooOld && !kept:
+			b.deferToLog(d)
+		case d.r == Accepted:
+			b.f.metrics.predecided.WithLabelValues("retry").Inc()
+			b.count(d.x, 1)
+		default:
+			b.f.metrics.predecided.WithLabelValues(d.r.String()).Inc()
+			b.reject(d.labels, d.x.T, d.r)
+		}
+	}
+	return nil
+}
+
+// deferToLog adds a sample to the entry, so that Apply decides on it.
+func (b *Batch) deferToLog(d localVerdict) {
+	if d.s != nil {
+		b.entry.Known.Add(chunks.HeadSeriesRef(d.s.ID), d.x)
+	} else {
+		b.entry.Fresh.Add(chunks.HeadSeriesRef(b.addFresh(b.f.table.Load().Hash(d.labels), d.labels)), d.x)
+	}
+}
+
+// confirmOverLimit rejects a sample that exceeded the series limit, unless catching up has shown
+// that the series already exists.
+func (b *Batch) confirmOverLimit(d localVerdict, behind bool) {
+	d.s = b.f.table.Load().ByLabels(d.labels)
+	switch {
+	case d.s != nil:
+		b.known = append(b.known, d.s)
+		b.deferToLog(d)
+	case behind:
+		b.behind = true
+	case d.x.IsStale(): // A stale marker would not have created the series anyway.
+		b.count(d.x, 1)
+	default:
+		b.f.metrics.predecided.WithLabelValues(d.r.String()).Inc()
+		b.reject(d.labels, d.x.T, d.r)
+	}
+}

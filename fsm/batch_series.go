@@ -1,0 +1,160 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"hash/maphash"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/record"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// Series selects the series with the given labels, which must be sorted and have unique names.
+// Labels with empty values are dropped. If the label set is empty, all of its samples are rejected.
+func (b *Batch) Series(ls labels.Labels) {
+	ls = ls.WithoutEmpty()
+	s := b.predictNext()
+	if s == nil || !labels.Equal(s.Labels, ls) {
+		t := b.f.table.Load()
+		b.curHash = t.Hash(ls)
+		s = t.ByHash(b.curHash, ls)
+	}
+	if s != nil {
+		b.setKnown(s)
+		return
+	}
+	b.cur, b.curLabels, b.curInvalid = nil, ls, !storage.Storable(ls)
+	b.curFresh, b.reserved = b.findFresh(b.curHash, ls), false
+}
+
+// SeriesByKey selects the series with the given key (see table.AppendKey), and reports whether it
+// is in the local series table. It does not retain key.
+func (b *Batch) SeriesByKey(key []byte) bool {
+	s := b.predictNext()
+	if s == nil || !table.HasKey(s.Labels, key) {
+		if s = b.f.table.Load().ByKey(key); s == nil {
+			return false
+		}
+	}
+	b.setKnown(s)
+	return true
+}
+
+// SeriesByPrefix selects the predicted next series if raw starts with that series' key, and returns
+// the length of the key. Otherwise it returns 0. The prediction is the series that followed the
+// current one in the previous request. The caller must check that the bytes after the key are not
+// further labels of the same series.
+func (b *Batch) SeriesByPrefix(raw []byte) int {
+	s := b.predictNext()
+	if s == nil {
+		return 0
+	}
+	n := s.LeadingKey(b.f.sums.Seed, raw)
+	if n > 0 {
+		b.setKnown(s)
+	}
+	return n
+}
+
+// Symbol adds a label name or value to the symbol table for SeriesBySymbols. Symbols are numbered
+// from 0.
+func (b *Batch) Symbol(text []byte) {
+	b.symbols = append(b.symbols, maphash.Bytes(b.f.sums.Seed, text))
+}
+
+// SeriesBySymbols selects the predicted next series (see SeriesByPrefix) if it has the given
+// labels, and reports whether it did. packed holds pairs of varint references to the symbols of
+// names and values. A false result does not imply that the series is new.
+func (b *Batch) SeriesBySymbols(packed []byte) bool {
+	s := b.predictNext()
+	if s == nil || s.Sum() == 0 || s.Sum() != b.f.sums.OfPacked(packed, b.symbols) {
+		return false
+	}
+	b.setKnown(s)
+	return true
+}
+
+// Labels returns the labels of the current series.
+func (b *Batch) Labels() labels.Labels {
+	if b.cur != nil {
+		return b.cur.Labels
+	}
+	return b.curLabels
+}
+
+// Reserved allows the current series to be created even if the series limit has been reached, up to
+// a small reserve. It is meant for the few series that report on the monitoring itself, such as up
+// and ALERTS.
+func (b *Batch) Reserved() { b.reserved = true }
+
+// findFresh returns the index of ls in entry.Series, or -1.
+func (b *Batch) findFresh(hash uint64, ls labels.Labels) int {
+	for _, i := range b.fresh[hash] {
+		if labels.Equal(b.entry.Series[i].Labels, ls) {
+			return i
+		}
+	}
+	return -1
+}
+
+// addFresh adds a series that is not in the local table to the entry, unless it is already there,
+// and returns its index in entry.Series.
+func (b *Batch) addFresh(hash uint64, ls labels.Labels) int {
+	if i := b.findFresh(hash, ls); i >= 0 {
+		return i
+	}
+	i := len(b.entry.Series)
+	b.entry.Series = append(b.entry.Series, record.RefSeries{Ref: chunks.HeadSeriesRef(i), Labels: ls})
+	if b.fresh == nil {
+		b.fresh = map[uint64][]int{}
+	}
+	b.fresh[hash] = append(b.fresh[hash], i)
+	size := int64(ls.ByteSize())
+	b.freshBytes += size
+	b.f.limiter.pending.add(1, size)
+	return i
+}
+
+// predictNext returns the series that followed the current one in the previous request, or nil.
+func (b *Batch) predictNext() *table.Series {
+	if b.cur == nil {
+		return nil
+	}
+	if s := b.cur.After[b.predictor].Load(); s != nil && !s.Dropped.Load() {
+		return s
+	}
+	return nil
+}
+
+// setKnown selects s and records it as the successor of the previously selected series.
+func (b *Batch) setKnown(s *table.Series) {
+	if b.cur != nil && b.cur != s && b.cur.After[b.predictor].Load() != s {
+		b.cur.After[b.predictor].Store(s)
+	}
+	b.cur, b.curInvalid = s, false
+	b.known = append(b.known, s)
+}
+
+// target returns the section of the entry that holds the current series' samples, and the series'
+// ref in that section.
+func (b *Batch) target() (*entry.Samples, chunks.HeadSeriesRef) {
+	if b.cur != nil {
+		return &b.entry.Known, chunks.HeadSeriesRef(b.cur.ID)
+	}
+	if b.curFresh < 0 {
+		b.curFresh = b.addFresh(b.curHash, b.curLabels)
+	}
+	return &b.entry.Fresh, chunks.HeadSeriesRef(b.curFresh)
+}
+
+// overLimit reports whether the current series is new and would exceed the series limit.
+func (b *Batch) overLimit() bool {
+	return b.cur == nil && b.curFresh < 0 &&
+		b.f.limiter.isFull(&b.f.table, b.f.applied.index.Load(), int64(b.curLabels.ByteSize()), b.reserved)
+}

@@ -1,0 +1,48 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// StampedTo returns the newest timestamp that any node has assigned from its own clock, to a scrape
+// or a rule evaluation, or 0 if there is none.
+func (f *FSM) StampedTo() int64 { return f.stampedTo.Load() }
+
+// trackLocalTimestamps advances stampedTo past the samples of a scrape or rule evaluation.
+func (f *FSM) trackLocalTimestamps(e *entry.Append) {
+	t := e.Claim.Slot.At
+	if e.Claim.Owner != "" {
+		for _, samples := range []*entry.Samples{&e.Known, &e.Fresh} {
+			for _, x := range samples.All() {
+				t = max(t, x.T)
+			}
+		}
+	}
+	if t > f.stampedTo.Load() {
+		f.stampedTo.Store(t)
+	}
+}
+
+// applyClockBack recovers from clocks that ran ahead and were then corrected.
+//
+// Admission compares a sample with the newest timestamp of its series and of all series. If those
+// came from clocks that were hours ahead, all samples would be rejected for hours. The leader
+// therefore proposes an entry that lowers these timestamps to the current time t. The samples after
+// t stay stored, and storedTo ensures that admission still looks them up.
+func (f *FSM) applyClockBack(index uint64, t int64) error {
+	if t < 0 {
+		return nil // No leader proposes a negative time, and subtracting from it could overflow.
+	}
+	f.storedTo = max(f.storedTo, f.maxT.Load())
+	f.maxT.Store(min(f.maxT.Load(), t))
+	f.table.Load().LowerTimes(t)
+	if err := f.lowerCutoff(index, t-minHorizon); err != nil {
+		return err
+	}
+	f.minValidTime = f.lowestValidTime()
+	f.stampedTo.Store(min(f.stampedTo.Load(), t))
+	return nil
+}

@@ -1,0 +1,53 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
+)
+
+const (
+	// maxLoggedDeletes and maxLoggedDeleteBytes limit the size of a deleteLog.
+	maxLoggedDeletes     = 1024
+	maxLoggedDeleteBytes = 1 << 20
+)
+
+// deleteLog holds the most recent deletes, so that a node that missed some of them can apply them
+// to its own blocks during snapshot catch-up instead of downloading all blocks again. It is part of
+// the replicated state.
+type deleteLog struct {
+	// list contains every delete with an index greater than since.
+	since uint64
+	list  []snapshot.Delete // Sorted by index.
+	bytes int
+	// newest is an upper bound for the index of the latest delete. Any goroutine may read it.
+	newest atomic.Uint64
+}
+
+func (l *deleteLog) add(index uint64, payload []byte) {
+	l.list = append(l.list, snapshot.Delete{Index: index, Payload: slices.Clone(payload)})
+	l.bytes += len(payload)
+	l.newest.Store(index)
+	for len(l.list) > maxLoggedDeletes || l.bytes > maxLoggedDeleteBytes {
+		l.since = l.list[0].Index
+		l.bytes -= len(l.list[0].Payload)
+		l.list = l.list[1:]
+	}
+}
+
+// reset loads the deletes of a snapshot taken at index. since is nil for snapshot format version 1,
+// which does not record deletes.
+func (l *deleteLog) reset(index uint64, since *uint64, list []snapshot.Delete) {
+	if since != nil {
+		index = *since
+	}
+	l.since, l.list, l.bytes = index, nil, 0
+	l.newest.Store(index)
+	for _, d := range list {
+		l.add(d.Index, d.Payload)
+	}
+}

@@ -1,0 +1,89 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// Failed returns a channel that is closed when the FSM stops because of a broken invariant, such as
+// an unreadable entry or a storage error, or because the disk fails writes. A stopped FSM applies
+// no further entries, since its state would silently diverge from that of the other nodes. Err
+// returns the cause.
+func (f *FSM) Failed() <-chan struct{} { return f.health.failed.Done() }
+
+// Err returns the error that stopped the FSM, or nil.
+func (f *FSM) Err() error { return context.Cause(f.health.failed) }
+
+// NoteWriteError stops the FSM if err is a failed disk write or sync (see durable.MarkWrite), for
+// example while writing a snapshot. Err then wraps durable.ErrWrite. Other errors are ignored.
+func (f *FSM) NoteWriteError(err error) { f.health.stopOnWriteError(err) }
+
+// Damaged returns a channel that is closed when a corrupt block is found on disk. Reads of that
+// block fail, but the FSM keeps running, unless it was Apply that found the corruption. Damage
+// returns the details.
+func (f *FSM) Damaged() <-chan struct{} { return f.health.corrupt.Done() }
+
+// Damage returns an error that describes the first corruption that was found, or nil.
+func (f *FSM) Damage() error { return context.Cause(f.health.corrupt) }
+
+// ErrOtherLog means that this node has applied entries that are not in the cluster's log.
+var ErrOtherLog = errors.New("this node's state has diverged from the cluster's log")
+
+// OtherLog reports to the FSM that its state has diverged from the cluster's log. It marks the
+// state as corrupt, so that it is rebuilt, and stops the FSM.
+func (f *FSM) OtherLog() {
+	// Mark the corruption first, so that a caller who sees the failure knows that it is repairable.
+	f.health.markCorrupt(ErrOtherLog)
+	f.health.stop(ErrOtherLog)
+}
+
+// fail stops the FSM because the entry at index cannot be applied.
+func (f *FSM) fail(index uint64, err error) Result {
+	err = fmt.Errorf("applying log entry %d: %w", index, durable.MarkWrite(err))
+	// Local corruption can be repaired from the other nodes. A checksum error proves corruption. Any
+	// other error may be caused by it too, which the scrub finds out.
+	if errors.Is(err, durable.ErrDamaged) {
+		f.health.markCorrupt(err)
+	}
+	f.health.stop(err)
+	f.store.Scrub()
+	return Result{Index: index, Err: f.Err().Error()}
+}
+
+// health records whether the FSM has stopped or found corruption. It is safe for concurrent use.
+type health struct {
+	logger *slog.Logger
+
+	// Each context is canceled at most once, with the first error as its cause.
+	failed, corrupt         context.Context
+	markFailed, markCorrupt context.CancelCauseFunc
+	stopOnce                sync.Once
+}
+
+func newHealth(logger *slog.Logger) *health {
+	h := &health{logger: logger}
+	h.failed, h.markFailed = context.WithCancelCause(context.Background())
+	h.corrupt, h.markCorrupt = context.WithCancelCause(context.Background())
+	return h
+}
+
+func (h *health) stop(err error) {
+	h.stopOnce.Do(func() {
+		h.logger.Error("The state machine stopped; this node cannot serve requests until it is restarted", "err", err)
+		h.markFailed(err)
+	})
+}
+
+func (h *health) stopOnWriteError(err error) {
+	if err = durable.MarkWrite(err); errors.Is(err, durable.ErrWrite) {
+		h.stop(err)
+	}
+}

@@ -1,0 +1,65 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"context"
+	"slices"
+	"sync"
+)
+
+// jobTracker holds the results of the most recent background jobs by ID. It is safe for concurrent
+// use.
+type jobTracker[T any] struct {
+	mu   sync.Mutex // Protects jobs.
+	jobs recentMap[*job[T]]
+}
+
+type job[T any] struct {
+	result T // Valid once done is closed.
+	done   chan struct{}
+}
+
+// finish records the job's result. It must be called exactly once.
+func (j *job[T]) finish(result T) {
+	j.result = result
+	close(j.done)
+}
+
+// begin registers a job. It returns nil if the ID is already known, so that each job runs only
+// once.
+func (t *jobTracker[T]) begin(id string, limit int) *job[T] {
+	j := &job[T]{done: make(chan struct{})}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.jobs.add(id, j, limit) {
+		return nil
+	}
+	return j
+}
+
+// forget removes a job, so that begin accepts its ID again.
+func (t *jobTracker[T]) forget(id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.jobs.known, id)
+	t.jobs.order = slices.DeleteFunc(t.jobs.order, func(x string) bool { return x == id })
+}
+
+// wait waits for a job to finish. It returns ErrUnknownTask if the job has not begun or has been
+// evicted.
+func (t *jobTracker[T]) wait(ctx context.Context, id string) (result T, err error) {
+	t.mu.Lock()
+	j := t.jobs.known[id]
+	t.mu.Unlock()
+	if j == nil {
+		return result, ErrUnknownTask
+	}
+	select {
+	case <-j.done:
+		return j.result, nil
+	case <-ctx.Done():
+		return result, ctx.Err()
+	}
+}

@@ -1,0 +1,57 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"maps"
+	"sync/atomic"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// Shipped returns, for each remote-write endpoint, the log index up to which samples have been
+// sent. See entry.Shipped. The caller owns the map.
+func (f *FSM) Shipped() map[string]uint64 { return f.positions.copy() }
+
+// ShippedFrom returns the lowest position of any remote-write endpoint. ok is false if there is no
+// endpoint.
+func (f *FSM) ShippedFrom() (index uint64, ok bool) { return f.positions.lowest() }
+
+// sendPositions records how much of the log has been sent to each remote-write endpoint. Any
+// goroutine may read it, but only the apply goroutine writes it.
+type sendPositions struct {
+	byName atomic.Pointer[map[string]uint64] // Copied on write.
+}
+
+func (p *sendPositions) reset(m map[string]uint64) { p.byName.Store(&m) }
+
+// advance applies an entry. Positions never decrease, so a delayed entry from a former leader is
+// harmless. New endpoints beyond entry.MaxRemotes are ignored.
+func (p *sendPositions) advance(s entry.Shipped) {
+	out := p.copy()
+	for _, name := range s.Forget {
+		delete(out, name)
+	}
+	for _, name := range entry.SortedKeys(s.Positions) {
+		if old, ok := out[name]; ok || len(out) < entry.MaxRemotes {
+			out[name] = max(old, s.Positions[name])
+		}
+	}
+	p.reset(out)
+}
+
+func (p *sendPositions) copy() map[string]uint64 {
+	out := map[string]uint64{}
+	maps.Copy(out, *p.byName.Load())
+	return out
+}
+
+func (p *sendPositions) lowest() (index uint64, ok bool) {
+	for _, i := range *p.byName.Load() {
+		if !ok || i < index {
+			index, ok = i, true
+		}
+	}
+	return index, ok
+}

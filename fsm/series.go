@@ -1,0 +1,58 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb"
+
+	"github.com/deucaliondb/deucalion/fsm/table"
+)
+
+// SeriesCount returns the number of series in the replicated series table.
+func (f *FSM) SeriesCount() int64 { return f.table.Load().N.Load() }
+
+// LabelBytes returns the total size of the labels of all series.
+func (f *FSM) LabelBytes() int64 { return f.table.Load().Bytes.Load() }
+
+// Owned returns the labels of the series that owner owns and whose newest sample is older than
+// before, in milliseconds. See entry.Claim for ownership.
+func (f *FSM) Owned(owner string, before int64) []labels.Labels {
+	return f.table.Load().Owned(owner, before)
+}
+
+// TopMetrics returns the metrics with the most series, largest first.
+func (f *FSM) TopMetrics() []table.MetricSeries {
+	return f.cardinality.TopMetrics(f.table.Load())
+}
+
+// cardinalityInterval is how often the cardinality statistics are updated for new and dropped
+// series.
+const cardinalityInterval = 3 * time.Second
+
+func (f *FSM) cardinalityLoop(ctx context.Context) {
+	tick := time.Tick(cardinalityInterval)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+			f.cardinality.Count(f.table.Load())
+		}
+	}
+}
+
+// Stats returns the cardinality statistics that Prometheus reports for its head block. They are
+// computed from the replicated series table, so nodes differ only in when they last counted. label
+// selects the label by whose values CardinalityMetricsStats counts series.
+func (f *FSM) Stats(label string, limit int) (*tsdb.Stats, error) {
+	start, err := f.StartTime()
+	return &tsdb.Stats{
+		NumSeries: uint64(f.SeriesCount()), MinTime: start, MaxTime: f.maxT.Load(),
+		IndexPostingStats: f.cardinality.Stats(f.table.Load(), label, limit),
+	}, err
+}

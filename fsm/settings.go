@@ -1,0 +1,38 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// Settings returns the replicated settings.
+func (f *FSM) Settings() entry.Settings { return *f.settings.Load() }
+
+func (f *FSM) applySettings(s entry.Settings) error {
+	if err := f.decoder.checkLevel(s); err != nil {
+		return err
+	}
+	if old := f.settings.Load(); old.ClusterID != "" {
+		s.ClusterID = old.ClusterID
+	}
+	if f.Settings().MinVersion < entry.LevelTerms && s.MinVersion >= entry.LevelTerms {
+		f.terms.reset(initialTermSum, nil)
+	}
+	if f.Settings().MinVersion < entry.LevelOwnership && s.MinVersion >= entry.LevelOwnership {
+		f.savePastDeletes()
+	}
+	f.settings.Store(&s)
+	f.Ring.Resize(s.MaxExemplars)
+	f.minValidTime = f.lowestValidTime()
+	return nil
+}
+
+// RenameCluster changes the cluster ID, which no log entry can do. It is used by forced recovery,
+// when a node continues without the other members. It must be called from the apply goroutine.
+func (f *FSM) RenameCluster(id string) {
+	s := f.Settings()
+	s.ClusterID = id
+	f.settings.Store(&s)
+}

@@ -1,0 +1,89 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
+)
+
+// While a target moves from one node to another, both may scrape it. Scrape slots (entry.Slot)
+// ensure that only the first scrape of each interval is stored. To that end, the key-value store
+// records which nodes have recently scraped each target.
+
+const (
+	// maxSpanMillis is how far back a node's scrapes are remembered. It covers the time that another
+	// node may need to commit a competing scrape.
+	maxSpanMillis = 15_000
+	// maxSpansPerTarget limits the spans that are kept for one target.
+	maxSpansPerTarget = 4
+)
+
+// scrapeSpan is a period in which one process scraped a target at every interval. Its fields are
+// stored in this order, so the layout must not change.
+type scrapeSpan struct {
+	By       uint64 // See entry.Slot.By.
+	From, To int64  // Times of the first and last scrape, in milliseconds.
+}
+
+// scrapeSpans holds the spans of each target, least recently extended first.
+var scrapeSpans = kv.BindMap(kv.ScrapeSlots, kv.Codec[[]scrapeSpan]{
+	Encode: func(spans []scrapeSpan) ([]byte, error) { return binary.Append(nil, binary.LittleEndian, spans) },
+	Decode: func(b []byte) ([]scrapeSpan, error) {
+		spans := make([]scrapeSpan, len(b)/binary.Size(scrapeSpan{}))
+		_, _ = binary.Decode(b, binary.LittleEndian, spans) // Cannot fail, because spans is sized to fit b.
+		return spans, nil
+	},
+})
+
+// isSlotTaken reports whether another process has already scraped the target in the interval of s.
+func isSlotTaken(r kv.Reader, s entry.Slot) bool {
+	if s.Target == 0 {
+		return false
+	}
+	spans, _, _ := scrapeSpans.Get(r, kv.HexID(s.Target))
+	return slices.ContainsFunc(spans, func(x scrapeSpan) bool {
+		return x.By != s.By && s.At-x.From > -s.Every/2 && s.At-x.To < s.Every/2
+	})
+}
+
+// takeSlot records a scrape. It must be called from the apply goroutine.
+func takeSlot(t *kvTable, s entry.Slot) {
+	if s.Target == 0 {
+		return
+	}
+	key := scrapeSpans.Key(kv.HexID(s.Target))
+	spans, _, _ := key.Get(t)
+	adjacent := slices.IndexFunc(spans, func(x scrapeSpan) bool {
+		return x.By == s.By && s.At >= x.From-s.Every*3/2 && s.At <= x.To+s.Every*3/2
+	})
+	span := scrapeSpan{By: s.By, From: s.At, To: s.At}
+	if adjacent >= 0 {
+		span.From, span.To = min(spans[adjacent].From, s.At), max(spans[adjacent].To, s.At)
+		span.From = max(span.From, span.To-maxSpanMillis)
+		spans = slices.Delete(spans, adjacent, adjacent+1)
+	}
+	spans = append(spans, span)
+	var changes kv.Changes
+	key.Set(&changes, spans[max(0, len(spans)-maxSpansPerTarget):])
+	t.apply(changes)
+}
+
+// expireSlots removes the targets that were last scraped before the given time. It must be called
+// from the apply goroutine.
+func expireSlots(t *kvTable, before int64) {
+	if before <= 0 {
+		return // There are no samples yet.
+	}
+	var changes kv.Changes
+	for _, target := range scrapeSpans.List(t) {
+		if !slices.ContainsFunc(target.Value, func(x scrapeSpan) bool { return x.To >= before }) {
+			scrapeSpans.Delete(&changes, target.ID)
+		}
+	}
+	t.apply(changes)
+}
