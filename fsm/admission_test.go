@@ -32,7 +32,7 @@ func TestHorizon(t *testing.T) {
 		{base, none, 3 * time.Hour, base - 3*minHorizon},
 		{base, base - 10, 0, base - 10},
 		{base, base + 10, 0, base + 10},
-		{none + 1, none, 0, none}, // must not wrap round
+		{none + 1, none, 0, none}, // Must not overflow.
 		{none + 1, 7, math.MaxInt64, 7},
 		{0, none, math.MaxInt64, -math.MaxInt64 / 1_000_000},
 		{math.MaxInt64, none, 0, math.MaxInt64 - minHorizon},
@@ -41,13 +41,13 @@ func TestHorizon(t *testing.T) {
 	}
 }
 
-// An absurd timestamp, as the first of all, must not stop the state machine nor
-// its flusher, nor close the door on all that follow.
+// An extreme timestamp in the very first sample must not stop the state machine or the flusher, and
+// must not cause later samples to be rejected.
 func TestAbsurdTimestamps(t *testing.T) {
-	const maxTimestamp = int64(1) << 49 // see storage.Sample.Valid
+	const maxTimestamp = int64(1) << 49 // See storage.Sample.Valid.
 	for _, ts := range []int64{math.MinInt64, math.MinInt64 + 1, math.MinInt64 + 1<<50, -maxTimestamp - 1, -maxTimestamp, -1, 0} {
 		t.Run(fmt.Sprint(ts), func(t *testing.T) {
-			f, l := alone(t)
+			f, l := newSingleNode(t)
 			out := put(t, f, l, name("old"), ts, 1)
 			if ts < -maxTimestamp {
 				require.Equal(t, map[Reason]int{Invalid: 1}, out.Refused)
@@ -62,8 +62,9 @@ func TestAbsurdTimestamps(t *testing.T) {
 			require.Equal(t, 1+out.Floats, strings.Count(dump(t, f), "\n"))
 		})
 	}
-	for _, ts := range []int64{maxTimestamp, maxTimestamp + 1, math.MaxInt64} { // a Proposer that does not refuse the far future
-		f, l := alone(t)
+	// As if the proposer did not reject timestamps in the far future.
+	for _, ts := range []int64{maxTimestamp, maxTimestamp + 1, math.MaxInt64} {
+		f, l := newSingleNode(t)
 		put(t, f, l, name("future"), ts, 1)
 		require.NoError(t, f.Err())
 		f.Storage().Freeze()
@@ -72,7 +73,7 @@ func TestAbsurdTimestamps(t *testing.T) {
 	}
 }
 
-func TestSame(t *testing.T) {
+func TestSampleSame(t *testing.T) {
 	nan, stale := math.NaN(), math.Float64frombits(value.StaleNaN)
 	h, gauge := tsdbutil.GenerateTestHistogram(1), tsdbutil.GenerateTestGaugeHistogram(1)
 	padded := h.Copy()
@@ -82,12 +83,12 @@ func TestSame(t *testing.T) {
 	for _, d := range padded.PositiveBuckets[:len(padded.PositiveBuckets)-1] {
 		sum += d
 	}
-	padded.PositiveBuckets[len(padded.PositiveBuckets)-1] = -sum // an empty bucket
+	padded.PositiveBuckets[len(padded.PositiveBuckets)-1] = -sum // An empty bucket.
 	hinted := h.Copy()
 	hinted.CounterResetHint = histogram.CounterReset
 	fh := tsdbutil.GenerateTestFloatHistogram(1)
 	list := []struct {
-		class int // samples of one class are the same
+		class int // Samples are the same if and only if their classes are equal.
 		x     sample
 	}{
 		{1, sample{V: 1}},
@@ -117,10 +118,10 @@ func TestSame(t *testing.T) {
 	}
 }
 
-// One request may hold the histograms of a series and the float stale marker
-// that ends it. Positions, and so the decisions, go by section: floats first.
+// A request may contain both the histograms of a series and a float stale marker after them. The
+// entry lists floats first, but the marker must not make the histograms out of order.
 func TestHistogramsBeforeAStaleMarkerInOneRequest(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	out := commit(t, f, l, func(b *Batch) {
 		b.Series(name("h"))
 		b.Add(storage.Sample{T: base, H: tsdbutil.GenerateTestHistogram(1)})

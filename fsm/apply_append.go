@@ -135,7 +135,9 @@ func (a *appendOp) applySamples(e *entry.Append) error {
 	t := a.f.table.Load()
 	for _, s := range e.Series {
 		hash := t.Hash(s.Labels)
-		a.fresh = append(a.fresh, freshSeries{labels: s.Labels, hash: hash, s: t.ByHash(hash, s.Labels), invalid: !storage.Storable(s.Labels)})
+		a.fresh = append(a.fresh, freshSeries{
+			labels: s.Labels, hash: hash, s: t.ByHash(hash, s.Labels), invalid: !storage.Storable(s.Labels),
+		})
 	}
 	mixed := e.Mixed()
 	var all []pendingSample

@@ -75,8 +75,8 @@ func (a *appendOp) tryFloat(p *table.Page, id uint64, x *record.RefSample) (done
 // isSimpleAppend reports whether x would be admitted as the newest sample of a float series without
 // changing the type or owner of the series.
 func (a *appendOp) isSimpleAppend(p *table.Page, id uint64, x *record.RefSample) bool {
-	return x.T > max(p.LastT(id).Load(), a.f.storedTo) && x.T >= a.f.minValidTime && storage.ValidTime(x.T) && x.ST == 0 && !value.IsStaleNaN(x.V) &&
-		p.Kind(id) == table.Float && p.Owner(id) == a.owner
+	return x.T > max(p.LastT(id).Load(), a.f.storedTo) && x.T >= a.f.minValidTime && storage.ValidTime(x.T) &&
+		x.ST == 0 && !value.IsStaleNaN(x.V) && p.Kind(id) == table.Float && p.Owner(id) == a.owner
 }
 
 // tryReplicaFloat is like tryFloat for a sample from an HA replica. Zero values take the slow path,

@@ -16,8 +16,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// BenchmarkApply applies entries with a sample for each of 2000 series. It tells the time of the processor, which others on the machine
-// change less.
+// BenchmarkApply applies entries with one sample for each of 2000 series. It reports CPU time,
+// which depends less on other load on the machine than wall time does.
 func BenchmarkApply(b *testing.B) {
 	for _, series := range []int{10_000, 200_000} {
 		b.Run(fmt.Sprint(series), func(b *testing.B) {
@@ -47,9 +47,9 @@ func BenchmarkApply(b *testing.B) {
 				}
 				encoded := e.Encode()
 				index++
-				begin := cpu()
+				begin := cpuTime()
 				r := f.Apply(index, 1, encoded)
-				spent += cpu() - begin
+				spent += cpuTime() - begin
 				require.Empty(b, r.Refused)
 			}
 			b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N)/batch, "ns/sample")
@@ -57,8 +57,8 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// cpu is what the process has used so far.
-func cpu() time.Duration {
+// cpuTime returns the CPU time that the process has used so far.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())

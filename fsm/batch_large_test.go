@@ -23,8 +23,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// decoded returns the appends of a log from index n on.
-func decoded(t *testing.T, l *raftLog, n int) []*entry.Append {
+// decodeAppends decodes the entries of l, skipping the first n. All of them must be appends.
+func decodeAppends(t *testing.T, l *raftLog, n int) []*entry.Append {
 	var out []*entry.Append
 	for _, b := range l.entries[n:] {
 		k, p, err := entry.Open(b)
@@ -37,7 +37,7 @@ func decoded(t *testing.T, l *raftLog, n int) []*entry.Append {
 	return out
 }
 
-// requireBounded checks the size of entries, and that each series is in one.
+// requireBounded checks that the entries respect the size limits and that no series spans two.
 func requireBounded(t *testing.T, es []*entry.Append) {
 	t.Helper()
 	home := map[string]int{}
@@ -63,14 +63,14 @@ func requireBounded(t *testing.T, es []*entry.Append) {
 	}
 }
 
-func TestBatchCutBySamples(t *testing.T) {
-	f, l := alone(t)
+func TestBatchSplitBySampleCount(t *testing.T) {
+	f, l := newSingleNode(t)
 	setWindow(t, l, time.Hour)
-	const series, each = 70, 600 // 42000 samples: three entries
+	const series, each = 70, 600 // 42,000 samples need three entries.
 	fill := func(shift int64) func(*Batch) {
 		return func(b *Batch) {
 			for k := range each {
-				for i := range series { // a series' samples lie far apart
+				for i := range series { // Interleave the samples of the series.
 					b.Series(labels.FromStrings(model.MetricNameLabel, "m", "i", fmt.Sprint(i)))
 					ts := base + shift + int64(each-k)
 					switch i % 10 {
@@ -89,26 +89,28 @@ func TestBatchCutBySamples(t *testing.T) {
 			b.Metadata("m", metadata.Metadata{Help: fmt.Sprint("help ", shift)})
 		}
 	}
-	for _, shift := range []int64{0, 1000} { // first with labels, then by id
+	// The first batch identifies series by labels, and the second by ID.
+	for _, shift := range []int64{0, 1000} {
 		n := l.len()
 		out := commit(t, f, l, fill(shift))
 		require.Equal(t, 56*each, out.Floats)
 		require.Equal(t, 14*each, out.Histograms)
 		require.Equal(t, series, out.Exemplars)
 		require.Empty(t, out.Refused)
-		es := decoded(t, l, n)
+		es := decodeAppends(t, l, n)
 		require.GreaterOrEqual(t, len(es), 3)
 		requireBounded(t, es)
 	}
-	require.Equal(t, 2*series*each, strings.Count(dump(t, f), "="+"")-2*series, "all is stored") // two labels a series
+	// Each series has two labels, which also contain "=".
+	require.Equal(t, 2*series*each, strings.Count(dump(t, f), "="+"")-2*series, "all samples must be stored")
 	require.Len(t, f.MetricMetadata()["m"], 2)
 	require.EqualValues(t, series, f.table.Load().N.Load())
 }
 
-// One series with more samples than an entry should have stays whole: an entry
-// decides on its samples in order.
+// A series with more samples than fit into an entry is not split, because its samples must be
+// applied in order.
 func TestBatchOneLongSeries(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	n := l.len()
 	out := commit(t, f, l, func(b *Batch) {
 		for i := range entry.MaxSamples + 100 {
@@ -119,12 +121,12 @@ func TestBatchOneLongSeries(t *testing.T) {
 		b.Add(storage.Sample{T: base, V: 1})
 	})
 	require.Equal(t, entry.MaxSamples+101, out.Floats)
-	require.Len(t, decoded(t, l, n), 2)
+	require.Len(t, decodeAppends(t, l, n), 2)
 }
 
-// A request that repeats itself costs no more than one that does not.
+// Repeated samples in a request must not make the commit disproportionately slow.
 func TestBatchManyDuplicatesOfKnownSeries(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	const series = 10_000
 	fill := func(ts int64, times int) func(*Batch) {
 		return func(b *Batch) {
@@ -153,12 +155,12 @@ func TestBatchManyDuplicatesOfKnownSeries(t *testing.T) {
 	case out := <-done:
 		require.Equal(t, 2*series, out.Floats)
 	case <-ctx.Done():
-		t.Fatal("a commit takes time with the square of the duplicates")
+		t.Fatal("commit timed out; it probably takes quadratic time in the number of duplicates")
 	}
 }
 
 func TestSeriesByKey(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	x := labels.FromStrings(model.MetricNameLabel, "x", "a", "b")
 	key := seriesKey(x)
 	b := f.NewBatch()
@@ -179,7 +181,7 @@ func TestSeriesByKey(t *testing.T) {
 	put(t, f, l, name("late"), base+7_200_000, 1)
 	l.apply(t, entry.EncodeCutoff(storage.NoTime))
 	commit(t, f, l, func(b *Batch) {
-		require.False(t, b.SeriesByKey(key), "the series is dropped")
+		require.False(t, b.SeriesByKey(key), "the series was dropped")
 		b.Series(x)
 		b.Add(storage.Sample{T: base + 7_200_000, V: 2})
 	})
@@ -188,9 +190,9 @@ func TestSeriesByKey(t *testing.T) {
 	b.Release()
 }
 
-// Many writers, retries and deletes at once, one applier.
+// Several writers commit samples, retries and deletes concurrently.
 func TestBatchConcurrent(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	setWindow(t, l, time.Hour)
 	const writers, rounds = 8, 40
 	var wg sync.WaitGroup
@@ -199,7 +201,7 @@ func TestBatchConcurrent(t *testing.T) {
 			own, shared := name(fmt.Sprint("w", w)), name("shared")
 			keys := [][]byte{seriesKey(own), seriesKey(shared)}
 			for i := range rounds {
-				for range 2 { // the second is a retry
+				for range 2 { // The second iteration is a retry.
 					out := commit(t, f, l, func(b *Batch) {
 						for k, ls := range []labels.Labels{own, shared} {
 							if !b.SeriesByKey(keys[k]) {
@@ -215,7 +217,7 @@ func TestBatchConcurrent(t *testing.T) {
 					}
 				}
 				if i%10 == 9 {
-					l.apply(t, entry.EncodeDelete(entry.Delete{ID: fmt.Sprint(w, i), Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "other")}, Maxt: base}))
+					l.apply(t, entry.EncodeDelete(entry.Delete{ID: fmt.Sprint(w, i), Selectors: selectMetric("other"), Maxt: base}))
 				}
 			}
 		})

@@ -37,7 +37,10 @@ type Outcome struct {
 // Join merges the outcome of another batch into o.
 func (o *Outcome) Join(x Outcome) {
 	o.Index, o.Advice = max(o.Index, x.Index), cmp.Or(o.Advice, x.Advice)
-	o.Floats, o.Histograms, o.Exemplars, o.RefusedExemplars = o.Floats+x.Floats, o.Histograms+x.Histograms, o.Exemplars+x.Exemplars, o.RefusedExemplars+x.RefusedExemplars
+	o.Floats += x.Floats
+	o.Histograms += x.Histograms
+	o.Exemplars += x.Exemplars
+	o.RefusedExemplars += x.RefusedExemplars
 	o.RefusedSamples = append(o.RefusedSamples, x.RefusedSamples...)
 	for r, n := range x.Refused {
 		if o.Refused == nil {
@@ -105,11 +108,13 @@ func (b *Batch) Start(began, t int64, h *histogram.Histogram, fh *histogram.Floa
 	switch {
 	case fh != nil:
 		x.FH = &histogram.FloatHistogram{
-			CounterResetHint: histogram.CounterReset, Schema: fh.Schema, ZeroThreshold: fh.ZeroThreshold, CustomValues: fh.CustomValues,
+			CounterResetHint: histogram.CounterReset, Schema: fh.Schema,
+			ZeroThreshold: fh.ZeroThreshold, CustomValues: fh.CustomValues,
 		}
 	case h != nil:
 		x.H = &histogram.Histogram{
-			CounterResetHint: histogram.CounterReset, Schema: h.Schema, ZeroThreshold: h.ZeroThreshold, CustomValues: h.CustomValues,
+			CounterResetHint: histogram.CounterReset, Schema: h.Schema,
+			ZeroThreshold: h.ZeroThreshold, CustomValues: h.CustomValues,
 		}
 	}
 	to, ref := b.target()

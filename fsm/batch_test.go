@@ -22,30 +22,19 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-func alone(t testing.TB) (*FSM, *raftLog) {
-	f := newFSM(t, "")
-	l := newLog(f)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: 100}))
-	return f, l
-}
-
-func setWindow(t testing.TB, l *raftLog, d time.Duration) {
-	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: 100, OutOfOrderWindow: d}))
-}
-
 func TestBatchVerdicts(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	x := name("x")
 	require.Equal(t, 1, put(t, f, l, x, base, 1).Floats)
 	require.Equal(t, 1, put(t, f, l, x, base+60_000, 2).Floats)
 
 	out := commit(t, f, l, func(b *Batch) {
 		b.Series(x)
-		b.Add(storage.Sample{T: base + 30_000, V: 3})    // out of order
-		b.Add(storage.Sample{T: base, V: 9})             // another value
-		b.Add(storage.Sample{T: base + 90_000, V: 4})    // fine
-		b.Add(storage.Sample{T: base - 3_600_001, V: 5}) // below the horizon
-		b.Refuse(base+1e9, OutOfBounds)                  // the caller's own
+		b.Add(storage.Sample{T: base + 30_000, V: 3})    // Out of order.
+		b.Add(storage.Sample{T: base, V: 9})             // A different value.
+		b.Add(storage.Sample{T: base + 90_000, V: 4})    // Accepted.
+		b.Add(storage.Sample{T: base - 3_600_001, V: 5}) // Below the horizon.
+		b.Refuse(base+1e9, OutOfBounds)                  // Rejected by the caller.
 	})
 	require.Equal(t, 1, out.Floats)
 	require.Equal(t, map[Reason]int{OutOfOrder: 1, Duplicate: 1, TooOld: 1, OutOfBounds: 1}, out.Refused)
@@ -60,7 +49,7 @@ func TestBatchVerdicts(t *testing.T) {
 		b.Series(x)
 		b.Add(storage.Sample{T: base + 30_000, V: 3})
 		b.Add(storage.Sample{T: base - 3_600_001, V: 5})
-		b.Add(storage.Sample{T: base + 90_000 - 7_200_001, V: 6}) // below the window
+		b.Add(storage.Sample{T: base + 90_000 - 7_200_001, V: 6}) // Older than the out-of-order window.
 	})
 	require.Equal(t, 2, out.Floats)
 	require.Equal(t, map[Reason]int{TooOld: 1}, out.Refused)
@@ -68,7 +57,7 @@ func TestBatchVerdicts(t *testing.T) {
 }
 
 func TestBatchRetry(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	fill := func(b *Batch) {
 		b.Series(name("x"))
 		b.Add(storage.Sample{T: base, V: 1})
@@ -81,15 +70,15 @@ func TestBatchRetry(t *testing.T) {
 	require.Equal(t, 2, first.Floats)
 	require.Equal(t, 2, first.Histograms)
 	n := l.len()
-	for range 2 { // also once the samples are in blocks
+	for range 2 { // In the second iteration, the samples are in blocks.
 		reads := l.reads
 		out := commit(t, f, l, fill)
 		require.Equal(t, 2, out.Floats)
 		require.Equal(t, 2, out.Histograms)
 		require.Empty(t, out.Refused)
-		require.Equal(t, n, l.len(), "a retry does not go into the log")
+		require.Equal(t, n, l.len(), "a retry must not be appended to the log")
 		require.Equal(t, reads+1, l.reads)
-		require.EqualValues(t, n, out.Index, "a read at Index sees the samples")
+		require.EqualValues(t, n, out.Index, "a read at Index must see the samples")
 		f.Storage().Freeze()
 		_, err := f.Storage().FlushOne()
 		require.NoError(t, err)
@@ -97,21 +86,21 @@ func TestBatchRetry(t *testing.T) {
 	reads := l.reads
 	require.Equal(t, map[Reason]int{Duplicate: 1}, put(t, f, l, name("x"), base, 2).Refused)
 	require.Equal(t, n, l.len())
-	require.Equal(t, reads+1, l.reads, "what the node's own state decides is confirmed like a retry")
+	require.Equal(t, reads+1, l.reads, "a local rejection must be confirmed with a read index, like a retry")
 }
 
-// The lagging node has the sample and has not applied the delete: a write that
-// was sent after the delete must be stored.
+// A lagging node still has a sample because it has not applied the delete. A write of that sample
+// that was sent after the delete must be stored, not treated as a retry.
 func TestBatchRetryAfterDelete(t *testing.T) {
 	for _, kind := range []string{"delete", "cutoff"} {
 		t.Run(kind, func(t *testing.T) {
-			f, l := alone(t)
+			f, l := newSingleNode(t)
 			setWindow(t, l, 24*time.Hour)
 			b := newFSM(t, "")
 			put(t, f, l, name("x"), base, 1)
 			put(t, f, l, name("x"), base+7_200_000, 1)
 			l.catchUp(b)
-			erase := entry.EncodeDelete(entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "x")}, Mint: base, Maxt: base})
+			erase := entry.EncodeDelete(entry.Delete{ID: "d", Selectors: selectMetric("x"), Mint: base, Maxt: base})
 			want := "0=1 7200000=1"
 			if kind == "cutoff" {
 				erase, want = entry.EncodeCutoff(base+1), "7200000=1"
@@ -120,7 +109,7 @@ func TestBatchRetryAfterDelete(t *testing.T) {
 			l.onRead = func() { l.catchUp(b) }
 			n := l.len()
 			out := put(t, b, l, name("x"), base, 1)
-			require.Equal(t, n+1, l.len(), "the sample must go into the log")
+			require.Equal(t, n+1, l.len(), "the sample must be appended to the log")
 			require.Equal(t, want, floatsOf(t, f, name("x")))
 			if kind == "cutoff" {
 				require.Equal(t, map[Reason]int{TooOld: 1}, out.Refused)
@@ -134,11 +123,11 @@ func TestBatchRetryAfterDelete(t *testing.T) {
 }
 
 func TestBatchDuplicatesInRequest(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	put(t, f, l, name("known"), base-1, 0)
 	for _, series := range []string{"known", "fresh"} {
 		out := commit(t, f, l, func(b *Batch) {
-			for range 2 { // a request may name a series twice
+			for range 2 { // A request may contain a series twice.
 				b.Series(name(series))
 				b.Add(storage.Sample{T: base + 2, V: 5})
 				b.Add(storage.Sample{T: base, V: 1})
@@ -149,19 +138,18 @@ func TestBatchDuplicatesInRequest(t *testing.T) {
 				b.Add(storage.Sample{T: base + 3, FH: tsdbutil.GenerateTestFloatHistogram(2)})
 			}
 		})
-		require.Equal(t, 6, out.Floats, "accepted ones, retries within the request included")
+		require.Equal(t, 6, out.Floats, "accepted samples include repeats within the request")
 		require.Equal(t, 2, out.Histograms)
 		require.Equal(t, map[Reason]int{Duplicate: 6}, out.Refused)
 		require.Len(t, out.RefusedSamples, 6)
 		require.Contains(t, dump(t, f), `{__name__="`+series+`"}:`)
 	}
-	require.Equal(t, "0=1 2=5", floatsOf(t, f, name("fresh")), "the first wins")
+	require.Equal(t, "0=1 2=5", floatsOf(t, f, name("fresh")), "the first write must win")
 }
 
-// A series that becomes known while the batch is filled is one series all the
-// same.
+// If a series is created while a batch is being filled, the batch still treats it as one series.
 func TestBatchSeriesBecomesKnown(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	setWindow(t, l, time.Hour)
 	out := commit(t, f, l, func(b *Batch) {
 		b.Series(name("x"))
@@ -177,14 +165,14 @@ func TestBatchSeriesBecomesKnown(t *testing.T) {
 }
 
 func TestBatchUnknownIDs(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	b := newFSM(t, "")
 	for _, s := range []string{"x", "y", "h"} {
 		put(t, f, l, name(s), base, 1)
 	}
 	l.catchUp(b)
 	put(t, f, l, name("late"), base+7_200_000, 1)
-	l.apply(t, entry.EncodeCutoff(storage.NoTime)) // drops the idle series
+	l.apply(t, entry.EncodeCutoff(storage.NoTime)) // Drops the idle series.
 	require.EqualValues(t, 1, f.table.Load().N.Load())
 	out := commit(t, b, l, func(b *Batch) {
 		b.Series(name("x"))
@@ -195,7 +183,7 @@ func TestBatchUnknownIDs(t *testing.T) {
 		b.Series(name("new"))
 		b.Add(storage.Sample{T: base + 7_200_000, V: 3})
 		b.Series(name("y"))
-		b.Add(storage.Sample{T: base + 1000, V: 3}) // meanwhile too old
+		b.Add(storage.Sample{T: base + 1000, V: 3}) // Too old by now.
 	})
 	require.Equal(t, 2, out.Floats)
 	require.Equal(t, 1, out.Histograms)
@@ -207,27 +195,28 @@ func TestBatchUnknownIDs(t *testing.T) {
 	require.Len(t, ex, 1)
 }
 
-// The ids vanish, and the batch has the same series with labels too.
+// A series is dropped while a batch is being filled, so the batch refers to it both by ID and by
+// labels.
 func TestBatchUnknownIDAndLabels(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	put(t, f, l, name("x"), base, 1)
 	out := commit(t, f, l, func(b *Batch) {
 		b.Series(name("x"))
 		b.Add(storage.Sample{T: base + 7_200_000, V: 2})
 		put(t, f, l, name("late"), base+7_200_000, 1)
 		l.apply(t, entry.EncodeCutoff(storage.NoTime))
-		b.Series(name("x")) // no longer in the table
+		b.Series(name("x")) // No longer in the series table.
 		b.Add(storage.Sample{T: base + 7_200_000, V: 3})
 		b.Add(storage.Sample{T: base + 7_200_001, V: 4})
 	})
 	require.Equal(t, 2, out.Floats)
 	require.Equal(t, map[Reason]int{Duplicate: 1}, out.Refused)
-	require.EqualValues(t, 2, f.table.Load().N.Load(), "one id a label set")
+	require.EqualValues(t, 2, f.table.Load().N.Load(), "each label set must have only one ID")
 	require.Contains(t, floatsOf(t, f, name("x")), "7200001=4")
 }
 
-func TestBatchUnknownAgainAndAgain(t *testing.T) {
-	f, l := alone(t)
+func TestBatchGivesUpOnUnknownIDs(t *testing.T) {
+	f, l := newSingleNode(t)
 	put(t, f, l, name("x"), base, 1)
 	b := f.NewBatch()
 	b.Series(name("x"))
@@ -245,11 +234,16 @@ func (alwaysUnknown) Propose(context.Context, []byte) (Result, error) {
 
 func (alwaysUnknown) ReadIndex(context.Context) (uint64, error) { return 0, errors.New("unused") }
 
-func (refusing) Propose(context.Context, []byte) (Result, error) { return Result{Err: "stopped"}, nil }
-func (refusing) ReadIndex(context.Context) (uint64, error)       { return 0, nil }
+// stoppedProposer responds like a leader whose state machine has stopped.
+type stoppedProposer struct{}
+
+func (stoppedProposer) Propose(context.Context, []byte) (Result, error) {
+	return Result{Err: "stopped"}, nil
+}
+func (stoppedProposer) ReadIndex(context.Context) (uint64, error) { return 0, nil }
 
 func TestBatchLabels(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	var unsorted, twice labels.ScratchBuilder
 	unsorted.Add("b", "1")
 	unsorted.Add("a", "1")
@@ -275,12 +269,13 @@ func TestBatchLabels(t *testing.T) {
 }
 
 func TestBatchInvalidHistograms(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	n := l.len()
 	out := commit(t, f, l, func(b *Batch) {
 		b.Series(name("x"))
 		b.Add(storage.Sample{T: base, H: &histogram.Histogram{Schema: 100}})
-		b.Add(storage.Sample{T: base, H: &histogram.Histogram{Schema: 20, Count: 1, ZeroCount: 1}}) // known, but not for storage
+		// A reserved schema, which cannot be stored.
+		b.Add(storage.Sample{T: base, H: &histogram.Histogram{Schema: 20, Count: 1, ZeroCount: 1}})
 		b.Add(storage.Sample{T: base, FH: &histogram.FloatHistogram{PositiveSpans: []histogram.Span{{Length: 3}}}})
 	})
 	require.Equal(t, map[Reason]int{Invalid: 3}, out.Refused)
@@ -288,7 +283,7 @@ func TestBatchInvalidHistograms(t *testing.T) {
 }
 
 func TestBatchExemplarsAndMetadata(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	m := metadata.Metadata{Type: "gauge", Help: "help"}
 	fill := func(b *Batch) {
 		b.Series(name("x"))
@@ -305,17 +300,17 @@ func TestBatchExemplarsAndMetadata(t *testing.T) {
 
 	n := l.len()
 	commit(t, f, l, func(b *Batch) { b.Metadata("x", m) })
-	require.Equal(t, n, l.len(), "known metadata is not written again")
+	require.Equal(t, n, l.len(), "known metadata must not be written again")
 	commit(t, f, l, func(b *Batch) { b.Metadata("y", m) })
 	require.Equal(t, n+1, l.len())
 	require.Contains(t, f.MetricMetadata(), "y")
 
 	l.apply(t, entry.EncodeSettings(entry.Settings{}))
-	require.Zero(t, commit(t, f, l, fill).Exemplars, "no exemplars without a place for them")
+	require.Zero(t, commit(t, f, l, fill).Exemplars, "exemplars must be rejected if MaxExemplars is 0")
 }
 
 func TestBatchErrors(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	put(t, f, l, name("x"), base, 1)
 	no := errors.New("no leader")
 	try := func(ctx context.Context, p Proposer, ts int64) (Outcome, error) {
@@ -325,22 +320,19 @@ func TestBatchErrors(t *testing.T) {
 		b.Add(storage.Sample{T: ts, V: 1})
 		return b.Commit(ctx, p)
 	}
-	l.refuse = no
+	l.proposeErr = no
 	out, err := try(t.Context(), l, base+1)
 	require.ErrorIs(t, err, no)
 	require.Equal(t, Outcome{}, out)
 	_, err = try(t.Context(), alwaysUnknown{}, base)
-	require.ErrorContains(t, err, "unused", "an error of ReadIndex")
+	require.ErrorContains(t, err, "unused", "the error from ReadIndex must be returned")
 
-	ahead := &raftLog{leader: f, entries: make([][]byte, 100)} // its index is never applied here
+	ahead := &raftLog{leader: f, entries: make([][]byte, 100)} // Its read index is never applied by f.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err = try(ctx, ahead, base)
 	require.ErrorIs(t, err, context.Canceled)
 
-	_, err = try(t.Context(), refusing{}, base+1)
+	_, err = try(t.Context(), stoppedProposer{}, base+1)
 	require.ErrorContains(t, err, "stopped")
 }
-
-// refusing answers like a node whose state machine stopped.
-type refusing struct{}

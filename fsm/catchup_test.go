@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -19,8 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// catchUp makes a snapshot directory from the offered one in dir and from base, as a
-// node does over the network.
+// catchUp assembles a snapshot directory from the leader's snapshot in dir and the follower's own
+// snapshot base, as a follower does over the network.
 func catchUp(t testing.TB, dir string, base *snapshot.Base) (string, *snapshot.CatchUp) {
 	t.Helper()
 	m, err := snapshot.ReadManifest(dir)
@@ -44,9 +42,9 @@ func openBase(t testing.TB, dir string) *snapshot.Base {
 	return b
 }
 
-// chain is a leader with blocks of two partitions each, and a follower that has the
-// state before the last of them.
-func chain(t *testing.T, blocks int) (leader, follower *FSM, l *raftLog) {
+// leaderAndFollower returns a leader that has flushed the given number of blocks, and a follower
+// that has applied all entries except the one with the last block's sample.
+func leaderAndFollower(t *testing.T, blocks int) (leader, follower *FSM, l *raftLog) {
 	leader, follower = newFSM(t, ""), newFSM(t, "")
 	l = newLog(leader)
 	l.apply(t, entry.EncodeSettings(entry.Settings{OutOfOrderWindow: 100 * time.Hour, ClusterID: "c"}))
@@ -62,10 +60,11 @@ func chain(t *testing.T, blocks int) (leader, follower *FSM, l *raftLog) {
 	return leader, follower, l
 }
 
-// A clean that a node has missed, and that is not in the log any more, is made up for.
+// A node that catches up from a snapshot runs the tombstone cleanups that it has missed, even
+// though their entries are no longer in the log.
 func TestCatchUpCleans(t *testing.T) {
-	for _, early := range []bool{false, true} { // whether it knew of the delete before
-		leader, follower, l := chain(t, 3)
+	for _, early := range []bool{false, true} { // Whether the follower has applied the delete.
+		leader, follower, l := leaderAndFollower(t, 3)
 		l.apply(t, entry.EncodeSettings(entry.Settings{OutOfOrderWindow: 100 * time.Hour, ClusterID: "c"}))
 		put(t, leader, l, name("x"), base, 1)
 		l.catchUp(follower)
@@ -78,7 +77,7 @@ func TestCatchUpCleans(t *testing.T) {
 			}
 		}
 		own := persist(t, follower)
-		l.apply(t, entry.EncodeDelete(entry.Delete{ID: "d", Mint: 0, Maxt: 2 * base, Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "x")}}))
+		l.apply(t, entry.EncodeDelete(entry.Delete{ID: "d", Mint: 0, Maxt: 2 * base, Selectors: selectMetric("x")}))
 		if early {
 			l.catchUp(follower)
 			own = persist(t, follower)
@@ -94,29 +93,30 @@ func TestCatchUpCleans(t *testing.T) {
 		index, _ := leader.Applied()
 		require.NoError(t, waitTask(t, follower, fmt.Sprint("catch-up-", index)))
 		require.Zero(t, tombstones(follower))
-		require.Equal(t, whole(t, leader), whole(t, follower))
+		require.Equal(t, describeState(t, leader), describeState(t, follower))
 
-		again := newFSM(t, dst) // if the process dies meanwhile
+		again := newFSM(t, dst) // As if the process had crashed during the cleanup.
 		require.NoError(t, waitTask(t, again, fmt.Sprint("catch-up-", index)))
 		require.Zero(t, tombstones(again))
 		idle := newFSM(t, persist(t, again))
-		require.ErrorIs(t, idle.WaitTask(t.Context(), fmt.Sprint("catch-up-", index)), ErrUnknownTask, "once")
+		require.ErrorIs(t, idle.WaitTask(t.Context(), fmt.Sprint("catch-up-", index)), ErrUnknownTask, "the cleanup must run only once")
 	}
 
-	leader, follower, _ := chain(t, 3)
+	leader, follower, _ := leaderAndFollower(t, 3)
 	dst, _ := catchUp(t, persist(t, leader), openBase(t, persist(t, follower)))
 	require.NoError(t, follower.Restore(dst))
-	require.Empty(t, follower.tasks.results.jobs.known, "not for nothing")
+	require.Empty(t, follower.tasks.results.jobs.known, "no cleanup must run if none was missed")
 }
 
-// Blocks of the base that are damaged are replaced by those of the same time.
-func TestCatchUpReplacesDamage(t *testing.T) {
-	leader, follower, _ := chain(t, 6)
+// Corrupt blocks in the follower's snapshot are replaced by the leader's blocks for the same time
+// range.
+func TestCatchUpReplacesCorruptBlocks(t *testing.T) {
+	leader, follower, _ := leaderAndFollower(t, 6)
 	own, offer := persist(t, follower), persist(t, leader)
 	m, err := snapshot.ReadManifest(own)
 	require.NoError(t, err)
 	victim := m.Blocks[len(m.Blocks)-2]
-	bad := damage(t, own, filepath.Join(snapshot.BlocksName, victim.ULID.String(), "chunks", "000001"), func(b []byte) []byte {
+	bad := corruptCopy(t, own, filepath.Join(snapshot.BlocksName, victim.ULID.String(), "chunks", "000001"), func(b []byte) []byte {
 		b[len(b)-6] ^= 1
 		return b
 	})
@@ -126,33 +126,34 @@ func TestCatchUpReplacesDamage(t *testing.T) {
 	dst, c := catchUp(t, offer, b)
 	require.Len(t, c.Fetch, 2)
 	require.NoError(t, follower.Restore(dst))
-	require.Equal(t, whole(t, leader), whole(t, follower))
+	require.Equal(t, describeState(t, leader), describeState(t, follower))
 
-	_, err = snapshot.OpenBase(t.Context(), damage(t, own, snapshot.StateName, func(b []byte) []byte { b[9] ^= 1; return b }))
+	_, err = snapshot.OpenBase(t.Context(), corruptCopy(t, own, snapshot.StateName, func(b []byte) []byte { b[9] ^= 1; return b }))
 	require.ErrorIs(t, err, snapshot.ErrUnusable)
 }
 
-// What a base cannot tell, or what the offer no longer knows, makes it useless: all
-// is fetched then, which is always right.
-func TestCatchUpUselessBase(t *testing.T) {
-	leader, follower, l := chain(t, 3)
+// The follower's snapshot cannot be reused if the leader no longer has all deletes since then, if
+// it is newer, or if it is from another cluster. All blocks are then fetched, which is always
+// correct.
+func TestCatchUpWithUnusableBase(t *testing.T) {
+	leader, follower, l := leaderAndFollower(t, 3)
 	own := persist(t, follower)
 	for i := range maxLoggedDeletes + 1 {
-		l.apply(t, entry.EncodeDelete(entry.Delete{ID: fmt.Sprint(i), Mint: base, Maxt: base, Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "none")}}))
+		l.apply(t, entry.EncodeDelete(entry.Delete{ID: fmt.Sprint(i), Mint: base, Maxt: base, Selectors: selectMetric("none")}))
 	}
-	l.apply(t, entry.EncodeDelete(entry.Delete{ID: "x", Mint: base, Maxt: base, Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "a")}}))
+	l.apply(t, entry.EncodeDelete(entry.Delete{ID: "x", Mint: base, Maxt: base, Selectors: selectMetric("a")}))
 	offer := persist(t, leader)
 	dst, c := catchUp(t, offer, openBase(t, own))
 	require.Contains(t, c.Reason, "deletes")
 	require.Len(t, c.Fetch, 3)
 	require.NoError(t, follower.Restore(dst))
-	require.Equal(t, whole(t, leader), whole(t, follower))
+	require.Equal(t, describeState(t, leader), describeState(t, follower))
 
 	_, c = catchUp(t, own, openBase(t, offer))
 	require.Contains(t, c.Reason, "newer")
 
-	stranger := newFSM(t, "")
-	newLog(stranger).apply(t, entry.EncodeSettings(entry.Settings{ClusterID: "other"}))
-	_, c = catchUp(t, offer, openBase(t, persist(t, stranger)))
+	otherCluster := newFSM(t, "")
+	newLog(otherCluster).apply(t, entry.EncodeSettings(entry.Settings{ClusterID: "other"}))
+	_, c = catchUp(t, offer, openBase(t, persist(t, otherCluster)))
 	require.Contains(t, c.Reason, "cluster other")
 }

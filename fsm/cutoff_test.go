@@ -13,10 +13,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Lowering the cutoff reveals no expired sample, leaves the bucket's copy alone, and makes room for
-// an import of the same range.
+// Lowering the cutoff reveals no expired samples, does not affect the copy in the bucket, and
+// allows the same range to be imported again.
 func TestLowerCutoff(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	files := importFiles(t.TempDir())
 	f.SetImportFiles(files)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelOwnership}))
@@ -35,7 +35,7 @@ func TestLowerCutoff(t *testing.T) {
 	require.Empty(t, f.Values(HistoryChange), "the bucket keeps the expired samples")
 	require.Equal(t, fmt.Sprint(base+minute), string(f.Value(HistoryKept)))
 
-	l.apply(t, importInto(t, f, files, [3]int64{0, 0, 7}))
+	l.apply(t, importEntry(t, f, files, [3]int64{0, 0, 7}))
 	require.Equal(t, storage.ImportStats{Added: 1}, outcomeOfImport(t, f))
 	for _, f := range []*FSM{f, newFSM(t, persist(t, f))} {
 		require.Equal(t, "0=7 "+kept, floatsOf(t, f, seriesLabels(0)))
@@ -44,12 +44,12 @@ func TestLowerCutoff(t *testing.T) {
 
 // An import that overtakes a guarded cutoff is not dropped by it, also after a restart.
 func TestGuardedCutoffYieldsToImport(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	files := importFiles(t.TempDir())
 	f.SetImportFiles(files)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelOwnership}))
 	before, _ := f.Applied()
-	imported := l.apply(t, importInto(t, f, files, [3]int64{0, 0, 7})).Index
+	imported := l.apply(t, importEntry(t, f, files, [3]int64{0, 0, 7})).Index
 
 	f = newFSM(t, persist(t, f))
 	require.Empty(t, f.Apply(imported+1, 1, entry.EncodeGuardedCutoff(entry.GuardedCutoff{To: base + 1, Seen: before})).Err)

@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// digestNow computes a digest of the state as it is. Applier only.
+// digestNow computes a digest of the current state. It must be called from the apply goroutine.
 func (f *FSM) digestNow(mint, maxt int64) (DigestResult, error) {
 	f.store.Freeze()
 	s, err := f.Snapshot()
@@ -42,7 +42,8 @@ func digestOf(t testing.TB, f *FSM) DigestResult {
 	return r
 }
 
-// compareDigests runs last: a digest freezes, which the schedules decide.
+// compareDigests checks that all replicas have the same digest. It must run last, because a digest
+// freezes the memtable, which would disturb the replicas' schedules.
 func (w *twin) compareDigests() {
 	mint := w.now - 300*minute
 	for _, maxt := range []int64{1 << 50, w.now - 100*minute} {
@@ -69,13 +70,15 @@ func applyAll(t testing.TB, f *FSM, log [][]byte, after func(i int)) {
 	}
 }
 
-// TestDigestOfEmptyBuckets: a chunk may have to keep them, and where one begins is the node's own.
+// Empty histogram buckets must not affect the digest. A chunk may have to store them, and chunk
+// boundaries differ between nodes.
 func TestDigestOfEmptyBuckets(t *testing.T) {
 	log := [][]byte{entry.EncodeSettings(entry.Settings{OutOfOrderWindow: time.Hour})}
 	for k := range int64(8) {
 		e := &entry.Append{Series: []record.RefSeries{refSeries(0, labels.FromStrings(model.MetricNameLabel, "gaps"))}}
 		e.Fresh.Add(0, storage.Sample{T: base + k*30_000, H: &histogram.Histogram{
-			Count: uint64(2 + 3*k), Sum: 1, PositiveSpans: []histogram.Span{{Offset: 1, Length: 4}}, PositiveBuckets: []int64{1 + k, -1, 1 - k, -1 + k},
+			Count: uint64(2 + 3*k), Sum: 1, PositiveSpans: []histogram.Span{{Offset: 1, Length: 4}},
+			PositiveBuckets: []int64{1 + k, -1, 1 - k, -1 + k},
 		}})
 		log = append(log, e.Encode())
 	}
@@ -95,12 +98,12 @@ func TestDigestSeesEveryChange(t *testing.T) {
 	}
 	want := digest(func(*entry.Append, *entry.Settings) {})
 	for name, change := range map[string]func(*entry.Append, *entry.Settings){
-		"value":        func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats[0].V = math.Nextafter(1.5, 2) },
-		"sign of zero": func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats[0].V = math.Copysign(0, -1) },
-		"time":         func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats[0].T++ },
-		"stale":        func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats[1].V = math.NaN() },
-		"label":        func(e *entry.Append, _ *entry.Settings) { e.Series[0].Labels = labels.FromStrings("a", "b") },
-		"sample less":  func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats = e.Fresh.Floats[:2] },
+		"value":          func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats[0].V = math.Nextafter(1.5, 2) },
+		"sign of zero":   func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats[0].V = math.Copysign(0, -1) },
+		"time":           func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats[0].T++ },
+		"stale":          func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats[1].V = math.NaN() },
+		"label":          func(e *entry.Append, _ *entry.Settings) { e.Series[0].Labels = labels.FromStrings("a", "b") },
+		"missing sample": func(e *entry.Append, _ *entry.Settings) { e.Fresh.Floats = e.Fresh.Floats[:2] },
 		"count": func(e *entry.Append, _ *entry.Settings) {
 			e.Fresh.Histograms[0][0].H.Count++
 			e.Fresh.Histograms[0][0].H.ZeroCount++
@@ -132,10 +135,10 @@ func TestDigestSeesEveryChange(t *testing.T) {
 		require.Equal(t, want.Ranges, got.Ranges, name)
 	}
 	same := digest(func(e *entry.Append, _ *entry.Settings) {
-		h := e.Fresh.Histograms[0][0].H // the same buckets, spelled with an empty one
+		h := e.Fresh.Histograms[0][0].H // The same buckets, with an explicit empty one.
 		h.PositiveSpans, h.PositiveBuckets = []histogram.Span{{Offset: 0, Length: 4}}, []int64{1, 1, -2, 1}
 	})
-	require.Equal(t, want, same, "another layout of spans")
+	require.Equal(t, want, same, "the layout of spans must not affect the digest")
 }
 
 func waitDigest(t *testing.T, f *FSM, id string) DigestResult {
@@ -148,12 +151,12 @@ func waitDigest(t *testing.T, f *FSM, id string) DigestResult {
 }
 
 func TestDigestEntry(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	put(t, f, l, name("x"), base, 1)
 	put(t, f, l, name("x"), base+5_000, 2)
 	whole := []entry.TimeRange{{Mint: math.MinInt64, Maxt: math.MaxInt64}, {Mint: base, Maxt: base}}
 	index := l.apply(t, entry.EncodeDigest(entry.Digest{ID: "a", Hurry: true, Ranges: whole})).Index
-	put(t, f, l, name("x"), base+10_000, 3) // comes later, does not count
+	put(t, f, l, name("x"), base+10_000, 3) // Applied after the digest entry, so not included.
 	a := waitDigest(t, f, "a")
 	require.Empty(t, a.Err)
 	require.Equal(t, index, a.Index)
@@ -162,7 +165,7 @@ func TestDigestEntry(t *testing.T) {
 	_, err := f.WaitDigest(t.Context(), "b")
 	require.ErrorIs(t, err, ErrUnknownTask)
 
-	// One at a time. The first is made slow by its pace alone.
+	// Only one digest runs at a time. Simulate one that is still running.
 	f.digests.busy.Store(true)
 	l.apply(t, entry.EncodeDigest(entry.Digest{ID: "b"}))
 	b := waitDigest(t, f, "b")
@@ -174,9 +177,9 @@ func TestDigestEntry(t *testing.T) {
 		require.Empty(t, waitDigest(t, f, fmt.Sprint(i)).Err)
 	}
 	_, err = f.WaitDigest(t.Context(), "a")
-	require.ErrorIs(t, err, ErrUnknownTask, "only the newest results are kept")
+	require.ErrorIs(t, err, ErrUnknownTask, "only the newest results must be kept")
 
-	// A replay computes none, and so is not busy with an old one.
+	// Replayed digest entries are skipped, so they cannot block a new one.
 	g := newFSM(t, "")
 	g.SkipDigests(uint64(l.len()))
 	l.catchUp(g)
@@ -189,8 +192,8 @@ func TestDigestEntry(t *testing.T) {
 	require.Equal(t, want.StateHash, got.StateHash)
 }
 
-// A block that cannot be read is reported, and does not stop the node.
-func TestDigestOfDamagedBlock(t *testing.T) {
+// A digest reports a corrupt block, but does not stop the node.
+func TestDigestOfCorruptBlock(t *testing.T) {
 	f, l := fixedState(t)
 	files, err := filepath.Glob(filepath.Join(f.opts.Dir, "live", "*", "chunks", "000001"))
 	require.NoError(t, err)

@@ -15,8 +15,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// seeds adds the payloads of golden entries whose name starts with prefix.
-func seeds(f *testing.F, prefix string, cut func([]byte) []byte) {
+// addSeeds adds the golden files whose names start with prefix to the corpus, after passing each
+// through cut.
+func addSeeds(f *testing.F, prefix string, cut func([]byte) []byte) {
 	f.Helper()
 	files, err := os.ReadDir(goldenDir)
 	require.NoError(f, err)
@@ -27,11 +28,11 @@ func seeds(f *testing.F, prefix string, cut func([]byte) []byte) {
 	}
 }
 
-// FuzzAppend decodes payloads of append entries: never a panic, and what can be
-// decoded is encoded to something that means the same.
+// FuzzAppend checks that decoding an append payload never panics, and that a decoded payload
+// survives a round trip.
 func FuzzAppend(f *testing.F) {
-	seeds(f, "append", payloadOf)
-	for _, p := range hostileAppends() {
+	addSeeds(f, "append", payloadOf)
+	for _, p := range malformedAppends() {
 		f.Add(p)
 	}
 	var e, again entry.Append
@@ -47,38 +48,40 @@ func FuzzAppend(f *testing.F) {
 	})
 }
 
-// FuzzEntry applies whole entries, with a good checksum, after some good ones.
-// The state machine stops if Check says so, and only then; it must not panic, and
-// what it took must be readable.
+// FuzzEntry applies an arbitrary entry with a valid checksum after some valid entries. The state
+// machine must not panic, must stop if and only if Check rejects the entry, and must be able to
+// read back the samples that it accepted.
 func FuzzEntry(f *testing.F) {
-	seeds(f, "", func(b []byte) []byte { return b[:len(b)-entryTail] })
-	for _, p := range hostileAppends() {
+	addSeeds(f, "", func(b []byte) []byte { return b[:len(b)-entryTail] })
+	for _, p := range malformedAppends() {
 		f.Add(append([]byte{entryVersion, byte(entry.KindAppend)}, p...))
 	}
 	good := [][]byte{readGolden(f, "settings"), readGolden(f, "append-fresh")}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if len(body) > 1 && (entry.Kind(body[1]) == entry.KindUserSnapshot || entry.Kind(body[1]) == entry.KindDigest) {
-			return // needs no state: see FuzzSnapshot and FuzzDigest
+			return // Covered by FuzzSnapshot and FuzzDigest, which need no state.
 		}
 		m, err := Open(Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, "")
 		require.NoError(t, err)
 		defer m.Close()
 		m.SetImportFiles(noFiles{})
 		sealed := seal(append([]byte(nil), body...))
-		refused := m.Check(sealed)
+		checkErr := m.Check(sealed)
 		for i, e := range append(good, sealed, readGolden(t, "append"), entry.EncodeNoop()) {
 			r := m.Apply(uint64(i+1), 1, e)
 			m.Publish(uint64(i+1), 1)
 			require.Equal(t, m.Err() != nil, r.Err != "", "%s: %v", r.Err, m.Err())
 		}
-		if refused != nil || entry.Kind(body[1]) != entry.KindImport { // whose files nobody has
-			require.Equal(t, refused != nil, m.Err() != nil, "check: %v, apply: %v", refused, m.Err())
+		// A valid import fails too, because its files are missing.
+		if checkErr != nil || entry.Kind(body[1]) != entry.KindImport {
+			require.Equal(t, checkErr != nil, m.Err() != nil, "check: %v, apply: %v", checkErr, m.Err())
 		}
 		dump(t, m)
 	})
 }
 
-// fuzzKind decodes payloads of a kind of entry: what can be decoded passes check, and is encoded to something that means the same.
+// fuzzKind fuzzes the decoder of an entry kind. Every payload that decodes must pass check and
+// survive a round trip.
 func fuzzKind[T any](f *testing.F, k entry.Kind, encode func(T) []byte, check func(*testing.T, T)) {
 	f.Helper()
 	f.Fuzz(func(t *testing.T, p []byte) {
@@ -94,11 +97,11 @@ func fuzzKind[T any](f *testing.F, k entry.Kind, encode func(T) []byte, check fu
 	})
 }
 
-// FuzzSnapshot decodes the payload of a user snapshot and looks at its name,
-// which becomes a file name.
+// FuzzSnapshot decodes user snapshot entries and checks that a valid name is safe as a file name.
 func FuzzSnapshot(f *testing.F) {
-	seeds(f, "snapshot", payloadOf)
-	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}) // a string of 2^64-1 bytes
+	addSeeds(f, "snapshot", payloadOf)
+	// A string of 2^64-1 bytes.
+	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})
 	fuzzKind(f, entry.KindUserSnapshot, entry.EncodeUserSnapshot, func(t *testing.T, s entry.UserSnapshot) {
 		if isValidSnapshotName(s.Name) {
 			require.NotContains(t, s.Name, "/")
@@ -108,8 +111,9 @@ func FuzzSnapshot(f *testing.F) {
 }
 
 func FuzzDelete(f *testing.F) {
-	seeds(f, "delete", payloadOf)
-	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}) // a string of 2^64-1 bytes
+	addSeeds(f, "delete", payloadOf)
+	// A string of 2^64-1 bytes.
+	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})
 	f.Fuzz(func(t *testing.T, p []byte) {
 		d, err := decode[entry.Delete](entry.KindDelete, p)
 		if err != nil {
@@ -125,7 +129,7 @@ func FuzzDelete(f *testing.F) {
 }
 
 func FuzzResult(f *testing.F) {
-	seeds(f, "result", func(b []byte) []byte { return b })
+	addSeeds(f, "result", func(b []byte) []byte { return b })
 	f.Add([]byte{resultVersion, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r, again Result
@@ -140,32 +144,32 @@ func FuzzResult(f *testing.F) {
 }
 
 func FuzzDigest(f *testing.F) {
-	seeds(f, "digest", payloadOf)
-	f.Add([]byte{0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}) // 2^64-1 ranges
+	addSeeds(f, "digest", payloadOf)
+	f.Add([]byte{0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}) // 2^64-1 ranges.
 	fuzzKind(f, entry.KindDigest, entry.EncodeDigest, func(t *testing.T, d entry.Digest) {
 		require.LessOrEqual(t, len(d.Ranges), entry.MaxDigestRanges)
 	})
 }
 
 func FuzzGuardedCutoff(f *testing.F) {
-	seeds(f, "guarded-cutoff", payloadOf)
+	addSeeds(f, "guarded-cutoff", payloadOf)
 	fuzzKind(f, entry.KindGuardedCutoff, entry.EncodeGuardedCutoff, func(*testing.T, entry.GuardedCutoff) {})
 }
 
 func FuzzShipped(f *testing.F) {
-	seeds(f, "shipped", payloadOf)
-	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})    // 2^64-1 names
-	f.Add([]byte{0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}) // 2^64-1 positions
+	addSeeds(f, "shipped", payloadOf)
+	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})    // 2^64-1 names.
+	f.Add([]byte{0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}) // 2^64-1 positions.
 	fuzzKind(f, entry.KindShipped, entry.EncodeShipped, func(t *testing.T, s entry.Shipped) {
 		require.LessOrEqual(t, len(s.Positions), entry.MaxRemotes)
 		require.LessOrEqual(t, len(s.Forget), entry.MaxRemotes)
 	})
 }
 
-// FuzzImport decodes the payload of an import, whose files become names on the disk.
+// FuzzImport decodes import entries and checks that their file paths are safe to use on disk.
 func FuzzImport(f *testing.F) {
-	seeds(f, "import", payloadOf)
-	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01} // 2^64-1 blocks
+	addSeeds(f, "import", payloadOf)
+	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01} // 2^64-1 blocks.
 	f.Add(append(entry.AppendString(nil, "00000000000000aa"), huge...))
 	fuzzKind(f, entry.KindImport, entry.EncodeImport, func(t *testing.T, x entry.Import) {
 		for _, b := range x.Blocks {

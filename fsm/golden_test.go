@@ -27,12 +27,12 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew: only for a new format, old ones must stay readable")
+var update = flag.Bool("update", false, "rewrite the golden files; use only for a new format, because old formats must stay readable")
 
 const goldenDir = "testdata/golden"
 
-// golden compares b with the golden file, 32 bytes a line in hex, and returns
-// the file's bytes.
+// golden compares b with a golden file, which holds 32 bytes per line in hex, and returns the
+// file's bytes.
 func golden(t testing.TB, name string, b []byte) []byte {
 	t.Helper()
 	file := filepath.Join(goldenDir, name+".hex")
@@ -59,7 +59,7 @@ func readGolden(t testing.TB, name string) []byte {
 	return b
 }
 
-// goldenSamples fills every list of samples. The refs are first, first+1, ...
+// goldenSamples returns samples of every type, with consecutive refs starting at first.
 func goldenSamples(first uint64) entry.Samples {
 	h := &histogram.Histogram{
 		Schema: 1, ZeroThreshold: 0.001, ZeroCount: 2, Count: 9, Sum: 18.5,
@@ -97,18 +97,26 @@ func goldenSamples(first uint64) entry.Samples {
 	}
 }
 
-// goldenAppend has every section. Ids 1 to 6 are known once goldenFresh was
-// applied.
+// goldenAppend returns an entry with every type of sample, by ID and by labels. It uses the IDs 1
+// to 6, which exist once goldenFresh has been applied.
 func goldenAppend() *entry.Append {
 	e := &entry.Append{Known: goldenSamples(1), Fresh: goldenSamples(0)}
 	for i := range 6 {
-		e.Series = append(e.Series, refSeries(i, labels.FromStrings(model.MetricNameLabel, "new", "n", string(rune('a'+i)), "ünicode", "π")))
+		e.Series = append(e.Series, refSeries(i,
+			labels.FromStrings(model.MetricNameLabel, "new", "n", string(rune('a'+i)), "ünicode", "π")))
 	}
-	e.Metadata = []entry.Metadata{{Family: "new", Metadata: metadata.Metadata{Type: "counter", Unit: "seconds", Help: "Help, with ü."}}, {Family: "other", Metadata: metadata.Metadata{}}}
+	e.Metadata = []entry.Metadata{
+		{
+			Family:   "new",
+			Metadata: metadata.Metadata{Type: "counter", Unit: "seconds", Help: "Help, with ü."},
+		},
+		{Family: "other", Metadata: metadata.Metadata{}},
+	}
 	return e
 }
 
-// goldenStarts has start timestamps: of a run of samples, of none, and one that changes.
+// goldenStarts returns an entry with start timestamps that are shared by several samples, are
+// absent, or differ between samples.
 func goldenStarts() *entry.Append {
 	e := goldenAppend()
 	for i := range e.Known.Floats {
@@ -129,8 +137,8 @@ func goldenFresh() *entry.Append {
 	return e
 }
 
-// goldenClaim has a claim and nothing else.
-func goldenClaim() *entry.Append {
+// goldenWriteOptions returns an entry that has write options and nothing else.
+func goldenWriteOptions() *entry.Append {
 	return &entry.Append{Claim: entry.Claim{Term: 1, Owner: "ownër", Values: map[string][]byte{"a": {0, 255}, "b": nil, "c": {}}}}
 }
 
@@ -142,7 +150,10 @@ func goldenDelete() entry.Delete {
 }
 
 func goldenDigest() entry.Digest {
-	return entry.Digest{ID: "digest-1", Hurry: true, Ranges: []entry.TimeRange{{Mint: base, Maxt: base + 7_199_999}, {Mint: math.MinInt64, Maxt: math.MaxInt64}}}
+	return entry.Digest{
+		ID: "digest-1", Hurry: true,
+		Ranges: []entry.TimeRange{{Mint: base, Maxt: base + 7_199_999}, {Mint: math.MinInt64, Maxt: math.MaxInt64}},
+	}
 }
 
 func goldenShipped() entry.Shipped {
@@ -152,7 +163,10 @@ func goldenShipped() entry.Shipped {
 func goldenImport() entry.Import {
 	return entry.Import{ID: "00000000000000aa", Blocks: []blocks.Files{
 		{ULID: ulid.MustParse("01HZZZZZZZZZZZZZZZZZZZZZZZ"), MinTime: -base, MaxTime: base, Files: []blocks.File{
-			{Path: "chunks/000001", Size: 1 << 33, CRC32C: 0xdeadbeef}, {Path: "index", Size: 77, CRC32C: 1}, {Path: "meta.json", Size: 300}, {Path: "tombstones", Size: 9, CRC32C: 2},
+			{Path: "chunks/000001", Size: 1 << 33, CRC32C: 0xdeadbeef},
+			{Path: "index", Size: 77, CRC32C: 1},
+			{Path: "meta.json", Size: 300},
+			{Path: "tombstones", Size: 9, CRC32C: 2},
 		}},
 		{ULID: ulid.MustParse("01J00000000000000000000000"), MinTime: 5, MaxTime: 6, Files: []blocks.File{{Path: "index"}}},
 	}}
@@ -168,7 +182,8 @@ func TestGoldenAppend(t *testing.T) {
 	replica.Replica = "prometheus-ä"
 	for name, want := range map[string]*entry.Append{
 		"append-starts": goldenStarts(), "append-replica": replica,
-		"append": goldenAppend(), "append-fresh": goldenFresh(), "append-empty": {}, "append-claim": goldenClaim(), "append-scrape": scrape,
+		"append": goldenAppend(), "append-fresh": goldenFresh(), "append-empty": {}, "append-claim": goldenWriteOptions(),
+		"append-scrape": scrape,
 	} {
 		k, p, err := entry.Open(golden(t, name, want.Encode()))
 		require.NoError(t, err)
@@ -177,12 +192,12 @@ func TestGoldenAppend(t *testing.T) {
 		require.NoError(t, got.Decode(p))
 		require.Equal(t, entryText(want), entryText(&got), name)
 		require.Equal(t, want.Replica, got.Replica)
-		require.NoError(t, got.Decode(p), "the memory is used again")
+		require.NoError(t, got.Decode(p), "decoding must be able to reuse the buffer")
 		require.Equal(t, entryText(want), entryText(&got), name)
 	}
 }
 
-// goldenKind holds an entry against its golden file, and decodes that.
+// goldenKind compares an encoded entry with its golden file, and returns the decoded file.
 func goldenKind[T any](t *testing.T, name string, want entry.Kind, encoded []byte) T {
 	t.Helper()
 	k, p, err := entry.Open(golden(t, name, encoded))
@@ -205,11 +220,13 @@ func TestGoldenOtherKinds(t *testing.T) {
 	require.EqualValues(t, base, goldenKind[entry.ClockBack](t, "clock-back", entry.KindClockBack, entry.EncodeClockBack(base)))
 	require.EqualValues(t, base, goldenKind[entry.LowerCutoff](t, "lower-cutoff", entry.KindLowerCutoff, entry.EncodeLowerCutoff(base)))
 	guarded := entry.GuardedCutoff{To: base, Seen: 300}
-	require.Equal(t, guarded, goldenKind[entry.GuardedCutoff](t, "guarded-cutoff", entry.KindGuardedCutoff, entry.EncodeGuardedCutoff(guarded)))
+	require.Equal(t, guarded, goldenKind[entry.GuardedCutoff](t, "guarded-cutoff", entry.KindGuardedCutoff,
+		entry.EncodeGuardedCutoff(guarded)))
 	s := entry.UserSnapshot{ID: "snapshot-1", Name: "20260101T000000Z-1"}
 	require.Equal(t, s, goldenKind[entry.UserSnapshot](t, "snapshot", entry.KindUserSnapshot, entry.EncodeUserSnapshot(s)))
 	common := entry.UserSnapshot{ID: "snapshot-1", Name: "20260101T000000Z-1", Common: true}
-	require.Equal(t, common, goldenKind[entry.UserSnapshot](t, "snapshot-common", entry.KindCommonSnapshot, entry.EncodeUserSnapshot(common)))
+	require.Equal(t, common, goldenKind[entry.UserSnapshot](t, "snapshot-common", entry.KindCommonSnapshot,
+		entry.EncodeUserSnapshot(common)))
 	for name, x := range map[string]entry.Digest{"digest": goldenDigest(), "digest-state": {ID: "digest-2"}} {
 		require.Equal(t, x, goldenKind[entry.Digest](t, name, entry.KindDigest, entry.EncodeDigest(x)))
 	}
@@ -221,7 +238,8 @@ func TestGoldenOtherKinds(t *testing.T) {
 	for name, x := range map[string]entry.Import{"import": goldenImport(), "import-term": timed} {
 		require.Equal(t, x, goldenKind[entry.Import](t, name, entry.KindImport, entry.EncodeImport(x)))
 	}
-	require.Equal(t, goldenSettings(), goldenKind[entry.Settings](t, "settings", entry.KindSettings, entry.EncodeSettings(goldenSettings())))
+	require.Equal(t, goldenSettings(), goldenKind[entry.Settings](t, "settings", entry.KindSettings,
+		entry.EncodeSettings(goldenSettings())))
 	_, p, err := entry.Open(golden(t, "noop", entry.EncodeNoop()))
 	require.NoError(t, err)
 	require.Empty(t, p)
@@ -229,7 +247,12 @@ func TestGoldenOtherKinds(t *testing.T) {
 
 func goldenResults() map[string]Result {
 	return map[string]Result{
-		"result":         {Index: 1 << 40, Refused: []Refusal{{0, TooOld}, {7, OutOfOrder}, {300, Duplicate}, {1 << 31, Invalid}}, Exemplars: 300},
+		"result": {Index: 1 << 40, Refused: []Refusal{
+			{0, TooOld},
+			{7, OutOfOrder},
+			{300, Duplicate},
+			{1 << 31, Invalid},
+		}, Exemplars: 300},
 		"result-ok":      {Index: 7},
 		"result-unknown": {Index: 8, Unknown: true},
 		"result-late":    {Index: 8, Late: true},
@@ -246,15 +269,15 @@ func TestGoldenResult(t *testing.T) {
 		require.NoError(t, got.UnmarshalBinary(b))
 		require.Equal(t, want, got, name)
 		for i := range b {
-			require.Error(t, new(Result).UnmarshalBinary(b[:i]), "%s cut at %d", name, i)
+			require.Error(t, new(Result).UnmarshalBinary(b[:i]), "%s truncated to %d bytes", name, i)
 		}
-		require.Error(t, new(Result).UnmarshalBinary(append(b, 0)), "%s and a byte", name)
+		require.Error(t, new(Result).UnmarshalBinary(append(b, 0)), "%s with a trailing byte", name)
 		b[0]++
-		require.Error(t, new(Result).UnmarshalBinary(b), "%s of a newer version", name)
+		require.Error(t, new(Result).UnmarshalBinary(b), "%s with a newer version", name)
 	}
 }
 
-// The numbers of reasons travel between versions.
+// The numeric values of reasons are exchanged between versions and must not change.
 func TestGoldenReasons(t *testing.T) {
 	for i, want := range []string{"accepted", "too_old", "out_of_order", "duplicate", "out_of_bounds", "invalid", "not_owner", "too_many_series", "invalid"} {
 		require.Equal(t, want, Reason(i).String())
@@ -262,7 +285,8 @@ func TestGoldenReasons(t *testing.T) {
 	}
 }
 
-// entryText makes entries comparable: NaNs, and memory used again.
+// entryText formats an entry for comparison. Comparing the structs would fail on NaNs and on reused
+// buffers.
 func entryText(e *entry.Append) []string {
 	out := []string{}
 	for i, s := range []*entry.Samples{&e.Known, &e.Fresh} {

@@ -24,14 +24,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// deadline bounds every wait of a test: far above what any takes.
+// deadline limits every wait in a test. It is far longer than any wait should take.
 const deadline = 30 * time.Second
 
-// base is the time of the first sample in most tests, at the start of a 2 h
-// partition.
+// base is the timestamp of the first sample in most tests. It is the start of a two-hour partition.
 const base = int64(230_000) * 7_200_000
 
-// newFSM opens a state machine whose storage does nothing on its own.
+// newFSM opens a state machine whose storage does no background work.
 func newFSM(t testing.TB, from string) *FSM {
 	return openFSM(t, Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, from)
 }
@@ -44,19 +43,19 @@ func openFSM(t testing.TB, o Options, from string) *FSM {
 	return f
 }
 
-// raftLog is a Proposer without Raft: a log that the leader has applied, and that
-// followers apply when they are told to.
+// raftLog is a Proposer without Raft. The leader applies each entry immediately, and followers
+// apply entries when the test calls catchUp.
 type raftLog struct {
 	leader *FSM
 
-	// mu protects the following.
-	mu      sync.Mutex
-	entries [][]byte
-	reads   int
-	onRead  func()                   // runs in ReadIndex, before the answer
-	refuse  error                    // of Propose, instead of doing it
-	before  func(n int, e []byte)    // runs before the n-th entry is applied; mu is held
-	seen    func(e []byte, r Result) // runs after an entry is applied; mu is held
+	// mu protects the fields below.
+	mu          sync.Mutex
+	entries     [][]byte
+	reads       int
+	onRead      func()                   // Called by ReadIndex before it returns.
+	proposeErr  error                    // If set, Propose fails with this error.
+	beforeApply func(n int, e []byte)    // Called with mu held before entry n is applied.
+	afterApply  func(e []byte, r Result) // Called with mu held after an entry is applied.
 }
 
 func newLog(leader *FSM) *raftLog { return &raftLog{leader: leader} }
@@ -64,11 +63,11 @@ func newLog(leader *FSM) *raftLog { return &raftLog{leader: leader} }
 func (l *raftLog) Propose(_ context.Context, entry []byte) (Result, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.refuse != nil {
-		return Result{}, l.refuse
+	if l.proposeErr != nil {
+		return Result{}, l.proposeErr
 	}
-	if l.before != nil {
-		l.before(len(l.entries), entry)
+	if l.beforeApply != nil {
+		l.beforeApply(len(l.entries), entry)
 	}
 	return l.applyLocked(entry), nil
 }
@@ -78,8 +77,8 @@ func (l *raftLog) applyLocked(entry []byte) Result {
 	i := uint64(len(l.entries))
 	r := l.leader.Apply(i, 1, entry)
 	l.leader.Publish(i, 1)
-	if l.seen != nil {
-		l.seen(entry, r)
+	if l.afterApply != nil {
+		l.afterApply(entry, r)
 	}
 	return r
 }
@@ -116,7 +115,7 @@ func (l *raftLog) len() int {
 	return len(l.entries)
 }
 
-// catchUp applies to a follower what it has not applied yet.
+// catchUp applies the entries that the follower f has not applied yet.
 func (l *raftLog) catchUp(f *FSM) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -154,7 +153,12 @@ func equals(name, value string) []*labels.Matcher {
 	return []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, name, value)}
 }
 
-// dump lists all samples of f.
+// selectMetric returns the selectors of a delete that matches one metric name.
+func selectMetric(metric string) [][]*labels.Matcher {
+	return [][]*labels.Matcher{equals(model.MetricNameLabel, metric)}
+}
+
+// dump formats all samples in q.
 func dump(t testing.TB, q promstorage.Queryable) string {
 	t.Helper()
 	qr, err := q.Querier(-1<<50, 1<<50)
@@ -176,8 +180,7 @@ func dump(t testing.TB, q promstorage.Queryable) string {
 	return sb.String()
 }
 
-// floatsOf lists the float samples of one series as time=value, times counted
-// from base.
+// floatsOf formats the float samples of a series as time=value, with times relative to base.
 func floatsOf(t testing.TB, f *FSM, ls labels.Labels) string {
 	t.Helper()
 	qr, err := f.Querier(math.MinInt64, math.MaxInt64)
@@ -198,7 +201,7 @@ func floatsOf(t testing.TB, f *FSM, ls labels.Labels) string {
 	return strings.Join(out, " ")
 }
 
-// seriesKey is the key of labels, see Batch.SeriesByKey.
+// seriesKey returns the key of ls for Batch.SeriesByKey.
 func seriesKey(ls labels.Labels) []byte {
 	var key []byte
 	ls.Range(func(l labels.Label) {
@@ -209,7 +212,7 @@ func seriesKey(ls labels.Labels) []byte {
 	return key
 }
 
-// What the tests need to make entries by hand, and wrong ones.
+// The framing of an entry, for tests that build valid and invalid entries by hand.
 const (
 	entryVersion = 2
 	entryHead    = 2
@@ -230,4 +233,16 @@ func decode[T any](k entry.Kind, p []byte) (x T, err error) {
 		x = v.(T)
 	}
 	return x, err
+}
+
+// newSingleNode returns a state machine and a log for which it is the leader.
+func newSingleNode(t testing.TB) (*FSM, *raftLog) {
+	f := newFSM(t, "")
+	l := newLog(f)
+	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: 100}))
+	return f, l
+}
+
+func setWindow(t testing.TB, l *raftLog, d time.Duration) {
+	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: 100, OutOfOrderWindow: d}))
 }

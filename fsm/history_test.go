@@ -15,16 +15,17 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// While there is a list of blocks in the object storage, deletes are noted for it, also in snapshots, and their number is bounded.
-func TestNotesOfDeletes(t *testing.T) {
-	f, l := alone(t)
+// While the bucket has a block list, deletes are recorded as history changes. The changes survive a
+// snapshot, and their total size is limited.
+func TestDeletesAreRecordedAsHistoryChanges(t *testing.T) {
+	f, l := newSingleNode(t)
 	remove := func(value string) {
 		ms := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "a", value)}
 		l.apply(t, entry.EncodeDelete(entry.Delete{Selectors: [][]*labels.Matcher{ms}, Mint: 3, Maxt: 9}))
 	}
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelHistory}))
 	remove("x")
-	require.Empty(t, f.Values(HistoryChange), "there is no object storage")
+	require.Empty(t, f.Values(HistoryChange), "nothing must be recorded without a bucket")
 	f.values.put(map[string][]byte{HistoryBlocks: {0}})
 	remove("y")
 	notes := f.Values(HistoryPrefix)
@@ -45,5 +46,5 @@ func TestNotesOfDeletes(t *testing.T) {
 		f.recordChange(uint64(100+i), []byte(strings.Repeat("x", maxChangeBytes/3)))
 	}
 	keys := slices.Sorted(maps.Keys(f.Values(HistoryChange)))
-	require.Equal(t, []string{ChangeKey(102), ChangeKey(103), ChangeKey(104)}, keys, "the oldest are forgotten")
+	require.Equal(t, []string{ChangeKey(102), ChangeKey(103), ChangeKey(104)}, keys, "the oldest changes must be dropped")
 }

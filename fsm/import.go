@@ -62,7 +62,8 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 		return f.store.Import(dir, x.Blocks, func(st storage.ImportStats) {
 			f.metrics.imported.WithLabelValues("added").Add(float64(st.Added))
 			f.metrics.imported.WithLabelValues("duplicate").Add(float64(st.Refused))
-			f.logger.Info("Imported blocks", "id", x.ID, "index", index, "blocks", len(x.Blocks), "samples", st.Added, "duplicates", st.Refused)
+			f.logger.Info("Imported blocks", "id", x.ID, "index", index, "blocks", len(x.Blocks),
+				"samples", st.Added, "duplicates", st.Refused)
 			job.finish(st)
 		})
 	})
@@ -95,7 +96,8 @@ func (f *FSM) retryOSErrors(index uint64, step func() error) error {
 	if !isRetryable(err, 0) {
 		return err
 	}
-	f.logger.Error("Cannot apply log entry because of an operating system error; retrying", "index", index, "err", err, "advice", durable.Advice(err, f.opts.Dir))
+	f.logger.Error("Cannot apply log entry because of an operating system error; retrying",
+		"index", index, "err", err, "advice", durable.Advice(err, f.opts.Dir))
 	start := time.Now()
 	retry := time.Tick(osRetryInterval)
 	for isRetryable(err, time.Since(start)) {

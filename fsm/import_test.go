@@ -27,8 +27,9 @@ import (
 
 const importName = "00000000000000aa"
 
-// importInto makes an entry of one block of floats: series, time from base in minutes, value.
-func importInto(t *testing.T, f *FSM, files importFiles, rows ...[3]int64) []byte {
+// importEntry returns an import entry for one block of floats. Each row holds a series number, a
+// time in minutes after base, and a value.
+func importEntry(t *testing.T, f *FSM, files importFiles, rows ...[3]int64) []byte {
 	t.Helper()
 	block := map[int]map[int64]storage.Sample{}
 	for _, r := range rows {
@@ -42,7 +43,8 @@ func importInto(t *testing.T, f *FSM, files importFiles, rows ...[3]int64) []byt
 	return entry.EncodeImport(entry.Import{ID: importName, Blocks: []blocks.Files{p.Files}})
 }
 
-// outcomeOfImport compares what was imported with the rest, as the storage does in the background.
+// outcomeOfImport compares the imported samples with the existing ones, as storage does in the
+// background, and returns the result.
 func outcomeOfImport(t *testing.T, f *FSM) storage.ImportStats {
 	t.Helper()
 	for worked := true; worked; {
@@ -55,25 +57,25 @@ func outcomeOfImport(t *testing.T, f *FSM) storage.ImportStats {
 	return st
 }
 
-// A node that cannot get the files stops: it would differ from the others.
+// A node that cannot get the files of an import stops, because its state would otherwise diverge.
 func TestImportWithoutFiles(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	files := importFiles(t.TempDir())
-	entry := importInto(t, f, files, [3]int64{1, 0, 7})
+	entry := importEntry(t, f, files, [3]int64{1, 0, 7})
 	f.SetImportFiles(noFiles{})
-	require.Contains(t, l.propose(t, entry).Err, "nobody has them")
+	require.Contains(t, l.propose(t, entry).Err, "no node has the files")
 	require.ErrorContains(t, f.Err(), "files of import "+importName)
 }
 
 type noFiles struct{}
 
 func (noFiles) Ensure(context.Context, uint64, entry.Import) (string, error) {
-	return "", errors.New("nobody has them")
+	return "", errors.New("no node has the files")
 }
 
-// What no append could have written is not imported either.
-func TestPrepareImportRefuses(t *testing.T) {
-	f, _ := alone(t)
+// An import is rejected if it contains samples from the future, like an append, or is not a block.
+func TestPrepareImportRejectsInvalidBlocks(t *testing.T) {
+	f, _ := newSingleNode(t)
 	files := importFiles(t.TempDir())
 	p := prepare(t, f, string(files), map[int]map[int64]storage.Sample{1: {base: {T: base, V: 1}}})
 	src := filepath.Join(string(files), p.ULID.String())
@@ -82,11 +84,11 @@ func TestPrepareImportRefuses(t *testing.T) {
 		require.ErrorIs(t, err, storage.ErrImport)
 		require.ErrorContains(t, err, "future")
 		_, err = f.Storage().PrepareImport(t.Context(), t.TempDir(), t.TempDir(), math.MaxInt64, trusted)
-		require.ErrorIs(t, err, storage.ErrImport, "no block at all")
+		require.ErrorIs(t, err, storage.ErrImport, "the directory is not a block")
 	}
 }
 
-// smallDisk is a file system of its own, with room for a few megabytes and a few hundred files.
+// smallDisk mounts a file system with space for a few megabytes and a few hundred files.
 func smallDisk(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -94,8 +96,8 @@ func smallDisk(t *testing.T) string {
 	return dir
 }
 
-// fillNames makes files in dir until there is no room for one more.
-func fillNames(t *testing.T, dir string) {
+// exhaustInodes creates files in dir until the file system cannot hold another one.
+func exhaustInodes(t *testing.T, dir string) {
 	t.Helper()
 	require.NoError(t, os.Mkdir(dir, 0o777))
 	for i := 0; ; i++ {
@@ -108,8 +110,9 @@ func fillNames(t *testing.T, dir string) {
 	}
 }
 
-// waitsForRoom applies an entry on a full disk: it waits until filler, which it removes, is away.
-func waitsForRoom(t *testing.T, f *FSM, filler string, apply func()) {
+// requireWaitsForDiskSpace checks that apply blocks on a full disk, and completes once the
+// directory filler is removed.
+func requireWaitsForDiskSpace(t *testing.T, f *FSM, filler string, apply func()) {
 	t.Helper()
 	done := make(chan struct{})
 	go func() {
@@ -118,7 +121,7 @@ func waitsForRoom(t *testing.T, f *FSM, filler string, apply func()) {
 	}()
 	select {
 	case <-done:
-		require.FailNow(t, "the entry waits for nothing", "%v", f.Err())
+		require.FailNow(t, "the entry did not wait for disk space", "%v", f.Err())
 	case <-time.After(3 * osRetryInterval):
 	}
 	require.NoError(t, f.Err())
@@ -126,12 +129,12 @@ func waitsForRoom(t *testing.T, f *FSM, filler string, apply func()) {
 	select {
 	case <-done:
 	case <-time.After(deadline):
-		require.FailNow(t, "the entry still waits")
+		require.FailNow(t, "the entry is still waiting although disk space is available")
 	}
 	require.NoError(t, f.Err())
 }
 
-// A delete needs no room: it is there at once on a full disk, too.
+// A delete needs no disk space, so it takes effect immediately on a full disk.
 func TestDeleteOnFullDisk(t *testing.T) {
 	dir := smallDisk(t)
 	f := openFSM(t, Options{Dir: dir, Storage: storage.Options{Manual: true}}, "")
@@ -144,13 +147,13 @@ func TestDeleteOnFullDisk(t *testing.T) {
 
 	filetest.Fill(t, filepath.Join(dir, "filler"))
 	l.apply(t, entry.EncodeDelete(entry.Delete{Mint: base, Maxt: base + 500, Selectors: [][]*labels.Matcher{equals("__name__", "a")}}))
-	require.Equal(t, "1000=2", floatsOf(t, f, name("a")), "the sample after the deleted one")
+	require.Equal(t, "1000=2", floatsOf(t, f, name("a")), "only the sample after the deleted one must remain")
 	_, err = f.Storage().SettleOne()
 	require.NoError(t, err)
 	require.Equal(t, "1000=2", floatsOf(t, f, name("a")))
 }
 
-// An import waits for room, and gives what it gives on an empty disk.
+// An import waits for free disk space, and then has the same result as on an empty disk.
 func TestImportWaitsForRoom(t *testing.T) {
 	dir := smallDisk(t)
 	f := openFSM(t, Options{Dir: filepath.Join(dir, "data"), Storage: storage.Options{Manual: true}}, "")
@@ -158,16 +161,16 @@ func TestImportWaitsForRoom(t *testing.T) {
 	elsewhere, files := importFiles(t.TempDir()), importFiles(filepath.Join(dir, "imports"))
 	f.SetImportFiles(files)
 	put(t, f, l, seriesLabels(1), base+2*minute, 1)
-	entry := importInto(t, f, elsewhere, [3]int64{1, 1, 7}, [3]int64{1, 2, 7}, [3]int64{1, 3, 7})
+	entry := importEntry(t, f, elsewhere, [3]int64{1, 1, 7}, [3]int64{1, 2, 7}, [3]int64{1, 3, 7})
 	require.NoError(t, os.CopyFS(string(files), os.DirFS(string(elsewhere))))
 	filler := filepath.Join(dir, "filler")
-	fillNames(t, filler)
-	waitsForRoom(t, f, filler, func() { l.apply(t, entry) })
+	exhaustInodes(t, filler)
+	requireWaitsForDiskSpace(t, f, filler, func() { l.apply(t, entry) })
 	require.Equal(t, "60000=7 120000=1 180000=7", floatsOf(t, f, seriesLabels(1)))
 	require.Equal(t, storage.ImportStats{Added: 2, Refused: 1}, outcomeOfImport(t, f))
 }
 
-// Late samples need no room.
+// Out-of-order samples need no disk space.
 func TestLateSamplesOnFullDisk(t *testing.T) {
 	dir := smallDisk(t)
 	f := openFSM(t, Options{Dir: dir, Storage: storage.Options{Manual: true}}, "")

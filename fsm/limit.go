@@ -84,7 +84,8 @@ func (s *seriesLimiter) isFull(current *atomic.Pointer[table.Table], applied uin
 	l, t := s.limit.Load(), current.Load()
 	n, bytes := t.N.Load()+s.pending.series.Load(), t.Bytes.Load()+s.pending.bytes.Load()+size
 	if reserved {
-		return l.Series > 0 && n >= l.Series+l.Series/reserveDivisor || l.LabelBytes > 0 && bytes > l.LabelBytes+l.LabelBytes/reserveDivisor
+		return l.Series > 0 && n >= l.Series+l.Series/reserveDivisor ||
+			l.LabelBytes > 0 && bytes > l.LabelBytes+l.LabelBytes/reserveDivisor
 	}
 	return l.Short != "" || l.Series > 0 && n >= l.Series || l.LabelBytes > 0 && bytes > l.LabelBytes
 }

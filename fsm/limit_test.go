@@ -19,29 +19,31 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// requests has a label that never repeats.
-func requests(id int) labels.Labels {
+// requestSeries returns a series with a high-cardinality label.
+func requestSeries(id int) labels.Labels {
 	return labels.FromStrings(model.MetricNameLabel, "http_requests_total", "code", "200", "request_id", fmt.Sprint(id))
 }
 
 var staleNaN = math.Float64frombits(value.StaleNaN)
 
-// At the limit, known series go on and new ones are refused, whatever brings them. The writer is told what grows.
+// At the limit, existing series still accept samples. New series are rejected, whether they come
+// with a sample, a start timestamp or an exemplar, and the client learns which metric is growing.
 func TestSeriesLimit(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	f.LimitSeries(SeriesLimit{Series: 20, Node: "n2"})
 	for i := range 19 {
-		require.Empty(t, put(t, f, l, requests(i), base, 1).Refused)
+		require.Empty(t, put(t, f, l, requestSeries(i), base, 1).Refused)
 	}
-	out := commit(t, f, l, func(b *Batch) { // the last place is taken by a series that is not in the table yet
+	// The last free slot goes to a series that is still pending in this batch.
+	out := commit(t, f, l, func(b *Batch) {
 		for i := range 5 {
-			b.Series(requests(17 + i))
+			b.Series(requestSeries(17 + i))
 			b.Add(storage.Sample{T: base + 1000, V: 2})
 			b.Start(base+500, base+1000, nil, nil)
 			b.Exemplar(exemplar.Exemplar{Labels: labels.FromStrings("trace", fmt.Sprint(i)), Ts: base + 1000})
 		}
-		b.Series(requests(21))
-		b.Add(storage.Sample{T: base + 1000, V: staleNaN}) // ends nothing, and is nobody's fault
+		b.Series(requestSeries(21))
+		b.Add(storage.Sample{T: base + 1000, V: staleNaN}) // Creates no series, so it is not rejected.
 	})
 	require.Equal(t, 4, out.Floats)
 	require.Equal(t, map[Reason]int{TooManySeries: 2}, out.Refused)
@@ -50,32 +52,33 @@ func TestSeriesLimit(t *testing.T) {
 		require.Contains(t, out.Advice, want)
 	}
 	require.EqualValues(t, 20, f.SeriesCount())
-	require.Equal(t, "0=1 500=0 1000=2", floatsOf(t, f, requests(17)))
+	require.Equal(t, "0=1 500=0 1000=2", floatsOf(t, f, requestSeries(17)))
 	require.Equal(t, []table.MetricSeries{{Metric: "http_requests_total", Series: 20, Label: "request_id"}}, f.TopMetrics())
 
 	require.Empty(t, commit(t, f, l, func(b *Batch) {
 		b.Series(labels.FromStrings(model.MetricNameLabel, "up", "instance", "new"))
 		b.Reserved()
 		b.Add(storage.Sample{T: base, V: 0})
-	}).Refused, "whether a new target is up is worth a series")
+	}).Refused, "reserved series such as up must be accepted at the limit")
 
 	f.LimitSeries(SeriesLimit{})
-	require.Empty(t, put(t, f, l, requests(20), base, 1).Refused)
+	require.Empty(t, put(t, f, l, requestSeries(20), base, 1).Refused)
 	f.LimitSeries(SeriesLimit{Short: "n3"})
-	require.Contains(t, put(t, f, l, requests(99), base, 1).Advice, "n3")
+	require.Contains(t, put(t, f, l, requestSeries(99), base, 1).Advice, "n3")
 	f.LimitSeries(SeriesLimit{LabelBytes: f.LabelBytes() + 1000})
-	require.Empty(t, put(t, f, l, requests(22), base, 1).Refused)
-	require.NotEmpty(t, put(t, f, l, name(strings.Repeat("x", 1000)), base, 1).Refused, "few series may be large ones")
+	require.Empty(t, put(t, f, l, requestSeries(22), base, 1).Refused)
+	require.NotEmpty(t, put(t, f, l, name(strings.Repeat("x", 1000)), base, 1).Refused, "a single large series can exceed the label limit")
 }
 
-// Requests that are under way do not pass the limit together, and what they did not write leaves its room to others.
-func TestSeriesLimitCountsWhatIsUnderWay(t *testing.T) {
-	f, l := alone(t)
+// Concurrent batches cannot exceed the limit together, and a batch that is not committed releases
+// its share.
+func TestSeriesLimitCountsPendingSeries(t *testing.T) {
+	f, l := newSingleNode(t)
 	f.LimitSeries(SeriesLimit{Series: 10})
 	fill := func(from int) *Batch {
 		b := f.NewBatch()
 		for i := range 8 {
-			b.Series(requests(from + i))
+			b.Series(requestSeries(from + i))
 			b.Add(storage.Sample{T: base, V: 1})
 		}
 		return b
@@ -85,7 +88,7 @@ func TestSeriesLimitCountsWhatIsUnderWay(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, map[Reason]int{TooManySeries: 6}, out.Refused)
 	b.Release()
-	a.Release() // it was not committed
+	a.Release() // Released without being committed.
 	c := fill(200)
 	defer c.Release()
 	out, err = c.Commit(t.Context(), l)
@@ -93,23 +96,23 @@ func TestSeriesLimitCountsWhatIsUnderWay(t *testing.T) {
 	require.Equal(t, 8, out.Floats)
 }
 
-// A node that has not applied yet what it has written counts it all the same.
-func TestSeriesLimitCountsWhatIsNotApplied(t *testing.T) {
-	_, l := alone(t)
+// A node counts the series that it has committed but not applied yet.
+func TestSeriesLimitCountsUnappliedSeries(t *testing.T) {
+	_, l := newSingleNode(t)
 	behind := newFSM(t, "")
 	l.catchUp(behind)
 	behind.LimitSeries(SeriesLimit{Series: 2})
-	put(t, behind, l, requests(1), base, 1)
-	put(t, behind, l, requests(2), base, 1)
+	put(t, behind, l, requestSeries(1), base, 1)
+	put(t, behind, l, requestSeries(2), base, 1)
 	l.onRead = func() { l.catchUp(behind) }
-	require.Equal(t, map[Reason]int{TooManySeries: 1}, put(t, behind, l, requests(3), base, 1).Refused)
+	require.Equal(t, map[Reason]int{TooManySeries: 1}, put(t, behind, l, requestSeries(3), base, 1).Refused)
 	behind.LimitSeries(SeriesLimit{Series: 3})
-	require.Empty(t, put(t, behind, l, requests(3), base, 1).Refused, "and once only")
+	require.Empty(t, put(t, behind, l, requestSeries(3), base, 1).Refused, "applied series must not be counted twice")
 }
 
-// A node that is behind the log refuses no series that the others know.
-func TestSeriesLimitOfNodeBehind(t *testing.T) {
-	f, l := alone(t)
+// A node that is behind the log does not reject series that the cluster already has.
+func TestSeriesLimitOnLaggingNode(t *testing.T) {
+	f, l := newSingleNode(t)
 	behind := newFSM(t, "")
 	l.catchUp(behind)
 	put(t, f, l, name("known"), base, 1)
@@ -128,7 +131,7 @@ func TestSeriesLimitOfNodeBehind(t *testing.T) {
 	b := behind.NewBatch()
 	fill(b)
 	_, err := b.Commit(t.Context(), l)
-	require.ErrorIs(t, err, ErrBehind, "it cannot tell")
+	require.ErrorIs(t, err, ErrBehind, "the node cannot know whether the series are new")
 	b.Release()
 
 	l.onRead = func() { l.catchUp(behind) }

@@ -201,7 +201,9 @@ func (r *LogReader) announce(id uint64, s *table.Series, ls labels.Labels) {
 	x.metadataVersion = r.metadataVersion + 1
 	if m, ok := r.f.metadata.lookup(ls.Get(model.MetricNameLabel)); ok && m != x.meta {
 		x.meta = m
-		r.out.Metadata = append(r.out.Metadata, record.RefMetadata{Ref: ref, Type: uint8(record.GetMetricType(m.Type)), Unit: m.Unit, Help: m.Help})
+		r.out.Metadata = append(r.out.Metadata, record.RefMetadata{
+			Ref: ref, Type: uint8(record.GetMetricType(m.Type)), Unit: m.Unit, Help: m.Help,
+		})
 	}
 }
 

@@ -17,13 +17,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// told spells out what a reader has added, by the labels that it told of.
-type told struct {
+// readSamples formats the samples that a LogReader returns, using the series labels that it
+// announced.
+type readSamples struct {
 	names map[chunks.HeadSeriesRef]string
 	lines []string
 }
 
-func (x *told) add(a *Added) {
+func (x *readSamples) add(a *Added) {
 	for _, s := range a.Series {
 		x.names[s.Ref] = s.Labels.String()
 	}
@@ -41,7 +42,7 @@ func (x *told) add(a *Added) {
 	}
 }
 
-func readAll(t *testing.T, r *LogReader, from int, entries [][]byte) (x told, refused, lost int) {
+func readAll(t *testing.T, r *LogReader, from int, entries [][]byte) (x readSamples, refused, lost int) {
 	t.Helper()
 	x.names = map[chunks.HeadSeriesRef]string{}
 	for i, e := range entries {
@@ -56,16 +57,17 @@ func readAll(t *testing.T, r *LogReader, from int, entries [][]byte) (x told, re
 
 func line(series string, ts int64, v float64) string { return fmt.Sprint(name(series).String(), ts, v) }
 
-// The reader tells what was accepted, of every type, whether its series came by id or by labels.
-func TestLogReaderTellsAll(t *testing.T) {
-	f, l := alone(t)
+// The reader returns accepted samples of every type, whether the entry identifies their series by
+// ID or by labels.
+func TestLogReaderReturnsAllSampleTypes(t *testing.T) {
+	f, l := newSingleNode(t)
 	l.apply(t, goldenFresh().Encode())
 	l.apply(t, entry.EncodeNoop())
 	l.apply(t, goldenAppend().Encode())
 	got, refused, lost := readAll(t, f.NewLogReader(), 1, l.entries)
 	require.Zero(t, lost)
 	require.Zero(t, refused)
-	want := told{names: map[chunks.HeadSeriesRef]string{}}
+	want := readSamples{names: map[chunks.HeadSeriesRef]string{}}
 	for _, e := range []*entry.Append{goldenFresh(), goldenAppend()} {
 		for i, ss := range []entry.Samples{e.Known, e.Fresh} {
 			for j := range 6 {
@@ -83,15 +85,16 @@ func TestLogReaderTellsAll(t *testing.T) {
 	require.Equal(t, want.lines, got.lines)
 }
 
-func TestLogReaderLeavesRefusedSamplesOut(t *testing.T) {
-	f, l := alone(t)
+func TestLogReaderOmitsRejectedSamples(t *testing.T) {
+	f, l := newSingleNode(t)
 	put(t, f, l, name("x"), base, 1)
 	e := &entry.Append{Series: []record.RefSeries{refSeries(0, name("y"))}}
 	e.Known.Floats = []record.RefSample{{Ref: 1, T: base, V: 2}, {Ref: 1, T: base + 1, V: 3}, {Ref: 1, T: base - 10*3_600_000, V: 4}}
 	e.Fresh.Floats = []record.RefSample{{Ref: 0, T: base - 10*3_600_000, V: 5}, {Ref: 0, T: base, V: 6}}
 	r := l.apply(t, e.Encode())
 	require.Len(t, r.Refused, 3)
-	e.Known.Floats[1] = record.RefSample{Ref: 99, T: base + 2, V: 7} // no such series: refused as a whole
+	// An unknown ID causes the whole entry to be rejected.
+	e.Known.Floats[1] = record.RefSample{Ref: 99, T: base + 2, V: 7}
 	require.True(t, l.apply(t, e.Encode()).Unknown)
 
 	got, refused, lost := readAll(t, f.NewLogReader(), 1, l.entries)
@@ -99,7 +102,7 @@ func TestLogReaderLeavesRefusedSamplesOut(t *testing.T) {
 	require.Equal(t, 3+5, refused)
 	require.Zero(t, lost)
 
-	// The verdicts come again with the replay.
+	// Replaying the log reproduces the rejections.
 	g := newFSM(t, "")
 	for i, e := range l.entries {
 		g.Apply(uint64(i+1), 1, e)
@@ -110,9 +113,10 @@ func TestLogReaderLeavesRefusedSamplesOut(t *testing.T) {
 	require.Equal(t, 3+5, refused)
 }
 
-// A reader that is behind knows dropped series if it has met them, and counts what it cannot name.
-func TestLogReaderOfDroppedSeries(t *testing.T) {
-	f, l := alone(t)
+// A lagging reader can still resolve the dropped series that it has seen before. It counts the
+// samples of other dropped series as lost.
+func TestLogReaderWithDroppedSeries(t *testing.T) {
+	f, l := newSingleNode(t)
 	put(t, f, l, name("x"), base, 1)
 	early := f.NewLogReader()
 	readAll(t, early, 1, l.entries)
@@ -128,18 +132,18 @@ func TestLogReaderOfDroppedSeries(t *testing.T) {
 	require.Equal(t, 1, lost)
 
 	for range 3 {
-		require.Nil(t, early.Forget(3), "it is behind")
+		require.Nil(t, early.Forget(3), "a lagging reader must keep dropped series")
 	}
 	require.Len(t, early.known, 1)
 	readAll(t, early, 4, l.entries[3:])
 	left := early.Forget(5)
 	require.Len(t, left, 1)
 	require.Equal(t, name("y"), left[0].Labels)
-	require.Nil(t, early.Forget(5), "nothing more to forget")
+	require.Nil(t, early.Forget(5), "no series is left to release")
 }
 
-func TestLogReaderTellsMetadata(t *testing.T) {
-	f, l := alone(t)
+func TestLogReaderReturnsMetadata(t *testing.T) {
+	f, l := newSingleNode(t)
 	e := goldenFresh()
 	e.Series[0].Labels, e.Metadata = name("h_bucket"), []entry.Metadata{{Family: "h", Metadata: metadata.Metadata{Type: "histogram", Help: "one"}}}
 	l.apply(t, e.Encode())

@@ -18,54 +18,55 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// described mentions the metadata of a family in a write at a time, in minutes from base, and tells whether it got into the
-// log.
-func described(t *testing.T, f *FSM, l *raftLog, at int64, family, help string) bool {
+// writeMetadata writes a sample with the metadata of a family, at a time in minutes after base. It
+// reports whether the metadata was included in the log entry.
+func writeMetadata(t *testing.T, f *FSM, l *raftLog, at int64, family, help string) bool {
 	t.Helper()
 	n := l.len()
 	commit(t, f, l, func(b *Batch) {
 		b.Series(name("x"))
-		b.Add(storage.Sample{T: base + at*minute + int64(n), V: 1}) // none is a retry
+		// Unique, so that it is never a retry.
+		b.Add(storage.Sample{T: base + at*minute + int64(n), V: 1})
 		b.Metadata(family, metadata.Metadata{Help: help})
 	})
-	es := decoded(t, l, n)
+	es := decodeAppends(t, l, n)
 	require.Len(t, es, 1)
 	return len(es[0].Metadata) > 0
 }
 
-// What nobody mentions any more is forgotten, with the time of the log, and makes room. What finds no room, or is one of
-// too many different help texts, is not written again and again.
+// Metadata that clients stop sending expires as sample time advances, which frees its space.
+// Metadata beyond the total or per-family limit is not written to the log.
 func TestMetadataExpires(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	expire := func(at int64) {
-		described(t, f, l, at, "", "") // the time of the log goes on
+		writeMetadata(t, f, l, at, "", "") // Advance the sample time.
 		l.apply(t, entry.EncodeCutoff(base-1))
 	}
 	expire(0)
 	help := strings.Repeat("x", maxMetadata/1000)
 	n := 0
-	for ; described(t, f, l, 0, fmt.Sprint("family", n), help); n++ {
+	for ; writeMetadata(t, f, l, 0, fmt.Sprint("family", n), help); n++ {
 	}
 	require.InDelta(t, 1000, n, 10)
 	require.Len(t, f.MetricMetadata(), n)
-	require.False(t, described(t, f, l, 1, "late", help), "there is no room")
-	require.False(t, described(t, f, l, 1, "family0", help), "it is known")
+	require.False(t, writeMetadata(t, f, l, 1, "late", help), "metadata beyond the size limit must not be written")
+	require.False(t, writeMetadata(t, f, l, 1, "family0", help), "known metadata must not be written again")
 
 	live := func(at int64) {
-		require.True(t, described(t, f, l, at, "family0", help), "once in a while it is written again")
-		require.False(t, described(t, f, l, at, "family0", help))
+		require.True(t, writeMetadata(t, f, l, at, "family0", help), "metadata must be written once per period")
+		require.False(t, writeMetadata(t, f, l, at, "family0", help))
 		for i := range 2 * maxPerFamily {
-			require.Equal(t, i < maxPerFamily, described(t, f, l, at, "quarrel", fmt.Sprint(i)))
+			require.Equal(t, i < maxPerFamily, writeMetadata(t, f, l, at, "conflicting", fmt.Sprint(i)))
 		}
 	}
 	expire(61)
-	require.Len(t, f.MetricMetadata(), n, "it is shown for a while")
+	require.Len(t, f.MetricMetadata(), n, "the old generation must still be visible")
 	live(62)
-	require.True(t, described(t, f, l, 63, "late", help), "there is room again")
+	require.True(t, writeMetadata(t, f, l, 63, "late", help), "expiry must free space")
 	expire(125)
 	for _, f := range []*FSM{f, newFSM(t, persist(t, f))} {
 		require.Len(t, f.MetricMetadata(), 3)
-		require.Len(t, f.MetricMetadata()["quarrel"], maxPerFamily)
+		require.Len(t, f.MetricMetadata()["conflicting"], maxPerFamily)
 	}
 	live(126)
 	expire(190)
@@ -73,9 +74,9 @@ func TestMetadataExpires(t *testing.T) {
 	require.Equal(t, f.metadata.copy(), newFSM(t, persist(t, f)).metadata.copy())
 }
 
-// A target shows its newest exemplars at each scrape: they are written once.
+// A target exposes its newest exemplars at every scrape, but they are written to the log only once.
 func TestExemplarsAreWrittenOnce(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: 10}))
 	for i := range int64(3) {
 		n := l.len()
@@ -87,19 +88,20 @@ func TestExemplarsAreWrittenOnce(t *testing.T) {
 			}
 		})
 		require.Equal(t, 2, out.Exemplars)
-		e := decoded(t, l, n)[0]
+		e := decodeAppends(t, l, n)[0]
 		require.Equal(t, i == 0, len(e.Known.Exemplars)+len(e.Fresh.Exemplars) == 2)
 	}
 	xs := f.Ring.Copy()
 	require.Len(t, xs, 2)
 }
 
-// A typing error in the configuration of one node must not stop all of them for as long as it is in the log.
+// An absurd MaxExemplars, such as a typo in one node's configuration, must not crash all nodes for
+// as long as the entry is in the log.
 func TestTooManyExemplars(t *testing.T) {
 	if testing.Short() {
-		t.Skip("reserves hundreds of megabytes")
+		t.Skip("allocates hundreds of megabytes")
 	}
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	for _, n := range []int64{1 << 40, math.MaxInt64} {
 		l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: n}))
 		f.Ring.Add(name("x"), exemplarAt(base, 1))

@@ -14,8 +14,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-func TestIntervalHasOneScrape(t *testing.T) {
-	f, l := alone(t)
+func TestOneScrapePerInterval(t *testing.T) {
+	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level, OutOfOrderWindow: 3600e9}))
 	const every = 10_000
 	scrape := func(by uint64, at int64) (samples int) {
@@ -33,17 +33,17 @@ func TestIntervalHasOneScrape(t *testing.T) {
 		why   string
 	}{
 		{1, 0, false, ""},
-		{2, 1, true, "both scrape for a moment"},
-		{2, -1, true, "its clock is behind"},
-		{1, 9_000, false, "a node may be late by itself"},
-		{1, 10_000, false, "and in time again"},
+		{2, 1, true, "both nodes scrape during a handover"},
+		{2, -1, true, "the second node's clock is behind"},
+		{1, 9_000, false, "a node never conflicts with itself"},
+		{1, 10_000, false, "the same node is back on schedule"},
 		{2, 20_003, false, "the target has moved"},
-		{1, 20_000, true, "the former node is late"},
-		{3, 30_000, false, "it moves on"},
-		{1, 39_000, false, "and back"},
+		{1, 20_000, true, "the previous owner is late"},
+		{3, 30_000, false, "the target moves again"},
+		{1, 39_000, false, "the target moves back"},
 		{2, 36_000, true, ""},
 		{2, 3_600_000, false, "all clocks are ahead"},
-		{3, 60_000, false, "and right again"},
+		{3, 60_000, false, "the clocks are corrected"},
 		{1, 60_000, true, ""},
 	} {
 		want := 1
@@ -55,21 +55,25 @@ func TestIntervalHasOneScrape(t *testing.T) {
 
 	restored := newFSM(t, persist(t, f))
 	slot := entry.Slot{Target: 7, By: 1, At: base + 60_000, Every: every}
-	require.True(t, isSlotTaken(restored, slot), "a snapshot knows it")
+	require.True(t, isSlotTaken(restored, slot), "slots must survive a snapshot")
 	slot.By = 3
 	require.False(t, isSlotTaken(restored, slot))
 
 	put(t, f, l, name("later"), base+24*3600_000, 1)
 	l.apply(t, entry.EncodeCutoff(0))
-	require.Empty(t, f.Values(kv.ScrapeSlots.Prefix()), "targets that are gone are forgotten")
+	require.Empty(t, f.Values(kv.ScrapeSlots.Prefix()), "targets that are no longer scraped must expire")
 }
 
-// Two nodes scrape a target in one interval before either knows of the other. Who reads the log is told of the scrape that counts.
-func TestLogReaderLeavesOutTheLaterScrape(t *testing.T) {
-	f, l := alone(t)
+// Two nodes scrape a target in the same interval before either learns of the other. A LogReader
+// returns only the scrape that was stored.
+func TestLogReaderOmitsDuplicateScrape(t *testing.T) {
+	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 	for by := range uint64(2) {
-		e := &entry.Append{Claim: entry.Claim{Slot: entry.Slot{Target: 7, By: by, At: base + int64(by), Every: 1000}}, Series: []record.RefSeries{refSeries(0, name("ms"))}}
+		e := &entry.Append{
+			Claim:  entry.Claim{Slot: entry.Slot{Target: 7, By: by, At: base + int64(by), Every: 1000}},
+			Series: []record.RefSeries{refSeries(0, name("ms"))},
+		}
 		e.Fresh.Floats = []record.RefSample{{Ref: 0, T: base + int64(by), V: 1}}
 		require.Equal(t, by == 1, l.apply(t, e.Encode()).Taken)
 	}
@@ -78,20 +82,20 @@ func TestLogReaderLeavesOutTheLaterScrape(t *testing.T) {
 	require.Equal(t, 1, refused)
 }
 
-func TestScrapesBelowTheLevel(t *testing.T) {
-	f, l := alone(t)
+func TestNoSlotsBelowFormatLevel(t *testing.T) {
+	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelSlots - 1}))
 	commit(t, f, l, func(b *Batch) {
 		b.Claim(entry.Claim{Slot: entry.Slot{Target: 7, By: 1, At: base, Every: 1000}})
 		b.Series(name("ms"))
 		b.Add(storage.Sample{T: base, V: 1})
 	})
-	require.Empty(t, f.Values(""), "a node of the former version could not read it")
+	require.Empty(t, f.Values(""), "slots must not be recorded while older nodes cannot read them")
 }
 
-// A node with an empty state cannot know whether the cluster's level allows slots.
+// A node with an empty state cannot know whether the cluster's format level supports slots.
 func TestNoScrapeFromEmptyState(t *testing.T) {
-	leader, l := alone(t)
+	leader, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 	b := newFSM(t, "").NewBatch()
 	defer b.Release()

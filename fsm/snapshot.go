@@ -212,7 +212,8 @@ func (f *FSM) readState(dir string, m snapshot.Manifest) (*table.Table, *snapsho
 	h := st.Header
 	t.NextID = h.NextID
 	if h.Index != m.Index || h.Term != m.Term {
-		return nil, nil, fmt.Errorf("%w: the manifest has index %d, but the state has index %d", snapshot.ErrUnusable, m.Index, h.Index)
+		return nil, nil, fmt.Errorf("%w: the manifest has index %d, but the state has index %d",
+			snapshot.ErrUnusable, m.Index, h.Index)
 	}
 	t.Senders.Reset(h.Replicas, h.LastReplica)
 	return t, st, errors.Join(t.ResetOwners(st.Owners), t.ResetPairs(st.Pairs))

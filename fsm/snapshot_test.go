@@ -31,13 +31,16 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// fixedState is a state with something of everything.
+// fixedState returns a state machine with samples, exemplars, metadata, a delete and a cutoff.
 func fixedState(t testing.TB) (*FSM, *raftLog) {
 	f := newFSM(t, "")
 	l := newLog(f)
 	l.apply(t, entry.EncodeSettings(goldenSettings()))
 	e := goldenFresh()
-	e.Metadata = []entry.Metadata{{Family: "old", Metadata: metadata.Metadata{Type: "counter", Help: "first"}}, {Family: "old", Metadata: metadata.Metadata{Type: "gauge", Unit: "s", Help: "second"}}}
+	e.Metadata = []entry.Metadata{
+		{Family: "old", Metadata: metadata.Metadata{Type: "counter", Help: "first"}},
+		{Family: "old", Metadata: metadata.Metadata{Type: "gauge", Unit: "s", Help: "second"}},
+	}
 	l.apply(t, e.Encode())
 	f.Storage().Freeze()
 	_, err := f.Storage().FlushOne()
@@ -61,18 +64,19 @@ func persist(t testing.TB, f *FSM) string {
 	return dir
 }
 
-// whole describes all of a state.
-func whole(t testing.TB, f *FSM) string {
+// describeState formats the state of f for comparison.
+func describeState(t testing.TB, f *FSM) string {
 	t.Helper()
 	i, term := f.Applied()
 	ex := f.Ring.Copy()
-	return fmt.Sprintln(i, term, f.Settings(), f.Cutoff(), f.MaxTime(), f.requestIDs.order, f.MetricMetadata(), ex) + tableDump(f) + "\n" + dump(t, f)
+	return fmt.Sprintln(i, term, f.Settings(), f.Cutoff(), f.MaxTime(), f.requestIDs.order, f.MetricMetadata(),
+		ex) + tableDump(f) + "\n" + dump(t, f)
 }
 
-// Whoever asks while a snapshot is restored gets an answer from before or after.
-func TestRestoreShowsNoHalf(t *testing.T) {
+// Queries during a restore see either the old or the new state, never a partial one.
+func TestRestoreIsAtomicForReaders(t *testing.T) {
 	const n = 2000
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: n}))
 	var ms []entry.Metadata
 	for i := range n {
@@ -90,7 +94,7 @@ func TestRestoreShowsNoHalf(t *testing.T) {
 	}()
 	t.Cleanup(func() { <-done })
 	for {
-		require.Equal(t, 1+n, strings.Count(exemplarDump(t, f), "{"), "the series and its exemplars")
+		require.Equal(t, 1+n, strings.Count(exemplarDump(t, f), "{"), "expected one series and all of its exemplars")
 		require.Len(t, f.MetricMetadata(), n)
 		select {
 		case <-done:
@@ -100,10 +104,11 @@ func TestRestoreShowsNoHalf(t *testing.T) {
 	}
 }
 
-// No entry is applied while the state is copied. So what that takes must not grow with the labels or the owners of the series.
-func TestSnapshotOfManySeriesIsTakenAtOnce(t *testing.T) {
+// No entry is applied while a snapshot is taken, so its cost must not grow with the labels or
+// owners of the series.
+func TestSnapshotOfManySeriesAllocatesLittle(t *testing.T) {
 	const n = 50_000
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	write := func(ts int64) {
 		commit(t, f, l, func(b *Batch) {
 			b.Claim(entry.Claim{Owner: "target"})
@@ -114,7 +119,7 @@ func TestSnapshotOfManySeriesIsTakenAtOnce(t *testing.T) {
 		})
 	}
 	write(base)
-	persist(t, f) // the next one has its memory
+	persist(t, f) // The next snapshot reuses this one's buffers.
 	write(base + 1)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -125,7 +130,8 @@ func TestSnapshotOfManySeriesIsTakenAtOnce(t *testing.T) {
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(10*n), "bytes")
 }
 
-// The logical state in a snapshot is a format that other versions must read. That this one reads theirs, TestSnapshotFormats tells.
+// The encoding of the state must not change, because other versions read it. TestSnapshotFormats
+// checks that this version reads theirs.
 func TestSnapshotGoldenState(t *testing.T) {
 	f, _ := fixedState(t)
 	dir := persist(t, f)
@@ -146,8 +152,9 @@ func TestSnapshotGoldenState(t *testing.T) {
 	golden(t, "manifest-empty", b)
 }
 
-// damage changes one file of a copy of a snapshot.
-func damage(t *testing.T, dir, file string, change func([]byte) []byte) string {
+// corruptCopy returns a copy of a snapshot in which change has modified one file. If change returns
+// nil, the file is removed.
+func corruptCopy(t *testing.T, dir, file string, change func([]byte) []byte) string {
 	t.Helper()
 	c := t.TempDir()
 	require.NoError(t, os.CopyFS(c, os.DirFS(dir)))
@@ -172,15 +179,18 @@ func TestSnapshotDamage(t *testing.T) {
 	flipLast := func(b []byte) []byte { b[len(b)-2] ^= 1; return b }
 	cut := func(b []byte) []byte { return b[:len(b)-1] }
 	remove := func([]byte) []byte { return nil }
-	files := []string{snapshot.ManifestName, snapshot.StateName, filepath.Join(block, "meta.json"), filepath.Join(block, "tombstones"), filepath.Join(block, "index"), filepath.Join(block, "chunks", "000001")}
+	files := []string{
+		snapshot.ManifestName, snapshot.StateName, filepath.Join(block, "meta.json"),
+		filepath.Join(block, "tombstones"), filepath.Join(block, "index"), filepath.Join(block, "chunks", "000001"),
+	}
 	for i, file := range files {
 		changes := map[string]func([]byte) []byte{"cut": cut, "remove": remove}
 		if i < 5 {
 			changes["flip"], changes["flip first"], changes["flip last"] = flip, flipFirst, flipLast
 		}
-		for what, change := range changes {
-			t.Run(what+" "+filepath.Base(file), func(t *testing.T) {
-				bad := damage(t, dir, file, change)
+		for name, change := range changes {
+			t.Run(name+" "+filepath.Base(file), func(t *testing.T) {
+				bad := corruptCopy(t, dir, file, change)
 				err := snapshot.Verifier(false)(bad)
 				require.ErrorIs(t, err, snapshot.ErrUnusable)
 				require.ErrorContains(t, err, filepath.Join(bad, file))
@@ -188,10 +198,10 @@ func TestSnapshotDamage(t *testing.T) {
 		}
 	}
 	require.ErrorIs(t, snapshot.Verifier(false)(t.TempDir()), snapshot.ErrUnusable)
-	require.NoError(t, snapshot.Verifier(false)(dir), "the original is not damaged")
+	require.NoError(t, snapshot.Verifier(false)(dir), "the original must be intact")
 }
 
-// What two snapshots share is read once.
+// A verifier reads a file only once if two snapshots share it.
 func TestSnapshotVerifierReadsOnce(t *testing.T) {
 	f, _ := fixedState(t)
 	a, b := persist(t, f), persist(t, f)
@@ -205,30 +215,30 @@ func TestSnapshotVerifierReadsOnce(t *testing.T) {
 	_, err = w.WriteAt([]byte("no"), 20)
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
-	require.NoError(t, verify(b), "the same file, which has been read")
+	require.NoError(t, verify(b), "the shared file was already verified, so it must not be read again")
 	require.ErrorIs(t, snapshot.Verifier(true)(b), durable.ErrDamaged)
 	require.NoError(t, snapshot.Verifier(false)(b))
 
-	// A file of its own is read.
+	// A file that is not shared is read.
 	verify = snapshot.Verifier(false)
 	require.NoError(t, verify(a))
-	require.ErrorIs(t, verify(damage(t, b, filepath.Join(snapshot.BlocksName, blocks[0].Name(), "index"), func(x []byte) []byte {
+	require.ErrorIs(t, verify(corruptCopy(t, b, filepath.Join(snapshot.BlocksName, blocks[0].Name(), "index"), func(x []byte) []byte {
 		x[len(x)/2] ^= 4
 		return x
 	})), durable.ErrDamaged)
 }
 
-// An index that cannot be opened although its checksum is right: the state is still
-// what it was then.
-func TestSnapshotDamagedIndex(t *testing.T) {
+// If a block's index has a valid checksum but cannot be opened, Restore fails and leaves the state
+// unchanged.
+func TestSnapshotCorruptIndex(t *testing.T) {
 	f, _ := fixedState(t)
 	dir := persist(t, f)
-	g, _ := alone(t)
-	before := whole(t, g)
+	g, _ := newSingleNode(t)
+	before := describeState(t, g)
 	blocks, err := os.ReadDir(filepath.Join(dir, snapshot.BlocksName))
 	require.NoError(t, err)
-	bad := damage(t, dir, filepath.Join(snapshot.BlocksName, blocks[0].Name(), "index"), func(b []byte) []byte {
-		b[len(b)-10] ^= 1 // in the table of contents
+	bad := corruptCopy(t, dir, filepath.Join(snapshot.BlocksName, blocks[0].Name(), "index"), func(b []byte) []byte {
+		b[len(b)-10] ^= 1 // In the table of contents.
 		return b
 	})
 	bad = rewriteManifest(t, bad, func(m *snapshot.Manifest) {
@@ -244,15 +254,15 @@ func TestSnapshotDamagedIndex(t *testing.T) {
 	})
 	require.NoError(t, snapshot.Verifier(false)(bad))
 	require.ErrorContains(t, g.Restore(bad), blocks[0].Name())
-	require.Equal(t, before, whole(t, g))
+	require.Equal(t, before, describeState(t, g))
 	live, err := os.ReadDir(filepath.Join(g.opts.Dir, "live"))
 	require.NoError(t, err)
-	require.Empty(t, live, "nothing of the attempt is left")
+	require.Empty(t, live, "the failed restore must leave no files behind")
 }
 
-// rewriteManifest changes the manifest of a copy of a snapshot, with a good sum.
+// rewriteManifest returns a copy of a snapshot with a modified manifest that has a valid checksum.
 func rewriteManifest(t *testing.T, dir string, change func(*snapshot.Manifest)) string {
-	return damage(t, dir, snapshot.ManifestName, func(b []byte) []byte {
+	return corruptCopy(t, dir, snapshot.ManifestName, func(b []byte) []byte {
 		var m snapshot.Manifest
 		body, _, _ := strings.Cut(string(b), "\n")
 		require.NoError(t, json.Unmarshal([]byte(body), &m))
@@ -281,31 +291,31 @@ func TestSnapshotVersions(t *testing.T) {
 	}
 	after, err := os.ReadFile(file)
 	require.NoError(t, err)
-	require.Equal(t, b, after, "it is left as it is")
+	require.Equal(t, b, after, "the manifest must not be modified")
 
-	before := whole(t, f)
+	before := describeState(t, f)
 	err = f.Restore(rewriteManifest(t, dir, func(m *snapshot.Manifest) { m.Index++ }))
 	require.ErrorIs(t, err, snapshot.ErrUnusable)
-	require.Equal(t, before, whole(t, f))
+	require.Equal(t, before, describeState(t, f))
 }
 
 func TestSnapshotUnknownStateSection(t *testing.T) {
 	f, _ := fixedState(t)
 	dir := persist(t, f)
 	var state []byte
-	bad := damage(t, dir, snapshot.StateName, func(b []byte) []byte {
+	bad := corruptCopy(t, dir, snapshot.StateName, func(b []byte) []byte {
 		state = slices.Concat(b[:len(b)-5], []byte{9, 0, 0, 0, 0}, b[len(b)-5:])
 		return state
 	})
 	bad = rewriteManifest(t, bad, func(m *snapshot.Manifest) {
 		m.State.Size, m.State.CRC32C = int64(len(state)), crc32.Checksum(state, durable.Castagnoli)
 	})
-	before := whole(t, f)
+	before := describeState(t, f)
 	require.ErrorIs(t, f.Restore(bad), snapshot.ErrUnusable)
-	require.Equal(t, before, whole(t, f))
+	require.Equal(t, before, describeState(t, f))
 }
 
-// More series and exemplars than one section of the state file holds.
+// A snapshot can hold more series and exemplars than fit into one section of the state file.
 func TestSnapshotManySeries(t *testing.T) {
 	const stateBatch = 1024
 	f := newFSM(t, "")
@@ -319,13 +329,14 @@ func TestSnapshotManySeries(t *testing.T) {
 		}
 	})
 	g := newFSM(t, persist(t, f))
-	require.Equal(t, whole(t, f), whole(t, g))
+	require.Equal(t, describeState(t, f), describeState(t, g))
 	require.EqualValues(t, 2*stateBatch+3, g.table.Load().N.Load())
 }
 
-// Snapshots of every version of the format are in testdata/snapshot-v1 and so on. Those up to version 3 hold the same state, which
-// testdata/snapshot.txt spells out. From version 4 on there are series of replicas, too, as testdata/snapshot-pairs.txt has it. A new version
-// adds a directory (-update writes it) and leaves the others alone.
+// testdata/snapshot-v<N> holds a snapshot of each format version. Versions 1 to 3 contain the state
+// that testdata/snapshot.txt describes. Later versions also contain series from HA replicas, as
+// described by testdata/snapshot-pairs.txt. For a new version, -update adds a directory; the
+// existing ones must not change.
 const (
 	snapshotDirs  = "testdata/snapshot-v%d"
 	snapshotText  = "testdata/snapshot.txt"
@@ -333,9 +344,10 @@ const (
 	firstPairs    = 4
 )
 
-// formatFSM has every type of sample and table, two blocks, and deletes in one.
+// formatFSM returns a state machine with every type of sample and table, and two blocks, one of
+// which has a delete.
 func formatFSM(t *testing.T) (*FSM, *raftLog) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(goldenSettings()))
 	l.apply(t, goldenFresh().Encode())
 	_, err := f.store.FlushOne()
@@ -349,13 +361,16 @@ func formatFSM(t *testing.T) (*FSM, *raftLog) {
 		flushed, err = f.store.FlushOne()
 		require.NoError(t, err)
 	}
-	l.apply(t, entry.EncodeDelete(entry.Delete{ID: "delete-1", Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "floats")}, Mint: base + 120_000, Maxt: base + 240_000}))
+	l.apply(t, entry.EncodeDelete(entry.Delete{
+		ID: "delete-1", Selectors: selectMetric("floats"), Mint: base + 120_000,
+		Maxt: base + 240_000,
+	}))
 	l.apply(t, entry.EncodeCutoff(base+1))
 	put(t, f, l, name("floats"), base+20*60_000, math.Inf(1))
 	return f, l
 }
 
-// stateText spells the logical state out.
+// stateText formats the logical state in the form of the files in testdata.
 func stateText(t *testing.T, f *FSM) string {
 	t.Helper()
 	var sb strings.Builder
@@ -363,7 +378,8 @@ func stateText(t *testing.T, f *FSM) string {
 	tab := f.table.Load()
 	fmt.Fprintf(&sb, "index %d term %d max_time %d cutoff %d drop_horizon %d next_id %d requests %v\n",
 		index, term, f.MaxTime(), f.Cutoff(), f.storedTo, tab.NextID, f.requestIDs.order)
-	settings := strings.Replace(fmt.Sprintf("%+v", f.Settings()), " ReplicaLabels: Bucket:false BucketRetention:0s}", "}", 1) // older versions have none of them
+	// Older versions do not have these fields.
+	settings := strings.Replace(fmt.Sprintf("%+v", f.Settings()), " ReplicaLabels: Bucket:false BucketRetention:0s}", "}", 1)
 	fmt.Fprintf(&sb, "settings %s\n", settings)
 	all, _ := tab.Copy().List()
 	for _, s := range all {
@@ -384,15 +400,17 @@ func stateText(t *testing.T, f *FSM) string {
 	}
 	sb.WriteString(dump(t, f))
 	d := digestOf(t, f)
-	// Members of two versions compare these: an algorithm that changes is a new kind of entry.
-	fmt.Fprintf(&sb, "digest %s tables %s of %d samples in %d series\n", d.Ranges[0].Hash, d.StateHash, d.Ranges[0].Samples, d.Ranges[0].Series)
+	// Nodes of different versions compare digests, so changing the algorithm requires a new kind of
+	// entry.
+	fmt.Fprintf(&sb, "digest %s tables %s of %d samples in %d series\n", d.Ranges[0].Hash, d.StateHash,
+		d.Ranges[0].Samples, d.Ranges[0].Series)
 	return sb.String()
 }
 
 func TestSnapshotFormats(t *testing.T) {
 	f, _ := formatFSM(t)
 	paired, l := formatFSM(t)
-	sendAs(t, paired, l, name("paired"), "a1300 b1305 a1315 b1320") // that of b stands by
+	sendAs(t, paired, l, name("paired"), "a1300 b1305 a1315 b1320") // Replica b is the standby.
 	if *update {
 		dir := fmt.Sprintf(snapshotDirs, snapshot.Version)
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
@@ -401,14 +419,14 @@ func TestSnapshotFormats(t *testing.T) {
 	}
 	texts := map[string]string{}
 	for file, f := range map[string]*FSM{snapshotText: f, snapshotPairs: paired} {
-		now := stateText(t, f) // it freezes the memtable
+		now := stateText(t, f) // Freezes the memtable.
 		if *update {
 			require.NoError(t, os.WriteFile(file, []byte(now), 0o666))
 		}
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		texts[file] = string(text)
-		require.Equal(t, texts[file], now, "the same log gives the same state in every version")
+		require.Equal(t, texts[file], now, "the same log must produce the same state in every version")
 	}
 	for v := 1; v <= snapshot.Version; v++ {
 		t.Run(fmt.Sprint("version ", v), func(t *testing.T) {
@@ -416,7 +434,7 @@ func TestSnapshotFormats(t *testing.T) {
 			if v >= firstPairs {
 				want = texts[snapshotPairs]
 			}
-			dir := t.TempDir() // hard links do not leave a file system
+			dir := t.TempDir() // Copy the snapshot, because hard links cannot cross file systems.
 			require.NoError(t, os.CopyFS(dir, os.DirFS(fmt.Sprintf(snapshotDirs, v))))
 			m, err := snapshot.ReadManifest(dir)
 			require.NoError(t, err)
@@ -424,7 +442,7 @@ func TestSnapshotFormats(t *testing.T) {
 			g := newFSM(t, dir)
 			require.Equal(t, want, stateText(t, g))
 
-			// It goes on from there, and its next snapshot is as good.
+			// The restored state machine can apply further entries and take a snapshot of its own.
 			index, _ := g.Applied()
 			r := g.Apply(index+1, 1, goldenAppend().Encode())
 			require.Empty(t, r.Err)

@@ -14,7 +14,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// BenchmarkStarts tells what start timestamps cost: without them, with one for all series, as a scrape has, and with one for each.
+// BenchmarkStarts measures the cost of start timestamps: without any, with one shared by all series
+// as in a scrape, and with a different one for each series.
 func BenchmarkStarts(b *testing.B) {
 	const series, samples = 5000, 240
 	for name, start := range map[string]func(i int) int64{

@@ -8,12 +8,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
@@ -34,16 +32,17 @@ func waitTask(t *testing.T, f *FSM, id string) error {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
 	err := f.WaitTask(ctx, id)
-	require.NoError(t, ctx.Err(), "task %s does not end", id)
+	require.NoError(t, ctx.Err(), "task %s did not finish", id)
 	return err
 }
 
-// deleted has one frozen memtable with a delete, so that a clean cannot end.
-func deleted(t *testing.T) (*FSM, *raftLog) {
-	f, l := alone(t)
+// newFSMWithDelete returns a state machine with deleted samples in its memtable. A tombstone
+// cleanup cannot finish until the test flushes that memtable.
+func newFSMWithDelete(t *testing.T) (*FSM, *raftLog) {
+	f, l := newSingleNode(t)
 	put(t, f, l, name("x"), base, 1)
 	put(t, f, l, name("y"), base, 1)
-	l.apply(t, entry.EncodeDelete(entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "x")}, Mint: 0, Maxt: base * 2}))
+	l.apply(t, entry.EncodeDelete(entry.Delete{ID: "d", Selectors: selectMetric("x"), Mint: 0, Maxt: base * 2}))
 	return f, l
 }
 
@@ -54,9 +53,9 @@ func tombstones(f *FSM) (n uint64) {
 	return n
 }
 
-// A clean that is under way survives a restart from a snapshot.
-func TestPendingClean(t *testing.T) {
-	f, l := deleted(t)
+// An unfinished tombstone cleanup resumes after a restart from a snapshot.
+func TestPendingCleanup(t *testing.T) {
+	f, l := newFSMWithDelete(t)
 	l.apply(t, entry.EncodeClean("c"))
 	dir := persist(t, f)
 	_, err := f.Storage().FlushOne()
@@ -70,13 +69,13 @@ func TestPendingClean(t *testing.T) {
 	require.Equal(t, dump(t, f), dump(t, g))
 
 	done := newFSM(t, persist(t, f))
-	require.ErrorIs(t, done.WaitTask(t.Context(), "c"), ErrUnknownTask, "a finished one is not carried on")
+	require.ErrorIs(t, done.WaitTask(t.Context(), "c"), ErrUnknownTask, "a finished cleanup must not be restored")
 }
 
-// A node that has finished a clean gets the snapshot of one that has not: it has
-// the deleted samples on disk again, and must clean again.
-func TestPendingCleanOfAnotherNode(t *testing.T) {
-	f, l := deleted(t)
+// A node that has finished a cleanup restores the snapshot of a node that has not. The deleted
+// samples are then on its disk again, so it must repeat the cleanup.
+func TestPendingCleanupOfAnotherNode(t *testing.T) {
+	f, l := newFSMWithDelete(t)
 	g := newFSM(t, "")
 	l.apply(t, entry.EncodeClean("c"))
 	dir := persist(t, f)
@@ -91,29 +90,36 @@ func TestPendingCleanOfAnotherNode(t *testing.T) {
 	require.Equal(t, dump(t, f), dump(t, g))
 }
 
-// A clean that ends while a snapshot is taken may have come too late for its samples.
-func TestCleanEndsDuringSnapshot(t *testing.T) {
+// A cleanup that finishes while a snapshot is being taken stays pending in that snapshot, because
+// the captured samples may predate it.
+func TestCleanupFinishesDuringSnapshot(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	f := openFSM(t, Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}, Registerer: reg}, "")
 	l := newLog(f)
 	put(t, f, l, name("x"), base, 1)
 	put(t, f, l, name("y"), base, 1)
-	l.apply(t, entry.EncodeDelete(entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{equals(model.MetricNameLabel, "x")}, Mint: 0, Maxt: base * 2}))
+	l.apply(t, entry.EncodeDelete(entry.Delete{ID: "d", Selectors: selectMetric("x"), Mint: 0, Maxt: base * 2}))
 	l.apply(t, entry.EncodeClean("c"))
 	put(t, f, l, name("z"), base, 1)
-	put(t, f, l, name("z"), base+3*3600_000, 1) // so much time makes a snapshot freeze them
+	// Spanning this much time makes the snapshot freeze the memtable.
+	put(t, f, l, name("z"), base+3*3600_000, 1)
 
-	f.metadata.mu.Lock() // holds the snapshot up once it has frozen the samples of z and got hold of all
+	// Block the snapshot after it has frozen the samples of z and captured all samples.
+	f.metadata.mu.Lock()
 	taken := make(chan *Snapshot, 1)
 	go func() {
 		s, err := f.Snapshot()
 		assert.NoError(t, err)
 		taken <- s
 	}()
-	const frozen = "# HELP deucalion_storage_frozen_memtables Frozen memtables that wait to be flushed.\n" +
-		"# TYPE deucalion_storage_frozen_memtables gauge\ndeucalion_storage_frozen_memtables 2\n"
 	require.Eventually(t, func() bool {
-		return testutil.GatherAndCompare(reg, strings.NewReader(frozen), "deucalion_storage_frozen_memtables") == nil
+		families, _ := reg.Gather()
+		for _, family := range families {
+			if family.GetName() == "deucalion_storage_frozen_memtables" {
+				return family.GetMetric()[0].GetGauge().GetValue() == 2
+			}
+		}
+		return false
 	}, deadline, time.Millisecond)
 	_, err := f.Storage().FlushOne()
 	assert.NoError(t, err)
@@ -125,7 +131,7 @@ func TestCleanEndsDuringSnapshot(t *testing.T) {
 }
 
 func TestUserSnapshot(t *testing.T) {
-	f, l := deleted(t)
+	f, l := newFSMWithDelete(t)
 	require.Contains(t, l.propose(t, entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "bad", Name: "../x"})).Err, "snapshot name")
 	require.ErrorIs(t, f.WaitTask(t.Context(), "bad"), ErrUnknownTask)
 	for _, n := range []string{"", ".", "..", ".x", "a/b", "a.tmp", "-x"} {
@@ -139,18 +145,20 @@ func TestUserSnapshot(t *testing.T) {
 	require.Len(t, before, 1)
 
 	put(t, f, l, name("y"), base+1, 2)
-	l.apply(t, entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "again", Name: "first"})) // as in a replay of the log
+	// As when the log is replayed.
+	l.apply(t, entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "again", Name: "first"}))
 	require.NoError(t, waitTask(t, f, "again"))
 	after, err := os.ReadDir(dir)
 	require.NoError(t, err)
-	require.Equal(t, before[0].Name(), after[0].Name(), "one that is there is left alone")
+	require.Equal(t, before[0].Name(), after[0].Name(), "an existing snapshot must not be rewritten")
 }
 
-// The replay after a restart does not make again what somebody has removed, and makes what is missing else.
+// Replaying the log after a restart creates missing user snapshots, except those that the operator
+// has removed.
 func TestUserSnapshotRemoved(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{Dir: dir, Storage: storage.Options{Manual: true}}
-	snapshots := func(names ...string) { // applies their entries to a node that starts
+	snapshots := func(names ...string) { // Starts a node and applies an entry for each name.
 		f, err := Open(o, "")
 		require.NoError(t, err)
 		defer func() { require.NoError(t, f.Close()) }()
@@ -161,7 +169,7 @@ func TestUserSnapshotRemoved(t *testing.T) {
 		}
 	}
 	a, b, c := filepath.Join(dir, "snapshots", "a"), filepath.Join(dir, "snapshots", "b"), filepath.Join(dir, "snapshots", "c")
-	require.NoError(t, os.MkdirAll(b, 0o777)) // a crash came before its name was noted
+	require.NoError(t, os.MkdirAll(b, 0o777)) // As if the node had crashed before recording the name.
 	snapshots("a", "b")
 	require.NoError(t, os.RemoveAll(a))
 	require.NoError(t, os.RemoveAll(b))
@@ -171,8 +179,8 @@ func TestUserSnapshotRemoved(t *testing.T) {
 	require.DirExists(t, c)
 }
 
-// Names are forgotten some day, the oldest first.
-func TestMadeSnapshotsAreBounded(t *testing.T) {
+// The ledger drops the oldest names when it is full.
+func TestSnapshotLedgerIsBounded(t *testing.T) {
 	m, err := openSnapshotLedger(t.TempDir())
 	require.NoError(t, err)
 	for i := range maxTaskResults {
@@ -187,24 +195,26 @@ func TestMadeSnapshotsAreBounded(t *testing.T) {
 	require.True(t, m.has("new"))
 }
 
-// The applier asks for a name while another one is noted: it does not wait for the disk.
-func TestNotingASnapshotHoldsNobodyUp(t *testing.T) {
+// The apply goroutine can look up a name while another one is being recorded, without waiting for
+// the disk.
+func TestSnapshotLedgerWriteDoesNotBlockLookups(t *testing.T) {
 	m, err := openSnapshotLedger(t.TempDir())
 	require.NoError(t, err)
-	m.mu.Lock() // as has does
+	m.mu.Lock() // The lock that has takes.
 	done := make(chan error, 1)
 	go func() { done <- m.add("a") }()
-	noted := assert.Eventually(t, func() bool {
+	written := assert.Eventually(t, func() bool {
 		b, err := os.ReadFile(m.path)
 		return err == nil && string(b) == "a\n"
-	}, deadline, time.Millisecond, "it is written with the lock that the applier takes")
+	}, deadline, time.Millisecond, "writing the file must not require the lock that the apply goroutine takes")
 	m.mu.Unlock()
 	require.NoError(t, <-done)
-	require.True(t, noted)
+	require.True(t, written)
 	require.True(t, m.has("a"))
 }
 
-// What a crash has left of a user snapshot would hold the room of blocks that are merged away.
+// Open removes user snapshots that a crash left unfinished, because they would hold on to the disk
+// space of compacted blocks.
 func TestUnfinishedUserSnapshot(t *testing.T) {
 	dir := t.TempDir()
 	unfinished, finished := filepath.Join(dir, "snapshots", "a"+durable.TmpSuffix), filepath.Join(dir, "snapshots", "b")
@@ -216,13 +226,14 @@ func TestUnfinishedUserSnapshot(t *testing.T) {
 	require.DirExists(t, finished)
 }
 
-// Tasks are bounded; those beyond fail and say so, here and in WaitTask alone.
+// The number of running tasks is limited. Further tasks fail on this node only, and WaitTask
+// reports the error.
 func TestTooManyTasks(t *testing.T) {
-	f, l := deleted(t) // nothing flushes, so no clean ends
+	f, l := newFSMWithDelete(t) // Nothing is flushed, so no cleanup can finish.
 	for i := range maxRunningTasks + 1 {
 		l.apply(t, entry.EncodeClean(fmt.Sprint("c", i)))
 	}
-	require.ErrorContains(t, waitTask(t, f, fmt.Sprint("c", maxRunningTasks)), "under way")
+	require.ErrorContains(t, waitTask(t, f, fmt.Sprint("c", maxRunningTasks)), "already running")
 	require.Equal(t, maxRunningTasks, f.tasks.running())
 	_, err := f.Storage().FlushOne()
 	require.NoError(t, err)
@@ -239,16 +250,17 @@ func TestTooManyTasks(t *testing.T) {
 	require.LessOrEqual(t, len(f.tasks.results.jobs.known), maxTaskResults)
 }
 
-// Close does not wait for what a task has the store do, the rewriting of blocks above all.
+// Close interrupts the work that a task has started in the store, in particular the rewriting of
+// blocks.
 func TestCloseInterruptsStore(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	put(t, f, l, name("x"), base, 1)
 	put(t, f, l, name("x"), base+minute, 2)
 	f.Storage().Freeze()
 	_, err := f.Storage().FlushOne()
 	require.NoError(t, err)
 
-	cleans, end := make(chan int64), t.Context()
+	cleanups, end := make(chan int64), t.Context()
 	require.True(t, f.tasks.start("endless", true, func(context.Context) error {
 		for i := int64(1); end.Err() == nil; i++ {
 			if err := f.Storage().Delete(base+i, base+i, equals(model.MetricNameLabel, "x")); err != nil {
@@ -258,16 +270,16 @@ func TestCloseInterruptsStore(t *testing.T) {
 				return err
 			}
 			select {
-			case cleans <- i:
+			case cleanups <- i:
 			default:
 			}
 		}
 		return nil
 	}))
 	select {
-	case <-cleans:
+	case <-cleanups:
 	case <-time.After(deadline):
-		require.FailNow(t, "no clean ends")
+		require.FailNow(t, "no cleanup finished")
 	}
 	closed := make(chan error, 1)
 	go func() { closed <- f.Close() }()
@@ -275,14 +287,14 @@ func TestCloseInterruptsStore(t *testing.T) {
 	case err := <-closed:
 		require.NoError(t, err)
 	case <-time.After(deadline):
-		require.FailNow(t, "Close waits for the cleans")
+		require.FailNow(t, "Close is blocked by the cleanups")
 	}
 	require.ErrorIs(t, waitTask(t, f, "endless"), context.Canceled)
 }
 
-// Close ends tasks and waits that have no end.
+// Close interrupts tasks and waits that would otherwise never finish.
 func TestCloseInterrupts(t *testing.T) {
-	f, l := deleted(t)
+	f, l := newFSMWithDelete(t)
 	l.apply(t, entry.EncodeClean("c"))
 	waits := make(chan error, 1)
 	go func() { waits <- f.Wait(t.Context(), 1000) }()

@@ -21,14 +21,14 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// genSample is a drawn sample.
+// genSample is a randomly generated sample.
 type genSample struct {
 	series int
 	sample storage.Sample
 }
 
-// drawSamples draws one request: at most one sample a series and time, sorted as
-// a Batch does.
+// drawSamples generates the samples of one request. As in a Batch, they are sorted and unique per
+// series and timestamp.
 func (w *twin) drawSamples() []genSample {
 	type key struct {
 		series int
@@ -39,14 +39,14 @@ func (w *twin) drawSamples() []genSample {
 	for range between(w, 5, 60) {
 		i := between(w, 0, numSeries-1)
 		if (w.now/(100*minute)+int64(i))%4 == 0 {
-			continue // asleep: long enough to be dropped, perhaps
+			continue // Leave the series idle, possibly for long enough to be dropped.
 		}
-		t := w.now - int64(i%5)*20*minute // some series lag behind
+		t := w.now - int64(i%5)*20*minute // Some series lag behind.
 		switch between(w, 0, 7) {
 		case 0:
 			t -= between(w, 0, 200*minute)
 		case 1:
-			t = t / (5 * minute) * (5 * minute) // likely to collide
+			t = t / (5 * minute) * (5 * minute) // Likely to collide with another sample.
 		case 2:
 			t += between(w, 0, minute)
 		}
@@ -90,12 +90,15 @@ func (w *twin) drawSample(series int, t int64) storage.Sample {
 	case 7:
 		x.H = tsdbutil.GenerateTestGaugeHistogram(v)
 		if v == 2 {
-			x.H = &histogram.Histogram{Count: 3, Sum: 1, PositiveSpans: []histogram.Span{{Offset: 5, Length: 2}}, PositiveBuckets: []int64{2, -1}}
+			x.H = &histogram.Histogram{
+				Count: 3, Sum: 1, PositiveSpans: []histogram.Span{{Offset: 5, Length: 2}},
+				PositiveBuckets: []int64{2, -1},
+			}
 		}
 	default:
 		x.V = float64(v)
 	}
-	if v < 2 && (kind == 3 || kind == 4) { // a counter that has no samples in some buckets yet
+	if v < 2 && (kind == 3 || kind == 4) { // A counter histogram with some empty buckets.
 		h := &histogram.Histogram{
 			Count: uint64(4 + 3*v), Sum: float64(v), Schema: 1, ZeroThreshold: 0.001,
 			PositiveSpans: []histogram.Span{{Offset: -1, Length: 4}}, PositiveBuckets: []int64{1, v - 1, 1 - v, 0},
@@ -110,8 +113,9 @@ func (w *twin) drawSample(series int, t int64) storage.Sample {
 	return x
 }
 
-// drawClaim draws one of two owners, so that each takes series of the other.
-func (w *twin) drawClaim() entry.Claim {
+// drawWriteOptions generates write options. It picks one of two owners, so that they take over each
+// other's series.
+func (w *twin) drawWriteOptions() entry.Claim {
 	c := entry.Claim{Term: uint64(between(w, 0, 1)), Owner: fmt.Sprint("owner-", between(w, 1, 2))}
 	for range between(w, 0, 2) {
 		if c.Values == nil {
@@ -129,7 +133,7 @@ func (w *twin) drawClaim() entry.Claim {
 	return c
 }
 
-// addExtras puts some exemplars and metadata into an entry.
+// addExtras adds random exemplars and metadata to an entry.
 func (w *twin) addExtras(e *entry.Append) {
 	for range between(w, 0, 3) {
 		x := record.RefExemplar{
@@ -144,7 +148,8 @@ func (w *twin) addExtras(e *entry.Append) {
 		case w.chance(30) && len(e.Series) > 0:
 			x.Ref = refOf(uint64(i % len(e.Series)))
 			e.Fresh.Exemplars = append(e.Fresh.Exemplars, x)
-		case w.model.ids[i] != 0: // also one that is dropped: it goes with its series
+		// The series may have been dropped, in which case the exemplar is too.
+		case w.model.ids[i] != 0:
 			x.Ref = refOf(w.model.ids[i])
 			e.Known.Exemplars = append(e.Known.Exemplars, x)
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// dumps are the ways to read everything.
+// dumps lists the read paths through which all samples are compared.
 var dumps = []struct {
 	name string
 	dump func(*twin, *FSM, int64, int64) string
@@ -51,7 +51,7 @@ func dumpQueryable(w *twin, qa promstorage.Queryable, mint, maxt int64, seek boo
 	return sb.String()
 }
 
-// newestOf lists the newest sample of each series, as ctx asks for them.
+// newestOf formats the newest sample of each series, using the query hints in ctx.
 func newestOf(w *twin, ctx context.Context, f *FSM, mint, maxt int64) string {
 	q, err := f.Querier(mint, maxt)
 	require.NoError(w, err)
@@ -93,7 +93,7 @@ func dumpSeries(w *twin, sb *strings.Builder, ls labels.Labels, it chunkenc.Iter
 
 func sampleText(it chunkenc.Iterator, vt chunkenc.ValueType) string {
 	x := storage.SampleAt(it, vt)
-	return fmt.Sprintf(" %d=%s", x.T, textSince(x))
+	return fmt.Sprintf(" %d=%s", x.T, valueAndStartText(x))
 }
 
 func dumpChunks(w *twin, f *FSM, mint, maxt int64) string {
@@ -130,7 +130,8 @@ func labelsOf(w *twin, f *FSM, mint, maxt int64, name string) (names, values []s
 	return nilIfEmpty(names), nilIfEmpty(values)
 }
 
-// seriesOf lists the series that match and have samples, by their label i, as /api/v1/series asks for them.
+// seriesOf returns the label "i" of each matching series that has samples, queried in the same way
+// as /api/v1/series.
 func seriesOf(w *twin, f *FSM, mint, maxt int64, m *labels.Matcher) (out []string) {
 	q, err := f.Querier(mint, maxt)
 	require.NoError(w, err)
@@ -144,7 +145,7 @@ func seriesOf(w *twin, f *FSM, mint, maxt int64, m *labels.Matcher) (out []strin
 	return out
 }
 
-// valuesOf is seriesOf by a look-up of label values.
+// valuesOf is like seriesOf, but uses LabelValues.
 func valuesOf(w *twin, f *FSM, mint, maxt int64, m *labels.Matcher) []string {
 	q, err := f.Querier(mint, maxt)
 	require.NoError(w, err)
@@ -194,7 +195,7 @@ func tableDump(f *FSM) string {
 	for _, s := range all {
 		rows = append(rows, fmt.Sprintf("%06d %d %s %s", s.ID, s.LastT, s.Labels, owners[s.ID]))
 	}
-	known, _ := f.table.Load().Senders.List() // also those without a sample, which Replicas does not show
+	known, _ := f.table.Load().Senders.List() // Unlike Replicas, this includes senders without samples.
 	for _, r := range known {
 		rows = append(rows, fmt.Sprint("replica ", r))
 	}
@@ -202,7 +203,7 @@ func tableDump(f *FSM) string {
 	return fmt.Sprintf("next %d, stored up to %d\n%s", f.table.Load().NextID, f.storedTo, strings.Join(rows, "\n"))
 }
 
-// kindDump adds what the model does not know.
+// kindDump formats the state that the model does not track, to compare replicas with each other.
 func kindDump(f *FSM) string {
 	var rows []string
 	all, _ := f.table.Load().Copy().List()
@@ -213,7 +214,7 @@ func kindDump(f *FSM) string {
 	return fmt.Sprint(f.minValidTime, f.requestIDs.order, rows)
 }
 
-// dumpDirectory reads a user snapshot as a stock Prometheus would.
+// dumpDirectory reads a user snapshot with Prometheus's TSDB.
 func dumpDirectory(w *twin, dir string) string {
 	o := tsdb.DefaultOptions()
 	o.RetentionDuration = 0

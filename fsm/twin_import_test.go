@@ -30,7 +30,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// importFiles has the files of all imports in one directory.
+// importFiles implements ImportFiles with a single local directory.
 type importFiles string
 
 func (d importFiles) Ensure(_ context.Context, _ uint64, x entry.Import) (string, error) {
@@ -43,8 +43,8 @@ func (d importFiles) Ensure(_ context.Context, _ uint64, x entry.Import) (string
 	return dir, nil
 }
 
-// stepImport imports blocks: some of their samples are there already, some series are new, some samples are older
-// than the cutoff, and the blocks may overlap.
+// stepImport imports random blocks. They may overlap each other, and may contain existing samples,
+// new series and samples below the cutoff.
 func (w *twin) stepImport() {
 	w.n++
 	x := entry.Import{ID: fmt.Sprintf("%016x", w.n)}
@@ -77,7 +77,7 @@ func (w *twin) stepImport() {
 	e := entry.EncodeImport(x)
 	w.model.next(w, func(m *twinModel) { m.addBlocks(blocks) })
 	w.apply(e, nil, false)
-	if w.chance(30) { // must have no effect
+	if w.chance(30) { // A retry, which must have no effect.
 		w.apply(e, nil, false)
 	}
 	if w.chance(70) {
@@ -85,7 +85,7 @@ func (w *twin) stepImport() {
 	}
 }
 
-// conflicts are writes at some of the times of the blocks.
+// conflicts returns samples with the same series and timestamps as some samples in the blocks.
 func (w *twin) conflicts(blocks []map[int]map[int64]storage.Sample) (out []genSample) {
 	for s, xs := range blocks[0] {
 		for t := range xs {
@@ -103,7 +103,7 @@ func (w *twin) drawBlock() map[int]map[int64]storage.Sample {
 		end = w.now + between(w, 0, 2*minute)
 	}
 	old := w.chance(60)
-	for _, limit := range []int64{w.model.floor(), w.model.cutoff} {
+	for _, limit := range []int64{w.model.minValidTime(), w.model.cutoff} {
 		if old && limit > storage.NoTime/2 && w.chance(40) {
 			end = min(end, limit-1-between(w, 0, 100*minute))
 		}
@@ -131,7 +131,7 @@ func (w *twin) drawBlock() map[int]map[int64]storage.Sample {
 	return block
 }
 
-// prepare writes a block, and makes it one that can be imported.
+// prepare writes a block and prepares it for import into dst.
 func prepare(t interface {
 	require.TestingT
 	Context() context.Context
@@ -146,7 +146,7 @@ func prepare(t interface {
 	for s, xs := range block {
 		var list []chunks.Sample
 		for _, at := range slices.Sorted(maps.Keys(xs)) {
-			list = append(list, listed{xs[at]})
+			list = append(list, chunkSample{xs[at]})
 			m.MinTime, m.MaxTime = min(m.MinTime, at), max(m.MaxTime, at+1)
 		}
 		samples += len(list)
@@ -154,7 +154,9 @@ func prepare(t interface {
 	}
 	slices.SortFunc(all, func(a, b promstorage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
 	dir := filepath.Join(src, m.ULID.String())
-	_, err = blocks.Write(t.Context(), dir, m, func() promstorage.SeriesSet { return &listedSet{SeriesSet: promstorage.EmptySeriesSet(), left: all} })
+	_, err = blocks.Write(t.Context(), dir, m, func() promstorage.SeriesSet {
+		return &sliceSeriesSet{SeriesSet: promstorage.EmptySeriesSet(), left: all}
+	})
 	require.NoError(t, err)
 	require.NoError(t, os.MkdirAll(dst, 0o777))
 	p, err := f.Storage().PrepareImport(t.Context(), dir, dst, math.MaxInt64, samples%2 == 0)
@@ -164,16 +166,16 @@ func prepare(t interface {
 	return p
 }
 
-// listedSet has the series of a list.
-type listedSet struct {
+// sliceSeriesSet is a SeriesSet over a slice.
+type sliceSeriesSet struct {
 	promstorage.SeriesSet
 	cur  promstorage.Series
 	left []promstorage.Series
 }
 
-func (l *listedSet) At() promstorage.Series { return l.cur }
+func (l *sliceSeriesSet) At() promstorage.Series { return l.cur }
 
-func (l *listedSet) Next() bool {
+func (l *sliceSeriesSet) Next() bool {
 	if len(l.left) == 0 {
 		return false
 	}
@@ -181,22 +183,25 @@ func (l *listedSet) Next() bool {
 	return true
 }
 
-// listed implements chunks.Sample.
-type listed struct{ x storage.Sample }
+// chunkSample implements chunks.Sample.
+type chunkSample struct{ x storage.Sample }
 
-func (l listed) T() int64                      { return l.x.T }
-func (l listed) ST() int64                     { return l.x.ST }
-func (l listed) F() float64                    { return l.x.V }
-func (l listed) H() *histogram.Histogram       { return l.x.H }
-func (l listed) FH() *histogram.FloatHistogram { return l.x.FH }
-func (l listed) Copy() chunks.Sample           { return l }
-func (l listed) Type() chunkenc.ValueType {
-	return [...]chunkenc.ValueType{table.Float: chunkenc.ValFloat, table.Histogram: chunkenc.ValHistogram, table.FloatHistogram: chunkenc.ValFloatHistogram}[kindOf(l.x)]
+func (l chunkSample) T() int64                      { return l.x.T }
+func (l chunkSample) ST() int64                     { return l.x.ST }
+func (l chunkSample) F() float64                    { return l.x.V }
+func (l chunkSample) H() *histogram.Histogram       { return l.x.H }
+func (l chunkSample) FH() *histogram.FloatHistogram { return l.x.FH }
+func (l chunkSample) Copy() chunks.Sample           { return l }
+func (l chunkSample) Type() chunkenc.ValueType {
+	return [...]chunkenc.ValueType{
+		table.Float: chunkenc.ValFloat, table.Histogram: chunkenc.ValHistogram,
+		table.FloatHistogram: chunkenc.ValFloatHistogram,
+	}[kindOf(l.x)]
 }
 
-// addBlocks adds what is not there.
+// addBlocks imports the samples that the model does not have yet.
 func (m *twinModel) addBlocks(blocks []map[int]map[int64]storage.Sample) {
-	m.happened["blocks imported"]++
+	m.events["blocks imported"]++
 	if m.settings.MinVersion >= entry.LevelOwnership {
 		m.lastImport = uint64(m.index)
 		m.values[kv.LastImport.Name()] = binary.AppendUvarint(nil, m.lastImport)
@@ -205,7 +210,7 @@ func (m *twinModel) addBlocks(blocks []map[int]map[int64]storage.Sample) {
 		for s, xs := range b {
 			for t, x := range xs {
 				m.maxT = max(m.maxT, t)
-				m.importSample(s, t, textSince(x))
+				m.importSample(s, t, valueAndStartText(x))
 			}
 		}
 	}
@@ -215,11 +220,11 @@ func (m *twinModel) addBlocks(blocks []map[int]map[int64]storage.Sample) {
 			last := slices.Max(slices.Collect(maps.Keys(xs)))
 			newest = max(newest, last)
 			if old, ok := m.lastT[s]; !ok || last > old {
-				m.happened["newest sample of a series imported"]++
+				m.events["newest sample of a series imported"]++
 			}
 		}
-		if newest < m.floor() {
-			m.happened["old block imported"]++
+		if newest < m.minValidTime() {
+			m.events["old block imported"]++
 		}
 		m.storedTo = max(m.storedTo, newest)
 	}
@@ -228,19 +233,19 @@ func (m *twinModel) addBlocks(blocks []map[int]map[int64]storage.Sample) {
 func (m *twinModel) importSample(s int, t int64, v string) {
 	old, there := m.samples[s][t]
 	switch {
-	case there && valueIn(old) != valueIn(v):
-		m.happened["imported sample lost to another value"]++
+	case there && stripStart(old) != stripStart(v):
+		m.events["imported sample lost to another value"]++
 	case t < m.cutoff:
-		m.happened["imported sample below the cutoff"]++
+		m.events["imported sample below the cutoff"]++
 	case !there:
 		if t < m.expiredTo {
-			m.happened["imported below a former cutoff"]++
+			m.events["imported below a former cutoff"]++
 		}
 		if m.samples[s] == nil {
-			m.samples[s], m.lives[s] = map[int64]string{}, map[int64][]life{}
+			m.samples[s], m.history[s] = map[int64]string{}, map[int64][]sampleVersion{}
 		}
 		m.samples[s][t] = v
-		m.lives[s][t] = append(m.lives[s][t], life{v, m.index, math.MaxInt64})
+		m.history[s][t] = append(m.history[s][t], sampleVersion{v, m.index, math.MaxInt64})
 		m.imported[[2]int64{int64(s), t}] = true
 	}
 }

@@ -32,33 +32,34 @@ const (
 	numSeries = 24
 )
 
-// twinModel is what the state machine must be: maps.
+// twinModel is a simple, map-based reference implementation of the state machine.
 type twinModel struct {
 	lastT      map[int]int64
 	table      map[int]*modelSeries
 	nextID     uint64
-	storedTo   int64          // of dropped series and imports
-	ids        map[int]uint64 // as a proposer knows them, perhaps dropped
+	storedTo   int64          // See FSM.storedTo.
+	ids        map[int]uint64 // The proposer's view of the series IDs, which may include dropped ones.
 	maxT       int64
 	cutoff     int64
-	expiredTo  int64  // the highest cutoff that was lowered again
-	lastImport uint64 // log index
+	expiredTo  int64  // The highest cutoff that was later lowered.
+	lastImport uint64 // Log index of the latest import.
 	settings   entry.Settings
-	exemplars  []modelExemplar                // oldest first
-	young, old map[string][]metadata.Metadata // metadata written since described, and in the time before
-	described  int64
+	exemplars  []modelExemplar // Oldest first.
+	// Metadata written since youngSince, and in the period before.
+	young, old map[string][]metadata.Metadata
+	youngSince int64
 	shipped    map[string]uint64
 	values     map[string][]byte
-	happened   map[string]int
-	imported   map[[2]int64]bool // series and time of what came by an import
+	events     map[string]int
+	imported   map[[2]int64]bool // Series and timestamps of imported samples.
 	senders    pairs.Senders
-	written    map[[2]int64]bool // series and time of what the entry at hand has stored
+	written    map[[2]int64]bool // Series and timestamps stored by the current entry.
 
-	// mu protects the following, which watchers read.
+	// mu protects the fields below, which watchers read.
 	mu      sync.RWMutex
-	index   int64 // of the entry that changes it
+	index   int64 // Index of the entry that is being applied.
 	samples map[int]map[int64]string
-	lives   map[int]map[int64][]life
+	history map[int]map[int64][]sampleVersion
 }
 
 // modelSeries is a row of the series table.
@@ -69,8 +70,8 @@ type modelSeries struct {
 	owner string
 }
 
-// life tells from which entry on a sample was there, and from which on no more.
-type life struct {
+// sampleVersion is a value of a sample, which existed in the range of log indexes [from, to).
+type sampleVersion struct {
 	text     string
 	from, to int64
 }
@@ -82,15 +83,17 @@ type modelExemplar struct {
 
 func newModel() *twinModel {
 	m := &twinModel{
-		samples: map[int]map[int64]string{}, lives: map[int]map[int64][]life{}, lastT: map[int]int64{}, table: map[int]*modelSeries{},
-		ids: map[int]uint64{}, nextID: 1, storedTo: storage.NoTime, maxT: storage.NoTime, cutoff: storage.NoTime, expiredTo: storage.NoTime,
-		young: map[string][]metadata.Metadata{}, old: map[string][]metadata.Metadata{}, described: storage.NoTime, shipped: map[string]uint64{}, values: map[string][]byte{}, imported: map[[2]int64]bool{},
+		samples: map[int]map[int64]string{}, history: map[int]map[int64][]sampleVersion{}, lastT: map[int]int64{},
+		table: map[int]*modelSeries{},
+		ids:   map[int]uint64{}, nextID: 1, storedTo: storage.NoTime, maxT: storage.NoTime, cutoff: storage.NoTime, expiredTo: storage.NoTime,
+		young: map[string][]metadata.Metadata{}, old: map[string][]metadata.Metadata{}, youngSince: storage.NoTime,
+		shipped: map[string]uint64{}, values: map[string][]byte{}, imported: map[[2]int64]bool{},
 	}
 	m.senders.Reset(nil, 0)
 	return m
 }
 
-// next changes the model by the entry that w is about to apply.
+// next applies change to the model, on behalf of the entry that w is about to apply.
 func (m *twinModel) next(w *twin, change func(*twinModel)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,7 +116,7 @@ func refSeries(pos int, ls labels.Labels) record.RefSeries {
 	return record.RefSeries{Ref: chunks.HeadSeriesRef(pos), Labels: ls}
 }
 
-// append applies an append entry and returns what must be refused.
+// append applies an append entry and returns the expected rejections.
 func (m *twinModel) append(e *entry.Append) (out []Refusal) {
 	type pending struct {
 		pos    uint32
@@ -131,7 +134,7 @@ func (m *twinModel) append(e *entry.Append) (out []Refusal) {
 	for _, p := range all {
 		types[kindOf(p.x)] = true
 	}
-	if len(types) > 1 { // decided in the order of time
+	if len(types) > 1 { // Mixed sample types are applied in order of time.
 		slices.SortStableFunc(all, func(a, b pending) int { return int(a.x.T - b.x.T) })
 	}
 	m.written = map[[2]int64]bool{}
@@ -143,23 +146,23 @@ func (m *twinModel) append(e *entry.Append) (out []Refusal) {
 		by = m.senders.Hear(e.Replica, newest)
 	}
 	for _, p := range all {
-		if by.Replica != 0 && m.leftOut(p.series, p.x, e.Claim.Owner, by) {
-			m.happened["twin left out"]++
+		if by.Replica != 0 && m.deduplicate(p.series, p.x, e.Claim.Owner, by) {
+			m.events["sample deduplicated"]++
 			continue
 		}
-		if r := m.sample(p.series, p.x, e.Claim.Owner, by.Replica); r != Accepted {
+		if r := m.addSample(p.series, p.x, e.Claim.Owner, by.Replica); r != Accepted {
 			out = append(out, Refusal{p.pos, r})
 		}
 	}
 	slices.SortFunc(out, func(a, b Refusal) int { return int(a.Pos) - int(b.Pos) })
 	for _, x := range e.Known.Exemplars {
-		m.exemplar(m.seriesOf(e, true, x.Ref), x)
+		m.addExemplar(m.seriesOf(e, true, x.Ref), x)
 	}
 	for _, x := range e.Fresh.Exemplars {
-		m.exemplar(m.seriesOf(e, false, x.Ref), x)
+		m.addExemplar(m.seriesOf(e, false, x.Ref), x)
 	}
 	for _, x := range e.Metadata {
-		m.describe(x)
+		m.addMetadata(x)
 	}
 	for key, v := range e.Claim.Values {
 		if v == nil {
@@ -171,7 +174,8 @@ func (m *twinModel) append(e *entry.Append) (out []Refusal) {
 	return out
 }
 
-// seriesOf returns -1 for a series that is in no table.
+// seriesOf returns the number of the series that ref refers to, or -1 if its ID is not in the
+// table.
 func (m *twinModel) seriesOf(e *entry.Append, known bool, ref chunks.HeadSeriesRef) int {
 	if !known {
 		return seriesNumber(e.Series[ref].Labels)
@@ -184,15 +188,15 @@ func (m *twinModel) seriesOf(e *entry.Append, known bool, ref chunks.HeadSeriesR
 	return -1
 }
 
-func (m *twinModel) floor() int64 {
+func (m *twinModel) minValidTime() int64 {
 	if m.maxT == storage.NoTime {
 		return m.cutoff
 	}
 	return max(m.cutoff, m.maxT-max(m.settings.OutOfOrderWindow.Milliseconds(), 60*minute))
 }
 
-// deduplicated tells whether a sample of a replica is left out, see package pairs.
-func (m *twinModel) leftOut(s int, x storage.Sample, owner string, by pairs.Sender) bool {
+// deduplicate reports whether a sample from an HA replica is dropped. See package pairs.
+func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by pairs.Sender) bool {
 	row := m.table[s]
 	if row == nil {
 		return false
@@ -200,18 +204,18 @@ func (m *twinModel) leftOut(s int, x storage.Sample, owner string, by pairs.Send
 	before := row.pair.Holder
 	v := row.pair.Next(x, false, by, row.lastT)
 	m.senders.Hold(before, row.pair.Holder)
-	if b := v.Bridge; b != nil && b.T >= m.floor() {
+	if b := v.Bridge; b != nil && b.T >= m.minValidTime() {
 		if _, there := m.samples[s][b.T]; !there {
 			m.store(s, b.Sample, owner, b.By)
-			m.happened["hole filled by what stood by"]++
+			m.events["gap filled by a standby sample"]++
 		}
 	}
 	if v.Hole > 0 {
 		before, after := storage.NoTime, int64(math.MaxInt64)
 		for t, old := range m.samples[s] {
 			switch {
-			case t != x.T && valueIn(old) == "stale":
-			case m.written[[2]int64{int64(s), t}]: // not committed yet
+			case t != x.T && stripStart(old) == "stale":
+			case m.written[[2]int64{int64(s), t}]: // Not committed yet, so invisible to the lookup.
 			case t < x.T:
 				before = max(before, t)
 			default:
@@ -223,28 +227,28 @@ func (m *twinModel) leftOut(s int, x storage.Sample, owner string, by pairs.Send
 	return v.Twin
 }
 
-func (m *twinModel) sample(s int, x storage.Sample, owner string, by pairs.Replica) Reason {
+func (m *twinModel) addSample(s int, x storage.Sample, owner string, by pairs.Replica) Reason {
 	last, ok := m.lastT[s]
 	switch old, found := m.samples[s][x.T]; {
-	case x.T < m.floor():
+	case x.T < m.minValidTime():
 		return TooOld
-	case found && valueIn(old) == text(x):
-		if old != textSince(x) {
-			m.happened["retry with another start timestamp"]++
+	case found && stripStart(old) == valueText(x):
+		if old != valueAndStartText(x) {
+			m.events["retry with another start timestamp"]++
 		}
 		return Accepted
 	case found:
 		if m.imported[[2]int64{int64(s), x.T}] {
-			m.happened["write refused for an imported sample"]++
+			m.events["write rejected because of an imported sample"]++
 		}
 		return Duplicate
 	case ok && x.T <= last && m.settings.OutOfOrderWindow == 0:
 		return OutOfOrder
-	case owner != "" && text(x) == "stale" && (m.table[s] == nil || m.table[s].owner != owner):
-		m.happened["foreign series not ended"]++
+	case owner != "" && valueText(x) == "stale" && (m.table[s] == nil || m.table[s].owner != owner):
+		m.events["stale marker of another owner rejected"]++
 		return NotOwner
-	case text(x) == "stale" && m.table[s] == nil && m.settings.MinVersion >= entry.LevelEndedSeries:
-		m.happened["stale marker of no series"]++
+	case valueText(x) == "stale" && m.table[s] == nil && m.settings.MinVersion >= entry.LevelEndedSeries:
+		m.events["stale marker for an unknown series"]++
 		return Accepted
 	}
 	m.store(s, x, owner, by)
@@ -254,18 +258,18 @@ func (m *twinModel) sample(s int, x storage.Sample, owner string, by pairs.Repli
 func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replica) {
 	last, ok := m.lastT[s]
 	if m.samples[s] == nil {
-		m.samples[s], m.lives[s] = map[int64]string{}, map[int64][]life{}
+		m.samples[s], m.history[s] = map[int64]string{}, map[int64][]sampleVersion{}
 	}
-	m.samples[s][x.T], m.written[[2]int64{int64(s), x.T}] = textSince(x), true
-	m.lives[s][x.T] = append(m.lives[s][x.T], life{textSince(x), m.index, math.MaxInt64})
+	m.samples[s][x.T], m.written[[2]int64{int64(s), x.T}] = valueAndStartText(x), true
+	m.history[s][x.T] = append(m.history[s][x.T], sampleVersion{valueAndStartText(x), m.index, math.MaxInt64})
 	if !ok || x.T > last {
 		m.lastT[s] = x.T
 	}
 	m.maxT = max(m.maxT, x.T)
 	row := m.table[s]
-	if row == nil { // it may be an old one that was dropped: its id is never used again
+	if row == nil { // A series that was dropped earlier gets a new ID.
 		if ok {
-			m.happened["dropped series written again"]++
+			m.events["dropped series written again"]++
 		}
 		row = &modelSeries{id: m.nextID, lastT: storage.NoTime}
 		m.table[s] = row
@@ -281,7 +285,7 @@ func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replic
 		row.pair.Stored(x, by, row.lastT)
 	}
 	m.senders.Hold(before, row.pair.Holder)
-	if row.lastT, row.owner = x.T, owner; text(x) == "stale" {
+	if row.lastT, row.owner = x.T, owner; valueText(x) == "stale" {
 		row.owner = ""
 	}
 }
@@ -308,32 +312,32 @@ func (m *twinModel) delete(d entry.Delete) {
 			}
 		}
 	}
-	floor := m.floor()
+	floor := m.minValidTime()
 	for s, row := range m.table {
 		if t := row.pair.Spare.T; row.pair.Spare.By != 0 && d.Mint <= t && t <= d.Maxt && matches(s) {
 			row.pair.Spare = pairs.Spare{}
-			m.happened["deleted what stood by"]++
+			m.events["standby sample deleted"]++
 		}
 		if m.settings.MinVersion >= entry.LevelEndedSeries && d.Mint <= floor && row.lastT <= d.Maxt && matches(s) {
 			m.drop(s)
 			delete(m.lastT, s)
 			m.storedTo = max(m.storedTo, floor-1)
-			m.happened["series dropped by a delete"]++
+			m.events["series dropped by a delete"]++
 		}
 	}
 }
 
 func (m *twinModel) remove(s int, t int64) {
 	if k := ([2]int64{int64(s), t}); m.imported[k] {
-		m.happened["imported sample deleted"]++
+		m.events["imported sample deleted"]++
 		delete(m.imported, k)
 	}
 	delete(m.samples[s], t)
-	ls := m.lives[s][t]
+	ls := m.history[s][t]
 	ls[len(ls)-1].to = m.index
 }
 
-// retain removes what is below a cutoff, and drops idle series.
+// retain removes the samples below the cutoff and drops idle series.
 func (m *twinModel) retain(cutoff int64) {
 	m.cutoff = max(m.cutoff, cutoff)
 	for s, ts := range m.samples {
@@ -343,21 +347,21 @@ func (m *twinModel) retain(cutoff int64) {
 			}
 		}
 	}
-	if m.described == storage.NoTime {
-		m.described = m.maxT
+	if m.youngSince == storage.NoTime {
+		m.youngSince = m.maxT
 	}
-	if m.maxT != storage.NoTime && m.maxT-m.described >= 60*minute {
+	if m.maxT != storage.NoTime && m.maxT-m.youngSince >= 60*minute {
 		if len(m.old) > 0 {
-			m.happened["metadata expired"]++
+			m.events["metadata expired"]++
 		}
-		m.described, m.old, m.young = m.maxT, m.young, map[string][]metadata.Metadata{}
+		m.youngSince, m.old, m.young = m.maxT, m.young, map[string][]metadata.Metadata{}
 	}
-	floor := m.floor()
+	floor := m.minValidTime()
 	for s, row := range m.table {
 		if row.lastT < floor {
 			m.drop(s)
 			m.storedTo = max(m.storedTo, floor-1)
-			m.happened["series dropped"]++
+			m.events["series dropped"]++
 		}
 	}
 	m.senders.Forget(floor)
@@ -366,23 +370,24 @@ func (m *twinModel) retain(cutoff int64) {
 // lowerCutoff changes no sample, because retain has removed the expired ones.
 func (m *twinModel) lowerCutoff(t int64) {
 	if t < m.cutoff {
-		m.happened["cutoff lowered"]++
+		m.events["cutoff lowered"]++
 		m.expiredTo, m.cutoff = max(m.expiredTo, m.cutoff), t
-		// The times of a dropped series may be admitted again, and it then starts as a new one.
+		// A dropped series' timestamps may become admissible again, and it then starts as a new
+		// series.
 		maps.DeleteFunc(m.lastT, func(s int, _ int64) bool { return m.table[s] == nil })
 	}
 }
 
-// clockBack lets all go on at t.
+// clockBack lowers the newest timestamps to t.
 func (m *twinModel) clockBack(t int64) {
 	m.storedTo = max(m.storedTo, m.maxT)
 	if m.maxT > t {
-		m.happened["clocks set back"]++
+		m.events["clocks set back"]++
 	}
 	m.maxT = min(m.maxT, t)
 	for s := range m.lastT {
 		if m.lastT[s] = min(m.lastT[s], t); m.table[s] == nil {
-			delete(m.lastT, s) // it was dropped, and begins anew
+			delete(m.lastT, s) // The series was dropped, and starts as a new one.
 		}
 	}
 	for _, row := range m.table {
@@ -390,28 +395,28 @@ func (m *twinModel) clockBack(t int64) {
 		row.pair.LowerTimes(t)
 	}
 	if m.cutoff != storage.NoTime && m.cutoff > t-60*minute {
-		m.happened["cutoff comes down"]++
+		m.events["cutoff lowered by a clock correction"]++
 		m.cutoff = t - 60*minute
 	}
 }
 
-func (m *twinModel) set(s entry.Settings) {
+func (m *twinModel) applySettings(s entry.Settings) {
 	if m.settings.ClusterID != "" {
-		s.ClusterID = m.settings.ClusterID // never changes
+		s.ClusterID = m.settings.ClusterID // The cluster ID never changes.
 	}
 	m.settings = s
-	if m.maxT != storage.NoTime && m.floor() <= m.storedTo {
-		m.happened["window widened after a drop"]++
+	if m.maxT != storage.NoTime && m.minValidTime() <= m.storedTo {
+		m.events["window widened after a drop"]++
 	}
 	m.exemplars = m.exemplars[max(0, len(m.exemplars)-int(s.MaxExemplars)):]
 }
 
-// exemplar adds an exemplar as Prometheus does: not older than the newest of its series,
-// and not the same again.
-func (m *twinModel) exemplar(s int, r record.RefExemplar) {
+// addExemplar adds an exemplar by Prometheus's rules: it must not be older than the newest exemplar
+// of its series, or a duplicate of it.
+func (m *twinModel) addExemplar(s int, r record.RefExemplar) {
 	switch {
 	case s < 0 || m.table[s] == nil && m.settings.MinVersion < entry.LevelLoneExemplars:
-		m.happened["exemplar of a dropped series"]++
+		m.events["exemplar of a dropped series"]++
 		return
 	case m.settings.MaxExemplars == 0 || len(r.Labels.Get("trace"))+len("trace") > exemplar.ExemplarMaxLabelSetLength:
 		return
@@ -430,13 +435,13 @@ func (m *twinModel) exemplar(s int, r record.RefExemplar) {
 	m.exemplars = m.exemplars[max(0, len(m.exemplars)-int(m.settings.MaxExemplars)):]
 }
 
-func (m *twinModel) describe(x entry.Metadata) {
+func (m *twinModel) addMetadata(x entry.Metadata) {
 	if l := m.young[x.Family]; !slices.Contains(l, x.Metadata) && len(l) < maxPerFamily {
 		m.young[x.Family] = append(slices.Clone(l), x.Metadata)
 	}
 }
 
-// metadata is what is known of each family, newest last.
+// metadata returns the metadata of each family, newest last.
 func (m *twinModel) metadata() map[string][]metadata.Metadata {
 	out := map[string][]metadata.Metadata{}
 	for family, l := range m.old {
@@ -452,7 +457,7 @@ func (m *twinModel) metadata() map[string][]metadata.Metadata {
 	return out
 }
 
-func (m *twinModel) ship(s entry.Shipped) {
+func (m *twinModel) applyShipped(s entry.Shipped) {
 	for _, name := range s.Forget {
 		delete(m.shipped, name)
 	}
@@ -461,14 +466,14 @@ func (m *twinModel) ship(s entry.Shipped) {
 	}
 }
 
-// learn and forget keep the proposer's copy of the series table.
-func (m *twinModel) learn() {
+// learnIDs and forgetDroppedIDs maintain the proposer's copy of the series table.
+func (m *twinModel) learnIDs() {
 	for i, s := range m.table {
 		m.ids[i] = s.id
 	}
 }
 
-func (m *twinModel) forget() {
+func (m *twinModel) forgetDroppedIDs() {
 	for i := range m.ids {
 		if m.table[i] == nil {
 			delete(m.ids, i)
@@ -530,7 +535,7 @@ func (m *twinModel) labels(mint, maxt int64, name string) (names, values []strin
 	return slices.Sorted(maps.Keys(n)), slices.Sorted(maps.Keys(v))
 }
 
-// series lists the label i of the series that match and have samples.
+// series returns the label "i" of each matching series that has samples.
 func (m *twinModel) series(mint, maxt int64, x *labels.Matcher) (out []string) {
 	for s, ts := range m.samples {
 		for t := range ts {
@@ -544,8 +549,8 @@ func (m *twinModel) series(mint, maxt int64, x *labels.Matcher) (out []string) {
 	return out
 }
 
-// text is a value without what may differ between layouts.
-func text(x storage.Sample) string {
+// valueText formats the value of a sample, omitting details that depend on the storage layout.
+func valueText(x storage.Sample) string {
 	hint := func(h histogram.CounterResetHint) string {
 		if h == histogram.GaugeType {
 			return "gauge"
@@ -564,15 +569,15 @@ func text(x storage.Sample) string {
 	}
 }
 
-// textSince is the value with the start timestamp, valueIn without it.
-func textSince(x storage.Sample) string {
+// valueAndStartText is valueText followed by the start timestamp, which stripStart removes again.
+func valueAndStartText(x storage.Sample) string {
 	if x.ST == 0 {
-		return text(x)
+		return valueText(x)
 	}
-	return fmt.Sprint(text(x), "@", x.ST)
+	return fmt.Sprint(valueText(x), "@", x.ST)
 }
 
-func valueIn(text string) string {
+func stripStart(text string) string {
 	value, _, _ := strings.Cut(text, "@")
 	return value
 }

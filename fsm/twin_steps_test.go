@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// step draws the next entry.
+// step generates and applies a random operation, which consists of one or more entries.
 func (w *twin) step() {
 	switch k := between(w, 0, 99); {
 	case k < 5:
@@ -36,7 +36,7 @@ func (w *twin) step() {
 	case k < 21:
 		w.now -= between(w, 0, 100*minute)
 		if w.chance(20) {
-			w.now -= 400 * minute // the retention has followed the clocks
+			w.now -= 400 * minute // Far enough back that the retention cutoff must be lowered too.
 		}
 		t := w.now
 		w.model.next(w, func(m *twinModel) { m.clockBack(t) })
@@ -44,7 +44,7 @@ func (w *twin) step() {
 	case k < 23:
 		w.stepLowerCutoff()
 	case k < 28 && w.previous != nil:
-		w.stepAppend(slices.Clone(w.previous)) // a client sends a request again
+		w.stepAppend(slices.Clone(w.previous)) // A client retries its previous request.
 	default:
 		w.now += between(w, 0, 10*minute)
 		w.previous = w.drawSamples()
@@ -68,13 +68,13 @@ func (w *twin) stepDelete() {
 	e := entry.EncodeDelete(d)
 	w.model.next(w, func(m *twinModel) { m.delete(d) })
 	w.apply(e, nil, false)
-	if w.chance(20) { // must have no effect
+	if w.chance(20) { // A retry, which must have no effect.
 		w.apply(e, nil, false)
 	}
 }
 
 func (w *twin) stepCutoff() {
-	t := storage.NoTime // only drops idle series
+	t := storage.NoTime // Only drops idle series.
 	if w.chance(50) {
 		t = w.now - 400*minute - between(w, 0, 100*minute)
 	}
@@ -87,13 +87,14 @@ func (w *twin) stepCutoff() {
 	if w.model.lastImport <= c.Seen {
 		w.model.next(w, func(m *twinModel) { m.retain(t) })
 	} else {
-		w.happened["cutoff overtaken by an import"]++
+		w.events["cutoff overtaken by an import"]++
 	}
 	w.apply(entry.EncodeGuardedCutoff(c), nil, false)
 }
 
-// stepLowerCutoff mostly raises the cutoff into the newest samples first, so that the replicas hold
-// expired samples in different tiers, and often imports old blocks afterwards.
+// stepLowerCutoff lowers the cutoff. Usually it first raises the cutoff close to the newest
+// samples, so that the replicas hold expired samples in different tiers. It often imports old
+// blocks afterwards.
 func (w *twin) stepLowerCutoff() {
 	if w.chance(70) {
 		t := w.now - between(w, 30*minute, 200*minute)
@@ -114,7 +115,7 @@ func (w *twin) stepLowerCutoff() {
 func (w *twin) stepSettings() {
 	level := w.model.settings.MinVersion
 	if w.chance(20) {
-		level = entry.Level // the last node is upgraded
+		level = entry.Level // As if the last node had been upgraded.
 	}
 	w.settings(entry.Settings{
 		MinVersion:       level,
@@ -125,7 +126,7 @@ func (w *twin) stepSettings() {
 }
 
 func (w *twin) settings(s entry.Settings) {
-	w.model.next(w, func(m *twinModel) { m.set(s) })
+	w.model.next(w, func(m *twinModel) { m.applySettings(s) })
 	w.apply(entry.EncodeSettings(s), nil, false)
 }
 
@@ -137,72 +138,73 @@ func (w *twin) stepShipped() {
 	if w.chance(20) {
 		s.Forget = []string{fmt.Sprint("remote-", between(w, 0, 2))}
 	}
-	w.model.next(w, func(m *twinModel) { m.ship(s) })
+	w.model.next(w, func(m *twinModel) { m.applyShipped(s) })
 	w.apply(entry.EncodeShipped(s), nil, false)
 }
 
-// stepAppend encodes samples as a proposer with an old copy of the series table
-// might: some series by id, some with labels.
+// stepAppend encodes samples like a proposer with an outdated series table, identifying some series
+// by ID and some by labels.
 func (w *twin) stepAppend(gs []genSample) {
 	withLabels := 15
-	if w.chance(40) { // floats of known series alone, as most entries have
+	if w.chance(40) { // Only floats of known series, like most real entries.
 		withLabels = 0
 		gs = slices.DeleteFunc(gs, func(g genSample) bool { return g.sample.H != nil || g.sample.FH != nil || w.model.ids[g.series] == 0 })
 	}
-	e, unknown := w.entry(gs, withLabels)
+	e, unknown := w.buildAppend(gs, withLabels)
 	if !unknown && w.chance(3) {
 		id := oneOf(w, []uint64{0, w.model.nextID, w.model.nextID + 5000})
 		e.Known.Add(refOf(id), w.drawSample(0, w.now))
 		unknown = true
-		w.happened["id of no series named"]++
+		w.events["nonexistent ID used"]++
 	}
 	w.addExtras(e)
 	if w.model.settings.MinVersion >= entry.LevelPairs && w.chance(60) {
 		e.Replica = oneOf(w, []string{"a", "a", "b", "b", "c"})
 	}
 	if w.chance(40) {
-		e.Claim = w.drawClaim()
+		e.Claim = w.drawWriteOptions()
 	}
 	if e.Plain() && e.Len() > 0 && e.Replica == "" {
-		w.happened["floats of known series alone"]++
+		w.events["only floats of known series"]++
 	}
 	if w.chance(5) {
 		late := *e
 		late.Claim.Term = 2
 		w.apply(late.Encode(), nil, false)
-		w.happened["entry of a term that is over"]++
+		w.events["entry with an expired fencing term"]++
 	}
-	if isSlotTaken(w.replicas[0].f, e.Claim.Slot) { // the others must find the same
+	if isSlotTaken(w.replicas[0].f, e.Claim.Slot) { // The other replicas must reach the same result.
 		w.apply(e.Encode(), nil, false)
-		w.happened["scrape of a slot that was taken"]++
+		w.events["scrape of a slot that was taken"]++
 		return
 	}
 	if unknown {
-		w.apply(e.Encode(), nil, true) // refused as a whole
-		w.model.forget()
+		w.apply(e.Encode(), nil, true) // The whole entry is rejected.
+		w.model.forgetDroppedIDs()
 		if !w.chance(70) {
 			return
 		}
 		claim := e.Claim
-		e, _ = w.entry(gs, 100)
+		e, _ = w.buildAppend(gs, 100)
 		e.Claim = claim
-		w.happened["sent again with labels"]++
+		w.events["sent again with labels"]++
 	}
 	var want []Refusal
 	w.model.next(w, func(m *twinModel) { want = m.append(e) })
 	w.apply(e.Encode(), want, false)
-	w.model.learn()
+	w.model.learnIDs()
 }
 
-// entry encodes samples, withLabels percent of them of series that come with their labels.
-func (w *twin) entry(gs []genSample, withLabels int) (e *entry.Append, unknown bool) {
+// buildAppend builds an entry from samples. About withLabels percent of them identify their series
+// by labels even if the ID is known.
+func (w *twin) buildAppend(gs []genSample, withLabels int) (e *entry.Append, unknown bool) {
 	e = &entry.Append{}
 	positions := map[int]int{}
 	for _, g := range gs {
 		if id := w.model.ids[g.series]; id != 0 && !w.chance(withLabels) {
 			if w.model.table[g.series] == nil || w.model.table[g.series].id != id {
 				unknown = true
-				w.happened["dropped id named"]++
+				w.events["dropped ID used"]++
 			}
 			e.Known.Add(refOf(id), g.sample)
 			continue

@@ -32,64 +32,91 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// The twin test (DESIGN.md section 11.1): one random log, several state machines
-// that freeze, flush, merge, clean, crash, restore and borrow snapshots at different
-// moments, some while they are queried, and a trivial model. Verdicts and content
-// must be equal, always.
+// TestTwin is a model-based test. It applies the same random log to a simple model and to several
+// state machines, which freeze, flush, compact, clean up tombstones, crash, restart and install
+// each other's snapshots at different times. Some are queried concurrently. The results of all
+// entries and the stored data must always be equal.
+//
+// To run it for longer, or to reproduce a failure:
 //
 //	DEUCALION_TWIN_RUNS=100 DEUCALION_TWIN_ENTRIES=200 go test -timeout 2h ./fsm -run TestTwin
-//	DEUCALION_TWIN_SEED=1 DEUCALION_TWIN_ENTRIES=200 go test ./fsm -run TestTwin    # repeats the log of a failure
+//	DEUCALION_TWIN_SEED=1 DEUCALION_TWIN_ENTRIES=200 go test ./fsm -run TestTwin
 func TestTwin(t *testing.T) {
 	runs, entries := envInt("DEUCALION_TWIN_RUNS", 5), envInt("DEUCALION_TWIN_ENTRIES", 120)
 	if testing.Short() {
 		runs, entries = envInt("DEUCALION_TWIN_RUNS", 1), envInt("DEUCALION_TWIN_ENTRIES", 60)
 	}
 	seeds := testseed.List(t, "DEUCALION_TWIN_SEED", runs)
-	// Each flush and merge allocates buffers of megabytes for a few hundred samples.
+	// Each flush and compaction allocates megabytes of buffers for only a few hundred samples.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	happened := map[string]int{}
+	eventCounts := map[string]int{}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
 			t.Cleanup(func() {
-				if t.Failed() { // what is drawn for an entry does not depend on how many follow
-					t.Logf("To reproduce: DEUCALION_TWIN_SEED=%d DEUCALION_TWIN_ENTRIES=%d go test ./fsm -run '^TestTwin$'", seed, min(entries, len(w.log)))
+				if t.Failed() { // The generated entries do not depend on the length of the run.
+					t.Logf("To reproduce: DEUCALION_TWIN_SEED=%d DEUCALION_TWIN_ENTRIES=%d go test ./fsm -run '^TestTwin$'", seed,
+						min(entries, len(w.log)))
 				}
 			})
 			w.run(entries)
-			t.Logf("%d entries: all replicas equal; %v", entries, w.happened)
-			for what, n := range w.happened {
-				happened[what] += n
+			t.Logf("%d entries: all replicas equal; %v", entries, w.events)
+			for event, n := range w.events {
+				eventCounts[event] += n
 			}
 		})
 	}
 	for _, events := range []struct {
-		least int // entries; with fewer, chance may miss some
+		least int // Minimum number of entries; a shorter run may miss events by chance.
 		names []string
 	}{{600, rareEvents}, {3000, rarestEvents}} {
-		for _, what := range events.names {
+		for _, event := range events.names {
 			if !t.Failed() && len(seeds)*entries >= events.least {
-				require.NotZero(t, happened[what], "never happened: %s", what)
+				require.NotZero(t, eventCounts[event], "the generated logs never produced the event %q", event)
 			}
 		}
 	}
 }
 
-// rareEvents are what a log must be steered to; a change of the generator must not lose them.
+// rareEvents are corner cases that the generator must keep producing.
 var rareEvents = []string{
-	"series dropped", "dropped id named", "id of no series named", "sent again with labels", "dropped series written again",
-	"chain of snapshots borrowed", "older snapshot restored",
-	"own blocks kept", "foreign series not ended", "entry of a term that is over",
-	"blocks imported", "old block imported", "newest sample of a series imported", "imported sample deleted",
-	"twin left out", "floats of known series alone", "cutoff lowered",
+	"series dropped",
+	"dropped ID used",
+	"nonexistent ID used",
+	"sent again with labels",
+	"dropped series written again",
+	"several snapshots installed",
+	"older snapshot restored",
+	"own blocks kept",
+	"stale marker of another owner rejected",
+	"entry with an expired fencing term",
+	"blocks imported",
+	"old block imported",
+	"newest sample of a series imported",
+	"imported sample deleted",
+	"sample deduplicated",
+	"only floats of known series",
+	"cutoff lowered",
 }
 
-// rarestEvents happen in half to three quarters of the logs of 120 entries, or, as a look that begins and ends within a
-// restore, when the scheduler will.
+// rarestEvents occur in only half to three quarters of the logs with 120 entries. One of them, a
+// query that runs entirely within a restore, also depends on goroutine scheduling.
 var rarestEvents = []string{
-	"stale marker of no series", "series dropped by a delete", "exemplar of a dropped series", "missed deletes applied to own blocks", "window widened after a drop", "imported sample lost to another value",
-	"imported sample below the cutoff", "metadata expired", "write refused for an imported sample", "watched during a restore", "hole filled by what stood by", "deleted what stood by", "retry with another start timestamp",
-	"imported below a former cutoff", "cutoff overtaken by an import",
+	"stale marker for an unknown series",
+	"series dropped by a delete",
+	"exemplar of a dropped series",
+	"missed deletes applied to own blocks",
+	"window widened after a drop",
+	"imported sample lost to another value",
+	"imported sample below the cutoff",
+	"metadata expired",
+	"write rejected because of an imported sample",
+	"queried during a restore",
+	"gap filled by a standby sample",
+	"standby sample deleted",
+	"retry with another start timestamp",
+	"imported below a former cutoff",
+	"cutoff overtaken by an import",
 }
 
 func envInt(name string, def int) int {
@@ -99,40 +126,46 @@ func envInt(name string, def int) int {
 	return def
 }
 
+// schedule describes how one replica is configured and disturbed.
 type schedule struct {
-	name                                                string
-	freeze, flush, merge, snapshot, crash, clean, steal int    // percent after each entry
-	settle                                              int    // deletes and imports, likewise
-	background                                          bool   // all that on goroutines of the storage
-	watch                                               bool   // queried all the time
-	classes                                             uint64 // of series that share one hash; 0: as in production
+	name string
+	// Probability in percent after each entry.
+	freeze, flush, compact, snapshot, crash, clean, install int
+	// Likewise, for resolving deletes and imports.
+	resolve int
+	// Storage does its maintenance on background goroutines.
+	background bool
+	// A watcher queries the replica concurrently.
+	watch       bool
+	hashClasses uint64 // See Options.hashClasses.
 }
 
 var schedules = []schedule{
 	{name: "plain"},
-	{name: "freezer", freeze: 20, flush: 20, merge: 5, settle: 50},
-	{name: "crasher", freeze: 5, flush: 10, merge: 5, settle: 10, snapshot: 6, crash: 5, clean: 2, classes: 1},
-	{name: "cleaner", freeze: 10, flush: 30, merge: 30, clean: 20, snapshot: 5},
-	{name: "borrower", freeze: 5, flush: 10, merge: 5, settle: 10, crash: 2, snapshot: 4, steal: 12, watch: true, classes: 3},
-	{name: "background", background: true, crash: 1, snapshot: 3, clean: 5, steal: 4, watch: true, classes: 7},
+	{name: "freezer", freeze: 20, flush: 20, compact: 5, resolve: 50},
+	{name: "crasher", freeze: 5, flush: 10, compact: 5, resolve: 10, snapshot: 6, crash: 5, clean: 2, hashClasses: 1},
+	{name: "cleaner", freeze: 10, flush: 30, compact: 30, clean: 20, snapshot: 5},
+	{name: "borrower", freeze: 5, flush: 10, compact: 5, resolve: 10, crash: 2, snapshot: 4, install: 12, watch: true, hashClasses: 3},
+	{name: "background", background: true, crash: 1, snapshot: 3, clean: 5, install: 4, watch: true, hashClasses: 7},
 }
 
-// maxSnaps is how many snapshots a replica keeps, like the store of package cluster.
+// maxSnaps is the number of snapshots that a replica keeps, like the snapshot store in package
+// cluster.
 const maxSnaps = 3
 
 type replica struct {
 	schedule
 	dir   string
-	snaps []snap    // oldest first
-	taken *Snapshot // is persisted when another entry was applied; may be nil
+	snaps []snap    // Oldest first.
+	taken *Snapshot // If set, it is persisted after the next entry has been applied.
 
-	counted table.Cardinality // over all lives
+	counted table.Cardinality // Updated incrementally, across restarts.
 
-	// What its watcher needs to know.
-	mu       sync.RWMutex // held to write while f is exchanged
+	// The fields below are shared with the watcher.
+	mu       sync.RWMutex // Write-locked while f is replaced.
 	f        *FSM
-	restores atomic.Int64 // begun and ended ones; odd while one is under way
-	low      atomic.Int64 // index that the restore under way goes back to
+	restores atomic.Int64 // Incremented at the start and end of a restore, so odd during one.
+	low      atomic.Int64 // Index to which the current restore goes back.
 }
 
 type snap struct {
@@ -140,6 +173,7 @@ type snap struct {
 	index int
 }
 
+// twin is one run of TestTwin.
 type twin struct {
 	*testing.T
 	rng      *rand.Rand
@@ -148,19 +182,22 @@ type twin struct {
 	replicas []*replica
 	log      [][]byte
 	now      int64
-	n        int // for names
+	n        int // Counter for unique names.
 	previous []genSample
-	begun    atomic.Int64 // newest entry that a replica may have begun to apply
-	happened map[string]int
+	begun    atomic.Int64 // Index of the last entry that a replica may have started to apply.
+	events   map[string]int
 	imports  importFiles
 	watchers []*watcher
 }
 
 func newTwin(t *testing.T, seed uint64) *twin {
 	dir := t.TempDir()
-	w := &twin{T: t, rng: rand.New(rand.NewPCG(seed, 0)), dir: dir, model: newModel(), now: 10_000 * minute, happened: map[string]int{}, imports: importFiles(filepath.Join(dir, "imports"))}
+	w := &twin{
+		T: t, rng: rand.New(rand.NewPCG(seed, 0)), dir: dir, model: newModel(), now: 10_000 * minute,
+		events: map[string]int{}, imports: importFiles(filepath.Join(dir, "imports")),
+	}
 	require.NoError(t, os.Mkdir(string(w.imports), 0o777))
-	w.model.happened = w.happened
+	w.model.events = w.events
 	for _, s := range schedules {
 		r := &replica{schedule: s, dir: filepath.Join(dir, s.name)}
 		r.f = w.open(r, "")
@@ -186,8 +223,8 @@ func (w *twin) open(r *replica, from string) *FSM {
 	if r.background {
 		o.Storage.FreezeSamples = 100
 	}
-	if r.classes > 0 {
-		o.hashClasses = r.classes
+	if r.hashClasses > 0 {
+		o.hashClasses = r.hashClasses
 	}
 	f, err := Open(o, from)
 	require.NoError(w, err)
@@ -197,7 +234,7 @@ func (w *twin) open(r *replica, from string) *FSM {
 
 func (w *twin) chance(percent int) bool { return w.rng.IntN(100) < percent }
 
-// between draws a number from a closed range.
+// between returns a random number in [from, to].
 func between[N int | int64 | uint64](w *twin, from, to N) N {
 	return from + N(w.rng.Uint64N(uint64(to-from)+1))
 }
@@ -212,7 +249,7 @@ func (w *twin) run(entries int) {
 			w.disturb(r)
 		}
 		for _, x := range w.watchers {
-			require.NoError(w, x.err(), "%s: queried while it worked", x.r.name)
+			require.NoError(w, x.err(), "%s: concurrent query failed", x.r.name)
 		}
 		if i%20 == 19 || i == entries-1 {
 			w.compare()
@@ -222,15 +259,14 @@ func (w *twin) run(entries int) {
 	w.compareUserSnapshots()
 	for _, x := range w.watchers {
 		x.stop()
-		require.NoError(w, x.err(), "%s: queried while it worked", x.r.name)
-		require.NotZero(w, x.complete, "%s: no look found everything", x.r.name)
-		w.happened["watched during a restore"] += x.during
-		w.happened["watched"] += x.complete
+		require.NoError(w, x.err(), "%s: concurrent query failed", x.r.name)
+		require.NotZero(w, x.complete, "%s: no concurrent query ran without a restore", x.r.name)
+		w.events["queried during a restore"] += x.during
+		w.events["queried"] += x.complete
 	}
 }
 
-// apply gives every replica the next entry and compares the results with the
-// model's verdicts.
+// apply applies the next entry to every replica, and compares the results with the model's.
 func (w *twin) apply(entry []byte, want []Refusal, unknown bool) {
 	w.log = append(w.log, entry)
 	index := uint64(len(w.log))
@@ -248,6 +284,8 @@ func (w *twin) apply(entry []byte, want []Refusal, unknown bool) {
 	}
 }
 
+// disturb randomly runs maintenance on a replica, crashes it or installs a snapshot, according to
+// its schedule.
 func (w *twin) disturb(r *replica) {
 	w.persist(r)
 	s := r.f.Storage()
@@ -261,21 +299,22 @@ func (w *twin) disturb(r *replica) {
 		_, err := s.FlushOne()
 		require.NoError(w, err)
 	}
-	if w.chance(r.settle) {
+	if w.chance(r.resolve) {
 		_, err := s.SettleOne()
 		require.NoError(w, err)
 	}
-	if w.chance(r.settle) {
+	if w.chance(r.resolve) {
 		_, err := s.CompareOne()
 		require.NoError(w, err)
 	}
-	if w.chance(r.merge) {
+	if w.chance(r.compact) {
 		_, err := s.MergeOne()
 		require.NoError(w, err)
 	}
 	if w.chance(r.clean) {
 		w.n++
-		r.f.tasks.startCleanup(fmt.Sprint("local-", w.n)) // races with what follows; a crash interrupts it
+		// Races with later entries; a crash interrupts it.
+		r.f.tasks.startCleanup(fmt.Sprint("local-", w.n))
 	}
 	if w.chance(r.snapshot) {
 		var err error
@@ -285,8 +324,8 @@ func (w *twin) disturb(r *replica) {
 	if w.chance(r.crash) {
 		w.crash(r)
 	}
-	if w.chance(r.steal) {
-		w.steal(r)
+	if w.chance(r.install) {
+		w.installSnapshot(r)
 	}
 }
 
@@ -305,20 +344,21 @@ func (w *twin) persist(r *replica) {
 	r.keep(snap{dir, int(s.Index())})
 }
 
-// keep does not remove the files of what it forgets: others may have borrowed them.
+// keep records a snapshot. It does not remove the files of the snapshots that it evicts, because
+// other replicas may have installed them.
 func (r *replica) keep(s snap) {
 	r.snaps = append(r.snaps, s)
 	r.snaps = r.snaps[max(0, len(r.snaps)-maxSnaps):]
 }
 
-// crash loses everything since a snapshot, mostly the newest one, and replays the log.
+// crash restarts a replica from one of its snapshots, usually the newest, and replays the log.
 func (w *twin) crash(r *replica) {
 	w.persist(r)
 	var from snap
 	if n := len(r.snaps); n > 0 {
 		if n > 1 && w.chance(30) {
 			n--
-			w.happened["older snapshot restored"]++
+			w.events["older snapshot restored"]++
 		}
 		from = r.snaps[n-1]
 	}
@@ -331,10 +371,10 @@ func (w *twin) crash(r *replica) {
 	r.restored()
 }
 
-// steal installs another replica's snapshot into a running state machine, as
-// Raft does with a follower that is far behind: perhaps an old one, the log after
-// it, and then, because it took too long, a newer one.
-func (w *twin) steal(r *replica) {
+// installSnapshot installs another replica's snapshot into a running state machine, as Raft does
+// for a follower that is far behind. It may install an old snapshot, replay part of the log and
+// then install a newer one, as happens when catching up takes too long.
+func (w *twin) installSnapshot(r *replica) {
 	w.persist(r)
 	from := w.replicas[between(w, 0, len(w.replicas)-1)]
 	if len(from.snaps) == 0 {
@@ -342,7 +382,8 @@ func (w *twin) steal(r *replica) {
 	}
 	first := between(w, 0, len(from.snaps)-1)
 	chain := slices.Clone(from.snaps[first:])
-	slices.SortFunc(chain, func(a, b snap) int { return a.index - b.index }) // it may have borrowed an older one itself
+	// The source may itself have installed an older snapshot.
+	slices.SortFunc(chain, func(a, b snap) int { return a.index - b.index })
 	if !w.chance(50) {
 		chain = chain[:1]
 	}
@@ -355,17 +396,17 @@ func (w *twin) steal(r *replica) {
 		to := len(w.log)
 		if i+1 < len(chain) {
 			to = between(w, s.index, chain[i+1].index)
-			w.happened["chain of snapshots borrowed"]++
+			w.events["several snapshots installed"]++
 		}
 		w.replay(r, s.index, to)
 		r.keep(s)
 	}
 	r.restored()
-	w.happened["snapshot borrowed"]++
+	w.events["snapshot installed"]++
 }
 
-// assemble makes the snapshot s out of blocks of s and of the newest snapshot of r
-// that is not newer, as a catch-up over the network does.
+// assemble rebuilds the snapshot s from its blocks and those of r's newest snapshot that is not
+// newer than s, as snapshot catch-up does over the network.
 func (w *twin) assemble(r *replica, s snap) string {
 	var b *snapshot.Base
 	for _, own := range r.snaps {
@@ -380,10 +421,10 @@ func (w *twin) assemble(r *replica, s snap) string {
 	c, err := snapshot.PlanCatchUp(m, filepath.Join(s.dir, snapshot.StateName), b)
 	require.NoError(w, err)
 	if len(c.Keep) > 0 {
-		w.happened["own blocks kept"]++
+		w.events["own blocks kept"]++
 	}
 	if len(c.Deletes) > 0 {
-		w.happened["missed deletes applied to own blocks"]++
+		w.events["missed deletes applied to own blocks"]++
 	}
 	dst, err := os.MkdirTemp(w.dir, "assembled-")
 	require.NoError(w, err)
@@ -428,43 +469,48 @@ func (w *twin) compare() {
 			gotNames, gotValues := labelsOf(w, r.f, rg[0], rg[1], "i")
 			require.Equal(w, names, gotNames, "%s: label names in %v", r.name, rg)
 			require.Equal(w, values, gotValues, "%s: label values in %v", r.name, rg)
-			require.Equal(w, newestOf(w, w.Context(), r.f, rg[0], rg[1]), newestOf(w, hints.WithNewest(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
+			require.Equal(w, newestOf(w, w.Context(), r.f, rg[0], rg[1]),
+				newestOf(w, hints.WithNewest(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), seriesOf(w, r.f, rg[0], rg[1], group), "%s: series in %v", r.name, rg)
-			require.Equal(w, w.model.series(rg[0], rg[1], group), valuesOf(w, r.f, rg[0], rg[1], group), "%s: label values of %s in %v", r.name, group, rg)
+			require.Equal(w, w.model.series(rg[0], rg[1], group), valuesOf(w, r.f, rg[0], rg[1], group),
+				"%s: label values of %s in %v", r.name, group, rg)
 		}
 	}
 	for _, r := range w.replicas {
 		require.Equal(w, w.model.exemplarDump(), exemplarDump(w, r.f), "%s: exemplars", r.name)
 		require.Equal(w, w.model.metadata(), r.f.MetricMetadata(), "%s: metadata", r.name)
 		require.Equal(w, w.model.tableDump(), tableDump(r.f), "%s: series table", r.name)
-		var anew table.Cardinality
-		anew.Count(r.f.table.Load())
+		var recounted table.Cardinality
+		recounted.Count(r.f.table.Load())
 		r.counted.Count(r.f.table.Load())
-		require.Equal(w, anew.Rank("g", 10), r.counted.Rank("g", 10), "%s: series by label, counted on from the last time", r.name)
+		require.Equal(w, recounted.Rank("g", 10), r.counted.Rank("g", 10), "%s: incrementally updated cardinality", r.name)
 		values := r.f.Values("")
 		maps.DeleteFunc(values, func(key string, _ []byte) bool { return strings.HasPrefix(key, kv.ScrapeSlots.Prefix()) })
 		require.Equal(w, w.model.values, values, "%s: values", r.name)
-		require.Equal(w, w.model.shipped, r.f.Shipped(), "%s: positions of remote stores", r.name)
+		require.Equal(w, w.model.shipped, r.f.Shipped(), "%s: positions of remote-write endpoints", r.name)
 		require.Equal(w, w.model.settings, r.f.Settings(), "%s: settings", r.name)
 		require.Equal(w, w.model.maxT, r.f.MaxTime(), "%s: largest timestamp", r.name)
 		require.Equal(w, w.model.cutoff, r.f.Cutoff(), "%s: cutoff", r.name)
 	}
-	// Not in the model: which type a series' newest sample has, and with it the type of the stale marker to come.
+	// The model does not track the type of a series' newest sample, which determines the type of a
+	// later stale marker.
 	for _, r := range w.replicas[1:] {
 		require.Equal(w, kindDump(w.replicas[0].f), kindDump(r.f), r.name)
 	}
 }
 
-// compareUserSnapshots opens the user snapshot of each replica with TSDB itself.
+// compareUserSnapshots takes a user snapshot on each replica, and reads it with Prometheus's TSDB.
 func (w *twin) compareUserSnapshots() {
-	for _, r := range w.replicas { // cleans wait for flushes, and only so many tasks may be under way
+	// Let the cleanups finish, because they wait for flushes and the number of running tasks is
+	// limited.
+	for _, r := range w.replicas {
 		require.Eventually(w, func() bool {
 			if !r.background {
 				_, err := r.f.Storage().FlushOne()
 				assert.NoError(w, err, r.name)
 			}
 			return r.f.tasks.running() == 0
-		}, time.Minute, time.Millisecond, "%s: cleans", r.name)
+		}, time.Minute, time.Millisecond, "%s: tombstone cleanups did not finish", r.name)
 	}
 	w.apply(entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "final", Name: "final"}), nil, false)
 	want := w.model.dump(-1<<50, 1<<50)

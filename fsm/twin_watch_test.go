@@ -21,22 +21,24 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// watcher queries a replica while that applies, freezes, flushes, merges and restores,
-// on a goroutine of its own. Between the index applied before a look and the newest
-// one begun after it, every sample that was there all along must be seen, and nothing
-// else but what was there at some time.
+// watcher queries a replica from a separate goroutine while the replica applies entries, freezes,
+// flushes, compacts and restores snapshots.
+//
+// Each query is checked against a range of log indexes: from the index that was applied before the
+// query to the last one that was started when it finished. The query must return every sample that
+// existed throughout that range, and only samples that existed at some point in it.
 type watcher struct {
-	w      *twin
-	r      *replica
-	rng    *rand.Rand
-	kicks  chan struct{}
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	found  atomic.Pointer[error]
+	w       *twin
+	r       *replica
+	rng     *rand.Rand
+	kicks   chan struct{}
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+	failure atomic.Pointer[error]
 
-	// Read after stop.
-	complete int // looks that no restore came between
-	during   int // looks while one was under way
+	// These counters may be read only after stop.
+	complete int // Queries that did not overlap a restore.
+	during   int // Queries that ran entirely within a restore.
 }
 
 func (w *twin) startWatchers(seed uint64) (out []*watcher) {
@@ -52,7 +54,7 @@ func (w *twin) startWatchers(seed uint64) (out []*watcher) {
 	return out
 }
 
-// kick asks for a look. The watcher does not spin: this machine has other work.
+// kick requests a query. The watcher waits for requests instead of spinning, to save CPU.
 func (x *watcher) kick() {
 	select {
 	case x.kicks <- struct{}{}:
@@ -66,7 +68,7 @@ func (x *watcher) stop() {
 }
 
 func (x *watcher) err() error {
-	if e := x.found.Load(); e != nil {
+	if e := x.failure.Load(); e != nil {
 		return *e
 	}
 	return nil
@@ -79,17 +81,17 @@ func (x *watcher) run(ctx context.Context) {
 			return
 		case <-x.kicks:
 		}
-		if err := x.look(ctx); err != nil && ctx.Err() == nil {
-			x.found.Store(&err)
+		if err := x.query(ctx); err != nil && ctx.Err() == nil {
+			x.failure.Store(&err)
 			return
 		}
 	}
 }
 
-// seen are the samples of a look, by series and time.
-type seen map[int]map[int64]string
+// queryResult holds the samples that a query returned, by series and timestamp.
+type queryResult map[int]map[int64]string
 
-func (x *watcher) look(ctx context.Context) error {
+func (x *watcher) query(ctx context.Context) error {
 	x.r.mu.RLock()
 	defer x.r.mu.RUnlock()
 	f := x.r.f
@@ -98,7 +100,7 @@ func (x *watcher) look(ctx context.Context) error {
 		maxt = f.MaxTime() + minute
 		mint = maxt - x.rng.Int64N(400*minute)
 	}
-	way := ways[x.rng.IntN(len(ways))]
+	method := queryMethods[x.rng.IntN(len(queryMethods))]
 
 	restores := x.r.restores.Load()
 	applied, _ := f.Applied()
@@ -106,41 +108,41 @@ func (x *watcher) look(ctx context.Context) error {
 	if restores%2 == 1 {
 		lo = min(lo, x.r.low.Load())
 	}
-	got, err := way.look(ctx, f, mint, maxt)
+	got, err := method.query(ctx, f, mint, maxt)
 	if err != nil {
-		return fmt.Errorf("%s: %w", way.name, err)
+		return fmt.Errorf("%s: %w", method.name, err)
 	}
 	hi := x.w.begun.Load()
 	switch {
 	case x.r.restores.Load() != restores:
-		lo = 0 // nothing was there all along
+		lo = 0 // The state was replaced, so no sample is guaranteed to be visible.
 	case restores%2 == 1:
 		x.during++
 	default:
 		x.complete++
 	}
 	if err := x.w.model.check(got, mint, maxt, lo, hi); err != nil {
-		return fmt.Errorf("%s of [%d, %d], entries %d to %d: %w", way.name, mint, maxt, lo, hi, err)
+		return fmt.Errorf("%s of [%d, %d], entries %d to %d: %w", method.name, mint, maxt, lo, hi, err)
 	}
-	return lookAtRest(ctx, f)
+	return queryOtherState(ctx, f)
 }
 
-// check compares a look with the history.
-func (m *twinModel) check(got seen, mint, maxt, lo, hi int64) error {
+// check compares a query result with the model's history between the log indexes lo and hi.
+func (m *twinModel) check(got queryResult, mint, maxt, lo, hi int64) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for s, ts := range got {
 		for t, v := range ts {
-			if !slices.ContainsFunc(m.lives[s][t], func(l life) bool { return l.text == v && l.from <= hi && l.to > lo }) {
-				return fmt.Errorf("%s has %q at %d, which was not there: %v", seriesLabels(s), v, t, m.lives[s][t])
+			if !slices.ContainsFunc(m.history[s][t], func(l sampleVersion) bool { return l.text == v && l.from <= hi && l.to > lo }) {
+				return fmt.Errorf("%s has %q at %d, which did not exist: %v", seriesLabels(s), v, t, m.history[s][t])
 			}
 		}
 	}
-	for s, ts := range m.lives {
+	for s, ts := range m.history {
 		for t, ls := range ts {
 			for _, l := range ls {
 				if _, ok := got[s][t]; !ok && mint <= t && t <= maxt && l.from <= lo && l.to > hi {
-					return fmt.Errorf("%s lacks %q at %d, which was there: %v", seriesLabels(s), l.text, t, ls)
+					return fmt.Errorf("%s is missing %q at %d, which existed throughout: %v", seriesLabels(s), l.text, t, ls)
 				}
 			}
 		}
@@ -148,30 +150,30 @@ func (m *twinModel) check(got seen, mint, maxt, lo, hi int64) error {
 	return nil
 }
 
-// ways are the ways to look.
-var ways = []struct {
-	name string
-	look func(context.Context, *FSM, int64, int64) (seen, error)
+// queryMethods lists the read paths that a watcher chooses from.
+var queryMethods = []struct {
+	name  string
+	query func(context.Context, *FSM, int64, int64) (queryResult, error)
 }{
-	{"Next", func(ctx context.Context, f *FSM, mint, maxt int64) (seen, error) {
-		return lookBySamples(ctx, f, mint, maxt, false)
+	{"Next", func(ctx context.Context, f *FSM, mint, maxt int64) (queryResult, error) {
+		return querySamples(ctx, f, mint, maxt, false)
 	}},
-	{"Seek", func(ctx context.Context, f *FSM, mint, maxt int64) (seen, error) {
-		return lookBySamples(ctx, f, mint, maxt, true)
+	{"Seek", func(ctx context.Context, f *FSM, mint, maxt int64) (queryResult, error) {
+		return querySamples(ctx, f, mint, maxt, true)
 	}},
-	{"exact Next", func(ctx context.Context, f *FSM, mint, maxt int64) (seen, error) {
-		return lookBySamples(ctx, f.ExactQueryable(), mint, maxt, false)
+	{"exact Next", func(ctx context.Context, f *FSM, mint, maxt int64) (queryResult, error) {
+		return querySamples(ctx, f.ExactQueryable(), mint, maxt, false)
 	}},
-	{"chunks", lookByChunks},
+	{"chunks", queryChunks},
 }
 
-func lookBySamples(ctx context.Context, qa promstorage.Queryable, mint, maxt int64, seek bool) (seen, error) {
+func querySamples(ctx context.Context, qa promstorage.Queryable, mint, maxt int64, seek bool) (queryResult, error) {
 	q, err := qa.Querier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
 	defer q.Close()
-	out := seen{}
+	out := queryResult{}
 	ss := q.Select(ctx, true, &promstorage.SelectHints{Start: mint, End: maxt}, everything)
 	for ss.Next() {
 		it := ss.At().Iterator(nil)
@@ -186,13 +188,13 @@ func lookBySamples(ctx context.Context, qa promstorage.Queryable, mint, maxt int
 	return out, ss.Err()
 }
 
-func lookByChunks(ctx context.Context, f *FSM, mint, maxt int64) (seen, error) {
+func queryChunks(ctx context.Context, f *FSM, mint, maxt int64) (queryResult, error) {
 	q, err := f.ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
 	defer q.Close()
-	out := seen{}
+	out := queryResult{}
 	ss := q.Select(ctx, true, nil, everything)
 	for ss.Next() {
 		var it chunks.Iterator
@@ -209,11 +211,11 @@ func lookByChunks(ctx context.Context, f *FSM, mint, maxt int64) (seen, error) {
 	return out, ss.Err()
 }
 
-// add takes in what it gives, from its current sample on, which is of type vt.
-func (s seen) add(ls labels.Labels, it chunkenc.Iterator, vt chunkenc.ValueType) error {
+// add adds the remaining samples of an iterator. vt is the type of its current sample.
+func (s queryResult) add(ls labels.Labels, it chunkenc.Iterator, vt chunkenc.ValueType) error {
 	n := seriesNumber(ls)
 	if !labels.Equal(ls, seriesLabels(n)) {
-		return fmt.Errorf("foreign series %s", ls)
+		return fmt.Errorf("unexpected series %s", ls)
 	}
 	if s[n] == nil {
 		s[n] = map[int64]string{}
@@ -225,13 +227,14 @@ func (s seen) add(ls labels.Labels, it chunkenc.Iterator, vt chunkenc.ValueType)
 			return fmt.Errorf("%s: %d comes after %d", ls, x.T, last)
 		}
 		last = x.T
-		s[n][x.T] = textSince(x)
+		s[n][x.T] = valueAndStartText(x)
 	}
 	return it.Err()
 }
 
-// lookAtRest reads what has no history in the model; that it is right at rest, compare tells.
-func lookAtRest(ctx context.Context, f *FSM) error {
+// queryOtherState exercises the read paths for which the model has no history. twin.compare checks
+// their results while the replica is idle.
+func queryOtherState(ctx context.Context, f *FSM) error {
 	q, err := f.Querier(-1<<50, 1<<50)
 	if err != nil {
 		return err

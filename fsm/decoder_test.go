@@ -14,11 +14,12 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// The numbers are on disk and on the wire.
+// The levels are stored on disk and sent between nodes, so they must not change.
 func TestLevels(t *testing.T) {
 	require.EqualValues(t, 9, entry.Level)
 	for k, want := range map[entry.Kind]uint32{
-		0: 0, entry.KindAppend: 1, entry.KindDelete: 1, entry.KindClean: 1, entry.KindCutoff: 1, entry.KindUserSnapshot: 1, entry.KindNoop: 1, entry.KindSettings: 1,
+		0: 0, entry.KindAppend: 1, entry.KindDelete: 1, entry.KindClean: 1, entry.KindCutoff: 1, entry.KindUserSnapshot: 1,
+		entry.KindNoop: 1, entry.KindSettings: 1,
 		entry.KindDigest: 2, entry.KindShipped: 3, entry.KindImport: 5, entry.KindClockBack: 6, entry.KindCommonSnapshot: 7,
 		entry.KindLowerCutoff: 9, entry.KindGuardedCutoff: 9, entry.KindGuardedCutoff + 1: 0, 255: 0,
 	} {
@@ -32,7 +33,7 @@ func olderFSM(t *testing.T, level uint32) *FSM {
 	return openFSM(t, Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}, Level: level}, "")
 }
 
-// An older binary stops at what it does not know, with a reason.
+// An older binary stops with an explanatory error at an entry that it does not support.
 func TestOlderLevelStops(t *testing.T) {
 	for name, entry := range map[string][]byte{
 		"kind":     entry.EncodeDigest(entry.Digest{ID: "a"}),
@@ -52,9 +53,9 @@ func TestOlderLevelStops(t *testing.T) {
 	require.Zero(t, f.Settings().MinVersion)
 }
 
-// Neither does it take a snapshot of a cluster that has gone on.
-func TestOlderLevelRefusesSnapshot(t *testing.T) {
-	f, l := alone(t)
+// An older binary rejects a snapshot from a cluster with a higher format level.
+func TestOlderLevelRejectsSnapshot(t *testing.T) {
+	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: 2, ClusterID: "c"}))
 	put(t, f, l, name("x"), base, 1)
 	dir := persist(t, f)
@@ -65,13 +66,13 @@ func TestOlderLevelRefusesSnapshot(t *testing.T) {
 
 	g := olderFSM(t, 1)
 	require.ErrorIs(t, g.Restore(dir), entry.ErrNewer)
-	require.ErrorIs(t, g.Err(), entry.ErrNewer, "a running node stops")
+	require.ErrorIs(t, g.Err(), entry.ErrNewer, "a running node must stop")
 
 	h := newFSM(t, dir)
-	require.Equal(t, dump(t, f), dump(t, h), "the snapshot is unharmed")
+	require.Equal(t, dump(t, f), dump(t, h), "the snapshot must be intact")
 }
 
-// A leader lets every kind of entry pass that this version makes.
+// Check accepts every kind of entry that this version produces.
 func TestCheckPassesEveryKind(t *testing.T) {
 	f := newFSM(t, "")
 	files, err := os.ReadDir(goldenDir)

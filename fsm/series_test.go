@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What is counted is what a stock Prometheus counts for the same series.
+// The cardinality statistics match those of Prometheus for the same series.
 func TestStats(t *testing.T) {
-	f, l := alone(t)
+	f, l := newSingleNode(t)
 	all := index.NewMemPostings()
 	for i, s := range []struct{ name, job, pod string }{{"up", "a", "p1"}, {"up", "a", "p2"}, {"up", "b", "p1"}, {"down", "b", "p10"}} {
 		ls := labels.FromStrings(model.MetricNameLabel, s.name, "job", s.job, "pod", s.pod)

@@ -17,14 +17,18 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// replicas opens a state machine to which replicas may write.
-func replicas(t *testing.T, window time.Duration) (*FSM, *raftLog) {
-	f, l := alone(t)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level, OutOfOrderWindow: window, MaxExemplars: 10, ReplicaLabels: "replica"}))
+// newDedupFSM opens a state machine with HA deduplication enabled.
+func newDedupFSM(t *testing.T, window time.Duration) (*FSM, *raftLog) {
+	f, l := newSingleNode(t)
+	l.apply(t, entry.EncodeSettings(entry.Settings{
+		MinVersion: entry.Level, OutOfOrderWindow: window, MaxExemplars: 10,
+		ReplicaLabels: "replica",
+	}))
 	return f, l
 }
 
-// sendAs writes samples: a30 is that of replica a at second 30. Each has its time as value.
+// sendAs writes the samples in text, in which "a30" is a sample from replica a at second 30. Each
+// sample's value equals its time.
 func sendAs(t *testing.T, f *FSM, l *raftLog, ls labels.Labels, text string) (out Outcome) {
 	t.Helper()
 	for _, x := range strings.Fields(text) {
@@ -55,8 +59,8 @@ func timesOf(t *testing.T, f *FSM) string {
 	return strings.Join(out, " ")
 }
 
-// shipped are the times of what a reader of the log finds.
-func shipped(t *testing.T, f *FSM, entries [][]byte) string {
+// loggedTimes returns the times, in seconds, of the samples that a LogReader finds in entries.
+func loggedTimes(t *testing.T, f *FSM, entries [][]byte) string {
 	r := f.NewLogReader()
 	var out []string
 	for i, e := range entries {
@@ -69,11 +73,12 @@ func shipped(t *testing.T, f *FSM, entries [][]byte) string {
 	return strings.Join(out, " ")
 }
 
-// What stands by is in snapshots, and gets into what is sent to remote stores when it is stored. A delete takes it, too.
+// A standby sample survives a snapshot, is removed by a delete, and is sent to remote-write
+// endpoints once it is stored.
 func TestReplicas(t *testing.T) {
-	f, l := replicas(t, 0)
+	f, l := newDedupFSM(t, 0)
 	out := sendAs(t, f, l, name("x"), "a0 b10 a15 b25 a30 b40")
-	require.Equal(t, 1, out.Floats, "a twin counts as written")
+	require.Equal(t, 1, out.Floats, "a deduplicated sample counts as accepted")
 	require.Equal(t, "0 15 30", timesOf(t, f))
 	known := f.Replicas()
 	require.Len(t, known, 2)
@@ -87,14 +92,15 @@ func TestReplicas(t *testing.T) {
 	before := slices.Clone(l.entries)
 	for x, l := range map[*FSM]*raftLog{f: l, g: {leader: g, entries: slices.Clone(before)}} {
 		sendAs(t, x, l, name("x"), "b55")
-		require.Equal(t, "0 15 30 40 55", timesOf(t, x), "the sample that stood by fills the gap")
+		require.Equal(t, "0 15 30 40 55", timesOf(t, x), "the standby sample must fill the gap")
 		require.Equal(t, "b", x.Replicas()[1].Name)
 		require.Equal(t, int64(1), x.Replicas()[1].Held)
 	}
 	require.Equal(t, digestOf(t, f), digestOf(t, g))
 
-	require.Equal(t, "0 15 30 40 55", shipped(t, f, l.entries))
-	require.Equal(t, "0 15 30 40 40 55", shipped(t, g, l.entries), "g has not applied all of them itself")
+	require.Equal(t, "0 15 30 40 55", loggedTimes(t, f, l.entries))
+	require.Equal(t, "0 15 30 40 40 55", loggedTimes(t, g, l.entries),
+		"g was restored from a snapshot, so it looks up the earlier samples in storage")
 
 	ld := &raftLog{leader: deleted, entries: before}
 	ld.apply(t, entry.EncodeDelete(entry.Delete{Selectors: [][]*labels.Matcher{{everything}}, Mint: base + 35_000, Maxt: base + 45_000}))

@@ -13,46 +13,48 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// A delete makes room for other series at once. Series with samples of late stay, and the state is the same after a restart.
-func TestDeleteMakesRoom(t *testing.T) {
-	f, l := alone(t)
+// A delete immediately drops the series that it empties, so they no longer count toward the limit.
+// Series with recent samples remain, and the state is the same after a restart.
+func TestDeleteDropsEmptiedSeries(t *testing.T) {
+	f, l := newSingleNode(t)
 	level := func(n uint32) { l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: 100, MinVersion: n})) }
 	del := func(id string, mint, maxt int64) {
 		l.apply(t, entry.EncodeDelete(entry.Delete{ID: id, Selectors: [][]*labels.Matcher{equals("code", "200")}, Mint: mint, Maxt: maxt}))
 	}
 	for i := range 10 {
-		put(t, f, l, requests(i), base, 1)
+		put(t, f, l, requestSeries(i), base, 1)
 	}
 	put(t, f, l, name("other"), base, 1)
 	bytes := f.LabelBytes()
 	level(entry.LevelEndedSeries - 1)
 	del("old", storage.NoTime, base+1)
-	require.EqualValues(t, 11, f.SeriesCount(), "a node of the former version keeps them")
+	require.EqualValues(t, 11, f.SeriesCount(), "the previous format level keeps the series")
 
-	put(t, f, l, requests(9), base+2000, 1)
+	put(t, f, l, requestSeries(9), base+2000, 1)
 	level(entry.LevelEndedSeries)
 	del("part", base+1000, base+3000)
-	require.EqualValues(t, 11, f.SeriesCount(), "who knows what they had before")
-	put(t, f, l, requests(9), base+5000, 1)
+	require.EqualValues(t, 11, f.SeriesCount(), "a partial delete keeps the series, because they may have earlier samples")
+	put(t, f, l, requestSeries(9), base+5000, 1)
 	del("most", storage.NoTime, base+4000)
-	require.EqualValues(t, 2, f.SeriesCount(), "one has a newer sample")
+	require.EqualValues(t, 2, f.SeriesCount(), "one matching series has a newer sample")
 	require.Less(t, f.LabelBytes(), bytes/2)
 	flushed, err := f.Storage().FlushOne()
 	require.NoError(t, err)
-	require.True(t, flushed, "the memory of their samples goes, too")
+	require.True(t, flushed, "the memtable must be frozen to free the deleted samples")
 
-	require.Equal(t, 1, put(t, f, l, requests(9), base+6000, 2).Floats)
-	require.Equal(t, 1, put(t, f, l, requests(1), base, 3).Floats, "it begins anew")
-	require.Equal(t, "0=3", floatsOf(t, f, requests(1)))
+	require.Equal(t, 1, put(t, f, l, requestSeries(9), base+6000, 2).Floats)
+	require.Equal(t, 1, put(t, f, l, requestSeries(1), base, 3).Floats, "a dropped series can be created again")
+	require.Equal(t, "0=3", floatsOf(t, f, requestSeries(1)))
 	g := newFSM(t, persist(t, f))
 	require.Equal(t, dump(t, f), dump(t, g))
 	require.Equal(t, f.SeriesCount(), g.SeriesCount())
 	require.Equal(t, f.LabelBytes(), g.LabelBytes())
 }
 
-// A scrape that is refused for its size ends series that have never been there.
-func TestStaleMarkerMakesNoSeries(t *testing.T) {
-	f, l := alone(t)
+// A stale marker does not create a series. This matters because a scrape that is rejected for its
+// size writes stale markers for series that were never stored.
+func TestStaleMarkerCreatesNoSeries(t *testing.T) {
+	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelEndedSeries}))
 	put(t, f, l, name("known"), base, 1)
 	behind := newFSM(t, "")
@@ -68,5 +70,5 @@ func TestStaleMarkerMakesNoSeries(t *testing.T) {
 		require.Equal(t, 3, out.Floats)
 		require.EqualValues(t, 2, f.SeriesCount())
 	}
-	require.Equal(t, "0=1 1000=NaN", floatsOf(t, f, name("later")), "the log knows it")
+	require.Equal(t, "0=1 1000=NaN", floatsOf(t, f, name("later")), "the marker applies to a series that only the leader has")
 }
