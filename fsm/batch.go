@@ -34,7 +34,8 @@ type Batch struct {
 	curFresh   int           // Index of curLabels in entry.Series, or -1.
 	reserved   bool          // The current series may exceed the limit; see Reserved.
 	curInvalid bool          // The labels of the current series cannot be stored.
-	known      []*table.Series
+
+	known      []*table.Series  // Series that the entry refers to by ID.
 	symbols    []uint64         // Hashes of the strings added by Symbol.
 	fresh      map[uint64][]int // Indexes in entry.Series by label hash.
 	freshBytes int64            // Size of the labels in entry.Series.

@@ -177,14 +177,14 @@ func (b *Batch) collect(e *entry.Append, r Result) {
 		b.out.Histograms += e.Len() - floats
 		return
 	}
-	refused := make(map[uint32]Reason, len(r.Refused))
+	rejected := make(map[uint32]Reason, len(r.Refused))
 	for _, x := range r.Refused {
-		refused[x.Pos] = x.Reason
+		rejected[x.Pos] = x.Reason
 	}
 	byID := b.labelsByID()
 	pos := uint32(0)
 	decide := func(ls labels.Labels, x storage.Sample) {
-		if reason, ok := refused[pos]; ok {
+		if reason, ok := rejected[pos]; ok {
 			b.reject(ls, x.T, reason)
 		} else {
 			b.count(x, 1)

@@ -164,14 +164,14 @@ func (t *tally) countRepeats() {
 	if len(t.repeats) == 0 {
 		return
 	}
-	refused := make(map[sampleKey]Reason, len(t.out.RefusedSamples))
+	rejected := make(map[sampleKey]Reason, len(t.out.RefusedSamples))
 	for _, s := range t.out.RefusedSamples {
-		refused[s.key()] = s.Reason
+		rejected[s.key()] = s.Reason
 	}
 	for _, x := range t.repeats {
 		r := Accepted
-		if len(refused) > 0 {
-			r = refused[RefusedSample{Labels: x.labels, T: x.x.T}.key()]
+		if len(rejected) > 0 {
+			r = rejected[RefusedSample{Labels: x.labels, T: x.x.T}.key()]
 		}
 		switch {
 		case r != Accepted:

@@ -42,17 +42,17 @@ func (x *readSamples) add(a *Added) {
 	}
 }
 
-func readAll(t *testing.T, r *LogReader, from int, entries [][]byte) (x readSamples, refused, lost int) {
+func readAll(t *testing.T, r *LogReader, from int, entries [][]byte) (x readSamples, rejected, lost int) {
 	t.Helper()
 	x.names = map[chunks.HeadSeriesRef]string{}
 	for i, e := range entries {
 		a, err := r.Read(uint64(from+i), e)
 		require.NoError(t, err)
 		x.add(a)
-		refused += a.Refused
+		rejected += a.Refused
 		lost += a.Lost
 	}
-	return x, refused, lost
+	return x, rejected, lost
 }
 
 func line(series string, ts int64, v float64) string { return fmt.Sprint(name(series).String(), ts, v) }
@@ -64,9 +64,9 @@ func TestLogReaderReturnsAllSampleTypes(t *testing.T) {
 	l.apply(t, goldenFresh().Encode())
 	l.apply(t, entry.EncodeNoop())
 	l.apply(t, goldenAppend().Encode())
-	got, refused, lost := readAll(t, f.NewLogReader(), 1, l.entries)
+	got, rejected, lost := readAll(t, f.NewLogReader(), 1, l.entries)
 	require.Zero(t, lost)
-	require.Zero(t, refused)
+	require.Zero(t, rejected)
 	want := readSamples{names: map[chunks.HeadSeriesRef]string{}}
 	for _, e := range []*entry.Append{goldenFresh(), goldenAppend()} {
 		for i, ss := range []entry.Samples{e.Known, e.Fresh} {
@@ -97,9 +97,9 @@ func TestLogReaderOmitsRejectedSamples(t *testing.T) {
 	e.Known.Floats[1] = record.RefSample{Ref: 99, T: base + 2, V: 7}
 	require.True(t, l.apply(t, e.Encode()).Unknown)
 
-	got, refused, lost := readAll(t, f.NewLogReader(), 1, l.entries)
+	got, rejected, lost := readAll(t, f.NewLogReader(), 1, l.entries)
 	require.Equal(t, []string{line("x", base, 1), line("x", base+1, 3), line("y", base, 6)}, got.lines)
-	require.Equal(t, 3+5, refused)
+	require.Equal(t, 3+5, rejected)
 	require.Zero(t, lost)
 
 	// Replaying the log reproduces the rejections.
@@ -108,9 +108,9 @@ func TestLogReaderOmitsRejectedSamples(t *testing.T) {
 		g.Apply(uint64(i+1), 1, e)
 		g.Publish(uint64(i+1), 1)
 	}
-	again, refused, _ := readAll(t, g.NewLogReader(), 1, l.entries)
+	again, rejected, _ := readAll(t, g.NewLogReader(), 1, l.entries)
 	require.Equal(t, got.lines, again.lines)
-	require.Equal(t, 3+5, refused)
+	require.Equal(t, 3+5, rejected)
 }
 
 // A lagging reader can still resolve the dropped series that it has seen before. It counts the

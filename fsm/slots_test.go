@@ -77,9 +77,9 @@ func TestLogReaderOmitsDuplicateScrape(t *testing.T) {
 		e.Fresh.Floats = []record.RefSample{{Ref: 0, T: base + int64(by), V: 1}}
 		require.Equal(t, by == 1, l.apply(t, e.Encode()).Taken)
 	}
-	got, refused, _ := readAll(t, f.NewLogReader(), 1, l.entries)
+	got, rejected, _ := readAll(t, f.NewLogReader(), 1, l.entries)
 	require.Equal(t, []string{line("ms", base, 1)}, got.lines)
-	require.Equal(t, 1, refused)
+	require.Equal(t, 1, rejected)
 }
 
 func TestNoSlotsBelowFormatLevel(t *testing.T) {
