@@ -264,7 +264,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
-      description: 'too_large: a single query needs more memory than a node has; select fewer series, a shorter range or a longer step. busy or memory: too many queries run at once; add memory, or use recording rules for frequent dashboard queries.'
+      description: 'too_large: a single query needs more memory than a node has; select fewer series, a shorter range or a longer step. busy or memory: too many queries run concurrently; add memory, or use recording rules for frequent dashboard queries.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0

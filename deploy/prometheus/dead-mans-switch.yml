@@ -25,5 +25,5 @@ groups:
       severity: none
     annotations:
       summary: 'This alert always fires.'
-      description: 'If it stops, rules are not being evaluated or notifications are not being delivered. The cluster is down or has no quorum, or the path to or from Alertmanager is broken.'
+      description: 'If it stops, rules are not being evaluated or notifications are not being delivered. Either the cluster is down, or the path to or from Alertmanager is broken.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondeadmansswitch
