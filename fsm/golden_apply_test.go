@@ -105,7 +105,7 @@ func TestApplyStops(t *testing.T) {
 		"truncated section":        {seal(append(newEntry(entry.KindAppend), 0x11, 9, 0, 0, 0)), "section 0x11"},
 		"truncated section header": {seal(append(newEntry(entry.KindAppend), 0x11, 9)), "section head"},
 		"duplicate section":        {seal(append(newEntry(entry.KindAppend), 0x20, 0, 0, 0, 0, 0x20, 0, 0, 0, 0)), "section 0x20"},
-		"series ref out of range":  {(&entry.Append{Fresh: entry.Samples{Floats: []record.RefSample{{Ref: 3}}}}).Encode(), "the entry brings 0"},
+		"series ref out of range":  {(&entry.Append{Fresh: entry.Samples{Floats: []record.RefSample{{Ref: 3}}}}).Encode(), "the entry has 0 series"},
 		"invalid JSON":             {seal(append(newEntry(entry.KindSettings), '{')), "unreadable"},
 		"bad import":               {entry.EncodeImport(entry.Import{ID: "../../etc"}), "unreadable"},
 		"bad matcher type":         {seal(append(newEntry(entry.KindDelete), 0, 0, 0, 1, 1, 9, 0, 0)), "matcher type"},
