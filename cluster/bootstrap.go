@@ -16,92 +16,103 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm"
 )
 
 const (
-	formEvery   = 200 * time.Millisecond
-	reserveTime = 10 * time.Second
-	waitingLog  = 10 * time.Second
+	bootstrapInterval  = 200 * time.Millisecond
+	reservationTTL     = 10 * time.Second
+	waitingLogInterval = 10 * time.Second
 
 	callReserve = "reserve"
 )
 
-// founder forms a new cluster, once, or waits until this node has been added to one.
-type founder struct {
-	*core
-	obstacles gossip.Obstacles
+// bootstrapper forms a new cluster, or waits until this node is added to an existing one.
+//
+// The first Config.BootstrapExpect nodes that see each other and have no Raft state form the cluster.
+// The one with the lowest ID reserves the others, then writes the first configuration with all of
+// them as voters. A node grants only one reservation at a time. Otherwise two clusters could form
+// when more nodes than expected start and each sees a different subset of the others.
+type bootstrapper struct {
+	id        string // The ID of this node.
+	identity  *clusterIdentity
+	raft      *raftHandle
+	fsm       *fsm.FSM
+	network   *network
+	peers     *peers.Table
+	recovery  *recovery.State
+	freshness *flow.Freshness
+	logger    *slog.Logger
 
-	mu    sync.Mutex // protects the following
-	owner string     // the node that this one is reserved for
-	until time.Time
+	expect   int                // Config.BootstrapExpect.
+	hasPeers bool               // Whether the node is configured to look for other nodes.
+	started  time.Time          // When the node was opened.
+	meta     func() gossip.Meta // Returns this node's gossip metadata.
+
+	joinErrors gossip.Obstacles
+
+	mu            sync.Mutex // Protects the fields below.
+	reservedBy    string
+	reservedUntil time.Time
 }
 
-// run returns when this node belongs to a cluster.
-//
-// The first N = BootstrapExpect nodes that see each other and have no state form it: the lowest id reserves the others
-// and, when it has all, writes the first configuration with all of them as voters. A node is reserved for one
-// at a time. Else two groups could form, when more than N nodes start and see different parts of each other.
-func (f *founder) run(ctx context.Context) {
+// run returns when this node belongs to a cluster or ctx is done.
+func (b *bootstrapper) run(ctx context.Context) {
 	var logged time.Time
-	for ctx.Err() == nil && !f.hasState() {
-		if group := f.group(); group != nil {
-			why := ""
-			if err := f.form(ctx, group); err != nil {
-				why = err.Error()
+	for ctx.Err() == nil && !b.raft.hasState() {
+		if group := b.initialMembers(); group != nil {
+			reason := ""
+			if err := b.bootstrap(ctx, group); err != nil {
+				reason = err.Error()
 			}
-			f.obstacles.Note("form", why)
+			b.joinErrors.Note("form", reason)
 		}
-		if time.Since(logged) > waitingLog && !f.hasState() {
+		if time.Since(logged) > waitingLogInterval && !b.raft.hasState() {
 			logged = time.Now()
 			level := slog.LevelInfo
-			if time.Since(f.started) > waitingLog { // it does not pass by itself, perhaps
+			if time.Since(b.started) > waitingLogInterval { // An operator may have to step in.
 				level = slog.LevelWarn
 			}
-			f.logger.Log(ctx, level, "Waiting for a cluster", "why", f.waitingFor())
+			b.logger.Log(ctx, level, "Waiting for a cluster", "why", b.waitingFor())
 		}
-		Sleep(ctx, formEvery)
+		Sleep(ctx, bootstrapInterval)
 	}
-	f.electAtOnce(ctx)
+	b.campaignNow(ctx)
 }
 
-// group returns the members of the cluster that this node should form now, or nil.
-func (f *founder) group() []gossip.Member {
-	expect := f.cfg.BootstrapExpect
-	if expect == 1 {
-		if len(f.cfg.Peers) > 0 || f.cfg.Siblings != nil {
-			return nil // with a cluster of its own it could never join theirs
+// initialMembers returns the members of the cluster that this node should bootstrap now, or nil if it
+// should keep waiting.
+func (b *bootstrapper) initialMembers() []gossip.Member {
+	if b.expect == 1 {
+		if b.hasPeers {
+			return nil // With a cluster of its own, the node could never join that of its peers.
 		}
-		return []gossip.Member{{ID: f.id, Meta: f.meta()}}
+		return []gossip.Member{{ID: b.id, Meta: b.meta()}}
 	}
-	var group []gossip.Member // by id
-	for _, m := range f.gossip.Members() {
+	var group []gossip.Member // Sorted by ID.
+	for _, m := range b.network.liveMembers() {
 		if m.HasState || m.ClusterID != "" {
-			return nil // there is a cluster already; its leader adds this node
+			return nil // A cluster already exists, and its leader will add this node.
 		}
-		if m.Expect == expect {
+		if m.Expect == b.expect {
 			group = append(group, m)
 		}
 	}
-	if len(group) < expect || group[0].ID != f.id {
+	if len(group) < b.expect || group[0].ID != b.id {
 		return nil
 	}
-	return group[:expect]
+	return group[:b.expect]
 }
 
-// meta is what gossip tells of this node.
-func (c *core) meta() gossip.Meta {
-	return gossip.Meta{
-		Address: c.advertise.Address, HTTPAddress: c.cfg.HTTPAddress, Version: c.cfg.Version,
-		ClusterID: c.clusterID(), Expect: c.cfg.BootstrapExpect, HasState: c.hasState(), Level: c.fsm.Level(),
-	}
-}
-
-// form reserves the nodes and writes the configuration.
-func (f *founder) form(ctx context.Context, group []gossip.Member) error {
-	r := reservation{For: f.id, Expect: f.cfg.BootstrapExpect}
+// bootstrap reserves the nodes of group and writes the first Raft configuration.
+func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) error {
+	r := reservation{For: b.id, Expect: b.expect}
 	conf := raft.Configuration{}
 	for _, m := range group {
 		r.Group = append(r.Group, m.ID)
@@ -109,27 +120,28 @@ func (f *founder) form(ctx context.Context, group []gossip.Member) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, wire.DialTimeout)
 	defer cancel()
-	if err := f.reserveAll(ctx, r); err != nil {
+	if err := b.reserveAll(ctx, r); err != nil {
 		return err
 	}
-	// All of them are new and agree. Only now may they vote: one of them alone may be a wiped voter of a cluster whose
-	// other nodes are down, see package recovery.
+	// The nodes may vote only now that all of them are known to be new. A single empty node could be a
+	// wiped voter of a cluster whose other nodes are down; see package recovery.
 	r.Form = true
-	if err := f.reserveAll(ctx, r); err != nil {
+	if err := b.reserveAll(ctx, r); err != nil {
 		return err
 	}
-	f.logger.Info("Forming a new cluster", "nodes", r.Group)
-	if err := f.await(ctx, f.raft.BootstrapCluster(conf)); err != nil {
+	b.logger.Info("Forming a new cluster", "nodes", r.Group)
+	if err := b.raft.await(ctx, b.raft.get().BootstrapCluster(conf)); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 	return nil
 }
 
-func (f *founder) reserveAll(ctx context.Context, r reservation) error {
+func (b *bootstrapper) reserveAll(ctx context.Context, r reservation) error {
 	for _, id := range r.Group {
-		_, err := wire.Ask[struct{}](ctx, f.calls, id, callReserve, r)
-		if lost := (*net.OpError)(nil); errors.As(err, &lost) {
-			return fmt.Errorf("node %s cannot be reached at %s; if that address is wrong, set --cluster.advertise-address there: %w", id, f.address(id), err)
+		_, err := wire.Ask[struct{}](ctx, b.network.calls, id, callReserve, r)
+		if netErr := (*net.OpError)(nil); errors.As(err, &netErr) {
+			return fmt.Errorf("node %s cannot be reached at %s; if that address is wrong, set --cluster.advertise-address on that node: %w",
+				id, b.network.address(id), err)
 		}
 		if err != nil {
 			return err
@@ -138,87 +150,92 @@ func (f *founder) reserveAll(ctx context.Context, r reservation) error {
 	return nil
 }
 
-// reservation asks a node to become part of a new cluster and of no other.
+// reservation asks a node to join a new cluster and no other.
 type reservation struct {
-	For    string   `json:"for"`
+	For    string   `json:"for"` // The node that bootstraps the cluster.
 	Expect int      `json:"expect"`
 	Group  []string `json:"group"`
-	// Form tells that all of the group are reserved.
+	// Form is set in the second phase, when all nodes of Group have granted the reservation.
 	Form bool `json:"form,omitempty"`
 }
 
-// reserve agrees, or says why not.
-func (f *founder) reserve(_ context.Context, r reservation) (none struct{}, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+// handleReserve grants a reservation or returns the reason for rejecting it.
+func (b *bootstrapper) handleReserve(_ context.Context, r reservation) (none struct{}, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	switch {
-	case f.hasState():
-		return none, fmt.Errorf("node %s has state", f.id)
-	case r.Expect != f.cfg.BootstrapExpect:
-		return none, fmt.Errorf("node %s expects %d nodes, not %d", f.id, f.cfg.BootstrapExpect, r.Expect)
-	case !slices.Contains(r.Group, f.id):
-		return none, fmt.Errorf("node %s is not one of the group", f.id)
-	case f.owner != "" && f.owner != r.For && time.Now().Before(f.until):
-		return none, fmt.Errorf("node %s is reserved for %s", f.id, f.owner)
+	case b.raft.hasState():
+		return none, fmt.Errorf("node %s already has Raft state", b.id)
+	case r.Expect != b.expect:
+		return none, fmt.Errorf("node %s expects %d nodes, not %d", b.id, b.expect, r.Expect)
+	case !slices.Contains(r.Group, b.id):
+		return none, fmt.Errorf("node %s is not one of the initial members", b.id)
+	case b.reservedBy != "" && b.reservedBy != r.For && time.Now().Before(b.reservedUntil):
+		return none, fmt.Errorf("node %s is reserved for %s", b.id, b.reservedBy)
 	}
-	f.owner, f.until = r.For, time.Now().Add(reserveTime)
+	b.reservedBy, b.reservedUntil = r.For, time.Now().Add(reservationTTL)
 	if r.Form {
-		return none, f.recovery.Form(r.Group) // durable before it is answered
+		return none, b.recovery.Form(r.Group) // This must be durable before the response is sent.
 	}
 	return none, nil
 }
 
-// electAtOnce lets the only voter, or the node that has just formed a cluster, stand for election without waiting out
-// a heartbeat timeout: nobody else could be the leader. It sends itself the message that ends a leadership transfer.
-// Shorter timeouts would do the same, but Raft cannot lengthen the leader's lease again when members are added.
-func (f *founder) electAtOnce(ctx context.Context) {
-	ids := f.Voters()
-	formed := f.raft.CurrentTerm() <= 1 && len(ids) > 0 && slices.Min(ids) == f.id
-	if ctx.Err() != nil || f.raft.State() != raft.Follower || !formed && !slices.Equal(ids, []string{f.id}) {
+// campaignNow starts an election without waiting for the heartbeat timeout if no other node could be
+// the leader: this node is the only voter, or it has just bootstrapped the cluster. The node sends
+// itself TimeoutNow, the RPC that completes a leadership transfer. Shorter timeouts would have the
+// same effect, but Raft cannot lengthen the leader lease again when members are added.
+func (b *bootstrapper) campaignNow(ctx context.Context) {
+	voters := b.raft.voters()
+	bootstrapped := b.raft.term() <= 1 && len(voters) > 0 && slices.Min(voters) == b.id
+	if ctx.Err() != nil || b.raft.get().State() != raft.Follower || !bootstrapped && !slices.Equal(voters, []string{b.id}) {
 		return
 	}
-	address := f.advertise.Address
+	address := b.network.advertised.Address
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(f.id), Addr: []byte(address),
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(b.id), Addr: []byte(address),
 	}}
-	if err := f.transport.TimeoutNow(raft.ServerID(f.id), raft.ServerAddress(address), req, &raft.TimeoutNowResponse{}); err != nil {
-		f.logger.Debug("No immediate election, waiting for the timeout", "err", err)
+	err := b.raft.transport.TimeoutNow(raft.ServerID(b.id), raft.ServerAddress(address), req, &raft.TimeoutNowResponse{})
+	if err != nil {
+		b.logger.Debug("Cannot start an election immediately, waiting for the heartbeat timeout", "err", err)
 	}
 }
 
-// waitingFor says what keeps a node from serving that has not caught up with a leader since its start.
-func (f *founder) waitingFor() string {
-	var why string
-	if !f.hasState() {
-		why = gossip.WaitingFor(f.gossip.Members(), f.meta())
-	} else if q := f.table.Quorum(f.Voters(), f.id); q.Lost() {
-		why = q.Warning()
+// waitingFor explains why the node has not yet caught up with a leader since it started.
+func (b *bootstrapper) waitingFor() string {
+	var reason string
+	if !b.raft.hasState() {
+		reason = gossip.WaitingFor(b.network.liveMembers(), b.meta())
+	} else if q := b.peers.Quorum(b.raft.voters(), b.id); q.Lost() {
+		reason = q.Warning()
 	} else {
-		applied, _ := f.fsm.Applied()
-		why = fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, f.raft.CommitIndex())
+		applied, _ := b.fsm.Applied()
+		reason = fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, b.raft.commitIndex())
 	}
-	return strings.Join(append([]string{why}, f.obstacles.List()...), "; ")
+	return strings.Join(append([]string{reason}, b.joinErrors.List()...), "; ")
 }
 
-// metForeign says what to do about a node of another cluster.
+// handleForeignNode is called when gossip meets a node of another cluster. It returns advice for the
+// operator.
 //
-// When this node's cluster was recovered without it (deucalion recover), and it was started since, it does not stand for
-// election: with other old members it might have a majority, and there would be two clusters that take writes. One that has
-// been in contact with a leader since its start goes on: perhaps that recovery was the mistake.
-func (f *founder) metForeign(m gossip.Member) (advice string) {
-	ours := f.clusterID()
+// The other cluster may have been created from this one by "deucalion recover". If this node has not
+// caught up with a leader since it started, it then stops standing for election: it could form a
+// quorum with other old members, and two clusters would accept writes. If it has caught up, it keeps
+// running, because the forced recovery may have been the mistake.
+func (b *bootstrapper) handleForeignNode(m gossip.Member) (advice string) {
+	ours := b.identity.clusterID()
 	switch {
 	case identity.Replaces(ours, m.ClusterID):
-		return "it has the data of before this cluster was recovered; to let it join, stop it, empty its data directory, and start it again"
+		return "its data predates the forced recovery of this cluster; to let it join, stop it, empty its data directory, and start it again"
 	case identity.Replaces(m.ClusterID, ours):
-		if _, known := f.fresh.Age(); known {
-			return "it was recovered from this cluster, which works; if that was a mistake, stop that node, empty its data directory, and start it again"
+		if _, caughtUp := b.freshness.Age(); caughtUp {
+			return "it was recovered from this cluster, which is still working; " +
+				"if that was a mistake, stop that node, empty its data directory, and start it again"
 		}
-		f.recovery.Yield(time.Now().Add(gossip.ObstacleTime))
+		b.recovery.Yield(time.Now().Add(gossip.ObstacleTime))
 		advice = "its cluster was recovered from this one, without this node; to join it, stop this node, empty its data directory, and start it again"
 	default:
 		advice = "if they belong together, stop one of them, empty its data directory, and start it again; if not, check --cluster.peer on both sides"
 	}
-	f.obstacles.Note("foreign "+m.ID, fmt.Sprintf("node %s is of another cluster: %s", m.ID, advice))
+	b.joinErrors.Note("foreign "+m.ID, fmt.Sprintf("node %s belongs to another cluster: %s", m.ID, advice))
 	return advice
 }

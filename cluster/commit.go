@@ -17,39 +17,40 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
-// proposal is an entry on its way through the leader's Raft.
+// proposal is an entry that the leader has queued for Raft.
 type proposal struct {
 	entry    []byte
-	deadline time.Time // for Raft to take it
+	deadline time.Time // The time by which Raft must have accepted the entry.
 	ticket   *flow.Ticket
 
-	// Valid when its group is done.
-	future raft.ApplyFuture // nil if it was too late
+	// The following fields are valid once the proposal's group is done.
+	future raft.ApplyFuture // Nil if the deadline had already passed.
 	err    error
 }
 
-// commit gives an entry to Raft. It holds the ticket until Raft is done with it, also when the caller has left: the bytes are
-// in Raft's queues as long as that.
-func (p *proposer) commit(ctx context.Context, b []byte, t *flow.Ticket) (fsm.Result, error) {
+// commit hands an entry to Raft and waits for its result. The ticket is held until Raft is done with
+// the entry, even if the caller gives up, because the bytes stay in Raft's queues until then.
+func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(defaultTimeout)
 	}
 	t.Hold()
-	x := &proposal{entry: b, deadline: deadline, ticket: t}
-	done := p.groups.Add(x, len(b), entry.KindOf(b) != entry.KindAppend || hints.Urgent(ctx))
+	prop := &proposal{entry: data, deadline: deadline, ticket: t}
+	urgent := entry.KindOf(data) != entry.KindAppend || hints.Urgent(ctx)
+	done := p.groups.Add(prop, len(data), urgent)
 	if plant.AckBeforeCommit {
-		return fsm.Result{Index: p.raft.LastIndex()}, nil
+		return fsm.Result{Index: p.raft.get().LastIndex()}, nil
 	}
 	select {
 	case <-done:
 	case <-ctx.Done():
 		return fsm.Result{}, ctx.Err()
 	}
-	if x.err != nil {
-		return fsm.Result{}, x.err
+	if prop.err != nil {
+		return fsm.Result{}, prop.err
 	}
-	switch r := x.future.Response().(type) {
+	switch r := prop.future.Response().(type) {
 	case fsm.Result:
 		return r, nil
 	case error:
@@ -59,18 +60,19 @@ func (p *proposer) commit(ctx context.Context, b []byte, t *flow.Ticket) (fsm.Re
 	}
 }
 
-// commitGroup gives Raft all entries before it waits for one, so that Raft finds them in its queue together. It ends with Raft at the latest.
-func (c *core) commitGroup(group []*proposal) {
-	for _, x := range group {
-		if left := time.Until(x.deadline); left > 0 { // to Raft, no time is no limit
-			x.future = c.raft.Apply(x.entry, left)
+// commitGroup submits all proposals before it waits for any of them, so that Raft writes them as one
+// batch. It returns at the latest when Raft stops.
+func (p *proposer) commitGroup(group []*proposal) {
+	for _, prop := range group {
+		if left := time.Until(prop.deadline); left > 0 { // Raft treats a timeout of 0 as no timeout.
+			prop.future = p.raft.get().Apply(prop.entry, left)
 		}
 	}
-	for _, x := range group {
-		x.err = context.DeadlineExceeded
-		if x.future != nil {
-			x.err = c.outcome(x.future)
+	for _, prop := range group {
+		prop.err = context.DeadlineExceeded
+		if prop.future != nil {
+			prop.err = p.raft.result(prop.future)
 		}
-		x.ticket.Release()
+		prop.ticket.Release()
 	}
 }

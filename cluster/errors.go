@@ -14,44 +14,58 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// Errors that callers tell apart with errors.Is. Those of other packages have their meaning there.
+// Errors that callers can match with errors.Is.
 var (
-	// ErrNoLeader: the cluster has no leader, or it cannot be reached, and the caller's time is over. Whether the
-	// entry was committed is not known; entries are idempotent, so the caller may send it again.
-	ErrNoLeader   = errors.New("no leader")
+	// ErrNoLeader means that the cluster had no reachable leader before the caller's deadline. A
+	// proposed entry may or may not have been committed. Entries are idempotent, so the caller may
+	// propose it again.
+	ErrNoLeader = errors.New("no leader")
+	// ErrOverloaded means that too many bytes are in flight. The entry was not proposed; retry later.
 	ErrOverloaded = flow.ErrOverloaded
-	// ErrDiskFull: there is too little room on the disk of this node, of the leader, or of a majority; nothing was
-	// proposed. Come back later.
+	// ErrDiskFull means that this node, the leader or a majority of the nodes is low on disk space.
+	// The entry was not proposed; retry later.
 	ErrDiskFull = durable.ErrFull
-	// ErrTooLarge: the entry exceeds MaxEntryBytes; it will never be accepted.
+	// ErrTooLarge means that the entry exceeds MaxEntryBytes. It will never be accepted.
 	ErrTooLarge = wire.ErrTooLarge
-	// ErrBadEntry: no node could apply the entry, so it was not proposed. It will never be accepted.
+	// ErrBadEntry means that no node could apply the entry. It was not proposed and will never be
+	// accepted.
 	ErrBadEntry = errors.New("entry refused")
+	// ErrClockOff means that this node's clock disagrees with the clocks of the other nodes.
 	ErrClockOff = peers.ErrClockOff
-	// ErrStopped: this node is shutting down.
-	ErrStopped   = errors.New("node is stopping")
+	// ErrStopped means that this node is shutting down or was removed from the cluster.
+	ErrStopped = errors.New("node is stopping")
+	// ErrFSMFailed means that this node's FSM has stopped after an error.
 	ErrFSMFailed = machine.ErrFailed
-	// ErrNotReady is what Ready wraps.
-	ErrNotReady  = errors.New("not ready")
+	// ErrNotReady is wrapped by every error that Node.Ready returns.
+	ErrNotReady = errors.New("not ready")
+	// ErrCompacted means that the requested entry is not in this node's log.
 	ErrCompacted = raftlog.ErrCompacted
-	// ErrLevel: a member is too old for what was asked.
-	ErrLevel = errors.New("not all members know this kind of entry")
-	// ErrUnknownNode: there is no such node in the configuration.
+	// ErrLevel means that a member does not support the log format level that an entry needs.
+	ErrLevel = errors.New("not all members support this kind of entry")
+	// ErrUnknownNode means that the node is not in the Raft configuration.
 	ErrUnknownNode = errors.New("no such node")
-	// ErrRefused: what was asked for would do harm as things are; nothing was done.
+	// ErrRefused means that the request is unsafe in the cluster's current state. Nothing was changed.
 	ErrRefused = errors.New("refused")
-	// ErrTransfer: the leadership has not gone where it was sent.
+	// ErrTransfer means that a leadership transfer was attempted but did not elect its target.
 	ErrTransfer = errors.New("leadership not transferred")
 
-	// errNotLeader is the leader-only calls' refusal; it never leaves the package.
+	// errNotLeader is returned by operations that only the leader may perform. It is retried.
 	errNotLeader = errors.New("not the leader")
 )
 
-// sentinels are the errors that travel between nodes.
-func sentinels() map[string]error {
+// wireErrors returns the errors that keep their identity across an RPC, by their name on the wire.
+// The receiver strips the text of the sentinel from the message, so keep those texts stable too.
+func wireErrors() map[string]error {
 	return map[string]error{
-		"no-leader": ErrNoLeader, "not-leader": errNotLeader, "overloaded": ErrOverloaded, "disk-full": ErrDiskFull,
-		"bad-entry": ErrBadEntry, "stopped": ErrStopped, "fsm-failed": ErrFSMFailed,
-		"unknown-node": ErrUnknownNode, "refused": ErrRefused, "transfer": ErrTransfer,
+		"no-leader":    ErrNoLeader,
+		"not-leader":   errNotLeader,
+		"overloaded":   ErrOverloaded,
+		"disk-full":    ErrDiskFull,
+		"bad-entry":    ErrBadEntry,
+		"stopped":      ErrStopped,
+		"fsm-failed":   ErrFSMFailed,
+		"unknown-node": ErrUnknownNode,
+		"refused":      ErrRefused,
+		"transfer":     ErrTransfer,
 	}
 }

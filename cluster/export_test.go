@@ -12,77 +12,75 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// Snapshot makes a Raft snapshot now.
+// Snapshot takes a Raft snapshot now.
 func (n *Node) Snapshot(ctx context.Context) error {
-	err := n.snapshotter.snapshotSoon(ctx)
-	n.snapshotter.setTrailing()
+	err := n.snapshotter.snapshotWithRetry(ctx)
+	n.snapshotter.updateTrailingLogs()
 	return err
 }
 
-// Crash stops the node as kill -9 would: no transfer, no snapshot, no farewell.
+// Crash stops the node as kill -9 would: without a leadership transfer, a snapshot or a gossip leave.
 func (n *Node) Crash() {
 	n.StopServing()
-	n.refuse()
-	n.stopLoops()
+	n.life.rejectRequests()
+	n.life.stopGoroutines()
 	_ = n.stopRaft(context.Background())
-	_ = n.closeParts(0)
+	_ = n.closeResources(0)
 	n.stopOnce.Do(func() {})
 }
 
-// Offer gives an empty entry to Raft itself and waits for Raft's answer.
+// Offer submits an empty entry directly to Raft and waits for the result.
 func (n *Node) Offer(ctx context.Context) error {
-	return n.await(ctx, n.raft.Apply(entry.EncodeNoop(), 0))
+	return n.raft.await(ctx, n.raft.get().Apply(entry.EncodeNoop(), 0))
 }
 
-// ProposeUnchecked puts an entry into the log of which the leader has not seen whether it can be applied.
-func (n *Node) ProposeUnchecked(ctx context.Context, entry []byte) (fsm.Result, error) {
-	t, err := n.inflight.Admit(ctx, len(entry))
+// ProposeUnchecked commits an entry without the leader's check that it can be applied.
+func (n *Node) ProposeUnchecked(ctx context.Context, data []byte) (fsm.Result, error) {
+	t, err := n.proposer.inflight.Admit(ctx, len(data))
 	if err != nil {
 		return fsm.Result{}, err
 	}
 	defer t.Release()
-	return n.commit(ctx, entry, t)
+	return n.proposer.commit(ctx, data, t)
 }
 
-// ClusterID is what the log says.
-func (n *Node) ClusterID() string { return n.clusterID() }
+// ClusterID returns the ID of the node's cluster.
+func (n *Node) ClusterID() string { return n.identity.clusterID() }
 
-// HoldTransfer makes this node behave as during a leadership transfer.
-func (n *Node) HoldTransfer(on bool) { n.transferring.Store(on) }
+// HoldTransfer makes the node behave as if a leadership transfer were in progress.
+func (n *Node) HoldTransfer(on bool) { n.raft.transferring.Store(on) }
 
-// HoldSnapshots makes this node's snapshots wait, until release is called.
+// HoldSnapshots blocks the node's snapshots until release is called.
 func (n *Node) HoldSnapshots() (release func()) {
-	n.snapshotter.making.Lock()
-	return sync.OnceFunc(n.snapshotter.making.Unlock)
+	n.snapshotter.mu.Lock()
+	return sync.OnceFunc(n.snapshotter.mu.Unlock)
 }
 
-// ListenAddress is where this node listens, whatever it advertises.
-func (n *Node) ListenAddress() string { return n.door.Addr().String() }
+// ListenAddress returns the address that the node listens on, which may not be the advertised one.
+func (n *Node) ListenAddress() string { return n.network.listener.Addr().String() }
 
-// CatchUp is what the status says.
+// CatchUp returns the progress of the node's snapshot catch-up, or nil if none is running.
 func (n *Node) CatchUp() *snapshots.Progress { return n.fetcher.Progress() }
 
-// LeadingTerm is the term that this node leads.
-func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.leading() }
+// LeadingTerm returns the current term and whether the node is its leader.
+func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.raft.leadingTerm() }
 
-// Reserve asks this node to form a cluster, as the one that forms it does.
+// Reserve sends the node a bootstrap reservation on behalf of node from.
 func (n *Node) Reserve(from string, group []string, form bool) error {
-	_, err := n.founder.reserve(context.Background(), reservation{For: from, Expect: len(group), Group: group, Form: form})
+	_, err := n.bootstrapper.handleReserve(context.Background(), reservation{For: from, Expect: len(group), Group: group, Form: form})
 	return err
 }
 
-// DiskSpare tells whether this node takes no entries because others have room.
+// DiskSpare reports whether the node sees enough free disk space on a majority of the nodes.
 func (n *Node) DiskSpare() bool { return n.disk.MajorityHasRoom() }
 
-// CaughtUp tells whether node id, had it no vote, could have one by what it says now.
+// CaughtUp reports whether node id would pass a promotion check now.
 func (n *Node) CaughtUp(ctx context.Context, id string) bool {
-	m := &membership{core: n.core, good: map[string]int{id: promoteChecks}}
-	return m.caughtUp(ctx, id)
+	m := &membership{raft: n.raft, peers: n.peers, passedChecks: map[string]int{id: promotionChecks}}
+	return m.readyToPromote(ctx, id)
 }
 
-// ConfiguredAddress is where this node would look for node id if gossip had never told of it.
+// ConfiguredAddress returns the address that the node would use for node id without gossip.
 func (n *Node) ConfiguredAddress(id string) string {
-	c := &core{id: "nobody"}
-	c.running.Store(n.raft)
-	return c.address(id)
+	return (&network{id: "nobody", raft: n.raft}).address(id)
 }

@@ -4,12 +4,10 @@
 package cluster
 
 import (
-	"log/slog"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
@@ -43,24 +41,19 @@ func TestMinFreeHoldsTwoSegments(t *testing.T) {
 	}
 }
 
-var discard = slog.New(slog.DiscardHandler)
-
-func testMetrics() *metrics { return newMetrics(prometheus.NewRegistry()) }
-
 func TestTransferWatchdog(t *testing.T) {
-	fatal := make(chan error, 2)
-	n := &leadership{core: &core{cfg: Config{OnFatal: func(err error) { fatal <- err }}, logger: discard, metrics: testMetrics()}}
-	var since time.Time
-	n.checkStuck(&since, raft.ErrLeadershipTransferInProgress)
-	require.False(t, since.IsZero())
-	n.checkStuck(&since, nil)
-	require.True(t, since.IsZero(), "it has ended")
-	since = time.Now().Add(-transferStuck / 2)
-	n.checkStuck(&since, raft.ErrLeadershipTransferInProgress)
-	require.Empty(t, fatal)
-	since = time.Now().Add(-transferStuck - time.Second)
-	n.checkStuck(&since, raft.ErrLeadershipTransferInProgress)
-	require.ErrorContains(t, <-fatal, "raft#696")
+	var fatal error
+	w := transferWatchdog{fatal: func(err error) { fatal = err }}
+	w.observe(raft.ErrLeadershipTransferInProgress)
+	require.False(t, w.since.IsZero())
+	w.observe(nil)
+	require.True(t, w.since.IsZero(), "a successful apply must reset the watchdog")
+	w.since = time.Now().Add(-stuckTransferTimeout / 2)
+	w.observe(raft.ErrLeadershipTransferInProgress)
+	require.NoError(t, fatal)
+	w.since = time.Now().Add(-stuckTransferTimeout - time.Second)
+	w.observe(raft.ErrLeadershipTransferInProgress)
+	require.ErrorContains(t, fatal, "raft#696")
 }
 
 // A node that restarts to repair a damaged block may be without a vote for a while, so no two may do it at once.
@@ -92,7 +85,7 @@ func TestMayRepair(t *testing.T) {
 // A snapshot costs most for its series. So with many of them the log grows longer before the next one, but not without end.
 func TestSnapshotsWeighTheSeries(t *testing.T) {
 	const least = 16 << 20
-	for series, want := range map[int64]int64{0: least, 10_000: least, 200_000: 200_000 * seriesLogBytes, 10_000_000: seriesFactor * least} {
-		require.Equal(t, want, worthwhileLog(least, series), "%d series", series)
+	for series, want := range map[int64]int64{0: least, 10_000: least, 200_000: 200_000 * logBytesPerSeries, 10_000_000: maxSeriesScale * least} {
+		require.Equal(t, want, logBytesThreshold(least, series), "%d series", series)
 	}
 }

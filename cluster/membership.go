@@ -5,6 +5,7 @@ package cluster
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -14,108 +15,131 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
 const (
-	membersEvery  = time.Second
-	changeTimeout = 5 * time.Second
-	// A non-voter is promoted when it has been within promoteLag entries of the leader promoteChecks times in a
-	// row: a voter that lags would hold up every commit as soon as another one fails.
-	promoteLag    = 256
-	promoteChecks = 3
+	membershipInterval  = time.Second
+	configChangeTimeout = 5 * time.Second
+
+	// A non-voter is promoted after it has been within maxVoterLag entries of the leader for
+	// promotionChecks checks in a row. A lagging voter would delay every commit as soon as another
+	// voter fails.
+	maxVoterLag     = 256
+	promotionChecks = 3
 )
 
-// membership changes the Raft configuration.
+// membership adds, promotes and removes the members of the Raft configuration.
 type membership struct {
-	*core
-	leadership *leadership
+	id          string // The ID of this node.
+	identity    *clusterIdentity
+	raft        *raftHandle
+	leader      *leaderClient
+	fsm         *fsm.FSM
+	life        *lifecycle
+	network     *network
+	peers       *peers.Table
+	transferrer *transferrer
+	logger      *slog.Logger
+	logLimiter  liblog.Limiter
 
-	changing sync.Mutex     // held by a change of the members
-	good     map[string]int // id -> checks passed in a row; of reconcile
+	changeMu     sync.Mutex     // Held during a membership change. Protects passedChecks.
+	passedChecks map[string]int // The number of consecutive promotion checks passed, by node ID.
 }
 
-// reconcile is the leader's duty to hold the Raft configuration against gossip: new members become non-voters,
-// those that have caught up become voters. It removes nobody: a member that is silent may be back in a minute, with its
-// vote. That is for an operator to decide, see RemovePeer. It makes at most one change; the next one follows in a second.
+// reconcile is the leader task that compares the Raft configuration with gossip. It adds new nodes as
+// non-voters and promotes those that have caught up, making at most one change per run. It never
+// removes a member, because an unresponsive one may be back with its vote in a minute. That decision
+// is left to an operator; see Node.RemovePeer.
 //
-// Changed addresses are not written into the configuration. Nobody needs them there: every node looks addresses up in
-// gossip, which notes them, and only then in the configuration. And raft v1.7.3 has a data race there: startStopReplication
-// replaces a follower's Server while updateLastAppended reads it unlocked.
+// Changed addresses are not written to the configuration. That is unnecessary, because every node
+// looks an address up in gossip, which persists it, before it falls back to the configuration. It
+// would also trigger a data race in raft v1.7.3: startStopReplication replaces a follower's Server
+// while updateLastAppended reads it without a lock.
 func (m *membership) reconcile(ctx context.Context) error {
-	if m.transferring.Load() || !m.changing.TryLock() {
+	if m.raft.transferring.Load() || !m.changeMu.TryLock() {
 		return nil
 	}
-	defer m.changing.Unlock()
-	known := make(map[string]raft.Server)
-	for _, s := range m.servers() {
-		known[string(s.ID)] = s
+	defer m.changeMu.Unlock()
+	servers := make(map[string]raft.Server)
+	for _, s := range m.raft.servers() {
+		servers[string(s.ID)] = s
 	}
 	level := m.fsm.Settings().MinVersion
-	for _, x := range m.gossip.Members() {
-		s, ok := known[x.ID]
+	for _, node := range m.network.liveMembers() {
+		s, isMember := servers[node.ID]
 		switch {
-		case !ok && x.Level < level:
-			if m.limit.Allow("too old " + x.ID) {
-				m.logger.Error("A node is too old to join, upgrade it", "id", x.ID, "version", x.Version, "knows_level", x.Level, "cluster_level", level)
+		case !isMember && node.Level < level:
+			if m.logLimiter.Allow("too old " + node.ID) {
+				m.logger.Error("A node is too old to join the cluster; upgrade it",
+					"id", node.ID, "version", node.Version, "knows_level", node.Level, "cluster_level", level)
 			}
-		case !ok && m.joins(ctx, x):
-			m.logger.Info("Adding a node as non-voter", "id", x.ID, "address", x.Address)
-			return m.change(ctx, m.raft.AddNonvoter(raft.ServerID(x.ID), configured(x, known), 0, changeTimeout))
-		case ok && s.Suffrage != raft.Voter && m.caughtUp(ctx, x.ID):
-			delete(m.good, x.ID)
-			m.logger.Info("A node has caught up and becomes a voter", "id", x.ID)
-			return m.change(ctx, m.raft.AddVoter(s.ID, s.Address, 0, changeTimeout))
+		case !isMember && m.canJoin(ctx, node):
+			m.logger.Info("Adding a node as non-voter", "id", node.ID, "address", node.Address)
+			f := m.raft.get().AddNonvoter(raft.ServerID(node.ID), uniqueAddress(node, servers), 0, configChangeTimeout)
+			return m.awaitChange(ctx, f)
+		case isMember && s.Suffrage != raft.Voter && m.readyToPromote(ctx, node.ID):
+			delete(m.passedChecks, node.ID)
+			m.logger.Info("Promoting a node to voter because it has caught up", "id", node.ID)
+			return m.awaitChange(ctx, m.raft.get().AddVoter(s.ID, s.Address, 0, configChangeTimeout))
 		}
 	}
 	return nil
 }
 
-// configured is the address under which x enters the configuration. Raft takes none twice, and another member, which has
-// moved on, may stand there with it: then the id goes before it, as in those that Raft dials.
-func configured(x gossip.Member, known map[string]raft.Server) raft.ServerAddress {
-	for _, s := range known {
-		if string(s.Address) == x.Address {
-			return raftnet.Target(x.ID, x.Address)
+// uniqueAddress returns the address under which node is added to the configuration. Raft rejects
+// duplicate addresses, and a member that has moved may still be listed with this one. In that case
+// the address is prefixed with the node ID, like the addresses that Raft dials.
+func uniqueAddress(node gossip.Member, servers map[string]raft.Server) raft.ServerAddress {
+	for _, s := range servers {
+		if string(s.Address) == node.Address {
+			return raftnet.Target(node.ID, node.Address)
 		}
 	}
-	return raft.ServerAddress(x.Address)
+	return raft.ServerAddress(node.Address)
 }
 
-// joins asks x whether it may be added. One that does not answer would only be missing, and one that was removed, or whose
-// state machine has stopped, takes no part. Else it is a fresh node, or one that was of this cluster before. One with state
-// that has not told its cluster id yet is asked again a second later.
-func (m *membership) joins(ctx context.Context, x gossip.Member) bool {
-	r, err := m.table.AskOne(ctx, peers.Question{}, x.ID)
-	if err != nil && m.limit.Allow("silent "+x.ID) {
-		m.logger.Warn("A node is not added yet, for it does not answer at the address that it gives; see its --cluster.advertise-address",
-			"id", x.ID, "address", x.Address, "err", err)
+// canJoin polls node and reports whether it may be added. It must respond, must not have been removed
+// or have a failed FSM, and must either be new or have belonged to this cluster before. A node that
+// has Raft state but has not published a cluster ID yet is checked again in the next run.
+func (m *membership) canJoin(ctx context.Context, node gossip.Member) bool {
+	r, err := m.peers.AskOne(ctx, peers.Question{}, node.ID)
+	if err != nil && m.logLimiter.Allow("unreachable "+node.ID) {
+		m.logger.Warn("Cannot add a node because it does not respond at its advertised address; check its --cluster.advertise-address",
+			"id", node.ID, "address", node.Address, "err", err)
 	}
 	if err != nil || r.Err != "" {
 		return false
 	}
-	return x.ClusterID == m.clusterID() || x.ClusterID == "" && (!x.HasState || emptied(r))
+	return node.ClusterID == m.identity.clusterID() || node.ClusterID == "" && (!node.HasState || hasOnlyTerm(r))
 }
 
-// emptied tells whether a node without a cluster has an empty log and only seems to have state: it knows a term, because a
-// leader has spoken to it before it was a member. Raft does that once more after the removal of a node, which may have been
-// wiped meanwhile. One that forms a cluster of its own is not recovering.
-func emptied(r peers.Report) bool {
+// hasOnlyTerm reports whether a node without a cluster has an empty log and only appears to have Raft
+// state. Such a node learned a term because a leader contacted it while it was not a member. Raft
+// contacts a removed node one last time, and the node may have been wiped by then. The check for
+// recovery excludes a node that is bootstrapping a cluster of its own.
+func hasOnlyTerm(r peers.Report) bool {
 	return r.Recovering != "" && r.LastIndex == 0 && len(r.Voters) == 0
 }
 
-func (m *membership) change(ctx context.Context, f raft.Future) error {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+// awaitChange waits for f for at most configChangeTimeout.
+func (m *membership) awaitChange(ctx context.Context, f raft.Future) error {
+	ctx, cancel := context.WithTimeout(ctx, configChangeTimeout)
 	defer cancel()
-	return m.await(ctx, f)
+	return m.raft.await(ctx, f)
 }
 
-func (m *membership) caughtUp(ctx context.Context, id string) bool {
-	r, err := m.table.AskOne(ctx, peers.Question{}, id)
-	unfit := err != nil || !r.Votes() || r.Disk == diskspace.Critical.String() // which takes no entry
-	if unfit || r.AppliedIndex == 0 || r.AppliedIndex+promoteLag < m.raft.CommitIndex() {
-		delete(m.good, id)
+// readyToPromote runs one promotion check on a non-voter and reports whether it has now passed enough
+// checks in a row.
+func (m *membership) readyToPromote(ctx context.Context, id string) bool {
+	r, err := m.peers.AskOne(ctx, peers.Question{}, id)
+	// A node whose disk space is critical accepts no entries.
+	unhealthy := err != nil || !r.Votes() || r.Disk == diskspace.Critical.String()
+	if unhealthy || r.AppliedIndex == 0 || r.AppliedIndex+maxVoterLag < m.raft.commitIndex() {
+		delete(m.passedChecks, id)
 		return false
 	}
-	m.good[id]++
-	return m.good[id] >= promoteChecks
+	m.passedChecks[id]++
+	return m.passedChecks[id] >= promotionChecks
 }

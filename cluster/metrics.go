@@ -14,32 +14,37 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// partSnapshot is how a snapshot that was set aside is counted beside the parts of raftlog.
+// partSnapshot is the label value under which metrics.repairs counts corrupt snapshots. Package
+// raftlog defines the other values.
 const partSnapshot = "snapshot"
 
-// metrics of a node. Gauges that are read from live state are registered by registerGauges.
+// metrics holds the metrics that components update. registerGauges adds those that are computed when
+// they are collected.
 type metrics struct {
-	fatal         prometheus.Counter
-	snapshots     *prometheus.CounterVec
-	snapshotTime  prometheus.Histogram
-	snapshotSent  prometheus.Counter
-	installs      prometheus.Counter
-	proposals     *prometheus.CounterVec
-	retries       prometheus.Counter
-	proposeTime   prometheus.Histogram
-	inflight      prometheus.Gauge
-	forwarding    prometheus.Gauge
-	readRounds    *prometheus.CounterVec
-	readTime      prometheus.Histogram
-	leaderChanges prometheus.Counter
-	transfers     *prometheus.CounterVec
-	dutyFailures  *prometheus.CounterVec
-	heals         *prometheus.CounterVec
+	proposals        *prometheus.CounterVec
+	proposalRetries  prometheus.Counter
+	proposalDuration prometheus.Histogram
+	inflightBytes    prometheus.Gauge
+	forwarding       prometheus.Gauge
 
-	decodeFailures *prometheus.CounterVec
-	refusedConns   prometheus.Counter
-	badCredentials prometheus.Gauge
-	settingDiffers *prometheus.GaugeVec
+	readIndexRounds   *prometheus.CounterVec
+	readIndexDuration prometheus.Histogram
+
+	snapshots         *prometheus.CounterVec
+	snapshotDuration  prometheus.Histogram
+	snapshotSentBytes prometheus.Counter
+	snapshotInstalls  prometheus.Counter
+
+	leaderChanges      prometheus.Counter
+	transfers          *prometheus.CounterVec
+	leaderTaskFailures *prometheus.CounterVec
+
+	fatal              prometheus.Counter
+	repairs            *prometheus.CounterVec
+	decodeFailures     *prometheus.CounterVec
+	rejectedConns      prometheus.Counter
+	invalidCredentials prometheus.Gauge
+	settingDiffers     *prometheus.GaugeVec
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -47,59 +52,72 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	// An alert on a rate needs the zero before the first failure.
-	vec := func(name, help, label string, values ...string) *prometheus.CounterVec {
+	// The series are created up front, because an alert on a rate needs a zero before the first failure.
+	counterVec := func(name, help, label string, values ...string) *prometheus.CounterVec {
 		v := f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
-		for _, x := range values {
-			v.WithLabelValues(x)
+		for _, value := range values {
+			v.WithLabelValues(value)
 		}
 		return v
 	}
-	seconds := func(name, help string, from, factor float64, count int) prometheus.Histogram {
-		return f.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(from, factor, count)})
+	histogram := func(name, help string, start, factor float64, count int) prometheus.Histogram {
+		return f.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(start, factor, count)})
 	}
 	gauge := func(name, help string) prometheus.Gauge {
 		return f.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
 	settingDiffers := f.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "deucalion_cluster_setting_differs",
-		Help: "1 if this node is configured with another value for a cluster-wide setting than the one in effect.",
+		Help: "1 if this node's configured value for a cluster-wide setting differs from the value in effect.",
 	}, []string{"setting"})
 	for _, name := range agreement.Names {
 		settingDiffers.WithLabelValues(name)
 	}
 	return &metrics{
-		fatal:         counter("deucalion_cluster_fatal_errors_total", "Errors after which the process must exit."),
-		snapshots:     vec("deucalion_raft_snapshots_total", "Raft snapshots attempted on this node, by result.", "result", "ok", "error"),
-		snapshotTime:  seconds("deucalion_raft_snapshot_duration_seconds", "Time to make one Raft snapshot.", 0.01, 3, 10),
-		snapshotSent:  counter("deucalion_raft_snapshot_sent_bytes_total", "Bytes of snapshots and imports sent to other nodes."),
-		installs:      counter("deucalion_raft_snapshot_installs_total", "Snapshots of other nodes that this node has installed. A steady rate is raft#697: wipe the node and let it join again."),
-		proposals:     vec("deucalion_cluster_proposals_total", "Proposals finished on this node, by result.", "result", "ok", "overloaded", "disk_full", "no_leader", "error"),
-		retries:       counter("deucalion_cluster_proposal_retries_total", "Attempts of proposals that were repeated (elections, lost connections)."),
-		proposeTime:   seconds("deucalion_cluster_proposal_duration_seconds", "Time of one proposal on this node, from its admission to the answer, failed ones included.", 0.0005, 2, 16),
-		inflight:      gauge("deucalion_cluster_proposal_inflight_bytes", "Bytes of entries being proposed on this node."),
-		forwarding:    gauge("deucalion_cluster_forwarding_proposals", "Proposals that this node has sent to the leader and that are not answered yet."),
-		readRounds:    vec("deucalion_cluster_read_index_rounds_total", "Read-index rounds of this node, by result; many reads share one.", "result", "ok", "error"),
-		readTime:      seconds("deucalion_cluster_read_index_duration_seconds", "Time in which one linearizable read got its index, retries and failures included.", 0.0005, 2, 16),
+		proposals: counterVec("deucalion_cluster_proposals_total",
+			"Proposals completed on this node, by result.", "result", "ok", "overloaded", "disk_full", "no_leader", "error"),
+		proposalRetries: counter("deucalion_cluster_proposal_retries_total",
+			"Proposal attempts that were retried, for example after an election or a lost connection."),
+		proposalDuration: histogram("deucalion_cluster_proposal_duration_seconds",
+			"Latency of proposals on this node, from admission to response, including failed ones.", 0.0005, 2, 16),
+		inflightBytes: gauge("deucalion_cluster_proposal_inflight_bytes", "Size of the proposals in flight on this node."),
+		forwarding: gauge("deucalion_cluster_forwarding_proposals",
+			"Proposals that this node has forwarded to the leader and that are waiting for a response."),
+		readIndexRounds: counterVec("deucalion_cluster_read_index_rounds_total",
+			"Read index rounds run by this node as the leader, by result. Concurrent reads share a round.", "result", "ok", "error"),
+		readIndexDuration: histogram("deucalion_cluster_read_index_duration_seconds",
+			"Latency of getting the read index for a linearizable read, including retries and failures.", 0.0005, 2, 16),
+		snapshots: counterVec("deucalion_raft_snapshots_total",
+			"Raft snapshots attempted on this node, by result.", "result", "ok", "error"),
+		snapshotDuration:  histogram("deucalion_raft_snapshot_duration_seconds", "Time taken to create a Raft snapshot.", 0.01, 3, 10),
+		snapshotSentBytes: counter("deucalion_raft_snapshot_sent_bytes_total", "Bytes of snapshots and imports sent to other nodes."),
+		snapshotInstalls: counter("deucalion_raft_snapshot_installs_total",
+			"Snapshots from other nodes that this node has installed. A steady rate indicates raft#697: wipe the node and let it rejoin."),
 		leaderChanges: counter("deucalion_cluster_leader_changes_total", "Leader changes seen by this node."),
-		transfers:     vec("deucalion_cluster_leadership_transfers_total", "Leadership transfers started on this node, by result.", "result", "ok", "error"),
-		dutyFailures:  vec("deucalion_cluster_duty_failures_total", "Failures of the leader's background duties.", "duty"),
-		heals: vec("deucalion_cluster_heals_total", "Damaged parts of the Raft state that this start has set aside, to be got back from the other nodes: log, stable (term and vote), snapshot (also by an older one and the log).",
+		transfers: counterVec("deucalion_cluster_leadership_transfers_total",
+			"Leadership transfers started on this node, by result.", "result", "ok", "error"),
+		leaderTaskFailures: counterVec("deucalion_cluster_duty_failures_total", "Failed runs of periodic leader tasks.", "duty"),
+		fatal:              counter("deucalion_cluster_fatal_errors_total", "Errors after which the process must exit."),
+		repairs: counterVec("deucalion_cluster_heals_total",
+			"Corrupt parts of the Raft state that were moved aside at startup, to be restored from other nodes: "+
+				"log, stable (term and vote) or snapshot (which may also be restored from an older snapshot and the log).",
 			"what", raftlog.PartLog, raftlog.PartStable, partSnapshot),
-		decodeFailures: vec("deucalion_cluster_attribute_decode_failures_total", "Reads of a node attribute or status field that failed because the value could not be decoded.", "attribute"),
-		refusedConns:   counter("deucalion_cluster_connections_refused_total", "Connections to the port between nodes that were not let in."),
-		badCredentials: gauge("deucalion_cluster_credentials_invalid", "1 while the files of the key or the certificates for the other nodes are not valid. What was valid before goes on."),
+		decodeFailures: counterVec("deucalion_cluster_attribute_decode_failures_total",
+			"Reads of a node attribute or status field that failed because the value could not be decoded.", "attribute"),
+		rejectedConns: counter("deucalion_cluster_connections_refused_total", "Connections to the cluster port that were rejected."),
+		invalidCredentials: gauge("deucalion_cluster_credentials_invalid",
+			"1 while the cluster key file or certificate files are invalid. The last valid credentials stay in use."),
 		settingDiffers: settingDiffers,
 	}
 }
 
-// registerGauges exports the live state of n.
+// registerGauges registers the gauges that read the node's state when they are collected.
 func (n *Node) registerGauges(reg prometheus.Registerer) {
 	f := promauto.With(reg)
 	gauge := func(name, help string, fn func() float64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, fn)
 	}
-	yes := func(name, help string, fn func() bool) {
+	boolGauge := func(name, help string, fn func() bool) {
 		gauge(name, help, func() float64 {
 			if fn() {
 				return 1
@@ -107,32 +125,44 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 			return 0
 		})
 	}
-	snapshots := n.core.snapshots
-	yes("deucalion_raft_is_leader", "1 on the leader.", n.IsLeader)
-	yes("deucalion_raft_has_leader", "1 if this node knows a leader.", func() bool { _, ok := n.Leader(); return ok })
-	gauge("deucalion_raft_term", "Current Raft term.", func() float64 { return float64(n.raft.CurrentTerm()) })
-	gauge("deucalion_raft_commit_index", "Commit index that this node knows.", func() float64 { return float64(n.raft.CommitIndex()) })
-	gauge("deucalion_raft_applied_index", "The same as deucalion_fsm_applied_index.", func() float64 { i, _ := n.fsm.Applied(); return float64(i) })
-	gauge("deucalion_raft_first_log_index", "First index in this node's log. A follower that has applied less than what is before it needs a snapshot.", func() float64 { return float64(n.FirstLogIndex()) })
-	gauge("deucalion_raft_last_log_index", "Last index in this node's log.", func() float64 { return float64(n.raft.LastIndex()) })
-	gauge("deucalion_raft_log_size_bytes", "Bytes of the files of the Raft log and of the store of term and vote.", func() float64 { return float64(durable.Size(n.raftDir())) })
-	gauge("deucalion_raft_snapshot_index", "Index of the newest Raft snapshot; what the log holds above it is replayed after a crash.", func() float64 { i, _ := snapshots.Newest(); return float64(i) })
-	gauge("deucalion_raft_snapshot_age_seconds", "Age of the newest Raft snapshot; 0 when there is none.", func() float64 {
-		t := snapshots.NewestTime()
+	boolGauge("deucalion_raft_is_leader", "1 if this node is the leader.", n.IsLeader)
+	boolGauge("deucalion_raft_has_leader", "1 if this node knows a leader.", func() bool { _, ok := n.Leader(); return ok })
+	gauge("deucalion_raft_term", "Current Raft term.", func() float64 { return float64(n.raft.term()) })
+	gauge("deucalion_raft_commit_index", "Raft commit index as known to this node.", func() float64 { return float64(n.raft.commitIndex()) })
+	gauge("deucalion_raft_applied_index", "Index of the last applied log entry. The same as deucalion_fsm_applied_index.",
+		func() float64 { return float64(n.appliedIndex()) })
+	gauge("deucalion_raft_first_log_index", "First index in this node's log. A follower that needs an earlier entry must catch up from a snapshot.",
+		func() float64 { return float64(n.FirstLogIndex()) })
+	gauge("deucalion_raft_last_log_index", "Last index in this node's log.", func() float64 { return float64(n.raft.get().LastIndex()) })
+	gauge("deucalion_raft_log_size_bytes", "Size on disk of the Raft log and the stable store (term and vote).",
+		func() float64 { return float64(durable.Size(n.raftDir())) })
+	gauge("deucalion_raft_snapshot_index", "Index of the newest Raft snapshot. Later log entries are replayed after a crash.",
+		func() float64 { index, _ := n.snapshots.Newest(); return float64(index) })
+	gauge("deucalion_raft_snapshot_age_seconds", "Age of the newest Raft snapshot, or 0 if there is none.", func() float64 {
+		t := n.snapshots.NewestTime()
 		if t.IsZero() {
 			return 0
 		}
 		return time.Since(t).Seconds()
 	})
-	gauge("deucalion_cluster_proposal_inflight_limit_bytes", "Bound of deucalion_cluster_proposal_inflight_bytes; beyond it writes are answered with 503.", func() float64 { return float64(n.cfg.MaxInFlightBytes) })
-	gauge("deucalion_raft_voters", "Voters in the configuration.", func() float64 { return float64(len(n.Voters())) })
-	gauge("deucalion_raft_voters_heard", "Voters that have answered within a second, this node included; without a majority it is not ready.", func() float64 { return float64(n.table.Quorum(n.Voters(), n.id).Reachable) })
-	gauge("deucalion_raft_failure_tolerance", "Voters that may still fail, of those that answer this node, before nothing can be written.", func() float64 { return float64(n.table.Quorum(n.Voters(), n.id).FailureTolerance) })
-	gauge("deucalion_cluster_staleness_seconds", "How far this node may be behind the leader; +Inf when unknown.", n.fresh.Seconds)
-	yes("deucalion_cluster_fsm_failed", "The same as deucalion_fsm_failed.", func() bool { return n.fsm.Err() != nil })
-	yes("deucalion_cluster_recovering", "1 while this node has no vote, having lost its log or its vote.", n.recovery.Active)
-	gauge("deucalion_storage_free_bytes", "Room on the disk of the data directory; 0 when it is not watched.", func() float64 { return float64(n.disk.Free()) })
-	gauge("deucalion_storage_disk_low", "1 when the disk is nearly full, 2 when this node takes no more entries.", func() float64 { return float64(n.disk.Level()) })
-	gauge("deucalion_cluster_clock_offset_seconds", "How far this node's clock is ahead of the time that the nodes agree on; above 10 s either way it is not ready.", func() float64 { return n.clock.Offset().Seconds() })
-	gauge("deucalion_cluster_connections", "Connections of other nodes to this one, and of this one to itself.", func() float64 { return float64(n.door.Connections()) })
+	gauge("deucalion_cluster_proposal_inflight_limit_bytes", "Limit for deucalion_cluster_proposal_inflight_bytes. Writes beyond it are rejected with 503.",
+		func() float64 { return float64(n.cfg.MaxInFlightBytes) })
+	gauge("deucalion_raft_voters", "Number of voters in the Raft configuration.", func() float64 { return float64(len(n.Voters())) })
+	gauge("deucalion_raft_voters_heard", "Voters that responded within the last second, including this node. Without a quorum, the node is not ready.",
+		func() float64 { return float64(n.quorum().Reachable) })
+	gauge("deucalion_raft_failure_tolerance", "Number of reachable voters that can fail before the cluster loses its quorum.",
+		func() float64 { return float64(n.quorum().FailureTolerance) })
+	gauge("deucalion_cluster_staleness_seconds", "Upper bound on how far this node is behind the leader, or +Inf if unknown.", n.freshness.Seconds)
+	boolGauge("deucalion_cluster_fsm_failed", "1 if the state machine has stopped after an error. The same as deucalion_fsm_failed.",
+		func() bool { return n.fsm.Err() != nil })
+	boolGauge("deucalion_cluster_recovering", "1 while this node does not vote because it lost its Raft log or its recorded vote.", n.recovery.Active)
+	gauge("deucalion_storage_free_bytes", "Free space on the disk of the data directory, or 0 if it is not monitored.",
+		func() float64 { return float64(n.disk.Free()) })
+	gauge("deucalion_storage_disk_low", "1 if the disk is nearly full, 2 if it is so full that this node accepts no log entries.",
+		func() float64 { return float64(n.disk.Level()) })
+	gauge("deucalion_cluster_clock_offset_seconds",
+		"How far this node's clock is ahead of the time that the nodes agree on. Beyond 10 s in either direction, the node is not ready.",
+		func() float64 { return n.clock.Offset().Seconds() })
+	gauge("deucalion_cluster_connections", "Open incoming connections on the cluster port, including those from this node itself.",
+		func() float64 { return float64(n.network.listener.Connections()) })
 }

@@ -15,36 +15,52 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// callPropose is the call that brings an entry to the leader.
+// callPropose is the RPC that forwards an entry to the leader.
 const callPropose = "propose"
 
-// proposer puts entries into the log.
-type proposer struct {
-	*core
-	inflight *flow.Inflight
-	groups   *flow.Groups[*proposal]
-	checks   []func(ctx context.Context, entry []byte) error // see CheckEntries
-}
-
-// CheckEntries has check look at each entry before the leader proposes it. An error keeps it out of the log. Called before Start.
-func (p *proposer) CheckEntries(check func(ctx context.Context, entry []byte) error) {
-	p.checks = append(p.checks, check)
-}
-
-// Propose replicates entry, which nobody may change any more: Raft's caches keep it.
-// It works on any node and returns when the entry is committed and applied on the leader. Elections, lost
-// connections and everything else that passes are retried until ctx ends (10 s if it has no deadline); the error then
-// wraps ErrNoLeader, and whether the entry is in the log is not known. Other errors: ErrOverloaded and ErrDiskFull (nothing
-// proposed), ErrTooLarge, ErrBadEntry, ErrStopped, ErrFSMFailed.
-func (p *proposer) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
+// Propose replicates entry and returns when it is committed and applied on the leader. It can be
+// called on any node. The caller must not modify entry afterward, because Raft's caches keep it.
+//
+// Elections, lost connections and other transient errors are retried until ctx is done, or for 10 s
+// if it has no deadline. The error then wraps ErrNoLeader, and the entry may or may not be in the
+// log. After ErrOverloaded or ErrDiskFull, the entry was not proposed. The other errors are
+// ErrTooLarge, ErrBadEntry, ErrLevel, ErrStopped and ErrFSMFailed.
+func (n *Node) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	start := time.Now()
-	res, err := p.propose(ctx, entry)
-	p.metrics.proposeTime.Observe(time.Since(start).Seconds())
-	p.metrics.proposals.WithLabelValues(proposeResult(err)).Inc()
+	res, err := n.proposer.propose(ctx, entry)
+	n.metrics.proposalDuration.Observe(time.Since(start).Seconds())
+	n.metrics.proposals.WithLabelValues(proposalResultLabel(err)).Inc()
 	return res, err
 }
 
-func proposeResult(err error) string {
+// ProposeHere is like Propose, but fails unless this node is the leader, and does not retry. Use it
+// for a leader's decisions, which must not be forwarded to its successor. If the FSM rejects the
+// entry, ProposeHere returns that as an error.
+func (n *Node) ProposeHere(ctx context.Context, entry []byte) (fsm.Result, error) {
+	return n.proposer.proposeAsLeader(ctx, entry)
+}
+
+// CheckEntries registers a check that the leader runs on each entry before it proposes the entry. An
+// error keeps the entry out of the log. CheckEntries must be called before Start.
+func (n *Node) CheckEntries(check func(ctx context.Context, entry []byte) error) {
+	n.proposer.checks = append(n.proposer.checks, check)
+}
+
+// proposer admits entries, forwards them to the leader and, on the leader, hands them to Raft.
+type proposer struct {
+	raft    *raftHandle
+	leader  *leaderClient
+	fsm     *fsm.FSM
+	levels  *formatLevels
+	disk    *diskspace.Disk
+	metrics *metrics
+
+	inflight *flow.Inflight
+	groups   *flow.Groups[*proposal]
+	checks   []func(ctx context.Context, entry []byte) error // Added by Node.CheckEntries.
+}
+
+func proposalResultLabel(err error) string {
 	switch {
 	case err == nil:
 		return "ok"
@@ -59,113 +75,117 @@ func proposeResult(err error) string {
 	}
 }
 
-func (p *proposer) propose(ctx context.Context, entry []byte) (fsm.Result, error) {
-	if len(entry) > MaxEntryBytes {
-		return fsm.Result{}, fmt.Errorf("%w: an entry of %d bytes, at most %d", ErrTooLarge, len(entry), MaxEntryBytes)
+// propose implements Node.Propose.
+func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error) {
+	if len(data) > MaxEntryBytes {
+		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", ErrTooLarge, len(data), MaxEntryBytes)
 	}
-	ticket, err := p.admit(ctx, entry)
+	ticket, err := p.admit(ctx, data)
 	if err != nil {
 		return fsm.Result{}, err
 	}
 	defer ticket.Release()
-	res, tries, err := retry(ctx, p.core, func(ctx, sameLeader context.Context) (fsm.Result, error) {
-		if p.IsLeader() {
-			return p.apply(ctx, entry, ticket)
+	res, attempts, err := retry(ctx, p.leader, func(ctx, leaderCtx context.Context) (fsm.Result, error) {
+		if p.raft.isLeader() {
+			return p.checkAndCommit(ctx, data, ticket)
 		}
-		return p.forward(ctx, sameLeader, entry)
+		return p.forward(ctx, leaderCtx, data)
 	})
-	p.metrics.retries.Add(float64(tries - 1))
+	p.metrics.proposalRetries.Add(float64(attempts - 1))
 	return res, err
 }
 
-// admit waits a moment for room for entry.
-func (p *proposer) admit(ctx context.Context, entry []byte) (*flow.Ticket, error) {
-	if err := p.LevelReached(entry); err != nil {
-		return nil, err
-	}
-	return p.inflight.Admit(ctx, len(entry))
-}
-
-// ProposeHere proposes as the leader or not at all: what a leader decides must not be forwarded to its successor.
-func (p *proposer) ProposeHere(ctx context.Context, entry []byte) (fsm.Result, error) {
-	if !p.IsLeader() {
+// proposeAsLeader implements Node.ProposeHere.
+func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
+	if !p.raft.isLeader() {
 		return fsm.Result{}, errNotLeader
 	}
-	ticket, err := p.admit(ctx, entry)
+	ticket, err := p.admit(ctx, data)
 	if err != nil {
 		return fsm.Result{}, err
 	}
 	defer ticket.Release()
 	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
-	res, err := p.apply(ctx, entry, ticket)
+	res, err := p.checkAndCommit(ctx, data, ticket)
 	if err == nil && res.Err != "" {
 		err = errors.New(res.Err)
 	}
 	return res, err
 }
 
-// forward sends entry to the leader.
-func (p *proposer) forward(ctx, sameLeader context.Context, entry []byte) (res fsm.Result, err error) {
+// admit checks that all members can decode the entry, then waits briefly until the entry fits into
+// the limit on in-flight bytes.
+func (p *proposer) admit(ctx context.Context, data []byte) (*flow.Ticket, error) {
+	if err := p.levels.check(data); err != nil {
+		return nil, err
+	}
+	return p.inflight.Admit(ctx, len(data))
+}
+
+// forward sends the entry to the leader.
+func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm.Result, err error) {
 	p.metrics.forwarding.Inc()
 	defer p.metrics.forwarding.Dec()
-	b, err := p.callLeader(ctx, sameLeader, 0, callPropose, entry)
+	b, err := p.leader.call(ctx, leaderCtx, 0, callPropose, data)
 	if err != nil {
 		return res, err
 	}
 	if err := res.UnmarshalBinary(b); err != nil {
-		return res, fmt.Errorf("answer of the leader: %w", err)
+		return res, fmt.Errorf("decode the leader's response: %w", err)
 	}
 	return res, nil
 }
 
-// handlePropose takes what another node forwards.
-func (p *proposer) handlePropose(ctx context.Context, entry []byte) ([]byte, error) {
-	if err := p.leads(); err != nil {
+// handlePropose serves an entry that another node has forwarded.
+func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, error) {
+	if err := p.leader.checkLeader(); err != nil {
 		return nil, err
 	}
-	ticket, err := p.admit(ctx, entry)
+	ticket, err := p.admit(ctx, data)
 	if err != nil {
 		return nil, err
 	}
 	defer ticket.Release()
-	res, err := p.apply(ctx, entry, ticket)
+	res, err := p.checkAndCommit(ctx, data, ticket)
 	if err != nil {
 		return nil, err
 	}
 	return res.MarshalBinary()
 }
 
-// apply proposes on the leader itself. An entry that would stop the state machines is refused, whoever made it: once in the log, it
-// stops all nodes, again at each start.
-func (p *proposer) apply(ctx context.Context, entry []byte, t *flow.Ticket) (fsm.Result, error) {
-	if err := p.mayPropose(entry); err != nil {
+// checkAndCommit validates an entry on the leader and commits it. An entry that would make the FSM
+// fail is rejected regardless of its origin: once in the log, it would stop every node, and do so
+// again after every restart.
+func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
+	if err := p.checkDiskSpace(data); err != nil {
 		return fsm.Result{}, err
 	}
-	if err := p.fsm.Check(entry); err != nil {
+	if err := p.fsm.Check(data); err != nil {
 		return fsm.Result{}, fmt.Errorf("%w: %w", ErrBadEntry, err)
 	}
 	for _, check := range p.checks {
-		if err := check(ctx, entry); err != nil {
+		if err := check(ctx, data); err != nil {
 			return fsm.Result{}, err
 		}
 	}
-	return p.commit(ctx, entry, t)
+	return p.commit(ctx, data, t)
 }
 
-// mayPropose tells the leader whether there is room for an entry. What makes room passes longest.
-func (p *proposer) mayPropose(b []byte) error {
-	d := p.disk
-	switch level := d.Level(); {
+// checkDiskSpace returns an error if the leader or a majority of the nodes lacks the disk space for
+// the entry. Sample appends are rejected first, because other kinds of entries may free space.
+func (p *proposer) checkDiskSpace(data []byte) error {
+	switch level := p.disk.Level(); {
 	case level == diskspace.Critical:
-		return d.Err()
-	case entry.KindOf(b) != entry.KindAppend:
+		return p.disk.Err()
+	case entry.KindOf(data) != entry.KindAppend:
 		return nil
-	case level == diskspace.Low && d.MajorityHasRoom():
-		return fmt.Errorf("%w: handing over, the disk is nearly full", errNotLeader) // tried again with the next leader
+	case level == diskspace.Low && p.disk.MajorityHasRoom():
+		// The caller retries on the next leader.
+		return fmt.Errorf("%w: transferring leadership because the disk is nearly full", errNotLeader)
 	case level == diskspace.Low:
-		return d.Err()
-	case d.MajorityLow():
+		return p.disk.Err()
+	case p.disk.MajorityLow():
 		return fmt.Errorf("%w: on a majority of the nodes", ErrDiskFull)
 	}
 	return nil

@@ -12,60 +12,42 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 const (
-	// roundTimeout bounds one read-index round; nothing in it waits for a disk.
+	// roundTimeout limits one read index round. No step of a round waits for a disk.
 	roundTimeout = 2 * time.Second
 
 	callReadIndex = "read-index"
 	callTerm      = "term"
 )
 
-// reader tells from which index on a state is fresh enough.
-type reader struct {
-	*core
-	rounds *flow.Batcher // the leader's
-	asks   *flow.Batcher // a follower's questions to the leader
-}
-
-func newReader(c *core) *reader {
-	x := &reader{core: c}
-	x.rounds = flow.NewBatcher(c.ctx, x.leaderRound)
-	x.asks = flow.NewBatcher(c.ctx, x.askLeader)
-	return x
-}
-
-// ReadIndex returns an index such that a state which has applied it contains every write that was acknowledged before
-// ReadIndex was called, anywhere in the cluster. It works on any node; wait with fsm.Wait, then read. Callers share
-// rounds. Retries until ctx ends (10 s if it has no deadline); the error then wraps ErrNoLeader.
-func (r *reader) ReadIndex(ctx context.Context) (uint64, error) {
+// ReadIndex returns an index that covers every write that any node acknowledged before the call. For
+// a linearizable read, wait for that index with fsm.Wait and then read. It can be called on any node,
+// and concurrent callers share a round. It retries until ctx is done, or for 10 s if ctx has no
+// deadline. The error then wraps ErrNoLeader.
+func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	start := time.Now()
-	defer func() { r.metrics.readTime.Observe(time.Since(start).Seconds()) }()
-	index, _, err := retry(ctx, r.core, func(ctx, _ context.Context) (uint64, error) { return r.readIndexOnce(ctx) })
+	defer func() { n.metrics.readIndexDuration.Observe(time.Since(start).Seconds()) }()
+	index, _, err := retry(ctx, n.leaderClient, func(ctx, _ context.Context) (uint64, error) {
+		return n.readIndexer.readIndexOnce(ctx)
+	})
 	return index, err
 }
 
-func (r *reader) readIndexOnce(ctx context.Context) (uint64, error) {
-	switch {
-	case r.IsLeader():
-		return r.rounds.Do(ctx)
-	case plant.StaleLinearizable:
-		index, _ := r.fsm.Applied()
-		return index, nil
-	}
-	return r.asks.Do(ctx)
-}
-
-// ConfirmLeader returns nil when this node leads and a majority of the voters has said so after the call. Then this
-// node's state holds everything that was acknowledged before the call: the leader acknowledges what it has applied.
-// It does not try again; bounded by ctx and by 2 s. The error wraps ErrNoLeader.
-func (r *reader) ConfirmLeader(ctx context.Context) error {
-	err := r.leads()
+// ConfirmLeader returns nil if this node is the leader and a quorum of the voters has confirmed that
+// after the call began. The local state then includes every write that was acknowledged before the
+// call, because the leader applies an entry before acknowledging it. ConfirmLeader does not retry and
+// takes at most 2 s. The error wraps ErrNoLeader.
+func (n *Node) ConfirmLeader(ctx context.Context) error {
+	err := n.leaderClient.checkLeader()
 	if err == nil {
-		_, err = r.rounds.Do(ctx)
+		_, err = n.readIndexer.leaderRounds.Do(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("%w here: %w", ErrNoLeader, err)
@@ -73,24 +55,52 @@ func (r *reader) ConfirmLeader(ctx context.Context) error {
 	return nil
 }
 
-// askLeader is a follower's shared question.
-func (r *reader) askLeader(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
-	defer cancel()
-	b, err := r.callLeader(ctx, r.sameLeader(), 0, callReadIndex, r.stateOf())
-	if errors.Is(err, ErrTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms { // a leader of a former version takes nothing
-		b, err = r.callLeader(ctx, r.sameLeader(), 0, callReadIndex, nil)
-	}
-	if err == nil && len(b) == len(otherLog)+8 {
-		return 0, r.refute(binary.BigEndian.Uint64(b[len(otherLog):]))
-	}
-	return number(b, err)
+// readIndexer implements Raft's read index protocol, on the leader and on followers.
+type readIndexer struct {
+	id         string // The ID of this node.
+	raft       *raftHandle
+	leader     *leaderClient
+	calls      *wire.Calls
+	fsm        *fsm.FSM
+	recovery   *recovery.State
+	divergence divergenceCheck
+	metrics    *metrics
+
+	leaderRounds   *flow.Batcher // Batches the calls of leaderRound.
+	followerRounds *flow.Batcher // Batches the calls of followerRound.
 }
 
-// number is an answer of 8 bytes.
-func number(b []byte, err error) (uint64, error) {
+// readIndexOnce joins the next round and returns its read index. It does not retry.
+func (r *readIndexer) readIndexOnce(ctx context.Context) (uint64, error) {
+	switch {
+	case r.raft.isLeader():
+		return r.leaderRounds.Do(ctx)
+	case plant.StaleLinearizable:
+		index, _ := r.fsm.Applied()
+		return index, nil
+	}
+	return r.followerRounds.Do(ctx)
+}
+
+// followerRound requests a read index from the leader.
+func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	b, err := r.leader.call(ctx, r.leader.watch.leaderContext(), 0, callReadIndex, r.divergence.position())
+	if errors.Is(err, ErrTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms {
+		// The leader runs an older release, which accepts only an empty request.
+		b, err = r.leader.call(ctx, r.leader.watch.leaderContext(), 0, callReadIndex, nil)
+	}
+	if err == nil && len(b) == len(divergedPrefix)+8 {
+		return 0, r.divergence.discardAfter(binary.BigEndian.Uint64(b[len(divergedPrefix):]))
+	}
+	return decodeUint64(b, err)
+}
+
+// decodeUint64 decodes the 8-byte response of an RPC, or passes on the RPC's error.
+func decodeUint64(b []byte, err error) (uint64, error) {
 	if err == nil && len(b) != 8 {
-		err = fmt.Errorf("answer of %d bytes", len(b))
+		err = fmt.Errorf("response has %d bytes, expected 8", len(b))
 	}
 	if err != nil {
 		return 0, err
@@ -98,35 +108,36 @@ func number(b []byte, err error) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// handleReadIndex answers a follower.
-func (r *reader) handleReadIndex(ctx context.Context, of []byte) ([]byte, error) {
-	if err := r.leads(); err != nil {
+// handleReadIndex serves followerRound. position is empty if the follower runs an older release.
+func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]byte, error) {
+	if err := r.leader.checkLeader(); err != nil {
 		return nil, err
 	}
-	index, err := r.rounds.Do(ctx)
-	r.transport.Hurry(index)
-	if err == nil && len(of) > 0 {
-		if ok, shared := r.has(of); !ok {
-			return binary.BigEndian.AppendUint64([]byte(otherLog), shared), nil
+	index, err := r.leaderRounds.Do(ctx)
+	r.raft.transport.Hurry(index)
+	if err == nil && len(position) > 0 {
+		if ok, commonIndex := r.divergence.matches(position); !ok {
+			return binary.BigEndian.AppendUint64([]byte(divergedPrefix), commonIndex), nil
 		}
 	}
 	return binary.BigEndian.AppendUint64(nil, index), err
 }
 
-// leaderRound is one round on the leader.
+// leaderRound runs one round on the leader:
 //
-//  1. An entry of this term has been applied here (lead.go proposes one on winning), so the commit index covers
-//     every entry that earlier leaders acknowledged.
-//  2. Take the commit index.
-//  3. Ask the voters for their terms. When a majority, this node included, is still in this term, no later leader
-//     was elected before the question was asked: its majority would share a voter with ours, and a voter takes
-//     the new term before it votes.
+//  1. Check that an entry of the current term has been applied (see leadership.commitTermEntry). The
+//     commit index then covers every entry that earlier leaders acknowledged.
+//  2. Read the commit index.
+//  3. Ask the voters for their terms. If a quorum, including this node, is still in this term, no
+//     newer leader was elected before the request: that leader's quorum would share a voter with this
+//     one, and a voter adopts the new term before it votes.
 //
-// Raft's VerifyLeader is not used for step 3. It counts non-voters, so that a leader cut off from both voters with a
-// non-voter in reach believes in itself; and it counts answers to heartbeats that were sent before the call, so that
-// a leader which was stopped (SIGSTOP, a paused virtual machine) and wakes up with such an answer in its socket
-// serves a stale read although others lead. It waits for Raft's main loop, too, and so for the disk.
-func (r *reader) leaderRound(ctx context.Context) (uint64, error) {
+// Step 3 does not use Raft's VerifyLeader, for three reasons. It counts non-voters, so a leader that
+// is partitioned from the voters but reaches a non-voter is confirmed. It counts responses to
+// heartbeats that were sent before the call, so a leader that resumes after a pause (SIGSTOP, a
+// suspended VM) with such a response in its socket buffer serves a stale read. And it waits for
+// Raft's main loop, and thus for the disk.
+func (r *readIndexer) leaderRound(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	index, err := r.confirmedIndex(ctx)
@@ -134,70 +145,70 @@ func (r *reader) leaderRound(ctx context.Context) (uint64, error) {
 	if err != nil {
 		index, result = 0, "error"
 	}
-	r.metrics.readRounds.WithLabelValues(result).Inc()
+	r.metrics.readIndexRounds.WithLabelValues(result).Inc()
 	return index, err
 }
 
-func (r *reader) confirmedIndex(ctx context.Context) (uint64, error) {
-	term := r.raft.CurrentTerm()
-	if !r.IsLeader() || r.transferring.Load() {
+func (r *readIndexer) confirmedIndex(ctx context.Context) (uint64, error) {
+	term := r.raft.term()
+	if !r.raft.isLeader() || r.raft.transferring.Load() {
 		return 0, errNotLeader
 	}
-	if _, applied := r.fsm.Applied(); applied != term {
-		return 0, fmt.Errorf("%w: nothing of term %d applied yet", errNotLeader, term)
+	if _, appliedTerm := r.fsm.Applied(); appliedTerm != term {
+		return 0, fmt.Errorf("%w: no entry of term %d has been applied yet", errNotLeader, term)
 	}
-	index := r.raft.CommitIndex()
+	index := r.raft.commitIndex()
 	if plant.UnconfirmedLeader {
 		return index, nil
 	}
 	if err := r.confirmTerm(ctx, term); err != nil {
 		return 0, fmt.Errorf("leadership not confirmed: %w", err)
 	}
-	if r.raft.CurrentTerm() != term || !r.IsLeader() {
+	if r.raft.term() != term || !r.raft.isLeader() {
 		return 0, errNotLeader
 	}
 	return index, nil
 }
 
-// confirmTerm asks all other voters at once and returns when a majority has answered with term.
-func (r *reader) confirmTerm(ctx context.Context, term uint64) error {
-	ids := r.Voters()
-	need := peers.Majority(len(ids))
+// confirmTerm asks all other voters concurrently and returns nil as soon as a quorum is in term.
+func (r *readIndexer) confirmTerm(ctx context.Context, term uint64) error {
+	voters := r.raft.voters()
+	need := peers.Majority(len(voters))
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // those who are late are not waited for
-	answers := make(chan error, len(ids))
-	for _, id := range ids {
+	defer cancel() // Abandon the requests that are no longer needed.
+	results := make(chan error, len(voters))
+	for _, id := range voters {
 		if id == r.id {
-			answers <- nil
+			results <- nil
 			continue
 		}
-		go func() { answers <- r.askTerm(ctx, id, term) }()
+		go func() { results <- r.checkVoterTerm(ctx, id, term) }()
 	}
 	var errs []error
-	for range ids {
-		err := <-answers // ctx bounds each
+	for range voters {
+		err := <-results // Every request returns when ctx is done.
 		if err != nil {
 			errs = append(errs, err)
 		} else if need--; need == 0 {
 			return nil
 		}
-		if len(errs) > len(ids)-peers.Majority(len(ids)) {
+		if len(errs) > len(voters)-peers.Majority(len(voters)) {
 			break
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (r *reader) askTerm(ctx context.Context, id string, term uint64) error {
-	t, err := number(r.calls.Call(ctx, id, callTerm, nil))
+func (r *readIndexer) checkVoterTerm(ctx context.Context, id string, term uint64) error {
+	t, err := decodeUint64(r.calls.Call(ctx, id, callTerm, nil))
 	if err == nil && t != term {
 		err = fmt.Errorf("%w: %s is in term %d, not %d", errNotLeader, id, t, term)
 	}
 	return err
 }
 
-// handleTerm answers a leader's round.
-func (r *reader) handleTerm(context.Context, []byte) ([]byte, error) {
-	term, err := r.recovery.Term(r.raft.CurrentTerm())
+// handleTerm serves checkVoterTerm.
+func (r *readIndexer) handleTerm(context.Context, []byte) ([]byte, error) {
+	term, err := r.recovery.Term(r.raft.term())
 	return binary.BigEndian.AppendUint64(nil, term), err
 }

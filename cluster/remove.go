@@ -7,11 +7,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -20,27 +17,50 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-const callRemove = "remove-peer"
+const (
+	callRemove  = "remove-peer"
+	callRemoved = "removed"
+)
 
-// errChanging: the leader makes one change of the members at a time, so that what it has checked still holds.
-var errChanging = errors.New("another change of the members is under way")
+// errChangeInProgress is returned because the leader makes one membership change at a time, so that
+// its safety checks still hold when the change is applied. It is retried.
+var errChangeInProgress = errors.New("another membership change is in progress")
 
-// RemovePeer takes node id out of the Raft configuration, alive or dead, also the leader, which hands over first, and down
-// to one node. It works on any node and returns when the change is committed. A node that is alive leaves; a dead one that
-// comes back is added again, as is any that is restarted. Bounded by ctx, 10 s if it has no deadline. Errors: ErrUnknownNode;
-// ErrRefused for the only voter, and when too few of the voters left could vote; ErrNoLeader, ErrStopped.
-func (m *membership) RemovePeer(ctx context.Context, id string) (*Removal, error) {
-	member := slices.Contains(m.Servers(), id)
-	removal, tries, err := atLeader(ctx, m.core, callRemove, id, m.removeHere)
-	switch gone := m.removed.Load(); {
+// Removal is the result of removing a node from the cluster.
+type Removal struct {
+	// Index is the log index of the configuration change, or 0 if the leader's response was lost.
+	Index uint64 `json:"index"`
+	// Voters lists the remaining voters.
+	Voters []string `json:"voters"`
+	// Running is true if the node was up and acknowledged its removal. Its process keeps running
+	// outside the cluster, and rejoins only if it is restarted.
+	Running bool `json:"running"`
+}
+
+// RemovePeer removes node id from the Raft configuration and returns when the change is committed. It
+// can be called on any node, and can shrink the cluster down to a single node. The node to remove may
+// be up or down. If it is the leader, it transfers the leadership first. A removed node is added again
+// if it restarts, or if it was down during the removal and comes back. The default timeout is 10 s.
+//
+// The error wraps ErrRefused if id is the only voter or the remaining voters would lack a quorum. The
+// other errors are ErrUnknownNode, ErrNoLeader and ErrStopped.
+func (n *Node) RemovePeer(ctx context.Context, id string) (*Removal, error) {
+	return n.membership.remove(ctx, id)
+}
+
+// remove implements Node.RemovePeer.
+func (m *membership) remove(ctx context.Context, id string) (*Removal, error) {
+	wasMember := slices.Contains(m.raft.memberIDs(), id)
+	removal, attempts, err := runOnLeader(ctx, m.leader, callRemove, id, m.removeAsLeader)
+	switch removed := m.life.removed.Load(); {
 	case err == nil:
 		return removal, nil
-	case gone != nil && id == m.id: // it has left before it got the answer
-		return &gone.Removal, nil
-	case member && tries > 1 && errors.Is(err, ErrUnknownNode):
+	case removed != nil && id == m.id: // This node left the cluster before the response arrived.
+		return &removed.removal, nil
+	case wasMember && attempts > 1 && errors.Is(err, ErrUnknownNode): // An earlier attempt succeeded.
 		return &Removal{}, nil
 	case errors.Is(err, ErrNoLeader):
-		q := m.table.Quorum(m.Voters(), m.id)
+		q := m.peers.Quorum(m.raft.voters(), m.id)
 		if q.Missing(id) {
 			err = fmt.Errorf("%w; the vote of node %s is needed to remove it: start it again, and remove it while it runs", err, id)
 		}
@@ -51,193 +71,115 @@ func (m *membership) RemovePeer(ctx context.Context, id string) (*Removal, error
 	return nil, err
 }
 
-// removeHere is RemovePeer on the leader.
-func (m *membership) removeHere(ctx context.Context, c change) (*Removal, error) {
-	if m.transferring.Load() {
+// removeAsLeader is the leader's part of RemovePeer.
+func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Removal, error) {
+	if m.raft.transferring.Load() {
 		return nil, errNotLeader
 	}
-	if !m.changing.TryLock() {
-		return nil, errChanging
+	if !m.changeMu.TryLock() {
+		return nil, errChangeInProgress
 	}
-	defer m.changing.Unlock()
-	err := m.mayRemove(ctx, c.ID)
+	defer m.changeMu.Unlock()
+	id := req.Target
+	err := m.checkRemoval(ctx, id)
 	if errors.Is(err, ErrUnknownNode) {
-		// An earlier try may have put its removal into the log, and then it is a member until that is committed.
-		if e := m.change(ctx, m.raft.Apply(entry.EncodeNoop(), changeTimeout)); e != nil {
-			err = fmt.Errorf("commit that node %s is no member: %w", c.ID, e)
+		// An earlier attempt may have appended the removal without committing it. The node is a member
+		// until that entry commits, so commit another entry before reporting the node as unknown.
+		if e := m.awaitChange(ctx, m.raft.get().Apply(entry.EncodeNoop(), configChangeTimeout)); e != nil {
+			err = fmt.Errorf("confirm that node %s is not a member: %w", id, e)
 		}
 	}
 	if err != nil {
-		m.logger.Info("A node is not removed", "id", c.ID, "asked_on", c.By, "err", err)
+		m.logger.Info("Not removing a node", "id", id, "asked_on", req.Requester, "err", err)
 		return nil, err
 	}
-	m.logger.Warn("Removing a node from the configuration", "id", c.ID, "asked_on", c.By)
-	if c.ID == m.id {
-		if err := m.leadership.handOver(ctx); err != nil {
-			return nil, fmt.Errorf("the leader cannot hand over to be removed: %w", err)
+	m.logger.Warn("Removing a node from the configuration", "id", id, "asked_on", req.Requester)
+	if id == m.id {
+		if err := m.transferrer.transferToBest(ctx); err != nil {
+			return nil, fmt.Errorf("transfer leadership before removing the leader: %w", err)
 		}
-		return nil, errNotLeader // the next leader is asked
+		return nil, errNotLeader // The caller retries on the new leader.
 	}
-	f := m.raft.RemoveServer(raft.ServerID(c.ID), 0, changeTimeout)
-	if err := m.change(ctx, f); err != nil {
-		return nil, fmt.Errorf("remove node %s: %w", c.ID, err)
+	f := m.raft.get().RemoveServer(raft.ServerID(id), 0, configChangeTimeout)
+	if err := m.awaitChange(ctx, f); err != nil {
+		return nil, fmt.Errorf("remove node %s: %w", id, err)
 	}
-	removal := &Removal{Index: f.Index(), Voters: m.Voters()}
-	m.dismiss(ctx, c.ID, removal)
-	m.logger.Info("Node removed", "id", c.ID, "asked_on", c.By, "index", f.Index(), "voters", removal.Voters)
+	removal := &Removal{Index: f.Index(), Voters: m.raft.voters()}
+	removal.Running = m.notifyRemoved(ctx, id, *removal)
+	m.logger.Info("Node removed", "id", id, "asked_on", req.Requester, "index", f.Index(), "voters", removal.Voters)
 	return removal, nil
 }
 
-// mayRemove says why node id must stay.
-func (m *membership) mayRemove(ctx context.Context, id string) error {
-	if !slices.Contains(m.Servers(), id) {
+// checkRemoval returns an error if node id is not a member or cannot be removed safely.
+func (m *membership) checkRemoval(ctx context.Context, id string) error {
+	if !slices.Contains(m.raft.memberIDs(), id) {
 		return fmt.Errorf("%w: %s is not in the configuration", ErrUnknownNode, id)
 	}
-	left := m.Voters()
-	if !slices.Contains(left, id) {
+	voters := m.raft.voters()
+	if !slices.Contains(voters, id) {
 		return nil
 	}
-	left = slices.DeleteFunc(left, func(v string) bool { return v == id })
-	if len(left) == 0 {
-		return fmt.Errorf("%w: node %s is the only voter, and without one there is no cluster; to end it, stop the node", ErrRefused, id)
+	remaining := slices.DeleteFunc(voters, func(v string) bool { return v == id })
+	if len(remaining) == 0 {
+		return fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", ErrRefused, id)
 	}
-	reports := m.table.Ask(ctx, left...)
+	reports := m.peers.Ask(ctx, remaining...)
 	var unable []string
-	for _, v := range left {
-		// One that has lost its memory has no vote: without it the cluster might never elect again.
+	for _, v := range remaining {
+		// A node that has lost its Raft state cannot vote. If the quorum depended on it, the cluster
+		// might never elect a leader again.
 		if r, ok := reports[v]; v != m.id && (!ok || !r.Votes()) {
 			unable = append(unable, v)
 		}
 	}
-	if able := len(left) - len(unable); able < peers.Majority(len(left)) {
-		return fmt.Errorf("%w: without node %s only %d of %d voters could vote, which is no majority; first bring back or remove %s",
-			ErrRefused, id, able, len(left), strings.Join(unable, ", "))
+	if able := len(remaining) - len(unable); able < peers.Majority(len(remaining)) {
+		return fmt.Errorf("%w: without node %s only %d of %d voters could vote, which is not a quorum; first bring back or remove %s",
+			ErrRefused, id, able, len(remaining), strings.Join(unable, ", "))
 	}
 	return nil
 }
 
-// Removal is what became of a node that was taken out of the cluster.
-type Removal struct {
-	Index  uint64   `json:"index"`  // log index from which on it is no member; 0 if the answer was lost
-	Voters []string `json:"voters"` // those that are left
-	// Running tells that the node was there and knows of it. Its process goes on, takes no part, and joins again only when
-	// it is started again.
-	Running bool `json:"running"`
-}
-
-// removedError is why a node that was removed is not ready. To all who ask for ErrStopped it is that.
-type removedError struct{ Removal }
-
-func (e *removedError) Error() string {
-	return fmt.Sprintf("this node was removed from the cluster at log index %d, and takes no part until it is restarted; stop it if it shall not come back", e.Index)
-}
-
-// Is makes it an ErrStopped.
-func (*removedError) Is(target error) bool { return target == ErrStopped }
-
-const callRemoved = "removed"
-
-// dismiss tells a node that it was removed, so that it neither asks for votes nor is added again. One that does not answer
-// is as good as dead, and will be added when it comes back.
-func (m *membership) dismiss(ctx context.Context, id string, r *Removal) {
-	if _, alive := m.gossip.Member(id); !alive {
-		return
+// notifyRemoved informs a node of its removal, so that it neither requests votes nor is added again.
+// It reports whether the node responded. One that did not is treated as down, and is added again when
+// it comes back.
+func (m *membership) notifyRemoved(ctx context.Context, id string, r Removal) bool {
+	if !m.network.isAlive(id) {
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, wire.DialTimeout)
 	defer cancel()
-	told := *r
-	told.Running = true
-	if _, err := wire.Ask[struct{}](ctx, m.calls, id, callRemoved, told); err != nil {
-		m.logger.Info("The removed node does not answer; if it comes back it is added again", "id", id, "err", err)
-		return
-	}
 	r.Running = true
+	if _, err := wire.Ask[struct{}](ctx, m.network.calls, id, callRemoved, r); err != nil {
+		m.logger.Info("The removed node does not respond; it will be added again if it comes back", "id", id, "err", err)
+		return false
+	}
+	return true
 }
 
-// handleRemoved takes this node out of Raft. The process goes on: a supervisor would start it again at once.
+// handleRemoved shuts Raft down after this node was removed. The process keeps running, because a
+// supervisor would restart it at once, and it would then rejoin.
 func (m *membership) handleRemoved(_ context.Context, r Removal) (none struct{}, err error) {
-	e := &removedError{r}
-	if !m.removed.CompareAndSwap(nil, e) {
+	removed := &removedError{r}
+	if !m.life.removed.CompareAndSwap(nil, removed) {
 		return none, nil
 	}
-	m.logger.Error("This node is out of the cluster", "err", e, "voters", e.Voters)
-	m.refuse()
-	m.Go(func(ctx context.Context) {
-		if m.await(ctx, m.endRaft()) == nil {
-			m.raftEnded()
+	m.logger.Error("This node is no longer a member of the cluster", "err", removed, "voters", r.Voters)
+	m.life.rejectRequests()
+	m.life.spawn(func(ctx context.Context) {
+		if m.raft.await(ctx, m.raft.shutdown()) == nil {
+			m.raft.markStopped()
 		}
 	})
 	return none, nil
 }
 
-// Siblings are the nodes that one supervisor runs, such as a StatefulSet of Kubernetes. It knows where they are, and how many it wants.
-type Siblings interface {
-	// Addresses returns the hosts of all that run, of this node too perhaps. They listen on the port that this one listens on.
-	Addresses(ctx context.Context) ([]string, error)
-	// Dropped returns those of the nodes that the supervisor does not run any more, and will not start again as they are.
-	Dropped(ctx context.Context, nodes []string) ([]string, error)
+// removedError is the reason that a removed node is not ready.
+type removedError struct{ removal Removal }
+
+func (e *removedError) Error() string {
+	return fmt.Sprintf("this node was removed from the cluster at log index %d and is idle until it is restarted; "+
+		"stop it if it should not rejoin", e.removal.Index)
 }
 
-const (
-	siblingsEvery = 5 * time.Second
-	// droppedTime is how long a node must be dropped before it is removed.
-	droppedTime = 30 * time.Second
-)
-
-// findSiblings returns their addresses as those of peers. It is gossip.Config.Find.
-func (n *Node) findSiblings(ctx context.Context) (peers []string, err error) {
-	if n.cfg.Siblings == nil {
-		return nil, nil
-	}
-	hosts, err := n.cfg.Siblings.Addresses(ctx)
-	port := strconv.Itoa(n.door.Addr().(*net.TCPAddr).Port)
-	for _, host := range hosts {
-		peers = append(peers, net.JoinHostPort(host, port))
-	}
-	return peers, err
-}
-
-// dismissal removes nodes that the supervisor has dropped: dead voters count, and two of five leave no room for a third.
-type dismissal struct {
-	*membership
-	seen map[string]dropped
-}
-
-type dropped struct{ since, last time.Time }
-
-// keep is a duty.
-func (d *dismissal) keep(ctx context.Context) error {
-	var silent []string
-	for _, id := range d.others() {
-		if _, alive := d.gossip.Member(id); !alive {
-			silent = append(silent, id)
-		}
-	}
-	if len(silent) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
-	ids, err := d.cfg.Siblings.Dropped(ctx, silent)
-	if err != nil {
-		return fmt.Errorf("ask whether silent nodes will come back: %w", err)
-	}
-	before, now := d.seen, time.Now()
-	d.seen = make(map[string]dropped, len(ids))
-	for _, id := range ids {
-		x := before[id]
-		if now.Sub(x.last) > 2*siblingsEvery {
-			x.since = now // it was there meanwhile, or another node led
-		}
-		x.last = now
-		d.seen[id] = x
-		if now.Sub(x.since) < droppedTime {
-			continue
-		}
-		d.logger.Info("A node is not wanted any more, it leaves the cluster", "id", id, "silent_since", x.since)
-		if _, err := d.removeHere(ctx, change{ID: id, By: d.id}); err != nil {
-			return fmt.Errorf("remove node %s, which is not wanted any more: %w", id, err)
-		}
-	}
-	return nil
-}
+// Is makes the error match ErrStopped.
+func (*removedError) Is(target error) bool { return target == ErrStopped }

@@ -5,10 +5,21 @@ package cluster
 
 import (
 	"context"
+	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
+
+// Retention is the local retention that a node is configured with. 0 means no limit.
+type Retention struct {
+	Time time.Duration
+	// Size is the limit for the node's blocks in bytes.
+	Size int64
+	// Percentage is set if Size was computed as a share of the disk, in which case equally
+	// configured nodes may have different sizes.
+	Percentage float64
+}
 
 // RetentionVote is one voter's input to local retention. It is zero for an absent voter.
 type RetentionVote struct {
@@ -22,27 +33,34 @@ type RetentionVote struct {
 	Bucket    bool
 }
 
-// SetDefaultRetention sets Config.Retention if it is nil. It must be called before Start.
+// SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called before
+// Start.
 func (n *Node) SetDefaultRetention(retention func() Retention) {
-	if n.cfg.Retention == nil {
-		n.cfg.Retention = retention
+	if n.settingsPoller.retention == nil {
+		n.settingsPoller.retention = retention
 	}
+}
+
+// AgreedRetention polls the voters and returns the shortest age at which a majority of all voters
+// would drop local samples. A voter that does not respond within a second, or whose release does
+// not report its retention, counts as keeping everything. 0 means that nothing may be dropped by
+// age right now; it does not imply that the configured retention has grown.
+func (n *Node) AgreedRetention(ctx context.Context) time.Duration {
+	return n.settingsPoller.poll(n.peers.Ask(ctx, n.raft.otherVoters()...)).Retention()
 }
 
 // RetentionVotes polls the voters for at most a second and returns one element per voter.
 func (n *Node) RetentionVotes(ctx context.Context) []RetentionVote {
-	reports := n.table.Ask(ctx, n.otherVoters()...)
-	if own, err := n.report(ctx, peers.Question{}); err == nil {
-		reports[n.id] = own
-	}
-	return retentionVotes(n.Voters(), reports)
+	reports := n.peers.Ask(ctx, n.raft.otherVoters()...)
+	reports[n.id] = n.status.report(peers.Question{})
+	return retentionVotes(n.raft.voters(), reports)
 }
 
 // CachedRetentionVotes is like RetentionVotes, but uses the reports of the last second instead of
 // polling.
 func (n *Node) CachedRetentionVotes() []RetentionVote {
-	voters := n.Voters()
-	return retentionVotes(voters, n.table.Fresh(voters))
+	voters := n.raft.voters()
+	return retentionVotes(voters, n.peers.Fresh(voters))
 }
 
 func retentionVotes(voters []string, reports map[string]peers.Report) []RetentionVote {
@@ -50,27 +68,12 @@ func retentionVotes(voters []string, reports map[string]peers.Report) []Retentio
 	for i, id := range voters {
 		vote := &votes[i]
 		vote.Report, vote.Responded = reports[id]
-		var v agreement.Values
-		if vote.Known = vote.Report.Hear(attrSettings, &v); vote.Known {
+		// The vote stays unknown if the settings are not reported, stale or undecodable.
+		if settings := attribute.Lookup(settingsAttr, reports, id); settings.State == attribute.Present {
+			v := settings.Value
+			vote.Known, vote.Bucket = true, v.Bucket
 			vote.Retention = Retention{Time: v.RetentionTime, Size: v.RetentionSize, Percentage: v.RetentionPercentage}
-			vote.Bucket = v.Bucket
 		}
 	}
 	return votes
-}
-
-// RunDuty runs the named duty ahead of its schedule and waits for it. ctx must end with this node's
-// leadership, as that of WhileLeading does. A failure is logged and counted by the run that follows.
-func (n *Node) RunDuty(ctx context.Context, name string) {
-	for _, d := range n.duties {
-		if d.Name != name {
-			continue
-		}
-		done := make(chan error, 1)
-		select {
-		case d.asked <- done:
-			<-done
-		case <-ctx.Done():
-		}
-	}
 }

@@ -6,168 +6,129 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"strings"
+	"log/slog"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 const (
-	// settingsEvery is short because the check only reads cached peer reports.
-	settingsEvery = time.Second
+	// settingsInterval is short because the check only reads cached peer reports.
+	settingsInterval = time.Second
 
 	callReload = "reload"
 )
 
-// ApplySettings makes the leader poll the voters and run the duties that depend on their
+// ApplySettings makes the leader poll the voters and run the leader tasks that depend on their
 // configuration (Duty.OnReload). It returns when the resulting changes are in effect on this node;
 // a value that has no majority yet is not an error. Call it on any node after the result of
 // Config.Settings or Config.Retention has changed. The default timeout is 10 s.
-func (l *leadership) ApplySettings(ctx context.Context) error {
+func (n *Node) ApplySettings(ctx context.Context) error {
 	ctx, cancel := WithTimeout(ctx, defaultTimeout)
 	defer cancel()
-	index, _, err := atLeader(ctx, l.core, callReload, "", l.reloadHere)
+	index, _, err := runOnLeader(ctx, n.leaderClient, callReload, "", n.reloadAsLeader)
 	if err != nil {
 		return err
 	}
-	if err := l.fsm.Wait(ctx, index); err != nil {
+	if err := n.fsm.Wait(ctx, index); err != nil {
 		return fmt.Errorf("wait for index %d: %w", index, err)
 	}
 	return nil
 }
 
-// reloadHere is ApplySettings on the leader, and returns the index by which all is in force. The duties do the work, so that an
-// older configuration never overtakes.
-func (l *leadership) reloadHere(ctx context.Context, _ change) (index uint64, err error) {
-	sameLeader := l.sameLeader()
-	if !l.IsLeader() {
+// reloadAsLeader is the leader's part of ApplySettings. It returns a log index at which all changes are
+// in effect. The work is done on the goroutines of the leader tasks, so that a proposal based on an
+// older configuration cannot overtake one based on a newer configuration.
+func (n *Node) reloadAsLeader(ctx context.Context, _ adminRequest) (index uint64, err error) {
+	leaderCtx := n.leaderWatch.leaderContext()
+	if !n.raft.isLeader() {
 		return 0, errNotLeader
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(sameLeader, cancel)()
-	l.table.Ask(ctx, l.otherVoters()...) // The cached reports may predate the reload.
-	for _, d := range l.duties {
-		if !d.OnReload {
-			continue
-		}
-		done := make(chan error, 1)
-		select {
-		case d.asked <- done:
-		case <-ctx.Done():
-			return 0, errNotLeader
-		}
-		select {
-		case err := <-done:
-			if err != nil {
-				return 0, err
-			}
-		case <-ctx.Done():
-			return 0, errNotLeader
-		}
+	defer context.AfterFunc(leaderCtx, cancel)()
+	n.peers.Ask(ctx, n.raft.otherVoters()...) // The cached reports may predate the reload.
+	if err := n.leadership.runReloadTasks(ctx); err != nil {
+		return 0, err
 	}
-	return l.raft.CommitIndex(), nil
-}
-
-// keepSettings is the leader's duty to replicate the settings that the voters agree on.
-func (l *leadership) keepSettings(ctx context.Context) error {
-	have := l.fsm.Settings()
-	want, err := l.wantedSettings(have, l.Reports())
-	if err != nil || want == have {
-		return err
-	}
-	l.logger.Info("Proposing new cluster-wide settings", "settings", fmt.Sprintf("%+v", want))
-	_, err = l.proposer.ProposeHere(ctx, entry.EncodeSettings(want))
-	return err
-}
-
-// wantedSettings returns the settings that should replace have, given fresh reports of the other
-// nodes. It returns errNotLeader if no majority has responded, so that callers retry.
-func (l *leadership) wantedSettings(have entry.Settings, fresh map[string]peers.Report) (entry.Settings, error) {
-	want := have
-	want.MinVersion = max(have.MinVersion, l.commonLevel())
-	if l.cfg.Settings != nil || l.bucketRetention.Load() > 0 {
-		poll := l.poll(fresh)
-		if !poll.HasQuorum() {
-			return have, errNotLeader
-		}
-		want = poll.Decide(have, max(want.MinVersion, l.ownSettings().MinVersion))
-	}
-	_, want.ManyMachines = l.Machines()
-	return want, nil
+	return n.raft.commitIndex(), nil
 }
 
 // ExternalLabels returns the external labels in effect, given those of this node's configuration
 // file. They are the same on all nodes; a single-node cluster uses its own file.
-func (l *leadership) ExternalLabels(own labels.Labels) labels.Labels {
-	inForce := l.fsm.Settings()
-	if inForce.ClusterID == "" || len(l.servers()) == 1 {
+func (n *Node) ExternalLabels(own labels.Labels) labels.Labels {
+	inEffect := n.fsm.Settings()
+	if inEffect.ClusterID == "" || len(n.raft.servers()) == 1 {
 		return own
 	}
-	return inForce.ExternalLabels
+	return inEffect.ExternalLabels
 }
 
-// Machines returns on which machine each node of the cluster is, by node id, also of those that are away. Nodes that
-// advertise the same host are on one machine, and so are all that advertise a loopback address. many tells whether there
-// is more than one machine, or ever was.
-func (c *core) Machines() (machines map[string]string, many bool) {
-	machines = map[string]string{}
-	first := ""
-	for _, s := range c.servers() {
-		id := string(s.ID)
-		address := c.address(id)
-		if id == c.id {
-			address = c.advertise.Address
-		}
-		m := gossip.Machine(address)
-		many = many || first != "" && first != m
-		machines[id], first = m, m
-	}
-	return machines, many || c.fsm.Settings().ManyMachines
+// settingsReplicator runs on the leader and writes the cluster-wide settings to the log.
+type settingsReplicator struct {
+	identity *clusterIdentity
+	raft     *raftHandle
+	fsm      *fsm.FSM
+	network  *network
+	peers    *peers.Table
+	poller   *settingsPoller
+	levels   *formatLevels
+	proposer *proposer
+	logger   *slog.Logger
 }
 
-// Members of different versions work together as long as the log holds nothing that the oldest of them cannot read.
-// Each tells by gossip which level of the log format it knows (entry.Level); the leader raises Settings.MinVersion to the
-// lowest of them; and nobody proposes an entry above that. It is never lowered: the log may already hold such entries.
-
-// commonLevel is the lowest level that the members of the Raft configuration know; 0 while one of them has not been
-// heard of.
-func (c *core) commonLevel() uint32 {
-	low := uint32(0)
-	for _, s := range c.servers() {
-		m, ok := c.gossip.Member(string(s.ID))
-		if !ok {
-			return 0
+// initCluster gives a new cluster its ID and its first settings. It returns true once the cluster has
+// an ID, or false if ctx is done first. An entry of the current term must have been applied, so that
+// any ID in the log is already known.
+func (s *settingsReplicator) initCluster(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		if s.identity.clusterID() != "" {
+			return true
 		}
-		if low == 0 || m.Level < low {
-			low = m.Level
+		first, err := s.desired(s.fsm.Settings(), s.peers.Ask(ctx, s.raft.otherVoters()...))
+		if err != nil {
+			Sleep(ctx, minBackoff)
+			continue
+		}
+		first.ClusterID = identity.Random(8)
+		s.logger.Info("Assigning an ID to the new cluster", "cluster_id", first.ClusterID)
+		if _, err := s.proposer.proposeAsLeader(ctx, entry.EncodeSettings(first)); err != nil {
+			Sleep(ctx, maxBackoff)
 		}
 	}
-	return low
+	return false
 }
 
-// LevelReached returns an error that names the members which are too old for the entry b.
-func (c *core) LevelReached(b []byte) error {
-	need, have := entry.KindOf(b).Level(), max(c.fsm.Settings().MinVersion, 1)
-	if need <= have {
-		return nil
+// reconcile is the leader task that replicates the settings that the voters agree on.
+func (s *settingsReplicator) reconcile(ctx context.Context) error {
+	have := s.fsm.Settings()
+	want, err := s.desired(have, s.poller.cachedReports())
+	if err != nil || want == have {
+		return err
 	}
-	var why []string
-	for _, s := range c.servers() {
-		m, ok := c.gossip.Member(string(s.ID))
-		switch {
-		case !ok:
-			why = append(why, fmt.Sprintf("node %s has not been heard of", s.ID))
-		case m.Level < need:
-			why = append(why, fmt.Sprintf("node %s (version %s) knows level %d and must be upgraded", s.ID, m.Version, m.Level))
+	s.logger.Info("Proposing new cluster-wide settings", "settings", fmt.Sprintf("%+v", want))
+	_, err = s.proposer.proposeAsLeader(ctx, entry.EncodeSettings(want))
+	return err
+}
+
+// desired returns the settings that should replace have, given fresh reports of the other nodes. It
+// returns errNotLeader if no quorum has responded, so that callers retry.
+func (s *settingsReplicator) desired(have entry.Settings, fresh map[string]peers.Report) (entry.Settings, error) {
+	want := have
+	want.MinVersion = max(have.MinVersion, s.levels.common())
+	if s.poller.hasOwnSettings() {
+		poll := s.poller.poll(fresh)
+		if !poll.HasQuorum() {
+			return have, errNotLeader
 		}
+		want = poll.Decide(have, max(want.MinVersion, s.poller.ownSettings().MinVersion))
 	}
-	if why == nil {
-		why = []string{"the leader is about to raise it"}
-	}
-	return fmt.Errorf("%w: it needs version level %d, the cluster is at %d: %s", ErrLevel, need, have, strings.Join(why, ", "))
+	_, many := s.network.machines()
+	want.ManyMachines = many || s.fsm.Settings().ManyMachines
+	return want, nil
 }

@@ -6,23 +6,26 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
-// fieldDifferences is the status field that lists the settings in which a node differs.
-const fieldDifferences = "settings_differences"
+// differencesField lists the settings in which a node's configuration differs from the cluster's.
+var differencesField = attribute.NewField[[]agreement.Difference]("settings_differences")
 
 // SettingsWarnings returns one sentence for each setting in which a member's configuration differs
 // from the cluster-wide value. The members are those that Node.Nodes returns.
 func SettingsWarnings(members []peers.Status) (warnings []string) {
 	for _, m := range members {
-		var differences []agreement.Difference
-		m.Hear(fieldDifferences, &differences)
-		for _, d := range differences {
+		// A member that is unreachable or whose field is undecodable causes no warning.
+		for _, d := range differencesField.Get(m).Or(nil) {
 			warnings = append(warnings, fmt.Sprintf("%s is %s on node %s, but the cluster-wide value is %s; configure all nodes alike",
 				d.Setting, d.Value, m.ID, d.InEffect))
 		}
@@ -32,56 +35,58 @@ func SettingsWarnings(members []peers.Status) (warnings []string) {
 
 // currentPoll returns the votes in the cached reports. ok is false while this node cannot know
 // the settings in effect, because it has not caught up or has no quorum.
-func (c *core) currentPoll() (p agreement.Poll, ok bool) {
-	if _, caughtUp := c.fresh.Age(); !caughtUp || c.fsm.Settings().ClusterID == "" {
+func (s *settingsPoller) currentPoll() (p agreement.Poll, ok bool) {
+	if _, caughtUp := s.freshness.Age(); !caughtUp || s.fsm.Settings().ClusterID == "" {
 		return p, false
 	}
-	p = c.poll(c.Reports())
+	p = s.poll(s.cachedReports())
 	return p, p.HasQuorum()
 }
 
-func (c *core) ownDifferences(p agreement.Poll) []agreement.Difference {
-	return p.Differences(c.ownValues(), c.ownSettings().ExternalLabels, c.fsm.Settings())
+func (s *settingsPoller) ownDifferences(p agreement.Poll) []agreement.Difference {
+	return p.Differences(s.ownValues(), s.ownSettings().ExternalLabels, s.fsm.Settings())
 }
 
-// differencesStatus returns the value of fieldDifferences.
-func (c *core) differencesStatus() any {
-	if p, ok := c.currentPoll(); ok {
-		return c.ownDifferences(p)
+// currentDifferences returns the value of differencesField, or false if it cannot be known yet.
+func (s *settingsPoller) currentDifferences() ([]agreement.Difference, bool) {
+	p, ok := s.currentPoll()
+	if !ok {
+		return nil, false
 	}
-	return nil
+	return s.ownDifferences(p), true
 }
 
-// watchSettings reports this node's differences in its metric and its log. The leader also logs
-// those of the other members.
-func (c *core) watchSettings(ctx context.Context) {
-	log := agreement.NewLog(c.logger)
-	for tick := time.Tick(settingsEvery); ; {
+// watchDifferences reports this node's differences in the metric and the log until ctx is done. The
+// leader also logs those of the other members.
+func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
+	log := agreement.NewLog(logger)
+	for tick := time.Tick(settingsInterval); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick:
 		}
-		p, ok := c.currentPoll()
+		p, ok := s.currentPoll()
 		if !ok {
 			continue
 		}
-		own := c.ownDifferences(p)
+		own := s.ownDifferences(p)
 		for _, name := range agreement.Names {
 			differs := 0.0
 			if slices.ContainsFunc(own, func(d agreement.Difference) bool { return d.Setting == name }) {
 				differs = 1
 			}
-			c.metrics.settingDiffers.WithLabelValues(name).Set(differs)
+			metric.WithLabelValues(name).Set(differs)
 		}
-		log.Observe(c.id, own)
-		if !c.IsLeader() {
-			log.ForgetOthers(c.id)
+		log.Observe(s.id, own)
+		if !s.raft.isLeader() {
+			log.ForgetOthers(s.id)
 			continue
 		}
-		for id, r := range c.Reports() {
-			if v := (agreement.Values{}); r.Hear(attrSettings, &v) {
-				log.Observe(id, p.Differences(v, reportedLabels(r), c.fsm.Settings()))
+		for id, r := range s.cachedReports() {
+			// There is nothing to compare if the settings are not reported or are undecodable.
+			if v := settingsAttr.Get(r); v.State == attribute.Present {
+				log.Observe(id, p.Differences(v.Value, reportedLabels(r), s.fsm.Settings()))
 			}
 		}
 	}

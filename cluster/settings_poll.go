@@ -4,107 +4,118 @@
 package cluster
 
 import (
-	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
-const (
-	// Peer attributes with a node's own configuration.
-	attrSettings = "settings"
-	attrLabels   = "external_labels"
+// restartGrace is how long a voter that stopped responding is assumed to be restarting.
+const restartGrace = 2 * time.Minute
 
-	// restartGrace is how long a voter that stopped responding is assumed to be restarting.
-	restartGrace = 2 * time.Minute
+// Node attributes with a node's own configuration.
+var (
+	settingsAttr = attribute.NewKey[agreement.Values]("settings")
+	labelsAttr   = attribute.NewKey[labels.Labels]("external_labels")
 )
 
-// Retention is the local retention that a node is configured with. 0 means no limit.
-type Retention struct {
-	Time time.Duration
-	// Size is the limit for the node's blocks in bytes.
-	Size int64
-	// Percentage is set if Size was computed as a share of the disk, in which case equally
-	// configured nodes may have different sizes.
-	Percentage float64
+// SetBucketRetention makes this node vote for having a bucket with the given retention, overriding
+// those two fields of Config.Settings. A retention of 0 removes the override.
+func (n *Node) SetBucketRetention(retention time.Duration) {
+	n.settingsPoller.bucketRetention.Store(int64(retention))
 }
 
-// AgreedRetention polls the voters and returns the shortest age at which a majority of all voters
-// would drop local samples. A voter that does not respond within a second, or whose release does
-// not report its retention, counts as keeping everything. 0 means that nothing may be dropped by
-// age right now; it does not imply that the configured retention has grown.
-func (c *core) AgreedRetention(ctx context.Context) time.Duration {
-	return c.poll(c.table.Ask(ctx, c.otherVoters()...)).Retention()
+// settingsPoller collects the voters' votes on the cluster-wide settings. A node's vote is the value
+// that it is configured with.
+type settingsPoller struct {
+	id        string // The ID of this node.
+	raft      *raftHandle
+	fsm       *fsm.FSM
+	peers     *peers.Table
+	freshness *flow.Freshness
+
+	configured      func() entry.Settings // Config.Settings. May be nil.
+	retention       func() Retention      // Config.Retention, or the default set before Start. May be nil.
+	bucketRetention atomic.Int64          // Set by Node.SetBucketRetention.
 }
 
-func (c *core) otherVoters() []string {
-	return slices.DeleteFunc(c.Voters(), func(id string) bool { return id == c.id })
+// hasOwnSettings reports whether this node is configured with any of the replicated settings.
+func (s *settingsPoller) hasOwnSettings() bool {
+	return s.configured != nil || s.bucketRetention.Load() > 0
 }
 
 // ownSettings returns the replicated settings as this node is configured. A node without
 // Config.Settings accepts those in effect.
-func (c *core) ownSettings() entry.Settings {
-	s := c.fsm.Settings()
-	if c.cfg.Settings != nil {
-		s = c.cfg.Settings()
+func (s *settingsPoller) ownSettings() entry.Settings {
+	own := s.fsm.Settings()
+	if s.configured != nil {
+		own = s.configured()
 	}
-	if retention := c.bucketRetention.Load(); retention > 0 {
-		s.Bucket, s.BucketRetention = true, time.Duration(retention)
+	if retention := s.bucketRetention.Load(); retention > 0 {
+		own.Bucket, own.BucketRetention = true, time.Duration(retention)
 	}
-	return s
+	return own
 }
 
-// SetBucketRetention makes this node vote for a bucket with a retention above 0, whatever
-// Config.Settings says of them.
-func (c *core) SetBucketRetention(retention time.Duration) { c.bucketRetention.Store(int64(retention)) }
-
 // ownValues returns this node's vote on the cluster-wide settings.
-func (c *core) ownValues() agreement.Values {
-	s := c.ownSettings()
+func (s *settingsPoller) ownValues() agreement.Values {
+	own := s.ownSettings()
 	v := agreement.Values{
-		Bucket: s.Bucket, BucketRetention: s.BucketRetention, MaxExemplars: s.MaxExemplars,
-		OutOfOrderWindow: s.OutOfOrderWindow.Truncate(time.Millisecond),
-		ReplicaLabels:    agreement.SplitNames(s.ReplicaLabels),
+		Bucket: own.Bucket, BucketRetention: own.BucketRetention, MaxExemplars: own.MaxExemplars,
+		OutOfOrderWindow: own.OutOfOrderWindow.Truncate(time.Millisecond),
+		ReplicaLabels:    agreement.SplitNames(own.ReplicaLabels),
 	}
-	if c.cfg.Retention != nil {
-		r := c.cfg.Retention()
+	if s.retention != nil {
+		r := s.retention()
 		v.RetentionTime, v.RetentionSize, v.RetentionPercentage = r.Time, r.Size, r.Percentage
 	}
 	return v
 }
 
+// cachedReports returns the reports that the other members have sent within the last second.
+func (s *settingsPoller) cachedReports() map[string]peers.Report {
+	return s.peers.Fresh(s.raft.otherMembers())
+}
+
 // poll collects the votes from fresh reports of the other nodes. This node's vote comes first.
-func (c *core) poll(fresh map[string]peers.Report) agreement.Poll {
-	voters := c.Voters()
+func (s *settingsPoller) poll(fresh map[string]peers.Report) agreement.Poll {
+	voters := s.raft.voters()
 	p := agreement.Poll{Voters: len(voters)}
-	if slices.Contains(voters, c.id) {
-		p.Values = append(p.Values, c.ownValues())
-		p.Labels = append(p.Labels, c.ownSettings().ExternalLabels)
+	if slices.Contains(voters, s.id) {
+		p.Values = append(p.Values, s.ownValues())
+		p.Labels = append(p.Labels, s.ownSettings().ExternalLabels)
 	}
 	for _, id := range voters {
-		if id == c.id {
+		if id == s.id {
 			continue
 		}
-		var v agreement.Values
-		if r, ok := fresh[id]; ok {
-			p.Labels = append(p.Labels, reportedLabels(r))
-			if r.Hear(attrSettings, &v) {
-				p.Values = append(p.Values, v)
+		switch vote := attribute.Lookup(settingsAttr, fresh, id); vote.State {
+		case attribute.Present:
+			p.Labels = append(p.Labels, reportedLabels(fresh[id]))
+			p.Values = append(p.Values, vote.Value)
+		case attribute.NotReported, attribute.Undecodable:
+			// The voter runs another version. It counts as responding, but supports no value.
+			p.Labels = append(p.Labels, reportedLabels(fresh[id]))
+		case attribute.Stale:
+			last, _ := s.peers.Within(id, restartGrace)
+			if vote := settingsAttr.Get(last); vote.State == attribute.Present {
+				p.Restarting = append(p.Restarting, vote.Value)
 			}
-		} else if r, ok := c.table.Within(id, restartGrace); ok && r.Hear(attrSettings, &v) {
-			p.Restarting = append(p.Restarting, v)
 		}
 	}
 	return p
 }
 
+// reportedLabels returns a node's external labels. They count as empty if they are not reported or
+// are undecodable.
 func reportedLabels(r peers.Report) labels.Labels {
-	ls := labels.EmptyLabels()
-	r.Hear(attrLabels, &ls)
-	return ls
+	return labelsAttr.Get(r).Or(labels.EmptyLabels())
 }

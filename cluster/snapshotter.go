@@ -6,6 +6,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -13,146 +14,205 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/fsm"
 )
 
 const (
-	snapshotCheck = time.Second
-	snapshotRetry = 30 * time.Second // after a failure
-	// replayPatience is how long snapshots wait for a node that has not caught up; without a leader it never does.
-	replayPatience = 2 * time.Minute
-	// leasedFactor is how much longer the log may grow while a node fetches the newest snapshot. With a new one all
-	// the time, the leader would never offer the one that has just been fetched.
-	leasedFactor = 8
-	// seriesLogBytes of log for each series make a snapshot worth it: it has the labels of all series, however few samples
-	// they have got.
-	seriesLogBytes = 160
-	// seriesFactor is how much longer the log may grow for it: it is replayed after a crash.
-	seriesFactor = 8
-	minTrailing  = 256 // entries
-	maxTrailing  = 1 << 20
-	// snapshotErasures is how many deletes may come between two snapshots. A node that falls behind can keep its blocks only
-	// if the others remember all deletes since its last snapshot, and they remember 1024.
-	snapshotErasures = 512
+	snapshotCheckInterval = time.Second
+	snapshotRetryInterval = 30 * time.Second
+
+	// maxReplayWait is how long snapshots are postponed for a node that has not caught up. Without a
+	// leader, it never does.
+	maxReplayWait = 2 * time.Minute
+
+	// fetchedScale multiplies the snapshot thresholds while another node fetches the newest snapshot.
+	// If the leader kept taking new ones, it would never offer the one that was just fetched.
+	fetchedScale = 8
+
+	// logBytesPerSeries raises the log size threshold with the number of series. A snapshot contains
+	// the labels of all series, however few samples they have received, so it costs more with each one.
+	logBytesPerSeries = 160
+	// maxSeriesScale limits that increase, because the log has to be replayed after a crash.
+	maxSeriesScale = 8
+
+	// Bounds for the number of entries that Raft keeps before a snapshot.
+	minTrailingLogs = 256
+	maxTrailingLogs = 1 << 20
+
+	// deletesPerSnapshot is the number of deletes that triggers a snapshot. A node that falls behind can
+	// keep its blocks only if the others remember every delete since its last snapshot, and they
+	// remember 1024.
+	deletesPerSnapshot = 512
 )
 
-// snapshotter makes Raft's snapshots.
-type snapshotter struct {
-	*core
-	inUse func(id string) bool // tells whether another node fetches a snapshot
+// errConfigPending means that Raft cannot take a snapshot until a committed configuration change has
+// been applied, which happens soon.
+var errConfigPending = errors.New("a configuration change has not been applied yet")
 
-	making sync.Mutex // one snapshot at a time
+// snapshotLimits holds the snapshot-related fields of Config.
+type snapshotLimits struct {
+	logBytes, entries int64
+	age               time.Duration
+	trailingBytes     int64
 }
 
-// run makes Raft snapshots when enough has been logged since the last one. Raft's own trigger knows only
-// numbers of entries, which here say nothing: one is 100 bytes or 30 MiB.
+// snapshotter decides when to take Raft snapshots. It replaces Raft's own trigger, which counts
+// entries, because an entry can be anything from 100 bytes to 30 MiB.
+type snapshotter struct {
+	raft      *raftHandle
+	fsm       *fsm.FSM
+	life      *lifecycle
+	log       *raftlog.Stores
+	store     *snapshots.Store
+	freshness *flow.Freshness
+	logger    *slog.Logger
+	metrics   *metrics
+
+	limits       snapshotLimits
+	beingFetched func(id string) bool // Reports whether another node is fetching the snapshot.
+	testHook     func() error         // Hooks.Snapshot.
+
+	mu sync.Mutex // Serializes snapshots.
+}
+
+// run takes a snapshot whenever one is due, until ctx is done.
 func (s *snapshotter) run(ctx context.Context) {
 	start := time.Now()
-	last := start
-	var bytes int64     // written to the log at the last snapshot; what was replayed counts as logged since
-	var erasures uint64 // at the last snapshot
+	// The counters at the last snapshot. Entries that were replayed at startup count as written since.
+	var lastWritten int64
+	var lastDeletes uint64
+	lastTime := start
 	jitter := snapshotJitter()
-	var retry time.Time
-	for Sleep(ctx, snapshotCheck); ctx.Err() == nil; Sleep(ctx, snapshotCheck) {
-		// Not while the log is being replayed: a snapshot takes time from becoming ready, and the log is no shorter for it until
-		// the replay is over.
-		if _, known := s.fresh.Age(); !known && time.Since(start) < replayPatience {
+	var retryAt time.Time
+	for Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; Sleep(ctx, snapshotCheckInterval) {
+		// A snapshot during the replay would delay readiness, and would not shorten the log until the
+		// replay is over.
+		if _, caughtUp := s.freshness.Age(); !caughtUp && time.Since(start) < maxReplayWait {
 			continue
 		}
-		index, _ := s.snapshots.Newest()
+		index, _ := s.store.Newest()
 		applied, _ := s.fsm.Applied()
-		if applied <= index || time.Now().Before(retry) || s.fsm.Err() != nil || s.isStopped() {
+		if applied <= index || time.Now().Before(retryAt) || s.fsm.Err() != nil || s.life.isStopped() {
 			continue
 		}
-		before, erased := s.log.Written(), s.fsm.Erasures()
-		if !s.snapshotDue(before-bytes, applied-index, erased-erasures, time.Since(last), jitter) {
+		written, deletes := s.log.Written(), s.fsm.Erasures()
+		if !s.isDue(written-lastWritten, applied-index, deletes-lastDeletes, time.Since(lastTime), jitter) {
 			continue
 		}
 		if err := s.snapshot(ctx); err != nil {
 			if ctx.Err() == nil && !errors.Is(err, errConfigPending) {
-				retry = time.Now().Add(snapshotRetry)
-				s.logger.Warn("Raft snapshot failed, trying again", "err", err)
+				retryAt = time.Now().Add(snapshotRetryInterval)
+				s.logger.Warn("Raft snapshot failed, will retry", "err", err)
 			}
 			continue
 		}
-		bytes, erasures, last, jitter = before, erased, time.Now(), snapshotJitter()
-		s.setTrailing()
+		lastWritten, lastDeletes, lastTime, jitter = written, deletes, time.Now(), snapshotJitter()
+		s.updateTrailingLogs()
 	}
 }
 
-// snapshotDue tells whether so much log, so many deletes, or so long a time with something new, is worth a snapshot.
-func (s *snapshotter) snapshotDue(bytes int64, entries, erasures uint64, age time.Duration, scale float64) bool {
-	if s.inUse(s.snapshots.NewestID()) {
-		scale, age = leasedFactor, 0
+// isDue reports whether the log bytes, entries, deletes or time since the last snapshot have reached
+// their threshold, multiplied by scale.
+func (s *snapshotter) isDue(bytes int64, entries, deletes uint64, age time.Duration, scale float64) bool {
+	if s.beingFetched(s.store.NewestID()) {
+		scale, age = fetchedScale, 0
 	}
-	return float64(bytes) >= scale*float64(worthwhileLog(s.cfg.SnapshotLogBytes, s.fsm.SeriesCount())) ||
-		float64(entries) >= scale*float64(s.cfg.SnapshotEntries) ||
-		float64(erasures) >= scale*snapshotErasures ||
-		age >= time.Duration(scale*float64(s.cfg.SnapshotAge))
+	return float64(bytes) >= scale*float64(logBytesThreshold(s.limits.logBytes, s.fsm.SeriesCount())) ||
+		float64(entries) >= scale*float64(s.limits.entries) ||
+		float64(deletes) >= scale*deletesPerSnapshot ||
+		age >= time.Duration(scale*float64(s.limits.age))
 }
 
-// worthwhileLog is how many bytes of log make a snapshot of so many series worth it. For few series these are least.
-func worthwhileLog(least, series int64) int64 {
-	return min(max(least, series*seriesLogBytes), seriesFactor*least)
+// logBytesThreshold returns the log size that triggers a snapshot of the given number of series. It is
+// never below the configured size.
+func logBytesThreshold(configured, series int64) int64 {
+	return min(max(configured, series*logBytesPerSeries), maxSeriesScale*configured)
 }
 
-// snapshotJitter keeps nodes that apply the same log from making snapshots at the same moment.
+// snapshotJitter returns a random scale for the thresholds, so that nodes which apply the same log do
+// not take snapshots at the same time.
 func snapshotJitter() float64 { return 0.75 + rand.Float64()/2 }
 
-// errConfigPending: Raft makes no snapshot before a change of the configuration that was committed is applied, which it
-// soon is.
-var errConfigPending = errors.New("a change of the configuration is not applied yet")
-
-// snapshotSoon is snapshot, and waits for a change of the configuration until ctx ends.
-func (s *snapshotter) snapshotSoon(ctx context.Context) error {
+// snapshotWithRetry is like snapshot, but retries after errConfigPending until ctx is done.
+func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 	for {
 		err := s.snapshot(ctx)
 		if !errors.Is(err, errConfigPending) {
 			return err
 		}
-		Sleep(ctx, retryMax)
+		Sleep(ctx, maxBackoff)
 		if ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// snapshot makes one, unless nothing is new or a configuration change is under way, which are errors. Only its wait is
-// bounded by ctx.
+// snapshot takes a Raft snapshot. It fails if nothing was applied since the last one or a
+// configuration change is pending. Canceling ctx stops the wait, but not the snapshot.
 func (s *snapshotter) snapshot(ctx context.Context) error {
-	s.making.Lock()
-	defer s.making.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	start := time.Now()
-	err := s.await(ctx, raftnet.LazyFuture(func() error {
-		if before := s.cfg.Hooks.Snapshot; before != nil {
-			if err := before(); err != nil {
+	err := s.raft.await(ctx, raftnet.LazyFuture(func() error {
+		if s.testHook != nil {
+			if err := s.testHook(); err != nil {
 				return err
 			}
 		}
-		return raftnet.EndWith(s.raft.Snapshot(), s.dead).Error()
+		return raftnet.EndWith(s.raft.get().Snapshot(), s.raft.stopped).Error()
 	}))
+	// Raft has no sentinel for this error.
 	if err != nil && strings.Contains(err.Error(), "wait until the configuration entry") {
-		return errConfigPending // Raft has no sentinel for it
+		return errConfigPending
 	}
 	switch {
 	case err == nil:
 		s.metrics.snapshots.WithLabelValues("ok").Inc()
-		s.metrics.snapshotTime.Observe(time.Since(start).Seconds())
+		s.metrics.snapshotDuration.Observe(time.Since(start).Seconds())
 	case !errors.Is(err, raft.ErrNothingNewToSnapshot):
 		s.metrics.snapshots.WithLabelValues("error").Inc()
 	}
 	return err
 }
 
-// setTrailing turns the byte budget of the log behind a snapshot into Raft's number of entries.
-func (s *snapshotter) setTrailing() {
-	mean, ok := s.log.MeanBytes()
+// updateTrailingLogs converts Config.TrailingLogBytes into Raft's TrailingLogs, a number of entries.
+func (s *snapshotter) updateTrailingLogs() {
+	meanBytes, ok := s.log.MeanBytes()
 	if !ok {
 		return
 	}
-	c := s.raft.ReloadableConfig()
-	c.TrailingLogs = uint64(min(max(s.cfg.TrailingLogBytes/mean, minTrailing), maxTrailing))
-	if err := s.raft.ReloadConfig(c); err != nil {
-		s.logger.Warn("Trailing log not adapted", "err", err)
+	c := s.raft.get().ReloadableConfig()
+	c.TrailingLogs = uint64(min(max(s.limits.trailingBytes/meanBytes, minTrailingLogs), maxTrailingLogs))
+	if err := s.raft.get().ReloadConfig(c); err != nil {
+		s.logger.Warn("Cannot update the number of trailing log entries", "err", err)
 	}
 }
+
+// catchUpTarget gives snapshots.Fetcher access to the node for which it fetches a snapshot.
+type catchUpTarget struct {
+	fsm         *fsm.FSM
+	snapshotter *snapshotter
+	disk        *diskspace.Disk
+}
+
+func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() }
+
+// Snapshot takes a local snapshot, unless the FSM has failed or nothing was applied since the last one.
+func (t *catchUpTarget) Snapshot(ctx context.Context) error {
+	if t.fsm.Err() != nil {
+		return nil
+	}
+	if err := t.snapshotter.snapshotWithRetry(ctx); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return err
+	}
+	return nil
+}
+
+func (t *catchUpTarget) Fits(dir string, bytes int64) error { return t.disk.Fits(dir, bytes) }
+
+func (t *catchUpTarget) Full() error { return t.disk.Full() }

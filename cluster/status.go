@@ -5,81 +5,118 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
-	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
-// status is what this node says of itself, and what it knows of the others.
-type status struct {
-	*core
+// Status fields that describe the node's Raft state and storage.
+var (
+	catchUpField      = attribute.NewField[*snapshots.Progress]("catch_up")
+	electionsField    = attribute.NewField[[]peers.Election]("elections")
+	snapshotTimeField = attribute.NewField[time.Time]("snapshot_time")
+	blocksBytesField  = attribute.NewField[int64]("blocks_bytes")
+)
+
+// Nodes returns the status of every member of the Raft configuration, in the order of the
+// configuration. Before there is a configuration, it returns only this node. It polls the members
+// concurrently for at most a second, and the results include their status fields.
+func (n *Node) Nodes(ctx context.Context) []peers.Status { return n.status.pollMembers(ctx) }
+
+// statusReporter builds this node's report and collects the reports of all members.
+type statusReporter struct {
+	id, httpAddress, version string // These describe this node.
+
+	raft       *raftHandle
+	fsm        *fsm.FSM
+	life       *lifecycle
+	network    *network
+	peers      *peers.Table
+	clock      *peers.Clock
+	disk       *diskspace.Disk
+	recovery   *recovery.State
+	attributes *attributeRegistry
 }
 
-// report is the answer to peers.Call.
-func (s *status) report(_ context.Context, q peers.Question) (peers.Report, error) {
-	wall, trusted, off := s.clock.Now()
+// report returns this node's response to a poll.
+func (s *statusReporter) report(req peers.Question) peers.Report {
+	wall, trusted, clockOff := s.clock.Now()
 	applied, _ := s.fsm.Applied()
-	term, leads := s.leading()
+	term, isLeader := s.raft.leadingTerm()
 	r := peers.Report{
-		HTTPAddress: s.cfg.HTTPAddress, Version: s.cfg.Version, Level: s.fsm.Level(),
-		Leader: leads, Term: term, AppliedIndex: applied, CommitIndex: s.raft.CommitIndex(),
-		LastIndex: s.raft.LastIndex(), Voters: s.Voters(), Hears: s.leaderInContact(),
-		Recovering: s.recovery.Reason(), Disk: s.disk.Level().String(),
-		ClockOffset: wall.Sub(trusted).Seconds(), ClockOff: off, Times: s.clock.Tell(),
-		Told: s.attributes.encode(q.All),
+		HTTPAddress:  s.httpAddress,
+		Version:      s.version,
+		Level:        s.fsm.Level(),
+		Leader:       isLeader,
+		Term:         term,
+		AppliedIndex: applied,
+		CommitIndex:  s.raft.commitIndex(),
+		LastIndex:    s.raft.get().LastIndex(),
+		Voters:       s.raft.voters(),
+		Hears:        s.raft.leaderInContact(),
+		Recovering:   s.recovery.Reason(),
+		Disk:         s.disk.Level().String(),
+		ClockOffset:  wall.Sub(trusted).Seconds(),
+		ClockOff:     clockOff,
+		Times:        s.clock.Tell(),
+		Told:         s.attributes.encode(req.All),
 	}
 	if err := s.fsm.Damage(); err != nil {
 		r.Damaged = err.Error()
 	}
-	if e := s.removed.Load(); e != nil {
-		r.Err = e.Error()
+	if removed := s.life.removed.Load(); removed != nil {
+		r.Err = removed.Error()
 	}
 	if s.fsm.Err() != nil {
 		r.Err = s.fsm.Err().Error()
 	}
-	return r, nil
+	return r
 }
 
-// Nodes returns every member of the Raft configuration, in its order; before there is one, this node alone. Members
-// are asked at once, for a second at most.
-func (s *status) Nodes(ctx context.Context) []peers.Status {
-	servers := s.servers()
+// pollMembers implements Node.Nodes.
+func (s *statusReporter) pollMembers(ctx context.Context) []peers.Status {
+	servers := s.raft.servers()
 	if len(servers) == 0 {
-		servers = []raft.Server{{ID: raft.ServerID(s.id), Address: raft.ServerAddress(s.advertise.Address), Suffrage: raft.Nonvoter}}
+		address := raft.ServerAddress(s.network.advertised.Address)
+		servers = []raft.Server{{ID: raft.ServerID(s.id), Address: address, Suffrage: raft.Nonvoter}}
 	}
-	out := make([]peers.Status, len(servers))
+	members := make([]peers.Status, len(servers))
 	var wg sync.WaitGroup
-	for i, x := range servers {
-		wg.Go(func() { out[i] = s.node(ctx, x) })
+	for i, server := range servers {
+		wg.Go(func() { members[i] = s.pollMember(ctx, server) })
 	}
 	wg.Wait()
-	var commit uint64
-	for _, x := range out {
-		commit = max(commit, x.CommitIndex)
+	var commitIndex uint64
+	for _, m := range members {
+		commitIndex = max(commitIndex, m.CommitIndex)
 	}
-	for i := range out {
-		if out[i].Role != peers.RoleUnreachable {
-			out[i].Lag = commit - min(commit, out[i].AppliedIndex)
+	for i := range members {
+		if members[i].Role != peers.RoleUnreachable {
+			members[i].Lag = commitIndex - min(commitIndex, members[i].AppliedIndex)
 		}
 	}
-	return out
+	return members
 }
 
-func (s *status) node(ctx context.Context, x raft.Server) peers.Status {
-	st := peers.Status{ID: string(x.ID), Voter: x.Suffrage == raft.Voter}
-	m, alive := s.gossip.Member(st.ID)
-	r, err := s.table.AskOne(ctx, peers.Question{All: true}, st.ID)
+// pollMember returns the status of one member. If it is unreachable, the status comes from gossip.
+func (s *statusReporter) pollMember(ctx context.Context, server raft.Server) peers.Status {
+	st := peers.Status{ID: string(server.ID), Voter: server.Suffrage == raft.Voter}
+	m, alive := s.network.member(st.ID)
+	r, err := s.peers.AskOne(ctx, peers.Question{All: true}, st.ID)
 	if err != nil {
 		r = peers.Report{HTTPAddress: m.HTTPAddress, Version: m.Version, Level: m.Level, Err: err.Error()}
 	}
-	st.Report, st.Alive, st.Address = r, alive, s.address(st.ID)
+	st.Report, st.Alive, st.Address = r, alive, s.network.address(st.ID)
 	if st.ID == s.id {
-		st.Address = s.advertise.Address
+		st.Address = s.network.advertised.Address
 	}
 	switch {
 	case err != nil:
@@ -93,37 +130,3 @@ func (s *status) node(ctx context.Context, x raft.Server) peers.Status {
 	}
 	return st
 }
-
-// Member is a live node of the cluster.
-type Member struct {
-	ID string
-	// Told holds the encoded node attributes from the member's latest report, however old. It must
-	// not be modified. Read it through Attributes.
-	Told map[string]json.RawMessage
-	// Stale is true if the member has sent no report within the last second.
-	Stale bool
-
-	observer attribute.Observer
-}
-
-// Attributes returns the member's node attributes.
-func (m Member) Attributes() attribute.Set {
-	return attribute.Set{Node: m.ID, Values: m.Told, Stale: m.Stale, Observer: m.observer}
-}
-
-// Members returns the live members of the cluster by id, this node included. Nodes that gossip knows and the
-// Raft configuration does not are left out. This node, too, asks itself what it tells: so it goes by that when the others do.
-func (s *status) Members() []Member {
-	ids := s.Servers()
-	var out []Member
-	for _, m := range s.gossip.Members() {
-		if slices.Contains(ids, m.ID) {
-			r, fresh := s.table.Get(m.ID)
-			out = append(out, Member{ID: m.ID, Told: r.Told, Stale: !fresh, observer: r.Attributes().Observer})
-		}
-	}
-	return out
-}
-
-// MembersChanged returns a channel that is closed when a member comes or goes, or tells something else, after this call.
-func (s *status) MembersChanged() <-chan struct{} { return s.table.Changed() }

@@ -14,20 +14,26 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 )
 
-// Bounds of the steps of a graceful stop. A step that runs out of time is logged and the next one follows.
+// Timeouts for the steps of a graceful shutdown. If a step times out, the shutdown continues with
+// the next one.
 const (
-	stopSnapshot = 30 * time.Second
-	// stopRaft is longer than a call of Raft's transport: when a peer's connection hangs, Raft ends with the call.
-	stopRaft  = raftnet.Timeout + 5*time.Second
-	stopLeave = 2 * time.Second
+	finalSnapshotTimeout = 30 * time.Second
+	// raftShutdownTimeout exceeds the transport's timeout, because Raft cannot stop while an RPC to an
+	// unresponsive peer is in flight.
+	raftShutdownTimeout = raftnet.Timeout + 5*time.Second
+	gossipLeaveTimeout  = 2 * time.Second
 )
 
-// StopServing turns Ready into an error, so that load balancers go elsewhere; all else goes on.
+// StopServing makes Ready return an error, so that load balancers drain this node. Everything else
+// keeps running.
 func (n *Node) StopServing() { n.draining.Store(true) }
 
-// Shutdown ends this node's part: unready, leadership handed over, proposals refused, Raft snapshot (the next start
-// then replays nothing), Raft, network, disk, gossip. It waits for all goroutines. ctx shortens the waits; the
-// node is stopped afterwards in any case. Later calls return what the first one returned.
+// Shutdown stops the node gracefully and waits for all its goroutines. It marks the node as not
+// ready, transfers the leadership, rejects new proposals and takes a Raft snapshot, so that the next
+// start has nothing to replay. It then stops Raft, gossip and the network, and closes the log.
+//
+// Canceling ctx shortens the waits, but the node is stopped in any case. Later calls return the
+// result of the first one.
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.stopOnce.Do(func() { n.stopErr = n.shutdown(ctx) })
 	return n.stopErr
@@ -35,84 +41,89 @@ func (n *Node) Shutdown(ctx context.Context) error {
 
 func (n *Node) shutdown(ctx context.Context) error {
 	n.StopServing()
-	if n.raft == nil { // it has not started
+	if n.raft.get() == nil { // Start was not called.
 		return n.abort()
 	}
 	n.HandOver(ctx)
-	n.refuse()
-	n.stopLoops()
-	n.lastSnapshot(ctx)
+	n.life.rejectRequests()
+	n.life.stopGoroutines()
+	n.takeFinalSnapshot(ctx)
 	err := n.stopRaft(ctx)
-	leave := stopLeave
+	leaveTimeout := gossipLeaveTimeout
 	if ctx.Err() != nil {
-		leave = 0
+		leaveTimeout = 0
 	}
-	err = errors.Join(err, n.closeParts(leave))
+	err = errors.Join(err, n.closeResources(leaveTimeout))
 	n.logger.Info("Cluster node stopped")
 	return err
 }
 
-func (n *Node) lastSnapshot(ctx context.Context) {
-	// A leader takes no writes any more here, and the others elect only when its Raft has ended. Another node that stops may
-	// have handed over to this one just now.
+func (n *Node) takeFinalSnapshot(ctx context.Context) {
+	// Another node that is shutting down may just have made this node the leader. It must not stay the
+	// leader during a snapshot: it accepts no more writes, and the others do not hold an election
+	// until its Raft has stopped.
 	n.HandOver(ctx)
 	if n.IsLeader() && len(n.Voters()) > 1 {
-		n.logger.Warn("No snapshot before the stop, for this node still leads; the next start will replay the log")
+		n.logger.Warn("Skipping the snapshot before shutdown because this node is still the leader; the next start will replay the log")
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, stopSnapshot)
+	ctx, cancel := context.WithTimeout(ctx, finalSnapshotTimeout)
 	defer cancel()
-	index, _ := n.core.snapshots.Newest()
-	if applied, _ := n.fsm.Applied(); applied <= index || n.fsm.Err() != nil || n.removed.Load() != nil {
+	index, _ := n.snapshots.Newest()
+	if n.appliedIndex() <= index || n.fsm.Err() != nil || n.life.removed.Load() != nil {
 		return
 	}
-	err := n.snapshotter.snapshotSoon(ctx)
+	err := n.snapshotter.snapshotWithRetry(ctx)
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		n.logger.Warn("No snapshot before the stop, the next start will replay the log", "err", err)
+		n.logger.Warn("Snapshot before shutdown failed; the next start will replay the log", "err", err)
 	}
 }
 
-// stopRaft ends Raft. A hung disk must not keep the process alive, so this wait is bounded too.
+// stopRaft shuts Raft down. The wait has a timeout, because a hung disk must not keep the process
+// alive.
 func (n *Node) stopRaft(ctx context.Context) error {
-	n.persistStop()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopRaft)
+	n.cancelPersist()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftShutdownTimeout)
 	defer cancel()
-	defer n.raftEnded()
-	if err := n.await(ctx, n.endRaft()); err != nil {
+	defer n.raft.markStopped()
+	if err := n.raft.await(ctx, n.raft.shutdown()); err != nil {
 		return fmt.Errorf("raft did not stop: %w", err)
 	}
 	return nil
 }
 
-// abort releases what a failed Open or Start has opened.
+// abort releases the resources of a node that has not started, or whose Open or Start failed.
 func (n *Node) abort() error {
-	n.refuse()
-	n.stopLoops()
-	n.persistStop()
-	if n.raft != nil {
-		_ = n.endRaft().Error()
+	n.life.rejectRequests()
+	n.life.stopGoroutines()
+	n.cancelPersist()
+	if n.raft.get() != nil {
+		_ = n.raft.shutdown().Error()
 	}
-	n.raftEnded()
-	return n.closeParts(0)
+	n.raft.markStopped()
+	return n.closeResources(0)
 }
 
-// closeParts closes what Raft stood on. Gossip tells the others for at most leave that this node goes.
-func (n *Node) closeParts(leave time.Duration) error {
+// closeResources closes the network and the log, as far as they were opened. Gossip spends at most
+// leaveTimeout announcing that this node is leaving.
+func (n *Node) closeResources(leaveTimeout time.Duration) error {
 	var errs []error
-	if n.gossip != nil {
-		errs = append(errs, n.gossip.Close(leave))
+	if g := n.network.gossip.Load(); g != nil {
+		errs = append(errs, g.Close(leaveTimeout))
 	}
-	if n.calls != nil {
-		n.calls.Close()
+	if n.network.calls != nil {
+		n.network.calls.Close()
 	}
-	if n.files != nil {
-		n.files.Close()
+	if n.fileServer != nil {
+		n.fileServer.Close()
 	}
-	if n.door != nil {
-		errs = append(errs, n.door.Close())
+	if n.network.listener != nil {
+		errs = append(errs, n.network.listener.Close())
 	}
-	n.rounds.Wait()
-	n.asks.Wait()
+	if n.readIndexer != nil {
+		n.readIndexer.leaderRounds.Wait()
+		n.readIndexer.followerRounds.Wait()
+	}
 	if n.log != nil {
 		errs = append(errs, n.log.Close())
 	}

@@ -7,46 +7,82 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm"
 )
 
 const (
-	// transferTimeout bounds a transfer; Raft itself gives it one election timeout.
+	// transferTimeout limits a leadership transfer. Raft itself allows one election timeout.
 	transferTimeout = 5 * time.Second
-	// stopTransfer bounds that of a node that stops. When it fails the others will elect.
-	stopTransfer = 3 * time.Second
+	// handOverTimeout limits the transfer in HandOver.
+	handOverTimeout = 3 * time.Second
 
 	callTransfer = "transfer-leader"
 )
 
-// TransferLeadership moves the leadership to the voter id, with "" to the one that is furthest, and returns when this node
-// knows the new leader. It works on any node; that id leads already is no error. Bounded by ctx, 10 s if it has no
-// deadline. Errors: ErrUnknownNode and ErrRefused (nothing was done), ErrTransfer (it was tried: there is a leader, perhaps the
-// same one), ErrNoLeader, ErrStopped, ErrFSMFailed.
-func (l *leadership) TransferLeadership(ctx context.Context, id string) error {
-	old, _, err := atLeader(ctx, l.core, callTransfer, id, l.transferHere)
+// TransferLeadership moves the leadership to the voter id, or to the most up-to-date voter if id is
+// empty. It can be called on any node, and returns when this node knows the new leader. It succeeds
+// if id is already the leader. The default timeout is 10 s.
+//
+// After ErrUnknownNode or ErrRefused, nothing was changed. After ErrTransfer, a transfer was attempted
+// and the cluster has a leader, possibly the same one. The other errors are ErrNoLeader, ErrStopped
+// and ErrFSMFailed.
+func (n *Node) TransferLeadership(ctx context.Context, id string) error {
+	return n.transferrer.transfer(ctx, id)
+}
+
+// HandOver transfers the leadership to another voter, if this node is the leader and there is another
+// voter. It takes at most 3 s. A failure is only logged, because the other nodes hold an election
+// once this node stops.
+func (n *Node) HandOver(ctx context.Context) {
+	if !n.raft.isLeader() || len(n.raft.voters()) < 2 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
+	if err := n.transferrer.transferToBest(ctx); err != nil {
+		n.logger.Warn("Leadership transfer failed; the other nodes will hold an election", "err", err)
+	}
+}
+
+// transferrer moves the leadership to another node.
+type transferrer struct {
+	id        string // The ID of this node.
+	raft      *raftHandle
+	leader    *leaderClient
+	fsm       *fsm.FSM
+	life      *lifecycle
+	peers     *peers.Table
+	logger    *slog.Logger
+	transfers *prometheus.CounterVec
+}
+
+// transfer implements Node.TransferLeadership.
+func (t *transferrer) transfer(ctx context.Context, id string) error {
+	previous, _, err := runOnLeader(ctx, t.leader, callTransfer, id, t.transferAsLeader)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	for {
-		leader, ok := l.Leader()
+		leader, ok := t.raft.leader()
 		switch {
-		case ok && id == "" && leader != old, ok && leader == id:
+		case ok && id == "" && leader != previous, ok && leader == id:
 			return nil
-		case l.isStopped():
+		case t.life.isStopped():
 			return ErrStopped
-		case l.fsm.Err() != nil:
+		case t.fsm.Err() != nil:
 			return ErrFSMFailed
 		case ctx.Err() != nil && ok:
-			return fmt.Errorf("%w: node %s leads", ErrTransfer, leader)
+			return fmt.Errorf("%w: node %s is the leader", ErrTransfer, leader)
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w: %w", ErrNoLeader, ctx.Err())
 		}
@@ -54,83 +90,74 @@ func (l *leadership) TransferLeadership(ctx context.Context, id string) error {
 	}
 }
 
-// transferHere is TransferLeadership on the leader. It returns who led before, "" if there was nothing to do.
-func (l *leadership) transferHere(ctx context.Context, c change) (old string, err error) {
-	if c.ID == l.id {
+// transferAsLeader is the leader's part of TransferLeadership. It returns the ID of the previous
+// leader, or "" if the target already is the leader.
+func (t *transferrer) transferAsLeader(ctx context.Context, req adminRequest) (previous string, err error) {
+	if req.Target == t.id {
 		return "", nil
 	}
-	to, err := l.successor(ctx, c.ID)
+	to, err := t.successor(ctx, req.Target)
 	if err != nil {
 		return "", err
 	}
-	l.logger.Info("Moving the leadership, on request", "to", to.ID, "asked_on", c.By)
-	err = l.handTo(ctx, to)
-	if err != nil && !errors.Is(err, errNotLeader) && !final(err) {
-		err = fmt.Errorf("%w: %s", ErrTransfer, err) // by its text: one error travels
+	t.logger.Info("Transferring leadership on request", "to", to.ID, "asked_on", req.Requester)
+	err = t.transferTo(ctx, to)
+	if err != nil && !errors.Is(err, errNotLeader) && !isPermanent(err) {
+		// The cause is not wrapped, because an RPC response carries only one sentinel error.
+		err = fmt.Errorf("%w: %s", ErrTransfer, err)
 	}
-	return l.id, err
+	return t.id, err
 }
 
-// HandOver gives the leadership to another node, if this one has it and there is another, within 3 s. When it fails the
-// others will elect.
-func (l *leadership) HandOver(ctx context.Context) {
-	if !l.IsLeader() || len(l.Voters()) < 2 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, stopTransfer)
-	defer cancel()
-	if err := l.handOver(ctx); err != nil {
-		l.logger.Warn("Leadership was not handed over, the others will elect", "err", err)
-	}
+// transferToBest transfers the leadership to the most up-to-date healthy voter. If there is none,
+// Raft chooses the target.
+func (t *transferrer) transferToBest(ctx context.Context) error {
+	to, _ := t.successor(ctx, "")
+	return t.transferTo(ctx, to)
 }
 
-// handOver hands the leadership to the voter that is furthest, or to whom Raft chooses when none answers.
-func (l *leadership) handOver(ctx context.Context) error {
-	to, _ := l.successor(ctx, "")
-	return l.handTo(ctx, to)
-}
-
-// handTo hands the leadership to one voter, without an id to that of Raft's choice, and returns when this node no longer
-// leads. It fails on a node that does not lead. Bounded by ctx and by 5 s. While it lasts, reads and writes that come here
-// are tried again elsewhere.
-func (l *leadership) handTo(ctx context.Context, to raft.Server) error {
-	if !l.IsLeader() {
+// transferTo transfers the leadership to the given voter, or to one that Raft chooses if to has no
+// ID. It returns when this node is no longer the leader, or fails after transferTimeout. Reads and
+// writes that arrive during the transfer are retried on the next leader.
+func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
+	if !t.raft.isLeader() {
 		return errNotLeader
 	}
-	if !l.transferring.CompareAndSwap(false, true) {
-		return fmt.Errorf("%w: a leadership transfer is under way", ErrRefused)
+	if !t.raft.transferring.CompareAndSwap(false, true) {
+		return fmt.Errorf("%w: a leadership transfer is in progress", ErrRefused)
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	var f raft.Future
 	if to.ID == "" {
-		f = l.raft.LeadershipTransfer()
+		f = t.raft.get().LeadershipTransfer()
 	} else {
-		f = l.raft.LeadershipTransferToServer(to.ID, to.Address)
+		f = t.raft.get().LeadershipTransferToServer(to.ID, to.Address)
 	}
-	err := l.await(ctx, f)
-	for err == nil && l.IsLeader() {
+	err := t.raft.await(ctx, f)
+	for err == nil && t.raft.isLeader() {
 		if err = ctx.Err(); err == nil {
 			Sleep(ctx, 5*time.Millisecond)
 		}
 	}
-	l.transferring.Store(false)
+	t.raft.transferring.Store(false)
 	if err != nil {
-		l.metrics.transfers.WithLabelValues("error").Inc()
-		l.watchTransfer()
+		t.transfers.WithLabelValues("error").Inc()
+		t.life.spawn(t.watchFailedTransfer)
 		return fmt.Errorf("leadership transfer: %w", err)
 	}
-	l.metrics.transfers.WithLabelValues("ok").Inc()
+	t.transfers.WithLabelValues("ok").Inc()
 	return nil
 }
 
-// successor returns the voter id, or with "" the one that is furthest of those that can lead; Raft's own choice knows
-// nothing of disks that are full, of votes that are lost and of clocks that are wrong.
-func (l *leadership) successor(ctx context.Context, id string) (best raft.Server, err error) {
-	servers := l.servers()
-	reports := l.table.Ask(ctx, l.others()...)
+// successor returns the voter id if it is able to lead. If id is empty, it returns the voter with the
+// highest applied index among those that are able to lead. Raft's own choice would ignore full disks,
+// recovering nodes and wrong clocks.
+func (t *transferrer) successor(ctx context.Context, id string) (best raft.Server, err error) {
+	servers := t.raft.servers()
+	reports := t.peers.Ask(ctx, t.raft.otherMembers()...)
 	if id != "" {
-		return l.namedSuccessor(id, servers, reports)
+		return t.checkSuccessor(id, servers, reports)
 	}
 	var applied uint64
 	for _, s := range servers {
@@ -145,38 +172,24 @@ func (l *leadership) successor(ctx context.Context, id string) (best raft.Server
 	return best, nil
 }
 
-func (l *leadership) namedSuccessor(id string, servers []raft.Server, reports map[string]peers.Report) (raft.Server, error) {
+// checkSuccessor returns the server with the given ID, or an error that says why it cannot lead.
+func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports map[string]peers.Report) (raft.Server, error) {
 	i := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	if i < 0 {
 		return raft.Server{}, fmt.Errorf("%w: %s is not in the configuration", ErrUnknownNode, id)
 	}
-	r, answers := reports[id]
-	why := r.Unfit()
+	r, responded := reports[id]
+	reason := r.Unfit()
 	switch {
 	case servers[i].Suffrage != raft.Voter:
-		why = "is no voter"
-	case !answers:
-		why = "does not answer"
-	case why == "" && r.AppliedIndex+promoteLag < l.raft.CommitIndex():
-		why = fmt.Sprintf("is %d entries behind", l.raft.CommitIndex()-r.AppliedIndex)
+		reason = "is not a voter"
+	case !responded:
+		reason = "does not respond"
+	case reason == "" && r.AppliedIndex+maxVoterLag < t.raft.commitIndex():
+		reason = fmt.Sprintf("is %d entries behind", t.raft.commitIndex()-r.AppliedIndex)
 	}
-	if why != "" {
-		return raft.Server{}, fmt.Errorf("%w: node %s %s", ErrRefused, id, why)
+	if reason != "" {
+		return raft.Server{}, fmt.Errorf("%w: node %s %s", ErrRefused, id, reason)
 	}
 	return servers[i], nil
-}
-
-// watchTransfer sees to it that a failed transfer ends, see checkStuck. A node that wins again later is watched by
-// markTerm.
-func (l *leadership) watchTransfer() {
-	l.Go(func(ctx context.Context) {
-		var stuck time.Time
-		for ctx.Err() == nil && l.IsLeader() {
-			err := l.await(ctx, l.raft.Apply(entry.EncodeNoop(), time.Second))
-			if l.checkStuck(&stuck, err); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-				return
-			}
-			Sleep(ctx, retryMax)
-		}
-	})
 }

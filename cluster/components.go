@@ -1,0 +1,108 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+)
+
+// buildComponents creates the components in dependency order. The log and the listener must be open.
+// No component runs until Start.
+func (n *Node) buildComponents() {
+	n.buildRequestPath()
+	n.buildLeaderRoles()
+	n.buildMaintenance()
+}
+
+// buildRequestPath creates the components that serve writes and linearizable reads.
+func (n *Node) buildRequestPath() {
+	n.leaderWatch = &leaderWatch{raft: n.raft, life: n.life, changes: n.metrics.leaderChanges}
+	n.leaderWatch.renewContext()
+	n.leaderClient = &leaderClient{
+		id: n.id, raft: n.raft, fsm: n.fsm, life: n.life, watch: n.leaderWatch, calls: n.network.calls,
+	}
+	n.levels = &formatLevels{raft: n.raft, network: n.network, fsm: n.fsm}
+
+	n.proposer = &proposer{
+		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, disk: n.disk, metrics: n.metrics,
+		inflight: flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
+	}
+	n.proposer.groups = flow.NewGroups(n.proposer.commitGroup)
+
+	n.readIndexer = &readIndexer{
+		id: n.id, raft: n.raft, leader: n.leaderClient, calls: n.network.calls, fsm: n.fsm,
+		recovery: n.recovery, metrics: n.metrics,
+		divergence: divergenceCheck{fsm: n.fsm, dir: n.cfg.Dir},
+	}
+	n.readIndexer.leaderRounds = flow.NewBatcher(n.life.ctx, n.readIndexer.leaderRound)
+	n.readIndexer.followerRounds = flow.NewBatcher(n.life.ctx, n.readIndexer.followerRound)
+}
+
+// buildLeaderRoles creates the components that do most of their work on the leader.
+func (n *Node) buildLeaderRoles() {
+	n.settingsPoller = &settingsPoller{
+		id: n.id, raft: n.raft, fsm: n.fsm, peers: n.peers, freshness: n.freshness,
+		configured: n.cfg.Settings, retention: n.cfg.Retention,
+	}
+	n.settings = &settingsReplicator{
+		identity: n.identity, raft: n.raft, fsm: n.fsm, network: n.network, peers: n.peers,
+		poller: n.settingsPoller, levels: n.levels, proposer: n.proposer, logger: n.logger,
+	}
+	n.leadership = &leadership{
+		raft: n.raft, life: n.life, initCluster: n.settings.initCluster,
+		logger: n.logger, taskFailures: n.metrics.leaderTaskFailures,
+		termChanged: make(chan struct{}),
+	}
+	n.transferrer = &transferrer{
+		id: n.id, raft: n.raft, leader: n.leaderClient, fsm: n.fsm, life: n.life, peers: n.peers,
+		logger: n.logger, transfers: n.metrics.transfers,
+	}
+	n.membership = &membership{
+		id: n.id, identity: n.identity, raft: n.raft, leader: n.leaderClient, fsm: n.fsm, life: n.life,
+		network: n.network, peers: n.peers, transferrer: n.transferrer, logger: n.logger,
+		passedChecks: make(map[string]int),
+	}
+}
+
+// buildMaintenance creates the components that every node runs in the background.
+func (n *Node) buildMaintenance() {
+	n.bootstrapper = &bootstrapper{
+		id: n.id, identity: n.identity, raft: n.raft, fsm: n.fsm, network: n.network, peers: n.peers,
+		recovery: n.recovery, freshness: n.freshness, logger: n.logger,
+		expect: n.cfg.BootstrapExpect, hasPeers: n.hasPeers(), started: n.started, meta: n.gossipMeta,
+	}
+	n.snapshotter = &snapshotter{
+		raft: n.raft, fsm: n.fsm, life: n.life, log: n.log, store: n.snapshots, freshness: n.freshness,
+		logger: n.logger, metrics: n.metrics,
+		limits: snapshotLimits{
+			logBytes: n.cfg.SnapshotLogBytes, entries: n.cfg.SnapshotEntries, age: n.cfg.SnapshotAge,
+			trailingBytes: n.cfg.TrailingLogBytes,
+		},
+		beingFetched: func(id string) bool { return n.FetchedLately(snapshots.Kind, id) },
+		testHook:     n.cfg.Hooks.Snapshot,
+	}
+	target := &catchUpTarget{fsm: n.fsm, snapshotter: n.snapshotter, disk: n.disk}
+	n.fetcher = snapshots.NewFetcher(n.snapshots, target, n.network.calls, n.cfg.Registerer)
+	n.health = &healthMonitor{
+		id: n.id, raft: n.raft, peers: n.peers, clock: n.clock, disk: n.disk, transferrer: n.transferrer,
+		logger: n.logger,
+		onDiskLevel: func(l diskspace.Level) {
+			n.fsm.Storage().SetLowDisk(l != diskspace.OK)
+			n.fetcher.DiskChanged()
+		},
+	}
+	n.status = &statusReporter{
+		id: n.id, httpAddress: n.cfg.HTTPAddress, version: n.cfg.Version,
+		raft: n.raft, fsm: n.fsm, life: n.life, network: n.network, peers: n.peers, clock: n.clock,
+		disk: n.disk, recovery: n.recovery, attributes: &n.attributes,
+	}
+	n.repairer = &repairer{
+		id: n.id, dir: n.cfg.Dir, raft: n.raft, fsm: n.fsm, life: n.life, status: n.status, logger: n.logger,
+	}
+}
+
+// hasPeers reports whether the node is configured to look for other nodes.
+func (n *Node) hasPeers() bool { return len(n.cfg.Peers) > 0 || n.cfg.Siblings != nil }

@@ -1,0 +1,41 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep waits until d has passed or ctx is done.
+func Sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// WithTimeout is like context.WithTimeout, but returns ctx unchanged if it already has a deadline.
+func WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, d)
+}
+
+type termKey struct{}
+
+// WithTerm returns a context for which TermOf returns term. Use it to serve a request from the
+// leader of that term.
+func WithTerm(ctx context.Context, term uint64) context.Context {
+	return context.WithValue(ctx, termKey{}, term)
+}
+
+// TermOf returns the Raft term of a context from WhileLeading or WithTerm, and 0 for any other
+// context. Writes use it as their fencing term, which keeps a deposed leader's write from taking
+// effect under its successor.
+func TermOf(ctx context.Context) uint64 {
+	term, _ := ctx.Value(termKey{}).(uint64)
+	return term
+}

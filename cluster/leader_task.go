@@ -1,0 +1,98 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// Duty is a periodic task that runs only on the leader.
+type Duty struct {
+	// Name identifies the task in logs and in the failure metric.
+	Name string
+	// Every is the interval between runs. The first run starts at the beginning of the term.
+	Every time.Duration
+	// Do runs the task once. It must return promptly when ctx is canceled, which means that the
+	// leadership was lost. An error is logged and counted, and the task runs again on schedule.
+	Do func(ctx context.Context) error
+	// OnReload makes the task also run right after a configuration reload. See Node.ApplySettings.
+	OnReload bool
+}
+
+// AddDuty registers a leader task. It must be called before Start.
+func (n *Node) AddDuty(d Duty) { n.leadership.addTask(d) }
+
+// RunDuty runs the named leader task ahead of its schedule and waits for it. ctx must be canceled when
+// this node loses the leadership, as the context of WhileLeading is. An error is discarded, but a
+// regular run follows immediately, and its error is logged and counted.
+func (n *Node) RunDuty(ctx context.Context, name string) {
+	for _, task := range n.leadership.tasks {
+		if task.spec.Name != name {
+			continue
+		}
+		done := make(chan error, 1)
+		select {
+		case task.trigger <- done:
+			<-done
+		case <-ctx.Done():
+		}
+	}
+}
+
+// leaderTask is a registered task.
+type leaderTask struct {
+	spec    Duty
+	trigger chan chan error // Requests an extra run. The result is sent to the inner channel.
+}
+
+func (l *leadership) addTask(spec Duty) {
+	l.tasks = append(l.tasks, &leaderTask{spec: spec, trigger: make(chan chan error)})
+	// Create the series now, because an alert on its rate needs a zero before the first failure.
+	l.taskFailures.WithLabelValues(spec.Name)
+}
+
+// runTask runs the task immediately, at every interval and when it is triggered, until ctx is done.
+func (l *leadership) runTask(ctx context.Context, task *leaderTask) {
+	for tick := time.Tick(task.spec.Every); ; {
+		err := task.spec.Do(ctx)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, errNotLeader) {
+			l.taskFailures.WithLabelValues(task.spec.Name).Inc()
+			l.logger.Warn("Leader task failed, will retry", "duty", task.spec.Name, "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		case done := <-task.trigger:
+			done <- task.spec.Do(ctx)
+		}
+	}
+}
+
+// runReloadTasks triggers the tasks that have OnReload set, one at a time, and returns the first
+// error. It returns errNotLeader if ctx is done first.
+func (l *leadership) runReloadTasks(ctx context.Context) error {
+	for _, task := range l.tasks {
+		if !task.spec.OnReload {
+			continue
+		}
+		done := make(chan error, 1)
+		select {
+		case task.trigger <- done:
+		case <-ctx.Done():
+			return errNotLeader
+		}
+		select {
+		case err := <-done:
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return errNotLeader
+		}
+	}
+	return nil
+}

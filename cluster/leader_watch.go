@@ -1,0 +1,70 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+)
+
+// leaderWatch observes leader changes. It lets callers abandon a request to a former leader, and it
+// records the election history for the cluster status.
+type leaderWatch struct {
+	raft      *raftHandle
+	life      *lifecycle
+	changes   prometheus.Counter
+	elections peers.Elections
+
+	mu     sync.Mutex // Protects the fields below.
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// run follows Raft's leader observations until ctx is done.
+func (w *leaderWatch) run(ctx context.Context) {
+	// A non-blocking observer drops observations while its channel is full. A buffer of one is enough,
+	// because an observation only triggers a check of the current state.
+	observations := make(chan raft.Observation, 1)
+	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
+		_, ok := o.Data.(raft.LeaderObservation)
+		return ok
+	})
+	w.raft.get().RegisterObserver(observer)
+	defer w.raft.get().DeregisterObserver(observer)
+	for {
+		leader, _ := w.raft.leader()
+		w.elections.Note(time.Now(), w.raft.term(), leader)
+		select {
+		case <-ctx.Done():
+			return
+		case <-observations:
+		}
+		w.changes.Inc()
+		w.renewContext()
+	}
+}
+
+// leaderContext returns a context that is canceled at the next leader change, or when this node
+// starts to reject requests.
+func (w *leaderWatch) leaderContext() context.Context {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.ctx
+}
+
+// renewContext cancels the current leader context, if any, and creates the next one.
+func (w *leaderWatch) renewContext() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.cancel != nil {
+		w.cancel()
+	}
+	w.ctx, w.cancel = context.WithCancel(w.life.serving)
+}

@@ -1,0 +1,142 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// BeforeTerm registers fn to run whenever this node becomes the leader, before any leader task and
+// any function passed to WhileLeading. It must be called before Start.
+func (n *Node) BeforeTerm(fn func()) { n.leadership.beforeTerm = append(n.leadership.beforeTerm, fn) }
+
+// WhileLeading runs fn once for every term in which this node is the leader, until Shutdown. It
+// starts fn when the local state includes every write that earlier leaders acknowledged.
+//
+// The context is canceled when the leadership is lost, and fn must then return. TermOf(ctx) is the
+// term. fn never runs concurrently on one node. It can run on two nodes at once only until the
+// former leader notices that it was deposed.
+func (n *Node) WhileLeading(fn func(ctx context.Context)) {
+	n.Go(func(ctx context.Context) {
+		for {
+			termCtx := n.leadership.awaitTerm(ctx)
+			if termCtx == nil {
+				return
+			}
+			fn(termCtx)
+			<-termCtx.Done()
+		}
+	})
+}
+
+// leadership starts the leader's work when this node is elected and cancels it when the node steps
+// down.
+type leadership struct {
+	raft         *raftHandle
+	life         *lifecycle
+	initCluster  func(ctx context.Context) bool // See settingsReplicator.initCluster.
+	logger       *slog.Logger
+	taskFailures *prometheus.CounterVec
+
+	// Only modified before run starts.
+	tasks      []*leaderTask
+	beforeTerm []func()
+
+	mu          sync.Mutex      // Protects the fields below.
+	termCtx     context.Context // The context of the latest term that this node led, or nil.
+	termChanged chan struct{}   // Closed and replaced when termCtx changes.
+}
+
+// run calls leadTerm whenever this node becomes the leader, until ctx is done.
+func (l *leadership) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case isLeader := <-l.raft.get().LeaderCh():
+			for isLeader {
+				isLeader = l.leadTerm(ctx)
+			}
+		}
+	}
+}
+
+// leadTerm runs the leader tasks until the leadership is lost. It reports whether the node has
+// already been elected again.
+func (l *leadership) leadTerm(ctx context.Context) (reelected bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		term, ok := l.commitTermEntry(ctx)
+		if !ok || !l.initCluster(ctx) {
+			return
+		}
+		for _, fn := range l.beforeTerm {
+			fn()
+		}
+		l.publishTerm(WithTerm(ctx, term))
+		for _, task := range l.tasks {
+			wg.Go(func() { l.runTask(ctx, task) })
+		}
+	})
+	select {
+	case <-ctx.Done():
+	case reelected = <-l.raft.get().LeaderCh():
+	}
+	cancel()
+	wg.Wait()
+	return reelected
+}
+
+// commitTermEntry commits a command that marks the start of the term. Read indexes are valid only
+// after the FSM has applied an entry of the current term, and Raft passes neither its own no-op nor
+// barriers to the FSM. It returns the term of the entry, or false if the leadership was lost.
+func (l *leadership) commitTermEntry(ctx context.Context) (uint64, bool) {
+	watchdog := transferWatchdog{fatal: l.life.fatal}
+	for ctx.Err() == nil && l.raft.isLeader() {
+		term := l.raft.term()
+		err := l.raft.await(ctx, l.raft.get().Apply(entry.EncodeTerm(rand.Uint64()), time.Second))
+		if err == nil && l.raft.term() == term { // Terms only increase, so the entry has this term.
+			return term, true
+		}
+		watchdog.observe(err)
+		Sleep(ctx, minBackoff)
+	}
+	return 0, false
+}
+
+// awaitTerm waits until this node leads a term and returns the context of that term. It returns nil
+// if ctx is done first.
+func (l *leadership) awaitTerm(ctx context.Context) context.Context {
+	for {
+		l.mu.Lock()
+		termCtx, changed := l.termCtx, l.termChanged
+		l.mu.Unlock()
+		if termCtx != nil && termCtx.Err() == nil {
+			return termCtx
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}
+
+// publishTerm hands the context of a new term to the callers of awaitTerm.
+func (l *leadership) publishTerm(termCtx context.Context) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.termCtx = termCtx
+	close(l.termChanged)
+	l.termChanged = make(chan struct{})
+}

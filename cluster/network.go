@@ -1,0 +1,115 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"sync/atomic"
+
+	"github.com/deucaliondb/deucalion/cluster/files"
+	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/raftnet"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+)
+
+// Address returns the advertised address of this node. Other nodes dial it and may list it as a peer.
+func (n *Node) Address() string { return n.network.advertised.Address }
+
+// Calls returns the client and server for RPCs between nodes. Handlers must be added before Start.
+func (n *Node) Calls() *wire.Calls { return n.network.calls }
+
+// HandlePeers registers h for the requests that other nodes send with AskPeer. The pattern has the
+// syntax of http.ServeMux. Only cluster members can reach h, which sees the path and the query that
+// were passed to AskPeer.
+func (n *Node) HandlePeers(pattern string, h http.Handler) { n.network.calls.HandleHTTP(pattern, h) }
+
+// AskPeer sends an HTTP request to a handler that node id registered with HandlePeers. See
+// wire.Calls.Do.
+func (n *Node) AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
+	return n.network.calls.Do(ctx, id, method, uri, header, body)
+}
+
+// ServeFiles lets other nodes fetch files of the given kind; see package files. It must be called
+// before Start.
+func (n *Node) ServeFiles(name string, k files.Kind) { n.fileKinds[name] = k }
+
+// FetchedLately reports whether another node is fetching the given set of files, or did so recently.
+func (n *Node) FetchedLately(kind, id string) bool { return n.fileServer.InUse(kind, id) }
+
+// Alive reports whether gossip considers node id alive.
+func (n *Node) Alive(id string) bool { return n.network.isAlive(id) }
+
+// Machines maps the ID of each member, including unreachable ones, to the host that it runs on.
+// Nodes that advertise the same host share a machine, as do all nodes that advertise a loopback
+// address. many reports whether the cluster spans more than one machine or ever did.
+func (n *Node) Machines() (machines map[string]string, many bool) {
+	machines, many = n.network.machines()
+	return machines, many || n.fsm.Settings().ManyMachines
+}
+
+// network holds this node's connections to other nodes and resolves node IDs to addresses.
+type network struct {
+	id   string // The ID of this node.
+	raft *raftHandle
+
+	// Set by Node.listen.
+	listener   *wire.Door
+	advertised *gossip.Advertised
+	calls      *wire.Calls
+
+	// gossip is set by Node.Start. It is atomic because Raft starts first and resolves addresses.
+	gossip atomic.Pointer[gossip.Gossip]
+}
+
+// liveMembers returns the nodes that gossip considers alive, including this one, sorted by ID.
+func (nw *network) liveMembers() []gossip.Member { return nw.gossip.Load().Members() }
+
+// member returns the gossip metadata of node id and whether the node is alive.
+func (nw *network) member(id string) (m gossip.Member, alive bool) {
+	return nw.gossip.Load().Member(id)
+}
+
+func (nw *network) isAlive(id string) bool {
+	_, alive := nw.member(id)
+	return alive
+}
+
+// address returns the current address of node id, or "" if it is unknown. Gossip takes precedence
+// over the Raft configuration: nodes may restart with new addresses, and the configuration is then
+// outdated exactly when there is no leader that could correct it.
+func (nw *network) address(id string) string {
+	if id == nw.id {
+		return nw.listener.Self()
+	}
+	if g := nw.gossip.Load(); g != nil {
+		if addr := g.Address(id); addr != "" {
+			return addr
+		}
+	}
+	for _, s := range nw.raft.servers() {
+		if string(s.ID) == id {
+			_, addr := raftnet.SplitTarget(s.Address) // uniqueAddress may have added a prefix.
+			return addr
+		}
+	}
+	return ""
+}
+
+// machines is like Node.Machines, but many only describes the current configuration.
+func (nw *network) machines() (machines map[string]string, many bool) {
+	machines = map[string]string{}
+	previous := ""
+	for _, id := range nw.raft.memberIDs() {
+		address := nw.address(id)
+		if id == nw.id {
+			address = nw.advertised.Address
+		}
+		host := gossip.Machine(address)
+		many = many || previous != "" && previous != host
+		machines[id], previous = host, host
+	}
+	return machines, many
+}

@@ -1,0 +1,66 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+)
+
+// Ready returns nil if this node may serve requests. That requires all of the following:
+//
+//   - It has caught up at least once with a commit index that the leader had after this node started.
+//   - It is in contact with a leader and with a quorum of the voters.
+//   - Its FSM is running, it has enough free disk space, and its clock is correct.
+//   - It is not shutting down and has not been removed from the cluster.
+//
+// Otherwise the error wraps ErrNotReady and names the unmet condition. If that condition is disk
+// space or the clock, it also wraps ErrDiskFull or ErrClockOff. Ready does not block.
+func (n *Node) Ready() error {
+	if err := n.checkReady(); err != nil {
+		return fmt.Errorf("%w: %w", ErrNotReady, err)
+	}
+	return nil
+}
+
+func (n *Node) checkReady() error {
+	if removed := n.life.removed.Load(); removed != nil {
+		return removed
+	}
+	switch {
+	case n.draining.Load():
+		return ErrStopped
+	case n.fsm.Err() != nil:
+		return fmt.Errorf("%w: %w", ErrFSMFailed, n.fsm.Err())
+	}
+	staleness, caughtUp := n.freshness.Age()
+	if !caughtUp {
+		return errors.New(n.bootstrapper.waitingFor())
+	}
+	// Check the disk before the staleness, because a full disk also makes the node fall behind.
+	if err := n.disk.Err(); err != nil {
+		return err
+	}
+	if err := n.clock.Err(); err != nil {
+		return err
+	}
+	if !n.clock.Ready() {
+		return errors.New("the clock has not been compared with the clocks of the other nodes yet")
+	}
+	if q := n.quorum(); q.Lost() {
+		return errors.New(q.Warning())
+	}
+	if staleness > n.cfg.MaxStaleness {
+		return fmt.Errorf("no confirmation from a leader for %s", staleness.Round(time.Millisecond))
+	}
+	return n.health.partitionErr()
+}
+
+// HasMajority reports whether this node belongs to a cluster and a quorum of its voters responds.
+func (n *Node) HasMajority() bool { return !n.quorum().Lost() }
+
+func (n *Node) quorum() peers.Quorum { return n.peers.Quorum(n.raft.voters(), n.id) }

@@ -1,0 +1,74 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/wire"
+)
+
+const (
+	// defaultTimeout applies when the caller's context has no deadline.
+	defaultTimeout = 10 * time.Second
+
+	minBackoff = 10 * time.Millisecond
+	maxBackoff = 300 * time.Millisecond
+)
+
+// retry runs an operation that needs a leader. It retries after elections, lost connections and other
+// transient errors until ctx is done, or for defaultTimeout if ctx has no deadline. The error then
+// wraps ErrNoLeader.
+//
+// Each attempt gets a leaderCtx that is canceled when the leader changes. If attempts is greater than
+// one, an earlier attempt may have taken effect.
+func retry[T any](
+	ctx context.Context, c *leaderClient, attempt func(ctx, leaderCtx context.Context) (T, error),
+) (result T, attempts int, err error) {
+	ctx, cancel := WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	for attempts = 1; ; attempts++ {
+		leaderCtx := c.watch.leaderContext()
+		switch {
+		case c.life.isStopped():
+			err = ErrStopped
+		case c.fsm.Err() != nil: // Raft is shut down, so this node will never learn of a leader.
+			err = fmt.Errorf("%w: %w", ErrFSMFailed, ErrNoLeader)
+		default:
+			result, err = attempt(ctx, leaderCtx)
+		}
+		if err == nil || isPermanent(err) {
+			return result, attempts, err
+		}
+		if ctx.Err() != nil {
+			return result, attempts, fmt.Errorf("%w: %w (last attempt: %w)", ErrNoLeader, context.Cause(ctx), err)
+		}
+		select {
+		case <-ctx.Done():
+		case <-leaderCtx.Done(): // Try the new leader at once.
+		case <-time.After(backoff(attempts)):
+		}
+	}
+}
+
+// isPermanent reports whether retry should return err instead of trying again. ErrStopped and
+// ErrFSMFailed are transient if they come from another node, which will not stay the leader for long.
+func isPermanent(err error) bool {
+	for _, e := range []error{ErrOverloaded, wire.ErrTooLarge, ErrDiskFull, ErrBadEntry, ErrUnknownNode, ErrRefused, ErrTransfer} {
+		if errors.Is(err, e) {
+			return true
+		}
+	}
+	return (errors.Is(err, ErrStopped) || errors.Is(err, ErrFSMFailed)) && !errors.Is(err, wire.ErrRemote)
+}
+
+// backoff returns an exponentially growing delay with a jitter of 50% in either direction.
+func backoff(attempts int) time.Duration {
+	d := min(minBackoff<<min(attempts-1, 10), maxBackoff)
+	return d/2 + rand.N(d)
+}

@@ -1,0 +1,97 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"strconv"
+	"time"
+)
+
+// Siblings discovers the nodes that one orchestrator runs, such as the pods of a Kubernetes
+// StatefulSet. The orchestrator knows where the nodes are and how many there should be.
+type Siblings interface {
+	// Addresses returns the hosts of all running nodes, possibly including this one. They must listen
+	// on the same port as this node.
+	Addresses(ctx context.Context) ([]string, error)
+	// Dropped returns those of the given nodes that the orchestrator no longer runs and will not
+	// restart with their data.
+	Dropped(ctx context.Context, nodes []string) ([]string, error)
+}
+
+const (
+	scaleDownInterval = 5 * time.Second
+	// scaleDownDelay is how long a node must have been dropped before it is removed.
+	scaleDownDelay = 30 * time.Second
+)
+
+// discoverPeers returns the addresses of the nodes that Config.Siblings lists. It serves as
+// gossip.Config.Find.
+func (n *Node) discoverPeers(ctx context.Context) (addresses []string, err error) {
+	if n.cfg.Siblings == nil {
+		return nil, nil
+	}
+	hosts, err := n.cfg.Siblings.Addresses(ctx)
+	port := strconv.Itoa(n.network.listener.Addr().(*net.TCPAddr).Port)
+	for _, host := range hosts {
+		addresses = append(addresses, net.JoinHostPort(host, port))
+	}
+	return addresses, err
+}
+
+// scaleDown removes the members that the orchestrator has dropped. Dead voters still count toward the
+// quorum size, so a cluster that was scaled from five nodes to three could not tolerate any failure.
+type scaleDown struct {
+	id         string // The ID of this node.
+	siblings   Siblings
+	raft       *raftHandle
+	network    *network
+	membership *membership
+	logger     *slog.Logger
+
+	dropped map[string]droppedPeriod // By node ID. Only used by the leader task.
+}
+
+// droppedPeriod holds the first and the latest of consecutive checks that found a node dropped.
+type droppedPeriod struct{ first, latest time.Time }
+
+// removeDropped is the leader task that removes members which have been dropped for scaleDownDelay.
+func (s *scaleDown) removeDropped(ctx context.Context) error {
+	var down []string
+	for _, id := range s.raft.otherMembers() {
+		if !s.network.isAlive(id) {
+			down = append(down, id)
+		}
+	}
+	if len(down) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, configChangeTimeout)
+	defer cancel()
+	ids, err := s.siblings.Dropped(ctx, down)
+	if err != nil {
+		return fmt.Errorf("check whether unreachable nodes were scaled down: %w", err)
+	}
+	previous, now := s.dropped, time.Now()
+	s.dropped = make(map[string]droppedPeriod, len(ids))
+	for _, id := range ids {
+		period := previous[id]
+		if now.Sub(period.latest) > 2*scaleDownInterval {
+			period.first = now // The node was up in between, or another node was the leader.
+		}
+		period.latest = now
+		s.dropped[id] = period
+		if now.Sub(period.first) < scaleDownDelay {
+			continue
+		}
+		s.logger.Info("Removing a node that was scaled down", "id", id, "silent_since", period.first)
+		if _, err := s.membership.removeAsLeader(ctx, adminRequest{Target: id, Requester: s.id}); err != nil {
+			return fmt.Errorf("remove node %s after a scale-down: %w", id, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// stuckTransferTimeout is how long Raft may return "leadership transfer in progress" before the
+// process must be restarted.
+const stuckTransferTimeout = 10 * time.Second
+
+// transferWatchdog works around hashicorp/raft#696. After an interrupted leadership transfer, a leader
+// may reject every entry with "transfer in progress" forever, while its heartbeats keep the other
+// nodes from electing a new leader.
+//
+// It costs one empty command after each election and each failed transfer. TestTransferWatchdog
+// covers it. It can be removed when the upstream issue is fixed.
+type transferWatchdog struct {
+	fatal func(error)
+	since time.Time // When Raft began to report a transfer in progress, or zero.
+}
+
+// observe takes the result of an attempt to apply an entry. It calls fatal if Raft has reported a
+// transfer in progress for too long.
+func (w *transferWatchdog) observe(err error) {
+	switch {
+	case !errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		w.since = time.Time{}
+	case w.since.IsZero():
+		w.since = time.Now()
+	case time.Since(w.since) > stuckTransferTimeout:
+		w.fatal(fmt.Errorf("leadership transfer is stuck (raft#696): %w", err))
+	}
+}
+
+// watchFailedTransfer probes Raft with empty commands until a failed transfer has ended. If the node
+// steps down and is elected again, leadership.commitTermEntry runs the watchdog instead.
+func (t *transferrer) watchFailedTransfer(ctx context.Context) {
+	watchdog := transferWatchdog{fatal: t.life.fatal}
+	for ctx.Err() == nil && t.raft.isLeader() {
+		err := t.raft.await(ctx, t.raft.get().Apply(entry.EncodeNoop(), time.Second))
+		watchdog.observe(err)
+		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			return
+		}
+		Sleep(ctx, maxBackoff)
+	}
+}
