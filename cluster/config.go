@@ -21,76 +21,100 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
-// MaxEntryBytes bounds one log entry. raft-wal refuses entries above 64 MiB; half of it leaves room for framing.
+// MaxEntryBytes is the maximum size of a log entry. It is half of raft-wal's limit of 64 MiB, which
+// leaves ample space for framing.
 const MaxEntryBytes = 32 << 20
 
-// Config of a node. Zero values mean the default named with the field.
+// Config configures a Node. A zero value selects the default that the field's comment gives.
 type Config struct {
-	// Dir is the data directory; the package owns <Dir>/raft and <Dir>/snapshots-raft.
+	// Dir is the data directory. This package owns <Dir>/raft and <Dir>/snapshots-raft.
 	Dir string
-	// NodeID is the name of this node in the Raft configuration, for ever. "" = the one kept in the data
-	// directory, else the host name with a random end. Never derive it from an address: addresses change.
+	// NodeID permanently identifies this node in the Raft configuration. The default is the ID
+	// stored in the data directory or, for a new node, the host name with a random suffix. Never
+	// derive it from an address, because addresses change.
 	NodeID string
 
-	// ListenAddress is for everything between nodes, host:port; port 0 picks a free one.
-	// AdvertiseAddress is what the other nodes dial; "" = the listening one, or for a wildcard the address of this machine
-	// that the peers can reach, see gossip.Advertise. A host name is allowed and is resolved at each dial.
+	// ListenAddress is the host:port for all traffic between nodes. Port 0 picks a free port.
+	//
+	// AdvertiseAddress is the address that other nodes dial. It defaults to ListenAddress or, if
+	// that is a wildcard, to an address of this machine that the peers can reach (see
+	// gossip.Advertise). A host name is resolved on every dial.
 	ListenAddress, AdvertiseAddress string
-	// Credentials makes those of a node (default wire.Public, with which everybody gets in).
+	// Credentials returns the TLS credentials for a node ID. The default, wire.Public, accepts
+	// every peer.
 	Credentials func(id string) (*wire.Credentials, error)
-	// Peers are addresses of other nodes (host:port); all addresses of a name are tried, again and again, for ever.
+	// Peers lists other nodes as host:port. Every address that a name resolves to is tried, and
+	// attempts are repeated indefinitely.
 	Peers []string
-	// Siblings finds further peers, and nodes that will not come back. nil: nobody does.
+	// Siblings discovers additional peers and reports nodes that will not come back. It may be nil.
 	Siblings Siblings
-	// EphemeralDir tells that what was in Dir is gone for ever when Dir is empty: nobody can bring a volume back.
+	// EphemeralDir declares that an empty Dir means that its former content is permanently lost,
+	// because there is no volume that could be attached again.
 	EphemeralDir bool
-	// BootstrapExpect is how many nodes form a new cluster (default 1). With 1 and no peers the node is a cluster
-	// of its own at once; with 1 and peers it waits to be added to theirs. Ignored once the node has state.
+	// BootstrapExpect is the number of nodes that form a new cluster (default 1). With 1 and no
+	// peers, the node immediately forms a single-node cluster. With 1 and peers, it waits to be
+	// added to their cluster. It is ignored once the node has Raft state.
 	BootstrapExpect int
 
-	// HTTPAddress and Version are told to the other nodes, the address with the advertised host in place of a wildcard.
+	// HTTPAddress and Version are published to the other nodes. A wildcard host in HTTPAddress is
+	// replaced with the advertised host.
 	HTTPAddress, Version string
 
-	// LogStore is raftlog.WAL (default) or raftlog.BoltDB, for the life of the data directory.
+	// LogStore is raftlog.WAL (default) or raftlog.BoltDB. It cannot be changed for an existing
+	// data directory.
 	LogStore string
-	// LogSegmentBytes is the segment size of the WAL (default 64 MiB). Space is given back in whole segments.
+	// LogSegmentBytes is the segment size of the WAL (default 64 MiB). Disk space is freed in whole
+	// segments.
 	LogSegmentBytes int
-	// LogWriteTimeout bounds one write to the log or to the vote store (default 5 s). A disk that hangs longer
-	// makes the node call OnFatal. Too low: a busy disk stops healthy nodes. Too high: a leader with a hung disk
-	// holds up all writes that long, for its heartbeats go on (raft#503).
+	// LogWriteTimeout limits one write to the log or the stable store (default 5 s). If a write
+	// takes longer, the node calls OnFatal. A low value stops healthy nodes that have a busy disk.
+	// A high value lets a leader with a hung disk block all writes for that long, because it keeps
+	// sending heartbeats (raft#503).
 	LogWriteTimeout time.Duration
 
-	// MinFree is how many bytes of the disk this node leaves alone (0: it does not look). With less it is not ready,
-	// hands the leadership over and takes no appends; with less than half of it, no entries at all. It goes on by
-	// itself when a tenth more is free. Too low: what a running flush or merge still writes fills the disk. At least two
-	// segments of the WAL: the next one is allocated whole, and must fit until the node writes nothing more to its log.
+	// MinFree is the disk space in bytes that this node keeps free. 0 disables the check. Below
+	// MinFree, the node is not ready, transfers the leadership and rejects sample appends. Below
+	// half of it, the node accepts no entries at all. It resumes when the free space is 10% above
+	// the threshold.
+	//
+	// If the value is too low, a flush or compaction that is already running can fill the disk.
+	// With the WAL, it is raised to at least two segments, because the next segment is preallocated
+	// and must fit for as long as the node writes to its log.
 	MinFree int64
-	// RecoveryWait is how long a voter that has lost its log or its vote stays without a vote at least (default
-	// 10 s): longer than a vote that it gave before may be on its way.
+	// RecoveryWait is the minimum time for which a voter that has lost its log or its recorded vote
+	// does not vote (default 10 s). It must be longer than an earlier vote can be in flight.
 	RecoveryWait time.Duration
 
-	// SnapshotLogBytes, SnapshotEntries and SnapshotAge each trigger a Raft snapshot: that much log since the last
-	// one (default 16 MiB, 200,000 entries), or that long ago with something new since (default 30 min). Lower:
-	// shorter replay after a crash, more written to the disk. A jitter of a quarter keeps the nodes from doing it together.
-	// With many series more log is waited for, see seriesLogBytes.
+	// SnapshotLogBytes, SnapshotEntries and SnapshotAge each trigger a Raft snapshot. The first two
+	// limit the log written since the last snapshot (default 16 MiB and 200,000 entries).
+	// SnapshotAge limits the time since the last snapshot, provided that there are new entries
+	// (default 30 min).
+	//
+	// Lower values shorten the replay after a crash and cost more disk writes. A jitter of 25%
+	// keeps nodes from taking snapshots at the same time. The byte limit grows with the number of
+	// series; see logBytesPerSeries.
 	SnapshotLogBytes, SnapshotEntries int64
 	SnapshotAge                       time.Duration
-	// TrailingLogBytes of log stay behind a snapshot for slow followers (default 64 MiB), by the mean entry size.
+	// TrailingLogBytes is how much log is kept before a snapshot for slow followers (default 64
+	// MiB). It is converted to a number of entries using the mean entry size.
 	TrailingLogBytes int64
 
-	// UnshippedLogBytes bounds the log that is kept for remote stores which have not got it yet (default 1 GiB), by the
-	// mean entry size. Lower: what they miss when they are away for long. Higher: room on the disk.
+	// UnshippedLogBytes limits the log that is kept for remote-write endpoints that have not
+	// received it yet (default 1 GiB). It is converted using the mean entry size. A higher value
+	// costs disk space and lets an endpoint be down for longer without missing samples.
 	UnshippedLogBytes int64
 
-	// SnapshotMaxRate bounds the bytes a second of its snapshots that this node sends to nodes which are too far
-	// behind for the log (default: no bound). Too low: such a node needs longer, and the log grows meanwhile. Too
-	// high: the transfer takes disk and network from writes and queries.
+	// SnapshotMaxRate limits the bytes per second at which this node sends snapshots to nodes that
+	// are too far behind to catch up from the log (default: no limit). A low value slows the
+	// catch-up, during which the log grows. A high value takes disk and network bandwidth from
+	// writes and queries.
 	SnapshotMaxRate int64
 
-	// MaxInFlightBytes bounds the entries being proposed on this node at once (default 64 MiB, and less on a small node: each is
-	// in memory several times, encoded for each of the other nodes and decoded).
+	// MaxInFlightBytes limits the total size of the proposals in flight on this node. The default
+	// is 64 MiB, or less on a node with little memory, because each entry is in memory several
+	// times: once encoded for each other node, and once decoded.
 	MaxInFlightBytes int64
-	// MaxStaleness: a node that has not been confirmed as fresh for longer is not ready (default 10 s).
+	// MaxStaleness is the Node.Staleness above which the node is not ready (default 10 s).
 	MaxStaleness time.Duration
 
 	// Settings returns the replicated settings as this node is configured, including Bucket and
@@ -99,25 +123,26 @@ type Config struct {
 	Settings func() entry.Settings
 	// Retention returns this node's vote for Node.AgreedRetention. nil keeps everything.
 	Retention func() Retention
-	// Now is the wall clock (default time.Now).
+	// Now returns the wall clock time (default time.Now).
 	Now func() time.Time
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// OnFatal is called at most once, on its own goroutine, when the process must exit: a failing or hung log
-	// disk, or a Raft state that only a restart leaves. Required.
+	// OnFatal is called at most once, on its own goroutine, when the process must exit. The causes
+	// include a failing or hung log disk and a Raft state that only a restart can fix. It is
+	// required.
 	OnFatal func(error)
 
 	Hooks Hooks
 }
 
-// withDefaults returns a checked copy.
+// withDefaults validates c and returns a copy with the defaults filled in.
 func (c Config) withDefaults() (Config, error) {
 	if c.Dir == "" {
 		return c, errors.New("no data directory")
 	}
 	if c.OnFatal == nil {
-		return c, errors.New("no OnFatal")
+		return c, errors.New("OnFatal is required")
 	}
 	if c.BootstrapExpect < 0 {
 		return c, fmt.Errorf("bootstrap-expect %d is negative", c.BootstrapExpect)
@@ -156,22 +181,26 @@ func (c Config) withDefaults() (Config, error) {
 	c.Hooks.CommitTimeout = cmp.Or(c.Hooks.CommitTimeout, commitTimeout)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if least := 2 * int64(c.LogSegmentBytes); c.LogStore == raftlog.WAL && c.MinFree > 0 && c.MinFree < least {
-		c.Logger.Warn("More room is left on the disk than was asked for: two segments of the Raft log", "min_free", least, "asked", c.MinFree)
+		c.Logger.Warn("Raising the minimum free disk space to two segments of the Raft log", "min_free", least, "asked", c.MinFree)
 		c.MinFree = least
 	}
 	return c, nil
 }
 
-// Hooks let tests stand between a node and its network and disk. The zero value is for everybody else.
+// Hooks let tests intercept a node's access to the network and the disk. Production code uses the
+// zero value.
 type Hooks struct {
 	Network wire.Network
-	// Room takes the place of durable.Room.
+	// Room replaces durable.Room, which returns the free and the total disk space.
 	Room func(dir string) (free, total int64, err error)
-	// LogFiles are those of the WAL. BeforeWrite runs before each write to the log, the term or the vote, with no lock held.
+	// LogFiles is the file system of the WAL. BeforeWrite runs before each write of the log, the
+	// term or the vote, with no lock held.
 	LogFiles    types.VFS
 	BeforeWrite func()
-	// CommitTimeout takes the place of commitTimeout: most work of an idle cluster are the messages that it causes.
+	// CommitTimeout overrides Raft's commit timeout. The messages that it triggers are most of the
+	// work of an idle cluster.
 	CommitTimeout time.Duration
-	// Snapshot runs before each of Raft's; its error is the result.
+	// Snapshot runs before each Raft snapshot. If it returns an error, the snapshot fails with that
+	// error.
 	Snapshot func() error
 }

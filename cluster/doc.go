@@ -1,42 +1,55 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cluster makes several processes behave as one Prometheus. It replicates the entries of package fsm
-// with Raft and knows nothing of their meaning, of HTTP or of PromQL.
+// Package cluster makes several processes behave as one Prometheus server. It replicates the entries
+// of package fsm with hashicorp/raft, and knows nothing about the HTTP API or PromQL. The entry point
+// is Node.
 //
-// # What lives on disk
+// docs/background/architecture.md describes writes, reads and membership changes. The rules for each
+// are documented with the code that enforces them: Node.Propose, Node.ReadIndex, bootstrapper and
+// membership.
 //
-// <Dir>/raft holds Raft's term and vote, its log, and the id of the node, for ever. <Dir>/snapshots-raft holds one directory per
-// snapshot: files that the FSM hard-links there, and a meta.json. State = newest good snapshot + the log after it. The log goes back
-// to the older of the two snapshots that are kept, so that a damaged one costs a longer replay and not the node.
+// # Files on disk
 //
-// docs/background/architecture.md tells how a write, a read and a change of the members go. The rules are beside the code that holds
-// them: Propose, ReadIndex, founder.run and membership.reconcile.
+// <Dir>/raft holds the Raft log, the current term and vote, and the permanent ID of the node.
+// <Dir>/snapshots-raft holds one directory per snapshot, with a meta.json and the files that the FSM
+// hard-links into it. At startup, the state is the newest intact snapshot plus the log after it. Two
+// snapshots are kept and the log reaches back to the older one, so a corrupt snapshot only costs a
+// longer replay.
 //
-// # The packages below
+// # Subpackages
 //
-//	wire       the one port between nodes: who has the cluster's key gets in
-//	gossip     finds nodes and their addresses
-//	identity   names nodes and clusters
-//	peers      what the nodes say of themselves, asked four times a second; clocks and the quorum
-//	raftlog    the log, term and vote on disk
-//	raftnet    Raft's messages
-//	machine    the state machine, as Raft drives it
-//	recovery   gives a node its vote back that has lost its log
-//	snapshots  Raft's snapshots, and how a node that is too far behind for the log gets what it lacks
-//	files      files from node to node
-//	survivor   makes a cluster of one from what a lost majority has left
-//	flow, diskspace  group and bound what a node asks for at once, and bound what it puts on its disk
+// Node is built on these packages:
 //
-// # Features
+//	wire       RPCs over the cluster port, authenticated with mutual TLS
+//	gossip     discovery of nodes and their addresses
+//	identity   node IDs and cluster IDs
+//	peers      polled reports of all members, quorum tracking and clock checks
+//	raftlog    the log and the stable store on disk
+//	raftnet    the Raft transport
+//	machine    the adapter between Raft and the FSM
+//	recovery   the safe rejoin of a node that has lost its log or its vote
+//	snapshots  the snapshot store and snapshot catch-up
+//	files      file transfers between nodes
+//	flow       batching and admission control for proposals and reads
+//	diskspace  monitoring of free disk space
 //
-// This package knows none of them: digest, imports, retention, scraping and rules register what they need between Open and
-// Start. Tell and Show let a node say something of itself; AddDuty and WhileLeading run on the leader; CheckEntries looks at an
-// entry before it is proposed; Calls and ServeFiles answer other nodes.
+// Package survivor implements forced recovery after a permanent loss of quorum.
 //
-// # Known faults of the libraries
+// # Extension points
 //
-// Each workaround stands beside the code that it protects and names the issue: raftnet/transport.go (raft#695, raft#612, futures
-// that Raft forgets), lead.go (raft#696), readindex.go (VerifyLeader), raftlog/guard.go (raft#503, #614), raftlog/sealed.go
-// (raft-wal's sealed tail), gossip/join.go (memberlist#222).
+// Features such as consistency checks, imports, retention, scraping and rules are built on top of
+// Node, and this package does not import them. They register their hooks between Open and Start:
+//
+//   - Node.PublishAttribute and Node.AddStatusField publish information about the node.
+//   - Node.AddDuty and Node.WhileLeading run code on the leader.
+//   - Node.CheckEntries validates entries before they are proposed.
+//   - Node.Calls, Node.HandlePeers and Node.ServeFiles serve requests from other nodes.
+//
+// # Workarounds for library bugs
+//
+// Each workaround is documented with the code that it protects and names the upstream issue. See
+// transferWatchdog (raft#696), readIndexer.leaderRound (VerifyLeader), and the packages raftnet
+// (raft#695, raft#612, futures that never complete), raftlog (raft#503, raft#614, raft-wal's sealed
+// tail) and gossip (memberlist#222).
 package cluster

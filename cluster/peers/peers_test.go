@@ -57,7 +57,7 @@ func (w *town) ask(i int, whom ...int) {
 	}
 	for _, j := range whom {
 		if j != i {
-			w.clocks[i].hear(w.names[j], w.clocks[j].Tell(), 0)
+			w.clocks[i].record(w.names[j], w.clocks[j].Tell(), 0)
 		}
 	}
 	w.clocks[i].Judge(others)
@@ -190,12 +190,12 @@ func TestClocksOfAnUnknownPair(t *testing.T) {
 func TestClocksThatAreStale(t *testing.T) {
 	w := newTown(t, 3)
 	w.off[1], w.off[2] = time.Hour, time.Hour
-	w.clocks[0].hear("b", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
-	w.clocks[0].hear("c", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
+	w.clocks[0].record("b", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
+	w.clocks[0].record("c", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
 	w.clocks[0].Judge(nil)
 	w.require(0, 0, false)
-	w.clocks[0].hear("b", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
-	w.clocks[0].hear("c", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
+	w.clocks[0].record("b", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
+	w.clocks[0].record("c", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
 	w.pass(16*time.Second, 1, 2)
 	w.ask(0)
 	w.require(0, 0, false)
@@ -207,18 +207,18 @@ func TestClockOnTheWay(t *testing.T) {
 	w := newTown(t, 2)
 	for range 3 {
 		w.real, w.mono[0] = w.real.Add(2*time.Second), w.mono[0]+2*time.Second
-		w.clocks[0].hear("b", Times{Wall: w.real.Add(-time.Second / 2).UnixMilli()}, time.Second)
-		require.Equal(t, w.real.UnixNano(), int64(w.clocks[0].heard["b"].wall+w.mono[0]))
+		w.clocks[0].record("b", Times{Wall: w.real.Add(-time.Second / 2).UnixMilli()}, time.Second)
+		require.Equal(t, w.real.UnixNano(), int64(w.clocks[0].readings["b"].wall+w.mono[0]))
 	}
 }
 
 func TestNewest(t *testing.T) {
 	for by, want := range map[time.Duration]struct{ sure, never, own time.Duration }{
 		0:                {MaxAhead, MaxAhead, MaxAhead},
-		2 * time.Hour:    {MaxAhead, MaxAhead + 2*time.Hour, clockOff},
-		-2 * time.Hour:   {MaxAhead - 2*time.Hour, MaxAhead, clockOff},
-		-time.Minute:     {MaxAhead - time.Minute, MaxAhead, clockOff},
-		20 * time.Second: {MaxAhead, MaxAhead + 20*time.Second, clockOff},
+		2 * time.Hour:    {MaxAhead, MaxAhead + 2*time.Hour, maxClockOffset},
+		-2 * time.Hour:   {MaxAhead - 2*time.Hour, MaxAhead, maxClockOffset},
+		-time.Minute:     {MaxAhead - time.Minute, MaxAhead, maxClockOffset},
+		20 * time.Second: {MaxAhead, MaxAhead + 20*time.Second, maxClockOffset},
 		-2 * time.Second: {MaxAhead - 2*time.Second, MaxAhead, MaxAhead - 2*time.Second},
 	} {
 		w := newTown(t, 3)
@@ -228,10 +228,10 @@ func TestNewest(t *testing.T) {
 		oldest, own := w.clocks[0].OwnTimes()
 		require.Equal(t, []time.Duration{want.sure, want.never, want.own},
 			[]time.Duration{sure.Sub(w.real), never.Sub(w.real), own.Sub(w.real)}, "clock off by %s", by)
-		if by.Abs() < clockOff {
+		if by.Abs() < maxClockOffset {
 			require.Zero(t, oldest)
 		} else {
-			require.Equal(t, -clockOff, oldest.Sub(w.real), "clock off by %s", by)
+			require.Equal(t, -maxClockOffset, oldest.Sub(w.real), "clock off by %s", by)
 		}
 	}
 }
@@ -245,8 +245,8 @@ func TestOwnTimesAfterAJump(t *testing.T) {
 	w.off[0] = 0
 	require.NoError(t, w.clocks[0].Err())
 	oldest, newest := w.clocks[0].OwnTimes()
-	require.Equal(t, []time.Duration{-clockOff, clockOff}, []time.Duration{oldest.Sub(w.real), newest.Sub(w.real)})
-	w.pass(clockTrail, 0, 1, 2)
+	require.Equal(t, []time.Duration{-maxClockOffset, maxClockOffset}, []time.Duration{oldest.Sub(w.real), newest.Sub(w.real)})
+	w.pass(clockProbation, 0, 1, 2)
 	oldest, newest = w.clocks[0].OwnTimes()
 	require.Zero(t, oldest)
 	require.Equal(t, MaxAhead, newest.Sub(w.real))
@@ -257,16 +257,16 @@ func TestQuorumWatch(t *testing.T) {
 	var w QuorumWatch
 	now := time.Now()
 	all, two, three := newQuorum(5, nil, nil), newQuorum(5, []string{"a", "b"}, nil), newQuorum(5, []string{"a"}, nil)
-	require.False(t, w.due(two, now))
-	require.False(t, w.due(all, now.Add(quorumPatience)))
-	require.False(t, w.due(all, now.Add(3*quorumPatience)))
-	require.False(t, w.due(two, now.Add(quorumPatience)))
-	now = now.Add(2 * quorumPatience)
-	require.True(t, w.due(two, now))
-	require.False(t, w.due(two, now.Add(time.Minute)))
-	require.True(t, w.due(two, now.Add(quorumRepeat)))
-	require.False(t, w.due(three, now.Add(quorumRepeat)))
-	require.True(t, w.due(three, now.Add(quorumRepeat+quorumPatience)))
+	require.False(t, w.warningDue(two, now))
+	require.False(t, w.warningDue(all, now.Add(missingVoterDelay)))
+	require.False(t, w.warningDue(all, now.Add(3*missingVoterDelay)))
+	require.False(t, w.warningDue(two, now.Add(missingVoterDelay)))
+	now = now.Add(2 * missingVoterDelay)
+	require.True(t, w.warningDue(two, now))
+	require.False(t, w.warningDue(two, now.Add(time.Minute)))
+	require.True(t, w.warningDue(two, now.Add(missingVoterRepeat)))
+	require.False(t, w.warningDue(three, now.Add(missingVoterRepeat)))
+	require.True(t, w.warningDue(three, now.Add(missingVoterRepeat+missingVoterDelay)))
 }
 
 func TestElections(t *testing.T) {
@@ -285,6 +285,6 @@ func TestElections(t *testing.T) {
 		e.Note(at, 10+term, "b")
 	}
 	all := e.List()
-	require.Len(t, all, keptElections)
-	require.Equal(t, Election{at, 1009, "b"}, all[keptElections-1])
+	require.Len(t, all, maxElections)
+	require.Equal(t, Election{at, 1009, "b"}, all[maxElections-1])
 }

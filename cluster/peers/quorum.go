@@ -12,64 +12,69 @@ import (
 )
 
 const (
-	// quorumPatience is how long a voter may be silent before the log tells: a restart takes less.
-	quorumPatience = 30 * time.Second
-	quorumRepeat   = time.Hour
+	// missingVoterDelay is how long a voter must be unavailable before a warning is logged. It is
+	// longer than a restart takes.
+	missingVoterDelay  = 30 * time.Second
+	missingVoterRepeat = time.Hour
 )
 
-// Quorum says how many failures the voters of a cluster can bear.
+// Quorum describes how many voters are available and how many more failures the cluster tolerates.
 type Quorum struct {
 	Voters    int `json:"voters"`
 	Reachable int `json:"reachable_voters"`
-	// FailureTolerance is how many more voters may fail while the others still can write; 0 also when they cannot now.
+	// FailureTolerance is the number of additional voters that can fail without a loss of quorum.
+	// It is also 0 if the quorum is already lost.
 	FailureTolerance int `json:"failure_tolerance"`
 
-	missing []string // voters that are not available
-	silent  []string // those of them that do not answer; the others have no vote now
+	missing     []string // Voters that are unreachable or unable to vote.
+	unreachable []string // The subset of missing that is unreachable.
 }
 
-func newQuorum(voters int, missing, silent []string) Quorum {
+func newQuorum(voters int, missing, unreachable []string) Quorum {
 	reachable := voters - len(missing)
-	return Quorum{voters, reachable, max(reachable-Majority(voters), 0), missing, silent}
+	return Quorum{voters, reachable, max(reachable-Majority(voters), 0), missing, unreachable}
 }
 
-// Majority is the least number of voters that decides.
+// Majority returns the quorum size for the given number of voters.
 func Majority(voters int) int { return voters/2 + 1 }
 
-// Quorum is what this node sees: the voters that have answered lately, this node included if it is one.
+// Quorum returns the quorum as this node sees it. A voter is available if it has responded recently
+// or is this node.
 func (t *Table) Quorum(voters []string, self string) Quorum {
-	var silent []string
+	var unreachable []string
 	for _, id := range voters {
 		if id != self && !t.Answers(id) {
-			silent = append(silent, id)
+			unreachable = append(unreachable, id)
 		}
 	}
-	return newQuorum(len(voters), silent, silent)
+	return newQuorum(len(voters), unreachable, unreachable)
 }
 
-// QuorumOf is what the members say themselves.
+// QuorumOf returns the quorum according to the members' own reports. A voter is available if it is
+// reachable and able to vote.
 func QuorumOf(members []Status) Quorum {
 	count := 0
-	var missing, silent []string
+	var missing, unreachable []string
 	for _, s := range members {
 		if !s.Voter {
 			continue
 		}
 		count++
 		if s.Role == RoleUnreachable {
-			silent = append(silent, s.ID)
+			unreachable = append(unreachable, s.ID)
 		}
 		if s.Role == RoleUnreachable || !s.Votes() {
 			missing = append(missing, s.ID)
 		}
 	}
-	return newQuorum(count, missing, silent)
+	return newQuorum(count, missing, unreachable)
 }
 
-// Lost tells that there is no majority.
+// Lost reports whether fewer than a majority of the voters are available.
 func (q Quorum) Lost() bool { return q.Reachable < Majority(q.Voters) }
 
-// Warning says what the next failure does and what to do about it, "" when all voters are there.
+// Warning describes the effect of the missing voters and the remedy. It returns "" if all voters
+// are available.
 func (q Quorum) Warning() string {
 	if len(q.missing) == 0 {
 		return ""
@@ -77,80 +82,52 @@ func (q Quorum) Warning() string {
 	s := fmt.Sprintf("%d of %d voters are available (not %s): ", q.Reachable, q.Voters, strings.Join(q.missing, ", "))
 	switch {
 	case q.Lost():
-		return s + fmt.Sprintf("nothing can be written until there are %d; start the others with their data; "+
-			"if that is lost for good, deucalion recover makes a cluster of one from what a node still has", Majority(q.Voters))
+		return s + fmt.Sprintf("no quorum, so nothing can be written until there are %d; start the other nodes with their data; "+
+			"if their data is permanently lost, deucalion recover creates a single-node cluster from the data of one node", Majority(q.Voters))
 	case q.FailureTolerance == 0:
-		s += "one more failure ends all writes"
+		s += "one more failure stops all writes"
 	default:
-		s += fmt.Sprintf("%d more may fail before writes end", q.FailureTolerance)
+		s += fmt.Sprintf("%d more can fail before writes stop", q.FailureTolerance)
 	}
-	if len(q.silent) > 0 {
-		s += "; start the missing nodes again, or remove those that are gone for good: deucalion remove-peer --id=" + q.silent[0]
+	if len(q.unreachable) > 0 {
+		s += "; restart the missing nodes, or remove those that are permanently lost: deucalion remove-peer --id=" + q.unreachable[0]
 	}
 	return s
 }
 
-// QuorumWatch tells the log when a majority is lost or back, and that of the leader also of single voters that are missing.
+// QuorumWatch logs when the quorum is lost or regained. On the leader, it also warns about
+// individual missing voters.
 type QuorumWatch struct {
-	Lost bool // no majority answered in the last round
+	Lost bool // Whether the last round of polls found no quorum.
 
-	missing string
-	next    time.Time // when to tell of them, or to tell again
+	missing     string
+	nextWarning time.Time // When to log the next warning about the missing voters.
 }
 
-// Look takes in what a round of questions has found.
-func (w *QuorumWatch) Look(q Quorum, leads bool, logger *slog.Logger) {
+// Look takes the result of a round of polls and logs any change.
+func (w *QuorumWatch) Look(q Quorum, isLeader bool, logger *slog.Logger) {
 	switch now := q.Lost(); {
 	case now && !w.Lost:
-		logger.Warn("Lost contact with the majority of the voters", "voters", q.Voters, "heard", q.Reachable)
+		logger.Warn("Lost contact with a quorum of the voters", "voters", q.Voters, "heard", q.Reachable)
 	case !now && w.Lost:
-		logger.Info("In contact with the majority of the voters", "voters", q.Voters, "heard", q.Reachable)
-	case leads && w.due(q, time.Now()):
+		logger.Info("In contact with a quorum of the voters", "voters", q.Voters, "heard", q.Reachable)
+	case isLeader && w.warningDue(q, time.Now()):
 		logger.Warn(q.Warning())
 	}
 	w.Lost = q.Lost()
 }
 
-// due tells whether the log should tell of missing voters now.
-func (w *QuorumWatch) due(q Quorum, now time.Time) bool {
+// warningDue reports whether a warning about missing voters should be logged now.
+func (w *QuorumWatch) warningDue(q Quorum, now time.Time) bool {
 	if missing := strings.Join(q.missing, " "); missing != w.missing {
-		w.missing, w.next = missing, now.Add(quorumPatience)
+		w.missing, w.nextWarning = missing, now.Add(missingVoterDelay)
 	}
-	if w.missing == "" || now.Before(w.next) {
+	if w.missing == "" || now.Before(w.nextWarning) {
 		return false
 	}
-	w.next = now.Add(quorumRepeat)
+	w.nextWarning = now.Add(missingVoterRepeat)
 	return true
 }
 
-// Missing tells whether the voter id is not available.
+// Missing reports whether the voter id is unavailable.
 func (q Quorum) Missing(id string) bool { return slices.Contains(q.missing, id) }
-
-// MayRepair: the others are there, have their votes and no trouble of their own, for a node that repairs itself may have
-// no vote meanwhile. Several that are damaged go one after the other: first those that damage has stopped, which take no
-// part as it is, then by their ids.
-func MayRepair(self string, members []Status) bool {
-	own := Status{ID: self}
-	if i := slices.IndexFunc(members, func(s Status) bool { return s.ID == self }); i >= 0 {
-		own = members[i]
-	}
-	for _, s := range members {
-		switch {
-		case s.ID == self:
-		case s.Role == RoleUnreachable || s.Recovering != "":
-			return false
-		case s.Err != "" && s.Damaged == "":
-			return false
-		case s.Damaged != "" && repairsBefore(s, own):
-			return false
-		}
-	}
-	return true
-}
-
-func repairsBefore(a, b Status) bool {
-	if stopped := a.Err != ""; stopped != (b.Err != "") {
-		return stopped
-	}
-	return a.ID < b.ID
-}

@@ -6,14 +6,11 @@ package peers
 import (
 	"encoding/json"
 	"errors"
-	"slices"
-	"sync"
-	"time"
 
 	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
-// Roles of a member.
+// Values of Status.Role.
 const (
 	RoleLeader      = "leader"
 	RoleFollower    = "follower"
@@ -21,31 +18,34 @@ const (
 	RoleUnreachable = "unreachable"
 )
 
-// Report is what a node tells the others of itself.
+// Report is a node's description of its own state, sent in response to a poll.
 type Report struct {
 	HTTPAddress string `json:"http_address"`
 	Version     string `json:"version"`
-	Level       uint32 `json:"level"` // of the log format that the node knows
+	Level       uint32 `json:"level"` // The highest log format level that the node supports.
 
 	Leader       bool     `json:"leader"`
 	Term         uint64   `json:"term"`
 	AppliedIndex uint64   `json:"applied_index"`
 	CommitIndex  uint64   `json:"commit_index"`
-	LastIndex    uint64   `json:"last_index"` // of the log
+	LastIndex    uint64   `json:"last_index"` // The last index in the node's log.
 	Voters       []string `json:"voters,omitempty"`
-	// Hears is the leader that the node is in contact with.
+	// Hears is the ID of the leader that the node has recently been in contact with, if any.
 	Hears string `json:"hears,omitempty"`
 
-	Recovering string `json:"recovering,omitempty"` // why the node has no vote
-	Disk       string `json:"disk,omitempty"`       // "low" or "critical"
-	Damaged    string `json:"damaged,omitempty"`    // what on the node's disk is not what was written
-	Err        string `json:"err,omitempty"`        // why the node takes no part
-	// ClockOffset is how many seconds the node's clock is ahead of the other nodes'; ClockOff tells that it is too much.
+	Recovering string `json:"recovering,omitempty"` // Why the node does not vote.
+	// "low", "critical", or empty if there is enough free space.
+	Disk    string `json:"disk,omitempty"`
+	Damaged string `json:"damaged,omitempty"` // Describes corrupt data on the node's disk.
+	Err     string `json:"err,omitempty"`     // Why the node has stopped taking part in Raft.
+	// ClockOffset is how many seconds the node's clock is ahead of the trusted time. ClockOff is
+	// true if the offset is too large. See Clock.
 	ClockOffset float64 `json:"clock_offset_seconds"`
 	ClockOff    bool    `json:"clock_off,omitempty"`
 
 	Times
-	// Told is what the features of the node tell, by name.
+	// Told holds the encoded node attributes and, if they were requested, the status fields. Read
+	// it through Attributes.
 	Told map[string]json.RawMessage `json:"told,omitempty"`
 
 	// The following fields are set by the Table that received the report.
@@ -54,7 +54,7 @@ type Report struct {
 	observer attribute.Observer
 }
 
-// Times are those of a node in Unix milliseconds, see Clock.Tell.
+// Times holds a node's wall clock time and trusted time in Unix milliseconds. See Clock.Tell.
 type Times struct {
 	Wall    int64 `json:"wall,omitempty"`
 	Trusted int64 `json:"trusted,omitempty"`
@@ -66,32 +66,33 @@ func (r Report) Attributes() attribute.Set {
 	return attribute.Set{Node: r.node, Values: r.Told, Stale: r.stale, Observer: r.observer}
 }
 
-// Unfit says why the node cannot lead, "" if it can.
+// Unfit returns the reason that the node cannot be the leader, or "" if it can.
 func (r *Report) Unfit() string {
 	switch {
 	case r.Err != "":
-		return "is broken: " + r.Err
+		return "has failed: " + r.Err
 	case r.Recovering != "":
-		return "has no vote: " + r.Recovering
+		return "cannot vote: " + r.Recovering
 	case r.Disk != "":
-		return "has too little room on its disk"
+		return "is low on disk space"
 	case r.ClockOff:
 		return "has a wrong clock"
 	}
 	return ""
 }
 
-// Votes tells whether the node, if it is a voter, can vote.
+// Votes reports whether the node is able to vote, assuming that it is a voter.
 func (r *Report) Votes() bool { return r.Err == "" && r.Recovering == "" }
 
-// Status is one member of the cluster, as it says itself; an unreachable one has only what others know.
+// Status describes one member of the cluster. For an unreachable member, Report holds only the
+// gossip metadata and the error of the poll.
 type Status struct {
 	ID      string `json:"id"`
 	Role    string `json:"role"`
 	Address string `json:"raft_address"`
-	Lag     uint64 `json:"lag"` // entries behind the highest commit index of all answers
+	Lag     uint64 `json:"lag"` // Entries behind the highest commit index of any member.
 	Voter   bool   `json:"voter"`
-	Alive   bool   `json:"alive"` // by gossip
+	Alive   bool   `json:"alive"` // Whether gossip considers the member alive.
 	Report
 }
 
@@ -103,63 +104,26 @@ func (s Status) Attributes() attribute.Set {
 	return set
 }
 
-// UnmarshalJSON reads what MarshalJSON has written. Told has all of it.
+// UnmarshalJSON is the inverse of MarshalJSON. It cannot distinguish attributes from the fixed
+// fields, so Told receives both.
 func (s *Status) UnmarshalJSON(b []byte) error {
 	type plain Status
 	return errors.Join(json.Unmarshal(b, (*plain)(s)), json.Unmarshal(b, &s.Told))
 }
 
-// MarshalJSON puts what the features tell beside the rest.
+// MarshalJSON encodes the attributes and status fields at the same level as the fixed fields, and
+// omits Times.
 func (s Status) MarshalJSON() ([]byte, error) {
 	type plain Status
-	told := s.Told
+	attributes := s.Told
 	s.Told, s.Times = nil, Times{}
 	b, err := json.Marshal(plain(s))
-	if err != nil || len(told) == 0 {
+	if err != nil || len(attributes) == 0 {
 		return b, err
 	}
-	more, err := json.Marshal(told)
+	more, err := json.Marshal(attributes)
 	if err != nil {
 		return nil, err
 	}
 	return append(append(b[:len(b)-1], ','), more[1:]...), nil
-}
-
-// keptElections bounds what a node remembers.
-const keptElections = 64
-
-// Election is a change of the leader, as one node saw it.
-type Election struct {
-	Time   time.Time `json:"time"`
-	Term   uint64    `json:"term"`
-	Leader string    `json:"leader"` // node id; "" when the node lost sight of the leader
-}
-
-// Elections are the newest that this node has seen since it started, oldest first. Goroutine-safe.
-type Elections struct {
-	mu   sync.Mutex // protects the following
-	seen []Election
-}
-
-// Note adds an election, unless it says what the one before does.
-func (e *Elections) Note(at time.Time, term uint64, leader string) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if n := len(e.seen); n > 0 {
-		last := e.seen[n-1]
-		if last.Leader == leader && (last.Term == term || leader == "") {
-			return
-		}
-	} else if leader == "" {
-		return // nothing is known yet
-	}
-	e.seen = append(e.seen, Election{Time: at.UTC(), Term: term, Leader: leader})
-	e.seen = e.seen[max(0, len(e.seen)-keptElections):]
-}
-
-// List returns them.
-func (e *Elections) List() []Election {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return slices.Clone(e.seen)
 }

@@ -1,11 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package peers is what a node knows of the others, and what follows from it.
+// Package peers tracks the state of the other nodes in the cluster.
 //
-// Each node asks all others four times a second how they are. A Table holds the newest answers, and everything else reads them
-// there: whether a majority is in reach (Quorum), whose clock is right (Clock), who has room, who could lead. Who needs to know
-// something as it is now asks again with Table.Ask.
+// Each node polls every member for a Report four times a second. A Table caches the latest reports,
+// and other components read them from there: whether a quorum is reachable (Quorum), whose clock is
+// wrong (Clock), which nodes have free disk space, and which could become the leader. A caller that
+// needs current information polls again with Table.Ask.
 package peers
 
 import (
@@ -22,76 +23,77 @@ import (
 )
 
 const (
-	// Every is the pause between two questions to a node.
+	// Every is the interval between two polls of a node.
 	Every = 250 * time.Millisecond
-	// Lost is how old the newest answer of a node may be. With a load balancer that asks for readiness four times a second, a
-	// node that is cut off is left out within 2 s.
+	// Lost is the age at which a node's latest report becomes stale. With a load balancer that
+	// probes readiness four times a second, a partitioned node is taken out of rotation within 2 s.
 	Lost = time.Second
-	// askTimeout bounds a question.
-	askTimeout = time.Second
+	// pollTimeout limits one poll.
+	pollTimeout = time.Second
 )
 
-// Question is what a node is asked.
+// Question is the request of a poll.
 type Question struct {
-	// All wants what features only show, too.
+	// All requests the node's status fields in addition to its attributes.
 	All bool `json:"all,omitempty"`
 }
 
-// Call is the name of the call that answers a Question with a Report.
+// Call is the name of the RPC that takes a Question and returns a Report.
 const Call = "report"
 
-// entry is what is known of a node.
-type entry struct {
-	answered time.Time // begin of the newest question that was answered, be it with an error
-	at       time.Time // begin of the newest one that brought a report; zero: none did
-	report   Report
-	asking   bool // a question of Round is under way
+// peerState is the result of the polls of one node. The times are those at which a poll started.
+type peerState struct {
+	respondedAt time.Time // The latest poll that got a response, even an error.
+	reportedAt  time.Time // The latest poll that returned a report, or zero.
+	report      Report
+	polling     bool // Whether a poll started by Round is in flight.
 }
 
-// Table has the newest report of each node. Goroutine-safe.
+// Table holds the latest report of each node. Safe for concurrent use.
 type Table struct {
 	calls    *wire.Calls
 	clock    *Clock
 	observer attribute.Observer // May be nil.
 
-	mu    sync.Mutex // protects the following
-	nodes map[string]entry
-	moved chan struct{} // closed and replaced when a node tells something else
+	mu      sync.Mutex // Protects the fields below.
+	nodes   map[string]peerState
+	changed chan struct{} // Closed and replaced to wake the callers of Changed.
 }
 
-// NewTable returns an empty one. It tells clock the times of the others.
+// NewTable returns an empty Table. It passes the times in the reports that it receives to clock.
 func NewTable(calls *wire.Calls, clock *Clock) *Table {
-	return &Table{calls: calls, clock: clock, nodes: make(map[string]entry), moved: make(chan struct{})}
+	return &Table{calls: calls, clock: clock, nodes: make(map[string]peerState), changed: make(chan struct{})}
 }
 
 // SetAttributeObserver makes o receive the errors from decoding the attributes in this table's
 // reports. It must be called before the first poll.
 func (t *Table) SetAttributeObserver(o attribute.Observer) { t.observer = o }
 
-// Round asks the nodes ids and does not wait for them. One that has not answered the last question gets no other. All calls end
-// with ctx; wg counts them.
+// Round polls the given nodes in the background, skipping any whose previous poll is still in
+// flight. The polls are added to wg and stop when ctx is done.
 func (t *Table) Round(ctx context.Context, wg *sync.WaitGroup, ids []string) {
 	for _, id := range ids {
-		if !t.setAsking(id, true) {
+		if !t.setPolling(id, true) {
 			wg.Go(func() {
-				defer t.setAsking(id, false)
+				defer t.setPolling(id, false)
 				_, _ = t.AskOne(ctx, Question{}, id)
 			})
 		}
 	}
 }
 
-// setAsking notes whether a question of Round is under way, and tells whether one was.
-func (t *Table) setAsking(id string, asking bool) (was bool) {
+// setPolling records whether a poll by Round is in flight and returns the previous value.
+func (t *Table) setPolling(id string, polling bool) (was bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.nodes[id]
-	was, e.asking = e.asking, asking
+	was, e.polling = e.polling, polling
 	t.nodes[id] = e
 	return was
 }
 
-// Ask asks nodes at once, for a second at most, and leaves out those that do not answer.
+// Ask polls the given nodes concurrently for at most a second. The result omits nodes that do not
+// respond.
 func (t *Table) Ask(ctx context.Context, ids ...string) map[string]Report {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -111,26 +113,26 @@ func (t *Table) Ask(ctx context.Context, ids ...string) map[string]Report {
 	return out
 }
 
-// AskOne asks one node, for a second at most.
+// AskOne polls one node for at most a second and caches its report.
 func (t *Table) AskOne(ctx context.Context, q Question, id string) (Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	start := time.Now()
 	r, err := wire.Ask[Report](ctx, t.calls, id, Call, q)
 	if err == nil {
 		r.node, r.observer = id, t.observer
-		t.clock.hear(id, r.Times, time.Since(start))
+		t.clock.record(id, r.Times, time.Since(start))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.nodes[id]
 	alive := err == nil || errors.Is(err, wire.ErrRemote) && !errors.Is(err, wire.ErrWrongNode)
-	if alive && start.After(e.answered) {
-		e.answered = start
+	if alive && start.After(e.respondedAt) {
+		e.respondedAt = start
 	}
-	if err == nil && start.After(e.at) {
-		changed := !maps.EqualFunc(e.report.Told, r.Told, slices.Equal[json.RawMessage]) || e.at.IsZero()
-		e.at, e.report = start, r
+	if err == nil && start.After(e.reportedAt) {
+		changed := !maps.EqualFunc(e.report.Told, r.Told, slices.Equal[json.RawMessage]) || e.reportedAt.IsZero()
+		e.reportedAt, e.report = start, r
 		if changed {
 			t.changeLocked()
 		}
@@ -139,14 +141,15 @@ func (t *Table) AskOne(ctx context.Context, q Question, id string) (Report, erro
 	return r, err
 }
 
-// Answers tells whether a node has answered lately.
+// Answers reports whether a node has responded within Lost, even if with an error.
 func (t *Table) Answers(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Since(t.nodes[id].answered) <= Lost
+	return time.Since(t.nodes[id].respondedAt) <= Lost
 }
 
-// Get returns the newest report of a node, and whether it is not older than Lost. Not to be changed.
+// Get returns the latest report of a node and reports whether it is at most Lost old. The caller
+// must not modify the report.
 func (t *Table) Get(id string) (r Report, fresh bool) { return t.Within(id, Lost) }
 
 // Within returns the newest report of a node and reports whether it is at most maxAge old. The
@@ -156,11 +159,11 @@ func (t *Table) Within(id string, maxAge time.Duration) (r Report, ok bool) {
 	defer t.mu.Unlock()
 	e := t.nodes[id]
 	r = e.report
-	r.stale = time.Since(e.at) > maxAge
+	r.stale = time.Since(e.reportedAt) > maxAge
 	return r, !r.stale
 }
 
-// Fresh returns the reports of those nodes that have answered lately.
+// Fresh returns the reports of the given nodes that are at most Lost old.
 func (t *Table) Fresh(ids []string) map[string]Report {
 	out := make(map[string]Report)
 	for _, id := range ids {
@@ -171,7 +174,7 @@ func (t *Table) Fresh(ids []string) map[string]Report {
 	return out
 }
 
-// Change tells those who wait for Changed that a node has come or gone.
+// Change wakes the callers of Changed. It is called when a node joins or leaves.
 func (t *Table) Change() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -179,13 +182,14 @@ func (t *Table) Change() {
 }
 
 func (t *Table) changeLocked() {
-	close(t.moved)
-	t.moved = make(chan struct{})
+	close(t.changed)
+	t.changed = make(chan struct{})
 }
 
-// Changed returns a channel that is closed when a node comes, goes, or tells something else after this call.
+// Changed returns a channel that is closed the next time that a node joins, leaves or changes one
+// of its attributes.
 func (t *Table) Changed() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.moved
+	return t.changed
 }

@@ -1,0 +1,50 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// maxElections limits the length of the election history.
+const maxElections = 64
+
+// Election is a leader change as observed by one node.
+type Election struct {
+	Time   time.Time `json:"time"`
+	Term   uint64    `json:"term"`
+	Leader string    `json:"leader"` // A node ID, or "" if the node lost contact with the leader.
+}
+
+// Elections is the history of the latest leader changes that this node has seen since it started.
+// Safe for concurrent use.
+type Elections struct {
+	mu   sync.Mutex // Protects seen.
+	seen []Election
+}
+
+// Note records an election unless it repeats the previous one.
+func (e *Elections) Note(at time.Time, term uint64, leader string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if n := len(e.seen); n > 0 {
+		last := e.seen[n-1]
+		if last.Leader == leader && (last.Term == term || leader == "") {
+			return
+		}
+	} else if leader == "" {
+		return // The node has not seen a leader yet.
+	}
+	e.seen = append(e.seen, Election{Time: at.UTC(), Term: term, Leader: leader})
+	e.seen = e.seen[max(0, len(e.seen)-maxElections):]
+}
+
+// List returns a copy of the history, oldest first.
+func (e *Elections) List() []Election {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Clone(e.seen)
+}
