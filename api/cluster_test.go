@@ -20,27 +20,31 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// node is an api.Cluster of one. Its failures are switched on by hand.
+// node is a single-node api.Cluster. Tests inject failures with Set.
 type node struct {
 	*solo.Node
 
-	mu    sync.Mutex // protects the following
+	mu    sync.Mutex // Protects the fields below.
 	state state
-	asked http.Handler // by AskPeer
+	asked http.Handler // Registered by HandlePeers and called by AskPeer.
 }
 
-// state is how the node behaves.
+// state controls the behavior of a node.
 type state struct {
 	ProposeErr, ReadIndexErr, ReadyErr, AwaitErr, DigestErr, ImportErr, MembershipErr error
-	ImportIndex                                                                       uint64 // of the report of an import; 0: none
-	Staleness                                                                         time.Duration
-	ClockOffset                                                                       time.Duration // of the wall clock
-	Away                                                                              []string      // of AwaitAll
-	NoLeader                                                                          bool
-	Panic                                                                             bool // of Nodes
+	// The index in the report that Import returns.
+	ImportIndex uint64
+	Staleness   time.Duration
+	// How far the wall clock is from the trusted time.
+	ClockOffset time.Duration
+	// The IDs of unreachable members.
+	Away     []string
+	NoLeader bool
+	// Makes Nodes panic.
+	Panic bool
 }
 
-// Set changes how the node behaves.
+// Set replaces the state of the node.
 func (n *node) Set(s state) {
 	n.Fail(s.ProposeErr)
 	n.mu.Lock()
@@ -54,25 +58,25 @@ func (n *node) now() state {
 	return n.state
 }
 
-// ReadIndex is the newest index.
+// ReadIndex returns the latest index and state.ReadIndexErr.
 func (n *node) ReadIndex(ctx context.Context) (uint64, error) {
 	index, err := n.Node.ReadIndex(ctx)
 	return index, errors.Join(err, n.now().ReadIndexErr)
 }
 
-// Staleness is state.Staleness.
+// Staleness returns state.Staleness.
 func (n *node) Staleness() time.Duration { return n.now().Staleness }
 
-// Newest knows two clocks, state.ClockOffset apart.
+// Newest returns bounds that are state.ClockOffset apart.
 func (n *node) Newest() (sure, never time.Time) {
 	by, now := n.now().ClockOffset, time.Now().Add(peers.MaxAhead)
 	return now.Add(min(by, 0)), now.Add(max(by, 0))
 }
 
-// Ready is state.ReadyErr.
+// Ready returns state.ReadyErr.
 func (n *node) Ready() error { return n.now().ReadyErr }
 
-// Leader is this node, unless state.NoLeader.
+// Leader returns this node, unless state.NoLeader is set.
 func (n *node) Leader() (string, bool) {
 	if n.now().NoLeader {
 		return "", false
@@ -80,7 +84,7 @@ func (n *node) Leader() (string, bool) {
 	return n.ID(), true
 }
 
-// Nodes is this node, and those that are away.
+// Nodes returns this node and the members in state.Away.
 func (n *node) Nodes(context.Context) []peers.Status {
 	if n.now().Panic {
 		panic("on request")
@@ -107,7 +111,7 @@ func (n *node) AwaitAll(ctx context.Context, index uint64, task string) (away []
 	return s.Away, n.FSM.WaitTask(ctx, task)
 }
 
-// Digest is equal, for there is one node.
+// Digest runs a consistency check, whose result is always equal because there is one node.
 func (n *node) Digest(ctx context.Context, ranges []entry.TimeRange) (*digest.Report, error) {
 	if err := n.now().DigestErr; err != nil {
 		return nil, err
@@ -122,17 +126,17 @@ func (n *node) Digest(ctx context.Context, ranges []entry.TimeRange) (*digest.Re
 	}, err
 }
 
-// Members is this node.
+// Members returns this node.
 func (n *node) Members() []cluster.Member { return []cluster.Member{{ID: n.ID()}} }
 
-// HandlePeers keeps h for AskPeer.
+// HandlePeers stores h for AskPeer.
 func (n *node) HandlePeers(_ string, h http.Handler) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.asked = h
 }
 
-// AskPeer asks the handler itself. Other nodes do not answer.
+// AskPeer calls the stored handler directly. Requests to other nodes fail.
 func (n *node) AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
 	if id != n.ID() {
 		return nil, errors.New("no answer")
@@ -149,10 +153,10 @@ func (n *node) AskPeer(ctx context.Context, id, method, uri string, header http.
 	return w.Result(), nil
 }
 
-// TransferLeadership changes nothing.
+// TransferLeadership only returns state.MembershipErr.
 func (n *node) TransferLeadership(context.Context, string) error { return n.now().MembershipErr }
 
-// RemovePeer removes nobody, at index 7.
+// RemovePeer reports a removal at index 7 without changing anything.
 func (n *node) RemovePeer(context.Context, string) (*cluster.Removal, error) {
 	if err := n.now().MembershipErr; err != nil {
 		return nil, err
@@ -160,7 +164,7 @@ func (n *node) RemovePeer(context.Context, string) (*cluster.Removal, error) {
 	return &cluster.Removal{Index: 7, Voters: []string{n.ID()}, Running: true}, nil
 }
 
-// Import takes any body, and says how many bytes it had.
+// Import accepts any body and reports its size in bytes as the number of samples.
 func (n *node) Import(_ context.Context, tarball io.Reader) (*imports.Report, error) {
 	size, err := io.Copy(io.Discard, tarball)
 	if err != nil {

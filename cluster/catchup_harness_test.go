@@ -27,22 +27,22 @@ import (
 )
 
 const (
-	partMillis = int64(2 * time.Hour / time.Millisecond)
-	seriesEach = 10
-	pointsEach = 600 // per series in a part: about 60 kB
+	partitionMillis = int64(2 * time.Hour / time.Millisecond)
+	fillSeries      = 10
+	fillSamples     = 600 // Samples per series and partition. A partition is about 60 kB.
 )
 
-// fill writes part after part of two hours of data, which become blocks.
+// fill writes the two-hour partitions [from, to), which become blocks.
 func (n *testNode) fill(from, to int) {
 	n.t.Helper()
 	for part := from; part < to; part++ {
 		rng := rand.New(rand.NewPCG(uint64(part), 0))
-		for lo := int64(0); lo < pointsEach; lo += 100 {
+		for lo := int64(0); lo < fillSamples; lo += 100 {
 			b := n.fsm.NewBatch()
-			for s := range seriesEach {
+			for s := range fillSeries {
 				b.Series(labels.FromStrings("__name__", "fill", "s", fmt.Sprint(s)))
 				for i := lo; i < lo+100; i++ {
-					b.Add(storage.Sample{T: (int64(part)+1)*partMillis + i*partMillis/pointsEach, V: rng.Float64()})
+					b.Add(storage.Sample{T: (int64(part)+1)*partitionMillis + i*partitionMillis/fillSamples, V: rng.Float64()})
 				}
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -54,8 +54,8 @@ func (n *testNode) fill(from, to int) {
 	}
 }
 
-// age makes the log longer than what a snapshot leaves of it.
-func (n *testNode) age() {
+// padLog appends more entries than a snapshot leaves as trailing log.
+func (n *testNode) padLog() {
 	n.t.Helper()
 	var g errgroup.Group
 	for range 16 {
@@ -74,7 +74,7 @@ func (n *testNode) age() {
 	require.NoError(n.t, g.Wait())
 }
 
-// content is a hash of all samples that this node holds.
+// content returns the number and a hash of the samples from fill in the node's local state.
 func (n *testNode) content() string {
 	n.t.Helper()
 	q, err := n.fsm.Querier(math.MinInt64, math.MaxInt64)
@@ -98,16 +98,17 @@ func (n *testNode) content() string {
 	return fmt.Sprintf("%d samples, %x", samples, h.Sum64())
 }
 
-// lagging is a cluster of three of which one misses the end of the log, which the others no longer have.
+// lagging is a three-node cluster in which one node needs entries that the others have truncated.
 type lagging struct {
-	nodes          []*testNode
-	leader, other  *testNode
-	behind         *testNode
-	total, missing int // parts written, and missed
+	nodes         []*testNode
+	leader, other *testNode
+	behind        *testNode
+	// The number of partitions written in total, and of those that behind has missed.
+	total, missing int
 }
 
-// newEven is one in which all nodes still have the same, and a snapshot of it.
-func newEven(t *sim, change func(*cluster.Config)) *lagging {
+// newInSync returns a cluster in which all nodes still have the same data and a snapshot of it.
+func newInSync(t *sim, change func(*cluster.Config)) *lagging {
 	t.Helper()
 	l := &lagging{total: 12, missing: 2}
 	for i := range 3 {
@@ -124,7 +125,7 @@ func newEven(t *sim, change func(*cluster.Config)) *lagging {
 		}
 		l.nodes = append(l.nodes, startNodeWith(t, cfg, 0, storage.Options{MaxBlockSpan: 2 * time.Hour}, p))
 	}
-	// It, too, finds the others when it comes back with nothing.
+	// Let the first node find the others too, in case it restarts with an empty directory.
 	l.nodes[0].cfg.Peers = []string{l.nodes[1].Address(), l.nodes[2].Address()}
 	for _, n := range l.nodes {
 		n.waitReady()
@@ -133,51 +134,53 @@ func newEven(t *sim, change func(*cluster.Config)) *lagging {
 	l.leader, rest = leaderOf(t, l.nodes)
 	l.behind, l.other = rest[0], rest[1]
 	l.leader.fill(0, l.total-l.missing)
-	l.even(l.total - l.missing)
+	l.waitInSync(l.total - l.missing)
 	for _, n := range l.nodes {
 		require.NoError(t, n.Snapshot(t.Context()))
 	}
 	return l
 }
 
-// even waits until all nodes have all that was written.
-func (l *lagging) even(parts int) {
-	want := fmt.Sprintf("%d samples, ", parts*seriesEach*pointsEach)
+// waitInSync waits until all nodes have the given number of partitions.
+func (l *lagging) waitInSync(parts int) {
+	want := fmt.Sprintf("%d samples, ", parts*fillSeries*fillSamples)
 	for _, n := range l.nodes {
 		n.eventually(want, func() bool { return strings.HasPrefix(n.content(), want) })
 	}
 }
 
-// newLagging is a cluster in which one node, that is down, is too far behind for the log.
+// newLagging returns a cluster in which one node is down and too far behind to catch up from the
+// log.
 func newLagging(t *sim, change func(*cluster.Config)) *lagging {
 	t.Helper()
-	l := newEven(t, change)
+	l := newInSync(t, change)
 	l.behind.crash()
-	l.goOn(t)
+	l.advance(t)
 	return l
 }
 
-// goOn makes two snapshots: then nobody has the log any more back to where the node that is behind is.
-func (l *lagging) goOn(t testing.TB) {
+// advance writes the remaining partitions and takes two snapshots, so that no log reaches back to
+// the position of the lagging node.
+func (l *lagging) advance(t testing.TB) {
 	t.Helper()
 	for i := l.total - l.missing; i < l.total; i++ {
 		l.leader.fill(i, i+1)
 		require.NoError(t, l.leader.Snapshot(t.Context()))
-		l.leader.age()
+		l.leader.padLog()
 		require.NoError(t, l.other.Snapshot(t.Context()))
 	}
-	// A busy machine may have had another election.
+	// A busy machine may have caused another election.
 	led := l.leader
 	l.leader, _ = leaderOf(t, []*testNode{l.leader, l.other})
-	if l.leader != led { // the newer snapshot is that of the one that does not lead
+	if l.leader != led { // Make sure that the follower has the newer snapshot.
 		l.other = led
-		l.leader.age()
+		l.leader.padLog()
 		require.NoError(t, l.other.Snapshot(t.Context()))
 	}
 }
 
-// newest is the newest snapshot on this node's disk.
-func (n *testNode) newest() (dir string, newest snapshot.Manifest) {
+// newestSnapshot returns the directory and the manifest of the node's newest snapshot.
+func (n *testNode) newestSnapshot() (dir string, newest snapshot.Manifest) {
 	n.t.Helper()
 	for _, d := range n.snapshotDirs() {
 		m, err := snapshot.ReadManifest(d)
@@ -189,37 +192,38 @@ func (n *testNode) newest() (dir string, newest snapshot.Manifest) {
 	return dir, newest
 }
 
-// offered is the size of what this node would offer as the leader.
+// offered returns the size of the snapshot that the node would offer as the leader.
 func (n *testNode) offered() int64 {
 	n.t.Helper()
-	_, m := n.newest()
+	_, m := n.newestSnapshot()
 	return m.Bytes()
 }
 
 func (n *testNode) eventually(what string, f func() bool) {
 	n.t.Helper()
-	require.Eventually(n.t, f, time.Minute, 50*time.Millisecond, "%s: %s", n.ID(), what)
+	require.Eventually(n.t, f, time.Minute, 50*time.Millisecond, "%s: timed out waiting for condition: %s", n.ID(), what)
 }
 
-// caughtUp waits until the node that was behind has everything, by a snapshot, and holds it against the leader.
-func (l *lagging) caughtUp(t testing.TB) {
+// requireCaughtUp waits until the lagging node has caught up from a snapshot, and compares its data
+// with the leader's.
+func (l *lagging) requireCaughtUp(t testing.TB) {
 	t.Helper()
 	n := l.behind
 	n.eventually("ready", func() bool { return n.Ready() == nil })
 	leader, _ := leaderOf(t, l.nodes)
-	n.eventually("the same content", func() bool { return n.content() == leader.content() })
-	require.Positive(t, n.metric("deucalion_raft_snapshot_installs_total"), "it came by snapshot")
-	n.eventually("staging is removed", func() bool {
-		_, err := os.Stat(n.incoming())
+	n.eventually("the node has the leader's data", func() bool { return n.content() == leader.content() })
+	require.Positive(t, n.metric("deucalion_raft_snapshot_installs_total"), "the node must have installed a snapshot")
+	n.eventually("the staging directory is removed", func() bool {
+		_, err := os.Stat(n.stagingDir())
 		return os.IsNotExist(err)
 	})
 	require.Zero(t, n.metric("deucalion_raft_catchup_active"))
-	dir, m := n.newest()
+	dir, m := n.newestSnapshot()
 	require.NoError(t, snapshot.Verifier(true)(dir))
 	require.NotZero(t, m.Index)
 }
 
-func (n *testNode) incoming() string { return filepath.Join(n.cfg.Dir, "snapshots-raft", "incoming") }
+func (n *testNode) stagingDir() string { return filepath.Join(n.cfg.Dir, "snapshots-raft", "incoming") }
 
 func (n *testNode) snapshotDirs() []string {
 	dirs, err := filepath.Glob(filepath.Join(n.cfg.Dir, "snapshots-raft", "*-*-*", "data"))
@@ -233,7 +237,7 @@ func (n *testNode) fetched() int64 {
 
 func (n *testNode) kept() int64 { return int64(n.metric("deucalion_raft_catchup_kept_bytes_total")) }
 
-// wipe forgets everything but who the node is.
+// wipe deletes the data directory of a stopped node. The configured node ID stays the same.
 func (n *testNode) wipe() {
 	n.t.Helper()
 	require.True(n.t, n.down)

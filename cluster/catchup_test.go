@@ -19,15 +19,16 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
-func TestCatchUpFetchesOnlyWhatIsMissing(t *testing.T) {
+func TestCatchUpFetchesOnlyMissingFiles(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, nil)
 		n, total := l.behind, l.leader.offered()
 		n.start()
-		l.caughtUp(t)
+		l.requireCaughtUp(t)
 		t.Logf("offered %d bytes, fetched %d, kept %d", total, n.fetched(), n.kept())
 		require.Less(t, n.fetched(), total/3)
 		require.Greater(t, n.kept(), total/2)
@@ -37,7 +38,7 @@ func TestCatchUpFetchesOnlyWhatIsMissing(t *testing.T) {
 		}
 		require.Equal(t, float64(n.fetched()), sent)
 
-		// And it goes on as one of three: with its own snapshot, after a crash.
+		// The node keeps working: it takes its own snapshot and recovers from it after a crash.
 		n.fill(l.total, l.total+1)
 		require.NoError(t, n.Snapshot(t.Context()))
 		n.crash()
@@ -56,10 +57,10 @@ func TestCatchUpOfAWipedNode(t *testing.T) {
 				n, total := l.behind, l.leader.offered()
 				n.wipe()
 				n.start()
-				l.caughtUp(t)
+				l.requireCaughtUp(t)
 				require.Equal(t, total, n.fetched())
 				require.Zero(t, n.kept())
-				n.fill(l.total, l.total+1) // into a log that does not begin at 1
+				n.fill(l.total, l.total+1) // Append to a log that does not start at index 1.
 				n.crash()
 				n.start()
 				n.waitReady()
@@ -69,7 +70,7 @@ func TestCatchUpOfAWipedNode(t *testing.T) {
 	}
 }
 
-// A connection that breaks in the middle of a file goes on where it was.
+// A download that is interrupted in the middle of a file resumes at that offset.
 func TestCatchUpResumes(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, nil)
@@ -77,10 +78,10 @@ func TestCatchUpResumes(t *testing.T) {
 		n.wipe()
 		l.leader.proxy.limit.Store(20_000)
 		n.start()
-		l.caughtUp(t)
+		l.requireCaughtUp(t)
 		require.Greater(t, l.leader.proxy.cuts.Load(), int64(5))
 		require.GreaterOrEqual(t, n.metric("deucalion_raft_catchup_failures_total"), 5.0)
-		require.Equal(t, total, n.fetched(), "no byte is fetched twice")
+		require.Equal(t, total, n.fetched(), "no byte may be fetched twice")
 		require.Positive(t, n.metric("deucalion_raft_catchup_seconds"))
 	})
 }
@@ -92,44 +93,45 @@ func TestCatchUpResumesAfterACrash(t *testing.T) {
 		n.wipe()
 		n.start()
 		var st *snapshots.Progress
-		n.eventually("half is there", func() bool {
+		n.eventually("half of the snapshot is fetched", func() bool {
 			st = n.CatchUp()
-			leader, _ := n.Leader() // who has been offering in vain for longer than a heartbeat timeout
+			// By now, the leader's offers have been failing for longer than a heartbeat timeout.
+			leader, _ := n.Leader()
 			return st != nil && st.FetchBytes > 0 && st.FetchedBytes > st.FetchBytes/2 && leader == l.leader.ID()
 		})
 		require.Equal(t, total, st.FetchBytes)
 		require.Equal(t, l.leader.ID(), st.Source)
 		require.NotEmpty(t, st.Started)
 		for _, s := range l.other.Nodes(t.Context()) {
-			require.Equal(t, s.ID == n.ID(), s.Told["catch_up"] != nil, "every node tells who is catching up: %+v", s)
+			require.Equal(t, s.ID == n.ID(), attribute.NewField[snapshots.Progress]("catch_up").Get(s).State == attribute.Present, "only the lagging node may report a catch-up: %+v", s)
 		}
 		require.Error(t, n.Ready())
 		n.crash()
 		first := n.fetched()
 		n.start()
-		l.caughtUp(t)
-		require.Equal(t, total, first+n.fetched(), "no byte is fetched twice")
+		l.requireCaughtUp(t)
+		require.Equal(t, total, first+n.fetched(), "no byte may be fetched twice")
 	})
 }
 
-// What a process has fetched to the end and not installed is the base of the next one, which needs no more.
-func TestCatchUpInstallsWhatAnEarlierProcessHasFetched(t *testing.T) {
+// A snapshot that was fully fetched but not installed before a crash is reused after the restart.
+func TestCatchUpReusesDownloadAfterRestart(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, func(c *cluster.Config) { c.SnapshotMaxRate = 300_000 })
 		n, total := l.behind, l.leader.offered()
 		n.wipe()
 		n.start()
-		n.eventually("it has begun", func() bool { return n.fetched() > 0 })
-		n.proxy.block() // no more offers
-		n.eventually("all is here", func() bool {
-			whole, err := filepath.Glob(filepath.Join(n.incoming(), "*", "data"))
+		n.eventually("the download starts", func() bool { return n.fetched() > 0 })
+		n.proxy.block() // Keep the leader from offering the snapshot again.
+		n.eventually("the download completes", func() bool {
+			whole, err := filepath.Glob(filepath.Join(n.stagingDir(), "*", "data"))
 			return err == nil && len(whole) == 1
 		})
 		require.Equal(t, total, n.fetched())
 		require.Zero(t, n.metric("deucalion_raft_snapshot_installs_total"))
 		n.crash()
 		n.start()
-		l.caughtUp(t)
+		l.requireCaughtUp(t)
 		require.Zero(t, n.fetched())
 		require.Positive(t, n.kept())
 	})
@@ -143,48 +145,49 @@ func flipBit(t testing.TB, name string) {
 	require.NoError(t, os.WriteFile(name, b, 0o644))
 }
 
-// chunkFiles lists the chunk segments of the newest snapshot.
+// chunkFiles returns the chunk segment files of the newest snapshot.
 func (n *testNode) chunkFiles() []string {
 	n.t.Helper()
-	dir, _ := n.newest()
+	dir, _ := n.newestSnapshot()
 	files, err := filepath.Glob(filepath.Join(dir, "blocks", "*", "chunks", "*"))
 	require.NoError(n.t, err)
 	require.NotEmpty(n.t, files)
 	return files
 }
 
-// A node that was cut off, and has applied more than is in its snapshot, keeps all of that.
-func TestCatchUpOfANodeThatWasCutOff(t *testing.T) {
+// A partitioned node reuses everything that it has applied, including entries after its last
+// snapshot.
+func TestCatchUpAfterPartition(t *testing.T) {
 	simulate(t, func(t *sim) {
-		l := newEven(t, func(c *cluster.Config) { c.SnapshotMaxRate = 100_000 })
+		l := newInSync(t, func(c *cluster.Config) { c.SnapshotMaxRate = 100_000 })
 		n := l.behind
 		last := l.total - l.missing
 		l.leader.fill(last, last+1)
-		l.even(last + 1)
-		_, snapshot := n.newest()
+		l.waitInSync(last + 1)
+		_, snapshot := n.newestSnapshot()
 		applied, _ := n.fsm.Applied()
 		require.Greater(t, applied, snapshot.Index)
 		n.proxy.block()
 		l.total++
-		l.goOn(t)
+		l.advance(t)
 		total := l.leader.offered()
-		n.proxy.to(n.ListenAddress())
+		n.proxy.forwardTo(n.ListenAddress())
 		var from uint64
-		n.eventually("it knows from where", func() bool {
+		n.eventually("the catch-up reports its base index", func() bool {
 			if st := n.CatchUp(); st != nil {
 				from = st.FromIndex
 			}
 			return from > 0
 		})
 		require.GreaterOrEqual(t, from, applied)
-		l.caughtUp(t)
+		l.requireCaughtUp(t)
 		t.Logf("offered %d bytes, fetched %d, kept %d", total, n.fetched(), n.kept())
 		require.Less(t, n.fetched(), total/3)
 	})
 }
 
-// A file that is damaged on the source's disk is never installed.
-func TestCatchUpRefusesWhatHasRottedAtTheSource(t *testing.T) {
+// A file that is corrupt on the source's disk is never installed.
+func TestCatchUpRejectsCorruptSourceFile(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, nil)
 		n := l.behind
@@ -192,32 +195,33 @@ func TestCatchUpRefusesWhatHasRottedAtTheSource(t *testing.T) {
 		files := l.leader.chunkFiles()
 		flipBit(t, files[0])
 		n.start()
-		n.eventually("given up", func() bool { return n.metric("deucalion_raft_catchup_completed_total") >= 1 })
+		n.eventually("the first download finishes", func() bool { return n.metric("deucalion_raft_catchup_completed_total") >= 1 })
 		require.Zero(t, n.metric("deucalion_raft_snapshot_installs_total"))
 		before, offered := n.fetched(), l.leader.snapshotDirs()
 		flipBit(t, files[0])
-		l.caughtUp(t)
+		l.requireCaughtUp(t)
 		require.Less(t, n.fetched()-before, 2*l.leader.offered())
 		if leader, _ := leaderOf(t, l.nodes); leader.ID() == l.leader.ID() && slices.Equal(offered, l.leader.snapshotDirs()) {
-			// The offer was the same one all the time, no rival was elected meanwhile.
-			require.Less(t, n.fetched()-before, l.leader.offered()+1, "what was right is kept")
+			// There was no election, so the same snapshot was offered throughout.
+			require.Less(t, n.fetched()-before, l.leader.offered()+1, "intact files must not be fetched again")
 		}
 	})
 }
 
-// A fetch goes on when the leader changes, and its result is the base for the new leader's snapshot.
+// A download continues across a leader change, and its files are reused for the new leader's
+// snapshot.
 func TestCatchUpSurvivesANewLeader(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, func(c *cluster.Config) { c.SnapshotMaxRate = 300_000 })
 		n, total := l.behind, l.leader.offered()
 		n.wipe()
 		n.start()
-		n.eventually("a third is there", func() bool {
+		n.eventually("a third of the snapshot is fetched", func() bool {
 			st := n.CatchUp()
 			return st != nil && st.FetchBytes > 0 && st.FetchedBytes > st.FetchBytes/3
 		})
 		l.leader.transfer("")
-		l.caughtUp(t)
+		l.requireCaughtUp(t)
 		leader, _ := leaderOf(t, l.nodes)
 		require.NotEqual(t, l.leader.ID(), leader.ID())
 		t.Logf("offered %d bytes, fetched %d", total, n.fetched())
@@ -225,8 +229,9 @@ func TestCatchUpSurvivesANewLeader(t *testing.T) {
 	})
 }
 
-// A source that dies is replaced by the next leader. Of the two nodes that are left only that one may vote: if it loses its
-// lease, on a busy machine, nobody leads any more. That proves nothing either way, and another cluster must show it.
+// If the source of a download dies, the next leader takes its place. Only one of the two remaining
+// nodes can vote, so the cluster stays leaderless if that node loses its lease on a busy machine.
+// Such a run proves nothing, and the test retries with a new cluster.
 func TestCatchUpWithoutItsSource(t *testing.T) {
 	simulate(t, func(t *sim) {
 		for range 3 {
@@ -234,25 +239,25 @@ func TestCatchUpWithoutItsSource(t *testing.T) {
 				return
 			}
 		}
-		t.Fatal("there was no leader after the source had died, three times")
+		t.Fatal("in all three attempts, there was no leader after the source died")
 	})
 }
 
-// catchesUpWithoutItsSource is false if nobody led long enough.
+// catchesUpWithoutItsSource runs one attempt. It returns false if no leader lasted long enough.
 func catchesUpWithoutItsSource(t *sim) bool {
 	l := newLagging(t, func(c *cluster.Config) { c.SnapshotMaxRate = 300_000 })
 	n := l.behind
 	n.wipe()
 	n.start()
-	n.eventually("it has begun", func() bool { st := n.CatchUp(); return st != nil && st.FetchedBytes > 0 })
+	n.eventually("the download starts", func() bool { st := n.CatchUp(); return st != nil && st.FetchedBytes > 0 })
 	source := n.CatchUp().Source
 	require.Equal(t, l.leader.ID(), source)
-	// The wiped node has no vote, so the lead must be in other hands before its holder dies.
+	// The wiped node cannot vote, so the leadership must be transferred before the source dies.
 	l.leader.transfer("")
-	n.eventually("another leader", func() bool { id, ok := n.Leader(); return ok && id != source })
+	n.eventually("a new leader is elected", func() bool { id, ok := n.Leader(); return ok && id != source })
 	l.leader.crash()
 	led := time.Now()
-	n.eventually("ready, or without a leader", func() bool {
+	n.eventually("the node is ready or has lost its leader", func() bool {
 		if _, ok := n.Leader(); ok {
 			led = time.Now()
 		}
@@ -261,102 +266,108 @@ func catchesUpWithoutItsSource(t *sim) bool {
 	if n.Ready() != nil {
 		return false
 	}
-	l.caughtUp(t)
+	l.requireCaughtUp(t)
 	l.leader.start()
 	l.leader.waitReady()
 	return true
 }
 
-// While its newest snapshot is being fetched a node makes no other one, unless the log gets far too long.
+// A node takes no snapshot while its newest one is being fetched, unless the log grows far beyond
+// the threshold.
 func TestNoSnapshotWhileOneIsFetched(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{SnapshotEntries: 40})
 		n.waitReady()
 		n.writeMany(0, 100)
-		n.eventually("a snapshot", func() bool { return len(n.snapshotDirs()) > 0 })
+		n.eventually("a snapshot is taken", func() bool { return len(n.snapshotDirs()) > 0 })
 		require.NoError(t, n.Snapshot(t.Context()))
-		dir, m := n.newest()
+		dir, m := n.newestSnapshot()
 		from := files.Source{From: n.Calls(), Node: n.ID(), Kind: snapshots.Kind, ID: filepath.Base(filepath.Dir(dir))}
 		require.NoError(t, from.Touch(t.Context(), m.State.Path, m.State.Size))
 		made := func() float64 { return n.metric("deucalion_raft_snapshots_total") }
 		before := made()
 		n.writeMany(100, 250)
 		require.Never(t, func() bool { return made() > before }, 3*time.Second, 50*time.Millisecond)
-		n.writeMany(250, 100+8*40*5/4+20) // with the largest jitter
-		n.eventually("a snapshot in spite of it", func() bool { return made() > before })
+		n.writeMany(250, 100+8*40*5/4+20) // Exceeds the threshold even with the maximum jitter.
+		n.eventually("a snapshot is taken despite the fetch", func() bool { return made() > before })
 	})
 }
 
-// The answer of a node that has installed the snapshot is lost: cut off, or later than the leader waits.
-func TestCatchUpWhoseAnswerIsLost(t *testing.T) {
+// A node installs the snapshot only once, even if its response is lost or arrives after the
+// leader's timeout.
+func TestCatchUpWithLostResponse(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, nil)
 		n := l.behind
 		n.start()
-		n.eventually("an offer", func() bool { return n.fetched() > 0 }) // a leader that is new must have heard first where this node is
-		n.proxy.mute.Store(true)
-		_, offered := l.leader.newest()
+		// A new leader must first learn the node's log position.
+		n.eventually("the leader offers a snapshot", func() bool { return n.fetched() > 0 })
+		n.proxy.dropRaftResponses.Store(true)
+		_, offered := l.leader.newestSnapshot()
 		n.eventually("installed", func() bool { applied, _ := n.fsm.Applied(); return applied >= offered.Index })
-		lost := n.proxy.muted.Load() + 5 // heartbeats are answered after the offer
-		n.eventually("answers are lost", func() bool { return n.proxy.muted.Load() >= lost })
-		n.proxy.mute.Store(false)
-		l.caughtUp(t)
+		// Also drop the responses to the heartbeats that follow the offer.
+		lost := n.proxy.droppedResponses.Load() + 5
+		n.eventually("the responses are dropped", func() bool { return n.proxy.droppedResponses.Load() >= lost })
+		n.proxy.dropRaftResponses.Store(false)
+		l.requireCaughtUp(t)
 		require.Equal(t, 1.0, n.metric("deucalion_raft_snapshot_installs_total"))
 	})
 }
 
-func (n *testNode) gone() bool {
-	_, err := os.Stat(n.incoming())
+func (n *testNode) stagingRemoved() bool {
+	_, err := os.Stat(n.stagingDir())
 	return os.IsNotExist(err)
 }
 
-// noRoom waits until the node has given its catch-up up for want of room, and has left nothing behind.
-func (n *testNode) noRoom() {
+// waitCatchUpDiskFull waits until the node has suspended its catch-up for lack of disk space and
+// has deleted the partial download.
+func (n *testNode) waitCatchUpDiskFull() {
 	n.t.Helper()
-	n.eventually("it tells that there is no room", func() bool {
+	n.eventually("the catch-up reports a full disk", func() bool {
 		st := n.CatchUp()
 		return st != nil && strings.Contains(st.Err, cluster.ErrDiskFull.Error())
 	})
-	n.eventually("nothing is left of it", n.gone)
+	n.eventually("the partial download is deleted", n.stagingRemoved)
 	require.Zero(n.t, n.metric("deucalion_raft_snapshot_installs_total"))
 	require.Equal(n.t, 1.0, n.metric("deucalion_raft_catchup_active"))
 }
 
-// A node without room for what it lacks does not begin to fetch it and says how much it needs; a fetch ends when the disk
-// gets full; what was fetched keeps no process from starting; and with room it goes on by itself.
-func TestCatchUpNeedsRoom(t *testing.T) {
+// Covers a catch-up with too little disk space. The node does not start a download that would not
+// fit, and reports the space that it needs. It aborts a download when the disk fills up. A partial
+// download does not prevent a restart. The catch-up resumes by itself when space is freed.
+func TestCatchUpNeedsDiskSpace(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, func(c *cluster.Config) { c.SnapshotMaxRate = 60_000 })
 		n, total := l.behind, l.leader.offered()
 		n.wipe()
 		var free atomic.Int64
 		n.cfg.MinFree = minFree
-		n.cfg.Hooks.Room = room(free.Load)
-		free.Store(minFree + total/2) // room for the tables, not for the blocks
+		n.cfg.Hooks.Room = fakeDiskSpace(free.Load)
+		free.Store(minFree + total/2) // Enough for the series tables, but not for the blocks.
 		n.start()
-		n.noRoom()
+		n.waitCatchUpDiskFull()
 		require.Regexp(t, `\d+ bytes free, \d+ are needed: \d+ for what comes and 1073741824 to leave alone`, n.CatchUp().Err)
 		before := n.fetched()
-		require.Less(t, before, total/2, "the tables only")
+		require.Less(t, before, total/2, "only the series tables may be fetched")
 		require.Positive(t, n.metric("deucalion_raft_catchup_missing_bytes"))
 
 		free.Store(10 * minFree)
 		begun := func() bool { return n.fetched() > before+30_000 }
-		n.eventually("it has begun", begun)
-		require.False(t, n.gone())
+		n.eventually("the download starts", begun)
+		require.False(t, n.stagingRemoved())
 		free.Store(minFree / 4)
-		n.noRoom()
+		n.waitCatchUpDiskFull()
 		n.waitDisk("critical")
 		require.Less(t, n.fetched(), before+total)
 
 		before = n.fetched()
 		free.Store(10 * minFree)
-		n.eventually("it has begun once more", begun)
+		n.eventually("the download starts again", begun)
 		n.crash()
-		require.False(t, n.gone())
+		require.False(t, n.stagingRemoved())
 		var dropped atomic.Bool
-		n.cfg.Hooks.Room = room(func() int64 {
-			if n.gone() {
+		n.cfg.Hooks.Room = fakeDiskSpace(func() int64 {
+			if n.stagingRemoved() {
 				dropped.Store(true)
 			}
 			if dropped.Load() {
@@ -365,11 +376,12 @@ func TestCatchUpNeedsRoom(t *testing.T) {
 			return minFree/8 - 1
 		})
 		n.start()
-		l.caughtUp(t)
+		l.requireCaughtUp(t)
 	})
 }
 
-// What was fetched leaves the room that opening the state takes, which comes before.
+// On a full disk, snapshots.Open deletes a partial download, because the FSM is opened before the
+// node and needs disk space.
 func TestOpenSnapshotsDropsWhatFillsTheDisk(t *testing.T) {
 	dir := t.TempDir()
 	filetest.Mount(t, dir, "size=8m")
@@ -381,26 +393,26 @@ func TestOpenSnapshotsDropsWhatFillsTheDisk(t *testing.T) {
 	require.NoDirExists(t, incoming)
 }
 
-// Without a watcher it is the system that says so.
+// Without disk space monitoring, the catch-up handles ENOSPC from the operating system.
 func TestCatchUpOnADiskThatIsFull(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, nil)
 		n := l.behind
 		n.wipe()
-		small := filepath.Join(n.incoming(), "blocks")
+		small := filepath.Join(n.stagingDir(), "blocks")
 		require.NoError(t, os.MkdirAll(small, 0o755))
 		if err := syscall.Mount("tmpfs", small, "tmpfs", 0, "size=100k"); err != nil {
-			t.Skipf("no file system of its own: mount: %v", err)
+			t.Skipf("cannot mount a tmpfs: %v", err)
 		}
 		unmount := func() error { return syscall.Unmount(small, syscall.MNT_DETACH) }
 		t.Cleanup(func() { _ = unmount() })
 		n.start()
-		n.eventually("it tells that there is no room, and leaves nothing behind", func() bool {
+		n.eventually("the catch-up reports ENOSPC and deletes the partial download", func() bool {
 			st := n.CatchUp()
 			left, err := os.ReadDir(small)
 			return st != nil && strings.Contains(st.Err, syscall.ENOSPC.Error()) && err == nil && len(left) == 0
 		})
 		require.NoError(t, unmount())
-		l.caughtUp(t)
+		l.requireCaughtUp(t)
 	})
 }

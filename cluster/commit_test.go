@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
-// syncs is how often the node has written to its log.
+// syncs returns the number of writes to the node's log.
 func (n *testNode) syncs() (count int) {
 	families, err := n.cfg.Registerer.(*prometheus.Registry).Gather()
 	require.NoError(n.t, err)
@@ -29,7 +29,8 @@ func (n *testNode) syncs() (count int) {
 	return count
 }
 
-// A follower for which no write waits syncs less often. Neither its readers nor the writers suffer from that.
+// A follower that is not needed for the quorum syncs its log less often. That delays neither its
+// reads nor any writes.
 func TestSlowerFollowerSyncsLess(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := leaderOf(t, startCluster(t, nil))
@@ -60,13 +61,13 @@ func TestSlowerFollowerSyncsLess(t *testing.T) {
 			require.NoError(t, err)
 			start := time.Now()
 			require.NoError(t, far.fsm.Wait(ctx, index))
-			require.Less(t, time.Since(start), 5*time.Millisecond, "a linearizable read waits for no pause")
+			require.Less(t, time.Since(start), 5*time.Millisecond, "a linearizable read must not wait for the follower's next batch")
 		}
 
 		t.net.Cut(false, simnet.Flow{From: leader.ID(), To: near.ID()})
 		farBefore = far.syncs()
 		time.Sleep(200 * time.Millisecond)
-		require.Greater(t, far.syncs()-farBefore, 80, "it is needed now")
+		require.Greater(t, far.syncs()-farBefore, 80, "the follower must sync at full rate once the quorum depends on it")
 		t.net.Cut(false)
 		stop()
 		writer.Wait()

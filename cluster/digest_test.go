@@ -27,9 +27,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/digest"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -41,7 +40,8 @@ func (n *testNode) digest(ranges []entry.TimeRange) *digest.Report {
 	ctx, cancel := context.WithTimeout(n.t.Context(), 60*time.Second)
 	defer cancel()
 	var r *digest.Report
-	require.Eventually(n.t, func() bool { // not before all members have told their level
+	// Digest fails until all members have published their format level.
+	require.Eventually(n.t, func() bool {
 		var err error
 		r, err = n.Digest(ctx, ranges)
 		if err != nil {
@@ -52,42 +52,40 @@ func (n *testNode) digest(ranges []entry.TimeRange) *digest.Report {
 	return r
 }
 
-// digestOfAll waits until all members have a result: others may not know yet that one has come back, or that one is still
-// busy with the digest which it has missed.
+// digestOfAll repeats a consistency check until every member has a result. The others may not know
+// yet that a node is back, or the node may still be computing a digest that it missed.
 func (n *testNode) digestOfAll(ranges []entry.TimeRange) (r *digest.Report) {
 	n.t.Helper()
-	n.eventually("a digest of all", func() bool {
+	n.eventually("all members return a digest", func() bool {
 		r = n.digest(ranges)
 		return !slices.ContainsFunc(r.Nodes, func(d digest.Node) bool { return d.Result == nil || d.Result.Err != "" })
 	})
 	return r
 }
 
-// statusOf is the digest that node id shows, as any node sees it.
+// statusOf returns the digest status field of node id as n sees it, or nil if it is not present.
 func (n *testNode) statusOf(id string) *digest.Status {
 	for _, s := range n.Nodes(n.t.Context()) {
 		if s.ID == id {
-			var d digest.Status
-			if s.Hear("digest", &d) {
-				return &d
-			}
+			return attribute.NewField[*digest.Status]("digest").Get(s).Or(nil)
 		}
 	}
 	return nil
 }
 
-// awaitStatus is statusOf, once there is one: a busy machine keeps a node from answering in time.
+// awaitStatus retries statusOf until there is a result, because a node on a busy machine may not
+// respond in time.
 func (n *testNode) awaitStatus(id string) (s *digest.Status) {
 	n.t.Helper()
-	n.eventually("the digest of "+id, func() bool { s = n.statusOf(id); return s != nil })
+	n.eventually("there is a digest status for "+id, func() bool { s = n.statusOf(id); return s != nil })
 	return s
 }
 
-// One value of one node changes on disk, with all checksums right: only a comparison of content can find it, and it
-// names the node.
+// One sample value changes on one node's disk, with valid checksums. Only a comparison of the
+// content can detect that, and it must name the node.
 func TestDigestFindsOneChangedValue(t *testing.T) {
 	simulate(t, func(t *sim) {
-		// The damage done below would end the process, which would repair it.
+		// The corruption below would make the node exit for a repair.
 		nodes := startCluster(t, func(c *cluster.Config) { c.OnFatal = func(error) {} })
 		nodes[0].writeMany(0, 40)
 		for _, n := range nodes {
@@ -115,12 +113,12 @@ func TestDigestFindsOneChangedValue(t *testing.T) {
 			require.Equal(t, n == bad, s.Differing)
 			require.EqualValues(t, 1, n.metric("deucalion_cluster_digest_mismatch"), n.ID())
 		}
-		require.Equal(t, digest.Equal, good.digest([]entry.TimeRange{{Mint: 0, Maxt: 1_000_016}}).Result, "the other samples are as they were")
-		require.EqualValues(t, 1, good.metric("deucalion_cluster_digest_mismatch"), "the finding stays")
+		require.Equal(t, digest.Equal, good.digest([]entry.TimeRange{{Mint: 0, Maxt: 1_000_016}}).Result, "the other samples must be unchanged")
+		require.EqualValues(t, 1, good.metric("deucalion_cluster_digest_mismatch"), "a check of another range must not clear the mismatch")
 		require.Equal(t, digest.Equal, leader.awaitStatus(bad.ID()).Result)
 
-		// A chunk whose checksum is wrong is another finding.
-		damageChunks(t, bad.cfg.Dir)
+		// A chunk with a wrong checksum is reported as an error, not as a mismatch.
+		corruptChunks(t, bad.cfg.Dir)
 		r = leader.digest(everything)
 		require.Equal(t, digest.Failed, r.Result)
 		require.Empty(t, r.Differing)
@@ -130,52 +128,12 @@ func TestDigestFindsOneChangedValue(t *testing.T) {
 		bad.crash()
 		r = leader.digest(everything)
 		require.Equal(t, digest.Incomplete, r.Result)
-		require.EqualValues(t, 1, leader.metric("deucalion_cluster_digest_mismatch"), "nobody has seen it healed")
+		require.EqualValues(t, 1, leader.metric("deucalion_cluster_digest_mismatch"), "an incomplete check must not clear the mismatch")
 	})
 }
 
-// An old member holds new kinds of entries up; once it is upgraded they flow, and then an old binary is refused.
-func TestLevels(t *testing.T) {
-	simulate(t, func(t *sim) {
-		nodes := startClusterAt(t, func(i int) uint32 { return []uint32{0, 0, 1}[i] })
-		old := nodes[2]
-		leader, _ := leaderOf(t, nodes)
-		leader.mustWrite(0)
-		require.Eventually(t, func() bool { return nodes[0].fsm.Settings().MinVersion == 1 }, 60*time.Second, 20*time.Millisecond)
-		for _, n := range nodes {
-			_, err := n.Digest(t.Context(), everything)
-			require.ErrorIs(t, err, cluster.ErrLevel)
-			require.ErrorContains(t, err, "needs version level 2, the cluster is at 1: node n2 (version v1) knows level 1 and must be upgraded")
-		}
-		require.NoError(t, old.fsm.Err())
-
-		old.stop()
-		old.level = 0
-		old.start()
-		old.waitReady()
-		leader.transfer("") // a new leader looks at once
-		require.Eventually(t, func() bool { return old.fsm.Settings().MinVersion == entry.Level }, 60*time.Second, 20*time.Millisecond)
-		require.Equal(t, digest.Equal, leader.digestOfAll(everything).Result)
-		require.NoError(t, old.Snapshot(t.Context()))
-		old.stop()
-
-		// Downgraded: refused with its snapshot.
-		s, err := snapshots.Open(old.cfg.Dir, old.cfg.Logger)
-		require.NoError(t, err)
-		from, ok := s.Latest()
-		require.True(t, ok)
-		_, err = fsm.Open(fsm.Options{Dir: old.cfg.Dir, Level: 1}, from)
-		require.ErrorIs(t, err, entry.ErrNewer)
-
-		// A new node of the old version is not let in.
-		late := cluster.Config{NodeID: "late", BootstrapExpect: 3, Peers: []string{leader.Address()}}
-		n := startNodeAt(t, late, 1)
-		require.Never(t, func() bool { return len(leader.Nodes(t.Context())) > 3 }, 3*time.Second, 100*time.Millisecond)
-		require.Error(t, n.Ready())
-	})
-}
-
-// changeOneValue gives the sample of series i another value in the newest snapshot, and puts the checksums right.
+// changeOneValue changes the value of the sample of series i in the node's snapshots and updates
+// the checksums.
 func changeOneValue(t testing.TB, dir, i string, value float64) {
 	t.Helper()
 	changed := 0
@@ -205,7 +163,8 @@ func manifests(t testing.TB, dir string) []string {
 	return out
 }
 
-// rewriteValue looks the series up with TSDB's own reader and writes into its only sample.
+// rewriteValue finds series i in the block with TSDB's reader and changes its only sample. It
+// reports whether the block has the series.
 func rewriteValue(t testing.TB, dir, i string, value float64) bool {
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	require.NoError(t, err)
@@ -228,7 +187,8 @@ func rewriteValue(t testing.TB, dir, i string, value float64) bool {
 	return false
 }
 
-// rewriteChunk: length, encoding, data (number of samples, first time, first value, ...), CRC-32C.
+// rewriteChunk flips a bit of the only value in the XOR chunk at offset. The layout is: length,
+// encoding, data (number of samples, first timestamp, first value, ...), CRC-32C.
 func rewriteChunk(t testing.TB, name string, offset int, value float64) {
 	f, err := os.ReadFile(name)
 	require.NoError(t, err)
@@ -240,7 +200,7 @@ func rewriteChunk(t testing.TB, name string, offset int, value float64) {
 	v := body[3+k:]
 	was, changed := binary.BigEndian.Uint64(v), math.Float64bits(value)^1
 	if was == changed {
-		return // a link of another snapshot to the same file
+		return // The file was already changed through another snapshot's hard link.
 	}
 	require.Equal(t, value, math.Float64frombits(was))
 	binary.BigEndian.PutUint64(v, changed)
@@ -248,7 +208,7 @@ func rewriteChunk(t testing.TB, name string, offset int, value float64) {
 	require.NoError(t, os.WriteFile(name, f, 0o666))
 }
 
-// sealSnapshot brings the checksums and sizes in the manifest of a snapshot up to date.
+// sealSnapshot updates the checksums and sizes in the manifest of a snapshot.
 func sealSnapshot(t testing.TB, manifest string) {
 	t.Helper()
 	data := filepath.Dir(manifest)
@@ -273,8 +233,8 @@ func sealSnapshot(t testing.TB, manifest string) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// damageChunks flips a bit in every chunk file that the running node reads.
-func damageChunks(t testing.TB, dir string) {
+// corruptChunks flips a bit in every chunk file that the running node reads.
+func corruptChunks(t testing.TB, dir string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "live", "*", "chunks", "*"))
 	require.NoError(t, err)
@@ -294,31 +254,33 @@ func damageChunks(t testing.TB, dir string) {
 	}
 }
 
-// logged is a log that a test reads.
-type logged struct {
+// logBuffer collects log output. Safe for concurrent use.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *logged) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *logged) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-// One value of one node changes, with all checksums right: the duty finds it with nobody asking, and everybody is told.
-func TestDigestDutyFindsOneChangedValue(t *testing.T) {
+// One sample value changes on one node, with valid checksums. The scheduled consistency check must
+// find it and notify all nodes.
+func TestScheduledDigestFindsOneChangedValue(t *testing.T) {
 	simulate(t, func(t *sim) {
 		t.digests = 200 * time.Millisecond
 		nodes := startCluster(t, nil)
 		nodes[0].writeMany(0, 40)
-		b := nodes[0].fsm.NewBatch() // so much later that the others' partition counts as complete
+		// A much later sample makes the partition of the earlier ones complete.
+		b := nodes[0].fsm.NewBatch()
 		b.Series(labels.FromStrings("__name__", "late"))
 		b.Add(storage.Sample{T: 4 * time.Hour.Milliseconds(), V: 1})
 		_, err := b.Commit(t.Context(), nodes[0])
@@ -327,7 +289,7 @@ func TestDigestDutyFindsOneChangedValue(t *testing.T) {
 		leader, rest := leaderOf(t, nodes)
 		bad := rest[0]
 		for _, n := range nodes {
-			n.eventually("all are equal", func() bool {
+			n.eventually("the scheduled check finds equal data", func() bool {
 				s := n.statusOf(n.ID())
 				return s != nil && s.Result == digest.Equal
 			})
@@ -336,20 +298,20 @@ func TestDigestDutyFindsOneChangedValue(t *testing.T) {
 		bad.snapshotOfBlocks()
 		bad.stop()
 		changeOneValue(t, bad.cfg.Dir, "17", 17)
-		log := &logged{}
+		log := &logBuffer{}
 		bad.cfg.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError}))
 		bad.start()
 		bad.waitReady()
 
 		for _, n := range nodes {
-			n.eventually("it has heard of the difference", func() bool {
+			n.eventually("the mismatch metric is set", func() bool {
 				return n.metric("deucalion_cluster_digest_mismatch") == 1
 			})
-			n.eventually("the node that differs is marked", func() bool {
+			n.eventually("only the changed node is marked as differing", func() bool {
 				s := leader.statusOf(n.ID())
 				return s != nil && s.Result == digest.Mismatch && s.Differing == (n == bad)
 			})
 		}
-		bad.eventually("it says so itself", func() bool { return bytes.Contains([]byte(log.String()), []byte("differ")) })
+		bad.eventually("the changed node logs the mismatch", func() bool { return bytes.Contains([]byte(log.String()), []byte("differ")) })
 	})
 }

@@ -19,12 +19,13 @@ import (
 
 const minFree = 1 << 30
 
-// room makes a node believe in free bytes on its disk.
-func room(free func() int64) func(string) (int64, int64, error) {
+// fakeDiskSpace returns a Hooks.Room that reports the result of free as the free disk space.
+func fakeDiskSpace(free func() int64) func(string) (int64, int64, error) {
 	return func(string) (int64, int64, error) { return free(), 1 << 40, nil }
 }
 
-// startWithDisks starts three nodes whose free bytes the test sets.
+// startWithDisks starts three nodes and returns, by node ID, the variables that control their free
+// disk space.
 func startWithDisks(t *sim) (nodes []*testNode, free map[string]*atomic.Int64) {
 	free = map[string]*atomic.Int64{}
 	nodes = startCluster(t, func(c *cluster.Config) {
@@ -32,7 +33,7 @@ func startWithDisks(t *sim) (nodes []*testNode, free map[string]*atomic.Int64) {
 		f.Store(10 * minFree)
 		free[c.NodeID] = f
 		c.MinFree = minFree
-		c.Hooks.Room = room(f.Load)
+		c.Hooks.Room = fakeDiskSpace(f.Load)
 	})
 	return nodes, free
 }
@@ -49,7 +50,8 @@ func (n *testNode) waitDisk(level string) {
 	}, 60*time.Second, 20*time.Millisecond, "node %s: disk %q", n.ID(), level)
 }
 
-// A node with little room steps aside while the others have room, and is back by itself when it has room again.
+// A leader that is low on disk space steps down if the other nodes have enough. It recovers by
+// itself when space is freed.
 func TestDiskOneNodeLow(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
@@ -59,14 +61,14 @@ func TestDiskOneNodeLow(t *testing.T) {
 		require.Eventually(t, func() bool {
 			id, ok := leader.Leader()
 			return ok && id != leader.ID()
-		}, 60*time.Second, 20*time.Millisecond, "it hands over")
+		}, 60*time.Second, 20*time.Millisecond, "the leadership was not transferred")
 		require.ErrorIs(t, leader.Ready(), cluster.ErrDiskFull)
 		require.Equal(t, 1.0, leader.metric("deucalion_storage_disk_low"))
 
-		// It may still forward, and takes nothing.
+		// The node still forwards writes, but appends nothing to its own log.
 		second, _ := leaderOf(t, nodes)
 		require.NotEqual(t, leader.ID(), second.ID())
-		require.Eventually(t, leader.DiskSpare, 60*time.Second, 20*time.Millisecond, "it has asked the others")
+		require.Eventually(t, leader.DiskSpare, 60*time.Second, 20*time.Millisecond, "the node did not learn that the others have free space")
 		before := leader.count()
 		leader.writeMany(20, 60)
 		for _, n := range nodes {
@@ -85,8 +87,9 @@ func TestDiskOneNodeLow(t *testing.T) {
 	})
 }
 
-// A voter that takes no entries would hold up every commit as soon as another one fails.
-func TestMemberWithoutRoomIsNotPromoted(t *testing.T) {
+// A node that accepts no entries must not be promoted, because it would block every commit as soon
+// as another voter fails.
+func TestMemberWithFullDiskIsNotPromoted(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
 		leader, rest := leaderOf(t, nodes)
@@ -102,16 +105,16 @@ func TestMemberWithoutRoomIsNotPromoted(t *testing.T) {
 				require.False(t, leader.CaughtUp(t.Context(), n.ID()))
 				continue
 			}
-			leader.eventually("it may be promoted", func() bool { return leader.CaughtUp(t.Context(), n.ID()) })
+			leader.eventually("the node passes the promotion check", func() bool { return leader.CaughtUp(t.Context(), n.ID()) })
 		}
 	})
 }
 
-// A node does not begin to replay its log when there is no room for that.
+// A node does not start to replay its log without enough free disk space.
 func TestDiskTooFullToStart(t *testing.T) {
 	free := int64(minFree/8 - 1)
 	cfg := cluster.Config{Dir: t.TempDir(), MinFree: minFree, OnFatal: func(error) {}}
-	cfg.Hooks.Room = room(func() int64 { return free })
+	cfg.Hooks.Room = fakeDiskSpace(func() int64 { return free })
 	s, err := snapshots.Open(cfg.Dir, testLogger(t, "n"))
 	require.NoError(t, err)
 	f, err := fsm.Open(fsm.Options{Dir: cfg.Dir}, "")
@@ -122,7 +125,8 @@ func TestDiskTooFullToStart(t *testing.T) {
 	require.ErrorContains(t, err, "--storage.min-free")
 }
 
-// When all are low, appends are refused at once and what makes room is not; below half, nothing is taken.
+// When all nodes are low on disk space, appends are rejected at once, but entries that free space
+// are accepted. Below half of MinFree, all entries are rejected.
 func TestDiskAllLow(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
@@ -169,7 +173,8 @@ func TestDiskAllLow(t *testing.T) {
 		for _, n := range nodes {
 			n.waitReady()
 		}
-		for i, n := range nodes { // the leader asks the others once a second
+		// Retry, because the leader takes a moment to learn of the free space on the other nodes.
+		for i, n := range nodes {
 			require.Eventually(t, func() bool {
 				_, err := n.write(t.Context(), 21+i)
 				return err == nil

@@ -34,7 +34,7 @@ func TestImportReportsExpiredSamples(t *testing.T) {
 		dir := t.TempDir()
 		writeBlock(t, dir, 0, 4)
 		writeBlock(t, dir, 4, 25)
-		r := n.take(packDir(t, dir))
+		r := n.mustImport(packDir(t, dir))
 		require.EqualValues(t, 15, r.Samples)
 		require.EqualValues(t, 10, r.Expired)
 		require.Len(t, r.Blocks, 1)
@@ -52,7 +52,7 @@ func TestImportWarnsOfPendingRetention(t *testing.T) {
 		n.waitReady()
 		waitLevel(t, []*testNode{n})
 		require.Eventually(t, func() bool { return n.Importer.Retention().Known }, time.Minute, 10*time.Millisecond)
-		r := n.take(blockOf(t, 0, 5))
+		r := n.mustImport(blockOf(t, 0, 5))
 		require.Len(t, r.Warnings, 1)
 		require.Contains(t, r.Warnings[0], "the retention is about to drop")
 	})
@@ -67,11 +67,12 @@ func TestImportOfOldSamplesNeedsTheBucket(t *testing.T) {
 			require.ErrorIs(t, err, imports.ErrNoBucket)
 		}
 		require.Empty(t, n.importDirs())
-		require.Empty(t, n.take(blockOf(t, 10, 25)).Warnings)
+		require.Empty(t, n.mustImport(blockOf(t, 10, 25)).Warnings)
 	})
 }
 
-// The imported block does not depend on the original, whether that is a link or on another mount.
+// An imported block does not depend on the original files, even if they are symlinks or are on
+// another mount.
 func TestImportBlocksOwnsItsFiles(t *testing.T) {
 	for _, name := range []string{"same mount", "other mount"} {
 		t.Run(name, func(t *testing.T) {

@@ -29,7 +29,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// blockOf is a tar of a block with samples [from, to) as write makes them, but for their values.
+// blockOf returns a tar archive of a block with the samples [from, to). They are those of
+// testNode.write, but with negated values.
 func blockOf(t testing.TB, from, to int) *bytes.Buffer {
 	t.Helper()
 	dir := t.TempDir()
@@ -62,7 +63,7 @@ func packDir(t testing.TB, dir string) *bytes.Buffer {
 	return &b
 }
 
-func (n *testNode) take(b io.Reader) *imports.Report {
+func (n *testNode) mustImport(b io.Reader) *imports.Report {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), time.Minute)
 	defer cancel()
@@ -71,7 +72,7 @@ func (n *testNode) take(b io.Reader) *imports.Report {
 	return r
 }
 
-// values are those of the series i, in order of time.
+// values returns the values of series i in time order.
 func (n *testNode) values(i int) (vs []float64) {
 	n.t.Helper()
 	q, err := n.fsm.Querier(0, 1<<40)
@@ -100,7 +101,8 @@ func waitLevel(t testing.TB, nodes []*testNode) {
 	require.Eventually(t, func() bool { return nodes[0].fsm.Settings().MinVersion >= 4 }, 30*time.Second, 10*time.Millisecond)
 }
 
-// An import through a follower is on all nodes when the call returns. Where there was a sample, that one stays.
+// An import through a follower is visible on all nodes when the call returns. Existing samples take
+// precedence over imported ones.
 func TestImport(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
@@ -109,7 +111,7 @@ func TestImport(t *testing.T) {
 		for i := range 10 {
 			rest[0].mustWrite(i)
 		}
-		r := rest[0].take(blockOf(t, 5, 25))
+		r := rest[0].mustImport(blockOf(t, 5, 25))
 		require.EqualValues(t, 20, r.Samples)
 		require.EqualValues(t, 5, r.Duplicates)
 		require.Len(t, r.Blocks, 1)
@@ -120,16 +122,16 @@ func TestImport(t *testing.T) {
 			require.Equal(t, []float64{7}, n.values(7), n.ID())
 			require.Equal(t, []float64{-17}, n.values(17), n.ID())
 		}
-		again := rest[1].take(blockOf(t, 5, 25))
-		require.EqualValues(t, 20, again.Duplicates, "a second time it adds nothing")
+		again := rest[1].mustImport(blockOf(t, 5, 25))
+		require.EqualValues(t, 20, again.Duplicates, "a repeated import must add nothing")
 		report, err := rest[1].Digest(t.Context(), []entry.TimeRange{{Mint: math.MinInt64, Maxt: math.MaxInt64}})
 		require.NoError(t, err)
 		require.Equal(t, digest.Equal, report.Result)
 	})
 }
 
-// The labels by which Thanos tells replicas apart are not in the series of a block. That they are left out is not kept from
-// who imports it.
+// Thanos keeps the external labels that distinguish replicas in meta.json, not in the series. An
+// import warns that it does not add them.
 func TestImportWarnsOfExternalLabels(t *testing.T) {
 	simulate(t, func(t *sim) {
 		dir := t.TempDir()
@@ -150,16 +152,16 @@ func TestImportWarnsOfExternalLabels(t *testing.T) {
 		require.Eventually(t, func() bool { return labels.Equal(own, n.fsm.Settings().ExternalLabels) }, time.Minute, 10*time.Millisecond)
 		block := filepath.Base(filepath.Dir(metas[0]))
 		require.Equal(t, []string{"block " + block + `: its series do not get the external labels {replica="a"} that Thanos has noted`},
-			n.take(with(`{"labels": {"replica": "a", "cluster": "c"}, "downsample": {"resolution": 0}}`)).Warnings)
-		require.Empty(t, n.take(with(`{"labels": {"cluster": "c"}}`)).Warnings, "its own")
-		require.Empty(t, n.take(with(`{"labels": {}}`)).Warnings)
-		require.Empty(t, n.take(with(`"something else"`)).Warnings)
-		require.Empty(t, n.take(blockOf(t, 0, 5)).Warnings)
+			n.mustImport(with(`{"labels": {"replica": "a", "cluster": "c"}, "downsample": {"resolution": 0}}`)).Warnings)
+		require.Empty(t, n.mustImport(with(`{"labels": {"cluster": "c"}}`)).Warnings, "the cluster's own external labels need no warning")
+		require.Empty(t, n.mustImport(with(`{"labels": {}}`)).Warnings)
+		require.Empty(t, n.mustImport(with(`"something else"`)).Warnings)
+		require.Empty(t, n.mustImport(blockOf(t, 0, 5)).Warnings)
 	})
 }
 
-// What is not a sound block changes nothing.
-func TestImportRefuses(t *testing.T) {
+// An invalid archive or block is rejected and changes nothing.
+func TestImportRejectsInvalidInput(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "n0"})
 		n.waitReady()
@@ -175,15 +177,15 @@ func TestImportRefuses(t *testing.T) {
 			return b.Bytes()
 		}
 		for name, b := range map[string][]byte{
-			"empty":            nil,
-			"no tar":           bytes.Repeat([]byte("x"), 2000),
-			"cut":              good[:len(good)/2],
-			"outside":          file("../../x/meta.json", "{}"),
-			"absolute":         file("/x/meta.json", "{}"),
-			"unknown file":     file("x/passwd", "{}"),
-			"no index":         file("x/meta.json", `{"version":1,"minTime":0,"maxTime":9}`),
-			"flipped":          flipped(t, good),
-			"short tombstones": shortTombstones(t, good),
+			"empty":             nil,
+			"not a tar archive": bytes.Repeat([]byte("x"), 2000),
+			"cut":               good[:len(good)/2],
+			"outside":           file("../../x/meta.json", "{}"),
+			"absolute":          file("/x/meta.json", "{}"),
+			"unknown file":      file("x/passwd", "{}"),
+			"no index":          file("x/meta.json", `{"version":1,"minTime":0,"maxTime":9}`),
+			"flipped":           flipped(t, good),
+			"short tombstones":  shortTombstones(t, good),
 		} {
 			_, err := n.Import(t.Context(), bytes.NewReader(b))
 			require.ErrorIs(t, err, imports.ErrRefused, name)
@@ -191,13 +193,14 @@ func TestImportRefuses(t *testing.T) {
 		}
 		require.Empty(t, n.importDirs())
 		require.Zero(t, n.count())
-		n.take(bytes.NewReader(good))
+		n.mustImport(bytes.NewReader(good))
 		require.Equal(t, 100, n.count())
 	})
 }
 
-// A tar whose sender was killed may end between two files: no block may be missing for that, and no deletes of one.
-func TestImportOfACutTar(t *testing.T) {
+// An archive can be truncated between two files if its sender is killed. It must be rejected, or a
+// block or its tombstones could be silently missing.
+func TestImportOfTruncatedArchive(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "n0"})
 		n.waitReady()
@@ -214,21 +217,22 @@ func TestImportOfACutTar(t *testing.T) {
 		require.Zero(t, n.count())
 		require.Empty(t, n.importDirs())
 		padded := bytes.NewReader(append(whole, make([]byte, 10<<10)...))
-		n.take(padded)
-		require.Zero(t, padded.Len(), "the sender gets rid of all that it has")
+		n.mustImport(padded)
+		require.Zero(t, padded.Len(), "the import must read the whole request, including padding")
 		require.Equal(t, 10, n.count())
 	})
 }
 
-// A hole of any size takes no room in a tar, but on the disk.
-func TestImportOfHoles(t *testing.T) {
+// A sparse file of any size takes no space in a tar archive, but would fill the disk when
+// extracted.
+func TestImportOfSparseFile(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "n0"})
 		n.waitReady()
 		waitLevel(t, []*testNode{n})
 		for _, bits := range []int{50, 61, 62} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			_, err := n.Import(ctx, bytes.NewReader(sparse(t, "x/index", 1<<bits)))
+			_, err := n.Import(ctx, bytes.NewReader(sparseTar(t, "x/index", 1<<bits)))
 			cancel()
 			require.ErrorIs(t, err, cluster.ErrDiskFull, "%d bits", bits)
 		}
@@ -236,8 +240,9 @@ func TestImportOfHoles(t *testing.T) {
 	})
 }
 
-// sparse is a tar of a file without any content, which package tar reads and does not write.
-func sparse(t *sim, name string, size int64) []byte {
+// sparseTar returns a tar archive with one sparse file that has no data. Package tar can read such
+// archives but cannot write them.
+func sparseTar(t *sim, name string, size int64) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
@@ -266,7 +271,8 @@ func sparse(t *sim, name string, size int64) []byte {
 	return b.Bytes()
 }
 
-// shortTombstones leaves eight bytes of the tombstones, for which TSDB panics.
+// shortTombstones truncates the tombstones file in the archive to eight bytes, which makes TSDB
+// panic.
 func shortTombstones(t testing.TB, b []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -287,18 +293,18 @@ func shortTombstones(t testing.TB, b []byte) []byte {
 	}
 }
 
-// flipped changes one byte of a chunk.
+// flipped returns a copy of the archive with one bit of a chunk flipped.
 func flipped(t testing.TB, b []byte) []byte {
 	t.Helper()
 	b = bytes.Clone(b)
-	i := bytes.Index(b, []byte{0x85, 0xbd, 0x40, 0xdd}) // a segment begins with it
+	i := bytes.Index(b, []byte{0x85, 0xbd, 0x40, 0xdd}) // The magic number of a chunk segment.
 	require.Positive(t, i)
 	b[i+20] ^= 1
 	return b
 }
 
-// missedImport is a cluster in which the last node was down during an import, and is still.
-func missedImport(t *sim) (there []*testNode, down *testNode) {
+// missedImport starts a cluster and runs an import while one node is down. That node stays down.
+func missedImport(t *sim) (up []*testNode, down *testNode) {
 	t.Helper()
 	nodes := startCluster(t, nil)
 	waitLevel(t, nodes)
@@ -308,16 +314,16 @@ func missedImport(t *sim) (there []*testNode, down *testNode) {
 		_, err := leader.Import(t.Context(), blockOf(t, 0, 30))
 		return err == nil
 	}, time.Minute, 100*time.Millisecond)
-	time.Sleep(11 * time.Minute) // until what was fetched is no longer held open for others
+	time.Sleep(11 * time.Minute) // Wait until the files are no longer held open for other nodes.
 	return []*testNode{leader, rest[0]}, rest[1]
 }
 
-// A node that cannot have the blocks now waits for them, and can be stopped meanwhile.
-func TestImportAwaited(t *testing.T) {
+// A node that cannot fetch the imported blocks waits for them, and can be stopped while it waits.
+func TestImportWaitsForMissingBlocks(t *testing.T) {
 	simulate(t, func(t *sim) {
-		there, down := missedImport(t)
+		up, down := missedImport(t)
 		hide := func(from, to string) {
-			for _, n := range there {
+			for _, n := range up {
 				for _, dir := range n.importDirs() {
 					require.NoError(t, os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)))
 					if from == "list" {
@@ -340,7 +346,7 @@ func TestImportAwaited(t *testing.T) {
 		down.waitReady()
 		require.Zero(t, down.metric("deucalion_raft_import_waiting"))
 
-		// All of its own files lost: it replays the log.
+		// A node that has lost its copy of the import fetches it again when it replays the log.
 		down.crash()
 		require.NoError(t, os.RemoveAll(filepath.Join(down.cfg.Dir, "imports")))
 		down.start()
@@ -349,11 +355,12 @@ func TestImportAwaited(t *testing.T) {
 	})
 }
 
-// When nobody has the blocks any more, a node that needs them stops, and says why.
-func TestImportLost(t *testing.T) {
+// If no node has the imported blocks any more, the FSM of a node that needs them stops with an
+// error that says so.
+func TestImportWithLostBlocks(t *testing.T) {
 	simulate(t, func(t *sim) {
-		there, down := missedImport(t)
-		for _, n := range there {
+		up, down := missedImport(t)
+		for _, n := range up {
 			require.NoError(t, os.RemoveAll(filepath.Join(n.cfg.Dir, "imports")))
 		}
 		down.start()
@@ -361,24 +368,25 @@ func TestImportLost(t *testing.T) {
 		require.ErrorContains(t, down.fsm.Err(), "no member has its files any more")
 		require.Zero(t, down.count())
 		require.ErrorIs(t, down.Ready(), cluster.ErrFSMFailed)
-		require.Equal(t, 30, there[0].count(), "the others go on")
+		require.Equal(t, 30, up[0].count(), "the other nodes must keep working")
 	})
 }
 
-// The files go when no log has the entry any more, and a while after another member has fetched one of them: it may want the next.
+// The files of an import are deleted once no log has its entry. After another member has fetched
+// one of them, they are kept for a while, because it may need more.
 func TestImportTidied(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, func(c *cluster.Config) { c.TrailingLogBytes, c.LogSegmentBytes = 1, 64<<10 })
 		waitLevel(t, nodes)
 		leader, rest := leaderOf(t, nodes)
-		r := leader.take(blockOf(t, 0, 30))
+		r := leader.mustImport(blockOf(t, 0, 30))
 		time.Sleep(3 * time.Minute)
 		for _, n := range nodes {
 			require.Len(t, n.importDirs(), 1, n.ID())
 		}
-		leader.age()
+		leader.padLog()
 		for _, n := range nodes {
-			n.eventually("a shorter log", func() bool {
+			n.eventually("the import entry is truncated from the log", func() bool {
 				_ = n.Snapshot(t.Context())
 				return n.FirstLogIndex() > r.Index
 			})
@@ -386,7 +394,7 @@ func TestImportTidied(t *testing.T) {
 		from := files.Source{From: rest[0].Calls(), Node: leader.ID(), Kind: "import", ID: filepath.Base(leader.importDirs()[0])}
 		require.NoError(t, from.Touch(t.Context(), r.Blocks[0].ULID+"/index", 0))
 		time.Sleep(2 * time.Minute)
-		require.Len(t, leader.importDirs(), 1, "the next one may be wanted")
+		require.Len(t, leader.importDirs(), 1, "recently fetched files must be kept")
 		require.Empty(t, rest[0].importDirs())
 		time.Sleep(9 * time.Minute)
 		for _, n := range nodes {

@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 )
 
-func TestMachineAt(t *testing.T) {
+func TestMachineOfAddress(t *testing.T) {
 	for address, want := range map[string]string{
 		"127.0.0.1:9190": "localhost", "127.0.0.2:9190": "localhost", "[::1]:9190": "localhost", "localhost:9190": "localhost",
 		"10.0.0.1:9190": "10.0.0.1", "[2001:db8::1]:9190": "2001:db8::1", "node1:9190": "node1",
@@ -24,7 +24,8 @@ func TestMachineAt(t *testing.T) {
 	}
 }
 
-// The next segment of the WAL is allocated whole: it must fit when the disk is just not full.
+// The next WAL segment is preallocated, so it must fit even when the free space is just above the
+// limit.
 func TestMinFreeHoldsTwoSegments(t *testing.T) {
 	for _, tc := range []struct {
 		store       string
@@ -56,25 +57,26 @@ func TestTransferWatchdog(t *testing.T) {
 	require.ErrorContains(t, fatal, "raft#696")
 }
 
-// A node that restarts to repair a damaged block may be without a vote for a while, so no two may do it at once.
+// A node may be unable to vote while it repairs a corrupt block, so only one node may repair at a
+// time.
 func TestMayRepair(t *testing.T) {
-	well := func(id string) peers.Status { return peers.Status{ID: id, Role: peers.RoleFollower} }
+	healthy := func(id string) peers.Status { return peers.Status{ID: id, Role: peers.RoleFollower} }
 	for name, tc := range map[string]struct {
 		change func(a, b, c *peers.Status)
-		may    bool // the one in the middle may go
+		may    bool // Whether node b may repair.
 	}{
-		"all well":              {func(_, _, _ *peers.Status) {}, true},
-		"one is away":           {func(a, _, _ *peers.Status) { a.Role = peers.RoleUnreachable }, false},
-		"one is broken":         {func(_, _, c *peers.Status) { c.Err = "applying log entry 7" }, false},
-		"one has no vote":       {func(_, _, c *peers.Status) { c.Recovering = "the data directory was empty" }, false},
-		"a lower one goes":      {func(a, _, _ *peers.Status) { a.Damaged = "index" }, false},
-		"a higher one has time": {func(_, _, c *peers.Status) { c.Damaged = "index" }, true},
-		"stopped ones go first": {func(_, _, c *peers.Status) { c.Damaged, c.Err = "index", "applying log entry 7" }, false},
-		"a stopped one goes":    {func(a, b, _ *peers.Status) { a.Damaged, b.Err = "index", "applying log entry 7" }, true},
-		"two are stopped":       {func(_, b, c *peers.Status) { b.Err, c.Err, c.Damaged = "index", "index", "index" }, true},
+		"others healthy":                    {func(_, _, _ *peers.Status) {}, true},
+		"other node unreachable":            {func(a, _, _ *peers.Status) { a.Role = peers.RoleUnreachable }, false},
+		"other node failed":                 {func(_, _, c *peers.Status) { c.Err = "applying log entry 7" }, false},
+		"other node recovering":             {func(_, _, c *peers.Status) { c.Recovering = "the data directory was empty" }, false},
+		"lower ID corrupt":                  {func(a, _, _ *peers.Status) { a.Damaged = "index" }, false},
+		"higher ID corrupt":                 {func(_, _, c *peers.Status) { c.Damaged = "index" }, true},
+		"higher ID corrupt and stopped":     {func(_, _, c *peers.Status) { c.Damaged, c.Err = "index", "applying log entry 7" }, false},
+		"lower ID corrupt, own FSM stopped": {func(a, b, _ *peers.Status) { a.Damaged, b.Err = "index", "applying log entry 7" }, true},
+		"higher ID and own FSM stopped":     {func(_, b, c *peers.Status) { b.Err, c.Err, c.Damaged = "index", "index", "index" }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b, c := well("a"), well("b"), well("c")
+			a, b, c := healthy("a"), healthy("b"), healthy("c")
 			b.Damaged = "chunks/000001"
 			tc.change(&a, &b, &c)
 			require.Equal(t, tc.may, peers.MayRepair("b", []peers.Status{a, b, c}))
@@ -82,10 +84,11 @@ func TestMayRepair(t *testing.T) {
 	}
 }
 
-// A snapshot costs most for its series. So with many of them the log grows longer before the next one, but not without end.
-func TestSnapshotsWeighTheSeries(t *testing.T) {
-	const least = 16 << 20
-	for series, want := range map[int64]int64{0: least, 10_000: least, 200_000: 200_000 * logBytesPerSeries, 10_000_000: maxSeriesScale * least} {
-		require.Equal(t, want, logBytesThreshold(least, series), "%d series", series)
+// The cost of a snapshot grows with the number of series, so the log size threshold does too, up to
+// a limit.
+func TestLogBytesThreshold(t *testing.T) {
+	const configured = 16 << 20
+	for series, want := range map[int64]int64{0: configured, 10_000: configured, 200_000: 200_000 * logBytesPerSeries, 10_000_000: maxSeriesScale * configured} {
+		require.Equal(t, want, logBytesThreshold(configured, series), "%d series", series)
 	}
 }

@@ -11,11 +11,15 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestMain holds that a stopped node leaves no goroutine behind. memberlist's Shutdown does not wait for a probe that is
-// under way; when gossip has just been cut, its answer may take some seconds not to come.
+// TestMain checks that stopped nodes leak no goroutines. It ignores memberlist's probes, because
+// memberlist's Shutdown does not wait for them, and a probe across a partition takes seconds to
+// time out.
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400)            // the writers of blocks have large buffers, and the tests make thousands of small blocks
-	_, _ = net.LookupHost("localhost") // else package net keeps a channel of the first simulated test that looks a name up
+	// Block writers have large buffers, and the tests create thousands of small blocks.
+	debug.SetGCPercent(400)
+	// Initialize package net now, or it keeps a channel from the first synctest bubble that
+	// resolves a name.
+	_, _ = net.LookupHost("localhost")
 	goleak.VerifyTestMain(m,
 		goleak.IgnoreTopFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"),
 	)

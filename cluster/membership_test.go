@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// removeDead removes id as an operator would, who tries again until all have noticed that it is dead.
+// removeDead removes a dead node. Like an operator, it retries while the removal is rejected.
 func (n *testNode) removeDead(id string) {
 	n.t.Helper()
 	require.Eventually(n.t, func() bool {
@@ -35,7 +35,7 @@ func (n *testNode) removeDead(id string) {
 	}, 60*time.Second, 100*time.Millisecond)
 }
 
-// voting tells whether n sees id as a voter or as another member.
+// voting reports whether node id is a voter and whether it is a member, according to n.
 func (n *testNode) voting(id string) (voter, member bool) {
 	for _, s := range n.Nodes(n.t.Context()) {
 		if s.ID == id {
@@ -50,7 +50,7 @@ func (n *testNode) waitVoter(id string) {
 	require.Eventually(n.t, func() bool { v, _ := n.voting(id); return v }, 60*time.Second, 20*time.Millisecond)
 }
 
-// waitGone waits until no other node sees a member that is removed.
+// waitGone waits until no running node lists id as a member.
 func waitGone(t testing.TB, nodes []*testNode, id string) {
 	t.Helper()
 	for _, n := range nodes {
@@ -61,7 +61,8 @@ func waitGone(t testing.TB, nodes []*testNode, id string) {
 	}
 }
 
-// requireEqualData compares what all nodes hold at one index.
+// requireEqualData runs a consistency check through n and requires that all members have the same
+// data.
 func requireEqualData(t testing.TB, n *testNode, members int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -72,7 +73,8 @@ func requireEqualData(t testing.TB, n *testNode, members int) {
 	require.Len(t, r.Nodes, members)
 }
 
-// From three nodes to one, all of them alive: first a follower, asked on itself, then the leader.
+// Shrinks a cluster to one node by removing live nodes: first a follower, through its own API, and
+// finally the leader.
 func TestRemoveLivePeers(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, shortRecovery)
@@ -92,7 +94,8 @@ func TestRemoveLivePeers(t *testing.T) {
 		_, err = gone.write(t.Context(), 10)
 		require.ErrorIs(t, err, cluster.ErrStopped)
 
-		// It is not added again: another node is, and becomes a voter, which takes the leader several looks at who is there.
+		// The removed node must not be added again. Adding and promoting another node proves that
+		// the leader has reconciled the membership several times.
 		fourth := startNode(t, cluster.Config{NodeID: "n3", Peers: []string{leader.Address()}, RecoveryWait: shortWait})
 		leader.waitVoter("n3")
 		_, member := leader.voting(gone.ID())
@@ -108,14 +111,14 @@ func TestRemoveLivePeers(t *testing.T) {
 		require.ErrorIs(t, err, cluster.ErrRefused)
 		require.ErrorContains(t, err, "only voter")
 
-		// A restart brings it back.
+		// After a restart, the removed node rejoins.
 		gone.stop()
-		gone.back([]*testNode{leader})
+		gone.restart([]*testNode{leader})
 		leader.waitVoter(gone.ID())
 		gone.waitReady()
 		gone.waitCount(20)
 
-		// Now the leader goes.
+		// Remove the leader.
 		r, err = leader.RemovePeer(t.Context(), leader.ID())
 		require.NoError(t, err)
 		require.Equal(t, []string{gone.ID()}, r.Voters)
@@ -125,24 +128,25 @@ func TestRemoveLivePeers(t *testing.T) {
 	})
 }
 
-// Without a majority there is no removal, and the answer says what to do.
-func TestRemovePeerWithoutMajority(t *testing.T) {
+// Without a quorum, a removal fails with an error that names the remedy.
+func TestRemovePeerWithoutQuorum(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
 		leader, rest := leaderOf(t, nodes)
 		rest[0].stop()
 		rest[1].crash()
-		leader.eventually("it has noticed", func() bool { return strings.Contains(fmt.Sprint(leader.Ready()), "1 of 3 voters") })
+		leader.eventually("the leader notices the loss of quorum", func() bool { return strings.Contains(fmt.Sprint(leader.Ready()), "1 of 3 voters") })
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		_, err := leader.RemovePeer(ctx, rest[0].ID())
 		require.ErrorIs(t, err, cluster.ErrNoLeader)
-		require.ErrorContains(t, err, "start the others with their data")
+		require.ErrorContains(t, err, "start the other nodes with their data")
 		require.Len(t, leader.Nodes(t.Context()), 3)
 	})
 }
 
-// One of the two voters that would be left has lost its memory: if the leader died then, nobody could ever be elected.
+// A removal is rejected if one of the two remaining voters has lost its Raft state. If the leader
+// then died, no other could be elected.
 func TestRemovePeerNeverBelowTheQuorum(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, func(c *cluster.Config) { c.RecoveryWait = time.Hour })
@@ -150,7 +154,7 @@ func TestRemovePeerNeverBelowTheQuorum(t *testing.T) {
 		leader.writeMany(0, 5)
 		rest[0].crash()
 		rest[0].wipe()
-		rest[0].back(nodes)
+		rest[0].restart(nodes)
 		rest[0].waitReady()
 		rest[1].stop()
 		require.Eventually(t, func() bool {
@@ -163,7 +167,8 @@ func TestRemovePeerNeverBelowTheQuorum(t *testing.T) {
 	})
 }
 
-// The other voter left hears the leader and takes no entries, so the removal is in the leader's log only: it is not done.
+// The other remaining voter follows the leader but accepts no entries, so the removal reaches only
+// the leader's log. It must not be reported as done.
 func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
@@ -171,7 +176,7 @@ func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 		gone, full := rest[0], rest[1]
 		leader.mustWrite(0)
 		gone.crash()
-		leader.eventually("it is known to be dead", func() bool {
+		leader.eventually("the crashed node is reported dead", func() bool {
 			for _, s := range leader.Nodes(t.Context()) {
 				if s.ID == gone.ID() {
 					return !s.Alive && s.Role == peers.RoleUnreachable
@@ -182,16 +187,16 @@ func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 		free[full.ID()].Store(minFree / 4)
 		full.waitDisk("critical")
 		var err error
-		leader.eventually("it may be removed", func() bool {
+		leader.eventually("the removal is no longer rejected", func() bool {
 			_, err = leader.RemovePeer(t.Context(), gone.ID())
 			return !errors.Is(err, cluster.ErrRefused)
 		})
-		if _, member := full.voting(gone.ID()); member { // it does not lead
+		if _, member := full.voting(gone.ID()); member { // The full node has not received the removal.
 			require.ErrorIs(t, err, cluster.ErrNoLeader)
 		}
 
 		free[full.ID()].Store(10 * minFree)
-		leader.eventually("it is removed", func() bool {
+		leader.eventually("the removal succeeds", func() bool {
 			_, err := full.RemovePeer(t.Context(), gone.ID())
 			return err == nil || errors.Is(err, cluster.ErrUnknownNode)
 		})
@@ -199,15 +204,15 @@ func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 	})
 }
 
-// A dead node is removed through a follower; the others go on as two. It stays out while it is dead, and comes back with
-// what it had, or with nothing.
-func TestRemovedPeerComesBack(t *testing.T) {
-	for name, wiped := range map[string]bool{"with its data": false, "empty": true} {
-		t.Run(name, func(t *testing.T) { simulate(t, func(t *sim) { removeAndComeBack(t, wiped) }) })
+// A dead node is removed through a follower, and the other two keep working. The node later
+// rejoins, either with its old data or with an empty directory.
+func TestRemovedPeerRejoins(t *testing.T) {
+	for name, wiped := range map[string]bool{"with old data": false, "empty": true} {
+		t.Run(name, func(t *testing.T) { simulate(t, func(t *sim) { testRemoveAndRejoin(t, wiped) }) })
 	}
 }
 
-func removeAndComeBack(t *sim, wiped bool) {
+func testRemoveAndRejoin(t *sim, wiped bool) {
 	nodes := startCluster(t, shortRecovery)
 	leader, rest := leaderOf(t, nodes)
 	gone, other := rest[0], rest[1]
@@ -219,26 +224,27 @@ func removeAndComeBack(t *sim, wiped bool) {
 	_, err := other.RemovePeer(t.Context(), gone.ID())
 	require.ErrorIs(t, err, cluster.ErrUnknownNode)
 	other.writeMany(20, 40)
-	leader.transfer("") // two voters elect
+	leader.transfer("") // Two voters can still elect a leader.
 	leader.writeMany(40, 50)
 	require.Len(t, leader.Nodes(t.Context()), 2)
 	requireEqualData(t, leader, 2)
 
-	// It takes itself for a voter still, and nobody lets it disturb an election.
+	// The removed node still considers itself a voter, but must not be able to disrupt the cluster
+	// with elections.
 	for _, n := range []*testNode{leader, other} {
-		n.HoldTransfer(true) // nobody is added meanwhile
+		n.HoldTransfer(true) // Keeps the leader from adding the node for now.
 	}
 	if wiped {
 		gone.wipe()
 	}
-	gone.back(nodes)
+	gone.restart(nodes)
 	if wiped {
 		require.Never(t, func() bool { return gone.recovering() == "" }, 3*shortWait, 20*time.Millisecond,
-			"with an empty log it would vote for a node that has missed its removal")
+			"a wiped node must not vote, because it could elect a node that has missed the removal")
 	}
 	require.Eventually(t, func() bool {
 		term := other.metric("deucalion_raft_term")
-		time.Sleep(3 * time.Second) // some election timeouts
+		time.Sleep(3 * time.Second) // Several election timeouts.
 		return other.metric("deucalion_raft_term") == term
 	}, 60*time.Second, time.Millisecond)
 	_, member := other.voting(gone.ID())
@@ -252,59 +258,16 @@ func removeAndComeBack(t *sim, wiped bool) {
 	require.Empty(t, gone.recovering())
 	requireEqualData(t, gone, 3)
 
-	// Its vote counts.
+	// The rejoined node counts toward the quorum again.
 	leader, _ = leaderOf(t, nodes)
 	require.NotSame(t, gone, leader)
 	leader.crash()
 	gone.mustWrite(50)
 }
 
-// A new node has the address that another member had when it joined, as pods have after a while. The configuration still
-// says that this one is there.
-func TestJoinUnderAnAddressThatIsFreeAgain(t *testing.T) {
-	simulate(t, func(t *sim) {
-		p := newProxy(t) // which holds the address
-		address := p.ln.Addr().String()
-		a := startNode(t, cluster.Config{NodeID: "a"})
-		a.waitReady()
-		join := func(id string) *testNode {
-			n := startNodeWith(t, cluster.Config{NodeID: id, AdvertiseAddress: address, Peers: []string{a.Address()}}, 0, storage.Options{}, p)
-			a.waitVoter(id)
-			n.waitReady()
-			return n
-		}
-		b := join("b")
-		b.crash()
-		b.cfg.AdvertiseAddress, b.proxy = "", nil
-		b.back([]*testNode{a, b})
-		b.waitReady()
-		require.NotEqual(t, address, b.Address())
-
-		c := join("c")
-		nodes := []*testNode{a, b, c}
-		for i, n := range nodes {
-			n.mustWrite(i)
-			// Also where gossip has never told of it.
-			require.Equal(t, address, n.ConfiguredAddress("c"))
-			for _, s := range n.Nodes(t.Context()) {
-				if s.ID == "c" {
-					require.Equal(t, address, s.Address)
-				}
-			}
-		}
-		a.transfer("c")
-		for i, n := range nodes {
-			n.mustWrite(3 + i)
-			n.waitReady()
-		}
-		for _, n := range nodes {
-			n.waitCount(6)
-		}
-	})
-}
-
-// A follower that lags, and does not know of a new member yet, waits for it and compares it all the same.
-func TestAskedOnAFollowerThatLags(t *testing.T) {
+// AwaitAll and Digest include a new member even when they are called on a lagging follower that
+// does not know of that member yet.
+func TestLaggingFollowerIncludesNewMember(t *testing.T) {
 	simulate(t, func(t *sim) {
 		a := startNode(t, cluster.Config{NodeID: "a"})
 		a.waitReady()
@@ -321,9 +284,9 @@ func TestAskedOnAFollowerThatLags(t *testing.T) {
 		p := newProxy(t)
 		b, nodes := join("b", p), []*testNode{a, join("c", nil)}
 		waitLevel(t, nodes)
-		p.deaf.Store(true)
+		p.rejectRaft.Store(true)
 		p.block()
-		p.to(b.ListenAddress())
+		p.forwardTo(b.ListenAddress())
 		nodes = append(nodes, b, join("d", nil))
 		res, err := a.Propose(t.Context(), entry.EncodeDigest(entry.Digest{ID: "digest", Hurry: true}))
 		require.NoError(t, err)
@@ -338,7 +301,7 @@ func TestAskedOnAFollowerThatLags(t *testing.T) {
 			report <- r
 		}()
 		require.Never(t, func() bool { return len(failed)+len(report) > 0 }, 300*time.Millisecond, 10*time.Millisecond)
-		p.deaf.Store(false)
+		p.rejectRaft.Store(false)
 		err, r := <-failed, <-report
 		require.NotNil(t, r)
 		for _, n := range nodes {
@@ -348,84 +311,5 @@ func TestAskedOnAFollowerThatLags(t *testing.T) {
 		for _, d := range r.Nodes {
 			require.NotNil(t, d.Result, "%+v", d)
 		}
-	})
-}
-
-// transfer moves the leadership to the voter id, with "" away from n. It tries for as long as the machine may be to blame:
-// Raft gives a transfer up after an election timeout, and a node that is busy does not answer in time. What was given up
-// may still happen, and the nodes elect at their own will, too.
-func (n *testNode) transfer(id string) {
-	n.t.Helper()
-	for end := time.Now().Add(30 * time.Second); ; {
-		err := n.TransferLeadership(n.t.Context(), id)
-		if err == nil && id != "" {
-			return
-		}
-		leader, ok := n.Leader()
-		if ok && (leader == id || id == "" && leader != n.ID()) {
-			return
-		}
-		busy := err == nil || errors.Is(err, cluster.ErrTransfer) || errors.Is(err, cluster.ErrNoLeader) ||
-			strings.Contains(err.Error(), "no other voter is alive") || strings.Contains(err.Error(), "does not answer")
-		require.True(n.t, busy && time.Now().Before(end), "%s leads: %v", leader, err)
-		time.Sleep(50 * time.Millisecond)
-	}
-}
-
-func TestTransferLeadership(t *testing.T) {
-	simulate(t, func(t *sim) {
-		nodes := startCluster(t, nil)
-		leader, _ := leaderOf(t, nodes)
-		leader.transfer("")
-		id, _ := leader.Leader()
-		require.NotEqual(t, leader.ID(), id)
-		for i, n := range nodes {
-			n.mustWrite(i)
-		}
-		leader.waitReady()
-
-		// To a named node, asked of each node; the answer comes when that node knows it.
-		for i, asked := range nodes {
-			_, rest := leaderOf(t, nodes)
-			to := rest[i%2]
-			asked.transfer(to.ID())
-			id, ok := asked.Leader()
-			require.True(t, ok)
-			require.Equal(t, to.ID(), id)
-			asked.transfer(to.ID()) // it leads already
-			nodes[i].mustWrite(10 + i)
-		}
-		for _, n := range nodes {
-			n.waitCount(6)
-		}
-	})
-}
-
-func TestTransferLeadershipRefused(t *testing.T) {
-	simulate(t, func(t *sim) {
-		nodes := startCluster(t, nil)
-		leader, rest := leaderOf(t, nodes)
-		for _, n := range nodes {
-			require.ErrorIs(t, n.TransferLeadership(t.Context(), "n9"), cluster.ErrUnknownNode)
-		}
-		rest[0].crash()
-		for _, n := range []*testNode{leader, rest[1]} {
-			err := n.TransferLeadership(t.Context(), rest[0].ID())
-			require.ErrorIs(t, err, cluster.ErrRefused)
-			require.ErrorContains(t, err, "does not answer")
-		}
-		leader.mustWrite(1)
-
-		leader.crash()
-		rest[0].back(nodes)
-		rest[1].crash()
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		defer cancel()
-		require.ErrorIs(t, rest[0].TransferLeadership(ctx, ""), cluster.ErrNoLeader)
-
-		alone := startNode(t, cluster.Config{})
-		alone.waitReady()
-		require.ErrorIs(t, alone.TransferLeadership(t.Context(), ""), cluster.ErrRefused)
-		alone.mustWrite(1)
 	})
 }

@@ -17,22 +17,22 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
-// proxy stands before a node's cluster port and does to its answers what a bad network does. It tells calls from Raft by
-// what ALPN says.
+// proxy sits in front of a node's cluster port and injects network faults. It distinguishes RPC
+// connections from Raft connections by the ALPN protocol in the TLS ClientHello.
 type proxy struct {
 	host   *simnet.Host
 	ln     net.Listener
 	target atomic.Pointer[string]
 	wg     sync.WaitGroup
 
-	limit atomic.Int64 // RPC connections break after so many bytes of answers; 0: they do not
-	cuts  atomic.Int64 // connections that were broken
+	limit atomic.Int64 // RPC connections are closed after this many response bytes. 0 means no limit.
+	cuts  atomic.Int64 // The number of connections closed because of limit.
 
-	mute  atomic.Bool // no answer to Raft arrives, but for the one that lets the caller in
-	muted atomic.Int64
-	deaf  atomic.Bool // no new connection of Raft arrives
+	dropRaftResponses atomic.Bool // Drop all Raft responses after the handshake.
+	droppedResponses  atomic.Int64
+	rejectRaft        atomic.Bool // Reject new Raft connections.
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // Protects the fields below.
 	closed bool
 	conns  map[net.Conn]struct{}
 }
@@ -47,7 +47,7 @@ func newProxy(t *sim) *proxy {
 	return p
 }
 
-func (p *proxy) to(addr string) { p.target.Store(&addr) }
+func (p *proxy) forwardTo(addr string) { p.target.Store(&addr) }
 
 func (p *proxy) accept() {
 	for {
@@ -71,7 +71,7 @@ func (p *proxy) serve(c net.Conn) {
 		return
 	}
 	calls := bytes.Contains(first[:n], []byte(wire.HTTP))
-	if bytes.Contains(first[:n], []byte(wire.Raft)) && p.deaf.Load() {
+	if bytes.Contains(first[:n], []byte(wire.Raft)) && p.rejectRaft.Load() {
 		return
 	}
 	s, err := p.host.Dial(context.Background(), *to)
@@ -79,10 +79,10 @@ func (p *proxy) serve(c net.Conn) {
 		return
 	}
 	defer s.Close()
-	if !p.keep(c, s) {
+	if !p.track(c, s) {
 		return
 	}
-	defer p.forget(c, s)
+	defer p.untrack(c, s)
 	if _, err := s.Write(first[:n]); err != nil {
 		return
 	}
@@ -92,15 +92,16 @@ func (p *proxy) serve(c net.Conn) {
 		_, _ = io.Copy(s, c)
 		_ = s.Close()
 	})
-	p.answers(c, s, calls)
+	p.copyResponses(c, s, calls)
 	_, _ = c.Close(), s.Close()
 }
 
-// welcome is the size of the TLS record in which a door says that the caller is in: one byte of text.
-const welcome = 5 + 1 + 1 + 16
+// acceptRecordBytes is the size of the TLS record with the single byte by which a listener accepts
+// a peer.
+const acceptRecordBytes = 5 + 1 + 1 + 16
 
-// answers copies from the node s to its caller c.
-func (p *proxy) answers(c io.Writer, s io.Reader, rpc bool) {
+// copyResponses copies from the node s to its client c, and injects the configured faults.
+func (p *proxy) copyResponses(c io.Writer, s io.Reader, rpc bool) {
 	var total int64
 	buf := make([]byte, 4096)
 	for in := false; ; {
@@ -108,11 +109,11 @@ func (p *proxy) answers(c io.Writer, s io.Reader, rpc bool) {
 		if err != nil {
 			return
 		}
-		if !rpc && in && p.mute.Load() {
-			p.muted.Add(1)
+		if !rpc && in && p.dropRaftResponses.Load() {
+			p.droppedResponses.Add(1)
 			return
 		}
-		in = in || n == welcome
+		in = in || n == acceptRecordBytes
 		total += int64(n)
 		if _, err := c.Write(buf[:n]); err != nil {
 			return
@@ -124,7 +125,7 @@ func (p *proxy) answers(c io.Writer, s io.Reader, rpc bool) {
 	}
 }
 
-func (p *proxy) keep(cs ...net.Conn) bool {
+func (p *proxy) track(cs ...net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range cs {
@@ -133,7 +134,7 @@ func (p *proxy) keep(cs ...net.Conn) bool {
 	return !p.closed
 }
 
-func (p *proxy) forget(cs ...net.Conn) {
+func (p *proxy) untrack(cs ...net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range cs {
@@ -141,7 +142,7 @@ func (p *proxy) forget(cs ...net.Conn) {
 	}
 }
 
-// block cuts the node off from those who call it, until to is called.
+// block closes all connections to the node and rejects new ones until forwardTo is called.
 func (p *proxy) block() {
 	p.target.Store(nil)
 	p.mu.Lock()

@@ -57,8 +57,8 @@ func startConfigured(t *sim, settings ...entry.Settings) (nodes []*testNode, con
 	return nodes, configs
 }
 
-func (n *testNode) takeLead() {
-	n.eventually("it leads", func() bool { return n.TransferLeadership(n.t.Context(), n.ID()) == nil })
+func (n *testNode) becomeLeader() {
+	n.eventually("the node becomes the leader", func() bool { return n.TransferLeadership(n.t.Context(), n.ID()) == nil })
 }
 
 // voted returns the node's replicated settings without the fields that no node configures.
@@ -75,7 +75,7 @@ func TestMisconfiguredLeaderChangesNoSetting(t *testing.T) {
 		time.Sleep(time.Second)
 		require.Equal(t, good, nodes[0].voted())
 
-		nodes[1].takeLead()
+		nodes[1].becomeLeader()
 		time.Sleep(time.Minute)
 		const line = "id=n0 setting=storage.tsdb.out_of_order_time_window value=0s in_effect=1h"
 		for i, want := range []int{1, 1, 0} {
@@ -88,10 +88,10 @@ func TestMisconfiguredLeaderChangesNoSetting(t *testing.T) {
 		require.Len(t, warnings, 4)
 		require.Contains(t, warnings[0], "objstore.config-file is not set on node n0, but the cluster-wide value is set")
 
-		nodes[0].takeLead()
+		nodes[0].becomeLeader()
 		nodes[2].stop()
 		time.Sleep(time.Minute)
-		require.Equal(t, good, nodes[0].voted(), "one against one")
+		require.Equal(t, good, nodes[0].voted(), "a tie must not change the settings")
 
 		nodes[2].start()
 		configs[0].set(good)
@@ -118,7 +118,7 @@ func TestAbsentVoterKeepsData(t *testing.T) {
 		of := func(node string) entry.Settings { return entry.Settings{Bucket: true, BucketRetention: ages[node]} }
 		nodes, _ := startConfigured(t, of("n0"), of("n1"), of("n2"))
 		leader := nodes[0]
-		leader.takeLead()
+		leader.becomeLeader()
 		check := func(after, local, bucket time.Duration) {
 			t.Helper()
 			time.Sleep(after)

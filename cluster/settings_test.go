@@ -17,8 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// The files of the nodes differ in a label, as those of a highly available pair do. A change of the leader does not change
-// it; a change of all files does.
+// The nodes' configuration files differ in one external label, as those of an HA pair do. The
+// labels in effect survive a leader change, and change only when all files do.
 func TestExternalLabelsOutliveTheLeader(t *testing.T) {
 	simulate(t, func(t *sim) {
 		var zone atomic.Value
@@ -29,33 +29,34 @@ func TestExternalLabelsOutliveTheLeader(t *testing.T) {
 				return entry.Settings{ExternalLabels: labels.FromStrings("zone", zone.Load().(string), "replica", id)}
 			}
 		})
-		// inForce returns the external labels after the leader has had time to change them.
-		inForce := func() labels.Labels {
+		// inEffect returns the external labels after the leader has had time to change them.
+		inEffect := func() labels.Labels {
 			leader, _ := leaderOf(t, nodes)
 			time.Sleep(3 * time.Second)
 			out := leader.ExternalLabels(leader.cfg.Settings().ExternalLabels)
 			for _, n := range nodes {
-				require.Equal(t, out, n.ExternalLabels(labels.FromStrings("own", "x")), "the same on all nodes")
+				require.Equal(t, out, n.ExternalLabels(labels.FromStrings("own", "x")), "the external labels must be the same on all nodes")
 			}
 			return out
 		}
-		first := inForce()
+		first := inEffect()
 		require.Equal(t, "eu", first.Get("zone"))
 		require.NotEmpty(t, first.Get("replica"))
 		for range 2 {
 			leader, _ := leaderOf(t, nodes)
 			leader.transfer("")
-			require.Equal(t, first, inForce())
+			require.Equal(t, first, inEffect())
 		}
 		zone.Store("us")
 		leader, _ := leaderOf(t, nodes)
 		leader.transfer("")
 		want := labels.FromStrings("zone", "us", "replica", first.Get("replica"))
-		require.Eventually(t, func() bool { return labels.Equal(want, inForce()) }, 90*time.Second, 100*time.Millisecond)
+		require.Eventually(t, func() bool { return labels.Equal(want, inEffect()) }, 90*time.Second, 100*time.Millisecond)
 	})
 }
 
-// A node that is alone lives by its own file. That there were many machines is not forgotten.
+// A single node uses its own configuration. The cluster remembers that it once spanned several
+// machines.
 func TestSettingsOfOneNode(t *testing.T) {
 	simulate(t, func(t *sim) {
 		own := labels.FromStrings("replica", "new")
@@ -79,8 +80,8 @@ func TestSettingsOfOneNode(t *testing.T) {
 	})
 }
 
-// What all configuration files say is in force on a node when ApplySettings returns there. Without a leader an error says so
-// in time.
+// When ApplySettings returns, the settings that all nodes are configured with are in effect on the
+// calling node. Without a leader, it fails within the deadline.
 func TestApplySettings(t *testing.T) {
 	simulate(t, func(t *sim) {
 		var window atomic.Int64
@@ -93,7 +94,7 @@ func TestApplySettings(t *testing.T) {
 			}
 		})
 		nodes[0].mustWrite(1)
-		for i := range 12 { // much faster than the leader's next duties
+		for i := range 12 { // Much faster than the interval of the leader tasks.
 			n := nodes[i%3]
 			want := time.Duration(i+1) * time.Minute
 			window.Store(int64(want))
@@ -112,7 +113,8 @@ func TestApplySettings(t *testing.T) {
 	})
 }
 
-// One node whose blocks are too large, or whose limit is too small, does not drop the history of all; a majority does.
+// Size-based retention drops data only if a majority of the nodes exceeds its limit, not if a
+// single node does.
 func TestRetentionSizeOfAMajority(t *testing.T) {
 	simulate(t, func(t *sim) {
 		var sizes [3]atomic.Int64
@@ -122,26 +124,27 @@ func TestRetentionSizeOfAMajority(t *testing.T) {
 		for _, n := range nodes {
 			n.waitCount(50)
 			n.snapshotOfBlocks()
-			n.eventually("its blocks", func() bool { return n.fsm.Storage().BlocksSize() > 0 })
+			n.eventually("the node has blocks", func() bool { return n.fsm.Storage().BlocksSize() > 0 })
 		}
 		lead := func(own int) {
 			n := nodes[own]
-			n.eventually("it leads", func() bool { return n.TransferLeadership(t.Context(), n.ID()) == nil })
+			n.eventually("the node becomes the leader", func() bool { return n.TransferLeadership(t.Context(), n.ID()) == nil })
 			require.NoError(t, n.ApplySettings(t.Context()))
 		}
 		lead(2)
 		sizes[0].Store(1)
-		lead(0) // a new leader does its duties at once
+		lead(0) // A new leader runs its tasks immediately.
 		require.Never(t, func() bool { return nodes[0].fsm.Cutoff() != storage.NoTime }, 2*time.Second, 10*time.Millisecond)
 		sizes[1].Store(1)
 		lead(1)
 		for _, n := range nodes {
-			n.eventually("the history is dropped", func() bool { return n.count() == 0 })
+			n.eventually("the samples are dropped", func() bool { return n.count() == 0 })
 		}
 	})
 }
 
-// A sample from the future, which a wrong clock let in, does not end the past.
+// A sample far in the future, accepted because of a wrong clock, must not make retention drop
+// current data.
 func TestRetentionIgnoresTheFuture(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{})
@@ -159,7 +162,7 @@ func TestRetentionIgnoresTheFuture(t *testing.T) {
 		t.retention = func(string) (time.Duration, int64) { return time.Hour, 0 }
 		n.start()
 		n.waitReady()
-		n.eventually("the cutoff moves", func() bool { return n.fsm.Cutoff() != storage.NoTime })
+		n.eventually("the retention cutoff is set", func() bool { return n.fsm.Cutoff() != storage.NoTime })
 		require.Less(t, n.fsm.Cutoff(), now.UnixMilli())
 	})
 }

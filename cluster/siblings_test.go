@@ -16,20 +16,21 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-// supervisor runs nodes as a StatefulSet does: it starts the first ones.
-type supervisor struct {
+// fakeOrchestrator implements cluster.Siblings like a StatefulSet, which runs the nodes n0 to
+// n<wanted-1>.
+type fakeOrchestrator struct {
 	mu     sync.Mutex
 	wanted int
 	broken bool
 }
 
-func (s *supervisor) set(wanted int, broken bool) {
+func (s *fakeOrchestrator) set(wanted int, broken bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.wanted, s.broken = wanted, broken
 }
 
-func (s *supervisor) Addresses(context.Context) (hosts []string, err error) {
+func (s *fakeOrchestrator) Addresses(context.Context) (hosts []string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.broken {
@@ -41,7 +42,7 @@ func (s *supervisor) Addresses(context.Context) (hosts []string, err error) {
 	return hosts, nil
 }
 
-func (s *supervisor) Dropped(_ context.Context, nodes []string) (dropped []string, err error) {
+func (s *fakeOrchestrator) Dropped(_ context.Context, nodes []string) (dropped []string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.broken {
@@ -55,11 +56,12 @@ func (s *supervisor) Dropped(_ context.Context, nodes []string) (dropped []strin
 	return dropped, nil
 }
 
-// Nodes without a peer find each other by who runs them. Those that it drops leave the cluster, and no others: from five nodes to three there are no dead
-// voters, which would leave no room for another loss.
+// Nodes without configured peers discover each other through the orchestrator. Only the nodes that
+// it drops are removed. A scale-down from five nodes to three leaves no dead voters, which would
+// use up the failure tolerance.
 func TestSiblings(t *testing.T) {
 	simulate(t, func(t *sim) {
-		s := &supervisor{wanted: 3, broken: true}
+		s := &fakeOrchestrator{wanted: 3, broken: true}
 		start := func(i int) *testNode {
 			return startNode(t, cluster.Config{NodeID: fmt.Sprintf("n%d", i), ListenAddress: fmt.Sprintf("10.0.0.%d:9190", i+1), BootstrapExpect: 3, Siblings: s})
 		}
@@ -73,12 +75,12 @@ func TestSiblings(t *testing.T) {
 			n.waitVoter(n.ID())
 		}
 
-		nodes[1].stop() // is replaced, and that takes a while
+		nodes[1].stop() // This node is only being restarted, slowly.
 		s.set(3, false)
 		nodes[3].stop()
 		time.Sleep(20 * time.Second)
 		_, member := nodes[0].voting("n3")
-		require.True(t, member, "it may be back in a moment")
+		require.True(t, member, "a dropped node must not be removed before scaleDownDelay")
 		nodes[1].start()
 		nodes[4].stop()
 		waitGone(t, nodes[:1], "n3")
@@ -91,7 +93,7 @@ func TestSiblings(t *testing.T) {
 		s.set(5, false)
 		nodes[2].start()
 		nodes[3].start()
-		nodes[0].waitVoter("n3") // with the data that it had
+		nodes[0].waitVoter("n3") // It rejoins with its old data.
 		nodes[3].waitCount(nodes[0].count())
 	})
 }

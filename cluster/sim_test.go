@@ -14,28 +14,32 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
-// sim is a test whose nodes have a network of their own, in simulated time: a minute of waiting costs nothing.
+// sim is a test whose nodes run on a simulated network in simulated time, so waiting costs nothing.
 type sim struct {
 	*testing.T
-	net *simnet.Net // nil: TCP, and real time
+	net *simnet.Net // If nil, the nodes use TCP and real time.
 
-	digests   time.Duration                            // interval, see digest.Options; 0: never
-	retention func(node string) (time.Duration, int64) // see retention.Limits; nil: no limit
+	// See digest.Options.Interval. 0 disables scheduled checks.
+	digests   time.Duration
+	retention func(node string) (time.Duration, int64) // See retention.Limits. Nil means no limit.
 }
 
-// simulate runs f in simulated time. Inside there are no subtests. What waits for a mutex stops the clock for good, so nobody
-// may hold one while time must pass.
+// simulate runs f in a synctest bubble, in which subtests are not allowed. Simulated time does not
+// advance while a goroutine waits for a mutex, so no mutex may be held across a sleep.
 func simulate(t *testing.T, f func(*sim)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // a bubble begins in the year 2000
-		t.Cleanup(func() { time.Sleep(time.Minute) })                       // what lives a little longer than its node ends
+		// A bubble starts in the year 2000.
+		time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)))
+		// Let goroutines that briefly outlive their node exit.
+		t.Cleanup(func() { time.Sleep(time.Minute) })
 		f(&sim{T: t, net: simnet.New(1, 50*time.Microsecond, 100*time.Microsecond)})
 	})
 }
 
-// TempDir is in memory, if there is room: a disk would only cost time.
+// TempDir returns a directory in /dev/shm if possible, because a disk would only slow the test
+// down.
 func (t *sim) TempDir() string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "deucalion-test-")

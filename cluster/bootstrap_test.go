@@ -14,10 +14,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
-// saysWhy waits until a node that is not in a cluster names the reason.
-func (n *testNode) saysWhy(parts ...string) {
+// waitNotReadyReason waits until the node's Ready error contains all of parts.
+func (n *testNode) waitNotReadyReason(parts ...string) {
 	n.t.Helper()
-	n.eventually("it says: "+strings.Join(parts, ", "), func() bool {
+	n.eventually("Ready reports: "+strings.Join(parts, ", "), func() bool {
 		why := fmt.Sprint(n.Ready())
 		for _, p := range parts {
 			if !strings.Contains(why, p) {
@@ -28,7 +28,7 @@ func (n *testNode) saysWhy(parts ...string) {
 	})
 }
 
-// startGroup starts nodes that each expect so many.
+// startGroup starts one node for each of the given BootstrapExpect values.
 func startGroup(t *sim, expect ...int) (nodes []*testNode) {
 	for i, e := range expect {
 		cfg := cluster.Config{NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: e, Peers: []string{"127.0.0.1:1"}}
@@ -40,38 +40,38 @@ func startGroup(t *sim, expect ...int) (nodes []*testNode) {
 	return nodes
 }
 
-// Nodes that form no cluster say which of them is set up differently, and how.
-func TestWhyThereIsNoCluster(t *testing.T) {
-	t.Run("expectations differ", func(t *testing.T) {
+// Nodes that cannot form a cluster report which node is misconfigured, and how.
+func TestBootstrapFailureReasons(t *testing.T) {
+	t.Run("bootstrap-expect differs", func(t *testing.T) {
 		simulate(t, func(t *sim) {
 			for _, n := range startGroup(t, 3, 3, 5) {
-				n.saysWhy("--cluster.bootstrap-expect is 3 on n0, n1 and 5 on n2")
+				n.waitNotReadyReason("--cluster.bootstrap-expect is 3 on n0, n1 and 5 on n2")
 			}
 		})
 	})
-	t.Run("none expects any", func(t *testing.T) {
+	t.Run("bootstrap-expect not set", func(t *testing.T) {
 		simulate(t, func(t *sim) {
 			for _, n := range startGroup(t, 1, 1) {
-				n.saysWhy("start all of its nodes with --cluster.bootstrap-expect=")
+				n.waitNotReadyReason("start all of its nodes with --cluster.bootstrap-expect=")
 			}
 		})
 	})
-	t.Run("too few", func(t *testing.T) {
+	t.Run("too few nodes", func(t *testing.T) {
 		simulate(t, func(t *sim) {
-			startGroup(t, 3, 3)[0].saysWhy("2 of 3 found (n0, n1)", "peer 127.0.0.1:1 cannot be reached")
+			startGroup(t, 3, 3)[0].waitNotReadyReason("2 of 3 found (n0, n1)", "peer 127.0.0.1:1 cannot be reached")
 		})
 	})
-	t.Run("one id twice", func(t *testing.T) {
+	t.Run("duplicate node ID", func(t *testing.T) {
 		simulate(t, func(t *sim) {
 			a := startNode(t, cluster.Config{NodeID: "a", BootstrapExpect: 2, Peers: []string{"127.0.0.1:1"}})
 			b := startNode(t, cluster.Config{NodeID: "a", BootstrapExpect: 2, Peers: []string{a.Address()}})
-			b.saysWhy("1 of 2 found", "two live nodes have the id a")
+			b.waitNotReadyReason("1 of 2 found", "two live nodes have the id a")
 		})
 	})
-	t.Run("wrong peers", func(t *testing.T) {
+	t.Run("unreachable peers", func(t *testing.T) {
 		simulate(t, func(t *sim) {
 			b := startNode(t, cluster.Config{NodeID: "b", BootstrapExpect: 3, Peers: []string{"127.0.0.1:1", "no-such-host.invalid:9190"}})
-			b.saysWhy("1 of 3 found (b)", "peer no-such-host.invalid:9190 cannot be reached: lookup", "peer 127.0.0.1:1 cannot be reached")
+			b.waitNotReadyReason("1 of 3 found (b)", "peer no-such-host.invalid:9190 cannot be reached: lookup", "peer 127.0.0.1:1 cannot be reached")
 		})
 	})
 }
@@ -91,20 +91,20 @@ func TestQuorumWarning(t *testing.T) {
 	for name, tc := range map[string]struct {
 		nodes     []peers.Status
 		tolerance int
-		says      []string // nothing: no warning
+		want      []string // Substrings of the warning, or nil if there is none.
 	}{
 		"one":                {voters(up), 0, nil},
 		"three":              {voters(up, up, up, peers.RoleNonvoter), 1, nil},
-		"one of three":       {voters(up, up, down), 0, []string{"2 of 3 voters are available (not n3)", "one more failure ends all writes", "remove-peer --id=n3"}},
-		"one of five":        {voters(up, up, up, up, down), 1, []string{"4 of 5 voters are available (not n5): 1 more may fail"}},
-		"two never removed":  {voters(up, up, up, down, down), 0, []string{"3 of 5 voters are available (not n4, n5): one more failure ends all writes", "--id=n4"}},
+		"one of three":       {voters(up, up, down), 0, []string{"2 of 3 voters are available (not n3)", "one more failure stops all writes", "remove-peer --id=n3"}},
+		"one of five":        {voters(up, up, up, up, down), 1, []string{"4 of 5 voters are available (not n5): 1 more can fail"}},
+		"two never removed":  {voters(up, up, up, down, down), 0, []string{"3 of 5 voters are available (not n4, n5): one more failure stops all writes", "--id=n4"}},
 		"no majority":        {voters(up, up, down, down, down), 0, []string{"nothing can be written until there are 3", "deucalion recover"}},
-		"one without a vote": {voters(up, up, "recovering"), 0, []string{"2 of 3 voters are available (not n3): one more failure ends all writes"}},
+		"one without a vote": {voters(up, up, "recovering"), 0, []string{"2 of 3 voters are available (not n3): one more failure stops all writes"}},
 	} {
 		q := peers.QuorumOf(tc.nodes)
 		require.Equal(t, tc.tolerance, q.FailureTolerance, name)
-		require.Equal(t, tc.says == nil, q.Warning() == "", name)
-		for _, s := range tc.says {
+		require.Equal(t, tc.want == nil, q.Warning() == "", name)
+		for _, s := range tc.want {
 			require.Contains(t, q.Warning(), s, name)
 		}
 	}

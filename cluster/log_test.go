@@ -12,15 +12,16 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// ship notes in the log that a remote store has got everything up to index, of the given ones.
-func (n *testNode) ship(name string, index uint64) {
+// markSent records that the named remote-write endpoint has received the log up to index.
+func (n *testNode) markSent(name string, index uint64) {
 	n.t.Helper()
 	_, err := n.Propose(n.t.Context(), entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{name: index}}))
 	require.NoError(n.t, err)
 }
 
-// longLog writes in several rounds with a snapshot after each, so that Raft truncates what it may.
-func (n *testNode) longLog() {
+// growLog writes several rounds of samples with a snapshot after each, so that Raft truncates as
+// much of the log as it may.
+func (n *testNode) growLog() {
 	n.t.Helper()
 	for round := range 4 {
 		n.writeMany(round*400, round*400+400)
@@ -28,20 +29,20 @@ func (n *testNode) longLog() {
 	}
 }
 
-func TestLogIsKeptForRemoteStores(t *testing.T) {
+func TestLogIsKeptForRemoteWrite(t *testing.T) {
 	simulate(t, func(t *sim) {
 		cfg := cluster.Config{NodeID: "a", TrailingLogBytes: 1, SnapshotEntries: 1 << 40, LogSegmentBytes: 64 << 10}
 		n := startNode(t, cfg)
 		n.waitReady()
 		first := n.mustWrite(5000)
-		n.ship("sink", first)
-		n.longLog()
+		n.markSent("sink", first)
+		n.growLog()
 		b, err := n.AppliedEntry(first + 2)
 		require.NoError(t, err)
 		require.True(t, entry.KindOf(b) == entry.KindAppend)
 
-		n.ship("sink", first+1000)
-		n.longLog()
+		n.markSent("sink", first+1000)
+		n.growLog()
 		_, err = n.AppliedEntry(first + 2)
 		require.ErrorIs(t, err, cluster.ErrCompacted)
 		b, err = n.AppliedEntry(first + 1001)
@@ -55,15 +56,15 @@ func TestLogIsKeptForRemoteStores(t *testing.T) {
 	})
 }
 
-func TestLogForRemoteStoresIsBounded(t *testing.T) {
+func TestLogForRemoteWriteIsBounded(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{
 			NodeID: "a", TrailingLogBytes: 1, SnapshotEntries: 1 << 40, LogSegmentBytes: 64 << 10, UnshippedLogBytes: 64 << 10,
 		})
 		n.waitReady()
 		first := n.mustWrite(5000)
-		n.ship("sink", first)
-		n.longLog()
+		n.markSent("sink", first)
+		n.growLog()
 		_, err := n.AppliedEntry(first + 2)
 		require.ErrorIs(t, err, cluster.ErrCompacted)
 	})

@@ -28,17 +28,17 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// testNode is one node with real disks and sockets.
+// testNode is a Node with its FSM and a data directory. It can be stopped and started again.
 type testNode struct {
 	*cluster.Node
 	t     *sim
 	cfg   cluster.Config
-	level uint32 // see fsm.Options.Level
+	level uint32 // See fsm.Options.Level.
 	fsm   *fsm.FSM
 	down  bool
 
 	storage storage.Options
-	proxy   *proxy // what the others reach this node through, or nil
+	proxy   *proxy // If not nil, other nodes reach this one through the proxy.
 
 	*imports.Importer
 	*digest.Comparer
@@ -52,13 +52,13 @@ func testLogger(t testing.TB, id string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})).With("test", t.Name(), "node", id)
 }
 
-// startNode starts a node on free ports of the loopback.
+// startNode starts a node. By default it listens on a free loopback port.
 func startNode(t *sim, cfg cluster.Config) *testNode {
 	t.Helper()
 	return startNodeWith(t, cfg, 0, storage.Options{}, nil)
 }
 
-// startNodeAt is startNode of a version that knows no more than level.
+// startNodeAt starts a node that supports log format levels only up to level.
 func startNodeAt(t *sim, cfg cluster.Config, level uint32) *testNode {
 	t.Helper()
 	return startNodeWith(t, cfg, level, storage.Options{}, nil)
@@ -76,8 +76,10 @@ func startNodeWith(t *sim, cfg cluster.Config, level uint32, so storage.Options,
 		ip, _, err := net.SplitHostPort(cfg.ListenAddress)
 		require.NoError(t, err)
 		cfg.Hooks.Network = t.net.Host(cfg.NodeID, ip)
-		cfg.Hooks.CommitTimeout = 100 * time.Millisecond                      // else most of the work are messages without anything in them
-		cfg.Hooks.BeforeWrite = func() { time.Sleep(500 * time.Microsecond) } // else a busy node leaves no time for anything
+		// With the default, most of the simulation's work is empty messages.
+		cfg.Hooks.CommitTimeout = 100 * time.Millisecond
+		// Simulated time would not advance under load if writes took none.
+		cfg.Hooks.BeforeWrite = func() { time.Sleep(500 * time.Microsecond) }
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = testLogger(t, cfg.NodeID)
@@ -121,7 +123,7 @@ func (n *testNode) start() {
 	require.NoError(n.t, n.Node.Start())
 	n.down = false
 	if n.proxy != nil {
-		n.proxy.to(n.ListenAddress())
+		n.proxy.forwardTo(n.ListenAddress())
 	}
 }
 
@@ -146,7 +148,8 @@ func (n *testNode) crash() {
 	require.NoError(n.t, n.fsm.Close())
 }
 
-// metric returns the value of a counter or gauge, or the sum of a histogram, summed over its labels.
+// metric returns the value of a counter or gauge, or the sum of a histogram, added up over all
+// labels.
 func (n *testNode) metric(name string) (sum float64) {
 	mfs, err := n.cfg.Registerer.(*prometheus.Registry).Gather()
 	require.NoError(n.t, err)
@@ -206,7 +209,7 @@ func (n *testNode) writeMany(from, to int) {
 	}
 }
 
-// count returns how many series this node holds, without asking anybody.
+// count returns the number of series named "m" in the node's local state.
 func (n *testNode) count() int {
 	q, err := n.fsm.Querier(0, 1<<40)
 	require.NoError(n.t, err)
@@ -225,7 +228,7 @@ type sample struct {
 	v float64
 }
 
-// dump reads samples of the node's own state.
+// dump returns the matching float samples in the node's local state, by series.
 func (n *testNode) dump(ms ...*labels.Matcher) (map[string][]sample, error) {
 	q, err := n.fsm.Querier(math.MinInt64/2, math.MaxInt64/2)
 	if err != nil {
@@ -259,13 +262,14 @@ func (n *testNode) waitCount(want int) {
 	require.Eventually(n.t, func() bool { return n.count() == want }, 60*time.Second, 10*time.Millisecond, "node %s", n.ID())
 }
 
-// startCluster forms a cluster of three through gossip.
+// startCluster starts a three-node cluster and waits until it is ready. change may adjust each
+// node's configuration.
 func startCluster(t *sim, change func(*cluster.Config)) []*testNode {
 	t.Helper()
 	return formCluster(t, change, func(int) uint32 { return 0 })
 }
 
-// startClusterAt has nodes of different versions.
+// startClusterAt is like startCluster, but node i supports log format levels only up to level(i).
 func startClusterAt(t *sim, level func(i int) uint32) []*testNode {
 	t.Helper()
 	return formCluster(t, nil, level)
@@ -290,7 +294,7 @@ func formCluster(t *sim, change func(*cluster.Config), level func(i int) uint32)
 	return nodes
 }
 
-// leaderOf returns the leader and the others.
+// leaderOf waits for a leader and returns it and the other running nodes.
 func leaderOf(t testing.TB, nodes []*testNode) (*testNode, []*testNode) {
 	t.Helper()
 	var leader *testNode

@@ -17,7 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
-// startWithClocks starts three nodes whose clocks the test sets off, in nanoseconds.
+// startWithClocks starts three nodes and returns, by node ID, the variables that control their
+// clock offsets in nanoseconds.
 func startWithClocks(t *sim) (nodes []*testNode, off map[string]*atomic.Int64) {
 	off = map[string]*atomic.Int64{}
 	nodes = startCluster(t, func(c *cluster.Config) {
@@ -28,7 +29,7 @@ func startWithClocks(t *sim) (nodes []*testNode, off map[string]*atomic.Int64) {
 	return nodes, off
 }
 
-// clockOffset is what other says of n.
+// clockOffset returns the clock offset of n in the cluster status that other collects.
 func (n *testNode) clockOffset(other *testNode) time.Duration {
 	for _, s := range other.Nodes(n.t.Context()) {
 		if s.ID == n.ID() {
@@ -38,7 +39,8 @@ func (n *testNode) clockOffset(other *testNode) time.Duration {
 	return 0
 }
 
-// A node whose clock is wrong steps aside, believes the others, and is back when its clock is.
+// A node with a wrong clock gives up the leadership and uses the trusted time. It recovers when its
+// clock is corrected.
 func TestClockOfOneNodeWrong(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, off := startWithClocks(t)
@@ -46,7 +48,7 @@ func TestClockOfOneNodeWrong(t *testing.T) {
 			leader, rest := leaderOf(t, nodes)
 			for _, n := range []*testNode{rest[0], leader} {
 				off[n.ID()].Store(int64(by))
-				require.ErrorIs(t, n.Ready(), cluster.ErrClockOff, "at once")
+				require.ErrorIs(t, n.Ready(), cluster.ErrClockOff, "a clock jump must be detected immediately")
 				for _, o := range nodes {
 					if o != n {
 						o.waitReady()
@@ -62,8 +64,8 @@ func TestClockOfOneNodeWrong(t *testing.T) {
 				require.Eventually(t, func() bool {
 					id, ok := n.Leader()
 					return ok && id != n.ID()
-				}, 60*time.Second, 20*time.Millisecond, "it does not lead")
-				n.eventually("its offset is told", func() bool { return (n.clockOffset(nodes[0]) - by).Abs() < 5*time.Second })
+				}, 60*time.Second, 20*time.Millisecond, "the node with the wrong clock is still the leader")
+				n.eventually("the offset appears in the cluster status", func() bool { return (n.clockOffset(nodes[0]) - by).Abs() < 5*time.Second })
 				off[n.ID()].Store(0)
 				n.waitReady()
 				require.InDelta(t, 0, n.metric("deucalion_cluster_clock_offset_seconds"), 5)
@@ -72,7 +74,8 @@ func TestClockOfOneNodeWrong(t *testing.T) {
 	})
 }
 
-// The only one that can lead goes on leading; a node that starts with a wrong clock is not ready at all.
+// A leader with a wrong clock keeps the leadership if no other node is able to lead. A node that
+// starts with a wrong clock never becomes ready.
 func TestClockWrongWithoutSuccessor(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, off := startWithClocks(t)
@@ -104,13 +107,15 @@ func TestClockWrongWithoutSuccessor(t *testing.T) {
 	})
 }
 
-// What would be in the future by one of the clocks is not imported, and may come again.
-func TestImportByWrongClock(t *testing.T) {
+// An import fails if its samples are in the future by one of the clocks, and succeeds once the
+// clock is corrected.
+func TestImportWithWrongClock(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, off := startWithClocks(t)
 		waitLevel(t, nodes)
 		n := nodes[1]
-		off[n.ID()].Store(-time.Now().UnixNano()) // the samples of blockOf are of 1970, too
+		// Set the clock to 1970, just before the samples of blockOf.
+		off[n.ID()].Store(-time.Now().UnixNano())
 		_, err := n.Import(t.Context(), blockOf(t, 0, 10))
 		require.ErrorIs(t, err, cluster.ErrClockOff)
 		require.NotErrorIs(t, err, imports.ErrRefused)
@@ -118,7 +123,7 @@ func TestImportByWrongClock(t *testing.T) {
 		require.Zero(t, n.count())
 		off[n.ID()].Store(0)
 		n.waitReady()
-		require.EqualValues(t, 10, n.take(blockOf(t, 0, 10)).Samples)
+		require.EqualValues(t, 10, n.mustImport(blockOf(t, 0, 10)).Samples)
 		n.waitCount(10)
 	})
 }

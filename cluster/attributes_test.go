@@ -1,0 +1,86 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster_test
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+)
+
+// An attribute reaches all members and wakes the callers of MembersChanged.
+func TestAttributesReachAllMembers(t *testing.T) {
+	simulate(t, func(t *sim) {
+		absent, scrape := attribute.NewKey[*int]("absent"), attribute.NewKey[int]("scrape")
+		nodes := startCluster(t, nil)
+		for _, n := range nodes {
+			absent.Publish(n, func() *int { return nil })
+		}
+		time.Sleep(time.Second)
+		changed := nodes[2].MembersChanged()
+		scrape.Publish(nodes[0], func() int { return 1 })
+		select {
+		case <-changed:
+		case <-time.After(10 * time.Second):
+			t.Fatal("MembersChanged did not fire for a new attribute")
+		}
+		for _, n := range nodes {
+			require.Eventually(t, func() bool {
+				text := ""
+				for _, m := range n.Members() {
+					text += fmt.Sprint(m.ID, string(m.Told[scrape.Name()]), string(m.Told[absent.Name()]), " ")
+				}
+				return text == "n01 n1 n2 "
+			}, 60*time.Second, 10*time.Millisecond, "%v", n.Members())
+		}
+		nodes[1].crash()
+		require.Eventually(t, func() bool { return len(nodes[2].Members()) == 2 }, 60*time.Second, 10*time.Millisecond)
+	})
+}
+
+// Members, Reports and Nodes all distinguish the four states of an attribute. An undecodable one is
+// counted on every read and logged once.
+func TestAttributeStates(t *testing.T) {
+	simulate(t, func(t *sim) {
+		const failures = "deucalion_cluster_attribute_decode_failures_total"
+		count := attribute.NewKey[int]("count")
+		log := &logBuffer{}
+		nodes := startCluster(t, func(c *cluster.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
+		reader := nodes[0]
+		count.Publish(nodes[1], func() int { return 7 })
+		attribute.NewKey[string](count.Name()).Publish(nodes[2], func() string { return "seven" })
+		time.Sleep(time.Second)
+
+		members, statuses := reader.Members(), reader.Nodes(t.Context())
+		for i, want := range []attribute.State{attribute.NotReported, attribute.Present, attribute.Undecodable} {
+			require.Equal(t, want, count.Get(members[i]).State, members[i].ID)
+			require.Equal(t, want, count.Get(statuses[i]).State, statuses[i].ID)
+		}
+		require.Equal(t, 7, attribute.Lookup(count, reader.Reports(), "n1").Value)
+		require.ErrorContains(t, attribute.Lookup(count, reader.Reports(), "n2").Err, `"count"`)
+		require.Equal(t, 3.0, reader.metric(failures))
+		require.Equal(t, 1, strings.Count(log.String(), "peer=n2 attribute=count"))
+
+		// Gossip takes longer to declare the node dead than its report takes to become stale.
+		nodes[1].crash()
+		time.Sleep(peers.Lost + peers.Every)
+		members = reader.Members()
+		require.Len(t, members, 3)
+		stale := count.Get(members[1])
+		require.Equal(t, attribute.Stale, stale.State)
+		last, ok := stale.LastKnown()
+		require.True(t, ok)
+		require.Equal(t, 7, last)
+		require.Equal(t, attribute.Stale, attribute.Lookup(count, reader.Reports(), "n1").State)
+		require.Equal(t, attribute.Stale, count.Get(reader.Nodes(t.Context())[1]).State)
+	})
+}

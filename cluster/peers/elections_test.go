@@ -1,0 +1,31 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestElections(t *testing.T) {
+	var e Elections
+	at := time.Unix(1000, 0).UTC()
+	e.Note(at, 1, "") // There has been no leader yet.
+	require.Empty(t, e.List())
+	e.Note(at, 2, "a")
+	e.Note(at, 2, "a") // A repeated observation.
+	e.Note(at, 2, "")
+	e.Note(at, 3, "") // A failed election.
+	e.Note(at, 4, "a")
+	require.Equal(t, []Election{{at, 2, "a"}, {at, 2, ""}, {at, 4, "a"}}, e.List())
+
+	for term := range uint64(1000) {
+		e.Note(at, 10+term, "b")
+	}
+	all := e.List()
+	require.Len(t, all, maxElections)
+	require.Equal(t, Election{at, 1009, "b"}, all[maxElections-1])
+}
