@@ -14,75 +14,110 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/table"
 )
 
-// clusterWait bounds how long /api/v1/cluster waits for members that do not answer.
-const clusterWait = 5 * time.Second
+// clusterStatusTimeout limits how long /api/v1/cluster waits for unresponsive members.
+const clusterStatusTimeout = 5 * time.Second
 
-// ClusterStatus is the data of /api/v1/cluster.
+// ClusterStatus is the data of a /api/v1/cluster response, for use by clients. openapi.yaml documents
+// every field.
 type ClusterStatus struct {
-	Leader    string `json:"leader"` // "" while this node knows of none
+	// Leader is the ID of the leader, or "" if the responding node knows none.
+	Leader    string `json:"leader"`
 	ClusterID string `json:"cluster_id"`
-	Level     uint32 `json:"level"` // of the log format that is in use: the lowest that was known to all nodes
+	// Level is the log format level in use, which all members support.
+	Level uint32 `json:"level"`
 	peers.Quorum
 	Series  SeriesUse      `json:"series"`
 	Senders []Sender       `json:"senders"`
 	Nodes   []peers.Status `json:"nodes"`
 }
 
-// Sender is one of several replicas that send the same series.
-type Sender struct {
-	Name   string `json:"name"`
-	Newest int64  `json:"newest"` // time of its newest sample in milliseconds, stored or not
-	Series int64  `json:"series"` // that have their samples from it
+// clusterResponse is the data that /api/v1/cluster serves. Its Nodes field overrides that of
+// ClusterStatus with a type that has a field for every node attribute and status field.
+//
+// TestClusterSchemaMatchesStruct keeps it in sync with openapi.yaml.
+type clusterResponse struct {
+	ClusterStatus
+	Nodes []nodeStatus `json:"nodes"`
 }
 
-func sendersOf(f *fsm.FSM) []Sender {
+// Sender is one replica of an HA pair that sends samples with remote write.
+type Sender struct {
+	Name string `json:"name"`
+	// Newest is the timestamp in milliseconds of the replica's newest sample, even if that sample was
+	// deduplicated.
+	Newest int64 `json:"newest"`
+	// Series is the number of series for which this is the elected replica.
+	Series int64 `json:"series"`
+}
+
+// SeriesUse compares the number of series with the cluster's limit.
+type SeriesUse struct {
+	Used int64 `json:"used"`
+	// Limit is 0 if there is no limit.
+	Limit int64 `json:"limit,omitempty"`
+	// LimitedBy is the ID of the node whose capacity determines Limit.
+	LimitedBy string `json:"limited_by,omitempty"`
+	// Short is the ID of a node that is low on memory. While it is set, new series are rejected.
+	Short string `json:"short,omitempty"`
+	// Top lists the metrics with the most series, largest first.
+	Top []table.MetricSeries `json:"top"`
+}
+
+// clusterStatus serves /api/v1/cluster. It works without a leader, because operators use it to find
+// out why there is none.
+func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), clusterStatusTimeout)
+	defer cancel()
+	leader, _ := a.cfg.Cluster.Leader()
+	members := a.cfg.Cluster.Nodes(ctx)
+	settings := a.cfg.FSM.Settings()
+	resp := clusterResponse{
+		ClusterStatus: ClusterStatus{
+			Leader:    leader,
+			ClusterID: settings.ClusterID,
+			Level:     max(settings.MinVersion, 1),
+			Quorum:    peers.QuorumOf(members),
+			Series:    seriesUse(a.cfg.FSM),
+			Senders:   senders(a.cfg.FSM),
+		},
+		Nodes: make([]nodeStatus, 0, len(members)),
+	}
+
+	var warnings []string
+	for _, warning := range []string{resp.Warning(), a.islandNotice()} {
+		if warning != "" {
+			warnings = append(warnings, warning)
+		}
+	}
+	warnings = append(warnings, cluster.SettingsWarnings(members)...)
+	for _, m := range members {
+		node, decodeWarnings := newNodeStatus(m)
+		resp.Nodes = append(resp.Nodes, node)
+		warnings = append(warnings, decodeWarnings...)
+	}
+	w.Header().Set(headerNode, a.id)
+	respond(w, resp, warnings...)
+}
+
+func senders(f *fsm.FSM) []Sender {
 	out := []Sender{}
 	for _, r := range f.Replicas() {
-		out = append(out, Sender{r.Name, r.Newest, r.Held})
+		out = append(out, Sender{Name: r.Name, Newest: r.Newest, Series: r.Held})
 	}
 	return out
 }
 
-// SeriesUse is how many series there are, and may be.
-type SeriesUse struct {
-	Used      int64                `json:"used"`
-	Limit     int64                `json:"limit,omitempty"`      // none if there is none
-	LimitedBy string               `json:"limited_by,omitempty"` // the node that bears no more
-	Short     string               `json:"short,omitempty"`      // a node that is short of memory: no new series are taken
-	Top       []table.MetricSeries `json:"top"`
-}
-
 func seriesUse(f *fsm.FSM) SeriesUse {
-	l := f.SeriesLimit()
-	u := SeriesUse{Used: f.SeriesCount(), Limit: l.Series, LimitedBy: l.Node, Short: l.Short, Top: f.TopMetrics()}
-	if u.Top == nil {
-		u.Top = []table.MetricSeries{}
+	limit := f.SeriesLimit()
+	use := SeriesUse{Used: f.SeriesCount(), Limit: limit.Series, LimitedBy: limit.Node, Short: limit.Short, Top: f.TopMetrics()}
+	if use.Top == nil {
+		use.Top = []table.MetricSeries{}
 	}
-	return u
+	return use
 }
 
-// clusterStatus is /api/v1/cluster. It needs no leader: it is what one looks at when there is none.
-func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), clusterWait)
-	defer cancel()
-	leader, _ := a.cfg.Cluster.Leader()
-	nodes := a.cfg.Cluster.Nodes(ctx)
-	if nodes == nil {
-		nodes = []peers.Status{}
-	}
-	w.Header().Set(headerNode, a.id)
-	settings := a.cfg.FSM.Settings()
-	q := peers.QuorumOf(nodes)
-	var warnings []string
-	for _, why := range []string{q.Warning(), a.islandNotice()} {
-		if why != "" {
-			warnings = append(warnings, why)
-		}
-	}
-	warnings = append(warnings, cluster.SettingsWarnings(nodes)...)
-	respond(w, ClusterStatus{leader, settings.ClusterID, max(settings.MinVersion, 1), q, seriesUse(a.cfg.FSM), sendersOf(a.cfg.FSM), nodes}, warnings...)
-}
-
+// islandNotice returns a warning while this node is in island mode (degraded mode without quorum),
+// and "" otherwise.
 func (a *API) islandNotice() string {
 	if a.cfg.Status.Island == nil {
 		return ""

@@ -1,121 +1,459 @@
     /cluster:
         get:
             tags: [cluster]
-            summary: Who leads, and how each node is
-            description: Answers without a leader, too. warnings say what is wrong and what to do.
+            summary: Get the cluster status
+            description: Returns the leader, the quorum and the state of every member. It also works without a leader.
             operationId: cluster
             responses:
-                "200": {description: 'data has leader, cluster_id, level, voters, series (used, limit, limited_by, short, top), senders (name, newest, series) and nodes, each with its role, addresses, index, lag, disk, clock, settings, settings_differences (setting, value, in_effect), last_end, held_back and history.'}
+                "200":
+                    description: The cluster status as the responding node sees it.
+                    content:
+                        application/json:
+                            schema:
+                              type: object
+                              required: [status, data]
+                              properties:
+                                status: {type: string, enum: [success], description: Always success.}
+                                data:
+                                  type: object
+                                  description: Cluster status.
+                                  required: [leader, cluster_id, level, voters, reachable_voters, failure_tolerance, series, senders, nodes]
+                                  properties:
+                                    leader: {type: string, description: ID of the leader. Empty if the responding node knows none.}
+                                    cluster_id: {type: string, description: Cluster ID. Empty until the cluster has formed.}
+                                    level: {type: integer, description: Log format level in use.}
+                                    voters: {type: integer, description: Number of voters.}
+                                    reachable_voters: {type: integer, description: Number of voters that are reachable and able to vote.}
+                                    failure_tolerance: {type: integer, description: Number of further voters that can fail without a loss of quorum. Also 0 without a quorum.}
+                                    series:
+                                      type: object
+                                      description: Number of series and its limit.
+                                      required: [used, top]
+                                      properties:
+                                        used: {type: integer, description: Number of series.}
+                                        limit: {type: integer, description: Number of series at which new ones are rejected. Absent if unlimited.}
+                                        limited_by: {type: string, description: ID of the node whose capacity determines the limit.}
+                                        short: {type: string, description: ID of a node that is low on memory. New series are rejected while it is set.}
+                                        top:
+                                          type: array
+                                          description: 'Metrics with the most series, largest first.'
+                                          items:
+                                            type: object
+                                            required: [metric, series]
+                                            properties:
+                                              metric: {type: string, description: Metric name.}
+                                              series: {type: integer, description: Number of series.}
+                                              label: {type: string, description: Label with the most distinct values in a sample of these series.}
+                                    senders:
+                                      type: array
+                                      description: Replicas of HA pairs that send samples with remote write.
+                                      items:
+                                        type: object
+                                        required: [name, newest, series]
+                                        properties:
+                                          name: {type: string, description: Replica name.}
+                                          newest: {type: integer, description: 'Timestamp of its newest sample in Unix milliseconds, even if it was deduplicated.'}
+                                          series: {type: integer, description: Number of series for which it is the elected replica.}
+                                    nodes:
+                                      type: array
+                                      description: 'Members of the Raft configuration. An unreachable member has no attributes, and its indexes are 0.'
+                                      items:
+                                        type: object
+                                        required: [id, role, raft_address, lag, voter, alive, http_address, version, level, leader, term, applied_index, commit_index, last_index, clock_offset_seconds]
+                                        additionalProperties: {description: 'An attribute that the responding node does not know, such as one of a newer version. It is passed through unchanged.'}
+                                        properties:
+                                          id: {type: string, description: Node ID.}
+                                          role: {type: string, enum: [leader, follower, nonvoter, unreachable], description: Raft role.}
+                                          raft_address: {type: string, description: Address of the cluster port.}
+                                          lag: {type: integer, description: Entries between the applied index and the highest commit index of any member.}
+                                          voter: {type: boolean, description: Whether the Raft configuration lists the node as a voter.}
+                                          alive: {type: boolean, description: Whether gossip considers the node alive.}
+                                          http_address: {type: string, description: Address of the HTTP API.}
+                                          version: {type: string, description: Deucalion version.}
+                                          level: {type: integer, description: Highest log format level that the node supports.}
+                                          leader: {type: boolean, description: Whether the node believes that it is the leader.}
+                                          term: {type: integer, description: Raft term.}
+                                          applied_index: {type: integer, description: Index of the last applied log entry.}
+                                          commit_index: {type: integer, description: Commit index as known to the node.}
+                                          last_index: {type: integer, description: Index of the last entry in the log.}
+                                          voters: {type: array, items: {type: string}, description: IDs of the voters in the Raft configuration of the node.}
+                                          hears: {type: string, description: ID of the leader that the node is in contact with.}
+                                          recovering: {type: string, description: Why the node does not vote. Set until it has recovered lost Raft state.}
+                                          disk: {type: string, enum: [low, critical], description: Set if the node is low on disk space.}
+                                          damaged: {type: string, description: Describes corrupt data on the node.}
+                                          err: {type: string, description: Why the node is unreachable or has stopped taking part in Raft.}
+                                          clock_offset_seconds: {type: number, description: How far the clock is ahead of the time that the nodes agree on.}
+                                          clock_off: {type: boolean, description: Whether the clock offset is too large for the node to be ready.}
+                                          adopting:
+                                            type: object
+                                            description: Progress of a running migration of a Prometheus data directory.
+                                            required: [blocks, done, samples, newest]
+                                            properties:
+                                              blocks: {type: integer, description: Blocks to migrate. The write-ahead log counts as one.}
+                                              done: {type: integer, description: Blocks processed so far.}
+                                              refused: {type: integer, description: Processed blocks that could not be imported. The log gives the reason.}
+                                              samples: {type: integer, description: Samples imported so far.}
+                                              newest: {type: boolean, description: Whether the most recent hours have been imported. They are imported first.}
+                                          blocks_bytes: {type: integer, description: Size of the local blocks.}
+                                          bucket:
+                                            type: object
+                                            description: Result of the latest search for the owner record of the cluster in object storage.
+                                            required: [token, found]
+                                            properties:
+                                              token: {type: string, description: Token of the record that the node looked for.}
+                                              found: {type: boolean, description: Whether the record is in the bucket of this node.}
+                                          capacity:
+                                            type: object
+                                            description: How many series the node can hold.
+                                            properties:
+                                              series: {type: integer, description: Maximum number of series. Absent if unlimited.}
+                                              label_bytes: {type: integer, description: Maximum total size of all labels. Absent if unlimited.}
+                                              short: {type: boolean, description: Whether the node is low on memory.}
+                                          catch_up:
+                                            type: object
+                                            description: Progress of a running snapshot catch-up.
+                                            required: [snapshot, source, index, from_index, fetch_bytes, fetched_bytes, kept_bytes, started]
+                                            properties:
+                                              snapshot: {type: string, description: Snapshot ID.}
+                                              source: {type: string, description: ID of the node that serves the snapshot.}
+                                              index: {type: integer, description: Raft index of the snapshot.}
+                                              from_index: {type: integer, description: 'Index of the local snapshot whose blocks are reused, or 0.'}
+                                              fetch_bytes: {type: integer, description: 'Total bytes to download, or 0 if not known yet.'}
+                                              fetched_bytes: {type: integer, description: Bytes downloaded so far.}
+                                              kept_bytes: {type: integer, description: Bytes reused from local blocks.}
+                                              started: {type: string, description: Start time in RFC 3339 format.}
+                                              err: {type: string, description: Error of the last attempt.}
+                                          config_hash: {type: string, description: Hash of the configuration file and the files that it includes. It should be the same on all nodes.}
+                                          digest:
+                                            type: object
+                                            description: Result of the latest consistency check.
+                                            required: [index, time, result, differing]
+                                            properties:
+                                              index: {type: integer, description: Log index at which the data was compared.}
+                                              time: {type: string, format: date-time, description: Time of the check.}
+                                              result: {type: string, enum: [equal, mismatch, error, incomplete], description: Result for the whole cluster.}
+                                              differing: {type: boolean, description: Whether the data of this node is unreadable or differs from that of the majority.}
+                                          elections:
+                                            type: array
+                                            description: 'Latest leader changes that the node has seen since it started, oldest first.'
+                                            items:
+                                              type: object
+                                              required: [time, term, leader]
+                                              properties:
+                                                time: {type: string, format: date-time, description: When the node saw the change.}
+                                                term: {type: integer, description: Raft term.}
+                                                leader: {type: string, description: ID of the new leader. Empty if the node lost contact with the leader.}
+                                          external_labels: {type: object, additionalProperties: {type: string}, description: External labels in the configuration file of the node.}
+                                          held_back:
+                                            type: array
+                                            description: Operations that crash-loop protection has quarantined.
+                                            items:
+                                              type: object
+                                              required: [kind, name, nodes, until]
+                                              properties:
+                                                kind: {type: string, description: 'One of scrape, rule, read and write.'}
+                                                name: {type: string, description: 'Identifies the operation, for example by query text or target URL.'}
+                                                nodes: {type: array, items: {type: string}, description: Nodes that crashed while running it.}
+                                                until: {type: string, format: date-time, description: When one node may try it again.}
+                                          history:
+                                            type: object
+                                            description: State of long-term storage.
+                                            required: [local, blocks, bytes, ranges, until]
+                                            properties:
+                                              local:
+                                                type: [array, "null"]
+                                                description: Time ranges in local storage.
+                                                items:
+                                                  type: object
+                                                  required: [from, to]
+                                                  properties:
+                                                    from: {type: integer, description: Start in Unix milliseconds.}
+                                                    to: {type: integer, description: Exclusive end in Unix milliseconds.}
+                                              blocks: {type: integer, description: Number of blocks in object storage.}
+                                              bytes: {type: integer, description: Size of the blocks in object storage.}
+                                              ranges:
+                                                type: [array, "null"]
+                                                description: Time ranges in object storage.
+                                                items:
+                                                  type: object
+                                                  required: [from, to]
+                                                  properties:
+                                                    from: {type: integer, description: Start in Unix milliseconds.}
+                                                    to: {type: integer, description: Exclusive end in Unix milliseconds.}
+                                              until: {type: integer, description: 'End of the last uploaded range in Unix milliseconds, or 0.'}
+                                              changes: {type: integer, description: Deletes and imports that the blocks in object storage do not reflect yet.}
+                                              changed:
+                                                type: array
+                                                description: Time ranges of those deletes and imports.
+                                                items:
+                                                  type: object
+                                                  required: [from, to]
+                                                  properties:
+                                                    from: {type: integer, description: Start in Unix milliseconds.}
+                                                    to: {type: integer, description: Exclusive end in Unix milliseconds.}
+                                              missing:
+                                                type: array
+                                                description: Time ranges of blocks whose samples cannot be read.
+                                                items:
+                                                  type: object
+                                                  required: [from, to]
+                                                  properties:
+                                                    from: {type: integer, description: Start in Unix milliseconds.}
+                                                    to: {type: integer, description: Exclusive end in Unix milliseconds.}
+                                              foreign_blocks: {type: integer, description: Number of read-only blocks of other writers.}
+                                              awaiting_adoption: {type: integer, description: Number of read-only blocks that a delete or the retention would change.}
+                                              warnings: {type: array, items: {type: string}, description: Problems that need attention.}
+                                              err: {type: string, description: Error of a failing task.}
+                                          island:
+                                            type: object
+                                            description: 'State of island mode, the degraded mode without quorum.'
+                                            properties:
+                                              since: {type: string, format: date-time, description: When the node entered island mode. Absent unless it is in that mode now.}
+                                              store: {type: boolean, description: Whether the node still has samples from island mode.}
+                                              newest: {type: string, format: date-time, description: Time of the newest of those samples.}
+                                          last_end:
+                                            type: object
+                                            description: Set if the previous process of this node crashed.
+                                            required: [run, at, doing]
+                                            properties:
+                                              run: {type: string, description: Random ID of the crashed process.}
+                                              at: {type: string, format: date-time, description: Time of its last heartbeat.}
+                                              used_bytes: {type: integer, description: Memory in use at the last heartbeat.}
+                                              limit_bytes: {type: integer, description: Memory limit at the last heartbeat.}
+                                              doing:
+                                                type: [array, "null"]
+                                                description: Operations that were running.
+                                                items:
+                                                  type: object
+                                                  required: [id, kind, name, since]
+                                                  properties:
+                                                    id: {type: string, description: Operation ID as a decimal number.}
+                                                    kind: {type: string, description: 'One of scrape, rule, read and write.'}
+                                                    name: {type: string, description: Query text or target URL. May be truncated.}
+                                                    since: {type: string, format: date-time, description: Start time.}
+                                                    first: {type: boolean, description: Whether the same operation had never completed before.}
+                                          repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
+                                          scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
+                                          settings:
+                                            type: object
+                                            description: Values of the cluster-wide settings as this node is configured.
+                                            required: [retention_time_ns, retention_size_bytes, bucket, bucket_retention_ns, out_of_order_window_ns, max_exemplars]
+                                            properties:
+                                              retention_time_ns: {type: integer, description: Local retention time. 0 means no limit.}
+                                              retention_size_bytes: {type: integer, description: Local retention size. 0 means no limit.}
+                                              retention_percentage: {type: number, description: Set if the retention size is configured as a share of the disk.}
+                                              bucket: {type: boolean, description: Whether object storage is configured.}
+                                              bucket_retention_ns: {type: integer, description: Retention time in object storage. 0 means no limit.}
+                                              out_of_order_window_ns: {type: integer, description: Out-of-order time window.}
+                                              max_exemplars: {type: integer, description: Maximum number of stored exemplars.}
+                                              replica_labels: {type: array, items: {type: string}, description: Labels that identify the replicas of an HA pair.}
+                                          settings_differences:
+                                            type: array
+                                            description: Settings whose value on this node is not the one in effect.
+                                            items:
+                                              type: object
+                                              required: [setting, value, in_effect]
+                                              properties:
+                                                setting: {type: string, description: Name of the flag or configuration field.}
+                                                value: {type: string, description: Value on this node.}
+                                                in_effect: {type: string, description: Cluster-wide value.}
+                                          size_cutoff: {type: integer, description: Set if the node exceeds its retention size. The lowest cutoff in Unix milliseconds that would satisfy it.}
+                                          snapshot_time: {type: string, format: date-time, description: Time of the newest Raft snapshot. A time in the year 1 means that there is none.}
+                                          targets: {type: string, description: Hash of the scrape targets that the node has discovered.}
+                                warnings: {type: array, items: {type: string}, description: 'Problems and their remedies, such as missing voters, differing settings or an undecodable attribute.'}
+                            example:
+                              status: success
+                              warnings:
+                                - '2 of 3 voters are available (not n3): one more failure stops all writes; restart the missing nodes, or remove those that are permanently lost: deucalion remove-peer --id=n3'
+                              data:
+                                leader: n1
+                                cluster_id: 5f0c2a9d41b7e836
+                                level: 9
+                                voters: 3
+                                reachable_voters: 2
+                                failure_tolerance: 0
+                                series:
+                                  used: 120000
+                                  limit: 900000
+                                  limited_by: n2
+                                  top: [{metric: http_request_duration_seconds_bucket, series: 42000, label: path}]
+                                senders: [{name: prometheus-a, newest: 1767268800000, series: 80000}]
+                                nodes:
+                                  - id: n1
+                                    role: leader
+                                    raft_address: '10.0.0.1:9190'
+                                    lag: 0
+                                    voter: true
+                                    alive: true
+                                    http_address: '10.0.0.1:9090'
+                                    version: 0.1.0
+                                    level: 9
+                                    leader: true
+                                    term: 4
+                                    applied_index: 412
+                                    commit_index: 412
+                                    last_index: 412
+                                    clock_offset_seconds: 0
+                                    voters: [n1, n2, n3]
+                                    hears: n1
+                                    blocks_bytes: 734003200
+                                    capacity: {series: 1800000}
+                                    elections: [{time: '2026-01-01T11:00:00Z', term: 4, leader: n1}]
+                                    external_labels: {cluster: eu1}
+                                    scrape: true
+                                    settings:
+                                      retention_time_ns: 1296000000000000
+                                      retention_size_bytes: 0
+                                      bucket: false
+                                      bucket_retention_ns: 0
+                                      out_of_order_window_ns: 0
+                                      max_exemplars: 0
+                                    snapshot_time: '2026-01-01T11:45:00Z'
+                                  - id: n2
+                                    role: follower
+                                    raft_address: '10.0.0.2:9190'
+                                    lag: 2
+                                    voter: true
+                                    alive: true
+                                    http_address: '10.0.0.2:9090'
+                                    version: 0.1.0
+                                    level: 9
+                                    leader: false
+                                    term: 4
+                                    applied_index: 410
+                                    commit_index: 410
+                                    last_index: 412
+                                    clock_offset_seconds: 0
+                                    voters: [n1, n2, n3]
+                                    hears: n1
+                                    capacity: {series: 900000}
+                                    scrape: true
+                                  - id: n3
+                                    role: unreachable
+                                    raft_address: '10.0.0.3:9190'
+                                    lag: 0
+                                    voter: true
+                                    alive: false
+                                    http_address: ''
+                                    version: ''
+                                    level: 0
+                                    leader: false
+                                    term: 0
+                                    applied_index: 0
+                                    commit_index: 0
+                                    last_index: 0
+                                    clock_offset_seconds: 0
+                                    err: 'dial tcp 10.0.0.3:9190: connect: connection refused'
     /admin/cluster/transfer_leader:
         post:
             tags: [cluster]
-            summary: Move the leadership
+            summary: Transfer the Raft leadership
             operationId: transferLeader
             parameters:
-                - {name: id, in: query, required: false, schema: {type: string}, description: 'The next leader. Without it, the node that is furthest.'}
+                - {name: id, in: query, required: false, schema: {type: string}, description: ID of the next leader. Defaults to the most up-to-date healthy voter.}
             responses:
-                "200": {description: data has the new leader.}
-                "404": {description: No member has this id.}
-                "409": {description: It would do harm as things are. Nothing was done.}
+                "200": {description: The leadership was transferred. data names the new leader.}
+                "404": {description: No member has this ID.}
+                "409": {description: The request is unsafe in the current state of the cluster. Nothing was changed.}
                 "503": {description: There is no leader.}
     /admin/cluster/remove_peer:
         post:
             tags: [cluster]
-            summary: Remove a node
+            summary: Remove a node from the cluster
             operationId: removePeer
             parameters:
-                - {name: id, in: query, required: true, schema: {type: string}, description: The node.}
+                - {name: id, in: query, required: true, schema: {type: string}, description: ID of the node to remove.}
             responses:
-                "200": {description: The node is no member any more.}
-                "404": {description: No member has this id.}
-                "409": {description: It would do harm as things are. Nothing was done.}
+                "200": {description: The removal is committed.}
+                "404": {description: No member has this ID.}
+                "409": {description: The request is unsafe in the current state of the cluster. Nothing was changed.}
                 "503": {description: There is no leader.}
     /admin/cluster/digest:
         post:
             tags: [cluster]
-            summary: Compare the data of all nodes
+            summary: Run a consistency check across all nodes
             operationId: digest
             parameters:
-                - {name: start, in: query, required: false, schema: {type: string}, description: 'Beginning of the range, as in queries. Both may be given several times.'}
-                - {name: end, in: query, required: false, schema: {type: string}, description: End of the range.}
+                - {name: start, in: query, required: false, schema: {type: string}, description: 'Start of the time range, as an RFC 3339 or Unix timestamp. Repeat start and end to check several ranges.'}
+                - {name: end, in: query, required: false, schema: {type: string}, description: End of the time range.}
             responses:
-                "200": {description: 'data tells what each node found at one index of the log, and whether they are equal.'}
+                "200": {description: 'data has the digest that each node computed at the same log index, and whether the digests are equal.'}
     /admin/bucket/blocks:
         get:
             tags: [admin]
             summary: List the blocks in object storage
             operationId: bucketBlocks
             responses:
-                "200": {description: 'data has the owner, time range, labels and state of each block.'}
-                "400": {description: This node has no object storage.}
+                "200": {description: 'data lists the owner, time range, labels and state of each block.'}
+                "400": {description: Object storage is not configured on this node.}
     /admin/bucket/adopt:
         post:
             tags: [admin]
-            summary: Let the cluster rewrite and delete blocks of other writers
-            description: Without block and match, it adopts all read-only blocks that the cluster reads.
+            summary: Adopt blocks of other writers
+            description: The cluster may rewrite and delete adopted blocks. Without block and match, all read-only blocks that the cluster queries are adopted.
             operationId: bucketAdopt
             parameters:
                 - {name: block, in: query, required: false, schema: {type: array, items: {type: string}}, description: ULIDs of the blocks to adopt.}
                 - {name: match, in: query, required: false, schema: {type: string}, description: A selector on the external labels of the blocks to adopt.}
                 - {name: discard_deletes, in: query, required: false, schema: {type: boolean}, description: Discard the deletes inherited from earlier clusters instead of confirming them.}
                 - {name: dry_run, in: query, required: false, schema: {type: boolean}, description: Return the plan and change nothing.}
-                - {name: plan, in: query, required: false, schema: {type: string}, description: The id from a dry run. The call fails if the plan has changed since.}
+                - {name: plan, in: query, required: false, schema: {type: string}, description: The plan ID from a dry run. The call fails if the plan has changed since.}
             responses:
-                "200": {description: data has the plan.}
+                "200": {description: data describes the adoption plan.}
                 "400": {description: 'A block cannot be adopted, or the plan has changed. Nothing was adopted.'}
     /admin/bucket/forget:
         post:
             tags: [admin]
-            summary: Give up a block whose objects are gone
+            summary: Forget a block whose objects are lost
             operationId: bucketForget
             parameters:
                 - {name: block, in: query, required: true, schema: {type: string}, description: ULID of the block.}
             responses:
-                "200": {description: data describes the block. Queries of its range now succeed without it.}
+                "200": {description: data describes the block. Queries for its time range now succeed without it.}
                 "400": {description: The block is unknown or still exists.}
     /admin/bucket/verify:
         post:
             tags: [admin]
-            summary: Check one block against its checksums
+            summary: Verify the checksums of a block
             operationId: bucketVerify
             parameters:
                 - {name: block, in: query, required: true, schema: {type: string}, description: ULID of the block.}
             responses:
                 "200": {description: 'data.fault describes the corruption, and is absent for an intact block.'}
-                "503": {description: The block could not be read. Try again.}
+                "503": {description: The block could not be read. Retry later.}
     /admin/tsdb/import:
         post:
             tags: [admin]
-            summary: Add blocks
-            description: What is there already stays. All nodes have the blocks when this answers.
+            summary: Import TSDB blocks
+            description: Backfills the blocks in a tar archive. Existing samples take precedence. All live nodes have the blocks when the request returns.
             operationId: importBlocks
             requestBody:
                 required: true
                 content:
                     application/x-tar: {schema: {type: string, format: binary}}
             responses:
-                "200": {description: "data has what was imported. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks."}
-                "400": {description: A block holds what cannot be stored. Nothing was imported.}
-                "503": {description: 'No majority, or no room on a disk. Try again.'}
+                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks."}
+                "400": {description: The archive or one of its blocks is invalid. Nothing was imported.}
+                "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
     /admin/tsdb/partitions:
         get:
             tags: [admin]
-            summary: Which times have samples
-            description: For backups.
+            summary: List the time partitions that have samples
+            description: Used by deucalion backup.
             operationId: partitions
             parameters:
-                - {name: since, in: query, required: false, schema: {type: integer}, description: An index of the log. What has changed after it is marked.}
+                - {name: since, in: query, required: false, schema: {type: integer}, description: A log index. Partitions that have changed after it are marked.}
             responses:
-                "200": {description: 'data has the spans of two hours, and the index that they are of.'}
+                "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made.'}
     /admin/tsdb/export:
         get:
             tags: [admin]
-            summary: The samples of a time range as a block
-            description: For backups.
+            summary: Export a time range as a TSDB block
+            description: Used by deucalion backup.
             operationId: exportBlock
             parameters:
-                - {name: start, in: query, required: true, schema: {type: string}, description: Beginning of the range.}
-                - {name: end, in: query, required: true, schema: {type: string}, description: 'End of the range, exclusive.'}
+                - {name: start, in: query, required: true, schema: {type: string}, description: Start of the time range.}
+                - {name: end, in: query, required: true, schema: {type: string}, description: 'End of the time range, exclusive.'}
             responses:
-                "200": {description: A tar of the block., content: {application/x-tar: {schema: {type: string, format: binary}}}}
-                "204": {description: There are no samples.}
+                "200": {description: A tar archive of the block., content: {application/x-tar: {schema: {type: string, format: binary}}}}
+                "204": {description: The time range has no samples.}

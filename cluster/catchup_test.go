@@ -346,7 +346,7 @@ func TestCatchUpNeedsDiskSpace(t *testing.T) {
 		free.Store(minFree + total/2) // Enough for the series tables, but not for the blocks.
 		n.start()
 		n.waitCatchUpDiskFull()
-		require.Regexp(t, `\d+ bytes free, \d+ are needed: \d+ for what comes and 1073741824 to leave alone`, n.CatchUp().Err)
+		require.Regexp(t, `\d+ bytes free, but \d+ are needed: \d+ for the new data and 1073741824 for --storage.min-free`, n.CatchUp().Err)
 		before := n.fetched()
 		require.Less(t, before, total/2, "only the series tables may be fetched")
 		require.Positive(t, n.metric("deucalion_raft_catchup_missing_bytes"))

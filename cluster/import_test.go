@@ -151,7 +151,7 @@ func TestImportWarnsOfExternalLabels(t *testing.T) {
 		waitLevel(t, []*testNode{n})
 		require.Eventually(t, func() bool { return labels.Equal(own, n.fsm.Settings().ExternalLabels) }, time.Minute, 10*time.Millisecond)
 		block := filepath.Base(filepath.Dir(metas[0]))
-		require.Equal(t, []string{"block " + block + `: its series do not get the external labels {replica="a"} that Thanos has noted`},
+		require.Equal(t, []string{"block " + block + `: the Thanos external labels {replica="a"} are not added to its series`},
 			n.mustImport(with(`{"labels": {"replica": "a", "cluster": "c"}, "downsample": {"resolution": 0}}`)).Warnings)
 		require.Empty(t, n.mustImport(with(`{"labels": {"cluster": "c"}}`)).Warnings, "the cluster's own external labels need no warning")
 		require.Empty(t, n.mustImport(with(`{"labels": {}}`)).Warnings)
@@ -179,7 +179,7 @@ func TestImportRejectsInvalidInput(t *testing.T) {
 		for name, b := range map[string][]byte{
 			"empty":             nil,
 			"not a tar archive": bytes.Repeat([]byte("x"), 2000),
-			"cut":               good[:len(good)/2],
+			"truncated":               good[:len(good)/2],
 			"outside":           file("../../x/meta.json", "{}"),
 			"absolute":          file("/x/meta.json", "{}"),
 			"unknown file":      file("x/passwd", "{}"),
@@ -212,7 +212,7 @@ func TestImportOfTruncatedArchive(t *testing.T) {
 		for i := 0; i < len(whole); i += 128 {
 			_, err := n.Import(t.Context(), bytes.NewReader(whole[:i]))
 			require.ErrorIs(t, err, imports.ErrRefused, "%d of %d bytes", i, len(whole))
-			require.ErrorContains(t, err, "cut off")
+			require.ErrorContains(t, err, "is truncated")
 		}
 		require.Zero(t, n.count())
 		require.Empty(t, n.importDirs())
@@ -365,7 +365,7 @@ func TestImportWithLostBlocks(t *testing.T) {
 		}
 		down.start()
 		down.eventually("stopped", func() bool { return down.fsm.Err() != nil })
-		require.ErrorContains(t, down.fsm.Err(), "no member has its files any more")
+		require.ErrorContains(t, down.fsm.Err(), "no member has the import's files anymore")
 		require.Zero(t, down.count())
 		require.ErrorIs(t, down.Ready(), cluster.ErrFSMFailed)
 		require.Equal(t, 30, up[0].count(), "the other nodes must keep working")

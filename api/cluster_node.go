@@ -1,0 +1,192 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/capacity"
+	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/active"
+)
+
+// nodeStatus is one element of "nodes" in /api/v1/cluster. openapi.yaml documents every field.
+type nodeStatus struct {
+	// The member as the responding node sees it.
+	ID          string `json:"id"`
+	Role        string `json:"role"`
+	RaftAddress string `json:"raft_address"`
+	Lag         uint64 `json:"lag"`
+	Voter       bool   `json:"voter"`
+	Alive       bool   `json:"alive"`
+
+	// The fixed part of the member's own report. See peers.Report.
+	HTTPAddress     string   `json:"http_address"`
+	Version         string   `json:"version"`
+	Level           uint32   `json:"level"`
+	Leader          bool     `json:"leader"`
+	Term            uint64   `json:"term"`
+	AppliedIndex    uint64   `json:"applied_index"`
+	CommitIndex     uint64   `json:"commit_index"`
+	LastIndex       uint64   `json:"last_index"`
+	Voters          []string `json:"voters,omitempty"`
+	LeaderInContact string   `json:"hears,omitempty"`
+	Recovering      string   `json:"recovering,omitempty"`
+	Disk            string   `json:"disk,omitempty"`
+	Corruption      string   `json:"damaged,omitempty"`
+	Err             string   `json:"err,omitempty"`
+	ClockOffset     float64  `json:"clock_offset_seconds"`
+	ClockOff        bool     `json:"clock_off,omitempty"`
+
+	// Node attributes and status fields. Each is nil unless the member reports it.
+	Migration           *reported[adopt.Progress]      `json:"adopting,omitempty"`
+	BlocksBytes         *reported[int64]               `json:"blocks_bytes,omitempty"`
+	Bucket              *reported[bucketCheck]         `json:"bucket,omitempty"`
+	Capacity            *reported[capacity.Offer]      `json:"capacity,omitempty"`
+	CatchUp             *reported[snapshots.Progress]  `json:"catch_up,omitempty"`
+	ConfigHash          *reported[string]              `json:"config_hash,omitempty"`
+	Digest              *reported[digest.Status]       `json:"digest,omitempty"`
+	Elections           *reported[[]peers.Election]    `json:"elections,omitempty"`
+	ExternalLabels      *reported[map[string]string]   `json:"external_labels,omitempty"`
+	Quarantined         *reported[[]suspects.Held]     `json:"held_back,omitempty"`
+	LongTermStorage     *reported[ship.Status]         `json:"history,omitempty"`
+	Island              *reported[islandState]         `json:"island,omitempty"`
+	LastCrash           *reported[active.End]          `json:"last_end,omitempty"`
+	Repairing           *reported[bool]                `json:"repairs,omitempty"`
+	Scraping            *reported[bool]                `json:"scrape,omitempty"`
+	Settings            *reported[nodeSettings]        `json:"settings,omitempty"`
+	SettingsDifferences *reported[[]settingDifference] `json:"settings_differences,omitempty"`
+	SizeCutoff          *reported[int64]               `json:"size_cutoff,omitempty"`
+	SnapshotTime        *reported[time.Time]           `json:"snapshot_time,omitempty"`
+	TargetsHash         *reported[string]              `json:"targets,omitempty"`
+
+	// unknown holds the attributes that have no field above, such as those of a newer version. They
+	// are passed through unchanged.
+	unknown map[string]json.RawMessage
+}
+
+// The following types mirror attribute types that their packages do not export.
+// TestClusterSchemaCoversAttributes keeps them in sync.
+type (
+	// bucketCheck is the result of a node's latest search for the bucket's owner record.
+	bucketCheck struct {
+		Token string `json:"token"`
+		Found bool   `json:"found"`
+	}
+
+	// islandState describes a node's current or latest period in island mode.
+	islandState struct {
+		Since  time.Time `json:"since,omitzero"`
+		Store  bool      `json:"store,omitempty"`
+		Newest time.Time `json:"newest,omitzero"`
+	}
+
+	// nodeSettings holds a node's configured values for the cluster-wide settings.
+	nodeSettings struct {
+		RetentionTime       time.Duration `json:"retention_time_ns"`
+		RetentionSize       int64         `json:"retention_size_bytes"`
+		RetentionPercentage float64       `json:"retention_percentage,omitzero"`
+		Bucket              bool          `json:"bucket"`
+		BucketRetention     time.Duration `json:"bucket_retention_ns"`
+		OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
+		MaxExemplars        int64         `json:"max_exemplars"`
+		ReplicaLabels       []string      `json:"replica_labels,omitempty"`
+	}
+
+	// settingDifference is a setting whose value on a node is not the one in effect.
+	settingDifference struct {
+		Setting  string `json:"setting"`
+		Value    string `json:"value"`
+		InEffect string `json:"in_effect"`
+	}
+)
+
+// newNodeStatus converts the status of a member. It omits undecodable attributes, so that the
+// response always matches the schema, and returns a warning for each of them.
+func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
+	d := &attributeDecoder{set: s.Attributes(), remaining: maps.Clone(s.Told)}
+	node := nodeStatus{
+		ID: s.ID, Role: s.Role, RaftAddress: s.Address, Lag: s.Lag, Voter: s.Voter, Alive: s.Alive,
+
+		HTTPAddress: s.HTTPAddress, Version: s.Version, Level: s.Level, Leader: s.Leader, Term: s.Term,
+		AppliedIndex: s.AppliedIndex, CommitIndex: s.CommitIndex, LastIndex: s.LastIndex,
+		Voters: s.Voters, LeaderInContact: s.Hears, Recovering: s.Recovering, Disk: s.Disk,
+		Corruption: s.Damaged, Err: s.Err, ClockOffset: s.ClockOffset, ClockOff: s.ClockOff,
+	}
+	decodeAttribute(d, "adopting", &node.Migration)
+	decodeAttribute(d, "blocks_bytes", &node.BlocksBytes)
+	decodeAttribute(d, "bucket", &node.Bucket)
+	decodeAttribute(d, "capacity", &node.Capacity)
+	decodeAttribute(d, "catch_up", &node.CatchUp)
+	decodeAttribute(d, "config_hash", &node.ConfigHash)
+	decodeAttribute(d, "digest", &node.Digest)
+	decodeAttribute(d, "elections", &node.Elections)
+	decodeAttribute(d, "external_labels", &node.ExternalLabels)
+	decodeAttribute(d, "held_back", &node.Quarantined)
+	decodeAttribute(d, "history", &node.LongTermStorage)
+	decodeAttribute(d, "island", &node.Island)
+	decodeAttribute(d, "last_end", &node.LastCrash)
+	decodeAttribute(d, "repairs", &node.Repairing)
+	decodeAttribute(d, "scrape", &node.Scraping)
+	decodeAttribute(d, "settings", &node.Settings)
+	decodeAttribute(d, "settings_differences", &node.SettingsDifferences)
+	decodeAttribute(d, "size_cutoff", &node.SizeCutoff)
+	decodeAttribute(d, "snapshot_time", &node.SnapshotTime)
+	decodeAttribute(d, "targets", &node.TargetsHash)
+	node.unknown = d.remaining
+	return node, d.warnings
+}
+
+// MarshalJSON encodes the unknown attributes at the same level as the fields.
+func (n nodeStatus) MarshalJSON() ([]byte, error) {
+	type plain nodeStatus
+	fields, err := json.Marshal(plain(n))
+	if err != nil || len(n.unknown) == 0 {
+		return fields, err
+	}
+	unknown, err := json.Marshal(n.unknown)
+	if err != nil {
+		return nil, err
+	}
+	// Join {a} and {b} into {a,b}.
+	return append(append(fields[:len(fields)-1], ','), unknown[1:]...), nil
+}
+
+// reported is a node attribute or status field that was decoded as a T.
+type reported[T any] struct {
+	Value T
+	raw   json.RawMessage
+}
+
+// MarshalJSON returns the value as the node sent it. Encoding Value instead would drop any fields
+// that a newer version has added to T.
+func (r *reported[T]) MarshalJSON() ([]byte, error) { return r.raw, nil }
+
+// attributeDecoder tracks the decoding of one node's attributes.
+type attributeDecoder struct {
+	set       attribute.Set
+	remaining map[string]json.RawMessage // The attributes that have not been decoded yet.
+	warnings  []string
+}
+
+// decodeAttribute sets *field if the node reports the named attribute and it is decodable.
+func decodeAttribute[T any](d *attributeDecoder, name string, field **reported[T]) {
+	delete(d.remaining, name)
+	r := &reported[T]{raw: d.set.Values[name]}
+	switch found, err := d.set.Decode(name, &r.Value); {
+	case err != nil:
+		d.warnings = append(d.warnings, fmt.Sprintf("node %s: %v; check that the nodes run compatible versions", d.set.Node, err))
+	case found:
+		*field = r
+	}
+}
