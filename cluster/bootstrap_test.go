@@ -65,7 +65,7 @@ func TestBootstrapFailureReasons(t *testing.T) {
 		simulate(t, func(t *sim) {
 			a := startNode(t, cluster.Config{NodeID: "a", BootstrapExpect: 2, Peers: []string{"127.0.0.1:1"}})
 			b := startNode(t, cluster.Config{NodeID: "a", BootstrapExpect: 2, Peers: []string{a.Address()}})
-			b.waitNotReadyReason("1 of 2 found", "two live nodes have the id a")
+			b.waitNotReadyReason("1 of 2 found", "two live nodes have the ID a")
 		})
 	})
 	t.Run("unreachable peers", func(t *testing.T) {
