@@ -17,8 +17,8 @@ import (
 // clusterStatusTimeout limits how long /api/v1/cluster waits for unresponsive members.
 const clusterStatusTimeout = 5 * time.Second
 
-// ClusterStatus is the data of a /api/v1/cluster response, for use by clients. openapi.yaml documents
-// every field.
+// ClusterStatus is the data of a /api/v1/cluster response, for use by clients. openapi.yaml
+// documents every field.
 type ClusterStatus struct {
 	// Leader is the ID of the leader, or "" if the responding node knows none.
 	Leader    string `json:"leader"`
@@ -43,8 +43,8 @@ type clusterResponse struct {
 // Sender is one replica of an HA pair that sends samples with remote write.
 type Sender struct {
 	Name string `json:"name"`
-	// Newest is the timestamp in milliseconds of the replica's newest sample, even if that sample was
-	// deduplicated.
+	// Newest is the timestamp in milliseconds of the replica's newest sample, even if that sample
+	// was deduplicated.
 	Newest int64 `json:"newest"`
 	// Series is the number of series for which this is the elected replica.
 	Series int64 `json:"series"`

@@ -132,7 +132,8 @@ func TestClusterSchemaMatchesStruct(t *testing.T) {
 	requireSchemaOfType(t, "data", schema.Properties["data"], reflect.TypeFor[clusterResponse]())
 }
 
-// requireValid fails unless the decoded JSON value conforms to s and has no undocumented properties.
+// requireValid fails unless the decoded JSON value conforms to s and has no undocumented
+// properties.
 func requireValid(t *testing.T, path string, s *jsonSchema, value any) {
 	t.Helper()
 	require.NotNil(t, s, "%s is not in the schema", path)
@@ -209,8 +210,8 @@ func declaration(files []*ast.File, name string) ast.Expr {
 	return nil
 }
 
-// attributeDeclaration returns the name and the type argument if node is a call of attribute.NewKey or
-// attribute.NewField. files are the files of its package.
+// attributeDeclaration returns the name and the type argument if node is a call of attribute.NewKey
+// or attribute.NewField. files are the files of its package.
 func attributeDeclaration(files []*ast.File, node ast.Node) (name string, typ ast.Expr) {
 	call, ok := node.(*ast.CallExpr)
 	if !ok {
@@ -227,8 +228,8 @@ func attributeDeclaration(files []*ast.File, node ast.Node) (name string, typ as
 	return strings.Trim(types.ExprString(arg), `"`), instance.Index
 }
 
-// Every attribute and status field that a package declares must be in the schema, with the same JSON
-// fields. The test reads the source, because some of the types are unexported.
+// Every attribute and status field that a package declares must be in the schema, with the same
+// JSON fields. The test reads the source, because some of the types are unexported.
 func TestClusterSchemaCoversAttributes(t *testing.T) {
 	schema, _ := clusterSpec(t)
 	documented := schema.Properties["data"].Properties["nodes"].Items.Properties
@@ -279,8 +280,8 @@ func marshalNode(t *testing.T, s peers.Status) (text string, warnings []string) 
 	return string(b), warnings
 }
 
-// Clients decode a node into peers.Status, so nodeStatus must have the same encoding. The test gives
-// each fixed field a distinct value and sets every attribute in turn.
+// Clients decode a node into peers.Status, so nodeStatus must have the same encoding. The test
+// gives each fixed field a distinct value and sets every attribute in turn.
 func TestNodeStatusEncodesLikePeersStatus(t *testing.T) {
 	var s peers.Status
 	for i, f := range reflect.VisibleFields(reflect.TypeOf(s)) {

@@ -139,7 +139,7 @@ func (n *node) HandlePeers(_ string, h http.Handler) {
 // AskPeer calls the stored handler directly. Requests to other nodes fail.
 func (n *node) AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
 	if id != n.ID() {
-		return nil, errors.New("no answer")
+		return nil, errors.New("no response")
 	}
 	req := httptest.NewRequestWithContext(ctx, method, uri, body)
 	for name, values := range header {

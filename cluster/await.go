@@ -26,15 +26,15 @@ type awaitRequest struct {
 	Task  string `json:"task,omitempty"`
 }
 
-// AwaitAll waits until every live member has applied index and has finished the local work for task.
-// task is the ID of a tombstone cleanup or user snapshot entry, or "" for none.
+// AwaitAll waits until every live member has applied index and has finished the local work for
+// task. task is the ID of a tombstone cleanup or user snapshot entry, or "" for none.
 //
 // Members that are down are not waited for and are listed in away. Such a member does the work when
 // it comes back and replays the entry. If it catches up from a snapshot instead, it cleans up the
 // blocks that it kept, but never creates the user snapshot.
 //
-// The error names the members that failed or had not finished when ctx was done. The default timeout
-// is 5 minutes.
+// The error names the members that failed or had not finished when ctx was done. The default
+// timeout is 5 minutes.
 func (n *Node) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
 	ctx, cancel := WithTimeout(ctx, awaitTimeout)
 	defer cancel()

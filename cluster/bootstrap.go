@@ -35,10 +35,10 @@ const (
 
 // bootstrapper forms a new cluster, or waits until this node is added to an existing one.
 //
-// The first Config.BootstrapExpect nodes that see each other and have no Raft state form the cluster.
-// The one with the lowest ID reserves the others, then writes the first configuration with all of
-// them as voters. A node grants only one reservation at a time. Otherwise two clusters could form
-// when more nodes than expected start and each sees a different subset of the others.
+// The first Config.BootstrapExpect nodes that see each other and have no Raft state form the
+// cluster. The one with the lowest ID reserves the others, then writes the first configuration with
+// all of them as voters. A node grants only one reservation at a time. Otherwise two clusters could
+// form when more nodes than expected start and each sees a different subset of the others.
 type bootstrapper struct {
 	id        string // The ID of this node.
 	identity  *clusterIdentity
@@ -86,8 +86,8 @@ func (b *bootstrapper) run(ctx context.Context) {
 	b.campaignNow(ctx)
 }
 
-// initialMembers returns the members of the cluster that this node should bootstrap now, or nil if it
-// should keep waiting.
+// initialMembers returns the members of the cluster that this node should bootstrap now, or nil if
+// it should keep waiting.
 func (b *bootstrapper) initialMembers() []gossip.Member {
 	if b.expect == 1 {
 		if b.hasPeers {
@@ -123,8 +123,8 @@ func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) err
 	if err := b.reserveAll(ctx, r); err != nil {
 		return err
 	}
-	// The nodes may vote only now that all of them are known to be new. A single empty node could be a
-	// wiped voter of a cluster whose other nodes are down; see package recovery.
+	// The nodes may vote only now that all of them are known to be new. A single empty node could
+	// be a wiped voter of a cluster whose other nodes are down; see package recovery.
 	r.Form = true
 	if err := b.reserveAll(ctx, r); err != nil {
 		return err
@@ -180,10 +180,10 @@ func (b *bootstrapper) handleReserve(_ context.Context, r reservation) (none str
 	return none, nil
 }
 
-// campaignNow starts an election without waiting for the heartbeat timeout if no other node could be
-// the leader: this node is the only voter, or it has just bootstrapped the cluster. The node sends
-// itself TimeoutNow, the RPC that completes a leadership transfer. Shorter timeouts would have the
-// same effect, but Raft cannot lengthen the leader lease again when members are added.
+// campaignNow starts an election without waiting for the heartbeat timeout if no other node could
+// be the leader: this node is the only voter, or it has just bootstrapped the cluster. The node
+// sends itself TimeoutNow, the RPC that completes a leadership transfer. Shorter timeouts would
+// have the same effect, but Raft cannot lengthen the leader lease again when members are added.
 func (b *bootstrapper) campaignNow(ctx context.Context) {
 	voters := b.raft.voters()
 	bootstrapped := b.raft.term() <= 1 && len(voters) > 0 && slices.Min(voters) == b.id
@@ -214,13 +214,13 @@ func (b *bootstrapper) waitingFor() string {
 	return strings.Join(append([]string{reason}, b.joinErrors.List()...), "; ")
 }
 
-// handleForeignNode is called when gossip meets a node of another cluster. It returns advice for the
-// operator.
+// handleForeignNode is called when gossip meets a node of another cluster. It returns advice for
+// the operator.
 //
-// The other cluster may have been created from this one by "deucalion recover". If this node has not
-// caught up with a leader since it started, it then stops standing for election: it could form a
-// quorum with other old members, and two clusters would accept writes. If it has caught up, it keeps
-// running, because the forced recovery may have been the mistake.
+// The other cluster may have been created from this one by "deucalion recover". If this node has
+// not caught up with a leader since it started, it then stops standing for election: it could form
+// a quorum with other old members, and two clusters would accept writes. If it has caught up, it
+// keeps running, because the forced recovery may have been the mistake.
 func (b *bootstrapper) handleForeignNode(m gossip.Member) (advice string) {
 	ours := b.identity.clusterID()
 	switch {

@@ -28,8 +28,8 @@ type proposal struct {
 	err    error
 }
 
-// commit hands an entry to Raft and waits for its result. The ticket is held until Raft is done with
-// the entry, even if the caller gives up, because the bytes stay in Raft's queues until then.
+// commit hands an entry to Raft and waits for its result. The ticket is held until Raft is done
+// with the entry, even if the caller gives up, because the bytes stay in Raft's queues until then.
 func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -60,8 +60,8 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 	}
 }
 
-// commitGroup submits all proposals before it waits for any of them, so that Raft writes them as one
-// batch. It returns at the latest when Raft stops.
+// commitGroup submits all proposals before it waits for any of them, so that Raft writes them as
+// one batch. It returns at the latest when Raft stops.
 func (p *proposer) commitGroup(group []*proposal) {
 	for _, prop := range group {
 		if left := time.Until(prop.deadline); left > 0 { // Raft treats a timeout of 0 as no timeout.

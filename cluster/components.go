@@ -9,8 +9,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 )
 
-// buildComponents creates the components in dependency order. The log and the listener must be open.
-// No component runs until Start.
+// buildComponents creates the components in dependency order. The log and the listener must be
+// open. No component runs until Start.
 func (n *Node) buildComponents() {
 	n.buildRequestPath()
 	n.buildLeaderRoles()

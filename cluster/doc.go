@@ -1,21 +1,21 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cluster makes several processes behave as one Prometheus server. It replicates the entries
-// of package fsm with hashicorp/raft, and knows nothing about the HTTP API or PromQL. The entry point
-// is Node.
+// Package cluster makes several processes behave as one Prometheus server. It replicates the
+// entries of package fsm with hashicorp/raft, and knows nothing about the HTTP API or PromQL. The
+// entry point is Node.
 //
-// docs/background/architecture.md describes writes, reads and membership changes. The rules for each
-// are documented with the code that enforces them: Node.Propose, Node.ReadIndex, bootstrapper and
-// membership.
+// docs/background/architecture.md describes writes, reads and membership changes. The rules for
+// each are documented with the code that enforces them: Node.Propose, Node.ReadIndex, bootstrapper
+// and membership.
 //
 // # Files on disk
 //
 // <Dir>/raft holds the Raft log, the current term and vote, and the permanent ID of the node.
-// <Dir>/snapshots-raft holds one directory per snapshot, with a meta.json and the files that the FSM
-// hard-links into it. At startup, the state is the newest intact snapshot plus the log after it. Two
-// snapshots are kept and the log reaches back to the older one, so a corrupt snapshot only costs a
-// longer replay.
+// <Dir>/snapshots-raft holds one directory per snapshot, with a meta.json and the files that the
+// FSM hard-links into it. At startup, the state is the newest intact snapshot plus the log after
+// it. Two snapshots are kept and the log reaches back to the older one, so a corrupt snapshot only
+// costs a longer replay.
 //
 // # Subpackages
 //

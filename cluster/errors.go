@@ -20,7 +20,8 @@ var (
 	// proposed entry may or may not have been committed. Entries are idempotent, so the caller may
 	// propose it again.
 	ErrNoLeader = errors.New("no leader")
-	// ErrOverloaded means that too many bytes are in flight. The entry was not proposed; retry later.
+	// ErrOverloaded means that too many bytes are in flight. The entry was not proposed; retry
+	// later.
 	ErrOverloaded = flow.ErrOverloaded
 	// ErrDiskFull means that this node, the leader or a majority of the nodes is low on disk space.
 	// The entry was not proposed; retry later.
@@ -44,7 +45,8 @@ var (
 	ErrLevel = errors.New("not all members support this kind of entry")
 	// ErrUnknownNode means that the node is not in the Raft configuration.
 	ErrUnknownNode = errors.New("no such node")
-	// ErrRefused means that the request is unsafe in the cluster's current state. Nothing was changed.
+	// ErrRefused means that the request is unsafe in the cluster's current state. Nothing was
+	// changed.
 	ErrRefused = errors.New("refused")
 	// ErrTransfer means that a leadership transfer was attempted but did not elect its target.
 	ErrTransfer = errors.New("leadership not transferred")

@@ -19,7 +19,8 @@ func (n *Node) Snapshot(ctx context.Context) error {
 	return err
 }
 
-// Crash stops the node as kill -9 would: without a leadership transfer, a snapshot or a gossip leave.
+// Crash stops the node as kill -9 would: without a leadership transfer, a snapshot or a gossip
+// leave.
 func (n *Node) Crash() {
 	n.StopServing()
 	n.life.rejectRequests()

@@ -18,8 +18,8 @@ const (
 )
 
 // Staleness returns an upper bound on how far this node's state is behind the leader's. That is the
-// age of the newest read index round whose index this node has applied, or math.MaxInt64 if there is
-// none. It does not block.
+// age of the newest read index round whose index this node has applied, or math.MaxInt64 if there
+// is none. It does not block.
 func (n *Node) Staleness() time.Duration {
 	age, known := n.freshness.Age()
 	if !known {
@@ -58,7 +58,8 @@ func (n *Node) trackFreshness(ctx context.Context) {
 		case <-ctx.Done():
 		case <-time.After(wait):
 		case <-leaderCtx.Done():
-			// Avoid a busy loop: once the node rejects requests, every leaderCtx is already canceled.
+			// Avoid a busy loop: once the node rejects requests, every leaderCtx is already
+			// canceled.
 			Sleep(ctx, minBackoff)
 		}
 	}

@@ -12,12 +12,13 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// leadershipCheckInterval is how often voteWithoutLeading checks whether the node was elected anyway.
+// leadershipCheckInterval is how often voteWithoutLeading checks whether the node was elected
+// anyway.
 const leadershipCheckInterval = 200 * time.Millisecond
 
 // watchFSM shuts Raft down when the FSM fails, so that the node neither acknowledges entries nor
-// leads. The process usually keeps running, so that an operator can inspect it and Ready reports the
-// cause. A node that is waiting to repair corrupt data keeps voting.
+// leads. The process usually keeps running, so that an operator can inspect it and Ready reports
+// the cause. A node that is waiting to repair corrupt data keeps voting.
 func (n *Node) watchFSM(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -38,18 +39,19 @@ func (n *Node) watchFSM(ctx context.Context) {
 	if mustExit {
 		n.life.fatal(durable.Explain(err, n.cfg.Dir))
 	}
-	// Raft closes its transport only when the shutdown future is awaited, and markStopped releases the
-	// futures that Raft abandons. Without both, every message from another node would leak a
+	// Raft closes its transport only when the shutdown future is awaited, and markStopped releases
+	// the futures that Raft abandons. Without both, every message from another node would leak a
 	// connection and a goroutine for as long as the process runs.
 	if n.raft.await(ctx, n.raft.shutdown()) == nil {
 		n.raft.markStopped()
 	}
 }
 
-// voteWithoutLeading keeps a node in Raft while its corrupt state waits for repair. Its log is intact,
-// and the others may need its vote: nodes repair themselves one at a time, and the first one can only
-// get its data from a leader, which needs a quorum. The node does not stand for election. The method
-// returns if votes that were already in flight elect it anyway, or when ctx is done.
+// voteWithoutLeading keeps a node in Raft while its corrupt state waits for repair. Its log is
+// intact, and the others may need its vote: nodes repair themselves one at a time, and the first
+// one can only get its data from a leader, which needs a quorum. The node does not stand for
+// election. The method returns if votes that were already in flight elect it anyway, or when ctx is
+// done.
 func (n *Node) voteWithoutLeading(ctx context.Context) {
 	for ctx.Err() == nil && !n.raft.isLeader() {
 		n.recovery.Yield(time.Now().Add(time.Minute))

@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// fastPollInterval replaces peers.Every while there is no quorum or the clock is still unchecked.
+	// fastPollInterval replaces peers.Every while there is no quorum or the clock is still
+	// unchecked.
 	fastPollInterval = 50 * time.Millisecond
 
-	// A leader contacts each follower every 100 to 200 ms. A follower is partitioned from the leader if
-	// it has had no contact for leaderContactLost while another one had contact within
+	// A leader contacts each follower every 100 to 200 ms. A follower is partitioned from the
+	// leader if it has had no contact for leaderContactLost while another one had contact within
 	// leaderContactRecent. If the leader has died, neither has had contact by then.
 	leaderContactLost   = 750 * time.Millisecond
 	leaderContactRecent = 400 * time.Millisecond
@@ -28,8 +29,9 @@ const (
 	stepDownInterval = 5 * time.Second
 )
 
-// healthMonitor polls all members and uses their reports to check this node's contact with the leader,
-// its quorum, its clock and its disk. If this node is an unhealthy leader, it transfers the leadership.
+// healthMonitor polls all members and uses their reports to check this node's contact with the
+// leader, its quorum, its clock and its disk. If this node is an unhealthy leader, it transfers the
+// leadership.
 type healthMonitor struct {
 	id          string // The ID of this node.
 	raft        *raftHandle
@@ -69,7 +71,8 @@ func (h *healthMonitor) run(ctx context.Context) {
 	}
 }
 
-// leaderInContact returns the ID of the leader, or "" if this node has had no recent contact with one.
+// leaderInContact returns the ID of the leader, or "" if this node has had no recent contact with
+// one.
 func (h *raftHandle) leaderInContact() string {
 	if h.isLeader() {
 		return h.id
@@ -103,9 +106,9 @@ func (h *healthMonitor) checkLeaderContact() {
 	h.partitionedFrom, h.partitionedSince = leader, time.Now()
 }
 
-// partitionErr returns an error if this node is partitioned from a leader that other nodes reach. The
-// condition must last for one poll interval, because at the end of an election the other nodes may
-// simply learn of the leader first.
+// partitionErr returns an error if this node is partitioned from a leader that other nodes reach.
+// The condition must last for one poll interval, because at the end of an election the other nodes
+// may simply learn of the leader first.
 func (h *healthMonitor) partitionErr() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -115,8 +118,8 @@ func (h *healthMonitor) partitionErr() error {
 	return fmt.Errorf("no contact with the leader %s, which other nodes reach", h.partitionedFrom)
 }
 
-// checkClock compares the clocks and logs when this node's clock becomes wrong or correct again. Polls
-// use the same network path as Raft, so the comparison works even if gossip packets are lost.
+// checkClock compares the clocks and logs when this node's clock becomes wrong or correct again.
+// Polls use the same network path as Raft, so the comparison works even if gossip packets are lost.
 func (h *healthMonitor) checkClock() {
 	if len(h.raft.servers()) == 0 || !h.clock.Judge(h.raft.otherMembers()) {
 		return
@@ -131,8 +134,8 @@ func (h *healthMonitor) checkClock() {
 	logger.Info("The clock of this node is correct again, resuming")
 }
 
-// stepDownIfUnhealthy transfers the leadership in the background if this node is low on disk space or
-// has a wrong clock, and another node is able to lead.
+// stepDownIfUnhealthy transfers the leadership in the background if this node is low on disk space
+// or has a wrong clock, and another node is able to lead.
 func (h *healthMonitor) stepDownIfUnhealthy(ctx context.Context, wg *sync.WaitGroup) {
 	_, _, clockOff := h.clock.Now()
 	if !h.raft.isLeader() || !clockOff && h.disk.Level() == diskspace.OK || time.Since(h.lastStepDown) < stepDownInterval {

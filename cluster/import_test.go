@@ -179,7 +179,7 @@ func TestImportRejectsInvalidInput(t *testing.T) {
 		for name, b := range map[string][]byte{
 			"empty":             nil,
 			"not a tar archive": bytes.Repeat([]byte("x"), 2000),
-			"truncated":               good[:len(good)/2],
+			"truncated":         good[:len(good)/2],
 			"outside":           file("../../x/meta.json", "{}"),
 			"absolute":          file("/x/meta.json", "{}"),
 			"unknown file":      file("x/passwd", "{}"),

@@ -12,8 +12,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
-// leaderClient sends requests to the current leader. On the receiving side, it checks that this node
-// may serve such a request.
+// leaderClient sends requests to the current leader. On the receiving side, it checks that this
+// node may serve such a request.
 type leaderClient struct {
 	id    string // The ID of this node.
 	raft  *raftHandle
@@ -23,8 +23,8 @@ type leaderClient struct {
 	calls *wire.Calls
 }
 
-// call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for the
-// response, because the former leader may be frozen for longer than the caller can wait.
+// call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for
+// the response, because the former leader may be frozen for longer than the caller can wait.
 func (c *leaderClient) call(ctx, leaderCtx context.Context, grace time.Duration, name string, body []byte) ([]byte, error) {
 	leader, ok := c.raft.leader()
 	if !ok || leader == c.id { // This node may have been elected since the caller checked.
@@ -40,8 +40,8 @@ func (c *leaderClient) call(ctx, leaderCtx context.Context, grace time.Duration,
 }
 
 // checkLeader returns an error unless this node can serve a request that is meant for the leader.
-// Such a request is never forwarded a second time, because it would loop between two nodes that each
-// believe the other to be the leader.
+// Such a request is never forwarded a second time, because it would loop between two nodes that
+// each believe the other to be the leader.
 func (c *leaderClient) checkLeader() error {
 	switch {
 	case c.life.isStopped():

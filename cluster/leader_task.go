@@ -25,9 +25,9 @@ type Duty struct {
 // AddDuty registers a leader task. It must be called before Start.
 func (n *Node) AddDuty(d Duty) { n.leadership.addTask(d) }
 
-// RunDuty runs the named leader task ahead of its schedule and waits for it. ctx must be canceled when
-// this node loses the leadership, as the context of WhileLeading is. An error is discarded, but a
-// regular run follows immediately, and its error is logged and counted.
+// RunDuty runs the named leader task ahead of its schedule and waits for it. ctx must be canceled
+// when this node loses the leadership, as the context of WhileLeading is. An error is discarded,
+// but a regular run follows immediately, and its error is logged and counted.
 func (n *Node) RunDuty(ctx context.Context, name string) {
 	for _, task := range n.leadership.tasks {
 		if task.spec.Name != name {

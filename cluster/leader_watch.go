@@ -29,8 +29,8 @@ type leaderWatch struct {
 
 // run follows Raft's leader observations until ctx is done.
 func (w *leaderWatch) run(ctx context.Context) {
-	// A non-blocking observer drops observations while its channel is full. A buffer of one is enough,
-	// because an observation only triggers a check of the current state.
+	// A non-blocking observer drops observations while its channel is full. A buffer of one is
+	// enough, because an observation only triggers a check of the current state.
 	observations := make(chan raft.Observation, 1)
 	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)

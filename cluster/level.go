@@ -11,8 +11,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// LevelReached returns an error that wraps ErrLevel if the cluster's log format level is too low for
-// the entry b. The error names the members that must be upgraded.
+// LevelReached returns an error that wraps ErrLevel if the cluster's log format level is too low
+// for the entry b. The error names the members that must be upgraded.
 func (n *Node) LevelReached(b []byte) error { return n.levels.check(b) }
 
 // formatLevels lets members of different versions work together, by keeping entries out of the log
@@ -27,8 +27,8 @@ type formatLevels struct {
 	fsm     *fsm.FSM
 }
 
-// common returns the highest level that all members of the Raft configuration support, or 0 if gossip
-// does not list one of them as alive.
+// common returns the highest level that all members of the Raft configuration support, or 0 if
+// gossip does not list one of them as alive.
 func (l *formatLevels) common() uint32 {
 	lowest := uint32(0)
 	for _, id := range l.raft.memberIDs() {

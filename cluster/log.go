@@ -16,9 +16,9 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// AppliedEntry returns the log entry at index, which this node must have applied. The caller must not
-// modify it. The result is nil for Raft's internal entries, and the error wraps ErrCompacted if the
-// log no longer holds the entry. All but the newest entries are read from disk.
+// AppliedEntry returns the log entry at index, which this node must have applied. The caller must
+// not modify it. The result is nil for Raft's internal entries, and the error wraps ErrCompacted if
+// the log no longer holds the entry. All but the newest entries are read from disk.
 func (n *Node) AppliedEntry(index uint64) ([]byte, error) { return n.logReader.AppliedEntry(index) }
 
 // FirstLogIndex returns the first index in this node's log, or 0 if the log is empty or unreadable.
@@ -32,8 +32,8 @@ func (n *Node) AllApplied() bool { return n.logReader.AllApplied() }
 // the log, so that no restart will apply it again.
 func (n *Node) Forgotten(index uint64) bool { return n.logReader.Forgotten(index) }
 
-// ReplayKnown applies the entries that this node had applied before its restart. Raft does not replay
-// them without a quorum, because the log alone does not show how far it is committed.
+// ReplayKnown applies the entries that this node had applied before its restart. Raft does not
+// replay them without a quorum, because the log alone does not show how far it is committed.
 func (n *Node) ReplayKnown(ctx context.Context) error {
 	last, err := n.log.Log.LastIndex()
 	if err != nil {
@@ -43,8 +43,8 @@ func (n *Node) ReplayKnown(ctx context.Context) error {
 }
 
 // openLog opens and verifies the Raft log and the stable store. A member of a multi-node cluster
-// moves corrupt files aside and gets their content back from the other nodes; it does not vote until
-// then (see package recovery). A single-node cluster has no other copy, so it fails to start.
+// moves corrupt files aside and gets their content back from the other nodes; it does not vote
+// until then (see package recovery). A single-node cluster has no other copy, so it fails to start.
 func (n *Node) openLog(isNew bool) (err error) {
 	snapshotIndex := func() uint64 { index, _ := n.snapshots.Newest(); return index }
 	index, term := n.snapshots.Newest()
@@ -84,12 +84,13 @@ func (n *Node) openLog(isNew bool) (err error) {
 	return err
 }
 
-// beginRecovery is called before a corrupt part of the Raft state is discarded. It puts the node into
-// recovery if other nodes have a copy, and otherwise returns an error that prevents the start.
+// beginRecovery is called before a corrupt part of the Raft state is discarded. It puts the node
+// into recovery if other nodes have a copy, and otherwise returns an error that prevents the start.
 //
-// Other nodes are assumed to have a copy if the newest intact snapshot lists other voters or, without
-// a snapshot, if this node is configured with peers or has seen some. A snapshot that lists only this
-// node overrides the flags: the node would elect itself at once and lose the data silently.
+// Other nodes are assumed to have a copy if the newest intact snapshot lists other voters or,
+// without a snapshot, if this node is configured with peers or has seen some. A snapshot that lists
+// only this node overrides the flags: the node would elect itself at once and lose the data
+// silently.
 func (n *Node) beginRecovery(corruption *raftlog.Damage) error {
 	replicated := false
 	if c, ok := n.snapshots.Configuration(); ok {
@@ -110,9 +111,9 @@ func (n *Node) beginRecovery(corruption *raftlog.Damage) error {
 	return n.recovery.Begin(fmt.Sprintf("%s was corrupt: %v", corruption.File, corruption.Err))
 }
 
-// keepLogFrom returns the index after which the log is kept even if Raft wants to truncate it. It is
-// called for every truncation. The log always reaches back to the oldest snapshot. It also keeps the
-// entries that remote-write endpoints have not received yet, as long as they fit into
+// keepLogFrom returns the index after which the log is kept even if Raft wants to truncate it. It
+// is called for every truncation. The log always reaches back to the oldest snapshot. It also keeps
+// the entries that remote-write endpoints have not received yet, as long as they fit into
 // Config.UnshippedLogBytes and the disk has enough free space.
 func (n *Node) keepLogFrom() uint64 {
 	keep := n.snapshots.Oldest()

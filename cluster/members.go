@@ -28,9 +28,9 @@ func (m Member) Attributes() attribute.Set {
 	return attribute.Set{Node: m.ID, Values: m.Told, Stale: m.Stale, Observer: m.observer}
 }
 
-// Members returns the members of the Raft configuration that gossip considers alive, sorted by ID and
-// including this node. A node polls its own attributes like those of any other member, so that it
-// acts on a change at about the same time as its peers.
+// Members returns the members of the Raft configuration that gossip considers alive, sorted by ID
+// and including this node. A node polls its own attributes like those of any other member, so that
+// it acts on a change at about the same time as its peers.
 func (n *Node) Members() []Member {
 	ids := n.raft.memberIDs()
 	var members []Member

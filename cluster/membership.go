@@ -48,10 +48,10 @@ type membership struct {
 	passedChecks map[string]int // The number of consecutive promotion checks passed, by node ID.
 }
 
-// reconcile is the leader task that compares the Raft configuration with gossip. It adds new nodes as
-// non-voters and promotes those that have caught up, making at most one change per run. It never
-// removes a member, because an unresponsive one may be back with its vote in a minute. That decision
-// is left to an operator; see Node.RemovePeer.
+// reconcile is the leader task that compares the Raft configuration with gossip. It adds new nodes
+// as non-voters and promotes those that have caught up, making at most one change per run. It never
+// removes a member, because an unresponsive one may be back with its vote in a minute. That
+// decision is left to an operator; see Node.RemovePeer.
 //
 // Changed addresses are not written to the configuration. That is unnecessary, because every node
 // looks an address up in gossip, which persists it, before it falls back to the configuration. It
@@ -100,9 +100,9 @@ func uniqueAddress(node gossip.Member, servers map[string]raft.Server) raft.Serv
 	return raft.ServerAddress(node.Address)
 }
 
-// canJoin polls node and reports whether it may be added. It must respond, must not have been removed
-// or have a failed FSM, and must either be new or have belonged to this cluster before. A node that
-// has Raft state but has not published a cluster ID yet is checked again in the next run.
+// canJoin polls node and reports whether it may be added. It must respond, must not have been
+// removed or have a failed FSM, and must either be new or have belonged to this cluster before. A
+// node that has Raft state but has not published a cluster ID yet is checked again in the next run.
 func (m *membership) canJoin(ctx context.Context, node gossip.Member) bool {
 	r, err := m.peers.AskOne(ctx, peers.Question{}, node.ID)
 	if err != nil && m.logLimiter.Allow("unreachable "+node.ID) {
@@ -115,10 +115,10 @@ func (m *membership) canJoin(ctx context.Context, node gossip.Member) bool {
 	return node.ClusterID == m.identity.clusterID() || node.ClusterID == "" && (!node.HasState || hasOnlyTerm(r))
 }
 
-// hasOnlyTerm reports whether a node without a cluster has an empty log and only appears to have Raft
-// state. Such a node learned a term because a leader contacted it while it was not a member. Raft
-// contacts a removed node one last time, and the node may have been wiped by then. The check for
-// recovery excludes a node that is bootstrapping a cluster of its own.
+// hasOnlyTerm reports whether a node without a cluster has an empty log and only appears to have
+// Raft state. Such a node learned a term because a leader contacted it while it was not a member.
+// Raft contacts a removed node one last time, and the node may have been wiped by then. The check
+// for recovery excludes a node that is bootstrapping a cluster of its own.
 func hasOnlyTerm(r peers.Report) bool {
 	return r.Recovering != "" && r.LastIndex == 0 && len(r.Voters) == 0
 }
@@ -130,8 +130,8 @@ func (m *membership) awaitChange(ctx context.Context, f raft.Future) error {
 	return m.raft.await(ctx, f)
 }
 
-// readyToPromote runs one promotion check on a non-voter and reports whether it has now passed enough
-// checks in a row.
+// readyToPromote runs one promotion check on a non-voter and reports whether it has now passed
+// enough checks in a row.
 func (m *membership) readyToPromote(ctx context.Context, id string) bool {
 	r, err := m.peers.AskOne(ctx, peers.Question{}, id)
 	// A node whose disk space is critical accepts no entries.

@@ -18,8 +18,8 @@ import (
 // raftlog defines the other values.
 const partSnapshot = "snapshot"
 
-// metrics holds the metrics that components update. registerGauges adds those that are computed when
-// they are collected.
+// metrics holds the metrics that components update. registerGauges adds those that are computed
+// when they are collected.
 type metrics struct {
 	proposals        *prometheus.CounterVec
 	proposalRetries  prometheus.Counter
@@ -52,7 +52,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	// The series are created up front, because an alert on a rate needs a zero before the first failure.
+	// The series are created up front, because an alert on a rate needs a zero before the first
+	// failure.
 	counterVec := func(name, help, label string, values ...string) *prometheus.CounterVec {
 		v := f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
 		for _, value := range values {

@@ -15,7 +15,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// Address returns the advertised address of this node. Other nodes dial it and may list it as a peer.
+// Address returns the advertised address of this node. Other nodes dial it and may list it as a
+// peer.
 func (n *Node) Address() string { return n.network.advertised.Address }
 
 // Calls returns the client and server for RPCs between nodes. Handlers must be added before Start.
@@ -36,7 +37,8 @@ func (n *Node) AskPeer(ctx context.Context, id, method, uri string, header http.
 // before Start.
 func (n *Node) ServeFiles(name string, k files.Kind) { n.fileKinds[name] = k }
 
-// FetchedLately reports whether another node is fetching the given set of files, or did so recently.
+// FetchedLately reports whether another node is fetching the given set of files, or did so
+// recently.
 func (n *Node) FetchedLately(kind, id string) bool { return n.fileServer.InUse(kind, id) }
 
 // Alive reports whether gossip considers node id alive.

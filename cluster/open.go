@@ -43,8 +43,8 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 		return nil, err
 	}
 	isNew := identity.New(dir)
-	// Open the recovery state before the node ID is written. After a crash between the two steps, the
-	// directory still counts as new.
+	// Open the recovery state before the node ID is written. After a crash between the two steps,
+	// the directory still counts as new.
 	recoveryState, err := recovery.Open(dir, isNew, cfg.Logger)
 	if err != nil {
 		return nil, err

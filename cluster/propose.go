@@ -40,8 +40,8 @@ func (n *Node) ProposeHere(ctx context.Context, entry []byte) (fsm.Result, error
 	return n.proposer.proposeAsLeader(ctx, entry)
 }
 
-// CheckEntries registers a check that the leader runs on each entry before it proposes the entry. An
-// error keeps the entry out of the log. CheckEntries must be called before Start.
+// CheckEntries registers a check that the leader runs on each entry before it proposes the entry.
+// An error keeps the entry out of the log. CheckEntries must be called before Start.
 func (n *Node) CheckEntries(check func(ctx context.Context, entry []byte) error) {
 	n.proposer.checks = append(n.proposer.checks, check)
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
-// Leader returns the ID of the leader as this node knows it. The information is at most one election
-// timeout old.
+// Leader returns the ID of the leader as this node knows it. The information is at most one
+// election timeout old.
 func (n *Node) Leader() (id string, ok bool) { return n.raft.leader() }
 
 // IsLeader reports whether this node believes that it is the leader. See also ConfirmLeader.
@@ -84,7 +84,8 @@ func (h *raftHandle) leader() (id string, ok bool) {
 func (h *raftHandle) leadingTerm() (term uint64, isLeader bool) {
 	for {
 		term, isLeader = h.term(), h.isLeader()
-		// Raft steps down before it changes the term, so an unchanged term makes the pair consistent.
+		// Raft steps down before it changes the term, so an unchanged term makes the pair
+		// consistent.
 		if h.term() == term {
 			return term, isLeader
 		}

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// A leader that cannot reach a quorum steps down after leaderLease, and no other node is elected
-	// before heartbeatTimeout, so the lease must stay well below the timeout. Shorter values fail
-	// over sooner, but a busy machine then loses the leadership repeatedly.
+	// A leader that cannot reach a quorum steps down after leaderLease, and no other node is
+	// elected before heartbeatTimeout, so the lease must stay well below the timeout. Shorter
+	// values fail over sooner, but a busy machine then loses the leadership repeatedly.
 	//
 	// After a kill -9 of the leader, the next write takes longer than heartbeatTimeout: a follower
-	// that still trusts the dead leader rejects the first candidate's pre-vote, and a second timeout
-	// has to pass.
+	// that still trusts the dead leader rejects the first candidate's pre-vote, and a second
+	// timeout has to pass.
 	heartbeatTimeout = 700 * time.Millisecond
 	leaderLease      = 400 * time.Millisecond
 

@@ -27,10 +27,10 @@ const (
 	callTerm      = "term"
 )
 
-// ReadIndex returns an index that covers every write that any node acknowledged before the call. For
-// a linearizable read, wait for that index with fsm.Wait and then read. It can be called on any node,
-// and concurrent callers share a round. It retries until ctx is done, or for 10 s if ctx has no
-// deadline. The error then wraps ErrNoLeader.
+// ReadIndex returns an index that covers every write that any node acknowledged before the call.
+// For a linearizable read, wait for that index with fsm.Wait and then read. It can be called on any
+// node, and concurrent callers share a round. It retries until ctx is done, or for 10 s if ctx has
+// no deadline. The error then wraps ErrNoLeader.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	start := time.Now()
 	defer func() { n.metrics.readIndexDuration.Observe(time.Since(start).Seconds()) }()
@@ -40,10 +40,10 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	return index, err
 }
 
-// ConfirmLeader returns nil if this node is the leader and a quorum of the voters has confirmed that
-// after the call began. The local state then includes every write that was acknowledged before the
-// call, because the leader applies an entry before acknowledging it. ConfirmLeader does not retry and
-// takes at most 2 s. The error wraps ErrNoLeader.
+// ConfirmLeader returns nil if this node is the leader and a quorum of the voters has confirmed
+// that after the call began. The local state then includes every write that was acknowledged before
+// the call, because the leader applies an entry before acknowledging it. ConfirmLeader does not
+// retry and takes at most 2 s. The error wraps ErrNoLeader.
 func (n *Node) ConfirmLeader(ctx context.Context) error {
 	err := n.leaderClient.checkLeader()
 	if err == nil {
@@ -125,15 +125,15 @@ func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]b
 
 // leaderRound runs one round on the leader:
 //
-//  1. Check that an entry of the current term has been applied (see leadership.commitTermEntry). The
-//     commit index then covers every entry that earlier leaders acknowledged.
+//  1. Check that an entry of the current term has been applied (see leadership.commitTermEntry).
+//     The commit index then covers every entry that earlier leaders acknowledged.
 //  2. Read the commit index.
 //  3. Ask the voters for their terms. If a quorum, including this node, is still in this term, no
-//     newer leader was elected before the request: that leader's quorum would share a voter with this
-//     one, and a voter adopts the new term before it votes.
+//     newer leader was elected before the request: that leader's quorum would share a voter with
+//     this one, and a voter adopts the new term before it votes.
 //
-// Step 3 does not use Raft's VerifyLeader, for three reasons. It counts non-voters, so a leader that
-// is partitioned from the voters but reaches a non-voter is confirmed. It counts responses to
+// Step 3 does not use Raft's VerifyLeader, for three reasons. It counts non-voters, so a leader
+// that is partitioned from the voters but reaches a non-voter is confirmed. It counts responses to
 // heartbeats that were sent before the call, so a leader that resumes after a pause (SIGSTOP, a
 // suspended VM) with such a response in its socket buffer serves a stale read. And it waits for
 // Raft's main loop, and thus for the disk.

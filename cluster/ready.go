@@ -13,7 +13,8 @@ import (
 
 // Ready returns nil if this node may serve requests. That requires all of the following:
 //
-//   - It has caught up at least once with a commit index that the leader had after this node started.
+//   - It has caught up at least once with a commit index that the leader had after this node
+//     started.
 //   - It is in contact with a leader and with a quorum of the voters.
 //   - Its FSM is running, it has enough free disk space, and its clock is correct.
 //   - It is not shutting down and has not been removed from the cluster.

@@ -37,13 +37,14 @@ type Removal struct {
 	Running bool `json:"running"`
 }
 
-// RemovePeer removes node id from the Raft configuration and returns when the change is committed. It
-// can be called on any node, and can shrink the cluster down to a single node. The node to remove may
-// be up or down. If it is the leader, it transfers the leadership first. A removed node is added again
-// if it restarts, or if it was down during the removal and comes back. The default timeout is 10 s.
+// RemovePeer removes node id from the Raft configuration and returns when the change is committed.
+// It can be called on any node, and can shrink the cluster down to a single node. The node to
+// remove may be up or down. If it is the leader, it transfers the leadership first. A removed node
+// is added again if it restarts, or if it was down during the removal and comes back. The default
+// timeout is 10 s.
 //
-// The error wraps ErrRefused if id is the only voter or the remaining voters would lack a quorum. The
-// other errors are ErrUnknownNode, ErrNoLeader and ErrStopped.
+// The error wraps ErrRefused if id is the only voter or the remaining voters would lack a quorum.
+// The other errors are ErrUnknownNode, ErrNoLeader and ErrStopped.
 func (n *Node) RemovePeer(ctx context.Context, id string) (*Removal, error) {
 	return n.membership.remove(ctx, id)
 }
@@ -83,8 +84,9 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 	id := req.Target
 	err := m.checkRemoval(ctx, id)
 	if errors.Is(err, ErrUnknownNode) {
-		// An earlier attempt may have appended the removal without committing it. The node is a member
-		// until that entry commits, so commit another entry before reporting the node as unknown.
+		// An earlier attempt may have appended the removal without committing it. The node is a
+		// member until that entry commits, so commit another entry before reporting the node as
+		// unknown.
 		if e := m.awaitChange(ctx, m.raft.get().Apply(entry.EncodeNoop(), configChangeTimeout)); e != nil {
 			err = fmt.Errorf("confirm that node %s is not a member: %w", id, e)
 		}
@@ -126,8 +128,8 @@ func (m *membership) checkRemoval(ctx context.Context, id string) error {
 	reports := m.peers.Ask(ctx, remaining...)
 	var unable []string
 	for _, v := range remaining {
-		// A node that has lost its Raft state cannot vote. If the quorum depended on it, the cluster
-		// might never elect a leader again.
+		// A node that has lost its Raft state cannot vote. If the quorum depended on it, the
+		// cluster might never elect a leader again.
 		if r, ok := reports[v]; v != m.id && (!ok || !r.Votes()) {
 			unable = append(unable, v)
 		}
@@ -139,9 +141,9 @@ func (m *membership) checkRemoval(ctx context.Context, id string) error {
 	return nil
 }
 
-// notifyRemoved informs a node of its removal, so that it neither requests votes nor is added again.
-// It reports whether the node responded. One that did not is treated as down, and is added again when
-// it comes back.
+// notifyRemoved informs a node of its removal, so that it neither requests votes nor is added
+// again. It reports whether the node responded. One that did not is treated as down, and is added
+// again when it comes back.
 func (m *membership) notifyRemoved(ctx context.Context, id string, r Removal) bool {
 	if !m.network.isAlive(id) {
 		return false

@@ -29,9 +29,9 @@ var repairAttr = attribute.NewKey[bool]("repairs")
 // repairer restarts the node when one of its blocks is corrupt or its state has diverged. The next
 // start moves the bad data aside and fetches it from the other nodes.
 //
-// The restart waits until the other members are healthy, and never happens in a single-node cluster.
-// Until then the node keeps running, unless it hit the corruption while applying the log. Reads of
-// the corrupt block fail, and a metric and a log line report the problem.
+// The restart waits until the other members are healthy, and never happens in a single-node
+// cluster. Until then the node keeps running, unless it hit the corruption while applying the log.
+// Reads of the corrupt block fail, and a metric and a log line report the problem.
 type repairer struct {
 	id     string // The ID of this node.
 	dir    string // The data directory.
@@ -65,8 +65,8 @@ func (r *repairer) run(ctx context.Context) {
 			pause = repairRetryInterval
 			r.logger.Error("Data is corrupt; this node will restart to repair it once all other nodes are healthy", "err", err)
 		case !r.announced.Swap(true) || other != "":
-			// Check again after the announcement. Another node may have made the same decision at the
-			// same time, and restarting both would lose the quorum.
+			// Check again after the announcement. Another node may have made the same decision at
+			// the same time, and restarting both would lose the quorum.
 			pause = repairAnnounceDelay
 		default:
 			if markErr := snapshots.VerifyAll(r.dir); markErr != nil {

@@ -33,8 +33,8 @@ type RetentionVote struct {
 	Bucket    bool
 }
 
-// SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called before
-// Start.
+// SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called
+// before Start.
 func (n *Node) SetDefaultRetention(retention func() Retention) {
 	if n.settingsPoller.retention == nil {
 		n.settingsPoller.retention = retention

@@ -21,12 +21,12 @@ const (
 	maxBackoff = 300 * time.Millisecond
 )
 
-// retry runs an operation that needs a leader. It retries after elections, lost connections and other
-// transient errors until ctx is done, or for defaultTimeout if ctx has no deadline. The error then
-// wraps ErrNoLeader.
+// retry runs an operation that needs a leader. It retries after elections, lost connections and
+// other transient errors until ctx is done, or for defaultTimeout if ctx has no deadline. The error
+// then wraps ErrNoLeader.
 //
-// Each attempt gets a leaderCtx that is canceled when the leader changes. If attempts is greater than
-// one, an earlier attempt may have taken effect.
+// Each attempt gets a leaderCtx that is canceled when the leader changes. If attempts is greater
+// than one, an earlier attempt may have taken effect.
 func retry[T any](
 	ctx context.Context, c *leaderClient, attempt func(ctx, leaderCtx context.Context) (T, error),
 ) (result T, attempts int, err error) {
@@ -57,7 +57,8 @@ func retry[T any](
 }
 
 // isPermanent reports whether retry should return err instead of trying again. ErrStopped and
-// ErrFSMFailed are transient if they come from another node, which will not stay the leader for long.
+// ErrFSMFailed are transient if they come from another node, which will not stay the leader for
+// long.
 func isPermanent(err error) bool {
 	for _, e := range []error{ErrOverloaded, wire.ErrTooLarge, ErrDiskFull, ErrBadEntry, ErrUnknownNode, ErrRefused, ErrTransfer} {
 		if errors.Is(err, e) {

@@ -41,9 +41,9 @@ func (n *Node) ApplySettings(ctx context.Context) error {
 	return nil
 }
 
-// reloadAsLeader is the leader's part of ApplySettings. It returns a log index at which all changes are
-// in effect. The work is done on the goroutines of the leader tasks, so that a proposal based on an
-// older configuration cannot overtake one based on a newer configuration.
+// reloadAsLeader is the leader's part of ApplySettings. It returns a log index at which all changes
+// are in effect. The work is done on the goroutines of the leader tasks, so that a proposal based
+// on an older configuration cannot overtake one based on a newer configuration.
 func (n *Node) reloadAsLeader(ctx context.Context, _ adminRequest) (index uint64, err error) {
 	leaderCtx := n.leaderWatch.leaderContext()
 	if !n.raft.isLeader() {
@@ -82,9 +82,9 @@ type settingsReplicator struct {
 	logger   *slog.Logger
 }
 
-// initCluster gives a new cluster its ID and its first settings. It returns true once the cluster has
-// an ID, or false if ctx is done first. An entry of the current term must have been applied, so that
-// any ID in the log is already known.
+// initCluster gives a new cluster its ID and its first settings. It returns true once the cluster
+// has an ID, or false if ctx is done first. An entry of the current term must have been applied, so
+// that any ID in the log is already known.
 func (s *settingsReplicator) initCluster(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		if s.identity.clusterID() != "" {

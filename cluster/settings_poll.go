@@ -33,8 +33,8 @@ func (n *Node) SetBucketRetention(retention time.Duration) {
 	n.settingsPoller.bucketRetention.Store(int64(retention))
 }
 
-// settingsPoller collects the voters' votes on the cluster-wide settings. A node's vote is the value
-// that it is configured with.
+// settingsPoller collects the voters' votes on the cluster-wide settings. A node's vote is the
+// value that it is configured with.
 type settingsPoller struct {
 	id        string // The ID of this node.
 	raft      *raftHandle

@@ -15,8 +15,8 @@ import (
 // Siblings discovers the nodes that one orchestrator runs, such as the pods of a Kubernetes
 // StatefulSet. The orchestrator knows where the nodes are and how many there should be.
 type Siblings interface {
-	// Addresses returns the hosts of all running nodes, possibly including this one. They must listen
-	// on the same port as this node.
+	// Addresses returns the hosts of all running nodes, possibly including this one. They must
+	// listen on the same port as this node.
 	Addresses(ctx context.Context) ([]string, error)
 	// Dropped returns those of the given nodes that the orchestrator no longer runs and will not
 	// restart with their data.
@@ -43,8 +43,9 @@ func (n *Node) discoverPeers(ctx context.Context) (addresses []string, err error
 	return addresses, err
 }
 
-// scaleDown removes the members that the orchestrator has dropped. Dead voters still count toward the
-// quorum size, so a cluster that was scaled from five nodes to three could not tolerate any failure.
+// scaleDown removes the members that the orchestrator has dropped. Dead voters still count toward
+// the quorum size, so a cluster that was scaled from five nodes to three could not tolerate any
+// failure.
 type scaleDown struct {
 	id         string // The ID of this node.
 	siblings   Siblings

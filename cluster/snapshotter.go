@@ -26,16 +26,18 @@ const (
 	snapshotCheckInterval = time.Second
 	snapshotRetryInterval = 30 * time.Second
 
-	// maxReplayWait is how long snapshots are postponed for a node that has not caught up. Without a
-	// leader, it never does.
+	// maxReplayWait is how long snapshots are postponed for a node that has not caught up. Without
+	// a leader, it never does.
 	maxReplayWait = 2 * time.Minute
 
-	// fetchedScale multiplies the snapshot thresholds while another node fetches the newest snapshot.
-	// If the leader kept taking new ones, it would never offer the one that was just fetched.
+	// fetchedScale multiplies the snapshot thresholds while another node fetches the newest
+	// snapshot. If the leader kept taking new ones, it would never offer the one that was just
+	// fetched.
 	fetchedScale = 8
 
-	// logBytesPerSeries raises the log size threshold with the number of series. A snapshot contains
-	// the labels of all series, however few samples they have received, so it costs more with each one.
+	// logBytesPerSeries raises the log size threshold with the number of series. A snapshot
+	// contains the labels of all series, however few samples they have received, so it costs more
+	// with each one.
 	logBytesPerSeries = 160
 	// maxSeriesScale limits that increase, because the log has to be replayed after a crash.
 	maxSeriesScale = 8
@@ -44,14 +46,14 @@ const (
 	minTrailingLogs = 256
 	maxTrailingLogs = 1 << 20
 
-	// deletesPerSnapshot is the number of deletes that triggers a snapshot. A node that falls behind can
-	// keep its blocks only if the others remember every delete since its last snapshot, and they
-	// remember 1024.
+	// deletesPerSnapshot is the number of deletes that triggers a snapshot. A node that falls
+	// behind can keep its blocks only if the others remember every delete since its last snapshot,
+	// and they remember 1024.
 	deletesPerSnapshot = 512
 )
 
-// errConfigPending means that Raft cannot take a snapshot until a committed configuration change has
-// been applied, which happens soon.
+// errConfigPending means that Raft cannot take a snapshot until a committed configuration change
+// has been applied, which happens soon.
 var errConfigPending = errors.New("a configuration change has not been applied yet")
 
 // snapshotLimits holds the snapshot-related fields of Config.
@@ -83,15 +85,16 @@ type snapshotter struct {
 // run takes a snapshot whenever one is due, until ctx is done.
 func (s *snapshotter) run(ctx context.Context) {
 	start := time.Now()
-	// The counters at the last snapshot. Entries that were replayed at startup count as written since.
+	// The counters at the last snapshot. Entries that were replayed at startup count as written
+	// since.
 	var lastWritten int64
 	var lastDeletes uint64
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
 	for Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; Sleep(ctx, snapshotCheckInterval) {
-		// A snapshot during the replay would delay readiness, and would not shorten the log until the
-		// replay is over.
+		// A snapshot during the replay would delay readiness, and would not shorten the log until
+		// the replay is over.
 		if _, caughtUp := s.freshness.Age(); !caughtUp && time.Since(start) < maxReplayWait {
 			continue
 		}
@@ -116,8 +119,8 @@ func (s *snapshotter) run(ctx context.Context) {
 	}
 }
 
-// isDue reports whether the log bytes, entries, deletes or time since the last snapshot have reached
-// their threshold, multiplied by scale.
+// isDue reports whether the log bytes, entries, deletes or time since the last snapshot have
+// reached their threshold, multiplied by scale.
 func (s *snapshotter) isDue(bytes int64, entries, deletes uint64, age time.Duration, scale float64) bool {
 	if s.beingFetched(s.store.NewestID()) {
 		scale, age = fetchedScale, 0
@@ -128,14 +131,14 @@ func (s *snapshotter) isDue(bytes int64, entries, deletes uint64, age time.Durat
 		age >= time.Duration(scale*float64(s.limits.age))
 }
 
-// logBytesThreshold returns the log size that triggers a snapshot of the given number of series. It is
-// never below the configured size.
+// logBytesThreshold returns the log size that triggers a snapshot of the given number of series. It
+// is never below the configured size.
 func logBytesThreshold(configured, series int64) int64 {
 	return min(max(configured, series*logBytesPerSeries), maxSeriesScale*configured)
 }
 
-// snapshotJitter returns a random scale for the thresholds, so that nodes which apply the same log do
-// not take snapshots at the same time.
+// snapshotJitter returns a random scale for the thresholds, so that nodes which apply the same log
+// do not take snapshots at the same time.
 func snapshotJitter() float64 { return 0.75 + rand.Float64()/2 }
 
 // snapshotWithRetry is like snapshot, but retries after errConfigPending until ctx is done.
@@ -180,7 +183,8 @@ func (s *snapshotter) snapshot(ctx context.Context) error {
 	return err
 }
 
-// updateTrailingLogs converts Config.TrailingLogBytes into Raft's TrailingLogs, a number of entries.
+// updateTrailingLogs converts Config.TrailingLogBytes into Raft's TrailingLogs, a number of
+// entries.
 func (s *snapshotter) updateTrailingLogs() {
 	meanBytes, ok := s.log.MeanBytes()
 	if !ok {
@@ -202,7 +206,8 @@ type catchUpTarget struct {
 
 func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() }
 
-// Snapshot takes a local snapshot, unless the FSM has failed or nothing was applied since the last one.
+// Snapshot takes a local snapshot, unless the FSM has failed or nothing was applied since the last
+// one.
 func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 	if t.fsm.Err() != nil {
 		return nil

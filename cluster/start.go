@@ -153,7 +153,8 @@ func (n *Node) registerHandlers() {
 	calls.HandleHTTP(files.Path, n.fileServer)
 }
 
-// startGoroutines adds this package's leader tasks and starts the goroutines that run until Shutdown.
+// startGoroutines adds this package's leader tasks and starts the goroutines that run until
+// Shutdown.
 func (n *Node) startGoroutines() {
 	n.AddDuty(Duty{Name: "settings", Every: settingsInterval, Do: n.settings.reconcile, OnReload: true})
 	n.AddDuty(Duty{Name: "membership", Every: membershipInterval, Do: n.membership.reconcile})

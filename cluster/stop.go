@@ -18,8 +18,8 @@ import (
 // the next one.
 const (
 	finalSnapshotTimeout = 30 * time.Second
-	// raftShutdownTimeout exceeds the transport's timeout, because Raft cannot stop while an RPC to an
-	// unresponsive peer is in flight.
+	// raftShutdownTimeout exceeds the transport's timeout, because Raft cannot stop while an RPC to
+	// an unresponsive peer is in flight.
 	raftShutdownTimeout = raftnet.Timeout + 5*time.Second
 	gossipLeaveTimeout  = 2 * time.Second
 )
@@ -29,8 +29,8 @@ const (
 func (n *Node) StopServing() { n.draining.Store(true) }
 
 // Shutdown stops the node gracefully and waits for all its goroutines. It marks the node as not
-// ready, transfers the leadership, rejects new proposals and takes a Raft snapshot, so that the next
-// start has nothing to replay. It then stops Raft, gossip and the network, and closes the log.
+// ready, transfers the leadership, rejects new proposals and takes a Raft snapshot, so that the
+// next start has nothing to replay. It then stops Raft, gossip and the network, and closes the log.
 //
 // Canceling ctx shortens the waits, but the node is stopped in any case. Later calls return the
 // result of the first one.
@@ -59,9 +59,9 @@ func (n *Node) shutdown(ctx context.Context) error {
 }
 
 func (n *Node) takeFinalSnapshot(ctx context.Context) {
-	// Another node that is shutting down may just have made this node the leader. It must not stay the
-	// leader during a snapshot: it accepts no more writes, and the others do not hold an election
-	// until its Raft has stopped.
+	// Another node that is shutting down may just have made this node the leader. It must not stay
+	// the leader during a snapshot: it accepts no more writes, and the others do not hold an
+	// election until its Raft has stopped.
 	n.HandOver(ctx)
 	if n.IsLeader() && len(n.Voters()) > 1 {
 		n.logger.Warn("Skipping the snapshot before shutdown because this node is still the leader; the next start will replay the log")

@@ -31,16 +31,16 @@ const (
 // empty. It can be called on any node, and returns when this node knows the new leader. It succeeds
 // if id is already the leader. The default timeout is 10 s.
 //
-// After ErrUnknownNode or ErrRefused, nothing was changed. After ErrTransfer, a transfer was attempted
-// and the cluster has a leader, possibly the same one. The other errors are ErrNoLeader, ErrStopped
-// and ErrFSMFailed.
+// After ErrUnknownNode or ErrRefused, nothing was changed. After ErrTransfer, a transfer was
+// attempted and the cluster has a leader, possibly the same one. The other errors are ErrNoLeader,
+// ErrStopped and ErrFSMFailed.
 func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 	return n.transferrer.transfer(ctx, id)
 }
 
-// HandOver transfers the leadership to another voter, if this node is the leader and there is another
-// voter. It takes at most 3 s. A failure is only logged, because the other nodes hold an election
-// once this node stops.
+// HandOver transfers the leadership to another voter, if this node is the leader and there is
+// another voter. It takes at most 3 s. A failure is only logged, because the other nodes hold an
+// election once this node stops.
 func (n *Node) HandOver(ctx context.Context) {
 	if !n.raft.isLeader() || len(n.raft.voters()) < 2 {
 		return
@@ -150,9 +150,9 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 	return nil
 }
 
-// successor returns the voter id if it is able to lead. If id is empty, it returns the voter with the
-// highest applied index among those that are able to lead. Raft's own choice would ignore full disks,
-// recovering nodes and wrong clocks.
+// successor returns the voter id if it is able to lead. If id is empty, it returns the voter with
+// the highest applied index among those that are able to lead. Raft's own choice would ignore full
+// disks, recovering nodes and wrong clocks.
 func (t *transferrer) successor(ctx context.Context, id string) (best raft.Server, err error) {
 	servers := t.raft.servers()
 	reports := t.peers.Ask(ctx, t.raft.otherMembers()...)

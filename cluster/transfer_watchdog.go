@@ -18,9 +18,9 @@ import (
 // process must be restarted.
 const stuckTransferTimeout = 10 * time.Second
 
-// transferWatchdog works around hashicorp/raft#696. After an interrupted leadership transfer, a leader
-// may reject every entry with "transfer in progress" forever, while its heartbeats keep the other
-// nodes from electing a new leader.
+// transferWatchdog works around hashicorp/raft#696. After an interrupted leadership transfer, a
+// leader may reject every entry with "transfer in progress" forever, while its heartbeats keep the
+// other nodes from electing a new leader.
 //
 // It costs one empty command after each election and each failed transfer. TestTransferWatchdog
 // covers it. It can be removed when the upstream issue is fixed.
@@ -42,8 +42,8 @@ func (w *transferWatchdog) observe(err error) {
 	}
 }
 
-// watchFailedTransfer probes Raft with empty commands until a failed transfer has ended. If the node
-// steps down and is elected again, leadership.commitTermEntry runs the watchdog instead.
+// watchFailedTransfer probes Raft with empty commands until a failed transfer has ended. If the
+// node steps down and is elected again, leadership.commitTermEntry runs the watchdog instead.
 func (t *transferrer) watchFailedTransfer(ctx context.Context) {
 	watchdog := transferWatchdog{fatal: t.life.fatal}
 	for ctx.Err() == nil && t.raft.isLeader() {

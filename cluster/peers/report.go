@@ -60,8 +60,8 @@ type Times struct {
 	Trusted int64 `json:"trusted,omitempty"`
 }
 
-// Attributes returns the node attributes in the report. They are stale if the report was already too
-// old when Table.Get or Table.Within returned it.
+// Attributes returns the node attributes in the report. They are stale if the report was already
+// too old when Table.Get or Table.Within returned it.
 func (r Report) Attributes() attribute.Set {
 	return attribute.Set{Node: r.node, Values: r.Told, Stale: r.stale, Observer: r.observer}
 }

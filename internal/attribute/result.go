@@ -16,7 +16,8 @@ const (
 	Present
 	// Stale means that the node is unreachable or that its latest report is too old.
 	Stale
-	// Undecodable means that the node's report is recent, but the value is not of the expected type.
+	// Undecodable means that the node's report is recent, but the value is not of the expected
+	// type.
 	Undecodable
 )
 
@@ -38,10 +39,11 @@ func (s State) String() string {
 // Result is a node attribute or status field as read from one node's report.
 type Result[T any] struct {
 	State State
-	// Value is the zero value unless State is Present. See LastKnown for the value of a stale report.
+	// Value is the zero value unless State is Present. See LastKnown for the value of a stale
+	// report.
 	Value T
-	// Err is the decoding error. It is set if State is Undecodable, and also if a stale report holds
-	// an undecodable value.
+	// Err is the decoding error. It is set if State is Undecodable, and also if a stale report
+	// holds an undecodable value.
 	Err error
 
 	lastKnown T
