@@ -27,19 +27,27 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// defaultMaxExemplars is Prometheus's default of the same setting; there it needs a feature flag to count at all.
+// defaultMaxExemplars is Prometheus's default for storage.exemplars.max_exemplars. Unlike
+// Prometheus, this server stores exemplars without a feature flag.
 const defaultMaxExemplars = 100_000
 
-// noLevel is the log level of a file that sets none.
+// noLevel is a placeholder default for runtime.log_level. It shows that the file does not set a
+// level.
 const noLevel config.LogLevel = "unset"
 
-// configuration is what one reading of the configuration file gave. It is not changed afterwards.
+// configuration is the result of loading the configuration file once. It is immutable.
 type configuration struct {
-	file     *config.Config // with the external labels that are in force, once it is applied
-	labels   labels.Labels  // the external labels that the file gives this node
-	logLevel string         // of the runtime section; "" if the file does not set it
-	hash     string         // of what all nodes should have alike: the file and those that it names
-	sum      string         // tells whether the files have changed; "" without --config.auto-reload
+	// file is the parsed file. Once the configuration has been applied, its external labels are
+	// those that are in effect in the cluster.
+	file     *config.Config
+	labels   labels.Labels // labels are the external labels in this node's file.
+	logLevel string        // logLevel is runtime.log_level, or "" if the file does not set it.
+	// hash identifies the content of the file and of the files that it refers to. It should be the
+	// same on all nodes.
+	hash string
+	// sum is the checksum that detects changes of the files. It is "" unless automatic reloads are
+	// enabled.
+	sum string
 }
 
 // configLoader reads the configuration file.
@@ -51,21 +59,25 @@ type configLoader struct {
 	logger   *slog.Logger
 }
 
-// load reads and checks the configuration file with all files that it names. Its errors quote no passwords.
+// load reads and validates the configuration file and all files that it refers to. Passwords are
+// redacted from the returned error.
 func (l configLoader) load() (_ *configuration, err error) {
 	defer func() {
-		if cause := recover(); cause != nil { // of a label above 16 MiB, for one; a reload must not end each node of a cluster
+		// The parser can panic, for example on a label larger than 16 MiB. A reload reaches every
+		// node, so it must not crash the process.
+		if cause := recover(); cause != nil {
 			err = fmt.Errorf("the configuration cannot be read: %v", cause)
 		}
 		err = redact.Error(err)
 	}()
 	path := l.file.Path
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) && l.file.Optional {
-		path = "" // the default name, and no such file: the built-in defaults
+		path = "" // Use the built-in defaults.
 	}
 	c := &configuration{}
 	if l.file.AutoReload {
-		c.sum = l.checksum() // first: what changes from now on is found
+		// Compute the checksum first, so that a change during the load is detected later.
+		c.sum = l.checksum()
 	}
 	if path == "" {
 		c.file, err = l.defaults.Load("", l.logger)
@@ -86,7 +98,7 @@ func (l configLoader) load() (_ *configuration, err error) {
 	}
 	warnIgnored(c.file, l.logger)
 	if c.file.Runtime.LogLevel == noLevel {
-		c.file.Runtime.LogLevel = "info" // the library's default, which the API shows
+		c.file.Runtime.LogLevel = "info" // This is Prometheus's default, and the API shows it.
 	} else {
 		c.logLevel = string(c.file.Runtime.LogLevel)
 	}
@@ -98,18 +110,20 @@ func (l configLoader) load() (_ *configuration, err error) {
 	return c, err
 }
 
-// checksum is of the configuration file and the files that it names, or "" if they cannot be read.
+// checksum returns the checksum of the configuration file and the files that it refers to, or "" if
+// they cannot be read.
 func (l configLoader) checksum() string {
 	s, err := config.GenerateChecksum(l.file.Path)
 	if err != nil {
-		l.logger.Error("Cannot tell whether the configuration has changed", "err", err)
+		l.logger.Error("Failed to compute the checksum of the configuration files", "err", err)
 	}
 	return s
 }
 
-// hashFiles hashes the content of the configuration file and of the files that the patterns match, and the external labels:
-// in them, and nowhere else, variables of the environment are expanded. Unlike Prometheus's own checksum it leaves
-// directories out: nodes may keep equal files in different places.
+// hashFiles hashes the configuration file at path, the files that match patterns, and the external
+// labels. The labels are included because they are the only place where environment variables are
+// expanded. Unlike Prometheus's checksum, the hash ignores directory names, because nodes may keep
+// identical files in different places.
 func hashFiles(path string, patterns []string, external labels.Labels) (string, error) {
 	if path == "" {
 		return "none", nil
@@ -148,14 +162,14 @@ func (c *configuration) settings() entry.Settings {
 	return s
 }
 
-// warnIgnored tells the operator which settings of the file have no effect here.
+// warnIgnored logs a warning for each setting in c that has no effect in Deucalion.
 func warnIgnored(c *config.Config, logger *slog.Logger) {
 	tsdb := c.StorageConfig.TSDBConfig
-	warn := func(name, why string) {
-		logger.Warn("This setting of the configuration file has no effect", "setting", name, "reason", why)
+	warn := func(name, reason string) {
+		logger.Warn("This setting of the configuration file has no effect", "setting", name, "reason", reason)
 	}
 	if tsdb.StaleSeriesCompactionThreshold != 0 {
-		warn("storage.tsdb.stale_series_compaction_threshold", "a memtable is frozen as a whole every 30 minutes")
+		warn("storage.tsdb.stale_series_compaction_threshold", "the whole memtable is flushed every 30 minutes")
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// moreDiscoveries are those that Prometheus's own test file does not have.
+// moreDiscoveries configures the service discovery mechanisms that Prometheus's test file lacks.
 const moreDiscoveries = `
 scrape_configs:
 - job_name: aws
@@ -30,8 +30,8 @@ scrape_configs:
 - {job_name: serverset, serverset_sd_configs: [{servers: [localhost], paths: [/p]}]}
 `
 
-// The file with which Prometheus tests that it reads everything: each section, and with a second one each kind of service
-// discovery.
+// TestConfigWithEverything loads Prometheus's own conf.good.yml, which has every section. Together
+// with moreDiscoveries it covers every service discovery mechanism.
 func TestConfigWithEverything(t *testing.T) {
 	module, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "github.com/prometheus/prometheus").Output()
 	require.NoError(t, err)
@@ -59,7 +59,7 @@ func TestConfigWithEverything(t *testing.T) {
 	}
 	for _, name := range discovery.RegisteredConfigNames() {
 		if !kinds[name] {
-			t.Errorf("no scrape config has %s", name)
+			t.Errorf("no scrape config uses service discovery %s", name)
 		}
 	}
 	require.Greater(t, len(kinds), 25)

@@ -57,13 +57,13 @@ func TestConfigSettings(t *testing.T) {
 	}
 	c, err := load(t, "runtime: {log_level: info}", Config{})
 	require.NoError(t, err)
-	require.Equal(t, "info", c.logLevel, "the file wins")
+	require.Equal(t, "info", c.logLevel, "the level in the file is recorded")
 	c, err = load(t, "runtime: {gogc: 90}", Config{})
 	require.NoError(t, err)
 	require.Empty(t, c.logLevel)
 }
 
-func TestConfigRefused(t *testing.T) {
+func TestInvalidConfigIsRejected(t *testing.T) {
 	for _, text := range []string{
 		"nonsense: 1", "global: {scrape_interval: x}", "{",
 		"scrape_config_files: [scrape.yml]", "rule_files: [rules.yml]",
@@ -81,7 +81,7 @@ func TestConfigRefused(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// The hash tells of every byte that counts, and not of where the files are.
+// The hash depends on the content and the base names of the files, but not on their directory.
 func TestConfigHash(t *testing.T) {
 	write := func(files map[string]string) string {
 		dir := t.TempDir()
@@ -112,10 +112,11 @@ func TestConfigHash(t *testing.T) {
 		return c.hash
 	}
 	require.Equal(t, hash("a"), hash("a"))
-	require.NotEqual(t, hash("a"), hash("b"), "what variables stand for counts")
+	require.NotEqual(t, hash("a"), hash("b"), "the hash covers expanded environment variables")
 }
 
-// Prometheus refuses it too, at a start and at a reload.
+// Start timestamps cannot be combined with XOR chunks. Prometheus also rejects that, both at
+// startup and on reload.
 func TestStartTimestampsNeedXOR2(t *testing.T) {
 	for text, want := range map[string]chunkenc.Encoding{
 		"": chunkenc.EncXOR2, "storage: {tsdb: {chunk_encoding: {floats: xor2}}}": chunkenc.EncXOR2, "storage: {tsdb: {chunk_encoding: {floats: xor}}}": chunkenc.EncNone,
@@ -128,7 +129,7 @@ func TestStartTimestampsNeedXOR2(t *testing.T) {
 		}
 		require.NoError(t, err)
 		require.Equal(t, want, floatEncoding(c.file, f))
-		require.Equal(t, want == chunkenc.EncXOR2 && text != "", floatEncoding(c.file, Features{}) == chunkenc.EncXOR2, "without the feature the file alone counts")
+		require.Equal(t, want == chunkenc.EncXOR2 && text != "", floatEncoding(c.file, Features{}) == chunkenc.EncXOR2, "without the feature, only the file selects the encoding")
 	}
 }
 

@@ -12,21 +12,23 @@ import (
 )
 
 const (
-	// labelsEvery is how often a node looks whether other external labels are in force.
-	labelsEvery = time.Second
-	// shareTimeout bounds the wait for the leader after a reload. An election takes less.
-	shareTimeout = 10 * time.Second
+	// labelSyncInterval is how often a node checks whether the cluster's external labels have
+	// changed.
+	labelSyncInterval = time.Second
+	// settingsTimeout bounds the wait for the leader after a reload. It is longer than an election.
+	settingsTimeout = 10 * time.Second
 )
 
-// withLabels returns the configuration with the external labels that are in force in the cluster, which is one server to
-// Alertmanagers and remote stores. It warns when the file has others.
-func (r *reloader) withLabels(c *configuration) *configuration {
-	ls := r.inForce(c.labels)
+// withClusterLabels returns a copy of c with the external labels that are in effect in the cluster,
+// because Alertmanagers and remote-write endpoints must see the cluster as a single server. It
+// warns if the labels in the file differ.
+func (r *reloader) withClusterLabels(c *configuration) *configuration {
+	ls := r.clusterLabels(c.labels)
 	if labels.Equal(ls, c.labels) {
-		r.notices.DeleteNotification(labelsDifferNotification)
+		r.notifications.DeleteNotification(labelsDifferNotification)
 	} else {
-		r.notices.AddNotification(labelsDifferNotification)
-		r.warnLabels(c.labels, ls)
+		r.notifications.AddNotification(labelsDifferNotification)
+		r.warnLabelsDiffer(c.labels, ls)
 	}
 	file := *c.file
 	file.GlobalConfig.ExternalLabels = ls
@@ -35,41 +37,42 @@ func (r *reloader) withLabels(c *configuration) *configuration {
 	return &out
 }
 
-func (r *reloader) warnLabels(own, inForce labels.Labels) {
+func (r *reloader) warnLabelsDiffer(own, effective labels.Labels) {
 	all := labels.NewBuilder(own)
-	inForce.Range(func(l labels.Label) { all.Set(l.Name, l.Value) })
+	effective.Range(func(l labels.Label) { all.Set(l.Name, l.Value) })
 	all.Labels().Range(func(l labels.Label) {
-		if own.Get(l.Name) != inForce.Get(l.Name) {
-			r.logger.Warn("An external label differs between the configuration files of the nodes. The cluster is one server and keeps one value. "+
-				"Give the label the same value on all nodes, or remove it on all", "label", l.Name, "in_file", own.Get(l.Name), "in_force", inForce.Get(l.Name))
+		if own.Get(l.Name) != effective.Get(l.Name) {
+			r.logger.Warn("An external label differs between the configuration files of the nodes, but the cluster uses a single value. "+
+				"Set the same value on all nodes, or remove the label from all", "label", l.Name, "in_file", own.Get(l.Name), "in_force", effective.Get(l.Name))
 		}
 	})
 }
 
-// syncExternalLabels applies the configuration again when other external labels have come into force. A leader does it first: it must not begin with others than the
-// one before it.
+// syncExternalLabels applies the configuration again if the cluster's external labels have changed.
+// A new leader calls it before any leader task, so that it starts with the same labels as its
+// predecessor.
 func (r *reloader) syncExternalLabels() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := r.current.Load()
-	if !r.begun || labels.Equal(r.inForce(c.labels), c.file.GlobalConfig.ExternalLabels) {
+	if !r.started || labels.Equal(r.clusterLabels(c.labels), c.file.GlobalConfig.ExternalLabels) {
 		return
 	}
-	r.logger.Info("Other external labels are in force in the cluster")
+	r.logger.Info("The external labels of the cluster have changed; applying the configuration again")
 	if err := r.applyLocked(c); err != nil {
 		r.logger.Error("Error applying the external labels of the cluster", "err", err)
 	}
 }
 
-// shareSettings waits until the leader has counted this node's new values for the cluster-wide
-// settings. A value that has no majority yet is not an error.
-func (r *reloader) shareSettings() error {
-	ctx, cancel := context.WithTimeout(context.Background(), shareTimeout)
+// publishSettings waits until the leader has counted this node's new values for the cluster-wide
+// settings. It is not an error if a value has no majority yet.
+func (r *reloader) publishSettings() error {
+	ctx, cancel := context.WithTimeout(context.Background(), settingsTimeout)
 	defer cancel()
-	if err := r.share(ctx); err != nil {
-		err = fmt.Errorf("this node has the new configuration, but the settings that all nodes share (out-of-order window, exemplars, retention, external labels) "+
-			"are not in force yet. They take effect once there is a leader and a majority of the voters has them: %w", err)
-		r.logger.Error("Error sharing the settings of the config", "err", err)
+	if err := r.applySettings(ctx); err != nil {
+		err = fmt.Errorf("this node has the new configuration, but the cluster-wide settings (out-of-order window, exemplars, retention, external labels) "+
+			"are not in effect yet. They take effect once there is a leader and a majority of the voters has them: %w", err)
+		r.logger.Error("Error applying the cluster-wide settings of the config", "err", err)
 		return err
 	}
 	r.syncExternalLabels()

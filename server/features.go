@@ -17,12 +17,12 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
 )
 
-// Features is what --enable-feature has switched on.
+// Features is a set of feature flags, as given to --enable-feature. The zero value enables none.
 type Features struct{ names []string }
 
 func (f Features) has(name string) bool { return slices.Contains(f.names, name) }
 
-// knownFeatures are those that do something here.
+// knownFeatures lists the feature flags that have an effect.
 var knownFeatures = []string{
 	"auto-reload-config", "concurrent-rule-eval", "created-timestamp-zero-ingestion", "extra-scrape-metrics", "openmetrics2",
 	"otlp-deltatocumulative", "otlp-native-delta-ingestion", "promql-binop-fill-modifiers", "promql-delayed-name-removal",
@@ -30,31 +30,32 @@ var knownFeatures = []string{
 	"type-and-unit-labels", "use-start-timestamps", "xor2-encoding", "zstd-scrape",
 }
 
-// idleFeatures are Prometheus's that have no effect, each with the reason.
-var idleFeatures = map[string]string{
-	"exemplar-storage":                "exemplars are always stored; storage.exemplars.max_exemplars: 0 switches them off",
+// noopFeatures maps Prometheus's feature flags that have no effect in Deucalion to the reason.
+var noopFeatures = map[string]string{
+	"exemplar-storage":                "exemplars are always stored; set storage.exemplars.max_exemplars to 0 to disable them",
 	"metadata-wal-records":            "metadata is always replicated",
 	"native-histograms":               "native histograms are always stored; set scrape_native_histograms to scrape them",
 	"ooo-native-histograms":           "it is always on",
 	"promql-duration-expr":            "it is always on",
 	"promql-extended-range-selectors": "it is always on",
-	"memory-snapshot-on-shutdown":     "a graceful stop always makes a snapshot",
-	"delayed-compaction":              "the nodes merge their blocks independently of each other",
-	"fast-startup":                    "there is no write-ahead log beside Raft's",
+	"memory-snapshot-on-shutdown":     "a graceful shutdown always takes a snapshot",
+	"delayed-compaction":              "the nodes compact their blocks independently of each other",
+	"fast-startup":                    "the Raft log is the only write-ahead log",
 	"use-uncached-io":                 "blocks are read soon after they are written",
-	"histograms-st-encoding":          "histograms with start timestamps always have it, others never",
-	"old-ui":                          "there is one user interface",
+	"histograms-st-encoding":          "this encoding is always used for histograms with start timestamps, and never for others",
+	"old-ui":                          "there is only one web UI",
 }
 
-// setFeatures reads --enable-feature. Unknown names are a warning, as in Prometheus.
+// ParseFeatures parses comma-separated lists of feature flags. As in Prometheus, an unknown name is
+// only logged as a warning. It returns an error if two features conflict.
 func ParseFeatures(lists []string, logger *slog.Logger) (Features, error) {
 	var f Features
 	for _, list := range lists {
 		for name := range strings.SplitSeq(list, ",") {
-			why, idle := idleFeatures[name]
+			reason, noop := noopFeatures[name]
 			switch {
-			case idle:
-				logger.Warn("This option for --enable-feature has no effect", "option", name, "reason", why)
+			case noop:
+				logger.Warn("This option for --enable-feature has no effect", "option", name, "reason", reason)
 			case slices.Contains(knownFeatures, name):
 				f.names = append(f.names, name)
 				logger.Info("Feature enabled", "option", name)
@@ -69,7 +70,7 @@ func ParseFeatures(lists []string, logger *slog.Logger) (Features, error) {
 	return f, nil
 }
 
-// parser is the one for all expressions.
+// parser returns a PromQL parser with the enabled syntax features.
 func (f Features) parser() parser.Parser {
 	return syntax.NewParser(parser.Options{
 		EnableExperimentalFunctions: f.has("promql-experimental-functions"),
@@ -78,8 +79,9 @@ func (f Features) parser() parser.Parser {
 	})
 }
 
-// featureRegistry is what /api/v1/features shows of the process, its storage and rules. The engine, scraping and the API
-// add theirs; the manager of rules does too, but only on the node that evaluates them.
+// featureRegistry returns the registry behind /api/v1/features, filled with the features of the
+// server, the storage and the rules. The query engine, the scraper and the API add their own. The
+// rule manager would too, but only on the node that evaluates rules.
 func featureRegistry(f Features, autoReload bool) features.Collector {
 	r := features.NewRegistry()
 	r.Enable(features.Prometheus, "server_mode")
@@ -95,7 +97,7 @@ func featureRegistry(f Features, autoReload bool) features.Collector {
 	for _, name := range []string{"histograms_st_encoding", "st_storage"} {
 		r.Set(features.TSDB, name, f.has("st-storage"))
 	}
-	r.Disable(features.UI, "ui_v2") // there is a page of our own
+	r.Disable(features.UI, "ui_v2") // Deucalion has its own web UI.
 	r.Disable(features.UI, "ui_v3")
 	r.Set(features.Rules, "concurrent_rule_eval", f.has("concurrent-rule-eval"))
 	r.Enable(features.Rules, "keep_firing_for")

@@ -17,8 +17,10 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 )
 
-// newRegistry holds all metrics of the process, with what Prometheus says about its own: runtime, process and version,
-// and what its packages tell the global registry alone. The version is there twice: dashboards find servers by Prometheus's name.
+// registerProcessMetrics registers the metrics that Prometheus also exports about itself: Go
+// runtime, process, build information, and the metrics that its libraries only register globally.
+// The build information is exported under both names, because dashboards find servers by
+// prometheus_build_info.
 func registerProcessMetrics(r prometheus.Registerer) {
 	r.MustRegister(
 		libmetrics.Global(),
@@ -33,32 +35,33 @@ func registerProcessMetrics(r prometheus.Registerer) {
 	)
 }
 
-// prometheusName is a metric of Prometheus that alerts and dashboards use, and the metrics of ours that it is the sum of.
-type prometheusName struct {
+// metricAlias is a Prometheus metric that existing alerts and dashboards use. Its value is the sum
+// of the Deucalion metrics in sources.
+type metricAlias struct {
 	name, help string
 	typ        dto.MetricType
-	of         []string
+	sources    []string
 }
 
-func prometheusNames() []prometheusName {
+func metricAliases() []metricAlias {
 	const counter, gauge = dto.MetricType_COUNTER, dto.MetricType_GAUGE
-	return []prometheusName{
-		{"prometheus_remote_storage_samples_in_total", "Samples accepted, to compare with those sent.", counter, []string{"deucalion_fsm_samples_applied_total"}},
+	return []metricAlias{
+		{"prometheus_remote_storage_samples_in_total", "Total number of samples accepted, for comparison with the samples sent by remote write.", counter, []string{"deucalion_fsm_samples_applied_total"}},
 		{
-			"prometheus_tsdb_compactions_failed_total", "Flushes of memtables and merges of blocks that failed.", counter,
+			"prometheus_tsdb_compactions_failed_total", "Total number of memtable flushes and block compactions that failed.", counter,
 			[]string{"deucalion_storage_flush_failures_total", "deucalion_storage_merge_failures_total"},
 		},
-		{"prometheus_tsdb_head_chunks", "Chunks in memtables.", gauge, []string{"deucalion_storage_chunks"}},
-		{"prometheus_tsdb_head_samples_appended_total", "Samples accepted, of all types.", counter, []string{"deucalion_fsm_samples_applied_total"}},
-		{"prometheus_tsdb_head_series", "Series in the replicated series table.", gauge, []string{"deucalion_fsm_series"}},
+		{"prometheus_tsdb_head_chunks", "Number of chunks in memtables.", gauge, []string{"deucalion_storage_chunks"}},
+		{"prometheus_tsdb_head_samples_appended_total", "Total number of samples accepted, of all types.", counter, []string{"deucalion_fsm_samples_applied_total"}},
+		{"prometheus_tsdb_head_series", "Number of series in the replicated series table.", gauge, []string{"deucalion_fsm_series"}},
 		{
-			"prometheus_tsdb_reloads_failures_total", "Times that blocks on the disk could not be read.", counter,
+			"prometheus_tsdb_reloads_failures_total", "Total number of times that a block on disk could not be read.", counter,
 			[]string{"deucalion_storage_scrub_failures_total", "deucalion_storage_settle_failures_total"},
 		},
 	}
 }
 
-// aliasGatherer adds the prometheusNames to what it gathers.
+// aliasGatherer adds the metricAliases to the metrics of the Gatherer that it wraps.
 type aliasGatherer struct{ prometheus.Gatherer }
 
 func (g aliasGatherer) Gather() ([]*dto.MetricFamily, error) {
@@ -69,9 +72,9 @@ func (g aliasGatherer) Gather() ([]*dto.MetricFamily, error) {
 			values[f.GetName()] = f.Metric[0].GetCounter().GetValue() + f.Metric[0].GetGauge().GetValue()
 		}
 	}
-	for _, n := range prometheusNames() {
+	for _, n := range metricAliases() {
 		var sum float64
-		for _, name := range n.of {
+		for _, name := range n.sources {
 			sum += values[name]
 		}
 		m := &dto.Metric{}

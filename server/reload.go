@@ -23,90 +23,97 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
-// reloader keeps the configuration in force and brings a new one to all who live by it.
+// reloader holds the current configuration, and applies each new one to the components that have
+// subscribed. Safe for concurrent use.
 type reloader struct {
-	loader  configLoader
-	notices *notifications.Notifications
-	logger  *slog.Logger
+	loader        configLoader
+	notifications *notifications.Notifications
+	logger        *slog.Logger
 
-	current atomic.Pointer[configuration]
-	status  atomic.Pointer[reloadStatus]
-	loaded  prometheus.Gauge
-	at      prometheus.Gauge
-	hash    *prometheus.GaugeVec
-	inForce func(own labels.Labels) labels.Labels // external labels of the cluster
-	share   func(context.Context) error           // applies what the whole cluster takes from the file
+	current         atomic.Pointer[configuration]
+	status          atomic.Pointer[reloadStatus]
+	lastSuccessful  prometheus.Gauge
+	lastSuccessTime prometheus.Gauge
+	hashInfo        *prometheus.GaugeVec
+	// clusterLabels returns the external labels in effect, given those in this node's file.
+	clusterLabels func(own labels.Labels) labels.Labels
+	// applySettings submits this node's values for the cluster-wide settings to the leader.
+	applySettings func(context.Context) error
 
-	watching sync.WaitGroup // while watch runs
+	watching sync.WaitGroup // tracks the goroutine of startWatching
 
-	mu    sync.Mutex // protects the following and is held over a reload
-	begun bool       // first was called
-	parts []part
-	sum   string // checksum of what was last applied without an error
+	mu          sync.Mutex // mu protects the fields below, and is held for the duration of a reload.
+	started     bool       // whether applyInitial has been called
+	subscribers []subscriber
+	sum         string // checksum of the last configuration that was applied without an error
 }
 
-// reloadStatus tells of the newest reload.
+// reloadStatus is the outcome of the most recent reload.
 type reloadStatus struct {
 	ok bool
-	at time.Time // of the last that succeeded
+	at time.Time // time of the last successful reload
 }
 
-// part is something that a new configuration is applied to. Parts keep what they have when they return an error.
-type part struct {
+// subscriber is a component that depends on the configuration. If apply returns an error, the
+// component keeps its previous configuration.
+type subscriber struct {
 	name  string
 	apply func(*config.Config) error
 }
 
-func newReloader(loader configLoader, first *configuration, notices *notifications.Notifications, logger *slog.Logger, reg prometheus.Registerer) *reloader {
+func newReloader(loader configLoader, initial *configuration, notices *notifications.Notifications, logger *slog.Logger, reg prometheus.Registerer) *reloader {
 	f := promauto.With(reg)
 	gauge := func(name, help string) prometheus.Gauge {
 		return f.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
 	r := &reloader{
-		loader: loader, notices: notices, logger: logger,
-		loaded: gauge("prometheus_config_last_reload_successful", "Whether the last configuration reload attempt was successful."),
-		at:     gauge("prometheus_config_last_reload_success_timestamp_seconds", "Timestamp of the last successful configuration reload."),
-		hash: f.NewGaugeVec(prometheus.GaugeOpts{
+		loader: loader, notifications: notices, logger: logger,
+		lastSuccessful:  gauge("prometheus_config_last_reload_successful", "Whether the last configuration reload attempt was successful."),
+		lastSuccessTime: gauge("prometheus_config_last_reload_success_timestamp_seconds", "Timestamp of the last successful configuration reload."),
+		hashInfo: f.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "deucalion_config_hash_info",
-			Help: "Hash of the configuration in force and of the files that it names; all nodes should have the same.",
+			Help: "Hash of the current configuration file and the files that it refers to. It should be the same on all nodes.",
 		}, []string{"hash"}),
 	}
-	r.current.Store(first)
+	r.current.Store(initial)
 	r.status.Store(&reloadStatus{ok: true, at: time.Now().UTC()})
 	return r
 }
 
 // setCluster connects the reloader to the cluster. It must be called before applyInitial.
 func (r *reloader) setCluster(c *cluster.Node) {
-	r.inForce, r.share = c.ExternalLabels, c.ApplySettings
+	r.clusterLabels, r.applySettings = c.ExternalLabels, c.ApplySettings
 }
 
-// last tells whether the newest reload succeeded, and when one last did.
+// lastReload reports whether the most recent reload succeeded, and returns the time of the last
+// successful one.
 func (r *reloader) lastReload() (ok bool, at time.Time) {
 	s := r.status.Load()
 	return s.ok, s.at
 }
 
-// config is the configuration in force.
+// config returns the current configuration.
 func (r *reloader) config() *configuration { return r.current.Load() }
 
-// add makes apply part of every reload, and of first. Parts are applied in the order in which they were added.
+// subscribe registers apply to be called with the initial configuration and on every reload.
+// Subscribers are called in the order of their registration.
 func (r *reloader) subscribe(name string, apply func(*config.Config) error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.parts = append(r.parts, part{name, apply})
+	r.subscribers = append(r.subscribers, subscriber{name, apply})
 }
 
-// first applies the configuration that the process was started with.
+// applyInitial applies the configuration that was loaded at startup.
 func (r *reloader) applyInitial() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.begun = true
+	r.started = true
 	return r.applyLocked(r.current.Load())
 }
 
-// reload reads the file again. On an error before anything is applied the old configuration stays in force as a whole;
-// a part that refuses the new one keeps its old, as in Prometheus. All of the new one is in force when it returns nil.
+// reload loads and applies the configuration file. If loading fails, the old configuration stays in
+// effect. If a subscriber rejects the new configuration, only that subscriber keeps the old one, as
+// in Prometheus. If reload returns nil, the new configuration is fully in effect.
 func (r *reloader) reload() error {
 	r.mu.Lock()
 	err := r.reloadLocked()
@@ -114,19 +121,19 @@ func (r *reloader) reload() error {
 	if err != nil {
 		return err
 	}
-	return r.shareSettings()
+	return r.publishSettings()
 }
 
 func (r *reloader) reloadLocked() (err error) {
 	r.logger.Info("Loading configuration file", "filename", r.loader.file.Path)
 	defer func() {
 		if err == nil {
-			r.notices.DeleteNotification(notifications.ConfigurationUnsuccessful)
+			r.notifications.DeleteNotification(notifications.ConfigurationUnsuccessful)
 			return
 		}
-		r.loaded.Set(0)
+		r.lastSuccessful.Set(0)
 		r.status.Store(&reloadStatus{at: r.status.Load().at})
-		r.notices.AddNotification(notifications.ConfigurationUnsuccessful)
+		r.notifications.AddNotification(notifications.ConfigurationUnsuccessful)
 		r.logger.Error("Error reloading config", "err", err)
 	}()
 	c, err := r.loader.load()
@@ -138,12 +145,13 @@ func (r *reloader) reloadLocked() (err error) {
 
 func (r *reloader) applyLocked(c *configuration) error {
 	start := time.Now()
-	c = r.withLabels(c)
-	r.current.Store(c) // parts that ask for the configuration get the new one
-	r.hash.Reset()
-	r.hash.WithLabelValues(c.hash).Set(1) // also when a part refuses it: the rest lives by it
+	c = r.withClusterLabels(c)
+	r.current.Store(c) // Subscribers that call config must see the new configuration.
+	r.hashInfo.Reset()
+	// The hash changes even if a subscriber fails, because the others use the new configuration.
+	r.hashInfo.WithLabelValues(c.hash).Set(1)
 	var errs []error
-	for _, p := range r.parts {
+	for _, p := range r.subscribers {
 		if err := redact.Error(p.apply(c.file)); err != nil {
 			r.logger.Error("Failed to apply configuration", "part", p.name, "err", err)
 			errs = append(errs, fmt.Errorf("%s: %w", p.name, err))
@@ -152,9 +160,9 @@ func (r *reloader) applyLocked(c *configuration) error {
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("one or more errors occurred while applying the new configuration (--config.file=%q): %w", r.loader.file.Path, err)
 	}
-	r.loaded.Set(1)
+	r.lastSuccessful.Set(1)
 	r.status.Store(&reloadStatus{ok: true, at: time.Now().UTC()})
-	r.at.SetToCurrentTime()
+	r.lastSuccessTime.SetToCurrentTime()
 	r.sum = c.sum
 	r.logger.Info("Completed loading of configuration file", "filename", r.loader.file.Path, "hash", c.hash, "duration", time.Since(start))
 	return nil
@@ -183,10 +191,10 @@ func (r *reloader) wait(ctx context.Context) error {
 	}
 }
 
-// watch reloads on a signal in hangups and when a file has changed, and follows the external labels of the cluster, until
-// ctx ends.
+// watch reloads the configuration on each request and, if enabled, when a file has changed. It also
+// follows changes of the cluster's external labels. It returns when ctx is canceled.
 func (r *reloader) watch(ctx context.Context, requests <-chan struct{}) {
-	labels, files := time.Tick(labelsEvery), (<-chan time.Time)(nil)
+	labels, files := time.Tick(labelSyncInterval), (<-chan time.Time)(nil)
 	if r.loader.file.AutoReload {
 		interval := max(r.loader.file.AutoReloadInterval, time.Second)
 		r.logger.Info("Automatic configuration file reloading enabled", "interval", interval)
@@ -197,7 +205,7 @@ func (r *reloader) watch(ctx context.Context, requests <-chan struct{}) {
 		case <-ctx.Done():
 			return
 		case <-requests:
-			_ = r.reload() // it has logged the error
+			_ = r.reload() // reload logs the error.
 		case <-files:
 			r.reloadIfChanged()
 		case <-labels:
@@ -206,14 +214,15 @@ func (r *reloader) watch(ctx context.Context, requests <-chan struct{}) {
 	}
 }
 
-// reloadIfChanged reloads if the files are not those in force, or if the last reload has failed: the metric and the notification say so until
-// one succeeds. Files that cannot be read have changed.
+// reloadIfChanged reloads the configuration if the files have changed or cannot be read. It also
+// retries after a failed reload, because only a successful one resets the metric and the
+// notification.
 func (r *reloader) reloadIfChanged() {
 	r.mu.Lock()
 	changed := r.loader.checksum() != r.sum || !r.status.Load().ok
 	r.mu.Unlock()
 	if changed {
 		r.logger.Info("Configuration file change detected, reloading the configuration")
-		_ = r.reload() // it has logged the error
+		_ = r.reload() // reload logs the error.
 	}
 }

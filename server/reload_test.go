@@ -26,15 +26,17 @@ func newTestReloader(t *testing.T, file FileConfig) *reloader {
 	s, err := New(Config{File: file, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	r := s.reloader
-	r.inForce = func(own labels.Labels) labels.Labels { return own }
-	r.share = func(context.Context) error { return nil }
+	r.clusterLabels = func(own labels.Labels) labels.Labels { return own }
+	r.applySettings = func(context.Context) error { return nil }
 	return r
 }
 
-// Without a leader a reload tells what is in force and what is not. The file is good, so no alert on bad files fires.
+// Without a leader, the error of a reload says which settings are not in effect yet. The reload
+// still counts as successful, because the file is valid and must not trigger alerts about a bad
+// configuration.
 func TestReloadWithoutLeader(t *testing.T) {
 	r := newTestReloader(t, FileConfig{Path: filepath.Join(t.TempDir(), "c.yml"), Optional: true})
-	r.share = func(ctx context.Context) error {
+	r.applySettings = func(ctx context.Context) error {
 		_, ok := ctx.Deadline()
 		require.True(t, ok)
 		return cluster.ErrNoLeader
@@ -46,15 +48,16 @@ func TestReloadWithoutLeader(t *testing.T) {
 	require.True(t, ok)
 }
 
-// A file that has changed since it was read is found, whoever has read it, and one that has not is not read again.
-func TestAutoReloadKnowsWhatIsInForce(t *testing.T) {
+// Automatic reloads detect every change since the last load, no matter what triggered that load,
+// and do not reload an unchanged file.
+func TestAutoReloadDetectsChanges(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write("global: {scrape_interval: 11s}")
 	r := newTestReloader(t, FileConfig{Path: file, AutoReload: true})
-	applied, refuse := 0, error(nil)
-	r.subscribe("count", func(*config.Config) error { applied++; return refuse })
-	write("global: {scrape_interval: 12s}") // while the node starts
+	applied, applyErr := 0, error(nil)
+	r.subscribe("count", func(*config.Config) error { applied++; return applyErr })
+	write("global: {scrape_interval: 12s}") // The file changes during startup.
 	require.NoError(t, r.applyInitial())
 	require.Equal(t, 1, applied)
 	r.reloadIfChanged()
@@ -63,25 +66,25 @@ func TestAutoReloadKnowsWhatIsInForce(t *testing.T) {
 	require.Equal(t, 2, applied)
 
 	write("global: {scrape_interval: 13s}")
-	require.NoError(t, r.reload()) // by signal or request
+	require.NoError(t, r.reload()) // as for SIGHUP or /-/reload
 	require.Equal(t, 3, applied)
 	r.reloadIfChanged()
-	require.Equal(t, 3, applied, "it is in force already")
+	require.Equal(t, 3, applied, "the file has already been applied")
 
 	write("global: {scrape_interval: 14s}")
-	refuse = fmt.Errorf("not now")
+	applyErr = fmt.Errorf("not now")
 	r.reloadIfChanged()
 	require.Equal(t, 4, applied)
-	refuse = nil
+	applyErr = nil
 	r.reloadIfChanged()
-	require.Equal(t, 5, applied, "tried again")
+	require.Equal(t, 5, applied, "a failed reload is retried")
 	r.reloadIfChanged()
 	require.Equal(t, 5, applied)
 
 	write("nonsense: [")
 	r.reloadIfChanged()
 	require.False(t, r.status.Load().ok)
-	write("global: {scrape_interval: 14s}") // the file in force, again
+	write("global: {scrape_interval: 14s}") // Restore the file that is in effect.
 	r.reloadIfChanged()
 	require.True(t, r.status.Load().ok)
 	require.Equal(t, 6, applied)

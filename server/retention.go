@@ -17,10 +17,10 @@ const (
 	maxRetention     = 100 * 365 * 24 * time.Hour
 )
 
-// retentionLimits say when samples are deleted. A limit of 0 is disabled.
+// retentionLimits determine when samples are deleted. 0 disables a limit.
 type retentionLimits struct {
 	time time.Duration
-	size int64 // bytes of blocks
+	size int64 // total size of the blocks, in bytes
 }
 
 func (r retentionLimits) String() string {
@@ -46,8 +46,8 @@ func (c StorageConfig) retention() retentionLimits {
 	return r
 }
 
-// retention is the limits of the file, or the flags' where it has none, see setConfigDefaults. dir is on the file system
-// that a percentage is of.
+// retention returns the limits in the configuration file, which default to those of the flags (see
+// configDefaults). A percentage refers to the file system that holds dir.
 func (c *configuration) retention(dir string) retentionLimits {
 	r := c.file.StorageConfig.TSDBConfig.Retention
 	out := retentionLimits{time: time.Duration(r.Time), size: int64(r.Size)}
@@ -56,7 +56,7 @@ func (c *configuration) retention(dir string) retentionLimits {
 			out.size = int64(float64(total) * r.Percentage / 100)
 		}
 	}
-	if out.time < 0 { // more than 292 years overflow; Prometheus makes them 100
+	if out.time < 0 { // More than 292 years overflow. Prometheus uses 100 years in that case.
 		out.time = maxRetention
 	}
 	return out

@@ -30,7 +30,7 @@ func TestRetention(t *testing.T) {
 	}
 }
 
-// What the file says of retention wins over the flags, as in Prometheus.
+// The retention in the configuration file takes precedence over the flags, as in Prometheus.
 func TestConfigRetention(t *testing.T) {
 	cfg := Config{Storage: StorageConfig{RetentionTime: 30 * 24 * time.Hour, RetentionSize: 1 << 30}}
 	for text, want := range map[string]retentionLimits{
@@ -38,7 +38,7 @@ func TestConfigRetention(t *testing.T) {
 		"storage: {tsdb: {out_of_order_time_window: 1m}}":         {30 * 24 * time.Hour, 1 << 30},
 		"storage: {tsdb: {retention: {time: 1d}}}":                {24 * time.Hour, 0},
 		"storage: {tsdb: {retention: {size: 5GB}}}":               {0, 5 << 30},
-		"storage: {tsdb: {retention: {time: 0s}}}":                {0, 0}, // for ever
+		"storage: {tsdb: {retention: {time: 0s}}}":                {0, 0}, // unlimited
 		"storage: {tsdb: {retention: {}}}":                        {0, 0},
 		"storage: {tsdb: {retention: }}":                          {30 * 24 * time.Hour, 1 << 30},
 		"storage: {tsdb: {retention: {time: 2d, size: 512MB}}}":   {48 * time.Hour, 512 << 20},
@@ -48,7 +48,7 @@ func TestConfigRetention(t *testing.T) {
 		require.NoError(t, err, text)
 		got := c.retention(t.TempDir())
 		if want.size < 0 {
-			require.Greater(t, got.size, int64(1<<20), "a share of the file system")
+			require.Greater(t, got.size, int64(1<<20), "a percentage of the file system")
 			want.size = got.size
 		}
 		require.Equal(t, want, got, text)

@@ -13,8 +13,8 @@ import (
 // there, they would assume a Prometheus from 2012.
 const prometheusVersion = "3.16.0"
 
-// buildInfo is what /api/v1/status/buildinfo shows. Our version is semver build metadata behind Prometheus's, which
-// comparisons ignore.
+// buildInfo returns the response for /api/v1/status/buildinfo. Deucalion's version is appended to
+// Prometheus's as semver build metadata, which version comparisons ignore.
 func buildInfo() *v1.PrometheusVersion {
 	return &v1.PrometheusVersion{
 		Version:   prometheusVersion + "+deucalion." + version.Version,

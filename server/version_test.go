@@ -15,7 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The library's v0.316.0 is of Prometheus 3.16.0. Who raises it reads the changes of cmd/prometheus/main.go, for which this package stands.
+// prometheusVersion must match the version of the Prometheus module. Module version v0.316.0
+// corresponds to Prometheus 3.16.0.
 func TestPrometheusVersion(t *testing.T) {
 	module, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Version}}", "github.com/prometheus/prometheus").Output()
 	require.NoError(t, err)
@@ -25,15 +26,17 @@ func TestPrometheusVersion(t *testing.T) {
 	require.Equal(t, fmt.Sprintf("%d.%d.%d", minor/100, minor%100, patch), prometheusVersion)
 }
 
-// mainSum is of Prometheus's cmd/prometheus/main.go, for which this package stands: it sets the options of the library's packages.
-const mainSum = "ddd9143ea4f3a68f7cd37b495adcdf13c553e0aac82e4935ad602dc3d48765f5"
+// upstreamMainSHA256 is the checksum of Prometheus's cmd/prometheus/main.go. That file sets the
+// options of the Prometheus libraries, and this package and cmd/deucalion replace it.
+const upstreamMainSHA256 = "ddd9143ea4f3a68f7cd37b495adcdf13c553e0aac82e4935ad602dc3d48765f5"
 
-// A raised library has another main.go. Whoever raises it compares the two, takes over what is new or names it in docs/reference/differences.md, and
-// writes down the new sum. "make sidebyside" compares flags, features and metrics.
-func TestMainOfPrometheus(t *testing.T) {
+// This test fails when an upgrade of Prometheus changes its main.go. Review the diff, port each
+// change or list it in docs/reference/differences.md, and update the checksum. "make sidebyside"
+// compares flags, features and metrics.
+func TestUpstreamMainIsUnchanged(t *testing.T) {
 	dir, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "github.com/prometheus/prometheus").Output()
 	require.NoError(t, err)
 	text, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "cmd", "prometheus", "main.go"))
 	require.NoError(t, err)
-	require.Equal(t, mainSum, fmt.Sprintf("%x", sha256.Sum256(text)))
+	require.Equal(t, upstreamMainSHA256, fmt.Sprintf("%x", sha256.Sum256(text)))
 }

@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Command deucalion-bench loads servers by remote write and tells what that costs
-// them; see package test/bench.
+// Command deucalion-bench sends remote-write load to servers and reports their resource usage. See
+// package test/bench.
 package main
 
 import (

@@ -13,32 +13,33 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// clusterAccess says who may speak to this node as another node of the cluster.
+// clusterAccess holds the flags that select how the nodes of a cluster authenticate each other.
 type clusterAccess struct {
 	keyFile   string
-	keySecret string // name of a Secret; keyFile becomes a copy of what is in it
+	keySecret string // name of a Kubernetes Secret; see server.ClusterConfig.KeySecret
 	tlsConfig string
 	insecure  bool
 }
 
 func (a *clusterAccess) flags(app *kingpin.Application) {
-	app.Flag("cluster.key-file", "File with the secret that all nodes of the cluster have, see \"deucalion keygen\". With several, one a line, the first is used and all are accepted.").
+	app.Flag("cluster.key-file", "File with the key that all nodes of the cluster share. Create it with \"deucalion keygen\". To rotate keys, list several, one per line: the first is used and all are accepted.").
 		PlaceHolder("<file>").StringVar(&a.keyFile)
-	app.Flag("cluster.key-secret", "Secret of Kubernetes in this pod's namespace that has the key in its entry cluster.key. The first node makes the key if there is none. The service account must be allowed to get and patch it.").
+	app.Flag("cluster.key-secret", "Name of a Kubernetes Secret in this pod's namespace that holds the cluster key in its entry cluster.key. The first node generates the key if the entry is missing. The service account needs permission to get and patch the Secret.").
 		PlaceHolder("<name>").StringVar(&a.keySecret)
-	app.Flag("cluster.tls-config", "File with certificates for the connections between nodes, in the place of a key. Its format is that of Alertmanager's flag of this name.").
+	app.Flag("cluster.tls-config", "File that configures TLS certificates for the connections between nodes, as an alternative to a key. It has the same format as for Alertmanager's flag of this name.").
 		PlaceHolder("<file>").StringVar(&a.tlsConfig)
-	app.Flag("cluster.insecure", "Let everybody who reaches --cluster.listen-address read and change all data.").
+	app.Flag("cluster.insecure", "Disable authentication between nodes. Anyone who can reach --cluster.listen-address can read and change all data.").
 		BoolVar(&a.insecure)
 }
 
-// errNoKey has the two lines that help.
-var errNoKey = errors.New(`this node would speak to other machines without a key. Make one, and give it to all nodes:
+// errNoKey includes the commands that fix the problem.
+var errNoKey = errors.New(`this node would accept connections from other machines without authentication. Generate a key and give it to all nodes:
   deucalion keygen >cluster.key
   deucalion --cluster.key-file=cluster.key ...
-(--cluster.insecure is for networks on which everybody may read and change all data)`)
+(--cluster.insecure disables authentication, so anyone on the network can read and change all data)`)
 
-// checkAccess refuses a node that anybody on the network could join. One that is alone needs nobody's visit.
+// checkAccess rejects flags that would let anyone on the network join the cluster by accident. A
+// single node without credentials needs no inbound connections, so it listens on loopback instead.
 func (o *options) checkAccess() error {
 	a := o.access
 	given := 0
@@ -50,7 +51,7 @@ func (o *options) checkAccess() error {
 	switch {
 	case given > 1:
 		return errors.New("only one of --cluster.key-file, --cluster.key-secret, --cluster.tls-config and --cluster.insecure can be given")
-	case given == 1 || onLoopback(o.server.Cluster.Node.ListenAddress):
+	case given == 1 || isLoopback(o.server.Cluster.Node.ListenAddress):
 		return nil
 	case o.clusterListenSet || len(o.server.Cluster.Node.Peers) > 0 || o.server.Cluster.Kubernetes || o.server.Cluster.Node.BootstrapExpect > 1:
 		return errNoKey
@@ -59,7 +60,7 @@ func (o *options) checkAccess() error {
 	return nil
 }
 
-func onLoopback(address string) bool {
+func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil || host == "" {
 		return false
@@ -68,7 +69,7 @@ func onLoopback(address string) bool {
 	return err == nil && !slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.IsLoopback() })
 }
 
-// credentials of node id.
+// credentials returns the TLS credentials of the node with the given ID.
 func (a clusterAccess) credentials(id string) (*wire.Credentials, error) {
 	switch {
 	case a.keyFile != "":

@@ -34,7 +34,7 @@ func runBackup(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	to := app.Flag("to", "Destination. "+locationHelp).Required().String()
 	keep := app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup. 0 keeps all.").Default("0").Int()
 	tempDir := tempDirFlag(app)
-	base := nodeURL(app)
+	base := nodeURLFlag(app)
 	return runCommand(ctx, app, args, stdout, stderr, "making a backup", func(ctx context.Context) error {
 		if *keep < 0 {
 			return errors.New("--keep must not be negative; 0 keeps all backups")
@@ -71,8 +71,8 @@ func backupSize(b *backup.Backup) string {
 	return fmt.Sprintf("%d blocks, %s", len(b.Blocks), formatBytes(b.Bytes()))
 }
 
-// clusterFlags adds the flags that select one of several clusters in a backup location.
-func clusterFlags(app *kingpin.Application) func() backup.Selector {
+// clusterSelectorFlags adds the flags that select one of several clusters in a backup location.
+func clusterSelectorFlags(app *kingpin.Application) func() backup.Selector {
 	external := app.Flag("external-label", "Select the cluster with exactly these external labels, as name=value. Repeat for each label.").StringMap()
 	id := app.Flag("cluster-id", "Select the cluster with this ID, as shown by \"deucalion backup list\".").String()
 	return func() backup.Selector { return backup.Selector{ClusterID: *id, Labels: labels.FromMap(*external)} }
@@ -81,7 +81,7 @@ func clusterFlags(app *kingpin.Application) func() backup.Selector {
 func runBackupList(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	app := kingpin.New("deucalion backup list", "List backups, oldest first.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
-	selector := clusterFlags(app)
+	selector := clusterSelectorFlags(app)
 	return runCommand(ctx, app, args, stdout, stderr, "listing backups", func(ctx context.Context) error {
 		b, err := openSource(*from)
 		if err != nil {
@@ -99,7 +99,7 @@ func runBackupList(ctx context.Context, args []string, stdout, stderr io.Writer)
 			}
 			start, end := "-", "-"
 			if n := len(b.Blocks); n > 0 {
-				start, end = readable(b.Blocks[0].MinTime), readable(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli()))
+				start, end = formatTime(b.Blocks[0].MinTime), formatTime(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli()))
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), formatBytes(b.Bytes()))
 		}
@@ -118,7 +118,7 @@ func runBackupVerify(ctx context.Context, args []string, stdout, stderr io.Write
 	app := kingpin.New("deucalion backup verify", "Read a backup and compare it with its checksums.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	name := app.Flag("backup", "Name of the backup. Default: the newest backup of each cluster.").String()
-	selector := clusterFlags(app)
+	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
 	return runCommand(ctx, app, args, stdout, stderr, "checking the backup", func(ctx context.Context) error {
 		b, err := openSource(*from)

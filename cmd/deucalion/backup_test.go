@@ -50,7 +50,7 @@ func TestBackupLocations(t *testing.T) {
 	_, err := openSource("backups")
 	require.ErrorContains(t, err, "does not exist")
 	_, err = openSource("mounted.yml")
-	require.NoError(t, err, "backups that went there by mistake stay readable")
+	require.NoError(t, err, "backups that were written there by mistake must stay readable")
 }
 
 func TestTempDirFallback(t *testing.T) {
@@ -63,7 +63,7 @@ func TestTempDirFallback(t *testing.T) {
 	require.ErrorContains(t, err, "--temp-dir")
 }
 
-// A replacement cluster backs itself up before anybody has restored the lost one.
+// The replacement cluster takes a backup of its own before the lost cluster is restored into it.
 func TestRestoreAfterTotalLoss(t *testing.T) {
 	dir := t.TempDir()
 	cli := func(code int, args ...string) string {

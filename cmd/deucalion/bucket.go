@@ -25,11 +25,11 @@ const bucketUsage = `usage: deucalion bucket <command> [<flags>]
 
 Inspect and manage the blocks in a cluster's object storage. The server must run with --web.enable-admin-api.
 
-Commands, each with a --help of its own:
+Commands (each has its own --help):
   ls      list each block with its owner, time range and state
   verify  check blocks against their checksums
   adopt   let the cluster rewrite and delete blocks that it did not write
-  forget  give up a lost block, so that queries succeed without it
+  forget  drop a lost block from the catalog, so that queries succeed without it
 `
 
 func runBucket(ctx context.Context, args []string, stdout, stderr io.Writer) int {
@@ -55,7 +55,7 @@ func runBucket(ctx context.Context, args []string, stdout, stderr io.Writer) int
 
 func runBucketList(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	app := kingpin.New("deucalion bucket ls", "List the blocks in the cluster's object storage. The server must run with --web.enable-admin-api.")
-	base := nodeURL(app)
+	base := nodeURLFlag(app)
 	return runCommand(ctx, app, args, stdout, stderr, "listing the bucket", func(ctx context.Context) error {
 		all, err := client.Get[ship.Inventory](ctx, *base, "api/v1/admin/bucket/blocks", nil)
 		if err != nil {
@@ -77,7 +77,7 @@ func blockColumns(b ship.BlockInfo) string {
 	if b.MinTime == 0 && b.MaxTime == 0 {
 		return b.ULID.String() + "\t-\t-\t-\t-"
 	}
-	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, readable(b.MinTime), readable(b.MaxTime), formatBytes(b.Bytes), b.Labels)
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), formatBytes(b.Bytes), b.Labels)
 }
 
 func countBlocks(n int) string {
@@ -94,10 +94,10 @@ func printWarnings(w io.Writer, warnings []string) {
 }
 
 func runBucketVerify(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion bucket verify", "Have a node read the blocks of the cluster's history and compare them with their checksums. "+
+	app := kingpin.New("deucalion bucket verify", "Have a node read the blocks in the cluster's long-term storage and compare them with their checksums. "+
 		"Exits with 0 only if all are intact. The server must run with --web.enable-admin-api.")
-	base := nodeURL(app)
-	blocks := app.Flag("block", "ULID of a block to verify. Repeatable. Default: all blocks of the cluster's history.").Strings()
+	base := nodeURLFlag(app)
+	blocks := app.Flag("block", "ULID of a block to verify. Repeatable. Default: all blocks in the cluster's long-term storage.").Strings()
 	return runCommand(ctx, app, args, stdout, stderr, "verifying the bucket", func(ctx context.Context) error {
 		if len(*blocks) == 0 {
 			all, err := client.Get[ship.Inventory](ctx, *base, "api/v1/admin/bucket/blocks", nil)
@@ -136,14 +136,14 @@ func runBucketVerify(ctx context.Context, args []string, stdout, stderr io.Write
 }
 
 func runBucketForget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion bucket forget", "Give up a block whose objects are gone from the bucket, so that queries of its range succeed without it. "+
+	app := kingpin.New("deucalion bucket forget", "Drop a block whose objects are missing in the bucket from the catalog, so that queries of its range succeed without it. "+
 		"It deletes nothing. The server must run with --web.enable-admin-api.")
-	base := nodeURL(app)
+	base := nodeURLFlag(app)
 	block := app.Flag("block", "ULID of the block.").Required().String()
 	return runCommand(ctx, app, args, stdout, stderr, "forgetting the block", func(ctx context.Context) error {
 		b, err := client.PostForm[ship.BlockInfo](ctx, *base, "api/v1/admin/bucket/forget", url.Values{"block": {*block}})
 		if err == nil {
-			fmt.Fprintf(stdout, "Queries from %s to %s no longer need block %s.\n", readable(b.MinTime), readable(b.MaxTime), b.ULID)
+			fmt.Fprintf(stdout, "Queries from %s to %s no longer need block %s.\n", formatTime(b.MinTime), formatTime(b.MaxTime), b.ULID)
 		}
 		return err
 	})
@@ -152,10 +152,10 @@ func runBucketForget(ctx context.Context, args []string, stdout, stderr io.Write
 func runBucketAdopt(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	app := kingpin.New("deucalion bucket adopt", "Let the cluster rewrite and delete blocks that it did not write, so that its deletes and --objstore.retention remove their samples. "+
 		"It shows its plan and asks first. Adoption cannot be undone. The server must run with --web.enable-admin-api.")
-	base := nodeURL(app)
-	yes := app.Flag("yes", "Do not ask.").Bool()
+	base := nodeURLFlag(app)
+	yes := app.Flag("yes", "Do not ask for confirmation.").Bool()
 	dryRun := app.Flag("dry-run", "Show the plan and exit.").Bool()
-	blocks := app.Flag("block", "ULID of a block to adopt. Repeatable. Default: all read-only blocks of the cluster's history.").Strings()
+	blocks := app.Flag("block", "ULID of a block to adopt. Repeatable. Default: all read-only blocks in the cluster's long-term storage.").Strings()
 	var matching bool
 	match := app.Flag("match", `Adopt the blocks whose external labels match this selector, for example {cluster="old-name"}.`).IsSetByUser(&matching).String()
 	discard := app.Flag("discard-deletes", "Discard the deletes inherited from earlier clusters with the same labels, instead of confirming them.").Bool()
@@ -226,7 +226,7 @@ func confirmAdoption(ctx context.Context, in io.Reader, out io.Writer) error {
 	fmt.Fprint(out, "Type \"yes\" to continue: ")
 	answer := make(chan string, 1)
 	go func() {
-		line, _ := bufio.NewReader(in).ReadString('\n') // A closed input is a refusal.
+		line, _ := bufio.NewReader(in).ReadString('\n') // EOF counts as "no".
 		answer <- strings.ToLower(strings.TrimSpace(line))
 	}()
 	select {

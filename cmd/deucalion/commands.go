@@ -18,8 +18,8 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 )
 
-// command is named by the first argument. Commands are no part of the server's flags, so that none of its flags appears in
-// theirs.
+// command is a subcommand, selected by the first argument. Each has its own kingpin application, so
+// that the server's flags do not appear in its help.
 type command struct {
 	name, help string
 	run        func(ctx context.Context, args []string, stdout, stderr io.Writer) int
@@ -30,52 +30,53 @@ func commands() []command {
 		{"backup", "back up to a directory or object storage; list, verify or delete backups", runBackup},
 		{"bucket", "list, verify or adopt the blocks in object storage", runBucket},
 		{"digest", "compare the data of all nodes", runDigest},
-		{"healthcheck", "ask a node whether it is ready", runHealthcheck},
-		{"import", "import blocks of Prometheus or Thanos", runImport},
-		{"keygen", "make the secret of a cluster", runKeygen},
+		{"healthcheck", "check whether a node is ready", runHealthcheck},
+		{"import", "import Prometheus or Thanos blocks", runImport},
+		{"keygen", "generate a cluster key", runKeygen},
 		{"peers", "list the nodes", runPeers},
-		{"recover", "make a cluster of one when the majority is lost for good", runRecover},
+		{"recover", "force a new single-node cluster after a permanent loss of quorum", runRecover},
 		{"remove-peer", "remove a node", runRemovePeer},
 		{"restore", "fill a new cluster from a backup or from object storage", runRestore},
-		{"transfer-leader", "move the leadership", runTransferLeader},
+		{"transfer-leader", "transfer leadership to another node", runTransferLeader},
 	}
 }
 
 func commandsHelp() string {
 	var b strings.Builder
-	b.WriteString("Without a command it is a server. Commands, each with a --help of its own:")
+	b.WriteString("Without a command, deucalion runs the server. Commands (each has its own --help):")
 	for _, c := range commands() {
 		fmt.Fprintf(&b, "\n  deucalion %-17s %s", c.name, c.help)
 	}
 	return b.String()
 }
 
-// runCommand parses the flags and arguments of a command and does its work until a signal comes.
-func runCommand(ctx context.Context, app *kingpin.Application, args []string, stdout, stderr io.Writer, doing string, work func(context.Context) error) int {
+// runCommand parses args with app, calls work and returns the exit code. SIGINT and SIGTERM cancel
+// the context of work. action completes the error message, as in "Error listing the nodes".
+func runCommand(ctx context.Context, app *kingpin.Application, args []string, stdout, stderr io.Writer, action string, work func(context.Context) error) int {
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	var end *int
+	var exit *int
 	app.UsageWriter(stdout).ErrorWriter(stderr)
 	app.HelpFlag.Short('h')
-	app.Terminate(func(c int) { end = &c })
+	app.Terminate(func(c int) { exit = &c })
 	_, err := app.Parse(args)
-	if end != nil { // --help, after which the library goes on to miss arguments
-		return *end
+	if exit != nil { // After --help, kingpin keeps parsing and may report missing arguments.
+		return *exit
 	}
 	if err != nil {
 		fmt.Fprintf(stderr, "Error parsing command line arguments: %s\n", err)
 		return exitUsage
 	}
 	if err := work(ctx); err != nil {
-		fmt.Fprintf(stderr, "Error %s: %s\n", doing, err)
+		fmt.Fprintf(stderr, "Error %s: %s\n", action, err)
 		return exitFailed
 	}
 	return exitOK
 }
 
-// nodeURL adds the flag of commands that call a node.
-func nodeURL(app *kingpin.Application) **url.URL {
-	return app.Flag("url", "Address of any node.").Default("http://localhost:9090").URL()
+// nodeURLFlag adds the --url flag to a command that calls the API of a node.
+func nodeURLFlag(app *kingpin.Application) **url.URL {
+	return app.Flag("url", "URL of any node of the cluster.").Default("http://localhost:9090").URL()
 }
 
 // formatBytes returns a size in the largest binary unit that fits.
@@ -87,6 +88,7 @@ func formatBytes(n int64) string {
 	return fmt.Sprintf("%.1f %s", size, units[0])
 }
 
-func readable(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+// formatTime formats a timestamp in milliseconds as RFC 3339.
+func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
 func commandLogger(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, nil)) }

@@ -18,65 +18,66 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// answering runs a command against a server that answers so, and returns what it asked for.
-func answering(t *testing.T, status int, answer string, args ...string) (asked, out string, code int) {
+// runWithResponse runs a command against a fake server that sends the given response. It returns a
+// summary of the request, the output and the exit code.
+func runWithResponse(t *testing.T, status int, response string, args ...string) (request, out string, code int) {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked = r.Method + " " + r.URL.Path + " " + r.FormValue("id") + r.FormValue("start") + r.FormValue("end")
+		request = r.Method + " " + r.URL.Path + " " + r.FormValue("id") + r.FormValue("start") + r.FormValue("end")
 		w.WriteHeader(status)
-		_, _ = io.WriteString(w, answer)
+		_, _ = io.WriteString(w, response)
 	}))
 	defer s.Close()
 	var b bytes.Buffer
 	code = run(t.Context(), append(args, "--url="+s.URL+"/p"), &b, &b)
-	return asked, b.String(), code
+	return request, b.String(), code
 }
 
 func TestPeersCommand(t *testing.T) {
-	const answer = `{"status":"success","data":{"leader":"n1","cluster_id":"c","nodes":[
+	const response = `{"status":"success","data":{"leader":"n1","cluster_id":"c","nodes":[
 		{"id":"n1","role":"leader","raft_address":"h1:1","http_address":"h1:3","applied_index":70,"commit_index":70,"voter":true,"alive":true},
 		{"id":"n2","role":"nonvoter","raft_address":"h2:1","http_address":"h2:3","applied_index":60,"lag":10,"alive":true,"recovering":"wiped","disk":"low","catch_up":{}},
 		{"id":"n3","role":"unreachable","raft_address":"h3:1","voter":true,"err":"no\nanswer"}]}}`
-	asked, out, code := answering(t, 200, answer, "peers")
+	request, out, code := runWithResponse(t, 200, response, "peers")
 	require.Zero(t, code, out)
-	require.Equal(t, "GET /p/api/v1/cluster ", asked)
+	require.Equal(t, "GET /p/api/v1/cluster ", request)
 	require.Equal(t, `NODE  ROLE         VOTER  ALIVE  ADDRESS  HTTP  APPLIED  LAG  NOTES
 n1    leader       true   true   h1:1     h1:3  70       0    -
-n2    nonvoter     false  true   h2:1     h2:3  60       10   no vote: wiped; disk low; fetching a snapshot
+n2    nonvoter     false  true   h2:1     h2:3  60       10   not voting: wiped; disk low; fetching a snapshot
 n3    unreachable  true   false  h3:1     -     -        -    no answer
 leader n1, cluster c
 warning: 1 of 2 voters are available (not n3): nothing can be written until there are 2; start the others with their data; if that is lost for good, deucalion recover makes a cluster of one from what a node still has
 `, out)
 
-	_, out, code = answering(t, 200, `{"status":"success","data":{"leader":"","nodes":[]}}`, "peers")
+	_, out, code = runWithResponse(t, 200, `{"status":"success","data":{"leader":"","nodes":[]}}`, "peers")
 	require.Zero(t, code)
 	require.Contains(t, out, "leader unknown")
-	_, out, code = answering(t, 404, "not found", "peers")
+	_, out, code = runWithResponse(t, 404, "not found", "peers")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, out, "404")
 }
 
 func TestMembershipCommands(t *testing.T) {
 	for name, tc := range map[string]struct {
-		args        []string
-		status      int
-		answer      string
-		asked, says string
-		code        int
+		args            []string
+		status          int
+		response        string
+		request, output string
+		code            int
 	}{
-		"transfer":        {[]string{"transfer-leader"}, 200, `{"data":{"leader":"n3"}}`, "POST /p/api/v1/admin/cluster/transfer_leader ", "node n3 leads\n", exitOK},
-		"transfer to":     {[]string{"transfer-leader", "--id=n2"}, 200, `{"data":{"leader":"n2"}}`, "POST /p/api/v1/admin/cluster/transfer_leader n2", "node n2 leads\n", exitOK},
-		"transfer failed": {[]string{"transfer-leader", "--id=n2"}, 503, `{"error":"no leader"}`, "POST /p/api/v1/admin/cluster/transfer_leader n2", "no leader", exitFailed},
-		"remove":          {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1","n3"]}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "node n2 removed at log index 77; voters now: n1, n3\nBoth voters", exitOK},
-		"remove live":     {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1"],"running":true}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "voters now: n1\nNode n2 still runs", exitOK},
-		"remove refused":  {[]string{"remove-peer", "--id=n2"}, 409, `{"error":"node n2 is alive"}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "409 Conflict: node n2 is alive", exitFailed},
-		"remove nobody":   {[]string{"remove-peer"}, 200, ``, "", "--id", exitUsage},
+		"transfer":          {[]string{"transfer-leader"}, 200, `{"data":{"leader":"n3"}}`, "POST /p/api/v1/admin/cluster/transfer_leader ", "node n3 is now the leader\n", exitOK},
+		"transfer to":       {[]string{"transfer-leader", "--id=n2"}, 200, `{"data":{"leader":"n2"}}`, "POST /p/api/v1/admin/cluster/transfer_leader n2", "node n2 is now the leader\n", exitOK},
+		"transfer failed":   {[]string{"transfer-leader", "--id=n2"}, 503, `{"error":"no leader"}`, "POST /p/api/v1/admin/cluster/transfer_leader n2", "no leader", exitFailed},
+		"remove":            {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1","n3"]}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "node n2 removed at log index 77; voters now: n1, n3\nBoth voters", exitOK},
+		"remove live":       {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1"],"running":true}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "voters now: n1\nNode n2 is still running", exitOK},
+		"remove rejected":   {[]string{"remove-peer", "--id=n2"}, 409, `{"error":"node n2 is alive"}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "409 Conflict: node n2 is alive", exitFailed},
+		"remove without ID": {[]string{"remove-peer"}, 200, ``, "", "--id", exitUsage},
 	} {
 		t.Run(name, func(t *testing.T) {
-			asked, out, code := answering(t, tc.status, tc.answer, tc.args...)
+			request, out, code := runWithResponse(t, tc.status, tc.response, tc.args...)
 			require.Equal(t, tc.code, code, out)
-			require.Equal(t, tc.asked, asked)
-			require.Contains(t, out, tc.says)
+			require.Equal(t, tc.request, request)
+			require.Contains(t, out, tc.output)
 		})
 	}
 	for command, args := range map[string][]string{"peers": nil, "transfer-leader": nil, "remove-peer": {"--id=n2"}} {
@@ -88,19 +89,19 @@ func TestMembershipCommands(t *testing.T) {
 	}
 }
 
-// A password that is in the address stays out of what the commands print.
-func TestCommandsKeepPasswords(t *testing.T) {
+// The commands do not print a password that is part of --url.
+func TestCommandsRedactPasswords(t *testing.T) {
 	for _, status := range []int{http.StatusUnauthorized, http.StatusServiceUnavailable} {
-		for _, answer := range []string{"Unauthorized", `{"status":"error","error":"no leader"}`} {
+		for _, response := range []string{"Unauthorized", `{"status":"error","error":"no leader"}`} {
 			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.WriteHeader(status)
-				_, _ = io.WriteString(w, answer)
+				_, _ = io.WriteString(w, response)
 			}))
 			for _, command := range []string{"peers", "transfer-leader", "digest", "healthcheck"} {
 				var out bytes.Buffer
 				at := strings.Replace(s.URL, "http://", "http://admin:hunter2@", 1)
 				require.NotZero(t, run(t.Context(), []string{command, "--url=" + at}, &out, &out))
-				require.Contains(t, out.String(), "answers "+strconv.Itoa(status))
+				require.Contains(t, out.String(), "returned "+strconv.Itoa(status))
 				require.NotContains(t, out.String(), "hunter2", command)
 			}
 			s.Close()
@@ -111,10 +112,10 @@ func TestCommandsKeepPasswords(t *testing.T) {
 func TestDigestCommand(t *testing.T) {
 	const good = `"differs":false,"result":{"state_hash":"aa","ranges":[{"mint":0,"maxt":9,"series":3,"samples":12,"hash":"cafe"}],"seconds":1.5}`
 	for name, tc := range map[string]struct {
-		status int
-		answer string
-		code   int
-		says   []string
+		status   int
+		response string
+		code     int
+		output   []string
 	}{
 		"equal": {200, `{"data":{"result":"equal","index":77,"nodes":[{"id":"n1",` + good + `}]}}`, 0, []string{"n1    ok       3       12       cafe", "equal at log index 77"}},
 		"different": {
@@ -125,13 +126,13 @@ func TestDigestCommand(t *testing.T) {
 		"unreadable": {200, `{"data":{"result":"error","nodes":[{"id":"n2","result":{"err":"checksum"}}]}}`, 2, []string{"n2    ERROR", "n2: checksum"}},
 		"missing":    {200, `{"data":{"result":"incomplete","nodes":[{"id":"n1",` + good + `},{"id":"n2","missing":"out of reach"}]}}`, 2, []string{"n1    ok       3       12       cafe", "n2    MISSING", "n2: out of reach"}},
 		"refused":    {503, `{"status":"error","error":"admin APIs disabled"}`, 2, []string{"admin APIs disabled"}},
-		"not ours":   {404, `not found`, 2, []string{"404", "not found"}},
+		"not a node": {404, `not found`, 2, []string{"404", "not found"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			asked, out, code := answering(t, tc.status, tc.answer, "digest", "--start=12")
+			request, out, code := runWithResponse(t, tc.status, tc.response, "digest", "--start=12")
 			require.Equal(t, tc.code, code, out)
-			require.Equal(t, "POST /p/api/v1/admin/cluster/digest 12", asked)
-			for _, want := range tc.says {
+			require.Equal(t, "POST /p/api/v1/admin/cluster/digest 12", request)
+			for _, want := range tc.output {
 				require.Contains(t, out, want)
 			}
 		})
@@ -164,27 +165,27 @@ func TestHealthcheckCommand(t *testing.T) {
 		secure.Close()
 	})
 	for name, tc := range map[string]struct {
-		args []string
-		code int
-		says string
+		args   []string
+		code   int
+		output string
 	}{
 		"ready":       {[]string{"--url=" + plain.URL + "/-/ready"}, 0, ""},
 		"not ready":   {[]string{"--url=" + plain.URL + "/p/-/ready"}, 1, "503 Service Unavailable: no leader"},
-		"elsewhere":   {[]string{"--url=" + plain.URL + "/moved"}, 1, "302"},
+		"redirect":    {[]string{"--url=" + plain.URL + "/moved"}, 1, "302"},
 		"hangs":       {[]string{"--url=" + plain.URL + "/hangs", "--timeout=50ms"}, 1, "deadline exceeded"},
 		"down":        {[]string{"--url=http://" + downAddress(t)}, 1, "refused"},
 		"certificate": {[]string{"--url=" + secure.URL + "/-/ready"}, 1, "certificate"},
-		"any":         {[]string{"--url=" + secure.URL + "/-/ready", "--insecure"}, 0, ""},
+		"insecure":    {[]string{"--url=" + secure.URL + "/-/ready", "--insecure"}, 0, ""},
 		"help":        {[]string{"--help"}, 0, "/-/healthy"},
 		"flag":        {[]string{"--no-such"}, 1, "unknown long flag"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
 			require.Equal(t, tc.code, run(t.Context(), append([]string{"healthcheck"}, tc.args...), &out, &out), out.String())
-			if tc.says == "" {
+			if tc.output == "" {
 				require.Empty(t, out.String())
 			}
-			require.Contains(t, out.String(), tc.says)
+			require.Contains(t, out.String(), tc.output)
 		})
 	}
 }
@@ -201,7 +202,7 @@ func TestImportCommand(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(name), 0o644))
 	}
 	const good = `{"status":"success","data":{"index":9,"blocks":[{"ulid":"X","min_time":0,"max_time":1000,"series":2,"samples":30}],"samples":30,"duplicates":4,"warnings":["block X: beware"]}}`
-	status, answer, got := 200, good, []string{}
+	status, response, got := 200, good, []string{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		got = nil
 		for in := tar.NewReader(r.Body); ; {
@@ -216,7 +217,7 @@ func TestImportCommand(t *testing.T) {
 		}
 		require.Equal(t, "POST /p/api/v1/admin/tsdb/import", r.Method+" "+r.URL.Path)
 		w.WriteHeader(status)
-		_, _ = io.WriteString(w, answer)
+		_, _ = io.WriteString(w, response)
 	}))
 	defer s.Close()
 	var help bytes.Buffer
@@ -239,14 +240,14 @@ func TestImportCommand(t *testing.T) {
 	for _, name := range []string{"/meta.json", "/index", "/chunks/000001", "/chunks/000002"} {
 		want = append(want, newer+name+" "+newer+name)
 	}
-	require.Equal(t, want, got, "older blocks first, and nothing else than blocks")
+	require.Equal(t, want, got, "only block files are sent, oldest block first")
 
 	out, code = call(filepath.Join(dir, older))
 	require.Zero(t, code, out)
 	require.Len(t, got, 4, "one block")
 	require.Contains(t, got[0], "meta.json ")
 
-	status, answer = 400, `{"status":"error","errorType":"bad_data","error":"import refused: x"}`
+	status, response = 400, `{"status":"error","errorType":"bad_data","error":"import refused: x"}`
 	out, code = call(dir)
 	require.Equal(t, 1, code)
 	require.Contains(t, out, "import refused: x")

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSilentClientsLockNobodyOut(t *testing.T) {
+func TestStalledClientsDoNotBlockOthers(t *testing.T) {
 	base := launch(t, t.TempDir()).ready(t)
 	body := " HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 100\r\n\r\nquery"
 	for range 250 {
@@ -37,7 +37,7 @@ func TestSilentClientsLockNobodyOut(t *testing.T) {
 	}
 	write(t, base, "m", 1)
 	res, err := client.Post(base+"/api/v1/read", "", strings.NewReader("nonsense"))
-	require.NoError(t, err, "few such requests are served at once")
+	require.NoError(t, err, "stalled clients must not use up the low concurrency limit of remote read")
 	require.NoError(t, res.Body.Close())
 	require.Equal(t, http.StatusBadRequest, res.StatusCode)
 }

@@ -17,18 +17,18 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-// Exit codes of deucalion digest besides exitOK, as those of diff.
+// Exit codes of "deucalion digest" in addition to exitOK. They follow diff(1).
 const (
 	exitDifferent = 1
 	exitTrouble   = 2
 )
 
 func runDigest(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion digest", "Compare hashes of what all nodes of a cluster hold at one log index. The server must run with --web.enable-admin-api. "+
-		"Exits with 0 if the data are equal, 1 if nodes differ, 2 if they could not be compared.")
-	base := nodeURL(app)
-	start := app.Flag("start", "Compare samples from this time on (RFC 3339 or Unix seconds). Default: from the first.").String()
-	end := app.Flag("end", "Compare samples up to this time (RFC 3339 or Unix seconds). Default: to the last.").String()
+	app := kingpin.New("deucalion digest", "Check the consistency of a cluster by comparing hashes of each node's data at the same log index. The server must run with --web.enable-admin-api. "+
+		"Exits with 0 if the data is equal, 1 if nodes differ, and 2 if they could not be compared.")
+	base := nodeURLFlag(app)
+	start := app.Flag("start", "Start of the time range to compare (RFC 3339 or Unix seconds). Default: the oldest sample.").String()
+	end := app.Flag("end", "End of the time range to compare (RFC 3339 or Unix seconds). Default: the newest sample.").String()
 	code := exitOK
 	failed := runCommand(ctx, app, args, stdout, stderr, "comparing the data", func(ctx context.Context) error {
 		report, err := client.PostForm[digest.Report](ctx, *base, "api/v1/admin/cluster/digest", url.Values{"start": {*start}, "end": {*end}})
@@ -53,7 +53,7 @@ func runDigest(ctx context.Context, args []string, stdout, stderr io.Writer) int
 
 func printDigest(w io.Writer, r *digest.Report) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	var reasons []string // of those that say nothing of their data
+	var reasons []string // why nodes returned no hash
 	fmt.Fprintln(t, "NODE\tVERDICT\tSERIES\tSAMPLES\tHASH\tTABLES\tSECONDS")
 	for _, n := range r.Nodes {
 		verdict := "ok"
@@ -73,7 +73,7 @@ func printDigest(w io.Writer, r *digest.Report) {
 			fmt.Fprintf(t, "%s\t%s\t%d\t%d\t%s\t%s\t%.3f\n", n.ID, verdict, x.Series, x.Samples, x.Hash, n.Result.StateHash, n.Result.Seconds)
 		}
 	}
-	_ = t.Flush() // stdout is gone if this fails
+	_ = t.Flush() // A failed write to stdout cannot be reported.
 	for _, reason := range reasons {
 		fmt.Fprintln(w, reason)
 	}

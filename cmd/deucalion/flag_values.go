@@ -17,10 +17,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 )
 
-// messageTypes is a cumulative flag of remote-write message names.
+// messageTypes is a repeatable flag that collects remote-write protobuf message names.
 type messageTypes struct{ to *remoteapi.MessageTypes }
 
-// IsCumulative tells kingpin that the flag may be repeated.
+// IsCumulative marks the flag as repeatable for kingpin.
 func (*messageTypes) IsCumulative() bool { return true }
 
 func (m *messageTypes) String() string { return strings.Join(m.to.Strings(), ",") }
@@ -37,21 +37,21 @@ func (m *messageTypes) Set(s string) error {
 	return nil
 }
 
-// labelNames is a cumulative flag of label names.
+// labelNames is a repeatable flag that collects label names.
 type labelNames []string
 
-// IsCumulative tells kingpin that the flag may be repeated.
+// IsCumulative marks the flag as repeatable for kingpin.
 func (*labelNames) IsCumulative() bool { return true }
 
 func (l *labelNames) String() string { return strings.Join(*l, ",") }
 
 func (l *labelNames) Set(s string) error {
 	if !model.UTF8Validation.IsValidLabelName(s) || s == model.MetricNameLabel || strings.ContainsFunc(s, unicode.IsControl) {
-		return fmt.Errorf("expected the name of a label but got %q", s)
+		return fmt.Errorf("expected a label name but got %q", s)
 	}
 	if !slices.Contains(*l, s) {
 		*l = append(*l, s)
-		slices.Sort(*l) // the order means nothing
+		slices.Sort(*l) // The order on the command line is irrelevant.
 	}
 	return nil
 }
@@ -87,13 +87,13 @@ func (m *maxSeries) Set(s string) error {
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 {
-		return fmt.Errorf("expected \"auto\" or a number that is not negative but got %q", s)
+		return fmt.Errorf("expected \"auto\" or a non-negative number but got %q", s)
 	}
 	*m = maxSeries(n)
 	return nil
 }
 
-// flagValues lists our flags with their values, without those that kingpin adds to any program.
+// flagValues returns the value of each flag of app by name, except for kingpin's built-in flags.
 func flagValues(app *kingpin.Application) map[string]string {
 	boilerplate := kingpin.New("", "").Version("")
 	shown := map[string]string{}

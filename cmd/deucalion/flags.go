@@ -48,7 +48,8 @@ type options struct {
 	configFileSet, minFreeSet, clusterListenSet, bootstrapExpectSet bool
 }
 
-// parseFlags reads args. exit is set, and the run over, after --help and --version.
+// parseFlags parses and validates the server flags. After --help or --version, it returns the exit
+// code in exit and no options.
 func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int, err error) {
 	o = &options{}
 	app := kingpin.New("deucalion", "A Prometheus server replicated by Raft.\n\n"+commandsHelp()).UsageWriter(stdout).ErrorWriter(stderr)
@@ -83,26 +84,26 @@ func (o *options) flags(app *kingpin.Application) {
 	o.clusterFlags(app)
 	o.tuningFlags(app)
 	o.monitoringFlags(app)
-	o.pageFlags(app)
+	o.webHandlerFlags(app)
 	o.process.flags(app)
 	o.ignored.flags(app)
 	promslogflag.AddFlags(app, &o.log)
 }
 
 func (o *options) webFlags(app *kingpin.Application) {
-	app.Flag("config.file", "Prometheus configuration file path. Without this flag and without such a file the built-in defaults are used.").
+	app.Flag("config.file", "Prometheus configuration file path. If this flag is not given and the default file does not exist, the built-in defaults are used.").
 		Default("prometheus.yml").IsSetByUser(&o.configFileSet).StringVar(&o.server.File.Path)
 	app.Flag("config.auto-reload", "Enable automatic configuration file reloading. See also --config.auto-reload-interval.").
 		Default("false").BoolVar(&o.server.File.AutoReload)
 	app.Flag("config.auto-reload-interval", "Specifies the interval for checking and automatically reloading the configuration file upon detecting changes. Only used when --config.auto-reload is set.").
 		Default("30s").SetValue((*model.Duration)(&o.server.File.AutoReloadInterval))
-	app.Flag("enable-feature", "Comma separated feature names to enable. Those of Prometheus are known; docs/reference/differences.md says which have an effect.").
+	app.Flag("enable-feature", "Comma separated feature names to enable. All of Prometheus's names are accepted; docs/reference/differences.md lists which have an effect.").
 		StringsVar(&o.featureList)
 	app.Flag("web.listen-address", "Address to listen on for UI, API, and telemetry. Can be repeated.").
 		Default("0.0.0.0:9090").StringsVar(&o.server.Web.ListenAddresses)
 	app.Flag("web.read-timeout", "Maximum duration before timing out read of the request, and closing idle connections.").
 		Default("5m").SetValue((*model.Duration)(&o.server.Web.ReadTimeout))
-	app.Flag("web.max-connections", "Maximum number of connections that are served at once, across all listeners. Further requests get a 503.").
+	app.Flag("web.max-connections", "Maximum number of connections that are served concurrently, across all listeners. Further requests get status 503.").
 		Default("512").IntVar(&o.server.Web.MaxConnections)
 	app.Flag("web.external-url", "The URL under which this node is externally reachable (for example, if it is served via a reverse proxy). If the URL has a path portion, it will be used to prefix all HTTP endpoints. If omitted, relevant URL components will be derived automatically.").
 		PlaceHolder("<URL>").StringVar(&o.server.Web.ExternalURL)
@@ -110,33 +111,33 @@ func (o *options) webFlags(app *kingpin.Application) {
 		Default(".*").StringVar(&o.server.Web.CORSOrigin)
 	app.Flag("web.enable-admin-api", "Enable API endpoints for admin control actions.").
 		Default("false").BoolVar(&o.server.Web.API.Admin.Enable)
-	app.Flag("web.enable-remote-write-receiver", "Accepted for compatibility: the remote write receiver is always on.").
+	app.Flag("web.enable-remote-write-receiver", "Accepted for compatibility. The remote write receiver is always enabled.").
 		Default("true").Bool()
 	all := remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	app.Flag("web.remote-write-receiver.accepted-protobuf-messages", fmt.Sprintf("List of the remote write protobuf messages to accept when receiving the remote writes. Supported values: %v", all.String())).
 		Default(all.Strings()...).SetValue(&messageTypes{&o.server.Web.API.Write.Accept})
-	app.Flag("web.remote-write-receiver.replica-label", "Name of a label by which two Prometheus servers or agents differ that send the same series, such as prometheus_replica. It is taken off, and the two become one series without gaps. May be repeated. Cluster-wide: the labels of a majority of the voters apply.").
+	app.Flag("web.remote-write-receiver.replica-label", "Label that distinguishes the replicas of an HA pair of Prometheus servers or agents, such as prometheus_replica. The label is removed, and the samples of the replicas are deduplicated into one series without gaps. Can be repeated. Cluster-wide: takes effect when a majority of the voters has the same labels.").
 		PlaceHolder("<name>").SetValue((*labelNames)(&o.server.Storage.ReplicaLabels))
 }
 
 func (o *options) storageFlags(app *kingpin.Application) {
-	app.Flag("storage.tsdb.path", "Base path of everything that this node stores.").
+	app.Flag("storage.tsdb.path", "Base path for all data of this node.").
 		Default("data/").StringVar(&o.server.DataDir)
 	app.Flag("storage.tsdb.retention.time", "How long to retain samples in storage. If neither this flag nor \"storage.tsdb.retention.size\" is set, the retention time defaults to 15d. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: samples are dropped once a majority of the voters would drop them.").
 		SetValue((*model.Duration)(&o.server.Storage.RetentionTime))
-	app.Flag("storage.tsdb.retention.size", "Maximum number of bytes that can be stored for blocks. A unit is required, supported units: B, KB, MB, GB, TB, PB, EB. Ex: \"512MB\". Based on powers-of-2, so 1KB is 1024B. The oldest samples are dropped once a majority of the nodes has more. Must be the same on all nodes.").
+	app.Flag("storage.tsdb.retention.size", "Maximum number of bytes that can be stored for blocks. A unit is required, supported units: B, KB, MB, GB, TB, PB, EB. Ex: \"512MB\". Based on powers-of-2, so 1KB is 1024B. The oldest samples are dropped once a majority of the nodes exceeds the limit. Must be the same on all nodes.").
 		BytesVar((*units.Base2Bytes)(&o.server.Storage.RetentionSize))
-	app.Flag("storage.scrub-interval", "How often all blocks on the disk are compared with their checksums. 0: only when damage is met. A node that finds damage restarts and repairs it from the other nodes.").
+	app.Flag("storage.scrub-interval", "Interval at which all blocks on disk are verified against their checksums. 0 verifies them only after corruption is detected. A node that finds corruption restarts and repairs itself from the other nodes.").
 		Default("1d").SetValue((*model.Duration)(&o.server.Storage.Options.ScrubInterval))
-	app.Flag("storage.min-free", "Room that this node leaves on the disk. With less, it is not ready, hands the leadership over and takes no samples until there is room again; with less than half of it, it takes part in nothing. The default is at most a tenth of the file system. 0 switches it off. Units as for \"storage.tsdb.retention.size\".").
+	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node reports not ready, transfers leadership and rejects samples until space is available. Below half of it, the node also stops accepting Raft log entries. The default is capped at a tenth of the file system. 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
 		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.MinFree))
-	app.Flag("storage.max-series", "Maximum number of series that this node bears. The lowest of all nodes counts: from there on the cluster refuses new series, and takes samples of those that it has. \"auto\" follows the memory limit of the node (GOMEMLIMIT). 0 means no limit.").
+	app.Flag("storage.max-series", "Maximum number of series that this node can hold. The lowest limit of all nodes applies: once it is reached, the cluster rejects new series but accepts samples for existing ones. \"auto\" derives the limit from the node's memory limit (GOMEMLIMIT). 0 means no limit.").
 		Default("auto").SetValue((*maxSeries)(&o.server.Storage.MaxSeries))
-	app.Flag("objstore.config-file", "Path to the YAML file of the object storage that finished blocks go to, in the format of Thanos. Types: S3, AZURE and FILESYSTEM. All nodes need it.").
+	app.Flag("objstore.config-file", "Path to a YAML file in the Thanos format that configures object storage for long-term storage of blocks. Supported types: S3, AZURE, FILESYSTEM. Must be set on all nodes.").
 		PlaceHolder("<file-path>").StringVar(&o.server.LongTerm.ConfigFile)
-	app.Flag("objstore.retention", "How long the object storage keeps history. 0 keeps it permanently. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: blocks expire once a majority of the voters would expire them.").
+	app.Flag("objstore.retention", "How long to retain blocks in object storage. 0 keeps them permanently. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: blocks expire once a majority of the voters would expire them.").
 		Default("0s").SetValue((*model.Duration)(&o.server.LongTerm.Retention))
-	app.Flag("objstore.cache-size", "Room on the disk for parts of the object storage, from which queries are answered that reach beyond the retention of the nodes. 0: they are not. Units Supported: B, KB, MB, GB, TB, PB, EB.").
+	app.Flag("objstore.cache-size", "Maximum size of the on-disk cache for object storage queries, which serve samples older than the local retention. 0 disables queries against object storage. Units Supported: B, KB, MB, GB, TB, PB, EB.").
 		Default("10GiB").BytesVar((*units.Base2Bytes)(&o.server.LongTerm.CacheBytes))
 	app.Flag("storage.remote.read-sample-limit", "Maximum overall number of samples to return via the remote read interface, in a single query. 0 means no limit. This limit is ignored for streamed response types.").
 		Default("5e7").SetValue((*sampleLimit)(&o.server.Web.API.RemoteRead.Samples))
@@ -155,52 +156,54 @@ func (o *options) queryFlags(app *kingpin.Application) {
 		Default("20").IntVar(&o.server.Query.MaxConcurrency)
 	app.Flag("query.max-samples", "Maximum number of samples a single query can load into memory. Note that queries will fail if they try to load more samples than this into memory, so this also limits the number of samples a query can return.").
 		Default("50000000").IntVar(&o.server.Query.Engine.MaxSamples)
-	app.Flag("query.consistency", "How fresh the state must be that a read is answered from, unless the request says it: local, bounded or linearizable.").
+	app.Flag("query.consistency", "Default consistency level of reads: local, bounded or linearizable. A request can override it.").
 		Default(string(api.Bounded)).EnumVar((*string)(&o.server.Web.API.Reads.Level), string(api.Local), string(api.Bounded), string(api.Linearizable))
-	app.Flag("query.max-staleness", "How far this node may be behind the leader and still answer reads at level bounded.").
+	app.Flag("query.max-staleness", "Maximum time by which this node may lag behind the leader and still serve reads at consistency level bounded.").
 		Default("10s").SetValue((*model.Duration)(&o.server.Web.API.Reads.MaxStaleness))
 }
 
 func (o *options) clusterFlags(app *kingpin.Application) {
-	app.Flag("node.id", "Name of this node, for ever. Default: the one kept in the data directory, else the host name with a random end.").StringVar(&o.server.Cluster.Node.NodeID)
-	app.Flag("cluster.listen-address", "Address to listen on for the other nodes. A node without peers and without a key listens on loopback alone.").
+	app.Flag("node.id", "Permanent ID of this node. Default: the ID stored in the data directory, or else the host name with a random suffix.").StringVar(&o.server.Cluster.Node.NodeID)
+	app.Flag("cluster.listen-address", "Address to listen on for traffic from other nodes. By default, a node without peers and without a key listens on loopback only.").
 		Default("0.0.0.0:9190").IsSetByUser(&o.clusterListenSet).StringVar(&o.server.Cluster.Node.ListenAddress)
-	app.Flag("cluster.advertise-address", "Address under which the other nodes reach --cluster.listen-address. Default: derived.").StringVar(&o.server.Cluster.Node.AdvertiseAddress)
+	app.Flag("cluster.advertise-address", "Address at which the other nodes reach --cluster.listen-address. Default: derived from the listen address.").StringVar(&o.server.Cluster.Node.AdvertiseAddress)
 	o.access.flags(app)
-	app.Flag("cluster.peer", "Address of another node. Can be repeated. A name is tried with all of its addresses, again and again.").StringsVar(&o.server.Cluster.Node.Peers)
-	app.Flag("cluster.kubernetes", "Find the other nodes by the API of Kubernetes: they are the pods of this pod's StatefulSet. The service account must be allowed to list pods. The default of --node.id is the pod's name then, that of --cluster.bootstrap-expect 3. A node whose pod the StatefulSet has dropped leaves the cluster.").
+	app.Flag("cluster.peer", "Address of another node. Can be repeated. All addresses that a host name resolves to are tried, and retried periodically.").StringsVar(&o.server.Cluster.Node.Peers)
+	app.Flag("cluster.kubernetes", "Discover the other nodes through the Kubernetes API, as the pods of this pod's StatefulSet. The service account needs permission to list pods. Changes the default of --node.id to the pod name and the default of --cluster.bootstrap-expect to 3. Scaling the StatefulSet down removes nodes from the cluster.").
 		BoolVar(&o.server.Cluster.Kubernetes)
-	app.Flag("cluster.bootstrap-expect", "How many nodes form a new cluster, once. Ignored by a node that belongs to one.").
+	app.Flag("cluster.bootstrap-expect", "Number of nodes required to bootstrap a new cluster. Ignored by a node that already belongs to a cluster.").
 		Default("1").IsSetByUser(&o.bootstrapExpectSet).IntVar(&o.server.Cluster.Node.BootstrapExpect)
-	app.Flag("cluster.island-after", "How long a node that reaches no majority waits before it scrapes and alerts by itself. 0: for ever.").
+	app.Flag("cluster.island-after", "How long a node without quorum waits before it enters island mode, in which it scrapes and alerts on its own. 0 disables island mode.").
 		Default("15s").SetValue((*model.Duration)(&o.server.Cluster.IslandAfter))
-	app.Flag("cluster.digest-interval", "How often all nodes compare hashes of their data. 0 switches that off.").
+	app.Flag("cluster.digest-interval", "Interval of the consistency check, in which all nodes compare hashes of their data. 0 disables the check.").
 		Default("1h").SetValue((*model.Duration)(&o.server.Cluster.DigestInterval))
-	app.Flag("raft.log-store", "What keeps the Raft log: wal or boltdb. Fixed for the life of the data directory.").
+	app.Flag("raft.log-store", "Storage backend for the Raft log: wal or boltdb. Cannot be changed for an existing data directory.").
 		Default(raftlog.WAL).EnumVar(&o.server.Cluster.Node.LogStore, raftlog.WAL, raftlog.BoltDB)
-	app.Flag("raft.unshipped-log-size", "Maximum number of bytes of Raft log that a node keeps for remote_write stores that have not got it yet. What is older is not sent to them any more. Based on powers-of-2, so 1KB is 1024B.").
+	app.Flag("raft.unshipped-log-size", "Maximum size of the Raft log that a node retains for remote_write endpoints that have fallen behind. Older samples are never sent to them. Based on powers-of-2, so 1KB is 1024B.").
 		Default("1GiB").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.UnshippedLogBytes))
-	app.Flag("cluster.snapshot-max-rate", "Maximum number of bytes per second of Raft snapshots that this node sends to nodes which are too far behind for the log. 0 means no limit. Based on powers-of-2, so 1KB is 1024B.").
+	app.Flag("cluster.snapshot-max-rate", "Maximum rate, in bytes per second, at which this node sends Raft snapshots to nodes that are too far behind to catch up from the log. 0 means no limit. Based on powers-of-2, so 1KB is 1024B.").
 		Default("64MiB").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.SnapshotMaxRate))
 }
 
-// tuningFlags are hidden: the defaults fit, and tests need freezes, snapshots and a short log within seconds. 0 is the
-// default of the package that the value goes to.
+// tuningFlags adds hidden flags for tests, which need memtable flushes, snapshots and log
+// truncation to happen within seconds. 0 selects the default of the package that receives the
+// value.
 func (o *options) tuningFlags(app *kingpin.Application) {
-	app.Flag("storage.freeze-samples", "After how many samples a memtable is frozen. 0: 128 Mi.").
+	app.Flag("storage.freeze-samples", "Number of samples after which a memtable is frozen and flushed. 0 means 128 Mi.").
 		Hidden().Default("0").Int64Var(&o.server.Storage.Options.FreezeSamples)
-	app.Flag("raft.snapshot-entries", "After how many log entries a Raft snapshot is made. 0: 200000.").
+	app.Flag("raft.snapshot-entries", "Number of log entries after which a Raft snapshot is taken. 0 means 200000.").
 		Hidden().Default("0").Int64Var(&o.server.Cluster.Node.SnapshotEntries)
-	app.Flag("raft.snapshot-log-bytes", "After how much log a Raft snapshot is made. 0: 16MB.").
+	app.Flag("raft.snapshot-log-bytes", "Size of new log entries after which a Raft snapshot is taken. 0 means 16MB.").
 		Hidden().Default("0B").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.SnapshotLogBytes))
-	app.Flag("raft.trailing-log-bytes", "How much log stays behind a Raft snapshot. 0: 64MB.").
+	app.Flag("raft.trailing-log-bytes", "Size of the log that is retained behind a Raft snapshot. 0 means 64MB.").
 		Hidden().Default("0B").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.TrailingLogBytes))
-	app.Flag("raft.log-segment-bytes", "Size of a segment of the Raft log. 0: 64MB.").
+	app.Flag("raft.log-segment-bytes", "Size of a Raft log segment. 0 means 64MB.").
 		Hidden().Default("0B").BytesVar(&o.logSegmentBytes)
 }
 
-// pageFlags are flags of Prometheus's web handler beyond those that every server has.
-func (o *options) pageFlags(app *kingpin.Application) {
+// webHandlerFlags adds the remaining flags of Prometheus's web handler: TLS, routing, consoles and
+// optional endpoints.
+func (o *options) webHandlerFlags(app *kingpin.Application) {
 	app.Flag("web.config.file", "[EXPERIMENTAL] Path to configuration file that can enable TLS or authentication.").
 		Default("").StringVar(&o.server.Web.ConfigFile)
 	app.Flag("web.max-notifications-subscribers", "Limits the maximum number of subscribers that can concurrently receive live notifications. If the limit is reached, new subscription requests will be denied until existing connections close.").
@@ -223,7 +226,8 @@ func (o *options) pageFlags(app *kingpin.Application) {
 		Default("10000").IntVar(&o.server.Web.API.Search.MaxLimit)
 }
 
-// check refuses values that parse and still make no sense.
+// check applies the defaults that depend on other flags, and rejects values that parse but are
+// invalid.
 func (o *options) check() error {
 	if o.server.Cluster.Kubernetes && !o.bootstrapExpectSet {
 		o.server.Cluster.Node.BootstrapExpect = kubernetesBootstrapExpect
@@ -233,7 +237,7 @@ func (o *options) check() error {
 	}
 	switch after := o.server.Cluster.IslandAfter; {
 	case after != 0 && after < island.MinAfter:
-		return fmt.Errorf("--cluster.island-after must be 0 or at least %s: an election takes a moment", island.MinAfter)
+		return fmt.Errorf("--cluster.island-after must be 0 or at least %s, to leave time for a leader election", island.MinAfter)
 	case o.server.Cluster.Node.BootstrapExpect < 1:
 		return fmt.Errorf("--cluster.bootstrap-expect must be at least 1, got %d", o.server.Cluster.Node.BootstrapExpect)
 	case o.server.Query.MaxConcurrency < 1:
@@ -260,10 +264,11 @@ func (o *options) check() error {
 	return nil
 }
 
-// monitoringFlags are those of scraping, rules and notifications, with Prometheus's names and defaults. The scrape package
-// reads two of them from its package variables, and has no other way.
+// monitoringFlags adds the flags for scraping, rules, alerting and remote write, with Prometheus's
+// names and defaults. Two of them write to global variables, because package scrape has no options
+// for them.
 func (o *options) monitoringFlags(app *kingpin.Application) {
-	app.Flag("scrape.shard", "Which nodes scrape: spread (each target by one of all live nodes) or leader.").
+	app.Flag("scrape.shard", "How targets are assigned to nodes: spread (each target is scraped by one of the live nodes) or leader (the leader scrapes all targets).").
 		Default("spread").EnumVar((*string)(&o.server.Scrape.Mode), "spread", "leader")
 	app.Flag("scrape.adjust-timestamps", "Adjust scrape timestamps by up to `scrape.timestamp-tolerance` to align them to the intended schedule.").
 		Hidden().Default("true").BoolVar(&scrape.AlignScrapeTimestamps)

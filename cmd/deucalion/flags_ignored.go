@@ -12,61 +12,63 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// ignored are flags of Prometheus that are accepted, so that a command line need not be changed, and have no effect.
-// /api/v1/status/flags shows them with their defaults, whatever the command line says: a Thanos sidecar reads some to see
-// whether it can upload the blocks, and would wait for them for ever.
+// ignoredFlags are Prometheus flags that have no effect, but are accepted so that existing command
+// lines keep working. /api/v1/status/flags always shows their defaults. A Thanos sidecar reads some
+// of them to decide whether it can upload blocks, and with the given values it would wait
+// indefinitely for blocks that never appear.
 type ignoredFlags struct {
 	set          []*ignoredFlag
 	delayCompact string
 }
 
 type ignoredFlag struct {
-	name, why string
-	byUser    bool
+	name, reason string
+	byUser       bool
 }
 
-// flags adds them. Values are checked as in Prometheus.
+// flags adds the ignored flags to app. Their values are validated as in Prometheus.
 func (g *ignoredFlags) flags(app *kingpin.Application) {
 	const (
-		noWAL    = "there is no write-ahead log beside Raft's"
-		ownTiers = "memtables are flushed and blocks merged by rules of their own"
-		noUpload = ownTiers + ", so a Thanos sidecar can answer queries but not upload blocks"
+		noWAL         = "the Raft log is the only write-ahead log"
+		ownCompaction = "memtable flushes and block compaction follow their own rules"
+		noUpload      = ownCompaction + ", so a Thanos sidecar can serve queries but cannot upload blocks"
 	)
-	flag := func(name, why string) *kingpin.FlagClause {
-		f := &ignoredFlag{name: name, why: why}
+	flag := func(name, reason string) *kingpin.FlagClause {
+		f := &ignoredFlag{name: name, reason: reason}
 		g.set = append(g.set, f)
-		return app.Flag(name, "Accepted for compatibility, without effect: "+why+".").IsSetByUser(&f.byUser)
+		return app.Flag(name, "Accepted for compatibility, but has no effect: "+reason+".").IsSetByUser(&f.byUser)
 	}
 	duration := func(f *kingpin.FlagClause) { f.SetValue(new(model.Duration)) }
 	bytes := func(f *kingpin.FlagClause) { f.BytesVar(new(units.Base2Bytes)) }
 
 	duration(flag("storage.tsdb.min-block-duration", noUpload).Hidden().Default("2h"))
 	duration(flag("storage.tsdb.max-block-duration", noUpload).Hidden().Default("31d"))
-	bytes(flag("storage.tsdb.max-block-chunk-segment-size", ownTiers).Hidden().Default("512MB"))
+	bytes(flag("storage.tsdb.max-block-chunk-segment-size", ownCompaction).Hidden().Default("512MB"))
 	bytes(flag("storage.tsdb.wal-segment-size", noWAL).Hidden().Default("128MB"))
 	flag("storage.tsdb.wal-compression", noWAL).Hidden().Default("true").Bool()
 	flag("storage.tsdb.wal-compression-type", noWAL).Hidden().Default("snappy").Enum("snappy", "zstd")
-	flag("storage.tsdb.no-lockfile", "two processes on one data directory would destroy it").Default("false").Bool()
-	flag("storage.tsdb.allow-overlapping-compaction", ownTiers).Hidden().Default("true").Bool()
-	flag("storage.tsdb.head-chunks-write-queue-size", "memtables are written by the flusher alone").Default("0").Int()
-	flag("storage.tsdb.samples-per-chunk", ownTiers).Hidden().Default("120").Int()
-	flag("storage.tsdb.delayed-compaction.max-percent", ownTiers).Hidden().Default("10").Int()
+	flag("storage.tsdb.no-lockfile", "two processes in one data directory would corrupt it").Default("false").Bool()
+	flag("storage.tsdb.allow-overlapping-compaction", ownCompaction).Hidden().Default("true").Bool()
+	flag("storage.tsdb.head-chunks-write-queue-size", "chunks are only written to disk when a memtable is flushed").Default("0").Int()
+	flag("storage.tsdb.samples-per-chunk", ownCompaction).Hidden().Default("120").Int()
+	flag("storage.tsdb.delayed-compaction.max-percent", ownCompaction).Hidden().Default("10").Int()
 	app.Flag("storage.tsdb.delay-compact-file.path", "Must be empty: a Thanos sidecar cannot upload the blocks of this server. See --objstore.config-file.").
 		Default("").StringVar(&g.delayCompact)
-	duration(flag("storage.tsdb.block-reload-interval", "blocks come in through the log only").Hidden().Default("1m"))
+	duration(flag("storage.tsdb.block-reload-interval", "blocks are only added through the Raft log").Hidden().Default("1m"))
 }
 
-// check refuses what somebody relies on. Who lets a Prometheus wait for the uploads of a Thanos sidecar has told the sidecar not to look at the flags:
-// it would get ready, find no blocks and upload nothing.
+// check rejects --storage.tsdb.delay-compact-file.path, because ignoring it would silently stop
+// uploads. A Thanos sidecar that is set up for this flag skips its check of the block durations, so
+// it would become ready, find no blocks and upload nothing.
 func (g *ignoredFlags) check() error {
 	if g.delayCompact == "" {
 		return nil
 	}
-	return errors.New("--storage.tsdb.delay-compact-file.path: a Thanos sidecar cannot upload the blocks of this server, which does it itself: " +
-		"take the object storage away from the sidecar, and give its file to --objstore.config-file")
+	return errors.New("--storage.tsdb.delay-compact-file.path: a Thanos sidecar cannot upload the blocks of this server, which uploads them itself; " +
+		"remove the object storage configuration from the sidecar and pass it to --objstore.config-file")
 }
 
-// ignoredFlagDefaults are the values of these flags that hold, given or not.
+// ignoredFlagDefaults returns the default value of each ignored flag by name.
 func ignoredFlagDefaults() (map[string]string, error) {
 	app := kingpin.New("", "")
 	(&ignoredFlags{}).flags(app)
@@ -74,11 +76,11 @@ func ignoredFlagDefaults() (map[string]string, error) {
 	return flagValues(app), err
 }
 
-// warn tells the operator which of them the command line has.
+// warn logs a warning for each ignored flag that was given on the command line.
 func (g *ignoredFlags) warn(logger *slog.Logger) {
 	for _, f := range g.set {
 		if f.byUser {
-			logger.Warn("This flag has no effect", "flag", "--"+f.name, "reason", f.why)
+			logger.Warn("This flag has no effect", "flag", "--"+f.name, "reason", f.reason)
 		}
 	}
 }

@@ -66,8 +66,9 @@ func TestVersionAndHelp(t *testing.T) {
 	}
 }
 
-// A node that others could reach without a key does not start, and says what to do.
-func TestNoNodeIsOpenByMistake(t *testing.T) {
+// A node whose cluster port would be reachable without authentication fails to start, and the error
+// explains the fix.
+func TestClusterPortRequiresCredentials(t *testing.T) {
 	for _, args := range [][]string{
 		{"--cluster.peer=node2"},
 		{"--cluster.bootstrap-expect=3"},
@@ -93,7 +94,7 @@ func TestNoNodeIsOpenByMistake(t *testing.T) {
 	}
 	alone, err := parse(t)
 	require.NoError(t, err)
-	require.Equal(t, "127.0.0.1:9190", alone.server.Cluster.Node.ListenAddress, "nobody is to join it")
+	require.Equal(t, "127.0.0.1:9190", alone.server.Cluster.Node.ListenAddress, "a single node must listen on loopback only")
 	_, err = parse(t, "--cluster.key-file=k", "--cluster.insecure")
 	require.ErrorContains(t, err, "only one of")
 }
@@ -110,7 +111,7 @@ func TestKeygen(t *testing.T) {
 	for range 2 {
 		require.Zero(t, run(t.Context(), []string{"keygen", made}, &out, &out))
 	}
-	require.Contains(t, out.String(), "is there already")
+	require.Contains(t, out.String(), "already exists")
 	_, err = clusterAccess{keyFile: made}.credentials("n1")
 	require.NoError(t, err)
 	info, err := os.Stat(made)
@@ -118,7 +119,7 @@ func TestKeygen(t *testing.T) {
 	require.Equal(t, os.FileMode(0o600), info.Mode().Perm())
 }
 
-// Flags that have no effect here are accepted and warned about.
+// Prometheus flags that have no effect are accepted with a warning.
 func TestIgnoredFlags(t *testing.T) {
 	o, err := parse(t, "--storage.tsdb.wal-compression", "--storage.tsdb.no-lockfile")
 	require.NoError(t, err)
@@ -129,8 +130,9 @@ func TestIgnoredFlags(t *testing.T) {
 	require.Error(t, err)
 }
 
-// A Thanos sidecar uploads the blocks of a Prometheus with these two flags. Here it would find none, and say nothing. It
-// refuses to start when it sees that the two differ. With the third flag it does not look.
+// A Thanos sidecar expects to upload blocks if the minimum and maximum block durations are equal. It
+// would find none here and stay silent, so the API reports different durations, which makes the
+// sidecar fail at startup. With the third flag the sidecar skips that check, so the flag is rejected.
 func TestThanosSidecarSeesThatItCannotUpload(t *testing.T) {
 	o, err := parse(t, "--storage.tsdb.min-block-duration=2h", "--storage.tsdb.max-block-duration=2h", "--storage.tsdb.path=d")
 	require.NoError(t, err)

@@ -18,21 +18,21 @@ import (
 )
 
 func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion import", "Import blocks, as promtool tsdb create-blocks-from and Thanos make them, or the data directory of a Prometheus that does not run, into a cluster. "+
-		"Samples that are there already stay as they are. The server must run with --web.enable-admin-api.")
-	base := nodeURL(app)
-	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a Prometheus that is stopped; its write-ahead log is read too.").Required().ExistingDir()
+	app := kingpin.New("deucalion import", "Import TSDB blocks into a cluster, such as those written by promtool tsdb create-blocks-from or Thanos, or the data directory of a stopped Prometheus. "+
+		"Existing samples are not overwritten. The server must run with --web.enable-admin-api.")
+	base := nodeURLFlag(app)
+	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a stopped Prometheus, including its write-ahead log.").Required().ExistingDir()
 	return runCommand(ctx, app, args, stdout, stderr, "importing blocks", func(ctx context.Context) error {
 		var set importSet
-		defer func() { _ = os.RemoveAll(set.work) }()
+		defer func() { _ = os.RemoveAll(set.tempDir) }()
 		if err := set.collect(ctx, *dir, stderr); err != nil {
 			return err
 		}
-		m := newMeter(stderr, "sent", set.dirs...)
+		m := newProgressMeter(stderr, "sent", set.dirs...)
 		report, err := client.SendBlocks(ctx, *base, set.dirs, func(n int64) {
 			m.add(n)
 			if m.done == m.total {
-				fmt.Fprintln(stderr, "checking the blocks and giving them to all nodes")
+				fmt.Fprintln(stderr, "verifying the blocks and replicating them to all nodes")
 			}
 		})
 		if err != nil {
@@ -42,14 +42,14 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			fmt.Fprintf(stderr, "warning: %s\n", w)
 		}
 		for _, b := range report.Blocks {
-			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, readable(b.MinTime), readable(b.MaxTime), b.Series, b.Samples)
+			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), b.Series, b.Samples)
 		}
 		fmt.Fprintf(stdout, "imported at log index %d: %d samples, of them %d were there already\n", report.Index, report.Samples, report.Duplicates)
 		if report.Expired > 0 {
-			fmt.Fprintf(stdout, "left out: %d samples that are older than the retention\n", report.Expired)
+			fmt.Fprintf(stdout, "skipped %d samples that are older than the retention\n", report.Expired)
 		}
-		if len(set.leftOut) > 0 {
-			return fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.leftOut...))
+		if len(set.unreadable) > 0 {
+			return fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.unreadable...))
 		}
 		return nil
 	})
@@ -57,9 +57,9 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 
 // importSet holds the blocks that the import command sends.
 type importSet struct {
-	dirs    []string // oldest first
-	leftOut []error  // data that exists but cannot be read
-	work    string   // temporary directory, if any
+	dirs       []string // oldest first
+	unreadable []error  // data that exists but cannot be read
+	tempDir    string   // temporary directory, if any
 }
 
 // collect finds the blocks in dir, which may be a block itself, and turns a write-ahead log into
@@ -70,26 +70,26 @@ func (s *importSet) collect(ctx context.Context, dir string, progress io.Writer)
 		return nil
 	}
 	found := adopt.Scan(dir)
-	s.dirs, s.leftOut = found.Blocks, found.Unreadable
+	s.dirs, s.unreadable = found.Blocks, found.Unreadable
 	if found.HasHead() {
 		fmt.Fprintln(progress, "reading the write-ahead log")
-		if s.work, err = os.MkdirTemp("", "deucalion-import-"); err != nil {
-			var besideErr error // A container may lack /tmp.
-			if s.work, besideErr = os.MkdirTemp(dir, "import-"); besideErr != nil {
+		if s.tempDir, err = os.MkdirTemp("", "deucalion-import-"); err != nil {
+			var fallbackErr error // A container may lack /tmp.
+			if s.tempDir, fallbackErr = os.MkdirTemp(dir, "import-"); fallbackErr != nil {
 				return fmt.Errorf("reading the write-ahead log needs a temporary directory; set TMPDIR to a writable one: %w", err)
 			}
 		}
-		head, err := adopt.ReplayHead(ctx, dir, filepath.Join(s.work, "head"))
+		head, err := adopt.ReplayHead(ctx, dir, filepath.Join(s.tempDir, "head"))
 		if err != nil {
 			return err
 		}
 		s.dirs = append(s.dirs, head.Blocks...)
 		if head.Corruption != nil {
-			s.leftOut = append(s.leftOut, head.Corruption)
+			s.unreadable = append(s.unreadable, head.Corruption)
 		}
 	}
 	if len(s.dirs) == 0 {
-		return errors.Join(append([]error{fmt.Errorf("no blocks in %s", dir)}, s.leftOut...)...)
+		return errors.Join(append([]error{fmt.Errorf("no blocks in %s", dir)}, s.unreadable...)...)
 	}
 	return nil
 }

@@ -16,8 +16,8 @@ import (
 )
 
 func runKeygen(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion keygen", "Make a secret for --cluster.key-file, which all nodes of a cluster have.")
-	file := app.Arg("file", "Where to write it, for its owner alone. A file that is there already is left as it is. Default: standard output.").String()
+	app := kingpin.New("deucalion keygen", "Generate a key for --cluster.key-file. All nodes of a cluster share the same key.")
+	file := app.Arg("file", "File to write the key to, with mode 0600. An existing file is not overwritten. Default: standard output.").String()
 	return runCommand(ctx, app, args, stdout, stderr, "writing the key", func(context.Context) error {
 		if *file == "" {
 			fmt.Fprintln(stdout, wire.NewKey())
@@ -25,7 +25,7 @@ func runKeygen(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		}
 		f, err := os.OpenFile(*file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if errors.Is(err, os.ErrExist) {
-			fmt.Fprintf(stdout, "%s is there already\n", *file)
+			fmt.Fprintf(stdout, "%s already exists\n", *file)
 			return nil
 		}
 		if err != nil {
@@ -33,7 +33,8 @@ func runKeygen(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		}
 		_, err = fmt.Fprintln(f, wire.NewKey())
 		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-			err = errors.Join(err, os.Remove(*file)) // else the next call would take half a key for one
+			// Otherwise the next run would keep a truncated key.
+			err = errors.Join(err, os.Remove(*file))
 		}
 		return err
 	})

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What the Kubernetes client has to say is in the log, in its format.
+// Messages of the Kubernetes client appear in the server's log and use its format.
 func TestKubernetesClientLogs(t *testing.T) {
 	broken := httptest.NewServer(http.NotFoundHandler())
 	defer broken.Close()
@@ -28,7 +28,7 @@ func TestKubernetesClientLogs(t *testing.T) {
 	p := launch(t, t.TempDir(), "--config.file="+file)
 	require.Eventually(t, func() bool { return strings.Contains(p.log.String(), "component=k8s_client_runtime") }, 60*time.Second, 50*time.Millisecond, "%s", p.log)
 	for line := range strings.Lines(p.log.String()) {
-		if strings.HasSuffix(line, "\n") { // else it is still being written
+		if strings.HasSuffix(line, "\n") { // Skip a line that is still being written.
 			require.True(t, strings.HasPrefix(line, "time="), line)
 		}
 	}

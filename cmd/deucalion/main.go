@@ -1,10 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Command deucalion is one node of a Deucalion cluster: a Prometheus server whose samples are replicated through Raft.
+// Command deucalion runs one node of a Deucalion cluster: a Prometheus server whose samples are
+// replicated with Raft. Without any cluster flags, the node forms a single-node cluster and serves
+// immediately.
 //
-// This package only reads flags and the configuration file, puts the parts together and takes them down in order. A
-// node without any cluster flag is a cluster of one and serves at once.
+// This package parses flags, handles signals and other process-wide settings, and implements the
+// administrative subcommands. The server itself is in package server.
 package main
 
 import (
@@ -17,15 +19,16 @@ import (
 
 func main() {
 	code := run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)
-	if code == exitAgain {
-		name, err := exec.LookPath(os.Args[0]) // perhaps a link, which gives the process its name
+	if code == exitRestart {
+		// Prefer argv[0]. It may be a symbolic link, which determines the process name.
+		name, err := exec.LookPath(os.Args[0])
 		if err != nil {
 			name, err = os.Executable()
 		}
 		if err == nil {
 			err = syscall.Exec(name, os.Args, os.Environ())
 		}
-		fmt.Fprintln(os.Stderr, "Cannot start again:", err)
+		fmt.Fprintln(os.Stderr, "Failed to restart the process:", err)
 		code = exitFailed
 	}
 	os.Exit(code)

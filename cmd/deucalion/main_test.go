@@ -26,24 +26,25 @@ import (
 	"github.com/deucaliondb/deucalion/internal/node"
 )
 
-// asProgram makes this test binary be the program, so that tests run real processes without building one more.
-const asProgram = "DEUCALION_TEST_AS_PROGRAM"
+// runMainEnv makes the test binary run main, so that tests can start real processes without
+// building another binary.
+const runMainEnv = "DEUCALION_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) != "" {
+	if os.Getenv(runMainEnv) != "" {
 		main()
 	}
 	os.Exit(m.Run())
 }
 
-// process is one running deucalion.
+// process is a running deucalion server.
 type process struct {
 	cmd  *exec.Cmd
 	log  *logBuffer
 	done chan error
 }
 
-// logBuffer collects what a process writes.
+// logBuffer collects the output of a process. Safe for concurrent use.
 type logBuffer struct {
 	mu  sync.Mutex // protects buf
 	buf bytes.Buffer
@@ -61,7 +62,7 @@ func (b *logBuffer) String() string {
 	return b.buf.String()
 }
 
-// launch runs the program on loopback ports of the system's choice.
+// launch starts a server. Unless args sets the listen addresses, it uses ephemeral loopback ports.
 func launch(t *testing.T, dir string, args ...string) *process {
 	t.Helper()
 	args = append(args, "--storage.tsdb.path="+dir)
@@ -71,7 +72,7 @@ func launch(t *testing.T, dir string, args ...string) *process {
 		}
 	}
 	p := &process{cmd: exec.Command(os.Args[0], args...), log: &logBuffer{}, done: make(chan error, 1)}
-	p.cmd.Env = append(os.Environ(), asProgram+"=1", "GOGC=")
+	p.cmd.Env = append(os.Environ(), runMainEnv+"=1", "GOGC=")
 	p.cmd.Stdout, p.cmd.Stderr = p.log, p.log
 	require.NoError(t, p.cmd.Start())
 	go func() { p.done <- p.cmd.Wait() }()
@@ -82,12 +83,12 @@ func launch(t *testing.T, dir string, args ...string) *process {
 	return p
 }
 
-// exitCode waits for the end of the process.
+// exitCode waits for the process to exit and returns its exit code.
 func (p *process) exitCode(t *testing.T) int {
 	t.Helper()
 	select {
 	case err := <-p.done:
-		p.done <- err // for the cleanup
+		p.done <- err // The cleanup function receives from done too.
 	case <-time.After(60 * time.Second):
 		t.Fatalf("still running:\n%s", p.log)
 	}
@@ -96,7 +97,7 @@ func (p *process) exitCode(t *testing.T) int {
 
 var listening = regexp.MustCompile(`Listening for HTTP" address=(\S+)`)
 
-// ready waits until the node serves, and returns its URL.
+// ready waits until the node is ready and returns its base URL.
 func (p *process) ready(t *testing.T) (base string) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -167,7 +168,8 @@ func TestGracefulStopKeepsTheData(t *testing.T) {
 	}
 }
 
-// TestSecondSignal holds the first graceful stop up with a request that does not end.
+// A second signal aborts a graceful shutdown. The test delays the shutdown with a streaming
+// request.
 func TestSecondSignal(t *testing.T) {
 	p := launch(t, t.TempDir())
 	res, err := http.Get(p.ready(t) + "/api/v1/notifications/live")
@@ -182,11 +184,12 @@ func TestSecondSignal(t *testing.T) {
 	require.Contains(t, p.log.String(), "second signal (interrupt)")
 }
 
-// A signal that comes after /-/quit, from a supervisor, say, does not know of it: it is the first.
+// A signal that arrives after /-/quit, for example from a supervisor, counts as the first signal
+// and does not abort the shutdown.
 func TestSignalAfterQuit(t *testing.T) {
 	p := launch(t, t.TempDir(), "--web.enable-lifecycle")
 	base := p.ready(t)
-	res, err := http.Get(base + "/api/v1/notifications/live") // it holds the stop up
+	res, err := http.Get(base + "/api/v1/notifications/live") // This request delays the shutdown.
 	require.NoError(t, err)
 	defer res.Body.Close()
 	quit, err := http.Post(base+"/-/quit", "", nil)
@@ -198,13 +201,15 @@ func TestSignalAfterQuit(t *testing.T) {
 	require.Contains(t, p.log.String(), "Received a signal while stopping")
 }
 
-// A start may take long, and whoever wants it to end is not to wait for it. This one waits for its web configuration.
+// A signal ends the process immediately even if startup is slow. Here, startup blocks on a named
+// pipe in place of the web configuration file.
 func TestSignalDuringStart(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "web.yml")
 	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
 	p := launch(t, t.TempDir(), "--web.config.file="+pipe)
 	require.Eventually(t, func() bool {
-		f, err := os.OpenFile(pipe, os.O_WRONLY|syscall.O_NONBLOCK, 0) // an error until there is a reader
+		// This fails until the server has opened the pipe.
+		f, err := os.OpenFile(pipe, os.O_WRONLY|syscall.O_NONBLOCK, 0)
 		if err == nil {
 			t.Cleanup(func() { f.Close() })
 		}
@@ -214,7 +219,7 @@ func TestSignalDuringStart(t *testing.T) {
 	require.Zero(t, p.exitCode(t), "%s", p.log)
 }
 
-func TestSecondProcessIsRefused(t *testing.T) {
+func TestDataDirIsLocked(t *testing.T) {
 	dir := t.TempDir()
 	base := launch(t, dir).ready(t)
 	second := launch(t, dir)
@@ -222,7 +227,7 @@ func TestSecondProcessIsRefused(t *testing.T) {
 	require.Contains(t, second.log.String(), "is in use by another process")
 	code, _, err := get(base + "/-/ready")
 	require.NoError(t, err)
-	require.Equal(t, 200, code, "the first one must not notice")
+	require.Equal(t, 200, code, "the first process must be unaffected")
 }
 
 func TestPortInUse(t *testing.T) {
@@ -232,10 +237,10 @@ func TestPortInUse(t *testing.T) {
 	require.Equal(t, 1, second.exitCode(t))
 	require.Contains(t, second.log.String(), "address already in use")
 	_, err := os.Stat(filepath.Join(dir, "raft"))
-	require.ErrorIs(t, err, os.ErrNotExist, "it must not have touched the cluster")
+	require.ErrorIs(t, err, os.ErrNotExist, "the node must not have created any Raft state")
 }
 
-func TestStatusOfAProcess(t *testing.T) {
+func TestStatusEndpoints(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	require.NoError(t, os.WriteFile(file, []byte("global: {external_labels: {dc: x}}\nstorage: {tsdb: {out_of_order_time_window: 10m}}\n"), 0o600))
 	base := launch(t, t.TempDir(), "--config.file="+file, "--node.id=n1", "--storage.tsdb.retention.size=1GB").ready(t)
@@ -263,7 +268,7 @@ func TestStatusOfAProcess(t *testing.T) {
 	}
 }
 
-func TestConfigErrorEndsTheProgram(t *testing.T) {
+func TestInvalidConfigExitCode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	require.NoError(t, os.WriteFile(file, []byte("global: {scrape_interval: x}"), 0o600))
 	var out bytes.Buffer

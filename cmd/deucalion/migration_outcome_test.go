@@ -18,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/adopt"
 )
 
-const oldFilesCanGo = "delete them when you like"
+const migrationDoneMessage = "delete them when you like"
 
 func awaitLogLine(t *testing.T, p *process, text string) {
 	t.Helper()
@@ -27,22 +27,22 @@ func awaitLogLine(t *testing.T, p *process, text string) {
 
 func requireOldSamples(t *testing.T, base, want string) {
 	t.Helper()
-	_, answer, err := get(base + "/api/v1/query?query=count_over_time(old[1d])")
+	_, resp, err := get(base + "/api/v1/query?query=count_over_time(old[1d])")
 	require.NoError(t, err)
-	require.Contains(t, answer, `"`+want+`"]`)
+	require.Contains(t, resp, `"`+want+`"]`)
 }
 
-// Raising the retention brings in the older samples, but not those that were deleted on purpose.
+// Raising the retention migrates the older samples, but not those that were explicitly deleted.
 func TestMigrationFollowsTheRetention(t *testing.T) {
 	dir := t.TempDir()
-	leaveOldData(t, dir, "old", 9)
-	before := tree(t, dir)
+	writePrometheusData(t, dir, "old", 9)
+	before := prometheusFileSums(t, dir)
 	p := launch(t, dir, "--storage.tsdb.retention.time=4h", "--web.enable-admin-api")
 	base := p.ready(t)
 	awaitLogLine(t, p, "older than the retention are left out")
 	require.Eventually(t, func() bool {
-		_, answer, err := get(base + "/api/v1/query?query=count_over_time(old[1d])<250")
-		return err == nil && strings.Contains(answer, "value")
+		_, resp, err := get(base + "/api/v1/query?query=count_over_time(old[1d])<250")
+		return err == nil && strings.Contains(resp, "value")
 	}, 30*time.Second, 20*time.Millisecond)
 	// An hour has 60 samples, because the range is closed and a millisecond shorter.
 	from := time.Now().Add(-3 * time.Hour).UTC().Truncate(time.Second)
@@ -53,19 +53,20 @@ func TestMigrationFollowsTheRetention(t *testing.T) {
 	require.Equal(t, http.StatusNoContent, resp.StatusCode)
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGKILL))
 	p.exitCode(t)
-	require.NotContains(t, p.log.String(), oldFilesCanGo)
+	require.NotContains(t, p.log.String(), migrationDoneMessage)
 
 	p = launch(t, dir, "--storage.tsdb.retention.time=1d")
 	base = p.ready(t)
-	awaitLogLine(t, p, oldFilesCanGo)
+	awaitLogLine(t, p, migrationDoneMessage)
 	requireOldSamples(t, base, "480")
-	require.Equal(t, before, tree(t, dir))
+	require.Equal(t, before, prometheusFileSums(t, dir))
 }
 
-// A corrupt block does not hold up the others, and neither the node nor the import command hides it.
+// A corrupt block does not stop the migration of the others, and both the node and the import
+// command report it.
 func TestMigrationReportsUnreadableData(t *testing.T) {
 	dir := t.TempDir()
-	leaveOldData(t, dir, "old", 7)
+	writePrometheusData(t, dir, "old", 7)
 	block := adopt.Blocks(dir)[0]
 	index, err := os.ReadFile(filepath.Join(block, "index"))
 	require.NoError(t, err)
@@ -74,7 +75,7 @@ func TestMigrationReportsUnreadableData(t *testing.T) {
 	base := p.ready(t)
 	awaitLogLine(t, p, "The migration from Prometheus is incomplete")
 	require.Contains(t, p.log.String(), `err="`+filepath.Base(block))
-	require.NotContains(t, p.log.String(), oldFilesCanGo)
+	require.NotContains(t, p.log.String(), migrationDoneMessage)
 	_, metrics, err := get(base + "/metrics")
 	require.NoError(t, err)
 	require.Contains(t, metrics, `deucalion_adopt_incomplete_blocks{reason="error"} 1`)

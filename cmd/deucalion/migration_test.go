@@ -22,9 +22,10 @@ import (
 	"github.com/deucaliondb/deucalion/history/adopt"
 )
 
-// leaveOldData makes dir the data directory of a Prometheus that was killed: samples of a series every minute of the last
-// hours, in blocks and, the newest, in the write-ahead log.
-func leaveOldData(t *testing.T, dir, name string, hours int) {
+// writePrometheusData fills dir like the data directory of a Prometheus server. It writes one
+// series with a sample per minute for the given number of hours. The newest samples are only in the
+// write-ahead log.
+func writePrometheusData(t *testing.T, dir, name string, hours int) {
 	t.Helper()
 	o := tsdb.DefaultOptions()
 	o.NoLockfile = true
@@ -42,8 +43,8 @@ func leaveOldData(t *testing.T, dir, name string, hours int) {
 	require.NoError(t, db.Close())
 }
 
-// tree lists the old files below dir with their checksums.
-func tree(t *testing.T, dir string) map[string]uint32 {
+// prometheusFileSums returns the checksum of each Prometheus file in dir.
+func prometheusFileSums(t *testing.T, dir string) map[string]uint32 {
 	t.Helper()
 	files := map[string]uint32{}
 	for _, pattern := range []string{"01*", "wal", "wbl", "chunks_head"} {
@@ -63,17 +64,18 @@ func tree(t *testing.T, dir string) map[string]uint32 {
 	return files
 }
 
-// The binary was exchanged, the directory kept: all that the old server had is there, the newest samples too, and stays where it was.
-func TestStartOnTheDirectoryOfAPrometheus(t *testing.T) {
+// A node that starts on the data directory of a Prometheus server serves all of its samples,
+// including the newest, and leaves its files unchanged.
+func TestMigratePrometheusDataDir(t *testing.T) {
 	dir := t.TempDir()
-	leaveOldData(t, dir, "old", 7)
-	before := tree(t, dir)
+	writePrometheusData(t, dir, "old", 7)
+	before := prometheusFileSums(t, dir)
 	require.NotEmpty(t, adopt.Blocks(dir))
 	have := func(base, name, want string) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			_, answer, err := get(base + "/api/v1/query?query=count_over_time(" + name + "[1d])")
-			return err == nil && strings.Contains(answer, want)
+			_, resp, err := get(base + "/api/v1/query?query=count_over_time(" + name + "[1d])")
+			return err == nil && strings.Contains(resp, want)
 		}, 30*time.Second, 20*time.Millisecond)
 	}
 	stop := func(p *process) {
@@ -84,23 +86,24 @@ func TestStartOnTheDirectoryOfAPrometheus(t *testing.T) {
 	have(p.ready(t), "old", `"420"]`)
 	const all = "The cluster has all data that a Prometheus has left here"
 	require.Eventually(t, func() bool { return strings.Contains(p.log.String(), all) }, 30*time.Second, 20*time.Millisecond)
-	require.Equal(t, before, tree(t, dir), "what was there is as it was")
+	require.Equal(t, before, prometheusFileSums(t, dir), "the Prometheus files must be unchanged")
 	stop(p)
 
 	p = launch(t, dir)
 	have(p.ready(t), "old", `"420"]`)
 	require.Eventually(t, func() bool { return strings.Contains(p.log.String(), all) }, 30*time.Second, 20*time.Millisecond)
-	require.NotContains(t, p.log.String(), "Found the data of a Prometheus", "once is enough")
+	require.NotContains(t, p.log.String(), "Found the data of a Prometheus", "the migration must not run again")
 	stop(p)
 
-	// The old server has run again for a while.
-	leaveOldData(t, dir, "newer", 1)
+	// Prometheus runs again for a while, as after a rollback.
+	writePrometheusData(t, dir, "newer", 1)
 	p = launch(t, dir)
 	have(p.ready(t), "newer", `"60"]`)
 }
 
-// An alert that the old server had fires on, although its rule would wait for 20 minutes.
-func TestAlertsOfAPrometheusGoOn(t *testing.T) {
+// An alert that was firing in Prometheus keeps firing after the migration, although its rule has a
+// "for" duration of 20 minutes.
+func TestMigrationKeepsAlertsFiring(t *testing.T) {
 	dir := t.TempDir()
 	o := tsdb.DefaultOptions()
 	o.NoLockfile = true
@@ -120,7 +123,7 @@ func TestAlertsOfAPrometheusGoOn(t *testing.T) {
 	require.NoError(t, os.WriteFile(conf, []byte("global: {evaluation_interval: 1s}\nrule_files: ["+rules+"]\n"), 0o600))
 	base := launch(t, dir, "--config.file="+conf).ready(t)
 	require.Eventually(t, func() bool {
-		_, answer, err := get(base + "/api/v1/alerts")
-		return err == nil && strings.Contains(answer, `"state":"firing"`)
+		_, resp, err := get(base + "/api/v1/alerts")
+		return err == nil && strings.Contains(resp, `"state":"firing"`)
 	}, 30*time.Second, 50*time.Millisecond)
 }

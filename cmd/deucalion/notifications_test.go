@@ -23,29 +23,30 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// notices is what a node shows at /api/v1/notifications.
-func notices(t *testing.T, base string) (texts []string) {
+// activeNotifications returns the messages that a node serves at /api/v1/notifications.
+func activeNotifications(t *testing.T, base string) (texts []string) {
 	t.Helper()
 	code, text, err := get(base + "/api/v1/notifications")
 	require.NoError(t, err)
 	require.Equal(t, 200, code, text)
-	var answer struct{ Data []notifications.Notification }
-	require.NoError(t, json.Unmarshal([]byte(text), &answer))
-	for _, n := range answer.Data {
+	var resp struct{ Data []notifications.Notification }
+	require.NoError(t, json.Unmarshal([]byte(text), &resp))
+	for _, n := range resp.Data {
 		require.True(t, n.Active)
 		texts = append(texts, n.Text)
 	}
 	return texts
 }
 
-// Who asks, and who listens, is told of a reload that has failed until one succeeds, and of the end.
+// Both the notifications endpoint and its live stream report a failed reload until one succeeds. The
+// stream also reports the shutdown.
 func TestNotifications(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write("global: {scrape_interval: 11s}")
 	p := launch(t, t.TempDir(), "--config.file="+file, "--web.enable-lifecycle")
 	base := p.ready(t)
-	require.Eventually(t, func() bool { return len(notices(t, base)) == 0 }, 30*time.Second, 20*time.Millisecond, "the node has started")
+	require.Eventually(t, func() bool { return len(activeNotifications(t, base)) == 0 }, 30*time.Second, 20*time.Millisecond, "the startup notification is removed")
 
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -73,14 +74,14 @@ func TestNotifications(t *testing.T) {
 	}
 	write("global: {scrape_interval: nonsense}")
 	reload(500)
-	require.Equal(t, []string{notifications.ConfigurationUnsuccessful}, notices(t, base))
+	require.Equal(t, []string{notifications.ConfigurationUnsuccessful}, activeNotifications(t, base))
 	n := next()
 	require.Equal(t, notifications.ConfigurationUnsuccessful, n.Text)
 	require.True(t, n.Active)
 
 	write("global: {scrape_interval: 12s}")
 	reload(200)
-	require.Empty(t, notices(t, base))
+	require.Empty(t, activeNotifications(t, base))
 	n = next()
 	require.Equal(t, notifications.ConfigurationUnsuccessful, n.Text)
 	require.False(t, n.Active)
@@ -91,21 +92,21 @@ func TestNotifications(t *testing.T) {
 	require.True(t, n.Active)
 }
 
-// A node that waits for the others says that it is starting.
-func TestNotificationOfTheStart(t *testing.T) {
+// A node that is waiting for its peers shows the startup notification.
+func TestStartupNotification(t *testing.T) {
 	p := launch(t, t.TempDir(), "--cluster.bootstrap-expect=3", "--cluster.peer="+downAddress(t))
 	base := "http://" + awaitListening(t, p)
 	require.Eventually(t, func() bool {
 		code, _, err := get(base + "/-/healthy")
 		return err == nil && code == 200
 	}, 60*time.Second, 20*time.Millisecond, "%s", p.log)
-	require.Equal(t, []string{"Deucalion is starting and catching up with the cluster."}, notices(t, base))
+	require.Equal(t, []string{"Deucalion is starting and catching up with the cluster."}, activeNotifications(t, base))
 }
 
-// Passwords in URLs and headers reach the servers that they are for, and nobody else.
-func TestSecretsOfTheConfiguration(t *testing.T) {
+// Passwords in URLs and headers are sent to their endpoints, but appear in no API response or log.
+func TestConfigSecretsAreRedacted(t *testing.T) {
 	target := downAddress(t)
-	var asked sync.Map // paths that were requested with the secrets
+	var requested sync.Map // paths that were requested with the secrets
 	others := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if user, password, _ := r.BasicAuth(); user != "me" || password != "s3cret" {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -117,9 +118,9 @@ func TestSecretsOfTheConfiguration(t *testing.T) {
 		} else if r.Header.Get("X-Token") != "s3cret" {
 			return
 		} else if r.URL.Path == "/read" {
-			w.WriteHeader(http.StatusTeapot) // for an error that names the server
+			w.WriteHeader(http.StatusTeapot) // This causes an error that includes the URL.
 		}
-		asked.Store(r.URL.Path, true)
+		requested.Store(r.URL.Path, true)
 	}))
 	defer others.Close()
 	login := strings.Replace(others.URL, "://", "://me:s3cret@", 1)
@@ -139,15 +140,15 @@ scrape_configs: [{job_name: j, http_sd_configs: [{url: '%[1]s/sd'}]}]
 			"/api/v1/query?query=m", "/api/v1/targets", "/api/v1/status/config", "/api/v1/scrape_pools/config?scrapePool=j",
 			"/api/v1/notifications", "/api/v1/status/flags", "/metrics",
 		} {
-			_, answer, err := get(base + path)
+			_, resp, err := get(base + path)
 			require.NoError(t, err)
-			shown[path] = answer
+			shown[path] = resp
 		}
 	}
 	require.Eventually(t, func() bool {
 		look()
-		_, written := asked.Load("/write")
-		_, read := asked.Load("/read")
+		_, written := requested.Load("/write")
+		_, read := requested.Load("/read")
 		return written && read && strings.Contains(shown["/api/v1/targets"], target+"/metrics")
 	}, 60*time.Second, 100*time.Millisecond, "%s", p.log)
 	require.Contains(t, shown["/api/v1/query?query=m"], others.URL+"/read")
@@ -158,9 +159,9 @@ scrape_configs: [{job_name: j, http_sd_configs: [{url: '%[1]s/sd'}]}]
 		require.NoError(t, err)
 		defer res.Body.Close()
 		require.Equal(t, http.StatusInternalServerError, res.StatusCode)
-		answer, err := io.ReadAll(res.Body)
+		resp, err := io.ReadAll(res.Body)
 		require.NoError(t, err)
-		shown["reload "+bad] = strings.ReplaceAll(string(answer), bad, "")
+		shown["reload "+bad] = strings.ReplaceAll(string(resp), bad, "")
 	}
 	look()
 	shown["log"] = p.log.String()

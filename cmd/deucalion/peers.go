@@ -29,12 +29,12 @@ var (
 )
 
 func runPeers(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion peers", "List the nodes of a cluster, as one of them sees them. There need not be a leader.")
-	base := nodeURL(app)
+	app := kingpin.New("deucalion peers", "List the nodes of a cluster as seen by one of them. This also works without a leader.")
+	base := nodeURLFlag(app)
 	return runCommand(ctx, app, args, stdout, stderr, "listing the nodes", func(ctx context.Context) error {
-		answer, err := client.Get[api.ClusterStatus](ctx, *base, "api/v1/cluster", nil)
+		result, err := client.Get[api.ClusterStatus](ctx, *base, "api/v1/cluster", nil)
 		if err == nil {
-			printPeers(stdout, answer)
+			printPeers(stdout, result)
 		}
 		return err
 	})
@@ -50,30 +50,30 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%t\t%t\t%s\t%s\t%s\t%s\t%s\n", n.ID, n.Role, n.Voter, n.Alive, cmp.Or(n.Address, "-"), cmp.Or(n.HTTPAddress, "-"), applied, lag, cmp.Or(peerNotes(n), "-"))
 	}
-	_ = t.Flush() // stdout is gone if this fails
+	_ = t.Flush() // A failed write to stdout cannot be reported.
 	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(a.Leader, "unknown"), cmp.Or(a.ClusterID, "unknown"))
-	if why := peers.QuorumOf(a.Nodes).Warning(); why != "" {
-		fmt.Fprintf(w, "warning: %s\n", why)
+	if detail := peers.QuorumOf(a.Nodes).Warning(); detail != "" {
+		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
-	for _, why := range cluster.SettingsWarnings(a.Nodes) {
-		fmt.Fprintf(w, "warning: %s\n", why)
+	for _, detail := range cluster.SettingsWarnings(a.Nodes) {
+		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
 }
 
-// peerNotes tells what is not as it should be.
+// peerNotes returns the NOTES column for a node: its problems and its long-running operations.
 func peerNotes(n peers.Status) string {
 	var notes []string
-	add := func(what, why string) {
-		if why != "" {
-			notes = append(notes, what+why)
+	add := func(prefix, detail string) {
+		if detail != "" {
+			notes = append(notes, prefix+detail)
 		}
 	}
-	add("no vote: ", n.Recovering)
+	add("not voting: ", n.Recovering)
 	add("disk ", n.Disk)
-	add("damaged: ", n.Damaged)
+	add("corruption: ", n.Damaged)
 	add("", n.Err)
-	if old, ok := migrationAttr.Get(n).LastKnown(); ok {
-		notes = append(notes, fmt.Sprintf("adopting old data, %d of %d blocks", old.Done, old.Blocks))
+	if migration, ok := migrationAttr.Get(n).LastKnown(); ok {
+		notes = append(notes, fmt.Sprintf("migrating Prometheus data, %d of %d blocks", migration.Done, migration.Blocks))
 	}
 	if catchUpField.Get(n).Reported() {
 		notes = append(notes, "fetching a snapshot")
@@ -82,29 +82,29 @@ func peerNotes(n peers.Status) string {
 }
 
 func runTransferLeader(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion transfer-leader", "Move the leadership to another node. The server must run with --web.enable-admin-api.")
-	id := app.Flag("id", "Node that shall lead: a voter that is alive and has caught up. Default: the best of them.").String()
-	base := nodeURL(app)
-	return runCommand(ctx, app, args, stdout, stderr, "moving the leadership", func(ctx context.Context) error {
-		answer, err := client.PostForm[struct {
+	app := kingpin.New("deucalion transfer-leader", "Transfer leadership to another node. The server must run with --web.enable-admin-api.")
+	id := app.Flag("id", "ID of the new leader, which must be a live voter that has caught up. Default: the best candidate.").String()
+	base := nodeURLFlag(app)
+	return runCommand(ctx, app, args, stdout, stderr, "transferring leadership", func(ctx context.Context) error {
+		result, err := client.PostForm[struct {
 			Leader string `json:"leader"`
 		}](ctx, *base, "api/v1/admin/cluster/transfer_leader", url.Values{"id": {*id}})
 		if err == nil {
-			fmt.Fprintf(stdout, "node %s leads\n", answer.Leader)
+			fmt.Fprintf(stdout, "node %s is now the leader\n", result.Leader)
 		}
 		return err
 	})
 }
 
 func runRemovePeer(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	app := kingpin.New("deucalion remove-peer", "Remove a node from the cluster, dead or alive, so that it no longer counts for the majority. To shrink a cluster, remove a node first and stop it then. "+
+	app := kingpin.New("deucalion remove-peer", "Remove a live or dead node from the cluster, so that it no longer counts toward the quorum. To shrink a cluster, first remove the node and then stop it. "+
 		"A removed node joins again when it is restarted. The server must run with --web.enable-admin-api.")
-	id := app.Flag("id", "Node to remove, as deucalion peers shows it.").Required().String()
-	base := nodeURL(app)
+	id := app.Flag("id", "ID of the node to remove, as shown by \"deucalion peers\".").Required().String()
+	base := nodeURLFlag(app)
 	return runCommand(ctx, app, args, stdout, stderr, "removing the node", func(ctx context.Context) error {
-		answer, err := client.PostForm[cluster.Removal](ctx, *base, "api/v1/admin/cluster/remove_peer", url.Values{"id": {*id}})
+		result, err := client.PostForm[cluster.Removal](ctx, *base, "api/v1/admin/cluster/remove_peer", url.Values{"id": {*id}})
 		if err == nil {
-			printRemoval(stdout, *id, answer)
+			printRemoval(stdout, *id, result)
 		}
 		return err
 	})
@@ -113,9 +113,9 @@ func runRemovePeer(ctx context.Context, args []string, stdout, stderr io.Writer)
 func printRemoval(w io.Writer, id string, r *cluster.Removal) {
 	fmt.Fprintf(w, "node %s removed at log index %d; voters now: %s\n", id, r.Index, strings.Join(r.Voters, ", "))
 	if r.Running {
-		fmt.Fprintf(w, "Node %s still runs and takes no part. It joins again when it is restarted: stop it, and disable its service.\n", id)
+		fmt.Fprintf(w, "Node %s is still running but no longer participates. It would rejoin after a restart, so stop it and disable its service.\n", id)
 	}
 	if len(r.Voters) == 2 {
-		fmt.Fprintln(w, "Both voters are needed to write. Add a node, or remove one more.")
+		fmt.Fprintln(w, "Both voters are needed for a quorum. Add a node, or remove one more.")
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 )
 
-// processOptions are the flags of the Go runtime, as in Prometheus.
+// processOptions holds the flags that configure the Go runtime. They are the same as in Prometheus.
 type processOptions struct {
 	maxProcs         bool
 	memLimit         bool
@@ -38,7 +38,8 @@ func (p *processOptions) flags(app *kingpin.Application) {
 		Default("0s").SetValue(&p.memLimitInterval)
 }
 
-// apply sets the limits of this process. Go itself follows a container's CPU quota, so only the opposite needs doing.
+// apply sets GOMAXPROCS and GOMEMLIMIT. The Go runtime already follows a container's CPU quota, so
+// GOMAXPROCS only needs to be set to opt out of that.
 func (p *processOptions) apply(logger *slog.Logger) {
 	if !p.maxProcs && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(runtime.NumCPU())

@@ -16,23 +16,24 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-// meter shows how much is done: as a bar on a terminal, elsewhere by a line for each tenth.
-type meter struct {
+// progressMeter shows the progress of a transfer. It draws a bar on a terminal, and otherwise
+// prints a line every 10 percent.
+type progressMeter struct {
 	out         io.Writer
-	what        string
+	verb        string
 	terminal    bool
 	total, done int64
-	shown       int64 // percent
+	shown       int64 // last percentage shown
 }
 
-// newMeter counts the files of the blocks in these directories as the whole.
-func newMeter(out io.Writer, what string, blocks ...string) *meter {
-	m := &meter{out: out, what: what}
+// newProgressMeter returns a meter whose total is the size of the given block directories.
+func newProgressMeter(out io.Writer, verb string, blocks ...string) *progressMeter {
+	m := &progressMeter{out: out, verb: verb}
 	if f, ok := out.(*os.File); ok {
 		m.terminal = isatty.IsTerminal(f.Fd())
 	}
 	for _, dir := range blocks {
-		files, _ := imports.BlockFiles(dir) // whoever reads them tells of errors
+		files, _ := imports.BlockFiles(dir) // Errors are reported later, when the files are read.
 		for _, name := range files {
 			if info, err := os.Stat(filepath.Join(dir, name)); err == nil {
 				m.total += info.Size()
@@ -42,10 +43,10 @@ func newMeter(out io.Writer, what string, blocks ...string) *meter {
 	return m
 }
 
-func (m *meter) add(n int64) {
+func (m *progressMeter) add(n int64) {
 	m.done += n
 	now := 100 * m.done / max(m.total, 1)
-	text := fmt.Sprintf("%s %3d%% of %.1f MiB", m.what, now, float64(m.total)/(1<<20))
+	text := fmt.Sprintf("%s %3d%% of %.1f MiB", m.verb, now, float64(m.total)/(1<<20))
 	switch {
 	case m.terminal && now != m.shown:
 		const width = 40
@@ -61,9 +62,9 @@ func (m *meter) add(n int64) {
 }
 
 // progress returns a function that starts a progress meter once the total is known.
-func progress(w io.Writer, what string) func(total int64) client.Progress {
+func progress(w io.Writer, verb string) func(total int64) client.Progress {
 	return func(total int64) client.Progress {
-		m := newMeter(w, what)
+		m := newProgressMeter(w, verb)
 		m.total = total
 		return m.add
 	}

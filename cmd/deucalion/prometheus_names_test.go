@@ -22,11 +22,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// mixinMetrics are those that the alerts and dashboards in documentation/prometheus-mixin of Prometheus 3.15 use. Left out are
-// the names of Prometheus before 2.23, for which the mixin has the new ones too, and:
-//   - prometheus_sd_kubernetes_failures_total, which this test may be built without;
-//   - prometheus_remote_storage_samples_dropped_total, which begins with the first sample that is dropped;
-//   - prometheus_tsdb_wal_segment_current and prometheus_wal_watcher_current_segment: there is no such log.
+// mixinMetrics lists the metrics that the alerts and dashboards in documentation/prometheus-mixin
+// of Prometheus 3.15 use. It omits the names from before Prometheus 2.23, for which the mixin also
+// has the new names, and these:
+//   - prometheus_sd_kubernetes_failures_total, because the test may be built without Kubernetes
+//     discovery.
+//   - prometheus_remote_storage_samples_dropped_total, which only appears once a sample has been
+//     dropped.
+//   - prometheus_tsdb_wal_segment_current and prometheus_wal_watcher_current_segment, because there
+//     is no TSDB WAL.
 const mixinMetrics = `process_start_time_seconds
 	prometheus_build_info
 	prometheus_config_last_reload_successful
@@ -77,7 +81,7 @@ const mixinMetrics = `process_start_time_seconds
 	prometheus_tsdb_head_series
 	prometheus_tsdb_reloads_failures_total`
 
-// libraryMetrics are those that Prometheus's packages register with the global registry.
+// libraryMetrics lists the metrics that Prometheus's libraries register with the global registry.
 const libraryMetrics = `net_conntrack_listener_conn_accepted_total
 	net_conntrack_listener_conn_closed_total
 	net_conntrack_dialer_conn_attempted_total
@@ -85,7 +89,7 @@ const libraryMetrics = `net_conntrack_listener_conn_accepted_total
 	prometheus_template_text_expansion_failures_total
 	prometheus_remote_storage_string_interner_zero_reference_releases_total`
 
-// metricValue is the value of a metric without labels in the text of /metrics.
+// metricValue returns the value of a metric without labels, given the response of /metrics.
 func metricValue(t *testing.T, text, name string) float64 {
 	t.Helper()
 	m := regexp.MustCompile(`(?m)^` + name + ` (\S+)$`).FindStringSubmatch(text)
@@ -95,7 +99,7 @@ func metricValue(t *testing.T, text, name string) float64 {
 	return v
 }
 
-func TestAlertsAndDashboardsForPrometheus(t *testing.T) {
+func TestPrometheusMixinMetrics(t *testing.T) {
 	dir := t.TempDir()
 	file, rules := filepath.Join(dir, "c.yml"), filepath.Join(dir, "r.yml")
 	port := freePort(t)
@@ -141,7 +145,7 @@ scrape_configs:
 	require.NoError(t, err)
 	require.Regexp(t, `"chunkCount":[1-9]`, stats)
 
-	// A start knows how the process before has ended.
+	// prometheus_tsdb_clean_start reports how the previous process exited.
 	require.Equal(t, 1., metricValue(t, text, "prometheus_tsdb_clean_start"))
 	require.NoError(t, p.cmd.Process.Kill())
 	p.exitCode(t)
@@ -156,7 +160,7 @@ scrape_configs:
 	require.Equal(t, 1., metricValue(t, text, "prometheus_tsdb_clean_start"))
 }
 
-// The feature type-and-unit-labels reaches the receiver of remote write 2.0.
+// The feature flag type-and-unit-labels applies to the remote write 2.0 receiver.
 func TestTypeAndUnitLabelsOfRemoteWrite(t *testing.T) {
 	p := launch(t, t.TempDir(), "--enable-feature=type-and-unit-labels")
 	base := p.ready(t)

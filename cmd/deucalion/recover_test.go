@@ -13,22 +13,23 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// killed is the data directory of a node that was killed after n samples, without a snapshot.
-func killed(t *testing.T, id string, samples int) (dir string) {
+// killedNodeDir returns the data directory of a node that was killed after it accepted the given
+// number of samples, and before it took a snapshot.
+func killedNodeDir(t *testing.T, id string, samples int) (dir string) {
 	dir = t.TempDir()
 	p := launch(t, dir, "--node.id="+id)
 	base := p.ready(t)
 	for i := range samples {
 		require.Equal(t, http.StatusNoContent, writeAt(t, base, "kept", time.Now().Add(time.Duration(i-samples)*time.Second), float64(i)))
 	}
-	_, out, _ := recoverWith(t, "yes\n", recovery{dirs: []string{dir}})
+	_, out, _ := recoverWith(t, "yes\n", recoverOptions{dirs: []string{dir}})
 	require.Contains(t, out, "stop the node first")
 	require.NoError(t, p.cmd.Process.Kill())
 	p.exitCode(t)
 	return dir
 }
 
-func recoverWith(t *testing.T, answer string, r recovery) (ok bool, out, asked string) {
+func recoverWith(t *testing.T, answer string, r recoverOptions) (ok bool, out, warnings string) {
 	var stdout, stderr bytes.Buffer
 	err := r.run(t.Context(), strings.NewReader(answer), &stdout, &stderr)
 	if err != nil {
@@ -43,23 +44,23 @@ func TestRecoverCommand(t *testing.T) {
 	require.Contains(t, help.String(), "--expect-index")
 	require.Equal(t, exitUsage, run(t.Context(), []string{"recover"}, &help, &help))
 	require.Equal(t, exitFailed, run(t.Context(), []string{"recover", "--yes", t.TempDir()}, &help, &help))
-	require.Contains(t, help.String(), "no data directory of a node")
+	require.Contains(t, help.String(), "is not the data directory of a node")
 
-	less, more := killed(t, "n1", 1), killed(t, "n2", 5)
-	for _, wrong := range []recovery{{dirs: []string{less, more}, yes: true}, {dirs: []string{less}, expectIndex: 1000, yes: true}} {
+	less, more := killedNodeDir(t, "n1", 1), killedNodeDir(t, "n2", 5)
+	for _, wrong := range []recoverOptions{{dirs: []string{less, more}, yes: true}, {dirs: []string{less}, expectIndex: 1000, yes: true}} {
 		ok, out, _ := recoverWith(t, "", wrong)
 		require.False(t, ok, out)
 		require.Regexp(t, "recover that one: deucalion recover "+more+"|only index .* 1000 is expected", out)
 	}
 	for _, answer := range []string{"", "n\n", "y"} {
-		ok, out, _ := recoverWith(t, answer, recovery{dirs: []string{more, less}})
+		ok, out, _ := recoverWith(t, answer, recoverOptions{dirs: []string{more, less}})
 		require.False(t, ok)
 		require.Contains(t, out, "nothing was changed")
 		require.Regexp(t, `Node n2 of cluster \w+, in .*\n  last index     \d+ of term \d+, written 20.*\n  newest sample  20.*\n  voters         n2\n\n`, out)
 	}
-	ok, out, warnings := recoverWith(t, "yes\n", recovery{dirs: []string{more}})
+	ok, out, warnings := recoverWith(t, "yes\n", recoverOptions{dirs: []string{more}})
 	require.True(t, ok, out)
-	require.Contains(t, out, "Node n2 is now a cluster of its own")
+	require.Contains(t, out, "Node n2 is now a single-node cluster")
 	require.Empty(t, warnings)
 
 	base := launch(t, more, "--cluster.peer="+downAddress(t), "--cluster.bootstrap-expect=3").ready(t)

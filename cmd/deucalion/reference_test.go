@@ -23,9 +23,10 @@ import (
 	"github.com/deucaliondb/deucalion/server"
 )
 
-var update = flag.Bool("update", false, "write the references anew")
+var update = flag.Bool("update", false, "regenerate the pages in docs/reference")
 
-// checkReference holds a page of docs/reference against what the program says, or writes it.
+// checkReference compares a page in docs/reference with text. With -update, it writes the page
+// first.
 func checkReference(t *testing.T, page, text string) {
 	t.Helper()
 	file := "../../docs/reference/" + page
@@ -37,15 +38,15 @@ func checkReference(t *testing.T, page, text string) {
 	require.Equal(t, string(want), text, "go test ./cmd/deucalion -run Reference -update")
 }
 
-// The reference of the flags is what the program says of them.
+// docs/reference/flags.md matches the flag definitions.
 func TestFlagsReference(t *testing.T) {
 	app := kingpin.New("deucalion", "")
 	(&options{}).flags(app)
 	flags := slices.DeleteFunc(app.Model().Flags, func(f *kingpin.FlagModel) bool { return f.Hidden || strings.HasPrefix(f.Name, "help") })
 	slices.SortFunc(flags, func(a, b *kingpin.FlagModel) int { return cmp.Compare(a.Name, b.Name) })
 	var b strings.Builder
-	b.WriteString("# Flags\n\nThis is what `deucalion --help` tells. Each command has a `--help` of its own.\n" +
-		"Flags that Prometheus has, too, do the same. [Differences](differences.md) lists the exceptions.\n\n| flag | default | |\n|---|---|---|\n")
+	b.WriteString("# Flags\n\nThis page lists the server flags, as shown by `deucalion --help`. Each command has its own `--help`.\n" +
+		"Flags that also exist in Prometheus behave the same, except as listed in [Differences](differences.md).\n\n| Flag | Default | Description |\n|---|---|---|\n")
 	for _, f := range flags {
 		value := ""
 		if d := strings.Join(f.Default, ", "); d != "" {
@@ -56,9 +57,9 @@ func TestFlagsReference(t *testing.T) {
 	checkReference(t, "flags.md", b.String())
 }
 
-var described = regexp.MustCompile(`^Desc{fqName: "(deucalion_[a-z_]+)", help: ("(?:[^"\\]|\\.)*"), .*variableLabels: {(.*)}}$`)
+var descPattern = regexp.MustCompile(`^Desc{fqName: "(deucalion_[a-z_]+)", help: ("(?:[^"\\]|\\.)*"), .*variableLabels: {(.*)}}$`)
 
-// The reference of the metrics is what a node has registered.
+// docs/reference/metrics.md matches the metrics that a node registers.
 func TestMetricsReference(t *testing.T) {
 	bucket := filepath.Join(t.TempDir(), "bucket.yml")
 	require.NoError(t, os.WriteFile(bucket, fmt.Appendf(nil, "type: FILESYSTEM\nconfig: {directory: %s}\n", t.TempDir()), 0o666))
@@ -81,13 +82,13 @@ func TestMetricsReference(t *testing.T) {
 	}()
 	var rows []string
 	for d := range all {
-		if m := described.FindStringSubmatch(d.String()); m != nil {
+		if m := descPattern.FindStringSubmatch(d.String()); m != nil {
 			help, err := strconv.Unquote(m[2])
 			require.NoError(t, err)
 			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[3], ",", ", "), strings.ReplaceAll(help, "|", `\|`)))
 		}
 	}
 	slices.Sort(rows)
-	checkReference(t, "metrics.md", "# Metrics\n\nThese are at `/metrics` of each node, beside those of Prometheus. "+
-		"[Watch a cluster](../how-to/monitoring.md) tells which of them matter most.\n\n| metric | labels | |\n|---|---|---|\n"+strings.Join(slices.Compact(rows), ""))
+	checkReference(t, "metrics.md", "# Metrics\n\nEach node exports these metrics at `/metrics`, in addition to Prometheus's own. "+
+		"[Monitoring](../how-to/monitoring.md) explains the most important ones.\n\n| Metric | Labels | Description |\n|---|---|---|\n"+strings.Join(slices.Compact(rows), ""))
 }

@@ -23,27 +23,28 @@ import (
 	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
-// SIGHUP and a changed file bring a new configuration into force; a bad one leaves the old one there, and says so.
+// SIGHUP and a changed file both trigger a reload. An invalid file leaves the old configuration in
+// effect and is reported.
 func TestReload(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write("global: {scrape_interval: 11s}")
 	p := launch(t, t.TempDir(), "--config.file="+file, "--config.auto-reload", "--config.auto-reload-interval=1s")
 	base := p.ready(t)
-	inForce := func(interval string, ok bool) func() bool {
+	inEffect := func(interval string, ok bool) func() bool {
 		return func() bool {
 			_, text, err := get(base + "/api/v1/status/config")
 			require.NoError(t, err)
 			_, info, err := get(base + "/api/v1/status/runtimeinfo")
 			require.NoError(t, err)
-			var answer struct {
+			var resp struct {
 				Data struct{ ReloadConfigSuccess bool }
 			}
-			require.NoError(t, json.Unmarshal([]byte(info), &answer))
-			return strings.Contains(text, "scrape_interval: "+interval) && answer.Data.ReloadConfigSuccess == ok
+			require.NoError(t, json.Unmarshal([]byte(info), &resp))
+			return strings.Contains(text, "scrape_interval: "+interval) && resp.Data.ReloadConfigSuccess == ok
 		}
 	}
-	require.True(t, inForce("11s", true)())
+	require.True(t, inEffect("11s", true)())
 	hash := func() string {
 		_, text, err := get(base + "/api/v1/cluster")
 		require.NoError(t, err)
@@ -55,24 +56,24 @@ func TestReload(t *testing.T) {
 
 	write("global: {scrape_interval: 12s}")
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGHUP))
-	require.Eventually(t, inForce("12s", true), 60*time.Second, 50*time.Millisecond)
+	require.Eventually(t, inEffect("12s", true), 60*time.Second, 50*time.Millisecond)
 	require.Eventually(t, func() bool { return hash() != first }, 60*time.Second, 50*time.Millisecond)
 
 	write("global: {scrape_interval: 13s}\nstorage: {tsdb: {out_of_order_time_window: 10m}}")
-	require.Eventually(t, inForce("13s", true), 60*time.Second, 50*time.Millisecond, "found by itself")
+	require.Eventually(t, inEffect("13s", true), 60*time.Second, 50*time.Millisecond, "the change is detected automatically")
 
 	write("global: {scrape_interval: nonsense}")
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGHUP))
-	require.Eventually(t, inForce("13s", false), 60*time.Second, 50*time.Millisecond)
+	require.Eventually(t, inEffect("13s", false), 60*time.Second, 50*time.Millisecond)
 	_, metrics, err := get(base + "/metrics")
 	require.NoError(t, err)
 	require.Contains(t, metrics, "prometheus_config_last_reload_successful 0")
 	require.Contains(t, metrics, "deucalion_config_hash_info{hash=")
 }
 
-// The settings that the log keeps for all nodes are those of the new file when a reload is answered, and not with the next
-// round of the leader's duties.
-func TestReloadIsInForceWhenAnswered(t *testing.T) {
+// The replicated settings are in effect as soon as /-/reload responds, rather than after the next
+// run of the leader's periodic tasks.
+func TestReloadAppliesSettingsSynchronously(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write("")
@@ -91,15 +92,15 @@ func TestReloadIsInForceWhenAnswered(t *testing.T) {
 			if code == 400 {
 				late = late.Add(time.Second)
 			}
-			require.Equal(t, code, writeAt(t, base, "m", late, 1), "a late sample with a window of %s", window)
+			require.Equal(t, code, writeAt(t, base, "m", late, 1), "out-of-order sample with a window of %s", window)
 		}
 	}
 }
 
 var hashMetric = regexp.MustCompile(`deucalion_config_hash_info\{hash="(\w+)"\} 1`)
 
-// Each node tells the hash of its own configuration, the same in its metric and through the others, also when a part of
-// it has refused the configuration.
+// Each node reports the hash of its own configuration, both in its metric and in /api/v1/cluster on
+// every node. That also holds if one component has rejected the configuration.
 func TestNodesWithDifferentConfigurations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two processes")
@@ -117,12 +118,12 @@ func TestNodesWithDifferentConfigurations(t *testing.T) {
 			"--cluster.peer="+addresses[0], "--cluster.peer="+addresses[1], "--config.file="+write(i, fmt.Sprintf("global: {scrape_interval: 1%[1]ds, external_labels: {replica: n%[1]d}}", i))))
 	}
 	bases := []string{nodes[0].ready(t), nodes[1].ready(t)}
-	// own awaits a hash that a node tells of itself.
-	own := func(i int, not string) (hash string) {
+	// ownHash waits until the metric of node i has a hash other than previous, and returns it.
+	ownHash := func(i int, previous string) (hash string) {
 		require.Eventually(t, func() bool {
 			_, text, err := get(bases[i] + "/metrics")
 			found := hashMetric.FindAllStringSubmatch(text, -1)
-			if err != nil || len(found) != 1 || found[0][1] == not {
+			if err != nil || len(found) != 1 || found[0][1] == previous {
 				return false
 			}
 			hash = found[0][1]
@@ -130,17 +131,17 @@ func TestNodesWithDifferentConfigurations(t *testing.T) {
 		}, 60*time.Second, 50*time.Millisecond)
 		return hash
 	}
-	// told is what all nodes say of each other.
-	told := func(want map[string]string) func() bool {
+	// allReport returns a condition that holds once every node reports the given hashes.
+	allReport := func(want map[string]string) func() bool {
 		return func() bool {
 			for _, base := range bases {
 				_, text, err := get(base + "/api/v1/cluster")
-				var answer struct{ Data api.ClusterStatus }
-				if err != nil || json.Unmarshal([]byte(text), &answer) != nil {
+				var resp struct{ Data api.ClusterStatus }
+				if err != nil || json.Unmarshal([]byte(text), &resp) != nil {
 					return false
 				}
 				got := map[string]string{}
-				for _, n := range answer.Data.Nodes {
+				for _, n := range resp.Data.Nodes {
 					got[n.ID] = attribute.NewField[string]("config_hash").Get(n).Value
 				}
 				if !maps.Equal(got, want) {
@@ -150,11 +151,12 @@ func TestNodesWithDifferentConfigurations(t *testing.T) {
 			return true
 		}
 	}
-	first, second := own(0, ""), own(1, "")
+	first, second := ownHash(0, ""), ownHash(1, "")
 	require.NotEqual(t, first, second)
-	require.Eventually(t, told(map[string]string{"n0": first, "n1": second}), 60*time.Second, 50*time.Millisecond)
+	require.Eventually(t, allReport(map[string]string{"n0": first, "n1": second}), 60*time.Second, 50*time.Millisecond)
 
-	// Both have the external labels of one of them, and the other says so.
+	// Both nodes use the external labels of one node, and the other node warns about the
+	// difference.
 	require.Eventually(t, func() bool {
 		_, a, errA := get(bases[0] + "/api/v1/status/config")
 		_, b, errB := get(bases[1] + "/api/v1/status/config")
@@ -168,6 +170,6 @@ func TestNodesWithDifferentConfigurations(t *testing.T) {
 
 	write(0, fmt.Sprintf("global: {scrape_interval: 13s, query_log_file: %q}", filepath.Join(dir, "no", "such", "directory")))
 	require.NoError(t, nodes[0].cmd.Process.Signal(syscall.SIGHUP))
-	require.Eventually(t, told(map[string]string{"n0": own(0, first), "n1": second}), 60*time.Second, 50*time.Millisecond)
+	require.Eventually(t, allReport(map[string]string{"n0": ownHash(0, first), "n1": second}), 60*time.Second, 50*time.Millisecond)
 	require.Eventually(t, func() bool { return strings.Contains(nodes[0].log.String(), "part=query_engine") }, 60*time.Second, 50*time.Millisecond)
 }

@@ -23,9 +23,9 @@ func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) in
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	app.Flag("backup", "Name of the backup. Default: the newest backup of the source cluster.").StringVar(&r.Name)
 	until := app.Flag("until", "Skip samples after this time (RFC 3339).").String()
-	selector := clusterFlags(app)
+	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
-	base := nodeURL(app)
+	base := nodeURLFlag(app)
 	return runCommand(ctx, app, args, stdout, stderr, "restoring", func(ctx context.Context) (err error) {
 		if *until != "" {
 			if r.Until, err = time.Parse(time.RFC3339, *until); err != nil {

@@ -23,18 +23,21 @@ import (
 // devVersion is the version of a binary that was built without -ldflags.
 const devVersion = "0.1.0-dev"
 
-// Exit codes, as Prometheus has them.
+// Exit codes. They match those of Prometheus.
 const (
 	exitOK     = 0
 	exitFailed = 1
 	exitUsage  = 2
-	// exitAgain is for main alone: the program starts anew in its process.
-	exitAgain = -1
+	// exitRestart is not a real exit code. It makes main re-execute the program in the same
+	// process.
+	exitRestart = -1
 )
 
-// run is the whole program. It returns the exit code when ctx ends, a signal arrives or the node cannot go on.
+// run runs a subcommand or the server, and returns the exit code. The server runs until ctx is
+// canceled, a signal arrives or a fatal error occurs.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	version.Version = cmp.Or(version.Version, devVersion) // a release build sets it with -ldflags
+	// Release builds set the version with -ldflags.
+	version.Version = cmp.Or(version.Version, devVersion)
 	for _, c := range commands() {
 		if len(args) > 0 && args[0] == c.name {
 			return c.run(ctx, args[1:], stdout, stderr)
@@ -50,10 +53,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	opts.log.Writer = stderr
 	logger := promslog.New(&opts.log)
-	slog.SetDefault(logger) // net/http's HTTP/2 writes to the log package, which goes there now
+	// This also captures the log package, which net/http's HTTP/2 code writes to.
+	slog.SetDefault(logger)
 	klog.SetSlogLogger(logger.With("component", "k8s_client_runtime"))
 	warnings := slog.NewLogLogger(logger.Handler(), slog.LevelWarn).Writer()
-	rest.SetDefaultWarningHandler(rest.NewWarningWriter(warnings, rest.WarningWriterOptions{Deduplicate: true})) // each once, not with each request
+	// Log each warning from the Kubernetes API once, rather than for every request.
+	rest.SetDefaultWarningHandler(rest.NewWarningWriter(warnings, rest.WarningWriterOptions{Deduplicate: true}))
 	cfg := opts.server
 	cfg.Logger, cfg.ApplyRuntime = logger, opts.applyRuntime
 	if cfg.Features, err = server.ParseFeatures(opts.featureList, logger); err != nil {
@@ -73,9 +78,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	logger.Info("Starting Deucalion", "version", version.Info(), "build_context", version.BuildContext())
 	if err := serve(ctx, srv, logger); err != nil {
-		logger.Error("Deucalion ended", "err", err)
+		logger.Error("Deucalion is exiting because of an error", "err", err)
 		if errors.Is(err, fsm.ErrOtherLog) {
-			return exitAgain
+			return exitRestart
 		}
 		return exitFailed
 	}

@@ -20,7 +20,7 @@ import (
 	"go.opentelemetry.io/collector/pdata/ptrace/ptraceotlp"
 )
 
-// collector takes spans over OTLP.
+// collector is an OTLP endpoint that records spans.
 type collector struct {
 	mu    sync.Mutex // protects spans
 	spans []ptrace.Span
@@ -48,8 +48,8 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/x-protobuf")
 }
 
-// server are the spans of requests to a path.
-func (c *collector) server(path string) (found []ptrace.Span) {
+// serverSpans returns the spans of the HTTP requests to path.
+func (c *collector) serverSpans(path string) (found []ptrace.Span) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.spans {
@@ -60,7 +60,7 @@ func (c *collector) server(path string) (found []ptrace.Span) {
 	return found
 }
 
-// children are the spans below one.
+// children returns the direct children of a span.
 func (c *collector) children(of ptrace.Span) (found []ptrace.Span) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +72,8 @@ func (c *collector) children(of ptrace.Span) (found []ptrace.Span) {
 	return found
 }
 
-// Each request makes a span, in the trace of the client if it names one, and what the query engine does is below it.
+// Each request creates a span, which joins the client's trace if there is one. The spans of the
+// query engine are its children.
 func TestTracing(t *testing.T) {
 	spans := &collector{}
 	s := httptest.NewServer(spans)
@@ -83,7 +84,7 @@ func TestTracing(t *testing.T) {
 	base := launch(t, t.TempDir(), "--config.file="+file).ready(t)
 
 	const query, trace, parent = "/api/v1/query", "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
-	ask := func(path, traceparent string) {
+	request := func(path, traceparent string) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, base+path, nil)
 		require.NoError(t, err)
 		if traceparent != "" {
@@ -94,13 +95,14 @@ func TestTracing(t *testing.T) {
 		require.NoError(t, res.Body.Close())
 		require.Equal(t, 200, res.StatusCode)
 	}
-	ask(query+"?query=1", "")
-	ask("/api/v1/labels", "00-"+trace+"-"+parent+"-01")
-	ask("/api/v1/series?match[]=up", "00-"+trace+"-"+parent+"-00") // not sampled by who began the trace
+	request(query+"?query=1", "")
+	request("/api/v1/labels", "00-"+trace+"-"+parent+"-01")
+	// The client did not sample this trace.
+	request("/api/v1/series?match[]=up", "00-"+trace+"-"+parent+"-00")
 
 	await := func(path string) (span ptrace.Span) {
-		require.Eventually(t, func() bool { // the exporter sends every 5 s
-			found := spans.server(path)
+		require.Eventually(t, func() bool { // The exporter sends a batch every 5 seconds.
+			found := spans.serverSpans(path)
 			if len(found) > 0 {
 				span = found[0]
 			}
@@ -111,11 +113,11 @@ func TestTracing(t *testing.T) {
 	own := await(query)
 	require.Equal(t, "GET "+query, own.Name())
 	require.True(t, own.ParentSpanID().IsEmpty())
-	require.Eventually(t, func() bool { return len(spans.children(own)) > 0 }, 60*time.Second, 50*time.Millisecond, "of the engine")
+	require.Eventually(t, func() bool { return len(spans.children(own)) > 0 }, 60*time.Second, 50*time.Millisecond, "no spans from the query engine")
 	theirs := await("/api/v1/labels")
 	require.Equal(t, trace, theirs.TraceID().String())
 	require.Equal(t, parent, theirs.ParentSpanID().String())
-	ask("/api/v1/metadata", "")
+	request("/api/v1/metadata", "")
 	await("/api/v1/metadata")
-	require.Empty(t, spans.server("/api/v1/series"))
+	require.Empty(t, spans.serverSpans("/api/v1/series"))
 }

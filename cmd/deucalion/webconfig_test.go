@@ -35,7 +35,8 @@ import (
 	"github.com/deucaliondb/deucalion/api/adminpb"
 )
 
-// makeCertificate writes cert.pem and key.pem for loopback, and returns what to trust.
+// makeCertificate writes a self-signed certificate for 127.0.0.1 to cert.pem and key.pem, and
+// returns a pool that trusts it.
 func makeCertificate(t *testing.T, dir string) *x509.CertPool {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -56,7 +57,7 @@ func makeCertificate(t *testing.T, dir string) *x509.CertPool {
 	return pool
 }
 
-// webFile writes a web configuration file.
+// webFile writes a web configuration file and returns its path.
 func webFile(t *testing.T, dir, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, "web.yml")
@@ -76,7 +77,8 @@ func awaitListening(t *testing.T, p *process) (address string) {
 	return address
 }
 
-// TLS, a password, headers and HTTP/2 for everything on the port: HTTP, gRPC, and the graceful stop.
+// TLS, basic authentication, custom headers and HTTP/2 apply to both HTTP and gRPC, and the server
+// still shuts down gracefully.
 func TestWebConfig(t *testing.T) {
 	dir := t.TempDir()
 	trust := &tls.Config{RootCAs: makeCertificate(t, dir)}
@@ -92,7 +94,7 @@ basic_auth_users: {me: '`+string(hash)+`'}
 
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: trust, ForceAttemptHTTP2: true}, Timeout: 10 * time.Second}
 	defer client.CloseIdleConnections()
-	ask := func(password string) *http.Response {
+	request := func(password string) *http.Response {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+address+"/-/ready", nil)
 		require.NoError(t, err)
 		if password != "" {
@@ -103,15 +105,15 @@ basic_auth_users: {me: '`+string(hash)+`'}
 		require.NoError(t, res.Body.Close())
 		return res
 	}
-	require.Eventually(t, func() bool { return ask("secret").StatusCode == http.StatusOK }, 60*time.Second, 20*time.Millisecond)
-	good := ask("secret")
+	require.Eventually(t, func() bool { return request("secret").StatusCode == http.StatusOK }, 60*time.Second, 20*time.Millisecond)
+	good := request("secret")
 	require.Equal(t, 2, good.ProtoMajor)
 	require.Equal(t, "deny", good.Header.Get("X-Frame-Options"))
-	require.Equal(t, http.StatusUnauthorized, ask("").StatusCode)
-	require.Equal(t, http.StatusUnauthorized, ask("wrong").StatusCode)
+	require.Equal(t, http.StatusUnauthorized, request("").StatusCode)
+	require.Equal(t, http.StatusUnauthorized, request("wrong").StatusCode)
 	code, _, err := get("http://" + address + "/-/ready")
 	require.NoError(t, err)
-	require.Equal(t, http.StatusBadRequest, code, "no HTTP without TLS")
+	require.Equal(t, http.StatusBadRequest, code, "plain HTTP must be rejected")
 
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(credentials.NewTLS(trust.Clone())))
 	require.NoError(t, err)
@@ -131,7 +133,7 @@ basic_auth_users: {me: '`+string(hash)+`'}
 	require.NotContains(t, p.log.String(), "Aborted in-flight HTTP requests")
 }
 
-// Without TLS gRPC clients speak HTTP/2 from the first byte, to every address that is listened on.
+// Without TLS, gRPC clients use HTTP/2 with prior knowledge. That works on every listen address.
 func TestGRPCWithoutTLS(t *testing.T) {
 	p := launch(t, t.TempDir(), "--web.listen-address=127.0.0.1:0", "--web.listen-address=127.0.0.1:0", "--web.enable-admin-api")
 	p.ready(t)
@@ -151,7 +153,7 @@ func TestGRPCWithoutTLS(t *testing.T) {
 	}
 }
 
-func TestWebConfigRefused(t *testing.T) {
+func TestInvalidWebConfigIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	makeCertificate(t, dir)
 	for text, why := range map[string]string{

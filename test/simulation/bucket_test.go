@@ -44,11 +44,11 @@ func ago(d time.Duration) int64 { return simulationStart.Add(-d).UnixMilli() }
 // scenario starts a node that has uploaded and compacted five days of orders.
 func scenario(t *testing.T, play func(w *world, written []sample)) {
 	inWorld(t, 1, 0, func(w *world) {
-		w.storageFlags = storageFlags{cloud: newCloud(w.rng(5, 0))}
+		w.storageFlags = storageFlags{bucket: newFlakyBucket(w.rng(5, 0))}
 		w.config = "global: {external_labels: {cluster: sim}}"
-		w.beginWith(1)
-		defer w.end()
-		w.awaitWell()
+		w.startNodes(1)
+		defer w.stopAll()
+		w.awaitHealthy()
 		written := scraped(ago(5*day), ago(0))
 		w.push(orders, written)
 		w.awaitCatalog("two compacted windows", func(c catalog.Catalog) bool { return len(c.Blocks) == 2+11 && len(c.Retired) == 48 })
@@ -57,15 +57,16 @@ func scenario(t *testing.T, play func(w *world, written []sample)) {
 	})
 }
 
-// restart applies changed flags after a pause. The new leader lists the bucket at once.
+// restart restarts the cluster after a pause, which applies changed flags. The new leader lists the
+// bucket immediately.
 func (w *world) restart(pause time.Duration) {
-	w.switchOff(pause)
+	w.restartAfter(pause)
 	time.Sleep(time.Minute)
 }
 
 // dropLocal shortens the local retention, so that older samples must come from the bucket.
 func (w *world) dropLocal() {
-	w.keeps = 6 * time.Hour
+	w.retention = 6 * time.Hour
 	w.restart(0)
 	w.awaitCatalog("the cutoff", func(c catalog.Catalog) bool { return c.Cutoff > ago(day) })
 }
@@ -104,28 +105,28 @@ func (w *world) adopt(r ship.AdoptRequest) (plan *ship.AdoptPlan) {
 }
 
 func (w *world) setObject(id ulid.ULID, name, content string) {
-	require.NoError(w, access{cloud: w.cloud}.store(w.Context(), id.String()+"/"+name, []byte(content)))
+	require.NoError(w, bucketClient{flakyBucket: w.bucket}.store(w.Context(), id.String()+"/"+name, []byte(content)))
 }
 
 func (w *world) loseObject(id ulid.ULID, name string) {
-	require.NoError(w, w.cloud.Delete(w.Context(), id.String()+"/"+name))
-	w.cloud.note(id.String()+"/"+name, false)
+	require.NoError(w, w.bucket.Delete(w.Context(), id.String()+"/"+name))
+	w.bucket.recordPresence(id.String()+"/"+name, false)
 }
 
 func (w *world) isMarked(id ulid.ULID) bool {
-	mark, err := bucket.ReadMark(w.Context(), w.cloud.InMemBucket, id)
+	mark, err := bucket.ReadMark(w.Context(), w.bucket.InMemBucket, id)
 	require.NoError(w, err)
 	return mark != nil
 }
 
 func TestBucketRepairsFromLocalSamples(t *testing.T) {
 	scenario(t, func(w *world, written []sample) {
-		w.restart(replacedStays) // The inputs of the compactions are gone, so they cannot help.
+		w.restart(pastGracePeriod) // The inputs of the compactions are gone, so they cannot help.
 		blocks := w.catalog().Blocks
 		w.loseObject(blocks[0].ULID, "chunks/000001")
 		w.setObject(blocks[2].ULID, "index", "truncated")
 		w.loseObject(blocks[3].ULID, "meta.json")
-		flipped := []byte(string(w.cloud.Objects()[blocks[1].ULID.String()+"/chunks/000001"]))
+		flipped := []byte(string(w.bucket.Objects()[blocks[1].ULID.String()+"/chunks/000001"]))
 		flipped[len(flipped)/2] ^= 1
 		w.setObject(blocks[1].ULID, "chunks/000001", string(flipped))
 		w.must(func(ctx context.Context, p *process) error {
@@ -139,9 +140,9 @@ func TestBucketRepairsFromLocalSamples(t *testing.T) {
 		require.Zero(w, w.gauge("deucalion_ship_missing_blocks"))
 		w.dropLocal()
 		w.requireSamples(orders, written)
-		w.restart(replacedStays)
+		w.restart(pastGracePeriod)
 		for _, b := range blocks[:4] {
-			require.Empty(w, w.cloud.objectsOf(b.ULID))
+			require.Empty(w, w.bucket.objectsOf(b.ULID))
 		}
 		w.requireSamples(orders, written)
 	})
@@ -155,8 +156,8 @@ func TestBucketRepairsFromCompactionInputs(t *testing.T) {
 		for _, name := range []string{"meta.json", "index", "chunks/000001"} {
 			w.loseObject(blocks[1].ULID, name)
 		}
-		w.restart(replacedStays) // The inputs are due for deletion.
-		w.restart(replacedStays)
+		w.restart(pastGracePeriod) // The inputs are due for deletion.
+		w.restart(pastGracePeriod)
 		require.Zero(w, w.gauge("deucalion_ship_missing_blocks"))
 		w.requireSamples(orders, written)
 	})
@@ -165,13 +166,13 @@ func TestBucketRepairsFromCompactionInputs(t *testing.T) {
 func TestBucketLossAffectsOneBlock(t *testing.T) {
 	scenario(t, func(w *world, written []sample) {
 		w.dropLocal()
-		w.restart(replacedStays)
+		w.restart(pastGracePeriod)
 		lost := w.catalog().Blocks[0]
-		index := string(w.cloud.Objects()[lost.ULID.String()+"/index"])
+		index := string(w.bucket.Objects()[lost.ULID.String()+"/index"])
 		w.loseObject(lost.ULID, "index")
 		w.machines[0].stop()
 		require.NoError(w, os.RemoveAll(filepath.Join(w.machines[0].dir, "objstore-cache")))
-		w.restart(replacedStays)
+		w.restart(pastGracePeriod)
 		require.EqualValues(w, 1, w.gauge("deucalion_ship_missing_blocks"))
 		_, err := w.query(orders)
 		require.ErrorContains(w, err, lost.ULID.String())
@@ -201,11 +202,11 @@ func TestBucketExpiry(t *testing.T) {
 	scenario(t, func(w *world, written []sample) {
 		old := scraped(ago(40*day), ago(39*day))
 		foreign := w.sidecarUpload("a", refunds, old)
-		untouched := w.cloud.objectsOf(foreign)
+		untouched := w.bucket.objectsOf(foreign)
 		w.dropLocal()
 		oldest := w.catalog().Blocks[1]
 
-		w.bucketKeeps = 60 * time.Hour
+		w.bucketRetention = 60 * time.Hour
 		w.restart(0)
 		w.requireSamples(orders, scraped(ago(3*day), ago(0)))
 		w.requireSamples(refunds, nil)
@@ -213,23 +214,23 @@ func TestBucketExpiry(t *testing.T) {
 		require.EqualValues(w, 1, w.gauge("deucalion_ship_blocks_awaiting_adoption"))
 
 		// Raising the retention revokes the expiry, even after the grace period.
-		w.bucketKeeps = 100 * day
-		w.restart(replacedStays)
+		w.bucketRetention = 100 * day
+		w.restart(pastGracePeriod)
 		w.requireSamples(orders, written)
 		w.requireSamples(refunds, old)
 		require.False(w, w.isMarked(oldest.ULID))
 
-		w.bucketKeeps = 30 * day
+		w.bucketRetention = 30 * day
 		w.restart(0)
-		w.restart(replacedStays)
-		require.Equal(w, untouched, w.cloud.objectsOf(foreign))
+		w.restart(pastGracePeriod)
+		require.Equal(w, untouched, w.bucket.objectsOf(foreign))
 		plan := w.adopt(ship.AdoptRequest{})
 		require.Len(w, plan.Blocks, 1)
 		require.Equal(w, "expire", plan.Blocks[0].Effect)
 		w.restart(47 * time.Hour)
-		require.Len(w, w.cloud.objectsOf(foreign), len(untouched)+1, "only the mark is new")
+		require.Len(w, w.bucket.objectsOf(foreign), len(untouched)+1, "only the mark is new")
 		w.restart(2 * time.Hour)
-		require.Empty(w, w.cloud.objectsOf(foreign))
+		require.Empty(w, w.bucket.objectsOf(foreign))
 		require.Zero(w, w.gauge("deucalion_ship_blocks_awaiting_adoption"))
 		w.requireSamples(orders, written)
 	})
@@ -243,7 +244,7 @@ func TestBucketDeleteOfForeignSamples(t *testing.T) {
 		w.restart(0)
 		w.wipe(named(refunds))
 		time.Sleep(time.Minute)
-		w.restart(replacedStays)
+		w.restart(pastGracePeriod)
 		w.requireSamples(refunds, nil)
 		require.False(w, w.isMarked(first))
 		require.EqualValues(w, 2, w.gauge("deucalion_ship_blocks_awaiting_adoption"))
@@ -261,17 +262,17 @@ func TestBucketDeleteOfForeignSamples(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.True(w, w.isMarked(leftover.ULID))
 
-		w.end()
+		w.stopAll()
 		next := w.neighbor("replacement", w.storageFlags)
-		next.beginWith(1)
-		defer next.end()
+		next.startNodes(1)
+		defer next.stopAll()
 		next.restart(0)
 		got, err := next.query(refunds)
 		require.ErrorContains(w, err, "deletes of an earlier cluster")
 		require.Equal(w, since, got)
 		require.Len(w, next.adopt(ship.AdoptRequest{}).Deletes, 2)
-		next.restart(replacedStays)
-		require.Empty(w, w.cloud.objectsOf(leftover.ULID), "adoption finishes the clean-up of the lost cluster")
+		next.restart(pastGracePeriod)
+		require.Empty(w, w.bucket.objectsOf(leftover.ULID), "adoption completes the cleanup of the lost cluster")
 		next.requireSamples(refunds, since)
 		require.False(w, w.isMarked(first), "an inherited delete removes nothing")
 		next.adopt(ship.AdoptRequest{DiscardDeletes: true})
@@ -292,40 +293,40 @@ func TestBucketPartialUploads(t *testing.T) {
 		foreign := w.sidecarUpload("a", refunds, scraped(ago(40*day), ago(39*day)))
 		w.loseObject(foreign, "meta.json")
 		refused := "meta.json"
-		w.cloud.refuse.Store(&refused)
+		w.bucket.rejectSuffix.Store(&refused)
 		time.Sleep(time.Minute)
 		w.machines[0].stop()
 		time.Sleep(2 * time.Hour)
-		w.awaitWell()
+		w.awaitHealthy()
 		w.push(orders, scraped(ago(0), time.Now().UnixMilli()))
 		time.Sleep(2 * time.Minute)
 		intents := w.catalog().Uploading
 		require.Len(w, intents, 1, "retries resume the same upload")
-		require.Len(w, w.cloud.objectsOf(intents[0]), 2)
+		require.Len(w, w.bucket.objectsOf(intents[0]), 2)
 
 		w.machines[0].stop()
-		w.cloud.refuse.Store(nil)
-		w.restart(replacedStays)
-		require.Empty(w, w.cloud.objectsOf(intents[0]))
+		w.bucket.rejectSuffix.Store(nil)
+		w.restart(pastGracePeriod)
+		require.Empty(w, w.bucket.objectsOf(intents[0]))
 		require.Empty(w, w.catalog().Uploading)
-		require.Len(w, w.cloud.objectsOf(foreign), 2)
+		require.Len(w, w.bucket.objectsOf(foreign), 2)
 	})
 }
 
 // While a clone with the same labels runs, neither copy marks a block.
 func TestBucketFencesClone(t *testing.T) {
 	scenario(t, func(w *world, written []sample) {
-		w.end()
+		w.stopAll()
 		clone := w.clone(w.storageFlags)
-		defer clone.end()
+		defer clone.stopAll()
 		w.restart(0)
-		clone.awaitWell()
+		clone.awaitHealthy()
 		clone.wipe(everything)
 		before := w.catalog().Blocks
 		time.Sleep(time.Minute)
 		for range 4 { // Each start rewrites the owner record, as ten minutes of running do.
-			w.end()
-			clone.end()
+			w.stopAll()
+			clone.stopAll()
 			w.restart(20 * time.Minute)
 			clone.restart(0)
 		}
@@ -333,7 +334,7 @@ func TestBucketFencesClone(t *testing.T) {
 		require.EqualValues(w, 1, clone.gauge("deucalion_ship_fenced"))
 		require.Zero(w, w.gauge("deucalion_ship_foreign_changes_total"))
 		require.False(w, slices.ContainsFunc(before, func(b catalog.Block) bool { return w.isMarked(b.ULID) }))
-		clone.end()
+		clone.stopAll()
 		w.restart(0)
 		w.restart(time.Hour)
 		require.Zero(w, w.gauge("deucalion_ship_fenced"))
@@ -346,7 +347,7 @@ func TestBucketFencesClone(t *testing.T) {
 func TestBucketAfterRaisedRetention(t *testing.T) {
 	scenario(t, func(w *world, written []sample) {
 		w.dropLocal()
-		w.keeps = 30 * day
+		w.retention = 30 * day
 		w.restart(0)
 		w.awaitCatalog("a lower cutoff", func(c catalog.Catalog) bool { return c.Cutoff < ago(20*day) })
 		w.requireSamples(orders, written)
@@ -355,28 +356,30 @@ func TestBucketAfterRaisedRetention(t *testing.T) {
 		w.must(func(ctx context.Context, p *process) error { _, err := p.imports.ImportBlocks(ctx, dir); return err })
 		w.requireSamples(refunds, backfill)
 		w.dropLocal()
-		w.restart(replacedStays)
+		w.restart(pastGracePeriod)
 		w.requireSamples(refunds, backfill)
 		w.requireSamples(orders, written)
 	})
 }
 
-// A node with another bucket that leads first, and again later, must not get samples dropped.
-func TestBucketOfOneOddNode(t *testing.T) {
+// A node that is configured with a different bucket must not cause the loss of samples, even if it
+// is the first leader or becomes the leader later.
+func TestBucketMisconfiguredOnOneNode(t *testing.T) {
 	inWorld(t, 1, 0, func(w *world) {
-		w.storageFlags = storageFlags{cloud: newCloud(w.rng(5, 0)), keeps: 6 * time.Hour}
+		w.storageFlags = storageFlags{bucket: newFlakyBucket(w.rng(5, 0)), retention: 6 * time.Hour}
 		w.config = "global: {external_labels: {cluster: sim}}"
-		w.begin()
-		defer w.end()
-		w.awaitWell()
+		w.startCluster()
+		defer w.stopAll()
+		w.awaitHealthy()
 		time.Sleep(10 * time.Second)
-		// Its bucket has a record of the right name, as if it had led while the right one was empty.
+		// Its bucket has an owner record with the right name, as if the node had been the leader
+		// while the real bucket was empty.
 		odd, flags := w.machines[2], w.storageFlags
-		flags.cloud = newCloud(w.rng(5, 1))
+		flags.bucket = newFlakyBucket(w.rng(5, 1))
 		c := w.catalog()
-		record := strings.ReplaceAll(string(w.cloud.Objects()[c.Record]), c.RecordToken, "other")
-		require.NoError(w, access{cloud: flags.cloud}.store(w.Context(), c.Record, []byte(record)))
-		odd.odd = &flags
+		record := strings.ReplaceAll(string(w.bucket.Objects()[c.Record]), c.RecordToken, "other")
+		require.NoError(w, bucketClient{flakyBucket: flags.bucket}.store(w.Context(), c.Record, []byte(record)))
+		odd.flagOverride = &flags
 		w.restart(0)
 		lead := func(m *machine) {
 			w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, m.id) })
@@ -385,7 +388,7 @@ func TestBucketOfOneOddNode(t *testing.T) {
 		written := scraped(ago(day), ago(0))
 		w.push(orders, written)
 		time.Sleep(2 * time.Minute)
-		require.Len(w, flags.cloud.Objects(), 1)
+		require.Len(w, flags.bucket.Objects(), 1)
 		require.NotZero(w, odd.running.Load().metric("deucalion_ship_failures_total"))
 		w.requireSamples(orders, written)
 		lead(w.machines[0])
@@ -404,11 +407,11 @@ func TestBucketAfterRenaming(t *testing.T) {
 		w.restart(0)
 		w.requireSamples(orders, written)
 		w.requireSamples(refunds, nil)
-		w.end()
+		w.stopAll()
 
 		next := w.neighbor("replacement", w.storageFlags)
-		next.beginWith(1)
-		defer next.end()
+		next.startNodes(1)
+		defer next.stopAll()
 		next.restart(0)
 		next.requireSamples(orders, nil)
 		next.adopt(ship.AdoptRequest{Match: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "cluster", "sim")}})

@@ -10,8 +10,10 @@ import (
 	_ "unsafe" // for go:linkname
 )
 
-// The runtime lets simulated time pass when all goroutines wait, but not when one of them waits for a mutex (golang/go#77687):
-// its holder may be outside of the bubble. Here it never is, and the scrape manager holds locks while it waits for commits.
+// synctest advances the clock when all goroutines are blocked, but a goroutine that waits for a
+// mutex does not count as blocked, because the holder may be outside the bubble (golang/go#77687).
+// Here the holder is always inside, and the scrape manager holds locks while it waits for commits.
+// So init patches the runtime to treat mutex waits as idle.
 
 //go:linkname isIdleInSynctest runtime.isIdleInSynctest
 var isIdleInSynctest [44]bool

@@ -17,78 +17,89 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
-// fault breaks something. What it breaks is mended afterwards, and who is down is started.
+// fault is a kind of failure, chosen with a probability proportional to its weight. After each
+// fault, the failure is repaired and stopped nodes are restarted.
 type fault struct {
 	name   string
 	weight int
-	do     func(s *stroke)
+	do     func(s *injection)
 }
 
 var faults = []fault{
-	{"leader cut off", 12, func(s *stroke) { s.cut(append(both(s.leader, s.rest[0]), both(s.leader, s.rest[1])...)) }},
-	{"leader cut off from a follower", 6, func(s *stroke) { s.cut(both(s.leader, s.rest[0])) }},
-	{"leader is not heard", 6, func(s *stroke) { s.cut([]simnet.Flow{flow(s.leader, s.rest[0]), flow(s.leader, s.rest[1])}) }},
-	{"leader hears nothing", 6, func(s *stroke) { s.cut([]simnet.Flow{flow(s.rest[0], s.leader), flow(s.rest[1], s.leader)}) }},
-	{"follower cut off", 6, func(s *stroke) { s.cut(append(both(s.leader, s.rest[0]), both(s.rest[0], s.rest[1])...)) }},
-	{"random cuts", 8, func(s *stroke) { s.cut(s.flows()) }},
-	{"slow network", 6, (*stroke).slow},
-	{"transfers", 6, (*stroke).transfer},
-	{"stop", 6, func(s *stroke) { s.any().stop() }},
-	{"kill", 12, func(s *stroke) { s.any().kill(false) }},
-	{"kill behind a cut", 4, func(s *stroke) { s.cut(s.flows()); s.any().kill(false) }},
-	{"power loss", 6, func(s *stroke) { s.any().kill(true) }},
-	{"power loss of all", 3, func(s *stroke) { s.all(func(m *machine) { m.kill(true) }) }},
-	{"slow disk", 5, func(s *stroke) { s.any().lag.Store(int64(upTo(s.rng, 400*time.Millisecond))) }},
-	{"full disk", 3, func(s *stroke) { s.any().full.Store(true) }},
-	{"all disks full", 1, func(s *stroke) {
-		s.w.noRoom = append(s.w.noRoom, time.Now())
-		s.all(func(m *machine) { m.full.Store(true) })
+	{"leader partitioned", 12, func(s *injection) { s.cut(append(both(s.leader, s.followers[0]), both(s.leader, s.followers[1])...)) }},
+	{"leader partitioned from one follower", 6, func(s *injection) { s.cut(both(s.leader, s.followers[0])) }},
+	{"leader cannot send", 6, func(s *injection) {
+		s.cut([]simnet.Flow{flow(s.leader, s.followers[0]), flow(s.leader, s.followers[1])})
 	}},
-	{"clock jump", 4, func(s *stroke) { s.any().ahead.Store(int64(upTo(s.rng, 4*time.Minute) - 2*time.Minute)) }},
-	{"long absence", 1, func(s *stroke) {
-		s.w.awaitWell() // while an empty disk is filled, the cluster can spare no other node
-		s.any().kill(false)
-		s.hold = 4 * time.Minute
+	{"leader cannot receive", 6, func(s *injection) {
+		s.cut([]simnet.Flow{flow(s.followers[0], s.leader), flow(s.followers[1], s.leader)})
 	}},
-	{"lost disk", 2, (*stroke).wipe},
-	{"replaced machine", 2, (*stroke).replace},
-	{"query of death", 3, (*stroke).deadly},
+	{"follower partitioned", 6, func(s *injection) {
+		s.cut(append(both(s.leader, s.followers[0]), both(s.followers[0], s.followers[1])...))
+	}},
+	{"random partitions", 8, func(s *injection) { s.cut(s.randomFlows()) }},
+	{"slow network", 6, (*injection).slow},
+	{"transfers", 6, (*injection).transfer},
+	{"stop", 6, func(s *injection) { s.randomMachine().stop() }},
+	{"kill", 12, func(s *injection) { s.randomMachine().kill(false) }},
+	{"kill during a partition", 4, func(s *injection) { s.cut(s.randomFlows()); s.randomMachine().kill(false) }},
+	{"power loss", 6, func(s *injection) { s.randomMachine().kill(true) }},
+	{"power loss on all machines", 3, func(s *injection) { s.all(func(m *machine) { m.kill(true) }) }},
+	{"slow disk", 5, func(s *injection) { s.randomMachine().writeLatency.Store(int64(upTo(s.rng, 400*time.Millisecond))) }},
+	{"full disk", 3, func(s *injection) { s.randomMachine().diskFull.Store(true) }},
+	{"all disks full", 1, func(s *injection) {
+		s.w.allDisksFull = append(s.w.allDisksFull, time.Now())
+		s.all(func(m *machine) { m.diskFull.Store(true) })
+	}},
+	{"clock jump", 4, func(s *injection) {
+		s.randomMachine().clockSkew.Store(int64(upTo(s.rng, 4*time.Minute) - 2*time.Minute))
+	}},
+	{"long downtime", 1, func(s *injection) {
+		s.w.awaitHealthy() // While a node refills an empty disk, the cluster cannot lose another one.
+		s.randomMachine().kill(false)
+		s.duration = 4 * time.Minute
+	}},
+	{"lost disk", 2, (*injection).wipe},
+	{"replaced machine", 2, (*injection).replace},
+	{"query of death", 3, (*injection).queryOfDeath},
 }
 
-// outages leave nodes without a majority for minutes. They have lives of their own, see TestOutages: if the only node that went on by
-// itself loses its disk afterwards, say, its samples are gone.
+// outages leave nodes without quorum for minutes. They have separate runs (see TestOutages),
+// because in combination with other faults they legitimately lose data, for example if the only
+// node in island mode then loses its disk.
 var outages = []fault{
-	{"lost majority", 2, func(s *stroke) {
-		s.alone = true
+	{"quorum loss", 2, func(s *injection) {
+		s.quorumLost = true
 		s.leader.kill(false)
-		s.rest[0].kill(s.rng.IntN(2) == 0)
-		s.hold = 30*time.Second + upTo(s.rng, 4*time.Minute)
+		s.followers[0].kill(s.rng.IntN(2) == 0)
+		s.duration = 30*time.Second + upTo(s.rng, 4*time.Minute)
 	}},
-	{"all isolated", 2, func(s *stroke) {
-		s.alone = true
-		s.cut(append(append(both(s.leader, s.rest[0]), both(s.leader, s.rest[1])...), both(s.rest[0], s.rest[1])...))
-		s.hold = 30*time.Second + upTo(s.rng, 4*time.Minute)
+	{"all isolated", 2, func(s *injection) {
+		s.quorumLost = true
+		s.cut(append(append(both(s.leader, s.followers[0]), both(s.leader, s.followers[1])...), both(s.followers[0], s.followers[1])...))
+		s.duration = 30*time.Second + upTo(s.rng, 4*time.Minute)
 	}},
-	{"follower cut off for long", 2, func(s *stroke) {
-		s.alone = true // it may be one of two voters
-		s.cut(append(both(s.leader, s.rest[0]), both(s.rest[0], s.rest[1])...))
-		s.hold = 30*time.Second + upTo(s.rng, 4*time.Minute)
+	{"follower partitioned for minutes", 2, func(s *injection) {
+		s.quorumLost = true // The follower may be one of only two voters.
+		s.cut(append(both(s.leader, s.followers[0]), both(s.followers[0], s.followers[1])...))
+		s.duration = 30*time.Second + upTo(s.rng, 4*time.Minute)
 	}},
 }
 
-// stroke is one fault of a life.
-type stroke struct {
-	w      *world
-	rng    *rand.Rand
-	leader *machine // as far as one is known
-	rest   []*machine
-	hold   time.Duration // until it is over
-	alone  bool          // some nodes are without a majority
+// injection is the state of one injected fault.
+type injection struct {
+	w          *world
+	rng        *rand.Rand
+	leader     *machine // a random machine if there is no leader
+	followers  []*machine
+	duration   time.Duration // how long the fault lasts
+	quorumLost bool          // whether some nodes have no quorum
 }
 
-// strike does the i-th fault of the life, and lets the nodes come to terms, mostly.
-func (w *world) strike(i int) {
-	s := &stroke{w: w, rng: w.rng(0, i)}
+// injectFault injects fault number i of the run, repairs it, and then pauses. The pause is usually,
+// but not always, long enough for the cluster to recover.
+func (w *world) injectFault(i int) {
+	s := &injection{w: w, rng: w.rng(0, i)}
 	faults := faults
 	if os.Getenv(envOutages) != "" {
 		faults = outages
@@ -102,42 +113,43 @@ func (w *world) strike(i int) {
 	for ; dice >= faults[at].weight; at++ {
 		dice -= faults[at].weight
 	}
-	s.hold = 300*time.Millisecond + upTo(s.rng, 8*time.Second)
+	s.duration = 300*time.Millisecond + upTo(s.rng, 8*time.Second)
 	rest := upTo(s.rng, time.Second)
 	if s.rng.IntN(3) > 0 {
 		rest = upTo(s.rng, 28*time.Second)
 	}
-	s.roles()
+	s.findLeader()
 	w.Logf("%s%s%d %s, leader %s", time.Now().Format(time.TimeOnly), faultMark, i, faults[at].name, s.leader.id)
 	begin := time.Now()
 	faults[at].do(s)
-	time.Sleep(s.hold)
-	if s.alone {
-		w.alone = append(w.alone, begin, time.Now())
+	time.Sleep(s.duration)
+	if s.quorumLost {
+		w.quorumLosses = append(w.quorumLosses, begin, time.Now())
 	}
-	w.mend()
+	w.repair()
 	time.Sleep(rest)
-	w.revive()
+	w.restartStopped()
 }
 
-// mend ends all that is broken but for processes.
-func (w *world) mend() {
+// repair removes all network, disk and clock faults, and restarts stopped nodes.
+func (w *world) repair() {
 	w.net.Cut(false)
 	w.net.Slow(nil)
 	for _, m := range w.machines {
-		m.lag.Store(0)
-		m.full.Store(false)
-		m.ahead.Store(0)
+		m.writeLatency.Store(0)
+		m.diskFull.Store(false)
+		m.clockSkew.Store(0)
 	}
-	w.revive()
+	w.restartStopped()
 }
 
-// revive starts who is down, and who wants to be started anew, as a supervisor does.
-func (w *world) revive() {
+// restartStopped acts as a process supervisor. It starts the nodes that are down, and restarts
+// those that have reported a fatal error.
+func (w *world) restartStopped() {
 	for _, m := range w.machines {
-		if err := m.takeFatal(); err != nil {
-			if !w.fatalIsKnown(err) {
-				w.Errorf("fatal on %s: %v", m.id, err)
+		if err := m.fatalError(); err != nil {
+			if !w.isExpectedFatal(err) {
+				w.Errorf("fatal error on %s: %v", m.id, err)
 			}
 			m.kill(false)
 		}
@@ -147,7 +159,7 @@ func (w *world) revive() {
 	}
 }
 
-func (s *stroke) roles() {
+func (s *injection) findLeader() {
 	at := s.rng.IntN(len(s.w.machines))
 	for i, m := range s.w.machines {
 		if p := m.running.Load(); p != nil && p.cluster.IsLeader() {
@@ -156,22 +168,22 @@ func (s *stroke) roles() {
 	}
 	for i, m := range s.w.machines {
 		if i != at {
-			s.rest = append(s.rest, m)
+			s.followers = append(s.followers, m)
 		}
 	}
-	s.rng.Shuffle(len(s.rest), func(i, j int) { s.rest[i], s.rest[j] = s.rest[j], s.rest[i] })
+	s.rng.Shuffle(len(s.followers), func(i, j int) { s.followers[i], s.followers[j] = s.followers[j], s.followers[i] })
 	s.leader = s.w.machines[at]
 }
 
-// any is each machine as often as another.
-func (s *stroke) any() *machine {
+// randomMachine returns each of the three machines with equal probability.
+func (s *injection) randomMachine() *machine {
 	if s.rng.IntN(3) == 0 {
 		return s.leader
 	}
-	return s.rest[0]
+	return s.followers[0]
 }
 
-func (s *stroke) all(f func(*machine)) {
+func (s *injection) all(f func(*machine)) {
 	for _, m := range s.w.machines {
 		f(m)
 	}
@@ -181,10 +193,10 @@ func flow(a, b *machine) simnet.Flow { return simnet.Flow{From: a.id, To: b.id} 
 
 func both(a, b *machine) []simnet.Flow { return []simnet.Flow{flow(a, b), flow(b, a)} }
 
-// cut makes some cuts; every third time connections break rather than hang.
-func (s *stroke) cut(flows []simnet.Flow) { s.w.net.Cut(s.rng.IntN(3) == 0, flows...) }
+// cut blocks the given flows. In one of three cases, connections are reset instead of hanging.
+func (s *injection) cut(flows []simnet.Flow) { s.w.net.Cut(s.rng.IntN(3) == 0, flows...) }
 
-func (s *stroke) flows() (out []simnet.Flow) {
+func (s *injection) randomFlows() (out []simnet.Flow) {
 	for _, a := range s.w.machines {
 		for _, b := range s.w.machines {
 			if a != b && s.rng.IntN(5) < 2 {
@@ -195,21 +207,22 @@ func (s *stroke) flows() (out []simnet.Flow) {
 	return out
 }
 
-// slow delays some directions; a packet that is lost and sent again comes late, too.
-func (s *stroke) slow() {
+// slow adds latency to random flows. That also models packet loss, because a retransmitted packet
+// arrives late.
+func (s *injection) slow() {
 	delays := map[simnet.Flow]time.Duration{}
-	for _, f := range s.flows() {
+	for _, f := range s.randomFlows() {
 		delays[f] = time.Millisecond + upTo(s.rng, 250*time.Millisecond)
 	}
 	s.w.net.Slow(delays)
 }
 
-// transfer hands the leadership on and on, half of the time while connections are cut.
-func (s *stroke) transfer() {
+// transfer transfers leadership repeatedly. In half of the cases it also partitions the network.
+func (s *injection) transfer() {
 	cuts := s.rng.IntN(2) == 0
-	for start := time.Now(); time.Since(start) < s.hold; {
+	for start := time.Now(); time.Since(start) < s.duration; {
 		if cuts && s.rng.IntN(3) == 0 {
-			s.cut(s.flows())
+			s.cut(s.randomFlows())
 		}
 		for _, m := range s.w.machines {
 			_ = m.use(func(p *process) error {
@@ -223,28 +236,30 @@ func (s *stroke) transfer() {
 		}
 		sleepUpTo(s.rng, 500*time.Millisecond)
 	}
-	s.hold = 0
+	s.duration = 0
 }
 
-// wipe takes the disk of a node, which comes back with its name on an empty one. Two others must have all.
-func (s *stroke) wipe() {
-	s.w.mend()
-	s.w.awaitWell()
-	m := s.any()
+// wipe replaces the disk of a node with an empty one, and keeps the node ID. It first waits until
+// the other two nodes have all data.
+func (s *injection) wipe() {
+	s.w.repair()
+	s.w.awaitHealthy()
+	m := s.randomMachine()
 	m.kill(false)
-	s.w.empty(m)
+	s.w.giveEmptyDisk(m)
 }
 
-// replace puts a new node on the machine of another one, which is removed from the cluster.
-func (s *stroke) replace() {
-	s.w.mend()
-	s.w.awaitWell()
-	m := s.any()
+// replace starts a node with a new ID on one machine, and removes the old node from the cluster.
+func (s *injection) replace() {
+	s.w.repair()
+	s.w.awaitHealthy()
+	m := s.randomMachine()
 	old := m.id
 	m.kill(false)
-	s.w.born++
-	m.id, m.expect = fmt.Sprintf("n%d", s.w.born), 1 // lives go on, for the readers know them by their number
-	s.w.empty(m)
+	s.w.nodeCount++
+	// M.starts keeps counting, because readers use it to detect restarts.
+	m.id, m.bootstrapExpect = fmt.Sprintf("n%d", s.w.nodeCount), 1
+	s.w.giveEmptyDisk(m)
 	for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		err := s.w.machines[s.rng.IntN(len(s.w.machines))].use(func(p *process) error {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -255,16 +270,17 @@ func (s *stroke) replace() {
 		if err == nil {
 			return
 		}
-		if time.Since(start) > wellAfter {
-			s.w.Fatalf("%s cannot be removed: %v", old, err)
+		if time.Since(start) > recoveryTimeout {
+			s.w.Fatalf("failed to remove %s: %v", old, err)
 		}
 	}
 }
 
-// deadly brings a query that ends each node which takes it to one after the other, as a balancer does. The third must know better.
-func (s *stroke) deadly() {
-	s.w.mend()
-	s.w.awaitWell()
+// queryOfDeath sends a query to each node in turn, as a load balancer would, and kills every node
+// that accepts it. After two crashes, the third node must have quarantined the query.
+func (s *injection) queryOfDeath() {
+	s.w.repair()
+	s.w.awaitHealthy()
 	query, dead := fmt.Sprintf("deadly %s", time.Now()), 0
 	for _, m := range s.w.machines {
 		err := m.use(func(p *process) error {
@@ -277,13 +293,13 @@ func (s *stroke) deadly() {
 		}
 	}
 	if dead != 2 {
-		s.w.Errorf("a query has ended %d nodes", dead)
+		s.w.Errorf("the query crashed %d nodes, want 2", dead)
 	}
 }
 
-// empty gives a machine that is down another disk.
-func (w *world) empty(m *machine) {
-	m.dir = filepath.Join(w.dir, fmt.Sprintf("%s-%d", m.id, m.lives+1))
+// giveEmptyDisk assigns an empty data directory to a machine that is down.
+func (w *world) giveEmptyDisk(m *machine) {
+	m.dir = filepath.Join(w.dir, fmt.Sprintf("%s-%d", m.id, m.starts+1))
 	for _, err := range []error{os.RemoveAll(m.dir), os.Mkdir(m.dir, 0o755)} {
 		if err != nil {
 			w.Fatal(err)

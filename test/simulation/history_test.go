@@ -20,115 +20,122 @@ import (
 
 const (
 	historyRounds = 7
-	// longer is how many lives of other tests take the time of one here.
-	longer = 4
-	// historyKeeps is how long the nodes keep samples that are in the object storage.
-	historyKeeps = 6 * time.Hour
-	// behind is how far the object storage may be behind what is written. The nodes keep what it lacks for a day longer.
-	behind = 20 * time.Hour
-	// replacedStays is how long the object storage keeps what was replaced.
-	replacedStays = 49 * time.Hour
+	// longRunCost is the number of ordinary runs that take as long as one run with long-term
+	// storage.
+	longRunCost = 4
+	// localRetention is how long the nodes keep samples that have been uploaded.
+	localRetention = 6 * time.Hour
+	// maxUploadLag is how far uploads may lag behind writes. The nodes keep samples that are not
+	// uploaded for one more day.
+	maxUploadLag = 20 * time.Hour
+	// pastGracePeriod is slightly longer than the time for which the bucket keeps replaced blocks.
+	pastGracePeriod = 49 * time.Hour
 	// scrapeEvery is the time between two samples of a series.
 	scrapeEvery = 5 * time.Minute
-	// takenWithin is how long a write may take while faults come one after another.
-	takenWithin = 15 * time.Minute
-	// paceWithin is how long the object storage may take to catch up: some requests to it hang for minutes.
-	paceWithin = 3 * time.Hour
+	// commitTimeout bounds the retries of a write during consecutive faults.
+	commitTimeout = 15 * time.Minute
+	// uploadTimeout bounds the wait for uploads to catch up. It is long because some requests to
+	// the bucket hang for minutes.
+	uploadTimeout = 3 * time.Hour
 )
 
-// TestHistory lets days pass in which the nodes keep hours. The rest is in an object storage that misbehaves as much as they do.
+// TestHistory simulates several days with a local retention of a few hours. Older samples are in an
+// object storage that fails as often as the nodes do.
 func TestHistory(t *testing.T) {
-	for seed := range seedsOfLongLives(t, longer) {
-		inWorld(t, seed, historyRounds, (*world).liveLong)
+	for seed := range seedsForLongRuns(t, longRunCost) {
+		inWorld(t, seed, historyRounds, (*world).runHistory)
 	}
 }
 
-// liveLong is some rounds of faults while the samples of the last hours come in, with a night between two of them. Each night all machines are off.
-func (w *world) liveLong() {
-	w.cloud = newCloud(w.rng(5, 0))
-	w.keeps = historyKeeps
+// runHistory runs several rounds, in each of which the samples of the past hours are written while
+// faults are injected. Between two rounds, all machines are off for a night.
+func (w *world) runHistory() {
+	w.bucket = newFlakyBucket(w.rng(5, 0))
+	w.retention = localRetention
 	w.config = "global: {external_labels: {cluster: sim}}"
-	w.begin()
-	defer w.end()
-	w.awaitWell()
+	w.startCluster()
+	defer w.stopAll()
+	w.awaitHealthy()
 	start := time.Now().Add(-12 * time.Hour).UnixMilli()
-	s := &scribe{w: w, chronicle: chronicle{series: map[string]*annals{}}, rng: w.rng(6, 0), from: start, to: start}
+	s := &historyLoad{w: w, model: model{series: map[string]*seriesModel{}}, rng: w.rng(6, 0), from: start, to: start}
 	ctx, cancel := context.WithCancel(w.Context())
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer cancel()
 	for i, m := range w.machines {
-		readers.Go(func() { s.read(ctx, m, w.rng(7, i)) })
+		readers.Go(func() { s.queryLoop(ctx, m, w.rng(7, i)) })
 	}
 	for round := range historyRounds {
 		rng := w.rng(8, round)
-		w.cloud.draw(rng)
-		w.Logf("%s round %d, object storage: %+v", time.Now().Format(time.DateTime), round, *w.cloud.mood.Load())
+		w.bucket.randomizeFaults(rng)
+		w.Logf("%s round %d, object storage: %+v", time.Now().Format(time.DateTime), round, *w.bucket.rates.Load())
 		var writer sync.WaitGroup
 		writer.Go(func() { s.write(time.Now().Add(-time.Minute).UnixMilli()) })
 		for i := range 3 {
-			w.strike(10*round + i)
+			w.injectFault(10*round + i)
 		}
 		calm := round%3 == 2 || round == historyRounds-1
-		if calm || w.cloud.mood.Load().fail == 1 { // else the writer would wait for ever
-			w.cloud.mood.Store(&mood{})
+		if calm || w.bucket.rates.Load().fail == 1 { // Otherwise the writer would never finish.
+			w.bucket.rates.Store(&faultRates{})
 		}
 		writer.Wait()
 		if w.Failed() {
 			return
 		}
 		if calm {
-			s.settle()
+			s.checkConverged()
 		}
 		s.night(rng, round == historyRounds-1)
 	}
-	for range 3 { // for the fence, for a block whose mark was lost, and for the grace period
-		w.awaitWell()
+	// One restart each for the fence, for a block whose mark was lost, and for the grace period.
+	for range 3 {
+		w.awaitHealthy()
 		time.Sleep(time.Minute)
-		w.switchOff(replacedStays)
+		w.restartAfter(pastGracePeriod)
 	}
-	s.onlyListed()
-	w.Logf("%d answers, %d errors", s.answers.Load(), s.errors.Load())
+	s.checkNoOrphans()
+	w.Logf("%d query results checked, %d query errors", s.results.Load(), s.errors.Load())
 }
 
-// night ends all machines at once. Now and then, and in the last night, their disks go back to an earlier one.
-func (s *scribe) night(rng *rand.Rand, last bool) {
+// night kills all machines and restarts them hours later. Sometimes, and always in the last night,
+// it rolls their disks back to an earlier night.
+func (s *historyLoad) night(rng *rand.Rand, last bool) {
 	for _, m := range s.w.machines {
 		m.kill(rng.IntN(2) == 0)
 	}
 	long := 4*time.Hour + upTo(rng, 14*time.Hour)
-	if !s.saved.IsZero() && (last || rng.IntN(4) == 0) {
-		s.quiet.Store(true)
-		s.w.cloud.mood.Store(&mood{})
-		s.putBack()
+	if !s.savedAt.IsZero() && (last || rng.IntN(4) == 0) {
+		s.pauseQueries.Store(true)
+		s.w.bucket.rates.Store(&faultRates{})
+		s.restoreDisks()
 		time.Sleep(long)
-		objects := s.w.cloud.Objects()
+		objects := s.w.bucket.Objects()
 		for name := range objects {
 			if dir, _, _ := strings.Cut(name, "/"); objects[dir+"/meta.json"] == nil {
 				s.forgotten = append(s.forgotten, name)
 			}
 		}
-		s.recall()
-		s.quiet.Store(false)
+		s.recoverFromBucket()
+		s.pauseQueries.Store(false)
 		return
 	}
-	if s.saved.IsZero() {
-		s.save()
+	if s.savedAt.IsZero() {
+		s.saveDisks()
 	}
 	time.Sleep(long)
-	s.w.revive()
+	s.w.restartStopped()
 }
 
-// save keeps the disks of all machines, which are down.
-func (s *scribe) save() {
-	s.saved, s.nodes = time.Now(), nil
+// saveDisks copies the data directories of all machines, which must be down.
+func (s *historyLoad) saveDisks() {
+	s.savedAt, s.savedIDs = time.Now(), nil
 	for i, m := range s.w.machines {
-		s.nodes = append(s.nodes, m.id)
+		s.savedIDs = append(s.savedIDs, m.id)
 		s.w.copyDir(s.savedDir(i), m.dir)
 	}
 }
 
-func (s *scribe) savedDir(i int) string { return filepath.Join(s.w.dir, fmt.Sprint("saved-", i)) }
+func (s *historyLoad) savedDir(i int) string { return filepath.Join(s.w.dir, fmt.Sprint("saved-", i)) }
 
 func (w *world) copyDir(to, from string) {
 	if err := errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(from))); err != nil {
@@ -136,33 +143,34 @@ func (w *world) copyDir(to, from string) {
 	}
 }
 
-// putBack has all machines, which are down, go on from what was saved.
-func (s *scribe) putBack() {
-	s.w.Logf("%s the disks go back to %s", time.Now().Format(time.DateTime), s.saved.Format(time.DateTime))
-	s.w.back = true
+// restoreDisks rolls all machines back to the copies from saveDisks. The machines must be down.
+func (s *historyLoad) restoreDisks() {
+	s.w.Logf("%s rolling the disks back to %s", time.Now().Format(time.DateTime), s.savedAt.Format(time.DateTime))
+	s.w.rollbacks = true
 	for i, m := range s.w.machines {
-		m.id = s.nodes[i]
+		m.id = s.savedIDs[i]
 		s.w.copyDir(m.dir, s.savedDir(i))
 	}
 }
 
-// recall has them take back from the object storage what they have lost.
-func (s *scribe) recall() {
-	s.w.revive()
-	s.w.awaitWell()
+// recoverFromBucket restarts the machines after a rollback, and checks that they recover the lost
+// samples from the bucket.
+func (s *historyLoad) recoverFromBucket() {
+	s.w.restartStopped()
+	s.w.awaitHealthy()
 	time.Sleep(time.Minute)
-	s.w.within(wellAfter, func() error {
+	s.w.within(recoveryTimeout, func() error {
 		return s.w.machines[0].use(func(p *process) error {
 			got, err := samplesOf(context.Background(), p.longTerm.Queryable, s.from, s.to, everything)
 			if err != nil {
 				return err
 			}
 			index, _ := p.fsm.Applied()
-			if wrong := s.chronicle.putBack(got, index, s.saved, s.settled, s.shipped); wrong != "" {
-				s.w.Errorf("after the disks went back: %s", wrong)
+			if wrong := s.model.rollBack(got, index, s.savedAt, s.convergedAt, s.uploadedUntil); wrong != "" {
+				s.w.Errorf("after the disk rollback: %s", wrong)
 			}
 			return nil
 		})
 	})
-	s.saved = time.Time{}
+	s.savedAt = time.Time{}
 }

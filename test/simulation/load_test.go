@@ -27,31 +27,35 @@ import (
 
 const (
 	clientTimeout = 3 * time.Second
-	writeAttempts = 40  // before a write's outcome is left unknown
-	registerOps   = 150 // writes to a series before its writer takes the next: the cost of judging them grows
-	writerPause   = 2 * time.Second
-	readerPause   = 700 * time.Millisecond
+	writeAttempts = 40 // attempts before the outcome of a write counts as unknown
+	// registerOps is the number of writes after which a writer switches to a new series, because
+	// the cost of the linearizability check grows with the length of the history.
+	registerOps = 150
+	writerPause = 2 * time.Second
+	readerPause = 700 * time.Millisecond
 )
 
-var errDamage = errors.New("series does not count 1, 2, 3")
+var errCorrupt = errors.New("series is not the sequence 1, 2, 3, ...")
 
 type sample struct {
 	t int64
 	v float64
 }
 
-// register is a series that one writer appends the values 1, 2, 3 ... to, each a millisecond after the last; its state is the
-// number of its samples. That makes it a register whose every read tells of all writes before it.
+// register is a series to which a single writer appends the values 1, 2, 3 and so on, one
+// millisecond apart. Its state is the number of samples, so each read shows which writes have taken
+// effect.
 type register struct {
 	number      int
-	base        int64 // time of the value 0
+	base        int64 // value v has the timestamp base+v
 	sent, acked atomic.Int64
-	deleting    atomic.Bool // in the end, of some
-	deleted     atomic.Bool // acknowledged
+	// Whether a delete was sent; some registers are deleted after their last write.
+	deleting atomic.Bool
+	deleted  atomic.Bool // whether the delete was acknowledged
 
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // protects the fields below
 	ops     []linear.Operation
-	unknown *linear.Operation // the last write, when its outcome is not known; no more writes follow
+	unknown *linear.Operation // the last write, if its outcome is unknown; no writes follow it
 }
 
 func (r *register) labels() labels.Labels {
@@ -71,17 +75,18 @@ func (r *register) add(op linear.Operation) {
 	r.ops = append(r.ops, op)
 }
 
-// count returns how many samples a series has, if they are what was written.
+// count returns the number of samples in row, or an error if they are not the sequence that was
+// written.
 func (r *register) count(row []sample) (int64, error) {
 	for i, s := range row {
 		if s.t != r.base+int64(i+1) || s.v != float64(i+1) {
-			return 0, fmt.Errorf("%w: sample %d is %v at %d", errDamage, i+1, s.v, s.t-r.base)
+			return 0, fmt.Errorf("%w: sample %d is %v at %d", errCorrupt, i+1, s.v, s.t-r.base)
 		}
 	}
 	return int64(len(row)), nil
 }
 
-// load is writers and readers on all machines.
+// load is a workload of concurrent register writers and readers on all machines.
 type load struct {
 	w     *world
 	begin time.Time
@@ -91,9 +96,9 @@ type load struct {
 
 	reads, localReads, writes, unknown, deletes atomic.Int64
 
-	mu        sync.Mutex // protects the following
+	mu        sync.Mutex // protects the fields below
 	registers []*register
-	current   []*register // of each writer
+	current   []*register // by writer
 }
 
 func startLoad(w *world, writers, readers int) *load {
@@ -109,7 +114,7 @@ func startLoad(w *world, writers, readers int) *load {
 	return l
 }
 
-// finish lets every write come to its end.
+// finish stops the workload and waits for in-flight operations.
 func (l *load) finish() {
 	l.stop()
 	l.wait.Wait()
@@ -117,7 +122,7 @@ func (l *load) finish() {
 
 func (l *load) now() int64 { return time.Since(l.begin).Nanoseconds() }
 
-// next gives a writer a new series.
+// next assigns a new register to a writer.
 func (l *load) next(writer int) *register {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,8 +132,8 @@ func (l *load) next(writer int) *register {
 	return r
 }
 
-// some returns a series that is being written, or was lately.
-func (l *load) some(rng *rand.Rand) *register {
+// randomRegister returns the current register of a random writer.
+func (l *load) randomRegister(rng *rand.Rand) *register {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.current[rng.IntN(len(l.current))]
@@ -163,7 +168,8 @@ func (l *load) writer(client int, rng *rand.Rand) {
 	}
 }
 
-// try repeats something that may be repeated, on any machine, until it is acknowledged.
+// try retries the idempotent operation f on random machines, and reports whether it succeeded
+// within writeAttempts attempts.
 func (l *load) try(rng *rand.Rand, f func(ctx context.Context, p *process) error) bool {
 	for range writeAttempts {
 		err := l.w.machines[rng.IntN(len(l.w.machines))].use(func(p *process) error {
@@ -179,7 +185,7 @@ func (l *load) try(rng *rand.Rand, f func(ctx context.Context, p *process) error
 	return false
 }
 
-// remove deletes a series that nobody writes to any more.
+// remove deletes a register that is no longer written to.
 func (l *load) remove(r *register, rng *rand.Rand) {
 	r.deleting.Store(true)
 	e := entry.EncodeDelete(entry.Delete{
@@ -196,29 +202,29 @@ func (l *load) remove(r *register, rng *rand.Rand) {
 
 func (l *load) reader(client int, m *machine, rng *rand.Rand) {
 	seen := map[*register]int64{}
-	life := 0
+	incarnation := 0
 	for l.ctx.Err() == nil {
-		r := l.some(rng)
+		r := l.randomRegister(rng)
 		acked := r.acked.Load()
 		op := linear.Operation{Client: client, Call: l.now()}
 		got, _, err := m.read(r, true)
 		op.Return, op.Read = l.now(), got
 		switch {
 		case r.deleting.Load():
-		case errors.Is(err, errDamage):
+		case errors.Is(err, errCorrupt):
 			l.w.Errorf("linearizable read of %s on %s: %v", r.labels(), m.id, err)
 		case err == nil && (got < acked || got > r.sent.Load()):
-			l.w.Errorf("linearizable read of %s on %s has %d samples; %d were acknowledged before it began, %d sent when it ended",
+			l.w.Errorf("linearizable read of %s on %s has %d samples, but %d were acknowledged before the read and %d were sent by its end",
 				r.labels(), m.id, got, acked, r.sent.Load())
 		case err == nil:
 			l.reads.Add(1)
 			r.add(op)
 		}
-		// A node's own state only ever grows, whoever leads.
+		// Local reads on one process are monotonic, even across leader changes.
 		got, now, err := m.read(r, false)
-		if now != life {
+		if now != incarnation {
 			clear(seen)
-			life = now
+			incarnation = now
 		}
 		if err == nil && !r.deleting.Load() {
 			if got < seen[r] {
@@ -231,8 +237,9 @@ func (l *load) reader(client int, m *machine, rng *rand.Rand) {
 	}
 }
 
-// judge settles the unknown outcomes by what is there in the end, and checks each series' history.
-func (l *load) judge(final map[string][]sample) {
+// check resolves the writes with an unknown outcome from the final data, and checks that the
+// history of each register is linearizable.
+func (l *load) check(final map[string][]sample) {
 	known := map[string]bool{}
 	ops := 0
 	var histories [][]linear.Operation
@@ -245,7 +252,7 @@ func (l *load) judge(final map[string][]sample) {
 		case err != nil:
 			l.w.Errorf("%s: %v", key, err)
 		case gone && got > 0:
-			l.w.Errorf("%s has %d samples, and was deleted", key, got)
+			l.w.Errorf("%s has %d samples although it was deleted", key, got)
 		case r.deleting.Load() && got == 0:
 			gone = true
 		case !gone && (got < r.acked.Load() || got > r.sent.Load()):
@@ -273,7 +280,7 @@ func (l *load) judge(final map[string][]sample) {
 			l.w.Errorf("series that was never sent: %s", key)
 		}
 	}
-	l.w.Logf("%d writes, %d of them unknown, %d linearizable and %d local reads, %d series, %d of them deleted, %d operations judged",
+	l.w.Logf("%d writes, %d of them with unknown outcome, %d linearizable and %d local reads, %d series, %d of them deleted, %d operations checked",
 		l.writes.Load(), l.unknown.Load(), l.reads.Load(), l.localReads.Load(), len(l.registers), l.deletes.Load(), ops)
 	for what, n := range map[string]int64{"reads": l.reads.Load(), "acknowledged writes": l.writes.Load() - l.unknown.Load()} {
 		if n == 0 {
@@ -290,15 +297,15 @@ func (p *process) append(ctx context.Context, r *register, v int64) error {
 	b.Add(own.Sample{T: r.base + v, V: float64(v)})
 	out, err := b.Commit(ctx, p.cluster)
 	if err == nil && len(out.Refused) > 0 {
-		p.m.w.Errorf("sample %d of %s refused on %s: %v", v, r.labels(), p.m.id, out.Refused)
+		p.m.w.Errorf("sample %d of %s was rejected on %s: %v", v, r.labels(), p.m.id, out.Refused)
 	}
 	return err
 }
 
-// read returns how many samples r has, and in which life of the node.
-func (m *machine) read(r *register, linearizable bool) (have int64, life int, err error) {
+// read returns the number of samples in r, and the incarnation of the process that served the read.
+func (m *machine) read(r *register, linearizable bool) (have int64, incarnation int, err error) {
 	err = m.use(func(p *process) error {
-		life = p.life
+		incarnation = p.incarnation
 		if linearizable {
 			ctx, cancel := context.WithTimeout(context.Background(), clientTimeout)
 			defer cancel()
@@ -312,10 +319,10 @@ func (m *machine) read(r *register, linearizable bool) (have int64, life int, er
 		}
 		return err
 	})
-	return have, life, err
+	return have, incarnation, err
 }
 
-// catchUp waits until the process has everything that was acknowledged before.
+// catchUp waits until the process has applied all entries that were acknowledged before the call.
 func (p *process) catchUp(ctx context.Context) error {
 	index, err := p.cluster.ReadIndex(ctx)
 	if err != nil {
@@ -324,7 +331,7 @@ func (p *process) catchUp(ctx context.Context) error {
 	return p.fsm.Wait(ctx, index)
 }
 
-// dump reads samples of the process's own state.
+// dump returns the matching samples in the local state of the process.
 func (p *process) dump(ms ...*labels.Matcher) (map[string][]sample, error) {
 	return samplesOf(context.Background(), p.fsm, math.MinInt64/2, math.MaxInt64/2, ms...)
 }
@@ -349,11 +356,11 @@ func samplesOf(ctx context.Context, from storage.Queryable, mint, maxt int64, ms
 		}
 		out[set.At().Labels().String()] = row
 	}
-	// A result with a warning may be incomplete, so it is not judged.
+	// A result with a warning may be incomplete, so it counts as an error and is not checked.
 	return out, cmp.Or(set.Err(), errors.Join(set.Warnings().AsErrors()...))
 }
 
-// upTo is a random part of d.
+// upTo returns a random duration in [0, d).
 func upTo(rng *rand.Rand, d time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(d))) }
 
 func sleepUpTo(rng *rand.Rand, d time.Duration) { time.Sleep(upTo(rng, d)) }

@@ -24,28 +24,29 @@ import (
 
 var errDown = errors.New("the machine is down")
 
-// machine is a computer on which a node lives, dies, and lives again.
+// machine is a simulated host. Its node can be stopped, killed and restarted.
 type machine struct {
-	w      *world
-	ip     string
-	expect int
+	w               *world
+	ip              string
+	bootstrapExpect int
 
-	id    string // of the node; another one when the machine was replaced
-	dir   string // data of the present life, or of the next
-	disk  *simdisk.Disk
-	lives int
-	odd   *storageFlags // replaces those of the world at the next start
+	id           string // node ID; changes when the machine is replaced
+	dir          string // data directory of the current process, or of the next one
+	disk         *simdisk.Disk
+	starts       int
+	flagOverride *storageFlags // if not nil, replaces the flags of the world at the next start
 
-	ahead atomic.Int64 // how many nanoseconds its clock is ahead
-	lag   atomic.Int64 // how long a write to its log takes
-	full  atomic.Bool  // its disk
+	clockSkew    atomic.Int64 // clock skew, in nanoseconds
+	writeLatency atomic.Int64 // extra latency of a write to the Raft log, in nanoseconds
+	diskFull     atomic.Bool  // whether the disk is full
 
-	running atomic.Pointer[process] // nil: down
+	running atomic.Pointer[process] // nil while the node is down
 }
 
 func (m *machine) address() string { return m.ip + ":9190" }
 
-// use lets f use the running process, which does not close its state meanwhile.
+// use calls f with the running process, whose state stays open until f returns. It returns errDown
+// if the node is down.
 func (m *machine) use(f func(p *process) error) error {
 	p := m.running.Load()
 	if p == nil || !p.enter() {
@@ -55,49 +56,51 @@ func (m *machine) use(f func(p *process) error) error {
 	return f(p)
 }
 
-// start begins a life on what is in m.dir.
+// start starts a new process on the data in m.dir.
 func (m *machine) start() {
 	m.w.Helper()
-	m.lives++
+	m.starts++
 	m.disk = simdisk.New()
-	p := &process{m: m, dir: m.dir, life: m.lives, registry: prometheus.NewRegistry(), host: m.w.net.Host(m.id, m.ip)}
-	p.storageFlags = *cmp.Or(m.odd, &m.w.storageFlags)
-	if err := p.start(m.w.logger.With("node", m.id, "life", m.lives)); err != nil {
-		m.w.Fatalf("life %d of %s does not begin: %v", m.lives, m.id, err)
+	p := &process{m: m, dir: m.dir, incarnation: m.starts, registry: prometheus.NewRegistry(), host: m.w.net.Host(m.id, m.ip)}
+	p.storageFlags = *cmp.Or(m.flagOverride, &m.w.storageFlags)
+	if err := p.start(m.w.logger.With("node", m.id, "life", m.starts)); err != nil {
+		m.w.Fatalf("start %d of node %s failed: %v", m.starts, m.id, err)
 	}
 	m.running.Store(p)
 }
 
-// stop ends the process as a signal does.
+// stop shuts the process down gracefully, as SIGTERM does.
 func (m *machine) stop() {
 	p := m.running.Swap(nil)
 	if err := p.shutdown.Run(context.Background()); err != nil && p.fatal.Load() == nil {
-		m.w.Errorf("stop of %s: %v", m.id, err)
+		m.w.Errorf("shutdown of %s: %v", m.id, err)
 	}
 	p.host.Kill()
 }
 
-// kill ends the process between two of its steps. With power lost its log has only what was synced.
-func (m *machine) kill(power bool) {
+// kill simulates a crash of the process. With powerLoss, the Raft log also loses all writes that
+// were not synced.
+func (m *machine) kill(powerLoss bool) {
 	p := m.running.Swap(nil)
-	p.dead.Store(true)
-	if power {
+	p.killed.Store(true)
+	if powerLoss {
 		m.disk.Fail()
 	}
-	synctest.Wait() // nobody is inside a system call
-	next := filepath.Join(m.w.dir, fmt.Sprintf("%s-%d", m.id, m.lives+1))
+	synctest.Wait() // Make sure that no goroutine is in a system call.
+	next := filepath.Join(m.w.dir, fmt.Sprintf("%s-%d", m.id, m.starts+1))
 	err := os.CopyFS(next, os.DirFS(p.dir))
-	if power {
+	if powerLoss {
 		_, lost := m.disk.Lose(p.dir, next)
 		err = errors.Join(err, lost)
 	}
 	if err != nil {
-		m.w.Fatalf("copy what %s leaves: %v", m.id, err)
+		m.w.Fatalf("copy the data directory of %s: %v", m.id, err)
 	}
 	m.dir = next
 	p.host.Kill()
-	// The dead process goes on without network, on files that nobody reads, until it has noticed.
-	m.w.dead.Go(func() {
+	// Goroutines cannot be killed, so the old process keeps running until it has shut down. It has
+	// no network, and the next process uses a copy of its files.
+	m.w.killed.Go(func() {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		_ = p.shutdown.Run(ctx)
@@ -107,8 +110,8 @@ func (m *machine) kill(power bool) {
 	})
 }
 
-// takeFatal returns why the process wants to be started anew, nil if it does not.
-func (m *machine) takeFatal() error {
+// fatalError returns the error that the running process has reported as fatal, or nil.
+func (m *machine) fatalError() error {
 	if p := m.running.Load(); p != nil {
 		if err := p.fatal.Load(); err != nil {
 			return *err
@@ -117,7 +120,8 @@ func (m *machine) takeFatal() error {
 	return nil
 }
 
-// fatalIsKnown: the watchdogs end a process in states that only a restart leaves.
-func (w *world) fatalIsKnown(err error) bool {
-	return strings.Contains(err.Error(), "raft#696") || w.back && errors.Is(err, fsm.ErrOtherLog)
+// isExpectedFatal reports whether err comes from a watchdog that detects a known state which only a
+// restart can fix.
+func (w *world) isExpectedFatal(err error) bool {
+	return strings.Contains(err.Error(), "raft#696") || w.rollbacks && errors.Is(err, fsm.ErrOtherLog)
 }

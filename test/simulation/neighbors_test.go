@@ -37,11 +37,12 @@ const (
 	trialPod   = "trial"
 )
 
-// neighbor returns an empty world with a network of its own that shares the object storage of w.
+// neighbor returns a world without machines that has its own network and shares the object storage
+// of w.
 func (w *world) neighbor(name string, flags storageFlags) *world {
 	dir, err := os.MkdirTemp(w.dir, name+"-")
 	require.NoError(w, err)
-	flags.cloud = w.cloud
+	flags.bucket = w.bucket
 	return &world{
 		T: w.T, seed: w.seed, dir: dir, config: w.config, logger: w.logger.With("cluster", name), storageFlags: flags,
 		net: simnet.New(w.seed, 100*time.Microsecond, 300*time.Microsecond),
@@ -54,24 +55,25 @@ func (w *world) clone(flags storageFlags) *world {
 	for _, m := range w.machines {
 		dir := filepath.Join(c.dir, m.id)
 		w.copyDir(dir, m.dir)
-		c.machines = append(c.machines, &machine{w: c, ip: m.ip, expect: m.expect, id: m.id, dir: dir})
+		c.machines = append(c.machines, &machine{w: c, ip: m.ip, bootstrapExpect: m.bootstrapExpect, id: m.id, dir: dir})
 	}
 	return c
 }
 
-// visit runs a neighbor for long enough to act on the bucket, and stops it again.
+// visit runs a neighbor for long enough to act on the bucket, calls do in between, and stops the
+// neighbor again.
 func (w *world) visit(do func()) {
-	defer w.end()
-	w.awaitWell()
+	defer w.stopAll()
+	w.awaitHealthy()
 	time.Sleep(10 * time.Second)
 	do()
 	time.Sleep(30 * time.Second)
 }
 
-// must repeats f on the first machine until it succeeds.
+// must retries f on the first machine until it succeeds, and fails the test after recoveryTimeout.
 func (w *world) must(f func(ctx context.Context, p *process) error) {
 	w.Helper()
-	ok := w.within(wellAfter, func() error {
+	ok := w.within(recoveryTimeout, func() error {
 		return w.machines[0].use(func(p *process) error {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
@@ -98,7 +100,7 @@ func (w *world) awaitCatalog(what string, ok func(catalog.Catalog) bool) (c cata
 	return c
 }
 
-// wipe deletes the matching series for all time, as one clears test data.
+// wipe deletes all samples of the matching series, as an operator does to clear test data.
 func (w *world) wipe(m *labels.Matcher) { w.deleteRange(m, 0, math.MaxInt64) }
 
 func (w *world) deleteRange(m *labels.Matcher, mint, maxt int64) {
@@ -122,7 +124,7 @@ func (w *world) push(ls labels.Labels, row []sample) {
 	})
 }
 
-// scraped returns a sample for each scrape from begin to before end.
+// scraped returns one sample per scrape interval in [begin, end).
 func scraped(begin, end int64) (row []sample) {
 	for t := begin; t < end; t += scrapeEvery.Milliseconds() {
 		row = append(row, sample{t, float64(t / 1000)})
@@ -139,20 +141,20 @@ func (w *world) blockOf(ls labels.Labels, row []sample) string {
 	return dir
 }
 
-// sidecarUpload stores a block as the Thanos sidecar of a replica does.
+// sidecarUpload uploads a block as the Thanos sidecar of a Prometheus replica would.
 func (w *world) sidecarUpload(replica string, ls labels.Labels, row []sample) ulid.ULID {
 	dir := w.blockOf(ls, row)
 	m, err := blocks.ReadMeta(dir)
 	require.NoError(w, err)
 	external := w.externalLabels().Map()
 	external["replica"] = replica
-	put, err := bucket.Upload(w.Context(), access{w.cloud, new(atomic.Bool)}, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: external}}, m.MaxTime)
+	put, err := bucket.Upload(w.Context(), bucketClient{w.bucket, new(atomic.Bool)}, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: external}}, m.MaxTime)
 	require.NoError(w, err)
 	return put.ULID
 }
 
 // objectsOf returns the objects of a block with their content.
-func (c *cloud) objectsOf(id ulid.ULID) map[string][]byte {
+func (c *flakyBucket) objectsOf(id ulid.ULID) map[string][]byte {
 	all := c.Objects()
 	maps.DeleteFunc(all, func(name string, _ []byte) bool { return !strings.HasPrefix(name, id.String()) })
 	return all

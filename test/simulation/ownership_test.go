@@ -30,37 +30,37 @@ const ownershipRounds = 4
 // its bucket with a sidecar, a trial cluster and clones of itself, and one node is misconfigured in
 // each round. In the end a new cluster replaces it and restores old data.
 func TestOwnership(t *testing.T) {
-	for seed := range seedsOfLongLives(t, longer) {
-		inWorld(t, seed, ownershipRounds, (*world).liveShared)
+	for seed := range seedsForLongRuns(t, longRunCost) {
+		inWorld(t, seed, ownershipRounds, (*world).runSharedBucket)
 	}
 }
 
-// sharing is a life in a shared bucket.
-type sharing struct {
-	*scribe
+// sharedBucketRun is the state of a run in which the cluster shares its bucket with other writers.
+type sharedBucketRun struct {
+	*historyLoad
 	neighbors []*world
 	foreign   map[ulid.ULID]map[string][]byte // the objects of the blocks that must not change
 }
 
-func (w *world) liveShared() {
-	w.storageFlags = storageFlags{cloud: newCloud(w.rng(5, 0)), keeps: historyKeeps, bucketKeeps: 365 * 24 * time.Hour}
+func (w *world) runSharedBucket() {
+	w.storageFlags = storageFlags{bucket: newFlakyBucket(w.rng(5, 0)), retention: localRetention, bucketRetention: 365 * 24 * time.Hour}
 	w.config = "global: {external_labels: {cluster: sim}}"
-	w.begin()
-	defer w.end()
-	w.awaitWell()
+	w.startCluster()
+	defer w.stopAll()
+	w.awaitHealthy()
 	start := time.Now().Add(-12 * time.Hour).UnixMilli()
-	s := &sharing{
-		scribe:  &scribe{w: w, chronicle: chronicle{series: map[string]*annals{}}, rng: w.rng(6, 0), from: start, to: start},
-		foreign: map[ulid.ULID]map[string][]byte{},
+	s := &sharedBucketRun{
+		historyLoad: &historyLoad{w: w, model: model{series: map[string]*seriesModel{}}, rng: w.rng(6, 0), from: start, to: start},
+		foreign:     map[ulid.ULID]map[string][]byte{},
 	}
 	ctx, cancel := context.WithCancel(w.Context())
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer cancel()
 	for i, m := range w.machines {
-		readers.Go(func() { s.read(ctx, m, w.rng(7, i)) })
+		readers.Go(func() { s.queryLoop(ctx, m, w.rng(7, i)) })
 	}
-	// Each life meets every kind of neighbor and misconfiguration, in an order of its own.
+	// Each run covers every kind of neighbor and misconfiguration, in random order.
 	neighbors, mistakes := w.rng(10, 0).Perm(ownershipRounds), w.rng(11, 0).Perm(ownershipRounds)
 	for round := range ownershipRounds {
 		rng := w.rng(8, round)
@@ -73,49 +73,49 @@ func (w *world) liveShared() {
 	s.outlastGracePeriod()
 	cancel()
 	readers.Wait()
-	w.end()
+	w.stopAll()
 	s.replaceCluster()
-	w.Logf("%d answers, %d errors", s.answers.Load(), s.errors.Load())
+	w.Logf("%d query results checked, %d query errors", s.results.Load(), s.errors.Load())
 }
 
 // day writes, deletes and imports under faults, while a misconfigured node leads for a while.
-func (s *sharing) day(rng *rand.Rand, round, mistake int) {
+func (s *sharedBucketRun) day(rng *rand.Rand, round, mistake int) {
 	w := s.w
 	flags := w.storageFlags
 	switch mistake {
 	case 0:
-		flags.keeps = 12 * time.Minute
+		flags.retention = 12 * time.Minute
 	case 1:
-		flags.bucketKeeps = 12 * time.Minute
+		flags.bucketRetention = 12 * time.Minute
 	case 2:
-		flags.cloud = nil
+		flags.bucket = nil
 	case 3:
-		flags.cloud = newCloud(w.rng(5, 1)) // an unmounted directory
+		flags.bucket = newFlakyBucket(w.rng(5, 1)) // an unmounted directory
 	}
 	odd := w.machines[rng.IntN(len(w.machines))]
-	w.Logf("%s round %d: %s has mistake %d", time.Now().Format(time.DateTime), round, odd.id, mistake)
+	w.Logf("%s round %d: %s has misconfiguration %d", time.Now().Format(time.DateTime), round, odd.id, mistake)
 	odd.stop()
-	odd.odd = &flags
-	w.awaitWell()
+	odd.flagOverride = &flags
+	w.awaitHealthy()
 	w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, odd.id) })
 	var writer sync.WaitGroup
 	writer.Go(func() { s.write(time.Now().Add(-time.Minute).UnixMilli()) })
-	time.Sleep(70 * time.Second) // two runs of the retention duty
-	w.cloud.draw(rng)
+	time.Sleep(70 * time.Second) // two runs of the retention task
+	w.bucket.randomizeFaults(rng)
 	for i := range 2 {
-		w.strike(10*round + i)
+		w.injectFault(10*round + i)
 	}
-	w.cloud.mood.Store(&mood{})
-	w.awaitWell()
+	w.bucket.rates.Store(&faultRates{})
+	w.awaitHealthy()
 	odd.stop()
-	odd.odd = nil
-	w.awaitWell()
+	odd.flagOverride = nil
+	w.awaitHealthy()
 	writer.Wait()
-	s.settle()
+	s.checkConverged()
 }
 
 // sharedNight stops the cluster, lets a sidecar upload, and has one kind of neighbor use the bucket.
-func (s *sharing) sharedNight(rng *rand.Rand, kind int) {
+func (s *sharedBucketRun) sharedNight(rng *rand.Rand, kind int) {
 	w := s.w
 	for _, m := range w.machines {
 		m.kill(false)
@@ -123,31 +123,31 @@ func (s *sharing) sharedNight(rng *rand.Rand, kind int) {
 	time.Sleep(2*time.Hour + upTo(rng, 8*time.Hour))
 	ids, uploaded := s.sidecar(rng)
 	var other *world
-	misuse := func() { other.wipe(asked[rng.IntN(3)]) }
+	misuse := func() { other.wipe(queryMatchers[rng.IntN(3)]) }
 	switch kind {
 	case 0:
-		other = w.neighbor("trial", storageFlags{bucketKeeps: time.Hour})
+		other = w.neighbor("trial", storageFlags{bucketRetention: time.Hour})
 		misuse = func() {
 			other.wipe(everything)
 			other.push(labels.FromStrings("__name__", "m", "pod", trialPod), scraped(time.Now().Add(-5*time.Hour).UnixMilli(), time.Now().UnixMilli()))
 		}
 	case 1:
-		other = w.clone(storageFlags{name: "staging", keeps: time.Hour, bucketKeeps: time.Hour})
+		other = w.clone(storageFlags{name: "staging", retention: time.Hour, bucketRetention: time.Hour})
 	case 2:
 		other = w.clone(w.storageFlags)
 	}
 	if rng.IntN(2) == 0 { // Otherwise the neighbor has the bucket to itself.
-		w.awaitWell()
+		w.awaitHealthy()
 	}
 	w.Logf("%s neighbor of kind %d, cluster running: %t", time.Now().Format(time.DateTime), kind, w.machines[0].running.Load() != nil)
 	if other != nil {
 		if len(other.machines) == 0 {
-			other.beginWith(1)
+			other.startNodes(1)
 		}
 		other.visit(misuse)
 		s.neighbors = append(s.neighbors, other)
 	}
-	w.switchOff(0) // A new leader lists the bucket at once.
+	w.restartAfter(0) // A new leader lists the bucket at once.
 	w.awaitCatalog("the sidecar's blocks", func(c catalog.Catalog) bool {
 		return !slices.ContainsFunc(ids, func(id ulid.ULID) bool { _, listed := c.Find(id); return !listed })
 	})
@@ -160,51 +160,51 @@ func (s *sharing) sharedNight(rng *rand.Rand, kind int) {
 		})
 		clear(s.foreign)
 	}
-	s.settle()
+	s.checkConverged()
 }
 
 // sidecar uploads one block for a time that the nodes still keep, and one for any time.
-func (s *sharing) sidecar(rng *rand.Rand) (ids []ulid.ULID, x *change) {
-	x = &change{since: time.Now()}
+func (s *sharedBucketRun) sidecar(rng *rand.Rand) (ids []ulid.ULID, x *change) {
+	x = &change{sentAt: time.Now()}
 	const length = int64(2 * time.Hour / time.Millisecond)
 	for i, begin := range []int64{s.to - length, s.from + rng.Int64N(s.to-length-s.from)} {
-		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(1+rng.IntN(4)), "pod", fmt.Sprint(sidecarPod, x.since.Unix(), i))
+		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(1+rng.IntN(4)), "pod", fmt.Sprint(sidecarPod, x.sentAt.Unix(), i))
 		// An earlier delete also hides the samples of a block that arrives later.
 		row := slices.DeleteFunc(scraped(begin, begin+length), func(x sample) bool { return len(own.Hidden(s.deletes, ls, x.t, x.t)) > 0 })
 		if len(row) > 0 {
-			s.chronicle.write(x, ls, row)
+			s.model.write(x, ls, row)
 			id := s.w.sidecarUpload("a", ls, row)
-			ids, s.foreign[id] = append(ids, id), s.w.cloud.objectsOf(id)
+			ids, s.foreign[id] = append(ids, id), s.w.bucket.objectsOf(id)
 		}
 	}
 	return ids, x
 }
 
-func (s *sharing) checkForeignUnchanged() {
+func (s *sharedBucketRun) checkForeignUnchanged() {
 	for id, objects := range s.foreign {
-		require.Equal(s.w, objects, s.w.cloud.objectsOf(id), "block %s was changed without adoption", id)
+		require.Equal(s.w, objects, s.w.bucket.objectsOf(id), "block %s was changed without adoption", id)
 	}
 }
 
 // outlastGracePeriod gives every cluster the chance to delete the blocks that it has marked.
-func (s *sharing) outlastGracePeriod() {
-	s.w.switchOff(replacedStays)
-	s.settle()
+func (s *sharedBucketRun) outlastGracePeriod() {
+	s.w.restartAfter(pastGracePeriod)
+	s.checkConverged()
 	for _, other := range s.neighbors {
 		other.visit(func() {})
 	}
-	s.w.switchOff(0)
-	s.settle()
+	s.w.restartAfter(0)
+	s.checkConverged()
 	s.checkForeignUnchanged()
 }
 
 // replaceCluster starts a new cluster on the bucket. Its first data is a restore of the oldest hours.
-func (s *sharing) replaceCluster() {
+func (s *sharedBucketRun) replaceCluster() {
 	w := s.w.neighbor("replacement", s.w.storageFlags)
-	w.beginWith(1)
-	defer w.end()
-	w.awaitWell()
-	for key, row := range s.now(s.from, s.from+(4*time.Hour).Milliseconds()) {
+	w.startNodes(1)
+	defer w.stopAll()
+	w.awaitHealthy()
+	for key, row := range s.expected(s.from, s.from+(4*time.Hour).Milliseconds()) {
 		dir := w.blockOf(s.series[key].labels, row)
 		w.must(func(ctx context.Context, p *process) error { _, err := p.imports.ImportBlocks(ctx, dir); return err })
 	}
@@ -215,17 +215,17 @@ func (s *sharing) replaceCluster() {
 	})
 	time.Sleep(time.Minute)
 	w.must(func(ctx context.Context, p *process) error {
-		got, err := samplesOf(ctx, p.longTerm.Queryable, s.from, s.shipped-1, labels.MustNewMatcher(labels.MatchNotEqual, "pod", trialPod))
+		got, err := samplesOf(ctx, p.longTerm.Queryable, s.from, s.uploadedUntil-1, labels.MustNewMatcher(labels.MatchNotEqual, "pod", trialPod))
 		if err != nil {
 			return err
 		}
 		for key, row := range got {
-			if got[key] = slices.DeleteFunc(row, func(x sample) bool { return x.t >= s.shipped }); len(got[key]) == 0 {
+			if got[key] = slices.DeleteFunc(row, func(x sample) bool { return x.t >= s.uploadedUntil }); len(got[key]) == 0 {
 				delete(got, key)
 			}
 		}
-		if a, b := textOf(s.now(s.from, s.shipped)), textOf(got); a != b {
-			w.Errorf("the replacement cluster has another history: %s", difference(a, b))
+		if a, b := formatSamples(s.expected(s.from, s.uploadedUntil)), formatSamples(got); a != b {
+			w.Errorf("the replacement cluster has different samples: %s", difference(a, b))
 		}
 		return nil
 	})

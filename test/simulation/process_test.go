@@ -43,10 +43,10 @@ import (
 
 // storageFlags configure the retention and the object storage of a node.
 type storageFlags struct {
-	cloud       *cloud        // nil if there is no object storage
-	keeps       time.Duration // local retention; 0 keeps everything
-	bucketKeeps time.Duration // bucket retention; 0 keeps everything
-	name        string        // value of the external label "cluster"; "" stands for "sim"
+	bucket          *flakyBucket  // nil if there is no object storage
+	retention       time.Duration // local retention; 0 keeps everything
+	bucketRetention time.Duration // bucket retention; 0 keeps everything
+	name            string        // value of the external label "cluster"; "" stands for "sim"
 }
 
 func (f storageFlags) externalLabels() labels.Labels {
@@ -58,10 +58,10 @@ const cacheBytes = 1 << 20
 
 // process is one incarnation of a node, from its start until it is stopped or killed.
 type process struct {
-	m    *machine
-	host *simnet.Host
-	dir  string
-	life int
+	m           *machine
+	host        *simnet.Host
+	dir         string
+	incarnation int
 	storageFlags
 
 	fsm      *fsm.FSM
@@ -72,11 +72,11 @@ type process struct {
 	shutdown node.Shutdown
 	registry *prometheus.Registry
 	fatal    atomic.Pointer[error]
-	dead     atomic.Bool
+	killed   atomic.Bool
 
-	mu    sync.Mutex // protects ended
-	ended bool
-	users sync.WaitGroup
+	mu     sync.Mutex // protects closed
+	closed bool
+	users  sync.WaitGroup
 }
 
 // start builds the node with the constructors that package server uses, in the same order. The
@@ -93,7 +93,7 @@ func (p *process) start(logger *slog.Logger) error {
 	}
 	env.Shutdown.DeferFunc(p.drainUsers)
 	repl, err := node.StartReplication(env, state, node.ReplicationOptions{
-		Cluster: p.clusterConfig(), DigestInterval: 5 * time.Minute, HasBucket: p.cloud != nil,
+		Cluster: p.clusterConfig(), DigestInterval: 5 * time.Minute, HasBucket: p.bucket != nil,
 		IslandAfter: islandAfter, IslandChanged: func(string) {},
 	})
 	if err != nil {
@@ -103,8 +103,8 @@ func (p *process) start(logger *slog.Logger) error {
 	p.suspects = node.StartQuarantine(env, p.cluster, activity)
 
 	longTerm := node.LongTermOptions{CacheBytes: cacheBytes, FileLabels: p.externalLabels}
-	if p.cloud != nil {
-		longTerm.OpenBucket = func() (objstore.Bucket, error) { return access{p.cloud, &p.dead}, nil }
+	if p.bucket != nil {
+		longTerm.OpenBucket = func() (objstore.Bucket, error) { return bucketClient{p.bucket, &p.killed}, nil }
 	}
 	if p.longTerm, err = node.OpenLongTerm(env, repl, longTerm); err != nil {
 		return err
@@ -125,23 +125,23 @@ func (p *process) start(logger *slog.Logger) error {
 func (p *process) clusterConfig() cluster.Config {
 	m := p.m
 	return cluster.Config{
-		NodeID: m.id, ListenAddress: m.address(), Peers: m.w.peers(), BootstrapExpect: m.expect,
+		NodeID: m.id, ListenAddress: m.address(), Peers: m.w.peers(), BootstrapExpect: m.bootstrapExpect,
 		LogSegmentBytes: 64 << 10, SnapshotEntries: 400, TrailingLogBytes: 1, MinFree: 1 << 20,
-		Now:     func() time.Time { return time.Now().Add(time.Duration(m.ahead.Load())) },
+		Now:     func() time.Time { return time.Now().Add(time.Duration(m.clockSkew.Load())) },
 		OnFatal: func(err error) { p.fatal.CompareAndSwap(nil, &err) },
 		Settings: func() entry.Settings {
 			s := entry.Settings{ExternalLabels: p.externalLabels()}
-			if p.cloud != nil {
-				s.Bucket, s.BucketRetention = true, p.bucketKeeps
+			if p.bucket != nil {
+				s.Bucket, s.BucketRetention = true, p.bucketRetention
 			}
 			return s
 		},
-		Retention: func() cluster.Retention { return cluster.Retention{Time: p.keeps} },
+		Retention: func() cluster.Retention { return cluster.Retention{Time: p.retention} },
 		Hooks: cluster.Hooks{
 			Network: p.host, LogFiles: m.disk, CommitTimeout: 100 * time.Millisecond,
-			BeforeWrite: func() { time.Sleep(500*time.Microsecond + time.Duration(m.lag.Load())) },
+			BeforeWrite: func() { time.Sleep(500*time.Microsecond + time.Duration(m.writeLatency.Load())) },
 			Room: func(string) (free, total int64, err error) {
-				if m.full.Load() {
+				if m.diskFull.Load() {
 					return 1000, 1 << 30, nil
 				}
 				return 1 << 29, 1 << 30, nil
@@ -162,7 +162,7 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 	}
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return p.host.Dial(ctx, address) }
 	scrapes, err := node.StartScraper(env, repl, p.suspects, scraper.Options{
-		Appendable: delayedAppendable{repl.Island, int64(3 * p.life % 10)}, SDMetrics: sd,
+		Appendable: delayedAppendable{repl.Island, int64(3 * p.incarnation % 10)}, SDMetrics: sd,
 		Scrape: scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(dial)}},
 	})
 	if err != nil {
@@ -186,7 +186,7 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 // drainUsers rejects new calls of machine.use and waits for the running ones.
 func (p *process) drainUsers() {
 	p.mu.Lock()
-	p.ended = true
+	p.closed = true
 	p.mu.Unlock()
 	p.users.Wait()
 }
@@ -194,13 +194,13 @@ func (p *process) drainUsers() {
 func (p *process) enter() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.ended {
+	if !p.closed {
 		p.users.Add(1)
 	}
-	return !p.ended
+	return !p.closed
 }
 
-// metric is the sum over all labels of a counter or a gauge.
+// metric returns the sum of a counter or gauge over all of its series.
 func (p *process) metric(name string) (sum float64) {
 	families, err := p.registry.Gather()
 	if err != nil {

@@ -29,41 +29,45 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
-// wellAfter is how long after the last fault all nodes must be ready.
-const wellAfter = 3 * time.Minute
+// recoveryTimeout is the time within which all nodes must be ready after the last fault.
+const recoveryTimeout = 3 * time.Minute
 
 var simulationStart = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// TestMain looks a name up: else package net keeps a channel of the bubble that does so first.
+// TestMain resolves a name before any test runs. Otherwise package net would create a global
+// channel inside the first synctest bubble that does a lookup.
 func TestMain(m *testing.M) {
 	_, _ = net.LookupHost("localhost")
 	os.Exit(m.Run())
 }
 
-// world is what a life needs.
+// world is the environment of one simulation run: a cluster, its network and a record of the
+// faults.
 type world struct {
 	*testing.T
-	seed     uint64
-	net      *simnet.Net
-	dir      string
-	config   string // of all nodes
-	logger   *slog.Logger
-	machines []*machine
-	dead     sync.WaitGroup    // processes that were killed
-	born     int               // nodes that there were
-	leaders  map[uint64]string // by term; of watchLeaders
-	noRoom   []time.Time       // when all disks were full: what a rule cannot record then is lost, as it is with one Prometheus
-	alone    []time.Time       // when the majority was lost
-	back     bool              // disks go back to earlier states
+	seed      uint64
+	net       *simnet.Net
+	dir       string
+	config    string // Prometheus configuration of all nodes
+	logger    *slog.Logger
+	machines  []*machine
+	killed    sync.WaitGroup    // killed processes that are still shutting down
+	nodeCount int               // number of node IDs assigned so far
+	leaders   map[uint64]string // leader of each term; owned by watchLeaders
+	// allDisksFull holds the times at which all disks were full. Rule results are lost then, as
+	// they are on a single Prometheus server.
+	allDisksFull []time.Time
+	quorumLosses []time.Time // start and end times of quorum losses
+	rollbacks    bool        // whether disks are rolled back to earlier states
 	storageFlags
 }
 
-// live lets a cluster live through some faults of a seed.
-func live(t *testing.T, seed uint64, faults []int) {
-	inWorld(t, seed, len(faults), func(w *world) { w.live(faults) })
+// simulate runs a cluster through the faults of seed that have the given indexes.
+func simulate(t *testing.T, seed uint64, faults []int) {
+	inWorld(t, seed, len(faults), func(w *world) { w.runFaults(faults) })
 }
 
-// inWorld plays in simulated time.
+// inWorld calls play with a new world, in simulated time. faults is only used for logging.
 func inWorld(t *testing.T, seed uint64, faults int, play func(w *world)) {
 	parent := "/dev/shm"
 	if _, err := os.Stat(parent); err != nil {
@@ -77,12 +81,12 @@ func inWorld(t *testing.T, seed uint64, faults int, play func(w *world)) {
 	real := time.Now()
 	var simulated time.Duration
 	defer func() {
-		if r := recover(); r != nil && !onlyTransfers() {
+		if r := recover(); r != nil && !onlyTransfersLeaked() {
 			panic(r)
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(simulationStart)) // a bubble begins in the year 2000
+		time.Sleep(time.Until(simulationStart)) // A bubble starts in the year 2000.
 		start := time.Now()
 		level := slog.LevelError + 4
 		if os.Getenv("DEUCALION_SIMULATION_LOG") != "" {
@@ -94,14 +98,14 @@ func inWorld(t *testing.T, seed uint64, faults int, play func(w *world)) {
 		}
 		play(w)
 		simulated = time.Since(start)
-		time.Sleep(time.Minute) // what lives a little longer than its node ends
+		time.Sleep(time.Minute) // Let goroutines that briefly outlive their node finish.
 	})
-	t.Logf("%d faults in %s, which took %s", faults, simulated.Round(time.Second), time.Since(real).Round(time.Second))
+	t.Logf("%d faults in %s of simulated time and %s of real time", faults, simulated.Round(time.Second), time.Since(real).Round(time.Second))
 }
 
-// onlyTransfers tells whether nothing is left of a bubble but goroutines that Raft forgets when the leadership ends in the middle of a
-// transfer (hashicorp/raft#696).
-func onlyTransfers() bool {
+// onlyTransfersLeaked reports whether the only goroutines left in the bubble are those that Raft
+// leaks when leadership is lost during a transfer (hashicorp/raft#696).
+func onlyTransfersLeaked() bool {
 	all := make([]byte, 16<<20)
 	all = all[:runtime.Stack(all, true)]
 	for one := range strings.SplitSeq(string(all), "\n\n") {
@@ -112,7 +116,8 @@ func onlyTransfers() bool {
 	return true
 }
 
-// rng is the source of one part of the world: leaving out one fault changes no other one.
+// rng returns an independent random source for item i of one part of the simulation, so that
+// skipping a fault does not change the others.
 func (w *world) rng(part, i int) *rand.Rand {
 	return rand.New(rand.NewPCG(w.seed, uint64(part)<<32|uint64(i)))
 }
@@ -132,58 +137,58 @@ func (w *world) peers() []string {
 	return w.addresses()
 }
 
-func (w *world) live(faults []int) {
+func (w *world) runFaults(faults []int) {
 	x := &weather{w: w}
 	defer x.serve()()
-	w.begin()
-	defer w.end()
-	w.awaitWell()
+	w.startCluster()
+	defer w.stopAll()
+	w.awaitHealthy()
 	ctx, cancel := context.WithCancel(w.Context())
 	var wait sync.WaitGroup
 	defer wait.Wait()
 	defer cancel()
 	wait.Go(func() { w.watchLeaders(ctx) })
-	wait.Go(func() { x.live(ctx, w.rng(3, 0)) })
-	twins := &pair{w: w}
+	wait.Go(func() { x.run(ctx, w.rng(3, 0)) })
+	replicas := &haPair{w: w}
 	for i, name := range []string{"a", "b"} {
-		wait.Go(func() { twins.replica(ctx, name, w.rng(9, i)) })
+		wait.Go(func() { replicas.replica(ctx, name, w.rng(9, i)) })
 	}
 	l := startLoad(w, 6, 3)
 	defer l.finish()
 	for _, i := range faults {
-		w.strike(i)
+		w.injectFault(i)
 		if w.Failed() {
 			return
 		}
 	}
-	w.awaitWell()
+	w.awaitHealthy()
 	l.finish()
 	cancel()
 	wait.Wait()
 	x.finish()
-	final := w.settle()
+	final := w.compareNodes()
 	registers := maps.Clone(final)
 	maps.DeleteFunc(registers, func(key string, _ []sample) bool { return !strings.HasPrefix(key, `{__name__="register"`) })
-	l.judge(registers)
-	x.judge()
-	x.judgeSeries(final)
-	twins.judge(final[pairLabels().String()])
+	l.check(registers)
+	x.checkAlerts()
+	x.checkSeries(final)
+	replicas.check(final[pairLabels().String()])
 	w.Logf("%d terms with a leader", len(w.leaders))
 }
 
-// begin forms a cluster of three.
-func (w *world) begin() { w.beginWith(3) }
+// startCluster starts a cluster of three nodes.
+func (w *world) startCluster() { w.startNodes(3) }
 
-func (w *world) beginWith(nodes int) {
+func (w *world) startNodes(nodes int) {
 	if w.config == "" {
 		w.writeConfig()
 	}
 	for i := range nodes {
-		w.machines = append(w.machines, &machine{w: w, ip: fmt.Sprintf("10.0.0.%d", i+1), expect: nodes})
+		w.machines = append(w.machines, &machine{w: w, ip: fmt.Sprintf("10.0.0.%d", i+1), bootstrapExpect: nodes})
 	}
 	for _, m := range w.machines {
-		w.born++
-		m.id = fmt.Sprintf("n%d", w.born)
+		w.nodeCount++
+		m.id = fmt.Sprintf("n%d", w.nodeCount)
 		m.dir = filepath.Join(w.dir, m.id+"-1")
 		if err := os.Mkdir(m.dir, 0o755); err != nil {
 			w.Fatal(err)
@@ -200,8 +205,8 @@ func (w *world) writeConfig() {
 	w.config = configuration(rules)
 }
 
-// end stops all nodes.
-func (w *world) end() {
+// stopAll heals the network and stops all nodes.
+func (w *world) stopAll() {
 	w.net.Cut(false)
 	w.net.Slow(nil)
 	for _, m := range w.machines {
@@ -209,10 +214,11 @@ func (w *world) end() {
 			m.stop()
 		}
 	}
-	w.dead.Wait()
+	w.killed.Wait()
 }
 
-// reports are the newest that the nodes have of each other, by id.
+// reports returns the latest reports that the running nodes have received from their peers, by the
+// ID of the reporting node.
 func (w *world) reports() map[string][]peers.Report {
 	out := map[string][]peers.Report{}
 	for _, m := range w.machines {
@@ -226,7 +232,8 @@ func (w *world) reports() map[string][]peers.Report {
 	return out
 }
 
-// watchLeaders holds that a term has one leader, by what the nodes say of themselves.
+// watchLeaders checks that no two nodes report to be the leader of the same term, until ctx is
+// canceled.
 func (w *world) watchLeaders(ctx context.Context) {
 	for ; ctx.Err() == nil; pause(ctx, 200*time.Millisecond) {
 		for id, reports := range w.reports() {
@@ -250,22 +257,22 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// awaitWell waits until all nodes are ready and have a vote.
-func (w *world) awaitWell() {
+// awaitHealthy restarts stopped nodes, and waits until all nodes are ready and are voters.
+func (w *world) awaitHealthy() {
 	w.Helper()
-	var ill string
-	for start := time.Now(); time.Since(start) < wellAfter; time.Sleep(100 * time.Millisecond) {
-		w.revive()
-		if ill = w.ill(); ill == "" {
+	var problem string
+	for start := time.Now(); time.Since(start) < recoveryTimeout; time.Sleep(100 * time.Millisecond) {
+		w.restartStopped()
+		if problem = w.healthProblem(); problem == "" {
 			return
 		}
 	}
-	w.Fatalf("%s after the last fault %s", wellAfter, ill)
+	w.Fatalf("%s after the last fault: %s", recoveryTimeout, problem)
 }
 
-// ill says what is wrong with the cluster.
-func (w *world) ill() string {
-	said := w.reports()
+// healthProblem describes the first unhealthy node, or returns "" if the cluster is healthy.
+func (w *world) healthProblem() string {
+	reports := w.reports()
 	for _, m := range w.machines {
 		err := m.use(func(p *process) error {
 			if err := p.cluster.Ready(); err != nil {
@@ -274,23 +281,23 @@ func (w *world) ill() string {
 			if n := len(p.cluster.Servers()); n != len(w.machines) {
 				return fmt.Errorf("the cluster has %d members", n)
 			}
-			if !slices.Contains(p.cluster.Voters(), m.id) || len(w.machines) > 1 && (len(said[m.id]) == 0 || !said[m.id][0].Votes()) {
-				return errors.New("it has no vote")
+			if !slices.Contains(p.cluster.Voters(), m.id) || len(w.machines) > 1 && (len(reports[m.id]) == 0 || !reports[m.id][0].Votes()) {
+				return errors.New("it is not voting")
 			}
 			return nil
 		})
 		if err != nil {
-			return fmt.Sprintf("%s is not well: %v", m.id, err)
+			return fmt.Sprintf("%s is unhealthy: %v", m.id, err)
 		}
 	}
 	return ""
 }
 
-// settle holds the data of all nodes against each other, and returns them. Targets are scraped meanwhile, so only what was read at one
-// log index is compared.
-func (w *world) settle() map[string][]sample {
-	for start := time.Now(); time.Since(start) < wellAfter; time.Sleep(time.Second) {
-		var all []reading
+// compareNodes checks that all nodes have the same data, and returns that data. Scraping continues
+// during the check, so it retries until it has read all nodes at the same log index.
+func (w *world) compareNodes() map[string][]sample {
+	for start := time.Now(); time.Since(start) < recoveryTimeout; time.Sleep(time.Second) {
+		var all []nodeDump
 		for _, m := range w.machines {
 			err := m.use(func(p *process) (err error) {
 				ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -299,9 +306,9 @@ func (w *world) settle() map[string][]sample {
 					return err
 				}
 				if n := p.metric("deucalion_cluster_digest_mismatch"); n != 0 {
-					w.Errorf("digests of %s differ from the others'", m.id)
+					w.Errorf("%s reports a digest mismatch", m.id)
 				}
-				r := reading{id: m.id}
+				r := nodeDump{id: m.id}
 				r.index, _ = p.fsm.Applied()
 				if r.data, err = p.dump(labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+")); err != nil {
 					return err
@@ -318,34 +325,34 @@ func (w *world) settle() map[string][]sample {
 			}
 		}
 		first := all[0]
-		if !slices.ContainsFunc(all, func(r reading) bool { return r.index == 0 || r.index != first.index }) {
+		if !slices.ContainsFunc(all, func(r nodeDump) bool { return r.index == 0 || r.index != first.index }) {
 			for _, r := range all[1:] {
-				if a, b := textOf(first.data), textOf(r.data); a != b {
+				if a, b := formatSamples(first.data), formatSamples(r.data); a != b {
 					w.Errorf("the data of %s and %s differ at index %d: %s", first.id, r.id, r.index, difference(a, b))
 				}
 			}
 			return first.data
 		}
 	}
-	w.Errorf("the nodes were never seen at one log index")
+	w.Errorf("the nodes could not be read at the same log index")
 	return nil
 }
 
-// reading is what a node had at a log index, 0 if that moved meanwhile.
-type reading struct {
+// nodeDump is the data of a node at a log index. The index is 0 if it changed during the read.
+type nodeDump struct {
 	id    string
 	index uint64
 	data  map[string][]sample
 }
 
-// struck tells whether one of the times is between from and to, or shortly before.
-func (w *world) struck(times []time.Time, from, to int64) bool {
+// faultNear reports whether one of times is between from and to, or at most a minute before from.
+func (w *world) faultNear(times []time.Time, from, to int64) bool {
 	return slices.ContainsFunc(times, func(at time.Time) bool {
 		return at.UnixMilli() <= to && at.Add(time.Minute).UnixMilli() >= from
 	})
 }
 
-// difference is the first row that only one of two texts has, around the place where they part.
+// difference returns an excerpt of a and of b around the first byte in which they differ.
 func difference(a, b string) string {
 	i := 0
 	for i < min(len(a), len(b)) && a[i] == b[i] {
@@ -358,7 +365,7 @@ func difference(a, b string) string {
 	return fmt.Sprintf("%q and %q", around(a), around(b))
 }
 
-func textOf(all map[string][]sample) string {
+func formatSamples(all map[string][]sample) string {
 	rows := make([]string, 0, len(all))
 	for k, v := range all {
 		rows = append(rows, fmt.Sprint(k, v))

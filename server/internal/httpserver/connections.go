@@ -17,46 +17,50 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// spareConnections is how many connections may be open beyond --web.max-connections.
+// spareConnections is the number of connections that may be open in addition to
+// --web.max-connections.
 const spareConnections = 512
 
-// connections bounds the connections of all listeners. A connection is served while one of its requests is, but not while
-// the client is slow to send the body or to take the answer. At most maxServed are served, and further requests get a 503.
-// At most maxOpen are open: then the one is closed that has waited longest for its client. So clients that send nothing, or
-// half a request, or do not read, lock nobody out.
-type connections struct {
+// connLimiter limits the connections of all listeners in such a way that clients which send
+// nothing, send half a request or do not read the response cannot lock others out.
+//
+// A connection counts as served while the node is working on one of its requests, but not while the
+// request is waiting for the client to send the body or to read the response. Beyond maxServed such
+// connections, requests get a 503. Beyond maxOpen open connections, the one that has waited longest
+// for its client is closed.
+type connLimiter struct {
 	maxServed, maxOpen int
-	refused, closed    prometheus.Counter
+	rejected, closed   prometheus.Counter
 
-	mu     sync.Mutex // protects the following, and what the connections hold
-	open   map[net.Conn]*connection
-	served int // connections that are being served
+	mu     sync.Mutex // protects the fields below and those of each trackedConn
+	open   map[net.Conn]*trackedConn
+	served int // number of connections that are being served
 }
 
-type connection struct {
-	all      *connections
-	requests int       // those that wait for this node, and not for their client
-	since    time.Time // when requests last changed
+type trackedConn struct {
+	limiter  *connLimiter
+	requests int       // requests that are waiting for the node rather than for the client
+	since    time.Time // time of the last change of requests
 }
 
-func newConnections(maxServed, maxOpen int, reg prometheus.Registerer) *connections {
+func newConnLimiter(maxServed, maxOpen int, reg prometheus.Registerer) *connLimiter {
 	counter := func(name, help string) prometheus.Counter {
 		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	return &connections{
-		maxServed: maxServed, maxOpen: maxOpen, open: map[net.Conn]*connection{},
-		refused: counter("deucalion_http_requests_refused_total", "Requests answered with 503 because --web.max-connections others were being served."),
-		closed:  counter("deucalion_http_connections_closed_total", "Connections closed while they waited for their client, because too many were open."),
+	return &connLimiter{
+		maxServed: maxServed, maxOpen: maxOpen, open: map[net.Conn]*trackedConn{},
+		rejected: counter("deucalion_http_requests_refused_total", "Total number of requests rejected with status 503 because --web.max-connections was reached."),
+		closed:   counter("deucalion_http_connections_closed_total", "Total number of connections that were closed while waiting for the client, because too many were open."),
 	}
 }
 
 type connectionKey struct{}
 
-// opened is for http.Server.ConnContext.
-func (c *connections) opened(ctx context.Context, conn net.Conn) context.Context {
+// connContext implements http.Server.ConnContext. It starts tracking conn.
+func (c *connLimiter) connContext(ctx context.Context, conn net.Conn) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	x := &connection{all: c, since: time.Now()}
+	x := &trackedConn{limiter: c, since: time.Now()}
 	c.open[conn] = x
 	if len(c.open) > c.maxOpen {
 		c.closeOneLocked()
@@ -64,8 +68,8 @@ func (c *connections) opened(ctx context.Context, conn net.Conn) context.Context
 	return context.WithValue(ctx, connectionKey{}, x)
 }
 
-// changed is for http.Server.ConnState.
-func (c *connections) changed(conn net.Conn, state http.ConnState) {
+// connState implements http.Server.ConnState. It stops tracking a closed connection.
+func (c *connLimiter) connState(conn net.Conn, state http.ConnState) {
 	if state == http.StateClosed {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -73,8 +77,9 @@ func (c *connections) changed(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// closeOneLocked closes the connection that has waited longest for its client. The newest one waits, so there is one.
-func (c *connections) closeOneLocked() {
+// closeOneLocked closes the connection that has waited longest for its client. There always is one,
+// because the connection that was just accepted has no request yet.
+func (c *connLimiter) closeOneLocked() {
 	var oldest net.Conn
 	for conn, x := range c.open {
 		if x.requests <= 0 && (oldest == nil || x.since.Before(c.open[oldest].since)) {
@@ -84,37 +89,39 @@ func (c *connections) closeOneLocked() {
 	delete(c.open, oldest)
 	c.closed.Inc()
 	if t, ok := oldest.(*tls.Conn); ok {
-		oldest = t.NetConn() // to close t may take seconds: it tells the client first
+		oldest = t.NetConn() // Closing t would send a TLS alert first, which can block for seconds.
 	}
-	_ = oldest.Close() // the server sees it, and tidies up
+	_ = oldest.Close() // The HTTP server notices the close and cleans up.
 }
 
-// handler puts the bounds before next. Health is always answered: a busy node must not be taken for a dead one.
-func (c *connections) handler(next http.Handler) http.Handler {
+// handler wraps next with the limit on served connections. Health checks are exempt, so that a busy
+// node is not mistaken for a dead one.
+func (c *connLimiter) handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		x := r.Context().Value(connectionKey{}).(*connection)
-		served := x.serve(1)
-		defer x.serve(-1)
-		if served > c.maxServed && !asksForHealth(r) {
-			c.refused.Inc()
+		x := r.Context().Value(connectionKey{}).(*trackedConn)
+		served := x.addActive(1)
+		defer x.addActive(-1)
+		if served > c.maxServed && !isHealthCheck(r) {
+			c.rejected.Inc()
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "Too many connections are being served (--web.max-connections). Try again.", http.StatusServiceUnavailable)
 			return
 		}
 		if r.Body != http.NoBody {
-			r.Body = &slowBody{r.Body, x}
+			r.Body = &trackedBody{r.Body, x}
 		}
-		next.ServeHTTP(&slowWriter{w, x}, r)
+		next.ServeHTTP(&trackedWriter{w, x}, r)
 	})
 }
 
-// serve notes that more or fewer requests of x wait for this node. It returns how many connections have such requests.
-func (x *connection) serve(more int) int {
-	c := x.all
+// addActive adds delta to the number of requests on x that are waiting for the node. It returns the
+// number of connections that have such requests.
+func (x *trackedConn) addActive(delta int) int {
+	c := x.limiter
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := x.requests > 0
-	x.requests += more
+	x.requests += delta
 	x.since = time.Now()
 	if after := x.requests > 0; after && !before {
 		c.served++
@@ -124,40 +131,41 @@ func (x *connection) serve(more int) int {
 	return c.served
 }
 
-func asksForHealth(r *http.Request) bool {
+func isHealthCheck(r *http.Request) bool {
 	return (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
 		(strings.HasSuffix(r.URL.Path, "/-/healthy") || strings.HasSuffix(r.URL.Path, "/-/ready"))
 }
 
-// slowBody is the body of a request. While it is read, the request waits for its client.
-type slowBody struct {
+// trackedBody wraps a request body. During Read, the request counts as waiting for the client.
+type trackedBody struct {
 	io.ReadCloser
-	*connection
+	*trackedConn
 }
 
-func (b *slowBody) Read(p []byte) (int, error) {
-	b.serve(-1)
-	defer b.serve(1)
+func (b *trackedBody) Read(p []byte) (int, error) {
+	b.addActive(-1)
+	defer b.addActive(1)
 	return b.ReadCloser.Read(p)
 }
 
-// slowWriter is for the answer. While it is written, the request waits for its client.
-type slowWriter struct {
+// trackedWriter wraps a ResponseWriter. During Write and Flush, the request counts as waiting for
+// the client.
+type trackedWriter struct {
 	http.ResponseWriter
-	*connection
+	*trackedConn
 }
 
-func (w *slowWriter) Write(p []byte) (int, error) {
-	w.serve(-1)
-	defer w.serve(1)
+func (w *trackedWriter) Write(p []byte) (int, error) {
+	w.addActive(-1)
+	defer w.addActive(1)
 	return w.ResponseWriter.Write(p)
 }
 
-func (w *slowWriter) Flush() {
-	w.serve(-1)
-	defer w.serve(1)
-	_ = http.NewResponseController(w.ResponseWriter).Flush() // the next Write has the error too
+func (w *trackedWriter) Flush() {
+	w.addActive(-1)
+	defer w.addActive(1)
+	_ = http.NewResponseController(w.ResponseWriter).Flush() // The next Write returns the same error.
 }
 
-// Unwrap lets http.ResponseController through.
-func (w *slowWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+// Unwrap gives http.ResponseController access to the underlying writer.
+func (w *trackedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

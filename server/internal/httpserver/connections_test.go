@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// openHalf sends the beginning of a request, and then nothing.
-func openHalf(t *testing.T, address, text string) net.Conn {
+// dialAndSend opens a connection, writes text to it and leaves it open.
+func dialAndSend(t *testing.T, address, text string) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
 	require.NoError(t, err)
@@ -28,11 +28,11 @@ func openHalf(t *testing.T, address, text string) net.Conn {
 	return conn
 }
 
-// One connection is served at once here, and four may be open.
+// The server in this test serves one connection at a time and keeps at most four open.
 func TestConnectionsBeyondTheLimit(t *testing.T) {
 	s, err := Listen([]string{"127.0.0.1:0"}, 1, "", slog.New(slog.DiscardHandler), prometheus.NewRegistry())
 	require.NoError(t, err)
-	s.connections.maxOpen = 4
+	s.limiter.maxOpen = 4
 	begun, end := make(chan struct{}), make(chan struct{})
 	s.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -47,40 +47,40 @@ func TestConnectionsBeyondTheLimit(t *testing.T) {
 	}), time.Minute, make(chan error, 1))
 	defer func() { require.NoError(t, s.Stop(context.Background())) }()
 	address := s.Addr().String()
-	answer := func(conn net.Conn) *http.Response {
+	readResponse := func(conn net.Conn) *http.Response {
 		require.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))
 		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		require.NoError(t, err)
 		return res
 	}
-	ask := func(path string) (net.Conn, *http.Response) {
-		conn := openHalf(t, address, "GET "+path+" HTTP/1.1\r\nHost: x\r\n\r\n")
-		return conn, answer(conn)
+	get := func(path string) (net.Conn, *http.Response) {
+		conn := dialAndSend(t, address, "GET "+path+" HTTP/1.1\r\nHost: x\r\n\r\n")
+		return conn, readResponse(conn)
 	}
 
-	slow := openHalf(t, address, "GET /slow HTTP/1.1\r\nHost: x\r\n\r\n")
+	slow := dialAndSend(t, address, "GET /slow HTTP/1.1\r\nHost: x\r\n\r\n")
 	<-begun
-	first, res := ask("/")
+	first, res := get("/")
 	require.Equal(t, http.StatusServiceUnavailable, res.StatusCode)
 	require.NotEmpty(t, res.Header.Get("Retry-After"))
 	for _, path := range []string{"/-/healthy", "/prefix/-/ready"} {
-		_, res := ask(path)
+		_, res := get(path)
 		require.Equal(t, http.StatusOK, res.StatusCode, path)
 	}
-	_, res = ask("/-/healthy") // the fifth
+	_, res = get("/-/healthy") // This is the fifth connection.
 	require.Equal(t, http.StatusOK, res.StatusCode)
 	_, err = first.Read(make([]byte, 1))
-	require.ErrorIs(t, err, io.EOF, "it has waited longest for its client")
+	require.ErrorIs(t, err, io.EOF, "the connection that has waited longest for its client is closed")
 	close(end)
-	require.Equal(t, http.StatusOK, answer(slow).StatusCode, "what is served is not closed")
-	_, res = ask("/")
+	require.Equal(t, http.StatusOK, readResponse(slow).StatusCode, "a connection that is being served stays open")
+	_, res = get("/")
 	require.Equal(t, http.StatusOK, res.StatusCode)
 
-	deaf := openHalf(t, address, "GET /endless HTTP/1.1\r\nHost: x\r\n\r\n")
-	defer deaf.Close() // before the server stops
+	notReading := dialAndSend(t, address, "GET /endless HTTP/1.1\r\nHost: x\r\n\r\n")
+	defer notReading.Close() // This must happen before the server stops.
 	require.Eventually(t, func() bool {
-		conn, res := ask("/")
+		conn, res := get("/")
 		defer conn.Close()
 		return res.StatusCode == http.StatusOK
-	}, time.Minute, 50*time.Millisecond, "a client that does not read is not being served")
+	}, time.Minute, 50*time.Millisecond, "a client that does not read must not count as served")
 }

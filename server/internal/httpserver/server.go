@@ -23,24 +23,25 @@ import (
 	"go.yaml.in/yaml/v2"
 )
 
-// headerTimeout is how long the headers of a request may take to arrive.
+// headerTimeout limits the time for reading the headers of a request.
 const headerTimeout = 10 * time.Second
 
-// server serves one handler on all listeners.
+// Server serves one handler on all of its listeners.
 type Server struct {
-	listeners   []net.Listener
-	connections *connections
-	webConfig   string // path of the web configuration file; "": none
-	tls         bool
-	logger      *slog.Logger
-	http        []*http.Server // one a listener; none until start
-	running     sync.WaitGroup
+	listeners []net.Listener
+	limiter   *connLimiter
+	webConfig string // path of the web configuration file, or ""
+	tls       bool
+	logger    *slog.Logger
+	http      []*http.Server // one per listener; empty until Serve is called
+	running   sync.WaitGroup
 }
 
-// listen opens all addresses. maxConnections is how many connections of all of them together are served at once. webConfig
-// is a file for TLS and passwords, or "".
+// Listen binds all addresses. maxConnections limits the connections that are served concurrently,
+// across all listeners. webConfig is the path of an exporter-toolkit file for TLS and basic
+// authentication, or "".
 func Listen(addresses []string, maxConnections int, webConfig string, logger *slog.Logger, reg prometheus.Registerer) (*Server, error) {
-	s := &Server{webConfig: webConfig, logger: logger, connections: newConnections(maxConnections, maxConnections+spareConnections, reg)}
+	s := &Server{webConfig: webConfig, logger: logger, limiter: newConnLimiter(maxConnections, maxConnections+spareConnections, reg)}
 	var err error
 	if s.tls, err = readWebConfig(webConfig); err != nil {
 		return nil, err
@@ -48,7 +49,7 @@ func Listen(addresses []string, maxConnections int, webConfig string, logger *sl
 	for _, address := range addresses {
 		l, err := net.Listen("tcp", address)
 		if err != nil {
-			return nil, err // the process ends, and the other listeners with it
+			return nil, err // The caller exits, which closes the other listeners.
 		}
 		logger.Info("Listening for HTTP", "address", l.Addr().String(), "tls", s.tls)
 		s.listeners = append(s.listeners, conntrack.NewListener(l, conntrack.TrackWithName("http")))
@@ -56,37 +57,38 @@ func Listen(addresses []string, maxConnections int, webConfig string, logger *sl
 	return s, nil
 }
 
-// address is the first one listened on.
+// Addr returns the address of the first listener.
 func (s *Server) Addr() net.Addr { return s.listeners[0].Addr() }
 
 // TLS reports whether the server uses TLS.
 func (s *Server) TLS() bool { return s.tls }
 
-// start serves until stop. If serving ends by itself, failed gets the reason; it must have room for one.
+// Serve serves h in the background until Stop is called. If a listener fails, the error is sent to
+// failed, which must be buffered.
 func (s *Server) Serve(h http.Handler, readTimeout time.Duration, failed chan<- error) {
-	h = s.connections.handler(h)
+	h = s.limiter.handler(h)
 	for _, l := range s.listeners {
-		// The toolkit puts its own handler around that of the server, hence one server a listener.
+		// The toolkit wraps the server's handler in place, so each listener needs its own server.
 		srv := &http.Server{
 			Handler:           h,
 			ErrorLog:          slog.NewLogLogger(s.logger.Handler(), slog.LevelError),
 			ReadTimeout:       readTimeout,
 			ReadHeaderTimeout: headerTimeout,
-			ConnContext:       s.connections.opened,
-			ConnState:         s.connections.changed,
+			ConnContext:       s.limiter.connContext,
+			ConnState:         s.limiter.connState,
 		}
-		if !s.tls { // with TLS the file says whether HTTP/2 is spoken
+		if !s.tls { // With TLS, the web configuration file controls HTTP/2.
 			srv.Protocols = new(http.Protocols)
 			srv.Protocols.SetHTTP1(true)
-			srv.Protocols.SetUnencryptedHTTP2(true) // gRPC clients know beforehand that they speak it
+			srv.Protocols.SetUnencryptedHTTP2(true) // gRPC clients use HTTP/2 with prior knowledge.
 		}
 		s.http = append(s.http, srv)
 		s.running.Go(func() {
-			quiet := slog.New(slog.DiscardHandler) // the toolkit would log again what listen has logged
+			logger := slog.New(slog.DiscardHandler) // The toolkit would repeat the log line of Listen.
 			if s.webConfig != "" {
-				quiet = s.logger
+				logger = s.logger
 			}
-			err := web.Serve(l, srv, &web.FlagConfig{WebConfigFile: &s.webConfig}, quiet)
+			err := web.Serve(l, srv, &web.FlagConfig{WebConfigFile: &s.webConfig}, logger)
 			if !errors.Is(err, http.ErrServerClosed) {
 				select {
 				case failed <- err:
@@ -97,7 +99,8 @@ func (s *Server) Serve(h http.Handler, readTimeout time.Duration, failed chan<- 
 	}
 }
 
-// stop takes no more connections and waits for the requests under way. When ctx ends it cuts them off.
+// Stop closes the listeners and waits for in-flight requests. When ctx is done, it closes the
+// remaining connections.
 func (s *Server) Stop(ctx context.Context) error {
 	errs := make([]error, len(s.http))
 	var stopping sync.WaitGroup
@@ -113,9 +116,10 @@ func (s *Server) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// readWebConfig checks the file of --web.config.file, with the certificates that it names, and tells whether it asks
-// for TLS. "" is no file. The server reads it again for each connection and request, so that certificates and passwords
-// can change; TLS itself is switched on and off by a restart only.
+// readWebConfig validates the web configuration file and its certificates, and reports whether it
+// enables TLS. An empty path means that there is no file. The toolkit rereads the file for each
+// connection and request, so certificates and passwords can change at runtime, but enabling or
+// disabling TLS requires a restart.
 func readWebConfig(path string) (tls bool, err error) {
 	if path == "" {
 		return false, nil

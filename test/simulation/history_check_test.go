@@ -28,20 +28,21 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// read asks a node for one range after another. Each answer is right, or an error.
-func (s *scribe) read(ctx context.Context, m *machine, rng *rand.Rand) {
+// queryLoop queries random ranges on m until ctx is canceled. Each query must either fail or return
+// a correct result.
+func (s *historyLoad) queryLoop(ctx context.Context, m *machine, rng *rand.Rand) {
 	for ; ctx.Err() == nil; sleepUpTo(rng, 2*time.Second) {
 		s.mu.Lock()
 		to := s.to
 		s.mu.Unlock()
-		if to > s.from && !s.quiet.Load() {
-			mint, maxt, x := s.ask(rng, to)
-			_ = s.look(m, mint, maxt, x)
+		if to > s.from && !s.pauseQueries.Load() {
+			mint, maxt, x := s.randomQuery(rng, to)
+			_ = s.checkQuery(m, mint, maxt, x)
 		}
 	}
 }
 
-func (s *scribe) look(m *machine, mint, maxt int64, x *labels.Matcher) error {
+func (s *historyLoad) checkQuery(m *machine, mint, maxt int64, x *labels.Matcher) error {
 	return m.use(func(p *process) error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -52,20 +53,22 @@ func (s *scribe) look(m *machine, mint, maxt int64, x *labels.Matcher) error {
 			return err
 		}
 		maps.DeleteFunc(got, func(key string, _ []sample) bool { return strings.Contains(key, trialPod) })
-		for key, row := range got { // a sample that has just come may be later; PromQL leaves it out
+		// A sample that has just arrived may be after maxt. PromQL ignores such samples.
+		for key, row := range got {
 			got[key] = slices.DeleteFunc(row, func(x sample) bool { return x.t > maxt })
 		}
-		s.answers.Add(1)
-		if wrong := s.judge(got, index, mint, maxt, x); wrong != "" {
-			s.w.Errorf("%s: %s at index %d, asked for %s from %s to %s: %s", time.Now().Format(time.DateTime), m.id, index, x, clock(mint), clock(maxt), wrong)
+		s.results.Add(1)
+		if wrong := s.check(got, index, mint, maxt, x); wrong != "" {
+			s.w.Errorf("%s: %s at index %d, query for %s from %s to %s: %s", time.Now().Format(time.DateTime), m.id, index, x, formatTime(mint), formatTime(maxt), wrong)
 		}
 		return nil
 	})
 }
 
-// settle checks that the nodes and the object storage are right soon after the last fault.
-func (s *scribe) settle() {
-	s.w.awaitWell()
+// checkConverged checks that the nodes and the bucket have the expected samples soon after the last
+// fault.
+func (s *historyLoad) checkConverged() {
+	s.w.awaitHealthy()
 	var c catalog.Catalog
 	var until int64
 	check := func() error {
@@ -75,7 +78,7 @@ func (s *scribe) settle() {
 				return err
 			})
 			if err == nil {
-				err = s.look(m, s.from, s.to, everything)
+				err = s.checkQuery(m, s.from, s.to, everything)
 			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", m.id, err)
@@ -84,35 +87,35 @@ func (s *scribe) settle() {
 		return nil
 	}
 	fence := func() time.Duration { return time.Until(time.UnixMilli(c.FencedUntil)) }
-	s.w.within(wellAfter, func() error {
+	s.w.within(recoveryTimeout, func() error {
 		if err := check(); fence() <= 0 {
 			return err
 		}
 		return nil
 	})
 	if fence() > 0 { // Compaction is paused after a rollback or a clone.
-		s.w.switchOff(fence())
-		s.w.within(wellAfter, check)
+		s.w.restartAfter(fence())
+		s.w.within(recoveryTimeout, check)
 	}
 	if s.w.Failed() {
 		return
 	}
-	got, err := s.plain(c, until)
+	got, err := s.readWithTSDB(c, until)
 	if err != nil {
 		s.w.Error(err)
 		return
 	}
-	want := s.now(s.from, until)
+	want := s.expected(s.from, until)
 	maps.DeleteFunc(want, func(key string, _ []sample) bool { return strings.Contains(key, sidecarPod) })
-	if a, b := textOf(want), textOf(got); a != b {
-		s.w.Errorf("the object storage has not what it should: %s", difference(a, b))
+	if a, b := formatSamples(want), formatSamples(got); a != b {
+		s.w.Errorf("the bucket does not have the expected samples: %s", difference(a, b))
 	}
-	s.settled, s.shipped = time.Now(), until
-	s.w.Logf("%s settled: %d blocks, %d series, until %s", time.Now().Format(time.DateTime), len(c.Blocks), len(got), clock(until))
+	s.convergedAt, s.uploadedUntil = time.Now(), until
+	s.w.Logf("%s converged: %d blocks, %d series, uploaded until %s", time.Now().Format(time.DateTime), len(c.Blocks), len(got), formatTime(until))
 }
 
 // uploaded returns the catalog, and an error unless all uploads and compactions are done.
-func (s *scribe) uploaded(p *process) (c catalog.Catalog, until int64, err error) {
+func (s *historyLoad) uploaded(p *process) (c catalog.Catalog, until int64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := p.catchUp(ctx); err != nil {
@@ -123,7 +126,7 @@ func (s *scribe) uploaded(p *process) (c catalog.Catalog, until int64, err error
 		return c, 0, err
 	}
 	if decided := plan.Window(s.to-time.Hour.Milliseconds()-scrapeEvery.Milliseconds(), plan.Partition) * plan.Partition; until < decided {
-		return c, 0, fmt.Errorf("shipped until %s, not %s", clock(until), clock(decided))
+		return c, 0, fmt.Errorf("uploaded until %s, want %s", formatTime(until), formatTime(decided))
 	}
 	if n := p.metric("deucalion_ship_pending_changes") + p.metric("deucalion_ship_missing_blocks"); n > 0 {
 		return c, 0, fmt.Errorf("%v changes are pending or blocks are missing", n)
@@ -132,7 +135,7 @@ func (s *scribe) uploaded(p *process) (c catalog.Catalog, until int64, err error
 	for i := 1; i < len(own); i++ {
 		// An import beyond the upload position waits for the local samples of its time.
 		if own[i].MinTime < own[i-1].MaxTime && max(own[i].MaxTime, own[i-1].MaxTime) <= until {
-			return c, 0, fmt.Errorf("block %s is not compacted with the one before", own[i].ULID)
+			return c, 0, fmt.Errorf("block %s has not been compacted with the previous one", own[i].ULID)
 		}
 	}
 	return c, until, nil
@@ -142,21 +145,23 @@ func ownBlocks(c catalog.Catalog) []catalog.Block {
 	return slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool { return b.Owner != catalog.Own })
 }
 
-// switchOff stops all nodes for a while, which takes no real time.
-func (w *world) switchOff(d time.Duration) {
+// restartAfter stops all nodes, lets d of simulated time pass, and waits until they are healthy
+// again.
+func (w *world) restartAfter(d time.Duration) {
 	for _, m := range w.machines {
 		if m.running.Load() != nil {
 			m.stop()
 		}
 	}
 	time.Sleep(d)
-	w.awaitWell()
+	w.awaitHealthy()
 }
 
-// onlyListed holds that the object storage has nothing but the blocks that count, when time has passed.
-func (s *scribe) onlyListed() {
-	s.w.awaitWell()
-	s.w.within(wellAfter, func() error {
+// checkNoOrphans checks that the bucket holds no objects other than those of the catalog's blocks.
+// The grace period for deletions must have passed.
+func (s *historyLoad) checkNoOrphans() {
+	s.w.awaitHealthy()
+	s.w.within(recoveryTimeout, func() error {
 		return s.w.machines[0].use(func(p *process) error {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
@@ -167,8 +172,9 @@ func (s *scribe) onlyListed() {
 			if err != nil {
 				return err
 			}
-			left := s.w.cloud.Objects()
-			maps.DeleteFunc(left, func(_ string, text []byte) bool { return strings.Contains(string(text), bucket.Emptied) }) // these marks stay
+			left := s.w.bucket.Objects()
+			// These marks are never deleted.
+			maps.DeleteFunc(left, func(_ string, text []byte) bool { return strings.Contains(string(text), bucket.Emptied) })
 			for _, name := range append(s.forgotten, c.Record) {
 				delete(left, name)
 			}
@@ -180,15 +186,16 @@ func (s *scribe) onlyListed() {
 				}
 			}
 			if len(left) > 0 {
-				return fmt.Errorf("%d objects of no use are left: %s", len(left), slices.Sorted(maps.Keys(left)))
+				return fmt.Errorf("%d orphaned objects are left: %s", len(left), slices.Sorted(maps.Keys(left)))
 			}
 			return nil
 		})
 	})
 }
 
-// plain reads the cluster's own blocks as TSDB does, up to before end: they may have a part of later times.
-func (s *scribe) plain(c catalog.Catalog, end int64) (map[string][]sample, error) {
+// readWithTSDB downloads the cluster's own blocks and reads them with Prometheus's TSDB. It only
+// returns samples before end, because the blocks may hold an incomplete set of later samples.
+func (s *historyLoad) readWithTSDB(c catalog.Catalog, end int64) (map[string][]sample, error) {
 	out := map[string][]sample{}
 	own := ownBlocks(c)
 	slices.SortStableFunc(own, func(a, b catalog.Block) int { return cmp.Compare(a.Rank(), b.Rank()) })
@@ -197,7 +204,7 @@ func (s *scribe) plain(c catalog.Catalog, end int64) (map[string][]sample, error
 		if err != nil {
 			return nil, err
 		}
-		if err := bucket.Download(context.Background(), s.w.cloud.InMemBucket, b.ULID, dir); err != nil {
+		if err := bucket.Download(context.Background(), s.w.bucket.InMemBucket, b.ULID, dir); err != nil {
 			return nil, err
 		}
 		block, err := tsdb.OpenBlock(slog.New(slog.DiscardHandler), dir, nil, nil)

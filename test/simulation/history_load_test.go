@@ -26,80 +26,84 @@ import (
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// scribe writes, deletes and imports, one after the other, and knows what must be there.
-type scribe struct {
+// historyLoad is the workload for long-term storage. It writes, deletes and imports samples
+// sequentially, and records each change in a model.
+type historyLoad struct {
 	w *world
-	chronicle
+	model
 	rng     *rand.Rand
-	from    int64 // the time of the first sample
-	to      int64 // all before it is written
+	from    int64 // timestamp of the first sample
+	to      int64 // all samples before this timestamp have been sent
 	deletes []own.Deletion
 	imports int
 
-	settled time.Time // when all was in the object storage up to
-	shipped int64
-	saved   time.Time // when the disks were, zero if they were not
-	nodes   []string  // that were on them
+	// convergedAt is when the bucket was last seen to hold all samples before uploadedUntil.
+	convergedAt   time.Time
+	uploadedUntil int64
+	savedAt       time.Time // when the disks were saved; zero if there is no copy
+	savedIDs      []string  // node IDs on the saved disks
 	// forgotten are the objects of partial uploads whose recorded intent a rollback has discarded.
 	forgotten []string
 
-	answers, errors atomic.Int64 // of reads
-	quiet           atomic.Bool  // nobody reads
-	// doubt is when a request failed that may still be under way.
-	doubt time.Time
+	results, errors atomic.Int64 // numbers of successful and failed queries
+	pauseQueries    atomic.Bool  // pauses the queries
+	// lastFailure is the time of the last failed request, which may still take effect.
+	lastFailure time.Time
 }
 
-// write brings all series up to a time, with deletes and imports in between.
-func (s *scribe) write(end int64) {
+// write extends all series up to the timestamp end, with random deletes and imports in between.
+func (s *historyLoad) write(end int64) {
 	for s.to < end && !s.w.Failed() {
-		s.keepPace()
+		s.waitForUploads()
 		next := min(end, s.to+upTo(s.rng, 50*time.Minute).Milliseconds())
 		s.append(next)
-		if s.rng.IntN(8) == 0 && time.Since(s.doubt) > time.Minute {
+		if s.rng.IntN(8) == 0 && time.Since(s.lastFailure) > time.Minute {
 			s.remove()
 		}
 		if s.rng.IntN(16) == 0 {
-			s.bringIn()
+			s.importBlock()
 		}
 		sleepUpTo(s.rng, time.Second)
 	}
 }
 
-// keepPace waits until the object storage is not too far behind: the nodes do not keep what it lacks for ever.
-func (s *scribe) keepPace() {
-	s.w.within(paceWithin, func() error {
+// waitForUploads waits until uploads lag by at most maxUploadLag, because the nodes keep samples
+// that are not uploaded only for a limited time.
+func (s *historyLoad) waitForUploads() {
+	s.w.within(uploadTimeout, func() error {
 		var late time.Duration
 		for _, m := range s.w.machines {
 			_ = m.use(func(p *process) error {
 				oldest, err := p.fsm.StartTime()
 				if newest := p.fsm.MaxTime(); newest >= oldest {
-					late = max(late, time.Duration(newest-max(oldest, ship.NotUploaded(p.fsm, p.cloud != nil)))*time.Millisecond)
+					late = max(late, time.Duration(newest-max(oldest, ship.NotUploaded(p.fsm, p.bucket != nil)))*time.Millisecond)
 				}
 				return err
 			})
 		}
-		if late > behind {
-			return fmt.Errorf("the object storage is %s behind", late)
+		if late > maxUploadLag {
+			return fmt.Errorf("uploads are %s behind", late)
 		}
 		return nil
 	})
 }
 
-// within repeats f until it succeeds.
-func (w *world) within(patience time.Duration, f func() error) bool {
+// within retries f until it succeeds. After timeout, it marks the test as failed and returns false.
+func (w *world) within(timeout time.Duration, f func() error) bool {
 	var err error
-	for start := time.Now(); time.Since(start) < patience; time.Sleep(time.Second) {
+	for start := time.Now(); time.Since(start) < timeout; time.Sleep(time.Second) {
 		if err = f(); err == nil {
 			return true
 		}
 	}
-	w.Errorf("%s: for %s: %v", time.Now().Format(time.DateTime), patience, err)
+	w.Errorf("%s: still failing after %s: %v", time.Now().Format(time.DateTime), timeout, err)
 	return false
 }
 
-// commit repeats f on one node after another until it is acknowledged.
-func (s *scribe) commit(x *change, f func(ctx context.Context, p *process) (uint64, error)) {
-	s.w.within(takenWithin, func() error {
+// commit retries f on random nodes until it succeeds, and records x as acknowledged at the returned
+// log index.
+func (s *historyLoad) commit(x *change, f func(ctx context.Context, p *process) (uint64, error)) {
+	s.w.within(commitTimeout, func() error {
 		err := s.w.machines[s.rng.IntN(len(s.w.machines))].use(func(p *process) error {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*clientTimeout)
 			defer cancel()
@@ -110,32 +114,33 @@ func (s *scribe) commit(x *change, f func(ctx context.Context, p *process) (uint
 			return err
 		})
 		if err != nil {
-			s.doubt = time.Now()
+			s.lastFailure = time.Now()
 		}
 		return err
 	})
 }
 
-// name is that of a series. It has another one each day, as it is with pods.
-func name(i int, t int64) labels.Labels {
+// seriesLabels returns the labels of series i at time t. The label "pod" changes daily to simulate
+// churn.
+func seriesLabels(i int, t int64) labels.Labels {
 	day := (t + int64(i)*3600_000) / (24 * 3600_000)
 	return labels.FromStrings("__name__", "m", "i", fmt.Sprint(i), "pod", fmt.Sprint(day-20000))
 }
 
-func (s *scribe) append(end int64) {
+func (s *historyLoad) append(end int64) {
 	rows := map[string][]sample{}
 	names := map[string]labels.Labels{}
 	for i := range 6 {
 		for t := s.to - s.to%scrapeEvery.Milliseconds() + int64(i)*1000; t < end; t += scrapeEvery.Milliseconds() {
-			if ls := name(i, t); t >= s.to {
+			if ls := seriesLabels(i, t); t >= s.to {
 				names[ls.String()] = ls
 				rows[ls.String()] = append(rows[ls.String()], sample{t, float64(t/1000) * float64(i)})
 			}
 		}
 	}
-	x := &change{since: time.Now()}
+	x := &change{sentAt: time.Now()}
 	for key, row := range rows {
-		s.chronicle.write(x, names[key], row)
+		s.model.write(x, names[key], row)
 	}
 	s.mu.Lock()
 	s.to = end
@@ -154,21 +159,21 @@ func (s *scribe) append(end int64) {
 		}
 		out, err := b.Commit(ctx, p.cluster)
 		if err == nil && len(out.Refused) > 0 {
-			s.w.Errorf("samples up to %s refused on %s: %v", clock(end), p.m.id, out.Refused)
+			s.w.Errorf("samples up to %s were rejected on %s: %v", formatTime(end), p.m.id, out.Refused)
 		}
 		return out.Index, err
 	})
 }
 
-// ask draws a range of all of history, and series.
-func (s *scribe) ask(rng *rand.Rand, end int64) (mint, maxt int64, m *labels.Matcher) {
+// randomQuery returns a random time range before end, and a random matcher.
+func (s *historyLoad) randomQuery(rng *rand.Rand, end int64) (mint, maxt int64, m *labels.Matcher) {
 	mint = s.from + rng.Int64N(end-s.from)
-	maxt = min(end, mint+int64(math.Exp(4+rng.Float64()*8))*1000) // from a minute to two days
-	return mint, maxt, asked[rng.IntN(len(asked))]
+	maxt = min(end, mint+int64(math.Exp(4+rng.Float64()*8))*1000) // between a minute and two days long
+	return mint, maxt, queryMatchers[rng.IntN(len(queryMatchers))]
 }
 
-// asked are what readers and deletes select by.
-var asked = []*labels.Matcher{
+// queryMatchers are the matchers that queries and deletes use.
+var queryMatchers = []*labels.Matcher{
 	everything, labels.MustNewMatcher(labels.MatchRegexp, "i", "[0-2]"), labels.MustNewMatcher(labels.MatchNotEqual, "i", "1"),
 	labels.MustNewMatcher(labels.MatchEqual, "i", "1"), labels.MustNewMatcher(labels.MatchEqual, "i", "2"), labels.MustNewMatcher(labels.MatchEqual, "i", "3"),
 	labels.MustNewMatcher(labels.MatchEqual, "i", "4"), labels.MustNewMatcher(labels.MatchEqual, "i", "6"), labels.MustNewMatcher(labels.MatchEqual, "pod", "819"),
@@ -176,50 +181,51 @@ var asked = []*labels.Matcher{
 
 var everything = labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+")
 
-func (s *scribe) remove() {
-	s.removeRange(s.ask(s.rng, s.to))
+func (s *historyLoad) remove() {
+	s.removeRange(s.randomQuery(s.rng, s.to))
 }
 
-func (s *scribe) removeRange(mint, maxt int64, m *labels.Matcher) {
-	x := &change{deletes: true, since: time.Now()}
-	n := s.chronicle.remove(x, mint, maxt, m)
+func (s *historyLoad) removeRange(mint, maxt int64, m *labels.Matcher) {
+	x := &change{deletes: true, sentAt: time.Now()}
+	n := s.model.remove(x, mint, maxt, m)
 	s.deletes = append(s.deletes, own.Deletion{Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}})
 	e := entry.EncodeDelete(entry.Delete{ID: fmt.Sprint("delete-", len(s.deletes)), Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}})
-	s.w.Logf("%s delete %s from %s to %s: %d samples", time.Now().Format(time.TimeOnly), m, clock(mint), clock(maxt), n)
+	s.w.Logf("%s delete %s from %s to %s: %d samples", time.Now().Format(time.TimeOnly), m, formatTime(mint), formatTime(maxt), n)
 	s.commit(x, func(ctx context.Context, p *process) (uint64, error) {
 		r, err := p.cluster.Propose(ctx, e)
 		return r.Index, err
 	})
 }
 
-// bringIn imports a block of some hours, which the nodes may not keep any more. What is there wins.
-func (s *scribe) bringIn() {
-	end := s.to - upTo(s.rng, historyKeeps).Milliseconds()
+// importBlock imports a block that spans a few hours, which may be older than the local retention.
+// Existing samples take precedence over imported ones.
+func (s *historyLoad) importBlock() {
+	end := s.to - upTo(s.rng, localRetention).Milliseconds()
 	if s.rng.IntN(2) == 0 {
 		end = s.from + 1 + s.rng.Int64N(s.to-s.from)
 	}
-	begin := max(s.from, end-1-upTo(s.rng, historyKeeps).Milliseconds())
-	there := s.now(begin, end)
-	x := &change{since: time.Now()}
+	begin := max(s.from, end-1-upTo(s.rng, localRetention).Milliseconds())
+	existing := s.expected(begin, end)
+	x := &change{sentAt: time.Now()}
 	var series []storage.Series
-	for i := range 8 { // some of which nobody else writes
+	for i := range 8 { // Series 6 and 7 only exist in imports.
 		var row, fresh []sample
-		ls := name(i, begin)
+		ls := seriesLabels(i, begin)
 		taken := map[int64]bool{}
-		for _, x := range there[ls.String()] {
+		for _, x := range existing[ls.String()] {
 			taken[x.t] = true
 		}
 		for t := begin - begin%scrapeEvery.Milliseconds() + int64(i)*1000; t < end; t += scrapeEvery.Milliseconds() / 2 {
 			if t < begin {
 				continue
 			}
-			row = append(row, sample{t, imported(t)})
+			row = append(row, sample{t, importedValue(t)})
 			if !taken[t] {
 				fresh = append(fresh, row[len(row)-1])
 			}
 		}
 		if len(row) > 0 {
-			s.chronicle.write(x, ls, fresh)
+			s.model.write(x, ls, fresh)
 			series = append(series, storage.NewListSeries(ls, chunkSamples(row)))
 		}
 	}
@@ -227,7 +233,7 @@ func (s *scribe) bringIn() {
 		return
 	}
 	s.imports++
-	s.w.Logf("%s import from %s to %s", time.Now().Format(time.TimeOnly), clock(begin), clock(end))
+	s.w.Logf("%s import from %s to %s", time.Now().Format(time.TimeOnly), formatTime(begin), formatTime(end))
 	dir, err := tsdb.CreateBlock(series, filepath.Join(s.w.dir, fmt.Sprint("import-", s.imports)), 0, slog.New(slog.DiscardHandler))
 	if err != nil {
 		s.w.Error(err)
@@ -241,8 +247,8 @@ func (s *scribe) bringIn() {
 	})
 }
 
-// imported is the value of each sample that is imported.
-func imported(t int64) float64 { return -float64(t / 1000) }
+// importedValue returns the value of an imported sample with timestamp t.
+func importedValue(t int64) float64 { return -float64(t / 1000) }
 
 type chunkSample struct {
 	chunks.Sample

@@ -24,12 +24,13 @@ const (
 	islandAfter    = 15 * time.Second
 	targets        = 6
 	targetIP       = "10.0.1.1"
-	managerIP      = "10.0.2.1"
-	// latest is the latest begin of a scrape.
-	latest = 10 * time.Millisecond
+	alertmanagerIP = "10.0.2.1"
+	// maxScrapeDelay bounds the delay that delayedAppendable adds to a scrape.
+	maxScrapeDelay = 10 * time.Millisecond
 )
 
-// configuration is that of all nodes. The alert looks back, because a target may not be scraped for some seconds.
+// configuration returns the Prometheus configuration of all nodes. The alerting rule in ruleFile
+// uses last_over_time, because a target may miss some scrapes.
 func configuration(rules string) string {
 	var to []string
 	for i := range targets {
@@ -40,7 +41,7 @@ global: {scrape_interval: 15s, scrape_timeout: 5s, evaluation_interval: 15s}
 rule_files: ['%s']
 scrape_configs: [{job_name: weather, static_configs: [{targets: [%s]}]}]
 alerting: {alertmanagers: [{static_configs: [{targets: ['%s:9093']}]}]}
-`, rules, strings.Join(to, ", "), managerIP)
+`, rules, strings.Join(to, ", "), alertmanagerIP)
 }
 
 const ruleFile = `
@@ -51,26 +52,27 @@ groups:
   - {alert: Storm, expr: 'max(last_over_time(storm[10m])) == 1', for: 30s}
 `
 
-// weather is what the targets tell, and what an Alertmanager hears of it.
+// weather simulates the scrape targets and an Alertmanager. The targets export a gauge "storm" that
+// switches between 0 and 1, and each storm should cause exactly one alert.
 type weather struct {
 	w     *world
 	storm atomic.Bool
 	wait  sync.WaitGroup
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // protects storms
 	storms []storm
 }
 
-// storm should make one alert.
+// storm is a period in which the alert condition holds, with the notifications received for it.
 type storm struct {
-	from, to time.Time // to is zero while it lasts
+	from, to time.Time // to is zero while the storm lasts
 	alerts   map[time.Time]bool
-	ended    bool      // the Alertmanager was told
-	pages    int       // for people: one each time when it begins to fire
-	until    time.Time // it is taken to fire, without news
+	resolved bool      // whether the Alertmanager has received the resolution
+	pages    int       // how often the alert started firing, each of which would page someone
+	until    time.Time // when the Alertmanager resolves the alert unless it is sent again
 }
 
-// serve begins to answer.
+// serve starts the targets and the Alertmanager.
 func (x *weather) serve() (stop func()) {
 	began := time.Now()
 	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -88,12 +90,12 @@ func (x *weather) serve() (stop func()) {
 		}
 		s := &http.Server{Handler: h}
 		servers = append(servers, s)
-		x.wait.Go(func() { _ = s.Serve(l) }) // ends with ErrServerClosed
+		x.wait.Go(func() { _ = s.Serve(l) }) // Serve returns ErrServerClosed.
 	}
 	for i := range targets {
 		serve(targetIP, 8000+i, metrics)
 	}
-	serve(managerIP, 9093, http.HandlerFunc(x.hear))
+	serve(alertmanagerIP, 9093, http.HandlerFunc(x.receiveAlerts))
 	return func() {
 		for _, s := range servers {
 			_ = s.Close()
@@ -102,8 +104,8 @@ func (x *weather) serve() (stop func()) {
 	}
 }
 
-// change begins a storm, or ends it.
-func (x *weather) change() {
+// toggle starts or ends a storm.
+func (x *weather) toggle() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	now := time.Now()
@@ -115,34 +117,35 @@ func (x *weather) change() {
 	x.storm.Store(!x.storm.Load())
 }
 
-// hear is the API of an Alertmanager.
-func (x *weather) hear(_ http.ResponseWriter, req *http.Request) {
+// receiveAlerts implements the Alertmanager API.
+func (x *weather) receiveAlerts(_ http.ResponseWriter, req *http.Request) {
 	var alerts []struct{ StartsAt, EndsAt time.Time }
 	if err := json.NewDecoder(req.Body).Decode(&alerts); err != nil {
-		return // the sender has gone
+		return // The sender has disconnected.
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	now := time.Now()
 	for _, a := range alerts {
 		if len(x.storms) == 0 {
-			x.w.Errorf("an alert before the first storm")
+			x.w.Errorf("received an alert before the first storm")
 			return
 		}
 		over := !a.EndsAt.After(now)
 		s := &x.storms[len(x.storms)-1]
-		// An alert that began before the storm is of the one before. But an Alertmanager that had no news of that for long takes it
-		// for a new one: after minutes without a majority, nodes may not know that it has ended in between.
+		// An alert that started before the current storm belongs to the previous one, unless the
+		// Alertmanager has already timed that one out and treats it as new. After minutes without
+		// quorum, the nodes may not know that the alert was resolved in between.
 		if n := len(x.storms) - 2; n >= 0 && a.StartsAt.Before(s.from) && (over || !now.After(x.storms[n].until)) {
 			s = &x.storms[n]
 		}
 		switch {
 		case over && s.to.IsZero():
-			x.w.Errorf("%s: the alert since %s is resolved in the middle of the storm since %s", now, a.StartsAt, s.from)
-		case !over && s.ended:
-			x.w.Errorf("%s: the alert since %s fires after its end was told", now, a.StartsAt)
+			x.w.Errorf("%s: the alert that started at %s was resolved during the storm that started at %s", now, a.StartsAt, s.from)
+		case !over && s.resolved:
+			x.w.Errorf("%s: the alert that started at %s fires after it was resolved", now, a.StartsAt)
 		case over:
-			s.ended = true
+			s.resolved = true
 		case now.After(s.until):
 			s.pages++
 			s.until = a.EndsAt
@@ -153,23 +156,26 @@ func (x *weather) hear(_ http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// judge holds that each storm of some length was told once, and its end, too. Nodes without a majority may tell other starts, which an
-// Alertmanager takes for one, and leave the end to it.
-func (x *weather) judge() {
+// checkAlerts checks that each storm caused exactly one page and was resolved. During a quorum
+// loss, nodes may send different start times, which the Alertmanager deduplicates, and may leave
+// the resolution to its timeout.
+func (x *weather) checkAlerts() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, s := range x.storms {
-		alone := x.w.struck(x.w.alone, s.from.UnixMilli(), s.to.UnixMilli())
+		quorumLost := x.w.faultNear(x.w.quorumLosses, s.from.UnixMilli(), s.to.UnixMilli())
 		early := slices.ContainsFunc(slices.Collect(maps.Keys(s.alerts)), s.from.After)
-		if s.pages != 1 || !alone && (len(s.alerts) != 1 || !s.ended || early) {
-			x.w.Errorf("the storm from %s to %s made %d pages and %d alerts, end told: %t", s.from, s.to, s.pages, len(s.alerts), s.ended)
+		if s.pages != 1 || !quorumLost && (len(s.alerts) != 1 || !s.resolved || early) {
+			x.w.Errorf("the storm from %s to %s caused %d pages and %d alerts, resolved: %t", s.from, s.to, s.pages, len(s.alerts), s.resolved)
 		}
 	}
 }
 
-// judgeSeries holds that rules have missed no slot and targets few, and that none was scraped twice at one. When the majority is lost,
-// some slots pass before a node goes on by itself, and more when the next faults come before the cluster knows what the node does.
-func (x *weather) judgeSeries(final map[string][]sample) {
+// checkSeries checks that no rule evaluation was missed, that few scrapes were missed, and that no
+// target was scraped twice in one interval. After a quorum loss, some intervals pass before a node
+// enters island mode. More are missed if the next fault comes before the cluster has merged the
+// data of that node.
+func (x *weather) checkSeries(final map[string][]sample) {
 	var longest time.Duration
 	ticks, scrapes := 0, 0
 	for key, row := range final {
@@ -182,17 +188,17 @@ func (x *weather) judgeSeries(final map[string][]sample) {
 				continue
 			}
 			if counter && s.v < row[i-1].v {
-				x.w.Errorf("%s goes back from %v to %v at %s", key, row[i-1].v, s.v, time.UnixMilli(s.t).UTC())
+				x.w.Errorf("counter %s decreases from %v to %v at %s", key, row[i-1].v, s.v, time.UnixMilli(s.t).UTC())
 			}
 			gap := time.Duration(s.t-row[i-1].t) * time.Millisecond
-			excused := x.w.struck(x.w.noRoom, row[i-1].t, s.t) || gap <= 2*time.Minute && x.w.struck(x.w.alone, row[i-1].t, s.t)
+			excused := x.w.faultNear(x.w.allDisksFull, row[i-1].t, s.t) || gap <= 2*time.Minute && x.w.faultNear(x.w.quorumLosses, row[i-1].t, s.t)
 			if rule && gap != scrapeInterval && !excused {
 				x.w.Errorf("rules were not evaluated for %s before %s", gap, time.UnixMilli(s.t).UTC())
 			}
-			if !rule && (gap-gap.Round(scrapeInterval)).Abs() > latest || gap < scrapeInterval/2 {
+			if !rule && (gap-gap.Round(scrapeInterval)).Abs() > maxScrapeDelay || gap < scrapeInterval/2 {
 				x.w.Errorf("%s has two samples %s apart, at %s", key, gap, time.UnixMilli(s.t).UTC())
 			}
-			if scrape && gap > islandAfter+3*scrapeInterval+latest && !excused {
+			if scrape && gap > islandAfter+3*scrapeInterval+maxScrapeDelay && !excused {
 				x.w.Errorf("%s was not scraped for %s before %s", key, gap, time.UnixMilli(s.t).UTC())
 			}
 			if scrape {
@@ -207,27 +213,27 @@ func (x *weather) judgeSeries(final map[string][]sample) {
 		}
 	}
 	if ticks == 0 || scrapes == 0 {
-		x.w.Errorf("%d samples of rules, %d of scrapes", ticks, scrapes)
+		x.w.Errorf("got %d rule samples and %d scrape samples, want some of each", ticks, scrapes)
 	}
-	x.w.Logf("%d samples of rules, %d of scrapes, the longest pause of a target %s; %d storms", ticks, scrapes, longest, len(x.storms))
+	x.w.Logf("%d rule samples, %d scrape samples, longest scrape gap %s, %d storms", ticks, scrapes, longest, len(x.storms))
 }
 
-// live changes the weather now and then, until ctx ends.
-func (x *weather) live(ctx context.Context, rng *rand.Rand) {
+// run starts or ends a storm every 5 to 10 minutes, until ctx is canceled.
+func (x *weather) run(ctx context.Context, rng *rand.Rand) {
 	for {
 		pause(ctx, 5*time.Minute+upTo(rng, 5*time.Minute))
 		if ctx.Err() != nil {
 			return
 		}
-		x.change()
+		x.toggle()
 	}
 }
 
-// finish ends the last storm, and waits until all could be told.
+// finish ends the last storm and waits for the remaining notifications.
 func (x *weather) finish() {
 	time.Sleep(5 * time.Minute)
 	if x.storm.Load() {
-		x.change()
+		x.toggle()
 		time.Sleep(5 * time.Minute)
 	}
 }

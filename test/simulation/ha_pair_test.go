@@ -1,0 +1,106 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build simulation
+
+package simulation_test
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+const (
+	pairInterval = int64(2000) // scrape interval of a replica, in milliseconds
+	pairBatch    = 50
+	// maxPairGaps is the number of gaps that a run may leave. The cluster keeps only one standby
+	// sample, and several simultaneous failures may need two.
+	maxPairGaps = 2
+)
+
+// haPair simulates an HA pair of Prometheus servers that write the same series. Each replica
+// crashes occasionally and loses its unsent samples.
+type haPair struct {
+	w        *world
+	mu       sync.Mutex // protects accepted
+	accepted []int64    // timestamps of the samples that were acknowledged and not rejected
+}
+
+func pairLabels() labels.Labels { return labels.FromStrings("__name__", "pair") }
+
+// replica runs one replica until ctx is canceled.
+func (p *haPair) replica(ctx context.Context, name string, rng *rand.Rand) {
+	next := time.Now().UnixMilli() + rng.Int64N(pairInterval)
+	var queue []int64
+	for ctx.Err() == nil {
+		for ; next <= time.Now().UnixMilli(); next += pairInterval {
+			queue = append(queue, next)
+		}
+		if n := min(len(queue), pairBatch); n > 0 && p.send(name, queue[:n], rng) {
+			queue = queue[n:]
+		}
+		if rng.IntN(300) == 0 {
+			pause(ctx, upTo(rng, time.Minute))
+			queue, next = nil, time.Now().UnixMilli()+rng.Int64N(pairInterval)
+		}
+		pause(ctx, time.Second)
+	}
+}
+
+func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
+	err := p.w.machines[rng.IntN(len(p.w.machines))].use(func(on *process) error {
+		if on.fsm.Settings().MinVersion < entry.LevelPairs {
+			// The log format level does not support replicas yet. Any error causes a retry.
+			return errCorrupt
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), clientTimeout)
+		defer cancel()
+		b := on.fsm.NewBatch()
+		defer b.Release()
+		b.Replica(name)
+		b.Series(pairLabels())
+		for _, t := range times {
+			b.Add(storage.Sample{T: t, V: float64(t)})
+		}
+		out, err := b.Commit(ctx, on.cluster)
+		if err != nil {
+			return err
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for _, t := range times {
+			if !slices.ContainsFunc(out.RefusedSamples, func(r fsm.RefusedSample) bool { return r.T == t }) {
+				p.accepted = append(p.accepted, t)
+			}
+		}
+		return nil
+	})
+	return err == nil
+}
+
+// check verifies that the samples of the replicas were deduplicated, and that no gap is left where
+// an acknowledged sample could have filled it.
+func (p *haPair) check(row []sample) {
+	gaps := 0
+	for i := 1; i < len(row); i++ {
+		a, b := row[i-1].t, row[i].t
+		if 2*(b-a) < pairInterval {
+			p.w.Errorf("duplicate samples of the HA pair at %d and %d", a, b)
+		}
+		if 2*(b-a) > 3*pairInterval+10 && slices.ContainsFunc(p.accepted, func(t int64) bool { return 2*(t-a) >= pairInterval && 2*(b-t) >= pairInterval }) {
+			gaps++
+		}
+	}
+	if gaps > maxPairGaps || len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-3*pairInterval/2 {
+		p.w.Errorf("%d gaps in the %d stored samples of the HA pair, which sent %d", gaps, len(row), len(p.accepted))
+	}
+}

@@ -1,0 +1,180 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build simulation
+
+package simulation_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
+)
+
+const (
+	envSeed    = "DEUCALION_SIMULATION_SEED"
+	envFaults  = "DEUCALION_SIMULATION_FAULTS"  // a number of faults, or a list of fault indexes
+	envOutages = "DEUCALION_SIMULATION_OUTAGES" // if not empty, the faults are quorum losses
+	envRuns    = "DEUCALION_SIMULATION_LIVES"   // the number of runs
+
+	faultsPerRun = 250 // about an hour of simulated time
+	outageFaults = 10  // about half an hour of simulated time
+	// faultMark is part of the line that a run logs before each fault.
+	faultMark = " fault: "
+	// shrinkTime bounds the search for a smaller set of faults that still fails.
+	shrinkTime = 5 * time.Minute
+)
+
+// TestLife executes a single run. TestLives and TestOutages call it in subprocesses.
+func TestLife(t *testing.T) {
+	seed, faults := testseed.List(t, envSeed, 1)[0], indexes(20)
+	if s := os.Getenv(envFaults); s != "" {
+		faults = nil
+		for _, f := range strings.Split(s, ",") {
+			i, err := strconv.Atoi(f)
+			require.NoError(t, err, envFaults)
+			faults = append(faults, i)
+		}
+		if len(faults) == 1 && !strings.Contains(s, ",") {
+			faults = indexes(faults[0])
+		}
+	}
+	simulate(t, seed, faults)
+}
+
+// runCount returns the number of runs that a test should execute.
+func runCount(t *testing.T) int {
+	t.Helper()
+	if s := os.Getenv(envRuns); s != "" {
+		runs, err := strconv.Atoi(s)
+		require.NoError(t, err, envRuns)
+		return runs
+	}
+	if testing.Short() {
+		return 1
+	}
+	return 2
+}
+
+// seeds yields the seeds for a test that executes its runs sequentially. It stops after the first
+// failure.
+func seeds(t *testing.T) iter.Seq[uint64] { return seedsForLongRuns(t, 1) }
+
+// seedsForLongRuns is like seeds for a test in which one run takes as long as cost ordinary runs.
+func seedsForLongRuns(t *testing.T, cost int) iter.Seq[uint64] {
+	t.Helper()
+	all := testseed.List(t, envSeed, (runCount(t)+cost-1)/cost)
+	return func(yield func(uint64) bool) {
+		for _, seed := range all {
+			t.Logf("seed %d", seed)
+			if !yield(seed) || t.Failed() {
+				return
+			}
+		}
+	}
+}
+
+// indexes returns the numbers from 0 to n-1.
+func indexes(n int) (out []int) {
+	for i := range n {
+		out = append(out, i)
+	}
+	return out
+}
+
+// TestLives executes many runs in parallel, one per CPU.
+func TestLives(t *testing.T) { runMany(t, faultsPerRun) }
+
+// TestOutages is like TestLives, but each fault is a long partition or a loss of quorum.
+func TestOutages(t *testing.T) {
+	t.Setenv(envOutages, "yes")
+	runMany(t, outageFaults)
+}
+
+func runMany(t *testing.T, faults int) {
+	t.Helper()
+	all := testseed.List(t, envSeed, runCount(t))
+	var wait sync.WaitGroup
+	work := make(chan uint64)
+	for range runtime.NumCPU() {
+		wait.Go(func() {
+			for seed := range work {
+				if ok, out := runSubprocess(t.Context(), seed, indexes(faults)); ok {
+					t.Logf("seed %d: %s", seed, strings.Join(logLines(out), "; "))
+				} else {
+					t.Errorf("seed %d fails:\n%s\n%s", seed, strings.Join(logLines(out), "\n"), shrink(t, seed, out))
+				}
+			}
+		})
+	}
+	for _, seed := range all {
+		if t.Failed() {
+			break
+		}
+		work <- seed
+	}
+	close(work)
+	wait.Wait()
+}
+
+// runSubprocess executes one run with the given faults in a subprocess, and reports whether it
+// passed.
+func runSubprocess(ctx context.Context, seed uint64, faults []int) (ok bool, out string) {
+	text := strings.Trim(strings.ReplaceAll(fmt.Sprint(faults), " ", ","), "[]")
+	if len(faults) == 1 {
+		text += "," + text // A single number would be read as a count.
+	}
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run", "^TestLife$", "-test.v", "-test.timeout", "15m")
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", fmt.Sprintf("%s=%d", envSeed, seed), envFaults+"="+text)
+	var b bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &b, &b
+	return cmd.Run() == nil, b.String()
+}
+
+var logLinePattern = regexp.MustCompile(`(?m)^ +\w+_test\.go:\d+: (.*)$|^(panic: .*)$`)
+
+// logLines returns the first 20 log lines in the output of a run, without those that announce
+// faults.
+func logLines(out string) (lines []string) {
+	for _, m := range logLinePattern.FindAllStringSubmatch(out, -1) {
+		if line := m[1] + m[2]; !strings.Contains(line, faultMark) {
+			lines = append(lines, line)
+		}
+	}
+	return lines[:min(len(lines), 20)]
+}
+
+// shrink searches for a smaller set of faults that still fails, by dropping ever smaller ranges of
+// faults. It returns the command that reproduces the failure.
+func shrink(t *testing.T, seed uint64, out string) string {
+	faults := indexes(min(faultsPerRun, strings.Count(out, faultMark)))
+	ctx, cancel := context.WithTimeout(t.Context(), shrinkTime)
+	defer cancel()
+	for part := len(faults) / 2; part > 0 && ctx.Err() == nil; part /= 2 {
+		for from := 0; from < len(faults) && len(faults) > 1; {
+			fewer := slices.Delete(slices.Clone(faults), from, min(from+part, len(faults)))
+			if ok, _ := runSubprocess(ctx, seed, fewer); !ok && ctx.Err() == nil && len(fewer) > 0 {
+				faults = fewer
+			} else {
+				from += part
+			}
+		}
+	}
+	return fmt.Sprintf("make simulation %s=%s %s=%d %s=%s", envOutages, os.Getenv(envOutages), envSeed, seed, envFaults,
+		strings.Trim(strings.ReplaceAll(fmt.Sprint(faults), " ", ","), "[]"))
+}
