@@ -40,8 +40,8 @@ type configuration struct {
 	// file is the parsed file. Once the configuration has been applied, its external labels are
 	// those that are in effect in the cluster.
 	file     *config.Config
-	labels   labels.Labels // labels are the external labels in this node's file.
-	logLevel string        // logLevel is runtime.log_level, or "" if the file does not set it.
+	labels   labels.Labels // external labels in this node's file.
+	logLevel string        // runtime.log_level, or "" if the file does not set it.
 	// hash identifies the content of the file and of the files that it refers to. It should be the
 	// same on all nodes.
 	hash string

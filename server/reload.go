@@ -42,7 +42,7 @@ type reloader struct {
 
 	watching sync.WaitGroup // tracks the goroutine of startWatching
 
-	mu          sync.Mutex // mu protects the fields below, and is held for the duration of a reload.
+	mu          sync.Mutex // protects the fields below, and is held for the duration of a reload.
 	started     bool       // whether applyInitial has been called
 	subscribers []subscriber
 	sum         string // checksum of the last configuration that was applied without an error
@@ -61,13 +61,13 @@ type subscriber struct {
 	apply func(*config.Config) error
 }
 
-func newReloader(loader configLoader, initial *configuration, notices *notifications.Notifications, logger *slog.Logger, reg prometheus.Registerer) *reloader {
+func newReloader(loader configLoader, initial *configuration, n *notifications.Notifications, logger *slog.Logger, reg prometheus.Registerer) *reloader {
 	f := promauto.With(reg)
 	gauge := func(name, help string) prometheus.Gauge {
 		return f.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
 	r := &reloader{
-		loader: loader, notifications: notices, logger: logger,
+		loader: loader, notifications: n, logger: logger,
 		lastSuccessful:  gauge("prometheus_config_last_reload_successful", "Whether the last configuration reload attempt was successful."),
 		lastSuccessTime: gauge("prometheus_config_last_reload_success_timestamp_seconds", "Timestamp of the last successful configuration reload."),
 		hashInfo: f.NewGaugeVec(prometheus.GaugeOpts{

@@ -20,13 +20,13 @@ import (
 
 const (
 	locationHelp = "A directory, or an object storage configuration file in the Thanos format."
-	// locationRemedy ends the errors for values that were probably meant as object storage.
+	// locationRemedy is appended to the errors for values that were probably meant as object storage.
 	locationRemedy = "pass a local directory, or the path of a YAML file that configures the object storage, " +
 		"such as {type: S3, config: {bucket: NAME, endpoint: HOST}, prefix: PATH}"
 )
 
 var (
-	// urlLike also matches s3:/bucket, which is what is left after a script has cleaned the path.
+	// urlLike also matches s3:/bucket, which remains after a script has cleaned the path.
 	urlLike = regexp.MustCompile(`^[^/]*:/|://`)
 	// remoteLike matches user@host:path, host:9000/bucket, arn:aws:s3:::bucket and inline YAML, but
 	// not a name with a time of day.

@@ -64,7 +64,7 @@ func TestRecoverCommand(t *testing.T) {
 	require.Empty(t, warnings)
 
 	base := launch(t, more, "--cluster.peer="+downAddress(t), "--cluster.bootstrap-expect=3").ready(t)
-	_, answer, err := get(base + "/api/v1/query?query=count_over_time(kept[1h])")
+	_, resp, err := get(base + "/api/v1/query?query=count_over_time(kept[1h])")
 	require.NoError(t, err)
-	require.Contains(t, answer, `"5"]`)
+	require.Contains(t, resp, `"5"]`)
 }

@@ -292,8 +292,8 @@ func TestBucketPartialUploads(t *testing.T) {
 	scenario(t, func(w *world, _ []sample) {
 		foreign := w.sidecarUpload("a", refunds, scraped(ago(40*day), ago(39*day)))
 		w.loseObject(foreign, "meta.json")
-		refused := "meta.json"
-		w.bucket.rejectSuffix.Store(&refused)
+		suffix := "meta.json"
+		w.bucket.rejectSuffix.Store(&suffix)
 		time.Sleep(time.Minute)
 		w.machines[0].stop()
 		time.Sleep(2 * time.Hour)

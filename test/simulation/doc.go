@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package simulation runs hours in the life of a three-node cluster within seconds, together with
+// Package simulation simulates hours of operation of a three-node cluster in minutes, together with
 // clients, scrape targets, an Alertmanager, and a network and disks that fail. It uses simulated
 // time (testing/synctest), which advances whenever all goroutines are blocked.
 //

@@ -46,7 +46,7 @@ type historyLoad struct {
 	forgotten []string
 
 	results, errors atomic.Int64 // numbers of successful and failed queries
-	pauseQueries    atomic.Bool  // pauses the queries
+	pauseQueries    atomic.Bool
 	// lastFailure is the time of the last failed request, which may still take effect.
 	lastFailure time.Time
 }

@@ -129,10 +129,12 @@ func (c *model) check(got map[string][]sample, index uint64, mint, maxt int64, m
 			if certain < 0 {
 				certain = len(events)
 			}
-			if certain == 0 && !present || slices.ContainsFunc(events[max(0, certain-1):], func(x *event) bool { return x.deletes != present && (!present || x.v == v) }) {
+			possible := events[max(0, certain-1):]
+			explains := func(x *event) bool { return x.deletes != present && (!present || x.v == v) }
+			if certain == 0 && !present || slices.ContainsFunc(possible, explains) {
 				continue
 			}
-			return fmt.Sprintf("%s at %s: present %t, value %v; want one of %s", key, formatTime(t), present, v, describeEvents(events[max(0, certain-1):]))
+			return fmt.Sprintf("%s at %s: present %t, value %v; want one of %s", key, formatTime(t), present, v, describeEvents(possible))
 		}
 	}
 	return ""
