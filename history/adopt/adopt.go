@@ -1,17 +1,19 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package adopt migrates a Prometheus data directory. A node that starts on such a directory imports
-// its samples into the cluster: first the write-ahead log, then the blocks, newest first. Several
-// nodes may each migrate a directory of their own.
+// Package adopt migrates a Prometheus data directory. A node that starts on such a directory
+// imports its samples into the cluster: first the write-ahead log, then the blocks, newest first.
+// The write-ahead log and each block are called sources. Several nodes may each migrate a directory
+// of their own.
 //
-// The old files are only read, so Prometheus can be started on them again. The node compares each
-// source with the cluster after importing it, and says that the files can be deleted only if every
-// sample is present and within the retention. While the files exist, it watches the retention, and
-// imports the older samples when the retention is raised.
+// The old files are only read, so Prometheus can be started on them again. After importing a
+// source, the node compares it with the cluster. It logs that the files can be deleted only if
+// every sample is present and within the retention. As long as the files exist, the node monitors
+// the retention, and imports the older samples if the retention is raised.
 //
-// The progress is stored in the replicated state, beside the samples. So a migration resumes after a
-// crash, and a cluster that has lost the samples has lost the record of them too.
+// The progress is stored in the replicated state, together with the samples. A migration therefore
+// resumes after a crash, and a cluster that has lost the samples has also lost the record that they
+// were imported.
 package adopt
 
 import (
@@ -39,69 +41,70 @@ const (
 	// Attribute is the node attribute that holds the Progress of a running migration.
 	Attribute = "adopting"
 
-	readyEvery = 100 * time.Millisecond
-	// watchEvery is how often the retention and the old files are checked after the migration.
-	watchEvery = time.Second
-	tryAgain   = 5 * time.Second
+	readyPollInterval = 100 * time.Millisecond
+	// watchInterval is how often the retention and the old files are checked after the migration.
+	watchInterval = time.Second
+	retryInterval = 5 * time.Second
 )
 
-// Options configure an Adopter. All fields must be given.
+// Options configures an Adopter. All fields except Appendable are required.
 type Options struct {
-	Dir        string // data directory
+	Dir        string // The node's data directory.
 	Cluster    *cluster.Node
 	FSM        *fsm.FSM
 	Imports    *imports.Importer
-	Appendable *appender.Appendable // replicates the state
+	Appendable *appender.Appendable
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
 // Progress is the state of a running migration, as a node publishes it.
 type Progress struct {
-	Blocks  int    `json:"blocks"` // the write-ahead log counts as one
+	Blocks  int    `json:"blocks"` // Number of sources. The write-ahead log counts as one.
 	Done    int    `json:"done"`
-	Refused int    `json:"refused,omitempty"` // of those that are done: they cannot be imported, the log says why
+	Refused int    `json:"refused,omitempty"` // Sources in Done that failed. The log has the reasons.
 	Samples uint64 `json:"samples"`
-	// Newest: the newest hours are in, which come first.
+	// Newest reports that the most recent samples, which are imported first, are in the cluster.
 	Newest bool `json:"newest"`
 }
 
 // Adopter migrates the Prometheus data in the data directory of a node.
 type Adopter struct {
-	opts     Options
-	logger   *slog.Logger
-	failures prometheus.Counter
-	leftOut  *prometheus.GaugeVec
+	opts       Options
+	logger     *slog.Logger
+	failures   prometheus.Counter
+	incomplete *prometheus.GaugeVec
 
-	known    chan struct{}            // closed when it is known whether there is anything to do
-	progress atomic.Pointer[Progress] // nil while nothing is being migrated
+	known    chan struct{}            // Closed once it is known whether there is anything to migrate.
+	progress atomic.Pointer[Progress] // Nil while nothing is being migrated.
 
-	*runState // behind a pointer, because released versions of Adopter are comparable
+	*runState // A pointer keeps Adopter comparable, as it is in released versions.
 }
 
-// runState belongs to the goroutine of run.
+// runState is only accessed by the goroutine that executes run.
 type runState struct {
 	state        state
 	savedHorizon int64
-	failed       map[string]bool // sources with a logged problem
-	abandoned    map[string]bool // sources that are not tried again before a restart
+	failed       map[string]bool // Sources for which an error has been logged.
+	abandoned    map[string]bool // Sources that are not retried until the node restarts.
 	reported     *outcome
 }
 
-// Start migrates in the background if the directory has Prometheus data. It stops with the node.
+// Start migrates the Prometheus data in o.Dir, if there is any, in the background. The migration
+// stops when the node stops.
 func Start(o Options) *Adopter {
 	metrics := promauto.With(o.Registerer)
 	a := &Adopter{
 		opts: o, logger: o.Logger, known: make(chan struct{}), runState: &runState{failed: map[string]bool{}, abandoned: map[string]bool{}},
 		failures: metrics.NewCounter(prometheus.CounterOpts{
-			Name: "deucalion_adopt_failures_total", Help: "Failed attempts to import what a Prometheus has left in the data directory.",
+			Name: "deucalion_adopt_failures_total", Help: "Failed attempts to migrate the Prometheus data in the data directory.",
 		}),
-		leftOut: metrics.NewGaugeVec(prometheus.GaugeOpts{
+		incomplete: metrics.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "deucalion_adopt_incomplete_blocks",
 			Help: "Prometheus blocks in the data directory with samples that the cluster lacks, because of an error or the retention. The write-ahead log counts as one block.",
 		}, []string{"reason"}),
 	}
-	a.clearLeftOut()
+	a.resetIncomplete()
 	o.Cluster.Tell(Attribute, func() any {
 		if p := a.progress.Load(); p != nil {
 			return p
@@ -116,12 +119,13 @@ func Start(o Options) *Adopter {
 	return a
 }
 
-func (a *Adopter) clearLeftOut() {
-	a.leftOut.WithLabelValues("error").Set(0)
-	a.leftOut.WithLabelValues("retention").Set(0)
+func (a *Adopter) resetIncomplete() {
+	a.incomplete.WithLabelValues("error").Set(0)
+	a.incomplete.WithLabelValues("retention").Set(0)
 }
 
-// AwaitNewest returns when all nodes have brought in the newest hours of what they adopt, or ctx ends.
+// AwaitNewest blocks until every node that is migrating has imported its most recent samples, or
+// until ctx is canceled.
 func (a *Adopter) AwaitNewest(ctx context.Context) {
 	select {
 	case <-a.known:
@@ -136,21 +140,24 @@ func (a *Adopter) AwaitNewest(ctx context.Context) {
 		if (own == nil || own.Newest) && !slices.ContainsFunc(a.opts.Cluster.Members(), behind) {
 			return
 		}
-		cluster.Sleep(ctx, readyEvery)
+		cluster.Sleep(ctx, readyPollInterval)
 	}
 }
 
-// run migrates d, and then follows the retention until the old files are deleted or ctx is done.
+// run migrates d, and then monitors the retention until the old files are deleted or ctx is
+// canceled.
 func (a *Adopter) run(ctx context.Context, d Directory) {
-	_ = os.RemoveAll(a.work()) // Left by a crash. migrate reports it if the directory is unusable.
+	// Remove files left by a crash. If the directory is unusable, migrate reports it.
+	_ = os.RemoveAll(a.workDir())
 	a.resume(a.awaitReady(ctx))
-	if d.HasHead() && d.head != a.state.Head { // Prometheus has run again.
+	// Prometheus has run on the directory since the last migration.
+	if d.HasHead() && d.head != a.state.Head {
 		delete(a.state.Sources, walName)
 	}
 	a.state.observe(a.horizon(), time.Now().UnixMilli(), a.savedHorizon)
 	if pending := a.pending(d); len(pending) > 0 {
 		a.publish(Progress{Blocks: len(pending), Newest: !d.HasHead() || a.state.Sources[walName] != nil})
-		a.logger.Info("Found the data of a Prometheus: bringing it into the cluster",
+		a.logger.Info("Found Prometheus data in the data directory; migrating it into the cluster",
 			"dir", a.opts.Dir, "blocks", len(d.Blocks), "write_ahead_log", slices.Contains(pending, walName))
 	}
 	close(a.known)
@@ -158,10 +165,10 @@ func (a *Adopter) run(ctx context.Context, d Directory) {
 	for _, err := range d.Unreadable {
 		a.reportFailure(err)
 	}
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, watchEvery) {
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, watchInterval) {
 		if d = d.remaining(a.opts.Dir); d.empty() {
 			a.progress.Store(nil)
-			a.clearLeftOut()
+			a.resetIncomplete()
 			return
 		}
 		a.observeHorizon(ctx)
@@ -223,13 +230,13 @@ func (a *Adopter) retry(ctx context.Context, name string, try func() error) erro
 			return ctx.Err()
 		case !errors.Is(err, imports.ErrBusy):
 			a.failures.Inc()
-			a.logger.Warn("Migration step failed; will retry", "what", name, "err", err, "wait", tryAgain)
+			a.logger.Warn("Migration step failed; will retry", "what", name, "err", err, "wait", retryInterval)
 		}
-		cluster.Sleep(ctx, tryAgain)
+		cluster.Sleep(ctx, retryInterval)
 	}
 }
 
-// work returns the directory for temporary blocks.
-func (a *Adopter) work() string { return filepath.Join(a.opts.Dir, Attribute) }
+// workDir returns the directory for temporary blocks.
+func (a *Adopter) workDir() string { return filepath.Join(a.opts.Dir, Attribute) }
 
 func (a *Adopter) publish(p Progress) { a.progress.Store(&p) }

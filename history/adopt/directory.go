@@ -16,14 +16,15 @@ import (
 	"github.com/prometheus/prometheus/tsdb/wlog"
 )
 
-// headParts are the directories in which Prometheus keeps the samples that are in no block yet.
+// headParts are the directories in which Prometheus keeps the samples that are not in a block yet.
 var headParts = []string{"wal", wlog.WblDirName, "chunks_head"}
 
 // Directory lists the contents of a Prometheus data directory.
 type Directory struct {
 	// Blocks are the directories of the blocks, oldest first.
 	Blocks []string
-	// Unreadable has an error for each block or log that may hold samples but cannot be read.
+	// Unreadable has an error for each block or write-ahead log that may hold samples but cannot be
+	// read.
 	Unreadable []error
 
 	// head identifies the state of the write-ahead log. It is empty if there is none.
@@ -37,7 +38,7 @@ func (d Directory) empty() bool { return len(d.Blocks) == 0 && len(d.Unreadable)
 
 // Scan lists the Prometheus data in dir. Like Prometheus, it follows symbolic links.
 func Scan(dir string) (d Directory) {
-	entries, err := os.ReadDir(dir) // Sorted, and the names of blocks sort by age.
+	entries, err := os.ReadDir(dir) // The entries are sorted by name, and ULIDs sort by age.
 	if err != nil {
 		return Directory{Unreadable: []error{err}}
 	}
@@ -52,13 +53,13 @@ func Scan(dir string) (d Directory) {
 			d.Blocks = append(d.Blocks, block)
 		}
 	}
-	if d.head, err = headMark(dir); err != nil {
+	if d.head, err = headFingerprint(dir); err != nil {
 		d.Unreadable = append(d.Unreadable, fmt.Errorf("%s: %w", walName, err))
 	}
 	return d
 }
 
-// remaining returns d without the blocks and the log that have been deleted from dir since the scan.
+// remaining returns d without the sources that have been deleted from dir since the scan.
 func (d Directory) remaining(dir string) Directory {
 	gone := func(name string) bool {
 		_, err := os.Lstat(name)
@@ -80,7 +81,7 @@ func Blocks(dir string) (dirs []string) { return Scan(dir).Blocks }
 // HasHead reports whether dir has a readable write-ahead log. See also Scan.
 func HasHead(dir string) bool { return Scan(dir).HasHead() }
 
-// isBlock reports whether dir is a block. It fails if dir has only a part of one.
+// isBlock reports whether dir is a block. It returns an error if dir holds an incomplete block.
 func isBlock(dir string) (bool, error) {
 	if info, err := stat(dir); err != nil || !info.IsDir() {
 		return false, err
@@ -95,9 +96,10 @@ func isBlock(dir string) (bool, error) {
 	return false, errors.New("meta.json is missing")
 }
 
-// headMark returns a text that changes when Prometheus writes to the logs in dir, or "" if there
-// are none. The text is stored in the replicated state, so its format must not change.
-func headMark(dir string) (string, error) {
+// headFingerprint returns a string that changes when Prometheus writes to the WAL or the
+// out-of-order log in dir, or "" if neither exists. The string is stored in the replicated state,
+// so its format must not change.
+func headFingerprint(dir string) (string, error) {
 	var marks []string
 	for _, part := range headParts[:2] {
 		entries, _ := os.ReadDir(filepath.Join(dir, part)) // walk reports the error.
@@ -128,9 +130,9 @@ func stat(name string) (fs.FileInfo, error) {
 	return info, err
 }
 
-// walk calls f for each file at or below name, which need not exist. It follows symbolic links; the
-// kernel's limit on links in a path ends a loop. It skips lost+found, which the root of a volume
-// has and only root may read.
+// walk calls f for each file at or below name, which need not exist. It follows symbolic links, and
+// relies on the kernel's limit on links in a path to stop at a loop. It skips lost+found, which
+// exists at the root of a volume and is only readable by root.
 func walk(name string, f func(name string, info fs.FileInfo) error) error {
 	info, err := stat(name)
 	switch {
@@ -150,9 +152,10 @@ func walk(name string, f func(name string, info fs.FileInfo) error) error {
 	return err
 }
 
-// mirror recreates the directory from at to, with a symbolic link for each file. TSDB never changes
-// an existing file in place, so it can repair or trim the mirror without touching the original.
-// Unlike hard links, symbolic links work across mounts and for files of other users.
+// mirror recreates the directory tree from under the path to, with a symbolic link for each file.
+// TSDB never changes an existing file in place, so it can repair or trim the mirror without
+// touching the original. Unlike hard links, symbolic links work across mounts and for files of
+// other users.
 func mirror(from, to string) error {
 	from, err := filepath.Abs(from)
 	if err != nil {

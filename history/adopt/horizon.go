@@ -15,8 +15,8 @@ import (
 const (
 	// replayPoll is how often the cutoff is read while the node replays its log.
 	replayPoll = 5 * time.Millisecond
-	// votesWait bounds the wait for the retention of the other voters, which earlier releases do not
-	// publish.
+	// votesWait limits the wait for the other voters' retention settings, because earlier releases
+	// do not publish them.
 	votesWait = 3 * time.Second
 )
 
@@ -49,17 +49,19 @@ func (a *Adopter) observeHorizon(ctx context.Context) {
 	}
 }
 
-// sighting is a value of the cutoff, and the last log index at which it was seen.
-type sighting struct {
+// cutoffObservation is a value of the retention cutoff, and the last log index at which it was
+// seen.
+type cutoffObservation struct {
 	cutoff int64
 	index  uint64
 }
 
-// awaitReady waits until the node is ready and knows the retention, and returns the peaks of the
-// cutoff up to then. After a restart with a longer retention, the leader may lower the cutoff before
-// the migration resumes.
-func (a *Adopter) awaitReady(ctx context.Context) (peaks []sighting) {
-	last := sighting{cutoff: math.MinInt64}
+// awaitReady waits until the node is ready and knows the retention. It returns each value that the
+// cutoff had just before it was lowered, followed by the current value. These peaks matter because,
+// after a restart with a longer retention, the leader may lower the cutoff before the migration
+// resumes.
+func (a *Adopter) awaitReady(ctx context.Context) (peaks []cutoffObservation) {
+	last := cutoffObservation{cutoff: math.MinInt64}
 	notReadyAt := time.Now()
 	for done := false; !done && ctx.Err() == nil; cluster.Sleep(ctx, replayPoll) {
 		if a.opts.Cluster.Ready() != nil {
@@ -72,13 +74,13 @@ func (a *Adopter) awaitReady(ctx context.Context) (peaks []sighting) {
 		if cutoff < last.cutoff {
 			peaks = append(peaks, last)
 		}
-		last = sighting{cutoff, index}
+		last = cutoffObservation{cutoff, index}
 	}
 	return append(peaks, last)
 }
 
 // resume loads the state, and accounts for the samples that expired after it was saved.
-func (a *Adopter) resume(peaks []sighting) {
+func (a *Adopter) resume(peaks []cutoffObservation) {
 	a.load()
 	if a.hasBucket(a.opts.Imports.Retention()) {
 		return

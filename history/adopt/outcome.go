@@ -17,9 +17,9 @@ import (
 
 // outcome summarizes whether the cluster has all samples of the directory.
 type outcome struct {
-	failed  int  // sources that lack samples because of an error
-	expired int  // sources that have samples older than the retention
-	bucket  bool // the retention in question is that of the object storage
+	failed  int  // Sources that lack samples because of an error.
+	expired int  // Sources that have samples older than the retention.
+	bucket  bool // The limiting retention is that of object storage.
 }
 
 // reportFailure logs that samples of a source are not in the cluster, with the remedy.
@@ -36,11 +36,11 @@ func (a *Adopter) reportFailure(err error) {
 		remedy = "unless these samples were deleted on purpose, run deucalion import on " + a.opts.Dir
 	}
 	a.failures.Inc()
-	a.logger.Error("Part of the Prometheus data is left out", "err", err, "remedy", remedy)
+	a.logger.Error("Failed to migrate part of the Prometheus data", "err", err, "remedy", remedy)
 }
 
-// reportOutcome logs whether the old files are still needed, unless the answer is as last time.
-// Call it only when no source is pending.
+// reportOutcome logs whether the old files are still needed, unless the outcome is unchanged since
+// the last call. It must only be called when no source is pending.
 func (a *Adopter) reportOutcome(d Directory) {
 	r, settings := a.opts.Imports.Retention(), a.opts.FSM.Settings()
 	o := outcome{failed: len(d.Unreadable)}
@@ -59,9 +59,9 @@ func (a *Adopter) reportOutcome(d Directory) {
 		}
 	}
 	o.expired = len(expired)
-	a.leftOut.WithLabelValues("error").Set(float64(o.failed))
-	a.leftOut.WithLabelValues("retention").Set(float64(o.expired))
-	// One warning is enough while the retention moves through the blocks.
+	a.incomplete.WithLabelValues("error").Set(float64(o.failed))
+	a.incomplete.WithLabelValues("retention").Set(float64(o.expired))
+	// Warn only once, rather than each time another block passes the retention.
 	if o.expired = min(o.expired, 1); o.expired == 0 {
 		o.bucket = false
 	}
@@ -83,7 +83,7 @@ func (a *Adopter) reportOutcome(d Directory) {
 			"remedy", "raise "+flag+" on all nodes; the samples are then imported automatically")
 	}
 	if o.failed == 0 && o.expired == 0 {
-		a.logger.Info("The cluster has all data that a Prometheus has left here. Its files are needed only to go back to it: delete them when you like",
+		a.logger.Info("Migration from Prometheus is complete. The old files are only needed to roll back to Prometheus; delete them when you like",
 			"dir", a.opts.Dir, "files", append([]string{"01*"}, headParts...))
 	}
 }

@@ -23,7 +23,8 @@ import (
 var (
 	// errMissing means that the cluster lacks samples that were imported.
 	errMissing = errors.New("samples are missing in the cluster")
-	// errUnverified means that samples are in object storage, if anywhere, without a verified upload.
+	// errUnverified means that samples older than the local retention may be in object storage, but
+	// their upload was never verified.
 	errUnverified = errors.New("cannot confirm that its samples before the local retention reached the object storage")
 )
 
@@ -31,7 +32,7 @@ var (
 type source struct {
 	name string
 	dirs []string
-	// corruption is set if only a part of the source could be read.
+	// corruption is set if only part of the source could be read.
 	corruption error
 }
 
@@ -39,11 +40,11 @@ type source struct {
 // source with the cluster, and saves the result. It returns the number of imported samples, and an
 // error if the cluster lacks samples for a reason other than the retention.
 func (a *Adopter) migrate(ctx context.Context, name, head string) (imported uint64, err error) {
-	defer os.RemoveAll(a.work())
+	defer os.RemoveAll(a.workDir())
 	s := source{name: name, dirs: []string{filepath.Join(a.opts.Dir, name)}}
 	if name == walName {
 		err = a.retry(ctx, name, func() error {
-			h, err := ReplayHead(ctx, a.opts.Dir, filepath.Join(a.work(), "head"))
+			h, err := ReplayHead(ctx, a.opts.Dir, filepath.Join(a.workDir(), "head"))
 			s.dirs, s.corruption = h.Blocks, h.Corruption
 			return err
 		})
@@ -112,7 +113,8 @@ func (a *Adopter) importGap(ctx context.Context, s source, r *record) (uint64, e
 		var err error
 		if report, err = a.opts.Imports.ImportBlocks(ctx, dirs...); err != nil {
 			if a.opts.FSM.Cutoff() > newest && !a.hasBucket(retention) {
-				return a.importGap(ctx, s, r) // The samples expired in the meantime, so this skips them.
+				// The samples expired during the import, so the retry skips them.
+				return a.importGap(ctx, s, r)
 			}
 			return 0, err
 		}
@@ -127,7 +129,7 @@ func (a *Adopter) importGap(ctx context.Context, s source, r *record) (uint64, e
 
 // trim returns a view of the block in dir that has only the samples in [from, to).
 func (a *Adopter) trim(ctx context.Context, dir string, from, to int64) (view string, s samplecount.Stats, err error) {
-	view = filepath.Join(a.work(), "trimmed", filepath.Base(dir))
+	view = filepath.Join(a.workDir(), "trimmed", filepath.Base(dir))
 	if err := errors.Join(os.RemoveAll(view), mirror(dir, view)); err != nil {
 		return "", s, markPermanent(err)
 	}
@@ -145,9 +147,9 @@ func (a *Adopter) trim(ctx context.Context, dir string, from, to int64) (view st
 	return view, s, markPermanent(err)
 }
 
-// verify looks up the samples of s in this node's replica, and returns a problem if some are not
-// there. It skips the samples that the previous record, if any, has verified. Samples older than the
-// cutoff are not on the nodes; an import verifies their upload.
+// verify looks up the samples of s in this node's replica, and returns a non-nil problem if some
+// are missing. It skips the samples that the previous record, if any, has verified. It also skips
+// samples older than the cutoff: they are not on the nodes, and the import verifies their upload.
 func (a *Adopter) verify(ctx context.Context, s source, r record, previous *record) (problem, err error) {
 	to := r.MaxTime
 	if previous != nil && previous.Verified {
@@ -162,7 +164,9 @@ func (a *Adopter) verify(ctx context.Context, s source, r record, previous *reco
 		return nil, err
 	}
 	defer q.Close()
-	retention := a.opts.Imports.Retention() // After the querier, which hides samples by an older cutoff.
+	// Read the retention after creating the querier, so that this cutoff is at least as recent as
+	// the one by which the querier hides samples.
+	retention := a.opts.Imports.Retention()
 	for _, dir := range s.dirs {
 		n, err := samplecount.Missing(ctx, dir, max(from, retention.Cutoff), to, q)
 		if err != nil {

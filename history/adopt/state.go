@@ -21,15 +21,15 @@ const statePrefix = "adopt/"
 // state records how much of one node's directory the cluster has imported. Times are Unix
 // milliseconds.
 type state struct {
-	// Blocks names the imported blocks, and Head is the headMark of the imported log. Earlier
-	// releases read and write only these two fields.
+	// Blocks names the imported blocks, and Head is the headFingerprint of the imported write-ahead
+	// log. Earlier releases read and write only these two fields.
 	Blocks []string `json:"blocks,omitempty"`
 	Head   string   `json:"head,omitempty"`
 
 	// Sources has a record for each block, by its name, and one for walName.
 	Sources map[string]*record `json:"sources,omitempty"`
-	// Horizon is the time before which the cluster kept no samples when it was last observed, at
-	// ObservedAt. A lower horizon shows that the retention was raised.
+	// Horizon is the time before which the cluster kept no samples, as observed at ObservedAt. If a
+	// later observation is lower, the retention was raised.
 	Horizon    int64 `json:"horizon,omitempty"`
 	ObservedAt int64 `json:"observed_at,omitempty"`
 	// Index is the log index that this node had applied when it saved the state.
@@ -38,8 +38,8 @@ type state struct {
 
 // record describes one source: a block or the write-ahead log.
 type record struct {
-	// MinTime and MaxTime are the timestamps of its first and last sample. If it has no samples,
-	// MinTime is the greater.
+	// MinTime and MaxTime are the timestamps of the first and last sample. If the source has no
+	// samples, MinTime is greater than MaxTime.
 	MinTime int64 `json:"min_time"`
 	MaxTime int64 `json:"max_time"`
 	// From is the time from which its samples were imported. Only older samples are ever imported
@@ -61,8 +61,9 @@ func (s *state) expire(t int64) {
 	}
 }
 
-// observe records the current horizon, and reports whether the state must be saved. A horizon that
-// merely follows the clock is saved only while it moves through the samples of the directory.
+// observe records the current horizon, and reports whether the state must be saved. saved is the
+// horizon in the last saved state. A horizon that merely advances with the clock is only saved
+// while it passes through the samples of the directory.
 func (s *state) observe(horizon, now, saved int64) (changed bool) {
 	previous, elapsed := s.Horizon, max(now-s.ObservedAt, 0)
 	s.Horizon, s.ObservedAt = horizon, now
@@ -83,14 +84,16 @@ func (s *state) observe(horizon, now, saved int64) (changed bool) {
 }
 
 const (
-	// horizonJitter is the decrease of the horizon that a corrected clock may explain.
+	// horizonJitter is the largest decrease of the horizon that is attributed to a clock
+	// correction.
 	horizonJitter = time.Minute
-	// horizonStep is how far the horizon advances before it is saved, which takes a log entry.
+	// horizonStep is how far the horizon must advance before it is saved again. Each save costs a
+	// log entry.
 	horizonStep = 10 * time.Minute
 )
 
 // upgrade adds an unverified record for each source that an earlier release has imported. Those
-// releases recorded neither the samples that they left out nor the cutoff.
+// releases recorded neither the samples that they skipped nor the cutoff.
 func (s *state) upgrade() {
 	if s.Sources == nil {
 		s.Sources = map[string]*record{}
@@ -111,7 +114,7 @@ func (a *Adopter) stateKey() string { return statePrefix + a.opts.Cluster.ID() }
 func (a *Adopter) load() {
 	if b := a.opts.FSM.Value(a.stateKey()); b != nil {
 		if err := json.Unmarshal(b, &a.state); err != nil {
-			a.logger.Warn("The record of the migration is unreadable; starting over", "err", err)
+			a.logger.Warn("Cannot decode the recorded migration progress; starting over", "err", err)
 			a.state = state{}
 		}
 	}
@@ -122,7 +125,8 @@ func (a *Adopter) load() {
 	a.state.upgrade()
 }
 
-// save replicates the state. It retries until it succeeds or ctx is done.
+// save writes the state to the replicated key-value store. It retries until it succeeds or ctx is
+// canceled.
 func (a *Adopter) save(ctx context.Context) {
 	_ = a.retry(ctx, "migration record", func() error {
 		a.state.Index, _ = a.opts.FSM.Applied()

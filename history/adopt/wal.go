@@ -25,13 +25,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// walName stands for the write-ahead log where blocks have their ULID.
+// walName is the source name of the write-ahead log. Blocks are named by their ULID.
 const walName = "write-ahead log"
 
-// ErrCorruptWAL means that only a part of a write-ahead log could be read.
+// ErrCorruptWAL means that only part of a write-ahead log could be read.
 var ErrCorruptWAL = errors.New("the write-ahead log is corrupt")
 
-// Head holds the samples of a Prometheus that were in no block yet.
+// Head holds the samples that Prometheus had not yet written to a block.
 type Head struct {
 	// Blocks are the directories of new blocks with these samples.
 	Blocks []string
@@ -45,17 +45,17 @@ func ReadHead(dir, work string) (blocks []string, err error) {
 	return head.Blocks, err
 }
 
-// ReplayHead turns the write-ahead log of a stopped Prometheus in dir into blocks. It writes them
-// below work, which it empties first and the caller removes. It only reads dir, and needs the time
-// and memory that Prometheus needed to start. Errors that a retry cannot cure wrap
-// imports.ErrRefused.
+// ReplayHead converts the write-ahead log of a stopped Prometheus in dir into blocks. It writes
+// them below work, which it empties first and which the caller must remove. It does not modify dir,
+// and needs about as much time and memory as Prometheus needed to start. Errors that a retry cannot
+// resolve wrap imports.ErrRefused.
 func ReplayHead(ctx context.Context, dir, work string) (Head, error) {
 	head, err := replayHead(ctx, dir, work)
 	return head, markPermanent(err)
 }
 
-// markPermanent wraps imports.ErrRefused around an error in reading old files, unless the cause is
-// transient, such as a full disk.
+// markPermanent wraps an error from reading the old files in imports.ErrRefused, unless the cause
+// is transient, such as a full disk.
 func markPermanent(err error) error {
 	transient := []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, context.Canceled, context.DeadlineExceeded}
 	if err == nil || slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) }) {
@@ -78,7 +78,7 @@ func replayHead(ctx context.Context, dir, work string) (head Head, err error) {
 	var existing []string
 	for _, block := range Blocks(dir) {
 		name := filepath.Base(block)
-		if mirror(block, filepath.Join(work, name)) == nil && opens(filepath.Join(work, name)) {
+		if mirror(block, filepath.Join(work, name)) == nil && canOpen(filepath.Join(work, name)) {
 			existing = append(existing, name)
 		} else if err := os.RemoveAll(filepath.Join(work, name)); err != nil {
 			return Head{}, err
@@ -95,7 +95,9 @@ func replayHead(ctx context.Context, dir, work string) (head Head, err error) {
 		return Head{}, err
 	}
 	head.Blocks = slices.DeleteFunc(Blocks(work), func(block string) bool { return slices.Contains(existing, filepath.Base(block)) })
-	for _, block := range head.Blocks { // Without start timestamps, older versions of Prometheus can read them.
+	// Re-encode blocks that have no start timestamps, so that older versions of Prometheus can read
+	// them.
+	for _, block := range head.Blocks {
 		if err := storage.Reencode(ctx, block, true); err != nil {
 			return Head{}, err
 		}
@@ -103,13 +105,14 @@ func replayHead(ctx context.Context, dir, work string) (head Head, err error) {
 	return head, nil
 }
 
-func opens(block string) (ok bool) {
+func canOpen(block string) (ok bool) {
 	defer func() { _ = recover() }() // TSDB panics on some corrupt files.
 	b, err := tsdb.OpenBlock(nil, block, nil, nil)
 	return err == nil && b.Close() == nil
 }
 
-// openRepaired opens the TSDB in dir, and describes the samples that it could not replay.
+// openRepaired opens the TSDB in dir, and returns a description of the samples that it could not
+// replay.
 func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
 	o := tsdb.DefaultOptions()
 	o.RetentionDuration, o.NoLockfile = 0, true
@@ -150,7 +153,8 @@ func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
 	}
 }
 
-// replayCounters returns the number of repairs, and of samples that refer to an unknown series.
+// replayCounters returns the number of WAL repairs, and the number of samples that refer to an
+// unknown series.
 func replayCounters(metrics prometheus.Gatherer) (corruptions, orphans float64, err error) {
 	families, err := metrics.Gather()
 	for _, family := range families {

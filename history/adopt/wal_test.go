@@ -22,7 +22,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
 )
 
-// What is made of a write-ahead log has start timestamps if the old server kept them. Else every version of Prometheus reads it.
+// Blocks converted from a write-ahead log keep start timestamps if Prometheus stored them.
+// Otherwise they use the XOR encoding, which every version of Prometheus can read.
 func TestReadHeadEncodings(t *testing.T) {
 	for want, starts := range map[chunkenc.Encoding]bool{chunkenc.EncXOR: false, chunkenc.EncXOR2: true} {
 		dir := t.TempDir()
@@ -33,7 +34,7 @@ func TestReadHeadEncodings(t *testing.T) {
 		}
 		db, err := tsdb.Open(dir, slog.New(slog.DiscardHandler), nil, o, nil)
 		require.NoError(t, err)
-		for _, minute := range []int64{1, 2, 4, 5, 3} { // the last one is late
+		for _, minute := range []int64{1, 2, 4, 5, 3} { // The last sample is out of order.
 			a := db.AppenderV2(t.Context())
 			_, err := a.Append(0, labels.FromStrings("__name__", "m"), 7, minute*60_000, float64(minute), nil, nil, storage.AppendV2Options{})
 			require.NoError(t, err)
@@ -82,7 +83,7 @@ func chunksOf(t *testing.T, dir string) (out []chunkenc.Chunk) {
 	return out
 }
 
-// writeLogs leaves n in-order samples and one out-of-order sample in the logs of a Prometheus.
+// writeLogs writes n in-order samples and one out-of-order sample to the logs of a TSDB in dir.
 func writeLogs(t *testing.T, dir string, n int64) {
 	t.Helper()
 	o := tsdb.DefaultOptions()
@@ -110,8 +111,8 @@ func replay(t *testing.T, dir string) (samples uint64, corruption error) {
 	return samples, head.Corruption
 }
 
-// moveAway moves name to another directory, and leaves a relative symbolic link in its place.
-func moveAway(t *testing.T, name string) (target string) {
+// replaceWithSymlink moves name to another directory, and leaves a relative symbolic link in its place.
+func replaceWithSymlink(t *testing.T, name string) (target string) {
 	t.Helper()
 	target = filepath.Join(t.TempDir(), "moved")
 	require.NoError(t, os.Rename(name, target))
@@ -128,13 +129,13 @@ func TestReplayHeadFollowsLinks(t *testing.T) {
 	writeLogs(t, dir, 300)
 	mark := Scan(dir).head
 	for _, name := range []string{"wal", "wal/00000000", "wbl", "chunks_head"} {
-		moveAway(t, filepath.Join(dir, name))
+		replaceWithSymlink(t, filepath.Join(dir, name))
 	}
 	require.Equal(t, mark, Scan(dir).head)
 	samples, corruption := replay(t, dir)
 	require.NoError(t, corruption)
 	require.EqualValues(t, 301, samples)
-	require.Equal(t, mark, Scan(dir).head, "the replay adds no segment to the original")
+	require.Equal(t, mark, Scan(dir).head, "the replay must not add a segment to the original")
 }
 
 func TestReplayHeadReportsCorruption(t *testing.T) {
@@ -150,10 +151,10 @@ func TestReplayHeadReportsCorruption(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorIs(t, head.Corruption, ErrCorruptWAL)
 	require.ErrorContains(t, head.Corruption, "wal/00000000")
-	require.Len(t, head.Blocks, 2, "the intact start of the log, and the out-of-order sample")
+	require.Len(t, head.Blocks, 2, "expected one block for the intact start of the log and one for the out-of-order sample")
 	after, err := os.ReadFile(segment)
 	require.NoError(t, err)
-	require.Equal(t, text, after, "the original is not repaired")
+	require.Equal(t, text, after, "the original must not be repaired")
 }
 
 func TestScanReportsUnreadableData(t *testing.T) {
@@ -164,9 +165,9 @@ func TestScanReportsUnreadableData(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o666))
 	}
 	require.NoError(t, os.Mkdir(filepath.Join(dir, empty), 0o777))
-	moveAway(t, filepath.Join(dir, linked))
-	require.NoError(t, os.RemoveAll(moveAway(t, filepath.Join(dir, dangling))))
-	require.NoError(t, os.RemoveAll(moveAway(t, filepath.Join(dir, "wal"))))
+	replaceWithSymlink(t, filepath.Join(dir, linked))
+	require.NoError(t, os.RemoveAll(replaceWithSymlink(t, filepath.Join(dir, dangling))))
+	require.NoError(t, os.RemoveAll(replaceWithSymlink(t, filepath.Join(dir, "wal"))))
 
 	d := Scan(dir)
 	require.Equal(t, []string{filepath.Join(dir, linked)}, d.Blocks)

@@ -29,7 +29,7 @@ const folder = "backup"
 
 // Repository holds the backups of one or more clusters.
 type Repository struct {
-	// objects is confined to folder, so that nothing else in the bucket can be changed.
+	// objects is restricted to folder, so that nothing else in the bucket can be changed.
 	objects objstore.Bucket
 	tempDir string
 	logger  *slog.Logger

@@ -22,28 +22,29 @@ import (
 	"github.com/deucaliondb/deucalion/history/ship"
 )
 
-// part is the range of a block that a restore imports.
-type part struct {
+// blockRange is the time range of a block that a restore imports.
+type blockRange struct {
 	block      Block
-	shipped    bool  // the block is from long-term storage, not from the backup
-	mint, maxt int64 // inclusive
-	// entry describes a shipped block.
+	shipped    bool  // The block is from long-term storage, not from the backup.
+	mint, maxt int64 // Both inclusive.
+	// entry is the catalog entry of a block from long-term storage.
 	entry catalog.Block
 }
 
-func wholePart(x Block, shipped bool) part {
-	return part{block: x, shipped: shipped, mint: x.MinTime, maxt: x.MaxTime - 1}
+func fullRange(x Block, shipped bool) blockRange {
+	return blockRange{block: x, shipped: shipped, mint: x.MinTime, maxt: x.MaxTime - 1}
 }
 
-func (p part) whole() bool { return p.mint == p.block.MinTime && p.maxt == p.block.MaxTime-1 }
+func (p blockRange) whole() bool { return p.mint == p.block.MinTime && p.maxt == p.block.MaxTime-1 }
 
-func (p part) cut(mint, maxt int64) part {
+func (p blockRange) cut(mint, maxt int64) blockRange {
 	p.mint, p.maxt = max(p.mint, mint), min(p.maxt, maxt)
 	return p
 }
 
-// choose selects the backup, if any, and the parts of the same cluster's long-term storage.
-func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []part, err error) {
+// choose selects the backup, if any, and the block ranges from the same cluster's long-term
+// storage.
+func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []blockRange, err error) {
 	r.target, err = client.Get[client.History](ctx, r.To, partitionsPath, nil)
 	if err != nil {
 		return nil, nil, err
@@ -71,18 +72,19 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []part, err e
 		r.skipped = append(r.skipped, fmt.Errorf("block %s, of an unknown cluster: %w", id, contents.Unreadable[id]))
 	}
 	for id := range contents.Parts {
-		if mark, _ := bucket.ReadMark(ctx, r.From, id); mark == nil { // a failed read only adds a warning
+		// A failed read only causes an extra warning.
+		if mark, _ := bucket.ReadMark(ctx, r.From, id); mark == nil {
 			r.Logger.Warn("Ignoring a block without meta.json; its upload is incomplete, or the file was lost", "block", id)
 		}
 	}
 	r.plan.Backup, r.plan.Labels = b, want
-	shipped, err = r.longTermParts(ctx, contents)
+	shipped, err = r.longTermRanges(ctx, contents)
 	return b, shipped, err
 }
 
-// chooseCluster returns the newest backup of the one cluster that the operator can mean, or only
-// its external labels if it has no backup. It fails rather than guess, because a restore cannot be
-// undone.
+// chooseCluster returns the newest backup of the source cluster, or only its external labels if it
+// has no backup. If the source cluster is ambiguous, it fails rather than guess, because a restore
+// cannot be undone.
 func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client.History, shipped []*bucket.Meta) (b *Backup, ls labels.Labels, err error) {
 	l, err := r.repo.List(ctx)
 	if err != nil {
@@ -99,7 +101,8 @@ func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client
 		return nil, ls, errAmbiguous(newest)
 	case len(newest) == 1:
 		b, ls = newest[0], labels.FromMap(newest[0].Labels)
-		// If the target itself made this backup, any unreadable one may be that of the lost cluster.
+		// If the target itself made this backup, any unreadable manifest may belong to the lost
+		// cluster.
 		if b.ClusterID != target.ClusterID || s.ClusterID != "" {
 			readableSince = b.Time
 		}
@@ -118,7 +121,8 @@ func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client
 			labels.FromMap(target.Labels), ls, labelFlags(ls))
 	}
 	if b != nil {
-		b, err = readManifest(ctx, r.repo.objects, b.Name()) // with exemplars and metadata
+		// Read the manifest again, because List omits exemplars and metadata.
+		b, err = readManifest(ctx, r.repo.objects, b.Name())
 	}
 	return b, ls, err
 }
@@ -135,7 +139,8 @@ func hasPredecessor(target *client.History, backups []*Backup, shipped []*bucket
 	})
 }
 
-// chooseLabels picks one of the label sets in long-term storage.
+// chooseLabels returns the external labels of the long-term storage to restore: want if any block
+// matches it, or the only label set in the bucket if want is empty.
 func chooseLabels(shipped []*bucket.Meta, want labels.Labels, replicaLabels []string) (labels.Labels, error) {
 	inBucket := map[string]labels.Labels{}
 	for _, m := range shipped {

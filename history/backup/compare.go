@@ -21,10 +21,11 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-// expiryMargin excludes samples from the comparison that may expire while it runs.
+// expiryMargin excludes the samples that may expire during the comparison.
 const expiryMargin = 5 * time.Minute
 
-// digestOf hashes the samples of some blocks in a time range, in the same way as the nodes do.
+// digestOf hashes the samples of the given block directories in a time range, in the same way as
+// the nodes do.
 func digestOf(ctx context.Context, blocks []string, x entry.TimeRange) (digest.Range, error) {
 	var qs []promstorage.Querier
 	for _, dir := range blocks {
@@ -32,7 +33,7 @@ func digestOf(ctx context.Context, blocks []string, x entry.TimeRange) (digest.R
 		if err != nil {
 			return digest.Range{}, err
 		}
-		defer b.Close() // waits for its querier
+		defer b.Close() // Close waits for the querier, so it must run after q.Close.
 		q, err := tsdb.NewBlockQuerier(b, x.Mint, x.Maxt)
 		if err != nil {
 			return digest.Range{}, err
@@ -44,7 +45,7 @@ func digestOf(ctx context.Context, blocks []string, x entry.TimeRange) (digest.R
 }
 
 // compare checks that every node has the samples of the imported blocks in dirs.
-func (r *restorer) compare(ctx context.Context, dirs []string, parts []part) error {
+func (r *restorer) compare(ctx context.Context, dirs []string, parts []blockRange) error {
 	// The newest block of a backup extends into the future, where the target cluster may already be
 	// scraping. So the nodes must match exactly up to exactEnd, and may have more samples after it.
 	start, exactEnd, end := parts[0].mint, int64(math.MinInt64), int64(math.MinInt64)
@@ -64,11 +65,11 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []part) err
 		ranges = append(ranges, entry.TimeRange{Mint: start, Maxt: end})
 	}
 	if len(ranges) == 0 {
-		return fmt.Errorf("the samples up to %s are about to expire and could not be compared; raise --storage.tsdb.retention.time and restore again", at(end))
+		return fmt.Errorf("the samples up to %s are about to expire and could not be compared; raise --storage.tsdb.retention.time and restore again", formatTime(end))
 	}
 	nodes, err := r.nodeDigests(ctx, ranges)
 	if err != nil {
-		return fmt.Errorf("the samples up to %s were imported, but could not be compared: %w", at(end), err)
+		return fmt.Errorf("the samples up to %s were imported, but could not be compared: %w", formatTime(end), err)
 	}
 	var mismatches []error
 	for i, x := range ranges {
@@ -79,7 +80,7 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []part) err
 		for _, n := range nodes {
 			if got := n.Result.Ranges[i]; got != want && (x.Maxt <= exactEnd || got.Samples <= want.Samples) {
 				mismatches = append(mismatches, fmt.Errorf("node %s has %d samples in %d series from %s to %s (hash %s), the source has %d in %d (hash %s)",
-					n.ID, got.Samples, got.Series, at(x.Mint), at(x.Maxt), got.Hash, want.Samples, want.Series, want.Hash))
+					n.ID, got.Samples, got.Series, formatTime(x.Mint), formatTime(x.Maxt), got.Hash, want.Samples, want.Series, want.Hash))
 			}
 		}
 	}
@@ -89,7 +90,7 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []part) err
 	return nil
 }
 
-// nodeDigests returns the digests of all nodes, and fails if one is missing.
+// nodeDigests returns the digests of all nodes. It fails if any node did not return one.
 func (r *restorer) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([]report.Node, error) {
 	form := url.Values{}
 	for _, x := range ranges {
@@ -115,4 +116,4 @@ func (r *restorer) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([
 	return got.Nodes, nil
 }
 
-func at(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

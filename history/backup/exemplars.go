@@ -19,10 +19,11 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-// requestSeries bounds the number of series in one request.
-const requestSeries = 2000
+// maxSeriesPerRequest limits the number of series in one remote-write request.
+const maxSeriesPerRequest = 2000
 
-// writeExemplarsAndMetadata uses remote write, because blocks hold neither.
+// writeExemplarsAndMetadata restores exemplars and metric metadata. It uses remote write, because
+// blocks hold neither.
 func (r *Restore) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
 	var series []prompb.TimeSeries
 	for _, x := range b.Exemplars {
@@ -32,7 +33,7 @@ func (r *Restore) writeExemplarsAndMetadata(ctx context.Context, b *Backup) erro
 		}
 		series = append(series, s)
 	}
-	for some := range slices.Chunk(series, requestSeries) {
+	for some := range slices.Chunk(series, maxSeriesPerRequest) {
 		if err := r.write(ctx, &prompb.WriteRequest{Timeseries: some}); err != nil {
 			return fmt.Errorf("restore exemplars: %w", err)
 		}

@@ -48,9 +48,9 @@ type fakeCluster struct {
 	url *url.URL
 	client.History
 	partitions []fakePartition
-	content    []samples // if set, replaces the samples of the partitions
+	content    []samples // If set, replaces the samples of the partitions.
 	exports    int
-	imported   []string // block directories
+	imported   []string // Directories of the imported blocks.
 
 	retention, majorityRetention string
 
@@ -185,7 +185,7 @@ func (c *fakeCluster) backUp(b objstore.Bucket) *Backup {
 	return made
 }
 
-// backUpAndPrune is "deucalion backup --keep".
+// backUpAndPrune does the same as "deucalion backup --keep".
 func (c *fakeCluster) backUpAndPrune(b objstore.Bucket, keep int) *Backup {
 	c.t.Helper()
 	made := c.backUp(b)
@@ -230,7 +230,7 @@ func put(t *testing.T, b objstore.Bucket, object, text string) {
 	require.NoError(t, b.Upload(t.Context(), object, strings.NewReader(text)))
 }
 
-// edit rewrites an object, and fails unless that changes it.
+// edit rewrites an object with f. It fails the test if f changes nothing.
 func edit(t *testing.T, b objstore.Bucket, object string, f func(string) string) {
 	t.Helper()
 	text, err := readObject(t.Context(), b, object)

@@ -25,21 +25,22 @@ const (
 	runningSuffix = ".running"
 	pruningSuffix = ".pruning"
 
-	// leaseTTL is how long the lease of a killed process stays in effect.
+	// leaseTTL is how long the lease of a killed process remains valid.
 	leaseTTL     = 5 * time.Minute
 	leaseRenewal = 30 * time.Second
-	// pruneWait bounds how long a backup waits for a prune.
+	// pruneWait limits how long a backup waits for a prune to finish.
 	pruneWait = 30 * time.Minute
 )
 
-// lease is an object that lists blocks and is rewritten until it is released.
+// lease is an object in the repository that lists blocks. It is rewritten periodically until it is
+// released.
 type lease struct {
 	repo   *Repository
 	object string
 	cancel context.CancelFunc
 	done   chan struct{}
 
-	mu      sync.Mutex // protects the following, and orders writes of the object
+	mu      sync.Mutex // Guards the fields below, and serializes writes of the object.
 	blocks  []ulid.ULID
 	renewed time.Time
 	lapsed  bool
@@ -69,7 +70,8 @@ func (l *lease) renew(ctx context.Context, blocks ...ulid.ULID) error {
 	ctx, cancel := context.WithTimeout(ctx, leaseTTL/4)
 	defer cancel()
 	l.blocks = append(l.blocks, blocks...)
-	start := time.Now().Round(0) // the monotonic clock stops while the machine is suspended
+	// Use the wall clock, because the monotonic clock stops while the machine is suspended.
+	start := time.Now().Round(0)
 	if err := l.repo.writeBlockList(ctx, l.object, l.blocks); err != nil {
 		return err
 	}
@@ -78,7 +80,8 @@ func (l *lease) renew(ctx context.Context, blocks ...ulid.ULID) error {
 	return nil
 }
 
-// held reports whether other processes have seen the lease as valid all the time.
+// held reports whether the lease was always renewed in time, so that no other process can have seen
+// it as expired.
 func (l *lease) held() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,7 +92,8 @@ func (l *lease) lapsedLocked() bool {
 	return l.lapsed || !l.renewed.IsZero() && time.Since(l.renewed) > leaseTTL/2
 }
 
-// release removes the lease, even if ctx is canceled. With discard its blocks become garbage.
+// release removes the lease, even if ctx is canceled. If discard is set, it first records the
+// leased blocks as garbage.
 func (l *lease) release(ctx context.Context, discard bool) {
 	l.cancel()
 	<-l.done
@@ -107,8 +111,8 @@ func (l *lease) release(ctx context.Context, discard bool) {
 	}
 }
 
-// others returns the names of the valid and the expired leases of one kind. Ages are measured
-// against l's own object, so only the clock of the object storage matters.
+// others returns the names of the valid and the expired leases with the given suffix. Their ages
+// are measured against l's own object, so only the clock of the object storage matters.
 func (l *lease) others(ctx context.Context, suffix string) (valid, expired []string, err error) {
 	objects := l.repo.objects
 	names, err := listNames(ctx, objects, suffix)
@@ -122,7 +126,7 @@ func (l *lease) others(ctx context.Context, suffix string) (valid, expired []str
 	for _, name := range names {
 		other, err := objects.Attributes(ctx, name+suffix)
 		switch {
-		case l.repo.notFound(err): // released since the listing
+		case l.repo.notFound(err): // The lease was released after the listing.
 		case err != nil:
 			return nil, nil, fmt.Errorf("read lease %s: %w", name+suffix, err)
 		case own.LastModified.Sub(other.LastModified) > leaseTTL:
@@ -134,7 +138,7 @@ func (l *lease) others(ctx context.Context, suffix string) (valid, expired []str
 	return valid, expired, nil
 }
 
-// protect returns once no prune can remove these blocks any more.
+// protect adds blocks to the lease, and waits until no prune can remove them.
 func (l *lease) protect(ctx context.Context, blocks ...ulid.ULID) error {
 	if err := l.renew(ctx, blocks...); err != nil {
 		return err
@@ -167,7 +171,7 @@ func (r *Repository) writeBlockList(ctx context.Context, object string, blocks [
 	return nil
 }
 
-// readBlockList returns no blocks if the object does not exist.
+// readBlockList reads a list of blocks. It returns an empty list if the object does not exist.
 func (r *Repository) readBlockList(ctx context.Context, object string) (blocks []ulid.ULID, err error) {
 	text, err := readObject(ctx, r.objects, object)
 	if err == nil {
@@ -179,7 +183,7 @@ func (r *Repository) readBlockList(ctx context.Context, object string) (blocks [
 	return blocks, nil
 }
 
-// deleteObject succeeds if the object does not exist.
+// deleteObject deletes an object. A missing object is not an error.
 func (r *Repository) deleteObject(ctx context.Context, object string) error {
 	if err := r.objects.Delete(ctx, object); err != nil && !r.notFound(err) {
 		return fmt.Errorf("delete %s/%s: %w", folder, object, err)

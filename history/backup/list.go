@@ -42,8 +42,9 @@ func (r *Repository) List(ctx context.Context) (*Listing, error) {
 		case err == nil:
 			b.Exemplars, b.Metadata, b.LongTerm = nil, nil, nil
 			l.Backups = append(l.Backups, b)
-		case r.notFound(err): // pruned since the listing
-		case !timeOf(name).IsZero(): // other JSON files are not ours
+		case r.notFound(err): // The backup was pruned after the listing.
+		// A JSON file whose name does not start with a time is not a manifest.
+		case !timeOf(name).IsZero():
 			l.Unreadable[name] = err
 		}
 	}
@@ -85,7 +86,7 @@ func timeOf(name string) time.Time {
 	return t
 }
 
-// resolveName returns the full name of a backup. The time alone will do if it is unique.
+// resolveName returns the full name of a backup. name may be just the timestamp, if that is unique.
 func resolveName(names []string, name string) (string, error) {
 	if slices.Contains(names, name) {
 		return name, nil
@@ -104,7 +105,7 @@ func resolveName(names []string, name string) (string, error) {
 type Selector struct {
 	Name      string
 	ClusterID string
-	Labels    labels.Labels // the complete set of external labels
+	Labels    labels.Labels // The complete set of external labels.
 }
 
 // Matches reports whether b is from the selected cluster. It ignores Name.
@@ -148,8 +149,8 @@ func (r *Repository) named(ctx context.Context, s Selector) (*Backup, error) {
 	return b, err
 }
 
-// newest returns the newest backup of each selected cluster, oldest first. The log position
-// decides, because the clock of the machine that made a backup may have been wrong.
+// newest returns the newest backup of each selected cluster, oldest first. It compares log
+// positions, because the clock of the machine that made a backup may have been wrong.
 func (l *Listing) newest(s Selector) (heads []*Backup) {
 	for _, b := range l.Backups {
 		if !s.Matches(b) || slices.ContainsFunc(heads, func(h *Backup) bool { return h.follows(b) && !b.follows(h) }) {
@@ -160,8 +161,8 @@ func (l *Listing) newest(s Selector) (heads []*Backup) {
 	return heads
 }
 
-// checkUnreadable fails if a manifest from since or later is unreadable, because it may be the one
-// that the operator expects. It logs older ones.
+// checkUnreadable returns an error if an unreadable manifest is not older than since, because it
+// may be the backup that the operator expects. It logs a warning for older ones.
 func (r *Repository) checkUnreadable(l *Listing, since time.Time) error {
 	for _, name := range slices.Sorted(maps.Keys(l.Unreadable)) {
 		if !timeOf(name).Before(since) {
@@ -173,7 +174,8 @@ func (r *Repository) checkUnreadable(l *Listing, since time.Time) error {
 	return nil
 }
 
-// describe returns the end of an error message that shows what the operator can choose from.
+// describe returns a suffix for an error message that lists the backups that the operator can
+// choose from.
 func (l *Listing) describe() string { return describe(l.newest(Selector{})) }
 
 func describe(newest []*Backup) string {

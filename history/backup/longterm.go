@@ -25,11 +25,13 @@ import (
 	"github.com/deucaliondb/deucalion/history/ship"
 )
 
-// markedFor is how long a block stays in the bucket after it has been marked for deletion.
-const markedFor = 48 * time.Hour
+// deletionGracePeriod is how long a block stays in the bucket after it has been marked for
+// deletion.
+const deletionGracePeriod = 48 * time.Hour
 
-// longTermParts returns the ranges of long-term storage that the backup is not known to hold.
-func (r *restorer) longTermParts(ctx context.Context, contents *bucket.Contents) (parts []part, err error) {
+// longTermRanges returns the block ranges in long-term storage that the backup is not known to
+// hold.
+func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents) (parts []blockRange, err error) {
 	b := r.plan.Backup
 	s := ship.Source{Labels: r.plan.Labels, ReplicaLabels: r.target.ReplicaLabels, Target: r.target.ClusterID}
 	if b != nil {
@@ -52,10 +54,11 @@ func (r *restorer) longTermParts(ctx context.Context, contents *bucket.Contents)
 	r.logRecords()
 	sizes := map[ulid.ULID]int64{}
 	for _, m := range contents.Whole {
-		sizes[m.ULID] = max(m.Bytes(), 1) // A foreign block may record none, but counts as progress.
+		// A foreign block may not record its size, but must still count toward the progress.
+		sizes[m.ULID] = max(m.Bytes(), 1)
 	}
 	for _, x := range r.source.Catalog.Blocks {
-		p := wholePart(Block{x.ULID, x.MinTime, x.MaxTime, sizes[x.ULID]}, true)
+		p := fullRange(Block{x.ULID, x.MinTime, x.MaxTime, sizes[x.ULID]}, true)
 		if p.entry = x; x.Mirror {
 			p = p.cut(p.mint, kept-1)
 		}
@@ -93,7 +96,7 @@ func (r *restorer) kept(ctx context.Context) (int64, error) {
 			return set.Err()
 		})
 	})
-	if errors.Is(err, bucket.ErrCorrupt) { // The import reports it.
+	if errors.Is(err, bucket.ErrCorrupt) { // The corruption is reported when the block is imported.
 		err = nil
 	}
 	return first, err
@@ -111,8 +114,8 @@ func withQuerier(dir string, mint, maxt int64, f func(storage.Querier) error) er
 	return errors.Join(err, b.Close())
 }
 
-// checkUnmatched names the blocks that have the source's labels and unknown further ones. They fail
-// the restore if the source may have queried them.
+// checkUnmatched reports the blocks that have the source's labels plus unknown additional ones.
+// They fail the restore if the source may have queried them.
 func (r *restorer) checkUnmatched() {
 	if len(r.source.Relabeled) > 0 {
 		r.Logger.Warn("Skipping blocks that the source cluster wrote under other external labels; restore them with --external-label", "labels", labelSets(r.source.Relabeled))
@@ -138,7 +141,7 @@ func labelSets(metas []*bucket.Meta) string {
 	return strings.Join(slices.Compact(names), ", ")
 }
 
-// logRecords names the owner records of other clusters whose deletes are applied or rejected.
+// logRecords logs the owner records of other clusters whose deletes are applied or rejected.
 func (r *restorer) logRecords() {
 	applied := map[string]int{}
 	for _, m := range r.source.Catalog.InheritedMasks {
@@ -152,8 +155,8 @@ func (r *restorer) logRecords() {
 	}
 }
 
-// checkListed names the blocks that the source queried at the time of its backup, and that have
-// neither a successor nor a deletion mark.
+// checkListed reports missing blocks: those that the source queried at the time of its backup, and
+// that are now gone without a successor or a deletion mark.
 func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
 	accounted := map[ulid.ULID]bool{}
 	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
@@ -169,7 +172,7 @@ func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
 	for _, x := range r.source.Listed {
 		needed := (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).Wipe(x) && (r.Until.IsZero() || x.MinTime <= r.Until.UnixMilli())
 		if needed && !accounted[x.ULID] && contents.Unreadable[x.ULID] == nil {
-			missing = append(missing, fmt.Errorf("block %s (%s to %s) is missing from long-term storage", x.ULID, at(x.MinTime), at(x.MaxTime)))
+			missing = append(missing, fmt.Errorf("block %s (%s to %s) is missing from long-term storage", x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime)))
 		}
 	}
 	switch {
@@ -177,7 +180,7 @@ func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
 	case !r.source.HasRecord:
 		r.Logger.Warn("The source cluster also queried long-term storage that is not in this location; "+
 			"give that bucket to the target cluster, or restore from it too", "blocks", len(missing))
-	case time.Since(r.plan.Backup.Time) < markedFor:
+	case time.Since(r.plan.Backup.Time) < deletionGracePeriod:
 		r.skipped = append(r.skipped, missing...)
 	default:
 		for _, err := range missing {
@@ -191,11 +194,11 @@ func (r *restorer) deletes(b catalog.Block) catalog.Deletes {
 	return append(r.source.Catalog.Pending(b), r.source.Catalog.Inherited(b)...)
 }
 
-// countDeletes returns the number of recorded deletes that concern any of the parts.
-func (r *restorer) countDeletes(parts []part) (n int) {
+// countDeletes returns the number of recorded deletes that affect any of the block ranges.
+func (r *restorer) countDeletes(parts []blockRange) (n int) {
 	count := func(masks []catalog.Mask, concerns func(catalog.Block, catalog.Mask) bool) {
 		for _, m := range masks {
-			if slices.ContainsFunc(parts, func(p part) bool { return p.shipped && concerns(p.entry, m) }) {
+			if slices.ContainsFunc(parts, func(p blockRange) bool { return p.shipped && concerns(p.entry, m) }) {
 				n++
 			}
 		}
@@ -206,19 +209,19 @@ func (r *restorer) countDeletes(parts []part) (n int) {
 }
 
 // servedByTarget returns a function that reports whether the target cluster already queries the
-// samples of a part in the source's long-term storage.
-func (r *restorer) servedByTarget() func(part) bool {
+// samples of a block range directly from the source's long-term storage.
+func (r *restorer) servedByTarget() func(blockRange) bool {
 	ofSource, served := map[ulid.ULID]bool{}, map[ulid.ULID]bool{}
 	for _, x := range slices.Concat(r.source.Listed, r.source.Catalog.Blocks) {
 		ofSource[x.ULID] = true
 	}
-	var mirrors []catalog.Block // of the backup
+	var mirrors []catalog.Block // Blocks that hold the same samples as the backup.
 	for _, x := range r.served {
 		if served[x.ULID] = true; ofSource[x.ULID] && x.Replica == "" && !x.Imported {
 			mirrors = append(mirrors, x)
 		}
 	}
-	return func(p part) bool {
+	return func(p blockRange) bool {
 		if p.shipped {
 			return served[p.block.ULID]
 		}
@@ -226,13 +229,13 @@ func (r *restorer) servedByTarget() func(part) bool {
 	}
 }
 
-// partsOf adds the blocks of the backup, which may be nil, to the parts from long-term storage. It
-// returns their ranges up to until, sorted by time.
-func partsOf(b *Backup, shipped []part, until time.Time) []part {
+// rangesToRestore combines the blocks of the backup, which may be nil, with the ranges from
+// long-term storage. It clips the ranges at until, and sorts them by time.
+func rangesToRestore(b *Backup, shipped []blockRange, until time.Time) []blockRange {
 	parts := slices.Clone(shipped)
 	if b != nil {
 		for _, x := range b.Blocks {
-			parts = append(parts, wholePart(x, false))
+			parts = append(parts, fullRange(x, false))
 		}
 	}
 	if !until.IsZero() {
@@ -240,7 +243,7 @@ func partsOf(b *Backup, shipped []part, until time.Time) []part {
 			parts[i] = p.cut(p.mint, until.UnixMilli())
 		}
 	}
-	parts = slices.DeleteFunc(parts, func(p part) bool { return p.mint > p.maxt })
-	slices.SortStableFunc(parts, func(a, b part) int { return cmp.Compare(a.mint, b.mint) })
+	parts = slices.DeleteFunc(parts, func(p blockRange) bool { return p.mint > p.maxt })
+	slices.SortStableFunc(parts, func(a, b blockRange) int { return cmp.Compare(a.mint, b.mint) })
 	return parts
 }

@@ -69,7 +69,8 @@ func (s source) mirror(index uint64) *bucket.Origin {
 	return &bucket.Origin{Version: bucket.OriginVersion, Cluster: "a", Index: index, Terms: s.Terms, Mirror: true, Time: int64(index)}
 }
 
-// upload stores a block in long-term storage. Without an origin it is a sidecar's.
+// upload stores a block in long-term storage. Without an origin, it looks like the block of a
+// Thanos sidecar.
 func (s source) upload(partition int, content samples, origin *bucket.Origin, extraLabels ...string) catalog.Block {
 	dir := content.write(s.t, partition)
 	m := bucket.Meta{Thanos: bucket.Thanos{Labels: labels.FromStrings(append(extraLabels, "cluster", "eu")...).Map()}}
@@ -92,7 +93,8 @@ func (s source) record(id string, created, lastSeen int64, deletes ...catalog.Ma
 	put(s.t, s.bucket, fmt.Sprintf("deucalion/%016x-%s.json", catalog.ScopeOf(labels.FromMap(s.Labels)), id), string(text))
 }
 
-// deleted returns the delete of a metric. Its log index is also its time.
+// deleted returns a mask that deletes a metric. The log index also serves as the time of the
+// delete.
 func deleted(metric string, index uint64) (m catalog.Mask) {
 	m.Index, m.Time, m.Mint, m.Maxt = index, int64(index), math.MinInt64, math.MaxInt64
 	m.Selectors = [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "__name__", metric)}}
@@ -197,11 +199,11 @@ func TestRestoreDeduplicatesPairs(t *testing.T) {
 func TestRestoreAppliesDeletes(t *testing.T) {
 	s := newSource(t, samples{"later": {1}})
 	s.upload(1, samples{"own": {121}, "inherited": {122}, "later": {123}, "kept": {124}}, nil)
-	s.upload(2, samples{"own": {241}}, s.mirror(150)) // written again after the delete
+	s.upload(2, samples{"own": {241}}, s.mirror(150)) // This sample was written after the delete.
 	s.record("earlier", 1, 20, deleted("inherited", 10))
 	s.record("a", 30, 300, deleted("own", 90), deleted("later", 180))
 	s.record("trial", 95, 200, deleted("kept", 96))
-	s.record("new", 40, 1000) // The target has run beside the source.
+	s.record("new", 40, 1000) // The target ran alongside the source.
 	require.Equal(t, 3, s.requireRestored(samples{"kept": {124}, "own": {241}}, Restore{}).Deletes)
 
 	// The backup identifies the source, even if the trial has outlived it.

@@ -27,7 +27,7 @@ import (
 const (
 	manifestSuffix = ".json"
 	version        = 1
-	// timeLayout starts the name of a backup, so that names sort by time.
+	// timeLayout formats the timestamp at the start of a backup's name, so that names sort by time.
 	timeLayout = "20060102T150405Z"
 	// checksumField is the last field of a manifest. It covers all bytes before it.
 	checksumField = `,"sha256":"`
@@ -36,18 +36,19 @@ const (
 // Backup is the manifest of one backup.
 type Backup struct {
 	Version int `json:"version"`
-	// Time is when the backup began. It contains every write acknowledged before then.
+	// Time is when the backup began. The backup contains every write acknowledged before then.
 	Time      time.Time `json:"time"`
 	ClusterID string    `json:"cluster_id"`
-	Index     uint64    `json:"index"` // of the Raft log
+	Index     uint64    `json:"index"` // The Raft log index.
 	// Terms identify the log that Index refers to. Older manifests have none.
 	Terms     snapshot.Terms    `json:"terms,omitempty"`
 	Labels    map[string]string `json:"external_labels"`
-	Blocks    []Block           `json:"blocks"` // in order of time
+	Blocks    []Block           `json:"blocks"` // Sorted by time.
 	Exemplars []Exemplars       `json:"exemplars,omitempty"`
 	// Metadata is keyed by metric family.
 	Metadata map[string][]v1.Metadata `json:"metadata,omitempty"`
-	// LongTerm is nil if the cluster had no bucket, and in older manifests.
+	// LongTerm records the catalog of long-term storage. It is nil if the cluster had no bucket,
+	// and in older manifests.
 	LongTerm *client.LongTerm `json:"long_term,omitempty"`
 
 	name string
@@ -75,7 +76,7 @@ func (b *Backup) Name() string {
 	return b.name
 }
 
-// String names the backup and its cluster.
+// String returns the name of the backup, and the ID and labels of its cluster.
 func (b *Backup) String() string {
 	return fmt.Sprintf("backup %s of cluster %s %s", b.Name(), b.ClusterID, labels.FromMap(b.Labels))
 }
@@ -95,9 +96,10 @@ func (b *Backup) blockIDs() (ids []ulid.ULID) {
 	return ids
 }
 
-// follows reports whether b shows the same cluster as old, in the same or a later state. This is
-// the definition of ownership. Neither the labels nor the cluster ID suffice: a replacement cluster
-// has the labels of the lost one, and a disk clone has its ID too, but a log that diverges.
+// follows reports whether b is a backup of the same cluster as old, in the same or a later state.
+// This defines which backups belong to a cluster. Neither the labels nor the cluster ID suffice: a
+// replacement cluster has the labels of the lost one, and a disk clone also has its ID, but its log
+// diverges.
 func (b *Backup) follows(old *Backup) bool {
 	switch {
 	case !maps.Equal(b.Labels, old.Labels):
@@ -139,7 +141,7 @@ func readManifest(ctx context.Context, in objstore.BucketReader, name string) (*
 func parseManifest(text []byte) (*Backup, error) {
 	var m struct {
 		Backup
-		Checksum string `json:"sha256"` // absent from older manifests
+		Checksum string `json:"sha256"` // Absent from older manifests.
 	}
 	if err := json.Unmarshal(text, &m); err != nil {
 		return nil, err

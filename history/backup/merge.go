@@ -34,25 +34,25 @@ const pairCacheBytes = 256 << 20
 
 var everySeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 
-// stagedDir returns the directory below work that holds the block of a part.
-func (p part) stagedDir(work string) string {
+// stagedDir returns the directory below work into which the block is downloaded.
+func (p blockRange) stagedDir(work string) string {
 	if p.shipped {
 		return filepath.Join(work, p.block.ULID.String())
 	}
 	return filepath.Join(work, "backup-"+p.block.ULID.String())
 }
 
-// rank is the precedence that a part has in queries: the lower rank wins.
-func (p part) rank() uint64 {
+// rank returns the precedence that the block has in queries. The lowest rank wins.
+func (p blockRange) rank() uint64 {
 	if p.shipped {
 		return p.entry.Rank()
 	}
-	return math.MaxInt64 // after the blocks in the bucket, and before imports
+	return math.MaxInt64 // After the blocks in the bucket, and before imported blocks.
 }
 
-// merge returns blocks that do not overlap and that hold the samples which a query would find in
-// the staged parts. The parts are sorted by time.
-func (r *restorer) merge(ctx context.Context, work string, parts []part) (dirs []string, err error) {
+// merge returns the directories of non-overlapping blocks that hold the samples that a query would
+// find in the staged block ranges. The ranges must be sorted by time.
+func (r *restorer) merge(ctx context.Context, work string, parts []blockRange) (dirs []string, err error) {
 	m := &merger{work: work, pairs: r.source.Catalog}
 	if err := m.openPairs(parts, r.Logger); err != nil {
 		return nil, err
@@ -82,12 +82,13 @@ func (r *restorer) merge(ctx context.Context, work string, parts []part) (dirs [
 // merger merges the blocks that are staged in work.
 type merger struct {
 	work string
-	// store deduplicates the blocks in pairs in the same way as for queries. It is nil without any.
+	// store deduplicates the blocks of HA pairs, which pairs lists, in the same way as for queries.
+	// It is nil if there are no such blocks.
 	store *cold.Store
 	pairs catalog.Catalog
 }
 
-func (m *merger) openPairs(parts []part, logger *slog.Logger) (err error) {
+func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) {
 	m.pairs.Blocks = nil
 	for _, p := range parts {
 		if p.entry.Replica == "" {
@@ -113,10 +114,11 @@ func (m *merger) openPairs(parts []part, logger *slog.Logger) (err error) {
 	return err
 }
 
-// write merges overlapping parts into the block dir, and reports whether it has any samples.
-func (m *merger) write(ctx context.Context, dir string, parts []part, maxt int64) (found bool, err error) {
+// write merges overlapping block ranges into a new block in dir, and reports whether that block has
+// any samples.
+func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt int64) (found bool, err error) {
 	mint := parts[0].mint
-	var qs []storage.Querier // in order of precedence
+	var qs []storage.Querier // In order of precedence.
 	var open []io.Closer
 	defer func() {
 		for _, c := range slices.Backward(open) {
@@ -127,7 +129,7 @@ func (m *merger) write(ctx context.Context, dir string, parts []part, maxt int64
 		q := m.store.Querier(m.pairs, mint, maxt, true)
 		qs, open = append(qs, q), append(open, q)
 	}
-	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b part) int { return cmp.Compare(a.rank(), b.rank()) }) {
+	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b blockRange) int { return cmp.Compare(a.rank(), b.rank()) }) {
 		if p.entry.Replica != "" {
 			continue
 		}
@@ -152,7 +154,8 @@ func (m *merger) write(ctx context.Context, dir string, parts []part, maxt int64
 	return meta.Stats.NumSamples > 0, err
 }
 
-// rankedSet tags its series, because Prometheus passes them to the merge function in any order.
+// rankedSet tags its series with a rank, because Prometheus passes them to the merge function in
+// any order.
 type rankedSet struct {
 	storage.SeriesSet
 	rank int

@@ -16,9 +16,9 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 )
 
-// garbageSuffix marks a list of blocks that their backup has given up. Only blocks on such a list,
-// or in an expired lease, are ever removed. A block that merely has no manifest stays, because it
-// may belong to a lost manifest or to a running backup of an older release.
+// garbageSuffix marks a list of the blocks of a removed or failed backup. Only blocks on such a
+// list, or in an expired lease, are ever removed. A block that is merely not in any manifest is
+// kept, because it may belong to a lost manifest or to a running backup of an older release.
 const garbageSuffix = ".garbage"
 
 // Prune keeps newest and the keep-1 backups before it, and removes the older backups of the same
@@ -44,7 +44,8 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 		return cmp.Or(cmp.Compare(a.ClusterID, b.ClusterID), cmp.Compare(a.Index, b.Index))
 	})
 	for _, b := range older[:max(0, len(older)-(keep-1))] {
-		// Two concurrent runs on an idle cluster follow each other, and must not both remove the other.
+		// Two concurrent backups of an idle cluster have the same log position, so each follows the
+		// other. Break the tie, so that they do not remove each other.
 		if b.follows(newest) && cmp.Or(b.Time.Compare(newest.Time), cmp.Compare(b.Name(), newest.Name())) > 0 {
 			continue
 		}
@@ -123,8 +124,8 @@ func (r *Repository) collectGarbage(ctx context.Context) error {
 	return r.sweep(ctx, own, lists, needed, leased)
 }
 
-// sweep removes the listed blocks that are neither needed by a manifest nor leased, and then the
-// lists that are finished.
+// sweep removes the blocks on the garbage lists that are neither needed by a manifest nor leased.
+// It then removes the lists that have been processed completely.
 func (r *Repository) sweep(ctx context.Context, own *lease, lists []string, needed, leased map[ulid.ULID]bool) (err error) {
 	garbage := map[ulid.ULID]bool{}
 	var finished []string

@@ -24,7 +24,7 @@ func TestPruneTouchesOnlyOwnBackups(t *testing.T) {
 		"other labels":       {"a", "eu", "b", "us", false},
 		"replacement":        {"a", "eu", "b", "eu", false},
 		"no labels":          {"a", "", "b", "", false},
-		"relabelled clone":   {"a", "eu", "a", "trial", false},
+		"relabeled clone":    {"a", "eu", "a", "trial", false},
 		"recovered":          {"a", "eu", "a-01", "eu", true},
 		"replaced by others": {"a-01", "eu", "a", "eu", false},
 	} {
@@ -51,7 +51,7 @@ func TestPruneTouchesOnlyOwnBackups(t *testing.T) {
 	}
 }
 
-func TestPruneSparesCloneWithSameLabels(t *testing.T) {
+func TestPruneKeepsBackupsOfCloneWithSameLabels(t *testing.T) {
 	b, original, clone := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0", "original"), newCluster(t, "a", "eu", "m0")
 	clone.Terms = append(clone.Terms, snapshot.Term{Index: 3, Term: 2})
 	clone.set(1, "clone")
@@ -67,7 +67,8 @@ func TestPruneRemovesOnlyDiscardedBlocks(t *testing.T) {
 	first := c.backUp(b)
 	foreign := []string{
 		first.Blocks[0].ULID.String() + "/index", "backup.json", "backups/x", "backup/notes.json",
-		"backup/" + ulid.MustNew(1, nil).String() + "/index", // an older release may be uploading it
+		// An older release may be uploading this block.
+		"backup/" + ulid.MustNew(1, nil).String() + "/index",
 	}
 	for _, object := range foreign {
 		put(t, b, object, "x")
@@ -92,7 +93,7 @@ func TestPruneDuringAnotherBackup(t *testing.T) {
 		}
 	}
 	require.NoError(t, verifyBackup(t, b, us.backUp(b)))
-	require.NotContains(t, b.Objects(), blockObject(old, 1, "index"), "a running backup does not hold up the prune")
+	require.NotContains(t, b.Objects(), blockObject(old, 1, "index"), "a running backup must not block the prune")
 }
 
 func TestPruneWithUnreadableManifest(t *testing.T) {
@@ -106,10 +107,11 @@ func TestPruneWithUnreadableManifest(t *testing.T) {
 
 	_, err := NewRepository(b, "", quiet).Delete(t.Context(), theirs.Name())
 	require.NoError(t, err)
-	require.Equal(t, 2, topLevel(t, b), "the deferred removal is made up for")
+	require.Equal(t, 2, topLevel(t, b), "the postponed removal of blocks should have been completed")
 }
 
-// A backup with a wrong time neither displaces later ones nor is it restored in their place.
+// A backup with a wrong timestamp must neither displace later backups nor be restored in their
+// place.
 func TestBackupFromTheFuture(t *testing.T) {
 	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "old")
 	future := c.backUp(b)

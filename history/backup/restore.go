@@ -31,14 +31,14 @@ import (
 // batchBytes is roughly how much is staged on the local disk and imported at once.
 const batchBytes = 1 << 30
 
-// Restore fills a new cluster from a backup, and from the blocks that the old cluster uploaded to
+// Restore loads a new cluster from a backup, and from the blocks that the old cluster uploaded to
 // long-term storage in the same bucket. Samples that the new cluster already has are kept.
 type Restore struct {
 	From objstore.Bucket
-	To   *url.URL // of any node; needs the admin API
+	To   *url.URL // The URL of any node. The admin API must be enabled.
 	// Name selects the backup. If it is empty, the newest backup of the source cluster is used.
 	Name string
-	// Labels and ClusterID select the source cluster if From has data of several.
+	// Labels and ClusterID select the source cluster if From has data of several clusters.
 	Labels    labels.Labels
 	ClusterID string
 	// Until excludes later samples, unless it is zero.
@@ -52,17 +52,18 @@ type Restore struct {
 	Logger   *slog.Logger
 }
 
-// Plan describes what a restore is about to import.
+// Plan describes the data that a restore is about to import.
 type Plan struct {
-	Backup *Backup       // nil if the source cluster has none
-	Labels labels.Labels // external labels of the source cluster
+	Backup *Backup       // Nil if the source cluster has no backup.
+	Labels labels.Labels // The external labels of the source cluster.
 	// BackupBlocks and BucketBlocks count the blocks from the backup and from long-term storage.
 	BackupBlocks, BucketBlocks int
-	// Retention is that of the target cluster, or 0 if it has no time limit.
+	// Retention is the retention time of the target cluster, or 0 if it has no time limit.
 	Retention time.Duration
 	// Expired counts the blocks that are skipped because they are older than Retention.
 	Expired int
-	// Served counts further such blocks, which the target cluster already queries in its bucket.
+	// Served counts the blocks that are older than Retention, but that the target cluster already
+	// queries in its bucket. They are not included in Expired.
 	Served int
 	// Deletes counts the recorded deletes that are applied to the blocks from long-term storage.
 	Deletes int
@@ -75,7 +76,7 @@ type restorer struct {
 	plan   Plan
 	target *client.History
 	source *ship.Recovered
-	served []catalog.Block // the blocks that the target queries in its own bucket
+	served []catalog.Block // The blocks that the target queries in its own bucket.
 	// These failures are reported at the end, so that as much as possible is restored.
 	skipped, unconfirmed []error
 }
@@ -95,7 +96,7 @@ func (r *restorer) run(ctx context.Context) error {
 	}
 	progress := r.Progress(bytesOf(parts))
 	for len(parts) > 0 {
-		// Overlapping parts go into one batch, because they can only be compared together.
+		// Overlapping ranges go into one batch, because they can only be compared together.
 		n, size, end := 0, int64(0), int64(math.MinInt64)
 		for n < len(parts) && (size < batchBytes || parts[n].mint <= end) {
 			size, end = size+parts[n].block.Bytes, max(end, parts[n].maxt)
@@ -116,25 +117,26 @@ func (r *restorer) run(ctx context.Context) error {
 	return errors.Join(err, errors.Join(r.unconfirmed...))
 }
 
-// prepare fills in the plan and returns the parts to import.
-func (r *restorer) prepare(ctx context.Context) ([]part, error) {
+// prepare fills in the plan and returns the block ranges to import.
+func (r *restorer) prepare(ctx context.Context) ([]blockRange, error) {
 	b, shipped, err := r.choose(ctx)
 	if err != nil {
 		return nil, err
 	}
-	parts := partsOf(b, shipped, r.Until)
-	if len(parts) == 0 && len(partsOf(b, shipped, time.Time{})) > 0 {
+	parts := rangesToRestore(b, shipped, r.Until)
+	if len(parts) == 0 && len(rangesToRestore(b, shipped, time.Time{})) > 0 {
 		return nil, errors.New("all samples are later than --until")
 	}
 	if r.plan.Retention, err = r.retention(ctx); err != nil {
 		return nil, err
 	}
 	served, cutoff := r.servedByTarget(), r.cutoff()
-	r.plan.Deletes = r.countDeletes(slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return p.maxt <= cutoff }))
-	parts = slices.DeleteFunc(parts, func(p part) bool {
+	r.plan.Deletes = r.countDeletes(slices.DeleteFunc(slices.Clone(parts), func(p blockRange) bool { return p.maxt <= cutoff }))
+	parts = slices.DeleteFunc(parts, func(p blockRange) bool {
 		switch {
 		case p.maxt > cutoff:
-			// An operator gives up a lost block by deleting its range, so it must not be read.
+			// An operator writes off a lost block by deleting its time range, so such a block must
+			// not be read.
 			return p.shipped && r.deletes(p.entry).Wipe(p.entry)
 		case served(p):
 			r.plan.Served++
@@ -175,7 +177,8 @@ func (r *restorer) retention(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	// That is one node's configuration. If any node differs, the status has the majority's value.
+	// The runtime info shows one node's configuration. If any node differs, the cluster status has
+	// the majority's value.
 	status, err := client.Get[clusterStatus](ctx, r.To, "api/v1/cluster", nil)
 	if err != nil {
 		return 0, err
@@ -188,8 +191,8 @@ func (r *restorer) retention(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	var first string
-	_, _ = fmt.Sscan(info.Retention, &first) // "15d or 10GiB"
-	age, _ := model.ParseDuration(first)     // fails if there is no time limit
+	_, _ = fmt.Sscan(info.Retention, &first) // The format is "15d or 10GiB".
+	age, _ := model.ParseDuration(first)     // Parsing fails if there is no time limit.
 	return time.Duration(age), nil
 }
 
@@ -201,30 +204,30 @@ func (r *restorer) cutoff() int64 {
 	return time.Now().Add(-r.plan.Retention).UnixMilli()
 }
 
-func bytesOf(parts []part) (n int64) {
+func bytesOf(parts []blockRange) (n int64) {
 	for _, p := range parts {
 		n += p.block.Bytes
 	}
 	return n
 }
 
-// importBatch downloads, imports and compares some parts.
-func (r *restorer) importBatch(ctx context.Context, parts []part, progress client.Progress) (err error) {
+// importBatch downloads and imports the block ranges, and compares the result with the source.
+func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress client.Progress) (err error) {
 	work, err := os.MkdirTemp(r.TempDir, "deucalion-restore-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	var staged []part
+	var staged []blockRange
 	for _, p := range parts {
 		found, err := r.stage(ctx, p, p.stagedDir(work))
 		if err != nil {
-			err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, at(p.block.MinTime), at(p.block.MaxTime), err)
+			err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, formatTime(p.block.MinTime), formatTime(p.block.MaxTime), err)
 			if !errors.Is(err, bucket.ErrCorrupt) {
 				return err
 			}
 			r.skipped = append(r.skipped, err)
-		} else if found { // the server rejects empty blocks
+		} else if found { // The server rejects empty blocks.
 			staged = append(staged, p)
 		}
 	}
@@ -258,9 +261,9 @@ func (r *restorer) importBatch(ctx context.Context, parts []part, progress clien
 	return nil
 }
 
-// stage downloads a block to dir, removes the samples that are deleted or outside the part, and
+// stage downloads a block to dir, removes the samples that are deleted or outside the range p, and
 // reports whether any samples remain.
-func (r *restorer) stage(ctx context.Context, p part, dir string) (found bool, err error) {
+func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (found bool, err error) {
 	if p.shipped {
 		err = bucket.Download(ctx, r.From, p.block.ULID, dir)
 	} else {
@@ -274,15 +277,15 @@ func (r *restorer) stage(ctx context.Context, p part, dir string) (found bool, e
 		// Decoding checks TSDB's own checksums, which are all that a foreign block may have.
 		d, err = digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.mint, Maxt: p.maxt})
 	}
-	// A full local disk says nothing about the block.
+	// A full local disk does not mean that the block is corrupt.
 	if err != nil && ctx.Err() == nil && !errors.Is(err, syscall.ENOSPC) {
 		err = fmt.Errorf("%w: %w", bucket.ErrCorrupt, err)
 	}
 	return d.Samples > 0, err
 }
 
-// trim adds tombstones to the staged block of a part.
-func (r *restorer) trim(ctx context.Context, p part, dir string) (err error) {
+// trim adds tombstones to a staged block for the samples that are deleted or outside the range p.
+func (r *restorer) trim(ctx context.Context, p blockRange, dir string) (err error) {
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	if err != nil {
 		return err

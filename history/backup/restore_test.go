@@ -18,8 +18,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// shipBlock uploads a block to long-term storage, and returns its directory there.
-func shipBlock(t *testing.T, b objstore.Bucket, cluster string, partition int, metric string) string {
+// uploadBlock uploads a block to long-term storage, and returns its directory in the bucket.
+func uploadBlock(t *testing.T, b objstore.Bucket, cluster string, partition int, metric string) string {
 	dir := writeBlock(t, partition, metric, 10)
 	m, err := blocks.ReadMeta(dir)
 	require.NoError(t, err)
@@ -38,34 +38,34 @@ func TestRestoreChoosesCluster(t *testing.T) {
 		flags            Restore
 		want, fails      string
 	}{
-		"only backup":            {backups: []source{{"a", "eu"}}, want: "a"},
-		"own backup":             {backups: []source{{"new", "eu"}}, target: "eu", want: "new"},
-		"by target's labels":     {backups: []source{{"a", "eu"}, {"b", "us"}}, target: "eu", want: "a"},
-		"by flag":                {backups: []source{{"a", "eu"}, {"b", "us"}}, target: "us", flags: Restore{Labels: eu}, want: "a"},
-		"target has no labels":   {backups: []source{{"a", "eu"}, {"b", ""}}, fails: "backups of 2 clusters"},
-		"no labels at all":       {backups: []source{{"a", ""}, {"b", ""}}, fails: "backups of 2 clusters"},
-		"after a loss":           {backups: []source{{"a", "eu"}, {"new", "eu"}}, target: "eu", fails: "of cluster a "},
-		"after a loss, renamed":  {backups: []source{{"a", "eu"}, {"new", "eu2"}}, target: "eu2", fails: "of cluster a "},
-		"after a loss, by label": {backups: []source{{"a", "eu"}, {"new", "eu"}}, flags: Restore{Labels: eu}, fails: "--cluster-id"},
-		"after a loss, by ID":    {backups: []source{{"a", "eu"}, {"new", "eu"}}, target: "eu", flags: Restore{ClusterID: "a"}, want: "a"},
-		"recovered":              {backups: []source{{"a", "eu"}, {"a-01", "eu"}}, want: "a-01"},
-		"conflicting labels":     {backups: []source{{"b", "us"}}, target: "eu", fails: "--external-label=cluster=us"},
-		"unknown labels":         {backups: []source{{"b", "us"}}, flags: Restore{Labels: eu}, fails: "neither a backup nor a block"},
-		"unknown ID":             {backups: []source{{"b", "us"}}, flags: Restore{ClusterID: "a"}, fails: "no backup found"},
-		"only shipped blocks":    {backups: []source{{"b", "us"}}, shipped: []source{{"a", "eu"}}, target: "eu", want: "a"},
-		"others' shipped blocks": {backups: []source{{"b", ""}}, shipped: []source{{"a", "eu"}}, want: "b"},
-		"several shipped":        {shipped: []source{{"a", "eu"}, {"b", "us"}}, fails: "blocks of several clusters"},
-		"nothing":                {fails: "neither a backup nor a block"},
+		"only backup":                        {backups: []source{{"a", "eu"}}, want: "a"},
+		"own backup":                         {backups: []source{{"new", "eu"}}, target: "eu", want: "new"},
+		"by target's labels":                 {backups: []source{{"a", "eu"}, {"b", "us"}}, target: "eu", want: "a"},
+		"by flag":                            {backups: []source{{"a", "eu"}, {"b", "us"}}, target: "us", flags: Restore{Labels: eu}, want: "a"},
+		"target has no labels":               {backups: []source{{"a", "eu"}, {"b", ""}}, fails: "backups of 2 clusters"},
+		"no labels at all":                   {backups: []source{{"a", ""}, {"b", ""}}, fails: "backups of 2 clusters"},
+		"after a loss":                       {backups: []source{{"a", "eu"}, {"new", "eu"}}, target: "eu", fails: "of cluster a "},
+		"after a loss, renamed":              {backups: []source{{"a", "eu"}, {"new", "eu2"}}, target: "eu2", fails: "of cluster a "},
+		"after a loss, by label":             {backups: []source{{"a", "eu"}, {"new", "eu"}}, flags: Restore{Labels: eu}, fails: "--cluster-id"},
+		"after a loss, by ID":                {backups: []source{{"a", "eu"}, {"new", "eu"}}, target: "eu", flags: Restore{ClusterID: "a"}, want: "a"},
+		"recovered":                          {backups: []source{{"a", "eu"}, {"a-01", "eu"}}, want: "a-01"},
+		"conflicting labels":                 {backups: []source{{"b", "us"}}, target: "eu", fails: "--external-label=cluster=us"},
+		"unknown labels":                     {backups: []source{{"b", "us"}}, flags: Restore{Labels: eu}, fails: "neither a backup nor a block"},
+		"unknown ID":                         {backups: []source{{"b", "us"}}, flags: Restore{ClusterID: "a"}, fails: "no backup found"},
+		"only uploaded blocks":               {backups: []source{{"b", "us"}}, shipped: []source{{"a", "eu"}}, target: "eu", want: "a"},
+		"uploaded blocks of another cluster": {backups: []source{{"b", ""}}, shipped: []source{{"a", "eu"}}, want: "b"},
+		"several shipped":                    {shipped: []source{{"a", "eu"}, {"b", "us"}}, fails: "blocks of several clusters"},
+		"nothing":                            {fails: "neither a backup nor a block"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := objstore.NewInMemBucket()
 			for _, s := range c.backups {
 				made := newCluster(t, s.id, s.label, "dropped", s.id).backUp(b)
-				made.Blocks = made.Blocks[1:] // leaves partition 0 to the shipped blocks
+				made.Blocks = made.Blocks[1:] // Partition 0 must come from the uploaded blocks.
 				require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
 			}
 			for _, s := range c.shipped {
-				shipBlock(t, b, s.label, 0, s.id)
+				uploadBlock(t, b, s.label, 0, s.id)
 			}
 			target := newCluster(t, "new", c.target)
 			if err := target.restore(b, c.flags); c.fails == "" {
@@ -115,8 +115,8 @@ func TestRestoreContinuesAfterCorruptBlocks(t *testing.T) {
 	made := newCluster(t, "a", "eu", "m0", "m1", "m2", "m3", "m4").backUp(b)
 	made.Blocks = made.Blocks[3:]
 	require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
-	badMeta, badChunks := shipBlock(t, b, "eu", 0, "m0"), shipBlock(t, b, "eu", 1, "m1")
-	shipBlock(t, b, "eu", 2, "m2")
+	badMeta, badChunks := uploadBlock(t, b, "eu", 0, "m0"), uploadBlock(t, b, "eu", 1, "m1")
+	uploadBlock(t, b, "eu", 2, "m2")
 	edit(t, b, badMeta+"/meta.json", truncate)
 	edit(t, b, badChunks+"/chunks/000001", flipBit)
 	edit(t, b, blockObject(made, 0, "index"), flipBit)

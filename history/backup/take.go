@@ -27,7 +27,7 @@ const partitionsPath = "api/v1/admin/tsdb/partitions"
 // Take backs up the cluster that node belongs to. Blocks that the repository already has are read
 // back, and uploaded again if they are missing or corrupt.
 func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err error) {
-	t := &taker{Repository: r, node: node, backup: &Backup{Version: version, Time: time.Now().UTC()}}
+	t := &backupRun{Repository: r, node: node, backup: &Backup{Version: version, Time: time.Now().UTC()}}
 	t.backup.name = newName(t.backup.Time)
 	partitions, reusable, err := t.plan(ctx)
 	if err != nil {
@@ -42,7 +42,7 @@ func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err er
 	}
 	for _, p := range partitions {
 		if err := t.add(ctx, p, reusable); err != nil {
-			return nil, fmt.Errorf("samples from %s: %w", at(p.Start), err)
+			return nil, fmt.Errorf("samples from %s: %w", formatTime(p.Start), err)
 		}
 	}
 	if err := t.updateKept(ctx); err != nil {
@@ -57,8 +57,8 @@ func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err er
 	return t.backup, nil
 }
 
-// taker holds the state of a running backup.
-type taker struct {
+// backupRun holds the state of a running backup.
+type backupRun struct {
 	*Repository
 	node   *url.URL
 	backup *Backup
@@ -67,7 +67,7 @@ type taker struct {
 
 // plan returns the cluster's partitions, and the base backup that their Changed flags refer to.
 // The base is empty if there is no suitable backup.
-func (t *taker) plan(ctx context.Context) (_ []client.Partition, base *Backup, err error) {
+func (t *backupRun) plan(ctx context.Context) (_ []client.Partition, base *Backup, err error) {
 	l, err := t.List(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -91,14 +91,15 @@ func (t *taker) plan(ctx context.Context) (_ []client.Partition, base *Backup, e
 	return partitions, &Backup{}, nil
 }
 
-// canBuildOn reports whether base.Index is a position in the cluster's present log. If the manifest
+// canBuildOn reports whether base.Index is a position in the cluster's current log. If the manifest
 // has no terms to prove that, all partitions are exported, but existing blocks are still reused.
-func (t *taker) canBuildOn(base *Backup) bool {
+func (t *backupRun) canBuildOn(base *Backup) bool {
 	return t.backup.ClusterID == base.ClusterID && t.backup.follows(base) && (len(base.Terms) > 0 || len(t.backup.Terms) == 0)
 }
 
-// readPartitions also records the cluster's identity and log position in the backup.
-func (t *taker) readPartitions(ctx context.Context, since uint64) ([]client.Partition, error) {
+// readPartitions returns the cluster's partitions, flagging those that changed after the log index
+// since. It also records the cluster's identity and log position in the backup.
+func (t *backupRun) readPartitions(ctx context.Context, since uint64) ([]client.Partition, error) {
 	h, err := client.Get[client.History](ctx, t.node, partitionsPath, url.Values{"since": {strconv.FormatUint(since, 10)}})
 	if err != nil {
 		return nil, err
@@ -109,7 +110,7 @@ func (t *taker) readPartitions(ctx context.Context, since uint64) ([]client.Part
 }
 
 // updateKept accounts for the samples that the retention has dropped during the export.
-func (t *taker) updateKept(ctx context.Context) error {
+func (t *backupRun) updateKept(ctx context.Context) error {
 	if t.backup.LongTerm == nil {
 		return nil
 	}
@@ -121,7 +122,7 @@ func (t *taker) updateKept(ctx context.Context) error {
 }
 
 // add adds the block of one partition to the backup, unless the partition has no samples.
-func (t *taker) add(ctx context.Context, p client.Partition, base *Backup) error {
+func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) error {
 	if i := slices.IndexFunc(base.Blocks, func(x Block) bool { return x.MinTime == p.Start }); i >= 0 && !p.Changed {
 		err := t.checkBlock(ctx, base.Blocks[i])
 		if err == nil {
@@ -130,7 +131,7 @@ func (t *taker) add(ctx context.Context, p client.Partition, base *Backup) error
 		if !errors.Is(err, bucket.ErrCorrupt) {
 			return err
 		}
-		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", at(p.Start), "err", err)
+		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", formatTime(p.Start), "err", err)
 	}
 	work, err := os.MkdirTemp(t.tempDir, "deucalion-backup-")
 	if err != nil {
@@ -146,12 +147,13 @@ func (t *taker) add(ctx context.Context, p client.Partition, base *Backup) error
 }
 
 // store uploads the exported block in dir.
-func (t *taker) store(ctx context.Context, dir string, p client.Partition) error {
+func (t *backupRun) store(ctx context.Context, dir string, p client.Partition) error {
 	m, err := blocks.ReadMeta(dir)
 	if err != nil {
 		return err
 	}
-	// The checksums start here, so they would not reveal an export that was damaged on its way.
+	// Decode the block first. Its checksums are computed only now, so they would not reveal
+	// corruption during the export.
 	got, err := digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.Start, Maxt: p.End - 1})
 	if err != nil {
 		return fmt.Errorf("read exported block: %w", err)
@@ -176,7 +178,7 @@ func (t *taker) store(ctx context.Context, dir string, p client.Partition) error
 		if err != nil && (!errors.Is(err, bucket.ErrCorrupt) || stored == nil || t.checkBlock(ctx, x) != nil) {
 			return err
 		}
-		t.logger.Info("Stored a block", "block", x.ULID, "from", at(p.Start), "bytes", stored.Bytes())
+		t.logger.Info("Stored a block", "block", x.ULID, "from", formatTime(p.Start), "bytes", stored.Bytes())
 	}
 	x.Bytes = stored.Bytes()
 	t.backup.Blocks = append(t.backup.Blocks, x)
@@ -185,7 +187,7 @@ func (t *taker) store(ctx context.Context, dir string, p client.Partition) error
 
 // reuse returns the meta.json of a block if the repository has an intact copy, and otherwise nil.
 // It removes the meta.json of a corrupt copy, because bucket.Upload might keep a wrong one.
-func (t *taker) reuse(ctx context.Context, x Block) (*bucket.Meta, error) {
+func (t *backupRun) reuse(ctx context.Context, x Block) (*bucket.Meta, error) {
 	m, err := bucket.ReadMeta(ctx, t.objects, x.ULID)
 	if m == nil {
 		return nil, err
@@ -197,7 +199,7 @@ func (t *taker) reuse(ctx context.Context, x Block) (*bucket.Meta, error) {
 	return nil, t.deleteObject(ctx, x.ULID.String()+"/meta.json")
 }
 
-func (t *taker) addExemplarsAndMetadata(ctx context.Context) error {
+func (t *backupRun) addExemplarsAndMetadata(ctx context.Context) error {
 	exemplars, err := client.Get[[]Exemplars](ctx, t.node, "api/v1/query_exemplars", url.Values{
 		"query": {`{__name__=~".+"}`}, "start": {"0"}, "end": {strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)},
 	})
@@ -214,7 +216,7 @@ func (t *taker) addExemplarsAndMetadata(ctx context.Context) error {
 
 // commit writes the manifest and confirms that the backup is complete. Lifecycle rules and older
 // releases ignore the lease, so they may have removed a block since it was checked.
-func (t *taker) commit(ctx context.Context) error {
+func (t *backupRun) commit(ctx context.Context) error {
 	if !t.lease.held() {
 		// A prune that has seen the lease expire may still be deleting.
 		if err := t.lease.protect(ctx); err != nil {

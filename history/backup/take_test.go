@@ -21,7 +21,7 @@ import (
 func TestBackupRepairsBlocks(t *testing.T) {
 	for name, c := range map[string]struct {
 		file string
-		edit func(string) string // nil removes the object
+		edit func(string) string // If nil, the object is removed.
 	}{
 		"lost meta":       {"meta.json", nil},
 		"lost index":      {"index", nil},
@@ -49,13 +49,13 @@ func TestBackupRepairsBlocks(t *testing.T) {
 				cluster.exports = 0
 				require.NoError(t, verifyBackup(t, b, cluster.backUp(b)))
 				require.NoError(t, verifyBackup(t, b, first))
-				require.Equal(t, 1, cluster.exports, "the intact block is not exported again")
+				require.Equal(t, 1, cluster.exports, "the intact block must not be exported again")
 			}
 		})
 	}
 }
 
-func TestBackupFailsIfABlockVanishesMeanwhile(t *testing.T) {
+func TestBackupFailsIfABlockIsRemovedDuringBackup(t *testing.T) {
 	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
 	first := c.backUp(b)
 	c.set(1, "m1")
@@ -69,7 +69,7 @@ func TestBackupFailsIfABlockVanishesMeanwhile(t *testing.T) {
 	c.beforeExport = nil
 	c.set(1, "other")
 	c.backUpAndPrune(b, 1)
-	require.Equal(t, 3, topLevel(t, b), "one manifest and two blocks; the failed backup's block is gone")
+	require.Equal(t, 3, topLevel(t, b), "expected one manifest and two blocks, without the block of the failed backup")
 }
 
 // hookBucket calls a function after each upload.
@@ -87,9 +87,9 @@ func TestConcurrentBackupsOfOneCluster(t *testing.T) {
 	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
 	made := c.backUp(hookBucket{b, func(object string) {
 		switch {
-		case strings.HasSuffix(object, "/meta.json"): // the other run uploads the same block
+		case strings.HasSuffix(object, "/meta.json"): // A concurrent backup uploads the same block.
 			edit(t, b, object, func(s string) string { return s + "\n" })
-		case strings.HasSuffix(object, manifestSuffix): // and finishes first
+		case strings.HasSuffix(object, manifestSuffix): // The concurrent backup finishes first.
 			c.backUpAndPrune(b, 1)
 		}
 	}})
@@ -119,7 +119,7 @@ func TestBackupAfterRollback(t *testing.T) {
 	after := c.backUpAndPrune(b, 1)
 	require.Equal(t, before.Index, after.Index)
 	require.NotEqual(t, before.Blocks, after.Blocks)
-	require.NoError(t, verifyBackup(t, b, before), "it has the only copy of the lost samples")
+	require.NoError(t, verifyBackup(t, b, before), "the earlier backup has the only copy of the lost samples and must be kept")
 }
 
 // Earlier releases wrote plain timestamps as names, and neither terms nor checksums.

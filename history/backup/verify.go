@@ -41,7 +41,7 @@ func (r *Repository) Verify(ctx context.Context, b *Backup, progress func(total 
 	return nil
 }
 
-// checkBlock reads a block the way a restore does.
+// checkBlock downloads and verifies a block in the same way as a restore.
 func (r *Repository) checkBlock(ctx context.Context, x Block) error {
 	return r.withBlock(ctx, x, func(string) error { return nil })
 }
@@ -58,14 +58,14 @@ func (r *Repository) withBlock(ctx context.Context, x Block, f func(dir string) 
 		err = f(dir)
 	}
 	if err != nil {
-		return fmt.Errorf("block %s (%s to %s): %w", x.ULID, at(x.MinTime), at(x.MaxTime), err)
+		return fmt.Errorf("block %s (%s to %s): %w", x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime), err)
 	}
 	return nil
 }
 
 // download copies a block to dir and verifies it. It relies on the hash in the ULID, because older
 // blocks have no checksums in their meta.json. The error wraps bucket.ErrCorrupt only if the stored
-// block is at fault, and not the transfer.
+// block is at fault, not if the transfer failed.
 func (r *Repository) download(ctx context.Context, x Block, dir string) error {
 	if err := r.checkPresent(ctx, x); err != nil {
 		return err

@@ -14,23 +14,25 @@ import (
 type Block struct {
 	ULID             ulid.ULID
 	MinTime, MaxTime int64 // MaxTime is exclusive
-	// Index is the log index at which the block was written: it reflects all earlier deletes. It is
-	// 0 for a block of another writer.
+	// Index is the log index at which the block was written. The block reflects all deletes up to
+	// that index. It is 0 for a block that this cluster did not write.
 	Index uint64
-	// Imported reports that all samples come from imports, so other blocks take precedence.
+	// Imported reports that all samples come from imports. Other blocks take precedence over an
+	// imported block.
 	Imported bool
-	// Sizes are those of the index and of each chunk segment.
+	// Sizes holds the size in bytes of the index, followed by the size of each chunk segment.
 	Sizes []int64
 
-	// The remaining fields are stored from entry.LevelOwnership on.
+	// The remaining fields are only stored once the cluster has reached the log format level
+	// entry.LevelOwnership.
 
 	Owner Owner
 	// Scope identifies the external labels under which the block was written or adopted.
 	Scope Scope
-	// Mirror reports that from Catalog.Kept on, local storage has every sample of the block. Only
-	// such blocks are left out of queries for that time.
+	// Mirror reports that the block is a copy of local samples: from Catalog.Kept on, local storage
+	// has every sample of the block. Queries skip only such blocks for that time.
 	Mirror bool
-	// Replica holds the replica labels of a block that one server of an HA pair wrote.
+	// Replica holds the replica labels if one replica of an HA pair wrote the block.
 	Replica string
 	// Written is when a Deucalion cluster read the samples from its own storage, in Unix
 	// milliseconds, or 0 if the samples come from another program.
@@ -42,53 +44,60 @@ type Block struct {
 	// NoCompact reports that the block has Thanos's no-compact mark.
 	NoCompact bool
 	Health    Health
-	// Inputs is the number of blocks that were compacted into this one, or 0.
+	// Inputs is the number of blocks that were compacted into this one, or 0 if the block is not
+	// the result of a compaction.
 	Inputs int
-	// Proof says why a block of Catalog.Retired is no longer needed.
+	// Proof is the reason why a block in Catalog.Retired is no longer needed. It is 0 for a block
+	// that is queried.
 	Proof Proof
-	// Successor is the block that supersedes this one.
+	// Successor is the block that replaces this one, if Proof is Superseded.
 	Successor ulid.ULID
 }
 
-// Owner says who may rewrite and delete a block. The numbers are stored.
+// Owner determines whether the cluster may rewrite and delete a block. The numeric values are
+// persisted and must not change.
 type Owner byte
 
-// The owners.
+// Values of Owner.
 const (
-	Unclassified Owner = 0 // listed below entry.LevelOwnership, and not examined since
-	Own          Owner = 1 // written by this cluster
-	Adopted      Owner = 2 // handed to this cluster by an operator
-	Foreign      Owner = 3 // read-only
+	Unclassified Owner = 0 // Listed before entry.LevelOwnership, and not examined since.
+	Own          Owner = 1 // Written by this cluster.
+	Adopted      Owner = 2 // Transferred to this cluster by an operator.
+	Foreign      Owner = 3 // Written by another program or cluster, and read-only.
 )
 
-func (o Owner) String() string { return name(o, "unclassified", "own", "adopted", "foreign") }
+// String returns the name of the owner, as the API shows it.
+func (o Owner) String() string { return enumName(o, "unclassified", "own", "adopted", "foreign") }
 
-// Health is the result of the latest check of a block's objects. The numbers are stored.
+// Health is the result of the latest check of a block's objects. The numeric values are persisted
+// and must not change.
 type Health byte
 
-// The results of a check.
+// Values of Health.
 const (
 	Healthy    Health = 0
-	NoMeta     Health = 1 // meta.json is missing or invalid; the samples are readable
-	Incomplete Health = 2 // an object is missing or has the wrong size
-	Corrupt    Health = 3 // an object does not match its checksum
+	NoMeta     Health = 1 // meta.json is missing or invalid, but the samples are readable.
+	Incomplete Health = 2 // An object is missing or has the wrong size.
+	Corrupt    Health = 3 // An object does not match its checksum.
 )
 
-func (h Health) String() string { return name(h, "ok", "meta.json lost", "incomplete", "corrupt") }
+// String describes the health, as the API shows it.
+func (h Health) String() string { return enumName(h, "ok", "meta.json lost", "incomplete", "corrupt") }
 
-// Proof is a reason for which a block may be deleted. The numbers are stored.
+// Proof is a reason why a block may be deleted. The cluster never deletes a complete block without
+// one. The numeric values are persisted and must not change.
 type Proof byte
 
-// The proofs.
+// Values of Proof.
 const (
-	Superseded Proof = 1 // a verified block has all its samples
-	Deleted    Proof = 2 // recorded deletes cover all its samples
-	Expired    Proof = 3 // a majority of the voters would expire it
+	Superseded Proof = 1 // A verified block has all of its samples.
+	Deleted    Proof = 2 // Recorded deletes cover all of its samples.
+	Expired    Proof = 3 // It is outside the retention of a majority of the voters.
 )
 
-func (p Proof) String() string { return name(p, "", "superseded", "deleted", "expired") }
+func (p Proof) String() string { return enumName(p, "", "superseded", "deleted", "expired") }
 
-func name[T ~byte](value T, names ...string) string {
+func enumName[T ~byte](value T, names ...string) string {
 	if int(value) < len(names) {
 		return names[value]
 	}
@@ -101,22 +110,26 @@ type Scope uint64
 // ScopeOf returns the Scope of external labels.
 func ScopeOf(external labels.Labels) Scope { return Scope(labels.StableHash(external)) }
 
-// Writable reports whether the cluster may rewrite or delete the block while the labels of scope
-// are in effect. A relabelled clone or a wrong configuration file has another scope.
+// Writable reports whether the cluster may rewrite or delete the block while its external labels
+// have the given scope. The scope check protects the block from a clone of the cluster that has
+// other labels, and from a node with the wrong configuration file.
 func (b Block) Writable(scope Scope) bool {
 	return (b.Owner == Own || b.Owner == Adopted) && b.Scope == scope
 }
 
-// Mirrored is Mirror, extended to the blocks that were all treated so below entry.LevelOwnership.
+// Mirrored reports whether queries treat the block as a copy of local samples. Besides Mirror
+// blocks, this includes Unclassified ones, because all blocks were treated that way before
+// entry.LevelOwnership.
 func (b Block) Mirrored() bool { return b.Mirror || b.Owner == Unclassified }
 
 // Readable reports whether the latest check found the samples of the block intact.
 func (b Block) Readable() bool { return b.Health == Healthy || b.Health == NoMeta }
 
-// Overlaps reports whether the block overlaps the closed range.
+// Overlaps reports whether the block overlaps the closed interval [mint, maxt].
 func (b Block) Overlaps(mint, maxt int64) bool { return b.MinTime <= maxt && mint < b.MaxTime }
 
-// Rank orders blocks that have a sample at the same time: the lower rank wins.
+// Rank returns the precedence of the block. If several blocks have a sample of a series at the same
+// timestamp, the block with the lowest rank wins.
 func (b Block) Rank() uint64 {
 	rank := b.Index
 	if b.Owner == Adopted {
@@ -128,7 +141,7 @@ func (b Block) Rank() uint64 {
 	return rank
 }
 
-// Bytes returns the size of the block.
+// Bytes returns the total size of the block's index and chunks.
 func (b Block) Bytes() (n int64) {
 	for _, size := range b.Sizes {
 		n += size
@@ -136,6 +149,6 @@ func (b Block) Bytes() (n int64) {
 	return n
 }
 
-func order(a, b Block) int {
+func compareBlocks(a, b Block) int {
 	return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), cmp.Compare(a.MaxTime, b.MaxTime), a.ULID.Compare(b.ULID))
 }

@@ -1,11 +1,14 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package catalog is the replicated record of a cluster's history in object storage: the blocks,
-// their owners, the deletes that mask them, and the ranges that still have to be uploaded. Queries
-// use the catalog instead of a bucket listing, so all nodes return the same results.
+// Package catalog is the replicated record of a cluster's long-term storage: the blocks in the
+// bucket, their owners, the deletes that mask their samples, and the time ranges that still have to
+// be uploaded. Queries use the catalog instead of a bucket listing, so that all nodes return the
+// same results.
 //
-// Only the leader rewrites the lists. Other nodes add keys that the leader folds in later.
+// The catalog lives in the replicated key-value store, in the namespace kv.History. Only the leader
+// rewrites the block lists (see package ship). Other nodes write separate keys, which the leader
+// merges into the lists later.
 package catalog
 
 import (
@@ -41,40 +44,44 @@ const (
 	maskPrefix = fsm.HistoryPrefix + "mask/"
 )
 
-// Catalog is the catalog at one moment. It must not be changed.
+// Catalog is an immutable snapshot of the catalog.
 type Catalog struct {
-	// Blocks are queried. They are ordered by time.
+	// Blocks are the blocks that queries read, sorted by time.
 	Blocks []Block
-	// Retired blocks have a Proof. They are not queried, and stay listed until they are deleted.
+	// Retired are the blocks that have a Proof. They are not queried, and stay in the catalog until
+	// they have been deleted from the bucket.
 	Retired []Block
-	// Added are the ULIDs of the Added keys that are included in Blocks and Retired.
+	// Added holds the IDs of the kv.HistoryAdded keys. Their blocks are already included in Blocks
+	// and Retired.
 	Added []ulid.ULID
-	// Uploading and Suspects are the ULIDs of the Uploading and Suspect keys.
+	// Uploading identifies the blocks whose upload has begun but is not recorded as complete.
+	// Suspects identifies the blocks that the leader has been asked to verify.
 	Uploading, Suspects []ulid.ULID
 	// Changes are the deletes and imports that the leader has not yet turned into Masks and Dirty
 	// ranges. Both Changes and Masks are in log order.
 	Changes []fsm.Change
 	Masks   []Mask
-	// InheritedMasks are the deletes of earlier clusters with the same labels, unless discarded.
+	// InheritedMasks are the deletes of earlier clusters with the same external labels, except
+	// those that an operator has discarded.
 	InheritedMasks []Mask
 	Review         Review
 	State
 	// Kept is the time, in milliseconds, from which local storage has all samples of Mirror blocks.
 	Kept int64
-	// First is Kept without the effect of retention. Imports may have added local samples before
-	// it, down to Cutoff.
+	// Cutoff is the retention cutoff of local storage, and First is the value that Kept would have
+	// without it. Imports may have added local samples between Cutoff and First.
 	First, Cutoff int64
 }
 
 // Of returns the catalog in the state of f.
 func Of(f *fsm.FSM) (Catalog, error) { return NewReader(f).Get() }
 
-// Reader returns the current catalog, and decodes it only after a change. It is safe for concurrent
-// use.
+// Reader reads the current catalog, and caches the decoded form until the catalog changes. It is
+// safe for concurrent use.
 type Reader struct {
 	fsm *fsm.FSM
 
-	mu      sync.Mutex // guards the fields below
+	mu      sync.Mutex // Guards the fields below.
 	values  map[string][]byte
 	decoded Catalog
 }
@@ -86,10 +93,11 @@ func NewReader(f *fsm.FSM) *Reader { return &Reader{fsm: f} }
 func (r *Reader) Get() (Catalog, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// The cutoff is read first: a range is listed as uploaded before the cutoff passes it.
+	// Read the cutoff first. A range is recorded as uploaded before the cutoff passes it, so the
+	// catalog then lists every range before the cutoff.
 	cutoff := r.fsm.Cutoff()
 	values := r.fsm.Values(fsm.HistoryPrefix)
-	// Stored values are immutable, so the same memory means the same content.
+	// Stored values are immutable, so comparing their addresses is enough.
 	same := func(a, b []byte) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 	if r.values == nil || !maps.EqualFunc(r.values, values, same) {
 		c, err := decode(values)
@@ -117,7 +125,7 @@ func decode(values map[string][]byte) (c Catalog, err error) {
 		}
 	}
 	c.InheritedMasks = slices.DeleteFunc(c.InheritedMasks, func(m Mask) bool { return slices.Contains(c.Review.Discarded, m.Record) })
-	slices.SortFunc(c.Blocks, order)
+	slices.SortFunc(c.Blocks, compareBlocks)
 	return c, nil
 }
 
@@ -177,7 +185,7 @@ func (c *Catalog) find(id ulid.ULID) *Block {
 	return nil
 }
 
-// Find returns a listed or retired block.
+// Find looks up a block in Blocks and Retired.
 func (c Catalog) Find(id ulid.ULID) (Block, bool) {
 	if b := c.find(id); b != nil {
 		return *b, true

@@ -38,7 +38,7 @@ func TestPending(t *testing.T) {
 	all := [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "a", "b")}}
 	c := Catalog{Cutoff: 40, Changes: []fsm.Change{
 		{Index: 5, Deletion: storage.Deletion{Mint: 0, Maxt: 10, Selectors: all}},
-		{Index: 6, Deletion: storage.Deletion{Mint: 0, Maxt: 50}}, // an import
+		{Index: 6, Deletion: storage.Deletion{Mint: 0, Maxt: 50}}, // An import.
 		{Index: 7, Deletion: storage.Deletion{Mint: 30, Maxt: 60, Selectors: all}},
 	}}
 	pending := func(index uint64, mint, maxt int64) (out []int64) {
@@ -74,7 +74,8 @@ func TestEncodeOwnership(t *testing.T) {
 	require.Error(t, err)
 }
 
-// An adoption that races with the leader's rewrite of the lists changes the owner and nothing else.
+// If an adoption races with the leader's rewrite of the block lists, it must change only the owner
+// of the blocks.
 func TestAddedChangesOnlyTheOwner(t *testing.T) {
 	listed, retired, imported := Block{ULID: ulid.ULID{1}, Owner: Foreign, Checked: 4}, Block{ULID: ulid.ULID{2}, Owner: Foreign, Proof: Expired}, Block{ULID: ulid.ULID{3}, Owner: Own}
 	values := Catalog{}.Values([]Block{listed, retired})

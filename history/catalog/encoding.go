@@ -20,10 +20,11 @@ const (
 	flagNoCompact
 )
 
-// Encode returns the stored form of a list. The fields of entry.LevelOwnership follow in a second
-// section. It is left out if all blocks are Unclassified, so that older nodes can read the list.
+// Encode returns the stored form of a block list. The fields that entry.LevelOwnership introduced
+// follow in a second section. That section is omitted if all blocks are Unclassified, so that older
+// nodes can read the list.
 func Encode(list []Block) []byte {
-	list = slices.SortedFunc(slices.Values(list), order)
+	list = slices.SortedFunc(slices.Values(list), compareBlocks)
 	b := binary.AppendUvarint(nil, uint64(len(list)))
 	for _, x := range list {
 		b = append(b, x.ULID[:]...)

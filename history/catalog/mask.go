@@ -17,21 +17,23 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Mask is a recorded delete. It hides samples of every block that was written before it. It
-// outlives the rewrite of those blocks, because read-only blocks are never rewritten and a
-// superseded block can be put back into service.
+// Mask is a recorded delete. It hides the matching samples of every block that was written before
+// it. A mask is kept after those blocks have been rewritten, because read-only blocks are never
+// rewritten, and because a superseded block can be put back into service.
 type Mask struct {
 	fsm.Change
-	Time  int64 // when it was recorded, in Unix milliseconds
-	Scope Scope // the external labels at that time
-	// Record names the owner record from which the mask was inherited.
+	Time  int64 // When the delete was recorded, in Unix milliseconds.
+	Scope Scope // The cluster's external labels at that time.
+	// Record names the owner record from which the mask was inherited. An owner record is an object
+	// in the bucket in which a cluster describes itself and its deletes.
 	Record string
 }
 
 // MaskKey returns the key of the mask for the delete at a log index.
 func MaskKey(index uint64) string { return fmt.Sprintf("%s%016x", maskPrefix, index) }
 
-// storedMask holds the selectors in the log's encoding, which is exact for any label value.
+// storedMask is the JSON form of a Mask. It holds the selectors in the encoding of the log, which
+// unlike JSON preserves any label value.
 type storedMask struct {
 	Index  uint64 `json:"index"`
 	Time   int64  `json:"time"`
@@ -67,16 +69,17 @@ func (m Mask) Covers(earlier Mask) bool {
 		slices.EqualFunc(m.Selectors, earlier.Selectors, func(a, b []*labels.Matcher) bool { return slices.EqualFunc(a, b, same) })
 }
 
-// Deletes are deletes that a block does not reflect.
+// Deletes is a list of deletes that a block does not reflect yet.
 type Deletes []storage.Deletion
 
-// Hidden returns the intervals of the closed range in which they hide samples of a series.
+// Hidden returns the intervals within [mint, maxt] in which the deletes hide samples of the series
+// ls.
 func (d Deletes) Hidden(ls labels.Labels, mint, maxt int64) tombstones.Intervals {
 	return storage.Hidden(d, ls, mint, maxt)
 }
 
-// Wipe reports whether one of the deletes covers every series over the whole block. Such a block
-// need not be read, which lets an operator give up a lost block.
+// Wipe reports whether a single delete covers every series for the entire time range of b. Such a
+// block need not be read, so an operator can write off a lost block by deleting its range.
 func (d Deletes) Wipe(b Block) bool {
 	everySeries := func(ms []*labels.Matcher) bool {
 		return len(ms) == 1 && ms[0].Name == model.MetricNameLabel && ms[0].Type == labels.MatchRegexp && (ms[0].Value == ".+" || ms[0].Value == ".*")
@@ -86,7 +89,8 @@ func (d Deletes) Wipe(b Block) bool {
 	})
 }
 
-// Predates reports whether the block may hold samples that a delete removes.
+// Predates reports whether the block was written before the delete x and may still hold samples
+// that x removes.
 func (b Block) Predates(x fsm.Change) bool {
 	return x.Index > max(b.Index, b.Checked) && len(x.Selectors) > 0 && b.Overlaps(x.Mint, x.Maxt)
 }
@@ -111,8 +115,8 @@ func (b Block) Inherits(m Mask) bool {
 	return b.Owner != Own && b.Written < m.Time && b.Overlaps(m.Mint, m.Maxt)
 }
 
-// Inherited returns the deletes of earlier clusters that a block does not reflect. They hide
-// samples but never remove any, because the earlier cluster may have been a trial.
+// Inherited returns the deletes of earlier clusters that a block does not reflect. These deletes
+// hide samples but never cause a rewrite, because the earlier cluster may have been only a trial.
 func (c Catalog) Inherited(b Block) (out Deletes) {
 	for _, m := range c.InheritedMasks {
 		if b.Inherits(m) {

@@ -17,7 +17,7 @@ type Range struct {
 // Ranges is a sorted list of disjoint ranges. Its methods return new lists.
 type Ranges []Range
 
-// Add returns the union with r.
+// Add returns the union of the ranges and r.
 func (all Ranges) Add(r Range) (out Ranges) {
 	sorted := append(slices.Clone(all), r)
 	slices.SortFunc(sorted, func(a, b Range) int { return cmp.Compare(a.From, b.From) })
@@ -33,7 +33,7 @@ func (all Ranges) Add(r Range) (out Ranges) {
 	return out
 }
 
-// Remove returns the parts outside r.
+// Remove returns the parts of the ranges that lie outside r.
 func (all Ranges) Remove(r Range) (out Ranges) {
 	for _, x := range all {
 		if x.From < r.From {

@@ -19,19 +19,20 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
 
-// ErrInvalid is wrapped by the errors of Admin that a retry does not resolve.
+// ErrInvalid is wrapped by the errors of Admin that a retry cannot resolve.
 var ErrInvalid = errors.New("invalid request")
 
-// Admin serves `deucalion bucket`. It works on any node.
+// Admin implements the API behind `deucalion bucket`. It works on any node.
 type Admin struct{ opts Options }
 
-// NewAdmin returns the Admin for the options that Start got.
+// NewAdmin returns an Admin. Pass it the same options as Start.
 func NewAdmin(o Options) *Admin { return &Admin{o} }
 
-// Inventory describes all blocks in the bucket, and those of the catalog that are missing there.
+// Inventory describes all blocks in the bucket, and the blocks in the catalog that are missing from
+// the bucket.
 type Inventory struct {
-	Labels   string      `json:"labels"` // the cluster's external labels
-	Blocks   []BlockInfo `json:"blocks"` // ordered by time
+	Labels   string      `json:"labels"` // The cluster's external labels.
+	Blocks   []BlockInfo `json:"blocks"` // Sorted by time.
 	Warnings []string    `json:"warnings,omitempty"`
 }
 
@@ -45,13 +46,13 @@ type BlockInfo struct {
 	// Owner is "own", "adopted", "foreign" (read-only), or "other" for a block that the cluster ignores.
 	Owner string `json:"owner"`
 	State string `json:"state"`
-	// Needed reports that the block is, or may be, part of the cluster's history.
+	// Needed reports that the block is, or may be, part of the cluster's long-term storage.
 	Needed bool `json:"needed"`
 	// Writer is the ID of the Deucalion cluster that wrote the block, or else its Thanos source.
 	Writer string `json:"writer"`
 }
 
-// survey is a fresh look at the whole bucket.
+// survey is the result of examining every block in the bucket, without using cached state.
 type survey struct {
 	store    bucket.Patient
 	catalog  catalog.Catalog
@@ -60,7 +61,8 @@ type survey struct {
 	ids      []ulid.ULID
 }
 
-// survey examines the bucket. wanted selects further blocks that need a complete examination.
+// survey examines the bucket. It fully examines the blocks that the cluster reads and those that
+// wanted selects. Of other blocks it reads only meta.json.
 func (a *Admin) survey(ctx context.Context, wanted func(*bucket.Meta) bool) (*survey, error) {
 	c, store, err := a.open(ctx)
 	if err != nil {
@@ -97,12 +99,12 @@ func (a *Admin) open(ctx context.Context) (c catalog.Catalog, store bucket.Patie
 		store.Bucket, err = a.opts.Open()
 	}
 	if err == nil {
-		err = requireRecord(ctx, store, c) // In another bucket, every block would look lost.
+		err = requireRecord(ctx, store, c) // In the wrong bucket, every block would appear to be lost.
 	}
 	return c, store, err
 }
 
-// Inventory lists the bucket.
+// Inventory describes every block in the bucket or in the catalog.
 func (a *Admin) Inventory(ctx context.Context) (*Inventory, error) {
 	s, err := a.survey(ctx, func(*bucket.Meta) bool { return false })
 	if err != nil {
@@ -225,7 +227,7 @@ type Verdict struct {
 }
 
 // Verify reads a block and compares it with its checksums. If the result contradicts the catalog,
-// the leader checks the block too, and repairs it from local samples where it can.
+// Verify asks the leader to check the block too, and to repair it from local samples if possible.
 func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
 	c, store, err := a.open(ctx)
 	if err != nil {
@@ -248,8 +250,8 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
 	return &v, err
 }
 
-// Forget removes a block from the catalog whose objects are gone, so that queries of its range
-// succeed without it. It deletes nothing: if the objects come back, the next listing finds them.
+// Forget removes a block whose objects are gone from the catalog, so that queries of its time range
+// succeed without it. It deletes nothing: if the objects reappear, the next listing finds them.
 func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	c, store, err := a.open(ctx)
 	if err != nil {
@@ -288,7 +290,8 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 // leaderWait bounds how long a call waits for the leader to list the bucket.
 const leaderWait = 30 * time.Second
 
-// await returns once the catalog meets a condition, or an error with the text unmet.
+// await waits until ok returns true for the catalog. After leaderWait, it returns an error with the
+// text unmet.
 func (a *Admin) await(ctx context.Context, unmet string, ok func(catalog.Catalog) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()

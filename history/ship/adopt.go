@@ -24,24 +24,25 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
 
-// AdoptRequest selects blocks for adoption. Without Blocks and Match it selects all read-only blocks
-// that the cluster reads.
+// AdoptRequest selects blocks for adoption, which transfers them to the cluster. If Blocks and
+// Match are empty, it selects all read-only blocks that the cluster queries.
 type AdoptRequest struct {
 	Blocks []ulid.ULID
-	Match  []*labels.Matcher // on the external labels of blocks
+	Match  []*labels.Matcher // Matched against the external labels of each block.
 	// DiscardDeletes rejects the deletes inherited from earlier clusters instead of confirming them.
 	DiscardDeletes bool
 	DryRun         bool
-	// Plan, if it is set, must equal the ID of the resulting plan.
+	// Plan, if set, must equal the ID of the resulting AdoptPlan. It ensures that the adoption does
+	// what a dry run has shown.
 	Plan string
 }
 
-// AdoptPlan is what an adoption does.
+// AdoptPlan describes the effects of an adoption.
 type AdoptPlan struct {
-	// ID changes whenever the blocks, their effects or the deletes do.
+	// ID is a hash that changes whenever the blocks, their effects or the deletes change.
 	ID        string      `json:"id"`
-	Labels    string      `json:"labels"`    // the cluster's external labels
-	Retention string      `json:"retention"` // of the bucket; empty if blocks never expire
+	Labels    string      `json:"labels"`    // The cluster's external labels.
+	Retention string      `json:"retention"` // The bucket's retention; empty if blocks never expire.
 	Blocks    []AdoptItem `json:"blocks"`
 	// Deletes describe the inherited deletes that are confirmed or discarded.
 	Deletes  []string `json:"deletes,omitempty"`
@@ -150,7 +151,8 @@ func (s *survey) adoptable(r AdoptRequest) (blocks []catalog.Block, err error) {
 			if !explicit && (!readable || b.Writable(s.identity.scope)) || o.meta.Thanos.Downsample.Resolution != 0 {
 				continue
 			}
-			// A marked block may hold deleted samples, so only naming it puts it back into service.
+			// A block with a deletion mark may hold deleted samples, so it is only put back into
+			// service if the request names its ULID.
 			if !named {
 				if b.Proof, b.Successor = s.leftoverProof(o); b.Proof == 0 && o.marked() {
 					continue
@@ -168,7 +170,8 @@ func (s *survey) adoptable(r AdoptRequest) (blocks []catalog.Block, err error) {
 	return blocks, nil
 }
 
-// leftoverProof returns the proof for a block that its stopped writer would have deleted, or 0.
+// leftoverProof returns the proof and the successor for a block that its writer would have deleted
+// if it had kept running. The proof is 0 for any other block.
 func (s *survey) leftoverProof(o *observation) (catalog.Proof, ulid.ULID) {
 	id := o.meta.ULID
 	if successor := s.successorOf(o.meta); !successor.IsZero() || slices.Contains(s.catalog.Redundant, id) {
@@ -178,9 +181,11 @@ func (s *survey) leftoverProof(o *observation) (catalog.Proof, ulid.ULID) {
 		return 0, ulid.ULID{}
 	}
 	if o.mark.Proof.Reason == catalog.Expired.String() {
-		return catalog.Expired, ulid.ULID{} // It is revived unless this cluster's retention agrees.
+		// The block is revived unless it is also outside this cluster's retention.
+		return catalog.Expired, ulid.ULID{}
 	}
-	// The mark on an emptied block names the block itself and all that were compacted into it.
+	// The deletion mark of an emptied block names the block itself and all blocks that were
+	// compacted into it.
 	for _, other := range s.seen {
 		if other.marked() && other.mark.Proof != nil && slices.Contains(other.mark.Proof.Sources, id) {
 			return catalog.Deleted, ulid.ULID{}
@@ -205,8 +210,8 @@ func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
 	return "keep"
 }
 
-// deletesUnderOtherLabels returns the deletes that other clusters recorded under the external labels
-// of the blocks, where those are not this cluster's.
+// deletesUnderOtherLabels returns the deletes that other clusters recorded under the external
+// labels of the given blocks, if those labels differ from this cluster's.
 func (s *survey) deletesUnderOtherLabels(ctx context.Context, blocks []catalog.Block) (masks []catalog.Mask, err error) {
 	byScope := map[catalog.Scope]map[string]ownerRecord{}
 	err = s.store.Iter(ctx, recordDir, func(name string) error {
@@ -235,7 +240,8 @@ func (s *survey) deletesUnderOtherLabels(ctx context.Context, blocks []catalog.B
 	return slices.DeleteFunc(masks, func(m catalog.Mask) bool { return slices.Contains(decided, m.Record) }), err
 }
 
-// reviewInherited adds the inherited deletes that need a decision to the plan, and returns it.
+// reviewInherited adds the inherited deletes that need a decision to the plan, and returns the
+// review that records the decision.
 func (s *survey) reviewInherited(plan *AdoptPlan, discard bool) catalog.Review {
 	old := s.catalog.Review
 	review := catalog.Review{Confirmed: slices.Clone(old.Confirmed), Discarded: slices.Clone(old.Discarded)}
@@ -263,7 +269,7 @@ func (s *survey) reviewInherited(plan *AdoptPlan, discard bool) catalog.Review {
 	return review
 }
 
-// activeWriters warns of writers of the blocks that may still be running.
+// activeWriters returns a warning for each writer of the blocks that may still be running.
 func (s *survey) activeWriters(blocks []catalog.Block) (out []string) {
 	for _, b := range blocks {
 		m := s.seen[b.ULID].meta

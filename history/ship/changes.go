@@ -14,13 +14,15 @@ import (
 )
 
 const (
-	// pruneMasksAbove is the number of masks beyond which those that no block needs are dropped.
+	// pruneMasksAbove is the number of masks above which the masks that no block needs are dropped.
 	pruneMasksAbove = 1024
-	// maxMasks bounds the masks. Further deletes queue up until FSM.ChangesFull rejects them.
+	// maxMasks limits the number of masks. Further deletes queue up until FSM.ChangesFull rejects
+	// them.
 	maxMasks = 16384
 )
 
-// initialize creates the catalog's state, and follows the cluster ID through a forced recovery.
+// initialize creates the catalog's state on first use, and records the new cluster ID after a
+// forced recovery.
 func (l *leader) initialize(term context.Context) error {
 	id := l.opts.FSM.Settings().ClusterID
 	if c, err := l.catalog.Get(); err != nil || slices.Contains(c.Clusters, id) && !l.uncertain {
@@ -36,13 +38,14 @@ func (l *leader) initialize(term context.Context) error {
 		e.state.Created = time.Now().UnixMilli()
 		e.state.Upgraded = l.opts.FSM.Value(fsm.HistoryBlocks) != nil || e.until != 0
 		if l.opts.FSM.Value(fsm.HistoryKept) == nil {
-			e.values[fsm.HistoryKept] = number(e.base.Cutoff)
+			e.changes[fsm.HistoryKept] = number(e.base.Cutoff)
 		}
 		return nil
 	})
 }
 
-// foldChanges turns the notes that the FSM keeps of deletes and imports into masks and dirty ranges.
+// foldChanges turns the deletes that the FSM has recorded into masks, and the imports into dirty
+// ranges.
 func (l *leader) foldChanges(term context.Context, c catalog.Catalog) (bool, error) {
 	if len(c.Changes) == 0 {
 		return false, nil
@@ -52,7 +55,7 @@ func (l *leader) foldChanges(term context.Context, c catalog.Catalog) (bool, err
 		for _, x := range e.base.Changes {
 			if len(x.Selectors) == 0 {
 				e.markDirty(x.Mint, x.Maxt)
-				e.values[fsm.ChangeKey(x.Index)] = nil
+				e.changes[fsm.ChangeKey(x.Index)] = nil
 				continue
 			}
 			if len(masks) >= maxMasks {
@@ -63,19 +66,20 @@ func (l *leader) foldChanges(term context.Context, c catalog.Catalog) (bool, err
 			if err := e.putMask(m); err != nil {
 				return err
 			}
-			e.values[fsm.ChangeKey(x.Index)] = nil
+			e.changes[fsm.ChangeKey(x.Index)] = nil
 		}
 		return nil
 	})
 }
 
-// maskOf limits a delete to the samples that could exist when it was made. A delete without an end
-// would otherwise hide everything that a sidecar uploads later.
+// maskOf returns the mask for a delete, limited to the samples that could exist when the delete was
+// made. A delete without an end time would otherwise hide everything that a Thanos sidecar uploads
+// later.
 func (l *leader) maskOf(blocks []catalog.Block, x fsm.Change) catalog.Mask {
 	m := catalog.Mask{Change: x, Time: time.Now().UnixMilli(), Scope: l.scope}
 	var newest int64
 	for _, b := range blocks {
-		// The log has no clock, but a block that reflects the delete was written after it.
+		// Log entries have no timestamp, but a block that reflects the delete was written after it.
 		if b.Owner == catalog.Own && b.Index >= x.Index && b.Written > 0 {
 			m.Time = min(m.Time, b.Written)
 		}
@@ -88,12 +92,13 @@ func (l *leader) maskOf(blocks []catalog.Block, x fsm.Change) catalog.Mask {
 }
 
 func (e *edit) putMask(m catalog.Mask) (err error) {
-	e.values[catalog.MaskKey(m.Index)], err = json.Marshal(m)
+	e.changes[catalog.MaskKey(m.Index)], err = json.Marshal(m)
 	return err
 }
 
-// pruneMasks returns the masks that remain. A mask stays while any block that predates it exists,
-// and for the grace period, in which an upload that began before it may still turn up.
+// pruneMasks drops unneeded masks if there are too many, and returns the remaining ones. A mask is
+// kept while any block that predates it exists. It is also kept for the grace period, during which
+// an upload that began before the delete may still appear.
 func (e *edit) pruneMasks() []catalog.Mask {
 	masks := slices.Clone(e.base.Masks)
 	if len(masks) <= pruneMasksAbove {
@@ -109,7 +114,7 @@ func (e *edit) dropMasks(masks []catalog.Mask, drop func(catalog.Mask) bool) []c
 		if !drop(m) {
 			return false
 		}
-		e.values[catalog.MaskKey(m.Index)] = nil
+		e.changes[catalog.MaskKey(m.Index)] = nil
 		return true
 	})
 }

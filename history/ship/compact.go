@@ -24,19 +24,21 @@ import (
 )
 
 const (
-	// window is the range of a fully compacted block. Thanos has a level of two days as well.
-	window = 24 * plan.Partition
-	// taskSlice bounds how long a task over many blocks keeps the other tasks waiting.
+	// compactionWindow is the time range of a fully compacted block. Thanos also has a compaction
+	// level of two days.
+	compactionWindow = 24 * plan.Partition
+	// taskSlice limits how long a task that processes many blocks keeps the other tasks waiting.
 	taskSlice = 5 * time.Second
 )
 
-// blockTask is the key under which a task's retry for one block is delayed.
+// blockTask identifies the work of one task on one block. It is a key of leader.notBefore.
 type blockTask struct {
 	task  string
 	block ulid.ULID
 }
 
-// matchDeletes finds out, for each block, whether pending deletes match any of its samples.
+// matchDeletes determines for each block whether pending deletes match any of its samples, and sets
+// Masked or Checked accordingly.
 func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more bool, failed error) {
 	newest := c.NewestDelete()
 	if newest == 0 || !c.Listed {
@@ -47,7 +49,7 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 	unmatched := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
 		return b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable()
 	})
-	slices.SortStableFunc(unmatched, func(a, b catalog.Block) int { return l.inTurn(a.ULID, b.ULID) })
+	slices.SortStableFunc(unmatched, func(a, b catalog.Block) int { return l.compareLastFailure(a.ULID, b.ULID) })
 	for _, b := range unmatched {
 		key := blockTask{"match", b.ULID}
 		if !l.due(key) {
@@ -86,13 +88,14 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 	return more && err == nil, cmp.Or(err, failed)
 }
 
-// blockFailed delays the retry of a task, and has its blocks verified if one seems to be corrupt.
+// blockFailed delays the retry of a task. If the error suggests corruption, it also requests a
+// verification of the blocks. It returns err, joined with any error from that request.
 func (l *leader) blockFailed(term context.Context, key blockTask, err error, blocks ...catalog.Block) error {
 	l.failedAt[key.block] = time.Now()
 	if l.delay(key, retryInterval); !mayBeCorrupt(err) || term.Err() != nil {
 		return err
 	}
-	l.delay(key, listInterval) // A verification downloads the blocks.
+	l.delay(key, listInterval) // Retry less often, because a verification downloads the blocks.
 	suspects := map[string][]byte{}
 	for _, b := range blocks {
 		suspects[catalog.Suspect+b.ULID.String()] = []byte{1}
@@ -100,10 +103,11 @@ func (l *leader) blockFailed(term context.Context, key blockTask, err error, blo
 	return errors.Join(err, put(term, l.opts.Appendable, suspects))
 }
 
-// inTurn orders blocks by their last failure, so that blocks whose requests hang starve no others.
-func (l *leader) inTurn(a, b ulid.ULID) int { return l.failedAt[a].Compare(l.failedAt[b]) }
+// compareLastFailure orders blocks by the time of their last failure, so that blocks whose requests
+// hang do not starve the others.
+func (l *leader) compareLastFailure(a, b ulid.ULID) int { return l.failedAt[a].Compare(l.failedAt[b]) }
 
-// mayBeCorrupt reports whether a read failed for another reason than an unreachable bucket.
+// mayBeCorrupt reports whether a read failed for a reason other than an unreachable bucket.
 func mayBeCorrupt(err error) bool {
 	var read readError
 	return errors.Is(err, pages.ErrDamaged) || errors.As(err, &read) && !errors.Is(err, pages.ErrUnavailable)
@@ -114,14 +118,15 @@ type readError struct{ error }
 
 func (e readError) Unwrap() error { return e.error }
 
-// span is a set of blocks that becomes one block for a range.
+// span is a set of blocks that are compacted into one block for the time range [from, to).
 type span struct {
 	from, to int64
 	blocks   []catalog.Block
 }
 
-// spans groups blocks that are ordered by time. Overlapping blocks form a span, and so does a window
-// that is uploaded completely, unless a block reaches beyond it.
+// spans groups blocks, which must be sorted by time. Overlapping blocks form a span. So do all
+// blocks in a compaction window that ends before the upload position until, unless a block crosses
+// a boundary of that window.
 func spans(blocks []catalog.Block, until int64) (out []span) {
 	var groups []span
 	for _, b := range blocks {
@@ -134,13 +139,13 @@ func spans(blocks []catalog.Block, until int64) (out []span) {
 	}
 	crossed := map[int64]bool{}
 	for _, g := range groups {
-		if first, last := floor(g.from, window), floor(g.to-1, window); first != last {
+		if first, last := floor(g.from, compactionWindow), floor(g.to-1, compactionWindow); first != last {
 			crossed[first], crossed[last] = true, true
 		}
 	}
 	for _, g := range groups {
-		if w := floor(g.from, window); !crossed[w] && w+window <= until {
-			g.from, g.to = w, w+window
+		if w := floor(g.from, compactionWindow); !crossed[w] && w+compactionWindow <= until {
+			g.from, g.to = w, w+compactionWindow
 		}
 		if last := len(out) - 1; last >= 0 && out[last].from == g.from {
 			out[last].blocks = append(out[last].blocks, g.blocks...)
@@ -156,8 +161,8 @@ func rewritable(b catalog.Block, scope catalog.Scope) bool {
 	return b.Writable(scope) && !b.NoCompact && (b.Health == catalog.Healthy || b.Health == catalog.NoMeta && b.Owner == catalog.Own)
 }
 
-// compactions returns the spans that need a new block. Adopted blocks are only ever rewritten singly,
-// because merging the blocks of an HA pair would interleave their samples.
+// compactions returns the spans that need a new block. Adopted blocks are always rewritten one at a
+// time, because compacting the blocks of an HA pair together would interleave their samples.
 func compactions(c catalog.Catalog, scope catalog.Scope, until int64) (out []span) {
 	var own []catalog.Block
 	for _, b := range c.Blocks {
@@ -171,7 +176,8 @@ func compactions(c catalog.Catalog, scope catalog.Scope, until int64) (out []spa
 	}
 	for _, x := range spans(own, until) {
 		first := x.blocks[0]
-		// A merged import loses its lower precedence, so local samples must be uploaded before it.
+		// Imported samples lose their lower precedence when they are compacted with other blocks,
+		// so the local samples of the range must be uploaded first.
 		mixed := slices.ContainsFunc(x.blocks, func(b catalog.Block) bool { return b.Imported != first.Imported })
 		if c.Dirty.Overlaps(catalog.Range{From: x.from, To: x.to}) || mixed && x.to > until {
 			continue
@@ -183,7 +189,8 @@ func compactions(c catalog.Catalog, scope catalog.Scope, until int64) (out []spa
 	return out
 }
 
-// compact replaces the blocks of one span.
+// compact retires the blocks whose samples are all deleted or, if there are none, compacts one
+// span.
 func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, err error) {
 	if !l.mayRetire(c) || slices.ContainsFunc(c.Changes, func(x fsm.Change) bool { return len(x.Selectors) == 0 }) {
 		return false, nil
@@ -196,7 +203,7 @@ func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, er
 		return err == nil, err
 	}
 	all := compactions(c, l.scope, Until(l.opts.FSM))
-	slices.SortStableFunc(all, func(a, b span) int { return l.inTurn(a.blocks[0].ULID, b.blocks[0].ULID) })
+	slices.SortStableFunc(all, func(a, b span) int { return l.compareLastFailure(a.blocks[0].ULID, b.blocks[0].ULID) })
 	for _, x := range all {
 		key := blockTask{"compact", x.blocks[0].ULID}
 		if !l.due(key) {
@@ -210,14 +217,16 @@ func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, er
 	return false, nil
 }
 
-// rewrite builds one block by reading the blocks of a span, and retires them once it is verified.
+// rewrite compacts the blocks of a span into one block, and retires them once the new block has
+// been uploaded and verified.
 func (l *leader) rewrite(term context.Context, x span) (err error) {
 	inputs, err := l.loadMetas(term, x.blocks)
 	if err != nil {
 		return err
 	}
 	first, external := x.blocks[0], l.labels
-	origin := originOf(l.opts.FSM) // before the catalog, which must have all deletes up to it
+	// Read the log position before the catalog, which must have all deletes up to that position.
+	origin := originOf(l.opts.FSM)
 	origin.Imported = !slices.ContainsFunc(x.blocks, func(b catalog.Block) bool { return !b.Imported })
 	origin.Mirror = !slices.ContainsFunc(x.blocks, func(b catalog.Block) bool { return !b.Mirror })
 	if origin.Adopted = first.Owner == catalog.Adopted; origin.Adopted {
@@ -251,7 +260,7 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 	return nil
 }
 
-// loadMetas returns the meta.json of those blocks that have one.
+// loadMetas returns the meta.json of each block that has one.
 func (l *leader) loadMetas(ctx context.Context, blocks []catalog.Block) ([]*bucket.Meta, error) {
 	for _, b := range blocks {
 		if o := l.listing.seen[b.ULID]; o != nil && (o.meta != nil || o.err == nil) {
@@ -261,7 +270,8 @@ func (l *leader) loadMetas(ctx context.Context, blocks []catalog.Block) ([]*buck
 		if err != nil {
 			return nil, err
 		}
-		// It is kept, so that a retry needs fewer requests. The next listing completes it.
+		// Cache it, so that a retry needs fewer requests. The next listing completes the
+		// observation.
 		l.listing.seen[b.ULID] = &observation{meta: m}
 	}
 	return l.knownMetas(blocks), nil

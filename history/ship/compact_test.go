@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// Times are in hours.
+// All times in this test are in hours.
 func TestCompactions(t *testing.T) {
 	const hour, scope = plan.Partition / 2, catalog.Scope(7)
 	type option = func(*catalog.Block)
@@ -40,7 +40,7 @@ func TestCompactions(t *testing.T) {
 		blocks blocks
 		dirty  catalog.Ranges
 		until  int64
-		want   string // ranges, each with the number of its inputs
+		want   string // The resulting spans, each as from-to:inputs.
 	}{
 		"unfinished window":       {blocks{block(48, 50), block(50, 52)}, nil, 52, ""},
 		"finished window":         {blocks{block(48, 50), block(50, 52), block(94, 96)}, nil, 96, "48-96:3"},

@@ -17,8 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
 
-// gracePeriod is the time between a deletion mark and the deletion, as in Thanos. Other readers may
-// have an older listing, and an operator can still correct a wrong retention.
+// gracePeriod is the time between marking a block and deleting it, as in Thanos. During that time,
+// other readers may still use an older listing, and an operator can correct a wrong retention.
 const gracePeriod = 48 * time.Hour
 
 // sweep calls dispose for the retired blocks and the abandoned uploads that are due.
@@ -33,7 +33,7 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 		}
 	}
 	ids = append(ids, c.Uploading...)
-	slices.SortStableFunc(ids, l.inTurn)
+	slices.SortStableFunc(ids, l.compareLastFailure)
 	start := time.Now()
 	for _, id := range ids {
 		key := blockTask{"dispose", id}
@@ -63,7 +63,7 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 			if b := e.block(id); b != nil && b.Proof != 0 {
 				e.remove(id)
 			}
-			e.values[catalog.Uploading+id.String()] = nil
+			e.changes[catalog.Uploading+id.String()] = nil
 			delete(l.listing.seen, id)
 			delete(l.failedAt, id)
 		}
@@ -72,9 +72,9 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 	return more && err == nil, errors.Join(failed, err)
 }
 
-// dispose is the only function that marks or deletes a block of the cluster's history. It accepts a
-// retired block whose proof still holds, or a partial upload whose intent the cluster recorded. It
-// returns how long to wait before the next call, or 0 once nothing is left to do.
+// dispose is the only function that marks or deletes a block in long-term storage. It acts on a
+// retired block whose proof still holds, or on a partial upload whose intent the cluster recorded.
+// It returns how long to wait before the next call, or 0 once nothing is left to do.
 func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (wait time.Duration, err error) {
 	b, listed := c.Find(id)
 	if !listed {
@@ -84,7 +84,7 @@ func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (
 		return 0, bucket.Delete(ctx, l.store, id, false)
 	}
 	if b.Proof == 0 || !b.Writable(l.scope) {
-		return 0, nil // The upload has succeeded, and only its intent is left.
+		return 0, nil // The upload succeeded, and only its intent remains to be removed.
 	}
 	mark, err := bucket.ReadMark(ctx, l.store, id)
 	if err != nil {
@@ -100,7 +100,7 @@ func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (
 	if err != nil {
 		return 0, err
 	}
-	// A deletion that has begun is finished in any case, because its remainder is of no use.
+	// Always finish a deletion that has begun, because the remaining objects are useless.
 	if begun := ours && m == nil && !b.Readable(); !begun {
 		if holds, err := l.proofHolds(ctx, c, b, ours); !holds {
 			return listInterval, err
@@ -122,7 +122,9 @@ func (l *leader) abandoned(ctx context.Context, id ulid.ULID) (wait time.Duratio
 		return wait, false, nil
 	}
 	if string(l.opts.FSM.Value(catalog.Uploading+id.String())) != string(number(int64(l.scope))) {
-		return 0, false, nil // A relabelled clone has copied the intent.
+		// The intent was recorded under other labels, so this cluster may be a clone that copied
+		// it.
+		return 0, false, nil
 	}
 	m, err := bucket.ReadMeta(ctx, l.store, id)
 	return 0, m == nil && err == nil, err
@@ -139,7 +141,7 @@ func (l *leader) proofHolds(ctx context.Context, c catalog.Catalog, b catalog.Bl
 	case catalog.Superseded:
 		successor, listed := c.Find(b.Successor)
 		if !listed || successor.Proof != 0 {
-			return true, nil // It was retired in turn, with a proof of its own.
+			return true, nil // The successor was itself retired, with a proof of its own.
 		}
 		if !successor.Readable() || !final {
 			return successor.Readable(), nil
@@ -150,9 +152,12 @@ func (l *leader) proofHolds(ctx context.Context, c catalog.Catalog, b catalog.Bl
 	return false, nil
 }
 
-// mark starts the grace period of a block. m is nil if the block has lost its meta.json.
+// mark writes the deletion mark of a block, which starts its grace period. m is nil if the block
+// has lost its meta.json.
 func (l *leader) mark(ctx context.Context, b catalog.Block, m *bucket.Meta) error {
-	_, later := l.opts.Cluster.Newest() // A clock that is behind must not shorten the grace period.
+	// Use the later of the local and the cluster's time, so that a slow clock cannot shorten the
+	// grace period.
+	_, later := l.opts.Cluster.Newest()
 	mark := bucket.DeletionMark{
 		ID: b.ULID, DeletionTime: later.Add(-peers.MaxAhead).Unix(), Details: b.Proof.String(),
 		Proof: &bucket.Proof{Cluster: l.opts.FSM.Settings().ClusterID, Reason: b.Proof.String()},

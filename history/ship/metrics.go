@@ -31,7 +31,7 @@ func newMetrics(s *shipper) *metrics {
 		func(catalog.Catalog, catalog.Scope) float64 { return float64(Until(s.opts.FSM)) / 1000 })
 	gauge("deucalion_ship_local_timestamp_seconds", "Time from which the nodes hold all samples that the cluster has uploaded. +Inf if they hold none.",
 		func(c catalog.Catalog, _ catalog.Scope) float64 {
-			oldest, _ := s.opts.FSM.StartTime() // It never fails.
+			oldest, _ := s.opts.FSM.StartTime() // StartTime never fails.
 			if oldest = max(oldest, c.Kept); oldest < math.MaxInt64 {
 				return float64(oldest) / 1000
 			}
@@ -39,8 +39,10 @@ func newMetrics(s *shipper) *metrics {
 		})
 	gauge("deucalion_ship_pending_changes", "Deletes and imports that the cluster's blocks in object storage do not reflect yet. Queries already do.",
 		func(c catalog.Catalog, scope catalog.Scope) float64 { return float64(len(pendingChanges(c, scope))) })
-	gauge("deucalion_ship_missing_blocks", "Blocks in object storage that have lost objects, are corrupt, or are left out of queries.",
-		func(c catalog.Catalog, _ catalog.Scope) float64 { return float64(len(faulty(c)) + len(c.Gaps)) })
+	gauge("deucalion_ship_missing_blocks", "Blocks in object storage that have lost objects, are corrupt, or are excluded from queries.",
+		func(c catalog.Catalog, _ catalog.Scope) float64 {
+			return float64(len(unhealthyBlocks(c)) + len(c.Gaps))
+		})
 	gauge("deucalion_ship_blocks_awaiting_adoption", "Read-only blocks in object storage that a delete or the retention would remove samples from.",
 		func(c catalog.Catalog, scope catalog.Scope) float64 { return float64(awaitingAdoption(c, scope)) })
 	gauge("deucalion_ship_fenced", "1 while compaction and deletion are paused because another copy of this cluster has written to the bucket.",

@@ -25,17 +25,19 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// Old uploads imported samples that are older than the local retention. It runs on any node.
-// Samples that are already in the bucket take precedence.
+// Old backfills long-term storage: it uploads imported samples that are older than the local
+// retention directly to the bucket. It works on any node. Samples that are already in the bucket
+// take precedence.
 type Old struct {
 	Open       func() (objstore.Bucket, error)
 	FSM        *fsm.FSM
 	Appendable *appender.Appendable
-	Labels     func() labels.Labels // external labels in force
-	Dir        string               // has room for a block
+	Labels     func() labels.Labels // Returns the external labels in effect.
+	Dir        string               // A scratch directory with enough space for one block.
 }
 
-// Put stores the samples before a time of the block in dir, and perhaps some later ones.
+// Put uploads the samples of the block in dir that are older than before. It rounds before up to a
+// two-hour boundary, so it may also upload some later samples.
 func (o *Old) Put(ctx context.Context, dir string, before int64) error {
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	if err != nil {
@@ -44,8 +46,8 @@ func (o *Old) Put(ctx context.Context, dir string, before int64) error {
 	defer b.Close()
 	end := min(before, b.MaxTime())
 	end = (plan.Window(end-1, plan.Partition) + 1) * plan.Partition
-	for from := plan.Window(b.MinTime(), window) * window; from < end; from += window {
-		if err := o.put(ctx, b, from, min(from+window, end)); err != nil {
+	for from := plan.Window(b.MinTime(), compactionWindow) * compactionWindow; from < end; from += compactionWindow {
+		if err := o.put(ctx, b, from, min(from+compactionWindow, end)); err != nil {
 			return fmt.Errorf("upload old samples: %w", err)
 		}
 	}
@@ -86,7 +88,7 @@ func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error
 		return err
 	}
 	if o.FSM.Settings().MinVersion < entry.LevelOwnership {
-		block.Owner = catalog.Unclassified // Older nodes must be able to decode it.
+		block.Owner = catalog.Unclassified // Older nodes must be able to decode the block list.
 	}
 	id := block.ULID.String()
 	return put(ctx, o.Appendable, map[string][]byte{catalog.Added + id: catalog.Encode([]catalog.Block{*block}), catalog.Uploading + id: nil})

@@ -15,8 +15,9 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
 
-// usualReplicaLabels are the names by which Thanos users commonly distinguish the servers of a pair.
-var usualReplicaLabels = []string{"replica", "prometheus_replica", "__replica__"}
+// commonReplicaLabels are the label names that Thanos users commonly use to distinguish the
+// replicas of an HA pair.
+var commonReplicaLabels = []string{"replica", "prometheus_replica", "__replica__"}
 
 // originOf returns the current position in the cluster's log.
 func originOf(f *fsm.FSM) bucket.Origin {
@@ -30,16 +31,17 @@ func originOf(f *fsm.FSM) bucket.Origin {
 	return o
 }
 
-// sharedIndex returns the index up to which the log of an origin equals this cluster's. past is
-// false if the logs diverge: the origin is then a clone, or a state that a rollback has discarded.
+// sharedIndex returns the highest index up to which the log of an origin equals this cluster's log.
+// past reports whether the origin lies in this cluster's past. If it does not, the origin is a
+// clone, or a state that a disk rollback has discarded.
 func sharedIndex(f *fsm.FSM, o *bucket.Origin) (index uint64, past bool) {
 	applied, _ := f.Applied()
 	index = min(applied, f.Terms().Shared(o.Index, o.Terms))
 	return index, index == o.Index
 }
 
-// written returns catalog.Block.Written for a block.
-func written(m *bucket.Meta) int64 {
+// writtenAt returns the value of catalog.Block.Written for a block.
+func writtenAt(m *bucket.Meta) int64 {
 	switch o := m.Origin(); {
 	case o == nil || o.Adopted:
 		return 0
@@ -52,20 +54,21 @@ func written(m *bucket.Meta) int64 {
 
 // identity decides which blocks belong to a cluster.
 type identity struct {
-	clusters []string // see catalog.State.Clusters
+	clusters []string // The IDs that the cluster has had; see catalog.State.Clusters.
 	labels   labels.Labels
 	scope    catalog.Scope
-	replica  []string // labels that a block may have in addition
+	replica  []string // Names of the replica labels that a block may have in addition.
 	shared   func(*bucket.Origin) (index uint64, past bool)
 }
 
 func identityOf(o Options, c catalog.Catalog, external labels.Labels) identity {
 	id := identity{
 		clusters: c.Clusters, labels: external, scope: catalog.ScopeOf(external),
-		replica: slices.Concat(usualReplicaLabels, o.FSM.Settings().TakenOff()),
+		replica: slices.Concat(commonReplicaLabels, o.FSM.Settings().TakenOff()),
 		shared:  func(origin *bucket.Origin) (uint64, bool) { return sharedIndex(o.FSM, origin) },
 	}
-	// A label of this node's file that is not in effect differs between the nodes.
+	// A label that is in this node's configuration file but not in effect differs between the
+	// nodes, so it is a replica label.
 	o.FileLabels().Range(func(l labels.Label) { id.replica = append(id.replica, l.Name) })
 	return id
 }
@@ -83,7 +86,7 @@ func (id identity) extraLabels(m *bucket.Meta) (extra []string, ok bool) {
 	return extra, ok
 }
 
-// replicaOf returns catalog.Block.Replica for a block of another writer.
+// replicaOf returns the value of catalog.Block.Replica for a block of another writer.
 func (id identity) replicaOf(m *bucket.Meta) string {
 	b := labels.NewBuilder(labels.FromMap(m.Thanos.Labels))
 	id.labels.Range(func(l labels.Label) { b.Del(l.Name) })
@@ -94,15 +97,15 @@ func (id identity) replicaOf(m *bucket.Meta) string {
 }
 
 // classify returns the catalog entry for a block, without its sizes and health. readable is false
-// if the block is not part of the cluster's history.
+// if the block is not part of the cluster's long-term storage.
 func (id identity) classify(m *bucket.Meta) (b catalog.Block, readable bool) {
-	b = catalog.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime, Written: written(m)}
+	b = catalog.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime, Written: writtenAt(m)}
 	o := m.Origin()
 	b.Imported = o != nil && o.Imported
 	extra, matches := id.extraLabels(m)
 	readable = matches && len(extra) == 0 && m.Thanos.Downsample.Resolution == 0
 	b.Owner, b.Scope, b.Replica = catalog.Foreign, id.scope, id.replicaOf(m)
-	if o == nil || !id.is(o.Cluster) {
+	if o == nil || !id.hasClusterID(o.Cluster) {
 		return b, readable
 	}
 	index, past := id.shared(o)
@@ -111,7 +114,8 @@ func (id identity) classify(m *bucket.Meta) (b catalog.Block, readable bool) {
 		if readable {
 			b.Owner, b.Index = catalog.Adopted, index
 		}
-	// A diverged log under other labels is a relabelled clone, and so another cluster.
+	// A block with a diverged log and other labels comes from a relabeled clone, which counts as
+	// another cluster.
 	case past || scope == id.scope:
 		b.Owner, b.Scope, b.Index, b.Replica = catalog.Own, scope, index, ""
 		b.Mirror = past && (o.Mirror || o.Version == 0 && !o.Imported)
@@ -120,7 +124,8 @@ func (id identity) classify(m *bucket.Meta) (b catalog.Block, readable bool) {
 	return b, readable
 }
 
-// is reports whether this cluster has had an ID, or was recovered from a cluster that had it.
-func (id identity) is(cluster string) bool {
+// hasClusterID reports whether this cluster has had the given ID, or was recovered from a cluster
+// that had it.
+func (id identity) hasClusterID(cluster string) bool {
 	return slices.ContainsFunc(id.clusters, func(own string) bool { return own == cluster || nodeidentity.Replaces(own, cluster) })
 }

@@ -16,24 +16,24 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
 
-// probesAtOnce bounds the blocks that are examined concurrently.
-const probesAtOnce = 32
+// probeConcurrency limits the number of blocks that are examined concurrently.
+const probeConcurrency = 32
 
-// observation is the state of one block in the bucket. It comes from requests for single objects,
-// because a listing may be stale.
+// observation is the state of one block in the bucket. It is based on requests for individual
+// objects, because a listing may be stale.
 type observation struct {
 	at time.Time
 	// err is set if a request failed. The other fields are then incomplete.
 	err error
-	// meta is nil if meta.json is missing, or invalid as badMeta says.
+	// meta is nil if meta.json is missing or invalid. If it is invalid, badMeta holds the reason.
 	meta    *bucket.Meta
 	badMeta error
-	mark    *bucket.DeletionMark // nil if there is none
+	mark    *bucket.DeletionMark // Nil if the block has no deletion mark.
 	// The remaining fields are only set for blocks that the cluster reads.
 	noCompact bool
 	sizes     []int64
-	broken    error // why the index or the chunks are incomplete
-	gone      bool  // neither meta.json nor the index exists
+	broken    error // Set if the index or the chunks are incomplete.
+	gone      bool  // Neither meta.json nor the index exists.
 }
 
 // conclusive reports whether the block was examined completely.
@@ -52,18 +52,19 @@ func (o *observation) health() catalog.Health {
 	return catalog.Healthy
 }
 
-// prober examines blocks.
+// prober examines blocks in the bucket.
 type prober struct {
 	store   objstore.BucketReader
 	catalog catalog.Catalog
-	// wanted reports whether a block that is not in the catalog needs more than its meta.json.
+	// wanted reports whether a block that is not in the catalog must be examined beyond its
+	// meta.json.
 	wanted func(*bucket.Meta) bool
 }
 
 func (p prober) probeAll(ctx context.Context, ids []ulid.ULID) map[ulid.ULID]*observation {
 	found := make(map[ulid.ULID]*observation, len(ids))
 	var work errgroup.Group
-	work.SetLimit(probesAtOnce)
+	work.SetLimit(probeConcurrency)
 	for _, id := range ids {
 		o := &observation{at: time.Now()}
 		found[id] = o
@@ -72,7 +73,7 @@ func (p prober) probeAll(ctx context.Context, ids []ulid.ULID) map[ulid.ULID]*ob
 			return nil
 		})
 	}
-	_ = work.Wait() // Errors are per block.
+	_ = work.Wait() // Errors are recorded in each observation.
 	return found
 }
 

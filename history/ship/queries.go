@@ -15,15 +15,16 @@ import (
 	"github.com/deucaliondb/deucalion/history/cold"
 )
 
-// maxGapWarnings bounds the warnings about single blocks in one result.
+// maxGapWarnings limits the number of warnings about individual blocks in one query result.
 const maxGapWarnings = 5
 
-// NewSamples returns a queryable over local storage and the blocks in the catalog of f. store is nil
-// on a node without object storage: if the cluster has a bucket, queries that need it then fail.
+// NewSamples returns a queryable over local storage and the blocks in the catalog of f. store is
+// nil on a node without object storage; if the cluster has a bucket, queries that need the bucket
+// then fail. With exact, an incomplete result is an error instead of a warning.
 func NewSamples(f *fsm.FSM, local storage.SampleAndChunkQueryable, store *cold.Store, exact bool) *cold.Samples {
 	reader := catalog.NewReader(f)
 	oldest := func() int64 {
-		t, _ := f.StartTime() // It never fails.
+		t, _ := f.StartTime() // StartTime never fails.
 		return t
 	}
 	return &cold.Samples{
@@ -46,7 +47,8 @@ func NewSamples(f *fsm.FSM, local storage.SampleAndChunkQueryable, store *cold.S
 	}
 }
 
-// warnings returns the reasons why a query for the closed range may lack samples of the bucket.
+// warnings returns the reasons why a query for [mint, maxt] may lack samples that are in the
+// bucket.
 func warnings(c catalog.Catalog, mint, maxt int64) (out []string) {
 	for _, g := range c.Gaps {
 		if g.From <= maxt && mint < g.To && len(out) < maxGapWarnings {

@@ -14,34 +14,35 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
 
-// A leader with the wrong bucket, such as an unmounted directory, would upload where no other node
-// can read, and retention would then drop the only copy. So every node looks for the owner record
-// in its own bucket, and the leader writes blocks only where a majority finds that record.
+// A leader with the wrong bucket, such as an unmounted directory, would upload blocks where no
+// other node can read them, and retention would then drop the only usable copy. To prevent that,
+// every node looks for the owner record in its own bucket and publishes the result. The leader only
+// writes blocks if a majority finds the record.
 
 const (
-	sightingAttribute = "bucket"
-	sightingInterval  = time.Minute
+	sightingAttribute   = "bucket"
+	recordCheckInterval = time.Minute
 )
 
-// sighting is the result of a node's latest search for an owner record.
-type sighting struct {
-	Token string `json:"token"` // of the record that was sought
+// recordCheck is the result of a node's latest search for the owner record.
+type recordCheck struct {
+	Token string `json:"token"` // The token of the record that the node looked for.
 	Found bool   `json:"found"`
 }
 
-func (s *shipper) sighting() sighting {
+func (s *shipper) lastRecordCheck() recordCheck {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.sighted
+	return s.lastCheck
 }
 
-func (s *shipper) setSighting(x sighting) {
+func (s *shipper) setRecordCheck(x recordCheck) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sighted = x
+	s.lastCheck = x
 }
 
-// watchRecord keeps this node's sighting up to date.
+// watchRecord periodically looks for the owner record in this node's bucket, until ctx is canceled.
 func (s *shipper) watchRecord(ctx context.Context) {
 	var token string
 	var next time.Time
@@ -57,10 +58,10 @@ func (s *shipper) watchRecord(ctx context.Context) {
 			found, err = findRecord(ctx, b, c)
 		}
 		if next = time.Now().Add(retryInterval); found {
-			next = time.Now().Add(sightingInterval)
+			next = time.Now().Add(recordCheckInterval)
 		}
 		if err == nil {
-			if s.setSighting(sighting{token, found}); !found {
+			if s.setRecordCheck(recordCheck{token, found}); !found {
 				s.metrics.failures.Inc()
 				s.opts.Logger.Warn("The cluster's owner record is missing in this node's bucket; check its --objstore.config-file and mounts", "record", c.Record)
 			}
@@ -71,14 +72,15 @@ func (s *shipper) watchRecord(ctx context.Context) {
 	}
 }
 
-// sightings returns those of the voters that have a bucket, and the size of a majority.
-func (s *shipper) sightings() (byNode map[string]sighting, majority int) {
+// voterRecordChecks returns the latest record check of each reachable voter that has a bucket, and
+// the size of a quorum.
+func (s *shipper) voterRecordChecks() (byNode map[string]recordCheck, majority int) {
 	voters, reports := s.opts.Cluster.Voters(), s.opts.Cluster.Reports()
-	byNode = map[string]sighting{}
+	byNode = map[string]recordCheck{}
 	for _, id := range voters {
-		var x sighting
+		var x recordCheck
 		if r, ok := reports[id]; id == s.opts.Cluster.ID() {
-			byNode[id] = s.sighting()
+			byNode[id] = s.lastRecordCheck()
 		} else if ok && r.Hear(sightingAttribute, &x) {
 			byNode[id] = x
 		}
@@ -87,15 +89,16 @@ func (s *shipper) sightings() (byNode map[string]sighting, majority int) {
 }
 
 func (s *shipper) majorityHasBucket() bool {
-	all, majority := s.sightings()
+	all, majority := s.voterRecordChecks()
 	return len(all) >= majority
 }
 
-// sameBucket reports whether a majority shares this node's sighting of the current record. It returns
-// an error once the other nodes have had time to look.
+// sameBucket reports whether a majority of the voters got the same result as this node when they
+// looked for the current owner record. If not, it returns an error once the other nodes have had
+// enough time to look.
 func (l *leader) sameBucket(c catalog.Catalog) (bool, error) {
-	own := l.sighting()
-	all, missing := l.sightings()
+	own := l.lastRecordCheck()
+	all, missing := l.voterRecordChecks()
 	dissenter := ""
 	for id, x := range all {
 		if x.Token == c.RecordToken && x == own {
@@ -114,14 +117,15 @@ func (l *leader) sameBucket(c catalog.Catalog) (bool, error) {
 	switch waited := time.Since(l.record.unconfirmed); {
 	case dissenter != "" && waited > retryInterval:
 		return false, fmt.Errorf("this node and node %s use different buckets: only one of them finds the owner record %s; compare their --objstore.config-file and mounts", dissenter, c.Record)
-	case waited > sightingInterval:
+	case waited > recordCheckInterval:
 		return false, errors.New("fewer than a majority of the nodes can read the cluster's owner record; check their --objstore.config-file and credentials")
 	}
 	return false, nil
 }
 
-// mayList reports whether this node's view of the bucket may change the catalog. Without a record, as
-// with read-only credentials, there is nothing to compare.
+// mayList reports whether this node's view of the bucket may change the catalog. If the cluster has
+// no owner record, for example because its credentials are read-only, there is nothing to compare
+// with the other nodes.
 func (l *leader) mayList(c catalog.Catalog) (bool, error) {
 	if l.record.read.IsZero() || c.Record != recordName(c, l.scope) {
 		return !l.record.read.IsZero(), nil
@@ -132,10 +136,10 @@ func (l *leader) mayList(c catalog.Catalog) (bool, error) {
 // mayWrite reports whether a majority has found the owner record in this node's bucket.
 func (l *leader) mayWrite(c catalog.Catalog) (bool, error) {
 	if c.Record != recordName(c, l.scope) {
-		return false, nil // syncRecord reports why.
+		return false, nil // syncRecord reports the reason.
 	}
 	ok, err := l.sameBucket(c)
-	return ok && l.sighting().Found, err
+	return ok && l.lastRecordCheck().Found, err
 }
 
 // mayRetire is mayWrite for tasks that replace or delete blocks. They also need a recent listing

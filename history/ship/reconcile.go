@@ -28,16 +28,17 @@ const (
 	probeInterval = time.Hour
 )
 
-// listingState is what the leader knows of the bucket.
+// listingState is the leader's cached view of the bucket.
 type listingState struct {
-	at     time.Time // of the last complete listing
+	at     time.Time // Time of the last complete listing.
 	inputs listingInputs
 	// applied reports that the catalog reflects a listing with these inputs.
 	applied bool
 	seen    map[ulid.ULID]*observation
-	// disputed are the blocks with an unproven mark that settleDispute has yet to compare.
+	// disputed are the blocks with an unproven deletion mark that compareDisputed has yet to
+	// process.
 	disputed []catalog.Block
-	// reported are the blocks of Thanos Compact that have been logged.
+	// reported holds the blocks written by Thanos Compact that have already been logged.
 	reported map[ulid.ULID]bool
 }
 
@@ -56,7 +57,8 @@ func expiryHorizon(o Options) int64 {
 	return math.MinInt64
 }
 
-// reconcile brings the catalog in line with the bucket. An error for one block affects no other.
+// reconcile lists the bucket and updates the catalog to match it. An error for one block does not
+// affect the others.
 func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error) {
 	settings := l.opts.FSM.Settings()
 	inputs := listingInputs{l.scope, settings.BucketRetention, settings.ReplicaLabels}
@@ -77,7 +79,8 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 	if c.InheritedFor != l.scope {
 		masks, err := l.loadInherited(term, c)
 		if err == nil {
-			// Adopted blocks stay in service under new labels, and so do the deletes confirmed with them.
+			// Adopted blocks stay in service when the labels change, so keep the deletes that were
+			// confirmed with them.
 			for _, m := range c.InheritedMasks {
 				if slices.Contains(c.Review.Confirmed, m.Record) && !strings.HasPrefix(m.Record, recordPrefix(l.scope)) {
 					masks = append(masks, m)
@@ -92,7 +95,7 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 	r := &review{identity: id, seen: l.listing.seen, horizon: expiryHorizon(l.opts), logger: l.opts.Logger}
 	err := l.update(term, func(e *edit) error {
 		if r.edit = e; inherited != nil {
-			e.values[catalog.InheritedKey], e.state.InheritedFor = inherited, l.scope
+			e.changes[catalog.InheritedKey], e.state.InheritedFor = inherited, l.scope
 		}
 		if err := l.upgradeCatalog(r); err != nil {
 			return err
@@ -128,8 +131,8 @@ func (l *leader) observe(ctx context.Context, c catalog.Catalog, id identity) er
 		}
 		maps.Copy(seen, p.probeAll(ctx, due))
 	}
-	// Known blocks come before the listing: a compactor uploads its result before it marks the
-	// inputs, so whenever a mark is seen, the listing includes the replacement.
+	// Examine the known blocks before listing the bucket. A compactor uploads its result before it
+	// marks the inputs, so whenever a mark is seen, the listing includes the replacement.
 	var known []ulid.ULID
 	for _, b := range slices.Concat(c.Blocks, c.Retired) {
 		known = append(known, b.ULID)
@@ -151,7 +154,8 @@ func (p prober) due(id ulid.ULID, o *observation) bool {
 	}
 	b, listed := p.catalog.Find(id)
 	switch {
-	case listed && o.sizes == nil && o.broken == nil: // It was adopted since.
+	// The block has been adopted since it was examined.
+	case listed && o.sizes == nil && o.broken == nil:
 		return true
 	case !listed && o.meta != nil && !p.wanted(o.meta):
 		return false // It belongs to another cluster, and meta.json does not change.
@@ -188,7 +192,8 @@ func (l *leader) removeMarks(ctx context.Context, ids []ulid.ULID) (failed error
 	return failed
 }
 
-// reportForeignChanges logs what another program has done to the cluster's blocks.
+// reportForeignChanges logs and counts the changes that another program has made to the cluster's
+// blocks.
 func (l *leader) reportForeignChanges(r *review) {
 	compacted := slices.DeleteFunc(r.compacted, func(id ulid.ULID) bool { return l.listing.reported[id] })
 	for _, id := range compacted {
@@ -197,12 +202,12 @@ func (l *leader) reportForeignChanges(r *review) {
 	for action, ids := range map[string][]ulid.ULID{"marked for deletion": r.markedByOthers, "compacted": compacted} {
 		if len(ids) > 0 {
 			l.metrics.foreign.Add(float64(len(ids)))
-			l.opts.Logger.Error("Another program changes this cluster's blocks in object storage; exclude them from Thanos Compact", "action", action, "blocks", len(ids), "first", ids[0])
+			l.opts.Logger.Error("Another program has changed this cluster's blocks in object storage; exclude them from Thanos Compact", "action", action, "blocks", len(ids), "first", ids[0])
 		}
 	}
 }
 
-// knownMetas returns the meta.json of those blocks for which the last listing found one.
+// knownMetas returns the cached meta.json of each block for which the last listing found one.
 func (l *leader) knownMetas(blocks []catalog.Block) (metas []*bucket.Meta) {
 	for _, b := range blocks {
 		if o := l.listing.seen[b.ULID]; o != nil && o.meta != nil {

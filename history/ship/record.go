@@ -26,19 +26,22 @@ const (
 	recordDir     = "deucalion/"
 	recordVersion = 1
 	recordTask    = "write the owner record"
-	// fenceTime is how long nothing is marked or deleted after another copy of the cluster wrote
-	// the record. Two live copies overwrite each other's record, so both stay fenced. After a
-	// rollback nobody else writes, and the fence expires.
-	fenceTime = time.Hour
+	// fenceDuration is how long no block is marked or deleted after another copy of the cluster has
+	// written the owner record. Two running copies keep overwriting each other's record, so both
+	// stay fenced. After a disk rollback there is no second writer, and the fence expires.
+	fenceDuration = time.Hour
 )
 
-// ownerRecord is the object that a cluster keeps in the bucket for each set of external labels.
+// ownerRecord is the object that a cluster keeps in the bucket for each set of external labels. It
+// lets the cluster detect a wrong bucket or a second writer, and passes its deletes on to a
+// replacement cluster.
 type ownerRecord struct {
 	Version int               `json:"version"`
 	Labels  map[string]string `json:"labels"`
-	Token   string            `json:"token"`   // catalog.State.RecordToken
-	Created int64             `json:"created"` // catalog.State.Created
-	// Origin is the state of the writer. One that is not in the reader's past reveals a clone.
+	Token   string            `json:"token"`   // See catalog.State.RecordToken.
+	Created int64             `json:"created"` // See catalog.State.Created.
+	// Origin is the log position of the writer. A position that is not in the reader's past reveals
+	// a clone.
 	Origin bucket.Origin `json:"origin"`
 	// Deletes lets a replacement cluster hide the samples that read-only blocks still hold.
 	Deletes []catalog.Mask `json:"deletes,omitempty"`
@@ -48,21 +51,23 @@ type ownerRecord struct {
 
 func recordPrefix(scope catalog.Scope) string { return fmt.Sprintf("%s%016x-", recordDir, scope) }
 
-// recordName uses the first cluster ID, so that a recovered copy and its original share a record.
+// recordName returns the object name of the owner record. It uses the first cluster ID, so that a
+// recovered copy and its original share a record.
 func recordName(c catalog.Catalog, scope catalog.Scope) string {
 	return recordPrefix(scope) + c.Clusters[0] + ".json"
 }
 
-// recordState is what the leader knows of the owner record.
+// recordState is the leader's cached view of the owner record.
 type recordState struct {
-	read    time.Time // when it was last read
+	read    time.Time // When the record was last read.
 	written time.Time
 	content recordContent
-	// unconfirmed is since when no majority has found the record, or zero.
+	// unconfirmed is the time since which no majority has confirmed this node's record check. It is
+	// zero while a majority does.
 	unconfirmed time.Time
 }
 
-// recordContent identifies the changes after which the record is written at once.
+// recordContent summarizes the owner record. If it changes, the record is rewritten immediately.
 type recordContent struct {
 	name       string
 	newestMask uint64
@@ -75,7 +80,7 @@ func (l *leader) syncRecord(term context.Context, c catalog.Catalog) (bool, erro
 	if len(c.Masks) > 0 {
 		content.newestMask = c.Masks[len(c.Masks)-1].Index
 	}
-	if content == l.record.content && l.sighting().Found && time.Since(l.record.written) < listInterval {
+	if content == l.record.content && l.lastRecordCheck().Found && time.Since(l.record.written) < listInterval {
 		return false, nil
 	}
 	old, err := readRecord(term, l.store, content.name)
@@ -83,8 +88,8 @@ func (l *leader) syncRecord(term context.Context, c catalog.Catalog) (bool, erro
 		return false, err
 	}
 	if content.name == c.Record {
-		l.setSighting(sighting{c.RecordToken, old.Token == c.RecordToken})
-		// A missing record is replaced only if a majority misses it too.
+		l.setRecordCheck(recordCheck{c.RecordToken, old.Token == c.RecordToken})
+		// Replace a missing record only if a majority of the voters cannot find it either.
 		if old.Token != c.RecordToken {
 			if ok, err := l.sameBucket(c); !ok {
 				l.delay(recordTask, pollInterval*5)
@@ -116,13 +121,13 @@ func (l *leader) syncRecord(term context.Context, c catalog.Catalog) (bool, erro
 	if err != nil {
 		return false, err
 	}
-	l.setSighting(sighting{record.Token, true})
+	l.setRecordCheck(recordCheck{record.Token, true})
 	l.record.written, l.record.content = time.Now(), content
 	return false, nil
 }
 
 func (l *leader) fence(term context.Context) error {
-	until := time.Now().Add(fenceTime)
+	until := time.Now().Add(fenceDuration)
 	err := l.update(term, func(e *edit) error { e.state.FencedUntil = until.UnixMilli(); return nil })
 	if err == nil {
 		l.opts.Logger.Warn("Another copy of this cluster has written to the bucket; compaction and deletion are paused. "+
@@ -160,8 +165,9 @@ func (l *leader) loadInherited(ctx context.Context, c catalog.Catalog) ([]catalo
 	return inheritedMasks(records, c.Created), nil
 }
 
-// inheritedMasks returns the deletes in the records that precede the creation of a cluster. It leaves
-// out those of a trial: a cluster beside which another one ran, and which that one outlived.
+// inheritedMasks returns the deletes in the records that were made before the time created. It
+// omits the deletes that an operator has discarded, and those of a trial cluster. A cluster counts
+// as a trial if another cluster already existed at the time of the delete and outlived it.
 func inheritedMasks(records map[string]ownerRecord, created int64) (masks []catalog.Mask) {
 	all := slices.Collect(maps.Values(records))
 	for _, name := range slices.Sorted(maps.Keys(records)) {
@@ -195,14 +201,14 @@ func requireRecord(ctx context.Context, b objstore.BucketReader, c catalog.Catal
 	}
 	found, err := findRecord(ctx, b, c)
 	if err == nil && !found {
-		err = errors.New(otherBucket)
+		err = errors.New(wrongBucketMessage)
 	}
 	return err
 }
 
-const otherBucket = "this node does not find the cluster's owner record, so it may use another bucket; check its --objstore.config-file and mounts"
+const wrongBucketMessage = "this node does not find the cluster's owner record, so it may use another bucket; check its --objstore.config-file and mounts"
 
-// readRecord returns the zero value if there is no such record.
+// readRecord reads an owner record. It returns the zero value if the record does not exist.
 func readRecord(ctx context.Context, b objstore.BucketReader, name string) (r ownerRecord, err error) {
 	text, found, err := bucket.Get(ctx, b, name)
 	if !found {

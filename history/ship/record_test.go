@@ -21,10 +21,10 @@ func TestInheritedMasks(t *testing.T) {
 		records records
 		want    []string
 	}{
-		"predecessors":            {records{"a": record(1, 2, 3), "b": record(4, 5, 6)}, []string{"a", "b"}},
-		"trial beside production": {records{"prod": record(1, 5, 9), "trial": record(2, 3, 4)}, []string{"prod"}},
-		"discarded by the second": {records{"a": record(1, 2, 3), "b": record(4, 5, 6, "a")}, []string{"b"}},
-		"delete after our start":  {records{"a": record(1, 11, 12)}, nil},
+		"predecessors":                         {records{"a": record(1, 2, 3), "b": record(4, 5, 6)}, []string{"a", "b"}},
+		"trial alongside production":           {records{"prod": record(1, 5, 9), "trial": record(2, 3, 4)}, []string{"prod"}},
+		"discarded by the second":              {records{"a": record(1, 2, 3), "b": record(4, 5, 6, "a")}, []string{"b"}},
+		"delete after the cluster was created": {records{"a": record(1, 11, 12)}, nil},
 	} {
 		var have []string
 		for _, m := range inheritedMasks(x.records, 10) {

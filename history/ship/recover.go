@@ -42,32 +42,32 @@ func Describe(f *fsm.FSM) (*client.LongTerm, error) {
 // Source identifies the cluster whose long-term storage a restore reads.
 type Source struct {
 	Labels labels.Labels
-	// Backup is the state of the cluster at its backup, or nil if there is no backup.
+	// Backup is the log position of the cluster at its backup, or nil if there is no backup.
 	Backup *bucket.Origin
-	// LongTerm is nil if the backup does not record it.
+	// LongTerm is the catalog that the backup recorded, or nil if it recorded none.
 	LongTerm *client.LongTerm
-	// ReplicaLabels are accepted in addition to the usual ones.
+	// ReplicaLabels are accepted in addition to the common replica labels, such as "replica".
 	ReplicaLabels []string
-	// Target is the ID of the cluster that is being filled.
+	// Target is the ID of the cluster that is being restored into.
 	Target string
 }
 
-// Recovered is the long-term storage of a Source.
+// Recovered is the reconstructed long-term storage of a Source.
 type Recovered struct {
 	// Catalog has the blocks, without their sizes, and the deletes that they do not reflect. The
 	// backup has the samples of the Mirror blocks from the start of the local retention on.
 	Catalog catalog.Catalog
 	// Listed are the blocks that the cluster queried at the time of the backup.
 	Listed []catalog.Block
-	// Unmatched are the blocks that are left out only because they have additional labels.
+	// Unmatched are the blocks that are excluded only because they have additional labels.
 	Unmatched []*bucket.Meta
 	// HasRecord reports that the bucket has the owner record of the cluster that made the backup.
 	HasRecord bool
-	// Rejected names the owner records with deletes that are not applied, because an operator has
-	// discarded them or because they are those of a trial cluster.
+	// Rejected names the owner records whose deletes are not applied, because an operator has
+	// discarded them or because a trial cluster made them.
 	Rejected []string
-	// Relabeled are the blocks that a cluster with the source's labels wrote under other labels, and
-	// that are left out because no backup proves that it queried them.
+	// Relabeled are the blocks that the source cluster wrote under other external labels. They are
+	// excluded because no backup proves that the cluster queried them.
 	Relabeled []*bucket.Meta
 }
 
@@ -102,8 +102,9 @@ func Recover(ctx context.Context, in objstore.BucketReader, metas []*bucket.Meta
 }
 
 func readRecords(ctx context.Context, in objstore.BucketReader, s Source) (map[string]ownerRecord, error) {
-	// If the labels select one server of a pair, the deletes of the pair's cluster still apply.
-	pair := labels.NewBuilder(s.Labels).Del(usualReplicaLabels...).Del(s.ReplicaLabels...).Labels()
+	// If the labels select one replica of an HA pair, the deletes of the cluster that served the
+	// whole pair still apply.
+	pair := labels.NewBuilder(s.Labels).Del(commonReplicaLabels...).Del(s.ReplicaLabels...).Labels()
 	exact, ofPair := recordPrefix(catalog.ScopeOf(s.Labels)), recordPrefix(catalog.ScopeOf(pair))
 	records := map[string]ownerRecord{}
 	err := in.Iter(ctx, recordDir, func(name string) error {
@@ -128,11 +129,11 @@ func Matches(m *bucket.Meta, external labels.Labels, replicaLabels []string) boo
 
 // sameCluster reports whether two IDs are equal apart from forced recoveries.
 func sameCluster(a, b string) bool {
-	return identity{clusters: []string{a}}.is(b) || identity{clusters: []string{b}}.is(a)
+	return identity{clusters: []string{a}}.hasClusterID(b) || identity{clusters: []string{b}}.hasClusterID(a)
 }
 
-// addDeletes fills in the masks, and returns the state whose log their indexes refer to.
-// It reduces the records of the source and the target to the deletes that they have discarded.
+// addDeletes fills in the masks of r.Catalog, and returns the log position that their indexes refer
+// to. It modifies records: those of the source and the target keep only their Discarded lists.
 func (r *Recovered) addDeletes(s Source, records map[string]ownerRecord) (state bucket.Origin) {
 	var own ownerRecord
 	if s.Backup != nil {
@@ -158,13 +159,14 @@ func (r *Recovered) addDeletes(s Source, records map[string]ownerRecord) (state 
 	}
 	lastSeen := max(state.Time, own.Origin.Time)
 	for _, m := range inheritedMasks(records, math.MaxInt64) {
-		// A cluster that ran beside the source was a trial, whichever of the two ran longer.
+		// A cluster that ran alongside the source was a trial, regardless of which one ran longer.
 		trial := m.Time >= own.Created && records[m.Record].Created <= lastSeen
 		if !trial && !slices.ContainsFunc(c.InheritedMasks, func(x catalog.Mask) bool { return x.Record == m.Record && x.Index == m.Index }) {
 			c.InheritedMasks = append(c.InheritedMasks, m)
 		}
 	}
-	// After a rollback the record is of another log, so its deletes can be ordered by time only.
+	// After a disk rollback, the record refers to a diverged log, so its deletes can only be
+	// ordered by time.
 	sameLog := len(state.Terms) == 0 || state.Terms.Shared(own.Origin.Index, own.Origin.Terms) >= min(state.Index, own.Origin.Index)
 	for _, m := range own.Deletes {
 		switch {
@@ -181,19 +183,21 @@ func (r *Recovered) addDeletes(s Source, records map[string]ownerRecord) (state 
 	return state
 }
 
-// identity returns the rules by which the source classifies blocks in a state.
+// identity returns the identity with which the source cluster classified blocks at the log position
+// state.
 func (s Source) identity(metas []*bucket.Meta, listed map[ulid.ULID]catalog.Block, state bucket.Origin) identity {
 	id := identity{labels: s.Labels, scope: catalog.ScopeOf(s.Labels)}
 	if s.Backup != nil {
 		id.clusters = []string{state.Cluster}
 	}
 	if !s.Labels.IsEmpty() {
-		id.replica = slices.Concat(usualReplicaLabels, s.ReplicaLabels)
+		id.replica = slices.Concat(commonReplicaLabels, s.ReplicaLabels)
 	}
-	// Older backups do not identify their log. The block that the cluster wrote last does.
+	// Older backups do not record the terms of their log. Use the terms of the block that the
+	// cluster wrote last.
 	terms, newest := state.Terms, time.Time{}
 	for _, m := range metas {
-		if o := m.Origin(); len(state.Terms) == 0 && o != nil && id.is(o.Cluster) && m.Thanos.UploadTime.After(newest) {
+		if o := m.Origin(); len(state.Terms) == 0 && o != nil && id.hasClusterID(o.Cluster) && m.Thanos.UploadTime.After(newest) {
 			terms, newest = o.Terms, m.Thanos.UploadTime
 		}
 		if b := listed[m.ULID]; b.Owner == catalog.Foreign && b.Replica != "" {
@@ -222,9 +226,9 @@ func (r *Recovered) addBlocks(s Source, metas []*bucket.Meta, state bucket.Origi
 			b, ok = known, true
 		} else {
 			b.Mirror = s.mirrors(b, m)
-			// The rewrite of an adopted block keeps labels that need not match.
+			// A rewritten adopted block keeps its original labels, which need not match.
 			o := m.Origin()
-			ok = ok || isListed || o != nil && o.Adopted && id.is(o.Cluster)
+			ok = ok || isListed || o != nil && o.Adopted && id.hasClusterID(o.Cluster)
 		}
 		if _, matches := id.extraLabels(m); !ok && matches && m.Origin() == nil && !s.Labels.IsEmpty() {
 			r.Unmatched = append(r.Unmatched, m)
@@ -241,7 +245,7 @@ func (r *Recovered) addBlocks(s Source, metas []*bucket.Meta, state bucket.Origi
 	}
 }
 
-// mirrors reports whether a block was made of local samples alone, and before the backup.
+// mirrors reports whether a block was made only of local samples, and before the backup.
 func (s Source) mirrors(b catalog.Block, m *bucket.Meta) bool {
 	// The log index alone does not show the order, because a rollback reuses indexes.
 	if s.Backup == nil || max(m.MaxTime, b.Written) > s.Backup.Time {
@@ -250,6 +254,7 @@ func (s Source) mirrors(b catalog.Block, m *bucket.Meta) bool {
 	if o := m.Origin(); o != nil {
 		return b.Mirror && o.Index <= s.Backup.Index
 	}
-	// The first release recorded no origin. Unlike Prometheus, it dated a ULID at the block's end.
+	// The first release recorded no origin. Its blocks are recognized by their ULID, whose
+	// timestamp, unlike in Prometheus, is the end of the block.
 	return int64(m.ULID.Time()) == m.MaxTime && maps.Equal(m.Thanos.Labels, s.Labels.Map()) && m.Thanos.UploadTime.UnixMilli() <= s.Backup.Time
 }

@@ -22,14 +22,15 @@ type review struct {
 	*edit
 	identity
 	seen    map[ulid.ULID]*observation
-	horizon int64 // see expiryHorizon
+	horizon int64 // Blocks that end at or before this time are expired; see expiryHorizon.
 	logger  *slog.Logger
 
-	// Results that the caller acts on after the commit.
+	// The caller acts on the following results after the commit.
 	unmark         []ulid.ULID
 	markedByOthers []ulid.ULID
-	compacted      []ulid.ULID     // blocks that Thanos Compact made of the cluster's blocks
-	disputed       []catalog.Block // blocks with an unproven mark that have not been compared yet
+	compacted      []ulid.ULID // Blocks that Thanos Compact built from the cluster's blocks.
+	// Blocks with an unproven deletion mark that have not been compared yet.
+	disputed []catalog.Block
 }
 
 func (r *review) run() {
@@ -38,7 +39,7 @@ func (r *review) run() {
 	for i := range r.blocks {
 		r.refresh(&r.blocks[i])
 	}
-	r.dropCopies(r.discover())
+	r.dropCompacted(r.discover())
 	r.dropVanished()
 	r.reviveInputs()
 	for i := range r.blocks {
@@ -47,8 +48,9 @@ func (r *review) run() {
 	}
 }
 
-// warnOfOtherLabels logs, at the first listing under a set of external labels, that the bucket has
-// blocks but none with these labels. That is normal for a new cluster, and also what a typo does.
+// warnOfOtherLabels logs a warning if the bucket has blocks, but none with the cluster's external
+// labels. That is normal for a new cluster, but can also indicate a typo in the labels. It only
+// warns at the first listing under a set of labels.
 func (r *review) warnOfOtherLabels() {
 	if r.base.InheritedFor == r.scope {
 		return
@@ -69,8 +71,8 @@ func (r *review) warnOfOtherLabels() {
 	}
 }
 
-// noLongerForeign reports whether a foreign block has left the cluster's history, because the
-// labels have changed or because its owner has marked or deleted it.
+// noLongerForeign reports whether a foreign block must be removed from the catalog, because the
+// cluster's labels have changed or because the block's owner has marked or deleted it.
 func (r *review) noLongerForeign(b catalog.Block) bool {
 	o := r.seen[b.ULID]
 	switch {
@@ -100,7 +102,8 @@ func (r *review) refresh(b *catalog.Block) {
 	}
 	b.NoCompact, b.Sizes = o.noCompact, o.sizes
 	health := o.health()
-	if b.Health == catalog.Corrupt || b.Health == health { // Only a checksum can clear a corruption.
+	// Only a checksum verification can clear the Corrupt state.
+	if b.Health == catalog.Corrupt || b.Health == health {
 		return
 	}
 	if r.setHealth(b, health); health != catalog.Healthy && b.Proof == 0 {
@@ -108,8 +111,8 @@ func (r *review) refresh(b *catalog.Block) {
 	}
 }
 
-// discover adds the readable blocks that are not in the catalog and returns their ULIDs. It records
-// the blocks that had to be left out.
+// discover adds the readable blocks that are not in the catalog, and returns their ULIDs. It
+// records the blocks that it had to exclude.
 func (r *review) discover() (added map[ulid.ULID]bool) {
 	added = map[ulid.ULID]bool{}
 	listed := map[ulid.ULID]bool{}
@@ -126,7 +129,8 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 		}
 		if o.meta == nil {
 			if (o.err != nil || o.badMeta != nil) && !o.marked() && !slices.Contains(r.base.Uploading, id) {
-				// A block is created after its samples, so its name bounds their time.
+				// A block is created after its samples, so the timestamp of its ULID is an upper
+				// bound for them.
 				gaps = append(gaps, catalog.Gap{ULID: id, Range: catalog.Range{From: math.MinInt64, To: int64(id.Time())}})
 			}
 			continue
@@ -153,14 +157,15 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 			}
 		case b.Owner == catalog.Own || !o.marked() || r.overruled(o.mark):
 			if o.marked() && r.markedByUs(o.mark) && o.mark.Details == bucket.Emptied {
-				b.Proof = catalog.Deleted // in a state that a rollback has discarded
+				// The cluster emptied the block in a state that a disk rollback has discarded.
+				b.Proof = catalog.Deleted
 			}
 			r.refresh(&b)
 			r.blocks, added[id] = append(r.blocks, b), true
-			r.values[catalog.Uploading+id.String()] = nil
+			r.changes[catalog.Uploading+id.String()] = nil
 		}
 	}
-	r.recordLeftOut(gaps, redundant, slices.Sorted(maps.Keys(extra)))
+	r.recordExcluded(gaps, redundant, slices.Sorted(maps.Keys(extra)))
 	return added
 }
 
@@ -168,10 +173,10 @@ func gapOf(b catalog.Block) catalog.Gap {
 	return catalog.Gap{ULID: b.ULID, Range: catalog.Range{From: b.MinTime, To: b.MaxTime}}
 }
 
-func (r *review) recordLeftOut(gaps []catalog.Gap, redundant []ulid.ULID, extra []string) {
+func (r *review) recordExcluded(gaps []catalog.Gap, redundant []ulid.ULID, extra []string) {
 	for _, g := range gaps {
 		if o := r.seen[g.ULID]; o.badMeta != nil && !slices.Contains(r.state.Gaps, g) {
-			r.logger.Error("A block in object storage is left out of queries", "block", g.ULID, "err", o.badMeta)
+			r.logger.Error("A block in object storage is excluded from queries because its meta.json is invalid", "block", g.ULID, "err", o.badMeta)
 		}
 	}
 	if len(extra) > 0 && !slices.Equal(extra, r.state.ExtraLabels) {
@@ -181,25 +186,26 @@ func (r *review) recordLeftOut(gaps []catalog.Gap, redundant []ulid.ULID, extra 
 }
 
 func (r *review) markedByUs(m *bucket.DeletionMark) bool {
-	return m.Proof != nil && r.is(m.Proof.Cluster)
+	return m.Proof != nil && r.hasClusterID(m.Proof.Cluster)
 }
 
-// sound returns the meta.json of a block if it is in service and complete, else nil.
-func (r *review) sound(b catalog.Block) *bucket.Meta {
+// healthyMeta returns the meta.json of a block that is in service and healthy, and otherwise nil.
+func (r *review) healthyMeta(b catalog.Block) *bucket.Meta {
 	if o := r.seen[b.ULID]; o != nil && b.Proof == 0 && b.Health == catalog.Healthy {
 		return o.meta
 	}
 	return nil
 }
 
-// dropCopies takes the blocks out of service whose samples went into other blocks. This is the case
-// for the inputs of a compaction until their writer has marked them.
-func (r *review) dropCopies(added map[ulid.ULID]bool) {
+// dropCompacted takes blocks out of service whose samples have been compacted into other blocks.
+// This applies to the inputs of a compaction until their writer has marked them for deletion.
+func (r *review) dropCompacted(added map[ulid.ULID]bool) {
 	var metas []*bucket.Meta
-	ownSource := map[ulid.ULID]ulid.ULID{} // source to the largest own block that was built from it
+	// Maps a source block to the cluster's own block with the most sources that includes it.
+	ownSource := map[ulid.ULID]ulid.ULID{}
 	size := map[ulid.ULID]int{}
 	for _, b := range r.blocks {
-		m := r.sound(b)
+		m := r.healthyMeta(b)
 		if m == nil {
 			continue
 		}
@@ -220,7 +226,7 @@ func (r *review) dropCopies(added map[ulid.ULID]bool) {
 		}
 	}
 	r.blocks = slices.DeleteFunc(r.blocks, func(b catalog.Block) bool {
-		m := r.sound(b)
+		m := r.healthyMeta(b)
 		if b.Owner != catalog.Foreign || m == nil || len(m.Sources()) == 0 {
 			return false
 		}
@@ -233,8 +239,9 @@ func (r *review) dropCopies(added map[ulid.ULID]bool) {
 	})
 }
 
-// dropVanished forgets deleted blocks that nobody misses: retired ones, and those that a state which
-// was since rolled back has compacted or emptied.
+// dropVanished removes blocks from the catalog that are gone from the bucket and are not needed:
+// retired blocks, and blocks that the cluster compacted or emptied in a state that a disk rollback
+// has since discarded.
 func (r *review) dropVanished() {
 	accounted := map[ulid.ULID]bool{}
 	for id, o := range r.seen {
@@ -248,7 +255,7 @@ func (r *review) dropVanished() {
 		}
 	}
 	for _, b := range r.blocks {
-		if m := r.sound(b); m != nil {
+		if m := r.healthyMeta(b); m != nil {
 			for _, source := range m.Compaction.Sources {
 				accounted[source] = true
 			}
@@ -260,14 +267,15 @@ func (r *review) dropVanished() {
 			return false
 		}
 		if b.Proof != 0 {
-			return o.mark == nil || !b.Writable(r.scope) // Otherwise dispose has objects left to delete.
+			// Otherwise dispose still has objects to delete.
+			return o.mark == nil || !b.Writable(r.scope)
 		}
 		return accounted[b.ULID]
 	})
 }
 
-// reviveInputs puts superseded blocks back into service if their successor is unreadable. If they
-// are all still there, they replace it.
+// reviveInputs puts superseded blocks back into service if their successor is unreadable. If all
+// inputs of the successor are revived, the successor is retired.
 func (r *review) reviveInputs() {
 	for i := range r.blocks {
 		broken := &r.blocks[i]
@@ -281,7 +289,7 @@ func (r *review) reviveInputs() {
 			}
 		}
 		if slices.ContainsFunc(inputs, func(b *catalog.Block) bool { return !r.seen[b.ULID].conclusive() }) {
-			continue // dispose keeps them meanwhile.
+			continue // Try again at the next listing. Until then, dispose keeps the inputs.
 		}
 		inputs = slices.DeleteFunc(inputs, func(b *catalog.Block) bool { return !r.revive(b, "its successor is unreadable") })
 		if len(inputs) > 0 && len(inputs) == broken.Inputs {
@@ -296,7 +304,7 @@ func (r *review) revive(b *catalog.Block, reason string) bool {
 		return false
 	}
 	b.Proof, b.Successor = 0, ulid.ULID{}
-	r.logger.Info("Block is back in service", "block", b.ULID, "reason", reason)
+	r.logger.Info("Retired block is back in service", "block", b.ULID, "reason", reason)
 	return true
 }
 
@@ -305,7 +313,7 @@ func (r *review) expire(b *catalog.Block) {
 	case expired && b.Proof == 0 && b.Owner != catalog.Unclassified:
 		b.Proof = catalog.Expired
 	case !expired && b.Proof == catalog.Expired:
-		r.revive(b, "the retention has grown")
+		r.revive(b, "the retention was raised")
 	}
 	if plant.HideForeignBlocks && b.Owner == catalog.Foreign && b.MinTime >= r.base.Kept {
 		b.Mirror = true

@@ -1,18 +1,24 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ship maintains a cluster's history in object storage. The leader runs these tasks, each
-// of which fails and retries on its own, and records the results in the catalog:
+// Package ship maintains a cluster's long-term storage in an object storage bucket. The leader runs
+// the following tasks and records their results in the catalog (see package catalog). Each task
+// fails and retries independently.
 //
 //   - changes.go turns deletes into masks, and imports into ranges to upload.
 //   - record.go writes the owner record, which detects a second writer and a wrong bucket.
 //   - reconcile.go compares the catalog with the bucket.
 //   - upload.go uploads local samples, two hours at a time.
-//   - compact.go merges the cluster's own blocks and rewrites blocks for deletes.
+//   - verify.go verifies blocks that are suspected to be corrupt.
+//   - match.go finds the blocks that have samples matching a delete.
+//   - compact.go compacts the cluster's own blocks, and rewrites blocks to apply deletes.
 //   - dispose.go marks and deletes blocks. No other code does.
 //
-// The cluster reads every block with its external labels, but changes only the blocks that it wrote
-// or that an operator adopted, see catalog.Block.Writable.
+// The cluster reads every block that has its external labels, but changes only the blocks that it
+// wrote or that an operator has adopted; see catalog.Block.Writable.
+//
+// A context parameter named term is canceled when this node loses leadership, and carries the
+// fencing term for writes to the catalog.
 package ship
 
 import (
@@ -44,42 +50,43 @@ const (
 )
 
 // ErrNoLabels is returned for a cluster without external labels.
-var ErrNoLabels = errors.New("external_labels in the configuration file must name this cluster, or its blocks cannot be told from others in the object storage")
+var ErrNoLabels = errors.New("external_labels in the configuration file must name this cluster, so that its blocks can be distinguished from others in object storage")
 
-// Options configure the package. All fields but Retention are required.
+// Options configures Start and NewAdmin. All fields except Appendable and Retention are required.
 type Options struct {
-	Open       func() (objstore.Bucket, error) // see bucket.Open
+	Open       func() (objstore.Bucket, error) // Opens the bucket; see bucket.Open.
 	Cluster    *cluster.Node
 	FSM        *fsm.FSM
-	Appendable *appender.Appendable // commits changes of the catalog
-	Labels     func() labels.Labels // the external labels in effect
+	Appendable *appender.Appendable
+	Labels     func() labels.Labels // Returns the external labels in effect.
 	// FileLabels returns the external labels of this node's configuration file.
 	FileLabels func() labels.Labels
-	// Incomplete returns why old samples are still arriving, or nil. Uploads wait for it.
+	// Incomplete returns an error while old samples are still arriving, for example from a
+	// migration. Uploads wait until it returns nil.
 	Incomplete func(term context.Context) error
 	// Samples supplies the Store through which blocks are read.
 	Samples *cold.Samples
-	// Retention, if it is above 0, is this node's vote on the age at which blocks expire. It replaces
+	// Retention, if positive, is this node's vote on the age at which blocks expire. It overrides
 	// BucketRetention in cluster.Config.Settings.
 	Retention  time.Duration
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// shipper holds what outlives a term.
+// shipper holds the state that every node keeps, across leadership terms.
 type shipper struct {
 	opts    Options
 	catalog *catalog.Reader
 	metrics *metrics
 
-	mu      sync.Mutex      // protects the following
-	bucket  objstore.Bucket // nil until it could be opened
-	sighted sighting
-	errs    map[string]error // the latest error of each failing task, while this node leads
+	mu        sync.Mutex      // Guards the fields below.
+	bucket    objstore.Bucket // Nil until the bucket has been opened.
+	lastCheck recordCheck
+	errs      map[string]error // The latest error of each failing task, while this node is the leader.
 }
 
-// Start runs the background tasks until the cluster's node stops. It returns an error for an invalid
-// configuration, but not for a bucket that is unreachable.
+// Start starts the background tasks, which run until the node stops. It returns an error if the
+// configuration is invalid, but not if the bucket is unreachable.
 func Start(o Options) error {
 	s := &shipper{opts: o, catalog: catalog.NewReader(o.FSM), errs: map[string]error{}}
 	s.metrics = newMetrics(s)
@@ -89,13 +96,14 @@ func Start(o Options) error {
 	}
 	o.Cluster.SetBucketRetention(o.Retention)
 	o.Cluster.Show("history", s.status)
-	o.Cluster.Tell(sightingAttribute, func() any { return s.sighting() })
+	o.Cluster.Tell(sightingAttribute, func() any { return s.lastRecordCheck() })
 	o.Cluster.Go(s.watchRecord)
 	o.Cluster.WhileLeading(s.lead)
 	return nil
 }
 
-// open returns the bucket, which some providers can only open while it is reachable.
+// open returns the bucket, opening it on first use. Some providers can only open a bucket while it
+// is reachable.
 func (s *shipper) open() (objstore.Bucket, error) {
 	s.mu.Lock()
 	b := s.bucket
@@ -115,11 +123,11 @@ func (s *shipper) open() (objstore.Bucket, error) {
 	return s.bucket, nil
 }
 
-// leader holds the state of one term. Only the term's goroutine uses it.
+// leader holds the state of one leadership term. Only the goroutine of that term may use it.
 type leader struct {
 	*shipper
 	store  objstore.Bucket
-	labels labels.Labels // fixed while a task runs, like scope
+	labels labels.Labels // The external labels. Like scope, they do not change while a task runs.
 	scope  catalog.Scope
 	// uncertain reports that a commit failed and may still be applied.
 	uncertain bool
@@ -131,7 +139,8 @@ type leader struct {
 	listing listingState
 }
 
-// task does one unit of work. more reports that it should run again at once.
+// task is a recurring leader task. Each call of run does one unit of work, and returns more if it
+// should be called again immediately.
 type task struct {
 	name string
 	run  func(term context.Context, c catalog.Catalog) (more bool, err error)
@@ -144,7 +153,7 @@ func (s *shipper) lead(term context.Context) {
 		{"record changes", l.foldChanges},
 		{recordTask, l.syncRecord},
 		{"list blocks", l.reconcile},
-		{"compare marked blocks", l.settleDispute},
+		{"compare marked blocks", l.compareDisputed},
 		{"upload", l.uploadNext},
 		{"upload again", l.uploadDirty},
 		{"verify blocks", l.verifySuspect},
@@ -174,7 +183,8 @@ func (l *leader) run(term context.Context, t task) (more bool) {
 	if err != nil && term.Err() == nil {
 		l.metrics.failures.Inc()
 		l.opts.Logger.Warn("Object storage task failed, will retry", "task", t.name, "err", err)
-		if !more { // Otherwise the task has delayed the failed block, and continues with the others.
+		// With more, the task has delayed only the failed block, and continues with the others.
+		if !more {
 			l.delay(t.name, retryInterval)
 		}
 	}
@@ -183,7 +193,8 @@ func (l *leader) run(term context.Context, t task) (more bool) {
 
 // prepare returns the catalog for the next task. ready is false while no task may run.
 func (l *leader) prepare(term context.Context) (c catalog.Catalog, ready bool, err error) {
-	// Below this level, older nodes could not read the catalog and would delete without a proof.
+	// Below this log format level, older nodes could not read the catalog, and would delete blocks
+	// without a proof.
 	if l.opts.FSM.Settings().MinVersion < entry.LevelOwnership || !l.majorityHasBucket() {
 		return c, false, nil
 	}

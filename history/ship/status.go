@@ -22,9 +22,9 @@ type Range struct {
 	To   int64 `json:"to"`
 }
 
-// Status is the history section of a node's entry in the cluster status.
+// Status is the "history" status field of a node in /api/v1/cluster.
 type Status struct {
-	Local []Range `json:"local"` // ranges in this node's storage
+	Local []Range `json:"local"` // The time ranges in this node's local storage.
 
 	// The remaining fields describe object storage.
 
@@ -33,7 +33,8 @@ type Status struct {
 	Ranges []Range `json:"ranges"`
 	// Until is the end of the last uploaded range, or 0.
 	Until int64 `json:"until"`
-	// Changes counts the deletes and imports that the blocks do not reflect yet. Changed has their ranges.
+	// Changes counts the deletes and imports that the blocks do not reflect yet. Changed holds
+	// their time ranges.
 	Changes int     `json:"changes,omitempty"`
 	Changed []Range `json:"changed,omitempty"`
 	// Missing are the ranges of blocks whose samples cannot be read.
@@ -47,19 +48,20 @@ type Status struct {
 	Err string `json:"err,omitempty"`
 }
 
-// local are the ranges that may have samples here, to within two hours.
-func local(f *fsm.FSM) []Range {
-	first, _ := f.StartTime() // it never fails
+// localRanges returns the time ranges for which this node may have samples, with a granularity of
+// two hours.
+func localRanges(f *fsm.FSM) []Range {
+	first, _ := f.StartTime() // StartTime never fails.
 	all := make([]Range, 0)
 	for p := range f.Storage().Partitions(0) {
 		if from, to := max(p*plan.Partition, first), min((p+1)*plan.Partition, f.MaxTime()+1); from < to {
 			all = append(all, Range{from, to})
 		}
 	}
-	return joined(all)
+	return mergeRanges(all)
 }
 
-// summary returns the part of the status that follows from the catalog.
+// summary returns the part of the status that is derived from the catalog.
 func summary(c catalog.Catalog, scope catalog.Scope, until int64) Status {
 	changes := pendingChanges(c, scope)
 	s := Status{Blocks: len(c.Blocks), Ranges: rangesOf(c.Blocks), Until: until, Changes: len(changes), AwaitingAdoption: awaitingAdoption(c, scope)}
@@ -76,8 +78,8 @@ func summary(c catalog.Catalog, scope catalog.Scope, until int64) Status {
 			s.Changed = append(s.Changed, Range{from, to})
 		}
 	}
-	s.Changed = joined(s.Changed)
-	if lost := slices.DeleteFunc(faulty(c), catalog.Block.Readable); len(lost) > 0 {
+	s.Changed = mergeRanges(s.Changed)
+	if lost := slices.DeleteFunc(unhealthyBlocks(c), catalog.Block.Readable); len(lost) > 0 {
 		s.Missing = rangesOf(lost)
 	}
 	s.Warnings = warnings(c, math.MinInt64, math.MaxInt64)
@@ -110,8 +112,9 @@ func pendingChanges(c catalog.Catalog, scope catalog.Scope) (out []storage.Delet
 	return out
 }
 
-// faulty returns the blocks that failed their last check, unless an operator has given them up.
-func faulty(c catalog.Catalog) []catalog.Block {
+// unhealthyBlocks returns the blocks that failed their last check, except those whose entire time
+// range an operator has deleted.
+func unhealthyBlocks(c catalog.Catalog) []catalog.Block {
 	return slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool { return b.Health == catalog.Healthy || c.Pending(b).Wipe(b) })
 }
 
@@ -129,11 +132,11 @@ func rangesOf(blocks []catalog.Block) []Range {
 	for _, b := range blocks {
 		out = append(out, Range{b.MinTime, b.MaxTime})
 	}
-	return joined(out)
+	return mergeRanges(out)
 }
 
-// joined makes one range of those that overlap or follow each other.
-func joined(all []Range) []Range {
+// mergeRanges sorts the ranges and merges those that overlap or are adjacent. It reuses the slice.
+func mergeRanges(all []Range) []Range {
 	slices.SortFunc(all, func(a, b Range) int { return cmp.Compare(a.From, b.From) })
 	out := all[:0]
 	for _, r := range all {
@@ -169,9 +172,9 @@ func (s *shipper) status() any {
 		return Status{Err: err.Error()}
 	}
 	st := summary(c, catalog.ScopeOf(s.opts.Labels()), Until(s.opts.FSM))
-	st.Local = local(s.opts.FSM)
-	if s.sighting() == (sighting{Token: c.RecordToken}) && c.Record != "" {
-		st.Warnings = append(st.Warnings, otherBucket)
+	st.Local = localRanges(s.opts.FSM)
+	if s.lastRecordCheck() == (recordCheck{Token: c.RecordToken}) && c.Record != "" {
+		st.Warnings = append(st.Warnings, wrongBucketMessage)
 	}
 	if s.opts.FSM.Settings().MinVersion < entry.LevelOwnership {
 		st.Warnings = append(st.Warnings, "upgraded nodes upload nothing until all nodes are upgraded")

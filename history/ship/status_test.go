@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// A thousand blocks are few ranges, and what concerns all times is within them.
+// The summary merges adjacent blocks into ranges, and clamps unbounded changes to those ranges.
 func TestSummary(t *testing.T) {
 	c := catalog.Catalog{Kept: 5000}
 	for i := range int64(1000) {
@@ -23,7 +23,8 @@ func TestSummary(t *testing.T) {
 		}
 	}
 	c.Changes = []fsm.Change{
-		{Deletion: storage.Deletion{Mint: 9990, Maxt: 20000}}, // the end is not shipped yet
+		// The end of this range is not uploaded yet.
+		{Deletion: storage.Deletion{Mint: 9990, Maxt: 20000}},
 		{Deletion: storage.Deletion{Mint: 20, Maxt: 29}},
 		{Deletion: storage.Deletion{Mint: 30, Maxt: 39}},
 	}

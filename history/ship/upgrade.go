@@ -15,12 +15,14 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// Below entry.LevelOwnership, a cluster treated every block with its labels as its own. It skipped
-// the upload of ranges for which such a block existed, and marked blocks for deletion without having
-// read them. This file migrates that catalog and reviews those marks.
+// Before entry.LevelOwnership, a cluster treated every block with its labels as its own. It skipped
+// the upload of ranges for which such a block existed, and marked blocks for deletion without
+// having read them. This file upgrades the catalog of such a cluster and reviews its deletion
+// marks, which are called unproven because they carry no proof.
 
-// upgradeCatalog classifies the blocks that an earlier version listed. At the first listing it also
-// restores the finished deletes as masks, and schedules the ranges that were skipped.
+// upgradeCatalog classifies the blocks that an earlier version listed. At the first listing, it
+// also turns the deletes that the earlier version completed into masks, and schedules the upload of
+// the ranges that it skipped.
 func (l *leader) upgradeCatalog(r *review) error {
 	var finished []fsm.Change
 	if !r.state.Listed {
@@ -29,7 +31,7 @@ func (l *leader) upgradeCatalog(r *review) error {
 			return err
 		}
 		for _, key := range keys {
-			r.values[key] = nil
+			r.changes[key] = nil
 		}
 		r.state.AllDeletesKnown = complete
 		finished = slices.DeleteFunc(deletes, func(x fsm.Change) bool {
@@ -46,7 +48,8 @@ func (l *leader) upgradeCatalog(r *review) error {
 		}
 	}
 	if len(finished) > 0 {
-		// Replaced blocks date a delete more closely than the ones that have been compacted since.
+		// Include the replaced blocks, because they bound the time of a delete more tightly than
+		// blocks that were compacted later.
 		blocks := slices.Clone(r.blocks)
 		for _, o := range r.seen {
 			if o.meta != nil && o.marked() {
@@ -67,11 +70,12 @@ func (l *leader) upgradeCatalog(r *review) error {
 	return nil
 }
 
-// classifyListed finds the owner of a block that an earlier version listed. Being listed does not
-// make a block adopted.
+// classifyListed determines the owner of a block that an earlier version listed. A block does not
+// count as adopted just because it was listed.
 func (r *review) classifyListed(old catalog.Block) catalog.Block {
 	if o := r.seen[old.ULID]; o != nil && o.meta != nil {
-		b, _ := r.classify(o.meta) // noLongerForeign drops the unreadable ones.
+		// noLongerForeign later drops the blocks that the cluster does not read.
+		b, _ := r.classify(o.meta)
 		b.Sizes, b.Checked = old.Sizes, old.Checked
 		return b
 	} else if !o.conclusive() {
@@ -95,27 +99,30 @@ func (r *review) markSkipped(partitions map[int64]bool) {
 	}
 }
 
-// markedBeforeUpgrade reports whether this cluster set a mark while it ran an earlier version.
+// markedBeforeUpgrade reports whether this cluster wrote a deletion mark while it ran an earlier
+// version.
 func (r *review) markedBeforeUpgrade(m *bucket.DeletionMark) bool {
 	if !m.Unproven() || !r.state.Upgraded || time.Unix(m.DeletionTime, 0).After(time.UnixMilli(r.state.Created).Add(time.Minute)) {
 		return false
 	}
 	successor, _ := m.Replacement()
 	if o := r.seen[successor]; o != nil && o.meta != nil && o.meta.Origin() != nil {
-		return r.is(o.meta.Origin().Cluster)
+		return r.hasClusterID(o.meta.Origin().Cluster)
 	}
 	return true
 }
 
-// overruled reports whether a marked block can be queried without bringing deleted samples back:
-// it was only expired, or the masks hold every delete for which it may have been replaced.
+// overruled reports whether a marked block can be queried without resurrecting deleted samples.
+// That is the case if the block was only marked as expired, or if the masks include every delete
+// for which it may have been replaced.
 func (r *review) overruled(m *bucket.DeletionMark) bool {
 	return m.UnprovenExpiry() || r.state.AllDeletesKnown && r.markedBeforeUpgrade(m)
 }
 
-// settleDispute compares one block with an unproven mark against the listed blocks. Samples that only
-// the marked block has were either deleted on purpose or lost, which only an operator can decide.
-func (l *leader) settleDispute(term context.Context, c catalog.Catalog) (more bool, err error) {
+// compareDisputed compares one block that has an unproven deletion mark with the blocks in the
+// catalog. Samples that only the marked block has were either deleted on purpose or lost, and only
+// an operator can decide which.
+func (l *leader) compareDisputed(term context.Context, c catalog.Catalog) (more bool, err error) {
 	i := slices.IndexFunc(l.listing.disputed, func(b catalog.Block) bool { return l.due(blockTask{"compare", b.ULID}) })
 	if i < 0 {
 		return false, nil
@@ -130,7 +137,7 @@ func (l *leader) settleDispute(term context.Context, c catalog.Catalog) (more bo
 		e.state.Gaps = slices.DeleteFunc(slices.Clone(e.state.Gaps), func(g catalog.Gap) bool { return g.ULID == b.ULID })
 		gap := gapOf(b)
 		switch gap.Disputed = true; {
-		case e.block(b.ULID) != nil: // It was adopted meanwhile.
+		case e.block(b.ULID) != nil: // The block was adopted during the comparison.
 		case redundant:
 			e.state.Redundant = append(slices.Clone(e.state.Redundant), b.ULID)
 		default:

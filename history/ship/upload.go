@@ -24,18 +24,19 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// resumeWithin is how long a failed upload is retried under the same name. It is shorter than the
+// resumeWithin is how long a failed upload is retried under the same ULID. It is shorter than the
 // age at which this cluster or Thanos Compact removes a partial upload.
 const resumeWithin = gracePeriod / 2
 
-// uploadNext uploads the next two hours, once the log accepts no more samples for them.
+// uploadNext uploads the next two-hour range, once the log accepts no more samples for it.
 func (l *leader) uploadNext(term context.Context, c catalog.Catalog) (more bool, err error) {
 	oldest, err := l.opts.FSM.StartTime()
 	from, decided := Until(l.opts.FSM), l.opts.FSM.Decided()
 	if err != nil || decided == math.MinInt64 {
 		return false, err
 	}
-	// The clocks were ahead, or the out-of-order window has grown: these ranges can change again.
+	// If the clocks were ahead or the out-of-order window has grown, uploaded ranges can change
+	// again. Move the upload position back.
 	if end := floor(decided, plan.Partition); from > end {
 		return true, l.update(term, func(e *edit) error { e.until = end; return nil })
 	}
@@ -50,23 +51,24 @@ func (l *leader) uploadNext(term context.Context, c catalog.Catalog) (more bool,
 	return l.uploadLocal(term, c, r, func(e *edit) { e.until = r.To })
 }
 
-// uploadDirty uploads a range again that an import has changed, or whose block is lost.
+// uploadDirty uploads a range again because an import has changed it or its block is lost.
 func (l *leader) uploadDirty(term context.Context, c catalog.Catalog) (more bool, err error) {
 	if len(c.Dirty) == 0 {
 		return false, nil
 	}
 	r := c.Dirty[0]
 	done := func(e *edit) { e.state.Dirty = e.state.Dirty.Remove(catalog.Range{From: math.MinInt64, To: r.To}) }
-	if r.To <= c.Cutoff { // Retention has dropped the range, and has counted the loss.
+	if r.To <= c.Cutoff { // Retention has already dropped the range and counted the loss.
 		return true, l.update(term, func(e *edit) error { done(e); return nil })
 	}
 	r.From = floor(max(r.From, c.Cutoff), plan.Partition)
-	r.To = min(r.To, floor(r.From, window)+window)
+	r.To = min(r.To, floor(r.From, compactionWindow)+compactionWindow)
 	return l.uploadLocal(term, c, r, done)
 }
 
-// uploadLocal uploads the local samples of a range as a new block, and commits it together with
-// done. The block replaces only unreadable blocks that were made from the same local samples.
+// uploadLocal uploads the local samples of a range as a new block, and commits the block together
+// with the changes that done makes. The new block only replaces unreadable blocks that were made
+// from the same local samples.
 func (l *leader) uploadLocal(term context.Context, c catalog.Catalog, r catalog.Range, done func(*edit)) (more bool, err error) {
 	if err := l.opts.Incomplete(term); err != nil {
 		l.opts.Logger.Debug("Upload is waiting", "reason", err)
@@ -75,12 +77,12 @@ func (l *leader) uploadLocal(term context.Context, c catalog.Catalog, r catalog.
 	if ok, err := l.mayWrite(c); !ok {
 		return false, err
 	}
-	origin := originOf(l.opts.FSM) // before the samples are read
+	origin := originOf(l.opts.FSM) // Read the log position before the samples.
 	origin.Mirror = true
 	dir, m, err := l.opts.FSM.WriteBlock(term, tsdb.BlockMeta{MinTime: r.From, MaxTime: r.To})
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	if err == nil {
-		c, err = l.catalog.Get() // The cutoff may have moved meanwhile.
+		c, err = l.catalog.Get() // The cutoff may have moved while the block was written.
 	}
 	if err != nil {
 		return false, err
@@ -111,17 +113,18 @@ func newMeta(m tsdb.BlockMeta, external labels.Labels, origin bucket.Origin) *bu
 	return meta
 }
 
-// uploader stores blocks on behalf of a cluster.
+// uploader uploads blocks on behalf of a cluster.
 type uploader struct {
-	store      objstore.Bucket
-	appendable *appender.Appendable
-	scope      catalog.Scope
+	store  objstore.Bucket
+	writer *appender.Appendable
+	scope  catalog.Scope
 }
 
 func (l *leader) uploader() uploader { return uploader{l.store, l.opts.Appendable, l.scope} }
 
-// upload names, stores and verifies the block in dir, and returns its catalog entry. The intent is
-// committed first, because only a recorded partial upload may be deleted later.
+// upload assigns a ULID to the block in dir, uploads and verifies the block, and returns its
+// catalog entry. It first commits the intent to upload, because a partial upload may only be
+// deleted later if it was recorded.
 func (u uploader) upload(ctx context.Context, c catalog.Catalog, dir string, m *bucket.Meta, replaces []*bucket.Meta) (*catalog.Block, error) {
 	if err := m.Describe(dir); err != nil {
 		return nil, err
@@ -132,7 +135,7 @@ func (u uploader) upload(ctx context.Context, c catalog.Catalog, dir string, m *
 	}
 	m.SetID(id, replaces...)
 	if !slices.Contains(c.Uploading, id) {
-		if err := put(ctx, u.appendable, map[string][]byte{catalog.Uploading + id.String(): number(int64(u.scope))}); err != nil {
+		if err := put(ctx, u.writer, map[string][]byte{catalog.Uploading + id.String(): number(int64(u.scope))}); err != nil {
 			return nil, err
 		}
 	}
@@ -143,13 +146,13 @@ func (u uploader) upload(ctx context.Context, c catalog.Catalog, dir string, m *
 	o := m.Origin()
 	return &catalog.Block{
 		ULID: id, MinTime: m.MinTime, MaxTime: m.MaxTime, Sizes: sizes, Index: o.Index, Imported: o.Imported,
-		Owner: catalog.Own, Scope: u.scope, Mirror: o.Mirror, Written: written(m),
+		Owner: catalog.Own, Scope: u.scope, Mirror: o.Mirror, Written: writtenAt(m),
 	}, err
 }
 
-// blockID returns a ULID of the current time whose random part is a hash of the content and the
-// writer. A retry thus finds its earlier intent and resumes it, while different clusters, labels or
-// known deletes never share a name.
+// blockID returns a ULID with the current time, whose entropy is a hash of the content and the
+// writer. This lets a retry find its earlier intent and resume that upload. Blocks from different
+// clusters, with different labels or with different known deletes never share a ULID.
 func blockID(c catalog.Catalog, m *bucket.Meta, replaces []*bucket.Meta) (id ulid.ULID, err error) {
 	o, h := m.Origin(), sha256.New()
 	fmt.Fprintln(h, m.Thanos.Files, m.MinTime, m.MaxTime, m.Thanos.Labels, o.Cluster, o.Imported, o.Mirror, c.NewestDelete())

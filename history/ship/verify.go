@@ -38,7 +38,7 @@ func (l *leader) verifySuspect(term context.Context, c catalog.Catalog) (more bo
 		l.delay(blockTask{"verify", id}, retryInterval)
 		return true, fmt.Errorf("block %s: %w", id, fault)
 	}
-	// Missing objects are left to the listing, which also notices when they are back.
+	// Missing objects are left to the next listing, which also detects when they reappear.
 	mismatch := errors.Is(fault, errChecksum)
 	if mismatch {
 		l.opts.Logger.Error("A block in object storage is corrupt", "block", id, "err", fault)
@@ -46,7 +46,7 @@ func (l *leader) verifySuspect(term context.Context, c catalog.Catalog) (more bo
 	delete(l.listing.seen, id)
 	l.listing.at = time.Time{}
 	err = l.update(term, func(e *edit) error {
-		e.values[catalog.Suspect+id.String()] = nil
+		e.changes[catalog.Suspect+id.String()] = nil
 		if b := e.block(id); b != nil && mismatch {
 			e.setHealth(b, catalog.Corrupt)
 		} else if b != nil && fault == nil {

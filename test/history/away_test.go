@@ -23,9 +23,10 @@ import (
 	"github.com/deucaliondb/deucalion/test/harness"
 )
 
-// Without the object storage, recent times are answered, and older ones with the reason why not. The same is so when one of its blocks is lost, until that time is
+// While object storage is unavailable, queries of recent samples succeed, and queries of older
+// samples fail with an explanation. The same holds when a block is lost, until its time range is
 // deleted.
-func TestBucketIsAway(t *testing.T) {
+func TestBucketUnavailable(t *testing.T) {
 	p, serve := newS3(t)
 	if serve == nil {
 		t.Skip("DEUCALION_MINIO is not set")
@@ -35,14 +36,14 @@ func TestBucketIsAway(t *testing.T) {
 	n := c.Nodes[0]
 	end := lastHalfHour()
 	start := end.Add(-6 * 24 * time.Hour)
-	want := feed(t, c.Nodes, start, end)
+	want := writeSamples(t, c.Nodes, start, end)
 	last := end.Add(-time.Hour).Truncate(2 * time.Hour)
-	awaitShipped(t, c, last)
+	awaitUploaded(t, c, last)
 	p.awaitBlocks(t, before(want, last), 3+24)
-	harness.Await(t, 2*time.Minute, "the retention", func(ctx context.Context) error {
+	harness.Await(t, 2*time.Minute, "retention to drop the old samples", func(ctx context.Context) error {
 		m, err := n.Client().Metrics(ctx)
 		if err == nil && m.Sum("deucalion_ship_local_timestamp_seconds") < float64(end.Add(-26*time.Hour).Unix()) {
-			err = errors.New("old samples are still there")
+			err = errors.New("the node still has samples older than the retention")
 		}
 		return err
 	})
@@ -56,7 +57,9 @@ func TestBucketIsAway(t *testing.T) {
 		require.NoError(t, err)
 		return resp
 	}
-	first := start.Add(10 * time.Minute) // in the first block, however little of its window is filled
+	// This time is in the first block, even if that block covers only a small part of its
+	// compaction window.
+	first := start.Add(10 * time.Minute)
 	require.NoError(t, server.Kill())
 	require.Equal(t, http.StatusOK, ask(end.Add(-time.Hour)).Status)
 	away := ask(first)
@@ -70,7 +73,7 @@ func TestBucketIsAway(t *testing.T) {
 	all, err := bucket.List(t.Context(), b, nil)
 	require.NoError(t, err)
 	slices.SortFunc(all, func(a, b *bucket.Meta) int { return cmp.Compare(a.MinTime, b.MinTime) })
-	lost := all[1] // nobody has asked for it, so the node has no part of it
+	lost := all[1] // No query has read this block, so none of it is cached.
 	require.NoError(t, os.RemoveAll(filepath.Join(p.dir, lost.ULID.String())))
 	within := time.UnixMilli(lost.MinTime).Add(24 * time.Hour)
 	missing := ask(within)
@@ -80,7 +83,7 @@ func TestBucketIsAway(t *testing.T) {
 	require.NoError(t, n.Client().Delete(t.Context(), url.Values{
 		"match[]": {`{__name__=~".+"}`}, "start": {fmt.Sprint(lost.MinTime / 1000)}, "end": {fmt.Sprint(lost.MaxTime / 1000)},
 	}))
-	harness.Await(t, time.Minute, "the rest", func(context.Context) error {
+	harness.Await(t, time.Minute, "queries of the deleted range to succeed", func(context.Context) error {
 		if resp := ask(within); resp.Status != http.StatusOK {
 			return fmt.Errorf("%d: %s", resp.Status, resp.Body)
 		}

@@ -34,16 +34,17 @@ func sorted(d client.Data) client.Data {
 	return d
 }
 
-// command runs one of the program's.
-func command(t *testing.T, args ...string) string {
+// runCommand runs a deucalion command, requires it to succeed, and returns its output.
+func runCommand(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), os.Getenv("DEUCALION_BIN"), args...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return string(out)
 }
 
-// documented is the command of docs/how-to/backup.md that begins so, with another place and server.
-func documented(t *testing.T, begin, place, addr string) []string {
+// documentedCommand returns the arguments of the command in docs/how-to/backup.md that starts with
+// prefix, with the given backup location and server address filled in.
+func documentedCommand(t *testing.T, begin, place, addr string) []string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/how-to/backup.md")
 	require.NoError(t, err)
@@ -52,32 +53,35 @@ func documented(t *testing.T, begin, place, addr string) []string {
 	return strings.Fields(strings.NewReplacer("/backups", place, "node1:9090", addr).Replace(line[1]))
 }
 
-// place is where data outlives a cluster.
-type place struct{ dir, config, prometheus string }
+// bucketFixture is a bucket that outlives a cluster, with the configuration files of a cluster that
+// uses it.
+type bucketFixture struct{ dir, config, prometheus string }
 
-func newPlace(t *testing.T) place {
+func newBucketFixture(t *testing.T) bucketFixture {
 	t.Helper()
 	dir := t.TempDir()
-	p := place{filepath.Join(dir, "bucket"), filepath.Join(dir, "objstore.yml"), filepath.Join(dir, "prometheus.yml")}
+	p := bucketFixture{filepath.Join(dir, "bucket"), filepath.Join(dir, "objstore.yml"), filepath.Join(dir, "prometheus.yml")}
 	require.NoError(t, os.WriteFile(p.config, fmt.Appendf(nil, "type: FILESYSTEM\nconfig: {directory: %q}\n", p.dir), 0o600))
 	require.NoError(t, os.WriteFile(p.prometheus, []byte("global: {external_labels: {cluster: eu1}}\n"), 0o600))
 	return p
 }
 
-func (p place) cluster(t *testing.T, nodes int, flags ...string) *local.Cluster {
+func (p bucketFixture) cluster(t *testing.T, nodes int, flags ...string) *local.Cluster {
 	t.Helper()
 	c := harness.Prepare(t, local.ClusterOptions{Nodes: nodes, Flags: append(flags, "--objstore.config-file="+p.config, "--config.file="+p.prometheus)})
 	harness.Start(t, c)
 	return c
 }
 
-// lastHalfHour is the newest half past an hour. What is written up to it decides the same ranges, whenever a test runs.
+// lastHalfHour returns the most recent time at half past the hour. Writing samples up to that time
+// completes the same number of two-hour ranges, regardless of the minute at which the test runs.
 func lastHalfHour() time.Time {
 	return time.Now().Add(-30 * time.Minute).Truncate(time.Hour).Add(30 * time.Minute)
 }
 
-// unjoined is the newest half past an hour before which no window of two days has ended for so long. The blocks of that time are not joined.
-func unjoined(span time.Duration) time.Time {
+// uncompactedEnd returns the most recent time at half past the hour such that no two-day compaction
+// window ends within span before it. The blocks of that span are therefore not compacted.
+func uncompactedEnd(span time.Duration) time.Time {
 	end := lastHalfHour()
 	if window := end.Truncate(48 * time.Hour); end.Sub(window) < span {
 		return window.Add(-30 * time.Minute)
@@ -85,8 +89,9 @@ func unjoined(span time.Duration) time.Time {
 	return end
 }
 
-// feed writes a sample a minute, from one time to another, to whichever server takes it, and returns what it has written.
-func feed(t *testing.T, servers []*local.Server, from, to time.Time) client.Data {
+// writeSamples writes five series with one sample per minute in [from, to), and returns the
+// samples. It retries each request on the next server until one accepts it.
+func writeSamples(t *testing.T, servers []*local.Server, from, to time.Time) client.Data {
 	t.Helper()
 	all := client.Data{}
 	const step = 20 * time.Minute
@@ -102,10 +107,10 @@ func feed(t *testing.T, servers []*local.Server, from, to time.Time) client.Data
 			}
 		}
 		s[0].Exemplars = []prompb.Exemplar{{Labels: client.Labels("trace", at.Format(time.TimeOnly)), Timestamp: at.UnixMilli(), Value: 1}}
-		body, err := client.EncodeRequest(&prompb.WriteRequest{Timeseries: s, Metadata: []prompb.MetricMetadata{{MetricFamilyName: "m", Help: "of the drill"}}})
+		body, err := client.EncodeRequest(&prompb.WriteRequest{Timeseries: s, Metadata: []prompb.MetricMetadata{{MetricFamilyName: "m", Help: "restored help text"}}})
 		require.NoError(t, err)
 		n := 0
-		harness.Await(t, time.Minute, "a write", func(ctx context.Context) error {
+		harness.Await(t, time.Minute, "a server to accept the write", func(ctx context.Context) error {
 			n++
 			resp, err := servers[n%len(servers)].Client().WriteBody(ctx, body)
 			if err != nil {
@@ -117,25 +122,26 @@ func feed(t *testing.T, servers []*local.Server, from, to time.Time) client.Data
 	return all
 }
 
-// All machines of a cluster are gone, whose leaders have died again and again while they put history into object storage. A new
-// cluster has everything up to the backup, or, without one, up to the last range that was shipped.
-func TestFireDrill(t *testing.T) {
-	p := newPlace(t)
+// TestDisasterRecovery repeatedly kills the leader while the cluster uploads blocks, and then loses
+// all nodes. A restored cluster must have all samples up to the backup or, without a backup, up to
+// the last uploaded range.
+func TestDisasterRecovery(t *testing.T) {
+	p := newBucketFixture(t)
 	c := p.cluster(t, 3)
-	end := unjoined(20 * time.Hour)
+	end := uncompactedEnd(20 * time.Hour)
 	start := end.Add(-20 * time.Hour)
 	for i := range 5 {
-		feed(t, c.Nodes, start.Add(time.Duration(i)*4*time.Hour), start.Add(time.Duration(i+1)*4*time.Hour))
+		writeSamples(t, c.Nodes, start.Add(time.Duration(i)*4*time.Hour), start.Add(time.Duration(i+1)*4*time.Hour))
 		require.NoError(t, harness.Leader(t, c).Kill())
 		harness.Start(t, c)
 	}
 	last := end.Add(-time.Hour).Truncate(2 * time.Hour)
-	awaitShipped(t, c, last)
+	awaitUploaded(t, c, last)
 	requireEachRangeOnce(t, p, start, last)
 
-	require.Contains(t, command(t, documented(t, "backup --", p.dir, c.Nodes[1].Addr)...), "backup 2")
-	feed(t, c.Nodes, end, end.Add(time.Minute))
-	require.Regexp(t, "^(?s).*backup 2.* is good: 1[01] blocks", command(t, documented(t, "backup --", p.config, c.Nodes[2].Addr)...)+command(t, documented(t, "backup verify", p.dir, "")...))
+	require.Contains(t, runCommand(t, documentedCommand(t, "backup --", p.dir, c.Nodes[1].Addr)...), "backup 2")
+	writeSamples(t, c.Nodes, end, end.Add(time.Minute))
+	require.Regexp(t, "^(?s).*backup 2.* is good: 1[01] blocks", runCommand(t, documentedCommand(t, "backup --", p.config, c.Nodes[2].Addr)...)+runCommand(t, documentedCommand(t, "backup verify", p.dir, "")...))
 	want := harness.ReadAll(t, c.Nodes[0])
 	exemplars, err := c.Nodes[0].Client().Get(t.Context(), "/api/v1/query_exemplars?query=m&start=0&end=9999999999", nil)
 	require.NoError(t, err)
@@ -144,7 +150,7 @@ func TestFireDrill(t *testing.T) {
 	}
 
 	fresh := p.cluster(t, 3)
-	out := command(t, documented(t, "restore", p.config, fresh.Nodes[2].Addr)...)
+	out := runCommand(t, documentedCommand(t, "restore", p.config, fresh.Nodes[2].Addr)...)
 	require.Contains(t, out, "Restore complete")
 	for _, n := range fresh.Nodes {
 		require.Empty(t, client.Diff(want, harness.ReadAll(t, n), 5), n.Name)
@@ -156,24 +162,25 @@ func TestFireDrill(t *testing.T) {
 	require.JSONEq(t, string(exemplars.Body), string(restored.Body))
 	metadata, err := cl.Get(t.Context(), "/api/v1/metadata", nil)
 	require.NoError(t, err)
-	require.Contains(t, string(metadata.Body), "of the drill")
+	require.Contains(t, string(metadata.Body), "restored help text")
 
 	require.NoError(t, os.RemoveAll(filepath.Join(p.dir, "backup")))
-	// This cluster has a bucket of its own. With the old one, it would also query the later samples.
-	one := newPlace(t).cluster(t, 1)
+	// This cluster has a bucket of its own. With the old bucket, it would also query the later
+	// samples.
+	one := newBucketFixture(t).cluster(t, 1)
 	until := start.Add(5*time.Hour + 30*time.Second)
-	command(t, "restore", "--from="+p.dir, "--url=http://"+one.Nodes[0].Addr, "--until="+until.Format(time.RFC3339))
+	runCommand(t, "restore", "--from="+p.dir, "--url=http://"+one.Nodes[0].Addr, "--until="+until.Format(time.RFC3339))
 	require.Empty(t, client.Diff(before(want, until), harness.ReadAll(t, one.Nodes[0]), 5))
-	command(t, "restore", "--from="+p.dir, "--url=http://"+one.Nodes[0].Addr)
+	runCommand(t, "restore", "--from="+p.dir, "--url=http://"+one.Nodes[0].Addr)
 	require.Empty(t, client.Diff(before(want, last), harness.ReadAll(t, one.Nodes[0]), 5))
 }
 
-func awaitShipped(t *testing.T, c *local.Cluster, last time.Time) {
+func awaitUploaded(t *testing.T, c *local.Cluster, last time.Time) {
 	t.Helper()
-	harness.Await(t, 2*time.Minute, "all finished ranges", func(ctx context.Context) error {
+	harness.Await(t, 2*time.Minute, "all completed ranges to be uploaded", func(ctx context.Context) error {
 		m, err := c.Nodes[0].Client().Metrics(ctx)
 		if err == nil && m.Sum("deucalion_ship_until_timestamp_seconds") < float64(last.Unix()-60) {
-			err = fmt.Errorf("shipped until %v, want %v", m.Sum("deucalion_ship_until_timestamp_seconds"), last.Unix())
+			err = fmt.Errorf("uploaded until %v, want %v", m.Sum("deucalion_ship_until_timestamp_seconds"), last.Unix())
 		}
 		return err
 	})
@@ -187,8 +194,9 @@ func before(all client.Data, end time.Time) client.Data {
 	return out
 }
 
-// requireEachRangeOnce holds that the blocks in object storage follow each other without a gap.
-func requireEachRangeOnce(t *testing.T, p place, start, end time.Time) {
+// requireEachRangeOnce checks that the blocks in the bucket cover the time from start to end
+// without gaps or overlaps.
+func requireEachRangeOnce(t *testing.T, p bucketFixture, start, end time.Time) {
 	t.Helper()
 	b, err := bucket.OpenPath(p.config)
 	require.NoError(t, err)
@@ -203,7 +211,7 @@ func requireEachRangeOnce(t *testing.T, p place, start, end time.Time) {
 		at = m.MaxTime
 	}
 	require.Equal(t, end.UnixMilli(), at)
-	want := []string{"deucalion/"} // the owner record
+	want := []string{"deucalion/"} // The directory of the owner record.
 	for _, m := range blocks {
 		want = append(want, m.ULID.String()+"/")
 	}
@@ -212,5 +220,5 @@ func requireEachRangeOnce(t *testing.T, p place, start, end time.Time) {
 		names = append(names, name)
 		return nil
 	}))
-	require.ElementsMatch(t, want, names, "nothing is left of attempts that failed")
+	require.ElementsMatch(t, want, names, "failed uploads must leave nothing behind")
 }

@@ -27,7 +27,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/harness"
 )
 
-// The nodes keep a day. A week is answered all the same, by every node, also after deletes, imports and restarts, and so it lies in the bucket.
+// With a local retention of one day, every node must return a week of samples, also after deletes,
+// imports and restarts. The bucket must hold the same samples.
 func TestHistoryBeyondRetention(t *testing.T) {
 	p, serve := newS3(t)
 	if serve != nil {
@@ -36,13 +37,13 @@ func TestHistoryBeyondRetention(t *testing.T) {
 	c := p.cluster(t, 3, "--storage.tsdb.retention.time=1d")
 	end := lastHalfHour()
 	start := end.Add(-7 * 24 * time.Hour)
-	want := feed(t, c.Nodes, start, end)
+	want := writeSamples(t, c.Nodes, start, end)
 	last := end.Add(-time.Hour).Truncate(2 * time.Hour)
-	awaitShipped(t, c, last)
-	harness.Await(t, 2*time.Minute, "the retention", func(ctx context.Context) error {
+	awaitUploaded(t, c, last)
+	harness.Await(t, 2*time.Minute, "retention to drop the old samples", func(ctx context.Context) error {
 		m, err := c.Nodes[0].Client().Metrics(ctx)
 		if err == nil && m.Sum("deucalion_ship_local_timestamp_seconds") < float64(end.Add(-26*time.Hour).Unix()) {
-			err = errors.New("old samples are still there")
+			err = errors.New("the node still has samples older than the retention")
 		}
 		return err
 	})
@@ -55,7 +56,8 @@ func TestHistoryBeyondRetention(t *testing.T) {
 	same()
 	p.awaitBlocks(t, before(want, last), 3+24)
 
-	// One series from the whole of it, and all of a time that the nodes have a part of.
+	// Delete one series entirely, and all series in a range that is only partly within the local
+	// retention.
 	remove := func(match string, from, to time.Time, gone func(key string) bool) {
 		t.Helper()
 		cl := c.Nodes[1].Client()
@@ -82,10 +84,10 @@ func TestHistoryBeyondRetention(t *testing.T) {
 	remove(`m`, end.Add(-50*time.Hour), end.Add(-5*time.Hour), func(string) bool { return true })
 	same()
 
-	// What is there wins over what is imported.
+	// Existing samples take precedence over imported ones.
 	key := `{__name__="m",cluster="eu1",i="1"}`
 	dir, old := oldBlock(t, start.Add(-24*time.Hour), start.Add(24*time.Hour))
-	command(t, "import", "--url=http://"+c.Nodes[2].Addr, dir)
+	runCommand(t, "import", "--url=http://"+c.Nodes[2].Addr, dir)
 	for _, s := range old {
 		if s.T < start.UnixMilli() {
 			want[key] = append(want[key], s)
@@ -102,7 +104,7 @@ func TestHistoryBeyondRetention(t *testing.T) {
 	}
 }
 
-// oldBlock makes a block of one series of feed, with other values.
+// oldBlock writes a block for one of the series of writeSamples, but with different values.
 func oldBlock(t *testing.T, from, to time.Time) (dir string, samples []client.Sample) {
 	t.Helper()
 	db, err := tsdb.Open(t.TempDir(), slog.New(slog.DiscardHandler), nil, &tsdb.Options{
@@ -122,16 +124,17 @@ func oldBlock(t *testing.T, from, to time.Time) (dir string, samples []client.Sa
 	return dir, samples
 }
 
-// awaitBlocks waits until the bucket has these samples, in no more blocks than that.
-func (p place) awaitBlocks(t *testing.T, want client.Data, blocks int) {
+// awaitBlocks waits until the bucket has exactly the wanted samples, in at most the given number of
+// blocks.
+func (p bucketFixture) awaitBlocks(t *testing.T, want client.Data, blocks int) {
 	t.Helper()
 	b, err := bucket.OpenPath(p.config)
 	require.NoError(t, err)
-	harness.Await(t, 2*time.Minute, "the samples in the bucket", func(ctx context.Context) error {
+	harness.Await(t, 2*time.Minute, "the bucket to hold the expected samples", func(ctx context.Context) error {
 		all, err := bucket.List(ctx, b, slog.New(slog.DiscardHandler))
 		all = slices.DeleteFunc(all, func(m *bucket.Meta) bool { return m.Thanos.Downsample.Resolution != 0 })
 		if err != nil || len(all) > blocks {
-			return errors.Join(err, fmt.Errorf("%d blocks", len(all)))
+			return errors.Join(err, fmt.Errorf("the bucket has %d blocks", len(all)))
 		}
 		have, dir := client.Data{}, t.TempDir()
 		for _, m := range bucket.WithoutCopies(all) {
@@ -150,7 +153,7 @@ func (p place) awaitBlocks(t *testing.T, want client.Data, blocks int) {
 	})
 }
 
-// readBlock adds the samples of a block, as TSDB reads them.
+// readBlock reads a block with the Prometheus TSDB, and adds its samples to the given data.
 func readBlock(ctx context.Context, dir string, external labels.Labels, to client.Data) (err error) {
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	if err != nil {
@@ -166,7 +169,7 @@ func readBlock(ctx context.Context, dir string, external labels.Labels, to clien
 	for set.Next() {
 		ls := labels.NewBuilder(set.At().Labels())
 		external.Range(func(l labels.Label) { ls.Set(l.Name, l.Value) })
-		key := client.Key(client.Labels(strs(ls.Labels())...))
+		key := client.Key(client.Labels(labelPairs(ls.Labels())...))
 		it := set.At().Iterator(nil)
 		for it.Next() == chunkenc.ValFloat {
 			at, v := it.At()
@@ -179,7 +182,7 @@ func readBlock(ctx context.Context, dir string, external labels.Labels, to clien
 	return set.Err()
 }
 
-func strs(ls labels.Labels) (out []string) {
+func labelPairs(ls labels.Labels) (out []string) {
 	ls.Range(func(l labels.Label) { out = append(out, l.Name, l.Value) })
 	return out
 }

@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package history_test moves into a cluster with the data of old servers, and gets a cluster's data back after all of its machines are
-// gone.
+// Package history_test has end-to-end tests of long-term storage, backup and restore, and the
+// migration of Prometheus data directories. The tests run real processes.
 package history_test
 
 import (

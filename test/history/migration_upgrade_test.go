@@ -28,20 +28,20 @@ func TestMigrationOfEarlierVersion(t *testing.T) {
 	o := local.ClusterOptions{Nodes: 1, Dir: t.TempDir(), Bin: old, Flags: []string{"--storage.tsdb.retention.time=3h"}}
 	c := harness.Prepare(t, o)
 	want := client.Data{}
-	leave(t, c.Nodes[0].Dir, 0, "own", want)
+	writePrometheusDir(t, c.Nodes[0].Dir, 0, "own", want)
 	harness.Start(t, c)
-	harness.Await(t, time.Minute, "the migration", func(context.Context) error {
+	harness.Await(t, time.Minute, "the migration to finish", func(context.Context) error {
 		log, err := os.ReadFile(c.Nodes[0].Log)
 		if err == nil && !strings.Contains(string(log), "delete them") && !strings.Contains(string(log), "left out") {
-			err = errors.New("it has not finished")
+			err = errors.New("the log does not show that the migration has finished")
 		}
 		return err
 	})
-	require.NoError(t, c.Nodes[0].Reload()) // This applies the retention at once.
-	harness.Await(t, time.Minute, "the retention", func(ctx context.Context) error {
+	require.NoError(t, c.Nodes[0].Reload()) // A reload applies the retention immediately.
+	harness.Await(t, time.Minute, "retention to drop the old samples", func(ctx context.Context) error {
 		have, err := c.Nodes[0].Client().ReadAll(ctx)
 		if err == nil && len(have[`{__name__="own"}`]) > 190 {
-			err = errors.New("old samples are still there")
+			err = errors.New("the node still has samples older than the retention")
 		}
 		return err
 	})
@@ -50,7 +50,7 @@ func TestMigrationOfEarlierVersion(t *testing.T) {
 	o.Bin, o.Flags = "", []string{"--storage.tsdb.retention.time=1d"}
 	c = harness.Prepare(t, o)
 	harness.Start(t, c)
-	harness.Await(t, time.Minute, "all samples", func(ctx context.Context) error {
+	harness.Await(t, time.Minute, "all samples to be imported again", func(ctx context.Context) error {
 		have, err := c.Nodes[0].Client().ReadAll(ctx)
 		if diff := client.Diff(want, have, 5); err == nil && len(diff) > 0 {
 			err = errors.New(strings.Join(diff, "\n"))

@@ -24,9 +24,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// leave makes dir the data directory of a Prometheus that has scraped two series for some hours, at its own seconds, and adds
-// what it has to all.
-func leave(t *testing.T, dir string, second int64, own string, all client.Data) {
+// writePrometheusDir makes dir the data directory of a Prometheus that has scraped the metrics
+// "both" and own for six hours, at the given second of each minute. It adds the samples to all.
+func writePrometheusDir(t *testing.T, dir string, second int64, own string, all client.Data) {
 	t.Helper()
 	o := tsdb.DefaultOptions()
 	o.NoLockfile = true
@@ -49,18 +49,19 @@ func leave(t *testing.T, dir string, second int64, own string, all client.Data) 
 	require.NoError(t, db.Close())
 }
 
-// A Prometheus is killed while it is written to, and the binary is changed: every sample is there that it has ever acknowledged.
-func TestBinaryIsChanged(t *testing.T) {
+// Prometheus is killed during writes, and Deucalion is started on its data directory. Every sample
+// that Prometheus acknowledged must be migrated.
+func TestMigrationAfterPrometheusCrash(t *testing.T) {
 	debian, err := exec.LookPath("prometheus")
 	if err != nil {
-		t.Skip("prometheus is not installed: test/scripts/debian-prometheus.sh")
+		t.Skip("prometheus is not installed; run test/scripts/debian-prometheus.sh")
 	}
 	for name, bin := range map[string]string{"Debian's": debian, "the same release": harness.BuildStock(t)} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			old := harness.Stock(t, local.StockOptions{Bin: bin, Dir: dir, Data: filepath.Join(dir, "n1"), Flags: []string{"--web.enable-remote-write-receiver"}})
 			now := time.Now().Truncate(time.Minute)
-			feed(t, []*local.Server{old.Server}, now.Add(-9*time.Hour), now)
+			writeSamples(t, []*local.Server{old.Server}, now.Add(-9*time.Hour), now)
 			want := harness.ReadAll(t, old.Server)
 			acked := 0
 			killed := time.AfterFunc(2*time.Second, func() { _ = old.Kill() })
@@ -75,7 +76,7 @@ func TestBinaryIsChanged(t *testing.T) {
 
 			c := harness.Prepare(t, local.ClusterOptions{Dir: dir, Nodes: 1})
 			harness.Start(t, c)
-			harness.Await(t, time.Minute, "all that the old server had", func(ctx context.Context) error {
+			harness.Await(t, time.Minute, "all samples of Prometheus to be migrated", func(ctx context.Context) error {
 				have, err := c.Nodes[0].Client().ReadAll(ctx)
 				live := have[`{__name__="live"}`]
 				delete(have, `{__name__="live"}`)
@@ -88,17 +89,18 @@ func TestBinaryIsChanged(t *testing.T) {
 	}
 }
 
-// Two servers of a pair and a new machine become a cluster: all three nodes have what both had, also when one dies in the middle.
-func TestPairBecomesCluster(t *testing.T) {
+// The two replicas of an HA pair and a new machine form a cluster. All three nodes must have the
+// samples of both replicas, even if a node is killed during the migration.
+func TestMigrationOfHAPair(t *testing.T) {
 	c := harness.Prepare(t, local.ClusterOptions{})
 	want := client.Data{}
-	leave(t, c.Nodes[0].Dir, 3, "first", want)
-	leave(t, c.Nodes[1].Dir, 33, "second", want)
+	writePrometheusDir(t, c.Nodes[0].Dir, 3, "first", want)
+	writePrometheusDir(t, c.Nodes[1].Dir, 33, "second", want)
 	harness.Start(t, c)
-	harness.Await(t, time.Minute, "the first history", func(ctx context.Context) error {
+	harness.Await(t, time.Minute, "the migration to start", func(ctx context.Context) error {
 		metrics, err := c.Nodes[0].Client().Metrics(ctx)
 		if err == nil && metrics.Sum("deucalion_fsm_samples_imported_total") == 0 {
-			err = fmt.Errorf("nothing is imported")
+			err = fmt.Errorf("no samples have been imported")
 		}
 		return err
 	})
@@ -107,7 +109,7 @@ func TestPairBecomesCluster(t *testing.T) {
 	for _, n := range c.Nodes {
 		cl := n.Client().At(client.Linearizable)
 		defer cl.Close()
-		harness.Await(t, time.Minute, "all of both histories", func(ctx context.Context) error {
+		harness.Await(t, time.Minute, "the samples of both replicas to be migrated", func(ctx context.Context) error {
 			have, err := cl.ReadAll(ctx)
 			if err == nil {
 				if diff := client.Diff(sorted(want), have, 5); len(diff) > 0 {

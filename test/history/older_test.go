@@ -19,31 +19,32 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// An earlier version has shipped history, and answered only from what the node keeps. Now all of it is there, but for what was deleted on the node.
+// An earlier version has uploaded blocks, but may have queried only local storage. After the
+// upgrade, queries must return all uploaded samples except those that were deleted.
 func TestHistoryOfEarlierVersion(t *testing.T) {
 	old := os.Getenv("DEUCALION_PREVIOUS_BIN")
 	if old == "" {
 		t.Skip("DEUCALION_PREVIOUS_BIN is not set")
 	}
-	p := newPlace(t)
+	p := newBucketFixture(t)
 	dir := t.TempDir()
 	o := local.ClusterOptions{Nodes: 1, Dir: dir, Bin: old, Flags: []string{"--objstore.config-file=" + p.config, "--config.file=" + p.prometheus, "--storage.tsdb.retention.time=1d"}}
 	c := harness.Prepare(t, o)
 	harness.Start(t, c)
 	end := lastHalfHour()
 	last := end.Add(-time.Hour).Truncate(2 * time.Hour)
-	want := feed(t, c.Nodes, end.Add(-5*24*time.Hour), end)
-	awaitShipped(t, c, last)
+	want := writeSamples(t, c.Nodes, end.Add(-5*24*time.Hour), end)
+	awaitUploaded(t, c, last)
 	queriesBucket, oldestOnDisk := harness.HasFlag(t, old, "--objstore.cache-size"), "prometheus_tsdb_lowest_timestamp_seconds"
 	if queriesBucket {
 		oldestOnDisk = "deucalion_ship_local_timestamp_seconds"
 	}
 	var oldest time.Time
-	harness.Await(t, 2*time.Minute, "the retention", func(ctx context.Context) error {
+	harness.Await(t, 2*time.Minute, "retention to drop the old samples", func(ctx context.Context) error {
 		m, err := c.Nodes[0].Client().Metrics(ctx)
 		oldest = time.Unix(int64(m.Sum(oldestOnDisk)), 0)
 		if err == nil && oldest.Before(end.Add(-26*time.Hour)) {
-			err = errors.New("old samples are still there")
+			err = errors.New("the node still has samples older than the retention")
 		}
 		return err
 	})
@@ -62,7 +63,7 @@ func TestHistoryOfEarlierVersion(t *testing.T) {
 			want[key] = before(client.Data{key: samples}, oldest)[key]
 		}
 	}
-	harness.Await(t, time.Minute, "all history", func(ctx context.Context) error {
+	harness.Await(t, time.Minute, "queries to return all uploaded samples", func(ctx context.Context) error {
 		have, err := c.Nodes[0].Client().ReadAll(ctx)
 		if diff := client.Diff(want, have, 5); err == nil && len(diff) > 0 {
 			err = errors.New(strings.Join(diff, "\n"))

@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// scraped returns a series with one sample a minute.
+// scraped returns a series with one sample per minute.
 func scraped(name string, value float64, from, to time.Time) prompb.TimeSeries {
 	s := prompb.TimeSeries{Labels: client.Labels("__name__", name)}
 	for at := from; at.Before(to); at = at.Add(time.Minute) {
@@ -33,9 +33,10 @@ func scraped(name string, value float64, from, to time.Time) prompb.TimeSeries {
 }
 
 // TestBucketOfSidecars starts a cluster on a bucket that the Thanos sidecars of an HA pair have
-// filled. It queries their blocks at once, but changes them only after `deucalion bucket adopt`.
+// filled. The cluster queries their blocks immediately, but changes them only after `deucalion
+// bucket adopt`.
 func TestBucketOfSidecars(t *testing.T) {
-	p, eu1 := newPlace(t), map[string]string{"cluster": "eu1"}
+	p, eu1 := newBucketFixture(t), map[string]string{"cluster": "eu1"}
 	now := lastHalfHour()
 	begin := now.Add(-8 * 24 * time.Hour).Truncate(48 * time.Hour)
 	crash, end := begin.Add(12*time.Hour), begin.Add(24*time.Hour)
@@ -59,10 +60,10 @@ func TestBucketOfSidecars(t *testing.T) {
 		buckettest.AwaitSamples(t, "the deduplicated pair", want, n.Client().ReadAll)
 	}
 	buckettest.AwaitListed(t, follower, map[string]string{a: "foreign +ok", b: "foreign +ok", eu2: "other +other labels", tenant: "other +other labels"})
-	for key, samples := range feed(t, c.Nodes, now.Add(-5*time.Hour), now) {
+	for key, samples := range writeSamples(t, c.Nodes, now.Add(-5*time.Hour), now) {
 		want[key] = samples
 	}
-	awaitShipped(t, c, now.Add(-time.Hour).Truncate(2*time.Hour))
+	awaitUploaded(t, c, now.Add(-time.Hour).Truncate(2*time.Hour))
 	same := func() {
 		t.Helper()
 		for _, n := range c.Nodes {
@@ -82,20 +83,20 @@ func TestBucketOfSidecars(t *testing.T) {
 		require.Regexp(t, a+` .* rewrite\n`, out)
 		require.Contains(t, out, "not confirmed, so nothing was adopted")
 	}
-	require.NotContains(t, command(t, "bucket", "adopt", "--dry-run", "--url=http://"+follower.Addr), "Adopted")
+	require.NotContains(t, runCommand(t, "bucket", "adopt", "--dry-run", "--url=http://"+follower.Addr), "Adopted")
 	buckettest.AwaitListed(t, follower, masked)
 	require.Equal(t, pair, p.objects(t, a, b))
 
-	require.Contains(t, command(t, "bucket", "adopt", "--yes", "--url=http://"+follower.Addr), "Adopted 2 blocks.")
+	require.Contains(t, runCommand(t, "bucket", "adopt", "--yes", "--url=http://"+follower.Addr), "Adopted 2 blocks.")
 	buckettest.AwaitListed(t, follower, map[string]string{a: "adopted +superseded, removal after .*", b: "adopted +superseded, removal after .*"})
-	require.Equal(t, map[string][]prompb.TimeSeries{"a": {ofA}, "b": {ofB}}, p.replicas(t), "each replica is rewritten on its own")
+	require.Equal(t, map[string][]prompb.TimeSeries{"a": {ofA}, "b": {ofB}}, p.replicas(t), "each replica must be rewritten separately")
 	same()
 	require.Equal(t, others, p.objects(t, eu2, tenant))
-	require.Contains(t, command(t, "bucket", "verify", "--url=http://"+follower.Addr), "Verified ")
+	require.Contains(t, runCommand(t, "bucket", "verify", "--url=http://"+follower.Addr), "Verified ")
 }
 
-// objects returns the content of every object of some blocks.
-func (p place) objects(t *testing.T, blocks ...string) map[string]string {
+// objects returns the content of every object of the given blocks, by file name.
+func (p bucketFixture) objects(t *testing.T, blocks ...string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	for _, id := range blocks {
@@ -111,10 +112,11 @@ func (p place) objects(t *testing.T, blocks ...string) map[string]string {
 	return all
 }
 
-// replicas returns the series of the unmarked blocks that have a replica label, by that label.
-func (p place) replicas(t *testing.T) (all map[string][]prompb.TimeSeries) {
+// replicas returns the series in the blocks that have a replica label and no deletion mark, by the
+// value of that label.
+func (p bucketFixture) replicas(t *testing.T) (all map[string][]prompb.TimeSeries) {
 	t.Helper()
-	harness.Await(t, time.Minute, "a listing", func(ctx context.Context) error {
+	harness.Await(t, time.Minute, "a consistent listing of the bucket", func(ctx context.Context) error {
 		all = map[string][]prompb.TimeSeries{}
 		blocks, err := buckettest.Blocks(p.dir)
 		for id, b := range blocks {
@@ -131,7 +133,7 @@ func (p place) replicas(t *testing.T) (all map[string][]prompb.TimeSeries) {
 
 // TestBucketVerify flips one byte in each data file of blocks with and without checksums.
 func TestBucketVerify(t *testing.T) {
-	p := newPlace(t)
+	p := newBucketFixture(t)
 	begin := lastHalfHour().Add(-8 * 24 * time.Hour).Truncate(2 * time.Hour)
 	var blocks []string
 	listed := map[string]string{}
@@ -145,24 +147,25 @@ func TestBucketVerify(t *testing.T) {
 	}
 	n := p.cluster(t, 1).Nodes[0]
 	buckettest.AwaitListed(t, n, listed)
-	requireVerdicts(t, n, blocks, "")
+	requireVerifyResults(t, n, blocks, "")
 	for _, id := range blocks {
 		for _, name := range []string{"chunks/000001", "index"} {
 			file := filepath.Join(p.dir, id, name)
 			intact, err := os.ReadFile(file)
 			require.NoError(t, err)
 			corrupt := slices.Clone(intact)
-			corrupt[20] ^= 1 // in the first chunk, or in the symbol table
+			corrupt[20] ^= 1 // This byte is in the first chunk, or in the symbol table of the index.
 			require.NoError(t, os.WriteFile(file, corrupt, 0o666))
-			requireVerdicts(t, n, blocks, id)
+			requireVerifyResults(t, n, blocks, id)
 			require.NoError(t, os.WriteFile(file, intact, 0o666))
 		}
 	}
-	requireVerdicts(t, n, blocks, "")
+	requireVerifyResults(t, n, blocks, "")
 }
 
-// requireVerdicts checks that `deucalion bucket verify` fails for the corrupt block, if any, only.
-func requireVerdicts(t *testing.T, n *local.Server, blocks []string, corrupt string) {
+// requireVerifyResults checks that `deucalion bucket verify` fails for the corrupt block, if there
+// is one, and succeeds for all others.
+func requireVerifyResults(t *testing.T, n *local.Server, blocks []string, corrupt string) {
 	t.Helper()
 	out, err := buckettest.Run(t.Context(), n, "", "verify")
 	require.Equal(t, corrupt != "", err != nil, "%v: %s", err, out)

@@ -22,8 +22,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// program runs one until the test ends, and waits until it listens.
-func program(t *testing.T, listens string, env []string, bin string, args ...string) *local.Process {
+// startProgram runs a program until the end of the test, and waits until it listens on the given
+// address.
+func startProgram(t *testing.T, listens string, env []string, bin string, args ...string) *local.Process {
 	t.Helper()
 	log := filepath.Join(t.TempDir(), "log")
 	p, err := local.StartProcess(bin, args, log, env...)
@@ -53,10 +54,11 @@ func freeAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// newS3 is newPlace on an S3 server if DEUCALION_MINIO names one. Start runs the server again after its end.
-func newS3(t *testing.T) (p place, start func() *local.Process) {
+// newS3 is like newBucketFixture, but uses an S3 bucket if DEUCALION_MINIO names a MinIO binary.
+// The returned function starts or restarts the server. It is nil without MinIO.
+func newS3(t *testing.T) (p bucketFixture, start func() *local.Process) {
 	t.Helper()
-	p = newPlace(t)
+	p = newBucketFixture(t)
 	minio := os.Getenv("DEUCALION_MINIO")
 	if minio == "" {
 		return p, nil
@@ -65,15 +67,17 @@ func newS3(t *testing.T) (p place, start func() *local.Process) {
 	require.NoError(t, os.MkdirAll(p.dir, 0o755))
 	start = func() *local.Process {
 		env := []string{"MINIO_ROOT_USER=test", "MINIO_ROOT_PASSWORD=testtest", "MINIO_UPDATE=off", "MINIO_BROWSER=off"}
-		return program(t, addr, env, minio, "server", "--quiet", "--address="+addr, filepath.Dir(p.dir))
+		return startProgram(t, addr, env, minio, "server", "--quiet", "--address="+addr, filepath.Dir(p.dir))
 	}
 	require.NoError(t, os.WriteFile(p.config, fmt.Appendf(nil, "type: S3\nconfig: {bucket: %s, endpoint: %q, access_key: test, secret_key: testtest, insecure: true, region: us-east-1, bucket_lookup_type: path}\n",
 		filepath.Base(p.dir), addr), 0o600))
 	return p, start
 }
 
-// Thanos reads the bucket at any time, and answers like the cluster: from there, and from the cluster itself. When its Compact runs beside the cluster, nothing is
-// lost and the cluster says so. DEUCALION_THANOS names a binary of Thanos, which nobody packages.
+// Thanos must return the same query results as the cluster, both from the bucket and from the
+// cluster's Store API. If Thanos Compact runs on the bucket, no samples may be lost, and the
+// cluster must report the foreign changes. DEUCALION_THANOS must name a Thanos binary, because no
+// distribution packages one.
 func TestThanos(t *testing.T) {
 	thanos := os.Getenv("DEUCALION_THANOS")
 	if thanos == "" {
@@ -88,7 +92,7 @@ func TestThanos(t *testing.T) {
 	start := end.Add(-5 * 24 * time.Hour)
 	want := client.Data{}
 	for i := range 6 {
-		for key, samples := range feed(t, c.Nodes, start.Add(time.Duration(i)*20*time.Hour), start.Add(time.Duration(i+1)*20*time.Hour)) {
+		for key, samples := range writeSamples(t, c.Nodes, start.Add(time.Duration(i)*20*time.Hour), start.Add(time.Duration(i+1)*20*time.Hour)) {
 			want[key] = append(want[key], samples...)
 		}
 		require.NoError(t, harness.Leader(t, c).Kill())
@@ -100,11 +104,11 @@ func TestThanos(t *testing.T) {
 		t.Log(what)
 		p.awaitBlocks(t, before(want, last), 2+24)
 		store, storeHTTP := freeAddress(t), freeAddress(t)
-		program(t, store, nil, thanos, "store", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config, "--grpc-address="+store, "--http-address="+storeHTTP)
+		startProgram(t, store, nil, thanos, "store", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config, "--grpc-address="+store, "--http-address="+storeHTTP)
 		for _, endpoint := range []string{store, c.Nodes[1].Addr} {
 			query := freeAddress(t)
-			program(t, query, nil, thanos, "query", "--endpoint="+endpoint, "--http-address="+query, "--grpc-address="+freeAddress(t))
-			requireSameAnswers(t, c.Nodes[0].Client(), client.New("http://"+query), start, last)
+			startProgram(t, query, nil, thanos, "query", "--endpoint="+endpoint, "--http-address="+query, "--grpc-address="+freeAddress(t))
+			requireSameResults(t, c.Nodes[0].Client(), client.New("http://"+query), start, last)
 		}
 	}
 	compare("joined")
@@ -116,35 +120,35 @@ func TestThanos(t *testing.T) {
 	compare("after a delete")
 
 	dir, more := oldBlock(t, start.Add(-24*time.Hour), start)
-	command(t, "import", "--url=http://"+c.Nodes[2].Addr, dir)
+	runCommand(t, "import", "--url=http://"+c.Nodes[2].Addr, dir)
 	key := `{__name__="m",cluster="eu1",i="1"}`
 	want[key] = append(more, want[key]...)
 	compare("after an import")
 
 	out, err := exec.CommandContext(t.Context(), thanos, "compact", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config, "--consistency-delay=0s", "--http-address="+freeAddress(t)).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.NoError(t, harness.Leader(t, c).Kill()) // a new leader looks at once
+	require.NoError(t, harness.Leader(t, c).Kill()) // A new leader lists the bucket immediately.
 	harness.Start(t, c)
 	compare("after Thanos Compact")
-	harness.Await(t, time.Minute, "the cluster to notice", func(ctx context.Context) error {
+	harness.Await(t, time.Minute, "the cluster to detect the changes of Thanos Compact", func(ctx context.Context) error {
 		for _, n := range c.Nodes {
 			if m, err := n.Client().Metrics(ctx); err == nil && m.Sum("deucalion_ship_foreign_changes_total") > 0 {
 				return nil
 			}
 		}
-		return errors.New("no node has")
+		return errors.New("no node has counted a foreign change")
 	})
 
 	for _, n := range c.Nodes {
 		require.NoError(t, n.Kill())
 	}
 	one := p.cluster(t, 1)
-	command(t, "restore", "--from="+p.config, "--url=http://"+one.Nodes[0].Addr)
+	runCommand(t, "restore", "--from="+p.config, "--url=http://"+one.Nodes[0].Addr)
 	require.Empty(t, client.Diff(before(want, last), before(harness.ReadAll(t, one.Nodes[0]), last), 5))
 }
 
-// requireSameAnswers asks both servers the same.
-func requireSameAnswers(t *testing.T, want, have *client.Client, start, end time.Time) {
+// requireSameResults runs the same queries on both servers and compares the results.
+func requireSameResults(t *testing.T, want, have *client.Client, start, end time.Time) {
 	t.Helper()
 	defer want.Close()
 	defer have.Close()
@@ -152,7 +156,8 @@ func requireSameAnswers(t *testing.T, want, have *client.Client, start, end time
 	for _, expr := range []string{`sum by (i) (m)`, `sum by (i) (rate(m[10m]))`, `sum(count_over_time(m{i="1"}[2h]))`, `max(max_over_time(m[1d]))`} {
 		wanted, err := want.QueryRange(t.Context(), expr, from, to, "600")
 		require.NoError(t, err)
-		harness.Await(t, time.Minute, "the same answer to "+expr, func(ctx context.Context) error { // it looks for its stores first
+		// Retry, because Thanos Query must first discover its stores.
+		harness.Await(t, time.Minute, "the same result for "+expr, func(ctx context.Context) error {
 			got, err := have.QueryRange(ctx, expr, from, to, "600")
 			if err == nil && got.String() != wanted.String() {
 				err = fmt.Errorf("want %.500s, have %.500s", wanted, got)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package buckettest fills and inspects FILESYSTEM buckets for tests on real processes.
+// Package buckettest fills and inspects FILESYSTEM buckets in tests that run real processes.
 package buckettest
 
 import (
@@ -29,7 +29,7 @@ import (
 // Sidecar describes a block as a Thanos sidecar uploads it.
 type Sidecar struct {
 	Labels   map[string]string
-	From, To int64 // in Unix milliseconds; To is exclusive
+	From, To int64 // In Unix milliseconds. To is exclusive.
 	Series   []prompb.TimeSeries
 	// Checksums adds the hashes that Thanos writes only with --hash-func.
 	Checksums bool
@@ -84,7 +84,7 @@ func writeJSON(t *testing.T, file string, v any) {
 	require.NoError(t, os.WriteFile(file, text, 0o666))
 }
 
-// Add adds series to d as a cluster with the external labels returns them.
+// Add adds series to d in the form in which a cluster with the given external labels returns them.
 func Add(d client.Data, external map[string]string, series ...prompb.TimeSeries) {
 	for _, s := range series {
 		ls := labels.NewBuilder(s.ToLabels(&labels.ScratchBuilder{}, nil))
@@ -100,7 +100,7 @@ func Add(d client.Data, external map[string]string, series ...prompb.TimeSeries)
 	}
 }
 
-// ReadBlock returns the float samples of a block as stock TSDB reads them.
+// ReadBlock reads the float samples of a block with the Prometheus TSDB.
 func ReadBlock(ctx context.Context, block string) (all []prompb.TimeSeries, err error) {
 	b, err := tsdb.OpenBlock(nil, block, nil, nil)
 	if err != nil {

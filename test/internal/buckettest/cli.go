@@ -28,8 +28,8 @@ func Run(ctx context.Context, s *local.Server, stdin string, args ...string) (st
 	return string(out), err
 }
 
-// AwaitListed waits until `deucalion bucket ls` shows blocks as wanted. want maps a ULID to a regular
-// expression for the last two columns, such as "foreign +ok".
+// AwaitListed waits until `deucalion bucket ls` shows the wanted state for each block. want maps a
+// ULID to a regular expression for the last two columns, such as "foreign +ok".
 func AwaitListed(t *testing.T, s *local.Server, want map[string]string) {
 	t.Helper()
 	harness.Await(t, time.Minute, "deucalion bucket ls", func(ctx context.Context) error {
@@ -50,7 +50,8 @@ func AwaitListed(t *testing.T, s *local.Server, want map[string]string) {
 // AwaitSamples waits until read returns exactly the wanted samples.
 func AwaitSamples(t *testing.T, what string, want client.Data, read func(context.Context) (client.Data, error)) {
 	t.Helper()
-	var diff error // It is kept because the last read usually fails with the deadline.
+	// Keep the last difference, because the final read usually fails with a deadline error.
+	var diff error
 	harness.Await(t, time.Minute, what, func(ctx context.Context) error {
 		have, err := read(ctx)
 		if err == nil {

@@ -24,7 +24,7 @@ const markFile = "deletion-mark.json"
 // Block is a complete block in a bucket.
 type Block struct {
 	bucket.Meta
-	Mark *bucket.DeletionMark // nil if the block is not marked for deletion
+	Mark *bucket.DeletionMark // Nil if the block is not marked for deletion.
 }
 
 // Blocks returns the blocks of the bucket in dir by ULID. It may fail while a cluster writes.
@@ -52,7 +52,7 @@ func Blocks(dir string) (map[string]Block, error) {
 }
 
 // Unmarked returns the distinct samples of the blocks that are not marked for deletion. Every
-// series gets the given external labels, whatever those of its block are.
+// series gets the given external labels, regardless of the labels of its block.
 func Unmarked(ctx context.Context, dir string, external map[string]string) (client.Data, error) {
 	blocks, err := Blocks(dir)
 	if err != nil {
