@@ -18,7 +18,6 @@ package adopt
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -34,7 +33,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 const (
@@ -47,15 +47,28 @@ const (
 	retryInterval = 5 * time.Second
 )
 
+var progressAttr = attribute.NewKey[Progress](Attribute)
+
 // Options configures an Adopter. All fields except Appendable are required.
 type Options struct {
-	Dir        string // The node's data directory.
-	Cluster    *cluster.Node
-	FSM        *fsm.FSM
-	Imports    *imports.Importer
-	Appendable *appender.Appendable
+	Dir     string // The node's data directory.
+	Cluster *cluster.Node
+	FSM     *fsm.FSM
+	Imports *imports.Importer
+	// Appendable, if it is not nil, commits the migration state instead of Cluster.
+	//
+	// Deprecated: Leave it nil.
+	Appendable kv.Writer
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+}
+
+// writer returns the writer for the replicated key-value store.
+func (o Options) writer() kv.Writer {
+	if o.Appendable != nil {
+		return o.Appendable
+	}
+	return o.Cluster
 }
 
 // Progress is the state of a running migration, as a node publishes it.
@@ -105,11 +118,11 @@ func Start(o Options) *Adopter {
 		}, []string{"reason"}),
 	}
 	a.resetIncomplete()
-	o.Cluster.Tell(Attribute, func() any {
+	progressAttr.PublishOptional(o.Cluster, func() (Progress, bool) {
 		if p := a.progress.Load(); p != nil {
-			return p
+			return *p, true
 		}
-		return nil
+		return Progress{}, false
 	})
 	if d := Scan(o.Dir); !d.empty() {
 		o.Cluster.Go(func(ctx context.Context) { a.run(ctx, d) })
@@ -132,8 +145,9 @@ func (a *Adopter) AwaitNewest(ctx context.Context) {
 	case <-ctx.Done():
 	}
 	behind := func(m cluster.Member) bool {
-		var p Progress
-		return m.Told[Attribute] != nil && json.Unmarshal(m.Told[Attribute], &p) == nil && !p.Newest
+		// A stale report counts too, because an unreachable node may still have samples to import.
+		p, ok := progressAttr.Get(m).LastKnown()
+		return ok && !p.Newest
 	}
 	for ctx.Err() == nil {
 		own := a.progress.Load()

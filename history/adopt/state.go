@@ -5,18 +5,16 @@ package adopt
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
-// statePrefix and the node ID are the key of a node's state among the replicated values.
-const statePrefix = "adopt/"
+// migrations holds the state of each node's migration, by node ID.
+var migrations = kv.BindJSONMap[state](kv.Migrations)
 
 // state records how much of one node's directory the cluster has imported. Times are Unix
 // milliseconds.
@@ -109,14 +107,11 @@ func (s *state) upgrade() {
 	}
 }
 
-func (a *Adopter) stateKey() string { return statePrefix + a.opts.Cluster.ID() }
-
+// load reads this node's state. A missing or undecodable state starts the migration from scratch.
 func (a *Adopter) load() {
-	if b := a.opts.FSM.Value(a.stateKey()); b != nil {
-		if err := json.Unmarshal(b, &a.state); err != nil {
-			a.logger.Warn("Cannot decode the recorded migration progress; starting over", "err", err)
-			a.state = state{}
-		}
+	var err error
+	if a.state, _, err = migrations.Get(a.opts.FSM, a.opts.Cluster.ID()); err != nil {
+		a.logger.Warn("Cannot decode the recorded migration progress; starting over", "err", err)
 	}
 	if a.state.ObservedAt == 0 {
 		a.state.Horizon = math.MinInt64
@@ -130,12 +125,9 @@ func (a *Adopter) load() {
 func (a *Adopter) save(ctx context.Context) {
 	_ = a.retry(ctx, "migration record", func() error {
 		a.state.Index, _ = a.opts.FSM.Applied()
-		b, err := json.Marshal(a.state)
-		if err != nil {
-			return err
-		}
-		claim := entry.Claim{Values: map[string][]byte{a.stateKey(): b}}
-		if err := a.opts.Appendable.AppenderV2(appender.WithClaim(ctx, claim)).Commit(); err != nil {
+		var changes kv.Changes
+		migrations.Set(&changes, a.opts.Cluster.ID(), a.state)
+		if err := a.opts.writer().Put(ctx, kv.Unfenced, changes); err != nil {
 			return fmt.Errorf("record the progress of the migration: %w", err)
 		}
 		a.savedHorizon = a.state.Horizon

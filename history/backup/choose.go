@@ -25,26 +25,26 @@ import (
 // blockRange is the time range of a block that a restore imports.
 type blockRange struct {
 	block      Block
-	shipped    bool  // The block is from long-term storage, not from the backup.
+	longTerm   bool  // The block is from long-term storage, not from the backup.
 	mint, maxt int64 // Both inclusive.
 	// entry is the catalog entry of a block from long-term storage.
 	entry catalog.Block
 }
 
-func fullRange(x Block, shipped bool) blockRange {
-	return blockRange{block: x, shipped: shipped, mint: x.MinTime, maxt: x.MaxTime - 1}
+func fullRange(x Block, longTerm bool) blockRange {
+	return blockRange{block: x, longTerm: longTerm, mint: x.MinTime, maxt: x.MaxTime - 1}
 }
 
 func (p blockRange) whole() bool { return p.mint == p.block.MinTime && p.maxt == p.block.MaxTime-1 }
 
-func (p blockRange) cut(mint, maxt int64) blockRange {
+func (p blockRange) clip(mint, maxt int64) blockRange {
 	p.mint, p.maxt = max(p.mint, mint), min(p.maxt, maxt)
 	return p
 }
 
 // choose selects the backup, if any, and the block ranges from the same cluster's long-term
 // storage.
-func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []blockRange, err error) {
+func (r *restorer) choose(ctx context.Context) (b *Backup, longTerm []blockRange, err error) {
 	r.target, err = client.Get[client.History](ctx, r.To, partitionsPath, nil)
 	if err != nil {
 		return nil, nil, err
@@ -78,20 +78,20 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, shipped []blockRange,
 		}
 	}
 	r.plan.Backup, r.plan.Labels = b, want
-	shipped, err = r.longTermRanges(ctx, contents)
-	return b, shipped, err
+	longTerm, err = r.longTermRanges(ctx, contents)
+	return b, longTerm, err
 }
 
 // chooseCluster returns the newest backup of the source cluster, or only its external labels if it
 // has no backup. If the source cluster is ambiguous, it fails rather than guess, because a restore
 // cannot be undone.
-func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client.History, shipped []*bucket.Meta) (b *Backup, ls labels.Labels, err error) {
+func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client.History, longTerm []*bucket.Meta) (b *Backup, ls labels.Labels, err error) {
 	l, err := r.repo.List(ctx)
 	if err != nil {
 		return nil, ls, err
 	}
 	explicit := s.ClusterID != "" || !s.Labels.IsEmpty()
-	if !explicit && hasPredecessor(target, l.Backups, shipped) {
+	if !explicit && hasPredecessor(target, l.Backups, longTerm) {
 		s.Labels = labels.FromMap(target.Labels)
 	}
 
@@ -109,7 +109,7 @@ func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client
 	case s.ClusterID != "":
 		err = fmt.Errorf("%w for cluster %s%s", errNoBackup, s.ClusterID, l.describe())
 	default:
-		if ls, err = chooseLabels(shipped, s.Labels, target.ReplicaLabels); err != nil {
+		if ls, err = chooseLabels(longTerm, s.Labels, target.ReplicaLabels); err != nil {
 			err = fmt.Errorf("%w%s", err, l.describe())
 		}
 	}
@@ -130,10 +130,10 @@ func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client
 // hasPredecessor reports whether another cluster with the target's external labels has left a
 // backup or a block. The target's own data does not count: a replacement cluster may already have
 // backed itself up.
-func hasPredecessor(target *client.History, backups []*Backup, shipped []*bucket.Meta) bool {
+func hasPredecessor(target *client.History, backups []*Backup, longTerm []*bucket.Meta) bool {
 	return slices.ContainsFunc(backups, func(b *Backup) bool {
 		return maps.Equal(b.Labels, target.Labels) && b.ClusterID != target.ClusterID
-	}) || slices.ContainsFunc(shipped, func(m *bucket.Meta) bool {
+	}) || slices.ContainsFunc(longTerm, func(m *bucket.Meta) bool {
 		origin := m.Thanos.Extensions.Origin
 		return ship.Matches(m, labels.FromMap(target.Labels), target.ReplicaLabels) && (origin == nil || origin.Cluster != target.ClusterID)
 	})
@@ -141,14 +141,14 @@ func hasPredecessor(target *client.History, backups []*Backup, shipped []*bucket
 
 // chooseLabels returns the external labels of the long-term storage to restore: want if any block
 // matches it, or the only label set in the bucket if want is empty.
-func chooseLabels(shipped []*bucket.Meta, want labels.Labels, replicaLabels []string) (labels.Labels, error) {
+func chooseLabels(longTerm []*bucket.Meta, want labels.Labels, replicaLabels []string) (labels.Labels, error) {
 	inBucket := map[string]labels.Labels{}
-	for _, m := range shipped {
+	for _, m := range longTerm {
 		ls := labels.FromMap(m.Thanos.Labels)
 		inBucket[ls.String()] = ls
 	}
 	names := slices.Sorted(maps.Keys(inBucket))
-	found := slices.ContainsFunc(shipped, func(m *bucket.Meta) bool { return ship.Matches(m, want, replicaLabels) })
+	found := slices.ContainsFunc(longTerm, func(m *bucket.Meta) bool { return ship.Matches(m, want, replicaLabels) })
 	switch {
 	case !want.IsEmpty() && found:
 		return want, nil

@@ -51,7 +51,7 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []blockRang
 	start, exactEnd, end := parts[0].mint, int64(math.MinInt64), int64(math.MinInt64)
 	for _, p := range parts {
 		end = max(end, p.maxt)
-		if !p.shipped {
+		if !p.longTerm {
 			p.maxt = min(p.maxt, r.plan.Backup.Time.UnixMilli())
 		}
 		exactEnd = max(exactEnd, p.maxt)

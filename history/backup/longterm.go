@@ -60,7 +60,7 @@ func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents
 	for _, x := range r.source.Catalog.Blocks {
 		p := fullRange(Block{x.ULID, x.MinTime, x.MaxTime, sizes[x.ULID]}, true)
 		if p.entry = x; x.Mirror {
-			p = p.cut(p.mint, kept-1)
+			p = p.clip(p.mint, kept-1)
 		}
 		if p.mint <= p.maxt {
 			parts = append(parts, p)
@@ -198,7 +198,7 @@ func (r *restorer) deletes(b catalog.Block) catalog.Deletes {
 func (r *restorer) countDeletes(parts []blockRange) (n int) {
 	count := func(masks []catalog.Mask, concerns func(catalog.Block, catalog.Mask) bool) {
 		for _, m := range masks {
-			if slices.ContainsFunc(parts, func(p blockRange) bool { return p.shipped && concerns(p.entry, m) }) {
+			if slices.ContainsFunc(parts, func(p blockRange) bool { return p.longTerm && concerns(p.entry, m) }) {
 				n++
 			}
 		}
@@ -222,7 +222,7 @@ func (r *restorer) servedByTarget() func(blockRange) bool {
 		}
 	}
 	return func(p blockRange) bool {
-		if p.shipped {
+		if p.longTerm {
 			return served[p.block.ULID]
 		}
 		return slices.ContainsFunc(mirrors, func(x catalog.Block) bool { return x.MinTime <= p.mint && p.maxt < x.MaxTime })
@@ -231,8 +231,8 @@ func (r *restorer) servedByTarget() func(blockRange) bool {
 
 // rangesToRestore combines the blocks of the backup, which may be nil, with the ranges from
 // long-term storage. It clips the ranges at until, and sorts them by time.
-func rangesToRestore(b *Backup, shipped []blockRange, until time.Time) []blockRange {
-	parts := slices.Clone(shipped)
+func rangesToRestore(b *Backup, longTerm []blockRange, until time.Time) []blockRange {
+	parts := slices.Clone(longTerm)
 	if b != nil {
 		for _, x := range b.Blocks {
 			parts = append(parts, fullRange(x, false))
@@ -240,7 +240,7 @@ func rangesToRestore(b *Backup, shipped []blockRange, until time.Time) []blockRa
 	}
 	if !until.IsZero() {
 		for i, p := range parts {
-			parts[i] = p.cut(p.mint, until.UnixMilli())
+			parts[i] = p.clip(p.mint, until.UnixMilli())
 		}
 	}
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool { return p.mint > p.maxt })

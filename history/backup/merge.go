@@ -36,7 +36,7 @@ var everySeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabe
 
 // stagedDir returns the directory below work into which the block is downloaded.
 func (p blockRange) stagedDir(work string) string {
-	if p.shipped {
+	if p.longTerm {
 		return filepath.Join(work, p.block.ULID.String())
 	}
 	return filepath.Join(work, "backup-"+p.block.ULID.String())
@@ -44,7 +44,7 @@ func (p blockRange) stagedDir(work string) string {
 
 // rank returns the precedence that the block has in queries. The lowest rank wins.
 func (p blockRange) rank() uint64 {
-	if p.shipped {
+	if p.longTerm {
 		return p.entry.Rank()
 	}
 	return math.MaxInt64 // After the blocks in the bucket, and before imported blocks.

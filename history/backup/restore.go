@@ -119,12 +119,12 @@ func (r *restorer) run(ctx context.Context) error {
 
 // prepare fills in the plan and returns the block ranges to import.
 func (r *restorer) prepare(ctx context.Context) ([]blockRange, error) {
-	b, shipped, err := r.choose(ctx)
+	b, longTerm, err := r.choose(ctx)
 	if err != nil {
 		return nil, err
 	}
-	parts := rangesToRestore(b, shipped, r.Until)
-	if len(parts) == 0 && len(rangesToRestore(b, shipped, time.Time{})) > 0 {
+	parts := rangesToRestore(b, longTerm, r.Until)
+	if len(parts) == 0 && len(rangesToRestore(b, longTerm, time.Time{})) > 0 {
 		return nil, errors.New("all samples are later than --until")
 	}
 	if r.plan.Retention, err = r.retention(ctx); err != nil {
@@ -137,7 +137,7 @@ func (r *restorer) prepare(ctx context.Context) ([]blockRange, error) {
 		case p.maxt > cutoff:
 			// An operator writes off a lost block by deleting its time range, so such a block must
 			// not be read.
-			return p.shipped && r.deletes(p.entry).Wipe(p.entry)
+			return p.longTerm && r.deletes(p.entry).Wipe(p.entry)
 		case served(p):
 			r.plan.Served++
 		default:
@@ -150,7 +150,7 @@ func (r *restorer) prepare(ctx context.Context) ([]blockRange, error) {
 			model.Duration(r.plan.Retention))
 	}
 	for _, p := range parts {
-		if p.shipped {
+		if p.longTerm {
 			r.plan.BucketBlocks++
 		} else {
 			r.plan.BackupBlocks++
@@ -264,12 +264,12 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 // stage downloads a block to dir, removes the samples that are deleted or outside the range p, and
 // reports whether any samples remain.
 func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (found bool, err error) {
-	if p.shipped {
+	if p.longTerm {
 		err = bucket.Download(ctx, r.From, p.block.ULID, dir)
 	} else {
 		err = r.repo.download(ctx, p.block, dir)
 	}
-	if err != nil || !p.shipped && p.whole() {
+	if err != nil || !p.longTerm && p.whole() {
 		return err == nil, err
 	}
 	var d digest.Range
@@ -297,7 +297,7 @@ func (r *restorer) trim(ctx context.Context, p blockRange, dir string) (err erro
 	if b.MaxTime()-1 > p.maxt && err == nil {
 		err = b.Delete(ctx, p.maxt+1, b.MaxTime(), everySeries)
 	}
-	if !p.shipped {
+	if !p.longTerm {
 		return err
 	}
 	for _, d := range r.deletes(p.entry) {

@@ -33,29 +33,29 @@ func TestRestoreChoosesCluster(t *testing.T) {
 	type source struct{ id, label string }
 	eu := labels.FromStrings("cluster", "eu")
 	for name, c := range map[string]struct {
-		backups, shipped []source
-		target           string
-		flags            Restore
-		want, fails      string
+		backups, uploaded []source
+		target            string
+		flags             Restore
+		want, fails       string
 	}{
-		"only backup":                        {backups: []source{{"a", "eu"}}, want: "a"},
-		"own backup":                         {backups: []source{{"new", "eu"}}, target: "eu", want: "new"},
-		"by target's labels":                 {backups: []source{{"a", "eu"}, {"b", "us"}}, target: "eu", want: "a"},
-		"by flag":                            {backups: []source{{"a", "eu"}, {"b", "us"}}, target: "us", flags: Restore{Labels: eu}, want: "a"},
-		"target has no labels":               {backups: []source{{"a", "eu"}, {"b", ""}}, fails: "backups of 2 clusters"},
-		"no labels at all":                   {backups: []source{{"a", ""}, {"b", ""}}, fails: "backups of 2 clusters"},
-		"after a loss":                       {backups: []source{{"a", "eu"}, {"new", "eu"}}, target: "eu", fails: "of cluster a "},
-		"after a loss, renamed":              {backups: []source{{"a", "eu"}, {"new", "eu2"}}, target: "eu2", fails: "of cluster a "},
-		"after a loss, by label":             {backups: []source{{"a", "eu"}, {"new", "eu"}}, flags: Restore{Labels: eu}, fails: "--cluster-id"},
-		"after a loss, by ID":                {backups: []source{{"a", "eu"}, {"new", "eu"}}, target: "eu", flags: Restore{ClusterID: "a"}, want: "a"},
-		"recovered":                          {backups: []source{{"a", "eu"}, {"a-01", "eu"}}, want: "a-01"},
-		"conflicting labels":                 {backups: []source{{"b", "us"}}, target: "eu", fails: "--external-label=cluster=us"},
-		"unknown labels":                     {backups: []source{{"b", "us"}}, flags: Restore{Labels: eu}, fails: "neither a backup nor a block"},
-		"unknown ID":                         {backups: []source{{"b", "us"}}, flags: Restore{ClusterID: "a"}, fails: "no backup found"},
-		"only uploaded blocks":               {backups: []source{{"b", "us"}}, shipped: []source{{"a", "eu"}}, target: "eu", want: "a"},
-		"uploaded blocks of another cluster": {backups: []source{{"b", ""}}, shipped: []source{{"a", "eu"}}, want: "b"},
-		"several shipped":                    {shipped: []source{{"a", "eu"}, {"b", "us"}}, fails: "blocks of several clusters"},
-		"nothing":                            {fails: "neither a backup nor a block"},
+		"only backup":                         {backups: []source{{"a", "eu"}}, want: "a"},
+		"own backup":                          {backups: []source{{"new", "eu"}}, target: "eu", want: "new"},
+		"by target's labels":                  {backups: []source{{"a", "eu"}, {"b", "us"}}, target: "eu", want: "a"},
+		"by flag":                             {backups: []source{{"a", "eu"}, {"b", "us"}}, target: "us", flags: Restore{Labels: eu}, want: "a"},
+		"target has no labels":                {backups: []source{{"a", "eu"}, {"b", ""}}, fails: "backups of 2 clusters"},
+		"no labels at all":                    {backups: []source{{"a", ""}, {"b", ""}}, fails: "backups of 2 clusters"},
+		"after a loss":                        {backups: []source{{"a", "eu"}, {"new", "eu"}}, target: "eu", fails: "of cluster a "},
+		"after a loss, renamed":               {backups: []source{{"a", "eu"}, {"new", "eu2"}}, target: "eu2", fails: "of cluster a "},
+		"after a loss, by label":              {backups: []source{{"a", "eu"}, {"new", "eu"}}, flags: Restore{Labels: eu}, fails: "--cluster-id"},
+		"after a loss, by ID":                 {backups: []source{{"a", "eu"}, {"new", "eu"}}, target: "eu", flags: Restore{ClusterID: "a"}, want: "a"},
+		"recovered":                           {backups: []source{{"a", "eu"}, {"a-01", "eu"}}, want: "a-01"},
+		"conflicting labels":                  {backups: []source{{"b", "us"}}, target: "eu", fails: "--external-label=cluster=us"},
+		"unknown labels":                      {backups: []source{{"b", "us"}}, flags: Restore{Labels: eu}, fails: "neither a backup nor a block"},
+		"unknown ID":                          {backups: []source{{"b", "us"}}, flags: Restore{ClusterID: "a"}, fails: "no backup found"},
+		"only uploaded blocks":                {backups: []source{{"b", "us"}}, uploaded: []source{{"a", "eu"}}, target: "eu", want: "a"},
+		"uploaded blocks of another cluster":  {backups: []source{{"b", ""}}, uploaded: []source{{"a", "eu"}}, want: "b"},
+		"uploaded blocks of several clusters": {uploaded: []source{{"a", "eu"}, {"b", "us"}}, fails: "blocks of several clusters"},
+		"nothing":                             {fails: "neither a backup nor a block"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := objstore.NewInMemBucket()
@@ -64,7 +64,7 @@ func TestRestoreChoosesCluster(t *testing.T) {
 				made.Blocks = made.Blocks[1:] // Partition 0 must come from the uploaded blocks.
 				require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
 			}
-			for _, s := range c.shipped {
+			for _, s := range c.uploaded {
 				uploadBlock(t, b, s.label, 0, s.id)
 			}
 			target := newCluster(t, "new", c.target)

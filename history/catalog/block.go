@@ -95,6 +95,7 @@ const (
 	Expired    Proof = 3 // It is outside the retention of a majority of the voters.
 )
 
+// String returns the name of the proof, as the API and deletion marks show it.
 func (p Proof) String() string { return enumName(p, "", "superseded", "deleted", "expired") }
 
 func enumName[T ~byte](value T, names ...string) string {

@@ -12,36 +12,14 @@
 package catalog
 
 import (
-	"encoding/json"
-	"fmt"
 	"maps"
 	"math"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/fsm"
-)
-
-// Keys in the replicated state, besides those in package fsm.
-const (
-	// Added is the prefix of keys that hold a list of imported or adopted blocks. Any node may write
-	// them. For a block that is already in the catalog, only the owner changes.
-	Added = fsm.HistoryPrefix + "added/"
-	// Uploading is the prefix of keys that record the intent to upload the block of that ULID.
-	Uploading = fsm.HistoryPrefix + "uploading/"
-	// Suspect is the prefix of keys that ask the leader to verify the block of that ULID.
-	Suspect = fsm.HistoryPrefix + "suspect/"
-
-	RetiredKey   = fsm.HistoryPrefix + "retired"   // an encoded list
-	StateKey     = fsm.HistoryPrefix + "state"     // a State as JSON
-	InheritedKey = fsm.HistoryPrefix + "inherited" // a []Mask as JSON
-	ReviewKey    = fsm.HistoryPrefix + "review"    // a Review as JSON
-
-	maskPrefix = fsm.HistoryPrefix + "mask/"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 // Catalog is an immutable snapshot of the catalog.
@@ -82,7 +60,7 @@ type Reader struct {
 	fsm *fsm.FSM
 
 	mu      sync.Mutex // Guards the fields below.
-	values  map[string][]byte
+	values  kv.Snapshot
 	decoded Catalog
 }
 
@@ -96,7 +74,7 @@ func (r *Reader) Get() (Catalog, error) {
 	// Read the cutoff first. A range is recorded as uploaded before the cutoff passes it, so the
 	// catalog then lists every range before the cutoff.
 	cutoff := r.fsm.Cutoff()
-	values := r.fsm.Values(fsm.HistoryPrefix)
+	values := kv.History.Snapshot(r.fsm)
 	// Stored values are immutable, so comparing their addresses is enough.
 	same := func(a, b []byte) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 	if r.values == nil || !maps.EqualFunc(r.values, values, same) {
@@ -109,69 +87,6 @@ func (r *Reader) Get() (Catalog, error) {
 	c := r.decoded
 	c.Cutoff, c.Kept = cutoff, max(c.First, cutoff)
 	return c, nil
-}
-
-func decode(values map[string][]byte) (c Catalog, err error) {
-	c.First = math.MaxInt64
-	if c.Blocks, err = Decode(values[fsm.HistoryBlocks]); err != nil {
-		return c, err
-	}
-	if c.Retired, err = Decode(values[RetiredKey]); err != nil {
-		return c, err
-	}
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		if err := c.decodeValue(key, values[key]); err != nil {
-			return c, fmt.Errorf("decode %s: %w", key, err)
-		}
-	}
-	c.InheritedMasks = slices.DeleteFunc(c.InheritedMasks, func(m Mask) bool { return slices.Contains(c.Review.Discarded, m.Record) })
-	slices.SortFunc(c.Blocks, compareBlocks)
-	return c, nil
-}
-
-func (c *Catalog) decodeValue(key string, value []byte) (err error) {
-	addID := func(to *[]ulid.ULID) error {
-		id, err := ulid.ParseStrict(key[strings.LastIndexByte(key, '/')+1:])
-		*to = append(*to, id)
-		return err
-	}
-	switch {
-	case key == fsm.HistoryKept:
-		c.First, err = strconv.ParseInt(string(value), 10, 64)
-	case key == StateKey:
-		err = json.Unmarshal(value, &c.State)
-	case key == InheritedKey:
-		err = json.Unmarshal(value, &c.InheritedMasks)
-	case key == ReviewKey:
-		err = json.Unmarshal(value, &c.Review)
-	case strings.HasPrefix(key, maskPrefix):
-		c.Masks = append(c.Masks, Mask{})
-		err = json.Unmarshal(value, &c.Masks[len(c.Masks)-1])
-	case strings.HasPrefix(key, fsm.HistoryChange):
-		var change fsm.Change
-		change, err = fsm.DecodeChange(key, value)
-		c.Changes = append(c.Changes, change)
-	case strings.HasPrefix(key, Uploading):
-		err = addID(&c.Uploading)
-	case strings.HasPrefix(key, Suspect):
-		err = addID(&c.Suspects)
-	case strings.HasPrefix(key, Added):
-		var more []Block
-		if more, err = Decode(value); err == nil {
-			err = addID(&c.Added)
-		}
-		for _, b := range more {
-			switch known := c.find(b.ULID); {
-			case known == nil && b.Proof != 0:
-				c.Retired = append(c.Retired, b)
-			case known == nil:
-				c.Blocks = append(c.Blocks, b)
-			case b.Owner != Unclassified:
-				known.Owner, known.Scope = b.Owner, b.Scope
-			}
-		}
-	}
-	return err
 }
 
 func (c *Catalog) find(id ulid.ULID) *Block {
@@ -211,24 +126,4 @@ func (c Catalog) Needed() int64 {
 		}
 	}
 	return needed
-}
-
-// Values returns the writes that replace both lists with blocks. Those with a Proof are retired.
-func (c Catalog) Values(blocks []Block) map[string][]byte {
-	var listed, retired []Block
-	for _, b := range blocks {
-		if b.Proof == 0 {
-			listed = append(listed, b)
-		} else {
-			retired = append(retired, b)
-		}
-	}
-	out := map[string][]byte{fsm.HistoryBlocks: Encode(listed)}
-	if len(retired)+len(c.Retired) > 0 {
-		out[RetiredKey] = Encode(retired)
-	}
-	for _, id := range c.Added {
-		out[Added+id.String()] = nil
-	}
-	return out
 }

@@ -4,6 +4,7 @@
 package catalog
 
 import (
+	"math"
 	"testing"
 
 	"github.com/oklog/ulid/v2"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -77,14 +79,42 @@ func TestEncodeOwnership(t *testing.T) {
 // If an adoption races with the leader's rewrite of the block lists, it must change only the owner
 // of the blocks.
 func TestAddedChangesOnlyTheOwner(t *testing.T) {
-	listed, retired, imported := Block{ULID: ulid.ULID{1}, Owner: Foreign, Checked: 4}, Block{ULID: ulid.ULID{2}, Owner: Foreign, Proof: Expired}, Block{ULID: ulid.ULID{3}, Owner: Own}
-	values := Catalog{}.Values([]Block{listed, retired})
-	values[Added+ulid.ULID{9}.String()] = Encode([]Block{{ULID: listed.ULID, Owner: Adopted, Scope: 7}, {ULID: retired.ULID, Owner: Adopted, Scope: 7}, imported})
+	listed := Block{ULID: ulid.ULID{1}, Owner: Foreign, Checked: 4}
+	retired := Block{ULID: ulid.ULID{2}, Owner: Foreign, Proof: Expired}
+	imported := Block{ULID: ulid.ULID{3}, Owner: Own}
+	var changes kv.Changes
+	SetBlocks(&changes, Catalog{}, []Block{listed, retired})
+	AddBlocks(&changes, ulid.ULID{9},
+		Block{ULID: listed.ULID, Owner: Adopted, Scope: 7}, Block{ULID: retired.ULID, Owner: Adopted, Scope: 7}, imported)
+	values, err := changes.Encoded()
+	require.NoError(t, err)
 	c, err := decode(values)
 	require.NoError(t, err)
 	listed.Owner, listed.Scope, retired.Owner, retired.Scope = Adopted, 7, Adopted, 7
 	require.Equal(t, []Block{listed, imported}, c.Blocks)
 	require.Equal(t, []Block{retired}, c.Retired)
+}
+
+func TestDecodeEmptyStore(t *testing.T) {
+	c, err := decode(kv.Snapshot{})
+	require.NoError(t, err)
+	require.Equal(t, Catalog{First: math.MaxInt64}, c)
+}
+
+// A value that is empty or undecodable must not be treated as absent.
+func TestDecodeRejectsInvalidValues(t *testing.T) {
+	id := ulid.ULID{1}.String()
+	for _, key := range []string{
+		storedBlocks.Name(), storedRetired.Name(), storedAdded.Key(id).Name(), storedState.Name(),
+		storedInherited.Name(), storedReview.Name(), storedMasks.Key(kv.HexID(1)).Name(),
+		kv.HistoryKept.Name(), kv.HistoryChanges.Key(kv.HexID(1)).Name(),
+		kv.HistoryUploading.Key("not a ULID").Name(), kv.HistorySuspects.Key("not a ULID").Name(),
+	} {
+		for _, value := range [][]byte{{}, {0xff}} {
+			_, err := decode(kv.Snapshot{key: value})
+			require.ErrorContains(t, err, key)
+		}
+	}
 }
 
 func TestRanges(t *testing.T) {

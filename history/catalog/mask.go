@@ -5,7 +5,6 @@ package catalog
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 
 	"github.com/prometheus/common/model"
@@ -28,9 +27,6 @@ type Mask struct {
 	// in the bucket in which a cluster describes itself and its deletes.
 	Record string
 }
-
-// MaskKey returns the key of the mask for the delete at a log index.
-func MaskKey(index uint64) string { return fmt.Sprintf("%s%016x", maskPrefix, index) }
 
 // storedMask is the JSON form of a Mask. It holds the selectors in the encoding of the log, which
 // unlike JSON preserves any label value.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -27,62 +26,6 @@ type Admin struct{ opts Options }
 
 // NewAdmin returns an Admin. Pass it the same options as Start.
 func NewAdmin(o Options) *Admin { return &Admin{o} }
-
-// Inventory describes all blocks in the bucket, and the blocks in the catalog that are missing from
-// the bucket.
-type Inventory struct {
-	Labels   string      `json:"labels"` // The cluster's external labels.
-	Blocks   []BlockInfo `json:"blocks"` // Sorted by time.
-	Warnings []string    `json:"warnings,omitempty"`
-}
-
-// BlockInfo describes one block. Its times and labels are empty if they cannot be read.
-type BlockInfo struct {
-	ULID    ulid.ULID `json:"ulid"`
-	MinTime int64     `json:"min_time"`
-	MaxTime int64     `json:"max_time"`
-	Bytes   int64     `json:"bytes"`
-	Labels  string    `json:"labels"`
-	// Owner is "own", "adopted", "foreign" (read-only), or "other" for a block that the cluster ignores.
-	Owner string `json:"owner"`
-	State string `json:"state"`
-	// Needed reports that the block is, or may be, part of the cluster's long-term storage.
-	Needed bool `json:"needed"`
-	// Writer is the ID of the Deucalion cluster that wrote the block, or else its Thanos source.
-	Writer string `json:"writer"`
-}
-
-// survey is the result of examining every block in the bucket, without using cached state.
-type survey struct {
-	store    bucket.Patient
-	catalog  catalog.Catalog
-	identity identity
-	seen     map[ulid.ULID]*observation
-	ids      []ulid.ULID
-}
-
-// survey examines the bucket. It fully examines the blocks that the cluster reads and those that
-// wanted selects. Of other blocks it reads only meta.json.
-func (a *Admin) survey(ctx context.Context, wanted func(*bucket.Meta) bool) (*survey, error) {
-	c, store, err := a.open(ctx)
-	if err != nil {
-		return nil, err
-	}
-	s := &survey{store: store, catalog: c, identity: identityOf(a.opts, c, a.opts.Labels())}
-	if s.ids, err = bucket.IDs(ctx, store); err != nil {
-		return nil, err
-	}
-	for _, b := range slices.Concat(c.Blocks, c.Retired) {
-		s.ids = append(s.ids, b.ULID)
-	}
-	slices.SortFunc(s.ids, ulid.ULID.Compare)
-	s.ids = slices.Compact(s.ids)
-	s.seen = prober{store, c, func(m *bucket.Meta) bool {
-		_, readable := s.identity.classify(m)
-		return readable || wanted(m)
-	}}.probeAll(ctx, s.ids)
-	return s, ctx.Err()
-}
 
 // open returns the bucket, and a catalog that has every change committed before the call.
 func (a *Admin) open(ctx context.Context) (c catalog.Catalog, store bucket.Patient, err error) {
@@ -102,122 +45,6 @@ func (a *Admin) open(ctx context.Context) (c catalog.Catalog, store bucket.Patie
 		err = requireRecord(ctx, store, c) // In the wrong bucket, every block would appear to be lost.
 	}
 	return c, store, err
-}
-
-// Inventory describes every block in the bucket or in the catalog.
-func (a *Admin) Inventory(ctx context.Context) (*Inventory, error) {
-	s, err := a.survey(ctx, func(*bucket.Meta) bool { return false })
-	if err != nil {
-		return nil, err
-	}
-	out := &Inventory{Labels: s.identity.labels.String(), Blocks: []BlockInfo{}, Warnings: summary(s.catalog, s.identity.scope, 0).Warnings}
-	for _, id := range s.ids {
-		out.Blocks = append(out.Blocks, s.describe(id))
-	}
-	sortByTime(out.Blocks, func(b BlockInfo) BlockInfo { return b })
-	return out, nil
-}
-
-func sortByTime[T any](list []T, info func(T) BlockInfo) {
-	slices.SortStableFunc(list, func(a, b T) int { return cmp.Compare(info(a).MinTime, info(b).MinTime) })
-}
-
-func (s *survey) describe(id ulid.ULID) BlockInfo {
-	o := s.seen[id]
-	b, listed := s.catalog.Find(id)
-	readable := listed
-	info := BlockInfo{ULID: id, Owner: "other"}
-	if m := o.meta; m != nil {
-		if !listed {
-			b, readable = s.identity.classify(m)
-		}
-		info.Labels, info.Writer, info.Bytes = labels.FromMap(m.Thanos.Labels).String(), m.Thanos.Source, m.Bytes()
-		if origin := m.Origin(); origin != nil {
-			info.Writer = origin.Cluster
-		}
-	}
-	info.MinTime, info.MaxTime = b.MinTime, b.MaxTime
-	info.Bytes = cmp.Or(info.Bytes, b.Bytes(), catalog.Block{Sizes: o.sizes}.Bytes())
-	if readable {
-		if info.Owner = b.Owner.String(); readOnly(b, s.identity.scope) {
-			info.Owner = catalog.Foreign.String()
-		}
-	}
-	if info.State = s.unlistedState(id, readable); listed {
-		info.State = s.listedState(b)
-	}
-	info.Needed = listed && b.Proof == 0 && !s.catalog.Pending(b).Wipe(b) || !listed && !o.marked() && (readable || o.badMeta != nil || o.err != nil)
-	return info
-}
-
-func (s *survey) listedState(b catalog.Block) string {
-	o := s.seen[b.ULID]
-	switch {
-	case o.err != nil:
-		return "unreachable: " + o.err.Error()
-	case b.Proof != 0 && !b.Writable(s.identity.scope):
-		return b.Proof.String() + ", awaits adoption"
-	case b.Proof != 0 && o.marked():
-		return b.Proof.String() + ", removal after " + formatTime(o.mark.DeletionTime*1000+gracePeriod.Milliseconds())
-	case b.Proof != 0:
-		return b.Proof.String()
-	case o.gone:
-		return "missing"
-	case o.broken != nil:
-		return o.broken.Error()
-	case b.Health == catalog.Corrupt:
-		return b.Health.String()
-	case o.meta == nil:
-		return catalog.NoMeta.String()
-	case b.Masked && !b.Writable(s.identity.scope):
-		return "ok, deletes await adoption"
-	case o.noCompact:
-		return "ok, no-compact mark"
-	case b.Masked:
-		return "ok, deletes pending"
-	}
-	return "ok"
-}
-
-func (s *survey) unlistedState(id ulid.ULID, readable bool) string {
-	o := s.seen[id]
-	switch {
-	case o.err != nil:
-		return "unreachable: " + o.err.Error()
-	case slices.ContainsFunc(s.catalog.Gaps, func(g catalog.Gap) bool { return g.ULID == id && g.Disputed }):
-		return "disputed: marked for deletion, but has samples that no other block has"
-	case o.meta == nil && o.marked():
-		return "deleted"
-	case o.marked():
-		return "marked for deletion"
-	case o.badMeta != nil:
-		return o.badMeta.Error()
-	case o.meta == nil:
-		return "partial: no meta.json"
-	case o.meta.Thanos.Downsample.Resolution != 0:
-		return "downsampled"
-	case !readable:
-		return "other labels"
-	case !s.successorOf(o.meta).IsZero():
-		return "duplicate of other blocks"
-	}
-	return "new: queried after the next listing"
-}
-
-// successorOf returns an intact block of the catalog that was built from all sources of m, or the
-// zero ULID.
-func (s *survey) successorOf(m *bucket.Meta) ulid.ULID {
-	for _, b := range slices.Concat(s.catalog.Blocks, s.catalog.Retired) {
-		o := s.seen[b.ULID]
-		if !b.Overlaps(m.MinTime, m.MaxTime-1) || !o.conclusive() || o.health() != catalog.Healthy || !b.Readable() {
-			continue
-		}
-		sources := o.meta.Sources()
-		if n := len(m.Sources()); n > 0 && n < len(sources) && !slices.ContainsFunc(m.Sources(), func(id ulid.ULID) bool { return !slices.Contains(sources, id) }) {
-			return b.ULID
-		}
-	}
-	return ulid.ULID{}
 }
 
 // Verdict is the result of verifying one block.
@@ -245,7 +72,7 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
 		return nil, fmt.Errorf("block %s: %w", id, err)
 	}
 	if b, listed := c.Find(id); listed && (b.Health == catalog.Healthy) != (v.Fault == "") {
-		err = put(ctx, a.opts.Appendable, map[string][]byte{catalog.Suspect + id.String(): {1}})
+		err = put(ctx, a.opts.writer(), requestVerification(id))
 	}
 	return &v, err
 }
@@ -269,8 +96,7 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	}
 	info := s.describe(id)
 	// The leader must notice the loss first, because it then repairs the block if it can.
-	suspect := catalog.Suspect + id.String()
-	if err := put(ctx, a.opts.Appendable, map[string][]byte{suspect: {1}}); err != nil {
+	if err := put(ctx, a.opts.writer(), requestVerification(id)); err != nil {
 		return nil, err
 	}
 	err = a.await(ctx, "the leader has not examined the block yet, or is repairing it; try again", func(c catalog.Catalog) bool {
@@ -281,7 +107,9 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 		return &info, err
 	}
 	b.Owner = catalog.Foreign // The leader drops a foreign block that is gone.
-	if err := put(ctx, a.opts.Appendable, map[string][]byte{catalog.Added + ulid.Make().String(): catalog.Encode([]catalog.Block{b}), suspect: {1}}); err != nil {
+	changes := requestVerification(id)
+	catalog.AddBlocks(&changes, ulid.Make(), b)
+	if err := put(ctx, a.opts.writer(), changes); err != nil {
 		return nil, err
 	}
 	return &info, a.await(ctx, "the leader has not removed the block yet", func(c catalog.Catalog) bool { _, listed := c.Find(id); return !listed })

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 // AdoptRequest selects blocks for adoption, which transfers them to the cluster. If Blocks and
@@ -97,24 +97,20 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	if r.Plan != "" && r.Plan != plan.ID {
 		return nil, fmt.Errorf("%w: the plan has changed since it was shown; nothing was adopted, run the command again", ErrInvalid)
 	}
-	values := map[string][]byte{}
+	var changes kv.Changes
 	if len(blocks) > 0 {
-		values[catalog.Added+ulid.Make().String()] = catalog.Encode(blocks)
+		catalog.AddBlocks(&changes, ulid.Make(), blocks...)
 	}
 	if len(plan.Deletes) > 0 {
-		if values[catalog.ReviewKey], err = json.Marshal(review); err != nil {
-			return nil, err
-		}
+		catalog.SetReview(&changes, review)
 	}
 	if len(more) > 0 {
-		if values[catalog.InheritedKey], err = json.Marshal(s.catalog.InheritedMasks); err != nil {
-			return nil, err
-		}
+		catalog.SetInheritedMasks(&changes, s.catalog.InheritedMasks)
 	}
-	if r.DryRun || len(values) == 0 {
+	if r.DryRun || changes.Empty() {
 		return plan, nil
 	}
-	if err := put(ctx, a.opts.Appendable, values); err != nil {
+	if err := put(ctx, a.opts.writer(), changes); err != nil {
 		return nil, err
 	}
 	a.opts.Logger.Info("Adopted blocks in object storage", "blocks", len(blocks), "inherited_deletes", len(plan.Deletes), "discarded", r.DiscardDeletes)

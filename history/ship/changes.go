@@ -5,12 +5,12 @@ package ship
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 const (
@@ -36,9 +36,9 @@ func (l *leader) initialize(term context.Context) error {
 			return nil
 		}
 		e.state.Created = time.Now().UnixMilli()
-		e.state.Upgraded = l.opts.FSM.Value(fsm.HistoryBlocks) != nil || e.until != 0
-		if l.opts.FSM.Value(fsm.HistoryKept) == nil {
-			e.changes[fsm.HistoryKept] = number(e.base.Cutoff)
+		e.state.Upgraded = kv.HistoryBlocks.Exists(l.opts.FSM) || e.until != 0
+		if !kv.HistoryKept.Exists(l.opts.FSM) {
+			kv.HistoryKept.Set(&e.changes, e.base.Cutoff)
 		}
 		return nil
 	})
@@ -55,7 +55,7 @@ func (l *leader) foldChanges(term context.Context, c catalog.Catalog) (bool, err
 		for _, x := range e.base.Changes {
 			if len(x.Selectors) == 0 {
 				e.markDirty(x.Mint, x.Maxt)
-				e.changes[fsm.ChangeKey(x.Index)] = nil
+				kv.HistoryChanges.Delete(&e.changes, kv.HexID(x.Index))
 				continue
 			}
 			if len(masks) >= maxMasks {
@@ -63,10 +63,8 @@ func (l *leader) foldChanges(term context.Context, c catalog.Catalog) (bool, err
 			}
 			m := l.maskOf(e.blocks, x)
 			masks = append(e.dropMasks(masks, m.Covers), m)
-			if err := e.putMask(m); err != nil {
-				return err
-			}
-			e.changes[fsm.ChangeKey(x.Index)] = nil
+			catalog.SetMask(&e.changes, m)
+			kv.HistoryChanges.Delete(&e.changes, kv.HexID(x.Index))
 		}
 		return nil
 	})
@@ -91,11 +89,6 @@ func (l *leader) maskOf(blocks []catalog.Block, x fsm.Change) catalog.Mask {
 	return m
 }
 
-func (e *edit) putMask(m catalog.Mask) (err error) {
-	e.changes[catalog.MaskKey(m.Index)], err = json.Marshal(m)
-	return err
-}
-
 // pruneMasks drops unneeded masks if there are too many, and returns the remaining ones. A mask is
 // kept while any block that predates it exists. It is also kept for the grace period, during which
 // an upload that began before the delete may still appear.
@@ -114,7 +107,7 @@ func (e *edit) dropMasks(masks []catalog.Mask, drop func(catalog.Mask) bool) []c
 		if !drop(m) {
 			return false
 		}
-		e.changes[catalog.MaskKey(m.Index)] = nil
+		catalog.DeleteMask(&e.changes, m)
 		return true
 	})
 }

@@ -4,7 +4,6 @@
 package ship
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,14 +11,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/pages"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -30,93 +27,6 @@ const (
 	// taskSlice limits how long a task that processes many blocks keeps the other tasks waiting.
 	taskSlice = 5 * time.Second
 )
-
-// blockTask identifies the work of one task on one block. It is a key of leader.notBefore.
-type blockTask struct {
-	task  string
-	block ulid.ULID
-}
-
-// matchDeletes determines for each block whether pending deletes match any of its samples, and sets
-// Masked or Checked accordingly.
-func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more bool, failed error) {
-	newest := c.NewestDelete()
-	if newest == 0 || !c.Listed {
-		return false, nil
-	}
-	affected := map[ulid.ULID]bool{}
-	start := time.Now()
-	unmatched := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
-		return b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable()
-	})
-	slices.SortStableFunc(unmatched, func(a, b catalog.Block) int { return l.compareLastFailure(a.ULID, b.ULID) })
-	for _, b := range unmatched {
-		key := blockTask{"match", b.ULID}
-		if !l.due(key) {
-			continue
-		}
-		deletes := c.Pending(b)
-		if len(deletes) == 0 {
-			continue
-		}
-		matches, err := true, error(nil)
-		if !deletes.Wipe(b) {
-			matches, err = l.opts.Samples.Store.Affected(term, b, deletes)
-		}
-		if err != nil {
-			failed = l.blockFailed(term, key, fmt.Errorf("block %s: %w", b.ULID, err), b)
-		} else {
-			affected[b.ULID] = matches
-		}
-		if more = time.Since(start) > taskSlice; more {
-			break
-		}
-	}
-	if len(affected) == 0 {
-		return more, failed
-	}
-	err := l.update(term, func(e *edit) error {
-		for id, matches := range affected {
-			if b := e.block(id); b != nil && matches {
-				b.Masked = true
-			} else if b != nil {
-				b.Checked = newest
-			}
-		}
-		return nil
-	})
-	return more && err == nil, cmp.Or(err, failed)
-}
-
-// blockFailed delays the retry of a task. If the error suggests corruption, it also requests a
-// verification of the blocks. It returns err, joined with any error from that request.
-func (l *leader) blockFailed(term context.Context, key blockTask, err error, blocks ...catalog.Block) error {
-	l.failedAt[key.block] = time.Now()
-	if l.delay(key, retryInterval); !mayBeCorrupt(err) || term.Err() != nil {
-		return err
-	}
-	l.delay(key, listInterval) // Retry less often, because a verification downloads the blocks.
-	suspects := map[string][]byte{}
-	for _, b := range blocks {
-		suspects[catalog.Suspect+b.ULID.String()] = []byte{1}
-	}
-	return errors.Join(err, put(term, l.opts.Appendable, suspects))
-}
-
-// compareLastFailure orders blocks by the time of their last failure, so that blocks whose requests
-// hang do not starve the others.
-func (l *leader) compareLastFailure(a, b ulid.ULID) int { return l.failedAt[a].Compare(l.failedAt[b]) }
-
-// mayBeCorrupt reports whether a read failed for a reason other than an unreachable bucket.
-func mayBeCorrupt(err error) bool {
-	var read readError
-	return errors.Is(err, pages.ErrDamaged) || errors.As(err, &read) && !errors.Is(err, pages.ErrUnavailable)
-}
-
-// readError is a failure to build a block from its inputs.
-type readError struct{ error }
-
-func (e readError) Unwrap() error { return e.error }
 
 // span is a set of blocks that are compacted into one block for the time range [from, to).
 type span struct {

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 // gracePeriod is the time between marking a block and deleting it, as in Thanos. During that time,
@@ -63,7 +64,7 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 			if b := e.block(id); b != nil && b.Proof != 0 {
 				e.remove(id)
 			}
-			e.changes[catalog.Uploading+id.String()] = nil
+			kv.HistoryUploading.Delete(&e.changes, id.String())
 			delete(l.listing.seen, id)
 			delete(l.failedAt, id)
 		}
@@ -121,9 +122,10 @@ func (l *leader) abandoned(ctx context.Context, id ulid.ULID) (wait time.Duratio
 	if wait = id.Timestamp().Add(gracePeriod).Sub(now(l.opts.Cluster)); wait > 0 {
 		return wait, false, nil
 	}
-	if string(l.opts.FSM.Value(catalog.Uploading+id.String())) != string(number(int64(l.scope))) {
-		// The intent was recorded under other labels, so this cluster may be a clone that copied
-		// it.
+	// Only an intent with the current scope permits a deletion. A clone of the cluster that has other
+	// labels has a copy of the intent, but does not own the upload.
+	scope, found, err := kv.HistoryUploading.Get(l.opts.FSM, id.String())
+	if !found || err != nil || catalog.Scope(scope) != l.scope {
 		return 0, false, nil
 	}
 	m, err := bucket.ReadMeta(ctx, l.store, id)

@@ -4,54 +4,18 @@
 package ship
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"maps"
-	"math"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
-
-const (
-	// positionKey holds the end of the last uploaded range, in milliseconds.
-	positionKey = "ship/until"
-	// barrierKey never has a value.
-	barrierKey = "ship/barrier"
-)
-
-// Until returns the upload position: the end of the last uploaded time range in Unix milliseconds,
-// or 0 before the first upload.
-func Until(f *fsm.FSM) int64 {
-	// An undecodable position counts as 0, so that no range is considered uploaded.
-	until, _ := strconv.ParseInt(string(f.Value(positionKey)), 10, 64)
-	return until
-}
-
-// NotUploaded returns the oldest time whose local samples are not recorded as uploaded, or
-// math.MaxInt64 if the cluster has no bucket. configured reports whether this node has a bucket. It
-// only matters before entry.LevelOwnership, from which on the majority's setting is replicated.
-func NotUploaded(f *fsm.FSM, configured bool) int64 {
-	if s := f.Settings(); !s.Bucket && (s.MinVersion >= entry.LevelOwnership || !configured) {
-		return math.MaxInt64
-	}
-	c, err := catalog.Of(f)
-	if err != nil || c.Created == 0 { // An earlier version may have skipped ranges.
-		return math.MinInt64
-	}
-	return min(Until(f), c.Needed())
-}
 
 // edit is a change to the catalog that is committed as one log entry.
 type edit struct {
@@ -60,11 +24,11 @@ type edit struct {
 	state  catalog.State
 	until  int64
 	// Writes to keys other than the block lists, the state and the upload position.
-	changes map[string][]byte
+	changes kv.Changes
 }
 
 func newEdit(c catalog.Catalog, until int64) *edit {
-	return &edit{base: c, blocks: slices.Concat(c.Blocks, c.Retired), state: c.State, until: until, changes: map[string][]byte{}}
+	return &edit{base: c, blocks: slices.Concat(c.Blocks, c.Retired), state: c.State, until: until}
 }
 
 // block returns a pointer through which a block can be modified, or nil if there is no such block.
@@ -91,7 +55,7 @@ func (e *edit) replace(old []catalog.Block, b *catalog.Block) {
 	if b != nil {
 		e.remove(b.ULID)
 		e.blocks = append(e.blocks, *b)
-		e.changes[catalog.Uploading+b.ULID.String()] = nil
+		kv.HistoryUploading.Delete(&e.changes, b.ULID.String())
 	}
 }
 
@@ -117,7 +81,9 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	// entries. If the last commit failed and may still be applied, wait for it with a write that
 	// changes nothing.
 	if l.uncertain {
-		if err := put(term, l.opts.Appendable, map[string][]byte{barrierKey: nil}); err != nil {
+		var barrier kv.Changes
+		kv.UploadBarrier.Delete(&barrier)
+		if err := put(term, l.opts.writer(), barrier); err != nil {
 			return err
 		}
 		l.uncertain = false
@@ -135,31 +101,26 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	if err := change(e); err != nil {
 		return err
 	}
-	maps.Copy(e.changes, c.Values(e.blocks))
-	e.changes[positionKey] = number(e.until)
-	if e.changes[catalog.StateKey], err = json.Marshal(e.state); err != nil {
-		return err
-	}
-	maps.DeleteFunc(e.changes, func(key string, value []byte) bool { return bytes.Equal(l.opts.FSM.Value(key), value) })
-	if len(e.changes) == 0 {
+	catalog.SetBlocks(&e.changes, c, e.blocks)
+	catalog.SetState(&e.changes, e.state)
+	kv.UploadPosition.Set(&e.changes, e.until)
+	e.changes.DropUnchanged(l.opts.FSM)
+	if e.changes.Empty() {
 		return nil
 	}
-	err = put(term, l.opts.Appendable, e.changes)
+	err = put(term, l.opts.writer(), e.changes)
 	l.uncertain = err != nil
 	return err
 }
 
 // put commits changes. If ctx is the context of a leadership term, the write is fenced, and fails
 // once another leader has taken over. Otherwise it is unfenced.
-func put(ctx context.Context, to *appender.Appendable, values map[string][]byte) error {
-	claim := entry.Claim{Term: cluster.TermOf(ctx), Values: values}
-	if err := to.AppenderV2(appender.WithClaim(ctx, claim)).Commit(); err != nil {
+func put(ctx context.Context, w kv.Writer, changes kv.Changes) error {
+	if err := w.Put(ctx, cluster.TermOf(ctx), changes); err != nil {
 		return fmt.Errorf("update the bucket catalog: %w", err)
 	}
 	return nil
 }
-
-func number(x int64) []byte { return strconv.AppendInt(nil, x, 10) }
 
 // floor rounds a time down to a multiple of step.
 func floor(t, step int64) int64 { return plan.Window(t, step) * step }

@@ -5,7 +5,6 @@ package ship
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -75,27 +74,27 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 	if err := l.observe(term, c, id); err != nil {
 		return false, err
 	}
-	var inherited []byte
-	if c.InheritedFor != l.scope {
-		masks, err := l.loadInherited(term, c)
-		if err == nil {
-			// Adopted blocks stay in service when the labels change, so keep the deletes that were
-			// confirmed with them.
-			for _, m := range c.InheritedMasks {
-				if slices.Contains(c.Review.Confirmed, m.Record) && !strings.HasPrefix(m.Record, recordPrefix(l.scope)) {
-					masks = append(masks, m)
-				}
-			}
-			inherited, err = json.Marshal(masks)
-		}
-		if err != nil {
+	var inherited []catalog.Mask
+	scopeChanged := c.InheritedFor != l.scope
+	if scopeChanged {
+		var err error
+		if inherited, err = l.loadInherited(term, c); err != nil {
 			return false, err
+		}
+		// Adopted blocks stay in service when the labels change, so keep the deletes that were
+		// confirmed with them.
+		for _, m := range c.InheritedMasks {
+			if slices.Contains(c.Review.Confirmed, m.Record) && !strings.HasPrefix(m.Record, recordPrefix(l.scope)) {
+				inherited = append(inherited, m)
+			}
 		}
 	}
 	r := &review{identity: id, seen: l.listing.seen, horizon: expiryHorizon(l.opts), logger: l.opts.Logger}
 	err := l.update(term, func(e *edit) error {
-		if r.edit = e; inherited != nil {
-			e.changes[catalog.InheritedKey], e.state.InheritedFor = inherited, l.scope
+		r.edit = e
+		if scopeChanged {
+			catalog.SetInheritedMasks(&e.changes, inherited)
+			e.state.InheritedFor = l.scope
 		}
 		if err := l.upgradeCatalog(r); err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
@@ -162,7 +163,7 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 			}
 			r.refresh(&b)
 			r.blocks, added[id] = append(r.blocks, b), true
-			r.changes[catalog.Uploading+id.String()] = nil
+			kv.HistoryUploading.Delete(&r.changes, id.String())
 		}
 	}
 	r.recordExcluded(gaps, redundant, slices.Sorted(maps.Keys(extra)))

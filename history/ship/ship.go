@@ -29,7 +29,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
@@ -37,11 +36,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 const (
@@ -54,10 +52,13 @@ var ErrNoLabels = errors.New("external_labels in the configuration file must nam
 
 // Options configures Start and NewAdmin. All fields except Appendable and Retention are required.
 type Options struct {
-	Open       func() (objstore.Bucket, error) // Opens the bucket; see bucket.Open.
-	Cluster    *cluster.Node
-	FSM        *fsm.FSM
-	Appendable *appender.Appendable
+	Open    func() (objstore.Bucket, error) // Opens the bucket; see bucket.Open.
+	Cluster *cluster.Node
+	FSM     *fsm.FSM
+	// Appendable, if it is not nil, commits changes to the catalog instead of Cluster.
+	//
+	// Deprecated: Leave it nil.
+	Appendable kv.Writer
 	Labels     func() labels.Labels // Returns the external labels in effect.
 	// FileLabels returns the external labels of this node's configuration file.
 	FileLabels func() labels.Labels
@@ -71,6 +72,14 @@ type Options struct {
 	Retention  time.Duration
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+}
+
+// writer returns the writer for the replicated key-value store.
+func (o Options) writer() kv.Writer {
+	if o.Appendable != nil {
+		return o.Appendable
+	}
+	return o.Cluster
 }
 
 // shipper holds the state that every node keeps, across leadership terms.
@@ -95,8 +104,8 @@ func Start(o Options) error {
 		return err
 	}
 	o.Cluster.SetBucketRetention(o.Retention)
-	o.Cluster.Show("history", s.status)
-	o.Cluster.Tell(sightingAttribute, func() any { return s.lastRecordCheck() })
+	statusField.Publish(o.Cluster, s.status)
+	recordCheckAttr.Publish(o.Cluster, s.lastRecordCheck)
 	o.Cluster.Go(s.watchRecord)
 	o.Cluster.WhileLeading(s.lead)
 	return nil
@@ -122,105 +131,6 @@ func (s *shipper) open() (objstore.Bucket, error) {
 	}
 	return s.bucket, nil
 }
-
-// leader holds the state of one leadership term. Only the goroutine of that term may use it.
-type leader struct {
-	*shipper
-	store  objstore.Bucket
-	labels labels.Labels // The external labels. Like scope, they do not change while a task runs.
-	scope  catalog.Scope
-	// uncertain reports that a commit failed and may still be applied.
-	uncertain bool
-	// notBefore delays the retries of tasks, and of single blocks within a task.
-	notBefore map[any]time.Time
-	failedAt  map[ulid.ULID]time.Time
-
-	record  recordState
-	listing listingState
-}
-
-// task is a recurring leader task. Each call of run does one unit of work, and returns more if it
-// should be called again immediately.
-type task struct {
-	name string
-	run  func(term context.Context, c catalog.Catalog) (more bool, err error)
-}
-
-func (s *shipper) lead(term context.Context) {
-	l := &leader{shipper: s, notBefore: map[any]time.Time{}, failedAt: map[ulid.ULID]time.Time{}}
-	defer s.clearErrors()
-	tasks := []task{
-		{"record changes", l.foldChanges},
-		{recordTask, l.syncRecord},
-		{"list blocks", l.reconcile},
-		{"compare marked blocks", l.compareDisputed},
-		{"upload", l.uploadNext},
-		{"upload again", l.uploadDirty},
-		{"verify blocks", l.verifySuspect},
-		{"match deletes", l.matchDeletes},
-		{"compact", l.compact},
-		{"delete blocks", l.sweep},
-	}
-	for term.Err() == nil {
-		busy := false
-		for _, t := range tasks {
-			if term.Err() == nil && l.due(t.name) {
-				busy = l.run(term, t) || busy
-			}
-		}
-		if !busy {
-			cluster.Sleep(term, pollInterval)
-		}
-	}
-}
-
-func (l *leader) run(term context.Context, t task) (more bool) {
-	c, ready, err := l.prepare(term)
-	if ready {
-		more, err = t.run(term, c)
-	}
-	l.setError(t.name, err)
-	if err != nil && term.Err() == nil {
-		l.metrics.failures.Inc()
-		l.opts.Logger.Warn("Object storage task failed, will retry", "task", t.name, "err", err)
-		// With more, the task has delayed only the failed block, and continues with the others.
-		if !more {
-			l.delay(t.name, retryInterval)
-		}
-	}
-	return more
-}
-
-// prepare returns the catalog for the next task. ready is false while no task may run.
-func (l *leader) prepare(term context.Context) (c catalog.Catalog, ready bool, err error) {
-	// Below this log format level, older nodes could not read the catalog, and would delete blocks
-	// without a proof.
-	if l.opts.FSM.Settings().MinVersion < entry.LevelOwnership || !l.majorityHasBucket() {
-		return c, false, nil
-	}
-	if l.labels = l.opts.Labels(); l.labels.IsEmpty() {
-		return c, false, ErrNoLabels
-	}
-	l.scope = catalog.ScopeOf(l.labels)
-	if l.store, err = l.open(); err != nil {
-		return c, false, err
-	}
-	if err := l.initialize(term); err != nil {
-		return c, false, err
-	}
-	c, err = l.catalog.Get()
-	return c, err == nil, err
-}
-
-func (l *leader) due(key any) bool {
-	if time.Now().Before(l.notBefore[key]) {
-		return false
-	}
-	delete(l.notBefore, key)
-	return true
-}
-
-func (l *leader) delay(key any, d time.Duration) { l.notBefore[key] = time.Now().Add(d) }
 
 // now returns the earlier of this node's clock and the cluster's, so that one clock that is ahead
 // can neither expire a block nor shorten its grace period.

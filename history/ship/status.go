@@ -12,11 +12,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// Range is a range of time in Unix milliseconds. To is exclusive.
+var statusField = attribute.NewField[Status]("history")
+
+// Range is a time range in Unix milliseconds. To is exclusive.
 type Range struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
@@ -166,7 +169,7 @@ func (s *shipper) clearErrors() {
 }
 
 // status returns the Status of this node.
-func (s *shipper) status() any {
+func (s *shipper) status() Status {
 	c, err := s.catalog.Get()
 	if err != nil {
 		return Status{Err: err.Error()}

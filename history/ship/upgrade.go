@@ -12,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -30,9 +31,11 @@ func (l *leader) upgradeCatalog(r *review) error {
 		if err != nil {
 			return err
 		}
+		deletions := map[string][]byte{}
 		for _, key := range keys {
-			r.changes[key] = nil
+			deletions[key] = nil
 		}
+		kv.History.SetEncoded(&r.changes, deletions)
 		r.state.AllDeletesKnown = complete
 		finished = slices.DeleteFunc(deletes, func(x fsm.Change) bool {
 			return slices.ContainsFunc(r.base.Masks, func(m catalog.Mask) bool { return m.Index <= x.Index }) ||
@@ -59,9 +62,7 @@ func (l *leader) upgradeCatalog(r *review) error {
 			}
 		}
 		for _, x := range finished {
-			if err := r.putMask(l.maskOf(blocks, x)); err != nil {
-				return err
-			}
+			catalog.SetMask(&r.changes, l.maskOf(blocks, x))
 		}
 	}
 	if r.state.Upgraded && !r.state.Listed {

@@ -20,7 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -116,11 +116,11 @@ func newMeta(m tsdb.BlockMeta, external labels.Labels, origin bucket.Origin) *bu
 // uploader uploads blocks on behalf of a cluster.
 type uploader struct {
 	store  objstore.Bucket
-	writer *appender.Appendable
+	writer kv.Writer
 	scope  catalog.Scope
 }
 
-func (l *leader) uploader() uploader { return uploader{l.store, l.opts.Appendable, l.scope} }
+func (l *leader) uploader() uploader { return uploader{l.store, l.opts.writer(), l.scope} }
 
 // upload assigns a ULID to the block in dir, uploads and verifies the block, and returns its
 // catalog entry. It first commits the intent to upload, because a partial upload may only be
@@ -135,7 +135,9 @@ func (u uploader) upload(ctx context.Context, c catalog.Catalog, dir string, m *
 	}
 	m.SetID(id, replaces...)
 	if !slices.Contains(c.Uploading, id) {
-		if err := put(ctx, u.writer, map[string][]byte{catalog.Uploading + id.String(): number(int64(u.scope))}); err != nil {
+		var intent kv.Changes
+		kv.HistoryUploading.Set(&intent, id.String(), int64(u.scope))
+		if err := put(ctx, u.writer, intent); err != nil {
 			return nil, err
 		}
 	}

@@ -21,7 +21,16 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
+
+// requestVerification returns the changes that ask the leader to verify the given blocks.
+func requestVerification(ids ...ulid.ULID) (changes kv.Changes) {
+	for _, id := range ids {
+		kv.HistorySuspects.Set(&changes, id.String(), kv.Marker{})
+	}
+	return changes
+}
 
 // verifySuspect verifies one block that a failed read or `deucalion bucket verify` has reported.
 func (l *leader) verifySuspect(term context.Context, c catalog.Catalog) (more bool, err error) {
@@ -46,7 +55,7 @@ func (l *leader) verifySuspect(term context.Context, c catalog.Catalog) (more bo
 	delete(l.listing.seen, id)
 	l.listing.at = time.Time{}
 	err = l.update(term, func(e *edit) error {
-		e.changes[catalog.Suspect+id.String()] = nil
+		kv.HistorySuspects.Delete(&e.changes, id.String())
 		if b := e.block(id); b != nil && mismatch {
 			e.setHealth(b, catalog.Corrupt)
 		} else if b != nil && fault == nil {

@@ -64,7 +64,7 @@ func TestBucketOfSidecars(t *testing.T) {
 		want[key] = samples
 	}
 	awaitUploaded(t, c, now.Add(-time.Hour).Truncate(2*time.Hour))
-	same := func() {
+	requireAllNodesMatch := func() {
 		t.Helper()
 		for _, n := range c.Nodes {
 			require.Empty(t, client.Diff(want, harness.ReadAll(t, n), 5), n.Name)
@@ -74,7 +74,7 @@ func TestBucketOfSidecars(t *testing.T) {
 	// A delete only masks the samples of read-only blocks.
 	require.NoError(t, follower.Client().Delete(t.Context(), url.Values{"match[]": {"secret"}}))
 	delete(want, `{__name__="secret",cluster="eu1"}`)
-	same()
+	requireAllNodesMatch()
 	masked := map[string]string{a: "foreign +ok, deletes await adoption", b: "foreign +ok, deletes await adoption"}
 	buckettest.AwaitListed(t, follower, masked)
 	for _, answer := range []string{"", "no\n"} {
@@ -90,7 +90,7 @@ func TestBucketOfSidecars(t *testing.T) {
 	require.Contains(t, runCommand(t, "bucket", "adopt", "--yes", "--url=http://"+follower.Addr), "Adopted 2 blocks.")
 	buckettest.AwaitListed(t, follower, map[string]string{a: "adopted +superseded, removal after .*", b: "adopted +superseded, removal after .*"})
 	require.Equal(t, map[string][]prompb.TimeSeries{"a": {ofA}, "b": {ofB}}, p.replicas(t), "each replica must be rewritten separately")
-	same()
+	requireAllNodesMatch()
 	require.Equal(t, others, p.objects(t, eu2, tenant))
 	require.Contains(t, runCommand(t, "bucket", "verify", "--url=http://"+follower.Addr), "Verified ")
 }

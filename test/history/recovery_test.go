@@ -44,13 +44,13 @@ func runCommand(t *testing.T, args ...string) string {
 
 // documentedCommand returns the arguments of the command in docs/how-to/backup.md that starts with
 // prefix, with the given backup location and server address filled in.
-func documentedCommand(t *testing.T, begin, place, addr string) []string {
+func documentedCommand(t *testing.T, prefix, location, addr string) []string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/how-to/backup.md")
 	require.NoError(t, err)
-	line := regexp.MustCompile("(?m)^    deucalion (" + begin + ".*)$").FindStringSubmatch(string(text))
-	require.NotNil(t, line, begin)
-	return strings.Fields(strings.NewReplacer("/backups", place, "node1:9090", addr).Replace(line[1]))
+	line := regexp.MustCompile("(?m)^    deucalion (" + prefix + ".*)$").FindStringSubmatch(string(text))
+	require.NotNil(t, line, prefix)
+	return strings.Fields(strings.NewReplacer("/backups", location, "node1:9090", addr).Replace(line[1]))
 }
 
 // bucketFixture is a bucket that outlives a cluster, with the configuration files of a cluster that

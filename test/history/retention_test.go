@@ -47,13 +47,13 @@ func TestHistoryBeyondRetention(t *testing.T) {
 		}
 		return err
 	})
-	same := func() {
+	requireAllNodesMatch := func() {
 		t.Helper()
 		for _, n := range c.Nodes {
 			require.Empty(t, client.Diff(want, harness.ReadAll(t, n), 5), n.Name)
 		}
 	}
-	same()
+	requireAllNodesMatch()
 	p.awaitBlocks(t, before(want, last), 3+24)
 
 	// Delete one series entirely, and all series in a range that is only partly within the local
@@ -82,7 +82,7 @@ func TestHistoryBeyondRetention(t *testing.T) {
 	}
 	remove(`m{i="3"}`, start, end, func(key string) bool { return strings.Contains(key, `i="3"`) })
 	remove(`m`, end.Add(-50*time.Hour), end.Add(-5*time.Hour), func(string) bool { return true })
-	same()
+	requireAllNodesMatch()
 
 	// Existing samples take precedence over imported ones.
 	key := `{__name__="m",cluster="eu1",i="1"}`
@@ -94,13 +94,13 @@ func TestHistoryBeyondRetention(t *testing.T) {
 		}
 	}
 	sorted(want)
-	same()
+	requireAllNodesMatch()
 	p.awaitBlocks(t, before(want, last), 3+24+1)
-	same()
+	requireAllNodesMatch()
 	for _, n := range c.Nodes {
 		require.NoError(t, n.Kill())
 		harness.Start(t, c)
-		same()
+		requireAllNodesMatch()
 	}
 }
 

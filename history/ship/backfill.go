@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -29,9 +29,10 @@ import (
 // retention directly to the bucket. It works on any node. Samples that are already in the bucket
 // take precedence.
 type Old struct {
-	Open       func() (objstore.Bucket, error)
-	FSM        *fsm.FSM
-	Appendable *appender.Appendable
+	Open func() (objstore.Bucket, error)
+	FSM  *fsm.FSM
+	// Appendable commits changes to the catalog. It is usually the *cluster.Node.
+	Appendable kv.Writer
 	Labels     func() labels.Labels // Returns the external labels in effect.
 	Dir        string               // A scratch directory with enough space for one block.
 }
@@ -90,6 +91,8 @@ func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error
 	if o.FSM.Settings().MinVersion < entry.LevelOwnership {
 		block.Owner = catalog.Unclassified // Older nodes must be able to decode the block list.
 	}
-	id := block.ULID.String()
-	return put(ctx, o.Appendable, map[string][]byte{catalog.Added + id: catalog.Encode([]catalog.Block{*block}), catalog.Uploading + id: nil})
+	var changes kv.Changes
+	catalog.AddBlocks(&changes, block.ULID, *block)
+	kv.HistoryUploading.Delete(&changes, block.ULID.String())
+	return put(ctx, o.Appendable, changes)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
 // A leader with the wrong bucket, such as an unmounted directory, would upload blocks where no
@@ -19,10 +20,11 @@ import (
 // every node looks for the owner record in its own bucket and publishes the result. The leader only
 // writes blocks if a majority finds the record.
 
-const (
-	sightingAttribute   = "bucket"
-	recordCheckInterval = time.Minute
-)
+// recordCheckInterval is how often a node looks for the owner record once it has found it.
+const recordCheckInterval = time.Minute
+
+// recordCheckAttr is published by every node that has a bucket.
+var recordCheckAttr = attribute.NewKey[recordCheck]("bucket")
 
 // recordCheck is the result of a node's latest search for the owner record.
 type recordCheck struct {
@@ -78,11 +80,15 @@ func (s *shipper) voterRecordChecks() (byNode map[string]recordCheck, majority i
 	voters, reports := s.opts.Cluster.Voters(), s.opts.Cluster.Reports()
 	byNode = map[string]recordCheck{}
 	for _, id := range voters {
-		var x recordCheck
-		if r, ok := reports[id]; id == s.opts.Cluster.ID() {
+		if id == s.opts.Cluster.ID() {
 			byNode[id] = s.lastRecordCheck()
-		} else if ok && r.Hear(sightingAttribute, &x) {
-			byNode[id] = x
+			continue
+		}
+		switch r := attribute.Lookup(recordCheckAttr, reports, id); r.State {
+		case attribute.Present:
+			byNode[id] = r.Value
+		case attribute.NotReported, attribute.Stale, attribute.Undecodable:
+			// The voter has no bucket or its result is unknown, so it does not count toward a quorum.
 		}
 	}
 	return byNode, peers.Majority(len(voters))

@@ -47,7 +47,7 @@ func TestBucketUnavailable(t *testing.T) {
 		}
 		return err
 	})
-	ask := func(at time.Time) *client.Response {
+	queryAt := func(at time.Time) *client.Response {
 		t.Helper()
 		cl := n.Client()
 		defer cl.Close()
@@ -61,12 +61,12 @@ func TestBucketUnavailable(t *testing.T) {
 	// compaction window.
 	first := start.Add(10 * time.Minute)
 	require.NoError(t, server.Kill())
-	require.Equal(t, http.StatusOK, ask(end.Add(-time.Hour)).Status)
-	away := ask(first)
-	require.Equal(t, http.StatusServiceUnavailable, away.Status, "%s", away.Body)
-	require.Contains(t, string(away.Body), "history before")
+	require.Equal(t, http.StatusOK, queryAt(end.Add(-time.Hour)).Status)
+	unavailable := queryAt(first)
+	require.Equal(t, http.StatusServiceUnavailable, unavailable.Status, "%s", unavailable.Body)
+	require.Contains(t, string(unavailable.Body), "history before")
 	serve()
-	require.Equal(t, http.StatusOK, ask(first).Status)
+	require.Equal(t, http.StatusOK, queryAt(first).Status)
 
 	b, err := bucket.OpenPath(p.config)
 	require.NoError(t, err)
@@ -76,15 +76,15 @@ func TestBucketUnavailable(t *testing.T) {
 	lost := all[1] // No query has read this block, so none of it is cached.
 	require.NoError(t, os.RemoveAll(filepath.Join(p.dir, lost.ULID.String())))
 	within := time.UnixMilli(lost.MinTime).Add(24 * time.Hour)
-	missing := ask(within)
+	missing := queryAt(within)
 	require.Equal(t, http.StatusUnprocessableEntity, missing.Status, "%s", missing.Body)
 	require.Contains(t, string(missing.Body), "damaged or missing")
-	require.Equal(t, http.StatusOK, ask(end.Add(-time.Hour)).Status)
+	require.Equal(t, http.StatusOK, queryAt(end.Add(-time.Hour)).Status)
 	require.NoError(t, n.Client().Delete(t.Context(), url.Values{
 		"match[]": {`{__name__=~".+"}`}, "start": {fmt.Sprint(lost.MinTime / 1000)}, "end": {fmt.Sprint(lost.MaxTime / 1000)},
 	}))
 	harness.Await(t, time.Minute, "queries of the deleted range to succeed", func(context.Context) error {
-		if resp := ask(within); resp.Status != http.StatusOK {
+		if resp := queryAt(within); resp.Status != http.StatusOK {
 			return fmt.Errorf("%d: %s", resp.Status, resp.Body)
 		}
 		return nil

@@ -1,0 +1,107 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+// leader holds the state of one leadership term. Only the goroutine of that term may use it.
+type leader struct {
+	*shipper
+	store  objstore.Bucket
+	labels labels.Labels // The external labels. Like scope, they do not change while a task runs.
+	scope  catalog.Scope
+	// uncertain reports that a commit failed and may still be applied.
+	uncertain bool
+	// notBefore delays the retries of tasks, and of single blocks within a task.
+	notBefore map[any]time.Time
+	failedAt  map[ulid.ULID]time.Time
+
+	record  recordState
+	listing listingState
+}
+
+// task is a recurring leader task. Each call of run does one unit of work, and returns more if it
+// should be called again immediately.
+type task struct {
+	name string
+	run  func(term context.Context, c catalog.Catalog) (more bool, err error)
+}
+
+// lead runs the tasks in turn until the leadership term is over.
+func (s *shipper) lead(term context.Context) {
+	l := &leader{shipper: s, notBefore: map[any]time.Time{}, failedAt: map[ulid.ULID]time.Time{}}
+	defer s.clearErrors()
+	tasks := []task{
+		{"record changes", l.foldChanges},
+		{recordTask, l.syncRecord},
+		{"list blocks", l.reconcile},
+		{"compare marked blocks", l.compareDisputed},
+		{"upload", l.uploadNext},
+		{"upload again", l.uploadDirty},
+		{"verify blocks", l.verifySuspect},
+		{"match deletes", l.matchDeletes},
+		{"compact", l.compact},
+		{"delete blocks", l.sweep},
+	}
+	for term.Err() == nil {
+		busy := false
+		for _, t := range tasks {
+			if term.Err() == nil && l.due(t.name) {
+				busy = l.run(term, t) || busy
+			}
+		}
+		if !busy {
+			cluster.Sleep(term, pollInterval)
+		}
+	}
+}
+
+func (l *leader) run(term context.Context, t task) (more bool) {
+	c, ready, err := l.prepare(term)
+	if ready {
+		more, err = t.run(term, c)
+	}
+	l.setError(t.name, err)
+	if err != nil && term.Err() == nil {
+		l.metrics.failures.Inc()
+		l.opts.Logger.Warn("Object storage task failed, will retry", "task", t.name, "err", err)
+		// With more, the task has delayed only the failed block, and continues with the others.
+		if !more {
+			l.delay(t.name, retryInterval)
+		}
+	}
+	return more
+}
+
+// prepare returns the catalog for the next task. ready is false while no task may run.
+func (l *leader) prepare(term context.Context) (c catalog.Catalog, ready bool, err error) {
+	// Below this log format level, older nodes could not read the catalog, and would delete blocks
+	// without a proof.
+	if l.opts.FSM.Settings().MinVersion < entry.LevelOwnership || !l.majorityHasBucket() {
+		return c, false, nil
+	}
+	if l.labels = l.opts.Labels(); l.labels.IsEmpty() {
+		return c, false, ErrNoLabels
+	}
+	l.scope = catalog.ScopeOf(l.labels)
+	if l.store, err = l.open(); err != nil {
+		return c, false, err
+	}
+	if err := l.initialize(term); err != nil {
+		return c, false, err
+	}
+	c, err = l.catalog.Get()
+	return c, err == nil, err
+}

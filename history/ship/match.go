@@ -1,0 +1,67 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+// matchDeletes determines for each block whether pending deletes match any of its samples, and sets
+// Masked or Checked accordingly.
+func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more bool, failed error) {
+	newest := c.NewestDelete()
+	if newest == 0 || !c.Listed {
+		return false, nil
+	}
+	affected := map[ulid.ULID]bool{}
+	start := time.Now()
+	unmatched := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
+		return b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable()
+	})
+	slices.SortStableFunc(unmatched, func(a, b catalog.Block) int { return l.compareLastFailure(a.ULID, b.ULID) })
+	for _, b := range unmatched {
+		key := blockTask{"match", b.ULID}
+		if !l.due(key) {
+			continue
+		}
+		deletes := c.Pending(b)
+		if len(deletes) == 0 {
+			continue
+		}
+		matches, err := true, error(nil)
+		if !deletes.Wipe(b) {
+			matches, err = l.opts.Samples.Store.Affected(term, b, deletes)
+		}
+		if err != nil {
+			failed = l.blockFailed(term, key, fmt.Errorf("block %s: %w", b.ULID, err), b)
+		} else {
+			affected[b.ULID] = matches
+		}
+		if more = time.Since(start) > taskSlice; more {
+			break
+		}
+	}
+	if len(affected) == 0 {
+		return more, failed
+	}
+	err := l.update(term, func(e *edit) error {
+		for id, matches := range affected {
+			if b := e.block(id); b != nil && matches {
+				b.Masked = true
+			} else if b != nil {
+				b.Checked = newest
+			}
+		}
+		return nil
+	})
+	return more && err == nil, cmp.Or(err, failed)
+}

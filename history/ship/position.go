@@ -1,0 +1,35 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"math"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/kv"
+)
+
+// Until returns the upload position: the end of the last uploaded time range in Unix milliseconds,
+// or 0 before the first upload.
+func Until(f *fsm.FSM) int64 {
+	// An undecodable position counts as 0, so that no range is considered uploaded.
+	until, _, _ := kv.UploadPosition.Get(f)
+	return until
+}
+
+// NotUploaded returns the oldest time whose local samples are not recorded as uploaded, or
+// math.MaxInt64 if the cluster has no bucket. configured reports whether this node has a bucket. It
+// only matters before entry.LevelOwnership, from which on the majority's setting is replicated.
+func NotUploaded(f *fsm.FSM, configured bool) int64 {
+	if s := f.Settings(); !s.Bucket && (s.MinVersion >= entry.LevelOwnership || !configured) {
+		return math.MaxInt64
+	}
+	c, err := catalog.Of(f)
+	if err != nil || c.Created == 0 { // An earlier version may have skipped ranges.
+		return math.MinInt64
+	}
+	return min(Until(f), c.Needed())
+}

@@ -1,0 +1,63 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/pages"
+)
+
+// blockTask identifies the work of one task on one block. It is a key of leader.notBefore.
+type blockTask struct {
+	task  string
+	block ulid.ULID
+}
+
+// due reports whether a task or blockTask may run now.
+func (l *leader) due(key any) bool {
+	if time.Now().Before(l.notBefore[key]) {
+		return false
+	}
+	delete(l.notBefore, key)
+	return true
+}
+
+// delay keeps a task or blockTask from running for d.
+func (l *leader) delay(key any, d time.Duration) { l.notBefore[key] = time.Now().Add(d) }
+
+// blockFailed delays the retry of a task. If the error suggests corruption, it also requests a
+// verification of the blocks. It returns err, joined with any error from that request.
+func (l *leader) blockFailed(term context.Context, key blockTask, err error, blocks ...catalog.Block) error {
+	l.failedAt[key.block] = time.Now()
+	if l.delay(key, retryInterval); !mayBeCorrupt(err) || term.Err() != nil {
+		return err
+	}
+	l.delay(key, listInterval) // Retry less often, because a verification downloads the blocks.
+	var ids []ulid.ULID
+	for _, b := range blocks {
+		ids = append(ids, b.ULID)
+	}
+	return errors.Join(err, put(term, l.opts.writer(), requestVerification(ids...)))
+}
+
+// compareLastFailure orders blocks by the time of their last failure, so that blocks whose requests
+// hang do not starve the others.
+func (l *leader) compareLastFailure(a, b ulid.ULID) int { return l.failedAt[a].Compare(l.failedAt[b]) }
+
+// mayBeCorrupt reports whether a read failed for a reason other than an unreachable bucket.
+func mayBeCorrupt(err error) bool {
+	var read readError
+	return errors.Is(err, pages.ErrDamaged) || errors.As(err, &read) && !errors.Is(err, pages.ErrUnavailable)
+}
+
+// readError is a failure to build a block from its inputs.
+type readError struct{ error }
+
+func (e readError) Unwrap() error { return e.error }
