@@ -215,6 +215,7 @@ func (a *Adopter) pending(d Directory) []string {
 	})
 }
 
+// migrateAll migrates the named sources in order, and publishes the progress.
 func (a *Adopter) migrateAll(ctx context.Context, d Directory, names []string) {
 	p := Progress{Blocks: len(names), Newest: names[0] != walName || a.state.Sources[walName] != nil}
 	for _, name := range names {

@@ -35,6 +35,7 @@ func (a *Adopter) horizon() int64 {
 	return r.Agreed
 }
 
+// bucketHorizon returns the time before which object storage keeps no samples.
 func (a *Adopter) bucketHorizon() int64 {
 	if age := a.opts.FSM.Settings().BucketRetention; age > 0 {
 		return time.Now().Add(-age).UnixMilli()

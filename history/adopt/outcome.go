@@ -70,7 +70,8 @@ func (a *Adopter) reportOutcome(d Directory) {
 	}
 	a.reported = &o
 	if o.failed > 0 {
-		a.logger.Error("The migration from Prometheus is incomplete; keep the old files and see the errors above", "dir", a.opts.Dir, "failed", o.failed)
+		a.logger.Error("The migration from Prometheus is incomplete; keep the old files and see the errors above",
+			"dir", a.opts.Dir, "failed", o.failed)
 	}
 	if o.expired > 0 {
 		flag := "--storage.tsdb.retention.time (or .size)"
@@ -79,7 +80,8 @@ func (a *Adopter) reportOutcome(d Directory) {
 		}
 		slices.Sort(expired)
 		a.logger.Warn("Prometheus samples older than the retention are left out; keep the old files if you need these samples",
-			"dir", a.opts.Dir, "from", time.UnixMilli(oldest).UTC(), "to", time.UnixMilli(max(limit, oldest)).UTC(), "sources", strings.Join(expired, ", "),
+			"dir", a.opts.Dir, "from", time.UnixMilli(oldest).UTC(), "to", time.UnixMilli(max(limit, oldest)).UTC(),
+			"sources", strings.Join(expired, ", "),
 			"remedy", "raise "+flag+" on all nodes; the samples are then imported automatically")
 	}
 	if o.failed == 0 && o.expired == 0 {

@@ -121,7 +121,8 @@ func (a *Adopter) importGap(ctx context.Context, s source, r *record) (uint64, e
 		if got := report.Samples + report.Expired; got != want {
 			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRefused, got, want)
 		}
-		a.logger.Info("Imported Prometheus samples", "what", s.name, "samples", report.Samples, "there_already", report.Duplicates, "expired", report.Expired)
+		a.logger.Info("Imported Prometheus samples",
+			"what", s.name, "samples", report.Samples, "there_already", report.Duplicates, "expired", report.Expired)
 	}
 	r.From = min(r.From, from)
 	return report.Samples, nil

@@ -57,7 +57,9 @@ func ReplayHead(ctx context.Context, dir, work string) (Head, error) {
 // markPermanent wraps an error from reading the old files in imports.ErrRefused, unless the cause
 // is transient, such as a full disk.
 func markPermanent(err error) error {
-	transient := []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, context.Canceled, context.DeadlineExceeded}
+	transient := []error{
+		syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, context.Canceled, context.DeadlineExceeded,
+	}
 	if err == nil || slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) }) {
 		return err
 	}
@@ -187,7 +189,8 @@ func writeHead(ctx context.Context, db *tsdb.DB) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.Write(db.Dir(), tsdb.NewRangeHead(head, head.MinTime(), head.MaxTime()), head.MinTime(), head.MaxTime()+1, nil); err != nil {
+	mint, maxt := head.MinTime(), head.MaxTime()
+	if _, err := c.Write(db.Dir(), tsdb.NewRangeHead(head, mint, maxt), mint, maxt+1, nil); err != nil {
 		return fmt.Errorf("write the samples of the write-ahead log: %w", err)
 	}
 	return nil

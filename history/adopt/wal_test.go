@@ -36,7 +36,8 @@ func TestReadHeadEncodings(t *testing.T) {
 		require.NoError(t, err)
 		for _, minute := range []int64{1, 2, 4, 5, 3} { // The last sample is out of order.
 			a := db.AppenderV2(t.Context())
-			_, err := a.Append(0, labels.FromStrings("__name__", "m"), 7, minute*60_000, float64(minute), nil, nil, storage.AppendV2Options{})
+			_, err := a.Append(0, labels.FromStrings("__name__", "m"), 7, minute*60_000, float64(minute), nil, nil,
+				storage.AppendV2Options{})
 			require.NoError(t, err)
 			require.NoError(t, a.Commit())
 		}
@@ -160,7 +161,9 @@ func TestReplayHeadReportsCorruption(t *testing.T) {
 func TestScanReportsUnreadableData(t *testing.T) {
 	dir := t.TempDir()
 	const linked, dangling, partial, empty = "01ARZ3NDEKTSV4RRFFQ69G5FA0", "01ARZ3NDEKTSV4RRFFQ69G5FA1", "01ARZ3NDEKTSV4RRFFQ69G5FA2", "01ARZ3NDEKTSV4RRFFQ69G5FA3"
-	for _, name := range []string{linked + "/meta.json", dangling + "/meta.json", partial + "/index", linked + ".tmp-for-creation/index", "wal/00000000"} {
+	for _, name := range []string{
+		linked + "/meta.json", dangling + "/meta.json", partial + "/index", linked + ".tmp-for-creation/index", "wal/00000000",
+	} {
 		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o777))
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o666))
 	}

@@ -135,7 +135,8 @@ func hasPredecessor(target *client.History, backups []*Backup, longTerm []*bucke
 		return maps.Equal(b.Labels, target.Labels) && b.ClusterID != target.ClusterID
 	}) || slices.ContainsFunc(longTerm, func(m *bucket.Meta) bool {
 		origin := m.Thanos.Extensions.Origin
-		return ship.Matches(m, labels.FromMap(target.Labels), target.ReplicaLabels) && (origin == nil || origin.Cluster != target.ClusterID)
+		return ship.Matches(m, labels.FromMap(target.Labels), target.ReplicaLabels) &&
+			(origin == nil || origin.Cluster != target.ClusterID)
 	})
 }
 
@@ -157,7 +158,8 @@ func chooseLabels(longTerm []*bucket.Meta, want labels.Labels, replicaLabels []s
 	case len(names) == 0:
 		return want, fmt.Errorf("found neither a backup nor a block with the external labels %s", want)
 	case !want.IsEmpty():
-		return want, fmt.Errorf("found neither a backup nor a block with the external labels %s, only blocks of %s", want, strings.Join(names, ", "))
+		return want, fmt.Errorf("found neither a backup nor a block with the external labels %s, only blocks of %s",
+			want, strings.Join(names, ", "))
 	case len(names) > 1:
 		return want, fmt.Errorf("found blocks of several clusters; choose one with --external-label: %s", strings.Join(names, ", "))
 	}

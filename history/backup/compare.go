@@ -65,7 +65,8 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []blockRang
 		ranges = append(ranges, entry.TimeRange{Mint: start, Maxt: end})
 	}
 	if len(ranges) == 0 {
-		return fmt.Errorf("the samples up to %s are about to expire and could not be compared; raise --storage.tsdb.retention.time and restore again", formatTime(end))
+		return fmt.Errorf("the samples up to %s are about to expire and could not be compared; raise --storage.tsdb.retention.time and restore again",
+			formatTime(end))
 	}
 	nodes, err := r.nodeDigests(ctx, ranges)
 	if err != nil {
@@ -79,13 +80,15 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []blockRang
 		}
 		for _, n := range nodes {
 			if got := n.Result.Ranges[i]; got != want && (x.Maxt <= exactEnd || got.Samples <= want.Samples) {
-				mismatches = append(mismatches, fmt.Errorf("node %s has %d samples in %d series from %s to %s (hash %s), the source has %d in %d (hash %s)",
-					n.ID, got.Samples, got.Series, formatTime(x.Mint), formatTime(x.Maxt), got.Hash, want.Samples, want.Series, want.Hash))
+				mismatches = append(mismatches,
+					fmt.Errorf("node %s has %d samples in %d series from %s to %s (hash %s), the source has %d in %d (hash %s)",
+						n.ID, got.Samples, got.Series, formatTime(x.Mint), formatTime(x.Maxt), got.Hash, want.Samples, want.Series, want.Hash))
 			}
 		}
 	}
 	if len(mismatches) > 0 {
-		return fmt.Errorf("the cluster differs from the source; either it already had other samples of that time, or its retention dropped some:\n%w", errors.Join(mismatches...))
+		return fmt.Errorf("the cluster differs from the source; either it already had other samples of that time, or its retention dropped some:\n%w",
+			errors.Join(mismatches...))
 	}
 	return nil
 }
@@ -111,7 +114,8 @@ func (r *restorer) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([
 				continue
 			}
 		}
-		return nil, fmt.Errorf("node %s could not be checked (%s); make sure that it is running, then restore again", n.ID, cmp.Or(reason, "no digest"))
+		return nil, fmt.Errorf("node %s could not be checked (%s); make sure that it is running, then restore again",
+			n.ID, cmp.Or(reason, "no digest"))
 	}
 	return got.Nodes, nil
 }

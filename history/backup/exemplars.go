@@ -29,7 +29,9 @@ func (r *Restore) writeExemplarsAndMetadata(ctx context.Context, b *Backup) erro
 	for _, x := range b.Exemplars {
 		s := prompb.TimeSeries{Labels: pbLabels(x.SeriesLabels)}
 		for _, e := range x.Exemplars {
-			s.Exemplars = append(s.Exemplars, prompb.Exemplar{Labels: pbLabels(e.Labels), Value: float64(e.Value), Timestamp: int64(e.Timestamp)})
+			s.Exemplars = append(s.Exemplars, prompb.Exemplar{
+				Labels: pbLabels(e.Labels), Value: float64(e.Value), Timestamp: int64(e.Timestamp),
+			})
 		}
 		series = append(series, s)
 	}

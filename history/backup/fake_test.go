@@ -96,7 +96,9 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h := c.History
 		for i, p := range c.partitions {
 			start := int64(i) * plan.Partition
-			h.Partitions = append(h.Partitions, client.Partition{Start: start, End: start + plan.Partition, Changed: p.changedAt > since})
+			h.Partitions = append(h.Partitions, client.Partition{
+				Start: start, End: start + plan.Partition, Changed: p.changedAt > since,
+			})
 		}
 		data = h
 	case "export":
@@ -209,9 +211,13 @@ func millis(seconds string) int64 {
 
 func writeBlock(t *testing.T, partition int, metric string, samples int) string {
 	dir, start := filepath.Join(t.TempDir(), "block"), int64(partition)*plan.Partition
-	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + plan.Partition}, func() storage.SeriesSet {
-		return &oneSeries{series: storage.NewListSeries(labels.FromStrings("__name__", metric), chunks.GenerateSamples(int(start), samples)), SeriesSet: storage.EmptySeriesSet()}
-	})
+	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + plan.Partition},
+		func() storage.SeriesSet {
+			return &oneSeries{
+				series:    storage.NewListSeries(labels.FromStrings("__name__", metric), chunks.GenerateSamples(int(start), samples)),
+				SeriesSet: storage.EmptySeriesSet(),
+			}
+		})
 	assert.NoError(t, err)
 	return dir
 }

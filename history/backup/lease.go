@@ -46,6 +46,7 @@ type lease struct {
 	lapsed  bool
 }
 
+// acquire creates a lease, and renews it in the background until it is released.
 func (r *Repository) acquire(ctx context.Context, object string) (*lease, error) {
 	l := &lease{repo: r, object: object, done: make(chan struct{})}
 	if err := l.renew(ctx); err != nil {
@@ -150,7 +151,8 @@ func (l *lease) protect(ctx context.Context, blocks ...ulid.ULID) error {
 		case err != nil || len(prunes) == 0:
 			return err
 		case time.Now().After(deadline):
-			return fmt.Errorf("another process has been pruning for %s (%s/%s); try again when it has finished", pruneWait, folder, prunes[0])
+			return fmt.Errorf("another process has been pruning for %s (%s/%s); try again when it has finished",
+				pruneWait, folder, prunes[0])
 		case first:
 			l.repo.logger.Info("Waiting for another process to finish pruning", "lease", prunes[0], "expires_if_killed", leaseTTL)
 		}

@@ -110,7 +110,8 @@ type Selector struct {
 
 // Matches reports whether b is from the selected cluster. It ignores Name.
 func (s Selector) Matches(b *Backup) bool {
-	return (s.ClusterID == "" || s.ClusterID == b.ClusterID) && (s.Labels.IsEmpty() || labels.Equal(s.Labels, labels.FromMap(b.Labels)))
+	return (s.ClusterID == "" || s.ClusterID == b.ClusterID) &&
+		(s.Labels.IsEmpty() || labels.Equal(s.Labels, labels.FromMap(b.Labels)))
 }
 
 // Select returns the named backup, or else the newest backup of each selected cluster. It fails if
@@ -191,5 +192,6 @@ func describe(newest []*Backup) string {
 }
 
 func errAmbiguous(newest []*Backup) error {
-	return fmt.Errorf("found backups of %d clusters; choose one with --backup, --cluster-id or --external-label%s", len(newest), describe(newest))
+	return fmt.Errorf("found backups of %d clusters; choose one with --backup, --cluster-id or --external-label%s",
+		len(newest), describe(newest))
 }

@@ -35,7 +35,9 @@ func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents
 	b := r.plan.Backup
 	s := ship.Source{Labels: r.plan.Labels, ReplicaLabels: r.target.ReplicaLabels, Target: r.target.ClusterID}
 	if b != nil {
-		s.Backup, s.LongTerm = &bucket.Origin{Cluster: b.ClusterID, Index: b.Index, Terms: b.Terms, Time: b.Time.UnixMilli()}, b.LongTerm
+		s.Backup, s.LongTerm = &bucket.Origin{
+			Cluster: b.ClusterID, Index: b.Index, Terms: b.Terms, Time: b.Time.UnixMilli(),
+		}, b.LongTerm
 	}
 	if r.source, err = ship.Recover(ctx, r.From, contents.Whole, s); err != nil {
 		return nil, fmt.Errorf("read the catalog of the source cluster: %w", err)
@@ -78,7 +80,8 @@ func (r *restorer) kept(ctx context.Context) (int64, error) {
 	switch {
 	case b != nil && b.LongTerm != nil:
 		return b.LongTerm.Kept, nil
-	case b == nil || len(b.Blocks) == 0 || !slices.ContainsFunc(r.source.Catalog.Blocks, func(x catalog.Block) bool { return x.Mirror }):
+	case b == nil || len(b.Blocks) == 0 ||
+		!slices.ContainsFunc(r.source.Catalog.Blocks, func(x catalog.Block) bool { return x.Mirror }):
 		return math.MaxInt64, nil
 	}
 	// The first block spans a whole partition, but the retention may have dropped its start.
@@ -118,7 +121,8 @@ func withQuerier(dir string, mint, maxt int64, f func(storage.Querier) error) er
 // They fail the restore if the source may have queried them.
 func (r *restorer) checkUnmatched() {
 	if len(r.source.Relabeled) > 0 {
-		r.Logger.Warn("Skipping blocks that the source cluster wrote under other external labels; restore them with --external-label", "labels", labelSets(r.source.Relabeled))
+		r.Logger.Warn("Skipping blocks that the source cluster wrote under other external labels; restore them with --external-label",
+			"labels", labelSets(r.source.Relabeled))
 	}
 	if len(r.source.Unmatched) == 0 {
 		return
@@ -128,8 +132,10 @@ func (r *restorer) checkUnmatched() {
 		r.Logger.Warn("Skipping blocks with additional external labels", "blocks", len(r.source.Unmatched), "labels", names)
 		return
 	}
-	r.unconfirmed = append(r.unconfirmed, fmt.Errorf("the blocks with the external labels %s were not restored; if they are from an HA pair, start the target "+
-		"cluster with --web.remote-write-receiver.replica-label and restore again; if they are from another cluster, pass %s", names, labelFlags(r.plan.Labels)))
+	r.unconfirmed = append(r.unconfirmed,
+		fmt.Errorf("the blocks with the external labels %s were not restored; if they are from an HA pair, start the target "+
+			"cluster with --web.remote-write-receiver.replica-label and restore again; if they are from another cluster, pass %s",
+			names, labelFlags(r.plan.Labels)))
 }
 
 func labelSets(metas []*bucket.Meta) string {
@@ -151,7 +157,8 @@ func (r *restorer) logRecords() {
 		r.Logger.Info("Applying the deletes of an owner record", "record", name, "deletes", applied[name])
 	}
 	for _, name := range r.source.Rejected {
-		r.Logger.Warn("Ignoring the deletes of an owner record, because they were discarded or made by a trial cluster", "record", name)
+		r.Logger.Warn("Ignoring the deletes of an owner record, because they were discarded or made by a trial cluster",
+			"record", name)
 	}
 }
 
@@ -170,9 +177,11 @@ func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
 	}
 	var missing []error
 	for _, x := range r.source.Listed {
-		needed := (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).Wipe(x) && (r.Until.IsZero() || x.MinTime <= r.Until.UnixMilli())
+		needed := (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).Wipe(x) &&
+			(r.Until.IsZero() || x.MinTime <= r.Until.UnixMilli())
 		if needed && !accounted[x.ULID] && contents.Unreadable[x.ULID] == nil {
-			missing = append(missing, fmt.Errorf("block %s (%s to %s) is missing from long-term storage", x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime)))
+			missing = append(missing, fmt.Errorf("block %s (%s to %s) is missing from long-term storage",
+				x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime)))
 		}
 	}
 	switch {

@@ -38,17 +38,20 @@ const minute = 60_000
 
 func (s samples) write(t *testing.T, partition int) string {
 	dir, start := filepath.Join(t.TempDir(), "block"), int64(partition)*plan.Partition
-	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + plan.Partition}, func() storage.SeriesSet {
-		var sets []storage.SeriesSet
-		for name, times := range s {
-			var list []chunks.Sample
-			for _, at := range times {
-				list = append(list, chunks.GenerateSamples(int(at*minute), 1)...)
+	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + plan.Partition},
+		func() storage.SeriesSet {
+			var sets []storage.SeriesSet
+			for name, times := range s {
+				var list []chunks.Sample
+				for _, at := range times {
+					list = append(list, chunks.GenerateSamples(int(at*minute), 1)...)
+				}
+				sets = append(sets, &oneSeries{
+					series: storage.NewListSeries(labels.FromStrings("__name__", name), list), SeriesSet: storage.EmptySeriesSet(),
+				})
 			}
-			sets = append(sets, &oneSeries{series: storage.NewListSeries(labels.FromStrings("__name__", name), list), SeriesSet: storage.EmptySeriesSet()})
-		}
-		return storage.NewMergeSeriesSet(sets, 0, storage.ChainedSeriesMerge)
-	})
+			return storage.NewMergeSeriesSet(sets, 0, storage.ChainedSeriesMerge)
+		})
 	assert.NoError(t, err)
 	return dir
 }
@@ -157,7 +160,8 @@ func TestRestoreMergesLongTermStorage(t *testing.T) {
 		dir := samples{"m": {10, 30}, "gone": {35}}.write(t, 0)
 		m, err := blocks.ReadMeta(dir)
 		require.NoError(t, err)
-		_, err = bucket.Upload(t.Context(), s.bucket, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: s.Labels}}, m.MaxTime)
+		_, err = bucket.Upload(t.Context(), s.bucket, dir,
+			bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: s.Labels}}, m.MaxTime)
 		require.NoError(t, err)
 		s.backUp(s.bucket)
 		s.requireRestored(samples{"m": {10, 30}}, Restore{})
@@ -213,7 +217,10 @@ func TestRestoreAppliesDeletes(t *testing.T) {
 	s.requireRestored(samples{"kept": {124}, "own": {241}, "later": {1}}, Restore{})
 
 	var records []string
-	require.NoError(t, s.bucket.Iter(t.Context(), "deucalion/", func(name string) error { records = append(records, name); return nil }))
+	require.NoError(t, s.bucket.Iter(t.Context(), "deucalion/", func(name string) error {
+		records = append(records, name)
+		return nil
+	}))
 	edit(t, s.bucket, records[0], truncate)
 	require.ErrorContains(t, newCluster(t, "new", "eu").restore(s.bucket, Restore{}), "invalid owner record "+records[0])
 	for _, name := range records {

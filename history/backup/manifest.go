@@ -152,7 +152,8 @@ func parseManifest(text []byte) (*Backup, error) {
 	if m.Version < 1 || m.Time.IsZero() {
 		return nil, errors.New("version or time is missing")
 	}
-	if i := bytes.LastIndex(text, []byte(checksumField)); m.Checksum != "" && i >= 0 && !bytes.HasPrefix(text[i:], checksumTrailer(text[:i])) {
+	if i := bytes.LastIndex(text, []byte(checksumField)); m.Checksum != "" && i >= 0 &&
+		!bytes.HasPrefix(text[i:], checksumTrailer(text[:i])) {
 		return nil, errors.New("checksum mismatch")
 	}
 	return &m.Backup, nil

@@ -88,6 +88,7 @@ type merger struct {
 	pairs catalog.Catalog
 }
 
+// openPairs opens m.store for the staged blocks that replicas of an HA pair wrote, if there are any.
 func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) {
 	m.pairs.Blocks = nil
 	for _, p := range parts {
@@ -108,7 +109,8 @@ func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) 
 	}
 	if len(m.pairs.Blocks) > 0 {
 		m.store, err = cold.Open(cold.Options{
-			Bucket: stagedBucket(m.work), Dir: filepath.Join(m.work, "cache"), Bytes: pairCacheBytes, Logger: logger, Registerer: prometheus.NewRegistry(),
+			Bucket: stagedBucket(m.work), Dir: filepath.Join(m.work, "cache"), Bytes: pairCacheBytes,
+			Logger: logger, Registerer: prometheus.NewRegistry(),
 		})
 	}
 	return err
@@ -129,7 +131,9 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 		q := m.store.Querier(m.pairs, mint, maxt, true)
 		qs, open = append(qs, q), append(open, q)
 	}
-	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b blockRange) int { return cmp.Compare(a.rank(), b.rank()) }) {
+	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b blockRange) int {
+		return cmp.Compare(a.rank(), b.rank())
+	}) {
 		if p.entry.Replica != "" {
 			continue
 		}
@@ -144,13 +148,14 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 		}
 		qs, open = append(qs, q), append(open, q)
 	}
-	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: parts[0].block.ULID, MinTime: mint, MaxTime: maxt + 1}, func() storage.SeriesSet {
-		var sets []storage.SeriesSet
-		for i, q := range qs {
-			sets = append(sets, rankedSet{q.Select(ctx, true, nil, everySeries), i})
-		}
-		return view.NonEmpty(view.WithoutStarts(storage.NewMergeSeriesSet(sets, 0, overlayByRank)), 0)
-	})
+	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: parts[0].block.ULID, MinTime: mint, MaxTime: maxt + 1},
+		func() storage.SeriesSet {
+			var sets []storage.SeriesSet
+			for i, q := range qs {
+				sets = append(sets, rankedSet{q.Select(ctx, true, nil, everySeries), i})
+			}
+			return view.NonEmpty(view.WithoutStarts(storage.NewMergeSeriesSet(sets, 0, overlayByRank)), 0)
+		})
 	return meta.Stats.NumSamples > 0, err
 }
 

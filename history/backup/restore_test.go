@@ -23,7 +23,9 @@ func uploadBlock(t *testing.T, b objstore.Bucket, cluster string, partition int,
 	dir := writeBlock(t, partition, metric, 10)
 	m, err := blocks.ReadMeta(dir)
 	require.NoError(t, err)
-	put, err := bucket.Upload(t.Context(), b, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: map[string]string{"cluster": cluster}}}, m.MaxTime)
+	put, err := bucket.Upload(t.Context(), b, dir, bucket.Meta{
+		BlockMeta: m, Thanos: bucket.Thanos{Labels: map[string]string{"cluster": cluster}},
+	}, m.MaxTime)
 	require.NoError(t, err)
 	return put.ULID.String()
 }
@@ -139,12 +141,14 @@ func TestRestoreCompares(t *testing.T) {
 		edit  func(*report.Report)
 		fails string
 	}{
-		"equal":            {},
-		"scraped later":    {func(r *report.Report) { r.Nodes[0].Result.Ranges[1].Samples++ }, ""},
-		"newest missing":   {func(r *report.Report) { r.Nodes[0].Result.Ranges[1].Samples-- }, "node n1 has 4 samples"},
-		"other values":     {func(r *report.Report) { r.Nodes[0].Result.Ranges[0].Hash = "x" }, "node n1 has 15 samples"},
-		"additional":       {func(r *report.Report) { r.Nodes[0].Result.Ranges[0].Samples++ }, "node n1 has 16 samples"},
-		"node is down":     {func(r *report.Report) { r.Nodes = append(r.Nodes, report.Node{ID: "n2", Missing: "it is down"}) }, "node n2 could not be checked (it is down)"},
+		"equal":          {},
+		"scraped later":  {func(r *report.Report) { r.Nodes[0].Result.Ranges[1].Samples++ }, ""},
+		"newest missing": {func(r *report.Report) { r.Nodes[0].Result.Ranges[1].Samples-- }, "node n1 has 4 samples"},
+		"other values":   {func(r *report.Report) { r.Nodes[0].Result.Ranges[0].Hash = "x" }, "node n1 has 15 samples"},
+		"additional":     {func(r *report.Report) { r.Nodes[0].Result.Ranges[0].Samples++ }, "node n1 has 16 samples"},
+		"node is down": {func(r *report.Report) {
+			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Missing: "it is down"})
+		}, "node n2 could not be checked (it is down)"},
 		"node cannot read": {func(r *report.Report) { r.Nodes[0].Result.Err = "bad disk" }, "bad disk"},
 		"no nodes":         {func(r *report.Report) { r.Nodes = nil }, "no node"},
 	} {

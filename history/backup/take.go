@@ -173,7 +173,9 @@ func (t *backupRun) store(ctx context.Context, dir string, p client.Partition) e
 		return err
 	}
 	if stored == nil {
-		stored, err = bucket.Upload(ctx, t.objects, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: t.backup.Labels}}, p.End)
+		stored, err = bucket.Upload(ctx, t.objects, dir, bucket.Meta{
+			BlockMeta: m, Thanos: bucket.Thanos{Labels: t.backup.Labels},
+		}, p.End)
 		// The read-back also fails if a concurrent backup has written its meta.json for this block.
 		if err != nil && (!errors.Is(err, bucket.ErrCorrupt) || stored == nil || t.checkBlock(ctx, x) != nil) {
 			return err

@@ -63,8 +63,12 @@ func TestPending(t *testing.T) {
 
 func TestEncodeOwnership(t *testing.T) {
 	list := []Block{
-		{ULID: ulid.ULID{1}, MaxTime: 5, Owner: Own, Scope: 1 << 63, Mirror: true, Written: 1 << 41, Proof: Superseded, Successor: ulid.ULID{2}},
-		{ULID: ulid.ULID{2}, MaxTime: 6, Owner: Adopted, Replica: `{replica="ü"}`, Checked: 9, Inputs: 24, Masked: true, Health: Corrupt},
+		{
+			ULID: ulid.ULID{1}, MaxTime: 5, Owner: Own, Scope: 1 << 63, Mirror: true, Written: 1 << 41, Proof: Superseded, Successor: ulid.ULID{2},
+		},
+		{
+			ULID: ulid.ULID{2}, MaxTime: 6, Owner: Adopted, Replica: `{replica="ü"}`, Checked: 9, Inputs: 24, Masked: true, Health: Corrupt,
+		},
 		{ULID: ulid.ULID{3}, MaxTime: 7, Owner: Foreign, NoCompact: true, Proof: Expired},
 		{ULID: ulid.ULID{4}, MaxTime: 8},
 	}

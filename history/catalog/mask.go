@@ -78,7 +78,8 @@ func (d Deletes) Hidden(ls labels.Labels, mint, maxt int64) tombstones.Intervals
 // block need not be read, so an operator can write off a lost block by deleting its range.
 func (d Deletes) Wipe(b Block) bool {
 	everySeries := func(ms []*labels.Matcher) bool {
-		return len(ms) == 1 && ms[0].Name == model.MetricNameLabel && ms[0].Type == labels.MatchRegexp && (ms[0].Value == ".+" || ms[0].Value == ".*")
+		return len(ms) == 1 && ms[0].Name == model.MetricNameLabel && ms[0].Type == labels.MatchRegexp &&
+			(ms[0].Value == ".+" || ms[0].Value == ".*")
 	}
 	return slices.ContainsFunc(d, func(x storage.Deletion) bool {
 		return x.Mint <= b.MinTime && b.MaxTime-1 <= x.Maxt && slices.ContainsFunc(x.Selectors, everySeries)

@@ -66,7 +66,8 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
 		}
 	}
 	var v Verdict
-	if err := verifyBlock(ctx, store, a.opts.Samples.Store, id); errors.Is(err, bucket.ErrCorrupt) || errors.Is(err, bucket.ErrBadMeta) {
+	if err := verifyBlock(ctx, store, a.opts.Samples.Store, id); errors.Is(err, bucket.ErrCorrupt) ||
+		errors.Is(err, bucket.ErrBadMeta) {
 		v.Fault = err.Error()
 	} else if err != nil {
 		return nil, fmt.Errorf("block %s: %w", id, err)
@@ -88,7 +89,11 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	if !listed {
 		return nil, fmt.Errorf("%w: block %s is not part of the cluster's history", ErrInvalid, id)
 	}
-	s := &survey{catalog: c, identity: identityOf(a.opts, c, a.opts.Labels()), seen: prober{store: store, catalog: c}.probeAll(ctx, []ulid.ULID{id})}
+	s := &survey{
+		catalog:  c,
+		identity: identityOf(a.opts, c, a.opts.Labels()),
+		seen:     prober{store: store, catalog: c}.probeAll(ctx, []ulid.ULID{id}),
+	}
 	if o := s.seen[id]; o.err != nil {
 		return nil, o.err
 	} else if !o.gone {
@@ -101,7 +106,9 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	}
 	err = a.await(ctx, "the leader has not examined the block yet, or is repairing it; try again", func(c catalog.Catalog) bool {
 		b, listed = c.Find(id)
-		return !listed || !b.Readable() && !slices.ContainsFunc(c.Retired, func(input catalog.Block) bool { return input.Successor == id && input.Readable() })
+		return !listed || !b.Readable() && !slices.ContainsFunc(c.Retired, func(input catalog.Block) bool {
+			return input.Successor == id && input.Readable()
+		})
 	})
 	if err != nil || !listed || b.Proof != 0 {
 		return &info, err
@@ -112,7 +119,10 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	if err := put(ctx, a.opts.writer(), changes); err != nil {
 		return nil, err
 	}
-	return &info, a.await(ctx, "the leader has not removed the block yet", func(c catalog.Catalog) bool { _, listed := c.Find(id); return !listed })
+	return &info, a.await(ctx, "the leader has not removed the block yet", func(c catalog.Catalog) bool {
+		_, listed := c.Find(id)
+		return !listed
+	})
 }
 
 // leaderWait bounds how long a call waits for the leader to list the bucket.

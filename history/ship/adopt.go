@@ -32,8 +32,8 @@ type AdoptRequest struct {
 	// DiscardDeletes rejects the deletes inherited from earlier clusters instead of confirming them.
 	DiscardDeletes bool
 	DryRun         bool
-	// Plan, if set, must equal the ID of the resulting AdoptPlan. It ensures that the adoption does
-	// what a dry run has shown.
+	// Plan, if set, must equal the ID of the resulting AdoptPlan. This ensures that the adoption
+	// has the effects that a dry run showed.
 	Plan string
 }
 
@@ -113,7 +113,8 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	if err := put(ctx, a.opts.writer(), changes); err != nil {
 		return nil, err
 	}
-	a.opts.Logger.Info("Adopted blocks in object storage", "blocks", len(blocks), "inherited_deletes", len(plan.Deletes), "discarded", r.DiscardDeletes)
+	a.opts.Logger.Info("Adopted blocks in object storage",
+		"blocks", len(blocks), "inherited_deletes", len(plan.Deletes), "discarded", r.DiscardDeletes)
 	return plan, nil
 }
 
@@ -190,6 +191,7 @@ func (s *survey) leftoverProof(o *observation) (catalog.Proof, ulid.ULID) {
 	return 0, ulid.ULID{}
 }
 
+// effectOn returns the AdoptItem.Effect of adopting b.
 func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
 	switch pending := c.Pending(b); {
 	case b.Proof == catalog.Superseded || b.Proof == catalog.Deleted:
@@ -217,10 +219,11 @@ func (s *survey) deletesUnderOtherLabels(ctx context.Context, blocks []catalog.B
 		}
 		writer := identity{labels: labels.FromMap(record.Labels)}
 		scope := catalog.ScopeOf(writer.labels)
-		if scope == s.identity.scope || name == recordName(s.catalog, scope) || !slices.ContainsFunc(blocks, func(b catalog.Block) bool {
-			_, matches := writer.extraLabels(s.seen[b.ULID].meta)
-			return matches
-		}) {
+		if scope == s.identity.scope || name == recordName(s.catalog, scope) ||
+			!slices.ContainsFunc(blocks, func(b catalog.Block) bool {
+				_, matches := writer.extraLabels(s.seen[b.ULID].meta)
+				return matches
+			}) {
 			return err
 		}
 		if byScope[scope] == nil {
@@ -260,7 +263,8 @@ func (s *survey) reviewInherited(plan *AdoptPlan, discard bool) catalog.Review {
 			}
 			selectors = append(selectors, "{"+strings.Join(parts, ", ")+"}")
 		}
-		plan.Deletes = append(plan.Deletes, fmt.Sprintf("%s from %s to %s, deleted at %s", strings.Join(selectors, " or "), formatTime(max(m.Mint, 0)), formatTime(m.Maxt), formatTime(m.Time)))
+		plan.Deletes = append(plan.Deletes, fmt.Sprintf("%s from %s to %s, deleted at %s",
+			strings.Join(selectors, " or "), formatTime(max(m.Mint, 0)), formatTime(m.Maxt), formatTime(m.Time)))
 	}
 	return review
 }

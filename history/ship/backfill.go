@@ -55,6 +55,7 @@ func (o *Old) Put(ctx context.Context, dir string, before int64) error {
 	return nil
 }
 
+// put uploads the samples of b in [from, to) as one block, and adds that block to the catalog.
 func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error) {
 	origin := originOf(o.FSM)
 	origin.Imported = true
@@ -68,7 +69,9 @@ func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error
 		return err
 	}
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
-	m, err := blocks.Write(ctx, dir, tsdb.BlockMeta{MinTime: from, MaxTime: to}, func() storage.SeriesSet { return view.WithoutStarts(q.Select(ctx, true, nil, all)) })
+	m, err := blocks.Write(ctx, dir, tsdb.BlockMeta{MinTime: from, MaxTime: to}, func() storage.SeriesSet {
+		return view.WithoutStarts(q.Select(ctx, true, nil, all))
+	})
 	if err = errors.Join(err, q.Close()); err != nil || m.Stats.NumSamples == 0 {
 		return err
 	}

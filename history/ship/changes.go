@@ -98,7 +98,9 @@ func (e *edit) pruneMasks() []catalog.Mask {
 		return masks
 	}
 	return e.dropMasks(masks, func(m catalog.Mask) bool {
-		return time.Since(time.UnixMilli(m.Time)) > gracePeriod && !slices.ContainsFunc(e.blocks, func(b catalog.Block) bool { return b.Predates(m.Change) })
+		return time.Since(time.UnixMilli(m.Time)) > gracePeriod && !slices.ContainsFunc(e.blocks, func(b catalog.Block) bool {
+			return b.Predates(m.Change)
+		})
 	})
 }
 

@@ -35,8 +35,8 @@ type span struct {
 }
 
 // spans groups blocks, which must be sorted by time. Overlapping blocks form a span. So do all
-// blocks in a compaction window that ends before the upload position until, unless a block crosses
-// a boundary of that window.
+// blocks in a compaction window that is fully uploaded, unless a block crosses a boundary of that
+// window. until is the upload position.
 func spans(blocks []catalog.Block, until int64) (out []span) {
 	var groups []span
 	for _, b := range blocks {
@@ -166,7 +166,8 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 	if err := l.update(term, func(e *edit) error { e.replace(x.blocks, b); return nil }); err != nil {
 		return err
 	}
-	l.opts.Logger.Info("Compacted blocks in object storage", "inputs", len(x.blocks), "from", formatTime(x.from), "to", formatTime(x.to), "samples", m.Stats.NumSamples)
+	l.opts.Logger.Info("Compacted blocks in object storage",
+		"inputs", len(x.blocks), "from", formatTime(x.from), "to", formatTime(x.to), "samples", m.Stats.NumSamples)
 	return nil
 }
 

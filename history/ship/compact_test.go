@@ -42,16 +42,18 @@ func TestCompactions(t *testing.T) {
 		until  int64
 		want   string // The resulting spans, each as from-to:inputs.
 	}{
-		"unfinished window":       {blocks{block(48, 50), block(50, 52)}, nil, 52, ""},
-		"finished window":         {blocks{block(48, 50), block(50, 52), block(94, 96)}, nil, 96, "48-96:3"},
-		"overlap":                 {blocks{block(48, 50), block(48, 50), block(50, 52)}, nil, 52, "48-50:2"},
-		"block of many windows":   {blocks{block(0, 336), block(336, 338), block(338, 340)}, nil, 384, "336-384:2"},
-		"block across two":        {blocks{block(40, 60), block(60, 62), block(62, 64, masked)}, nil, 96, "62-64:1"},
-		"lost meta.json":          {blocks{block(48, 96, noMeta)}, nil, 96, "48-96:1"},
-		"foreign":                 {blocks{block(48, 50, foreign, masked), block(50, 52, foreign), block(50, 52)}, nil, 96, ""},
-		"other labels":            {blocks{block(48, 50, relabeled, masked), block(50, 52, relabeled)}, nil, 96, ""},
-		"adopted only singly":     {blocks{block(48, 50, adopted, masked), block(48, 50, adopted), block(48, 50)}, nil, 96, "48-50:1"},
-		"excluded inputs":         {blocks{block(48, 50, noCompact, masked), block(50, 52, corrupt), block(52, 54), block(54, 56)}, nil, 96, "48-96:2"},
+		"unfinished window":     {blocks{block(48, 50), block(50, 52)}, nil, 52, ""},
+		"finished window":       {blocks{block(48, 50), block(50, 52), block(94, 96)}, nil, 96, "48-96:3"},
+		"overlap":               {blocks{block(48, 50), block(48, 50), block(50, 52)}, nil, 52, "48-50:2"},
+		"block of many windows": {blocks{block(0, 336), block(336, 338), block(338, 340)}, nil, 384, "336-384:2"},
+		"block across two":      {blocks{block(40, 60), block(60, 62), block(62, 64, masked)}, nil, 96, "62-64:1"},
+		"lost meta.json":        {blocks{block(48, 96, noMeta)}, nil, 96, "48-96:1"},
+		"foreign":               {blocks{block(48, 50, foreign, masked), block(50, 52, foreign), block(50, 52)}, nil, 96, ""},
+		"other labels":          {blocks{block(48, 50, relabeled, masked), block(50, 52, relabeled)}, nil, 96, ""},
+		"adopted only singly":   {blocks{block(48, 50, adopted, masked), block(48, 50, adopted), block(48, 50)}, nil, 96, "48-50:1"},
+		"excluded inputs": {blocks{
+			block(48, 50, noCompact, masked), block(50, 52, corrupt), block(52, 54), block(54, 56),
+		}, nil, 96, "48-96:2"},
 		"upload pending":          {blocks{block(48, 50), block(50, 52)}, catalog.Ranges{{From: 60 * hour, To: 62 * hour}}, 96, ""},
 		"import ahead of uploads": {blocks{block(48, 50), block(48, 54, imported)}, nil, 50, ""},
 	} {

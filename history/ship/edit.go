@@ -62,7 +62,9 @@ func (e *edit) replace(old []catalog.Block, b *catalog.Block) {
 // markDirty schedules the local samples in [mint, maxt] to be uploaded again.
 func (e *edit) markDirty(mint, maxt int64) {
 	if mint, maxt = max(mint, e.base.Cutoff), min(maxt, e.until-1); mint <= maxt {
-		e.state.Dirty = e.state.Dirty.Add(catalog.Range{From: floor(mint, plan.Partition), To: floor(maxt, plan.Partition) + plan.Partition})
+		e.state.Dirty = e.state.Dirty.Add(catalog.Range{
+			From: floor(mint, plan.Partition), To: floor(maxt, plan.Partition) + plan.Partition,
+		})
 	}
 }
 

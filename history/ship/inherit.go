@@ -48,7 +48,8 @@ func inheritedMasks(records map[string]ownerRecord, created int64) (masks []cata
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		for _, m := range records[name].Deletes {
 			rejects := func(other ownerRecord) bool {
-				return slices.Contains(other.Discarded, name) || other.Created < m.Time && other.Origin.Time > records[name].Origin.Time
+				return slices.Contains(other.Discarded, name) ||
+					other.Created < m.Time && other.Origin.Time > records[name].Origin.Time
 			}
 			if m.Record = name; m.Time < created && !slices.ContainsFunc(all, rejects) {
 				masks = append(masks, m)

@@ -77,7 +77,9 @@ func (a *Admin) Inventory(ctx context.Context) (*Inventory, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &Inventory{Labels: s.identity.labels.String(), Blocks: []BlockInfo{}, Warnings: summary(s.catalog, s.identity.scope, 0).Warnings}
+	out := &Inventory{
+		Labels: s.identity.labels.String(), Blocks: []BlockInfo{}, Warnings: summary(s.catalog, s.identity.scope, 0).Warnings,
+	}
 	for _, id := range s.ids {
 		out.Blocks = append(out.Blocks, s.describe(id))
 	}
@@ -113,7 +115,8 @@ func (s *survey) describe(id ulid.ULID) BlockInfo {
 	if info.State = s.unlistedState(id, readable); listed {
 		info.State = s.listedState(b)
 	}
-	info.Needed = listed && b.Proof == 0 && !s.catalog.Pending(b).Wipe(b) || !listed && !o.marked() && (readable || o.badMeta != nil || o.err != nil)
+	info.Needed = listed && b.Proof == 0 && !s.catalog.Pending(b).Wipe(b) ||
+		!listed && !o.marked() && (readable || o.badMeta != nil || o.err != nil)
 	return info
 }
 
@@ -180,7 +183,9 @@ func (s *survey) successorOf(m *bucket.Meta) ulid.ULID {
 			continue
 		}
 		sources := o.meta.Sources()
-		if n := len(m.Sources()); n > 0 && n < len(sources) && !slices.ContainsFunc(m.Sources(), func(id ulid.ULID) bool { return !slices.Contains(sources, id) }) {
+		if n := len(m.Sources()); n > 0 && n < len(sources) && !slices.ContainsFunc(m.Sources(), func(id ulid.ULID) bool {
+			return !slices.Contains(sources, id)
+		}) {
 			return b.ULID
 		}
 	}

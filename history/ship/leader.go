@@ -68,6 +68,7 @@ func (s *shipper) lead(term context.Context) {
 	}
 }
 
+// run calls a task once, and records its error. It reports whether the task has more work.
 func (l *leader) run(term context.Context, t task) (more bool) {
 	c, ready, err := l.prepare(term)
 	if ready {

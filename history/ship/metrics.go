@@ -27,9 +27,11 @@ func newMetrics(s *shipper) *metrics {
 			return value(c, catalog.ScopeOf(s.opts.Labels()))
 		})
 	}
-	gauge("deucalion_ship_until_timestamp_seconds", "End of the newest range that was uploaded to object storage. 0 before the first upload.",
+	gauge("deucalion_ship_until_timestamp_seconds",
+		"End of the newest range that was uploaded to object storage. 0 before the first upload.",
 		func(catalog.Catalog, catalog.Scope) float64 { return float64(Until(s.opts.FSM)) / 1000 })
-	gauge("deucalion_ship_local_timestamp_seconds", "Time from which the nodes hold all samples that the cluster has uploaded. +Inf if they hold none.",
+	gauge("deucalion_ship_local_timestamp_seconds",
+		"Time from which the nodes hold all samples that the cluster has uploaded. +Inf if they hold none.",
 		func(c catalog.Catalog, _ catalog.Scope) float64 {
 			oldest, _ := s.opts.FSM.StartTime() // StartTime never fails.
 			if oldest = max(oldest, c.Kept); oldest < math.MaxInt64 {
@@ -37,13 +39,16 @@ func newMetrics(s *shipper) *metrics {
 			}
 			return math.Inf(1)
 		})
-	gauge("deucalion_ship_pending_changes", "Deletes and imports that the cluster's blocks in object storage do not reflect yet. Queries already do.",
+	gauge("deucalion_ship_pending_changes",
+		"Deletes and imports that the cluster's blocks in object storage do not reflect yet. Queries already do.",
 		func(c catalog.Catalog, scope catalog.Scope) float64 { return float64(len(pendingChanges(c, scope))) })
-	gauge("deucalion_ship_missing_blocks", "Blocks in object storage that have lost objects, are corrupt, or are excluded from queries.",
+	gauge("deucalion_ship_missing_blocks",
+		"Blocks in object storage that have lost objects, are corrupt, or are excluded from queries.",
 		func(c catalog.Catalog, _ catalog.Scope) float64 {
 			return float64(len(unhealthyBlocks(c)) + len(c.Gaps))
 		})
-	gauge("deucalion_ship_blocks_awaiting_adoption", "Read-only blocks in object storage that a delete or the retention would remove samples from.",
+	gauge("deucalion_ship_blocks_awaiting_adoption",
+		"Read-only blocks in object storage that a delete or the retention would remove samples from.",
 		func(c catalog.Catalog, scope catalog.Scope) float64 { return float64(awaitingAdoption(c, scope)) })
 	gauge("deucalion_ship_fenced", "1 while compaction and deletion are paused because another copy of this cluster has written to the bucket.",
 		func(c catalog.Catalog, _ catalog.Scope) float64 {
@@ -53,9 +58,13 @@ func newMetrics(s *shipper) *metrics {
 			return 0
 		})
 	return &metrics{
-		failures: with.NewCounter(prometheus.CounterOpts{Name: "deucalion_ship_failures_total", Help: "Failed attempts to upload, list, compact, verify or delete blocks in object storage."}),
+		failures: with.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_ship_failures_total",
+			Help: "Failed attempts to upload, list, compact, verify or delete blocks in object storage.",
+		}),
 		foreign: with.NewCounter(prometheus.CounterOpts{
-			Name: "deucalion_ship_foreign_changes_total", Help: "Blocks of this cluster that another program, such as Thanos Compact, has compacted or marked for deletion.",
+			Name: "deucalion_ship_foreign_changes_total",
+			Help: "Blocks of this cluster that another program, such as Thanos Compact, has compacted or marked for deletion.",
 		}),
 	}
 }

@@ -201,7 +201,8 @@ func (l *leader) reportForeignChanges(r *review) {
 	for action, ids := range map[string][]ulid.ULID{"marked for deletion": r.markedByOthers, "compacted": compacted} {
 		if len(ids) > 0 {
 			l.metrics.foreign.Add(float64(len(ids)))
-			l.opts.Logger.Error("Another program has changed this cluster's blocks in object storage; exclude them from Thanos Compact", "action", action, "blocks", len(ids), "first", ids[0])
+			l.opts.Logger.Error("Another program has changed this cluster's blocks in object storage; exclude them from Thanos Compact",
+				"action", action, "blocks", len(ids), "first", ids[0])
 		}
 	}
 }

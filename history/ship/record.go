@@ -102,7 +102,8 @@ func (l *leader) syncRecord(term context.Context, c catalog.Catalog) (bool, erro
 	}
 	l.record.read = time.Now()
 	record := ownerRecord{
-		Version: recordVersion, Token: cmp.Or(old.Token, rand.Text()), Labels: l.labels.Map(), Created: c.Created, Origin: originOf(l.opts.FSM), Discarded: c.Review.Discarded,
+		Version: recordVersion, Token: cmp.Or(old.Token, rand.Text()), Labels: l.labels.Map(), Created: c.Created,
+		Origin: originOf(l.opts.FSM), Discarded: c.Review.Discarded,
 		Deletes: slices.DeleteFunc(slices.Clone(c.Masks), func(m catalog.Mask) bool { return m.Scope != l.scope }),
 	}
 	text, err := json.Marshal(record)
@@ -124,6 +125,7 @@ func (l *leader) syncRecord(term context.Context, c catalog.Catalog) (bool, erro
 	return false, nil
 }
 
+// fence pauses compaction and deletion for fenceDuration.
 func (l *leader) fence(term context.Context) error {
 	until := time.Now().Add(fenceDuration)
 	err := l.update(term, func(e *edit) error { e.state.FencedUntil = until.UnixMilli(); return nil })

@@ -14,7 +14,9 @@ import (
 
 func TestInheritedMasks(t *testing.T) {
 	record := func(created, deleted, lastSeen int64, discarded ...string) ownerRecord {
-		return ownerRecord{Created: created, Deletes: []catalog.Mask{{Time: deleted}}, Origin: bucket.Origin{Time: lastSeen}, Discarded: discarded}
+		return ownerRecord{
+			Created: created, Deletes: []catalog.Mask{{Time: deleted}}, Origin: bucket.Origin{Time: lastSeen}, Discarded: discarded,
+		}
 	}
 	type records = map[string]ownerRecord
 	for name, x := range map[string]struct {

@@ -65,7 +65,8 @@ func (s *shipper) watchRecord(ctx context.Context) {
 		if err == nil {
 			if s.setRecordCheck(recordCheck{token, found}); !found {
 				s.metrics.failures.Inc()
-				s.opts.Logger.Warn("The cluster's owner record is missing in this node's bucket; check its --objstore.config-file and mounts", "record", c.Record)
+				s.opts.Logger.Warn("The cluster's owner record is missing in this node's bucket; check its --objstore.config-file and mounts",
+					"record", c.Record)
 			}
 		} else if ctx.Err() == nil {
 			s.metrics.failures.Inc()
@@ -122,7 +123,8 @@ func (l *leader) sameBucket(c catalog.Catalog) (bool, error) {
 	}
 	switch waited := time.Since(l.record.unconfirmed); {
 	case dissenter != "" && waited > retryInterval:
-		return false, fmt.Errorf("this node and node %s use different buckets: only one of them finds the owner record %s; compare their --objstore.config-file and mounts", dissenter, c.Record)
+		return false, fmt.Errorf("this node and node %s use different buckets: only one of them finds the owner record %s; compare their --objstore.config-file and mounts",
+			dissenter, c.Record)
 	case waited > recordCheckInterval:
 		return false, errors.New("fewer than a majority of the nodes can read the cluster's owner record; check their --objstore.config-file and credentials")
 	}

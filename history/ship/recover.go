@@ -30,7 +30,9 @@ func Describe(f *fsm.FSM) (*client.LongTerm, error) {
 	if err != nil || c.First == math.MaxInt64 {
 		return nil, err
 	}
-	out := &client.LongTerm{Kept: c.Kept, Blocks: catalog.Encode(c.Blocks), Deletes: slices.Clone(c.Masks), Inherited: c.InheritedMasks}
+	out := &client.LongTerm{
+		Kept: c.Kept, Blocks: catalog.Encode(c.Blocks), Deletes: slices.Clone(c.Masks), Inherited: c.InheritedMasks,
+	}
 	for _, x := range c.Changes {
 		if len(x.Selectors) > 0 {
 			out.Deletes = append(out.Deletes, new(leader).maskOf(c.Blocks, x))
@@ -86,7 +88,8 @@ func Recover(ctx context.Context, in objstore.BucketReader, metas []*bucket.Meta
 	}
 	for _, m := range metas {
 		for _, record := range records {
-			if o := m.Origin(); s.Backup == nil && o != nil && sameCluster(o.Cluster, record.Origin.Cluster) && !Matches(m, s.Labels, s.ReplicaLabels) {
+			if o := m.Origin(); s.Backup == nil && o != nil && sameCluster(o.Cluster, record.Origin.Cluster) &&
+				!Matches(m, s.Labels, s.ReplicaLabels) {
 				r.Relabeled = append(r.Relabeled, m)
 				break
 			}
@@ -94,7 +97,9 @@ func Recover(ctx context.Context, in objstore.BucketReader, metas []*bucket.Meta
 	}
 	r.addBlocks(s, metas, r.addDeletes(s, records))
 	for _, name := range slices.Sorted(maps.Keys(records)) {
-		if len(records[name].Deletes) > 0 && !slices.ContainsFunc(r.Catalog.InheritedMasks, func(m catalog.Mask) bool { return m.Record == name }) {
+		if len(records[name].Deletes) > 0 && !slices.ContainsFunc(r.Catalog.InheritedMasks, func(m catalog.Mask) bool {
+			return m.Record == name
+		}) {
 			r.Rejected = append(r.Rejected, name)
 		}
 	}
@@ -155,13 +160,17 @@ func (r *Recovered) addDeletes(s Source, records map[string]ownerRecord) (state 
 	c := &r.Catalog
 	if s.LongTerm != nil {
 		c.Masks = slices.Clone(s.LongTerm.Deletes)
-		c.InheritedMasks = slices.DeleteFunc(slices.Clone(s.LongTerm.Inherited), func(m catalog.Mask) bool { return slices.Contains(own.Discarded, m.Record) })
+		c.InheritedMasks = slices.DeleteFunc(slices.Clone(s.LongTerm.Inherited), func(m catalog.Mask) bool {
+			return slices.Contains(own.Discarded, m.Record)
+		})
 	}
 	lastSeen := max(state.Time, own.Origin.Time)
 	for _, m := range inheritedMasks(records, math.MaxInt64) {
 		// A cluster that ran alongside the source was a trial, regardless of which one ran longer.
 		trial := m.Time >= own.Created && records[m.Record].Created <= lastSeen
-		if !trial && !slices.ContainsFunc(c.InheritedMasks, func(x catalog.Mask) bool { return x.Record == m.Record && x.Index == m.Index }) {
+		if !trial && !slices.ContainsFunc(c.InheritedMasks, func(x catalog.Mask) bool {
+			return x.Record == m.Record && x.Index == m.Index
+		}) {
 			c.InheritedMasks = append(c.InheritedMasks, m)
 		}
 	}
@@ -212,6 +221,7 @@ func (s Source) identity(metas []*bucket.Meta, listed map[ulid.ULID]catalog.Bloc
 	return id
 }
 
+// addBlocks fills in r.Catalog.Blocks and r.Unmatched.
 func (r *Recovered) addBlocks(s Source, metas []*bucket.Meta, state bucket.Origin) {
 	listed := map[ulid.ULID]catalog.Block{}
 	for _, b := range r.Listed {
@@ -256,5 +266,6 @@ func (s Source) mirrors(b catalog.Block, m *bucket.Meta) bool {
 	}
 	// The first release recorded no origin. Its blocks are recognized by their ULID, whose
 	// timestamp, unlike in Prometheus, is the end of the block.
-	return int64(m.ULID.Time()) == m.MaxTime && maps.Equal(m.Thanos.Labels, s.Labels.Map()) && m.Thanos.UploadTime.UnixMilli() <= s.Backup.Time
+	return int64(m.ULID.Time()) == m.MaxTime && maps.Equal(m.Thanos.Labels, s.Labels.Map()) &&
+		m.Thanos.UploadTime.UnixMilli() <= s.Backup.Time
 }

@@ -34,6 +34,7 @@ type review struct {
 	disputed []catalog.Block
 }
 
+// run applies the observations to the edit, and collects the results for the caller.
 func (r *review) run() {
 	r.warnOfOtherLabels()
 	r.blocks = slices.DeleteFunc(r.blocks, r.noLongerForeign)
@@ -84,7 +85,8 @@ func (r *review) noLongerForeign(b catalog.Block) bool {
 	case !o.conclusive():
 		return false
 	case o.gone && !o.marked():
-		r.logger.Warn("A read-only block has disappeared from object storage", "block", b.ULID, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime))
+		r.logger.Warn("A read-only block has disappeared from object storage",
+			"block", b.ULID, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime))
 		return true
 	case o.marked() && (o.meta == nil || !r.overruled(o.mark)):
 		return true
@@ -108,7 +110,8 @@ func (r *review) refresh(b *catalog.Block) {
 		return
 	}
 	if r.setHealth(b, health); health != catalog.Healthy && b.Proof == 0 {
-		r.logger.Error("A block in object storage has lost objects", "block", b.ULID, "owner", b.Owner, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime), "state", health, "err", o.broken)
+		r.logger.Error("A block in object storage has lost objects",
+			"block", b.ULID, "owner", b.Owner, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime), "state", health, "err", o.broken)
 	}
 }
 
@@ -174,10 +177,12 @@ func gapOf(b catalog.Block) catalog.Gap {
 	return catalog.Gap{ULID: b.ULID, Range: catalog.Range{From: b.MinTime, To: b.MaxTime}}
 }
 
+// recordExcluded stores the blocks that are excluded from queries in the state, and logs new ones.
 func (r *review) recordExcluded(gaps []catalog.Gap, redundant []ulid.ULID, extra []string) {
 	for _, g := range gaps {
 		if o := r.seen[g.ULID]; o.badMeta != nil && !slices.Contains(r.state.Gaps, g) {
-			r.logger.Error("A block in object storage is excluded from queries because its meta.json is invalid", "block", g.ULID, "err", o.badMeta)
+			r.logger.Error("A block in object storage is excluded from queries because its meta.json is invalid",
+				"block", g.ULID, "err", o.badMeta)
 		}
 	}
 	if len(extra) > 0 && !slices.Equal(extra, r.state.ExtraLabels) {
@@ -309,6 +314,8 @@ func (r *review) revive(b *catalog.Block, reason string) bool {
 	return true
 }
 
+// expire retires a block that is outside the retention, and revives an expired block that is within
+// the retention again.
 func (r *review) expire(b *catalog.Block) {
 	switch expired := b.MaxTime <= r.horizon; {
 	case expired && b.Proof == 0 && b.Owner != catalog.Unclassified:

@@ -67,7 +67,9 @@ func localRanges(f *fsm.FSM) []Range {
 // summary returns the part of the status that is derived from the catalog.
 func summary(c catalog.Catalog, scope catalog.Scope, until int64) Status {
 	changes := pendingChanges(c, scope)
-	s := Status{Blocks: len(c.Blocks), Ranges: rangesOf(c.Blocks), Until: until, Changes: len(changes), AwaitingAdoption: awaitingAdoption(c, scope)}
+	s := Status{
+		Blocks: len(c.Blocks), Ranges: rangesOf(c.Blocks), Until: until, Changes: len(changes), AwaitingAdoption: awaitingAdoption(c, scope),
+	}
 	first, last := int64(math.MaxInt64), until
 	for _, b := range c.Blocks {
 		s.Bytes += b.Bytes()
@@ -118,9 +120,12 @@ func pendingChanges(c catalog.Catalog, scope catalog.Scope) (out []storage.Delet
 // unhealthyBlocks returns the blocks that failed their last check, except those whose entire time
 // range an operator has deleted.
 func unhealthyBlocks(c catalog.Catalog) []catalog.Block {
-	return slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool { return b.Health == catalog.Healthy || c.Pending(b).Wipe(b) })
+	return slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
+		return b.Health == catalog.Healthy || c.Pending(b).Wipe(b)
+	})
 }
 
+// awaitingAdoption counts the read-only blocks that a delete or the retention would change.
 func awaitingAdoption(c catalog.Catalog, scope catalog.Scope) (n int) {
 	for _, b := range slices.Concat(c.Blocks, c.Retired) {
 		if readOnly(b, scope) && (b.Masked || b.Proof != 0) {

@@ -102,7 +102,8 @@ func (l *leader) uploadLocal(term context.Context, c catalog.Catalog, r catalog.
 		return nil
 	})
 	if err == nil && b != nil {
-		l.opts.Logger.Info("Uploaded block", "block", b.ULID, "from", formatTime(r.From), "to", formatTime(r.To), "samples", m.Stats.NumSamples, "repairs", len(repaired))
+		l.opts.Logger.Info("Uploaded block", "block", b.ULID,
+			"from", formatTime(r.From), "to", formatTime(r.To), "samples", m.Stats.NumSamples, "repairs", len(repaired))
 	}
 	return err == nil, err
 }
@@ -163,7 +164,8 @@ func blockID(c catalog.Catalog, m *bucket.Meta, replaces []*bucket.Meta) (id uli
 	}
 	entropy := h.Sum(nil)[:10]
 	for _, earlier := range c.Uploading {
-		if _, listed := c.Find(earlier); !listed && slices.Equal(earlier.Entropy(), entropy) && time.Since(earlier.Timestamp()) < resumeWithin {
+		if _, listed := c.Find(earlier); !listed && slices.Equal(earlier.Entropy(), entropy) &&
+			time.Since(earlier.Timestamp()) < resumeWithin {
 			return earlier, nil
 		}
 	}

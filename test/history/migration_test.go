@@ -59,7 +59,9 @@ func TestMigrationAfterPrometheusCrash(t *testing.T) {
 	for name, bin := range map[string]string{"Debian's": debian, "the same release": harness.BuildStock(t)} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			old := harness.Stock(t, local.StockOptions{Bin: bin, Dir: dir, Data: filepath.Join(dir, "n1"), Flags: []string{"--web.enable-remote-write-receiver"}})
+			old := harness.Stock(t, local.StockOptions{
+				Bin: bin, Dir: dir, Data: filepath.Join(dir, "n1"), Flags: []string{"--web.enable-remote-write-receiver"},
+			})
 			now := time.Now().Truncate(time.Minute)
 			writeSamples(t, []*local.Server{old.Server}, now.Add(-9*time.Hour), now)
 			want := harness.ReadAll(t, old.Server)
@@ -67,7 +69,10 @@ func TestMigrationAfterPrometheusCrash(t *testing.T) {
 			killed := time.AfterFunc(2*time.Second, func() { _ = old.Kill() })
 			defer killed.Stop()
 			for ; ; acked++ {
-				one := prompb.TimeSeries{Labels: client.Labels("__name__", "live"), Samples: []prompb.Sample{{Timestamp: now.UnixMilli() + int64(acked), Value: 1}}}
+				one := prompb.TimeSeries{
+					Labels:  client.Labels("__name__", "live"),
+					Samples: []prompb.Sample{{Timestamp: now.UnixMilli() + int64(acked), Value: 1}},
+				}
 				if old.Client().Write(t.Context(), []prompb.TimeSeries{one}) != nil {
 					break
 				}

@@ -68,7 +68,9 @@ func newBucketFixture(t *testing.T) bucketFixture {
 
 func (p bucketFixture) cluster(t *testing.T, nodes int, flags ...string) *local.Cluster {
 	t.Helper()
-	c := harness.Prepare(t, local.ClusterOptions{Nodes: nodes, Flags: append(flags, "--objstore.config-file="+p.config, "--config.file="+p.prometheus)})
+	c := harness.Prepare(t, local.ClusterOptions{
+		Nodes: nodes, Flags: append(flags, "--objstore.config-file="+p.config, "--config.file="+p.prometheus),
+	})
 	harness.Start(t, c)
 	return c
 }
@@ -106,8 +108,12 @@ func writeSamples(t *testing.T, servers []*local.Server, from, to time.Time) cli
 				all[key] = append(all[key], client.Sample{T: x.UnixMilli(), Bits: math.Float64bits(v)})
 			}
 		}
-		s[0].Exemplars = []prompb.Exemplar{{Labels: client.Labels("trace", at.Format(time.TimeOnly)), Timestamp: at.UnixMilli(), Value: 1}}
-		body, err := client.EncodeRequest(&prompb.WriteRequest{Timeseries: s, Metadata: []prompb.MetricMetadata{{MetricFamilyName: "m", Help: "restored help text"}}})
+		s[0].Exemplars = []prompb.Exemplar{
+			{Labels: client.Labels("trace", at.Format(time.TimeOnly)), Timestamp: at.UnixMilli(), Value: 1},
+		}
+		body, err := client.EncodeRequest(&prompb.WriteRequest{
+			Timeseries: s, Metadata: []prompb.MetricMetadata{{MetricFamilyName: "m", Help: "restored help text"}},
+		})
 		require.NoError(t, err)
 		n := 0
 		harness.Await(t, time.Minute, "a server to accept the write", func(ctx context.Context) error {
@@ -141,7 +147,8 @@ func TestDisasterRecovery(t *testing.T) {
 
 	require.Contains(t, runCommand(t, documentedCommand(t, "backup --", p.dir, c.Nodes[1].Addr)...), "backup 2")
 	writeSamples(t, c.Nodes, end, end.Add(time.Minute))
-	require.Regexp(t, "^(?s).*backup 2.* is good: 1[01] blocks", runCommand(t, documentedCommand(t, "backup --", p.config, c.Nodes[2].Addr)...)+runCommand(t, documentedCommand(t, "backup verify", p.dir, "")...))
+	require.Regexp(t, "^(?s).*backup 2.* is good: 1[01] blocks",
+		runCommand(t, documentedCommand(t, "backup --", p.config, c.Nodes[2].Addr)...)+runCommand(t, documentedCommand(t, "backup verify", p.dir, "")...))
 	want := harness.ReadAll(t, c.Nodes[0])
 	exemplars, err := c.Nodes[0].Client().Get(t.Context(), "/api/v1/query_exemplars?query=m&start=0&end=9999999999", nil)
 	require.NoError(t, err)

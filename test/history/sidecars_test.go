@@ -59,7 +59,9 @@ func TestBucketOfSidecars(t *testing.T) {
 	for _, n := range c.Nodes {
 		buckettest.AwaitSamples(t, "the deduplicated pair", want, n.Client().ReadAll)
 	}
-	buckettest.AwaitListed(t, follower, map[string]string{a: "foreign +ok", b: "foreign +ok", eu2: "other +other labels", tenant: "other +other labels"})
+	buckettest.AwaitListed(t, follower, map[string]string{
+		a: "foreign +ok", b: "foreign +ok", eu2: "other +other labels", tenant: "other +other labels",
+	})
 	for key, samples := range writeSamples(t, c.Nodes, now.Add(-5*time.Hour), now) {
 		want[key] = samples
 	}
@@ -77,8 +79,8 @@ func TestBucketOfSidecars(t *testing.T) {
 	requireAllNodesMatch()
 	masked := map[string]string{a: "foreign +ok, deletes await adoption", b: "foreign +ok, deletes await adoption"}
 	buckettest.AwaitListed(t, follower, masked)
-	for _, answer := range []string{"", "no\n"} {
-		out, err := buckettest.Run(t.Context(), follower, answer, "adopt")
+	for _, input := range []string{"", "no\n"} {
+		out, err := buckettest.Run(t.Context(), follower, input, "adopt")
 		require.Error(t, err, out)
 		require.Regexp(t, a+` .* rewrite\n`, out)
 		require.Contains(t, out, "not confirmed, so nothing was adopted")
@@ -88,8 +90,11 @@ func TestBucketOfSidecars(t *testing.T) {
 	require.Equal(t, pair, p.objects(t, a, b))
 
 	require.Contains(t, runCommand(t, "bucket", "adopt", "--yes", "--url=http://"+follower.Addr), "Adopted 2 blocks.")
-	buckettest.AwaitListed(t, follower, map[string]string{a: "adopted +superseded, removal after .*", b: "adopted +superseded, removal after .*"})
-	require.Equal(t, map[string][]prompb.TimeSeries{"a": {ofA}, "b": {ofB}}, p.replicas(t), "each replica must be rewritten separately")
+	buckettest.AwaitListed(t, follower, map[string]string{
+		a: "adopted +superseded, removal after .*", b: "adopted +superseded, removal after .*",
+	})
+	require.Equal(t, map[string][]prompb.TimeSeries{"a": {ofA}, "b": {ofB}}, p.replicas(t),
+		"each replica must be rewritten separately")
 	requireAllNodesMatch()
 	require.Equal(t, others, p.objects(t, eu2, tenant))
 	require.Contains(t, runCommand(t, "bucket", "verify", "--url=http://"+follower.Addr), "Verified ")

@@ -69,8 +69,9 @@ func newS3(t *testing.T) (p bucketFixture, start func() *local.Process) {
 		env := []string{"MINIO_ROOT_USER=test", "MINIO_ROOT_PASSWORD=testtest", "MINIO_UPDATE=off", "MINIO_BROWSER=off"}
 		return startProgram(t, addr, env, minio, "server", "--quiet", "--address="+addr, filepath.Dir(p.dir))
 	}
-	require.NoError(t, os.WriteFile(p.config, fmt.Appendf(nil, "type: S3\nconfig: {bucket: %s, endpoint: %q, access_key: test, secret_key: testtest, insecure: true, region: us-east-1, bucket_lookup_type: path}\n",
-		filepath.Base(p.dir), addr), 0o600))
+	require.NoError(t, os.WriteFile(p.config,
+		fmt.Appendf(nil, "type: S3\nconfig: {bucket: %s, endpoint: %q, access_key: test, secret_key: testtest, insecure: true, region: us-east-1, bucket_lookup_type: path}\n",
+			filepath.Base(p.dir), addr), 0o600))
 	return p, start
 }
 
@@ -92,7 +93,8 @@ func TestThanos(t *testing.T) {
 	start := end.Add(-5 * 24 * time.Hour)
 	want := client.Data{}
 	for i := range 6 {
-		for key, samples := range writeSamples(t, c.Nodes, start.Add(time.Duration(i)*20*time.Hour), start.Add(time.Duration(i+1)*20*time.Hour)) {
+		for key, samples := range writeSamples(t, c.Nodes, start.Add(time.Duration(i)*20*time.Hour),
+			start.Add(time.Duration(i+1)*20*time.Hour)) {
 			want[key] = append(want[key], samples...)
 		}
 		require.NoError(t, harness.Leader(t, c).Kill())
@@ -104,10 +106,12 @@ func TestThanos(t *testing.T) {
 		t.Log(what)
 		p.awaitBlocks(t, before(want, last), 2+24)
 		store, storeHTTP := freeAddress(t), freeAddress(t)
-		startProgram(t, store, nil, thanos, "store", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config, "--grpc-address="+store, "--http-address="+storeHTTP)
+		startProgram(t, store, nil, thanos, "store", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config,
+			"--grpc-address="+store, "--http-address="+storeHTTP)
 		for _, endpoint := range []string{store, c.Nodes[1].Addr} {
 			query := freeAddress(t)
-			startProgram(t, query, nil, thanos, "query", "--endpoint="+endpoint, "--http-address="+query, "--grpc-address="+freeAddress(t))
+			startProgram(t, query, nil, thanos, "query", "--endpoint="+endpoint, "--http-address="+query,
+				"--grpc-address="+freeAddress(t))
 			requireSameResults(t, c.Nodes[0].Client(), client.New("http://"+query), start, last)
 		}
 	}
@@ -125,7 +129,8 @@ func TestThanos(t *testing.T) {
 	want[key] = append(more, want[key]...)
 	compare("after an import")
 
-	out, err := exec.CommandContext(t.Context(), thanos, "compact", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config, "--consistency-delay=0s", "--http-address="+freeAddress(t)).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), thanos, "compact", "--data-dir="+t.TempDir(),
+		"--objstore.config-file="+p.config, "--consistency-delay=0s", "--http-address="+freeAddress(t)).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.NoError(t, harness.Leader(t, c).Kill()) // A new leader lists the bucket immediately.
 	harness.Start(t, c)
@@ -153,7 +158,9 @@ func requireSameResults(t *testing.T, want, have *client.Client, start, end time
 	defer want.Close()
 	defer have.Close()
 	from, to := start.Add(time.Hour).UnixMilli(), end.Add(-time.Minute).UnixMilli()
-	for _, expr := range []string{`sum by (i) (m)`, `sum by (i) (rate(m[10m]))`, `sum(count_over_time(m{i="1"}[2h]))`, `max(max_over_time(m[1d]))`} {
+	for _, expr := range []string{
+		`sum by (i) (m)`, `sum by (i) (rate(m[10m]))`, `sum(count_over_time(m{i="1"}[2h]))`, `max(max_over_time(m[1d]))`,
+	} {
 		wanted, err := want.QueryRange(t.Context(), expr, from, to, "600")
 		require.NoError(t, err)
 		// Retry, because Thanos Query must first discover its stores.

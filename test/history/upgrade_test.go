@@ -28,7 +28,12 @@ func TestHistoryOfEarlierVersion(t *testing.T) {
 	}
 	p := newBucketFixture(t)
 	dir := t.TempDir()
-	o := local.ClusterOptions{Nodes: 1, Dir: dir, Bin: old, Flags: []string{"--objstore.config-file=" + p.config, "--config.file=" + p.prometheus, "--storage.tsdb.retention.time=1d"}}
+	o := local.ClusterOptions{
+		Nodes: 1, Dir: dir, Bin: old,
+		Flags: []string{
+			"--objstore.config-file=" + p.config, "--config.file=" + p.prometheus, "--storage.tsdb.retention.time=1d",
+		},
+	}
 	c := harness.Prepare(t, o)
 	harness.Start(t, c)
 	end := lastHalfHour()
