@@ -148,7 +148,8 @@ func TestDisasterRecovery(t *testing.T) {
 	require.Contains(t, runCommand(t, documentedCommand(t, "backup --", p.dir, c.Nodes[1].Addr)...), "backup 2")
 	writeSamples(t, c.Nodes, end, end.Add(time.Minute))
 	require.Regexp(t, "^(?s).*backup 2.* is good: 1[01] blocks",
-		runCommand(t, documentedCommand(t, "backup --", p.config, c.Nodes[2].Addr)...)+runCommand(t, documentedCommand(t, "backup verify", p.dir, "")...))
+		runCommand(t, documentedCommand(t, "backup --", p.config, c.Nodes[2].Addr)...)+
+			runCommand(t, documentedCommand(t, "backup verify", p.dir, "")...))
 	want := harness.ReadAll(t, c.Nodes[0])
 	exemplars, err := c.Nodes[0].Client().Get(t.Context(), "/api/v1/query_exemplars?query=m&start=0&end=9999999999", nil)
 	require.NoError(t, err)

@@ -78,7 +78,7 @@ func TestBucketUnavailable(t *testing.T) {
 	within := time.UnixMilli(lost.MinTime).Add(24 * time.Hour)
 	missing := queryAt(within)
 	require.Equal(t, http.StatusUnprocessableEntity, missing.Status, "%s", missing.Body)
-	require.Contains(t, string(missing.Body), "damaged or missing")
+	require.Contains(t, string(missing.Body), "corrupt or missing")
 	require.Equal(t, http.StatusOK, queryAt(end.Add(-time.Hour)).Status)
 	require.NoError(t, n.Client().Delete(t.Context(), url.Values{
 		"match[]": {`{__name__=~".+"}`}, "start": {fmt.Sprint(lost.MinTime / 1000)}, "end": {fmt.Sprint(lost.MaxTime / 1000)},
