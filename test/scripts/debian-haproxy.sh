@@ -6,5 +6,5 @@
 set -euo pipefail
 
 "$(dirname "$0")/debian-install.sh" haproxy
-# Not head: it would close the pipe while the other still writes, and pipefail would call that an error.
+# sed instead of head, because head closes the pipe early and pipefail would report the SIGPIPE.
 haproxy -v | sed -n 1p

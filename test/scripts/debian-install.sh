@@ -2,8 +2,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# debian-install.sh PROGRAM[=PACKAGE]...: installs Debian's packages of the programs that are missing. Only the programs
-# are wanted: no package may start a service.
+# debian-install.sh PROGRAM[=PACKAGE]...: installs the Debian packages of missing programs, without
+# starting their services.
 set -euo pipefail
 
 missing=()
@@ -17,7 +17,7 @@ sudo=()
 [ "$(id -u)" -eq 0 ] || sudo=(sudo)
 policy=/usr/sbin/policy-rc.d
 if [ ! -e "$policy" ]; then
-  # "exit 101" is how invoke-rc.d is told that no service may be started here.
+  # A policy that exits with 101 stops invoke-rc.d from starting services.
   printf '#!/bin/sh\nexit 101\n' | "${sudo[@]}" tee "$policy" >/dev/null
   "${sudo[@]}" chmod 755 "$policy"
   trap '"${sudo[@]}" rm -f "$policy"' EXIT

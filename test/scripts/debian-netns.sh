@@ -2,7 +2,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# Installs what tests on network namespaces need when it is missing: iproute2, iptables, nsenter and strace.
+# Installs the tools for tests in network namespaces, if they are missing: iproute2, iptables,
+# nsenter and strace.
 set -euo pipefail
 
 "$(dirname "$0")/debian-install.sh" ip=iproute2 iptables nsenter=util-linux strace

@@ -6,7 +6,7 @@
 set -euo pipefail
 
 "$(dirname "$0")/debian-install.sh" prometheus promtool=prometheus prometheus-node-exporter prometheus-alertmanager
-# Not head: it would close the pipe while the other still writes, and pipefail would call that an error.
+# sed instead of head, because head closes the pipe early and pipefail would report the SIGPIPE.
 prometheus --version 2>&1 | sed -n 1p
 prometheus-node-exporter --version 2>&1 | sed -n 1p
 prometheus-alertmanager --version 2>&1 | sed -n 1p

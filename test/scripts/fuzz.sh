@@ -10,9 +10,8 @@ count=0
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 
-# go test now and then ends a clean run with "context deadline exceeded", when a worker is busy at the moment in
-# which the time is over (golang/go#75804). An input that fails is always written down, and that is how the two are
-# told apart.
+# A clean run sometimes fails with "context deadline exceeded" if a worker is busy when the time is
+# up (golang/go#75804). A real failure always writes its input to a file, which distinguishes the two.
 fuzz() { # PACKAGE NAME
   if go test -timeout 30m -run '^$' -fuzz "^$2\$" -fuzztime "$time" "$1" 2>&1 | tee "$out"; then
     return 0
@@ -20,7 +19,7 @@ fuzz() { # PACKAGE NAME
   if grep -q 'Failing input written to' "$out" || ! grep -q '^ *context deadline exceeded$' "$out"; then
     return 1
   fi
-  echo "no failing input: taken as passed"
+  echo "no failing input was recorded; treating the timeout as a pass"
 }
 
 while IFS=: read -r file name; do

@@ -2,7 +2,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# Prints the path of MinIO, an S3 server. It is installed from conda-forge when it is missing. Where there is no micromamba to do that, the tests use a directory.
+# Prints the path of MinIO, an S3 server, after installing it from conda-forge if necessary. Without
+# micromamba it prints nothing, and the tests use a FILESYSTEM bucket instead.
 set -euo pipefail
 
 if command -v minio; then

@@ -2,20 +2,22 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# plants.sh [DEFECT...]: switches on the planted defects of internal/testkit/plant one after the other and runs for each the
-# suite that must find it. Every suite is run once without a defect first and must be green. A defect that stays
-# green, or that only hangs, fails the run: a test is missing. The fault suite needs root and what debian-netns.sh and
-# debian-haproxy.sh install; it is left out, and that is said, where any of it is missing.
+# plants.sh [BUG...]: mutation testing. Enables each injected bug of internal/testkit/plant in turn
+# and runs the test that must detect it. Each test first runs without a bug and must pass. The script
+# fails if a test passes or merely hangs with its bug enabled, because that shows a gap in the tests.
+#
+# The fault suite needs root and the tools from debian-netns.sh and debian-haproxy.sh. Without them
+# it is skipped with a message.
 set -uo pipefail
 cd "$(dirname "$0")/../.."
 
-# The fault suite: a leader and followers are cut off for nearly 5 s each, which the seed gives.
+# With this seed, the fault suite partitions the leader and followers for almost 5 s each.
 faults='DEUCALION_FAULT_ONLY=^node.cut.off,DEUCALION_FAULT_SEED=3111,DEUCALION_FAULT_FAULTS=4,DEUCALION_FAULT_SECONDS=100,DEUCALION_FAULT_NET=99'
 
-# A life of a whole cluster in simulated time.
+# One simulation run of a whole cluster.
 life='DEUCALION_SIMULATION_SEED=5,DEUCALION_SIMULATION_FAULTS=60'
 
-# defect, package, tests, environment of the suite (by commas)
+# Columns: injected bug, package, test, comma-separated environment.
 plants="
 ack-before-commit     cluster     TestLeaderWithoutMajority       -
 unconfirmed-leader    cluster     TestLeaderWithoutMajority       -
@@ -48,17 +50,17 @@ trap 'rm -rf "$work"' EXIT
 if [ -w /dev/shm ]; then export TMPDIR=/dev/shm; fi
 unset DEUCALION_PLANT
 
-# suite DEFECT PACKAGE TESTS ENVIRONMENT: the defect may be "". The output goes to $work/out.
+# suite BUG PACKAGE TESTS ENVIRONMENT: runs tests and writes their output to $work/out. BUG may be "".
 suite() {
   local bin=$work/${2//\//-}.test limit=120
   local env=("DEUCALION_PLANT=$1")
   [ "$4" = - ] || IFS=, read -ra env <<<"$4,DEUCALION_PLANT=$1"
-  [ "$2" != test/fault ] || limit=600 # a run of it takes a minute, and each wait in it has a limit of its own
+  [ "$2" != test/fault ] || limit=600 # A run takes a minute and has its own timeouts.
   (cd "$2" && env "${env[@]}" DEUCALION_BIN="$work/deucalion" timeout --kill-after=5 $((limit + 30)) \
     "$bin" -test.run "^$3\$" -test.timeout "${limit}s" -test.v) >"$work/out" 2>&1
 }
 
-# can_fault tells whether the fault suite can run here.
+# can_fault reports whether the fault suite can run here.
 can_fault() {
   local program
   [ "$(id -u)" -eq 0 ] || return
@@ -73,12 +75,12 @@ chosen=$(while read -r defect rest; do
   if [ -n "$defect" ] && wanted "$defect" "$@"; then echo "$defect $rest"; fi
 done <<<"$plants")
 if [ -z "$chosen" ]; then
-  echo "no such defect: $*" >&2
+  echo "unknown injected bug: $*" >&2
   exit 2
 fi
 
 if ! can_fault && grep -q ' test/fault ' <<<"$chosen"; then
-  echo "not root, or without haproxy, iproute2 or iptables: the fault suite is left out"
+  echo "skipping the fault suite: it needs root, haproxy, iproute2 and iptables"
   chosen=$(grep -v ' test/fault ' <<<"$chosen") || exit 0
 fi
 
@@ -94,9 +96,9 @@ failed=0
 while read -r pkg tests env; do
   start=$SECONDS
   if suite "" "$pkg" "$tests" "$env"; then
-    printf '%-22s %-15s %-36s green after %3d s\n' "-" "$pkg" "$tests" $((SECONDS - start))
+    printf '%-22s %-15s %-36s passed in %3d s\n' "-" "$pkg" "$tests" $((SECONDS - start))
   else
-    printf '%-22s %-15s %-36s RED WITHOUT A DEFECT\n' "-" "$pkg" "$tests"
+    printf '%-22s %-15s %-36s FAILED WITHOUT A BUG\n' "-" "$pkg" "$tests"
     cat "$work/out"
     failed=1
   fi
@@ -105,12 +107,12 @@ done < <(awk '{print $2, $3, $4}' <<<"$chosen" | sort -u)
 while read -r defect pkg tests env; do
   start=$SECONDS
   if suite "$defect" "$pkg" "$tests" "$env"; then
-    verdict="STAYS GREEN"
+    verdict="NOT DETECTED"
     failed=1
   elif grep -q '^--- FAIL: ' "$work/out"; then
-    verdict=$(printf 'red after %3d s' $((SECONDS - start)))
+    verdict=$(printf 'detected in %3d s' $((SECONDS - start)))
   else
-    verdict="NO VERDICT"
+    verdict="HUNG OR CRASHED"
     tail -n 30 "$work/out"
     failed=1
   fi

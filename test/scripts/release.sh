@@ -2,8 +2,9 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# release.sh COMMAND: makes the Debian package for this machine twice, which must give the same bytes, and installs it. The
-# node must start with the defaults and answer. COMMAND is that of "make release". All that was installed is removed.
+# release.sh COMMAND: builds the Debian package twice to check that the build is reproducible,
+# installs it, checks that the node starts with its defaults and serves a query, and uninstalls it.
+# COMMAND is the build command of "make release".
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -11,7 +12,7 @@ test/scripts/debian-install.sh curl ip=iproute2 unshare=util-linux
 sudo=()
 [ "$(id -u)" -eq 0 ] || sudo=(sudo)
 for path in /usr/bin/deucalion /etc/deucalion /etc/default/deucalion /var/lib/deucalion; do
-  [ ! -e "$path" ] || { echo "$path is here already: this test would remove it" >&2; exit 1; }
+  [ ! -e "$path" ] || { echo "$path already exists, and this test would delete it" >&2; exit 1; }
 done
 
 out=$(mktemp -d)
@@ -33,13 +34,13 @@ for run in 1 2; do
   (eval "$1 --version=v0.0.1 --kinds=deb --platforms=linux/$arch --out=$out/$run")
 done
 diff -r "$out/1" "$out/2"
-echo "two builds are equal:"
+echo "the two builds are identical:"
 cat "$out/1/sha256sums.txt"
 
 installed=yes
 "${sudo[@]}" dpkg --install "$out"/1/*.deb
 
-# ask runs until the node has scraped itself.
+# The script in $ask polls until the node has scraped itself.
 # shellcheck disable=SC2016
 ask='
 for _ in $(seq 60); do
@@ -47,13 +48,13 @@ for _ in $(seq 60); do
   curl -sf localhost:9090/-/ready >/dev/null || continue
   if curl -sf "localhost:9090/api/v1/query?query=up" | grep "\"1\""; then curl -s localhost:9090/-/ready; exit; fi
 done
-echo "the node does not answer" >&2
+echo "the node did not become ready and scrape itself" >&2
 exit 1'
 if [ -d /run/systemd/system ]; then
   "${sudo[@]}" systemctl enable --now deucalion
   bash -c "$ask" || { "${sudo[@]}" journalctl --unit deucalion --lines 50; exit 1; }
 else
-  # What systemd would start, in a network of its own, where the port is free.
+  # Without systemd, run the unit's command in a new network namespace, where the port is free.
   start=$(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/deucalion.service)
   "${sudo[@]}" unshare --net bash -c "
     ip link set lo up

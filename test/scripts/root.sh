@@ -2,8 +2,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs, as root, the tests that skip for anybody else: those that make network namespaces or mount file systems. One that
-# skips here is a failure.
+# Runs the tests that need root because they create network namespaces or mount file systems. A
+# skipped test counts as a failure.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -15,7 +15,7 @@ trap 'rm -f "$out"' EXIT
 "${GO:-go}" test -timeout 25m -count 1 -p 1 -v -run "^($tests)\$" ./storage ./fsm ./cluster/... ./test/compose ./test/damage ./test/deploy | tee "$out"
 for name in ${tests//|/ }; do
   if ! grep -- "^--- PASS: $name " "$out" >/dev/null; then
-    echo "$name has not run" >&2
+    echo "$name was skipped or no longer exists" >&2
     exit 1
   fi
 done

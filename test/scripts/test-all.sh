@@ -2,8 +2,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# All checks, one after the other, on a Debian machine with Go. It installs what they need, and ends with a summary.
-# The first failure ends the run, unless DEUCALION_KEEP_GOING is set.
+# Runs all checks on a Debian machine with Go, installs their dependencies, and prints a summary. It
+# stops at the first failure unless DEUCALION_KEEP_GOING is set.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -53,7 +53,7 @@ suite() { step "$1" make --no-print-directory "${@:2}"; }
 step "debian's prometheus" test/scripts/debian-prometheus.sh
 step "debian's haproxy" test/scripts/debian-haproxy.sh
 step "debian's network tools" test/scripts/debian-netns.sh
-DEUCALION_MINIO=$(test/scripts/minio.sh) || echo "The tests go without an S3 server"
+DEUCALION_MINIO=$(test/scripts/minio.sh) || echo "MinIO is unavailable; the tests will use a FILESYSTEM bucket"
 export DEUCALION_MINIO
 step "modules" go mod download
 suite "tidy modules" tidy
@@ -62,12 +62,12 @@ suite "compatibility" compatibility
 suite "upgrade" upgrade
 suite "debian package" release-test
 suite "test" test
-# What only needs processors, and no clock, runs beside suites that mostly wait, with the time that these leave. The race
-# detector's packages are compiled there, too.
+# The CPU-bound checks that do not depend on timing run at low priority, in parallel with the suites
+# that mostly wait. This also precompiles the packages for the race detector.
 log=$(mktemp)
 nice -n 19 timeout --kill-after=30 45m make --no-print-directory --keep-going lint chart race RUN=none simulation LIVES=4 \
   twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120 >"$log" 2>&1 &
-suite "web page" page-test
+suite "web UI" page-test
 suite "processes" processes SHORT=-short
 suite "end to end" e2e
 DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS=10
@@ -79,15 +79,15 @@ result=0
 wait $! || result=$?
 cat "$log"
 rm "$log"
-record "$background" "$result" "$((SECONDS - start)) s more than the suites above"
+record "$background" "$result" "$((SECONDS - start)) s after the suites above"
 suite "race" race
 suite "long tests" long
-suite "planted defects" plants
-# Network namespaces and mounts are root's. The suites before have skipped what needs them for anybody else.
+suite "injected bugs" plants
+# Network namespaces and mounts need root. For any other user, the suites above skipped those tests.
 root=()
 if [ "$(id -u)" -ne 0 ]; then
   root=(sudo -E env "PATH=$PATH")
-  step "tests of root" "${root[@]}" make --no-print-directory root-test
+  step "root-only tests" "${root[@]}" make --no-print-directory root-test
 fi
 step "faults" "${root[@]}" make --no-print-directory faults DEUCALION_FAULT_SECONDS=120
 [ "$failures" -eq 0 ]

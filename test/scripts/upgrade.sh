@@ -3,7 +3,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # upgrade.sh REF: builds the binary of an earlier commit and upgrades clusters from it to this tree:
-# node by node under load, with HA senders, and with history in a bucket.
+# node by node under load, with HA pairs as senders, and with long-term storage.
 set -euo pipefail
 
 ref=$1
