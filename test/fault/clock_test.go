@@ -29,42 +29,46 @@ import (
 )
 
 const (
-	clockTargets = 40 // so many that each node has some, whatever the ports: which targets are its own a hash says
-	// clockHold is how long a clock is wrong at least.
-	clockHold     = 8 * time.Second
-	clockPatience = time.Minute
+	// clockTargets is large enough that hash-based sharding assigns targets to every node,
+	// whichever ports the test gets.
+	clockTargets = 40
+	// clockHold is the minimum time for which a clock stays skewed.
+	clockHold    = 8 * time.Second
+	clockTimeout = time.Minute
 )
 
-// clockSuite is a cluster on loopback whose clocks can be set off, and that scrapes and evaluates a rule every second.
+// clockSuite is a cluster on the loopback interface with adjustable clocks. It scrapes its targets
+// and evaluates its rules every second.
 type clockSuite struct {
 	*testing.T
-	cluster *local.Cluster
-	clocks  map[string]string // files, by node
-	began   time.Time
-	ends    *atomic.Int64 // until when the Alertmanager takes the alert to fire, in seconds
+	cluster     *local.Cluster
+	clocks      map[string]string // clock file by node name
+	began       time.Time
+	alertEndsAt *atomic.Int64 // EndsAt of the last alert that the Alertmanager received, in Unix seconds
 }
 
 func newClockSuite(t *testing.T) *clockSuite {
 	bin, clock := built.get(t)
 	if !clock {
-		t.Skip("the clock of DEUCALION_BIN cannot be set off")
+		t.Skip("the clock of DEUCALION_BIN cannot be skewed")
 	}
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
 		fmt.Fprintln(w, "answer 42")
 	}))
 	t.Cleanup(target.Close)
-	ends := &atomic.Int64{}
+	alertEndsAt := &atomic.Int64{}
 	manager := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var alerts []struct{ EndsAt time.Time }
 		if json.NewDecoder(r.Body).Decode(&alerts) == nil && len(alerts) > 0 {
-			ends.Store(alerts[0].EndsAt.Unix())
+			alertEndsAt.Store(alerts[0].EndsAt.Unix())
 		}
 	}))
 	t.Cleanup(manager.Close)
 	dir := t.TempDir()
 	var yaml strings.Builder
-	fmt.Fprintf(&yaml, "global: {scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}\nrule_files: [%q]\nscrape_configs:\n", filepath.Join(dir, "rules.yml"))
+	fmt.Fprintf(&yaml, "global: {scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}\nrule_files: [%q]\nscrape_configs:\n",
+		filepath.Join(dir, "rules.yml"))
 	for i := range clockTargets {
 		fmt.Fprintf(&yaml, "- {job_name: j%d, metrics_path: /%d, static_configs: [{targets: [%q]}]}\n", i, i, target.Listener.Addr())
 	}
@@ -72,7 +76,7 @@ func newClockSuite(t *testing.T) *clockSuite {
 	rules := "groups: [{name: g, rules: [{record: 'recorded', expr: 'vector(1)'}, {alert: Always, expr: 'vector(1)'}]}]\n"
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(yaml.String()), 0o644))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "rules.yml"), []byte(rules), 0o644))
-	s := &clockSuite{T: t, clocks: map[string]string{}, began: time.Now(), ends: ends, cluster: harness.Prepare(t, local.ClusterOptions{
+	s := &clockSuite{T: t, clocks: map[string]string{}, began: time.Now(), alertEndsAt: alertEndsAt, cluster: harness.Prepare(t, local.ClusterOptions{
 		Bin: bin, Flags: []string{"--config.file=" + filepath.Join(dir, "prometheus.yml"), "--scrape.shard=spread", "--rules.alert.resend-delay=1s"},
 	})}
 	for _, n := range s.cluster.Nodes {
@@ -81,26 +85,26 @@ func newClockSuite(t *testing.T) *clockSuite {
 		require.NoError(t, fault.SetClock(file, 0))
 		require.NoError(t, n.Start(fault.ClockVariable+"="+file))
 	}
-	s.settled(time.Now())
+	s.awaitSteadyState(time.Now())
 	return s
 }
 
-// settled waits until every node is ready and has its part of the targets, all of which have been scraped since, as the
-// rule has been evaluated.
-func (s *clockSuite) settled(since time.Time) {
+// awaitSteadyState waits until every node is ready and owns some targets, and until all targets
+// have been scraped and the rule has been evaluated after since.
+func (s *clockSuite) awaitSteadyState(since time.Time) {
 	s.Helper()
 	for _, n := range s.cluster.Nodes {
 		harness.WaitReady(s.T, n)
-		harness.Await(s.T, clockPatience, n.Name+" to scrape", func(ctx context.Context) error {
+		harness.Await(s.T, clockTimeout, n.Name+" to scrape", func(ctx context.Context) error {
 			if n, err := s.targets(ctx, n); err != nil || n == 0 {
 				return fmt.Errorf("%v targets: %w", n, err)
 			}
-			return s.fresh(ctx, n, since, 0)
+			return s.checkFresh(ctx, n, since, 0)
 		})
 	}
 }
 
-// targets is how many targets n scrapes.
+// targets returns the number of targets that n scrapes.
 func (s *clockSuite) targets(ctx context.Context, n *local.Server) (float64, error) {
 	cl := n.Client()
 	defer cl.Close()
@@ -111,8 +115,9 @@ func (s *clockSuite) targets(ctx context.Context, n *local.Server) (float64, err
 	return m.Sum("deucalion_scrape_targets"), nil
 }
 
-// fresh asks n, whose clock is so far ahead, whether all targets and the rule have a good sample after since.
-func (s *clockSuite) fresh(ctx context.Context, n *local.Server, since time.Time, ahead time.Duration) error {
+// checkFresh returns an error unless n has a successful scrape of every target and a rule result
+// after since. ahead is the offset of n's clock.
+func (s *clockSuite) checkFresh(ctx context.Context, n *local.Server, since time.Time, ahead time.Duration) error {
 	cl := n.Client()
 	defer cl.Close()
 	after := client.Seconds(since.UnixMilli())
@@ -122,17 +127,17 @@ func (s *clockSuite) fresh(ctx context.Context, n *local.Server, since time.Time
 			return err
 		}
 		if len(r.Series) != want {
-			return fmt.Errorf("%d of %d for %s", len(r.Series), want, expr)
+			return fmt.Errorf("got %d series, want %d, for %s", len(r.Series), want, expr)
 		}
 	}
 	return nil
 }
 
-// clockWriter sends the present through one node, again and again.
+// clockWriter repeatedly writes a sample with the current time through one node.
 type clockWriter struct {
-	mu    sync.Mutex // protects the following
-	taken time.Time  // when a sample was last taken
-	bad   []string   // answers that no sender should get
+	mu           sync.Mutex // protects the fields below
+	lastAccepted time.Time  // timestamp of the last accepted sample
+	bad          []string   // responses that a sender should never get
 }
 
 func (w *clockWriter) write(ctx context.Context, n *local.Server, series string) {
@@ -146,7 +151,7 @@ func (w *clockWriter) write(ctx context.Context, n *local.Server, series string)
 		if err == nil {
 			var resp *client.Response
 			if resp, err = cl.WriteBody(ctx, body); err == nil {
-				w.note(at, resp)
+				w.record(at, resp)
 			}
 		}
 		select {
@@ -156,35 +161,35 @@ func (w *clockWriter) write(ctx context.Context, n *local.Server, series string)
 	}
 }
 
-func (w *clockWriter) note(at time.Time, resp *client.Response) {
+func (w *clockWriter) record(at time.Time, resp *client.Response) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case resp.Status/100 == 2:
-		w.taken = at
+		w.lastAccepted = at
 	case resp.Status != http.StatusServiceUnavailable && len(w.bad) < 3:
 		w.bad = append(w.bad, fmt.Sprintf("%d: %s", resp.Status, resp.Body))
 	}
 }
 
-// refused are answers that say that a sample should not be sent again.
-func (w *clockWriter) refused() []string {
+// rejections returns the first few responses that were neither 2xx nor 503.
+func (w *clockWriter) rejections() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.bad)
 }
 
-func (w *clockWriter) takenAfter(t time.Time) error {
+func (w *clockWriter) acceptedAfter(t time.Time) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.taken.After(t) {
-		return fmt.Errorf("nothing taken since %s: %q", t, w.bad)
+	if !w.lastAccepted.After(t) {
+		return fmt.Errorf("no sample accepted since %s: %q", t, w.bad)
 	}
 	return nil
 }
 
-// TestClock sets the clock of one node off: nobody's correct samples are refused, nothing is stored at a wrong time, and
-// the others do what the node did.
+// TestClock skews the clock of one node. No sample with a correct timestamp may be rejected, no
+// sample may be stored with a wrong timestamp, and the other nodes must take over the node's work.
 func TestClock(t *testing.T) {
 	s := newClockSuite(t)
 	for i, c := range []struct {
@@ -195,19 +200,20 @@ func TestClock(t *testing.T) {
 			break
 		}
 		leader := harness.Leader(t, s.cluster)
-		victim, what := leader, "leader"
+		victim, role := leader, "leader"
 		if !c.leader {
-			victim, what = s.cluster.Followers(leader)[0], "follower"
+			victim, role = s.cluster.Followers(leader)[0], "follower"
 		}
-		if !t.Run(fmt.Sprintf("%s by %s", what, c.by), func(t *testing.T) {
-			(&clockSuite{t, s.cluster, s.clocks, s.began, s.ends}).wrong(victim, c.by, fmt.Sprint(i))
+		if !t.Run(fmt.Sprintf("%s by %s", role, c.by), func(t *testing.T) {
+			(&clockSuite{t, s.cluster, s.clocks, s.began, s.alertEndsAt}).skewAndRestore(victim, c.by, fmt.Sprint(i))
 		}) {
 			return
 		}
 	}
 }
 
-// TestClocksTogether sets all clocks, as when a hypervisor was wrong: scrapes, rules and alerts go on by the new time at once.
+// TestClocksTogether makes all clocks jump together, as when a hypervisor's time is corrected.
+// Scrapes, rules and alerts must immediately continue on the new time.
 func TestClocksTogether(t *testing.T) {
 	s := newClockSuite(t)
 	for _, ahead := range []time.Duration{2 * time.Hour, 0, -5 * time.Minute, 0} {
@@ -216,13 +222,13 @@ func TestClocksTogether(t *testing.T) {
 			require.NoError(t, fault.SetClock(file, ahead))
 		}
 		for _, n := range s.cluster.Nodes {
-			harness.Await(t, clockPatience, fmt.Sprintf("news of targets and rules, clocks ahead by %s", ahead), func(ctx context.Context) error {
-				return s.fresh(ctx, n, set.Add(ahead+time.Second), ahead)
+			harness.Await(t, clockTimeout, fmt.Sprintf("new scrapes and rule results, clocks ahead by %s", ahead), func(ctx context.Context) error {
+				return s.checkFresh(ctx, n, set.Add(ahead+time.Second), ahead)
 			})
 		}
-		harness.Await(t, clockPatience, fmt.Sprintf("the alert, clocks ahead by %s", ahead), func(context.Context) error {
-			if left := time.Until(time.Unix(s.ends.Load(), 0).Add(-ahead)); left < 0 || left > 10*time.Minute {
-				return fmt.Errorf("it fires for %s more", left)
+		harness.Await(t, clockTimeout, fmt.Sprintf("the alert, clocks ahead by %s", ahead), func(context.Context) error {
+			if left := time.Until(time.Unix(s.alertEndsAt.Load(), 0).Add(-ahead)); left < 0 || left > 10*time.Minute {
+				return fmt.Errorf("alert expires in %s", left)
 			}
 			return nil
 		})
@@ -230,8 +236,9 @@ func TestClocksTogether(t *testing.T) {
 	}
 }
 
-// wrong sets the clock of victim off and right again, while samples are written through all nodes.
-func (s *clockSuite) wrong(victim *local.Server, by time.Duration, series string) {
+// skewAndRestore skews the victim's clock and then corrects it, while samples are written through
+// all nodes.
+func (s *clockSuite) skewAndRestore(victim *local.Server, by time.Duration, series string) {
 	ctx, cancel := context.WithCancel(s.Context())
 	defer cancel()
 	var running sync.WaitGroup
@@ -243,59 +250,62 @@ func (s *clockSuite) wrong(victim *local.Server, by time.Duration, series string
 		writers[n.Name] = w
 		running.Go(func() { w.write(ctx, n, n.Name+"-"+series) })
 	}
-	taken := func(since time.Time, but *local.Server) {
+	awaitAccepted := func(since time.Time, except *local.Server) {
 		s.Helper()
 		for _, n := range s.cluster.Nodes {
-			if n != but {
-				harness.Await(s.T, clockPatience, n.Name+" to take samples", func(context.Context) error { return writers[n.Name].takenAfter(since) })
+			if n != except {
+				harness.Await(s.T, clockTimeout, n.Name+" to accept samples", func(context.Context) error { return writers[n.Name].acceptedAfter(since) })
 			}
 		}
 	}
-	taken(time.Now(), nil)
+	awaitAccepted(time.Now(), nil)
 
 	jumped := time.Now()
 	require.NoError(s, fault.SetClock(s.clocks[victim.Name], by))
 	time.Sleep(time.Until(jumped.Add(clockHold)))
-	refusesNothing := func() {
+	requireNoRejections := func() {
 		s.Helper()
 		for _, n := range s.cluster.Nodes {
-			require.Empty(s, writers[n.Name].refused(), "refused by %s", n.Name)
+			require.Empty(s, writers[n.Name].rejections(), "writes rejected by %s", n.Name)
 		}
 	}
-	refusesNothing()
-	s.stepsAside(victim)
+	requireNoRejections()
+	s.awaitStepDown(victim)
 	since := time.Now()
-	taken(since, victim)
+	awaitAccepted(since, victim)
 	for _, n := range s.cluster.Followers(victim) {
-		harness.Await(s.T, clockPatience, "the others to scrape and to evaluate", func(ctx context.Context) error { return s.fresh(ctx, n, since, 0) })
+		harness.Await(s.T, clockTimeout, "the other nodes to scrape and evaluate rules", func(ctx context.Context) error {
+			return s.checkFresh(ctx, n, since, 0)
+		})
 	}
 
 	since = time.Now()
 	require.NoError(s, fault.SetClock(s.clocks[victim.Name], 0))
-	taken(since, nil)
-	s.settled(since)
+	awaitAccepted(since, nil)
+	s.awaitSteadyState(since)
 	cancel()
 	running.Wait()
-	refusesNothing()
+	requireNoRejections()
 	for _, n := range s.cluster.Nodes {
 		cl := n.Client()
 		all := &prompb.LabelMatcher{Type: prompb.LabelMatcher_RE, Name: "__name__", Value: ".+"}
 		past, err := cl.Read(s.Context(), 0, s.began.Add(-30*time.Second).UnixMilli(), all)
 		require.NoError(s, err)
-		require.Empty(s, past, "from before the begin, on %s", n.Name)
+		require.Empty(s, past, "%s has samples from before the test started", n.Name)
 		future, err := cl.Read(s.Context(), time.Now().Add(30*time.Second).UnixMilli(), 1<<50, all)
 		require.NoError(s, err)
-		require.Empty(s, future, "from the future, on %s", n.Name)
+		require.Empty(s, future, "%s has samples from the future", n.Name)
 		cl.Close()
 	}
 }
 
-// stepsAside waits until n says that its clock is wrong, and neither leads nor scrapes.
-func (s *clockSuite) stepsAside(n *local.Server) {
+// awaitStepDown waits until n reports that its clock is wrong, is not the leader, and scrapes no
+// targets.
+func (s *clockSuite) awaitStepDown(n *local.Server) {
 	s.Helper()
 	cl := n.Client()
 	defer cl.Close()
-	harness.Await(s.T, clockPatience, n.Name+" to step aside", func(ctx context.Context) error {
+	harness.Await(s.T, clockTimeout, n.Name+" to step down", func(ctx context.Context) error {
 		resp, err := cl.Do(ctx, http.MethodGet, "/-/ready", nil, nil)
 		if err != nil {
 			return err
@@ -307,7 +317,7 @@ func (s *clockSuite) stepsAside(n *local.Server) {
 			return fmt.Errorf("scrapes %v targets: %w", t, err)
 		}
 		if leader, err := s.cluster.Leader(ctx); err != nil || leader == n {
-			return errors.Join(err, errors.New("it may lead"))
+			return errors.Join(err, errors.New("node may still be the leader"))
 		}
 		return nil
 	})

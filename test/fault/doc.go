@@ -1,13 +1,15 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fault is the fault suite: it puts a workload on real servers, does one fault after
-// the other to them, and judges what clients were told against what the servers hold.
+// Package fault is a Jepsen-style fault injection suite. It runs a workload against real servers,
+// injects one fault at a time, and checks the responses that clients received against the data that
+// the servers hold.
 //
-// The servers are processes in network namespaces (namespaces.go). The nemesis (nemesis.go and
-// fault_*.go) does the faults. The workload is package ledger, and registers (load_register.go).
-// Run (run.go) puts all together, in epochs that end with an audit, and gives a Report.
+// The servers are processes in network namespaces (system.go). The nemesis (nemesis.go and
+// fault_*.go) injects the faults. The workload consists of package ledger and of registers
+// (load_register.go). Run (run.go) combines them in epochs that each end with an audit, and returns
+// a Report.
 //
-// A run is given by its seed and its time. The seed fixes the faults and their order;
-// how they meet the load is up to the machine.
+// A run is defined by its seed and its duration. The seed determines the faults and their order,
+// but their timing relative to the workload depends on the machine.
 package fault

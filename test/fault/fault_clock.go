@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// jumps are how far the clock of a node is off.
+// jumps returns the offsets by which a node's clock may jump.
 func jumps() []time.Duration {
 	return []time.Duration{
 		-2 * time.Hour, -20 * time.Minute, -time.Minute, -2 * time.Second,
@@ -16,10 +16,10 @@ func jumps() []time.Duration {
 	}
 }
 
-// clockFaults are about clocks that jump, and jump back.
+// clockFaults returns the faults that make a clock jump and then restore it.
 func clockFaults() []Fault {
 	return []Fault{{
-		Name: "clock jump of up to 2 h", Weight: 3, Possible: func(s *System) bool { return s.Nodes[0].clock != "" }, Do: one(jump),
+		Name: "clock jump of up to 2 h", Weight: 3, Possible: func(s *System) bool { return s.Nodes[0].clock != "" }, Do: onOneNode(jump),
 	}}
 }
 

@@ -18,36 +18,36 @@ import (
 // filler is the name of the file that fills a node's disk.
 const filler = "filler"
 
-// diskFaults are about disks that are full, slow, broken or lost.
+// diskFaults returns the faults that make a disk full, slow, broken or lost.
 func diskFaults() []Fault {
 	traced := func(*System) bool {
 		_, err := exec.LookPath("strace")
 		return err == nil
 	}
 	return []Fault{
-		{Name: "disk full", Weight: 2, Do: one(fill)},
-		{Name: "slow fsync (50 to 500 ms)", Weight: 2, Possible: traced, Do: one(slowSync)},
-		{Name: "hanging fsync", Weight: 1, Possible: traced, Do: one(hangSync)},
-		{Name: "failing fsync (EIO)", Weight: 2, Possible: traced, Do: one(failSync)},
-		{Name: "disk lost (kill -9, empty directory)", Weight: 2, Do: one(wipe)},
+		{Name: "disk full", Weight: 2, Do: onOneNode(fill)},
+		{Name: "slow fsync (50 to 500 ms)", Weight: 2, Possible: traced, Do: onOneNode(slowSync)},
+		{Name: "hanging fsync", Weight: 1, Possible: traced, Do: onOneNode(hangSync)},
+		{Name: "failing fsync (EIO)", Weight: 2, Possible: traced, Do: onOneNode(failSync)},
+		{Name: "disk lost (kill -9, empty directory)", Weight: 2, Do: onOneNode(wipe)},
 	}
 }
 
-// fill takes all the room that a node has left, to the last byte half of the time.
+// fill uses up a node's free disk space. Half of the time it leaves 40 MiB, otherwise nothing.
 func fill(ctx context.Context, n *Nemesis, node *Node) error {
 	leave := int64(0)
 	if n.rng.IntN(2) == 0 {
 		leave = 40 << 20
 	}
 	path := filepath.Join(node.Dir, filler)
-	err := takeRoom(path, leave)
+	err := allocateFreeSpace(path, leave)
 	if err == nil {
 		n.hold(ctx, time.Second, 4*time.Second)
 	}
 	return errors.Join(err, os.Remove(path))
 }
 
-func takeRoom(path string, leave int64) error {
+func allocateFreeSpace(path string, leave int64) error {
 	f, err := os.Create(path)
 	if err != nil {
 		return err
@@ -58,18 +58,19 @@ func takeRoom(path string, leave int64) error {
 		if err := syscall.Statfs(path, &s); err != nil {
 			return err
 		}
-		room := int64(s.Bavail)*s.Bsize - leave
-		if room <= 0 {
+		free := int64(s.Bavail)*s.Bsize - leave
+		if free <= 0 {
 			return nil
 		}
-		err := syscall.Fallocate(int(f.Fd()), 0, size, room)
-		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EINTR) { // the node writes, too
+		err := syscall.Fallocate(int(f.Fd()), 0, size, free)
+		// The node writes concurrently.
+		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EINTR) {
 			continue
 		}
 		if err != nil {
 			return fmt.Errorf("fill %s: %w", path, err)
 		}
-		size += room
+		size += free
 	}
 }
 
@@ -81,36 +82,39 @@ func slowSync(ctx context.Context, n *Nemesis, node *Node) error {
 }
 
 const (
-	// endTimeout is how long a node whose disk is broken may live: a write deadline of 5 s and an end, on a machine without time.
-	endTimeout = 20 * time.Second
-	// endGrace is how long the end itself may take once nobody traces the process any more.
-	endGrace = 15 * time.Second
+	// exitTimeout is how long a node with a broken disk may keep running. It covers the write
+	// deadline of 5 s and the shutdown on an overloaded machine.
+	exitTimeout = 20 * time.Second
+	// exitGrace is how long the process may take to disappear after strace has detached.
+	exitGrace = 15 * time.Second
 )
 
-// hangSync lets no fsync of a node come to its end for longer than it may wait: it must give up, and end.
+// hangSync blocks every fsync of a node for longer than its write deadline. The node must exit.
 func hangSync(ctx context.Context, _ *Nemesis, node *Node) error {
-	return node.endBy(ctx, fmt.Sprintf("delay_enter=%d", (2*endTimeout).Microseconds()))
+	return node.injectUntilExit(ctx, fmt.Sprintf("delay_enter=%d", (2*exitTimeout).Microseconds()))
 }
 
-// failSync breaks every fsync of a node. What it has written since the last good one may be lost, so it must end and
-// acknowledge none of it.
+// failSync makes every fsync of a node fail. Data written since the last successful fsync may be
+// lost, so the node must exit without acknowledging any of it.
 func failSync(ctx context.Context, _ *Nemesis, node *Node) error {
-	return node.endBy(ctx, "error=EIO")
+	return node.injectUntilExit(ctx, "error=EIO")
 }
 
-// errLives is a node that goes on with a disk on which it cannot.
-var errLives = errors.New("lives on")
+// errStillRunning means that a node did not exit although its disk is unusable.
+var errStillRunning = errors.New("still running")
 
-// endBy does something to every fsync of a node until it has ended, as it must: the load makes every node write its log all the time.
-func (n *Node) endBy(ctx context.Context, what string) error {
+// injectUntilExit applies a strace injection to every fsync of a node and waits for the node to
+// exit. The injection always triggers, because the workload makes every node write its log
+// continuously.
+func (n *Node) injectUntilExit(ctx context.Context, injection string) error {
 	pid := n.PID()
 	if pid == 0 {
 		return nil
 	}
 	gone, inARow := func() bool { return n.PID() != pid }, 0
-	var ended bool
-	err := n.inject(ctx, what, func() {
-		ended = until(ctx, endTimeout, func() bool {
+	var exited bool
+	err := n.inject(ctx, injection, func() {
+		exited = until(ctx, exitTimeout, func() bool {
 			if inARow++; !exiting(pid) {
 				inARow = 0
 			}
@@ -120,16 +124,16 @@ func (n *Node) endBy(ctx context.Context, what string) error {
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	if !ended || !until(ctx, endGrace, gone) {
-		return fmt.Errorf("%s: %w, its fsync with %s", n.Name, errLives, what)
+	if !exited || !until(ctx, exitGrace, gone) {
+		return fmt.Errorf("%s: %w after injecting %s into fsync", n.Name, errStillRunning, injection)
 	}
 	return nil
 }
 
-// until waits until something is so, or timeout is over.
-func until(ctx context.Context, timeout time.Duration, so func() bool) bool {
+// until polls cond and reports whether it became true before the timeout.
+func until(ctx context.Context, timeout time.Duration, cond func() bool) bool {
 	end := time.Now().Add(timeout)
-	for !so() {
+	for !cond() {
 		if time.Now().After(end) || ctx.Err() != nil {
 			return false
 		}
@@ -138,8 +142,8 @@ func until(ctx context.Context, timeout time.Duration, so func() bool) bool {
 	return true
 }
 
-// exiting tells whether a process has called exit, and all that is left of it are threads that are dead or that strace holds: it
-// does so with one in a call that it delays, until the delay is over.
+// exiting reports whether a process has called exit and all of its remaining threads are dead or
+// stopped by strace. strace keeps a thread in a delayed system call until the delay is over.
 func exiting(pid int) bool {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	if err != nil {
@@ -147,7 +151,7 @@ func exiting(pid int) bool {
 	}
 	for _, file := range threads {
 		text, err := os.ReadFile(file)
-		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) { // dead since
+		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) { // The thread has exited.
 			continue
 		}
 		_, state, _ := strings.Cut(string(text), ") ")
@@ -158,8 +162,8 @@ func exiting(pid int) bool {
 	return true
 }
 
-// inject does something to every fsync of a node's process while during runs.
-func (n *Node) inject(ctx context.Context, what string, during func()) error {
+// inject applies a strace injection to every fsync of a node's process while during runs.
+func (n *Node) inject(ctx context.Context, injection string, during func()) error {
 	pid := n.PID()
 	if pid == 0 {
 		return nil
@@ -167,11 +171,12 @@ func (n *Node) inject(ctx context.Context, what string, during func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	cmd := exec.CommandContext(ctx, "strace", "-f", "-qqq", "-o", "/dev/null", "-p", fmt.Sprint(pid),
-		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:"+what)
+		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:"+injection)
 	var message strings.Builder
 	cmd.Stderr = &message
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	// SIGTERM makes it let go of the process, if it is not just waiting on behalf of a call; SIGKILL does at any time.
+	// SIGTERM makes strace detach unless it is delaying a call. The SIGKILL after WaitDelay always
+	// does.
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil {
@@ -183,7 +188,7 @@ func (n *Node) inject(ctx context.Context, what string, during func()) error {
 	select {
 	case err := <-done:
 		if n.PID() == pid {
-			return fmt.Errorf("strace: ended too early: %w: %s", err, message.String())
+			return fmt.Errorf("strace exited early: %w: %s", err, message.String())
 		}
 	default:
 		stop()
@@ -192,7 +197,7 @@ func (n *Node) inject(ctx context.Context, what string, during func()) error {
 	return nil
 }
 
-// wipe takes a node its disk: all that it had comes back from the others.
+// wipe kills a node and deletes its data, which the node must then recover from its peers.
 func wipe(ctx context.Context, n *Nemesis, node *Node) error {
 	if err := node.Kill(); err != nil {
 		return err
@@ -204,7 +209,7 @@ func wipe(ctx context.Context, n *Nemesis, node *Node) error {
 	return nil
 }
 
-// empty removes all in a node's data directory, not the directory, which is a mount.
+// empty deletes the contents of a node's data directory. The directory itself is a mount point.
 func (n *Node) empty() error {
 	entries, err := os.ReadDir(n.Dir)
 	if err != nil {

@@ -14,11 +14,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// memberFaults are what operators do.
+// memberFaults returns the leadership and membership changes that operators make.
 func memberFaults() []Fault {
 	return []Fault{
 		{Name: "leadership transfer", Weight: 2, Do: transfer},
-		{Name: "a node joins, dies, and is removed", Weight: 1, Do: change},
+		{Name: "a node joins, dies, and is removed", Weight: 1, Do: joinAndRemove},
 	}
 }
 
@@ -33,8 +33,9 @@ func transfer(ctx context.Context, n *Nemesis) (string, error) {
 	return leader.Name + " to " + followers[0].Name, nil
 }
 
-// change lets the spare node join, become a voter, die, and be removed by the others.
-func change(ctx context.Context, n *Nemesis) (string, error) {
+// joinAndRemove starts the spare node, waits until it is a voter, kills it, and removes it from the
+// cluster.
+func joinAndRemove(ctx context.Context, n *Nemesis) (string, error) {
 	spare := n.System.Spare
 	err := n.join(ctx, spare)
 	err = errors.Join(err, spare.Kill())
@@ -61,14 +62,14 @@ func (n *Nemesis) join(ctx context.Context, spare *Node) error {
 		}
 		i := slices.IndexFunc(status.Nodes, func(m member) bool { return m.ID == spare.Name })
 		if i < 0 || !status.Nodes[i].Voter {
-			return fmt.Errorf("%s is no voter yet", spare.Name)
+			return fmt.Errorf("%s is not a voter yet", spare.Name)
 		}
 		return nil
 	})
 }
 
-// admin makes an admin call about a node, until it succeeds: a leader may not be there at the moment, and gossip may not
-// know yet that the node is dead.
+// admin calls an admin endpoint for the node id. It retries until the call succeeds, because there
+// may be no leader at the moment, and gossip may not have detected yet that the node is dead.
 func (n *Nemesis) admin(ctx context.Context, at *Node, call, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// chain is a direction in a node's packet filter.
+// chain is an iptables chain of a node.
 type chain string
 
 const (
@@ -18,17 +18,17 @@ const (
 	out chain = "OUTPUT"
 )
 
-// networkFaults are about packets between nodes that do not arrive. The clients reach the nodes, but where a node is
-// unplugged.
+// networkFaults returns the faults that drop packets between nodes. Clients can still reach every
+// node, unless the node is unplugged.
 func networkFaults() []Fault {
 	return []Fault{
-		{Name: "node unplugged", Weight: 3, Do: one(unplug)},
-		{Name: "node cut off from its peers", Weight: 3, Do: one(isolate(in, out))},
-		{Name: "one-way cut: a node hears nobody", Weight: 2, Do: one(isolate(in))},
-		{Name: "one-way cut: nobody hears a node", Weight: 2, Do: one(isolate(out))},
+		{Name: "node unplugged", Weight: 3, Do: onOneNode(unplug)},
+		{Name: "node cut off from its peers", Weight: 3, Do: onOneNode(isolate(in, out))},
+		{Name: "one-way cut: a node hears nobody", Weight: 2, Do: onOneNode(isolate(in))},
+		{Name: "one-way cut: nobody hears a node", Weight: 2, Do: onOneNode(isolate(out))},
 		{Name: "leader cut from one follower", Weight: 2, Do: cutFromOne},
 		{Name: "all cut from all", Weight: 1, Do: cutAll},
-		{Name: "packet loss of 20 to 60 %", Weight: 2, Do: one(lose)},
+		{Name: "packet loss of 20 to 60 %", Weight: 2, Do: onOneNode(losePackets)},
 	}
 }
 
@@ -78,7 +78,7 @@ func cutAll(ctx context.Context, n *Nemesis) (string, error) {
 	return names(n.System.Nodes...), errors.Join(errs...)
 }
 
-func lose(ctx context.Context, n *Nemesis, node *Node) error {
+func losePackets(ctx context.Context, n *Nemesis, node *Node) error {
 	share := 0.2 + 0.4*n.rng.Float64()
 	var errs []error
 	for _, peer := range n.System.others(node) {
@@ -88,7 +88,7 @@ func lose(ctx context.Context, n *Nemesis, node *Node) error {
 	return errors.Join(append(errs, node.flush())...)
 }
 
-// others are all members but node.
+// others returns all members except node.
 func (s *System) others(node *Node) (out []*Node) {
 	for _, n := range s.Nodes {
 		if n != node {
@@ -98,7 +98,7 @@ func (s *System) others(node *Node) (out []*Node) {
 	return out
 }
 
-// drop makes a node's packet filter drop a share of the packets from (in) or to (out) a peer.
+// drop makes a node drop the given fraction of the packets from (in) or to (out) a peer.
 func (n *Node) drop(peer *Node, share float64, chains ...chain) error {
 	for _, c := range chains {
 		direction := "-s"
@@ -116,5 +116,6 @@ func (n *Node) drop(peer *Node, share float64, chains ...chain) error {
 	return nil
 }
 
-// flush empties a node's packet filter, whether its process runs or not: a network namespace outlives it.
+// flush removes a node's iptables rules. It also works while the node is down, because the network
+// namespace outlives the process.
 func (n *Node) flush() error { return n.host.Filter("-F") }

@@ -10,21 +10,22 @@ import (
 	"time"
 )
 
-// processFaults are about processes that die, freeze or stop.
+// processFaults returns the faults that kill, freeze or stop processes.
 func processFaults() []Fault {
 	return []Fault{
-		{Name: "kill -9", Weight: 4, Do: one(kill)},
+		{Name: "kill -9", Weight: 4, Do: onOneNode(kill)},
 		{Name: "kill -9 of two nodes", Weight: 2, Do: killTwo},
 		{Name: "kill -9 of all nodes", Weight: 2, Do: killAll},
-		{Name: "frozen process", Weight: 3, Do: one(freeze)},
-		{Name: "stutter (SIGSTOP and SIGCONT in turns)", Weight: 1, Do: one(stutter)},
-		{Name: "graceful stop", Weight: 2, Do: one(stop)},
-		{Name: "rolling restart", Weight: 1, Do: roll},
+		{Name: "frozen process", Weight: 3, Do: onOneNode(freeze)},
+		{Name: "stutter (SIGSTOP and SIGCONT in turns)", Weight: 1, Do: onOneNode(stutter)},
+		{Name: "graceful stop", Weight: 2, Do: onOneNode(stop)},
+		{Name: "rolling restart", Weight: 1, Do: rollingRestart},
 	}
 }
 
-// one makes a fault of what is done to a single node: to the leader half of the time.
-func one(do func(context.Context, *Nemesis, *Node) error) func(context.Context, *Nemesis) (string, error) {
+// onOneNode turns an action on a single node into a Fault.Do function. It picks the leader half of
+// the time.
+func onOneNode(do func(context.Context, *Nemesis, *Node) error) func(context.Context, *Nemesis) (string, error) {
 	return func(ctx context.Context, n *Nemesis) (string, error) {
 		node, err := n.victim(ctx)
 		if err != nil {
@@ -34,7 +35,7 @@ func one(do func(context.Context, *Nemesis, *Node) error) func(context.Context, 
 	}
 }
 
-// kill ends a node; it stays dead long enough for an election, or comes back in the middle of one.
+// kill kills a node. The node either stays down for a whole election or returns during one.
 func kill(ctx context.Context, n *Nemesis, node *Node) error {
 	if err := node.Kill(); err != nil {
 		return err
@@ -71,7 +72,7 @@ func (n *Nemesis) killAtOnce(ctx context.Context, nodes []*Node) error {
 	return errors.Join(all...)
 }
 
-// freeze stops a process long enough for the others to elect, or for less.
+// freeze suspends a process for a random time, which may or may not be long enough for an election.
 func freeze(ctx context.Context, n *Nemesis, node *Node) error {
 	if err := node.Pause(); err != nil {
 		return err
@@ -80,7 +81,7 @@ func freeze(ctx context.Context, n *Nemesis, node *Node) error {
 	return node.Resume()
 }
 
-// stutter lets a process run for moments only, as on a machine that is out of memory or CPU.
+// stutter lets a process run only in short bursts, as on a machine that is out of memory or CPU.
 func stutter(ctx context.Context, n *Nemesis, node *Node) error {
 	for range 10 {
 		if err := node.signal(syscall.SIGSTOP); err != nil {
@@ -100,7 +101,7 @@ func (n *Node) signal(sig syscall.Signal) error {
 	if pid == 0 {
 		return nil
 	}
-	if err := syscall.Kill(pid, sig); !errors.Is(err, syscall.ESRCH) { // it may have ended meanwhile
+	if err := syscall.Kill(pid, sig); !errors.Is(err, syscall.ESRCH) { // The process may have exited.
 		return err
 	}
 	return nil
@@ -114,8 +115,8 @@ func stop(ctx context.Context, n *Nemesis, node *Node) error {
 	return nil
 }
 
-// roll restarts node after node, as an upgrade does.
-func roll(ctx context.Context, n *Nemesis) (string, error) {
+// rollingRestart restarts the nodes one at a time, as an upgrade does.
+func rollingRestart(ctx context.Context, n *Nemesis) (string, error) {
 	for _, node := range n.System.Nodes {
 		if err := node.Stop(); err != nil {
 			return "", err
@@ -124,5 +125,5 @@ func roll(ctx context.Context, n *Nemesis) (string, error) {
 			return "", err
 		}
 	}
-	return "all, one after the other", nil
+	return "all, one at a time", nil
 }

@@ -20,11 +20,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/harness"
 )
 
-// seconds is how long a run lasts when the environment does not say.
+// seconds is the default duration of a run.
 const seconds = 30
 
-// options reads DEUCALION_FAULT_SECONDS, DEUCALION_FAULT_FAULTS (how many at most) and
-// DEUCALION_FAULT_ONLY (a regular expression for their names).
+// options reads DEUCALION_FAULT_SECONDS, DEUCALION_FAULT_FAULTS (the maximum number of faults) and
+// DEUCALION_FAULT_ONLY (a regular expression that selects faults by name).
 func options(t *testing.T, seed uint64) fault.Options {
 	o := fault.Options{
 		Seed:   seed,
@@ -32,7 +32,7 @@ func options(t *testing.T, seed uint64) fault.Options {
 		Faults: int(harness.Number(t, "DEUCALION_FAULT_FAULTS", 0)),
 		Logf:   t.Logf,
 	}
-	if o.Time >= 2*time.Minute { // in a shorter run a few long faults may be all there is
+	if o.Time >= 2*time.Minute { // A shorter run may consist of only a few long faults.
 		o.Floor = 0.15
 	}
 	only, err := regexp.Compile(os.Getenv("DEUCALION_FAULT_ONLY"))
@@ -41,21 +41,22 @@ func options(t *testing.T, seed uint64) fault.Options {
 	return o
 }
 
-// publish shows a report, writes it into DEUCALION_FAULT_REPORT if that is set, and fails the test unless it is green.
+// publish logs a report and writes it to the directory DEUCALION_FAULT_REPORT, if set. It fails the
+// test if the report has findings.
 func publish(t *testing.T, r *fault.Report, name string) {
 	t.Helper()
 	t.Log("\n" + r.Markdown())
 	if dir := os.Getenv("DEUCALION_FAULT_REPORT"); dir != "" {
 		require.NoError(t, r.Write(dir, name))
 	}
-	require.True(t, r.Green(), "%q", r.Findings)
+	require.True(t, r.Passed(), "%q", r.Findings)
 }
 
-// TestNamespaces does faults to three nodes in network namespaces, behind a real load balancer: to DEUCALION_FAULT_CLUSTERS
-// (1) such systems side by side, with seeds one after the other.
+// TestNamespaces injects faults into three nodes in network namespaces behind a real load balancer.
+// DEUCALION_FAULT_CLUSTERS (default 1) such systems run in parallel, with consecutive seeds.
 func TestNamespaces(t *testing.T) {
 	if testing.Short() && os.Getenv("DEUCALION_FAULT_SECONDS") == "" {
-		t.Skip("make faults runs it")
+		t.Skip("skipped in short mode; run make faults")
 	}
 	testseed.Run(t, "DEUCALION_FAULT_SEED", faultsInNamespaces)
 }

@@ -8,21 +8,22 @@ import (
 	"time"
 )
 
-// Gap measures the longest time without a success of many clients: what somebody before a screen waits at worst.
+// Gap measures the longest time during which no client had a successful request, which is the
+// worst-case wait for a user. Safe for concurrent use.
 type Gap struct {
-	mu     sync.Mutex // protects what follows
+	mu     sync.Mutex // protects the fields below
 	last   time.Time
 	worst  time.Duration
 	halted bool
 }
 
-// Gaps are those of a run: of acknowledged writes, of reads of the default level through the balancer, and of
-// linearizable reads from anybody.
+// Gaps holds the gaps of a run: between acknowledged writes, between reads at the default
+// consistency level through the load balancer, and between linearizable reads through any target.
 type Gaps struct{ Writes, Reads, Linear Gap }
 
 func (g *Gaps) all() []*Gap { return []*Gap{&g.Writes, &g.Reads, &g.Linear} }
 
-// Mark tells of a success.
+// Mark records a successful request.
 func (g *Gap) Mark() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -37,7 +38,8 @@ func (g *Gap) openLocked(now time.Time) {
 	}
 }
 
-// Take returns the longest gap since the last Take, that which is still open included, and begins anew.
+// Take returns the longest gap since the last call, including a gap that is still open, and resets
+// the measurement.
 func (g *Gap) Take() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -46,12 +48,13 @@ func (g *Gap) Take() time.Duration {
 	worst := g.worst
 	g.worst = 0
 	if !g.last.IsZero() {
-		g.last = now // what is open was counted
+		g.last = now // The open gap has been counted.
 	}
 	return worst
 }
 
-// Halt keeps a pause of the clients from counting as a gap, until Resume.
+// Halt suspends the measurement until Resume, so that a pause of the clients does not count as a
+// gap.
 func (g *Gap) Halt() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -59,7 +62,7 @@ func (g *Gap) Halt() {
 	g.halted = true
 }
 
-// Resume ends a Halt.
+// Resume restarts the measurement after Halt.
 func (g *Gap) Resume() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

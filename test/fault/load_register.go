@@ -20,59 +20,63 @@ import (
 )
 
 const (
-	registerWrites  = 300              // to a register before the next: the cost of judging them grows
-	registerTry     = 20               // attempts of one write
-	registerTimeout = 2 * time.Second  // of one attempt, and of a read
-	balancedTimeout = 5 * time.Second  // of a read through the balancer, which may first have to leave a node out
-	registerAhead   = 60 * time.Second // of a register's base: the time at which it is read
-	// maxStaleness is what StalenessFlag says.
+	// Writes per register; limits the cost of the linearizability check.
+	registerWrites   = 300
+	registerAttempts = 20              // attempts per write
+	registerTimeout  = 2 * time.Second // timeout of one write attempt or one read
+	// Timeout of a read through the load balancer, which may first have to eject a node.
+	balancedTimeout = 5 * time.Second
+	registerAhead   = 60 * time.Second // a register is read at its base time plus this offset
+	// maxStaleness must match StalenessFlag.
 	maxStaleness = 2 * time.Second
 )
 
-// StalenessFlag is for the nodes: most faults last longer than this, so a node that answers with an older state shows. Few last
-// as long as the default of 10 s.
+// StalenessFlag must be passed to the nodes. Most faults last longer than this limit, so a node
+// that serves stale reads is detected. Few faults last as long as the default of 10 s.
 const StalenessFlag = "--query.max-staleness=2s"
 
-// Registers writes to series and reads them, and keeps the history of it. A series is a register that only grows: the
-// k-th write puts the value k at the k-th millisecond after a base, and a read gives the last sample. So a read
-// tells of all writes before it, whatever their order of arrival.
+// Registers is a workload that writes and reads series and records the history of these operations.
+// Each series is a monotonic register: the k-th write stores the value k at k milliseconds after a
+// base time, and a read returns the last sample. A read therefore reflects all earlier writes,
+// regardless of the order in which they arrived.
 type Registers struct {
-	targets  []*client.Client // the nodes, and the balancer as often
-	balanced *client.Client   // what Grafana asks
+	targets  []*client.Client // the nodes, plus one entry for the load balancer per node
+	balanced *client.Client   // the load balancer, which Grafana would query
 	begin    time.Time
-	number   string // of the run, a label
+	runLabel string // value of the "run" label
 
 	gaps *Gaps
 
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	mu       sync.Mutex // protects what follows
+	mu       sync.Mutex // protects the fields below
 	current  *register
-	old      []*register // whose history is not judged yet
+	old      []*register // earlier registers, whose histories have not been checked yet
 	count    int
 	counts   RegisterCounts
-	failed   string // why the newest read through the balancer was not answered
+	failed   string // error of the last failed read through the load balancer
 	findings []string
 }
 
-// RegisterCounts is what happened so far.
+// RegisterCounts counts the operations of a Registers workload.
 type RegisterCounts struct {
-	Writes       int `json:"writes"`        // acknowledged
-	Unknown      int `json:"unknown"`       // writes given up
-	Linearizable int `json:"linearizable"`  // reads answered
-	Bounded      int `json:"bounded"`       // reads of the default level answered
-	Local        int `json:"local"`         // reads of the state of a node, whatever its age, answered
-	MinIndex     int `json:"min_index"`     // reads of one's own write answered
-	Unanswered   int `json:"unanswered"`    // reads that got an error, and may
-	Judged       int `json:"judged"`        // operations in histories that are linearizable
-	BalancerErrs int `json:"balancer_errs"` // of the bounded reads through the balancer that were not answered
+	Writes       int `json:"writes"`        // acknowledged writes
+	Unknown      int `json:"unknown"`       // abandoned writes, whose outcome is unknown
+	Linearizable int `json:"linearizable"`  // successful linearizable reads
+	Bounded      int `json:"bounded"`       // successful reads with bounded staleness (the default)
+	Local        int `json:"local"`         // successful reads of a node's local state
+	MinIndex     int `json:"min_index"`     // successful read-your-writes reads
+	Unanswered   int `json:"unanswered"`    // failed reads, which are allowed
+	Judged       int `json:"judged"`        // operations in linearizable histories
+	BalancerErrs int `json:"balancer_errs"` // failed bounded reads through the load balancer
 }
 
-// StartRegisters starts three writers and six readers, until Stop. run sets their series apart from others'.
+// StartRegisters starts three writers and six readers, which run until Stop. run is a label value
+// that distinguishes their series from those of other workloads.
 func StartRegisters(s *System, run string, seed uint64, gaps *Gaps) *Registers {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &Registers{begin: time.Now(), number: run, gaps: gaps, stop: cancel}
+	r := &Registers{begin: time.Now(), runLabel: run, gaps: gaps, stop: cancel}
 	for _, n := range s.Nodes {
 		r.targets = append(r.targets, n.Client())
 	}
@@ -99,7 +103,7 @@ func (r *Registers) start(ctx context.Context, seed uint64, client int, loop fun
 	})
 }
 
-// Stop ends the work and waits for its end.
+// Stop stops the writers and readers and waits for them to return.
 func (r *Registers) Stop() {
 	r.stop()
 	r.wg.Wait()
@@ -118,8 +122,8 @@ func (r *Registers) rotateLocked() {
 	r.current = &register{number: r.count, base: time.Now().UnixMilli()}
 }
 
-// take gives the register in use and the next value for it.
-func (r *Registers) take() (*register, int64) {
+// nextWrite returns the current register and the next value to write to it.
+func (r *Registers) nextWrite() (*register, int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.current.sent == registerWrites {
@@ -135,9 +139,10 @@ func (r *Registers) inUse() *register {
 	return r.current
 }
 
-// telling is the newest register that an old answer shows in, and what was acknowledged of it at the time t: of one that was begun
-// after that any answer will do.
-func (r *Registers) telling(t int64) (*register, int64) {
+// stalenessProbe returns the newest register in which a stale read is detectable, and the value
+// that was acknowledged for it at time t. A register that was started after t is unsuitable,
+// because any result would be valid.
+func (r *Registers) stalenessProbe(t int64) (*register, int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if acked := r.current.ackedAt(t); acked > 0 || len(r.old) == 0 {
@@ -147,8 +152,8 @@ func (r *Registers) telling(t int64) (*register, int64) {
 	return last, last.ackedAt(t)
 }
 
-// note books under the lock.
-func (r *Registers) note(f func(*RegisterCounts)) {
+// updateCounts calls f with the lock held.
+func (r *Registers) updateCounts(f func(*RegisterCounts)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f(&r.counts)
@@ -164,11 +169,12 @@ func (r *Registers) findf(format string, args ...any) {
 
 func (r *Registers) any(rng *rand.Rand) *client.Client { return r.targets[rng.IntN(len(r.targets))] }
 
-// writer writes one value, at one node after the other until it is acknowledged.
+// writer writes one value. It retries on random targets until the write is acknowledged or the
+// attempts are used up.
 func (r *Registers) writer(ctx context.Context, id int, rng *rand.Rand) {
-	reg, v := r.take()
+	reg, v := r.nextWrite()
 	body, err := client.Encode([]prompb.TimeSeries{{
-		Labels:  client.Labels("__name__", "fault_register", "n", fmt.Sprint(reg.number), "run", r.number),
+		Labels:  client.Labels("__name__", "fault_register", "n", fmt.Sprint(reg.number), "run", r.runLabel),
 		Samples: []prompb.Sample{{Timestamp: reg.base + v, Value: float64(v)}},
 	}})
 	if err != nil {
@@ -176,21 +182,21 @@ func (r *Registers) writer(ctx context.Context, id int, rng *rand.Rand) {
 		return
 	}
 	call := r.now()
-	for try := 0; try < registerTry && ctx.Err() == nil; try++ {
+	for try := 0; try < registerAttempts && ctx.Err() == nil; try++ {
 		index, err := r.write(ctx, r.any(rng), body)
 		if err == nil {
-			reg.written(id, v, call, r.now())
+			reg.recordWrite(id, v, call, r.now())
 			r.gaps.Writes.Mark()
-			r.note(func(c *RegisterCounts) { c.Writes++ })
+			r.updateCounts(func(c *RegisterCounts) { c.Writes++ })
 			if index != "" && rng.IntN(3) == 0 {
-				r.own(ctx, reg, v, index, r.any(rng))
+				r.readOwnWrite(ctx, reg, v, index, r.any(rng))
 			}
 			return
 		}
 		pause(ctx, time.Duration(rng.IntN(50))*time.Millisecond)
 	}
-	reg.gaveUp(id, v, call)
-	r.note(func(c *RegisterCounts) { c.Unknown++ })
+	reg.recordUnknownWrite(id, v, call)
+	r.updateCounts(func(c *RegisterCounts) { c.Unknown++ })
 }
 
 func (r *Registers) write(ctx context.Context, c *client.Client, body []byte) (index string, err error) {
@@ -201,21 +207,21 @@ func (r *Registers) write(ctx context.Context, c *client.Client, body []byte) (i
 		return "", err
 	}
 	if resp.Status/100 == 4 {
-		r.findf("a write got %v", resp.Err())
+		r.findf("write rejected: %v", resp.Err())
 	}
 	return resp.Header.Get("X-Deucalion-Index"), resp.Err()
 }
 
-// own reads a value back with the index of its write.
-func (r *Registers) own(ctx context.Context, reg *register, v int64, index string, c *client.Client) {
+// readOwnWrite reads a value back, passing the log index of its write as the minimum index.
+func (r *Registers) readOwnWrite(ctx context.Context, reg *register, v int64, index string, c *client.Client) {
 	got, err := r.read(ctx, reg, c, http.Header{"X-Deucalion-Min-Index": {index}})
 	if err != nil {
-		r.note(func(c *RegisterCounts) { c.Unanswered++ })
+		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
 		return
 	}
-	r.note(func(c *RegisterCounts) { c.MinIndex++ })
+	r.updateCounts(func(c *RegisterCounts) { c.MinIndex++ })
 	if got < v {
-		r.findf("register %d: a read at the index of the write of %d gave %d", reg.number, v, got)
+		r.findf("register %d: read at the index of write %d returned %d", reg.number, v, got)
 	}
 }
 
@@ -225,39 +231,40 @@ func (r *Registers) linearizable(ctx context.Context, id int, rng *rand.Rand) {
 	call := r.now()
 	got, err := r.read(ctx, reg, r.any(rng).At(client.Linearizable), nil)
 	if err != nil {
-		r.note(func(c *RegisterCounts) { c.Unanswered++ })
+		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
 		return
 	}
 	r.gaps.Linear.Mark()
-	reg.wasRead(id, got, call, r.now())
-	r.note(func(c *RegisterCounts) { c.Linearizable++ })
+	reg.recordRead(id, got, call, r.now())
+	r.updateCounts(func(c *RegisterCounts) { c.Linearizable++ })
 	if got < acked {
-		r.findf("register %d: a linearizable read gave %d, %d was acknowledged before it", reg.number, got, acked)
+		r.findf("register %d: linearizable read returned %d after %d was acknowledged", reg.number, got, acked)
 	}
 }
 
-// local reads what a node has, whatever its age: it may be old, and never from nowhere.
+// local reads a node's local state. The value may be arbitrarily stale, but it must have been sent.
 func (r *Registers) local(ctx context.Context, rng *rand.Rand) {
 	reg := r.inUse()
 	got, err := r.read(ctx, reg, r.any(rng).At(client.Local), nil)
 	if err != nil {
-		r.note(func(c *RegisterCounts) { c.Unanswered++ })
+		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
 		return
 	}
-	r.note(func(c *RegisterCounts) { c.Local++ })
+	r.updateCounts(func(c *RegisterCounts) { c.Local++ })
 	if sent := reg.attempted(r); got > sent {
-		r.findf("register %d: a local read gave %d of %d sent", reg.number, got, sent)
+		r.findf("register %d: local read returned %d, but the largest value sent is %d", reg.number, got, sent)
 	}
 }
 
-// bounded reads at the default level: mostly through the balancer, which leaves out a node that is behind. So it is nodes asked
-// without it that must refuse by themselves.
+// bounded reads at the default consistency level. Most reads go through the load balancer, which
+// ejects a lagging node. The others go directly to a node, which must itself reject the read if it
+// is too stale.
 func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
 	if rng.IntN(8) == 0 {
 		r.local(ctx, rng)
 		return
 	}
-	reg, acked := r.telling(r.now() - maxStaleness.Nanoseconds())
+	reg, acked := r.stalenessProbe(r.now() - maxStaleness.Nanoseconds())
 	c := r.balanced
 	if rng.IntN(2) == 0 {
 		c = r.any(rng)
@@ -268,7 +275,7 @@ func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
 	}
 	got, err := r.readWithin(ctx, timeout, reg, c, nil)
 	if err != nil {
-		r.note(func(n *RegisterCounts) {
+		r.updateCounts(func(n *RegisterCounts) {
 			n.Unanswered++
 			if c == r.balanced && ctx.Err() == nil {
 				n.BalancerErrs++
@@ -280,24 +287,25 @@ func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
 	if c == r.balanced {
 		r.gaps.Reads.Mark()
 	}
-	r.note(func(c *RegisterCounts) { c.Bounded++ })
+	r.updateCounts(func(c *RegisterCounts) { c.Bounded++ })
 	if sent := reg.attempted(r); got < acked || got > sent {
-		r.findf("register %d: a bounded read gave %d; %d was acknowledged %s before it, %d sent", reg.number, got, acked, maxStaleness, sent)
+		r.findf("register %d: bounded read returned %d; %d was acknowledged %s earlier, and the largest value sent is %d",
+			reg.number, got, acked, maxStaleness, sent)
 	}
 }
 
-var errAnswer = errors.New("unexpected answer")
+var errUnexpectedResult = errors.New("unexpected query result")
 
 func (r *Registers) read(ctx context.Context, reg *register, c *client.Client, header http.Header) (int64, error) {
 	return r.readWithin(ctx, registerTimeout, reg, c, header)
 }
 
-// readWithin gives the value of a register, 0 before the first write.
+// readWithin returns the value of a register, or 0 if it has not been written yet.
 func (r *Registers) readWithin(ctx context.Context, timeout time.Duration, reg *register, c *client.Client, header http.Header) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	params := url.Values{
-		"query": {fmt.Sprintf(`fault_register{n="%d",run="%s"}`, reg.number, r.number)},
+		"query": {fmt.Sprintf(`fault_register{n="%d",run="%s"}`, reg.number, r.runLabel)},
 		"time":  {client.Seconds(reg.base + registerAhead.Milliseconds())},
 	}
 	if header != nil {
@@ -319,8 +327,8 @@ func (r *Registers) readWithin(ctx context.Context, timeout time.Duration, reg *
 	case 1:
 		return strconv.ParseInt(data.Result[0].Value.Value, 10, 64)
 	}
-	r.findf("register %d: %d series in an answer", reg.number, len(data.Result))
-	return 0, errAnswer
+	r.findf("register %d: query returned %d series", reg.number, len(data.Result))
+	return 0, errUnexpectedResult
 }
 
 func (c *RegisterCounts) add(d RegisterCounts) {

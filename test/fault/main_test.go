@@ -17,7 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/netns"
 )
 
-// program is the binary under test, built once by whichever test needs it first.
+// program is the binary under test. The first test that needs it builds it.
 type program struct {
 	once  sync.Once
 	dir   string
@@ -53,7 +53,7 @@ global: {scrape_interval: 1s, evaluation_interval: 1s}
 storage: {tsdb: {out_of_order_time_window: 30m}}
 `
 
-// newSystem lays out a system whose end is the test's.
+// newSystem creates a system that is closed when the test finishes.
 func newSystem(t *testing.T, number int) *fault.System {
 	t.Helper()
 	if err := netns.Check(); err != nil && os.Getenv("DEUCALION_FAULT_REQUIRED") != "1" {

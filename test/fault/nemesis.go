@@ -17,65 +17,66 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// readyTimeout bounds how long the nodes may take to be well again after a fault.
+// readyTimeout limits how long the nodes may take to recover from a fault.
 const readyTimeout = 90 * time.Second
 
 // Fault is a kind of fault.
 type Fault struct {
-	// Name stands in reports.
+	// Name identifies the fault in reports and in DEUCALION_FAULT_ONLY.
 	Name string
-	// Weight is how often it comes for each time that a fault of weight 1 comes.
+	// Weight is the relative frequency of the fault.
 	Weight int
-	// Possible tells whether a system can have it; nil means always.
+	// Possible reports whether the fault can be injected into a system. Nil means always.
 	Possible func(*System) bool
-	// Do does it to nodes of the nemesis's choice and undoes it, but for starting nodes that do not run. It tells what it
-	// did.
+	// Do injects the fault into nodes that the nemesis picks and then reverts it, except that it
+	// does not restart stopped nodes. It returns a description of the affected nodes.
 	Do func(ctx context.Context, n *Nemesis) (string, error)
 }
 
-// Faults lists all kinds.
+// Faults returns all kinds of fault.
 func Faults() []Fault {
 	return slices.Concat(processFaults(), networkFaults(), diskFaults(), clockFaults(), memberFaults())
 }
 
-// Nemesis does faults to a system, one after the other.
+// Nemesis injects faults into a system, one at a time.
 type Nemesis struct {
 	System *System
 
-	rng  *rand.Rand
-	kind []Fault
-	deck []Fault
-	past bool // the first deck
+	rng   *rand.Rand
+	kinds []Fault
+	deck  []Fault
+	dealt bool // whether the first deck has been dealt
 }
 
-// NewNemesis returns a nemesis that does those of the faults which the system can have.
+// NewNemesis returns a nemesis that injects those of the given faults that the system supports.
 func NewNemesis(s *System, faults []Fault, seed uint64) (*Nemesis, error) {
 	n := &Nemesis{System: s, rng: rand.New(rand.NewPCG(seed, 0))}
 	for _, f := range faults {
 		if f.Possible == nil || f.Possible(s) {
-			n.kind = append(n.kind, f)
+			n.kinds = append(n.kinds, f)
 		}
 	}
-	if len(n.kind) == 0 {
-		return nil, errors.New("no fault is possible")
+	if len(n.kinds) == 0 {
+		return nil, errors.New("the system supports none of the selected faults")
 	}
 	return n, nil
 }
 
-// Next is the fault that comes next: the kinds come as cards from a deck that is shuffled when it is at its end. The first deck has
-// one card of each kind, so that a short run has them all.
+// Next returns the next fault. Faults are drawn from a shuffled deck that is refilled when it is
+// empty. The first deck has one card of each kind, so that a short run covers all kinds. Later
+// decks have Weight cards of each kind.
 func (n *Nemesis) Next() Fault {
 	if len(n.deck) == 0 {
-		for _, f := range n.kind {
+		for _, f := range n.kinds {
 			cards := 1
-			if n.past {
+			if n.dealt {
 				cards = f.Weight
 			}
 			for range cards {
 				n.deck = append(n.deck, f)
 			}
 		}
-		n.past = true
+		n.dealt = true
 		n.rng.Shuffle(len(n.deck), func(i, j int) { n.deck[i], n.deck[j] = n.deck[j], n.deck[i] })
 	}
 	f := n.deck[0]
@@ -83,7 +84,7 @@ func (n *Nemesis) Next() Fault {
 	return f
 }
 
-// Heal undoes what a fault may have left, starts the nodes that do not run, and waits until all are ready.
+// Heal starts the nodes that are not running and waits until all nodes are ready.
 func (n *Nemesis) Heal(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -107,7 +108,8 @@ func (n *Node) start() error {
 	return n.Start(ClockVariable + "=" + n.clock)
 }
 
-// await waits until a node is ready. One that ends meanwhile is started again: a fault of its disk may end it later.
+// await waits until a node is ready. It restarts the node if it exits, because a disk fault may
+// take effect late.
 func (n *Nemesis) await(ctx context.Context, node *Node) error {
 	cl := node.Client()
 	defer cl.Close()
@@ -129,7 +131,7 @@ func (n *Nemesis) await(ctx context.Context, node *Node) error {
 	return nil
 }
 
-// hold waits for a random time between the bounds, as long as a fault lasts.
+// hold keeps a fault in effect by sleeping for a random duration between from and to.
 func (n *Nemesis) hold(ctx context.Context, from, to time.Duration) {
 	pause(ctx, from+time.Duration(n.rng.Int64N(int64(to-from))))
 }
@@ -141,10 +143,10 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// any is a random node.
+// any returns a random node.
 func (n *Nemesis) any() *Node { return n.System.Nodes[n.rng.IntN(len(n.System.Nodes))] }
 
-// victim is the leader half of the time, so that it is hit as often as all others together.
+// victim returns the leader half of the time, and a random follower otherwise.
 func (n *Nemesis) victim(ctx context.Context) (*Node, error) {
 	leader, followers, err := n.roles(ctx)
 	if err != nil {
@@ -156,7 +158,7 @@ func (n *Nemesis) victim(ctx context.Context) (*Node, error) {
 	return followers[0], nil
 }
 
-// roles are the leader and, in random order, the others.
+// roles returns the leader and the followers, which are in random order.
 func (n *Nemesis) roles(ctx context.Context) (leader *Node, followers []*Node, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -178,7 +180,7 @@ func (n *Nemesis) roles(ctx context.Context) (leader *Node, followers []*Node, e
 
 var errNoLeader = errors.New("no leader")
 
-// Leader is the node that all others name as the leader.
+// Leader returns the leader, or an error unless all nodes agree on it.
 func (s *System) Leader(ctx context.Context) (*Node, error) {
 	var leader *Node
 	for _, node := range s.Nodes {
@@ -188,14 +190,14 @@ func (s *System) Leader(ctx context.Context) (*Node, error) {
 		}
 		i := slices.IndexFunc(s.Nodes, func(n *Node) bool { return n.Name == status.Leader })
 		if i < 0 || leader != nil && leader != s.Nodes[i] {
-			return nil, fmt.Errorf("%w: %s names %q", errNoLeader, node.Name, status.Leader)
+			return nil, fmt.Errorf("%w: %s reports leader %q", errNoLeader, node.Name, status.Leader)
 		}
 		leader = s.Nodes[i]
 	}
 	return leader, nil
 }
 
-// status is what a node tells of its cluster.
+// status is the subset of the /api/v1/cluster response that the nemesis uses.
 type status struct {
 	Leader string   `json:"leader"`
 	Nodes  []member `json:"nodes"`

@@ -12,22 +12,23 @@ import (
 	"github.com/deucaliondb/deucalion/test/linear"
 )
 
-// register is one series and its history.
+// register is one series and the history of the operations on it.
 type register struct {
 	number int
-	base   int64 // ms
-	sent   int64 // values; protected by the lock of Registers
+	base   int64 // base timestamp in milliseconds
+	sent   int64 // largest value sent; protected by Registers.mu
 
-	mu      sync.Mutex // protects what follows
+	mu      sync.Mutex // protects the fields below
 	ops     []linear.Operation
-	unknown []linear.Operation // writes whose outcome nobody was told
-	acks    []ackPoint         // in order of time
+	unknown []linear.Operation // writes with an unknown outcome
+	acks    []ackPoint         // sorted by time
 }
 
-// ackPoint says that max was the largest acknowledged value from at (ns since the begin) on.
+// ackPoint records that max became the largest acknowledged value at the time at, in nanoseconds
+// since the start of the workload.
 type ackPoint struct{ at, max int64 }
 
-func (g *register) written(id int, v, call, end int64) {
+func (g *register) recordWrite(id int, v, call, end int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.ops = append(g.ops, linear.Operation{Client: id, Write: v, Call: call, Return: end})
@@ -38,19 +39,20 @@ func (g *register) written(id int, v, call, end int64) {
 	g.acks = append(g.acks, ackPoint{end, top})
 }
 
-func (g *register) gaveUp(id int, v, call int64) {
+func (g *register) recordUnknownWrite(id int, v, call int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.unknown = append(g.unknown, linear.Operation{Client: id, Write: v, Call: call, Return: math.MaxInt64})
 }
 
-func (g *register) wasRead(id int, got, call, end int64) {
+func (g *register) recordRead(id int, got, call, end int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.ops = append(g.ops, linear.Operation{Client: id, Read: got, Call: call, Return: end})
 }
 
-// ackedAt is the largest value that was acknowledged at the time t (ns since the begin).
+// ackedAt returns the largest value acknowledged by time t, in nanoseconds since the start of the
+// workload.
 func (g *register) ackedAt(t int64) int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -66,14 +68,15 @@ func (g *register) ackedAt(t int64) int64 {
 	return g.acks[i-1].max
 }
 
-// attempted is the largest value that anybody has sent.
+// attempted returns the largest value that any writer has sent.
 func (g *register) attempted(r *Registers) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return g.sent
 }
 
-// history are the operations to judge: a write of unknown outcome counts if somebody has seen its value.
+// history returns the operations to check. It includes a write with an unknown outcome only if a
+// read returned its value.
 func (g *register) history() []linear.Operation {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -90,32 +93,33 @@ func (g *register) history() []linear.Operation {
 	return out
 }
 
-// Judge has the histories judged, after Stop, and gives all findings.
-func (r *Registers) Judge(ctx context.Context) ([]string, error) {
+// Check checks the histories for linearizability and returns all findings of the workload. It must
+// be called after Stop.
+func (r *Registers) Check(ctx context.Context) ([]string, error) {
 	all := append(r.old, r.current)
 	histories := make([][]linear.Operation, len(all))
 	for i, g := range all {
 		histories[i] = g.history()
 	}
-	wrong, err := linear.Judge(ctx, histories)
-	for i, what := range wrong {
-		if what == "" {
+	problems, err := linear.Judge(ctx, histories)
+	for i, problem := range problems {
+		if problem == "" {
 			r.counts.Judged += len(histories[i])
 		} else {
-			r.findf("register %d: %s", all[i].number, what)
+			r.findf("register %d: %s", all[i].number, problem)
 		}
 	}
 	return r.findings, err
 }
 
-// Failed counts the reads through the balancer that were not answered, and tells why the newest was not.
+// Failed returns the number of failed reads through the load balancer, and the last error.
 func (r *Registers) Failed() (n int, why string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.counts.BalancerErrs, r.failed
 }
 
-// Counts tells what has happened so far.
+// Counts returns the current operation counts.
 func (r *Registers) Counts() RegisterCounts {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -15,32 +15,34 @@ import (
 	"github.com/deucaliondb/deucalion/test/ledger"
 )
 
-// Report is what came of a run.
+// Report is the result of a run.
 type Report struct {
-	Seed      uint64         `json:"seed"`
-	Date      time.Time      `json:"date"`
-	Seconds   float64        `json:"seconds"` // under load
-	Offered   int            `json:"offered"` // samples that the ledger's writers would have sent without any fault
+	Seed    uint64    `json:"seed"`
+	Date    time.Time `json:"date"`
+	Seconds float64   `json:"seconds"` // time under load
+	// Samples that the ledger's writers would have sent without faults.
+	Offered   int            `json:"offered"`
 	Sent      int            `json:"sent"`
 	Acked     int            `json:"acknowledged"`
-	Lost      int            `json:"lost"`   // acknowledged and missing on a node, the worst of the nodes
-	Ghosts    int            `json:"ghosts"` // there and never sent, or otherwise
+	Lost      int            `json:"lost"`   // acknowledged samples that are missing, on the worst node
+	Ghosts    int            `json:"ghosts"` // stored samples that were never sent or were altered
 	Digests   int            `json:"digests_equal"`
 	Registers RegisterCounts `json:"registers"`
 	Findings  []string       `json:"findings"`
 	Kinds     []Row          `json:"faults"`
 	Rounds    []Round        `json:"rounds"`
 
-	lost, ghosts map[string]int // by node
+	lost, ghosts map[string]int // counts by node name
 }
 
-// Round is one fault and what clients saw of it.
+// Round describes one injected fault and its effect on clients.
 type Round struct {
-	Fault    string        `json:"fault"`
-	Detail   string        `json:"detail"`
-	Begin    time.Time     `json:"begin"`
-	End      time.Time     `json:"end"`
-	Recovery time.Duration `json:"recovery_ns"` // from the end of the fault until all nodes were ready and writes went on
+	Fault  string    `json:"fault"`
+	Detail string    `json:"detail"`
+	Begin  time.Time `json:"begin"`
+	End    time.Time `json:"end"`
+	// time from the end of the fault until all nodes were ready and writes had resumed.
+	Recovery time.Duration `json:"recovery_ns"`
 	Sent     int           `json:"sent"`
 	Acked    int           `json:"acknowledged"`
 	Lost     int           `json:"lost"`
@@ -48,14 +50,14 @@ type Round struct {
 	Writes   time.Duration `json:"write_gap_ns"`
 	Reads    time.Duration `json:"read_gap_ns"`
 	Linear   time.Duration `json:"linearizable_read_gap_ns"`
-	// Failed are the reads through the balancer that were not answered, Why is the error of the newest.
+	// Failed is the number of failed reads through the load balancer, and Why is the last error.
 	Failed int    `json:"failed_balanced_reads"`
 	Why    string `json:"why,omitempty"`
 }
 
-// String is the round for a log.
+// String formats the round for the test log.
 func (r Round) String() string {
-	text := fmt.Sprintf("%d of %d samples acknowledged, no write for %s, no read for %s, no linearizable read for %s, well %s after the fault",
+	text := fmt.Sprintf("%d of %d samples acknowledged, no write for %s, no read for %s, no linearizable read for %s, recovered %s after the fault",
 		r.Acked, r.Sent, short(r.Writes), short(r.Reads), short(r.Linear), short(r.Recovery))
 	if r.Failed > 0 {
 		text += fmt.Sprintf(", %d reads through the balancer failed, the last with %s", r.Failed, r.Why)
@@ -63,7 +65,7 @@ func (r Round) String() string {
 	return text
 }
 
-// Row sums up the rounds of a kind of fault.
+// Row summarizes the rounds of one kind of fault.
 type Row struct {
 	Fault    string        `json:"fault"`
 	Rounds   int           `json:"rounds"`
@@ -85,18 +87,18 @@ func newReport(o Options) *Report {
 
 func short(d time.Duration) string { return d.Round(10 * time.Millisecond).String() }
 
-// Green tells whether nothing was wrong so far.
-func (r *Report) Green() bool { return len(r.Findings) == 0 && r.Lost == 0 && r.Ghosts == 0 }
+// Passed reports whether the run has found no problems so far.
+func (r *Report) Passed() bool { return len(r.Findings) == 0 && r.Lost == 0 && r.Ghosts == 0 }
 
-// find books findings, up to a hundred.
-func (r *Report) find(found ...string) {
+// addFindings records findings. The report keeps at most 100.
+func (r *Report) addFindings(found ...string) {
 	r.Findings = append(r.Findings, found[:min(len(found), max(0, 100-len(r.Findings)))]...)
 }
 
-// blame books the findings of an audit on the rounds in which the samples were sent.
+// blame attributes the findings of an audit to the rounds in which the samples were sent.
 func (r *Report) blame(n *Node, found ledger.Findings) {
 	for _, one := range found {
-		if round := r.during(one.T); round != nil {
+		if round := r.roundAt(one.T); round != nil {
 			if one.Lost {
 				round.Lost++
 			} else {
@@ -109,12 +111,13 @@ func (r *Report) blame(n *Node, found ledger.Findings) {
 	r.ghosts[n.Name] += ghosts
 	r.Lost, r.Ghosts = max(r.Lost, r.lost[n.Name]), max(r.Ghosts, r.ghosts[n.Name])
 	for _, text := range found.Strings(5) {
-		r.find(n.Name + ": " + text)
+		r.addFindings(n.Name + ": " + text)
 	}
 }
 
-// during finds the round in which the time t (ms) lies; each lasts until the next.
-func (r *Report) during(t int64) *Round {
+// roundAt returns the round that contains the timestamp t (in milliseconds), or nil. Each round
+// lasts until the next one begins.
+func (r *Report) roundAt(t int64) *Round {
 	i, _ := slices.BinarySearchFunc(r.Rounds, t, func(one Round, t int64) int {
 		if one.Begin.UnixMilli() <= t {
 			return -1
@@ -127,23 +130,24 @@ func (r *Report) during(t int64) *Round {
 	return &r.Rounds[i-1]
 }
 
-// end sums up.
-func (r *Report) end(floor float64) {
+// summarize fills in Kinds, and records a finding if the acknowledged share is below floor.
+func (r *Report) summarize(floor float64) {
 	byName := map[string][]Round{}
 	for _, one := range r.Rounds {
 		byName[one.Fault] = append(byName[one.Fault], one)
 	}
-	for _, f := range Faults() { // in their order
+	for _, f := range Faults() { // Keep the order of Faults.
 		if rounds := byName[f.Name]; rounds != nil {
 			r.Kinds = append(r.Kinds, sum(f.Name, rounds))
 		}
 	}
 	if share := r.Share(); share < floor {
-		r.find(fmt.Sprintf("throughput: %.0f %% of the offered samples were acknowledged, less than %.0f %%", 100*share, 100*floor))
+		r.addFindings(fmt.Sprintf("throughput: %.0f %% of the offered samples were acknowledged, less than %.0f %%", 100*share, 100*floor))
 	}
 }
 
-// Merge makes one report of several that ran side by side, with seeds one after the other. Their Seconds do not add up.
+// Merge combines the reports of parallel runs with consecutive seeds. Seconds is the maximum, not
+// the sum.
 func Merge(reports []*Report) *Report {
 	all := &Report{Seed: reports[0].Seed, Date: reports[0].Date}
 	for _, r := range reports {
@@ -158,11 +162,11 @@ func Merge(reports []*Report) *Report {
 		all.Findings = append(all.Findings, r.Findings...)
 		all.Rounds = append(all.Rounds, r.Rounds...)
 	}
-	all.end(0) // each has been held against its floor
+	all.summarize(0) // Each report has already been checked against its floor.
 	return all
 }
 
-// Share is that part of the offered samples which was acknowledged.
+// Share returns the fraction of the offered samples that was acknowledged.
 func (r *Report) Share() float64 { return float64(r.Acked) / float64(max(r.Offered, 1)) }
 
 func sum(name string, rounds []Round) Row {
@@ -183,14 +187,22 @@ func sum(name string, rounds []Round) Row {
 	return row
 }
 
-// Markdown is the report as a table.
+// Markdown formats the report as a summary and a table.
 func (r *Report) Markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Seed %d, %s: %d faults in %s under load, %d samples sent, %d acknowledged (%.0f %% of what was offered), %d lost, %d ghosts.\n\n",
-		r.Seed, r.Date.Format(time.DateOnly), len(r.Rounds), (time.Duration(r.Seconds) * time.Second).String(), r.Sent, r.Acked, 100*r.Share(), r.Lost, r.Ghosts)
-	fmt.Fprintf(&b, "Registers: %d writes, %d linearizable reads, %d bounded and %d local reads, %d reads of one's own write, %d reads through the balancer failed, %d operations judged linearizable. Digests of all nodes compared and equal: %d times.\n",
-		r.Registers.Writes, r.Registers.Linearizable, r.Registers.Bounded, r.Registers.Local, r.Registers.MinIndex, r.Registers.BalancerErrs, r.Registers.Judged, r.Digests)
-	b.WriteString("\n| fault | rounds | samples sent | acknowledged | lost | ghosts | median write gap | longest write gap | longest read gap | longest linearizable read gap | failed reads through the balancer | well again after |\n|---|---|---|---|---|---|---|---|---|---|---|---|\n")
+	fmt.Fprintf(&b, "Seed %d, %s: %d faults in %s under load, %d samples sent, "+
+		"%d acknowledged (%.0f %% of the offered load), %d lost, %d ghosts.\n\n",
+		r.Seed, r.Date.Format(time.DateOnly), len(r.Rounds), (time.Duration(r.Seconds) * time.Second).String(),
+		r.Sent, r.Acked, 100*r.Share(), r.Lost, r.Ghosts)
+	fmt.Fprintf(&b, "Registers: %d writes, %d linearizable reads, %d bounded and %d local reads, "+
+		"%d read-your-writes reads, %d reads through the balancer failed, "+
+		"%d operations checked as linearizable. Consistency checks passed: %d.\n",
+		r.Registers.Writes, r.Registers.Linearizable, r.Registers.Bounded, r.Registers.Local,
+		r.Registers.MinIndex, r.Registers.BalancerErrs, r.Registers.Judged, r.Digests)
+	b.WriteString("\n| fault | rounds | samples sent | acknowledged | lost | ghosts | " +
+		"median write gap | longest write gap | longest read gap | longest linearizable read gap | " +
+		"failed reads through the balancer | longest recovery |\n" +
+		"|---|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, k := range r.Kinds {
 		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d | %d | %s | %s | %s | %s | %d | %s |\n", k.Fault, k.Rounds, k.Sent, k.Acked, k.Lost, k.Ghosts,
 			tenths(k.Median), tenths(k.Writes), tenths(k.Reads), tenths(k.Linear), k.Failed, tenths(k.Recovery))

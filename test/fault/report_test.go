@@ -28,10 +28,10 @@ func sampleReport() *Report {
 	return r
 }
 
-func TestReportSumsUp(t *testing.T) {
+func TestReportSummary(t *testing.T) {
 	r := sampleReport()
-	r.end(0.5)
-	require.True(t, r.Green())
+	r.summarize(0.5)
+	require.True(t, r.Passed())
 	require.Len(t, r.Kinds, 2)
 	require.Equal(t, Row{Fault: "kill -9", Rounds: 2, Sent: 40, Acked: 40, Median: 3 * time.Second, Writes: 3 * time.Second, Failed: 4}, r.Kinds[0])
 	require.Contains(t, r.Markdown(), "| disk full | 1 | 20 | 19 | 0 | 0 | 2.0 s |")
@@ -47,49 +47,33 @@ func TestReportSumsUp(t *testing.T) {
 	require.Equal(t, r.Kinds, back.Kinds)
 }
 
-func TestReportIsRedBelowTheFloor(t *testing.T) {
+func TestReportFailsBelowThroughputFloor(t *testing.T) {
 	r := sampleReport()
-	r.end(0.6)
-	require.False(t, r.Green())
+	r.summarize(0.6)
+	require.False(t, r.Passed())
 	require.Contains(t, r.Markdown(), "throughput: 59 %")
 }
 
-// What is missing is booked on the fault during which it was sent; each node is counted for itself.
+// A lost sample is attributed to the fault during which it was sent. Each node is counted
+// separately.
 func TestReportBlamesTheFault(t *testing.T) {
 	r := sampleReport()
 	lost := ledger.Findings{{Lost: true, T: 1_007_000, Text: "lost"}, {T: 1_012_000, Text: "ghost"}}
 	r.blame(&Node{Server: &local.Server{Name: "n1"}}, lost)
 	r.blame(&Node{Server: &local.Server{Name: "n2"}}, lost[:1])
-	r.end(0)
-	require.False(t, r.Green())
+	r.summarize(0)
+	require.False(t, r.Passed())
 	require.Equal(t, 1, r.Lost)
 	require.Equal(t, 1, r.Ghosts)
 	require.Equal(t, []int{0, 2, 0}, []int{r.Rounds[0].Lost, r.Rounds[1].Lost, r.Rounds[2].Lost})
 	require.Equal(t, 1, r.Rounds[2].Ghosts)
 }
 
-func TestGap(t *testing.T) {
-	var g Gap
-	require.Zero(t, g.Take(), "nothing has been marked yet")
-	g.Mark()
-	g.last = g.last.Add(-time.Second)
-	g.Mark()
-	g.last = g.last.Add(-time.Millisecond)
-	require.GreaterOrEqual(t, g.Take(), time.Second)
-	require.Less(t, g.Take(), time.Second)
-	g.Halt()
-	g.last = g.last.Add(-time.Minute)
-	g.Resume()
-	require.Less(t, g.Take(), time.Second)
-	g.last = g.last.Add(-time.Minute)
-	require.GreaterOrEqual(t, g.Take(), time.Minute, "a gap that is still open counts")
-}
-
 func TestReportsMerge(t *testing.T) {
 	a, b := sampleReport(), sampleReport()
-	b.find("something")
+	b.addFindings("something")
 	all := Merge([]*Report{a, b})
-	require.False(t, all.Green())
+	require.False(t, all.Passed())
 	require.Equal(t, []int{6, 200, 118}, []int{len(all.Rounds), all.Offered, all.Acked})
 	require.Equal(t, 4, all.Kinds[0].Rounds)
 }

@@ -16,44 +16,46 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// Options say what a run is.
+// Options configures a run.
 type Options struct {
 	System *System
 	Seed   uint64
-	Time   time.Duration // after which no more faults begin
-	Faults int           // so many at most; 0 means that only the time counts
-	Epoch  int           // faults between two audits; 0 means 20
-	Floor  float64       // share of the offered samples that must be acknowledged over the whole run
-	// Logf tells how it goes.
+	Time   time.Duration // no new fault starts after this duration
+	Faults int           // maximum number of faults; 0 means no limit
+	Epoch  int           // number of faults between two audits; 0 means 20
+	Floor  float64       // fraction of the offered samples that must be acknowledged over the whole run
+	// Logf logs the progress of the run.
 	Logf func(format string, args ...any)
 	// Kinds are the faults to choose from.
 	Kinds []Fault
 }
 
-// The load of the ledger: what is offered is known, so that the floor of the throughput is a share of it.
+// The ledger's load. Its rate is fixed, so that the minimum throughput can be given as a fraction
+// of it.
 const (
 	ledgerWriters  = 4
 	ledgerSeries   = 10
 	ledgerSamples  = 2
 	ledgerInterval = 50 * time.Millisecond
-	ledgerLate     = 2 * time.Minute // by how much the samples of one writer are out of order
+	ledgerLate     = 2 * time.Minute // maximum age of the samples of the out-of-order writer
 )
 
 // auditTimeout bounds the audit at the end of an epoch.
 const auditTimeout = 5 * time.Minute
 
-// run is a run under way.
+// run is the state of a run in progress.
 type run struct {
 	Options
 
 	nemesis *Nemesis
 	gaps    Gaps
 	report  *Report
-	books   []*ledger.Ledger
+	ledgers []*ledger.Ledger
 }
 
-// Run starts the nodes of a system that do not run, puts the workload on it, and does faults until the time is up or
-// something is wrong. The error is about the run itself; what was wrong with the system is in the report.
+// Run starts any stopped nodes of a system, runs the workload, and injects faults until the time is
+// up or a check fails. An error means that the run itself failed. Problems with the system under
+// test are in the report.
 func Run(ctx context.Context, o Options) (*Report, error) {
 	if o.Epoch == 0 {
 		o.Epoch = 20
@@ -80,18 +82,18 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 }
 
 func (r *run) done(end time.Time) bool {
-	return !r.report.Green() || time.Now().After(end) || r.Faults > 0 && len(r.report.Rounds) >= r.Faults
+	return !r.report.Passed() || time.Now().After(end) || r.Faults > 0 && len(r.report.Rounds) >= r.Faults
 }
 
-// epoch does some faults under load, then ends the load and judges what is there.
+// epoch injects a series of faults under load, then stops the load and checks the stored data.
 func (r *run) epoch(ctx context.Context, end time.Time) error {
-	name := fmt.Sprintf("%d-%d", r.Seed, len(r.books)+1)
-	book := ledger.New(name)
-	r.books = append(r.books, book)
+	name := fmt.Sprintf("%d-%d", r.Seed, len(r.ledgers)+1)
+	epochLedger := ledger.New(name)
+	r.ledgers = append(r.ledgers, epochLedger)
 	begin := time.Now()
-	writers, release := r.write(book)
+	writers, release := r.write(epochLedger)
 	defer release()
-	registers := StartRegisters(r.System, name, r.Seed+uint64(len(r.books)), &r.gaps)
+	registers := StartRegisters(r.System, name, r.Seed+uint64(len(r.ledgers)), &r.gaps)
 	for _, g := range r.gaps.all() {
 		g.Resume()
 	}
@@ -99,7 +101,7 @@ func (r *run) epoch(ctx context.Context, end time.Time) error {
 		if r.done(end) || ctx.Err() != nil {
 			break
 		}
-		r.round(ctx, book, registers)
+		r.round(ctx, epochLedger, registers)
 	}
 	for _, w := range writers {
 		w.Finish()
@@ -108,26 +110,26 @@ func (r *run) epoch(ctx context.Context, end time.Time) error {
 	for _, g := range r.gaps.all() {
 		g.Halt()
 	}
-	sent, acked := book.Samples()
+	sent, acked := epochLedger.Samples()
 	r.report.Sent += sent
 	r.report.Acked += acked
 	r.report.Seconds += time.Since(begin).Seconds()
 	r.report.Offered += int(time.Since(begin)/ledgerInterval) * ledgerWriters * ledgerSeries * ledgerSamples
-	findings, err := registers.Judge(context.WithoutCancel(ctx))
+	findings, err := registers.Check(context.WithoutCancel(ctx))
 	if err != nil {
 		findings = append(findings, err.Error())
 	}
-	r.report.find(findings...)
+	r.report.addFindings(findings...)
 	r.report.Registers.add(registers.Counts())
-	r.report.find(book.Faults()...)
-	r.audit(ctx, len(r.books))
+	r.report.addFindings(epochLedger.Faults()...)
+	r.audit(ctx, len(r.ledgers))
 	r.digest(ctx)
-	r.Logf("epoch %d: %d faults, %s, registers %+v", len(r.books), len(r.report.Rounds), book.Summary(), registers.Counts())
+	r.Logf("epoch %d: %d faults, %s, registers %+v", len(r.ledgers), len(r.report.Rounds), epochLedger.Summary(), registers.Counts())
 	return ctx.Err()
 }
 
-// write starts the writers of a ledger, one of which is late.
-func (r *run) write(book *ledger.Ledger) (writers []*ledger.Writers, release func()) {
+// write starts the writers of a ledger. One of them writes out of order.
+func (r *run) write(epochLedger *ledger.Ledger) (writers []*ledger.Writers, release func()) {
 	var targets []*client.Client
 	for _, n := range r.System.Nodes {
 		targets = append(targets, n.Client(), client.New(r.System.Balancer))
@@ -138,81 +140,81 @@ func (r *run) write(book *ledger.Ledger) (writers []*ledger.Writers, release fun
 	}
 	late := load
 	late.Writers, late.Late = 1, ledgerLate
-	return []*ledger.Writers{book.StartWriters(load), book.StartWriters(late)}, func() {
+	return []*ledger.Writers{epochLedger.StartWriters(load), epochLedger.StartWriters(late)}, func() {
 		for _, c := range targets {
 			c.Close()
 		}
 	}
 }
 
-// round does one fault, heals it, and waits until writes go on.
-func (r *run) round(ctx context.Context, book *ledger.Ledger, registers *Registers) {
+// round injects one fault, heals the system, and waits until writes resume.
+func (r *run) round(ctx context.Context, epochLedger *ledger.Ledger, registers *Registers) {
 	if err := r.System.awaitBalancer(ctx); err != nil {
-		r.report.find(err.Error())
+		r.report.addFindings(err.Error())
 		return
 	}
 	f := r.nemesis.Next()
 	for _, g := range r.gaps.all() {
 		g.Take()
 	}
-	sent, acked := book.Samples()
+	sent, acked := epochLedger.Samples()
 	failed, _ := registers.Failed()
 	round := Round{Fault: f.Name, Begin: time.Now()}
-	what, err := f.Do(ctx, r.nemesis)
-	round.Detail = what
+	detail, err := f.Do(ctx, r.nemesis)
+	round.Detail = detail
 	healed := time.Now()
 	if err != nil {
-		r.report.find(fmt.Sprintf("%s (%s): %v", f.Name, what, err))
+		r.report.addFindings(fmt.Sprintf("%s (%s): %v", f.Name, detail, err))
 	}
 	if err := r.nemesis.Heal(ctx); err != nil {
-		r.report.find(fmt.Sprintf("after %s (%s): %v", f.Name, what, err))
+		r.report.addFindings(fmt.Sprintf("after %s (%s): %v", f.Name, detail, err))
 	}
-	if err := r.progress(ctx, book); err != nil {
-		r.report.find(fmt.Sprintf("after %s (%s): no write is acknowledged: %v", f.Name, what, err))
+	if err := r.progress(ctx, epochLedger); err != nil {
+		r.report.addFindings(fmt.Sprintf("after %s (%s): no write is acknowledged: %v", f.Name, detail, err))
 	}
 	round.End = time.Now()
 	round.Recovery = time.Since(healed)
 	round.Writes, round.Reads, round.Linear = r.gaps.Writes.Take(), r.gaps.Reads.Take(), r.gaps.Linear.Take()
-	sentNow, ackedNow := book.Samples()
+	sentNow, ackedNow := epochLedger.Samples()
 	round.Sent, round.Acked = sentNow-sent, ackedNow-acked
 	if n, why := registers.Failed(); n > failed {
 		round.Failed, round.Why = n-failed, why
 	}
 	r.report.Rounds = append(r.report.Rounds, round)
-	r.Logf("%4d %s (%s): %s", len(r.report.Rounds), f.Name, what, round)
+	r.Logf("%4d %s (%s): %s", len(r.report.Rounds), f.Name, detail, round)
 }
 
 var errNoProgress = errors.New("too few writes")
 
-func (r *run) progress(ctx context.Context, book *ledger.Ledger) error {
+func (r *run) progress(ctx context.Context, epochLedger *ledger.Ledger) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	want := book.Acks() + 10
+	want := epochLedger.Acks() + 10
 	return local.Poll(ctx, func(context.Context) error {
-		if book.Acks() < want {
+		if epochLedger.Acks() < want {
 			return errNoProgress
 		}
 		return nil
 	})
 }
 
-// audit holds what each node has against the book of an epoch.
+// audit compares the data of each node with the ledger of an epoch.
 func (r *run) audit(ctx context.Context, epoch int) {
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
-	book := r.books[epoch-1]
+	epochLedger := r.ledgers[epoch-1]
 	for _, n := range r.System.Nodes {
 		data, err := read(ctx, n, fmt.Sprintf("%d-%d", r.Seed, epoch))
 		if err != nil {
-			r.report.find(fmt.Sprintf("%s: data of epoch %d: %v", n.Name, epoch, err))
+			r.report.addFindings(fmt.Sprintf("%s: data of epoch %d: %v", n.Name, epoch, err))
 			continue
 		}
-		found := book.Audit(data)
+		found := epochLedger.Audit(data)
 		r.report.blame(n, found)
 	}
 }
 
-// read reads what a node has of an epoch.
+// read returns a node's data for an epoch.
 func read(ctx context.Context, n *Node, name string) (client.Data, error) {
 	cl := n.Client().At(client.Linearizable)
 	defer cl.Close()
@@ -221,7 +223,8 @@ func read(ctx context.Context, n *Node, name string) (client.Data, error) {
 		&prompb.LabelMatcher{Type: prompb.LabelMatcher_EQ, Name: "run", Value: name})
 }
 
-// digest has the nodes compare all that they hold at one index of the log.
+// digest runs the cluster's consistency check, which compares the data of all nodes at one log
+// index.
 func (r *run) digest(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
@@ -230,21 +233,21 @@ func (r *run) digest(ctx context.Context) {
 	d, err := cl.Digest(ctx)
 	switch {
 	case err != nil:
-		r.report.find(fmt.Sprintf("digest: %v", err))
+		r.report.addFindings(fmt.Sprintf("digest: %v", err))
 	case d.Result != "equal":
-		r.report.find(fmt.Sprintf("digest: %s: %+v", d.Result, d.Differing))
+		r.report.addFindings(fmt.Sprintf("digest: %s: %+v", d.Result, d.Differing))
 	default:
 		r.report.Digests++
 	}
 }
 
-// finish audits every epoch once more: what was there must have stayed.
+// finish audits the earlier epochs again, to check that later faults did not lose their data.
 func (r *run) finish(ctx context.Context) (*Report, error) {
-	if r.report.Green() {
-		for i := range r.books[:len(r.books)-1] {
+	if r.report.Passed() {
+		for i := range r.ledgers[:len(r.ledgers)-1] {
 			r.audit(ctx, i+1)
 		}
 	}
-	r.report.end(r.Floor)
+	r.report.summarize(r.Floor)
 	return r.report, ctx.Err()
 }

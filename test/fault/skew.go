@@ -18,13 +18,15 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// ClockVariable names the environment variable with the path of a node's clock file: eight bytes, native order, the
-// nanoseconds by which its wall clock is off. The process maps the file, so a write is a jump of the clock. Its
-// monotonic clock goes on as before, as when somebody sets the time of a machine.
+// ClockVariable is the environment variable that holds the path of a node's clock file. The file
+// contains the wall clock offset in nanoseconds, as eight bytes in native byte order. The process
+// maps the file into memory, so a write to it makes the clock jump. The monotonic clock is
+// unaffected, as when an operator sets the system time.
 const ClockVariable = "DEUCALION_TEST_CLOCK"
 
-// skewed is a file that package time of the program under test gets, besides a line in time.Now. A program that is
-// linked statically asks the kernel's page for the time, which no preloaded library and no tracer can change.
+// skewed is a source file that is added to package time in the binary under test, along with one
+// line in time.Now. A statically linked binary reads the time from the vDSO, which neither a
+// preloaded library nor a tracer can intercept.
 const skewed = `package time
 
 import (
@@ -60,10 +62,10 @@ func testSkew(sec int64, nsec int32) (int64, int32) {
 }
 `
 
-var errNow = errors.New("time.Now of this Go does not begin as expected")
+var errNow = errors.New("cannot patch time.Now: unexpected source in this Go version")
 
-// BuildSkewed compiles the binary under test with a clock that can be set off, into dir. With DEUCALION_BIN in the
-// environment that is taken, and clock says that its clock cannot.
+// BuildSkewed builds the binary under test into dir, with an adjustable clock. If DEUCALION_BIN is
+// set, it uses that binary instead, and clock is false because its clock cannot be adjusted.
 func BuildSkewed(ctx context.Context, dir string) (bin string, clock bool, err error) {
 	if os.Getenv("DEUCALION_BIN") != "" {
 		bin, err = local.Build(ctx, dir, "")
@@ -109,9 +111,10 @@ func overlayTime(ctx context.Context, dir string) (string, error) {
 	)
 }
 
-// SetClock sets the clock of the processes that map a file off by d.
+// SetClock sets the clock offset of the processes that map file to d.
 func SetClock(file string, d time.Duration) error {
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o644) // never truncated: it is mapped
+	// Never truncate the file, because it is mapped.
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}

@@ -11,24 +11,25 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// Check holds what a server has against the book: every acknowledged sample must be there, and nothing that
-// was never sent, no series of others either. It returns at most limit findings; nil is as it should be.
-// No writer may run meanwhile.
+// Check compares a server's data with the ledger. Every acknowledged sample must be present, and
+// there must be no sample or series that the ledger did not send. It returns at most limit
+// findings, or nil if the data is correct. No writer may run concurrently.
 func (l *Ledger) Check(data client.Data, limit int) []string {
 	return l.Audit(data).Strings(limit)
 }
 
-// Finding is a difference between the book and what a server has.
+// Finding is a difference between the ledger and a server's data.
 type Finding struct {
-	Lost bool  // acknowledged and not there; else there and never sent, or not as it was sent
-	T    int64 // timestamp of the sample, ms; 0 for a series of others
+	Lost bool  // true if an acknowledged sample is missing, false if a sample is unexpected or altered
+	T    int64 // sample timestamp in milliseconds; 0 for an unknown series
 	Text string
 }
 
-// Findings is what an audit gave; empty is as it should be.
+// Findings is the result of an audit. It is empty if the data is correct.
 type Findings []Finding
 
-// Count tells how many samples were lost, and how many are there that were not sent so.
+// Count returns the number of lost samples and the number of ghosts, which are samples that were
+// never sent or were altered.
 func (f Findings) Count() (lost, ghosts int) {
 	for _, one := range f {
 		if one.Lost {
@@ -40,7 +41,7 @@ func (f Findings) Count() (lost, ghosts int) {
 	return lost, ghosts
 }
 
-// Strings are at most limit findings, and a count of the rest.
+// Strings returns the text of at most limit findings, followed by a count of the rest.
 func (f Findings) Strings(limit int) []string {
 	var out []string
 	for _, one := range f[:min(limit, len(f))] {
@@ -52,7 +53,7 @@ func (f Findings) Strings(limit int) []string {
 	return out
 }
 
-// Audit is Check with every finding.
+// Audit is like Check but returns every finding.
 func (l *Ledger) Audit(data client.Data) Findings {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,7 +87,7 @@ func (c *checker) series(s *series, key string, got []client.Sample) {
 		case !ok:
 			c.addf(false, sample.T, "sample that was never sent: %s %s", key, sample)
 		case present[k]:
-			c.addf(false, sample.T, "sample twice: %s %s", key, sample)
+			c.addf(false, sample.T, "duplicate sample: %s %s", key, sample)
 		case sample != s.sample(k):
 			c.addf(false, sample.T, "sample altered: %s sent %s, found %s", key, s.sample(k), sample)
 		}
@@ -101,7 +102,7 @@ func (c *checker) series(s *series, key string, got []client.Sample) {
 	}
 }
 
-// index gives a function that finds the place of a timestamp in the order of sending.
+// index returns a function that maps a timestamp to its position in the send order.
 func (s *series) index() func(t int64) (int, bool) {
 	if slices.IsSorted(s.times) {
 		return func(t int64) (int, bool) { return slices.BinarySearch(s.times, t) }
@@ -116,7 +117,7 @@ func (s *series) index() func(t int64) (int, bool) {
 	}
 }
 
-// sample is the k-th sample as a server must give it back.
+// sample returns the k-th sample as a server must return it.
 func (s *series) sample(k int) client.Sample {
 	t := s.times[k]
 	if s.hist {

@@ -1,11 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ledger writes samples to a cluster and keeps book of them: what was sent,
-// and what of it was acknowledged. Afterwards it can tell of any data whether every
-// acknowledged sample is there and nothing is there that was never sent. Each value
-// names its series and its place in it, so a sample that turns up with another
-// series' value, or at another time, is found out as well.
+// Package ledger writes samples to a cluster and records which were sent and which were
+// acknowledged. It can then check that a server has every acknowledged sample and no sample that
+// was never sent. Each value encodes its series and its position in the series, so the check also
+// detects a sample that is stored in the wrong series or at the wrong time.
 package ledger
 
 import (
@@ -19,28 +18,28 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// Ledger keeps book. It is safe for concurrent use.
+// Ledger records sent and acknowledged samples. Safe for concurrent use.
 type Ledger struct {
-	run string // label value that all its series carry
+	run string // value of the "run" label of all its series
 
-	mu     sync.Mutex // protects what follows
+	mu     sync.Mutex // protects the fields below
 	series []*series
 	acks   []ack
-	faults []string // answers that no writer may get
+	faults []string // responses that a writer should never get
 	tries  map[string]int
-	sent   int // samples
+	sent   int // number of samples sent
 	acked  int
-	trace  string        // of the newest acknowledged request
-	last   time.Time     // of the newest acknowledgement, or of the end of a pause
-	gap    time.Duration // longest time without one
+	trace  string        // trace ID of the last acknowledged request
+	last   time.Time     // time of the last acknowledgment or of the end of a pause
+	gap    time.Duration // longest time without an acknowledgment
 }
 
-// series is one series and its book; the k-th sample sent has the k-th timestamp.
+// series records the samples sent for one series. The k-th sample has the timestamp times[k].
 type series struct {
-	number int // names the series in its values
+	number int // identifies the series in its sample values
 	labels []prompb.Label
 	hist   bool
-	times  []int64 // ms, each once; increasing unless the load is late
+	times  []int64 // unique timestamps in milliseconds; increasing unless Load.Late is set
 	acked  []bool
 }
 
@@ -50,7 +49,7 @@ type ack struct{ start, end time.Time }
 // New returns an empty ledger; run must differ between ledgers that write to the same cluster.
 func New(run string) *Ledger { return &Ledger{run: run, tries: map[string]int{}} }
 
-// add makes one more series.
+// add creates a series.
 func (l *Ledger) add(hist bool) *series {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,11 +65,11 @@ func (l *Ledger) add(hist bool) *series {
 	return s
 }
 
-// value is the float which the k-th sample of a series has, or the sum of its histogram.
+// value returns the value of the k-th sample, or its sum if the sample is a histogram.
 func (s *series) value(k int) float64 { return float64(s.number)*(1<<32) + float64(k) }
 
-// histogram is the k-th histogram of a series. Its buckets only grow, and none is empty, so that no
-// server has a reason to write it in another way.
+// histogram returns the k-th histogram of a series. Its buckets only grow and none is empty, so
+// that a server has no reason to change its representation.
 func (s *series) histogram(k int, t int64) prompb.Histogram {
 	n := int64(k + 1)
 	return prompb.Histogram{
@@ -85,16 +84,16 @@ func (s *series) histogram(k int, t int64) prompb.Histogram {
 	}
 }
 
-// batch is what one request carries: the samples [from, to) of each of its series.
+// batch is the content of one request: the samples [from, to) of each of its series.
 type batch struct {
 	series   []*series
 	from, to int
 	body     []byte
-	trace    string // names its exemplar and metadata; "" without
+	trace    string // ID in the exemplar and metadata, or "" if the request has none
 }
 
-// next books the samples at times for all of ss, as sent but not acknowledged, and encodes them.
-// The series of one writer always move together, so they agree about the count so far.
+// next records samples at the given times for all of ss as sent but not acknowledged, and encodes
+// them. The series of one writer always advance together, so they have the same number of samples.
 func (l *Ledger) next(ss []*series, times []int64, extras bool) (*batch, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,7 +123,7 @@ func (l *Ledger) next(ss []*series, times []int64, extras bool) (*batch, error) 
 	return b, err
 }
 
-// acknowledge books a batch as acknowledged by an attempt that began at start.
+// acknowledge records that a batch was acknowledged by an attempt that began at start.
 func (l *Ledger) acknowledge(b *batch, start time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -143,14 +142,14 @@ func (l *Ledger) acknowledge(b *batch, start time.Time) {
 	l.acks = append(l.acks, ack{start, now})
 }
 
-// resumed keeps a pause of the writers from counting as a gap.
+// resumed prevents a pause of the writers from counting as a gap.
 func (l *Ledger) resumed() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last = time.Now()
 }
 
-// count books the outcome of an attempt, and a fault that no writer should see when there is one.
+// count records the outcome of an attempt. A non-empty fault describes an unexpected response.
 func (l *Ledger) count(outcome, fault string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -160,27 +159,28 @@ func (l *Ledger) count(outcome, fault string) {
 	}
 }
 
-// Acks counts the acknowledged requests.
+// Acks returns the number of acknowledged requests.
 func (l *Ledger) Acks() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.acks)
 }
 
-// Samples counts those that were sent, and those of them that were acknowledged.
+// Samples returns the number of sent samples and the number of acknowledged samples.
 func (l *Ledger) Samples() (sent, acked int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.sent, l.acked
 }
 
-// AckedSamples counts the acknowledged samples.
+// AckedSamples returns the number of acknowledged samples.
 func (l *Ledger) AckedSamples() int {
 	_, acked := l.Samples()
 	return acked
 }
 
-// AckedSince gives the end of the first acknowledgement of an attempt that began at t or later.
+// AckedSince returns the time of the first acknowledgment of an attempt that began at or after t,
+// and whether there is one.
 func (l *Ledger) AckedSince(t time.Time) (time.Time, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -196,14 +196,15 @@ func (l *Ledger) AckedSince(t time.Time) (time.Time, bool) {
 	return first, !first.IsZero()
 }
 
-// Faults lists answers that were neither 2xx nor retryable nor a broken connection.
+// Faults returns up to 20 responses that were neither successful nor retryable. Connection errors
+// are not included.
 func (l *Ledger) Faults() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.faults)
 }
 
-// Summary counts samples and outcomes of attempts, for the log of a test.
+// Summary returns the counts of samples and attempt outcomes, formatted for a test log.
 func (l *Ledger) Summary() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,11 +22,12 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// receiver keeps what is written to it and can be told to answer otherwise.
+// receiver is a remote-write receiver with configurable response codes.
 type receiver struct {
-	mu     sync.Mutex
-	data   client.Data
-	status func(n int) int // of the n-th request; only 2xx are kept
+	mu   sync.Mutex
+	data client.Data
+	// Returns the status for the n-th request, which is stored only if that is 2xx.
+	status func(n int) int
 	n      int
 }
 
@@ -105,24 +106,24 @@ func writtenTo(t *testing.T, n int, status func(int) int, balancer bool) (*ledge
 
 func always(status int) func(int) int { return func(int) int { return status } }
 
-func TestLedgerFindsNothingInWhatWasWritten(t *testing.T) {
+func TestCheckAcceptsIntactData(t *testing.T) {
 	l, data := written(t, 20, always(http.StatusNoContent))
 	require.Empty(t, l.Check(data, 10))
 	require.Empty(t, l.Faults())
 }
 
-func TestLedgerFindsDamage(t *testing.T) {
+func TestCheckDetectsCorruption(t *testing.T) {
 	const (
 		first     = `{__name__="ledger_float",n="0",run="test"}`
 		histogram = `{__name__="ledger_histogram",n="4",run="test"}`
 	)
-	for name, damage := range map[string]struct {
+	for name, tc := range map[string]struct {
 		do   func(client.Data)
 		want string
 	}{
 		"lost sample": {func(d client.Data) { d[first] = d[first][1:] }, "acknowledged sample lost"},
 		"lost series": {func(d client.Data) { delete(d, histogram) }, "acknowledged sample lost"},
-		"twice":       {func(d client.Data) { d[first] = append(d[first], d[first][0]) }, "sample twice"},
+		"twice":       {func(d client.Data) { d[first] = append(d[first], d[first][0]) }, "duplicate sample"},
 		"altered":     {func(d client.Data) { d[first][1].Bits++ }, "sample altered"},
 		"swapped":     {func(d client.Data) { d[histogram][0].Hist = d[histogram][1].Hist }, "sample altered"},
 		"made up": {func(d client.Data) {
@@ -132,15 +133,15 @@ func TestLedgerFindsDamage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, data := written(t, 5, always(http.StatusNoContent))
-			damage.do(data)
+			tc.do(data)
 			found := l.Check(data, 3)
 			require.NotEmpty(t, found)
-			require.True(t, strings.HasPrefix(found[0], damage.want), found[0])
+			require.True(t, strings.HasPrefix(found[0], tc.want), found[0])
 		})
 	}
 }
 
-func TestRetryableAnswersAreNoFaults(t *testing.T) {
+func TestRetryableResponsesAreNotFaults(t *testing.T) {
 	l, data := written(t, 10, func(n int) int {
 		if n%3 == 0 {
 			return http.StatusServiceUnavailable
@@ -151,8 +152,8 @@ func TestRetryableAnswersAreNoFaults(t *testing.T) {
 	require.Empty(t, l.Check(data, 10))
 }
 
-// A load balancer answers with 502 when a node dies; a node does not.
-func TestBadGatewayIsTheBalancers(t *testing.T) {
+// A 502 is retryable only from a load balancer, which returns it when a node dies.
+func TestBadGatewayIsRetryableOnlyFromBalancer(t *testing.T) {
 	once := func(n int) int {
 		if n == 3 {
 			return http.StatusBadGateway
@@ -165,7 +166,7 @@ func TestBadGatewayIsTheBalancers(t *testing.T) {
 	require.Len(t, l.Faults(), 1)
 }
 
-func TestOtherAnswersAreFaults(t *testing.T) {
+func TestOtherResponsesAreFaults(t *testing.T) {
 	l, _ := written(t, 10, func(n int) int {
 		if n == 3 {
 			return http.StatusInternalServerError

@@ -17,25 +17,25 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// Load says what StartWriters does.
+// Load configures StartWriters.
 type Load struct {
-	Targets  []*client.Client // each attempt goes to a random one
-	Balancer string           // URL of those of the targets that are a load balancer; "": none is
-	Writers  int              // concurrent ones, each with series of its own
-	Series   int              // of each writer; every fifth is of histograms, unless Floats
+	Targets  []*client.Client // each attempt goes to a random target
+	Balancer string           // URL of the targets that are a load balancer, or "" if there is none
+	Writers  int              // number of concurrent writers, each with its own series
+	Series   int              // series per writer; every fifth is a histogram unless Floats is set
 	Floats   bool
-	Samples  int           // per series in one request
-	Interval time.Duration // between the requests of a writer; 0 means as fast as acknowledged
-	Late     time.Duration // samples are up to so old, in no order; 0 means in order and new
-	Extras   bool          // each request brings an exemplar and metadata, too; needs times in order
-	Acked    func()        // called after each acknowledgement, if not nil; it must not block
-	Seed     uint64        // of the choice of targets
+	Samples  int           // samples per series in one request
+	Interval time.Duration // time between a writer's requests; 0 means no delay
+	Late     time.Duration // maximum age of out-of-order samples; 0 means current and in order
+	Extras   bool          // adds an exemplar and metadata to each request; requires in-order samples
+	Acked    func()        // called after each acknowledgment if not nil; must not block
+	Seed     uint64        // seeds the choice of targets
 }
 
-// attempts is how often a writer sends one request before it leaves its fate unknown and goes on.
+// attempts is how often a writer sends a request before it abandons it with an unknown outcome.
 const attempts = 60
 
-// attemptTimeout is how long a writer waits for one answer before it asks another node.
+// attemptTimeout is how long a writer waits for a response before it retries.
 const attemptTimeout = 2 * time.Second
 
 // Writers is a running load.
@@ -43,7 +43,7 @@ type Writers struct {
 	ledger *Ledger
 	load   Load
 	stop   context.CancelFunc
-	gate   sync.RWMutex // a request holds it shared, Pause holds it whole
+	gate   sync.RWMutex // read-locked by each request, write-locked by Pause and Finish
 	paused atomic.Bool
 	done   sync.WaitGroup
 }
@@ -63,15 +63,15 @@ func (l *Ledger) StartWriters(load Load) *Writers {
 	return w
 }
 
-// Stop ends the load and waits for the writers; attempts under way are broken off, their fate is unknown.
-// A test that fails in a pause may call it as well.
+// Stop stops the load and waits for the writers. Attempts in flight are canceled, so their outcome
+// is unknown. It is safe to call while paused, for example when a test fails.
 func (w *Writers) Stop() {
 	w.stop()
 	w.Resume()
 	w.done.Wait()
 }
 
-// Finish ends the load once every request under way has its outcome.
+// Finish waits for the requests in flight to complete and then stops the load.
 func (w *Writers) Finish() {
 	w.gate.Lock()
 	w.stop()
@@ -79,13 +79,13 @@ func (w *Writers) Finish() {
 	w.done.Wait()
 }
 
-// Pause waits until no request is under way and keeps the writers still until Resume.
+// Pause waits until no request is in flight and blocks the writers until Resume.
 func (w *Writers) Pause() {
 	w.gate.Lock()
 	w.paused.Store(true)
 }
 
-// Resume ends a Pause; without one it does nothing.
+// Resume unblocks the writers after Pause. It does nothing if they are not paused.
 func (w *Writers) Resume() {
 	if w.paused.Swap(false) {
 		w.ledger.resumed()
@@ -98,7 +98,7 @@ func (w *Writers) write(ctx context.Context, mine []*series, rng *rand.Rand) {
 	defer ticker.Stop()
 	times := w.inOrder()
 	if w.load.Late > 0 {
-		times = w.late(rng)
+		times = w.outOfOrder(rng)
 	}
 	for {
 		select {
@@ -110,7 +110,7 @@ func (w *Writers) write(ctx context.Context, mine []*series, rng *rand.Rand) {
 	}
 }
 
-// request books and sends one request.
+// request records and sends one request.
 func (w *Writers) request(ctx context.Context, mine []*series, times func() []int64, rng *rand.Rand) {
 	w.gate.RLock()
 	defer w.gate.RUnlock()
@@ -125,8 +125,9 @@ func (w *Writers) request(ctx context.Context, mine []*series, times func() []in
 	w.send(ctx, b, rng)
 }
 
-// inOrder gives the timestamps of one request after the other: near the clock, for writers far apart would be too old
-// for each other, and always later than those before.
+// inOrder returns a function that generates strictly increasing timestamps for successive requests.
+// They stay close to the wall clock, because the samples of a writer that lags far behind the
+// others would be rejected as too old.
 func (w *Writers) inOrder() func() []int64 {
 	next := int64(0)
 	return func() []int64 {
@@ -140,8 +141,9 @@ func (w *Writers) inOrder() func() []int64 {
 	}
 }
 
-// late gives timestamps that lie anywhere in the time before, none of them twice.
-func (w *Writers) late(rng *rand.Rand) func() []int64 {
+// outOfOrder returns a function that generates unique random timestamps up to Load.Late in the
+// past.
+func (w *Writers) outOfOrder(rng *rand.Rand) func() []int64 {
 	used := map[int64]bool{}
 	return func() []int64 {
 		now := time.Now().UnixMilli()
@@ -152,13 +154,13 @@ func (w *Writers) late(rng *rand.Rand) func() []int64 {
 				out = append(out, t)
 			}
 		}
-		slices.Sort(out) // within a series of one request: what senders do
+		slices.Sort(out) // Real senders order the samples of a series within a request.
 		return out
 	}
 }
 
-// send tries until the batch is acknowledged or attempts are used up. A retry goes to any node and carries
-// the same samples: by the rules of admission that must be harmless.
+// send retries until the batch is acknowledged or the attempts are used up. A retry sends the same
+// samples to a random target, which the admission rules must make harmless.
 func (w *Writers) send(ctx context.Context, b *batch, rng *rand.Rand) {
 	for range attempts {
 		target := w.load.Targets[rng.IntN(len(w.load.Targets))]
@@ -177,7 +179,7 @@ func (w *Writers) send(ctx context.Context, b *batch, rng *rand.Rand) {
 		case <-time.After(wait):
 		}
 	}
-	w.ledger.count("given up", "")
+	w.ledger.count("abandoned", "")
 }
 
 func (w *Writers) attempt(ctx context.Context, target *client.Client, b *batch) (acked bool, wait time.Duration) {
@@ -204,8 +206,8 @@ func (w *Writers) attempt(ctx context.Context, target *client.Client, b *batch) 
 	}
 }
 
-// retryable statuses are 503, and those that a load balancer answers with when a node dies in the middle of its answer. A node
-// gives none of these itself.
+// retryable reports whether a status is 503, or is a 502 or 504 from the load balancer. The load
+// balancer returns those when a node dies during a request; a node never returns them itself.
 func (w *Writers) retryable(target *client.Client, status int) bool {
 	switch status {
 	case http.StatusServiceUnavailable:

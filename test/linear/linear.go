@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package linear tells whether clients saw a register as if there were one copy of it. Porcupine decides. It runs as a program of its
-// own, in judge/, so that the product's module lists what the product is made of.
+// Package linear checks register histories for linearizability with Porcupine. The checker runs as
+// a separate program with its own module, in judge/, so that Porcupine is not a dependency of the
+// main module.
 package linear
 
 import (
@@ -14,16 +15,18 @@ import (
 	"path/filepath"
 )
 
-// Operation is a write to a register, or a linearizable read. Its register only grows: a write of less than it holds has no effect.
-// Times are in nanoseconds. A write whose outcome nobody knows returns at math.MaxInt64.
+// Operation is a write to a register or a linearizable read. The register is monotonic: writing a
+// value below the current one has no effect. Times are in nanoseconds. A write with an unknown
+// outcome has a Return time of math.MaxInt64.
 type Operation struct {
 	Client       int
-	Write        int64 // 0: a read
+	Write        int64 // 0 for a read
 	Read         int64
 	Call, Return int64
 }
 
-// Judge returns what is wrong with each history, "" if nothing is. It needs Go, and is for tests of the packages beside this one.
+// Judge checks each history and returns a description of its problem, or "" if it is linearizable.
+// It requires the go command, and the working directory must be a sibling of this package's.
 func Judge(ctx context.Context, histories [][]Operation) ([]string, error) {
 	in, err := json.Marshal(histories)
 	if err != nil {
@@ -31,11 +34,11 @@ func Judge(ctx context.Context, histories [][]Operation) ([]string, error) {
 	}
 	cmd := exec.CommandContext(ctx, "go", "run", "-buildvcs=false", ".")
 	cmd.Dir, cmd.Stdin = filepath.Join("..", "linear", "judge"), bytes.NewReader(in)
-	var complaints bytes.Buffer
-	cmd.Stderr = &complaints
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("judge histories: %w: %s", err, &complaints)
+		return nil, fmt.Errorf("check histories: %w: %s", err, &stderr)
 	}
 	var findings []string
 	return findings, json.Unmarshal(out, &findings)

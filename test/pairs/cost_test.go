@@ -21,22 +21,25 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// atOnce is how many samples a request has.
-const atOnce = 2000
+// samplesPerRequest is the number of samples in one write request.
+const samplesPerRequest = 2000
 
-// load is what one sender writes: a sample of each series a round.
+// load is the series of one sender, which writes one sample per series in each round.
 type load struct {
 	to     *client.Client
 	v2     bool
 	series []prompb.TimeSeries
 }
 
-// newLoad has series of a set, whose name is a label, in the order of the targets, which have a hundred each; or, if a sender has many shards, in any order.
+// newLoad returns a load of n series with the given "set" label and, unless by is empty, "replica"
+// label. The series are grouped by target, 100 each, or shuffled if shards is set, as from a sender
+// with many shards.
 func newLoad(to *client.Client, set, by string, n int, v2, shards bool, rng *rand.Rand) *load {
 	l := &load{to: to, v2: v2}
 	for _, target := range rng.Perm(n / 100) {
 		for i := range 100 {
-			ls := client.Labels("__name__", fmt.Sprintf("cost_metric_%d_total", i), "code", strconv.Itoa(i%7), "instance", fmt.Sprintf("host-%04d:9100", target),
+			ls := client.Labels("__name__", fmt.Sprintf("cost_metric_%d_total", i), "code", strconv.Itoa(i%7),
+				"instance", fmt.Sprintf("host-%04d:9100", target),
 				"job", "node", "region", "north-1", "set", set, "zone", fmt.Sprint("zone-", target%3))
 			if by != "" {
 				ls = append(ls[:5:5], prompb.Label{Name: "replica", Value: by}, ls[5], ls[6])
@@ -55,7 +58,7 @@ func (l *load) round(t *testing.T, at time.Time) {
 	for i := range l.series {
 		l.series[i].Samples[0] = prompb.Sample{Timestamp: at.UnixMilli(), Value: float64(at.Unix() * int64(i%100))}
 	}
-	for part := range slices.Chunk(l.series, atOnce) {
+	for part := range slices.Chunk(l.series, samplesPerRequest) {
 		if l.v2 {
 			require.NoError(t, l.to.WriteStarts(t.Context(), part, func(string, int64) int64 { return 0 }))
 		} else {
@@ -64,8 +67,8 @@ func (l *load) round(t *testing.T, at time.Time) {
 	}
 }
 
-// used is the processor time of all nodes so far.
-func used(t *testing.T, c *local.Cluster) (sum time.Duration) {
+// cpuTime returns the total CPU time that the nodes have used.
+func cpuTime(t *testing.T, c *local.Cluster) (sum time.Duration) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		u, err := bench.ReadUsage(n.PID())
@@ -75,7 +78,7 @@ func used(t *testing.T, c *local.Cluster) (sum time.Duration) {
 	return sum
 }
 
-// heap is what the nodes hold in memory, on average.
+// heap returns the average live heap size of the nodes in bytes.
 func heap(t *testing.T, c *local.Cluster) float64 {
 	t.Helper()
 	sum := 0.0
@@ -93,7 +96,8 @@ func heap(t *testing.T, c *local.Cluster) float64 {
 	return sum / float64(len(c.Nodes))
 }
 
-// TestCost tells what a pair costs beside one sender of as many series: DEUCALION_PAIRS_SERIES.
+// TestCost compares the CPU and memory cost of an HA pair with that of a single sender.
+// DEUCALION_PAIRS_SERIES sets the number of series.
 func TestCost(t *testing.T) {
 	n := int(harness.Number(t, "DEUCALION_PAIRS_SERIES", 0))
 	if n == 0 {
@@ -126,15 +130,15 @@ func cost(t *testing.T, n int, v2, shards bool) {
 	}
 	both := heap(t, c)
 
-	// What nodes take that have nothing to do does not count: on a slow machine it is more than the rest.
+	// Subtract the CPU usage of idle nodes, which dominates on a slow machine.
 	const pause = 5 * time.Second
-	from := used(t, c)
+	from := cpuTime(t, c)
 	time.Sleep(pause)
-	idle := float64(used(t, c)-from) / float64(pause)
+	idle := float64(cpuTime(t, c)-from) / float64(pause)
 	measure := func(do func()) time.Duration {
-		from, began := used(t, c), time.Now()
+		from, began := cpuTime(t, c), time.Now()
 		do()
-		return used(t, c) - from - time.Duration(idle*float64(time.Since(began)))
+		return cpuTime(t, c) - from - time.Duration(idle*float64(time.Since(began)))
 	}
 	var ones, pairs []time.Duration
 	for ; at < 13; at++ {
@@ -147,8 +151,8 @@ func cost(t *testing.T, n int, v2, shards bool) {
 	slices.Sort(ones)
 	slices.Sort(pairs)
 	per := func(all []time.Duration) time.Duration { return all[len(all)/2] / time.Duration(n) }
-	t.Logf("idle nodes take %.3f of a processor", idle)
-	t.Logf("processor time of all nodes a series and round: one sender %s, a pair %s (%.2f times); memory a series: %.0f and %.0f bytes",
+	t.Logf("idle nodes use %.3f CPUs", idle)
+	t.Logf("CPU time of all nodes per series and round: single sender %s, HA pair %s (%.2fx); memory per series: %.0f and %.0f bytes",
 		per(ones), per(pairs), float64(per(pairs))/float64(per(ones)), (single-empty)/float64(n), (both-single)/float64(n))
 	require.Less(t, per(pairs), 2*per(ones))
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// fault takes something away from a sender until it is called back.
+// fault is a failure of a sender. begin injects it and end reverts it.
 type fault struct {
 	name       string
 	begin, end func(*testing.T, *farm, *sender)
@@ -29,22 +29,31 @@ func restart(t *testing.T, _ *farm, s *sender) {
 var faults = []fault{
 	{"is killed", func(t *testing.T, _ *farm, s *sender) { require.NoError(t, s.Kill()) }, restart},
 	{"is stopped", func(t *testing.T, _ *farm, s *sender) { require.NoError(t, s.Stop()) }, restart},
-	{"reaches no node", func(_ *testing.T, _ *farm, s *sender) { s.link.cut.Store(true) }, func(_ *testing.T, _ *farm, s *sender) { s.link.cut.Store(false) }},
-	{"gets no answer", func(_ *testing.T, _ *farm, s *sender) { s.link.deaf.Store(true) }, func(_ *testing.T, _ *farm, s *sender) { s.link.deaf.Store(false) }},
+	{
+		"reaches no node",
+		func(_ *testing.T, _ *farm, s *sender) { s.link.dropRequests.Store(true) },
+		func(_ *testing.T, _ *farm, s *sender) { s.link.dropRequests.Store(false) },
+	},
+	{
+		"gets no response",
+		func(_ *testing.T, _ *farm, s *sender) { s.link.dropResponses.Store(true) },
+		func(_ *testing.T, _ *farm, s *sender) { s.link.dropResponses.Store(false) },
+	},
 	{"loses targets", func(_ *testing.T, f *farm, s *sender) { f.lose(s.link.sender) }, func(_ *testing.T, f *farm, _ *sender) { f.lose("") }},
 }
 
-// say puts the time before what it logs.
-func say(t *testing.T, format string, args ...any) {
+// logf logs a message with a timestamp.
+func logf(t *testing.T, format string, args ...any) {
 	t.Logf(time.Now().Format("05.000 ")+format, args...)
 }
 
-// between draws a time.
+// between returns a random duration in [from, to).
 func between(rng *rand.Rand, from, to time.Duration) time.Duration {
 	return from + time.Duration(rng.Int64N(int64(to-from)))
 }
 
-// failSenders does one fault after the other until end, and tells how many. All of them come before one comes again.
+// failSenders injects one fault at a time until end, and returns the number of faults. Every
+// combination of fault and sender occurs once before any is repeated.
 func (f *farm) failSenders(t *testing.T, rng *rand.Rand, end time.Time, senders ...*sender) (n int) {
 	for {
 		for _, i := range rng.Perm(len(faults) * len(senders)) {
@@ -53,7 +62,7 @@ func (f *farm) failSenders(t *testing.T, rng *rand.Rand, end time.Time, senders 
 			}
 			x, s := faults[i%len(faults)], senders[i/len(faults)]
 			length := between(rng, 1500*time.Millisecond, 6*time.Second)
-			say(t, "%s %s for %s", s.link.sender, x.name, length.Round(time.Millisecond))
+			logf(t, "%s %s for %s", s.link.sender, x.name, length.Round(time.Millisecond))
 			x.begin(t, f, s)
 			time.Sleep(length)
 			x.end(t, f, s)
@@ -63,7 +72,7 @@ func (f *farm) failSenders(t *testing.T, rng *rand.Rand, end time.Time, senders 
 	}
 }
 
-// failNodes kills one node after the other until end, every second time the leader.
+// failNodes kills and restarts one node at a time until end. Every second victim is the leader.
 func failNodes(t *testing.T, rng *rand.Rand, end time.Time, c *local.Cluster) error {
 	for i := 0; time.Now().Before(end); i++ {
 		time.Sleep(between(rng, 4*time.Second, 8*time.Second))
@@ -71,7 +80,7 @@ func failNodes(t *testing.T, rng *rand.Rand, end time.Time, c *local.Cluster) er
 		if leader, err := c.Leader(t.Context()); err == nil && i%2 == 0 {
 			n = leader
 		}
-		say(t, "%s dies", n.Name)
+		logf(t, "killing %s", n.Name)
 		if err := n.Kill(); err != nil {
 			return fmt.Errorf("kill: %w", err)
 		}

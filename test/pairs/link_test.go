@@ -28,25 +28,26 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// link is the way of a sender to the nodes, like a small load balancer: it stays at a node until that fails. It keeps what a node has taken.
+// link is a proxy between a sender and the nodes. Like a simple load balancer, it uses one node
+// until that node fails. It records the requests that the nodes accept.
 type link struct {
 	*httptest.Server
-	sender string
-	nodes  []*local.Server
-	at     atomic.Int64 // number of the node
-	cut    atomic.Bool  // no request arrives
-	deaf   atomic.Bool  // no answer arrives
-	http   http.Client
+	sender        string
+	nodes         []*local.Server
+	at            atomic.Int64 // index of the current node
+	dropRequests  atomic.Bool  // drops requests
+	dropResponses atomic.Bool  // drops responses
+	http          http.Client
 
-	mu      sync.Mutex // protects the following
-	taken   []taken    // and not in arrived yet
-	arrived map[string][]sent
-	refused []string // answers that a sender does not try again after
+	mu       sync.Mutex        // protects the fields below
+	accepted []acceptedRequest // requests not yet decoded into arrived
+	arrived  map[string][]sent
+	rejected []string // 4xx responses, which a sender does not retry
 }
 
-// taken is a request that a node has answered with 2xx.
-type taken struct {
-	index uint64 // of the log
+// acceptedRequest is a request for which a node returned 2xx.
+type acceptedRequest struct {
+	index uint64 // Raft log index
 	v2    bool
 	body  []byte // compressed
 }
@@ -66,7 +67,7 @@ func startLink(t *testing.T, sender string, nodes []*local.Server, at int) *link
 // ServeHTTP implements http.Handler.
 func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
-	if err != nil || l.cut.Load() {
+	if err != nil || l.dropRequests.Load() {
 		panic(http.ErrAbortHandler)
 	}
 	at := l.at.Load()
@@ -87,16 +88,16 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case 2:
 		index, _ := strconv.ParseUint(resp.Header.Get("X-Deucalion-Index"), 10, 64)
 		l.mu.Lock()
-		l.taken = append(l.taken, taken{index, strings.Contains(r.Header.Get("Content-Type"), "v2"), body})
+		l.accepted = append(l.accepted, acceptedRequest{index, strings.Contains(r.Header.Get("Content-Type"), "v2"), body})
 		l.mu.Unlock()
 	case 4:
 		l.mu.Lock()
-		l.refused = append(l.refused, resp.Status+" "+string(text))
+		l.rejected = append(l.rejected, resp.Status+" "+string(text))
 		l.mu.Unlock()
 	default:
 		l.at.CompareAndSwap(at, at+1)
 	}
-	if l.deaf.Load() {
+	if l.dropResponses.Load() {
 		panic(http.ErrAbortHandler)
 	}
 	for name, values := range resp.Header {
@@ -106,32 +107,32 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(text)
 }
 
-// sent is a sample that a node has taken.
+// sent is a sample that a node has accepted.
 type sent struct {
 	by    string
-	index uint64 // of the log
+	index uint64 // Raft log index
 	t     int64
-	v     float64 // 0 of a histogram
+	v     float64 // 0 for a histogram
 	stale bool
 }
 
-// samples returns what has arrived, by series without the label replica.
+// samples returns the delivered samples by series, without the replica label.
 func (l *link) samples(t *testing.T) map[string][]sent {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, x := range l.taken {
+	for _, x := range l.accepted {
 		x.each(t, func(ls []prompb.Label, s sent) {
 			key := client.Key(slices.DeleteFunc(slices.Clone(ls), func(x prompb.Label) bool { return x.Name == "replica" }))
 			s.by, s.index = l.sender, x.index
 			l.arrived[key] = append(l.arrived[key], s)
 		})
 	}
-	l.taken = nil
+	l.accepted = nil
 	return l.arrived
 }
 
-// arrivals joins what has arrived over links, in the order of the log.
+// arrivals merges the samples delivered over the links, in Raft log order.
 func arrivals(t *testing.T, links ...*link) map[string][]sent {
 	t.Helper()
 	out := map[string][]sent{}
@@ -146,8 +147,8 @@ func arrivals(t *testing.T, links ...*link) map[string][]sent {
 	return out
 }
 
-// each calls f for all samples of a request.
-func (x taken) each(t *testing.T, f func([]prompb.Label, sent)) {
+// each calls f for each sample in the request.
+func (x acceptedRequest) each(t *testing.T, f func([]prompb.Label, sent)) {
 	t.Helper()
 	raw, err := snappy.Decode(nil, x.body)
 	require.NoError(t, err)

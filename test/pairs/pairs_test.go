@@ -18,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// start starts three nodes that take the label replica off.
+// start starts three nodes that deduplicate by the label "replica".
 func start(t *testing.T, config string) *local.Cluster {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "deucalion.yml")
@@ -43,9 +43,9 @@ func pairUnderFaults(t *testing.T, seed uint64) {
 	bin := harness.BuildStock(t)
 	for i, protocol := range []string{"1.0", "2.0"} {
 		t.Run(protocol, func(t *testing.T) {
-			t.Parallel() // they mostly wait
+			t.Parallel() // The subtests mostly sleep.
 			c, f := start(t, ""), startFarm(t)
-			still := f.startSender(t, bin, "undisturbed", nil, "")
+			reference := f.startSender(t, bin, "undisturbed", nil, "")
 			a := f.startSender(t, bin, "a", startLink(t, "a", c.Nodes, 0), protocol)
 			b := f.startSender(t, bin, "b", startLink(t, "b", c.Nodes, 1), protocol)
 			time.Sleep(5 * interval)
@@ -57,24 +57,24 @@ func pairUnderFaults(t *testing.T, seed uint64) {
 			require.NoError(t, <-failed)
 			time.Sleep(3 * interval)
 			to := time.Now()
-			time.Sleep(3 * interval) // what stands by is stored, and everything is sent
-			say(t, "the end")
+			time.Sleep(3 * interval) // Let standby samples be stored and the queues drain.
+			logf(t, "stopping the senders")
 			a.finish(t)
 			b.finish(t)
-			say(t, "all has arrived")
+			logf(t, "all samples delivered")
 
 			harness.Same(t, c)
 			arrived := arrivals(t, a.link, b.link)
 			data := harness.ReadAll(t, c.Nodes[0])
-			found := f.judge(t, data, arrived)
-			say(t, "%d faults of senders, %d series, %d samples stored, %d faults found", n, len(data), data.Len(), len(found))
+			found := f.check(t, data, arrived)
+			logf(t, "%d sender faults, %d series, %d samples stored, %d findings", n, len(data), data.Len(), len(found))
 			require.Empty(t, found[:min(len(found), 5)])
-			require.Empty(t, a.link.refused)
-			require.Empty(t, b.link.refused)
+			require.Empty(t, a.link.rejected)
+			require.Empty(t, b.link.rejected)
 			for key := range data {
 				require.NotContains(t, key, "replica=")
 			}
-			t.Logf("%d times at which a target has not all of its series", torn(data))
+			t.Logf("%d scrapes are only partly stored", partialScrapes(data))
 
 			window := seconds(to.Sub(from))
 			for _, q := range []struct {
@@ -91,10 +91,10 @@ func pairUnderFaults(t *testing.T, seed uint64) {
 				{"avg_over_time(up#)", 0.1},
 			} {
 				expr := strings.ReplaceAll(q.expr, "#", window)
-				want := ask(t, still.Server, expr, to)
+				want := query(t, reference.Server, expr, to)
 				require.Len(t, want, targets, expr)
 				for _, node := range c.Nodes {
-					got := ask(t, node, expr, to)
+					got := query(t, node, expr, to)
 					require.InDeltaMapValues(t, want, got, q.delta, "%s on %s", expr, node.Name)
 				}
 			}

@@ -20,10 +20,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// interval is that of the scrapes. All other times are to it as they usually are to 15 seconds.
+// interval is the scrape interval. All other durations are scaled to it from their usual values for
+// an interval of 15 seconds.
 const interval = time.Second
 
-// The timeout leaves no scrape so slow that its values are those of the next one.
+// The scrape timeout prevents a scrape from being so slow that it returns the next scrape's values.
 const global = "global: {scrape_interval: 1s, scrape_timeout: 500ms, external_labels: {replica: %s}}\n"
 
 const remoteWrite = `remote_write:
@@ -33,7 +34,7 @@ const remoteWrite = `remote_write:
   queue_config: {batch_send_deadline: 300ms, min_backoff: 30ms, max_backoff: 300ms}
 `
 
-// protocols are the messages of remote write.
+// protocols maps remote-write versions to their protobuf message names.
 var protocols = map[string]string{"1.0": "prometheus.WriteRequest", "2.0": "io.prometheus.write.v2.Request"}
 
 const scrapes = `scrape_configs:
@@ -45,12 +46,12 @@ const scrapes = `scrape_configs:
 // sender is a Prometheus that scrapes the farm.
 type sender struct {
 	*local.Stock
-	link *link // nil: it keeps what it has
+	link *link // nil if the sender does not use remote write
 
-	targets string // the file that lists them
+	targets string // path of the file_sd target list
 }
 
-// startSender starts one with the name by, which writes to l unless that is nil.
+// startSender starts a Prometheus whose replica label is by. It writes through l unless l is nil.
 func (f *farm) startSender(t *testing.T, bin, by string, l *link, protocol string) *sender {
 	t.Helper()
 	config := fmt.Sprintf(global, by) + scrapes
@@ -69,7 +70,7 @@ func (f *farm) startSender(t *testing.T, bin, by string, l *link, protocol strin
 	return s
 }
 
-// scrape changes the targets.
+// scrape replaces the sender's targets.
 func (s *sender) scrape(t *testing.T, list ...string) {
 	t.Helper()
 	next := s.targets + ".next"
@@ -79,7 +80,8 @@ func (s *sender) scrape(t *testing.T, list ...string) {
 
 var errNotYet = errors.New("not yet")
 
-// finish ends the scrapes, and waits until the ends of all series have arrived: then everything has.
+// finish removes all targets and waits until a stale marker has been delivered for every series,
+// which implies that all samples have been delivered.
 func (s *sender) finish(t *testing.T) {
 	t.Helper()
 	s.scrape(t)
@@ -91,14 +93,14 @@ func (s *sender) finish(t *testing.T) {
 			}
 		}
 		if n > 0 {
-			return fmt.Errorf("%w: %d series go on", errNotYet, n)
+			return fmt.Errorf("%w: %d series are not stale", errNotYet, n)
 		}
 		return nil
 	})
 }
 
-// ask gives the values of an instant query, by target.
-func ask(t *testing.T, n *local.Server, expr string, at time.Time) map[string]float64 {
+// query returns the values of an instant query by label set.
+func query(t *testing.T, n *local.Server, expr string, at time.Time) map[string]float64 {
 	t.Helper()
 	c := n.Client()
 	defer c.Close()

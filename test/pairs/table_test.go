@@ -22,7 +22,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// cases are series of two senders, a and b: a30 is the sample of a at second 30, ! a stale marker, - the value 0. They are written in this order.
+// cases lists the samples that the replicas a and b send, in order, and the samples that must be
+// stored. "a30" is a's sample at second 30. The suffix "!" means a stale marker, and "-" the value
+// 0.
 var cases = []struct{ series, sent, stored string }{
 	{"both_live", "a0 b6 a15 b21 a30 b36", "0 15 30"},
 	{"a_dies", "a0 b6 a15 b21 a30 b36 b51 b66", "0 15 30 51 66"},
@@ -38,7 +40,7 @@ var cases = []struct{ series, sent, stored string }{
 	{"deleted", "a0 b10 a15 b25 a30 b40 DELETE b55", "0 15 30 55"},
 }
 
-// sample of the table, at a time after base.
+// sample parses a sample in the notation of cases. Its time is relative to base.
 func sample(text string, base time.Time) prompb.Sample {
 	at := int64(0)
 	_, _ = fmt.Sscanf(strings.TrimRight(text[1:], "!-"), "%d", &at)
@@ -52,7 +54,7 @@ func sample(text string, base time.Time) prompb.Sample {
 	return s
 }
 
-// times is what a series has, as the table writes it.
+// times formats a series in the notation of cases.
 func times(samples []client.Sample, base time.Time) string {
 	var out []string
 	for _, s := range samples {
@@ -67,7 +69,7 @@ func times(samples []client.Sample, base time.Time) string {
 	return strings.Join(out, " ")
 }
 
-// transfer gives the leadership to another node.
+// transfer transfers leadership to another node.
 func transfer(t *testing.T, c *local.Cluster) {
 	t.Helper()
 	leader := harness.Leader(t, c)
@@ -83,22 +85,23 @@ func transfer(t *testing.T, c *local.Cluster) {
 	})
 }
 
-// The two write to different nodes, the leader changes, and the cluster sends what it has to another store.
+// TestTable runs the cases while the replicas write to different nodes and the leader changes. It
+// checks the result on every node and at the cluster's remote-write endpoint.
 func TestTable(t *testing.T) {
 	sink := harness.Stock(t, local.StockOptions{
 		Bin: harness.BuildStock(t), Config: "storage: {tsdb: {out_of_order_time_window: 10m}}", Flags: []string{"--web.enable-remote-write-receiver"},
 	})
 	c := start(t, "remote_write: [{url: 'http://"+sink.Addr+"/api/v1/write', queue_config: {batch_send_deadline: 100ms}}]\n")
-	far := sink.Client()
-	defer far.Close()
+	sinkClient := sink.Client()
+	defer sinkClient.Close()
 	base := time.Now().Add(-5 * time.Minute).Truncate(time.Second)
 	nodes := harness.Clients(t, c.Nodes)
-	harness.Await(t, time.Minute, "the first sample in the other store", func(ctx context.Context) error {
+	harness.Await(t, time.Minute, "the first sample at the remote-write endpoint", func(ctx context.Context) error {
 		first := prompb.TimeSeries{Labels: client.Labels("__name__", "first"), Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli()}}}
 		if err := nodes[0].Write(ctx, []prompb.TimeSeries{first}); err != nil {
 			return err
 		}
-		if got, err := far.ReadAll(ctx); err != nil || got.Len() == 0 {
+		if got, err := sinkClient.ReadAll(ctx); err != nil || got.Len() == 0 {
 			return errors.Join(errNotYet, err)
 		}
 		return nil
@@ -118,7 +121,9 @@ func TestTable(t *testing.T) {
 			more = true
 			if sent[step] == "DELETE" {
 				at := base.Add(40 * time.Second).UnixMilli()
-				require.NoError(t, nodes[2].Delete(t.Context(), url.Values{"match[]": {x.series}, "start": {client.Seconds(at - 5000)}, "end": {client.Seconds(at + 5000)}}))
+				require.NoError(t, nodes[2].Delete(t.Context(), url.Values{
+					"match[]": {x.series}, "start": {client.Seconds(at - 5000)}, "end": {client.Seconds(at + 5000)},
+				}))
 				continue
 			}
 			by := sent[step][0]
@@ -126,7 +131,7 @@ func TestTable(t *testing.T) {
 				Labels: client.Labels("__name__", x.series, "replica", string(by)), Samples: []prompb.Sample{sample(sent[step], base)},
 			})
 		}
-		for by, series := range requests { // of different series: their order does not matter
+		for by, series := range requests { // The order is irrelevant because the series differ.
 			require.NoError(t, nodes[(int(by)+step/4)%len(nodes)].Write(t.Context(), series), "step %d of %c", step, by)
 		}
 	}
@@ -138,8 +143,8 @@ func TestTable(t *testing.T) {
 			require.Equal(t, x.stored, times(data[fmt.Sprintf(`{__name__=%q}`, x.series)], base), "%s on %s: %s", x.series, n.Name, x.sent)
 		}
 	}
-	harness.Await(t, time.Minute, "the same in the other store", func(ctx context.Context) error {
-		data, err := far.ReadAll(ctx)
+	harness.Await(t, time.Minute, "the same samples at the remote-write endpoint", func(ctx context.Context) error {
+		data, err := sinkClient.ReadAll(ctx)
 		for _, x := range cases {
 			if got := times(data[fmt.Sprintf(`{__name__=%q}`, x.series)], base); got != x.stored {
 				err = errors.Join(err, fmt.Errorf("%w: %s has %s", errNotYet, x.series, got))

@@ -16,15 +16,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// targets is how many there are.
+// targets is the number of scrape targets.
 const targets = 20
 
-// farm serves all targets: /a/7 is target 7 as sender a sees it. What they show follows from the time: so it is known what a sample
-// should be, whoever has scraped it.
+// farm serves all scrape targets. The path /a/7 is target 7 as seen by sender a. The metric values
+// are functions of time, so the expected value of a sample does not depend on which sender scraped
+// it.
 type farm struct {
 	*httptest.Server
 	began time.Time
-	lost  atomic.Pointer[string] // the sender that does not reach one target in two
+	lost  atomic.Pointer[string] // name of the sender for which every second target fails
 }
 
 func startFarm(t *testing.T) *farm {
@@ -36,7 +37,7 @@ func startFarm(t *testing.T) *farm {
 	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		by, number, _ := strings.Cut(strings.Trim(r.URL.Path, "/"), "/")
 		if n, _ := strconv.Atoi(number); by == *f.lost.Load() && n%2 == 0 {
-			http.Error(w, "not for you", http.StatusServiceUnavailable)
+			http.Error(w, "injected failure", http.StatusServiceUnavailable)
 			return
 		}
 		show.ServeHTTP(w, r)
@@ -69,5 +70,6 @@ func (f *farm) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(gauge, prometheus.GaugeValue, float64(ms%60_000)*float64(1-2*i), side)
 	}
 	out <- prometheus.MustNewConstHistogram(classic, ms, float64(ms), map[float64]uint64{0.1: ms / 4, 1: ms / 2, 10: ms})
-	out <- prometheus.MustNewConstNativeHistogram(native, ms, float64(ms), map[int]int64{0: int64(ms / 4), 3: int64(ms - ms/4)}, nil, 0, 0, 0.001, f.began)
+	out <- prometheus.MustNewConstNativeHistogram(native, ms, float64(ms),
+		map[int]int64{0: int64(ms / 4), 3: int64(ms - ms/4)}, nil, 0, 0, 0.001, f.began)
 }

@@ -27,7 +27,7 @@ const replicaLabelFlag = "--web.remote-write-receiver.replica-label"
 func TestUpgrade(t *testing.T) {
 	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
 	if previous == "" {
-		t.Skip("DEUCALION_PREVIOUS_BIN names no binary")
+		t.Skip("DEUCALION_PREVIOUS_BIN is not set")
 	}
 	start := filepath.Join(t.TempDir(), "deucalion")
 	require.NoError(t, os.Symlink(previous, start))
@@ -40,10 +40,14 @@ func TestUpgrade(t *testing.T) {
 	harness.Start(t, c)
 	nodes := harness.Clients(t, c.Nodes)
 
-	// write lets both senders write a series, each to another node, and returns what there is of it.
+	// write writes a series from both replicas, each to a different node, and returns the stored
+	// data.
 	write := func(ctx context.Context, name string) (client.Data, error) {
 		for i, by := range []string{"a", "b"} {
-			row := prompb.TimeSeries{Labels: client.Labels("__name__", name, "replica", by), Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}}}
+			row := prompb.TimeSeries{
+				Labels:  client.Labels("__name__", name, "replica", by),
+				Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}},
+			}
 			if err := nodes[i].Write(ctx, []prompb.TimeSeries{row}); err != nil {
 				return nil, err
 			}
@@ -52,7 +56,8 @@ func TestUpgrade(t *testing.T) {
 	}
 	both := func(name string) {
 		t.Helper()
-		harness.Await(t, time.Minute, "a write", func(ctx context.Context) error { // a node that has just come may not know the leader
+		// A node that has just restarted may not know the leader yet.
+		harness.Await(t, time.Minute, "a write", func(ctx context.Context) error {
 			data, err := write(ctx, name)
 			if err == nil {
 				require.Len(t, data, series, name)
@@ -64,7 +69,7 @@ func TestUpgrade(t *testing.T) {
 	tries := 0
 	deduplicated := func() (name string) {
 		t.Helper()
-		harness.Await(t, time.Minute, "one series of both", func(ctx context.Context) error {
+		harness.Await(t, time.Minute, "the writes of both replicas to be deduplicated", func(ctx context.Context) error {
 			tries++
 			name = fmt.Sprint("deduplicated_", tries)
 			data, err := write(ctx, name)
@@ -98,7 +103,7 @@ func TestUpgrade(t *testing.T) {
 	for _, n := range c.Nodes {
 		data := harness.ReadAll(t, n)
 		require.Len(t, data[client.Key(client.Labels("__name__", name))], 1)
-		require.Len(t, data[client.Key(early)], 1, "earlier samples stay")
+		require.Len(t, data[client.Key(early)], 1, "earlier samples must be kept")
 	}
 	harness.Same(t, c)
 }

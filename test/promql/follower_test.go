@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
-// node is one of a cluster that takes samples of any age, as a storage.Storage.
+// node adapts a cluster node to storage.Storage. The cluster accepts samples of any age.
 type node struct {
 	*appender.Appendable
 	cfg     cluster.Config
@@ -34,10 +34,10 @@ type node struct {
 
 var _ storage.Storage = (*node)(nil)
 
-// Appender is a part of storage.Storage that nobody calls any more.
+// Appender implements storage.Storage. It is never called, because the tests use AppenderV2.
 func (*node) Appender(context.Context) storage.Appender { panic("not reached") }
 
-// startCluster forms a cluster of three.
+// startCluster starts a three-node cluster.
 func startCluster(t *testing.T) (nodes []*node) {
 	t.Helper()
 	for i := range 3 {
@@ -81,7 +81,8 @@ func (n *node) stop(t *testing.T) {
 	require.NoError(t, n.fsm.Close())
 }
 
-// startFollower returns a node that does not lead, as soon as the cluster may use all that it knows.
+// startFollower waits until a follower is ready and has the cluster settings and the latest log
+// format level, and returns it.
 func startFollower(t *testing.T, nodes []*node) (chosen *node) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -96,7 +97,7 @@ func startFollower(t *testing.T, nodes []*node) (chosen *node) {
 	return chosen
 }
 
-// metric is the value of one that has no labels.
+// metric returns the value of a counter or gauge without labels.
 func (n *node) metric(t require.TestingT, name string) float64 {
 	all, err := n.metrics.Gather()
 	require.NoError(t, err)
@@ -109,7 +110,7 @@ func (n *node) metric(t require.TestingT, name string) float64 {
 	return 0
 }
 
-// empty deletes all that there is, and returns when this node has done it, as the API's call does.
+// empty deletes all series. Like the delete API, it returns once this node has applied the delete.
 func (n *node) empty(tb testing.TB) {
 	tb.Helper()
 	everything := [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}}
@@ -126,7 +127,7 @@ func (n *node) propose(e []byte) error {
 	return err
 }
 
-// catchUp waits until this node has everything that was acknowledged.
+// catchUp waits until this node has applied all acknowledged writes.
 func (n *node) catchUp() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -153,5 +154,5 @@ func (n *node) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 
 func (*node) StartTime() (int64, error) { return 0, nil }
 
-// Close implements storage.Storage. The node serves the next test.
+// Close implements storage.Storage. It does nothing, because the next test reuses the node.
 func (*node) Close() error { return nil }

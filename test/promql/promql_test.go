@@ -22,10 +22,11 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-const noResetHints = "a hint that a counter was not reset depends on how the samples lie in chunks, which differs between nodes"
+const noResetHints = "the NotCounterReset hint depends on the chunk layout, which differs between nodes"
 
-// leftOut are evaluations that need what this storage does not keep, as docs/reference/differences.md says.
-var leftOut = map[string]map[string]string{
+// skippedEvals lists, by file and with the reason, the evaluations that depend on information that
+// this storage does not keep. See docs/reference/differences.md.
+var skippedEvals = map[string]map[string]string{
 	"native_histograms.test": {
 		"eval instant at 5m sum(metric)":                                noResetHints,
 		"eval instant at 5m avg(metric)":                                noResetHints,
@@ -45,9 +46,15 @@ func TestPromQL(t *testing.T) {
 		Patience: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(), Series: func() int64 { return 0 },
 	})
 	t.Cleanup(func() { require.NoError(t, budget.Close()) })
-	engine := budget.NewEngine(promql.EngineOpts{ // as promqltest.NewTestEngine has it
-		MaxSamples: promqltest.DefaultMaxSamplesPerQuery, Timeout: 100 * time.Second, NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
-		EnableAtModifier: true, EnableNegativeOffset: true, EnableDelayedNameRemoval: true, UseStartTimestamps: true, Parser: parser.NewParser(promqltest.TestParserOpts),
+	engine := budget.NewEngine(promql.EngineOpts{ // Same options as promqltest.NewTestEngine.
+		MaxSamples:               promqltest.DefaultMaxSamplesPerQuery,
+		Timeout:                  100 * time.Second,
+		NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
+		EnableAtModifier:         true,
+		EnableNegativeOffset:     true,
+		EnableDelayedNameRemoval: true,
+		UseStartTimestamps:       true,
+		Parser:                   parser.NewParser(promqltest.TestParserOpts),
 	}, 4)
 	files, err := filepath.Glob(filepath.Join(moduleDir(t), "promql", "promqltest", "testdata", "*.test"))
 	require.NoError(t, err)
@@ -58,7 +65,7 @@ func TestPromQL(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			text, err := os.ReadFile(file)
 			require.NoError(t, err)
-			out := leftOut[name]
+			out := skippedEvals[name]
 			left += len(out)
 			promqltest.RunTestWithStorage(t, without(t, string(text), out), engine, func(tb testing.TB) storage.Storage {
 				n.empty(tb)
@@ -67,13 +74,13 @@ func TestPromQL(t *testing.T) {
 		})
 	}
 	total := 0
-	for _, out := range leftOut {
+	for _, out := range skippedEvals {
 		total += len(out)
 	}
-	require.Equal(t, total, left, "files that are left out are there")
+	require.Equal(t, total, left, "every file in skippedEvals must exist")
 }
 
-// charged is a node whose queries are answered as those of rules and people are.
+// charged is a node whose queries go through query admission, as rule and API queries do.
 type charged struct {
 	*node
 	source storage.Queryable
@@ -83,7 +90,7 @@ func (c charged) Querier(mint, maxt int64) (storage.Querier, error) {
 	return c.source.Querier(mint, maxt)
 }
 
-// moduleDir is where Prometheus's sources are.
+// moduleDir returns the directory of the Prometheus module.
 func moduleDir(t *testing.T) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "github.com/prometheus/prometheus").Output()
@@ -91,7 +98,8 @@ func moduleDir(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// without removes evaluations with what they expect, each of which must be there once. Line numbers stay.
+// without blanks out the given evaluations and their expected results, which preserves line
+// numbers. Each evaluation must occur exactly once.
 func without(t *testing.T, text string, out map[string]string) string {
 	t.Helper()
 	lines := strings.Split(text, "\n")

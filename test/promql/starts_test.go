@@ -21,8 +21,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// TestStartTimestamps holds that start timestamps come through all that a node does with its samples. They are written once, through a
-// follower, and then it answers in several states.
+// TestStartTimestamps checks that start timestamps survive flushes, compaction, a restart and a
+// snapshot catch-up. The samples are written once through a follower, which is then queried in each
+// state.
 func TestStartTimestamps(t *testing.T) {
 	nodes := startCluster(t)
 	n := startFollower(t, nodes)
@@ -30,90 +31,95 @@ func TestStartTimestamps(t *testing.T) {
 	engine := promqltest.NewTestEngine(t, false, 0, promqltest.DefaultMaxSamplesPerQuery)
 	text, err := os.ReadFile(filepath.Join(moduleDir(t), "promql", "promqltest", "testdata", "start_timestamps.test"))
 	require.NoError(t, err)
-	ask := func(state string, write bool) {
+	runTests := func(state string, write bool) {
 		t.Run(state, func(t *testing.T) {
-			parts := 0
+			sections := 0
 			promqltest.RunTestWithStorage(t, string(text), engine, func(testing.TB) storage.Storage {
-				parts++
-				return part{n, fmt.Sprint(parts), write}
+				sections++
+				return section{n, fmt.Sprint(sections), write}
 			})
 		})
 	}
-	await := func(what string, f func() bool) {
+	await := func(desc string, f func() bool) {
 		t.Helper()
-		require.Eventually(t, f, time.Minute, 10*time.Millisecond, what)
+		require.Eventually(t, f, time.Minute, 10*time.Millisecond, desc)
 	}
 
-	ask("written", true)
-	await("flushes and merges", func() bool {
+	runTests("written", true)
+	await("flushes and compactions", func() bool {
 		return n.metric(t, "deucalion_storage_frozen_memtables") == 0 && n.metric(t, "deucalion_storage_blocks") < freezes
 	})
 	require.Positive(t, n.metric(t, "deucalion_storage_merges_total"))
-	ask("merged", false)
+	runTests("compacted", false)
 
 	n.stop(t)
 	n.start(t)
 	await("a restart", func() bool { return n.cluster.Ready() == nil })
-	ask("restarted", false)
+	runTests("restarted", false)
 
 	for _, other := range nodes {
-		await("a log that begins later", func() bool {
+		await("log truncation", func() bool {
 			return other.cluster.FirstLogIndex() > 1 || n.propose(entry.EncodeNoop()) != nil
 		})
 	}
 	n.stop(t)
 	require.NoError(t, os.RemoveAll(n.cfg.Dir))
 	n.start(t)
-	await("a catch-up", func() bool { return n.cluster.Ready() == nil })
+	await("a snapshot catch-up", func() bool { return n.cluster.Ready() == nil })
 	require.Positive(t, n.metric(t, "deucalion_raft_snapshot_installs_total"))
-	ask("caught up by a snapshot", false)
+	runTests("caught up by a snapshot", false)
 }
 
-// part is what lies between two "clear" of a test file: series with a label of their own, which the file does not see.
-type part struct {
+// section is the storage for the part of a test file between two "clear" commands. Its series have
+// an extra label that is hidden from queries.
+type section struct {
 	*node
 	name  string
-	write bool // else all was written before
+	write bool // false if the samples were written in an earlier pass
 }
 
-const partLabel = "part"
+const sectionLabel = "part"
 
-// freezes is how many memtables the samples of a load are spread over, so that the blocks of a series are merged.
+// freezes is the number of memtables over which the samples of a "load" command are spread, so that
+// each series is in several blocks that get compacted.
 const freezes = 4
 
-func (p part) AppenderV2(context.Context) storage.AppenderV2 { return &load{part: p} }
+func (p section) AppenderV2(context.Context) storage.AppenderV2 { return &load{section: p} }
 
-func (p part) Querier(mint, maxt int64) (storage.Querier, error) {
+func (p section) Querier(mint, maxt int64) (storage.Querier, error) {
 	q, err := p.node.Querier(mint, maxt)
-	return partQuerier{q, p}, err
+	return sectionQuerier{q, p}, err
 }
 
-type partQuerier struct {
+type sectionQuerier struct {
 	storage.Querier
-	part part
+	part section
 }
 
-func (q partQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	return partSet{q.Querier.Select(ctx, sorted, hints, append(ms, labels.MustNewMatcher(labels.MatchEqual, partLabel, q.part.name))...)}
+func (q sectionQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	return sectionSeriesSet{q.Querier.Select(ctx, sorted, hints, append(ms, labels.MustNewMatcher(labels.MatchEqual, sectionLabel, q.part.name))...)}
 }
 
-type partSet struct{ storage.SeriesSet }
+type sectionSeriesSet struct{ storage.SeriesSet }
 
-func (s partSet) At() storage.Series {
+func (s sectionSeriesSet) At() storage.Series {
 	x := s.SeriesSet.At()
-	return &storage.SeriesEntry{Lset: labels.NewBuilder(x.Labels()).Del(partLabel).Labels(), SampleIteratorFn: x.Iterator}
+	return &storage.SeriesEntry{Lset: labels.NewBuilder(x.Labels()).Del(sectionLabel).Labels(), SampleIteratorFn: x.Iterator}
 }
 
-// load implements storage.AppenderV2 for one "load".
+// load implements storage.AppenderV2 for one "load" command.
 type load struct {
-	part
-	storage.AppenderTransaction // nil
+	section
+	storage.AppenderTransaction // always nil
 	samples                     [freezes][]func(storage.AppenderV2) error
 }
 
-func (l *load) Append(_ storage.SeriesRef, ls labels.Labels, st, t int64, v float64, h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options) (storage.SeriesRef, error) {
-	ls = labels.NewBuilder(ls).Set(partLabel, l.name).Labels()
-	i := t / time.Minute.Milliseconds() / 2 % freezes // some of them come late
+func (l *load) Append(
+	_ storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	ls = labels.NewBuilder(ls).Set(sectionLabel, l.name).Labels()
+	i := t / time.Minute.Milliseconds() / 2 % freezes // This writes some samples out of order.
 	l.samples[i] = append(l.samples[i], func(to storage.AppenderV2) error {
 		_, err := to.Append(0, ls, st, t, v, h, fh, o)
 		return err
@@ -135,7 +141,8 @@ func (l *load) Commit() error {
 		if err := to.Commit(); err != nil {
 			return err
 		}
-		if err := l.propose(entry.EncodeClean(fmt.Sprint(l.name, "-", i))); err != nil { // it begins with a freeze
+		// A tombstone cleanup first freezes the memtable.
+		if err := l.propose(entry.EncodeClean(fmt.Sprint(l.name, "-", i))); err != nil {
 			return err
 		}
 	}

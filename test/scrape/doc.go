@@ -1,6 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package scrape holds the tests of scraping by real processes: 500 targets on three nodes, of which one is killed, comes
-// back, and another one is stopped.
+// Package scrape tests scrape sharding with real processes. Three nodes scrape 500 targets while
+// one node is killed and restarted and another is stopped.
 package scrape

@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// farm plays any number of targets: it is the HTTP proxy of the nodes, so that the names of targets, and with them the
-// sharding, are the same in each run. A node is known by the user that its proxy URL names.
+// farm simulates any number of targets. It acts as the nodes' HTTP proxy, so that the target names,
+// and therefore the sharding, are the same in every run. It identifies a node by the user name in
+// its proxy URL.
 type farm struct {
 	*httptest.Server
 
@@ -35,7 +36,7 @@ func newFarm(t *testing.T) *farm {
 	return f
 }
 
-// proxy is the environment of a node that scrapes the farm.
+// proxy returns the environment variable that makes a node scrape through the farm.
 func (f *farm) proxy(node string) string {
 	return "HTTP_PROXY=http://" + node + ":x@" + strings.TrimPrefix(f.URL, "http://")
 }
@@ -50,7 +51,7 @@ func (f *farm) serve(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintln(w, "answer 42")
 }
 
-// since lists the visits to each target after a time, in order.
+// since returns the scrapes of each target after the given time, in order.
 func (f *farm) since(at time.Time) map[string][]visit {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -63,8 +64,9 @@ func (f *farm) since(at time.Time) map[string][]visit {
 	return out
 }
 
-// owners tells which node alone has scraped each target in the last two intervals and a half. It must have done so twice:
-// once, a node that has just started scrapes targets that it then leaves to others.
+// owners returns the node that scraped each target in the last 2.5 intervals. It returns an error
+// unless each target was scraped by exactly one node, at least twice. One scrape is not enough,
+// because a node that has just started may scrape a target once before leaving it to another node.
 func (f *farm) owners() (map[string]string, error) {
 	out := map[string]string{}
 	for target, visits := range f.since(time.Now().Add(-interval * 5 / 2)) {

@@ -25,12 +25,13 @@ import (
 const (
 	targets  = 500
 	interval = 4 * time.Second
-	// patience bounds the waits for what must come.
-	patience = 2 * time.Minute
-	// detection is more than gossip needs to find a node dead.
+	// waitTimeout limits each wait for an expected event.
+	waitTimeout = 2 * time.Minute
+	// detection is an upper bound on the time that gossip needs to detect a dead node.
 	detection = 20 * time.Second
-	// busy is more than a node needs to begin with targets that it has taken over, and a scrape to arrive.
-	busy = interval / 2
+	// takeoverDelay is an upper bound on the time that a node needs to start scraping the targets
+	// that it took over, including the latency of the request.
+	takeoverDelay = interval / 2
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -42,7 +43,7 @@ type suite struct {
 	cluster *local.Cluster
 }
 
-// names are the addresses of the targets, as a list of YAML.
+// names returns the target addresses as the elements of a YAML list.
 func names() string {
 	list := make([]string, targets)
 	for i := range list {
@@ -53,8 +54,10 @@ func names() string {
 
 func start(t *testing.T) *suite {
 	path := filepath.Join(t.TempDir(), "prometheus.yml")
-	// With an out-of-order window a late stale marker would not be refused for being late.
-	yaml := fmt.Sprintf("storage: {tsdb: {out_of_order_time_window: 1h}}\nglobal: {scrape_interval: %s, scrape_timeout: %[1]s}\nscrape_configs:\n- job_name: farm\n  proxy_from_environment: true\n"+
+	// Use an out-of-order window, so that a wrong stale marker is stored even if it arrives late.
+	yaml := fmt.Sprintf("storage: {tsdb: {out_of_order_time_window: 1h}}\n"+
+		"global: {scrape_interval: %s, scrape_timeout: %[1]s}\n"+
+		"scrape_configs:\n- job_name: farm\n  proxy_from_environment: true\n"+
 		"  static_configs: [{targets: [%s]}]\n", interval, names())
 	require.NoError(t, os.WriteFile(path, []byte(yaml), 0o644))
 	s := &suite{t, newFarm(t), harness.Prepare(t, local.ClusterOptions{Flags: []string{"--config.file=" + path}})}
@@ -72,16 +75,17 @@ func (s *suite) startNode(n *local.Server) {
 	require.NoError(s, n.Start(s.farm.proxy(n.Name)))
 }
 
-// settled waits until each target is scraped by one of these nodes alone, each of which has its part.
-func (s *suite) settled(what string, nodes ...string) map[string]string {
+// awaitOwners waits until each target is scraped by exactly one of the given nodes and each of
+// these nodes has targets. It returns the owner of each target.
+func (s *suite) awaitOwners(desc string, nodes ...string) map[string]string {
 	s.Helper()
 	var owners map[string]string
-	harness.Await(s.T, patience, what, func(context.Context) (err error) {
+	harness.Await(s.T, waitTimeout, desc, func(context.Context) (err error) {
 		if owners, err = s.farm.owners(); err != nil {
 			return err
 		}
 		if have := slices.Sorted(maps.Keys(count(owners))); !slices.Equal(have, nodes) {
-			return fmt.Errorf("%v scrape", have)
+			return fmt.Errorf("targets are scraped by %v", have)
 		}
 		return nil
 	})
@@ -99,13 +103,13 @@ func count(owners map[string]string) map[string]int {
 func TestFiveHundredTargets(t *testing.T) {
 	s := start(t)
 	began := time.Now()
-	all := s.settled("all nodes to scrape", "n1", "n2", "n3")
+	all := s.awaitOwners("all nodes to scrape", "n1", "n2", "n3")
 	for node, n := range count(all) {
 		require.InEpsilon(t, targets/3, n, 0.2, "targets of %s", node)
 	}
 	s.requireShown(all, s.cluster.Nodes)
 
-	// A node dies: its targets are taken over, and no others move.
+	// Kill a node. Its targets are taken over, and no other targets move.
 	steady := time.Now()
 	victim := s.cluster.Nodes[0]
 	require.NoError(t, victim.Kill())
@@ -113,32 +117,34 @@ func TestFiveHundredTargets(t *testing.T) {
 	s.awaitOwned(s.cluster.Nodes[1:])
 	known := time.Since(died)
 	require.Less(t, known, detection)
-	without := s.settled("two nodes to take over", "n2", "n3")
+	without := s.awaitOwners("two nodes to take over", "n2", "n3")
 	s.requireMoved(all, without, victim.Name)
 	s.requireTakenOver(victim.Name, died, known)
 	s.requireOneAtATime(steady, all, without)
 	s.requireShown(without, s.cluster.Nodes[1:])
 
-	// It comes back, and with it the division of before.
+	// Restart the node. The original assignment is restored.
 	steady = time.Now()
 	s.startNode(victim)
 	harness.WaitReady(t, victim)
-	require.Equal(t, all, s.settled("the node to take its targets back", "n1", "n2", "n3"))
+	require.Equal(t, all, s.awaitOwners("the node to take its targets back", "n1", "n2", "n3"))
 	s.requireOneAtATime(steady, without, all)
 
-	// A node is stopped: its targets move at once.
+	// Stop a node gracefully. Its targets move immediately.
 	steady = time.Now()
 	stopped := s.cluster.Nodes[1]
 	left := time.Now()
 	require.NoError(t, stopped.Stop())
-	rest := s.settled("two nodes to go on", "n1", "n3")
+	rest := s.awaitOwners("the two remaining nodes to take over", "n1", "n3")
 	s.requireMoved(all, rest, stopped.Name)
 	s.requireOneAtATime(steady, all, rest)
 	s.requireTakenOver(stopped.Name, left, 0)
-	time.Sleep(time.Until(left.Add(3 * interval))) // stale markers come 2.1 intervals after the last scrape
+	// Stale markers are written 2.1 intervals after the last scrape.
+	time.Sleep(time.Until(left.Add(3 * interval)))
 	s.requireNeverStale(began)
 
-	// A node that hangs is not found dead at once: until then the others say that its part is missing.
+	// Freeze a node. Until it is detected as dead, the targets API warns that its targets are
+	// missing.
 	require.NoError(t, victim.Pause())
 	defer func() { require.NoError(t, victim.Resume()) }()
 	s.requireWarning(s.cluster.Nodes[2], "node "+victim.Name+": ")
@@ -150,20 +156,20 @@ func (s *suite) requireWarning(n *local.Server, want string) {
 	defer cl.Close()
 	resp, err := cl.Get(s.Context(), "/api/v1/targets", nil)
 	require.NoError(s, err)
-	var answer struct {
+	var result struct {
 		Data     struct{ ActiveTargets []struct{ Node string } }
 		Warnings []string
 	}
-	require.NoError(s, json.Unmarshal(resp.Body, &answer))
-	require.Len(s, answer.Warnings, 1)
-	require.Contains(s, answer.Warnings[0], want)
-	require.NotEmpty(s, answer.Data.ActiveTargets)
-	for _, t := range answer.Data.ActiveTargets {
+	require.NoError(s, json.Unmarshal(resp.Body, &result))
+	require.Len(s, result.Warnings, 1)
+	require.Contains(s, result.Warnings[0], want)
+	require.NotEmpty(s, result.Data.ActiveTargets)
+	for _, t := range result.Data.ActiveTargets {
 		require.Equal(s, n.Name, t.Node)
 	}
 }
 
-// requireMoved insists that nothing moved but the targets of a node.
+// requireMoved checks that only the targets of the node gone have moved.
 func (s *suite) requireMoved(before, after map[string]string, gone string) {
 	s.Helper()
 	for target, node := range before {
@@ -173,11 +179,11 @@ func (s *suite) requireMoved(before, after map[string]string, gone string) {
 	}
 }
 
-// awaitOwned waits until these nodes scrape all targets.
+// awaitOwned waits until the given nodes together scrape all targets.
 func (s *suite) awaitOwned(nodes []*local.Server) {
 	s.Helper()
 	clients := harness.Clients(s.T, nodes)
-	harness.Await(s.T, patience, "nodes to scrape all targets", func(ctx context.Context) error {
+	harness.Await(s.T, waitTimeout, "nodes to scrape all targets", func(ctx context.Context) error {
 		sum := 0.0
 		for _, cl := range clients {
 			m, err := cl.Metrics(ctx)
@@ -187,17 +193,18 @@ func (s *suite) awaitOwned(nodes []*local.Server) {
 			sum += m.Sum("deucalion_scrape_targets")
 		}
 		if sum != targets {
-			return fmt.Errorf("they scrape %v", sum)
+			return fmt.Errorf("nodes scrape %v targets", sum)
 		}
 		return nil
 	})
 }
 
-// requireTakenOver insists that each target of a node that is gone was scraped again at its next slot that came after the
-// others knew: only scrapes that were due until then are missed. On a busy machine a tenth may be later than that.
+// requireTakenOver checks that each target of the node gone was scraped again in its first scrape
+// slot after the other nodes detected the failure, which took the duration known. Only scrapes that
+// were due before then may be missed. On a busy machine, 10% of the targets may be later.
 func (s *suite) requireTakenOver(gone string, at time.Time, known time.Duration) {
 	s.Helper()
-	missed := (known + busy + interval - 1) / interval
+	missed := (known + takeoverDelay + interval - 1) / interval
 	var gaps []time.Duration
 	var longest time.Duration
 	for target, visits := range s.farm.since(at.Add(-3 * interval)) {
@@ -211,29 +218,29 @@ func (s *suite) requireTakenOver(gone string, at time.Time, known time.Duration)
 			}
 		}
 		if last.IsZero() {
-			continue // not one of its targets
+			continue // The target belonged to another node.
 		}
 		require.False(s, next.IsZero(), "%s was never scraped again", target)
 		gaps, longest = append(gaps, next.Sub(last)), max(longest, next.Sub(at))
 	}
-	s.requireShort(gaps, (missed+1)*interval, fmt.Sprintf("gaps, others knew after %s", known))
-	s.Logf("%s after %s was gone the others knew, after %s the last target was scraped again, with gaps of up to %s", known.Round(time.Millisecond), gone,
+	s.requireShort(gaps, (missed+1)*interval, fmt.Sprintf("scrape gaps (failure detected after %s)", known))
+	s.Logf("after %s, the loss of %s was detected; after %s, all targets had been scraped again; longest gap %s", known.Round(time.Millisecond), gone,
 		longest.Round(time.Millisecond), slices.Max(gaps).Round(time.Millisecond))
 }
 
-// requireShort insists that nine of ten times are no longer than a bound and the moment that a busy node needs, and that no
-// target was out of the order for long.
-func (s *suite) requireShort(times []time.Duration, bound time.Duration, what string) {
+// requireShort checks that the 90th percentile of times is at most bound plus takeoverDelay, and
+// that the maximum is at most bound plus waitTimeout.
+func (s *suite) requireShort(times []time.Duration, bound time.Duration, desc string) {
 	s.Helper()
 	slices.Sort(times)
-	require.NotEmpty(s, times, what)
-	require.LessOrEqual(s, times[(len(times)-1)*9/10], bound+busy, "%s: %v", what, times)
-	require.LessOrEqual(s, times[len(times)-1], bound+patience, "%s: %v", what, times)
+	require.NotEmpty(s, times, desc)
+	require.LessOrEqual(s, times[(len(times)-1)*9/10], bound+takeoverDelay, "%s: %v", desc, times)
+	require.LessOrEqual(s, times[len(times)-1], bound+waitTimeout, "%s: %v", desc, times)
 }
 
-// requireOneAtATime insists that of the nodes that scraped a target before and after a change, the two scraped it at the
-// same time for no longer than an interval, and no other node ever. Both come at the same slots, or a little later; on a
-// busy machine a tenth much later.
+// requireOneAtATime checks that a target's old and new owner overlapped for at most one interval,
+// and that no other node scraped it. Both owners scrape in the same slots or slightly later. On a
+// busy machine, 10% of the scrapes may be much later.
 func (s *suite) requireOneAtATime(since time.Time, before, after map[string]string) {
 	s.Helper()
 	var both []time.Duration
@@ -251,16 +258,16 @@ func (s *suite) requireOneAtATime(since time.Time, before, after map[string]stri
 			both = append(both, last.Sub(first))
 		}
 	}
-	s.requireShort(both, interval, "two nodes at once")
+	s.requireShort(both, interval, "overlap of old and new owner")
 }
 
-// requireShown insists that these nodes show all targets, each with the node that scrapes it.
+// requireShown checks that the targets API of each given node lists all targets with their owners.
 func (s *suite) requireShown(owners map[string]string, nodes []*local.Server) {
 	s.Helper()
 	for _, n := range nodes {
 		cl := n.Client()
 		defer cl.Close()
-		harness.Await(s.T, patience, "the targets on "+n.Name, func(ctx context.Context) error {
+		harness.Await(s.T, waitTimeout, "the targets on "+n.Name, func(ctx context.Context) error {
 			var data struct {
 				ActiveTargets []struct {
 					ScrapeURL, Node, Health string
@@ -290,7 +297,8 @@ func (s *suite) requireShown(owners map[string]string, nodes []*local.Server) {
 	}
 }
 
-// requireNeverStale insists that every node which runs has all series of the farm, none of them ever marked stale.
+// requireNeverStale checks that every running node has all series of the farm, without any stale
+// markers.
 func (s *suite) requireNeverStale(began time.Time) {
 	s.Helper()
 	for _, n := range s.cluster.Nodes {

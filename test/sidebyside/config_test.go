@@ -12,7 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// writeConfig writes the configuration of both servers with its rule file, and returns its path.
+// writeConfig writes the configuration and rule file that both servers use, and returns the path of
+// the configuration.
 func writeConfig(t *testing.T, e exporters) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sidebyside runs a cluster and a stock Prometheus of the release that it is made from on the same
-// configuration, targets and rules, and holds their series, rules, alerts and the shapes of all answers against each
-// other. DEUCALION_SIDEBYSIDE_TIME says for how long both run (40s by default; "make sidebyside" has 10m).
+// Package sidebyside runs a cluster and a stock Prometheus, of the release that Deucalion is built
+// on, with the same configuration, targets and rules. It compares their series, rules, alerts and
+// the shapes of all API responses. DEUCALION_SIDEBYSIDE_TIME sets how long both run (default 40s;
+// "make sidebyside" uses 10m).
 package sidebyside

@@ -17,11 +17,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// exporters are what both servers scrape. Their values are functions of the time or constant, so that it does not
-// matter who asks first.
+// exporters are the targets that both servers scrape. Their values are constants or functions of
+// time, so the order of scrapes does not matter.
 type exporters struct {
 	plain, rich, text, broken string       // host:port
-	ended                     *atomic.Bool // whether short_lived has
+	ended                     *atomic.Bool // set to remove the series short_lived
 }
 
 func startExporters(t *testing.T) exporters {
@@ -44,7 +44,7 @@ func startExporters(t *testing.T) exporters {
 	}
 }
 
-// plain has a counter that rises by one a second, gauges and a summary.
+// plain exposes a counter that increases by one per second, gauges and a summary.
 func plain(began time.Time) http.Handler {
 	reg := prometheus.NewRegistry()
 	f := promauto.With(reg)
@@ -54,19 +54,23 @@ func plain(began time.Time) http.Handler {
 	for i := range 20 {
 		g.WithLabelValues(fmt.Sprint("room ", i), fmt.Sprint(i/5)).Set(float64(i) / 4)
 	}
-	s := f.NewSummary(prometheus.SummaryOpts{Name: "demo_wait_seconds", Help: "Constant.", Objectives: map[float64]float64{0.5: 0.05, 0.9: 0.01}, MaxAge: time.Hour})
+	s := f.NewSummary(prometheus.SummaryOpts{
+		Name: "demo_wait_seconds", Help: "Constant.", Objectives: map[float64]float64{0.5: 0.05, 0.9: 0.01}, MaxAge: time.Hour,
+	})
 	for i := range 100 {
 		s.Observe(float64(i))
 	}
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{EnableOpenMetrics: true})
 }
 
-// rich has classic and native histograms with exemplars.
+// rich exposes classic histograms with exemplars, and native histograms.
 func rich() http.Handler {
 	reg := prometheus.NewRegistry()
 	f := promauto.With(reg)
 	classic := f.NewHistogram(prometheus.HistogramOpts{Name: "demo_request_seconds", Help: "Constant.", Buckets: []float64{0.1, 1, 10}})
-	native := f.NewHistogramVec(prometheus.HistogramOpts{Name: "demo_native_seconds", Help: "Constant.", NativeHistogramBucketFactor: 1.1}, []string{"code"})
+	native := f.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "demo_native_seconds", Help: "Constant.", NativeHistogramBucketFactor: 1.1,
+	}, []string{"code"})
 	for i := range 50 {
 		classic.(prometheus.ExemplarObserver).ObserveWithExemplar(float64(i)/5, prometheus.Labels{"trace_id": fmt.Sprint("t", i)})
 		native.WithLabelValues("200").Observe(float64(i) / 7)
@@ -75,7 +79,8 @@ func rich() http.Handler {
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{EnableOpenMetrics: true})
 }
 
-// text is written by hand: labels that clash with the target's, timestamps, UTF-8 names, and a series that comes and goes.
+// text serves a literal text exposition with labels that clash with target labels, UTF-8 names, and
+// a series that disappears when ended is set.
 func text(ended *atomic.Bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; escaping=allow-utf-8")

@@ -3,7 +3,7 @@
 
 package sidebyside_test
 
-// requests is the table of what both servers are asked, right and wrong.
+// requests lists the valid and invalid requests that are sent to both servers.
 var requests = []request{
 	{method: "GET", path: "/api/v1/query?query=up"},
 	{method: "POST", path: "/api/v1/query?query=up"},

@@ -21,8 +21,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// While all nodes are restarted, one after the other, each target has one sample an interval and counters do not go back. The counters
-// count milliseconds: two scrapes of one moment show.
+// TestRestartsSideBySide checks that, during a rolling restart, each target has one sample per
+// interval and counters do not reset. The counters count milliseconds, so that two scrapes in the
+// same slot are detectable.
 func TestRestartsSideBySide(t *testing.T) {
 	const targets = 60
 	began := time.Now()
@@ -36,9 +37,11 @@ func TestRestartsSideBySide(t *testing.T) {
 		fmt.Fprintf(&config, "  - {targets: ['%s'], labels: {__metrics_path__: '/%d', n: '%d'}}\n", counter.Listener.Addr(), i, i)
 	}
 	dir := t.TempDir()
-	stock := harness.Stock(t, local.StockOptions{Bin: harness.BuildStock(t), Dir: dir, Data: filepath.Join(t.TempDir(), "data"), Config: config.String()})
+	stock := harness.Stock(t, local.StockOptions{
+		Bin: harness.BuildStock(t), Dir: dir, Data: filepath.Join(t.TempDir(), "data"), Config: config.String(),
+	})
 	c := harness.New(t, "--config.file="+filepath.Join(dir, "prometheus.yml"))
-	s := &pair{t: t, stock: stock.Client(), nodes: harness.Clients(t, c.Nodes)}
+	s := &comparison{t: t, stock: stock.Client(), nodes: harness.Clients(t, c.Nodes)}
 	t.Cleanup(s.stock.Close)
 	s.await("samples of all targets", s.all(fmt.Sprintf("count(ms_total) == %d", targets)))
 	time.Sleep(2 * time.Second)
@@ -53,7 +56,7 @@ func TestRestartsSideBySide(t *testing.T) {
 		time.Sleep(2 * time.Second)
 	}
 	to := time.Now()
-	time.Sleep(2 * time.Second) // the last samples are stored
+	time.Sleep(2 * time.Second) // Wait for the last samples to be stored.
 	at, window := to.UnixMilli(), fmt.Sprintf("[%ds]", int(to.Sub(from).Seconds()))
 	values := func(c *client.Client, expr string) map[string]float64 {
 		res, err := c.Query(t.Context(), expr, at)
@@ -71,10 +74,11 @@ func TestRestartsSideBySide(t *testing.T) {
 		delta float64
 	}{
 		{"resets(ms_total" + window + ")", 0},
-		{"count_over_time(ms_total" + window + ")", 1}, // the window may begin or end between the two
+		// A window boundary may fall between the two servers' scrapes.
+		{"count_over_time(ms_total" + window + ")", 1},
 		{"count_over_time(up" + window + ")", 1},
 		{"sum_over_time(up" + window + ")", 1},
-		{"rate(ms_total" + window + ")", 20}, // of 1000
+		{"rate(ms_total" + window + ")", 20}, // The expected rate is 1000.
 	} {
 		want := values(s.stock, q.expr)
 		for i, n := range s.nodes {

@@ -12,8 +12,9 @@ import (
 	"strings"
 )
 
-// shape describes the form of a JSON value: the keys of objects with the types of what they hold, without the values.
-// Elements of an array are taken together. Objects whose keys are data (label sets, names of metrics) have the key *.
+// shape returns the structure of a JSON value as a set of paths and types, without the values. The
+// elements of an array are merged. In objects whose keys are data, such as label sets and metric
+// names, every key is replaced by "*".
 func shape(raw []byte, path string) (map[string]bool, error) {
 	var v any
 	if err := json.Unmarshal(raw, &v); err != nil {
@@ -24,7 +25,7 @@ func shape(raw []byte, path string) (map[string]bool, error) {
 	return out, nil
 }
 
-// shapeOfLines takes the JSON values of all lines together.
+// shapeOfLines returns the merged shape of newline-delimited JSON values.
 func shapeOfLines(raw []byte, path string) (map[string]bool, error) {
 	out := map[string]bool{}
 	for line := range strings.Lines(string(raw)) {
@@ -37,7 +38,7 @@ func shapeOfLines(raw []byte, path string) (map[string]bool, error) {
 	return out, nil
 }
 
-// dataKeys are objects whose keys are data, by their place.
+// dataKeys are the names of the fields that hold objects whose keys are data.
 var dataKeys = []string{"labels", "discoveredLabels", "metric", "alertLabels", "annotations", "seriesLabels", "target"}
 
 func describe(v any, at, path string, out map[string]bool) {
@@ -70,7 +71,7 @@ func describe(v any, at, path string, out map[string]bool) {
 	}
 }
 
-// minus lists what a has and b lacks.
+// minus returns the sorted keys of a that are not in b.
 func minus(a, b map[string]bool) []string {
 	missing := slices.DeleteFunc(slices.Collect(maps.Keys(a)), func(k string) bool { return b[k] })
 	sort.Strings(missing)

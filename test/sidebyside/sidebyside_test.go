@@ -25,10 +25,10 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// longest bounds one comparison.
-const longest = 20 * time.Second
+// compareTimeout limits one comparison.
+const compareTimeout = 20 * time.Second
 
-var errDiffers = errors.New("answers differ")
+var errDiffers = errors.New("responses differ")
 
 func TestSideBySide(t *testing.T) {
 	length := 40 * time.Second
@@ -37,7 +37,7 @@ func TestSideBySide(t *testing.T) {
 		length, err = time.ParseDuration(s)
 		require.NoError(t, err, "DEUCALION_SIDEBYSIDE_TIME")
 	}
-	bin := harness.BuildStock(t) // may take minutes
+	bin := harness.BuildStock(t) // This may take minutes.
 	targets := startExporters(t)
 	file := writeConfig(t, targets)
 	text, err := os.ReadFile(file)
@@ -48,23 +48,23 @@ func TestSideBySide(t *testing.T) {
 		Flags: []string{"--enable-feature=exemplar-storage,search-api", "--web.enable-admin-api", "--web.enable-remote-write-receiver"},
 	})
 	c := harness.New(t, "--config.file="+file, "--enable-feature=search-api")
-	s := &pair{t: t, stock: stock.Client(), nodes: harness.Clients(t, c.Nodes)}
+	s := &comparison{t: t, stock: stock.Client(), nodes: harness.Clients(t, c.Nodes)}
 	t.Cleanup(s.stock.Close)
 
 	s.compareFlags()
 	s.compareFeatures()
 	end := time.Now().Add(length)
-	s.await("a series that ends", s.all(`count(short_lived) == 2`))
+	s.await("the series short_lived", s.all(`count(short_lived) == 2`))
 	targets.ended.Store(true)
-	s.await("series of both", s.compareSeries)
+	s.await("series", s.compareSeries)
 	s.await("rules", s.compareRules)
 	s.await("alerts", s.compareAlerts)
 	s.await("metadata", s.compareMetadata)
 	s.compareShapes()
 	s.await("metrics", s.compareMetrics)
-	// From now on everything is there; as long as it runs the two must go on to say the same.
+	// Both servers now have all data. They must continue to agree for the rest of the run.
 	for round := 0; time.Now().Before(end); round++ {
-		s.await("series of both", s.compareSeries)
+		s.await("series", s.compareSeries)
 		s.await("rules", s.compareRules)
 		s.await("alerts", s.compareAlerts)
 		s.await("values", s.compareValues)
@@ -72,21 +72,22 @@ func TestSideBySide(t *testing.T) {
 	s.compareShapes()
 }
 
-// pair asks a stock server and the nodes of a cluster.
-type pair struct {
+// comparison holds clients for a stock Prometheus and for the nodes of a cluster.
+type comparison struct {
 	t     *testing.T
 	stock *client.Client
 	nodes []*client.Client
 }
 
-// await repeats a comparison: the two are not scraped and evaluated at the same moments.
-func (s *pair) await(what string, compare func(ctx context.Context) error) {
+// await retries a comparison until it succeeds, because the servers scrape and evaluate rules at
+// different times.
+func (s *comparison) await(desc string, compare func(ctx context.Context) error) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), 60*time.Second)
 	defer cancel()
-	var last error // says more than that the time is over
+	var last error // The last difference is more informative than a timeout.
 	err := local.Poll(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, longest)
+		ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 		defer cancel()
 		err := compare(ctx)
 		if errors.Is(err, errDiffers) {
@@ -94,11 +95,11 @@ func (s *pair) await(what string, compare func(ctx context.Context) error) {
 		}
 		return err
 	})
-	require.NoError(s.t, err, "%s: %v", what, last)
+	require.NoError(s.t, err, "%s: %v", desc, last)
 }
 
-// same compares what a function makes of each server.
-func (s *pair) same(ctx context.Context, of func(context.Context, *client.Client) (map[string]bool, error)) error {
+// same checks that the function of returns the same set for each node as for Prometheus.
+func (s *comparison) same(ctx context.Context, of func(context.Context, *client.Client) (map[string]bool, error)) error {
 	want, err := of(ctx, s.stock)
 	if err != nil {
 		return fmt.Errorf("stock: %w", err)
@@ -116,8 +117,8 @@ func (s *pair) same(ctx context.Context, of func(context.Context, *client.Client
 	return nil
 }
 
-// all tells whether an expression gives something on both.
-func (s *pair) all(expr string) func(context.Context) error {
+// all returns a check that expr has a non-empty result on every server.
+func (s *comparison) all(expr string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for _, c := range append([]*client.Client{s.stock}, s.nodes...) {
 			res, err := c.Query(ctx, expr, time.Now().UnixMilli())
@@ -125,14 +126,14 @@ func (s *pair) all(expr string) func(context.Context) error {
 				return err
 			}
 			if len(res.Series) == 0 {
-				return fmt.Errorf("%w: not everyone has %s", errDiffers, expr)
+				return fmt.Errorf("%w: a server has no result for %s", errDiffers, expr)
 			}
 		}
 		return nil
 	}
 }
 
-func (s *pair) compareSeries(ctx context.Context) error {
+func (s *comparison) compareSeries(ctx context.Context) error {
 	return s.same(ctx, func(ctx context.Context, c *client.Client) (map[string]bool, error) {
 		var series []map[string]string
 		err := c.Data(ctx, "/api/v1/series", url.Values{"match[]": {`{__name__=~".+"}`}}, &series)
@@ -143,13 +144,13 @@ func (s *pair) compareSeries(ctx context.Context) error {
 func keys(sets []map[string]string, err error) (map[string]bool, error) {
 	out := map[string]bool{}
 	for _, set := range sets {
-		out[fmt.Sprint(set)] = true // fmt sorts the keys of maps
+		out[fmt.Sprint(set)] = true // fmt sorts map keys.
 	}
 	return out, err
 }
 
-// compareRules takes what is the same whenever it is asked: no times.
-func (s *pair) compareRules(ctx context.Context) error {
+// compareRules compares the rule fields that do not depend on the evaluation time.
+func (s *comparison) compareRules(ctx context.Context) error {
 	return s.same(ctx, func(ctx context.Context, c *client.Client) (map[string]bool, error) {
 		var data struct {
 			Groups []struct {
@@ -174,7 +175,7 @@ func (s *pair) compareRules(ctx context.Context) error {
 	})
 }
 
-func (s *pair) compareAlerts(ctx context.Context) error {
+func (s *comparison) compareAlerts(ctx context.Context) error {
 	return s.same(ctx, func(ctx context.Context, c *client.Client) (map[string]bool, error) {
 		var data struct {
 			Alerts []struct {
@@ -191,7 +192,7 @@ func (s *pair) compareAlerts(ctx context.Context) error {
 	})
 }
 
-func (s *pair) compareMetadata(ctx context.Context) error {
+func (s *comparison) compareMetadata(ctx context.Context) error {
 	return s.same(ctx, func(ctx context.Context, c *client.Client) (map[string]bool, error) {
 		var data map[string][]struct{ Type, Help, Unit string }
 		err := c.Data(ctx, "/api/v1/metadata", nil, &data)
@@ -205,7 +206,7 @@ func (s *pair) compareMetadata(ctx context.Context) error {
 	})
 }
 
-// constant are expressions whose values do not depend on when a target was scraped.
+// constant lists expressions whose values do not depend on when a target was scraped.
 var constant = []string{
 	`sum by (job) (up)`, `count by (__name__) ({__name__=~"demo_.+"})`, `demo_temperature_celsius`, `demo_wait_seconds`,
 	`histogram_quantile(0.9, demo_native_seconds)`, `demo_request_seconds_bucket`, `job:up:twice`, `{"with.dots"}`, `clash_total`,
@@ -213,7 +214,7 @@ var constant = []string{
 	`short_lived`, `sum(demo:native) > bool -1`, `present_over_time(short_lived[1h])`,
 }
 
-func (s *pair) compareValues(ctx context.Context) error {
+func (s *comparison) compareValues(ctx context.Context) error {
 	at := time.Now().UnixMilli()
 	for _, expr := range constant {
 		err := s.same(ctx, func(ctx context.Context, c *client.Client) (map[string]bool, error) {
@@ -236,17 +237,18 @@ func (s *pair) compareValues(ctx context.Context) error {
 	return nil
 }
 
-// compareShapes asks every endpoint of both for the same, and compares status, type and the form of the JSON.
-func (s *pair) compareShapes() {
+// compareShapes sends every request in the table to all servers, and compares the status, content
+// type and JSON shape of the responses.
+func (s *comparison) compareShapes() {
 	s.t.Helper()
 	for _, r := range requests {
 		s.await(r.String(), func(ctx context.Context) error {
-			want, err := r.ask(ctx, s.stock)
+			want, err := r.send(ctx, s.stock)
 			if err != nil {
 				return err
 			}
 			for i, n := range s.nodes {
-				got, err := r.ask(ctx, n)
+				got, err := r.send(ctx, n)
 				if err != nil {
 					return err
 				}
@@ -259,16 +261,17 @@ func (s *pair) compareShapes() {
 	}
 }
 
-// request is a line of the table of what every Prometheus answers.
+// request is an HTTP request to send to both servers.
 type request struct {
 	method, path string
-	// more are parts of the shape that only a cluster has, less those that only a stock server has.
+	// more lists the shape elements that only a cluster returns, and less those that only
+	// Prometheus returns.
 	more, less []string
 }
 
 func (r request) String() string { return r.method + " " + r.path }
 
-func (r request) ask(ctx context.Context, c *client.Client) (*client.Response, error) {
+func (r request) send(ctx context.Context, c *client.Client) (*client.Response, error) {
 	path, form, post := r.path, http.Header{}, []byte(nil)
 	if r.method == http.MethodPost {
 		var query string
@@ -309,7 +312,7 @@ func (r request) compare(want, got *client.Response) error {
 		delete(a, k)
 	}
 	if missing, extra := minus(a, b), minus(b, a); len(missing)+len(extra) > 0 {
-		return fmt.Errorf("%w: lacks %q, has beyond stock's %q", errDiffers, missing, extra)
+		return fmt.Errorf("%w: missing %q, unexpected %q", errDiffers, missing, extra)
 	}
 	return nil
 }

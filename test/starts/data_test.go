@@ -20,7 +20,8 @@ import (
 
 const minute = int64(60_000)
 
-// startOf is what the samples of the tests have: counters begin anew every 50 minutes, and one metric has none.
+// startOf returns the start timestamp of a test sample. Counters reset every 50 minutes, and the
+// metric "none" has no start timestamps.
 func startOf(name string, t int64) int64 {
 	switch name {
 	case "none":
@@ -32,7 +33,7 @@ func startOf(name string, t int64) int64 {
 	}
 }
 
-// rows have a sample a minute of every type.
+// rows returns series of every sample type, with one sample per minute in [from, to).
 func rows(from, to int64) []prompb.TimeSeries {
 	var out []prompb.TimeSeries
 	for _, ls := range [][]prompb.Label{

@@ -17,7 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// openSnapshots opens snapshots of n in a stock Prometheus.
+// openSnapshots takes TSDB snapshots of n, in the default and the XOR-compatible encoding, and
+// checks them in a stock Prometheus.
 func openSnapshots(t *testing.T, bin string, n *local.Server, want client.Data) {
 	t.Helper()
 	c := n.Client()
@@ -29,31 +30,32 @@ func openSnapshots(t *testing.T, bin string, n *local.Server, want client.Data) 
 		require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join(n.Dir, "snapshots", name))))
 		s := harness.Stock(t, local.StockOptions{Bin: bin, Data: dir, Flags: []string{features}})
 		if encoding == "" {
-			same(t, want, s.Server)
+			requireData(t, want, s.Server)
 			continue
 		}
 		got, encodings := read(t, s.Server, newReader)
-		require.ElementsMatch(t, common, encodings)
+		require.ElementsMatch(t, legacyEncodings, encodings)
 		require.Empty(t, client.Diff(want.WithoutStarts(), got, 5))
 	}
 }
 
-// adopt starts a node on the data directory of a stock Prometheus that was killed.
-func adopt(t *testing.T, stock *local.Stock, want client.Data) {
+// migrate kills a stock Prometheus, starts a node on a copy of its data directory, and checks the
+// migrated data.
+func migrate(t *testing.T, stock *local.Stock, want client.Data) {
 	t.Helper()
 	require.NoError(t, stock.Kill())
 	blocks, err := filepath.Glob(filepath.Join(stock.Dir, "01*"))
 	require.NoError(t, err)
-	require.NotEmpty(t, blocks, "some of it is in blocks, the rest in the log")
+	require.NotEmpty(t, blocks, "the data must be partly in blocks and partly in the WAL")
 	c := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{features}})
 	n := c.Nodes[0]
 	require.NoError(t, os.CopyFS(n.Dir, os.DirFS(stock.Dir)))
 	harness.Start(t, c)
-	harness.Await(t, patience, "all that was there", func(context.Context) error {
+	harness.Await(t, waitTimeout, "all samples to be migrated", func(context.Context) error {
 		if got, _ := read(t, n, newReader); got.Len() < want.Len() {
 			return fmt.Errorf("%w: %d samples of %d", errDiffers, got.Len(), want.Len())
 		}
 		return nil
 	})
-	same(t, want, n)
+	requireData(t, want, n)
 }

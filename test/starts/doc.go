@@ -1,6 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package starts sends start timestamps to a cluster and to a stock Prometheus of the same release, in every way that there is, and
-// compares what the two give out, in every way that there is.
+// Package starts tests start timestamps. It ingests them into a cluster and into a stock Prometheus
+// of the same release by every supported protocol, and compares the results on every read path.
 package starts

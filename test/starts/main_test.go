@@ -25,36 +25,38 @@ import (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 const (
-	features = "--enable-feature=st-storage,use-start-timestamps,promql-experimental-functions"
-	patience = time.Minute
+	features    = "--enable-feature=st-storage,use-start-timestamps,promql-experimental-functions"
+	waitTimeout = time.Minute
 
 	newReader = "Prometheus/3.16.0"
 	oldReader = "Prometheus/2.45.0"
 )
 
-// common are the encodings that all versions of Prometheus and Thanos know.
-var common = []chunkenc.Encoding{chunkenc.EncXOR, chunkenc.EncHistogram, chunkenc.EncFloatHistogram}
+// legacyEncodings are the chunk encodings that all versions of Prometheus and Thanos support.
+var legacyEncodings = []chunkenc.Encoding{chunkenc.EncXOR, chunkenc.EncHistogram, chunkenc.EncFloatHistogram}
 
-var errDiffers = errors.New("answers differ")
+var errDiffers = errors.New("results differ")
 
-// read returns all that a server gives a reader.
+// read returns all data of a server, and its chunk encodings, by remote read with reader as the
+// user agent.
 func read(t *testing.T, s *local.Server, reader string) (client.Data, []chunkenc.Encoding) {
 	t.Helper()
 	c := s.Client()
 	defer c.Close()
-	data, encodings, err := c.ReadChunks(t.Context(), reader, 0, math.MaxInt64/1_000_000, &prompb.LabelMatcher{Type: prompb.LabelMatcher_RE, Name: "__name__", Value: ".+"})
+	data, encodings, err := c.ReadChunks(t.Context(), reader, 0, math.MaxInt64/1_000_000,
+		&prompb.LabelMatcher{Type: prompb.LabelMatcher_RE, Name: "__name__", Value: ".+"})
 	require.NoError(t, err)
 	return data, encodings
 }
 
-// same insists that s has want.
-func same(t *testing.T, want client.Data, s *local.Server) {
+// requireData checks that s has exactly the data want.
+func requireData(t *testing.T, want client.Data, s *local.Server) {
 	t.Helper()
 	got, _ := read(t, s, newReader)
 	require.Empty(t, client.Diff(want, got, 5), s.Name)
 }
 
-// starts are those of each series, in the order of time, each once.
+// starts returns the start timestamps of each series in time order, without consecutive duplicates.
 func starts(data client.Data) map[string]string {
 	out := map[string]string{}
 	for key, samples := range data {
@@ -71,13 +73,13 @@ func starts(data client.Data) map[string]string {
 	return out
 }
 
-// awaitLevel waits until the cluster may use all that its nodes know.
+// awaitLevel waits until the cluster uses the latest log format level.
 func awaitLevel(t *testing.T, nodes []*local.Server) {
 	t.Helper()
 	for _, n := range nodes {
 		c := n.Client()
 		defer c.Close()
-		harness.Await(t, patience, "the level of the log format", func(ctx context.Context) error {
+		harness.Await(t, waitTimeout, "the latest log format level", func(ctx context.Context) error {
 			var status struct {
 				Level uint32 `json:"level"`
 			}
@@ -90,7 +92,7 @@ func awaitLevel(t *testing.T, nodes []*local.Server) {
 	}
 }
 
-// followerOf is a node that does not lead.
+// followerOf returns a follower.
 func followerOf(t *testing.T, c *local.Cluster) *local.Server {
 	t.Helper()
 	if n := c.Nodes[0]; n != harness.Leader(t, c) {

@@ -23,7 +23,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// target serves metrics of all types, which tell when they began where the format has it.
+// target serves metrics of all types, with start timestamps in the formats that support them, and
+// returns its address.
 func target(t *testing.T) string {
 	t.Helper()
 	reg := prometheus.NewRegistry()
@@ -38,7 +39,7 @@ func target(t *testing.T) string {
 	return strings.TrimPrefix(s.URL, "http://")
 }
 
-// scraped are the start timestamps of what was scraped.
+// scraped returns the start timestamps of the scraped series.
 func scraped(t *testing.T, s *local.Server) map[string]string {
 	t.Helper()
 	data, _ := read(t, s, newReader)
@@ -51,7 +52,8 @@ func scraped(t *testing.T, s *local.Server) map[string]string {
 	return out
 }
 
-// TestScrape scrapes a target in all formats. Then the cluster loses its majority: what the last node scrapes fills the hole.
+// TestScrape scrapes a target in all formats. The cluster then loses quorum, and the samples that
+// the last node scrapes in island mode must fill the gap, with their start timestamps.
 func TestScrape(t *testing.T) {
 	config := fmt.Sprintf(`
 global: {scrape_interval: 1s, scrape_native_histograms: true}
@@ -68,10 +70,11 @@ scrape_configs:
 	began := time.Now()
 	await := func(n *local.Server) {
 		t.Helper()
-		harness.Await(t, patience, "the same start timestamps as those of a Prometheus", func(context.Context) error {
+		harness.Await(t, waitTimeout, "the same start timestamps as in Prometheus", func(context.Context) error {
 			want, got := scraped(t, stock.Server), scraped(t, n)
 			for key, all := range want {
-				if !strings.HasSuffix(got[key], all) { // the first samples may be from before the cluster knew them
+				// The first samples may predate the format level that supports start timestamps.
+				if !strings.HasSuffix(got[key], all) {
 					return fmt.Errorf("%w: %s has %q, not %q", errDiffers, key, got[key], all)
 				}
 			}
@@ -89,9 +92,10 @@ scrape_configs:
 	}
 	cl := last.Client().At(client.Local)
 	defer cl.Close()
-	harness.Await(t, patience, "an island", func(ctx context.Context) error {
+	harness.Await(t, waitTimeout, "scrapes in island mode", func(ctx context.Context) error {
 		const metric = `requests_total{job="proto"}`
-		expr := fmt.Sprintf("start_timestamp(%[1]s) > 0 and count_over_time(%[1]s[4s]) > 2 and timestamp(%[1]s) > %[2]d", metric, cut.Add(8*time.Second).Unix())
+		expr := fmt.Sprintf("start_timestamp(%[1]s) > 0 and count_over_time(%[1]s[4s]) > 2 and timestamp(%[1]s) > %[2]d",
+			metric, cut.Add(8*time.Second).Unix())
 		r, err := cl.Query(ctx, expr, time.Now().UnixMilli())
 		if err == nil && len(r.Series) == 0 {
 			err = fmt.Errorf("%w: no start timestamps", errDiffers)
@@ -100,7 +104,7 @@ scrape_configs:
 	})
 	alone := time.Now()
 	harness.Start(t, c)
-	harness.Await(t, patience, "a hole that is filled", func(context.Context) error {
+	harness.Await(t, waitTimeout, "the gap to be filled", func(context.Context) error {
 		data, _ := read(t, c.Nodes[0], newReader)
 		for key, samples := range data {
 			if !strings.Contains(key, `"requests_total"`) || !strings.Contains(key, `"proto"`) {
@@ -119,6 +123,6 @@ scrape_configs:
 				return nil
 			}
 		}
-		return fmt.Errorf("%w: the hole is there", errDiffers)
+		return fmt.Errorf("%w: the gap is not filled", errDiffers)
 	})
 }

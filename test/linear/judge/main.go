@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Command judge reads histories, see package linear, and tells of each what is wrong with it.
+// Command judge reads histories (see package linear) as JSON from standard input, checks each for
+// linearizability, and writes the results as JSON to standard output.
 package main
 
 import (
@@ -14,15 +15,15 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// patience bounds the search in one history.
-const patience = time.Minute
+// checkTimeout limits the time spent on one history.
+const checkTimeout = time.Minute
 
 type operation struct {
 	Client                    int
 	Write, Read, Call, Return int64
 }
 
-var growing = porcupine.Model{
+var monotonicRegister = porcupine.Model{
 	Init: func() any { return int64(0) },
 	Step: func(state, in, out any) (bool, any) {
 		if w := in.(int64); w > 0 {
@@ -37,13 +38,13 @@ func judge(ops []operation) string {
 	for _, o := range ops {
 		history = append(history, porcupine.Operation{ClientId: o.Client, Input: o.Write, Output: o.Read, Call: o.Call, Return: o.Return})
 	}
-	switch porcupine.CheckOperationsTimeout(growing, history, patience) {
+	switch porcupine.CheckOperationsTimeout(monotonicRegister, history, checkTimeout) {
 	case porcupine.Ok:
 		return ""
 	case porcupine.Illegal:
 		return fmt.Sprintf("the history of %d operations is not linearizable", len(ops))
 	default:
-		return fmt.Sprintf("the history of %d operations could not be judged in %s", len(ops), patience)
+		return fmt.Sprintf("the history of %d operations could not be checked within %s", len(ops), checkTimeout)
 	}
 }
 

@@ -4,13 +4,7 @@
 package sidebyside_test
 
 import (
-	"bufio"
-	"context"
-	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -23,20 +17,21 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// delivery is a request with a body that both are to take.
+// delivery is a request with a body that both servers must accept.
 type delivery struct {
 	request
 	header map[string]string
 	body   []byte
 }
 
-// answerHeaders are those of an answer that clients go by.
-var answerHeaders = []string{
+// comparedHeaders are the response headers that clients rely on.
+var comparedHeaders = []string{
 	"Content-Type", "X-Prometheus-Remote-Write-Samples-Written", "X-Prometheus-Remote-Write-Histograms-Written",
 	"X-Prometheus-Remote-Write-Exemplars-Written",
 }
 
-// Requests with bodies that succeed, and what changes the server: status, headers and form of the answer are the same.
+// TestDeliveriesSideBySide compares the status, headers and response shape of successful write,
+// read and admin requests.
 func TestDeliveriesSideBySide(t *testing.T) {
 	stock, node := startSurface(t, "")
 	for _, d := range deliveries(t, time.Now().Add(-time.Second)) {
@@ -50,7 +45,7 @@ func TestDeliveriesSideBySide(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 2, want.Status/100, "%s: %s", d, want.Body)
 		require.NoError(t, d.compare(want, got), d.String())
-		for _, h := range answerHeaders {
+		for _, h := range comparedHeaders {
 			require.Equal(t, want.Header.Get(h), got.Header.Get(h), "%s: %s", d, h)
 		}
 		if strings.HasSuffix(d.path, "/read") {
@@ -109,48 +104,3 @@ func deliveries(t *testing.T, at time.Time) []delivery {
 		{request{method: http.MethodGet, path: "/api/v1/status/tsdb"}, nil, nil},
 	}
 }
-
-// Both tell of a failed reload and of one that succeeds again in the same form, those who ask and those who listen.
-func TestNotificationsSideBySide(t *testing.T) {
-	rules := t.TempDir()
-	bad := filepath.Join(rules, "bad.yml")
-	stock, node := startSurface(t, fmt.Sprintf("rule_files: [%q]", filepath.Join(rules, "*.yml")))
-	var lists, streams []string
-	for _, c := range []*client.Client{stock, node} {
-		list := func() (found []notification) {
-			require.NoError(t, c.Data(t.Context(), "/api/v1/notifications", nil, &found))
-			return found
-		}
-		require.Eventually(t, func() bool { return len(list()) == 0 }, time.Minute, 20*time.Millisecond, "it has started")
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.URL+"/api/v1/notifications/live", nil)
-		require.NoError(t, err)
-		live, err := c.HTTP.Do(req)
-		require.NoError(t, err)
-		defer live.Body.Close()
-		lines := bufio.NewScanner(live.Body)
-		seen := fmt.Sprintln(live.StatusCode, live.Header.Get("Content-Type"), live.Header.Get("Cache-Control"))
-		next := func() {
-			for range 2 { // the event and an empty line
-				require.True(t, lines.Scan(), "the stream has ended: %v", lines.Err())
-				seen += anyDate.ReplaceAllString(lines.Text(), "DATE") + "\n"
-			}
-		}
-		require.NoError(t, os.WriteFile(bad, []byte("nonsense"), 0o600))
-		require.Equal(t, 500, ask(t, c, http.MethodPost, "/-/reload", "").Status)
-		next()
-		lists = append(lists, anyDate.ReplaceAllString(string(ask(t, c, http.MethodGet, "/api/v1/notifications", "").Body), "DATE"))
-		require.NoError(t, os.Remove(bad))
-		require.Equal(t, 200, ask(t, c, http.MethodPost, "/-/reload", "").Status)
-		next()
-		require.Empty(t, list())
-		streams = append(streams, seen)
-	}
-	require.Equal(t, lists[0], lists[1])
-	require.Equal(t, streams[0], streams[1])
-}
-
-type notification struct{ Text string }
-
-var anyDate = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"]+`)

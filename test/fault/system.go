@@ -18,29 +18,30 @@ import (
 	"github.com/deucaliondb/deucalion/test/netns"
 )
 
-// diskSize is what a node's file system holds; minFree is the room on it that a node keeps.
+// diskSize is the size of a node's file system, and minFree is the node's --storage.min-free.
 const (
 	diskSize = "1g"
 	minFree  = "64MiB"
 )
 
-// SystemOptions say what NewSystem makes.
+// SystemOptions configures NewSystem.
 type SystemOptions struct {
-	Bin    string // the program under test
-	Dir    string // for data and logs
-	Number int    // of the network, see netns.New
-	Clock  bool   // Bin is of BuildSkewed
+	Bin    string // binary under test
+	Dir    string // directory for data and logs
+	Number int    // network number; see netns.New
+	Clock  bool   // whether Bin was built with an adjustable clock; see BuildSkewed
 	Flags  []string
 }
 
-// System is four nodes, three of which are to form a cluster, as processes in network namespaces, each with a small
-// file system of its own, behind the HAProxy of the machine with the configuration of deploy/compose.
+// System consists of four nodes, three of which form a cluster. Each node is a process in its own
+// network namespace with its own small file system. The host's HAProxy runs in front of them, with
+// the configuration from deploy/compose.
 type System struct {
-	// Nodes are the members, in the order of their names.
+	// Nodes are the cluster members, sorted by name.
 	Nodes []*Node
-	// Spare is a node that may join and leave, which does not run at first.
+	// Spare is a node that can join and leave the cluster. It is initially stopped.
 	Spare *Node
-	// Balancer is the URL of the load balancer before the nodes.
+	// Balancer is the URL of the load balancer.
 	Balancer string
 
 	cluster  *local.Cluster
@@ -53,11 +54,13 @@ type System struct {
 type Node struct {
 	*local.Server
 
-	host  *netns.Host
-	clock string // the file that sets its clock off, see skew.go; "" if it has none
+	host *netns.Host
+	// File with the node's clock offset (see skew.go), or "" if the clock is not adjustable.
+	clock string
 }
 
-// NewSystem lays all out and starts the balancer, not the nodes. It takes root.
+// NewSystem creates the networks and file systems and starts the load balancer, but not the nodes.
+// It requires root.
 func NewSystem(o SystemOptions) (*System, error) {
 	s := &System{}
 	if err := s.open(o); err != nil {
@@ -96,11 +99,11 @@ func (s *System) open(o SystemOptions) (err error) {
 		s.Nodes = append(s.Nodes, n)
 	}
 	s.Spare, s.Nodes = s.Nodes[3], s.Nodes[:3]
-	return s.balance(o.Dir)
+	return s.startBalancer(o.Dir)
 }
 
-// balance starts the balancer on the test's own address.
-func (s *System) balance(dir string) error {
+// startBalancer starts the load balancer on the test's own address.
+func (s *System) startBalancer(dir string) error {
 	bin, err := exec.LookPath("haproxy")
 	if err != nil {
 		return err
@@ -114,7 +117,8 @@ func (s *System) balance(dir string) error {
 	return err
 }
 
-// awaitBalancer waits until the balancer sends to all nodes, which are ready: it finds that out some time after they are.
+// awaitBalancer waits until the load balancer routes to all nodes. Its health checks detect a ready
+// node only after a delay.
 func (s *System) awaitBalancer(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -127,17 +131,17 @@ func (s *System) awaitBalancer(ctx context.Context) error {
 			return err
 		}
 		if seen[resp.Header.Get("X-Deucalion-Node")] = true; len(seen) < len(s.Nodes) {
-			return errLeftOut
+			return errNodeNotRouted
 		}
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("balancer: it sends to %v: %w", slices.Sorted(maps.Keys(seen)), err)
+		return fmt.Errorf("load balancer routes only to %v: %w", slices.Sorted(maps.Keys(seen)), err)
 	}
 	return nil
 }
 
-var errLeftOut = errors.New("a node is left out")
+var errNodeNotRouted = errors.New("a node receives no requests")
 
 // Close kills the nodes and removes file systems and networks.
 func (s *System) Close() error {

@@ -12,8 +12,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// addExtras gives a request an exemplar of its first series, and metadata of a family that its writer alone writes about.
-// Both bear a name that no other request has. The family changes in time: the state machine keeps eight texts of each.
+// addExtras adds an exemplar for the first series to a request, and metadata for a metric family
+// that only this writer uses. Both contain an ID that is unique to the request. The family name
+// changes over time, because the state machine keeps only eight metadata entries per family.
 func (l *Ledger) addExtras(b *batch, w *prompb.WriteRequest) {
 	s := b.series[0]
 	b.trace = fmt.Sprintf("%s-%d-%d", l.run, s.number, b.from)
@@ -25,18 +26,18 @@ func (l *Ledger) addExtras(b *batch, w *prompb.WriteRequest) {
 	}}
 }
 
-// CheckExtras looks for those of the request that was acknowledged last, in what a server answers about exemplars and
-// metadata; those before it may have been displaced. nil is as it should be.
+// CheckExtras checks that a server's exemplar and metadata responses contain those of the last
+// acknowledged request. Earlier ones may have been evicted. It returns nil if both are present.
 func (l *Ledger) CheckExtras(exemplars, metadata string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.trace == "" {
-		return nil // nothing was acknowledged
+		return nil // Nothing was acknowledged.
 	}
 	var out []string
-	for what, answer := range map[string]string{"exemplar": exemplars, "metadata": metadata} {
-		if !strings.Contains(answer, `"`+l.trace+`"`) {
-			out = append(out, fmt.Sprintf("acknowledged %s lost: %q", what, l.trace))
+	for kind, response := range map[string]string{"exemplar": exemplars, "metadata": metadata} {
+		if !strings.Contains(response, `"`+l.trace+`"`) {
+			out = append(out, fmt.Sprintf("acknowledged %s lost: %q", kind, l.trace))
 		}
 	}
 	return out

@@ -27,8 +27,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// TestWays writes five hours to a follower and to a stock Prometheus, and compares what comes out.
-func TestWays(t *testing.T) {
+// TestReadPaths writes five hours of samples to a follower and to a stock Prometheus, and compares
+// the results on every read path.
+func TestReadPaths(t *testing.T) {
 	bin := harness.BuildStock(t)
 	receives := []string{features, "--web.enable-remote-write-receiver", "--web.enable-otlp-receiver", "--web.enable-admin-api"}
 	stock := harness.Stock(t, local.StockOptions{Bin: bin, Flags: receives})
@@ -64,17 +65,17 @@ remote_write:
 		require.Equal(t, startOf("ints", x.T), x.ST)
 	}
 	for _, n := range c.Nodes {
-		same(t, want, n)
+		requireData(t, want, n)
 	}
 
-	t.Run("retry without them", func(t *testing.T) {
+	t.Run("retry without start timestamps", func(t *testing.T) {
 		require.NoError(t, cl.Write(t.Context(), rows(end-30*minute, end)))
-		same(t, want, n)
+		requireData(t, want, n)
 	})
-	t.Run("queries", func(t *testing.T) { sameAnswers(t, cl, peer, begin, end) })
+	t.Run("queries", func(t *testing.T) { requireSameResults(t, cl, peer, begin, end) })
 	t.Run("old reader", func(t *testing.T) {
 		got, encodings := read(t, n, oldReader)
-		require.ElementsMatch(t, common, encodings)
+		require.ElementsMatch(t, legacyEncodings, encodings)
 		require.Empty(t, client.Diff(want.WithoutStarts(), got, 5))
 	})
 	t.Run("Thanos", func(t *testing.T) {
@@ -87,24 +88,24 @@ remote_write:
 				sent[key] = samples
 			}
 		}
-		harness.Await(t, patience, "all that is sent", func(context.Context) error {
+		harness.Await(t, waitTimeout, "all samples at the remote-write endpoint", func(context.Context) error {
 			if got, _ := read(t, sink.Server, newReader); got.Len() < sent.Len() {
 				return fmt.Errorf("%w: %d samples of %d", errDiffers, got.Len(), sent.Len())
 			}
 			return nil
 		})
-		same(t, sent, sink.Server)
+		requireData(t, sent, sink.Server)
 	})
 	t.Run("remote read", func(t *testing.T) {
 		require.NoError(t, sink.Configure(fmt.Sprintf("remote_read: [{url: 'http://%s/api/v1/read', read_recent: true, required_matchers: {way: read}}]", n.Addr)))
 		require.NoError(t, sink.Reload())
-		asker := sink.Client()
-		defer asker.Close()
+		reader := sink.Client()
+		defer reader.Close()
 		const expr = `resets(counter{way="read"}[2h])`
 		right, err := peer.Query(t.Context(), expr, end)
 		require.NoError(t, err)
-		harness.Await(t, patience, "an answer by remote read", func(ctx context.Context) error {
-			got, err := asker.Query(ctx, expr, end)
+		harness.Await(t, waitTimeout, "the same result by remote read", func(ctx context.Context) error {
+			got, err := reader.Query(ctx, expr, end)
 			if err == nil && got.String() != right.String() {
 				err = fmt.Errorf("%w: %s, not %s", errDiffers, got, right)
 			}
@@ -112,18 +113,20 @@ remote_write:
 		})
 	})
 	t.Run("snapshots", func(t *testing.T) { openSnapshots(t, bin, n, want) })
-	t.Run("adoption", func(t *testing.T) { adopt(t, stock, want) })
+	t.Run("migration", func(t *testing.T) { migrate(t, stock, want) })
 }
 
-// sameAnswers compares queries that go by start timestamps, and the header that has them go without.
-func sameAnswers(t *testing.T, cl, peer *client.Client, begin, end int64) {
+// requireSameResults compares queries that use start timestamps, with and without the header that
+// enables or disables them.
+func requireSameResults(t *testing.T, cl, peer *client.Client, begin, end int64) {
 	t.Helper()
 	differ := 0
 	for _, expr := range []string{
-		"rate(counter[7m])", "increase(delta[10m])", "irate(counter[10m])", "resets(counter[2h])", "increase(ints[20m])", "histogram_count(rate(floats[20m]))",
+		"rate(counter[7m])", "increase(delta[10m])", "irate(counter[10m])", "resets(counter[2h])",
+		"increase(ints[20m])", "histogram_count(rate(floats[20m]))",
 		"increase(none[10m])", "increase(counter[10m] anchored)", "start_timestamp(counter)", "start_timestamp(ints)",
 	} {
-		var answers []string
+		var results []string
 		for _, header := range []string{"", "true", "false"} {
 			var both [2]string
 			for i, c := range []*client.Client{peer, cl} {
@@ -141,17 +144,17 @@ func sameAnswers(t *testing.T, cl, peer *client.Client, begin, end int64) {
 				both[i] = r.String()
 			}
 			require.Equal(t, both[0], both[1], "%s %q", expr, header)
-			answers = append(answers, both[1])
+			results = append(results, both[1])
 		}
-		require.Equal(t, answers[0], answers[1], expr)
-		if answers[1] != answers[2] {
+		require.Equal(t, results[0], results[1], expr)
+		if results[1] != results[2] {
 			differ++
 		}
 	}
-	require.Greater(t, differ, 4, "the header has an effect")
+	require.Greater(t, differ, 4, "the header must change the results")
 }
 
-// readStore reads as Thanos does.
+// readStore reads all series through the Thanos Store API.
 func readStore(t *testing.T, addr string) client.Data {
 	t.Helper()
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -166,17 +169,17 @@ func readStore(t *testing.T, addr string) client.Data {
 	}
 	out := client.Data{}
 	for {
-		answer, err := in.Recv()
+		resp, err := in.Recv()
 		if errors.Is(err, io.EOF) {
 			return out
 		}
 		require.NoError(t, err)
 		var pairs []string
-		for _, l := range answer.GetSeries().GetLabels() {
+		for _, l := range resp.GetSeries().GetLabels() {
 			pairs = append(pairs, l.Name, l.Value)
 		}
 		key := client.Key(client.Labels(pairs...))
-		for _, sent := range answer.GetSeries().GetChunks() {
+		for _, sent := range resp.GetSeries().GetChunks() {
 			chunk, err := chunkenc.FromData(known[sent.Raw.Type], sent.Raw.Data)
 			require.NoError(t, err)
 			it := chunk.Iterator(nil)

@@ -17,50 +17,52 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// slack is by how much scrapes may miss their time.
+// slack is the tolerated scrape jitter in milliseconds.
 const slack = 100
 
-// stored is what the nodes hold of a series, and the times of its ends.
-func stored(samples []client.Sample) (out []sent, ends []int64) {
+// stored splits a series into its regular samples and the timestamps of its stale markers.
+func stored(samples []client.Sample) (out []sent, staleTimes []int64) {
 	for _, s := range samples {
 		v := math.Float64frombits(s.Bits)
 		if value.IsStaleNaN(v) || strings.Contains(strings.ToLower(s.Hist), "sum:nan") {
-			ends = append(ends, s.T)
+			staleTimes = append(staleTimes, s.T)
 		} else {
 			out = append(out, sent{t: s.T, v: v})
 		}
 	}
-	return out, ends
+	return out, staleTimes
 }
 
-// judge tells of holes that something that was sent would have filled, of samples that are there twice, and of wrong values.
-func (f *farm) judge(t *testing.T, data client.Data, arrived map[string][]sent) (found []string) {
+// check returns a finding for each duplicate sample, each wrong value, and each gap that a
+// delivered sample could have filled.
+func (f *farm) check(t *testing.T, data client.Data, arrived map[string][]sent) (found []string) {
 	t.Helper()
 	every := interval.Milliseconds()
 	for key, sent := range arrived {
-		own, ends := stored(data[key])
-		say := func(i int, what string) {
-			found = append(found, fmt.Sprintf("%s: %s\n%s", key, what, f.around(own, sent, own[i].t-3*every, own[i].t+5*every)))
+		own, staleTimes := stored(data[key])
+		report := func(i int, problem string) {
+			found = append(found, fmt.Sprintf("%s: %s\n%s", key, problem, f.around(own, sent, own[i].t-3*every, own[i].t+5*every)))
 		}
 		for i := range own {
 			if at := own[i].t - f.began.UnixMilli(); strings.Contains(key, "pair_ms_total") && (own[i].v < float64(at-slack) || own[i].v > float64(at+every)) {
-				say(i, fmt.Sprintf("%v at %d", own[i].v, at))
+				report(i, fmt.Sprintf("%v at %d", own[i].v, at))
 			}
 			if i+1 == len(own) {
 				continue
 			}
 			from, to := own[i].t, own[i+1].t
 			if 2*(to-from) < every-2*slack {
-				say(i, "twice there")
+				report(i, "duplicate sample")
 			}
-			hole := from
-			for _, end := range ends {
-				if end > from && 2*(end-from) <= 3*every+2*slack { // the series has ended in time
-					hole = end
+			gapStart := from
+			for _, end := range staleTimes {
+				// The series was marked stale in time.
+				if end > from && 2*(end-from) <= 3*every+2*slack {
+					gapStart = end
 				}
 			}
-			if 2*(to-from) > 3*every+2*slack && fills(sent, hole, to) {
-				say(i, fmt.Sprintf("a hole of %d ms", to-from))
+			if 2*(to-from) > 3*every+2*slack && fills(sent, gapStart, to) {
+				report(i, fmt.Sprintf("gap of %d ms", to-from))
 			}
 		}
 	}
@@ -68,8 +70,8 @@ func (f *farm) judge(t *testing.T, data client.Data, arrived map[string][]sent) 
 	return found
 }
 
-// torn counts the scrapes of which not all is stored.
-func torn(data client.Data) (n int) {
+// partialScrapes returns the number of scrapes that are only partly stored.
+func partialScrapes(data client.Data) (n int) {
 	target := regexp.MustCompile(`n="\d+"`)
 	times := map[string]map[int64]int{}
 	series := map[string]int{}
@@ -85,7 +87,7 @@ func torn(data client.Data) (n int) {
 	}
 	for k, all := range times {
 		for _, have := range all {
-			if have < series[k] && have > 5 { // a scrape that fails has five series
+			if have < series[k] && have > 5 { // A failed scrape has five series.
 				n++
 			}
 		}
@@ -93,13 +95,14 @@ func torn(data client.Data) (n int) {
 	return n
 }
 
-// fills tells whether something that was sent lies in the hole.
+// fills reports whether a delivered sample lies in the gap between from and to.
 func fills(all []sent, from, to int64) bool {
 	half := interval.Milliseconds() / 2
 	return slices.ContainsFunc(all, func(x sent) bool { return !x.stale && x.t-from >= half && to-x.t >= half })
 }
 
-// around shows what arrived and what is stored, in milliseconds since the start.
+// around formats the delivered and the stored samples between from and to, with timestamps in
+// milliseconds since the start.
 func (f *farm) around(own, all []sent, from, to int64) string {
 	var b strings.Builder
 	b.WriteString("  arrived:")
@@ -120,5 +123,5 @@ func (f *farm) around(own, all []sent, from, to int64) string {
 	return b.String()
 }
 
-// seconds is a time as a range of PromQL.
+// seconds formats d as a PromQL range.
 func seconds(d time.Duration) string { return fmt.Sprintf("[%ds]", int(d.Seconds())) }
