@@ -65,7 +65,7 @@ func TestFederationSideBySide(t *testing.T) {
 			name := accept + " " + strings.Join(selectors, " ")
 			require.Equal(t, want.Status, got.Status, name)
 			require.Equal(t, want.Header.Get("Content-Type"), got.Header.Get("Content-Type"), name)
-			if strings.Contains(accept, "text") { // prototext varies its whitespace between binaries.
+			if strings.Contains(accept, "text") { // The whitespace of prototext varies between binaries.
 				require.Equal(t, strings.Fields(string(want.Body)), strings.Fields(string(got.Body)), name)
 			} else {
 				require.Equal(t, string(want.Body), string(got.Body), name)
