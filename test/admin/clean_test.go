@@ -20,11 +20,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// minBlock is how many bytes of blocks, at least, each node must have before the cleanup is of interest.
+// minBlock is the minimum size in bytes of each node's chunk files before the cleanup starts.
 const minBlock = 1 << 20
 
-// TestCleanTombstones deletes most of what lies in blocks: when the call on a follower returns, every node has
-// its disk space back.
+// TestCleanTombstones deletes most of the data in blocks and requests a tombstone cleanup on a
+// follower. Every node must reclaim the disk space.
 func TestCleanTombstones(t *testing.T) {
 	c := harness.New(t)
 	_, cl := follower(t, c)
@@ -40,7 +40,8 @@ func TestCleanTombstones(t *testing.T) {
 	require.NoError(t, cl.Delete(t.Context(), url.Values{"match[]": {`{job=~"drop.*"}`}}))
 	require.NoError(t, cl.Clean(t.Context()))
 	for _, n := range c.Nodes {
-		harness.Await(t, 10*time.Second, "room on "+n.Name, func(context.Context) error { // a merge may be under way, whose files are allocated in full
+		// Poll, because a running compaction preallocates its output files.
+		harness.Await(t, 10*time.Second, "disk space to be reclaimed on "+n.Name, func(context.Context) error {
 			if after := blockBytes(t, n); after >= before[n.Name]/2 {
 				return fmt.Errorf("%d bytes of chunks, %d before", after, before[n.Name])
 			}
@@ -53,8 +54,9 @@ func TestCleanTombstones(t *testing.T) {
 	requireData(t, c, client.Local, model, "cleaned")
 }
 
-// awaitBlocks brings what was written into blocks on every node and tells their sizes. A user snapshot is what
-// freezes memtables; the copy that it leaves is removed, for its links would keep the space.
+// awaitBlocks flushes the written samples to blocks on every node, and returns the size of each
+// node's chunk files. It triggers the flush by taking a TSDB snapshot, and then removes the
+// snapshot because its hard links would keep the disk space in use.
 func awaitBlocks(t *testing.T, c *local.Cluster) map[string]int64 {
 	t.Helper()
 	_, cl := follower(t, c)
@@ -73,14 +75,14 @@ func awaitBlocks(t *testing.T, c *local.Cluster) map[string]int64 {
 	return sizes
 }
 
-// blockBytes sums the chunk files of the blocks in the live directory of a node.
+// blockBytes returns the total size of the chunk files in a node's live directory.
 func blockBytes(t *testing.T, n *local.Server) int64 {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(n.Dir, "live", "*", "chunks", "[0-9]*"))
 	require.NoError(t, err)
 	sum := int64(0)
 	for _, f := range files {
-		if info, err := os.Stat(f); err == nil { // a merge may remove it meanwhile
+		if info, err := os.Stat(f); err == nil { // A compaction may have removed the file.
 			sum += info.Size()
 		}
 	}

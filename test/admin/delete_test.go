@@ -16,10 +16,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/harness"
 )
 
-// TestDelete deletes on a follower. On every node the samples are gone at once, stay gone over restarts and
-// cleanup, and what is written into the deleted range afterwards is there to stay.
+// TestDelete deletes samples through a follower. They must disappear from every node at once, and
+// stay deleted across restarts and tombstone cleanup. Samples that are later written into the
+// deleted range must be kept.
 func TestDelete(t *testing.T) {
-	c := harness.New(t, withWindow(t))
+	c := harness.New(t, withOutOfOrderWindow(t))
 	_, cl := follower(t, c)
 	start := time.Now().Add(-30 * time.Minute).UnixMilli()
 	mint, maxt := start+300_000, start+899_999

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package admin tests on three real nodes what an operator does to the data: deletion,
-// cleanup and snapshots, each called on a follower and looked at on every node, also
-// after restarts; and what the nodes still do when the quorum is lost.
+// Package admin tests the admin operations on a real three-node cluster: deletion, tombstone
+// cleanup, snapshots and imports. Each operation is sent to a follower and verified on every node,
+// also after restarts. The package also tests the series limit and the behavior without quorum.
 package admin

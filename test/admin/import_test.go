@@ -24,9 +24,10 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// TestImport imports blocks that promtool made through a follower, while writes go on and the other follower is
-// killed. All nodes come to hold the same: the killed one when it is back, and the one that was given the blocks after
-// it has lost its disk. Where there was a sample, that one has stayed.
+// TestImport imports blocks created by promtool through one follower, while writes continue and the
+// other follower is down. All nodes must end up with the same data. That includes the killed
+// follower after its restart, and the importing follower after it has lost its disk. Existing
+// samples take precedence over imported ones.
 func TestImport(t *testing.T) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
@@ -35,7 +36,7 @@ func TestImport(t *testing.T) {
 	c := harness.New(t)
 	leader := harness.Leader(t, c)
 	rest := c.Followers(leader)
-	given, killed := rest[0], rest[1]
+	importer, killed := rest[0], rest[1]
 	cl := leader.Client()
 	defer cl.Close()
 
@@ -44,47 +45,47 @@ func TestImport(t *testing.T) {
 	live := fill.Grid{Job: "live", Series: 10, Start: start.UnixMilli(), Step: 10_000, Count: 100}.Make(1)
 	require.NoError(t, cl.Write(t.Context(), live))
 	old := fill.Grid{Job: "old", Series: 20, Start: start.Add(-30 * time.Hour).UnixMilli(), Step: 60_000, Count: 600}.Make(2)
-	// The same series and times with other values, and as many in between.
-	planted := fill.Grid{Job: "live", Series: 10, Start: start.UnixMilli(), Step: 5_000, Count: 200}.Make(3)
-	dir := createBlocks(t, promtool, append(old, planted...))
+	// These samples conflict with the live ones, and add as many again between them.
+	conflicting := fill.Grid{Job: "live", Series: 10, Start: start.UnixMilli(), Step: 5_000, Count: 200}.Make(3)
+	dir := createBlocks(t, promtool, append(old, conflicting...))
 	fill.Merge(model, old)
-	fill.Merge(model, planted)
+	fill.Merge(model, conflicting)
 
 	during := startWrites(t, leader)
 	require.NoError(t, killed.Kill())
 	var out string
 	harness.Await(t, 90*time.Second, "the import", func(ctx context.Context) error {
-		b, err := exec.CommandContext(ctx, os.Getenv("DEUCALION_BIN"), "import", "--url=http://"+given.Addr, dir).CombinedOutput()
+		b, err := exec.CommandContext(ctx, os.Getenv("DEUCALION_BIN"), "import", "--url=http://"+importer.Addr, dir).CombinedOutput()
 		if out = string(b); err != nil {
-			return fmt.Errorf("%w: %s", err, out) // gossip may take the killed node for alive
+			return fmt.Errorf("%w: %s", err, out) // Gossip may still consider the killed node alive.
 		}
 		return nil
 	})
 	require.Regexp(t, `imported at log index \d+: 14000 samples, of them 1000 were there already`, out)
 	written := during()
 	fill.Merge(model, written)
-	fill.Merge(model, live) // the first write wins
+	fill.Merge(model, live) // The first write wins.
 	harness.Start(t, c)
 	requireData(t, c, client.Linearizable, model, "imported, and the killed node is back")
 
-	require.NoError(t, given.Kill())
-	es, err := os.ReadDir(given.Dir)
+	require.NoError(t, importer.Kill())
+	es, err := os.ReadDir(importer.Dir)
 	require.NoError(t, err)
 	for _, e := range es {
-		require.NoError(t, os.RemoveAll(filepath.Join(given.Dir, e.Name())))
+		require.NoError(t, os.RemoveAll(filepath.Join(importer.Dir, e.Name())))
 	}
 	harness.Start(t, c)
-	requireData(t, c, client.Linearizable, model, "the node that was given the blocks has lost its disk")
+	requireData(t, c, client.Linearizable, model, "the importing node has lost its disk")
 
-	again := planted[:1]
-	again[0].Samples = again[0].Samples[151:152] // one that came with the import
+	again := conflicting[:1]
+	again[0].Samples = again[0].Samples[151:152] // A sample that only the import contained.
 	resp, err := cl.WriteBody(t.Context(), encode(t, again))
 	require.NoError(t, err)
-	require.Equal(t, 204, resp.Status, "the same again is no error: %s", resp.Body)
+	require.Equal(t, 204, resp.Status, "an exact duplicate must be accepted: %s", resp.Body)
 	again[0].Samples[0].Value = 7
 	resp, err = cl.WriteBody(t.Context(), encode(t, again))
 	require.NoError(t, err)
-	require.Equal(t, 400, resp.Status, "another value for an imported sample: %s", resp.Body)
+	require.Equal(t, 400, resp.Status, "a different value for an imported sample must be rejected: %s", resp.Body)
 
 	restartAll(t, c)
 	requireData(t, c, client.Linearizable, model, "restarted")
@@ -94,7 +95,8 @@ func TestImport(t *testing.T) {
 	requireSnapshots(t, c, cl, model)
 }
 
-// requireSnapshots insists that a stock Prometheus finds the same in a user snapshot of each node.
+// requireSnapshots takes a TSDB snapshot and checks that Prometheus's TSDB reads want from every
+// node's copy.
 func requireSnapshots(t *testing.T, c *local.Cluster, cl *client.Client, want client.Data) {
 	t.Helper()
 	name, err := cl.Snapshot(t.Context())
@@ -111,7 +113,8 @@ func encode(t *testing.T, series []prompb.TimeSeries) []byte {
 	return b
 }
 
-// startWrites writes a sample now and then; the function that it returns ends that and tells what was written.
+// startWrites writes a sample every 20 ms in the background. The returned function stops the writes
+// and returns the written series.
 func startWrites(t *testing.T, n *local.Server) (stop func() []prompb.TimeSeries) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cl := n.Client()
@@ -138,7 +141,7 @@ func startWrites(t *testing.T, n *local.Server) (stop func() []prompb.TimeSeries
 	}
 }
 
-// createBlocks has promtool make blocks of the series.
+// createBlocks converts series to TSDB blocks with promtool, and returns their directory.
 func createBlocks(t *testing.T, promtool string, series []prompb.TimeSeries) string {
 	t.Helper()
 	var b strings.Builder

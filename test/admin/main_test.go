@@ -17,8 +17,9 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// withWindow writes a configuration that admits samples two hours out of order, and gives the flag for it.
-func withWindow(t *testing.T) string {
+// withOutOfOrderWindow writes a configuration file with a two-hour out-of-order window, and returns
+// the flag that loads it.
+func withOutOfOrderWindow(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "deucalion.yml")
 	yaml := "storage:\n  tsdb:\n    out_of_order_time_window: 2h\n"
@@ -26,8 +27,8 @@ func withWindow(t *testing.T) string {
 	return "--config.file=" + path
 }
 
-// requireData insists that every node, read at a level, has exactly want. Reads are local after calls that return
-// only when all nodes have done what was asked.
+// requireData checks that every node returns exactly want at the given consistency level. Tests use
+// local reads after admin calls, which return only once all nodes have applied the operation.
 func requireData(t *testing.T, c *local.Cluster, level string, want client.Data, when string) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -39,7 +40,7 @@ func requireData(t *testing.T, c *local.Cluster, level string, want client.Data,
 	}
 }
 
-// follower gives a node that does not lead, and a client of it.
+// follower returns a follower of c and a client for it.
 func follower(t *testing.T, c *local.Cluster) (*local.Server, *client.Client) {
 	t.Helper()
 	n := c.Followers(harness.Leader(t, c))[0]
@@ -48,7 +49,7 @@ func follower(t *testing.T, c *local.Cluster) (*local.Server, *client.Client) {
 	return n, cl
 }
 
-// restartAll stops the first node gracefully and kills the others, then starts all.
+// restartAll stops the first node gracefully, kills the others, and then starts all nodes.
 func restartAll(t *testing.T, c *local.Cluster) {
 	t.Helper()
 	require.NoError(t, c.Nodes[0].Stop())

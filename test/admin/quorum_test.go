@@ -18,9 +18,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// TestNoQuorum kills two of three nodes. The third refuses writes and reads that must be fresh, in the way that
-// makes clients and load balancers come again or go elsewhere, goes on answering local reads, and all is well
-// again when the others return.
+// TestNoQuorum kills two of three nodes. The remaining node must reject writes and non-local reads
+// with status 503, so that clients and load balancers retry or fail over. It must keep serving
+// local reads, and the cluster must recover when the other nodes return.
 func TestNoQuorum(t *testing.T) {
 	const staleness = 2 * time.Second
 	c := harness.New(t, "--query.max-staleness="+staleness.String())
@@ -61,10 +61,10 @@ func requireRetryable(t *testing.T, resp *client.Response) {
 	require.NotEmpty(t, resp.Header.Get("Retry-After"))
 }
 
-// awaitStale waits until reads at the default level are refused.
+// awaitStale waits until reads at the default and bounded consistency levels are rejected.
 func awaitStale(t *testing.T, cl *client.Client, at int64) {
 	t.Helper()
-	harness.Await(t, 15*time.Second, "bounded reads to be refused", func(ctx context.Context) error {
+	harness.Await(t, 15*time.Second, "bounded reads to be rejected", func(ctx context.Context) error {
 		for _, level := range []string{"", client.Bounded} {
 			resp, err := cl.At(level).Do(ctx, http.MethodGet, "/api/v1/query?query=grid&time="+client.Seconds(at), nil, nil)
 			if err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// seriesUse is part of /api/v1/cluster.
+// seriesUse is the "series" field of the /api/v1/cluster response.
 type seriesUse struct {
 	Used      int64
 	Limit     int64
@@ -36,13 +36,14 @@ func seriesOf(t *testing.T, n *local.Server) seriesUse {
 	defer cl.Close()
 	resp, err := cl.Get(t.Context(), "/api/v1/cluster", nil)
 	require.NoError(t, err)
-	var answer struct{ Data struct{ Series seriesUse } }
-	require.NoError(t, json.Unmarshal(resp.Body, &answer))
-	return answer.Data.Series
+	var response struct{ Data struct{ Series seriesUse } }
+	require.NoError(t, json.Unmarshal(resp.Body, &response))
+	return response.Data.Series
 }
 
-// TestSeriesLimit has a label that never repeats. The cluster refuses it at the limit, on every node, and keeps taking what it knows.
-// A delete makes room at once.
+// TestSeriesLimit writes series with an unbounded label. At the series limit, the cluster must
+// reject new series but keep accepting samples for existing ones, and every node must report the
+// label. A delete must free capacity immediately.
 func TestSeriesLimit(t *testing.T) {
 	const limit = 100
 	c := harness.New(t, "--storage.max-series="+fmt.Sprint(limit))
@@ -63,15 +64,15 @@ func TestSeriesLimit(t *testing.T) {
 		return resp
 	}
 	require.Equal(t, http.StatusNoContent, write(0, limit-10).Status)
-	refused := write(1000, 50)
-	require.Equal(t, http.StatusBadRequest, refused.Status, "the queue of the sender goes on")
-	require.Contains(t, string(refused.Body), "http_requests_total grows by its label request_id")
-	require.Equal(t, http.StatusNoContent, write(0, limit-10).Status, "known ones")
+	rejected := write(1000, 50)
+	require.Equal(t, http.StatusBadRequest, rejected.Status, "the status must not make the sender retry")
+	require.Contains(t, string(rejected.Body), "http_requests_total grows by its label request_id")
+	require.Equal(t, http.StatusNoContent, write(0, limit-10).Status, "existing series must be accepted")
 	for _, n := range c.Nodes {
 		use := seriesOf(t, n)
 		require.EqualValues(t, limit, use.Limit)
 		require.LessOrEqual(t, use.Used, int64(limit))
-		require.Eventually(t, func() bool { // counted anew every 10 s
+		require.Eventually(t, func() bool { // The top metrics are recomputed every 10 s.
 			top := seriesOf(t, n).Top
 			return len(top) > 0 && top[0].Metric == "http_requests_total" && top[0].Label == "request_id"
 		}, 30*time.Second, 100*time.Millisecond)

@@ -23,8 +23,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/harness"
 )
 
-// TestSnapshot takes user snapshots on a follower: every node has the same one, with all that was written
-// before and nothing that came after.
+// TestSnapshot takes TSDB snapshots through a follower. Each snapshot must be the same on every
+// node, and contain all earlier writes and no later ones.
 func TestSnapshot(t *testing.T) {
 	c := harness.New(t)
 	_, cl := follower(t, c)
@@ -57,7 +57,8 @@ func TestSnapshot(t *testing.T) {
 	}
 }
 
-// openSnapshot reads a copy of a snapshot by Prometheus's own library, which wants to write into what it opens.
+// openSnapshot reads a snapshot with Prometheus's TSDB library. It works on a copy, because the
+// library writes to the directory that it opens.
 func openSnapshot(t *testing.T, dir string) client.Data {
 	t.Helper()
 	clone := filepath.Join(t.TempDir(), "data")

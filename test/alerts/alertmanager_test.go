@@ -24,31 +24,34 @@ import (
 
 const (
 	killEvery = 20 * time.Second
-	// resend is short, so that an Alertmanager takes an alert for resolved that it does not hear of for 20 s.
+	// resend is a short resend delay, so that Alertmanager considers an alert resolved after 20 s
+	// without an update.
 	resend = "5s"
-	// lasts is how long an alert holds that ends.
-	lasts = 16 * time.Second
+	// activeFor is how long the condition of an alert that resolves stays true.
+	activeFor = 16 * time.Second
 )
 
-// alert of the test: it begins to hold at a time and may end at another.
+// alert describes when the condition of a test alert is true.
 type alert struct {
 	name       string
-	begin, end time.Time // end is zero when it never ends
+	begin, end time.Time // end is zero if the alert never resolves.
 }
 
-// planAlerts spreads alerts over the time of the test, so that some begin and some end while there is no leader.
+// planAlerts spreads alerts over the duration of the test, so that some start and some resolve
+// while there is no leader.
 func planAlerts(start time.Time, length time.Duration) (out []alert) {
 	for at := 5 * time.Second; at < length; at += 3 * time.Second {
 		a := alert{name: fmt.Sprintf("A%03d", len(out)), begin: start.Add(at)}
-		if len(out)%2 == 0 && at+lasts < length {
-			a.end = a.begin.Add(lasts)
+		if len(out)%2 == 0 && at+activeFor < length {
+			a.end = a.begin.Add(activeFor)
 		}
 		out = append(out, a)
 	}
 	return out
 }
 
-// ruleFile has an alert for each, on a series that another rule records.
+// ruleFile returns a rule file with one alerting rule per alert. The rules depend on a recording
+// rule.
 func ruleFile(alerts []alert) string {
 	var b strings.Builder
 	b.WriteString("groups:\n- name: g\n  rules:\n  - record: now\n    expr: time()\n")
@@ -63,12 +66,13 @@ func ruleFile(alerts []alert) string {
 	return b.String()
 }
 
-// startAlertmanager starts Debian's Alertmanager, which tells the inbox.
+// startAlertmanager starts Debian's Alertmanager with a webhook receiver that posts to the returned
+// inbox.
 func startAlertmanager(t *testing.T) (*local.Server, *inbox) {
 	t.Helper()
 	bin, err := exec.LookPath("prometheus-alertmanager")
 	if err != nil {
-		t.Skip("no Alertmanager here; test/scripts/debian-prometheus.sh installs one")
+		t.Skip("Alertmanager is not installed; run test/scripts/debian-prometheus.sh")
 	}
 	in := newInbox(t, func(d *json.Decoder) ([]notification, error) {
 		var hook struct {
@@ -96,8 +100,9 @@ func startAlertmanager(t *testing.T) (*local.Server, *inbox) {
 	return s, in
 }
 
-// TestEachAlertOnce kills the leader every 20 s, for DEUCALION_ALERTS_SECONDS (60), while alerts begin and end. Two real
-// Alertmanagers, which know nothing of each other, must each notify of each alert once, and of its end once.
+// TestEachAlertOnce kills the leader every 20 s while alerts fire and resolve. Each of two
+// independent Alertmanagers must send exactly one firing notification per alert, and one resolved
+// notification if the alert resolves. DEUCALION_ALERTS_SECONDS sets the duration (60 by default).
 func TestEachAlertOnce(t *testing.T) {
 	t.Parallel()
 	am1, in1 := startAlertmanager(t)
@@ -105,7 +110,7 @@ func TestEachAlertOnce(t *testing.T) {
 	length := time.Duration(harness.Number(t, "DEUCALION_ALERTS_SECONDS", 60)) * time.Second
 	flag := configure(t, "groups: []", am1.Addr, am2.Addr)
 	c := harness.New(t, flag, "--rules.alert.resend-delay="+resend)
-	start := time.Now().Add(5 * time.Second) // for the nodes to reload
+	start := time.Now().Add(5 * time.Second) // Leave time for the nodes to reload.
 	alerts := planAlerts(start, length)
 	setRules(t, flag, ruleFile(alerts))
 	reload(t, c)
@@ -127,8 +132,8 @@ func TestEachAlertOnce(t *testing.T) {
 		return errors.Join(missing(in1, alerts), missing(in2, alerts))
 	})
 	checkRules(t, c, alerts)
-	// A second notification would come with an evaluation of the alerts as they are now, or when the Alertmanager takes
-	// one for resolved that it does not hear of.
+	// Wait for duplicates. They would be caused by the next evaluation, or by an Alertmanager that
+	// resolves an alert for lack of updates.
 	if !sleepUntil(t, time.Now().Add(25*time.Second), time.Time{}) {
 		return
 	}
@@ -138,21 +143,22 @@ func TestEachAlertOnce(t *testing.T) {
 	t.Logf("%d alerts, %d kills", len(alerts), kills)
 }
 
-// requireOnce insists that an Alertmanager has notified of each alert once, and of its end if it has one.
+// requireOnce checks that the inbox has exactly one firing notification per alert, and one resolved
+// notification per resolved alert.
 func requireOnce(t *testing.T, in *inbox, alerts []alert) {
 	t.Helper()
 	firing, resolved := count(in)
 	for _, a := range alerts {
-		require.Equal(t, 1, firing[a.name], "notifications of %+v: %+v", a, about(in, a.name))
+		require.Equal(t, 1, firing[a.name], "firing notifications for %+v: %+v", a, notificationsFor(in, a.name))
 		want := 0
 		if !a.end.IsZero() {
 			want = 1
 		}
-		require.Equal(t, want, resolved[a.name], "ends of %+v: %+v", a, about(in, a.name))
+		require.Equal(t, want, resolved[a.name], "resolved notifications for %+v: %+v", a, notificationsFor(in, a.name))
 	}
 }
 
-// checkRules insists that every node tells the same alerts, which are those that have not ended.
+// checkRules checks that every node reports exactly the unresolved alerts as firing.
 func checkRules(t *testing.T, c *local.Cluster, alerts []alert) {
 	t.Helper()
 	want := map[string]bool{}
@@ -180,7 +186,8 @@ func checkRules(t *testing.T, c *local.Cluster, alerts []alert) {
 	}
 }
 
-// sleepUntil waits; false when the limit comes first or the test ends.
+// sleepUntil sleeps until at. It returns false if at is after a non-zero limit, or if the test
+// finishes first.
 func sleepUntil(t *testing.T, at, limit time.Time) bool {
 	t.Helper()
 	if !limit.IsZero() && at.After(limit) {
@@ -206,7 +213,7 @@ func count(in *inbox) (firing, resolved map[string]int) {
 	return firing, resolved
 }
 
-func about(in *inbox, name string) (out []notification) {
+func notificationsFor(in *inbox, name string) (out []notification) {
 	for _, n := range in.list() {
 		if n.Labels["alertname"] == name {
 			out = append(out, n)

@@ -28,11 +28,12 @@ import (
 
 const (
 	islandTargets = 50
-	islandAlerts  = 10 // of each kind
+	islandAlerts  = 10 // Number of alerts of each kind.
 	islandEvery   = 5 * time.Second
 )
 
-// exporter has as many targets as it has paths. They tell whether there is trouble.
+// exporter serves the same metrics on every path, so that it can act as many targets. The test
+// controls the value of the "trouble" metric.
 type exporter struct {
 	*httptest.Server
 	trouble atomic.Int64
@@ -47,7 +48,9 @@ func startExporter(t *testing.T) *exporter {
 	return x
 }
 
-// configureIsland writes a configuration with targets and two kinds of alerts: those of Always fire from the beginning.
+// configureIsland writes a configuration with scrape targets and two kinds of alerts, and returns
+// the flag that loads it. The Always alerts fire from the start, and the Trouble alerts fire once
+// the exporter reports trouble.
 func configureIsland(t *testing.T, x *exporter, alertmanager string) (flag string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -72,8 +75,10 @@ scrape_configs:
 	return "--config.file=" + path
 }
 
-// TestLostMajority kills two of three nodes for DEUCALION_ISLAND_SECONDS (70), and the third in the middle. An Alertmanager must hear of
-// everything once, and afterwards all nodes must have the whole history.
+// TestLostMajority tests island mode, the degraded mode without quorum. It kills two of three
+// nodes, and restarts the third during the outage. Alertmanager must send one notification per
+// alert, and afterwards every node must have the samples scraped during the outage.
+// DEUCALION_ISLAND_SECONDS sets the length of the outage (70 by default).
 func TestLostMajority(t *testing.T) {
 	t.Parallel()
 	outage := time.Duration(harness.Number(t, "DEUCALION_ISLAND_SECONDS", 70)) * time.Second
@@ -95,53 +100,54 @@ func TestLostMajority(t *testing.T) {
 	}
 	cl := survivor.Client()
 	defer cl.Close()
-	harness.Await(t, 30*time.Second, survivor.Name+" to go on by itself", func(ctx context.Context) error {
+	harness.Await(t, 30*time.Second, survivor.Name+" to enter island mode", func(ctx context.Context) error {
 		for _, path := range []string{"/-/ready", "/api/v1/cluster", "/api/v1/notifications"} {
 			resp, err := cl.Do(ctx, http.MethodGet, path, nil, nil)
 			if err != nil {
 				return err
 			}
 			if !strings.Contains(string(resp.Body), "reached no majority since") {
-				return fmt.Errorf("%s says %s", path, resp.Body)
+				return fmt.Errorf("%s returned %s", path, resp.Body)
 			}
 		}
 		return nil
 	})
-	t.Logf("an island after %s", time.Since(begin).Round(time.Second))
+	t.Logf("entered island mode after %s", time.Since(begin).Round(time.Second))
 	time.Sleep(time.Until(begin.Add(outage / 3)))
 	x.trouble.Store(1)
-	told := awaitFiring(t, in, 35*time.Second, "Trouble")
-	t.Logf("trouble told after %s", told.Round(100*time.Millisecond))
+	delay := awaitFiring(t, in, 35*time.Second, "Trouble")
+	t.Logf("Trouble alerts notified after %s", delay.Round(100*time.Millisecond))
 	requireFresh(t, cl)
 
 	require.NoError(t, survivor.Kill())
 	require.NoError(t, survivor.Start())
 	restarted := time.Now()
-	harness.Await(t, 30*time.Second, "the island to go on", func(context.Context) error { return fresh(t.Context(), cl) })
-	t.Logf("an island again after %s", time.Since(restarted).Round(100*time.Millisecond))
+	harness.Await(t, 30*time.Second, "island mode to resume", func(context.Context) error { return checkFresh(t.Context(), cl) })
+	t.Logf("resumed island mode after %s", time.Since(restarted).Round(100*time.Millisecond))
 	time.Sleep(time.Until(begin.Add(outage)))
 
 	end := time.Now()
 	harness.Start(t, c)
-	harness.Await(t, time.Minute, "the whole history on all nodes", func(ctx context.Context) error {
-		return whole(ctx, c, begin.Add(-10*time.Second), end,
+	harness.Await(t, time.Minute, "all nodes to have the samples from the outage", func(ctx context.Context) error {
+		return checkNoGaps(ctx, c, begin.Add(-10*time.Second), end,
 			[2]time.Time{begin.Add(-2 * islandEvery), begin.Add(15*time.Second + 2*islandEvery)},
 			[2]time.Time{restarted.Add(-2 * islandEvery), restarted.Add(10*time.Second + islandEvery)})
 	})
-	t.Logf("whole after %s", time.Since(end).Round(100*time.Millisecond))
+	t.Logf("backfill complete after %s", time.Since(end).Round(100*time.Millisecond))
 	harness.Same(t, c)
-	time.Sleep(25 * time.Second) // a second notification would come by then
+	time.Sleep(25 * time.Second) // Long enough for a duplicate notification to arrive.
 	firing, resolved := count(in)
 	for i := range islandAlerts {
 		for _, kind := range []string{"Always", "Trouble"} {
 			name := kind + strconv.Itoa(i)
-			require.Equal(t, 1, firing[name], "%+v", about(in, name))
-			require.Zero(t, resolved[name], "%+v", about(in, name))
+			require.Equal(t, 1, firing[name], "%+v", notificationsFor(in, name))
+			require.Zero(t, resolved[name], "%+v", notificationsFor(in, name))
 		}
 	}
 }
 
-// awaitFiring waits until the Alertmanager has told of all alerts of a kind.
+// awaitFiring waits until Alertmanager has sent notifications for all alerts of a kind, and returns
+// how long that took.
 func awaitFiring(t *testing.T, in *inbox, within time.Duration, kind string) time.Duration {
 	t.Helper()
 	start := time.Now()
@@ -149,7 +155,7 @@ func awaitFiring(t *testing.T, in *inbox, within time.Duration, kind string) tim
 		firing, _ := count(in)
 		for i := range islandAlerts {
 			if firing[kind+strconv.Itoa(i)] == 0 {
-				return fmt.Errorf("%s%d is not told", kind, i)
+				return fmt.Errorf("no notification for %s%d", kind, i)
 			}
 		}
 		return nil
@@ -157,8 +163,9 @@ func awaitFiring(t *testing.T, in *inbox, within time.Duration, kind string) tim
 	return time.Since(start)
 }
 
-// fresh tells whether a node answers with what its targets tell now, and with a warning.
-func fresh(ctx context.Context, cl *client.Client) error {
+// checkFresh returns an error unless the node serves recent samples of all targets, along with the
+// island mode warning.
+func checkFresh(ctx context.Context, cl *client.Client) error {
 	const query = `count(up{job="island"}) and on() (time() - max(timestamp(up{job="island"})) < 7)`
 	resp, err := cl.Get(ctx, "/api/v1/query", url.Values{"query": {query}, "consistency": {"local"}})
 	if err != nil {
@@ -172,11 +179,12 @@ func fresh(ctx context.Context, cl *client.Client) error {
 
 func requireFresh(t *testing.T, cl *client.Client) {
 	t.Helper()
-	harness.Await(t, 10*time.Second, "fresh answers", func(ctx context.Context) error { return fresh(ctx, cl) })
+	harness.Await(t, 10*time.Second, "fresh query results", func(ctx context.Context) error { return checkFresh(ctx, cl) })
 }
 
-// whole tells whether all nodes have a sample of each target for every interval since begin, but for the pauses.
-func whole(ctx context.Context, c *local.Cluster, begin, end time.Time, pauses ...[2]time.Time) error {
+// checkNoGaps returns an error unless every node has a sample of each target for every scrape
+// interval from begin to end. Gaps within pauses are allowed.
+func checkNoGaps(ctx context.Context, c *local.Cluster, begin, end time.Time, pauses ...[2]time.Time) error {
 	for _, n := range c.Nodes {
 		cl := n.Client()
 		defer cl.Close()
@@ -197,7 +205,8 @@ func whole(ctx context.Context, c *local.Cluster, begin, end time.Time, pauses .
 			last := begin
 			for _, v := range target.Values {
 				at := time.UnixMilli(int64(v[0].(float64) * 1000))
-				if gap := at.Sub(last); gap > islandEvery*3/2 && !slices.ContainsFunc(pauses, func(p [2]time.Time) bool { return !last.Before(p[0]) && !at.After(p[1]) }) {
+				paused := slices.ContainsFunc(pauses, func(p [2]time.Time) bool { return !last.Before(p[0]) && !at.After(p[1]) })
+				if gap := at.Sub(last); gap > islandEvery*3/2 && !paused {
 					return fmt.Errorf("%s: target %s has no sample for %s before %s", n.Name, target.Metric["n"], gap, at.Format(time.TimeOnly))
 				}
 				last = at

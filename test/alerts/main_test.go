@@ -25,9 +25,9 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// notification is one alert in one request, of a node or of an Alertmanager.
+// notification is one alert in a request from a node or from an Alertmanager webhook.
 type notification struct {
-	Status   string            `json:"status"` // of an Alertmanager
+	Status   string            `json:"status"` // Set only by Alertmanager.
 	Labels   map[string]string `json:"labels"`
 	StartsAt time.Time         `json:"startsAt"`
 	EndsAt   time.Time         `json:"endsAt"`
@@ -35,22 +35,22 @@ type notification struct {
 	at time.Time
 }
 
-// inbox takes notifications over HTTP.
+// inbox is an HTTP server that records notifications.
 type inbox struct {
 	address string
 
-	mu  sync.Mutex // protects the following
+	mu  sync.Mutex // Protects all.
 	all []notification
 }
 
-// newInbox serves until the end of the test. decode reads the body of a request.
+// newInbox starts an inbox that runs until the test finishes. decode parses a request body.
 func newInbox(t *testing.T, decode func(*json.Decoder) ([]notification, error)) *inbox {
 	t.Helper()
 	i := &inbox{}
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		got, err := decode(json.NewDecoder(r.Body))
 		if err != nil {
-			return // a node was killed in the middle
+			return // The sender was killed during the request.
 		}
 		i.mu.Lock()
 		defer i.mu.Unlock()
@@ -72,7 +72,8 @@ func (i *inbox) list() []notification {
 	return append([]notification(nil), i.all...)
 }
 
-// configure writes a configuration file whose alerts go to these Alertmanagers, and returns its flag.
+// configure writes a rule file and a configuration that sends alerts to the given Alertmanagers. It
+// returns the flag that loads the configuration.
 func configure(t *testing.T, rules string, alertmanagers ...string) (flag string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "prometheus.yml")
@@ -83,7 +84,7 @@ func configure(t *testing.T, rules string, alertmanagers ...string) (flag string
 	return flag
 }
 
-// setRules writes the rule file of a configuration.
+// setRules atomically replaces the rule file of the configuration that flag loads.
 func setRules(t *testing.T, flag, rules string) {
 	t.Helper()
 	dir := filepath.Dir(strings.TrimPrefix(flag, "--config.file="))
@@ -91,7 +92,7 @@ func setRules(t *testing.T, flag, rules string) {
 	require.NoError(t, os.Rename(filepath.Join(dir, "rules.new"), filepath.Join(dir, "rules.yml")))
 }
 
-// reload lets all nodes of c read their configuration, and waits until they have.
+// reload makes all nodes of c reload their configuration, and waits until they have done so.
 func reload(t *testing.T, c *local.Cluster) {
 	t.Helper()
 	before := float64(time.Now().UnixMilli()) / 1000
@@ -100,7 +101,7 @@ func reload(t *testing.T, c *local.Cluster) {
 		harness.Await(t, time.Minute, "a reload of "+c.Nodes[i].Name, func(ctx context.Context) error {
 			m, err := cl.Metrics(ctx)
 			if err == nil && m.Sum("prometheus_config_last_reload_success_timestamp_seconds") < before {
-				err = errors.New("not yet")
+				err = errors.New("not reloaded yet")
 			}
 			return err
 		})

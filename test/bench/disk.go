@@ -17,11 +17,11 @@ import (
 
 // Disk is the size of a directory tree.
 type Disk struct {
-	Allocated int64 // bytes of disk; a file with many links counts once
-	Apparent  int64 // lengths of the files
+	Allocated int64 // Allocated bytes. A file with several hard links counts once.
+	Apparent  int64 // Sum of the file lengths.
 }
 
-// ReadDisk measures a directory tree that may be written to meanwhile.
+// ReadDisk measures a directory tree. The tree may be modified concurrently.
 func ReadDisk(dir string) (Disk, error) {
 	var d Disk
 	seen := map[uint64]bool{}
@@ -49,7 +49,8 @@ func ReadDisk(dir string) (Disk, error) {
 	return d, err
 }
 
-// BlockBytes is how many bytes a sample takes in the TSDB blocks in dir, their indexes included. 0 means that there is none.
+// BlockBytes returns the bytes per sample of the TSDB blocks in dir, including their indexes. It
+// returns 0 if there are no blocks.
 func BlockBytes(dir string) (float64, error) {
 	metas, err := filepath.Glob(filepath.Join(dir, "*", "meta.json"))
 	if err != nil {

@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// futureSlack is how far the timestamps of a load may run ahead of the clock before it ends by itself: servers
-// refuse samples from the future.
+// futureSlack is how far timestamps may run ahead of the clock before the load stops, because
+// servers reject samples from the future.
 const futureSlack = 5 * time.Minute
 
-// Run does the load that o describes and reports on it. It returns early when ctx ends; the report then covers
-// what was done.
+// Run sends the load described by o and returns a report. If ctx is canceled, it returns early with
+// a report on the requests so far.
 func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.check(); err != nil {
 		return nil, err
@@ -35,8 +35,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	return l.run(ctx), nil
 }
 
-// job is a request that is sent again and again, each time a round later. It is either in the channel of the load
-// or with one sender, so that each series is written in order and no series gets ahead of others.
+// job is a request that is sent once per round, with new values and timestamps. A job is either in
+// the load's channel or owned by one sender, so each series is written in order and no series gets
+// ahead of the others.
 type job struct {
 	payload *payload
 	rng     *rand.Rand
@@ -47,7 +48,7 @@ type load struct {
 	Options
 	http *http.Client
 	jobs chan *job
-	left sync.WaitGroup // jobs that have rounds to go
+	left sync.WaitGroup // Counts the jobs that have rounds left.
 	pace pacer
 }
 
@@ -89,7 +90,7 @@ func (l *load) run(ctx context.Context) *Report {
 	go func() { l.left.Wait(); cancel(); close(finished) }()
 	senders.Wait()
 	report := newReport(tallies, time.Since(start))
-	for len(l.jobs) > 0 { // what the deadline left over
+	for len(l.jobs) > 0 { // Drain the jobs that were unfinished at the deadline.
 		<-l.jobs
 		l.left.Done()
 	}
@@ -97,8 +98,8 @@ func (l *load) run(ctx context.Context) *Report {
 	return report
 }
 
-// send is one sender: it takes the job that has waited longest, sends it until the server has answered for good,
-// and puts it back.
+// send is the loop of one sender. It takes the job that has waited longest, delivers it, and
+// requeues it.
 func (l *load) send(ctx context.Context, sum *tally, n int) {
 	for {
 		var j *job
@@ -123,7 +124,8 @@ func (l *load) send(ctx context.Context, sum *tally, n int) {
 	}
 }
 
-// deliver retries until there is an answer other than "later", going on to the next URL each time.
+// deliver sends body until it is acknowledged or rejected with a 4xx status. Each retry goes to the
+// next URL.
 func (l *load) deliver(ctx context.Context, sum *tally, body []byte, samples, turn int) {
 	if l.pace.wait(ctx, samples) != nil {
 		return
@@ -138,7 +140,7 @@ func (l *load) deliver(ctx context.Context, sum *tally, body []byte, samples, tu
 			sum.add(samples, len(body), time.Since(start))
 			return
 		case err == nil && status/100 == 4:
-			sum.errors[fmt.Sprintf("refused with status %d", status)]++
+			sum.errors[fmt.Sprintf("rejected with status %d", status)]++
 			return
 		case err == nil:
 			sum.errors[fmt.Sprintf("retried after status %d", status)]++

@@ -56,15 +56,15 @@ func TestRetriesUntilAcknowledged(t *testing.T) {
 	require.Equal(t, map[string]int{"retried after status 503": 1}, r.Errors)
 }
 
-func TestRefusedIsNotRetried(t *testing.T) {
+func TestRejectedIsNotRetried(t *testing.T) {
 	refusing := target(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadRequest) })
 	r, err := bench.Run(t.Context(), options(refusing))
 	require.NoError(t, err)
 	require.Zero(t, r.Samples)
-	require.Equal(t, map[string]int{"refused with status 400": 20}, r.Errors)
+	require.Equal(t, map[string]int{"rejected with status 400": 20}, r.Errors)
 }
 
-func TestURLsTakeTurns(t *testing.T) {
+func TestURLsRoundRobin(t *testing.T) {
 	var n [2]atomic.Int64
 	var urls []string
 	for i := range n {
@@ -76,7 +76,7 @@ func TestURLsTakeTurns(t *testing.T) {
 	require.Positive(t, n[1].Load())
 }
 
-func TestEnds(t *testing.T) {
+func TestStopConditions(t *testing.T) {
 	ok := target(t, func(http.ResponseWriter, *http.Request) {})
 	o := options(ok)
 	o.Rounds, o.Start = 1000, time.Now().Add(-time.Minute)
@@ -89,7 +89,7 @@ func TestEnds(t *testing.T) {
 	r, err = bench.Run(t.Context(), o)
 	require.NoError(t, err)
 	require.Positive(t, r.Samples)
-	require.LessOrEqual(t, float64(r.Samples), 1000*r.Elapsed.Seconds()+200, "1000 a second, and the first requests at once")
+	require.LessOrEqual(t, float64(r.Samples), 1000*r.Elapsed.Seconds()+200, "the rate limit allows 1000 samples/s plus an initial burst")
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -114,17 +114,17 @@ func TestBadOptions(t *testing.T) {
 	}
 }
 
-func TestAccount(t *testing.T) {
+func TestMeter(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a")
 	require.NoError(t, os.WriteFile(file, make([]byte, 10_000), 0o644))
 	require.NoError(t, os.Link(file, filepath.Join(dir, "b")))
-	a := bench.Account{PIDs: map[string]int{"me": os.Getpid()}, Dirs: map[string]string{"me": dir}}
-	require.NoError(t, a.Open())
-	costs, err := a.Close(1000)
+	a := bench.Meter{PIDs: map[string]int{"me": os.Getpid()}, Dirs: map[string]string{"me": dir}}
+	require.NoError(t, a.Start())
+	costs, err := a.Stop(1000)
 	require.NoError(t, err)
 	require.Len(t, costs, 1)
 	require.Positive(t, costs[0].RSS)
 	require.GreaterOrEqual(t, costs[0].Peak, costs[0].RSS)
-	require.EqualValues(t, 10_000, costs[0].Disk.Apparent, "links count once")
+	require.EqualValues(t, 10_000, costs[0].Disk.Apparent, "hard links must count once")
 }

@@ -1,12 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bench is a load generator for remote write, and the accounts of what the
-// load cost: acknowledged samples a second, latency, and the CPU time, memory and disk
-// of each server process, read from /proc. Requests are built once, as protobuf, and
-// only values and timestamps are patched into them before they are compressed and
-// sent, so that the generator takes little of the machine that it shares with the
-// servers.
+// Package bench is a remote write load generator. It reports throughput and latency, and the CPU
+// time, memory (both from /proc) and disk usage of each server process.
+//
+// The generator shares a machine with the servers, so it must use little CPU. It encodes each
+// request as protobuf once, and only patches in new values and timestamps before compressing and
+// sending it.
 package bench
 
 import (
@@ -15,28 +15,28 @@ import (
 	"time"
 )
 
-// ErrOptions is wrapped by the error for options that make no sense.
-var ErrOptions = errors.New("bad option")
+// ErrOptions is wrapped by the errors for invalid options.
+var ErrOptions = errors.New("invalid option")
 
-// Options describe a load. Its series have unique label sets; one half of them are counters, the other half
-// gauges that walk at random with two decimals; unless Random is set.
+// Options describes a load. Unless Random is set, half of the series are counters, and the other
+// half are gauges that follow a random walk with two decimal places.
 type Options struct {
-	URLs     []string      // remote-write endpoints; requests go to them in turn
-	Protocol int           // 1 or 2: the version of remote write
-	Series   int           // number of series
-	Labels   int           // labels of each series, the name included; at least 3
-	Batch    int           // samples in one request, each of another series
-	Senders  int           // requests under way at the same time
-	Rate     float64       // samples per second; 0 means as fast as they are acknowledged
-	Duration time.Duration // length of the load; 0 means until Rounds is reached
-	Rounds   int           // samples of each series after which the load ends; 0 means after Duration
-	Interval time.Duration // between the timestamps of one series
-	Start    time.Time     // first timestamp; zero means a week ago
-	Seed     uint64        // of the values
-	Random   bool          // values have nothing to do with each other, so that a sample takes eight bytes on disk
+	URLs     []string      // Remote write endpoints, used in round-robin order.
+	Protocol int           // Remote write protocol version: 1 or 2.
+	Series   int           // Number of series.
+	Labels   int           // Labels per series, including the metric name. At least 3.
+	Batch    int           // Samples per request, each from a different series.
+	Senders  int           // Number of concurrent requests.
+	Rate     float64       // Maximum samples per second. 0 means no limit.
+	Duration time.Duration // Duration of the load. 0 runs until Rounds is reached.
+	Rounds   int           // Samples to send per series. 0 runs until Duration is reached.
+	Interval time.Duration // Time between the samples of a series.
+	Start    time.Time     // First timestamp. Defaults to a week ago.
+	Seed     uint64        // Random seed for the values.
+	Random   bool          // Send incompressible values, which take eight bytes on disk.
 }
 
-// Defaults is the load of the project's own figures.
+// Defaults returns the load that is used for the project's published figures.
 func Defaults() Options {
 	return Options{
 		Protocol: 1, Series: 10_000, Labels: 8, Batch: 2000, Senders: 4,
@@ -49,21 +49,21 @@ func (o *Options) check() error {
 	case len(o.URLs) == 0:
 		return fmt.Errorf("%w: no URL", ErrOptions)
 	case o.Protocol != 1 && o.Protocol != 2:
-		return fmt.Errorf("%w: remote write version %d", ErrOptions, o.Protocol)
+		return fmt.Errorf("%w: unsupported remote write version %d", ErrOptions, o.Protocol)
 	case o.Labels < 3:
 		return fmt.Errorf("%w: %d labels, at least 3 are needed", ErrOptions, o.Labels)
 	case o.Series < 1 || o.Batch < 1 || o.Senders < 1:
 		return fmt.Errorf("%w: series, batch and senders must be positive", ErrOptions)
 	case o.Interval < time.Millisecond || o.Duration < 0 || o.Rate < 0 || o.Rounds < 0:
-		return fmt.Errorf("%w: negative or too small", ErrOptions)
+		return fmt.Errorf("%w: interval must be at least 1ms, and duration, rate and rounds must not be negative", ErrOptions)
 	case o.Duration == 0 && o.Rounds == 0:
-		return fmt.Errorf("%w: neither duration nor rounds", ErrOptions)
+		return fmt.Errorf("%w: either duration or rounds must be set", ErrOptions)
 	}
 	if o.Start.IsZero() {
 		o.Start = time.Now().Add(-7 * 24 * time.Hour)
 	}
 	if start := o.Start.UnixMilli(); start < minTime || start > maxTime {
-		return fmt.Errorf("%w: start %s", ErrOptions, o.Start)
+		return fmt.Errorf("%w: start time %s is out of range", ErrOptions, o.Start)
 	}
 	return nil
 }

@@ -12,22 +12,23 @@ import (
 	"github.com/golang/snappy"
 )
 
-// Timestamps (ms) between these take six bytes as a varint, so that they can be patched in place: 2004 to 2109.
+// Millisecond timestamps in this range (the years 2004 to 2109) encode as six-byte varints, so they
+// can be patched in place.
 const (
 	minTime = 1 << 40
 	maxTime = 1<<42 - 1
 )
 
-// series is a time series whose values the generator makes up as it goes.
+// series is a time series whose values are generated on demand.
 type series struct {
-	labels  [][2]string // sorted by name
+	labels  [][2]string // Sorted by name.
 	counter bool
 	random  bool
 	value   float64
 }
 
-// newSeries makes the i-th series with n labels: the name, one label that tells it apart, and others of the
-// kind that targets have.
+// newSeries returns the i-th series with n labels: the metric name, a unique ID, and labels that
+// resemble target labels.
 func newSeries(i, n int, counter bool) *series {
 	name := fmt.Sprintf("bench_metric_%d", i%100)
 	if counter {
@@ -38,13 +39,15 @@ func newSeries(i, n int, counter bool) *series {
 		{"id", fmt.Sprintf("series-%07d", i)},
 	}}
 	for j := range n - 2 {
-		// Names sort after "id"; values repeat, as those of pods, zones and jobs do.
+		// These names sort after "id". The values repeat across series, like pod, zone and job
+		// labels.
 		s.labels = append(s.labels, [2]string{fmt.Sprintf("label_%02d", j), fmt.Sprintf("value-%d-%d", j, i%(10*(j+1)))})
 	}
 	return s
 }
 
-// next moves the value on: a counter by a whole number, a gauge by a step of two decimals, a random one anywhere.
+// next advances the series and returns its new value. A counter grows by an integer, a gauge moves
+// by a step with two decimal places, and a random series takes an unrelated value.
 func (s *series) next(rng *rand.Rand) float64 {
 	switch {
 	case s.random:
@@ -57,16 +60,18 @@ func (s *series) next(rng *rand.Rand) float64 {
 	return s.value
 }
 
-// payload is a request for a fixed list of series with one sample each. It is not safe for concurrent use.
+// payload is an encoded request with one sample for each of a fixed list of series. Not safe for
+// concurrent use.
 type payload struct {
 	series []*series
-	raw    []byte // protobuf
-	values []int  // places in raw of the values, eight bytes, then one byte, then six of the timestamp
-	packed []byte // the compressed request, reused
+	raw    []byte // The uncompressed protobuf message.
+	// Offset in raw of each 8-byte value, which is followed by a tag byte and the 6-byte timestamp.
+	values []int
+	packed []byte // Reused buffer for the compressed request.
 }
 
-// fill patches the next values at timestamp t (ms) into the request and compresses it. The result is valid
-// until the next fill.
+// fill patches the next values and the timestamp t (in milliseconds) into the request, and returns
+// it compressed. The result is valid until the next call.
 func (p *payload) fill(t int64, rng *rand.Rand) []byte {
 	for i, at := range p.values {
 		binary.LittleEndian.PutUint64(p.raw[at:], math.Float64bits(p.series[i].next(rng)))
@@ -76,8 +81,9 @@ func (p *payload) fill(t int64, rng *rand.Rand) []byte {
 	return p.packed
 }
 
-// sampleBytes is a sample whose value starts at offset 1 and whose timestamp starts at offset 10; both remote-write
-// versions have field 1 double value, field 2 int64 timestamp.
+// sampleBytes returns an encoded placeholder sample, with the value at offset 1 and the timestamp
+// at offset 10. In both remote write versions, field 1 is the double value and field 2 is the int64
+// timestamp.
 func sampleBytes() []byte {
 	b := append(make([]byte, 0, 16), 1<<3|1)
 	b = append(b, make([]byte, 8)...)

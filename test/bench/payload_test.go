@@ -24,7 +24,7 @@ func makeSeries(n int) []*series {
 	return out
 }
 
-// The requests are written byte by byte; Prometheus's own decoders must find in them what was meant.
+// The requests are encoded by hand, so check that Prometheus's decoders read them as intended.
 func TestPayloads(t *testing.T) {
 	const n = 300
 	b := labels.NewScratchBuilder(8)
@@ -71,12 +71,12 @@ func TestPayloads(t *testing.T) {
 					require.Equal(t, math.Round(values[i]*100)/100, values[i], "two decimals")
 				}
 			}
-			require.Len(t, seen, n, "every series has labels of its own")
+			require.Len(t, seen, n, "label sets must be unique")
 		})
 	}
 }
 
-// Random values must not compress: snappy finds nothing in them, and so TSDB's XOR will not either.
+// Random values must be incompressible. Snappy stands in for the TSDB's XOR encoding here.
 func TestRandomValues(t *testing.T) {
 	ss := makeSeries(1)
 	rng := rand.New(rand.NewPCG(1, 1))

@@ -3,8 +3,8 @@
 
 package bench
 
-// newPayloadV1 builds a prometheus.WriteRequest: field 1 is a series, of which field 1 is a label (1 name,
-// 2 value) and field 2 a sample.
+// newPayloadV1 encodes a prometheus.WriteRequest, whose field 1 is a series. In a series, field 1
+// is a label (1: name, 2: value) and field 2 is a sample.
 func newPayloadV1(ss []*series) *payload {
 	p := &payload{series: ss}
 	for _, s := range ss {

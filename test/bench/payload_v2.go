@@ -11,12 +11,13 @@ const (
 	typeGauge   = 2
 )
 
-// newPayloadV2 builds an io.prometheus.write.v2.Request: field 4 is a symbol, field 5 a series, of which field 1
-// lists symbols of labels, field 2 is a sample and field 5 the metadata (1 type).
+// newPayloadV2 encodes an io.prometheus.write.v2.Request, whose field 4 is a symbol and field 5 is
+// a series. In a series, field 1 lists the label references, field 2 is a sample, and field 5 is
+// the metadata (1: type).
 func newPayloadV2(ss []*series) *payload {
 	p := &payload{series: ss}
 	table := symbols{refs: map[string]uint64{}}
-	table.ref("") // by the specification the first symbol is empty
+	table.ref("") // The specification requires the first symbol to be empty.
 	var body []byte
 	for _, s := range ss {
 		var refs []byte
@@ -39,7 +40,7 @@ func newPayloadV2(ss []*series) *payload {
 	return p
 }
 
-// symbols is the table of strings of a request.
+// symbols is the symbol table of a request.
 type symbols struct {
 	refs map[string]uint64
 	raw  []byte

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// post sends one request and returns the status of the answer.
+// post sends one request and returns the response's status code.
 func (l *load) post(ctx context.Context, url string, body []byte) (int, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
@@ -36,23 +36,24 @@ func (l *load) post(ctx context.Context, url string, body []byte) (int, error) {
 	return resp.StatusCode, err
 }
 
-// pacer spreads requests evenly so that they make rate samples a second in all.
+// pacer spaces requests evenly to limit the total rate of samples.
 type pacer struct {
 	start time.Time
-	rate  float64 // 0 means no limit
+	rate  float64 // Samples per second. 0 means no limit.
 
-	mu     sync.Mutex // protects booked
-	booked float64    // samples given leave so far
+	mu       sync.Mutex // Protects reserved.
+	reserved float64    // Number of samples admitted so far.
 }
 
-// wait gives leave to send n samples, after as long as the rate asks; an error means that ctx ended.
+// wait blocks until the rate limit allows sending n samples. It returns an error if ctx is
+// canceled.
 func (p *pacer) wait(ctx context.Context, n int) error {
 	if p.rate == 0 {
 		return ctx.Err()
 	}
 	p.mu.Lock()
-	due := p.start.Add(time.Duration(p.booked / p.rate * float64(time.Second)))
-	p.booked += float64(n)
+	due := p.start.Add(time.Duration(p.reserved / p.rate * float64(time.Second)))
+	p.reserved += float64(n)
 	p.mu.Unlock()
 	return sleep(ctx, time.Until(due))
 }

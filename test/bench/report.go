@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// tally is what one sender counts.
+// tally holds the statistics of one sender.
 type tally struct {
 	samples, bytes int
-	latencies      []time.Duration // of acknowledged requests
+	latencies      []time.Duration // Latencies of acknowledged requests.
 	errors         map[string]int
 }
 
@@ -24,15 +24,15 @@ func (t *tally) add(samples, bytes int, latency time.Duration) {
 	t.latencies = append(t.latencies, latency)
 }
 
-// Report is the outcome of a load.
+// Report is the result of a load.
 type Report struct {
-	Samples  int            // acknowledged
-	Bytes    int            // of acknowledged requests, as sent
-	Requests int            // acknowledged
-	Elapsed  time.Duration  // from the first request to the last answer
-	P50, P99 time.Duration  // latency of acknowledged requests
-	Max      time.Duration  // the same
-	Errors   map[string]int // what else happened, and how often
+	Samples  int            // Number of acknowledged samples.
+	Bytes    int            // Compressed size of the acknowledged requests.
+	Requests int            // Number of acknowledged requests.
+	Elapsed  time.Duration  // Time from the first request to the last response.
+	P50, P99 time.Duration  // Latency quantiles of acknowledged requests.
+	Max      time.Duration  // Maximum latency of acknowledged requests.
+	Errors   map[string]int // Number of failures by description.
 }
 
 func newReport(tallies []tally, elapsed time.Duration) *Report {
@@ -52,7 +52,7 @@ func newReport(tallies []tally, elapsed time.Duration) *Report {
 	return r
 }
 
-// quantile of sorted values; 0 when there are none.
+// quantile returns the q-quantile of the sorted values, or 0 if there are none.
 func quantile(sorted []time.Duration, q float64) time.Duration {
 	if len(sorted) == 0 {
 		return 0
@@ -60,10 +60,10 @@ func quantile(sorted []time.Duration, q float64) time.Duration {
 	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
 }
 
-// PerSecond is the rate of acknowledged samples.
+// PerSecond returns the number of acknowledged samples per second.
 func (r *Report) PerSecond() float64 { return float64(r.Samples) / r.Elapsed.Seconds() }
 
-// String shows the report on a few lines.
+// String formats the report as a few lines of text.
 func (r *Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "acknowledged  %d samples in %d requests, %.1f s: %.0f samples/s\n",
@@ -71,7 +71,7 @@ func (r *Report) String() string {
 	fmt.Fprintf(&b, "latency       p50 %s, p99 %s, max %s\n", round(r.P50), round(r.P99), round(r.Max))
 	fmt.Fprintf(&b, "sent          %.1f bytes/sample\n", float64(r.Bytes)/float64(max(r.Samples, 1)))
 	for _, what := range slices.Sorted(maps.Keys(r.Errors)) {
-		fmt.Fprintf(&b, "not so well   %s: %d\n", what, r.Errors[what])
+		fmt.Fprintf(&b, "errors        %s: %d\n", what, r.Errors[what])
 	}
 	return b.String()
 }

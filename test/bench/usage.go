@@ -13,17 +13,18 @@ import (
 	"time"
 )
 
-// errProc means that a file below /proc does not look as documented in proc(5).
-var errProc = errors.New("not understood")
+// errProc is returned when a file in /proc does not have the format documented in proc(5).
+var errProc = errors.New("unexpected format")
 
-// ticks is USER_HZ, the unit of CPU times in /proc: 100 on every Linux that Go runs on.
+// ticks is USER_HZ, the unit of CPU times in /proc. It is 100 on every Linux platform that Go
+// supports.
 const ticks = 100
 
-// Usage is what a process has used so far.
+// Usage is the resource usage of a process since it started.
 type Usage struct {
-	CPU  time.Duration // user and system
-	RSS  int64         // bytes resident now
-	Peak int64         // most bytes resident so far
+	CPU  time.Duration // User plus system time.
+	RSS  int64         // Current resident memory, in bytes.
+	Peak int64         // Peak resident memory, in bytes.
 }
 
 // ReadUsage reads the usage of a process from /proc.
@@ -44,7 +45,8 @@ func ReadUsage(pid int) (Usage, error) {
 }
 
 func parseUsage(stat, status []byte) (Usage, error) {
-	// The command in parentheses may hold anything; user and system time are the 12th and 13th field behind it.
+	// The command name in parentheses may contain any character. User and system time are the 12th
+	// and 13th fields after it.
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 13 {
 		return Usage{}, fmt.Errorf("stat %q: %w", stat, errProc)

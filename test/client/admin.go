@@ -11,53 +11,54 @@ import (
 	"net/url"
 )
 
-// errNoName means that a snapshot was taken and not named.
-var errNoName = errors.New("no name in the answer")
+// errNoName is returned when the response to a snapshot request has no snapshot name.
+var errNoName = errors.New("response has no snapshot name")
 
-// Delete deletes samples through the admin API; params are match[], start and end.
+// Delete deletes samples through the admin API. The parameters are match[], start and end.
 func (c *Client) Delete(ctx context.Context, params url.Values) error {
 	_, err := c.Post(ctx, "/api/v1/admin/tsdb/delete_series", params)
 	return err
 }
 
-// Clean cleans tombstones through the admin API.
+// Clean runs a tombstone cleanup through the admin API.
 func (c *Client) Clean(ctx context.Context) error {
 	_, err := c.Post(ctx, "/api/v1/admin/tsdb/clean_tombstones", nil)
 	return err
 }
 
-// Snapshot takes a user snapshot through the admin API and returns its name.
+// Snapshot takes a TSDB snapshot through the admin API and returns its name.
 func (c *Client) Snapshot(ctx context.Context) (string, error) { return c.SnapshotIn(ctx, "") }
 
-// SnapshotIn is Snapshot with a chunk encoding, "" for the chunks as they are.
+// SnapshotIn is like Snapshot, but requests the given chunk encoding. An empty encoding leaves the
+// chunks unchanged.
 func (c *Client) SnapshotIn(ctx context.Context, encoding string) (string, error) {
 	resp, err := c.Post(ctx, "/api/v1/admin/tsdb/snapshot", url.Values{"chunk_encoding": {encoding}})
 	if err != nil {
 		return "", err
 	}
-	var answer struct {
+	var response struct {
 		Data struct {
 			Name string `json:"name"`
 		} `json:"data"`
 	}
-	if err := json.Unmarshal(resp.Body, &answer); err != nil {
+	if err := json.Unmarshal(resp.Body, &response); err != nil {
 		return "", fmt.Errorf("snapshot: %w", err)
 	}
-	if answer.Data.Name == "" {
+	if response.Data.Name == "" {
 		return "", fmt.Errorf("snapshot: %w: %s", errNoName, resp.Body)
 	}
-	return answer.Data.Name, nil
+	return response.Data.Name, nil
 }
 
-// Digest is what the nodes of a cluster found when they compared their data.
+// Digest is the result of a consistency check, in which the nodes compare hashes of their data.
 type Digest struct {
-	Result    string       `json:"result"` // "equal" if they hold the same
+	Result    string       `json:"result"` // "equal" if all nodes have the same data.
 	Index     uint64       `json:"index"`
 	Differing []string     `json:"differing"`
 	Nodes     []NodeDigest `json:"nodes"`
 }
 
-// NodeDigest is the part of one node.
+// NodeDigest is one node's part of a consistency check.
 type NodeDigest struct {
 	ID     string `json:"id"`
 	Result *struct {
@@ -68,7 +69,7 @@ type NodeDigest struct {
 	} `json:"result"`
 }
 
-// Samples is how many the node has; 0 if it did not answer.
+// Samples returns the number of samples on the node, or 0 if the node did not respond.
 func (n NodeDigest) Samples() (sum uint64) {
 	if n.Result == nil {
 		return 0
@@ -79,17 +80,17 @@ func (n NodeDigest) Samples() (sum uint64) {
 	return sum
 }
 
-// Digest makes the nodes of a Deucalion cluster compare all their data.
+// Digest runs a consistency check over all data of a Deucalion cluster.
 func (c *Client) Digest(ctx context.Context) (*Digest, error) {
 	resp, err := c.Post(ctx, "/api/v1/admin/cluster/digest", nil)
 	if err != nil {
 		return nil, err
 	}
-	var answer struct {
+	var response struct {
 		Data Digest `json:"data"`
 	}
-	if err := json.Unmarshal(resp.Body, &answer); err != nil {
+	if err := json.Unmarshal(resp.Body, &response); err != nil {
 		return nil, fmt.Errorf("digest: %w", err)
 	}
-	return &answer.Data, nil
+	return &response.Data, nil
 }

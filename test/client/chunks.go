@@ -19,9 +19,12 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// ReadChunks is Read by streamed remote read, which has start timestamps, too. It also returns which encodings the chunks had. What a
-// server sends may depend on the User-Agent.
-func (c *Client) ReadChunks(ctx context.Context, userAgent string, mint, maxt int64, matchers ...*prompb.LabelMatcher) (Data, []chunkenc.Encoding, error) {
+// ReadChunks is like Read, but uses streamed remote read, which also carries start timestamps. It
+// also returns the distinct chunk encodings in the response. A server may choose the encodings
+// based on userAgent.
+func (c *Client) ReadChunks(
+	ctx context.Context, userAgent string, mint, maxt int64, matchers ...*prompb.LabelMatcher,
+) (Data, []chunkenc.Encoding, error) {
 	raw, err := (&prompb.ReadRequest{
 		Queries:               []*prompb.Query{{StartTimestampMs: mint, EndTimestampMs: maxt, Matchers: matchers}},
 		AcceptedResponseTypes: []prompb.ReadRequest_ResponseType{prompb.ReadRequest_STREAMED_XOR_CHUNKS},
@@ -29,7 +32,7 @@ func (c *Client) ReadChunks(ctx context.Context, userAgent string, mint, maxt in
 	if err != nil {
 		return nil, nil, err
 	}
-	answer, err := c.must(ctx, http.MethodPost, "/api/v1/read", http.Header{
+	response, err := c.must(ctx, http.MethodPost, "/api/v1/read", http.Header{
 		"Content-Encoding": {"snappy"}, "Content-Type": {"application/x-protobuf"},
 		"X-Prometheus-Remote-Read-Version": {"0.1.0"}, "User-Agent": {userAgent},
 	}, snappy.Encode(nil, raw))
@@ -37,12 +40,12 @@ func (c *Client) ReadChunks(ctx context.Context, userAgent string, mint, maxt in
 		return nil, nil, err
 	}
 	data, encodings := Data{}, []chunkenc.Encoding{}
-	for frames := remote.NewChunkedReader(bytes.NewReader(answer.Body), math.MaxInt32, nil); ; {
+	for frames := remote.NewChunkedReader(bytes.NewReader(response.Body), math.MaxInt32, nil); ; {
 		var frame prompb.ChunkedReadResponse
 		if err := frames.NextProto(&frame); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
-			return nil, nil, fmt.Errorf("remote read answer: %w", err)
+			return nil, nil, fmt.Errorf("remote read response: %w", err)
 		}
 		for _, series := range frame.ChunkedSeries {
 			key := Key(series.Labels)
@@ -51,7 +54,7 @@ func (c *Client) ReadChunks(ctx context.Context, userAgent string, mint, maxt in
 				encodings = append(encodings, e)
 				chunk, err := chunkenc.FromData(e, sent.Data)
 				if err != nil {
-					return nil, nil, fmt.Errorf("remote read answer: %w", err)
+					return nil, nil, fmt.Errorf("remote read response: %w", err)
 				}
 				it := chunk.Iterator(nil)
 				for vt := it.Next(); vt != chunkenc.ValNone; vt = it.Next() {
@@ -60,7 +63,7 @@ func (c *Client) ReadChunks(ctx context.Context, userAgent string, mint, maxt in
 					}
 				}
 				if err := it.Err(); err != nil {
-					return nil, nil, fmt.Errorf("remote read answer: %s: %w", key, err)
+					return nil, nil, fmt.Errorf("remote read response: %s: %w", key, err)
 				}
 			}
 		}
@@ -69,7 +72,7 @@ func (c *Client) ReadChunks(ctx context.Context, userAgent string, mint, maxt in
 	return data, slices.Compact(encodings), nil
 }
 
-// SampleOf is where it stands, at a value of type vt.
+// SampleOf returns the iterator's current sample, whose value type must be vt.
 func SampleOf(it chunkenc.Iterator, vt chunkenc.ValueType) Sample {
 	var h prompb.Histogram
 	switch vt {
@@ -84,7 +87,7 @@ func SampleOf(it chunkenc.Iterator, vt chunkenc.ValueType) Sample {
 	return Sample{T: h.Timestamp, Hist: Histogram(&h), ST: it.AtST()}
 }
 
-// WithoutStarts is a copy without start timestamps.
+// WithoutStarts returns a copy of d without start timestamps.
 func (d Data) WithoutStarts() Data {
 	out := Data{}
 	for key, samples := range d {

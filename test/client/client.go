@@ -1,10 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package client speaks to a Prometheus or a Deucalion server over HTTP as its
-// users do: remote write, remote read, queries. It knows nothing of the project's
-// own packages, so that a bug in those cannot hide itself in the test, and it
-// works alike against a stock Prometheus, so that one can be held against the other.
+// Package client is an HTTP client for the remote write, remote read, query and admin APIs of
+// Prometheus and Deucalion.
+//
+// It imports none of Deucalion's own packages, so that a bug in them cannot cancel itself out in a
+// test. It also works against a stock Prometheus, which lets tests compare the two servers.
 package client
 
 import (
@@ -19,27 +20,28 @@ import (
 	"time"
 )
 
-// Consistency levels of the header X-Deucalion-Consistency.
+// Consistency levels, as sent in the X-Deucalion-Consistency header.
 const (
 	Local        = "local"
 	Bounded      = "bounded"
 	Linearizable = "linearizable"
 )
 
-// ErrStatus is wrapped by the error of a call that was answered with anything but 2xx.
+// ErrStatus is wrapped by the error for any response with a status other than 2xx.
 var ErrStatus = errors.New("unexpected status")
 
-// Client calls one server. It is safe for concurrent use; its fields are set before the first call.
+// Client sends requests to one server. Safe for concurrent use, provided that its fields are not
+// changed after the first request.
 type Client struct {
-	// URL is the base of the server, such as http://127.0.0.1:9090, without a slash at its end.
+	// URL is the server's base URL without a trailing slash, such as http://127.0.0.1:9090.
 	URL string
-	// HTTP does the calls.
+	// HTTP is the underlying HTTP client.
 	HTTP *http.Client
 	// Header is added to every request.
 	Header http.Header
 }
 
-// New returns a client of the server at base whose calls end after two minutes at the latest.
+// New returns a client for the server at the given base URL. Requests time out after two minutes.
 func New(base string) *Client {
 	transport := &http.Transport{MaxIdleConnsPerHost: 16, IdleConnTimeout: 10 * time.Second}
 	return &Client{
@@ -49,8 +51,8 @@ func New(base string) *Client {
 	}
 }
 
-// At returns a client of the same server whose reads are done at a consistency level;
-// "" leaves the level to the server. The two share connections.
+// At returns a copy of c that reads at the given consistency level. An empty level selects the
+// server's default. The copy shares connections with c.
 func (c *Client) At(level string) *Client {
 	d := *c
 	d.Header = c.Header.Clone()
@@ -61,17 +63,18 @@ func (c *Client) At(level string) *Client {
 	return &d
 }
 
-// Close drops the idle connections.
+// Close closes idle connections.
 func (c *Client) Close() { c.HTTP.CloseIdleConnections() }
 
-// Response is an answer, read whole.
+// Response is an HTTP response whose body has been read in full.
 type Response struct {
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// Err is nil for a 2xx, else an error that wraps ErrStatus and quotes the answer.
+// Err returns nil for a 2xx status. Otherwise it returns an error that wraps ErrStatus and quotes
+// the response body.
 func (r *Response) Err() error {
 	if r.Status/100 == 2 {
 		return nil
@@ -83,7 +86,8 @@ func (r *Response) Err() error {
 	return fmt.Errorf("%w %d: %s", ErrStatus, r.Status, body)
 }
 
-// Do sends a request; path starts with a slash. The error is nil whenever there is an answer, whatever its status.
+// Do sends a request to path, which must start with a slash. It returns an error only if no
+// complete response was received, regardless of the status code.
 func (c *Client) Do(ctx context.Context, method, path string, header http.Header, body []byte) (*Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.URL+path, bytes.NewReader(body))
 	if err != nil {
@@ -101,12 +105,12 @@ func (c *Client) Do(ctx context.Context, method, path string, header http.Header
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read response: %w", err)
 	}
 	return &Response{Status: resp.StatusCode, Header: resp.Header, Body: data}, nil
 }
 
-// Get fetches path with params and insists on 2xx.
+// Get sends a GET request with the given query parameters. A non-2xx status is an error.
 func (c *Client) Get(ctx context.Context, path string, params url.Values) (*Response, error) {
 	if len(params) > 0 {
 		path += "?" + params.Encode()
@@ -114,7 +118,7 @@ func (c *Client) Get(ctx context.Context, path string, params url.Values) (*Resp
 	return c.must(ctx, http.MethodGet, path, nil, nil)
 }
 
-// Post sends params as a form and insists on 2xx.
+// Post sends params as a form. A non-2xx status is an error.
 func (c *Client) Post(ctx context.Context, path string, params url.Values) (*Response, error) {
 	form := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
 	return c.must(ctx, http.MethodPost, path, form, []byte(params.Encode()))

@@ -15,15 +15,17 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 )
 
-// Sample is one sample in a form that compares by ==.
+// Sample is a float or histogram sample that can be compared with ==.
 type Sample struct {
-	T    int64  // ms
-	Bits uint64 // of the float value, so that NaNs and stale markers compare; 0 for a histogram
-	Hist string // canonical form of a histogram, "" for a float
-	ST   int64  `json:",omitempty"` // start timestamp in ms, 0 if there is none; only ReadChunks knows it
+	T int64 // Timestamp in milliseconds.
+	// Bits of the float value, so that NaNs and stale markers compare equal. 0 for a histogram.
+	Bits uint64
+	Hist string // Canonical form of the histogram. Empty for a float.
+	// Start timestamp in milliseconds, or 0 if there is none. Only ReadChunks sets it.
+	ST int64 `json:",omitempty"`
 }
 
-// String shows a sample for a failure message.
+// String formats the sample for a failure message.
 func (s Sample) String() string {
 	since := ""
 	if s.ST != 0 {
@@ -35,10 +37,10 @@ func (s Sample) String() string {
 	return fmt.Sprintf("%v (%#x) @%d%s", math.Float64frombits(s.Bits), s.Bits, s.T, since)
 }
 
-// Data is what a server holds: series, in the notation of Key, to samples in order of time.
+// Data maps series, formatted by Key, to their samples in timestamp order.
 type Data map[string][]Sample
 
-// Key writes labels as {name="value",...}, sorted by name.
+// Key formats labels as {name="value",...}, sorted by name.
 func Key(ls []prompb.Label) string {
 	ls = slices.Clone(ls)
 	slices.SortFunc(ls, func(a, b prompb.Label) int { return cmp.Compare(a.Name, b.Name) })
@@ -54,8 +56,8 @@ func Key(ls []prompb.Label) string {
 	return b.String()
 }
 
-// Histogram writes a histogram in canonical form. Timestamp and reset hint are left out: the hint says
-// how a chunk was cut, which is no part of the data.
+// Histogram formats a histogram in canonical form. It omits the timestamp, and also the counter
+// reset hint, because the hint depends on where chunks were cut and not on the data.
 func Histogram(h *prompb.Histogram) string {
 	c := *h
 	c.Timestamp, c.ResetHint = 0, 0
@@ -75,7 +77,7 @@ func samplesOf(ts *prompb.TimeSeries) []Sample {
 	return out
 }
 
-// Len counts the samples.
+// Len returns the total number of samples.
 func (d Data) Len() int {
 	n := 0
 	for _, samples := range d {
@@ -84,7 +86,7 @@ func (d Data) Len() int {
 	return n
 }
 
-// Keys lists the series in order.
+// Keys returns the series in sorted order.
 func (d Data) Keys() []string {
 	keys := make([]string, 0, len(d))
 	for k := range d {
@@ -94,7 +96,7 @@ func (d Data) Keys() []string {
 	return keys
 }
 
-// Digest is a hash of every series and sample: equal for equal data.
+// Digest returns a hash over all series and samples. Equal data has equal digests.
 func (d Data) Digest() string {
 	h := sha256.New()
 	for _, key := range d.Keys() {

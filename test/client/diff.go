@@ -5,8 +5,9 @@ package client
 
 import "fmt"
 
-// Diff tells what want has and got lacks, what got has beyond want, and what differs, in at most limit
-// lines and a last one that counts the rest. Equal data give nil.
+// Diff describes the missing, unexpected and differing samples of got compared to want. It returns
+// at most limit lines, plus a final line that counts the remaining differences. It returns nil if
+// the data is equal.
 func Diff(want, got Data, limit int) []string {
 	d := differ{limit: limit}
 	for _, key := range want.Keys() {
@@ -18,7 +19,7 @@ func Diff(want, got Data, limit int) []string {
 	}
 	for _, key := range got.Keys() {
 		if _, ok := want[key]; !ok {
-			d.addf("series too many: %s (%d samples)", key, len(got[key]))
+			d.addf("unexpected series: %s (%d samples)", key, len(got[key]))
 		}
 	}
 	if more := d.found - len(d.lines); more > 0 {
@@ -39,7 +40,7 @@ func (d *differ) addf(format string, args ...any) {
 	}
 }
 
-// series merges two lists that are ordered by time.
+// series compares the samples of one series. Both slices must be sorted by timestamp.
 func (d *differ) series(key string, want, got []Sample) {
 	for len(want) > 0 || len(got) > 0 {
 		switch {
@@ -47,7 +48,7 @@ func (d *differ) series(key string, want, got []Sample) {
 			d.addf("sample missing: %s %s", key, want[0])
 			want = want[1:]
 		case len(want) == 0 || got[0].T < want[0].T:
-			d.addf("sample too many: %s %s", key, got[0])
+			d.addf("unexpected sample: %s %s", key, got[0])
 			got = got[1:]
 		default:
 			if want[0] != got[0] {

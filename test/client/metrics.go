@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// Metrics is what a server tells of itself, by family name.
+// Metrics holds a server's own metrics by family name.
 type Metrics map[string]*dto.MetricFamily
 
 // Metrics fetches /metrics.
@@ -30,8 +30,8 @@ func (c *Client) Metrics(ctx context.Context) (Metrics, error) {
 	return families, nil
 }
 
-// Sum adds up a family of counters or gauges; a histogram counts with its sum. A family that is not there
-// gives 0.
+// Sum returns the sum over all series of a metric family. A histogram contributes the sum of its
+// observations. Sum returns 0 if the family does not exist.
 func (m Metrics) Sum(name string) float64 {
 	sum := 0.0
 	for _, x := range m[name].GetMetric() {
@@ -41,8 +41,8 @@ func (m Metrics) Sum(name string) float64 {
 	return sum
 }
 
-// Bound tells how many observations a family of histograms has, and a bound that none of them exceeds: the
-// upper edge of the highest bucket in use.
+// Bound returns the number of observations in a histogram family, and the upper bound of the
+// highest non-empty bucket, which no observation exceeds.
 func (m Metrics) Bound(name string) (count uint64, bound float64) {
 	for _, x := range m[name].GetMetric() {
 		h := x.GetHistogram()

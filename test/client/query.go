@@ -13,50 +13,51 @@ import (
 	"strings"
 )
 
-// Result is what a query gave, in a form that does not depend on the order of the series.
+// Result is a query result. Its series are sorted, so that results can be compared.
 type Result struct {
-	Type   string // vector, matrix, scalar or string
+	Type   string // "vector", "matrix", "scalar" or "string".
 	Series []ResultSeries
 }
 
-// ResultSeries is one line of a Result.
+// ResultSeries is one series of a Result.
 type ResultSeries struct {
-	Labels string // canonical JSON
+	Labels string // The label set as canonical JSON.
 	Points []Point
 }
 
-// Point is a timestamp and a value as the server wrote them.
+// Point is a timestamp and a value, exactly as the server formatted them.
 type Point struct {
 	T     json.Number
 	Value string
 }
 
-// String shows a result, one series a line.
+// String formats the result with one series per line.
 func (r *Result) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s of %d\n", r.Type, len(r.Series))
+	fmt.Fprintf(&b, "%s with %d series\n", r.Type, len(r.Series))
 	for _, s := range r.Series {
 		fmt.Fprintf(&b, "%s %v\n", s.Labels, s.Points)
 	}
 	return b.String()
 }
 
-// Query evaluates an instant query at ms.
+// Query evaluates an instant query at the given time in milliseconds.
 func (c *Client) Query(ctx context.Context, expr string, ms int64) (*Result, error) {
 	return c.query(ctx, "/api/v1/query", url.Values{"query": {expr}, "time": {Seconds(ms)}})
 }
 
-// QueryRange evaluates a range query; start and end are ms, step is in the notation of Prometheus.
+// QueryRange evaluates a range query. start and end are in milliseconds, and step is a Prometheus
+// duration.
 func (c *Client) QueryRange(ctx context.Context, expr string, start, end int64, step string) (*Result, error) {
 	return c.query(ctx, "/api/v1/query_range", url.Values{
 		"query": {expr}, "start": {Seconds(start)}, "end": {Seconds(end)}, "step": {step},
 	})
 }
 
-// Seconds writes ms as the API takes times.
+// Seconds formats a timestamp in milliseconds as the fractional seconds that the API expects.
 func Seconds(ms int64) string { return strconv.FormatFloat(float64(ms)/1000, 'f', 3, 64) }
 
-// Data fetches path and decodes the data of Prometheus's envelope into out.
+// Data fetches path and decodes the "data" field of the Prometheus API response into out.
 func (c *Client) Data(ctx context.Context, path string, params url.Values, out any) error {
 	resp, err := c.Get(ctx, path, params)
 	if err != nil {
@@ -119,7 +120,7 @@ func (r *Result) decode(raw json.RawMessage) error {
 	return nil
 }
 
-// UnmarshalJSON reads [time, "value"].
+// UnmarshalJSON decodes a point of the form [time, "value"].
 func (p *Point) UnmarshalJSON(raw []byte) error {
 	return json.Unmarshal(raw, &[]any{&p.T, &p.Value})
 }

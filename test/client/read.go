@@ -12,17 +12,19 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 )
 
-// farFuture, in ms, is later than any sample and still far from the edges where TSDB's arithmetic overflows.
+// farFuture is a timestamp in milliseconds that is later than any sample, but small enough not to
+// overflow the TSDB's time arithmetic.
 const farFuture = 1 << 50
 
-// ReadAll fetches every sample of every series by remote read, uncut and unaligned, stale markers included.
+// ReadAll fetches all raw samples of all series by remote read, including stale markers.
 func (c *Client) ReadAll(ctx context.Context) (Data, error) {
 	return c.Read(ctx, 0, farFuture, &prompb.LabelMatcher{
 		Type: prompb.LabelMatcher_RE, Name: "__name__", Value: ".+",
 	})
 }
 
-// Read fetches the samples from mint to maxt (ms, both inclusive) of the series that match, by remote read.
+// Read fetches the samples of the matching series by remote read. mint and maxt are inclusive and
+// in milliseconds.
 func (c *Client) Read(ctx context.Context, mint, maxt int64, matchers ...*prompb.LabelMatcher) (Data, error) {
 	resp, err := c.readRequest(ctx, &prompb.ReadRequest{
 		Queries: []*prompb.Query{{
@@ -41,7 +43,7 @@ func (c *Client) readRequest(ctx context.Context, q *prompb.ReadRequest) (*promp
 	if err != nil {
 		return nil, err
 	}
-	answer, err := c.must(ctx, http.MethodPost, "/api/v1/read", http.Header{
+	response, err := c.must(ctx, http.MethodPost, "/api/v1/read", http.Header{
 		"Content-Encoding":                 {"snappy"},
 		"Content-Type":                     {"application/x-protobuf"},
 		"X-Prometheus-Remote-Read-Version": {"0.1.0"},
@@ -49,24 +51,24 @@ func (c *Client) readRequest(ctx context.Context, q *prompb.ReadRequest) (*promp
 	if err != nil {
 		return nil, err
 	}
-	if raw, err = snappy.Decode(nil, answer.Body); err != nil {
-		return nil, fmt.Errorf("remote read answer: %w", err)
+	if raw, err = snappy.Decode(nil, response.Body); err != nil {
+		return nil, fmt.Errorf("remote read response: %w", err)
 	}
 	var resp prompb.ReadResponse
 	if err := resp.Unmarshal(raw); err != nil {
-		return nil, fmt.Errorf("remote read answer: %w", err)
+		return nil, fmt.Errorf("remote read response: %w", err)
 	}
 	return &resp, nil
 }
 
-// Collect turns the answer of a remote read into Data.
+// Collect converts a remote read response to Data.
 func Collect(resp *prompb.ReadResponse) (Data, error) {
 	data := Data{}
 	for _, result := range resp.Results {
 		for _, ts := range result.Timeseries {
 			key := Key(ts.Labels)
 			if _, again := data[key]; again {
-				return nil, fmt.Errorf("remote read answer: series %s twice", key)
+				return nil, fmt.Errorf("remote read response: duplicate series %s", key)
 			}
 			data[key] = samplesOf(ts)
 		}

@@ -11,12 +11,13 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 )
 
-// Encode makes the body of a remote-write 1.0 request. The labels of each series must be sorted by name.
+// Encode returns the body of a remote write 1.0 request. The labels of each series must be sorted
+// by name.
 func Encode(series []prompb.TimeSeries) ([]byte, error) {
 	return EncodeRequest(&prompb.WriteRequest{Timeseries: series})
 }
 
-// EncodeRequest is Encode for a request with metadata too.
+// EncodeRequest is like Encode, but takes a whole request, which may include metadata.
 func EncodeRequest(r *prompb.WriteRequest) ([]byte, error) {
 	raw, err := r.Marshal()
 	if err != nil {
@@ -25,7 +26,7 @@ func EncodeRequest(r *prompb.WriteRequest) ([]byte, error) {
 	return snappy.Encode(nil, raw), nil
 }
 
-// WriteBody posts a body made by Encode to /api/v1/write. The error is nil whenever there is an answer.
+// WriteBody posts a body returned by Encode to /api/v1/write. A non-2xx status is not an error.
 func (c *Client) WriteBody(ctx context.Context, body []byte) (*Response, error) {
 	return c.Do(ctx, http.MethodPost, "/api/v1/write", http.Header{
 		"Content-Encoding":                  {"snappy"},
@@ -34,7 +35,7 @@ func (c *Client) WriteBody(ctx context.Context, body []byte) (*Response, error) 
 	}, body)
 }
 
-// Write encodes and posts series and insists on 2xx.
+// Write sends series by remote write 1.0. A non-2xx status is an error.
 func (c *Client) Write(ctx context.Context, series []prompb.TimeSeries) error {
 	body, err := Encode(series)
 	if err != nil {
@@ -47,7 +48,7 @@ func (c *Client) Write(ctx context.Context, series []prompb.TimeSeries) error {
 	return resp.Err()
 }
 
-// Labels makes sorted labels of name, value, name, value ...; the names must be given in sorted order.
+// Labels builds a label set from alternating names and values. The names must be in sorted order.
 func Labels(pairs ...string) []prompb.Label {
 	out := make([]prompb.Label, 0, len(pairs)/2)
 	for i := 0; i+1 < len(pairs); i += 2 {

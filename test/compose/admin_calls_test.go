@@ -19,7 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// Admin calls may take longer than all others, and are never sent twice.
+// TestAdminCalls checks that the load balancer allows admin requests a longer timeout than other
+// requests, and never retries them.
 func TestAdminCalls(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(dir, "haproxy.cfg"))
 	require.NoError(t, err)

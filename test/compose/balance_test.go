@@ -30,21 +30,21 @@ const dir = "../../deploy/compose"
 // balancer is HAProxy with the configuration of deploy/compose.
 type balancer struct {
 	*local.Server
-	monitoring string // address of /stats and /metrics
+	monitoring string // Address that serves /stats and /metrics.
 }
 
-// startBalancer puts the HAProxy of the machine before three nodes.
+// startBalancer starts the locally installed HAProxy in front of three nodes.
 func startBalancer(t *testing.T, nodes []*local.Server) *balancer {
 	t.Helper()
 	return startBalancerWith(t, filepath.Join(dir, "haproxy.cfg"), nodes)
 }
 
-// startBalancerWith does so with another configuration.
+// startBalancerWith is like startBalancer, but uses the given configuration file.
 func startBalancerWith(t *testing.T, file string, nodes []*local.Server) *balancer {
 	t.Helper()
 	bin, err := exec.LookPath("haproxy")
 	if err != nil {
-		t.Skip("no haproxy here; test/scripts/debian-haproxy.sh installs one")
+		t.Skip("haproxy is not installed; run test/scripts/debian-haproxy.sh")
 	}
 	var ports freeport.Ports
 	port, err := ports.Take()
@@ -78,7 +78,7 @@ func startBalancerWith(t *testing.T, file string, nodes []*local.Server) *balanc
 	return b
 }
 
-// status is what the balancer says of a node: UP, DOWN or on the way from one to the other.
+// status returns HAProxy's status for a node: UP, DOWN, or a transitional state.
 func (b *balancer) status(ctx context.Context, node int) (string, error) {
 	cl := client.New("http://" + b.monitoring)
 	defer cl.Close()
@@ -104,39 +104,40 @@ func (b *balancer) await(t *testing.T, node int, want string) {
 	harness.Await(t, time.Minute, fmt.Sprintf("node%d to be %s", node+1, want), func(ctx context.Context) error {
 		got, err := b.status(ctx, node)
 		if err == nil && got != want {
-			err = fmt.Errorf("it is %s", got)
+			err = fmt.Errorf("status is %s", got)
 		}
 		return err
 	})
 }
 
-// fault is what happens to a node under load.
+// fault is a failure to inject into a node under load.
 type fault struct {
-	name       string
-	leader     bool // it happens to the leader, else to a follower
-	fail, mend func(*local.Server) error
+	name         string
+	leader       bool // Whether the fault hits the leader rather than a follower.
+	inject, undo func(*local.Server) error
 }
 
-// outBound is how long a node that is in trouble may be in the balance. On a machine that has no time for the balancer or the
-// nodes it is longer, so that the best of outTries counts.
+// ejectLimit is how long the load balancer may take to mark a failed node as down. An overloaded
+// machine can exceed the limit, so the best of ejectTries attempts counts.
 const (
-	outBound = 2 * time.Second
-	outTries = 3
+	ejectLimit = 2 * time.Second
+	ejectTries = 3
 )
 
-// suffer lets a node fail and come back while clients of the balancer see no error. The node is left out in time, and
-// back when it is ready again.
-func (b *balancer) suffer(t *testing.T, c *local.Cluster, f fault, written *atomic.Int64) {
+// testFault injects f and recovers from it. Clients of the load balancer must see no errors. The
+// load balancer must mark the node as down in time, and as up once it is ready again.
+func (b *balancer) testFault(t *testing.T, c *local.Cluster, f fault, written *atomic.Int64) {
 	t.Helper()
-	out := b.fail(t, c, f, written)
-	for try := 1; out > outBound && try < outTries; try++ {
-		out = min(out, b.fail(t, c, f, written))
+	out := b.injectOnce(t, c, f, written)
+	for try := 1; out > ejectLimit && try < ejectTries; try++ {
+		out = min(out, b.injectOnce(t, c, f, written))
 	}
-	require.LessOrEqual(t, out, outBound)
+	require.LessOrEqual(t, out, ejectLimit)
 }
 
-// fail does what suffer does once and tells how long the node was not left out.
-func (b *balancer) fail(t *testing.T, c *local.Cluster, f fault, written *atomic.Int64) (out time.Duration) {
+// injectOnce runs one attempt of testFault, and returns how long the load balancer took to mark the
+// node as down.
+func (b *balancer) injectOnce(t *testing.T, c *local.Cluster, f fault, written *atomic.Int64) (out time.Duration) {
 	t.Helper()
 	leader := harness.Leader(t, c)
 	victim := leader
@@ -144,28 +145,30 @@ func (b *balancer) fail(t *testing.T, c *local.Cluster, f fault, written *atomic
 		victim = c.Followers(leader)[0]
 	}
 	i := slices.Index(c.Nodes, victim)
-	w := startWork(t, b.Server, written)
+	w := startWorkload(t, b.Server, written)
 	w.await(t, 20)
 	var failing sync.WaitGroup
 	defer failing.Wait()
 	var err error
 	begin := time.Now()
-	failing.Go(func() { err = f.fail(victim) }) // a stop may take long, and the node is to be left out at its begin
+	// Run concurrently, because a shutdown may be slow and the node must be marked as down when it
+	// starts.
+	failing.Go(func() { err = f.inject(victim) })
 	b.await(t, i, "DOWN")
 	out = time.Since(begin)
 	failing.Wait()
 	require.NoError(t, err)
-	t.Logf("left out after %s", out.Round(time.Millisecond))
+	t.Logf("marked as down after %s", out.Round(time.Millisecond))
 	w.await(t, 20)
-	require.NoError(t, f.mend(victim))
+	require.NoError(t, f.undo(victim))
 	b.await(t, i, "UP")
 	w.await(t, 20)
 	w.stop(t)
-	t.Logf("slowest call of a client: %s", time.Duration(w.slowest.Load()).Round(time.Millisecond))
+	t.Logf("slowest client request: %s", time.Duration(w.slowest.Load()).Round(time.Millisecond))
 	return out
 }
 
-// TestBalancer lets one node after the other fail, under load.
+// TestBalancer kills, pauses and stops one node at a time under load.
 func TestBalancer(t *testing.T) {
 	c := harness.New(t)
 	b := startBalancer(t, c.Nodes)
@@ -176,13 +179,13 @@ func TestBalancer(t *testing.T) {
 	}
 	start := func(n *local.Server) error { return n.Start() }
 	for _, f := range []fault{
-		{name: "follower killed", fail: (*local.Server).Kill, mend: start},
-		{name: "leader killed", leader: true, fail: (*local.Server).Kill, mend: start},
-		{name: "follower paused", fail: (*local.Server).Pause, mend: (*local.Server).Resume},
-		{name: "leader paused", leader: true, fail: (*local.Server).Pause, mend: (*local.Server).Resume},
-		{name: "leader stopped", leader: true, fail: (*local.Server).Stop, mend: start},
+		{name: "follower killed", inject: (*local.Server).Kill, undo: start},
+		{name: "leader killed", leader: true, inject: (*local.Server).Kill, undo: start},
+		{name: "follower paused", inject: (*local.Server).Pause, undo: (*local.Server).Resume},
+		{name: "leader paused", leader: true, inject: (*local.Server).Pause, undo: (*local.Server).Resume},
+		{name: "leader stopped", leader: true, inject: (*local.Server).Stop, undo: start},
 	} {
-		t.Run(f.name, func(t *testing.T) { b.suffer(t, c, f, &written) })
+		t.Run(f.name, func(t *testing.T) { b.testFault(t, c, f, &written) })
 	}
 	s.finish(t, c)
 	requireWritten(t, c, written.Load())

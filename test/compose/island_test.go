@@ -16,13 +16,14 @@ import (
 	"github.com/deucaliondb/deucalion/test/harness"
 )
 
-// When no node is ready, the balancer asks one that goes on by itself. Dashboards get answers, and a warning.
+// TestBalancerWithoutMajority checks that, when no node is ready, the load balancer falls back to a
+// node in island mode (degraded mode without quorum). Queries then succeed with a warning.
 func TestBalancerWithoutMajority(t *testing.T) {
 	c := harness.New(t, "--cluster.island-after=5s")
 	b := startBalancer(t, c.Nodes)
 	cl := b.Client()
 	defer cl.Close()
-	ask := func(warned bool) func(context.Context) error {
+	query := func(warned bool) func(context.Context) error {
 		return func(ctx context.Context) error {
 			resp, err := cl.Get(ctx, "/api/v1/query", url.Values{"query": {"up or vector(1)"}})
 			if err == nil && strings.Contains(string(resp.Body), "reached no majority since") != warned {
@@ -31,11 +32,11 @@ func TestBalancerWithoutMajority(t *testing.T) {
 			return err
 		}
 	}
-	harness.Await(t, time.Minute, "an answer", ask(false))
+	harness.Await(t, time.Minute, "a response", query(false))
 	for _, n := range c.Nodes[:2] {
 		require.NoError(t, n.Kill())
 	}
-	harness.Await(t, time.Minute, "an answer of the last node", ask(true))
+	harness.Await(t, time.Minute, "a response from the remaining node", query(true))
 	harness.Start(t, c)
-	harness.Await(t, time.Minute, "an answer of the cluster", ask(false))
+	harness.Await(t, time.Minute, "a response from the recovered cluster", query(false))
 }

@@ -18,17 +18,17 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// sender is a Prometheus that scrapes itself and sends what it has to the balancer.
+// sender is a Prometheus that scrapes itself and remote-writes to the load balancer.
 type sender struct {
 	*local.Stock
-	send string // the part of its configuration that stays
+	send string // The configuration without the scrape job.
 }
 
 // startSender starts Debian's Prometheus.
 func startSender(t *testing.T, b *balancer) *sender {
 	t.Helper()
 	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("no prometheus here; test/scripts/debian-prometheus.sh installs one")
+		t.Skip("prometheus is not installed; run test/scripts/debian-prometheus.sh")
 	}
 	s := &sender{send: "global: {external_labels: {sender: stock}}\nremote_write: [{url: 'http://" + b.Addr + "/api/v1/write'}]\n"}
 	s.Stock = harness.Stock(t, local.StockOptions{Config: s.send})
@@ -38,7 +38,8 @@ func startSender(t *testing.T, b *balancer) *sender {
 	return s
 }
 
-// finish ends the scrapes and insists that none of the samples has failed and that all are on every node.
+// finish stops scraping, and checks that no sample failed to send and that every node has all
+// samples.
 func (s *sender) finish(t *testing.T, c *local.Cluster) {
 	t.Helper()
 	require.NoError(t, s.Configure(s.send))
@@ -49,7 +50,7 @@ func (s *sender) finish(t *testing.T, c *local.Cluster) {
 		var targets struct{ ActiveTargets []any }
 		err := cl.Data(ctx, "/api/v1/targets", nil, &targets)
 		if err == nil && len(targets.ActiveTargets) > 0 {
-			err = errors.New("there are targets")
+			err = errors.New("targets are still active")
 		}
 		return err
 	})
@@ -66,7 +67,7 @@ func (s *sender) finish(t *testing.T, c *local.Cluster) {
 			}
 			for key := range got {
 				if _, ok := want[key]; !ok {
-					delete(got, key) // of others
+					delete(got, key) // Written by another client.
 				}
 			}
 			if diff := client.Diff(want, got, 3); len(diff) > 0 {
@@ -81,5 +82,5 @@ func (s *sender) finish(t *testing.T, c *local.Cluster) {
 		require.Contains(t, m, name)
 		require.Zero(t, m.Sum(name), name)
 	}
-	t.Logf("%d samples of a Prometheus sent, sent again: %v", want.Len(), m.Sum("prometheus_remote_storage_samples_retried_total"))
+	t.Logf("Prometheus sent %d samples and retried %v", want.Len(), m.Sum("prometheus_remote_storage_samples_retried_total"))
 }

@@ -22,14 +22,17 @@ import (
 	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
-// previousEnv names a binary of an earlier version.
+// previousEnv is the environment variable with the path of an earlier release's binary.
 const previousEnv = "DEUCALION_PREVIOUS_BIN"
 
-// TestRollingUpgrade replaces the binary of one node after the other, under load, and then switches a feature on in the same way: clients of
-// the balancer see no error.
-// Without a binary of an earlier version, the data directory that one has left behind stands in for it.
+// TestRollingUpgrade upgrades one node at a time under load, and then enables a feature in a second
+// rolling restart. Clients of the load balancer must see no errors.
+//
+// If no earlier binary is available, the test starts from a data directory written by an earlier
+// release.
 func TestRollingUpgrade(t *testing.T) {
-	// The nodes are started through a link, as by a service whose package is upgraded.
+	// Start the nodes through a symlink, so that the binary can be replaced as in a package
+	// upgrade.
 	link := filepath.Join(t.TempDir(), "deucalion")
 	previous, real := os.Getenv(previousEnv), true
 	if previous == "" {
@@ -40,7 +43,8 @@ func TestRollingUpgrade(t *testing.T) {
 	if !real {
 		all, err := upgrade.Releases("../upgrade/testdata")
 		require.NoError(t, err)
-		require.NoError(t, upgrade.Unpack(all[0], c.Nodes[0].Dir)) // of the lowest level, which is to be raised
+		// This release has the lowest log format level, which the cluster must raise.
+		require.NoError(t, upgrade.Unpack(all[0], c.Nodes[0].Dir))
 	}
 	harness.Start(t, c)
 	awaitMembers(t, c)
@@ -50,9 +54,9 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	s := startSender(t, b)
 	var written atomic.Int64
-	w := startWork(t, b.Server, &written)
+	w := startWorkload(t, b.Server, &written)
 	w.await(t, 100)
-	exchange := func(i int) {
+	restart := func(i int) {
 		t.Helper()
 		n, begin := c.Nodes[i], time.Now()
 		require.NoError(t, n.Stop())
@@ -60,34 +64,34 @@ func TestRollingUpgrade(t *testing.T) {
 		require.NoError(t, n.Start())
 		harness.WaitReady(t, n)
 		b.await(t, i, "UP")
-		t.Logf("%s exchanged in %s", n.Name, time.Since(begin).Round(time.Millisecond))
+		t.Logf("%s restarted in %s", n.Name, time.Since(begin).Round(time.Millisecond))
 		w.await(t, 50)
 	}
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, os.Symlink(os.Getenv("DEUCALION_BIN"), link))
 	for i := range c.Nodes {
-		exchange(i)
+		restart(i)
 		snapshot(t, c.Nodes[i])
 	}
-	harness.Await(t, 2*time.Minute, "the level of the log format", func(context.Context) error {
+	harness.Await(t, 2*time.Minute, "the log format level to be raised", func(context.Context) error {
 		for _, l := range levels(t, c) {
 			if l != entry.Level {
-				return fmt.Errorf("a node is at %d, this version knows %d", l, entry.Level)
+				return fmt.Errorf("a node reports level %d, want %d", l, entry.Level)
 			}
 		}
 		return nil
 	})
 
-	// Then what the new version can do is switched on, node by node too.
+	// Enable a feature of the new version, again one node at a time.
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, os.WriteFile(link, []byte("#!/bin/sh\nexec \"$DEUCALION_BIN\" \"$@\" --enable-feature=st-storage\n"), 0o700))
 	for i := range c.Nodes {
-		exchange(i)
+		restart(i)
 		writeStart(t, c.Nodes[i])
 	}
 	w.await(t, 50)
 	w.stop(t)
-	t.Logf("%d writes, slowest call of a client: %s", written.Load(), time.Duration(w.slowest.Load()).Round(time.Millisecond))
+	t.Logf("%d writes, slowest client request: %s", written.Load(), time.Duration(w.slowest.Load()).Round(time.Millisecond))
 	s.finish(t, c)
 	requireWritten(t, c, written.Load())
 	harness.Same(t, c)
@@ -96,7 +100,8 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 }
 
-// snapshot asks n for something that former versions do not know, and that it can do with them all the same.
+// snapshot requests an XOR-encoded snapshot from n. Earlier versions do not know this option, but
+// it must work in a mixed-version cluster.
 func snapshot(t *testing.T, n *local.Server) {
 	t.Helper()
 	cl := n.Client()
@@ -105,18 +110,18 @@ func snapshot(t *testing.T, n *local.Server) {
 	require.NoError(t, err)
 }
 
-const began = 1234 // the start timestamp of the tests
+const startTimestamp = 1234 // The start timestamp that writeStart sends.
 
-// writeStart writes a sample with a start timestamp to a node, in a series that is called after it.
+// writeStart writes a sample with a start timestamp to n, in a series named after the node.
 func writeStart(t *testing.T, n *local.Server) {
 	t.Helper()
 	cl := n.Client()
 	defer cl.Close()
 	row := prompb.TimeSeries{Labels: client.Labels("__name__", n.Name), Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}}}
-	require.NoError(t, cl.WriteStarts(t.Context(), []prompb.TimeSeries{row}, func(string, int64) int64 { return began }))
+	require.NoError(t, cl.WriteStarts(t.Context(), []prompb.TimeSeries{row}, func(string, int64) int64 { return startTimestamp }))
 }
 
-// requireStarts insists that n has what writeStart has written to each node.
+// requireStarts checks that n has the sample that writeStart wrote to each node.
 func requireStarts(t *testing.T, n *local.Server, all []*local.Server) {
 	t.Helper()
 	cl := n.Client()
@@ -126,16 +131,16 @@ func requireStarts(t *testing.T, n *local.Server, all []*local.Server) {
 		require.NoError(t, err)
 		samples := got[client.Key(client.Labels("__name__", to.Name))]
 		require.Len(t, samples, 1)
-		require.EqualValues(t, began, samples[0].ST)
+		require.EqualValues(t, startTimestamp, samples[0].ST)
 	}
 }
 
-// awaitMembers waits until all nodes vote.
+// awaitMembers waits until all nodes are voters.
 func awaitMembers(t *testing.T, c *local.Cluster) {
 	t.Helper()
 	cl := c.Nodes[0].Client()
 	defer cl.Close()
-	harness.Await(t, time.Minute, "all nodes to vote", func(ctx context.Context) error {
+	harness.Await(t, time.Minute, "all nodes to become voters", func(ctx context.Context) error {
 		m, err := cl.Metrics(ctx)
 		if err == nil && m.Sum("deucalion_raft_voters") != float64(len(c.Nodes)) {
 			err = fmt.Errorf("%v voters", m.Sum("deucalion_raft_voters"))
@@ -144,7 +149,7 @@ func awaitMembers(t *testing.T, c *local.Cluster) {
 	})
 }
 
-// levels are what each node says of the level that the cluster has reached.
+// levels returns the cluster's log format level as reported by each node.
 func levels(t *testing.T, c *local.Cluster) (out []uint32) {
 	t.Helper()
 	for _, n := range c.Nodes {

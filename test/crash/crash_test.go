@@ -26,22 +26,25 @@ import (
 )
 
 const (
-	// reachTimeout is how long an armed node may take to reach its point.
+	// reachTimeout is how long a node may take to reach its enabled failpoint.
 	reachTimeout = 90 * time.Second
-	// checkEvery and epoch are in rounds: all data are read and compared, and all data are deleted, so that reading
-	// them stays quick and deletes of much are tried as well.
+	// checkEvery is the number of rounds between full comparisons of the nodes' data.
 	checkEvery = 3
-	// logLost is a log index after whose snapshot the log no longer begins at 1: 256 entries stay behind one.
-	logLost = 600
-	epoch   = 12
+	// truncatedLogIndex is high enough that a snapshot at this index truncates the start of the
+	// Raft log, which keeps 256 trailing entries.
+	truncatedLogIndex = 600
+	// roundsPerEpoch is the number of rounds after which all data is deleted. This keeps the
+	// comparisons fast and also exercises large deletes.
+	roundsPerEpoch = 12
 )
 
 var (
-	errAlive      = errors.New("the armed node is alive")
+	errAlive      = errors.New("node has not reached the failpoint yet")
 	errNoSnapshot = errors.New("too few snapshots")
 )
 
-// TestCrashPoints is what the package comment describes.
+// TestCrashPoints crashes a node at one failpoint per round and checks that no data is lost. See
+// the package comment for details.
 func TestCrashPoints(t *testing.T) { testseed.Run(t, "DEUCALION_CRASH_SEED", crashAtPoints) }
 
 func crashAtPoints(t *testing.T, seed uint64) {
@@ -56,8 +59,8 @@ func crashAtPoints(t *testing.T, seed uint64) {
 			"--raft.trailing-log-bytes=1B", "--raft.log-segment-bytes=128KB"),
 	}
 	c.targets = harness.Clients(t, c.cluster.Nodes)
-	c.victims = startVictims(c.targets, seed)
-	defer c.victims.Stop()
+	c.churn = startChurner(c.targets, seed)
+	defer c.churn.Stop()
 	c.load(seed)
 	defer func() { c.writers.Stop() }()
 
@@ -69,30 +72,30 @@ func crashAtPoints(t *testing.T, seed uint64) {
 			c.rng.Shuffle(len(turn), func(i, j int) { turn[i], turn[j] = turn[j], turn[i] })
 		}
 		start := time.Now()
-		what := c.round(turn[0])
+		summary := c.round(turn[0])
 		turn = turn[1:]
-		t.Logf("round %d of %d: %s, %s; %s, %d victims", i+1, rounds, what,
-			time.Since(start).Round(time.Millisecond), c.ledger.Summary(), c.victims.next)
+		t.Logf("round %d of %d: %s, %s; %s, %d churn series", i+1, rounds, summary,
+			time.Since(start).Round(time.Millisecond), c.ledger.Summary(), c.churn.next)
 		if (i+1)%checkEvery == 0 || i+1 == rounds {
 			c.check()
 		}
-		if (i+1)%epoch == 0 && i+1 < rounds {
+		if (i+1)%roundsPerEpoch == 0 && i+1 < rounds {
 			c.newEpoch(seed + uint64(i))
 		}
 	}
-	t.Logf("in all: %d samples acknowledged, %d victims", c.past+c.ledger.AckedSamples(), c.victims.next)
+	t.Logf("total: %d samples acknowledged, %d churn series", c.past+c.ledger.AckedSamples(), c.churn.next)
 }
 
-// crasher lets nodes of a cluster under load die.
+// crasher crashes the nodes of a cluster under load.
 type crasher struct {
 	t       *testing.T
 	cluster *local.Cluster
 	rng     *rand.Rand
 	targets []*client.Client
-	victims *victims
+	churn   *churner
 
 	epochs  int
-	past    int // samples acknowledged in earlier epochs
+	past    int // Samples acknowledged in earlier epochs.
 	ledger  *ledger.Ledger
 	writers *ledger.Writers
 }
@@ -105,17 +108,18 @@ func (c *crasher) load(seed uint64) {
 	})
 }
 
-// round lets one node die at a point, sometimes all others with it, and returns when all are ready again.
+// round crashes one node at the named failpoint, and sometimes kills the other nodes too. Once all
+// nodes are ready again, it returns a description of the round.
 func (c *crasher) round(name fault.Name) string {
 	c.t.Helper()
 	harness.Progress(c.t, c.ledger, c.rng.IntN(50))
 	n := c.cluster.Nodes[c.rng.IntN(len(c.cluster.Nodes))]
 	wiped := c.prepare(name, n)
-	nth := visit(c.rng, name)
-	c.t.Logf("%s shall die at visit %d of %s", n.Name, nth, name)
+	nth := crashOnHit(c.rng, name)
+	c.t.Logf("%s will crash on hit %d of failpoint %s", n.Name, nth, name)
 	mark := c.logSize(n)
 	require.NoError(c.t, n.Start(fmt.Sprintf("DEUCALION_FAULT=%s=kill@%d", name, nth)))
-	c.awaitDeath(n, name, mark)
+	c.awaitCrash(n, name, mark)
 	note := ""
 	if wiped {
 		note = ", wiped"
@@ -132,10 +136,11 @@ func (c *crasher) round(name fault.Name) string {
 	if wiped {
 		c.awaitVote(n)
 	}
-	return fmt.Sprintf("%s died at %s@%d%s", n.Name, name, nth, note)
+	return fmt.Sprintf("%s crashed at %s@%d%s", n.Name, name, nth, note)
 }
 
-// prepare stops n in a state from which it can reach the point, and tells whether that is one without data.
+// prepare stops n in a state from which it can reach the failpoint. It reports whether that
+// required wiping the node's data directory.
 func (c *crasher) prepare(name fault.Name, n *local.Server) (wiped bool) {
 	c.t.Helper()
 	wiped = needsWipe(name, c.rng)
@@ -144,7 +149,7 @@ func (c *crasher) prepare(name fault.Name, n *local.Server) (wiped bool) {
 	}
 	if wiped {
 		for _, m := range c.cluster.Followers(n) {
-			c.awaitSnapshots(m, 2, logLost)
+			c.awaitSnapshots(m, 2, truncatedLogIndex)
 		}
 	}
 	if c.rng.IntN(4) == 0 {
@@ -153,8 +158,8 @@ func (c *crasher) prepare(name fault.Name, n *local.Server) (wiped bool) {
 		require.NoError(c.t, n.Kill())
 	}
 	if wiped {
-		// What is acknowledged now is on both others, and all that came before with it: the copies that are about to
-		// go were not needed for a majority.
+		// Wait for more writes before wiping. They are acknowledged by both remaining nodes, which
+		// therefore also have all earlier entries, so no entry depends on n for its quorum.
 		harness.Progress(c.t, c.ledger, 5)
 		require.NoError(c.t, os.RemoveAll(n.Dir))
 		require.NoError(c.t, os.MkdirAll(n.Dir, 0o755))
@@ -162,22 +167,22 @@ func (c *crasher) prepare(name fault.Name, n *local.Server) (wiped bool) {
 	return wiped
 }
 
-// awaitVote waits until a node that was wiped has its vote again: with another one dead the cluster would have no leader
-// before, and rightly so.
+// awaitVote waits until a wiped node may vote again. If another node crashed before then, the
+// cluster would correctly be unable to elect a leader.
 func (c *crasher) awaitVote(n *local.Server) {
 	c.t.Helper()
 	cl := n.Client()
 	defer cl.Close()
-	harness.Await(c.t, time.Minute, "the vote of "+n.Name, func(ctx context.Context) error {
+	harness.Await(c.t, time.Minute, n.Name+" to regain its vote", func(ctx context.Context) error {
 		m, err := cl.Metrics(ctx)
 		if err == nil && m.Sum("deucalion_cluster_recovering") != 0 {
-			err = errors.New("it is recovering")
+			err = errors.New("node is still recovering")
 		}
 		return err
 	})
 }
 
-// awaitSnapshots waits until n has so many Raft snapshots of a log index of at least from.
+// awaitSnapshots waits until n has at least want Raft snapshots at log index from or later.
 func (c *crasher) awaitSnapshots(n *local.Server, want, from int) {
 	c.t.Helper()
 	harness.Await(c.t, time.Minute, fmt.Sprintf("%d Raft snapshots of %s", want, n.Name), func(context.Context) error {
@@ -203,10 +208,11 @@ func (c *crasher) logSize(n *local.Server) int {
 	return len(text)
 }
 
-// awaitDeath waits until the point has killed n. The other nodes go on all the time.
-func (c *crasher) awaitDeath(n *local.Server, name fault.Name, mark int) {
+// awaitCrash waits until n has crashed at the failpoint. Only log output after the offset mark is
+// considered. The other nodes keep running.
+func (c *crasher) awaitCrash(n *local.Server, name fault.Name, mark int) {
 	c.t.Helper()
-	harness.Await(c.t, reachTimeout, fmt.Sprintf("the death of %s at %s", n.Name, name), func(context.Context) error {
+	harness.Await(c.t, reachTimeout, fmt.Sprintf("%s to crash at %s", n.Name, name), func(context.Context) error {
 		if n.Running() {
 			return errAlive
 		}
@@ -215,29 +221,30 @@ func (c *crasher) awaitDeath(n *local.Server, name fault.Name, mark int) {
 	text, err := os.ReadFile(n.Log)
 	require.NoError(c.t, err)
 	require.True(c.t, bytes.Contains(text[mark:], fmt.Appendf(nil, "fault point %s reached\n", name)),
-		"%s died, and not at %s: %s", n.Name, name, text[max(mark, len(text)-3000):])
+		"%s exited, but not at failpoint %s: %s", n.Name, name, text[max(mark, len(text)-3000):])
 }
 
-// check reads all data of every node and holds them against the books and against each other.
+// check pauses the load and compares the data of all nodes.
 func (c *crasher) check() {
 	c.t.Helper()
 	c.writers.Pause()
 	defer c.writers.Resume()
-	c.victims.Pause()
-	defer c.victims.Resume()
+	c.churn.Pause()
+	defer c.churn.Resume()
 	c.compare()
 }
 
-// compare also holds against each other what no read of samples shows.
+// compare checks every node's samples against the ledger and against the other nodes. It also
+// compares the state that a read of samples does not show, such as exemplars and metadata.
 func (c *crasher) compare() {
 	c.t.Helper()
-	require.Empty(c.t, c.ledger.Faults(), "answers other than 2xx, 503 and broken connections")
+	require.Empty(c.t, c.ledger.Faults(), "write failures other than 503 or a broken connection")
 	first := ""
 	for _, n := range c.cluster.Nodes {
 		data := harness.ReadAll(c.t, n)
 		mine, rest := split(data)
 		require.Empty(c.t, c.ledger.Check(rest, 10), "data of %s", n.Name)
-		require.Empty(c.t, client.Diff(c.victims.want, mine, 10), "victims on %s", n.Name)
+		require.Empty(c.t, client.Diff(c.churn.want, mine, 10), "churn series on %s", n.Name)
 		if first == "" {
 			first = data.Digest()
 		}
@@ -246,17 +253,18 @@ func (c *crasher) compare() {
 	require.Empty(c.t, c.ledger.CheckExtras(harness.Same(c.t, c.cluster)))
 }
 
-// newEpoch deletes everything, finds nothing, and begins with new books.
+// newEpoch deletes all data, checks that the nodes are empty, and restarts the load with a new
+// ledger.
 func (c *crasher) newEpoch(seed uint64) {
 	c.t.Helper()
 	c.writers.Finish()
-	c.victims.Pause()
-	defer c.victims.Resume()
+	c.churn.Pause()
+	defer c.churn.Resume()
 	c.compare()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
-	c.victims.forget(ctx)
-	c.victims.eraseAll(ctx, fmt.Sprintf(`{run="crash-%d"}`, c.epochs))
+	c.churn.reset(ctx)
+	c.churn.eraseAll(ctx, fmt.Sprintf(`{run="crash-%d"}`, c.epochs))
 	for _, n := range c.cluster.Nodes {
 		require.Empty(c.t, harness.ReadAll(c.t, n), "%s after everything was deleted", n.Name)
 	}

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -17,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 )
 
-// points lists the crash points that DEUCALION_CRASH_POINTS names, or all.
+// points returns the failpoints listed in DEUCALION_CRASH_POINTS, or all of them if it is unset.
 func points(t *testing.T) []fault.Name {
 	t.Helper()
 	if given := os.Getenv("DEUCALION_CRASH_POINTS"); given != "" {
@@ -31,24 +32,26 @@ func points(t *testing.T) []fault.Name {
 	return fault.All()
 }
 
-// TestPoints: a point that no code passes would be one that nobody dies at.
+// TestPoints checks that every failpoint is used in the code, because a node could never crash at
+// an unused one.
 func TestPoints(t *testing.T) {
 	code := source(t)
 	for _, n := range fault.All() {
-		require.True(t, bytes.Contains(code, []byte("fault.Point(fault."+constant(n)+")")), "no code has the point %s", n)
+		require.True(t, bytes.Contains(code, []byte("fault.Point(fault."+constant(t, n)+")")), "failpoint %s is not used", n)
 	}
 }
 
-// constant is the name of n in package fault: log-before-write is LogBeforeWrite.
-func constant(n fault.Name) string {
-	var b strings.Builder
-	for word := range strings.SplitSeq(string(n), "-") {
-		b.WriteString(strings.ToUpper(word[:1]) + word[1:])
-	}
-	return b.String()
+// constant returns the name of the Go constant that package fault declares for failpoint n.
+func constant(t *testing.T, n fault.Name) string {
+	t.Helper()
+	names, err := os.ReadFile("../../internal/testkit/fault/names.go")
+	require.NoError(t, err)
+	match := regexp.MustCompile(`(\w+) +Name = "` + regexp.QuoteMeta(string(n)) + `"`).FindSubmatch(names)
+	require.NotNil(t, match, "no constant for failpoint %s", n)
+	return string(match[1])
 }
 
-// source is the text of all packages that may have crash points.
+// source returns the concatenated source code of all packages that may contain failpoints.
 func source(t *testing.T) []byte {
 	t.Helper()
 	var all []byte
@@ -66,11 +69,12 @@ func source(t *testing.T) []byte {
 	return all
 }
 
-// visit is the visit at which a node shall die. What is rare is waited for less often.
-func visit(rng *rand.Rand, n fault.Name) int {
+// crashOnHit chooses how many times the failpoint must be hit before the node crashes. The number
+// is lower for failpoints that are rarely reached.
+func crashOnHit(rng *rand.Rand, n fault.Name) int {
 	switch n {
 	case fault.RestoreHalf, fault.CatchUpFetched, fault.CatchUpBeforeCommit:
-		return 1 // one a start
+		return 1 // Reached only once per start.
 	case fault.LogAfterTruncate, fault.MergeBeforeInstall:
 		return 1 + rng.IntN(2)
 	default:
@@ -78,7 +82,8 @@ func visit(rng *rand.Rand, n fault.Name) int {
 	}
 }
 
-// needsWipe tells whether the point is to be reached by a node without data, which takes the leader's snapshot.
+// needsWipe reports whether the node should reach the failpoint with an empty data directory, which
+// makes it catch up from the leader's snapshot.
 func needsWipe(n fault.Name, rng *rand.Rand) bool {
 	switch n {
 	case fault.CatchUpFetching, fault.CatchUpFetched, fault.CatchUpBeforeCommit:

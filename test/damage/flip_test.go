@@ -22,76 +22,82 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// kinds are the files that a node keeps, and what it is to say about a flipped bit in each.
-var kinds = []struct {
+// corruptions lists the kinds of files that a node stores, and the expected reaction to a flipped
+// bit in each.
+var corruptions = []struct {
 	name, pattern string
-	place         place
-	says          string // in a log line; "" where the bit is of no consequence, as the name tells
-	names         string // what the line names, relative to the data directory; "" is the file itself
-	aside         string // pattern of what is set aside, and got back from the others or the snapshot before
+	place         locator
+	// Expected log message. Empty if the flipped bit is harmless, for the reason in the name.
+	message string
+	// Path expected in the log line, relative to the data directory. Empty means the corrupted
+	// file.
+	path string
+	// Glob for the files that the node quarantines, and restores from its peers or an older
+	// snapshot.
+	quarantined string
 }{
-	{"log, before the snapshot", segments, longest(false), cutOff, "raft/wal", ""},
-	{"log, after the snapshot", segments, longest(true), setAside, "raft/wal", "raft/wal.damaged-*"},
-	{"log, tail", segments, last, setAside, "raft/wal", "raft/wal.damaged-*"},
-	{"log's meta data", "raft/wal/wal-meta.db", share(0.004), setAside, "", "raft/wal.damaged-*"},
-	{"log's end", "raft/log-end", offset(7), "The mark of the log's end cannot be read and is ignored", "", ""},
-	{"vote", "raft/stable.db", term, setAside, "", "raft/stable.db.damaged-*"},
-	{"vote, meta page", "raft/stable.db", share(0.004), setAside, "", "raft/stable.db.damaged-*"},
-	{"vote, a page that nobody reads", "raft/stable.db", free, "", "", ""},
-	{"node id", "raft/node-id", offset(0), "The file with the node id is damaged and is written anew", "", ""},
-	{"addresses", "raft/seen.json", offset(0), "Cannot read where the other nodes were", "", ""},
-	{"addresses, a port, that gossip corrects", "raft/seen.json", port, "", "", ""},
-	{"snapshot, meta data", "snapshots-raft/*/meta.json", share(0.5), snapshotAside, "", snapshots},
-	{"snapshot, manifest", "snapshots-raft/*/data/manifest.json", share(0.5), snapshotAside, "", snapshots},
-	{"block, chunks", "snapshots-raft/*/data/*/0*/chunks/000001", share(0.5), snapshotAside, "", snapshots},
-	{"block, index", "snapshots-raft/*/data/*/0*/index", share(0.5), snapshotAside, "", snapshots},
-	{"snapshot, tables", "snapshots-raft/*/data/state", share(0.5), snapshotAside, "", snapshots},
-	{"block, meta data", "snapshots-raft/*/data/*/0*/meta.json", share(0.5), snapshotAside, "", snapshots},
+	{"log, before the snapshot", segments, inLongestEntry(false), msgLogTruncated, "raft/wal", ""},
+	{"log, after the snapshot", segments, inLongestEntry(true), msgStateQuarantined, "raft/wal", "raft/wal.damaged-*"},
+	{"log, tail", segments, inLastEntry, msgStateQuarantined, "raft/wal", "raft/wal.damaged-*"},
+	{"log metadata", "raft/wal/wal-meta.db", atFraction(0.004), msgStateQuarantined, "", "raft/wal.damaged-*"},
+	{"log end marker", "raft/log-end", atOffset(7), "Ignoring corrupt Raft log end marker", "", ""},
+	{"vote", "raft/stable.db", inCurrentTerm, msgStateQuarantined, "", "raft/stable.db.damaged-*"},
+	{"vote, meta page", "raft/stable.db", atFraction(0.004), msgStateQuarantined, "", "raft/stable.db.damaged-*"},
+	{"vote, unused page", "raft/stable.db", inFreePage, "", "", ""},
+	{"node id", "raft/node-id", atOffset(0), "Node ID file is corrupt; rewriting it", "", ""},
+	{"addresses", "raft/seen.json", atOffset(0), "Failed to read the last known peer addresses", "", ""},
+	{"addresses, a port that gossip corrects", "raft/seen.json", inPort, "", "", ""},
+	{"snapshot, metadata", "snapshots-raft/*/meta.json", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
+	{"snapshot, manifest", "snapshots-raft/*/data/manifest.json", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
+	{"block, chunks", "snapshots-raft/*/data/*/0*/chunks/000001", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
+	{"block, index", "snapshots-raft/*/data/*/0*/index", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
+	{"snapshot, tables", "snapshots-raft/*/data/state", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
+	{"block, metadata", "snapshots-raft/*/data/*/0*/meta.json", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
 }
 
 const (
 	segments  = "raft/wal/0*.wal"
 	snapshots = "snapshots-raft/*.damaged"
 
-	cutOff        = "Damage in the part of the Raft log that a snapshot replaces; it is cut off"
-	setAside      = "Set aside a damaged part of the Raft state"
-	snapshotAside = "Set aside a damaged Raft snapshot"
+	msgLogTruncated        = "Truncating corrupt Raft log entries that are covered by a snapshot"
+	msgStateQuarantined    = "Quarantined corrupt Raft state"
+	msgSnapshotQuarantined = "Quarantined corrupt Raft snapshot"
 )
 
-// TestFlippedBit flips a bit in each kind of file of a node that was killed: it comes back by itself with all data, tells
-// what was damaged, and keeps what it has replaced.
+// TestFlippedBit kills a node and flips a bit in one of its files, for each kind of file. The node
+// must recover all data by itself, log the corruption, and keep the corrupt files.
 func TestFlippedBit(t *testing.T) {
 	c := harness.New(t)
 	l := ledger.New("flip")
 	w := load(t, c, l)
-	for i, k := range kinds {
+	for i, k := range corruptions {
 		if testing.Short() && i%4 != 1 {
 			continue
 		}
 		ok := t.Run(k.name, func(t *testing.T) {
 			n := c.Nodes[i%3]
 			harness.Progress(t, l, 20)
-			require.NoError(t, n.Stop()) // makes a snapshot
+			require.NoError(t, n.Stop()) // A graceful shutdown takes a Raft snapshot.
 			harness.Start(t, c)
 			harness.Progress(t, l, 20)
 			w.Pause()
 			defer w.Resume()
-			defer repair(t, c, n)
-			awaitMark(t, n)
+			defer wipeOnFailure(t, c, n)
+			awaitEndMarker(t, n)
 			require.NoError(t, n.Kill())
-			before, mark := match(t, n, k.aside), logSize(t, n)
+			before, mark := match(t, n, k.quarantined), logSize(t, n)
 			file := flip(t, n, k.pattern, k.place)
-			if k.names != "" {
-				file = filepath.Join(n.Dir, k.names)
+			if k.path != "" {
+				file = filepath.Join(n.Dir, k.path)
 			}
 			require.NoError(t, n.Start())
-			watch(t, n, l)
+			checkDuringRecovery(t, n, l)
 			supervise(t, n)
 			awaitMetric(t, n, "deucalion_cluster_recovering", 0)
-			if k.says != "" {
-				awaitLine(t, n, mark, k.says, file)
+			if k.message != "" {
+				awaitLine(t, n, mark, k.message, file)
 			}
-			requireAside(t, n, k.aside, before)
+			requireQuarantined(t, n, k.quarantined, before)
 			harness.Check(t, c, l)
 		})
 		if !ok && !running(c) {
@@ -103,9 +109,9 @@ func TestFlippedBit(t *testing.T) {
 	t.Log(l.Summary())
 }
 
-// requireAside insists that there is more of a pattern than before, and that it counts as a repair. Without a
-// pattern nothing may have been repaired.
-func requireAside(t *testing.T, n *local.Server, pattern string, before []string) {
+// requireQuarantined checks that pattern matches a file that is not in before, and that the node
+// counted one repair. If pattern is empty, it checks that the node repaired nothing.
+func requireQuarantined(t *testing.T, n *local.Server, pattern string, before []string) {
 	t.Helper()
 	heals, err := sum(t.Context(), n, "deucalion_cluster_heals_total")
 	require.NoError(t, err)
@@ -115,10 +121,10 @@ func requireAside(t *testing.T, n *local.Server, pattern string, before []string
 	}
 	require.Equal(t, 1.0, heals)
 	added := slices.DeleteFunc(match(t, n, pattern), func(name string) bool { return slices.Contains(before, name) })
-	require.NotEmpty(t, added, "new in %s", pattern)
+	require.NotEmpty(t, added, "no new file matches %s", pattern)
 }
 
-// match lists the files of n that a pattern matches.
+// match returns the files in n's data directory that match pattern.
 func match(t *testing.T, n *local.Server, pattern string) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(n.Dir, pattern))
@@ -126,7 +132,7 @@ func match(t *testing.T, n *local.Server, pattern string) []string {
 	return names
 }
 
-// newestSnapshot is the log index of n's newest good Raft snapshot.
+// newestSnapshot returns the log index of n's newest Raft snapshot that is not quarantined.
 func newestSnapshot(t *testing.T, n *local.Server) (newest uint64) {
 	t.Helper()
 	for _, name := range match(t, n, "snapshots-raft/*-*-*") {
@@ -138,13 +144,13 @@ func newestSnapshot(t *testing.T, n *local.Server) (newest uint64) {
 	return newest
 }
 
-// awaitMark waits until the mark of the log's end, which is written once a second, names the last entry. Nobody may be
-// writing.
-func awaitMark(t *testing.T, n *local.Server) {
+// awaitEndMarker waits until the log end marker, which is written once per second, points to the
+// last entry. Writes must be paused.
+func awaitEndMarker(t *testing.T, n *local.Server) {
 	t.Helper()
 	last, err := sum(t.Context(), n, "deucalion_raft_last_log_index")
 	require.NoError(t, err)
-	harness.Await(t, 30*time.Second, "the mark of the log's end", func(context.Context) error {
+	harness.Await(t, 30*time.Second, "the log end marker", func(context.Context) error {
 		b, err := os.ReadFile(filepath.Join(n.Dir, "raft", "log-end"))
 		if err == nil && (len(b) < 8 || binary.BigEndian.Uint64(b) < uint64(last)) {
 			err = errNotYet
@@ -153,8 +159,9 @@ func awaitMark(t *testing.T, n *local.Server) {
 	})
 }
 
-// repair keeps one failure from being that of all later cases too.
-func repair(t *testing.T, c *local.Cluster, n *local.Server) {
+// wipeOnFailure rebuilds n from its peers if the test case failed, so that the later cases do not
+// fail as well.
+func wipeOnFailure(t *testing.T, c *local.Cluster, n *local.Server) {
 	if !t.Failed() {
 		return
 	}
@@ -162,22 +169,23 @@ func repair(t *testing.T, c *local.Cluster, n *local.Server) {
 	require.NoError(t, os.RemoveAll(n.Dir))
 	require.NoError(t, os.Mkdir(n.Dir, 0o755))
 	harness.Start(t, c)
-	awaitMetric(t, n, "deucalion_cluster_recovering", 0) // one at a time
+	awaitMetric(t, n, "deucalion_cluster_recovering", 0) // Only one node may recover at a time.
 }
 
 func running(c *local.Cluster) bool {
 	return !slices.ContainsFunc(c.Nodes, func(n *local.Server) bool { return !n.Running() })
 }
 
-// flip changes one bit of the newest file that pattern names, and returns its name.
-func flip(t *testing.T, n *local.Server, pattern string, at place) string {
+// flip flips one bit in the newest file that matches pattern, and returns the file's path.
+func flip(t *testing.T, n *local.Server, pattern string, at locator) string {
 	t.Helper()
 	names := slices.DeleteFunc(match(t, n, pattern), func(name string) bool {
 		fi, err := os.Stat(name)
 		return err != nil || fi.Size() == 0 || strings.Contains(name, ".damaged")
 	})
 	require.NotEmpty(t, names, pattern)
-	name := slices.MaxFunc(names, func(a, b string) int { // by the number in it that counts up, not by the letters
+	// The names contain an increasing number, so a longer name is newer.
+	name := slices.MaxFunc(names, func(a, b string) int {
 		return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
 	})
 	b, err := os.ReadFile(name)
@@ -186,8 +194,9 @@ func flip(t *testing.T, n *local.Server, pattern string, at place) string {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	require.NoError(t, err)
 	defer f.Close()
-	_, err = f.WriteAt([]byte{b[i] ^ 4}, int64(i)) // in place: blocks are hard links
+	// Write in place, because block files are hard links.
+	_, err = f.WriteAt([]byte{b[i] ^ 4}, int64(i))
 	require.NoError(t, err)
-	t.Logf("flipped a bit of %s at %d of %d", name, i, len(b))
+	t.Logf("flipped a bit in %s at offset %d of %d", name, i, len(b))
 	return name
 }

@@ -26,13 +26,13 @@ import (
 
 const mib = 1 << 20
 
-// smallDisks lays out a cluster whose nodes have 400 MiB each, of which a segment of the log takes 64. They leave two
-// segments alone, whatever less they are told.
+// smallDisks starts a cluster whose nodes each have a 400 MiB disk. A Raft log segment takes 64
+// MiB, and a node keeps space for two segments free even if --storage.min-free is lower.
 func smallDisks(t *testing.T) *local.Cluster {
 	t.Helper()
 	dir := t.TempDir()
 	var mounted []string
-	t.Cleanup(func() { // after the cluster's own
+	t.Cleanup(func() { // Registered first, so that it runs after the cluster has been shut down.
 		for _, d := range mounted {
 			if err := syscall.Unmount(d, syscall.MNT_DETACH); err != nil {
 				t.Error(err)
@@ -42,7 +42,7 @@ func smallDisks(t *testing.T) *local.Cluster {
 	c := harness.Prepare(t, local.ClusterOptions{Dir: dir, Flags: []string{"--storage.min-free=64MiB"}})
 	for _, n := range c.Nodes {
 		if err := syscall.Mount("tmpfs", n.Dir, "tmpfs", 0, "size=400m"); err != nil {
-			t.Skipf("no file system of its own for each node: mount: %v", err)
+			t.Skipf("cannot mount a tmpfs for each node: %v", err)
 		}
 		mounted = append(mounted, n.Dir)
 	}
@@ -50,7 +50,7 @@ func smallDisks(t *testing.T) *local.Cluster {
 	return c
 }
 
-// fill leaves so many bytes free on n's disk, by the length of a file that is nobody's.
+// fill grows a filler file until only leave bytes are free on n's disk.
 func fill(t *testing.T, n *local.Server, leave int64) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(n.Dir, "filler"), os.O_CREATE|os.O_WRONLY, 0o644)
@@ -59,34 +59,36 @@ func fill(t *testing.T, n *local.Server, leave int64) {
 	at, err := f.Seek(0, 2)
 	require.NoError(t, err)
 	block := make([]byte, 64<<10)
-	for room(t, n) > leave {
-		k, err := f.WriteAt(block[:min(int64(len(block)), room(t, n)-leave)], at)
+	for freeBytes(t, n) > leave {
+		k, err := f.WriteAt(block[:min(int64(len(block)), freeBytes(t, n)-leave)], at)
 		at += int64(k)
-		if err != nil { // others write, too
+		if err != nil { // The node writes too, so the disk may fill up early.
 			require.ErrorIs(t, err, syscall.ENOSPC)
 			return
 		}
 	}
 }
 
-func room(t *testing.T, n *local.Server) int64 {
+func freeBytes(t *testing.T, n *local.Server) int64 {
 	var s syscall.Statfs_t
 	require.NoError(t, syscall.Statfs(n.Dir, &s))
 	return int64(s.Bavail) * s.Bsize
 }
 
-func empty(t *testing.T, n *local.Server) {
+func removeFiller(t *testing.T, n *local.Server) {
 	t.Helper()
 	require.NoError(t, os.Remove(filepath.Join(n.Dir, "filler")))
 }
 
 const diskLow = "deucalion_storage_disk_low"
 
-// doomed series are deleted one by one; so many deletes that each node makes a Raft snapshot (cluster.snapshotErasures).
+// doomed is the number of series that the test deletes one by one. It exceeds
+// cluster.snapshotErasures, so that the deletes trigger a Raft snapshot on each node.
 const doomed = 700
 
-// TestAllDisksFull: nothing is taken and nothing lost; local reads go on, and below the first mark deletes, a cleanup and
-// Raft snapshots, too; then all go on.
+// TestAllDisksFull fills the disks of all nodes. Writes must be rejected, no data may be lost, and
+// local reads must keep working. While the disks are only nearly full, deletes, tombstone cleanup
+// and Raft snapshots must work too. Once space is freed, the cluster must resume by itself.
 func TestAllDisksFull(t *testing.T) {
 	c := smallDisks(t)
 	l := ledger.New("full")
@@ -101,7 +103,7 @@ func TestAllDisksFull(t *testing.T) {
 	}
 	w.Pause()
 	for _, n := range c.Nodes {
-		refused(t, n)
+		requireWriteRejected(t, n)
 		data, err := read(t.Context(), n, client.Local)
 		require.NoError(t, err)
 		require.NotZero(t, data.Len())
@@ -132,7 +134,7 @@ func TestAllDisksFull(t *testing.T) {
 	_, err := cl.Snapshot(ctx)
 	require.ErrorContains(t, err, "nearly full")
 	for _, n := range c.Nodes {
-		awaitMetric(t, n, diskLow, 1) // all of this was below the first mark
+		awaitMetric(t, n, diskLow, 1) // The disks were only nearly full throughout.
 	}
 
 	for _, n := range c.Nodes {
@@ -142,13 +144,13 @@ func TestAllDisksFull(t *testing.T) {
 		awaitMetric(t, n, diskLow, 2)
 	}
 	for _, n := range c.Nodes {
-		refused(t, n)
+		requireWriteRejected(t, n)
 		query(t, n)
 	}
 	require.ErrorContains(t, cl.Delete(ctx, url.Values{"match[]": {`{run="full"}`}}), "disk is full")
 	require.True(t, running(c))
 	for _, n := range c.Nodes {
-		empty(t, n)
+		removeFiller(t, n)
 	}
 	for _, n := range c.Nodes {
 		harness.WaitReady(t, n)
@@ -160,7 +162,7 @@ func TestAllDisksFull(t *testing.T) {
 	t.Log(l.Summary())
 }
 
-// writeDoomed writes the series that are to be deleted, and waits until all nodes have them.
+// writeDoomed writes the series that the test deletes, and waits until all nodes have them.
 func writeDoomed(t *testing.T, c *local.Cluster) {
 	t.Helper()
 	now := time.Now().UnixMilli()
@@ -179,7 +181,7 @@ func writeDoomed(t *testing.T, c *local.Cluster) {
 	}
 }
 
-// requireDoomed waits until n has so many of them.
+// requireDoomed waits until n has exactly want of the series written by writeDoomed.
 func requireDoomed(t *testing.T, n *local.Server, want int) {
 	t.Helper()
 	harness.Await(t, 30*time.Second, fmt.Sprintf("%d doomed series on %s", want, n.Name), func(ctx context.Context) error {
@@ -200,7 +202,7 @@ func requireDoomed(t *testing.T, n *local.Server, want int) {
 	})
 }
 
-// query asks n, as often as there are places in its file of active queries.
+// query runs as many queries on n as its active query file has slots.
 func query(t *testing.T, n *local.Server) {
 	t.Helper()
 	cl := n.Client().At(client.Local)
@@ -212,8 +214,8 @@ func query(t *testing.T, n *local.Server) {
 	}
 }
 
-// refused insists that a write gets 503 with Retry-After, soon.
-func refused(t *testing.T, n *local.Server) {
+// requireWriteRejected checks that a write promptly fails with status 503 and a Retry-After header.
+func requireWriteRejected(t *testing.T, n *local.Server) {
 	t.Helper()
 	cl := n.Client()
 	defer cl.Close()

@@ -25,9 +25,12 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 var errNotYet = errors.New("not yet")
 
-// load starts writers to all nodes.
+// load starts writers that send to all nodes.
 func load(t *testing.T, c *local.Cluster, l *ledger.Ledger) *ledger.Writers {
-	w := l.StartWriters(ledger.Load{Targets: harness.Clients(t, c.Nodes), Writers: 3, Series: 10, Samples: 5, Interval: 20 * time.Millisecond, Seed: 1, Extras: true})
+	w := l.StartWriters(ledger.Load{
+		Targets: harness.Clients(t, c.Nodes), Writers: 3, Series: 10, Samples: 5,
+		Interval: 20 * time.Millisecond, Seed: 1, Extras: true,
+	})
 	t.Cleanup(w.Stop)
 	return w
 }
@@ -38,8 +41,9 @@ func read(ctx context.Context, n *local.Server, level string) (client.Data, erro
 	return cl.ReadAll(ctx)
 }
 
-// watch reads what n has while it comes back, until it is ready: that may be incomplete, but not wrong.
-func watch(t *testing.T, n *local.Server, l *ledger.Ledger) {
+// checkDuringRecovery reads from n repeatedly until it is ready. The data may be incomplete during
+// that time, but never wrong.
+func checkDuringRecovery(t *testing.T, n *local.Server, l *ledger.Ledger) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
@@ -53,7 +57,8 @@ func watch(t *testing.T, n *local.Server, l *ledger.Ledger) {
 		}
 		select {
 		case err := <-ready:
-			if !errors.Is(err, local.ErrExited) { // else it is about to repair itself
+			// A node that has exited repairs itself on the next start.
+			if !errors.Is(err, local.ErrExited) {
 				require.NoError(t, err)
 			}
 			return
@@ -62,26 +67,28 @@ func watch(t *testing.T, n *local.Server, l *ledger.Ledger) {
 	}
 }
 
-// supervise does what systemd does: a node that has found a damaged block while it ran ends, and repairs itself when it
-// is started again. Returns when all of its data can be read.
+// supervise restarts n whenever it exits, as systemd would, and returns once all of its data is
+// readable. A node that finds a corrupt block at run time exits and repairs itself on the next
+// start.
 func supervise(t *testing.T, n *local.Server) {
 	t.Helper()
 	harness.Await(t, 90*time.Second, "readable data of "+n.Name, func(ctx context.Context) error {
 		if !n.Running() {
-			t.Logf("%s is started again", n.Name)
+			t.Logf("restarting %s", n.Name)
 			if err := n.Start(); err != nil {
 				return err
 			}
 		}
 		if err := n.WaitReady(ctx); err != nil {
-			return fmt.Errorf("%w: %v", errNotYet, err) // ErrExited would end the wait
+			// Do not wrap err, because ErrExited would abort the wait.
+			return fmt.Errorf("%w: %v", errNotYet, err)
 		}
 		_, err := read(ctx, n, client.Local)
 		return err
 	})
 }
 
-// sum adds up a metric of a node.
+// sum returns the sum over all series of one of n's metrics.
 func sum(ctx context.Context, n *local.Server, name string) (float64, error) {
 	cl := n.Client()
 	defer cl.Close()
@@ -100,7 +107,7 @@ func awaitMetric(t *testing.T, n *local.Server, name string, want float64) {
 	})
 }
 
-// logSize is where the log of n ends now.
+// logSize returns the current size of n's log file.
 func logSize(t *testing.T, n *local.Server) int {
 	t.Helper()
 	b, err := os.ReadFile(n.Log)
@@ -108,7 +115,7 @@ func logSize(t *testing.T, n *local.Server) int {
 	return len(b)
 }
 
-// awaitLine waits for a line with all texts in the log of n behind mark.
+// awaitLine waits until n's log has a line after the offset mark that contains all of texts.
 func awaitLine(t *testing.T, n *local.Server, mark int, texts ...string) {
 	t.Helper()
 	harness.Await(t, 60*time.Second, fmt.Sprintf("a line with %q in the log of %s", texts, n.Name), func(context.Context) error {

@@ -14,8 +14,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/ledger"
 )
 
-// TestScrub flips a bit below nodes that run, in files that nobody reads meanwhile: the node finds it, names the file,
-// ends, and when it is started again it has set the block aside and got it back.
+// TestScrub flips a bit in a block of a running node while no query reads the block. The scrub must
+// find the corruption, and the node must log the file name and exit. After a restart, the node must
+// have quarantined and restored the block.
 func TestScrub(t *testing.T) {
 	c := harness.New(t, "--storage.scrub-interval=1s")
 	l := ledger.New("scrub")
@@ -24,15 +25,16 @@ func TestScrub(t *testing.T) {
 		t.Run(file, func(t *testing.T) {
 			n := c.Nodes[i]
 			harness.Progress(t, l, 20)
-			require.NoError(t, n.Client().Clean(t.Context())) // makes blocks of what is in memory
-			require.NoError(t, n.Stop())                      // a snapshot, and with it the blocks
+			require.NoError(t, n.Client().Clean(t.Context())) // Flushes the memtables to blocks.
+			// Takes a Raft snapshot that includes the blocks.
+			require.NoError(t, n.Stop())
 			harness.Start(t, c)
 			harness.Progress(t, l, 20)
-			w.Pause() // a retry would read it
+			w.Pause() // A retried write would read the block.
 			defer w.Resume()
 			before, mark := match(t, n, snapshots), logSize(t, n)
-			name := flip(t, n, "live/0*/"+file, share(0.5))
-			harness.Await(t, 90*time.Second, "the end of "+n.Name, func(context.Context) error {
+			name := flip(t, n, "live/0*/"+file, atFraction(0.5))
+			harness.Await(t, 90*time.Second, n.Name+" to exit", func(context.Context) error {
 				if n.Running() {
 					return errNotYet
 				}
@@ -40,8 +42,8 @@ func TestScrub(t *testing.T) {
 			})
 			awaitLine(t, n, mark, "A block on the disk is damaged", name)
 			supervise(t, n)
-			awaitLine(t, n, mark, snapshotAside, "/"+file)
-			requireAside(t, n, snapshots, before)
+			awaitLine(t, n, mark, msgSnapshotQuarantined, "/"+file)
+			requireQuarantined(t, n, snapshots, before)
 			harness.Check(t, c, l)
 		})
 	}

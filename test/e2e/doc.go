@@ -1,8 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package e2e holds Deucalion against the original: Debian's own Prometheus scrapes,
-// remote-writes to the nodes, and the two must agree on every sample; and it takes what
-// the nodes ship. The tests need Debian's packages prometheus and
-// prometheus-node-exporter and the build tag e2e; "make e2e" sees to both.
+// Package e2e tests Deucalion together with Debian's Prometheus. Prometheus scrapes targets and
+// remote-writes to the cluster, and both must agree on every sample. In the other direction,
+// Prometheus receives the cluster's remote writes.
+//
+// The tests require the Debian packages prometheus and prometheus-node-exporter and the build tag
+// e2e. "make e2e" takes care of both.
 package e2e

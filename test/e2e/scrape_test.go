@@ -20,15 +20,15 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// scraper is a stock Prometheus that scrapes targets which can be taken away from it, and remote-writes.
+// scraper is a stock Prometheus that remote-writes, and whose targets can be changed at run time.
 type scraper struct {
 	*local.Stock
 
-	targets string // directory of the target lists, one file a job
+	targets string // Directory with one file_sd target file per job.
 }
 
-// newScraper starts a Prometheus that scrapes every second and writes to the node receiver. Its queue is as
-// it comes, but for nothing.
+// newScraper starts a Prometheus that scrapes every second and remote-writes to receiver, with the
+// default queue configuration.
 func newScraper(t *testing.T, receiver *local.Server, jobs map[string][]string) *scraper {
 	t.Helper()
 	s := &scraper{targets: t.TempDir()}
@@ -44,8 +44,7 @@ func newScraper(t *testing.T, receiver *local.Server, jobs map[string][]string) 
 
 func (s *scraper) file(job string) string { return filepath.Join(s.targets, job+".json") }
 
-// setTargets replaces the targets of a job. With none the scrape loops end as they do when a target goes away:
-// with stale markers.
+// setTargets replaces the targets of a job. Prometheus writes stale markers for removed targets.
 func (s *scraper) setTargets(t *testing.T, job string, addrs []string) {
 	t.Helper()
 	groups := []map[string][]string{}
@@ -77,14 +76,14 @@ func newExporter(t *testing.T) *local.Server {
 	return e
 }
 
-// staleMarker is the value by which Prometheus marks the end of a series.
+// staleMarker is the bit pattern of the NaN that marks a series as stale.
 const staleMarker = 0x7ff0000000000002
 
-// ended tells whether the last sample of every series is a stale marker.
-func ended(data client.Data) error {
+// checkAllStale returns an error unless every series ends with a stale marker.
+func checkAllStale(data client.Data) error {
 	for _, key := range data.Keys() {
 		if samples := data[key]; len(samples) == 0 || samples[len(samples)-1].Bits != staleMarker {
-			return fmt.Errorf("%w: %s", errNotEnded, key)
+			return fmt.Errorf("%w: %s", errNotStale, key)
 		}
 	}
 	return nil

@@ -17,7 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// compareTools lets promtool query each server, at a time when all targets were there.
+// compareTools checks that promtool gets the same query results from every server. The instant
+// query uses a time at which all targets were still being scraped.
 func compareTools(t *testing.T, servers []*local.Server, data client.Data) {
 	t.Helper()
 	last := int64(0)
@@ -37,7 +38,7 @@ func compareTools(t *testing.T, servers []*local.Server, data client.Data) {
 	}
 }
 
-// promtool runs a query; the empty argument stands for the server.
+// promtool runs "promtool query" with args. An empty argument is replaced with the URL of s.
 func promtool(t *testing.T, s *local.Server, args []string) string {
 	t.Helper()
 	full := []string{"query"}

@@ -1,6 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fate plants a cause that ends whatever node meets it: a target, a rule, a query. Two nodes may die of it, and then the cluster
-// goes on without it.
+// Package fate tests crash-loop protection. It injects a bug that crashes any node that runs a
+// certain scrape, rule or query. At most two nodes may crash before the cluster quarantines that
+// work and continues without it.
 package fate

@@ -25,14 +25,14 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// restartAfter is what systemd and Kubernetes do with a process that has ended.
+// restartAfter is the delay before a crashed node is restarted, as systemd or Kubernetes would do.
 const restartAfter = time.Second
 
-// supervised is a cluster whose nodes are started again whenever they end.
+// supervised is a cluster whose nodes are restarted whenever they exit.
 type supervised struct {
 	*local.Cluster
-	t      *testing.T
-	deaths atomic.Int32
+	t       *testing.T
+	crashes atomic.Int32
 }
 
 func supervise(t *testing.T, deadly string, flags ...string) *supervised {
@@ -44,7 +44,7 @@ func supervise(t *testing.T, deadly string, flags ...string) *supervised {
 	for _, n := range c.Nodes {
 		require.NoError(t, n.Start("DEUCALION_DEADLY="+deadly))
 		all.Go(func() {
-			for s.outlives(ctx, n) {
+			for s.awaitExit(ctx, n) {
 				if err := n.Start("DEUCALION_DEADLY=" + deadly); err != nil {
 					t.Error(err)
 					return
@@ -60,19 +60,20 @@ func supervise(t *testing.T, deadly string, flags ...string) *supervised {
 	return s
 }
 
-// outlives waits until a node has ended and it is time to start it again. It returns false when ctx ends.
-func (s *supervised) outlives(ctx context.Context, n *local.Server) bool {
+// awaitExit waits until n has exited and the restart delay has passed. It returns false if ctx is
+// canceled first.
+func (s *supervised) awaitExit(ctx context.Context, n *local.Server) bool {
 	err := local.Poll(ctx, func(context.Context) error {
 		if n.Running() {
-			return errors.New("it runs")
+			return errors.New("still running")
 		}
 		return nil
 	})
 	if err != nil {
 		return false
 	}
-	s.t.Logf("%s has ended", n.Name)
-	s.deaths.Add(1)
+	s.t.Logf("%s exited", n.Name)
+	s.crashes.Add(1)
 	select {
 	case <-ctx.Done():
 		return false
@@ -81,21 +82,22 @@ func (s *supervised) outlives(ctx context.Context, n *local.Server) bool {
 	}
 }
 
-// ask returns the value of a query on any node, 0 if there is none.
-func (s *supervised) ask(ctx context.Context, query string) (value string, err error) {
+// query runs an instant query on the first node that responds, and returns the value of the first
+// series. It returns an empty string if the result is empty.
+func (s *supervised) query(ctx context.Context, query string) (value string, err error) {
 	for _, n := range s.Nodes {
-		var answer struct {
+		var response struct {
 			Error string
 			Data  struct{ Result []struct{ Value [2]any } }
 		}
-		if err = get(ctx, n, "/api/v1/query?query="+url.QueryEscape(query), &answer); err != nil {
+		if err = get(ctx, n, "/api/v1/query?query="+url.QueryEscape(query), &response); err != nil {
 			continue
 		}
-		if answer.Error != "" {
-			return "", errors.New(answer.Error)
+		if response.Error != "" {
+			return "", errors.New(response.Error)
 		}
-		if len(answer.Data.Result) > 0 {
-			return fmt.Sprint(answer.Data.Result[0].Value[1]), nil
+		if len(response.Data.Result) > 0 {
+			return fmt.Sprint(response.Data.Result[0].Value[1]), nil
 		}
 		return "", nil
 	}
@@ -117,9 +119,10 @@ func get(ctx context.Context, n *local.Server, path string, into any) error {
 	return json.NewDecoder(resp.Body).Decode(into)
 }
 
-// goesOn waits until all nodes are well, work is told to be held back, and good is 1.
-func (s *supervised) goesOn(kind, name, good string) {
-	harness.Await(s.t, 60*time.Second, "the cluster to go on without "+name, func(ctx context.Context) error {
+// awaitQuarantine waits until all nodes are reachable and report the named work as quarantined, and
+// the query good returns 1. It then checks that there were at most two crashes.
+func (s *supervised) awaitQuarantine(kind, name, good string) {
+	harness.Await(s.t, 60*time.Second, "the cluster to quarantine "+name, func(ctx context.Context) error {
 		for _, n := range s.Nodes {
 			var status struct {
 				Data struct {
@@ -135,20 +138,20 @@ func (s *supervised) goesOn(kind, name, good string) {
 			}
 			for _, node := range status.Data.Nodes {
 				if node.Role == "unreachable" || len(node.Held) != 1 || node.Held[0].Kind != kind || !strings.Contains(node.Held[0].Name, name) {
-					return fmt.Errorf("%s says of %s: %s, %v", n.Name, node.ID, node.Role, node.Held)
+					return fmt.Errorf("%s reports node %s with role %s and quarantined work %v", n.Name, node.ID, node.Role, node.Held)
 				}
 			}
 		}
-		v, err := s.ask(ctx, good)
+		v, err := s.query(ctx, good)
 		if err == nil && v != "1" {
 			err = fmt.Errorf("%s is %q", good, v)
 		}
 		return err
 	})
 	for _, n := range s.Nodes {
-		harness.WaitReady(s.t, n) // it tells its state before it is ready
+		harness.WaitReady(s.t, n) // A node reports its status before it is ready.
 	}
-	require.LessOrEqual(s.t, s.deaths.Load(), int32(2))
+	require.LessOrEqual(s.t, s.crashes.Load(), int32(2))
 }
 
 func configure(t *testing.T, text string) string {
@@ -162,9 +165,10 @@ func TestQueryOfDeath(t *testing.T) {
 	for _, n := range s.Nodes {
 		harness.WaitReady(t, n)
 	}
-	_, err := s.ask(t.Context(), "deadly_query") // a balancer goes on to the next node at once
-	require.ErrorContains(t, err, "held back")
-	s.goesOn("read", "deadly_query", "vector(1)")
+	// Like a load balancer, query retries on the next node at once.
+	_, err := s.query(t.Context(), "deadly_query")
+	require.ErrorContains(t, err, "request quarantined")
+	s.awaitQuarantine("read", "deadly_query", "vector(1)")
 }
 
 func TestTargetOfDeath(t *testing.T) {
@@ -176,13 +180,14 @@ scrape_configs:
 - {job_name: bad, metrics_path: /deadly, static_configs: [{targets: ["`+address+`"]}]}
 - {job_name: good, static_configs: [{targets: ["`+address+`"]}]}
 `))
-	s.goesOn("scrape", "/deadly", `sum(up{job="good"}) - sum(up{job="bad"})`)
+	s.awaitQuarantine("scrape", "/deadly", `sum(up{job="good"}) - sum(up{job="bad"})`)
 	var targets struct {
 		Data struct {
 			ActiveTargets []struct{ ScrapePool, LastError string }
 		}
 	}
-	harness.Await(t, 10*time.Second, "the page Targets to say why", func(ctx context.Context) error { // nodes have just begun
+	// The nodes have only just started.
+	harness.Await(t, 10*time.Second, "the targets API to report the quarantine", func(ctx context.Context) error {
 		if err := get(ctx, s.Nodes[0], "/api/v1/targets", &targets); err != nil {
 			return err
 		}
@@ -190,7 +195,7 @@ scrape_configs:
 			return fmt.Errorf("%d targets", len(targets.Data.ActiveTargets))
 		}
 		for _, x := range targets.Data.ActiveTargets {
-			if (x.ScrapePool == "bad") != strings.Contains(x.LastError, "held back") {
+			if (x.ScrapePool == "bad") != strings.Contains(x.LastError, "request quarantined") {
 				return fmt.Errorf("%s: %q", x.ScrapePool, x.LastError)
 			}
 		}
@@ -208,5 +213,5 @@ func TestRuleOfDeath(t *testing.T) {
   - {record: good_rule, expr: vector(1)}
 `), 0o644))
 	s := supervise(t, "panic rule deadly_rule", configure(t, "rule_files: ["+rules+"]\n"))
-	s.goesOn("rule", "deadly_rule", "good_rule")
+	s.awaitQuarantine("rule", "deadly_rule", "good_rule")
 }

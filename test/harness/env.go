@@ -17,7 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// Number reads a whole number from the environment.
+// Number returns the unsigned integer in the named environment variable, or fallback if it is
+// unset.
 func Number(t *testing.T, name string, fallback uint64) uint64 {
 	t.Helper()
 	s := os.Getenv(name)
@@ -29,7 +30,7 @@ func Number(t *testing.T, name string, fallback uint64) uint64 {
 	return n
 }
 
-// Clients gives one client a node, closed with the test.
+// Clients returns one client per node. The clients are closed when the test finishes.
 func Clients(t *testing.T, nodes []*local.Server) []*client.Client {
 	out := make([]*client.Client, 0, len(nodes))
 	for _, n := range nodes {
@@ -40,7 +41,7 @@ func Clients(t *testing.T, nodes []*local.Server) []*client.Client {
 	return out
 }
 
-// ReadAll reads every sample of a node, linearizably.
+// ReadAll returns all samples of a node, using a linearizable read.
 func ReadAll(t *testing.T, n *local.Server) client.Data {
 	t.Helper()
 	cl := n.Client().At(client.Linearizable)

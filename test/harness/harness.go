@@ -1,10 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package harness is what tests on real processes share: it builds the binary once a
-// run, starts clusters and stock servers that end with the test, shows their logs when
-// the test fails, and fails the test when a log tells of a panic or a data race.
-// Processes themselves are the business of package local.
+// Package harness contains the helpers shared by tests that run real processes. It builds the
+// binary once per run, and starts clusters and stock Prometheus servers that are shut down when the
+// test finishes. It prints their logs if the test fails, and fails the test if a log contains a
+// panic or a data race. Package local manages the processes themselves.
 package harness
 
 import (
@@ -21,11 +21,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// readyTimeout bounds every wait for a server to become ready.
+// readyTimeout limits every wait for a server to become ready.
 const readyTimeout = 60 * time.Second
 
-// Main builds the binary, with build tags, and runs the tests of a package; it is all that their TestMain does.
-// The binary's path travels to New in DEUCALION_BIN.
+// Main builds the binary with the given build tags, runs the package's tests and exits. Call it
+// from TestMain. It passes the binary's path to New in DEUCALION_BIN.
 func Main(m *testing.M, tags ...string) {
 	os.Exit(run(m, tags))
 }
@@ -51,7 +51,8 @@ func run(m *testing.M, tags []string) int {
 	return m.Run()
 }
 
-// New starts a cluster of three nodes with flags, waits until all are ready, and ends it with the test.
+// New starts a three-node cluster with the given flags and waits until all nodes are ready. The
+// cluster is shut down when the test finishes.
 func New(t *testing.T, flags ...string) *local.Cluster {
 	t.Helper()
 	c := Prepare(t, local.ClusterOptions{Flags: flags})
@@ -59,8 +60,8 @@ func New(t *testing.T, flags ...string) *local.Cluster {
 	return c
 }
 
-// Prepare lays out a cluster that is not started yet, and ends it with the test. Without a binary it takes Main's,
-// without a directory one of the test's.
+// Prepare creates a cluster without starting it. The cluster is shut down when the test finishes.
+// o.Bin defaults to the binary built by Main, and o.Dir to a temporary directory.
 func Prepare(t *testing.T, o local.ClusterOptions) *local.Cluster {
 	t.Helper()
 	if o.Bin == "" {
@@ -83,7 +84,7 @@ func Prepare(t *testing.T, o local.ClusterOptions) *local.Cluster {
 	return c
 }
 
-// Start starts the nodes of c which do not run and waits until all are ready.
+// Start starts the nodes of c that are not running and waits until all nodes are ready.
 func Start(t *testing.T, c *local.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)
@@ -91,7 +92,7 @@ func Start(t *testing.T, c *local.Cluster) {
 	require.NoError(t, c.Start(ctx))
 }
 
-// Leader waits until all running nodes agree on a leader.
+// Leader waits until all running nodes agree on a leader, and returns it.
 func Leader(t *testing.T, c *local.Cluster) *local.Server {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)
@@ -101,7 +102,8 @@ func Leader(t *testing.T, c *local.Cluster) *local.Server {
 	return leader
 }
 
-// Stock starts a stock Prometheus, waits until it is ready, and ends it with the test.
+// Stock starts a stock Prometheus and waits until it is ready. It is shut down when the test
+// finishes.
 func Stock(t *testing.T, o local.StockOptions) *local.Stock {
 	t.Helper()
 	if o.Dir == "" {
@@ -120,8 +122,9 @@ func Stock(t *testing.T, o local.StockOptions) *local.Stock {
 	return s
 }
 
-// BuildStock builds a stock Prometheus of the release that Deucalion is made from, which may take minutes, or takes the one that
-// DEUCALION_STOCK_BIN names. The test's directory must be below test.
+// BuildStock returns the path of a stock Prometheus binary of the release that Deucalion is based
+// on. It builds one, which may take minutes, unless DEUCALION_STOCK_BIN is set. The calling test
+// must be in a direct subdirectory of test/.
 func BuildStock(t *testing.T) string {
 	t.Helper()
 	if bin := os.Getenv("DEUCALION_STOCK_BIN"); bin != "" {
@@ -129,7 +132,8 @@ func BuildStock(t *testing.T) string {
 	}
 	bin := filepath.Join(t.TempDir(), "prometheus")
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-tags", "remove_all_sd", "-o", bin,
-		"-ldflags=-X github.com/prometheus/common/version.Version=3.16.0", // which it tells in its requests
+		// Prometheus sends this version in its User-Agent header.
+		"-ldflags=-X github.com/prometheus/common/version.Version=3.16.0",
 		"github.com/prometheus/prometheus/cmd/prometheus")
 	cmd.Dir = filepath.Join("..", "stock")
 	out, err := cmd.CombinedOutput()
@@ -145,7 +149,7 @@ func WaitReady(t *testing.T, s *local.Server) {
 	require.NoError(t, s.WaitReady(ctx))
 }
 
-// Await calls f until it gives nil; after timeout the test fails with f's last error.
+// Await polls f until it returns nil. After the timeout, it fails the test with f's last error.
 func Await(t *testing.T, timeout time.Duration, what string, f func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)

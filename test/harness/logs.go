@@ -13,10 +13,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// logTail is how much of each log a failed test shows, in bytes.
+// logTail is the number of bytes of each log that a failed test prints.
 const logTail = 6000
 
-// inspectLog fails t when the log of s tells of a crash, and shows its end when t has failed.
+// inspectLog fails t if the log of s contains a panic, a fatal error or a data race. If t has
+// failed, it prints the end of the log.
 func inspectLog(t *testing.T, s *local.Server) {
 	t.Helper()
 	log, err := os.ReadFile(s.Log)

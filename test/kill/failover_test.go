@@ -17,9 +17,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/ledger"
 )
 
-// failoverLimit is the longest that a write may wait for a new leader in most cases: an election may have no winner, and
-// the next one begins a timeout later. The race detector makes everything slower several times over, and such a run
-// looks for races, not for time.
+// failoverLimit returns the limit for the median time that a write waits for a new leader. A single
+// failover may take longer, because a split vote costs another election timeout. The limit is
+// higher with the race detector, which slows the nodes down several times.
 func failoverLimit() time.Duration {
 	if os.Getenv("DEUCALION_RACE") == "1" {
 		return 10 * time.Second
@@ -27,8 +27,8 @@ func failoverLimit() time.Duration {
 	return 3 * time.Second
 }
 
-// TestFailover kills the leader under load, several times: the next write must be acknowledged soon, and on
-// the way writers may see nothing that they could not retry.
+// TestFailover kills the leader several times under load. The next write must be acknowledged
+// promptly, and writers may only see retryable errors.
 func TestFailover(t *testing.T) {
 	c := harness.New(t)
 	l := ledger.New("failover")
@@ -54,14 +54,15 @@ func TestFailover(t *testing.T) {
 	t.Log(l.Summary())
 }
 
-// awaitWrite waits for the acknowledgement of a write that began after the kill and tells how long that took.
+// awaitWrite waits until a write that started after the kill is acknowledged, and returns the time
+// from the kill to the acknowledgment.
 func awaitWrite(t *testing.T, l *ledger.Ledger, kill time.Time) time.Duration {
 	t.Helper()
 	var gap time.Duration
 	harness.Await(t, 30*time.Second, "a write after the kill", func(context.Context) error {
 		end, ok := l.AckedSince(kill)
 		if !ok {
-			return errors.New("none since the kill")
+			return errors.New("no write acknowledged since the kill")
 		}
 		gap = end.Sub(kill)
 		return nil

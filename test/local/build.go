@@ -13,9 +13,11 @@ import (
 	"strings"
 )
 
-// Build compiles cmd/deucalion of this module into dir, with tags and those that DEUCALION_BUILD_TAGS lists (by commas),
-// and returns the path of the binary. overlay is a file for go build -overlay, or "". The race detector is on when DEUCALION_RACE=1; when DEUCALION_BIN names a
-// binary, that is taken and nothing is built.
+// Build compiles cmd/deucalion into dir and returns the path of the binary. overlay is a file for
+// "go build -overlay", or empty for none.
+//
+// The comma-separated tags in DEUCALION_BUILD_TAGS are added to tags, and DEUCALION_RACE=1 enables
+// the race detector. If DEUCALION_BIN is set, Build returns that binary and compiles nothing.
 func Build(ctx context.Context, dir, overlay string, tags ...string) (string, error) {
 	if bin := os.Getenv("DEUCALION_BIN"); bin != "" {
 		return filepath.Abs(bin)
@@ -35,12 +37,13 @@ func Build(ctx context.Context, dir, overlay string, tags ...string) (string, er
 	if more := os.Getenv("DEUCALION_BUILD_TAGS"); more != "" {
 		tags = append(slices.Clone(tags), strings.Split(more, ",")...)
 	}
-	// The service discoveries of clouds are nine tenths of what there is to compile and link, and no suite has a cloud.
+	// Cloud service discovery is about 90% of the code to compile and link, and no test suite uses
+	// it.
 	args = append(args, "-tags", strings.Join(append(tags, "remove_all_sd"), ","))
 	cmd := exec.CommandContext(ctx, "go", append(args, "./cmd/deucalion")...)
 	cmd.Dir = filepath.Dir(strings.TrimSpace(string(mod)))
 	if slices.Contains(args, "-race") {
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=1") // the race detector needs it
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=1") // The race detector requires cgo.
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)

@@ -15,35 +15,36 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 )
 
-// errNoLeader means that the nodes do not name a leader which runs.
+// errNoLeader is returned while the nodes do not agree on a running leader.
 var errNoLeader = errors.New("no leader")
 
-// testKey is the secret of all clusters of tests.
+// testKey is the cluster key of all test clusters.
 const testKey = "dGhlIHNlY3JldCBvZiBhbGwgdGVzdCBjbHVzdGVycy4="
 
-// ClusterOptions say what StartCluster starts.
+// ClusterOptions configures NewCluster.
 type ClusterOptions struct {
-	Bin   string   // the deucalion binary
-	Dir   string   // data and logs of all nodes are made below it
-	Nodes int      // 0 means three
-	Hosts []Host   // of the nodes, one each; nil puts all on loopback
-	Flags []string // for every node, after those which the cluster needs itself
+	Bin   string   // Path of the deucalion binary.
+	Dir   string   // Parent directory for the data and logs of all nodes.
+	Nodes int      // Number of nodes. 0 means three.
+	Hosts []Host   // One host per node. If nil, all nodes listen on loopback.
+	Flags []string // Extra flags for every node, appended to the generated ones.
 }
 
-// Host is a place for a node with an address of its own, where it gets the default ports.
+// Host is a machine or network namespace with its own address. A node on it uses the default ports.
 type Host struct {
-	Addr    string   // IP address
-	Command []string // starts a program there: the program and its arguments follow
+	Addr    string   // IP address.
+	Command []string // Command prefix that runs a program on the host.
 }
 
-// Cluster is a set of nodes, each with data directory and addresses of its own that last until Close.
+// Cluster is a set of nodes. Each node keeps its data directory and addresses across restarts,
+// until Close.
 type Cluster struct {
-	Nodes []*Server // in order of their ids: n1, n2, ...
+	Nodes []*Server // Ordered by ID: n1, n2, ...
 
 	ports freeport.Ports
 }
 
-// NewCluster lays out a cluster without starting it.
+// NewCluster creates the directories and reserves the ports of a cluster, but does not start it.
 func NewCluster(o ClusterOptions) (*Cluster, error) {
 	if o.Nodes == 0 {
 		o.Nodes = 3
@@ -68,13 +69,13 @@ func NewCluster(o ClusterOptions) (*Cluster, error) {
 	return c, nil
 }
 
-// addresses of a node: host:port.
-type addresses struct{ web, nodes string }
+// addresses holds a node's web and cluster listen addresses as host:port.
+type addresses struct{ web, cluster string }
 
 func (c *Cluster) addresses(o ClusterOptions, i int) (addresses, error) {
 	if o.Hosts != nil {
 		host := o.Hosts[i].Addr
-		return addresses{web: host + ":9090", nodes: host + ":9190"}, nil
+		return addresses{web: host + ":9090", cluster: host + ":9190"}, nil
 	}
 	var out [2]string
 	for k := range out {
@@ -84,7 +85,7 @@ func (c *Cluster) addresses(o ClusterOptions, i int) (addresses, error) {
 		}
 		out[k] = address(port)
 	}
-	return addresses{web: out[0], nodes: out[1]}, nil
+	return addresses{web: out[0], cluster: out[1]}, nil
 }
 
 func address(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
@@ -106,11 +107,11 @@ func (c *Cluster) node(o ClusterOptions, i int, all []addresses) (*Server, error
 		"--node.id="+name,
 		"--storage.tsdb.path="+s.Dir,
 		"--web.listen-address="+s.Addr,
-		"--cluster.listen-address="+all[i].nodes,
+		"--cluster.listen-address="+all[i].cluster,
 		fmt.Sprintf("--cluster.bootstrap-expect=%d", min(o.Nodes, 3)),
 		"--web.enable-admin-api",
 	)
-	if o.Hosts != nil { // on loopback none is needed
+	if o.Hosts != nil { // Nodes on loopback need no cluster key.
 		key := filepath.Join(o.Dir, "cluster.key")
 		if err := os.WriteFile(key, []byte(testKey), 0o600); err != nil {
 			return nil, err
@@ -119,14 +120,14 @@ func (c *Cluster) node(o ClusterOptions, i int, all []addresses) (*Server, error
 	}
 	for j, peer := range all {
 		if j != i {
-			s.args = append(s.args, "--cluster.peer="+peer.nodes)
+			s.args = append(s.args, "--cluster.peer="+peer.cluster)
 		}
 	}
 	s.args = append(s.args, o.Flags...)
 	return s, os.MkdirAll(s.Dir, 0o755)
 }
 
-// Start starts the nodes which do not run and waits until all are ready.
+// Start starts the nodes that are not running and waits until all nodes are ready.
 func (c *Cluster) Start(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		if n.Running() {
@@ -144,7 +145,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
-// Close kills what runs and gives the ports back.
+// Close kills all running nodes and releases their ports.
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, n := range c.Nodes {
@@ -154,7 +155,7 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// Node finds a node by its id, nil when there is none.
+// Node returns the node with the given ID, or nil if there is none.
 func (c *Cluster) Node(id string) *Server {
 	for _, n := range c.Nodes {
 		if n.Name == id {
@@ -164,7 +165,7 @@ func (c *Cluster) Node(id string) *Server {
 	return nil
 }
 
-// Leader waits until every running node names the same running leader, and returns it.
+// Leader waits until all running nodes report the same running leader, and returns it.
 func (c *Cluster) Leader(ctx context.Context) (*Server, error) {
 	var leader *Server
 	err := Poll(ctx, func(ctx context.Context) error {
@@ -178,7 +179,7 @@ func (c *Cluster) Leader(ctx context.Context) (*Server, error) {
 				return fmt.Errorf("%s: %w", n.Name, err)
 			}
 			if leader != nil && leader != seen {
-				return fmt.Errorf("%w: %s and %s are both named", errNoLeader, leader.Name, seen.Name)
+				return fmt.Errorf("%w: nodes disagree between %s and %s", errNoLeader, leader.Name, seen.Name)
 			}
 			leader = seen
 		}
@@ -203,12 +204,12 @@ func (c *Cluster) leaderSeenBy(ctx context.Context, n *Server) (*Server, error) 
 	}
 	leader := c.Node(data.Leader)
 	if leader == nil || !leader.Running() {
-		return nil, fmt.Errorf("%w: names %q", errNoLeader, data.Leader)
+		return nil, fmt.Errorf("%w: reported leader %q is not running", errNoLeader, data.Leader)
 	}
 	return leader, nil
 }
 
-// Followers lists the nodes other than leader.
+// Followers returns all nodes except leader.
 func (c *Cluster) Followers(leader *Server) []*Server {
 	var out []*Server
 	for _, n := range c.Nodes {

@@ -1,11 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package local runs real servers as processes on the loopback interface: nodes of
-// Deucalion, and a stock Prometheus to hold them against. Processes can be killed,
-// frozen and started again on the same data and the same ports, and none of them
-// outlives the program that started it. The package knows nothing of testing, so that
-// benchmarks use it as well.
+// Package local runs Deucalion nodes, and stock Prometheus servers to compare them with, as local
+// processes. A process can be killed, paused, and restarted with the same data and ports. No
+// process outlives the program that started it. The package does not depend on package testing, so
+// that benchmarks can use it too.
 package local
 
 import (
@@ -19,25 +18,25 @@ import (
 	"time"
 )
 
-// Errors of this package.
+// Errors returned by this package.
 var (
-	// ErrRunning is given by a start of what runs already.
+	// ErrRunning is returned when starting a server that is already running.
 	ErrRunning = errors.New("already running")
-	// ErrExited is given by a wait for a process that has ended instead.
-	ErrExited = errors.New("process has ended")
-	// ErrSlowStop is given by Stop when SIGTERM was not enough.
+	// ErrExited is returned when a process exits while the caller waits for it to become ready.
+	ErrExited = errors.New("process exited")
+	// ErrSlowStop is returned by Stop when the process had to be killed after SIGTERM.
 	ErrSlowStop = errors.New("did not stop in time, killed")
 )
 
-// Process is a running or ended child process. Its methods are safe for concurrent use.
+// Process is a running or exited child process. Safe for concurrent use.
 type Process struct {
 	cmd  *exec.Cmd
 	done chan struct{}
-	err  error // of Wait; read only after done is closed
+	err  error // Result of cmd.Wait. Valid once done is closed.
 }
 
-// StartProcess runs bin with args, its output appended to the file logPath. env, in the form NAME=value, is added to
-// this process's environment.
+// StartProcess starts bin with args and appends its output to the file at logPath. The NAME=value
+// pairs in env are added to the inherited environment.
 func StartProcess(bin string, args []string, logPath string, env ...string) (*Process, error) {
 	log, err := os.OpenFile(logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -45,9 +44,10 @@ func StartProcess(bin string, args []string, logPath string, env ...string) (*Pr
 	}
 	cmd := exec.Command(bin, args...)
 	cmd.Stdout, cmd.Stderr = log, log
-	// A race report ends the process, so that no test can overlook it.
+	// Exit on the first data race, so that no test can miss it.
 	cmd.Env = append(append(os.Environ(), "GORACE=halt_on_error=1"), env...)
-	// Its own process group: Ctrl-C in the terminal reaches the tests, which stop it in order.
+	// Use a separate process group, so that Ctrl-C reaches only the test, which then shuts the
+	// child down.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	p := &Process{cmd: cmd, done: make(chan struct{})}
 	started := make(chan error, 1)
@@ -58,8 +58,8 @@ func StartProcess(bin string, args []string, logPath string, env ...string) (*Pr
 	return p, nil
 }
 
-// run starts the child and waits for it on one OS thread: Pdeathsig fires when the starting thread ends,
-// and Go ends threads at will unless a goroutine holds on to them.
+// run starts the child and waits for it. It locks the OS thread because Pdeathsig fires when the
+// thread that started the child exits, and the Go runtime may terminate unlocked threads.
 func (p *Process) run(log *os.File, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -73,16 +73,16 @@ func (p *Process) run(log *os.File, started chan<- error) {
 	close(p.done)
 }
 
-// PID is the process id.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Signal sends sig; a process that has ended gives os.ErrProcessDone.
+// Signal sends sig to the process. It returns os.ErrProcessDone if the process has exited.
 func (p *Process) Signal(sig syscall.Signal) error { return p.cmd.Process.Signal(sig) }
 
-// Kill ends the process by SIGKILL and waits for its end.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() error {
 	err := p.Signal(syscall.SIGKILL)
 	<-p.done
@@ -92,8 +92,8 @@ func (p *Process) Kill() error {
 	return err
 }
 
-// Stop asks by SIGTERM and waits. The error tells of an exit code other than 0, or wraps ErrSlowStop
-// when the process had to be killed after timeout.
+// Stop sends SIGTERM and waits for the process to exit. It returns an error for a non-zero exit
+// code. After the timeout, it kills the process and returns an error that wraps ErrSlowStop.
 func (p *Process) Stop(timeout time.Duration) error {
 	if err := p.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -108,7 +108,7 @@ func (p *Process) Stop(timeout time.Duration) error {
 	}
 }
 
-// Exited tells whether the process has ended, and how.
+// Exited reports whether the process has exited and, if so, returns its exit error.
 func (p *Process) Exited() (bool, error) {
 	select {
 	case <-p.done:
@@ -118,7 +118,8 @@ func (p *Process) Exited() (bool, error) {
 	}
 }
 
-// Poll calls f every 20 ms until it gives nil or ctx ends; the error then holds f's last one.
+// Poll calls f every 20 ms until f returns nil or an error that wraps ErrExited, or until ctx is
+// done. The returned error includes f's last error.
 func Poll(ctx context.Context, f func(context.Context) error) error {
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()

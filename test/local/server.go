@@ -17,33 +17,33 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// stopTimeout is how long a server may take over a graceful stop.
+// stopTimeout limits the duration of a graceful shutdown.
 const stopTimeout = 60 * time.Second
 
-// Server is a program with an HTTP port that is started again and again with the same arguments.
-// Its methods are safe for concurrent use.
+// Server is a program with an HTTP port that can be restarted with the same arguments. Safe for
+// concurrent use.
 type Server struct {
-	// Name stands in messages.
+	// Name identifies the server in messages.
 	Name string
 	// Addr is the host:port of its HTTP API.
 	Addr string
 	// Dir is its data directory.
 	Dir string
-	// Log is the file that all its runs write to.
+	// Log is the path of the file that receives the output of every run.
 	Log string
 
 	bin  string
 	args []string
 
-	mu   sync.Mutex // protects proc
-	proc *Process   // of the last start; nil before
+	mu   sync.Mutex // Protects proc.
+	proc *Process   // The most recent process. Nil before the first start.
 }
 
-// Client returns a client of the server's API.
+// Client returns a new client for the server's API.
 func (s *Server) Client() *client.Client { return client.New("http://" + s.Addr) }
 
-// Start runs the server, with env (NAME=value) added to the environment of this run alone; it does not wait until it
-// is ready. The error wraps ErrRunning when it runs.
+// Start starts the server without waiting for it to become ready. The NAME=value pairs in env apply
+// to this run only. If the server is already running, the error wraps ErrRunning.
 func (s *Server) Start(env ...string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,14 +60,14 @@ func (s *Server) Start(env ...string) error {
 	return nil
 }
 
-// Process is the newest run, nil before the first.
+// Process returns the most recent process, or nil before the first start.
 func (s *Server) Process() *Process {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.proc
 }
 
-// PID is the process id of the newest run, 0 if it has ended.
+// PID returns the server's process ID, or 0 if it is not running.
 func (s *Server) PID() int {
 	if !s.Running() {
 		return 0
@@ -75,7 +75,7 @@ func (s *Server) PID() int {
 	return s.Process().PID()
 }
 
-// Running tells whether there is a process, frozen ones included.
+// Running reports whether the server has a live process. A paused server counts as running.
 func (s *Server) Running() bool {
 	p := s.Process()
 	if p == nil {
@@ -85,7 +85,8 @@ func (s *Server) Running() bool {
 	return !exited
 }
 
-// Kill ends the server by SIGKILL and waits for the end; one that does not run is left alone.
+// Kill sends SIGKILL and waits for the server to exit. It does nothing if the server is not
+// running.
 func (s *Server) Kill() error {
 	if !s.Running() {
 		return nil
@@ -93,7 +94,8 @@ func (s *Server) Kill() error {
 	return s.Process().Kill()
 }
 
-// Stop ends the server by SIGTERM; the error tells of a bad exit code or that it took over a minute.
+// Stop shuts the server down with SIGTERM. It returns an error if the exit code is not zero or the
+// shutdown takes more than a minute.
 func (s *Server) Stop() error {
 	if !s.Running() {
 		return nil
@@ -104,8 +106,9 @@ func (s *Server) Stop() error {
 	return nil
 }
 
-// Pause freezes the server by SIGSTOP: its connections stay open and nothing answers. On a busy machine the last thread stands still
-// some time after the signal; Pause waits for that on Linux.
+// Pause freezes the server with SIGSTOP, so that its connections stay open but it does not respond.
+// On a busy machine, threads may keep running briefly after the signal, so on Linux Pause waits
+// until all of them have stopped.
 func (s *Server) Pause() error {
 	if err := s.Process().Signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -116,20 +119,21 @@ func (s *Server) Pause() error {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", s.PID()))
 		for _, name := range threads {
 			if stat, _ := os.ReadFile(name); !bytes.Contains(stat, []byte(") T ")) {
-				return fmt.Errorf("%s: a thread still runs", s.Name)
+				return fmt.Errorf("%s: a thread is still running", s.Name)
 			}
 		}
 		return err
 	})
 }
 
-// Resume ends a Pause.
+// Resume continues a paused server.
 func (s *Server) Resume() error { return s.Process().Signal(syscall.SIGCONT) }
 
-// Reload sends SIGHUP.
+// Reload sends SIGHUP to make the server reload its configuration.
 func (s *Server) Reload() error { return s.Process().Signal(syscall.SIGHUP) }
 
-// WaitReady waits until /-/ready answers 200; the error wraps ErrExited when the process ends instead.
+// WaitReady waits until /-/ready returns 200. If the process exits first, the error wraps
+// ErrExited.
 func (s *Server) WaitReady(ctx context.Context) error {
 	c := s.Client()
 	defer c.Close()

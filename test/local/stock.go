@@ -11,16 +11,16 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 )
 
-// StockOptions say how Debian's Prometheus is started.
+// StockOptions configures a stock (unmodified) Prometheus server.
 type StockOptions struct {
-	Bin    string   // "" means the prometheus of PATH
-	Dir    string   // of configuration and log
-	Data   string   // data directory; "" means one below Dir
-	Config string   // content of the configuration file
-	Flags  []string // beyond addresses and paths
+	Bin    string   // Path of the binary. Defaults to "prometheus" in PATH.
+	Dir    string   // Directory for the configuration file and the log.
+	Data   string   // Data directory. Defaults to a subdirectory of Dir.
+	Config string   // Content of the configuration file.
+	Flags  []string // Extra flags, appended to the generated ones.
 }
 
-// Stock is a stock Prometheus with a port of its own that lasts until Close.
+// Stock is a stock Prometheus server. It keeps its port across restarts, until Close.
 type Stock struct {
 	*Server
 
@@ -28,7 +28,7 @@ type Stock struct {
 	ports  freeport.Ports
 }
 
-// NewStock lays out a stock Prometheus without starting it.
+// NewStock configures a stock Prometheus, but does not start it.
 func NewStock(o StockOptions) (*Stock, error) {
 	s := &Stock{config: filepath.Join(o.Dir, "prometheus.yml")}
 	port, err := s.ports.Take()
@@ -63,22 +63,23 @@ func NewStock(o StockOptions) (*Stock, error) {
 	return s, nil
 }
 
-// Configure writes the configuration file; a running server takes it up at Reload.
+// Configure writes the configuration file. Call Reload to apply it to a running server.
 func (s *Stock) Configure(yaml string) error {
 	if err := os.WriteFile(s.config, []byte(yaml), 0o644); err != nil {
-		return fmt.Errorf("configuration: %w", err)
+		return fmt.Errorf("write configuration: %w", err)
 	}
 	return nil
 }
 
-// Close kills the server and gives its port back.
+// Close kills the server and releases its port.
 func (s *Stock) Close() error {
 	err := s.Kill()
 	s.ports.Release()
 	return err
 }
 
-// NewProgram lays out any other program with an HTTP port; args gets the address it must listen on.
+// NewProgram returns an unstarted Server for any other program with an HTTP port. The args function
+// returns the program's arguments, given the address that it must listen on.
 func NewProgram(bin, dir string, ports *freeport.Ports, args func(addr string) []string) (*Server, error) {
 	port, err := ports.Take()
 	if err != nil {

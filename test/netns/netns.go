@@ -1,9 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package netns makes hosts for tests out of Linux network namespaces: each has an address on
-// a bridge that the test's own namespace is on as well, can be unplugged, and has a packet
-// filter of its own, so that the network between processes fails as networks do. It takes root,
+// Package netns simulates hosts with Linux network namespaces, so that tests can inject real
+// network faults between processes. Each host has an address on a bridge that the test can also
+// reach, a link that can be unplugged, and its own packet filter. The package requires root,
 // iproute2 and iptables.
 package netns
 
@@ -18,29 +18,30 @@ import (
 	"syscall"
 )
 
-// Net is a bridge and its hosts.
+// Net is a network bridge and the hosts attached to it.
 type Net struct {
-	// Addr is the address of the test itself, as the hosts see it.
+	// Addr is the IP address at which the hosts reach the test process.
 	Addr string
-	// Hosts are the namespaces.
+	// Hosts has one entry per namespace.
 	Hosts []*Host
 
 	bridge string
-	lock   *os.File // held as long as the net is there
+	lock   *os.File // Lock file, held until Close.
 }
 
-// Host is a namespace.
+// Host is a network namespace attached to the bridge.
 type Host struct {
-	// Addr is its IP address.
+	// Addr is the host's IP address.
 	Addr string
 
-	name, port string // of the namespace, and of the bridge's end of its cable
+	name, port string // Names of the namespace and of the bridge side of its veth pair.
 }
 
-// ErrUnavailable means that this machine makes no namespaces: no root, or a program is missing.
-var ErrUnavailable = errors.New("no network namespaces")
+// ErrUnavailable indicates that namespaces cannot be created, because the process is not root or a
+// required program is missing.
+var ErrUnavailable = errors.New("network namespaces are unavailable")
 
-// Check tells whether there can be a Net; the error wraps ErrUnavailable.
+// Check returns an error that wraps ErrUnavailable if a Net cannot be created on this machine.
 func Check() error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("%w: not root", ErrUnavailable)
@@ -53,8 +54,9 @@ func Check() error {
 	return nil
 }
 
-// New makes n hosts on a bridge; number, of 0 to 255, keeps it apart from other nets of the machine. What an earlier
-// process has left behind under the number is removed; a net that is in use is left alone, which is an error.
+// New creates a bridge with n hosts. number (0 to 255) distinguishes the network from others on the
+// machine. New removes any leftovers of an earlier process that used the same number, but fails if
+// that network is still in use.
 func New(number, n int) (*Net, error) {
 	if err := Check(); err != nil {
 		return nil, err
@@ -70,7 +72,7 @@ func New(number, n int) (*Net, error) {
 			port: fmt.Sprintf("dcl%dp%d", number, i+1),
 		})
 	}
-	if err := w.take(number); err != nil {
+	if err := w.acquire(number); err != nil {
 		return nil, err
 	}
 	_ = w.remove()
@@ -104,8 +106,8 @@ func (w *Net) up() error {
 	return nil
 }
 
-// take keeps other processes off the number.
-func (w *Net) take(number int) (err error) {
+// acquire takes a file lock that stops other processes from using the network number.
+func (w *Net) acquire(number int) (err error) {
 	path := filepath.Join(os.TempDir(), fmt.Sprintf("deucalion-net-%d", number))
 	if w.lock, err = os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o666); err != nil {
 		return err
@@ -116,7 +118,8 @@ func (w *Net) take(number int) (err error) {
 	return nil
 }
 
-// Close removes the bridge and the namespaces; programs in them should have ended. A second one does nothing.
+// Close removes the bridge and the namespaces. Processes in them should have exited. Close is
+// idempotent.
 func (w *Net) Close() error {
 	if w.lock == nil {
 		return nil
@@ -129,7 +132,8 @@ func (w *Net) Close() error {
 func (w *Net) remove() error {
 	var errs []error
 	for _, h := range w.Hosts {
-		// First the cable: a namespace lasts as long as a process in it, and so would the cable.
+		// Delete the veth pair explicitly, because a namespace and its links persist as long as a
+		// process runs in it.
 		errs = append(errs, unlink(h.port))
 		if _, err := os.Stat("/run/netns/" + h.name); err == nil {
 			errs = append(errs, run("ip", "netns", "del", h.name))
@@ -138,7 +142,8 @@ func (w *Net) remove() error {
 	return errors.Join(append(errs, unlink(w.bridge))...)
 }
 
-// unlink removes a link if it is there; the kernel may be about to do so itself.
+// unlink deletes a network link if it exists. It tolerates the kernel deleting the link
+// concurrently.
 func unlink(name string) error {
 	there := func() bool {
 		_, err := os.Stat("/sys/class/net/" + name)
@@ -153,16 +158,16 @@ func unlink(name string) error {
 	return nil
 }
 
-// Command is how a program is started on the host: it and its arguments follow.
+// Command returns the command prefix that runs a program on the host.
 func (h *Host) Command() []string { return []string{"ip", "netns", "exec", h.name} }
 
-// Unplug pulls the host's cable: nothing comes in or goes out, and nobody is told.
+// Unplug takes the host's link down, which silently drops all traffic in both directions.
 func (h *Host) Unplug() error { return run("ip", "link", "set", h.port, "down") }
 
-// Plug puts the cable back.
+// Plug brings the host's link back up.
 func (h *Host) Plug() error { return run("ip", "link", "set", h.port, "up") }
 
-// Filter changes the packet filter of the host: args are those of iptables.
+// Filter runs iptables on the host with the given arguments.
 func (h *Host) Filter(args ...string) error {
 	return run(h.Command()[0], slices.Concat(h.Command()[1:], []string{"iptables", "-w"}, args)...)
 }

@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fill makes float samples for tests that care about a few known series, and keeps
-// the model of what a server must hold after writes and deletions.
+// Package fill generates float samples for tests that use a few known series, and maintains a model
+// of the data that a server must have after writes and deletes.
 package fill
 
 import (
@@ -18,16 +18,17 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// Grid is a block of float samples: series {__name__="grid", i, job} with random values at regular times.
+// Grid describes a set of series {__name__="grid", i, job} with random float values at regular
+// intervals.
 type Grid struct {
 	Job    string
 	Series int
-	Start  int64 // ms
-	Step   int64 // ms
+	Start  int64 // First timestamp, in milliseconds.
+	Step   int64 // Interval between samples, in milliseconds.
 	Count  int
 }
 
-// Make generates the grid; equal seeds give equal values.
+// Make generates the series. The same seed produces the same values.
 func (g Grid) Make(seed uint64) []prompb.TimeSeries {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	out := make([]prompb.TimeSeries, g.Series)
@@ -42,7 +43,7 @@ func (g Grid) Make(seed uint64) []prompb.TimeSeries {
 	return out
 }
 
-// Merge puts samples over what model has, by time.
+// Merge adds the samples of series to model, replacing any samples with the same timestamp.
 func Merge(model client.Data, series []prompb.TimeSeries) {
 	for _, ts := range series {
 		key := client.Key(ts.Labels)
@@ -57,7 +58,8 @@ func Merge(model client.Data, series []prompb.TimeSeries) {
 	}
 }
 
-// Erase takes the samples from mint to maxt away from the series of a job, and series which that leaves empty.
+// Erase removes a job's samples from mint to maxt, inclusive, from model. It also removes series
+// that become empty.
 func Erase(model client.Data, job string, mint, maxt int64) {
 	suffix := fmt.Sprintf("job=%q}", job)
 	for key, samples := range model {

@@ -16,22 +16,22 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench/compare"
 )
 
-// where holds the flags of commands that run servers of their own.
-type where struct {
+// serverFlags holds the flags of the commands that start their own servers.
+type serverFlags struct {
 	bin, dir string
 	flags    []string
 }
 
-func whereFlags(cmd *kingpin.CmdClause) *where {
-	w := &where{}
-	cmd.Flag("bin", "The deucalion binary.").Default("bin/deucalion").ExistingFileVar(&w.bin)
-	cmd.Flag("work-dir", "Where data directories are made; by default a temporary one, removed at the end.").StringVar(&w.dir)
-	cmd.Flag("node-flag", "Flag for each node; repeatable.").StringsVar(&w.flags)
+func addServerFlags(cmd *kingpin.CmdClause) *serverFlags {
+	w := &serverFlags{}
+	cmd.Flag("bin", "Path of the deucalion binary.").Default("bin/deucalion").ExistingFileVar(&w.bin)
+	cmd.Flag("work-dir", "Parent directory for data directories. Defaults to a temporary directory that is removed on exit.").StringVar(&w.dir)
+	cmd.Flag("node-flag", "Extra flag to pass to each node. Can be repeated.").StringsVar(&w.flags)
 	return w
 }
 
-// prepare makes the directory and returns what removes it again.
-func (w *where) prepare() (func(), error) {
+// prepare creates the work directory and returns a function that removes it if it is temporary.
+func (w *serverFlags) prepare() (func(), error) {
 	if w.dir != "" {
 		return func() {}, os.MkdirAll(w.dir, 0o755)
 	}
@@ -43,25 +43,26 @@ func (w *where) prepare() (func(), error) {
 	return func() { os.RemoveAll(dir) }, nil
 }
 
-// compareCommand sets three nodes against a stock Prometheus.
+// compareCommand registers the "compare" command, which compares three nodes with a stock
+// Prometheus.
 func compareCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	return comparison(app, "compare", "Run the same load on three nodes and on a stock Prometheus, in turns, and compare the costs.", compare.Run)
+	return comparison(app, "compare", "Run the same load alternately on three nodes and on a stock Prometheus, and compare resource usage.", compare.Run)
 }
 
-// beside is the command beside.
-func beside(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	return comparison(app, "beside", "Measure writes, queries, memory and a restart beside a stock Prometheus, and print one table.", compare.Beside)
+// besideCommand registers the "beside" command, which runs the full benchmark suite.
+func besideCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	return comparison(app, "beside", "Compare writes, queries, memory and restart time with a stock Prometheus, and print one table.", compare.RunSuite)
 }
 
 func comparison(app *kingpin.Application, name, help string, run func(context.Context, compare.Options) error) (*kingpin.CmdClause, Command) {
 	cmd := app.Command(name, help)
 	o := bench.Defaults()
 	loadFlags(cmd, &o)
-	w := whereFlags(cmd)
-	stock := cmd.Flag("stock", "The stock prometheus binary.").Default("prometheus").String()
-	victoria := cmd.Flag("victoria", "The victoria-metrics binary, to compare with it, too. It takes remote write 1.0 alone.").String()
+	w := addServerFlags(cmd)
+	stock := cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").String()
+	victoria := cmd.Flag("victoria", "Path of a victoria-metrics binary to include in the comparison. It supports only remote write 1.0.").String()
 	profiles := cmd.Flag("profile-dir", "Directory for CPU profiles of all processes.").String()
-	times := cmd.Flag("repeat", "How often each is run.").Default("3").Int()
+	times := cmd.Flag("repeat", "Number of times to run each scenario.").Default("3").Int()
 	return cmd, func(ctx context.Context, out io.Writer) error {
 		remove, err := w.prepare()
 		if err != nil {
@@ -74,16 +75,16 @@ func comparison(app *kingpin.Application, name, help string, run func(context.Co
 	}
 }
 
-// catchUp measures what nodes fetch that the log alone does not bring back.
-func catchUp(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	cmd := app.Command("catchup", "Fill a cluster and measure how a node comes back that has missed an hour and the log since, and one that has lost its disk.")
+// catchUpCommand registers the "catchup" command, which measures snapshot catch-up.
+func catchUpCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("catchup", "Measure snapshot catch-up of a node that missed an hour of data, and of a node that lost its disk.")
 	o := compare.CatchUpOptions{Load: bench.Defaults()}
 	o.Load.Batch, o.Load.Random = 5000, true
-	cmd.Flag("size", "Bytes of blocks of each node to begin with.").Default("2GiB").BytesVar((*units.Base2Bytes)(&o.Size))
-	cmd.Flag("protocol", "Version of remote write: 1 or 2.").Default(fmt.Sprint(o.Load.Protocol)).IntVar(&o.Load.Protocol)
-	cmd.Flag("batch", "Samples in one request.").Default(fmt.Sprint(o.Load.Batch)).IntVar(&o.Load.Batch)
-	cmd.Flag("senders", "Requests under way at the same time.").Default(fmt.Sprint(o.Load.Senders)).IntVar(&o.Load.Senders)
-	w := whereFlags(cmd)
+	cmd.Flag("size", "Initial size of each node's blocks.").Default("2GiB").BytesVar((*units.Base2Bytes)(&o.Size))
+	cmd.Flag("protocol", "Remote write protocol version: 1 or 2.").Default(fmt.Sprint(o.Load.Protocol)).IntVar(&o.Load.Protocol)
+	cmd.Flag("batch", "Number of samples per request.").Default(fmt.Sprint(o.Load.Batch)).IntVar(&o.Load.Batch)
+	cmd.Flag("senders", "Number of concurrent requests.").Default(fmt.Sprint(o.Load.Senders)).IntVar(&o.Load.Senders)
+	w := addServerFlags(cmd)
 	return cmd, func(ctx context.Context, out io.Writer) error {
 		remove, err := w.prepare()
 		if err != nil {

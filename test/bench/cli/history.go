@@ -12,18 +12,19 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench/history"
 )
 
-// pastYear is the command history.
-func pastYear(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	cmd := app.Command("history", "Measure queries over a year of blocks in an object storage: of a node, of Thanos, and of a stock Prometheus with the same blocks on its disk.")
+// historyCommand registers the "history" command, which measures queries over long-term storage.
+func historyCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("history", "Measure queries over a year of blocks: Deucalion and Thanos read them from object storage, "+
+		"and a stock Prometheus from local disk.")
 	var o history.Options
-	cmd.Flag("stock", "The stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
-	cmd.Flag("thanos", "A thanos binary; without one it is left out.").Envar("DEUCALION_THANOS").StringVar(&o.Thanos)
+	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
+	cmd.Flag("thanos", "Path of a thanos binary. If empty, Thanos is not measured.").Envar("DEUCALION_THANOS").StringVar(&o.Thanos)
 	cmd.Flag("series", "Number of series, a multiple of 40.").Default("2000").IntVar(&o.Series)
 	cmd.Flag("interval", "Time between the samples of a series.").Default("1m").DurationVar(&o.Interval)
-	cmd.Flag("latency", "How long the object storage takes before it answers a request.").Default("20ms").DurationVar(&o.Latency)
-	cmd.Flag("repeat", "How often each query begins with an empty cache.").Default("3").IntVar(&o.Rounds)
-	cmd.Flag("only", "Regular expression for the names of queries.").RegexpVar(&o.Only)
-	w := whereFlags(cmd)
+	cmd.Flag("latency", "Simulated latency of each object storage request.").Default("20ms").DurationVar(&o.Latency)
+	cmd.Flag("repeat", "Number of cold-cache runs per query.").Default("3").IntVar(&o.Rounds)
+	cmd.Flag("only", "Run only the queries whose name matches this regular expression.").RegexpVar(&o.Only)
+	w := addServerFlags(cmd)
 	return cmd, func(ctx context.Context, out io.Writer) error {
 		remove, err := w.prepare()
 		if err != nil {

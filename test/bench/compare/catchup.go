@@ -17,7 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// Metrics of nodes that a catch-up is judged by.
+// Node metrics that the catch-up benchmark reads.
 const (
 	blocksBytesMetric   = "deucalion_storage_blocks_bytes"
 	frozenMetric        = "deucalion_storage_frozen_memtables"
@@ -30,44 +30,46 @@ const (
 )
 
 const (
-	filledSpan = 6 * time.Hour // of data before the first fault
-	missedSpan = time.Hour     // of data that the first node misses
-	// sampleBytes is what a random value takes in a block, its share of the index included.
+	filledSpan = 6 * time.Hour // Time range of the data written before the first fault.
+	missedSpan = time.Hour     // Time range of the data that the first node misses.
+	// sampleBytes is the size of a random sample in a block, including its share of the index.
 	sampleBytes = 8.2
-	// defaultLog is what starts a snapshot, and what stays in the log behind it, unless the load is too small for that.
+	// defaultLog is the default of both --raft.snapshot-log-bytes and --raft.trailing-log-bytes.
+	// See logFlags.
 	defaultLog = 64 << 20
-	// settleTimeout bounds each wait for the nodes to be done with something.
+	// settleTimeout limits each wait for the nodes.
 	settleTimeout = 30 * time.Minute
 )
 
 var (
-	// errUnequal means that the nodes do not hold the same.
-	errUnequal = errors.New("the nodes differ")
-	// errByLog means that what was to be measured did not happen.
-	errByLog = errors.New("it caught up by the log")
-	errWait  = errors.New("not yet")
-	errSmall = errors.New("the blocks do not get as large as they were asked to")
+	// errUnequal is returned when the consistency check fails.
+	errUnequal = errors.New("nodes have different data")
+	// errNoSnapshotInstall is returned when a node needed no snapshot, so there was nothing to
+	// measure.
+	errNoSnapshotInstall = errors.New("node caught up from the Raft log instead of a snapshot")
+	errWait              = errors.New("still waiting")
+	errSmall             = errors.New("blocks did not reach the requested size")
 )
 
-// CatchUpOptions say how catch-ups are measured.
+// CatchUpOptions configures CatchUp.
 type CatchUpOptions struct {
 	Bin   string
-	Dir   string        // of the data; left behind, for a look at what lies there
-	Flags []string      // for each node, beyond those which the cluster needs
-	Size  int64         // bytes of blocks of each node to begin with
-	Load  bench.Options // how it is written; what is written follows from Size
+	Dir   string        // Parent of the data directories, which are kept for inspection.
+	Flags []string      // Extra flags for each node.
+	Size  int64         // Initial size of each node's blocks, in bytes.
+	Load  bench.Options // Write options. The number of series and samples is derived from Size.
 	Out   io.Writer
 }
 
-// caughtUp is a row of the table.
-type caughtUp struct {
-	what                   string
+// catchUpResult is one row of the result table.
+type catchUpResult struct {
+	name                   string
 	offered, fetched, kept int64
-	ready, level           time.Duration
+	ready, applied         time.Duration
 }
 
-// CatchUp fills three nodes and measures what a follower fetches that missed an hour of data and the log of it, and
-// what one fetches whose disk is empty.
+// CatchUp fills a three-node cluster and measures two snapshot catch-ups: of a follower that missed
+// an hour of data that is no longer in the Raft log, and of a follower with an empty disk.
 func CatchUp(ctx context.Context, o CatchUpOptions) error {
 	c, err := local.NewCluster(local.ClusterOptions{Bin: o.Bin, Dir: o.Dir, Flags: append(o.logFlags(), o.Flags...)})
 	if err != nil {
@@ -83,18 +85,18 @@ func CatchUp(ctx context.Context, o CatchUpOptions) error {
 	}
 	missed, err := b.missedAnHour(ctx)
 	if err != nil {
-		return fmt.Errorf("%s: %w", missed.what, err)
+		return fmt.Errorf("%s: %w", missed.name, err)
 	}
 	wiped, err := b.wiped(ctx)
 	if err != nil {
-		return fmt.Errorf("%s: %w", wiped.what, err)
+		return fmt.Errorf("%s: %w", wiped.name, err)
 	}
-	printCaughtUp(o.Out, missed, wiped)
+	printCatchUpResults(o.Out, missed, wiped)
 	return b.digest(ctx)
 }
 
-// logFlags keep the log so short that an hour of a small load does not fit into it. The load of the default size has
-// the defaults.
+// logFlags returns flags that shrink the Raft log, so that an hour of a small load does not fit in
+// it. A load of the default size needs no flags.
 func (o *CatchUpOptions) logFlags() []string {
 	bytes := o.Size / 32
 	if bytes >= defaultLog {
@@ -110,17 +112,19 @@ type catchUpBench struct {
 	CatchUpOptions
 	cluster *local.Cluster
 	leader  *local.Server
-	next    time.Time // timestamp of the next sample
+	next    time.Time // Timestamp of the next sample.
 }
 
-// fill writes until the blocks of the leader have the size that was asked for.
+// fill writes samples until the leader's blocks reach the requested size.
 func (b *catchUpBench) fill(ctx context.Context) error {
 	rounds := float64(filledSpan / b.Load.Interval)
 	b.Load.Series = max(1, int(float64(b.Size)/sampleBytes/rounds))
-	// Some entries stay in the log whatever their size; an hour must have far more.
+	// The log keeps a minimum number of entries regardless of their size, so an hour of data must
+	// produce many more entries than that.
 	b.Load.Batch = min(b.Load.Batch, max(1, b.Load.Series/4))
 	b.Load.Duration = 0
-	// Windows of six hours are complete then, and what comes next is not merged with them.
+	// Align to a six-hour block range, so that the initial blocks are complete and are not
+	// compacted with later data.
 	b.next = time.Now().Add(-2 * filledSpan).Truncate(filledSpan)
 	fmt.Fprintf(b.Out, "filling         %d series for %s\n", b.Load.Series, filledSpan)
 	if err := b.load(ctx, filledSpan); err != nil {
@@ -130,7 +134,7 @@ func (b *catchUpBench) fill(ctx context.Context) error {
 		if err := b.settle(ctx); err != nil {
 			return err
 		}
-		m, err := fetch(ctx, b.leader)
+		m, err := fetchMetrics(ctx, b.leader)
 		if err != nil {
 			return err
 		}
@@ -147,7 +151,7 @@ func (b *catchUpBench) fill(ctx context.Context) error {
 	}
 }
 
-// load writes span of data.
+// load writes samples that cover the next span of time.
 func (b *catchUpBench) load(ctx context.Context, span time.Duration) error {
 	o := b.Load
 	o.URLs = []string{"http://" + b.leader.Addr + "/api/v1/write"}
@@ -162,7 +166,8 @@ func (b *catchUpBench) load(ctx context.Context, span time.Duration) error {
 	return ctx.Err()
 }
 
-// settle finds the leader, and waits until the running nodes have applied all and have nothing left to flush.
+// settle updates b.leader, and waits until the running nodes have applied all entries and flushed
+// all frozen memtables.
 func (b *catchUpBench) settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
@@ -172,7 +177,7 @@ func (b *catchUpBench) settle(ctx context.Context) error {
 	}
 	for _, n := range b.cluster.Nodes {
 		if n.Running() {
-			if err := errors.Join(b.waitLevel(ctx, n), waitFlushed(ctx, n)); err != nil {
+			if err := errors.Join(b.waitApplied(ctx, n), waitFlushed(ctx, n)); err != nil {
 				return err
 			}
 		}
@@ -180,11 +185,11 @@ func (b *catchUpBench) settle(ctx context.Context) error {
 	return nil
 }
 
-// waitLevel waits until node n has applied all that is committed.
-func (b *catchUpBench) waitLevel(ctx context.Context, n *local.Server) error {
+// waitApplied waits until n has applied all committed entries.
+func (b *catchUpBench) waitApplied(ctx context.Context, n *local.Server) error {
 	c := b.leader.Client()
 	defer c.Close()
-	return await(ctx, n.Name+" has all", func() (bool, error) {
+	return await(ctx, n.Name+" to apply all entries", func() (bool, error) {
 		var data struct {
 			Nodes []struct {
 				ID      string `json:"id"`
@@ -205,15 +210,15 @@ func (b *catchUpBench) waitLevel(ctx context.Context, n *local.Server) error {
 	})
 }
 
-// waitFlushed waits until node n has no frozen memtable.
+// waitFlushed waits until n has no frozen memtables.
 func waitFlushed(ctx context.Context, n *local.Server) error {
-	return await(ctx, n.Name+" has flushed", func() (bool, error) {
-		m, err := fetch(ctx, n)
+	return await(ctx, n.Name+" to flush", func() (bool, error) {
+		m, err := fetchMetrics(ctx, n)
 		return err == nil && m.Sum(frozenMetric) == 0, err
 	})
 }
 
-// await asks until f says yes; an error of f is a no.
+// await polls f until it returns true. An error from f is reported only if ctx expires.
 func await(ctx context.Context, what string, f func() (bool, error)) error {
 	return local.Poll(ctx, func(context.Context) error {
 		if ok, err := f(); !ok {
@@ -223,11 +228,12 @@ func await(ctx context.Context, what string, f func() (bool, error)) error {
 	})
 }
 
-// missedAnHour kills a follower, goes on without it until the log does not reach back to it, and lets it come again.
-func (b *catchUpBench) missedAnHour(ctx context.Context) (caughtUp, error) {
-	row := caughtUp{what: "missed " + missedSpan.String()}
+// missedAnHour kills a follower, writes until the leader has truncated the entries that the
+// follower needs, and measures the follower's catch-up.
+func (b *catchUpBench) missedAnHour(ctx context.Context) (catchUpResult, error) {
+	row := catchUpResult{name: "missed " + missedSpan.String()}
 	n := b.cluster.Followers(b.leader)[0]
-	m, err := fetch(ctx, n)
+	m, err := fetchMetrics(ctx, n)
 	if err != nil {
 		return row, err
 	}
@@ -240,25 +246,26 @@ func (b *catchUpBench) missedAnHour(ctx context.Context) (caughtUp, error) {
 	if err := b.settle(ctx); err != nil {
 		return row, err
 	}
-	if err := b.waitLogCut(ctx, m.Sum(appliedMetric)); err != nil {
+	if err := b.waitLogTruncated(ctx, m.Sum(appliedMetric)); err != nil {
 		return row, err
 	}
 	return b.measure(ctx, row, n)
 }
 
-// waitLogCut waits until the leader's log begins after index and a snapshot has what is missing in it.
-func (b *catchUpBench) waitLogCut(ctx context.Context, index float64) error {
+// waitLogTruncated waits until the leader has a snapshot beyond index and has truncated the log
+// entry that follows index.
+func (b *catchUpBench) waitLogTruncated(ctx context.Context, index float64) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	return await(ctx, "the log of the leader is cut", func() (bool, error) {
-		m, err := fetch(ctx, b.leader)
+	return await(ctx, "the leader to truncate its log", func() (bool, error) {
+		m, err := fetchMetrics(ctx, b.leader)
 		return err == nil && m.Sum(firstLogMetric) > index+1 && m.Sum(snapshotIndexMetric) > index, err
 	})
 }
 
-// wiped kills a follower and lets it come again with an empty data directory.
-func (b *catchUpBench) wiped(ctx context.Context) (caughtUp, error) {
-	row := caughtUp{what: "empty disk"}
+// wiped kills a follower and measures its catch-up from an empty data directory.
+func (b *catchUpBench) wiped(ctx context.Context) (catchUpResult, error) {
+	row := catchUpResult{name: "empty disk"}
 	if err := b.settle(ctx); err != nil {
 		return row, err
 	}
@@ -272,15 +279,15 @@ func (b *catchUpBench) wiped(ctx context.Context) (caughtUp, error) {
 	return b.measure(ctx, row, n)
 }
 
-// measure starts node n and times it.
-func (b *catchUpBench) measure(ctx context.Context, row caughtUp, n *local.Server) (caughtUp, error) {
+// measure starts n and measures its catch-up.
+func (b *catchUpBench) measure(ctx context.Context, row catchUpResult, n *local.Server) (catchUpResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	var err error
 	if row.offered, err = newestSnapshot(b.leader); err != nil {
 		return row, err
 	}
-	fmt.Fprintf(b.Out, "starting        %s: %s\n", n.Name, row.what)
+	fmt.Fprintf(b.Out, "starting        %s: %s\n", n.Name, row.name)
 	start := time.Now()
 	if err := n.Start(); err != nil {
 		return row, err
@@ -289,22 +296,22 @@ func (b *catchUpBench) measure(ctx context.Context, row caughtUp, n *local.Serve
 		return row, err
 	}
 	row.ready = time.Since(start)
-	if err := b.waitLevel(ctx, n); err != nil {
+	if err := b.waitApplied(ctx, n); err != nil {
 		return row, err
 	}
-	row.level = time.Since(start)
-	m, err := fetch(ctx, n)
+	row.applied = time.Since(start)
+	m, err := fetchMetrics(ctx, n)
 	if err != nil {
 		return row, err
 	}
 	if m.Sum(installsMetric) == 0 {
-		return row, errByLog
+		return row, errNoSnapshotInstall
 	}
 	row.fetched, row.kept = int64(m.Sum(fetchedMetric)), int64(m.Sum(keptMetric))
 	return row, nil
 }
 
-// newestSnapshot is the size of the Raft snapshot that a node offers to others.
+// newestSnapshot returns the size in bytes of n's newest Raft snapshot.
 func newestSnapshot(n *local.Server) (int64, error) {
 	dirs, err := filepath.Glob(filepath.Join(n.Dir, "snapshots-raft", "*-*-*", "data"))
 	if err != nil {
@@ -321,15 +328,15 @@ func newestSnapshot(n *local.Server) (int64, error) {
 	return d.Apparent, err
 }
 
-func printCaughtUp(w io.Writer, rows ...caughtUp) {
-	fmt.Fprintf(w, "\n%-16s %12s %12s %12s %10s %10s %10s\n", "node", "offered MiB", "fetched MiB", "kept MiB", "fetched %", "ready s", "lag 0 s")
+func printCatchUpResults(w io.Writer, rows ...catchUpResult) {
+	fmt.Fprintf(w, "\n%-16s %12s %12s %12s %10s %10s %10s\n", "node", "snapshot MiB", "fetched MiB", "reused MiB", "fetched %", "ready s", "lag 0 s")
 	for _, r := range rows {
-		fmt.Fprintf(w, "%-16s %12.1f %12.1f %12.1f %10.1f %10.1f %10.1f\n", r.what, bench.MiB(r.offered), bench.MiB(r.fetched), bench.MiB(r.kept),
-			100*float64(r.fetched)/float64(max(r.offered, 1)), r.ready.Seconds(), r.level.Seconds())
+		fmt.Fprintf(w, "%-16s %12.1f %12.1f %12.1f %10.1f %10.1f %10.1f\n", r.name, bench.MiB(r.offered), bench.MiB(r.fetched), bench.MiB(r.kept),
+			100*float64(r.fetched)/float64(max(r.offered, 1)), r.ready.Seconds(), r.applied.Seconds())
 	}
 }
 
-// digest makes sure that all nodes hold the same.
+// digest runs a consistency check and returns an error unless all nodes have the same data.
 func (b *catchUpBench) digest(ctx context.Context) error {
 	c := b.leader.Client()
 	defer c.Close()

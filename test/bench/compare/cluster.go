@@ -11,13 +11,13 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// Metrics of a node that the comparison reads.
+// Node metrics that the comparison reads.
 const (
 	logBytesMetric     = "deucalion_raft_log_written_bytes_total"
 	snapshotHoldMetric = "deucalion_fsm_snapshot_seconds"
 )
 
-// runCluster runs the load against one of three nodes: the leader or a follower.
+// runCluster starts three nodes and sends the load to the leader or to a follower.
 func runCluster(ctx context.Context, o Options, dir string, onLeader bool) (*run, error) {
 	c, err := local.NewCluster(local.ClusterOptions{Bin: o.Bin, Dir: dir, Flags: o.Flags})
 	if err != nil {
@@ -45,7 +45,7 @@ func runCluster(ctx context.Context, o Options, dir string, onLeader bool) (*run
 		written := after[i].Sum(logBytesMetric) - before[i].Sum(logBytesMetric)
 		r.log = append(r.log, written/float64(max(r.report.Samples, 1)))
 		_, hold := after[i].Bound(snapshotHoldMetric)
-		r.hold = max(r.hold, hold)
+		r.stall = max(r.stall, hold)
 	}
 	wait, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -68,7 +68,7 @@ func startCluster(ctx context.Context, c *local.Cluster) (*local.Server, error) 
 	return c.Leader(ctx)
 }
 
-// roles names the nodes by what they do in a run, and tells which one gets the load.
+// roles returns the node that receives the load, and all nodes keyed by their role in the run.
 func roles(c *local.Cluster, leader *local.Server, onLeader bool) (target *local.Server, servers map[string]*local.Server) {
 	followers := c.Followers(leader)
 	if onLeader {
@@ -88,7 +88,7 @@ func roles(c *local.Cluster, leader *local.Server, onLeader bool) (target *local
 func metricsOf(ctx context.Context, c *local.Cluster) ([]client.Metrics, error) {
 	out := make([]client.Metrics, len(c.Nodes))
 	for i, n := range c.Nodes {
-		m, err := fetch(ctx, n)
+		m, err := fetchMetrics(ctx, n)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", n.Name, err)
 		}
@@ -97,7 +97,7 @@ func metricsOf(ctx context.Context, c *local.Cluster) ([]client.Metrics, error) 
 	return out, nil
 }
 
-func fetch(ctx context.Context, n *local.Server) (client.Metrics, error) {
+func fetchMetrics(ctx context.Context, n *local.Server) (client.Metrics, error) {
 	c := n.Client()
 	defer c.Close()
 	return c.Metrics(ctx)

@@ -1,10 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package compare runs the load of package bench against three nodes of Deucalion and
-// against a stock Prometheus, in turns on the same machine with fresh data directories
-// each time, and sets what they cost side by side. Machines are noisy: trust the
-// ratios of one round, and of those the median.
+// Package compare runs the load of package bench against Deucalion and a stock Prometheus, and
+// compares their resource usage. The servers run alternately on the same machine, with fresh data
+// directories each time. Because machines are noisy, ratios are computed within each round, and
+// their median is the figure to rely on.
 package compare
 
 import (
@@ -18,27 +18,27 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench"
 )
 
-// readyTimeout bounds the wait for servers to become ready.
+// readyTimeout limits the wait for servers to become ready.
 const readyTimeout = 2 * time.Minute
 
-// Options say what is compared.
+// Options configures Run and RunSuite.
 type Options struct {
-	Bin      string        // the deucalion binary
-	Stock    string        // the prometheus binary
-	Victoria string        // the victoria-metrics binary; "" leaves it out
-	Dir      string        // where data directories are made; they are removed after each run
-	Rounds   int           // how often each scenario runs
-	Flags    []string      // for each node, beyond those which the cluster needs
-	Load     bench.Options // URLs are filled in
+	Bin      string        // Path of the deucalion binary.
+	Stock    string        // Path of the prometheus binary.
+	Victoria string        // Path of the victoria-metrics binary. If empty, it is not measured.
+	Dir      string        // Parent of the data directories, which are removed after each run.
+	Rounds   int           // Number of times to run each scenario.
+	Flags    []string      // Extra flags for each node.
+	Load     bench.Options // The load to send. Its URLs are set for each run.
 
-	// Profiles is a directory for CPU profiles of all processes, those of the last round; "" makes none, for
-	// profiling has a cost of its own.
+	// Profiles is the directory for the CPU profiles of all processes in the last round. If empty,
+	// profiling and its overhead are disabled.
 	Profiles string
 
-	Out io.Writer // gets progress and the table
+	Out io.Writer // Receives progress messages and the result table.
 }
 
-// roles of processes in the table.
+// Process roles, as shown in the result table.
 const (
 	leaderReceives   = "leader, receiving"
 	followerReceives = "follower, receiving"
@@ -48,7 +48,7 @@ const (
 	victoriaReceives = "VictoriaMetrics"
 )
 
-// row is the cost of one process in one run.
+// row is the resource usage of one process in one run.
 type row struct {
 	round    int
 	scenario string
@@ -56,24 +56,26 @@ type row struct {
 	bench.Cost
 }
 
-// run is one scenario of one round.
+// run is the result of one scenario in one round.
 type run struct {
 	round    int
 	scenario string
 	report   *bench.Report
 	rows     []row
-	log      []float64 // Raft log bytes per sample, of each node
-	hold     float64   // no snapshot has held up applying longer, in seconds; 0 without a snapshot
-	note     string
+	log      []float64 // Raft log bytes per sample, for each node.
+	// Upper bound in seconds on how long a snapshot blocked the apply goroutine. 0 if there was no
+	// snapshot.
+	stall float64
+	note  string
 }
 
-// scenario is a way to run the load once in an empty directory.
+// scenario runs the load once against one server setup in an empty directory.
 type scenario struct {
 	name string
 	do   func(ctx context.Context, o Options, dir string) (*run, error)
 }
 
-// Run does all rounds and prints the table.
+// Run runs every scenario in each round and prints the result table.
 func Run(ctx context.Context, o Options) error {
 	scenarios := []scenario{
 		{"load on the leader", func(ctx context.Context, o Options, dir string) (*run, error) {
@@ -90,9 +92,9 @@ func Run(ctx context.Context, o Options) error {
 	var runs []*run
 	for round := range o.Rounds {
 		for i := range scenarios {
-			// Each round begins with another scenario, so that none always comes first.
+			// Rotate the order, so that no scenario always runs first.
 			s := scenarios[(i+round)%len(scenarios)]
-			r, err := once(ctx, o, s, round+1)
+			r, err := runScenario(ctx, o, s, round+1)
 			if err != nil {
 				return fmt.Errorf("%s, round %d: %w", s.name, round+1, err)
 			}
@@ -110,7 +112,7 @@ func Run(ctx context.Context, o Options) error {
 	return nil
 }
 
-func once(ctx context.Context, o Options, s scenario, round int) (*run, error) {
+func runScenario(ctx context.Context, o Options, s scenario, round int) (*run, error) {
 	dir := filepath.Join(o.Dir, fmt.Sprintf("round-%d", round))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err

@@ -14,9 +14,10 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// afterFlush compares an instant query of all series on two nodes with the same samples. One has all in memory. The other has the newest
-// there, and those of the minutes before in a block.
-func (b *beside) afterFlush(ctx context.Context) error {
+// afterFlush compares an instant query over all series on two single nodes with the same samples.
+// The first node has all samples in memory. The second has only the newest sample of each series in
+// memory, and the earlier ones in a block.
+func (b *suite) afterFlush(ctx context.Context) error {
 	dir := filepath.Join(b.Dir, "flush")
 	defer os.RemoveAll(dir)
 	var p pair
@@ -27,7 +28,7 @@ func (b *beside) afterFlush(ctx context.Context) error {
 		}
 		defer c.Close()
 		p[i] = c.Nodes[0]
-		if _, err := ready(ctx, p[i]); err != nil {
+		if _, err := startAndWait(ctx, p[i]); err != nil {
 			return err
 		}
 	}
@@ -47,15 +48,16 @@ func (b *beside) afterFlush(ctx context.Context) error {
 	}
 	c := p[1].Client()
 	defer c.Close()
-	if _, err := c.Snapshot(ctx); err != nil { // a snapshot for users has the memory flushed
+	if _, err := c.Snapshot(ctx); err != nil { // A TSDB snapshot flushes the memtables.
 		return err
 	}
 	if err := write(1); err != nil {
 		return err
 	}
-	err := p.settle(ctx)
-	for i := 0; err == nil && i < 2*b.Rounds; i++ { // the difference is small beside that of a garbage collection
-		err = b.ask(ctx, p, "Deucalion: count of 300,000 series, before a flush and after it", "query", url.Values{"query": {"count(" + everything + ")"}})
+	err := p.waitIdle(ctx)
+	// Repeat more often, because the difference is small compared to GC noise.
+	for i := 0; err == nil && i < 2*b.Rounds; i++ {
+		err = b.compareLatency(ctx, p, "count of 300,000 series, flushed vs. unflushed node", "query", url.Values{"query": {"count(" + allSeries + ")"}})
 	}
 	return err
 }

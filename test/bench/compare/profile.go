@@ -17,12 +17,12 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// profiles fetches a CPU profile of each server over d, while the load runs, into files of dir that are named
-// after the roles. It returns at once; the function that it gives waits for the profiles.
+// profiles starts a CPU profile of duration d on each server, and saves the profiles in dir under
+// the servers' roles. It returns immediately, with a function that waits for the profiles.
 func profiles(ctx context.Context, dir string, d time.Duration, servers map[string]*local.Server) func() error {
 	var (
 		wg   sync.WaitGroup
-		mu   sync.Mutex // protects errs
+		mu   sync.Mutex // Protects errs.
 		errs []error
 	)
 	for role, s := range servers {

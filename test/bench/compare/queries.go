@@ -12,25 +12,28 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// overBlocks compares an instant query of yesterday, when all samples are in blocks.
-func (b *beside) overBlocks(ctx context.Context, p pair, now time.Time) error {
-	return b.ask(ctx, p, "count of 10,000 series in blocks", "query", url.Values{
-		"query": {"count(" + everything + ")"}, "time": {fmt.Sprint(now.Add(-24 * time.Hour).Unix())},
+// overBlocks compares an instant query at a time 24 hours ago, for which all samples are in blocks.
+func (b *suite) overBlocks(ctx context.Context, p pair, now time.Time) error {
+	return b.compareLatency(ctx, p, "count of 10,000 series in blocks", "query", url.Values{
+		"query": {"count(" + allSeries + ")"}, "time": {fmt.Sprint(now.Add(-24 * time.Hour).Unix())},
 	})
 }
 
-// A dashboard has so many graphs, and so many people open one at once.
+// The dashboard benchmark simulates this many panels per dashboard and this many concurrent users.
 const (
 	panels = 3
-	people = 20
+	users  = 20
 )
 
-// dashboards compares how long it takes until all have all their graphs. Each looks at other series.
-func (b *beside) dashboards(ctx context.Context, p pair, now time.Time) error {
+// dashboards compares the time until all panels of all users have loaded. Each user queries
+// different series.
+func (b *suite) dashboards(ctx context.Context, p pair, now time.Time) error {
 	var queries []url.Values
-	for i := range people {
+	for i := range users {
 		for k, query := range [panels]string{
-			`sum by (label_00) (rate(bench_metric_%d_total[30m]))`, `max by (label_01) (bench_metric_%d)`, `avg by (label_00) (increase(bench_metric_%d_total[1h]))`,
+			`sum by (label_00) (rate(bench_metric_%d_total[30m]))`,
+			`max by (label_01) (bench_metric_%d)`,
+			`avg by (label_00) (increase(bench_metric_%d_total[1h]))`,
 		} {
 			span := []time.Duration{6 * time.Hour, 24 * time.Hour, 24 * time.Hour}[k]
 			queries = append(queries, url.Values{
@@ -39,7 +42,7 @@ func (b *beside) dashboards(ctx context.Context, p pair, now time.Time) error {
 			})
 		}
 	}
-	for round := range asks + 1 { // the first one does not count
+	for round := range minRequests + 1 {
 		var took [2]float64
 		for i, s := range p {
 			start := time.Now()
@@ -52,8 +55,8 @@ func (b *beside) dashboards(ctx context.Context, p pair, now time.Time) error {
 			}
 			took[i] = time.Since(start).Seconds() * 1000
 		}
-		if round > 0 { // the first one does not count
-			b.add(fmt.Sprintf("ms, %d dashboards at once", people), took[0], took[1])
+		if round > 0 { // Round 0 is a warm-up.
+			b.add(fmt.Sprintf("1 node: latency (ms), %d concurrent dashboards", users), took[0], took[1])
 		}
 	}
 	return nil

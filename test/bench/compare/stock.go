@@ -34,7 +34,8 @@ func runStock(ctx context.Context, o Options, dir string) (*run, error) {
 	return measure(ctx, o, s.Server, map[string]*local.Server{stockReceives: s.Server})
 }
 
-// runVictoria runs the load against a VictoriaMetrics with one node. Its defaults are what its documentation advises.
+// runVictoria runs the load against a single-node VictoriaMetrics with default settings, as its
+// documentation recommends.
 func runVictoria(ctx context.Context, o Options, dir string) (*run, error) {
 	var ports freeport.Ports
 	defer ports.Release()
@@ -49,21 +50,22 @@ func runVictoria(ctx context.Context, o Options, dir string) (*run, error) {
 		return nil, err
 	}
 	defer s.Kill()
-	if _, err := ready(ctx, s); err != nil {
+	if _, err := startAndWait(ctx, s); err != nil {
 		return nil, err
 	}
 	return measure(ctx, o, s, map[string]*local.Server{victoriaReceives: s})
 }
 
-// measure runs the load against target and accounts for servers, given by role.
+// measure sends the load to target and measures the resource usage of servers, which are keyed by
+// role.
 func measure(ctx context.Context, o Options, target *local.Server, servers map[string]*local.Server) (*run, error) {
 	load := o.Load
 	load.URLs = []string{"http://" + target.Addr + "/api/v1/write"}
-	a := bench.Account{PIDs: map[string]int{}, Dirs: map[string]string{}}
+	a := bench.Meter{PIDs: map[string]int{}, Dirs: map[string]string{}}
 	for role, s := range servers {
 		a.PIDs[role], a.Dirs[role] = s.Process().PID(), s.Dir
 	}
-	if err := a.Open(); err != nil {
+	if err := a.Start(); err != nil {
 		return nil, err
 	}
 	wait := func() error { return nil }
@@ -74,7 +76,7 @@ func measure(ctx context.Context, o Options, target *local.Server, servers map[s
 	if err := errors.Join(err, wait()); err != nil {
 		return nil, err
 	}
-	costs, err := a.Close(report.Samples)
+	costs, err := a.Stop(report.Samples)
 	if err != nil {
 		return nil, err
 	}

@@ -13,10 +13,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench"
 )
 
-// printTable writes medians over the rounds, and for CPU the ratios to the stock Prometheus of the same round.
+// printTable prints the medians over all rounds. For CPU usage, it also prints the ratio to the
+// stock Prometheus in the same round.
 func printTable(w io.Writer, runs []*run) {
 	fmt.Fprintln(w, "Median [min..max] over the rounds.")
-	fmt.Fprintf(w, "\n%-22s %22s %10s %10s %26s %14s\n", "scenario", "samples/s", "p50 ms", "p99 ms", "Raft log bytes/sample", "snapshot hold")
+	fmt.Fprintf(w, "\n%-22s %22s %10s %10s %26s %14s\n", "scenario", "samples/s", "p50 ms", "p99 ms", "Raft log bytes/sample", "snapshot stall")
 	scenarios, byScenario := group(runs, func(r *run) string { return r.scenario })
 	for _, name := range scenarios {
 		rs := byScenario[name]
@@ -24,14 +25,14 @@ func printTable(w io.Writer, runs []*run) {
 			spread(values(rs, func(r *run) float64 { return r.report.PerSecond() }), "%.0f"),
 			median(values(rs, func(r *run) float64 { return r.report.P50.Seconds() * 1000 })),
 			median(values(rs, func(r *run) float64 { return r.report.P99.Seconds() * 1000 })),
-			logBytes(rs), hold(rs))
+			logBytes(rs), longestStall(rs))
 	}
 	printCosts(w, runs)
 }
 
 func printCosts(w io.Writer, runs []*run) {
 	var rows []row
-	stock := map[int]float64{} // CPU of the stock Prometheus by round
+	stock := map[int]float64{} // CPU usage of the stock Prometheus by round.
 	for _, r := range runs {
 		for _, x := range r.rows {
 			x.scenario = r.scenario
@@ -64,10 +65,10 @@ func logBytes(rs []*run) string {
 	return spread(all, "%.2f")
 }
 
-func hold(rs []*run) string {
+func longestStall(rs []*run) string {
 	longest := 0.0
 	for _, r := range rs {
-		longest = max(longest, r.hold)
+		longest = max(longest, r.stall)
 	}
 	if longest == 0 {
 		return "-"
@@ -75,7 +76,7 @@ func hold(rs []*run) string {
 	return fmt.Sprintf("<= %.0f ms", longest*1000)
 }
 
-// group sorts xs by key, in order of the keys.
+// group groups xs by key, and also returns the sorted keys.
 func group[X any](xs []X, key func(X) string) ([]string, map[string][]X) {
 	groups := map[string][]X{}
 	for _, x := range xs {
@@ -92,7 +93,7 @@ func values[X any](xs []X, f func(X) float64) []float64 {
 	return out
 }
 
-// median of xs, which must not be empty.
+// median returns the median of xs, which must not be empty.
 func median(xs []float64) float64 {
 	xs = slices.Sorted(slices.Values(xs))
 	mid := len(xs) / 2

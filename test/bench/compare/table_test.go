@@ -17,8 +17,8 @@ func TestMedian(t *testing.T) {
 	require.Equal(t, 2.5, median([]float64{4, 1, 2, 3}))
 }
 
-// Ratios are taken within a round, so that a noisy round spoils neither side alone.
-func TestRatiosAreOfOneRound(t *testing.T) {
+// Ratios are computed within each round, so that a noisy round affects both sides equally.
+func TestRatiosArePerRound(t *testing.T) {
 	one := func(round int, scenario, role string, cpu float64) *run {
 		return &run{
 			round: round, scenario: scenario, report: &bench.Report{Samples: 1, Elapsed: 1},

@@ -13,8 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench"
 )
 
-// writes compares the costs of a sample under several loads, each on fresh servers.
-func (b *beside) writes(ctx context.Context, round int) error {
+// writes compares the CPU cost per sample under several loads, each on fresh servers.
+func (b *suite) writes(ctx context.Context, round int) error {
 	onLeader := func(ctx context.Context, o Options, dir string) (*run, error) { return runCluster(ctx, o, dir, true) }
 	onFollower := func(ctx context.Context, o Options, dir string) (*run, error) { return runCluster(ctx, o, dir, false) }
 	small := func(l *bench.Options) { l.Batch = 100 }
@@ -38,7 +38,7 @@ func (b *beside) writes(ctx context.Context, round int) error {
 	if b.Victoria != "" {
 		all = slices.Insert(all, 2, load{scenario{"victoria", runVictoria}, nil})
 	}
-	if round%2 == 1 { // so that none always comes first
+	if round%2 == 1 { // Alternate the order, so that no scenario always runs first.
 		slices.Reverse(all)
 	}
 	runs := map[string]*run{}
@@ -48,27 +48,28 @@ func (b *beside) writes(ctx context.Context, round int) error {
 		if x.change != nil {
 			x.change(&o.Load)
 		}
-		r, err := once(ctx, o, x.scenario, round+1)
+		r, err := runScenario(ctx, o, x.scenario, round+1)
 		if err != nil {
 			return fmt.Errorf("%s: %w", x.name, err)
 		}
 		runs[x.name] = r
 	}
-	b.version("1.0", runs["stock"], runs["ours"], runs["victoria"])
-	b.version("2.0", runs["stock 2.0"], runs["ours 2.0"], runs["victoria"])
-	const cost = "CPU-s per million samples, all three nodes, "
+	b.addProtocol("1.0", runs["stock"], runs["ours"], runs["victoria"])
+	b.addProtocol("2.0", runs["stock 2.0"], runs["ours 2.0"], runs["victoria"])
+	const cost = "3 nodes: CPU-s per million samples, "
 	b.add(cost+"through a follower", runs["stock"].cpu(), runs["ours, follower"].cpu())
 	b.add(cost+"batches of 100 samples", runs["stock, small"].cpu(), runs["ours, small"].cpu())
 	b.add(cost+"200,000 series", runs["stock, many"].cpu(), runs["ours, many"].cpu())
 	return nil
 }
 
-// version compares the usual load by one version of remote write. victoria, which may be nil, knows the first one alone.
-func (b *beside) version(name string, stock, ours, victoria *run) {
-	name = "remote write " + name + ": "
-	b.add(name+"CPU-s per million samples, all three nodes", stock.cpu(), ours.cpu())
+// addProtocol records the results of the default load for one remote write version. victoria may be
+// nil, and is always a run with version 1.0, the only one that VictoriaMetrics supports.
+func (b *suite) addProtocol(name string, stock, ours, victoria *run) {
+	name = ", remote write " + name
+	b.add("3 nodes: CPU-s per million samples"+name, stock.cpu(), ours.cpu())
 	if victoria != nil {
-		b.add(name+"the same beside one VictoriaMetrics with 1.0", victoria.cpu(), ours.cpu())
+		b.add("3 nodes vs. 1 VictoriaMetrics (1.0): CPU-s per M samples"+name, victoria.cpu(), ours.cpu())
 	}
 	follower := 0.0
 	for _, x := range ours.rows {
@@ -76,15 +77,15 @@ func (b *beside) version(name string, stock, ours, victoria *run) {
 			follower += x.CPUPerMillion / 2
 		}
 	}
-	b.add(name+"CPU-s per million samples, a follower", stock.cpu(), follower)
-	b.add(name+"acknowledged samples/s", stock.report.PerSecond(), ours.report.PerSecond())
-	b.add("bytes of Raft's log a sample", 0, median(ours.log))
-	if ours.hold > 0 {
-		b.add("ms, a snapshot holds up writes, at most", 0, ours.hold*1000)
+	b.add("1 follower of 3 nodes: CPU-s per million samples"+name, stock.cpu(), follower)
+	b.add("3 nodes: acknowledged samples/s"+name, stock.report.PerSecond(), ours.report.PerSecond())
+	b.add("each of 3 nodes: Raft log bytes per sample", 0, median(ours.log))
+	if ours.stall > 0 {
+		b.add("3 nodes: longest write stall during a snapshot (ms), upper bound", 0, ours.stall*1000)
 	}
 }
 
-// cpu is what a million samples have cost all processes of the run, in seconds.
+// cpu returns the CPU seconds per million samples, summed over all processes of the run.
 func (r *run) cpu() (sum float64) {
 	for _, x := range r.rows {
 		sum += x.CPUPerMillion
@@ -92,8 +93,8 @@ func (r *run) cpu() (sum float64) {
 	return sum
 }
 
-// blocks compares how much of the disk a sample takes.
-func (b *beside) blocks(p pair) error {
+// blocks compares the disk usage per sample.
+func (b *suite) blocks(p pair) error {
 	var bytes [2]float64
 	for i, dir := range []string{p[0].Dir, filepath.Join(p[1].Dir, "live")} {
 		var err error
@@ -101,6 +102,6 @@ func (b *beside) blocks(p pair) error {
 			return err
 		}
 	}
-	b.add("bytes a sample in blocks, a week with one in 4 minutes", bytes[0], bytes[1])
+	b.add("1 node: block bytes per sample, a week at 4-minute intervals", bytes[0], bytes[1])
 	return nil
 }

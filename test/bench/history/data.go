@@ -23,14 +23,15 @@ import (
 )
 
 const (
-	// window is the length of a block: that of those which a cluster writes, and Thanos Compact after some days.
+	// window is the time range of a block. It matches the blocks that a cluster uploads, and those
+	// that Thanos Compact produces after a few days.
 	window = 48 * time.Hour
-	// modes is how many series an instance has of a metric, metrics how many metrics there are.
+	// modes is the number of series per metric and instance, and metrics is the number of metrics.
 	modes   = 4
 	metrics = 10
 )
 
-// fill makes a bucket with blocks that end at end, in a directory that is not there yet.
+// fill creates a bucket in dir, which must not exist, with a year of blocks up to end.
 func fill(ctx context.Context, dir string, o Options, end time.Time) error {
 	tmp := dir + ".tmp"
 	if err := os.RemoveAll(tmp); err != nil {
@@ -50,7 +51,7 @@ func fill(ctx context.Context, dir string, o Options, end time.Time) error {
 			}
 			defer func() { err = errors.Join(err, os.RemoveAll(one)) }()
 			m := tsdb.BlockMeta{MinTime: to.Add(-window).UnixMilli(), MaxTime: to.UnixMilli()}
-			if m, err = blocks.Write(ctx, one, m, func() storage.SeriesSet { return all(o, m.MinTime, m.MaxTime) }); err != nil {
+			if m, err = blocks.Write(ctx, one, m, func() storage.SeriesSet { return allSeries(o, m.MinTime, m.MaxTime) }); err != nil {
 				return err
 			}
 			_, err = bucket.Upload(ctx, b, one, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: map[string]string{"cluster": cluster}}}, m.MaxTime)
@@ -63,13 +64,16 @@ func fill(ctx context.Context, dir string, o Options, end time.Time) error {
 	return os.Rename(tmp, dir)
 }
 
-// all are the series from mint to before maxt.
-func all(o Options, mint, maxt int64) storage.SeriesSet {
+// allSeries returns the generated series for the time range [mint, maxt).
+func allSeries(o Options, mint, maxt int64) storage.SeriesSet {
 	s := &set{at: -1}
 	for n := range o.Series {
 		s.list = append(s.list, &counter{
 			labels: labels.FromStrings(
-				"__name__", fmt.Sprintf("requests_%d_total", n/modes%metrics), "instance", fmt.Sprintf("10.0.0.%d:9100", n/modes/metrics), "job", "node", "mode", fmt.Sprint(n%modes),
+				"__name__", fmt.Sprintf("requests_%d_total", n/modes%metrics),
+				"instance", fmt.Sprintf("10.0.0.%d:9100", n/modes/metrics),
+				"job", "node",
+				"mode", fmt.Sprint(n%modes),
 			),
 			n: uint64(n), interval: o.Interval.Milliseconds(), mint: mint, maxt: maxt,
 		})
@@ -88,7 +92,8 @@ func (s *set) Next() bool         { s.at++; return s.at < len(s.list) }
 func (s *set) At() storage.Series { return s.list[s.at] }
 func (*set) Err() error           { return nil }
 
-// counter is a series whose increments vary, scraped now and then a moment late. Its samples follow from their times.
+// counter is a counter series with varying increments and occasional scrape jitter. Each value is a
+// deterministic function of the timestamp.
 type counter struct {
 	labels               labels.Labels
 	n                    uint64

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package history measures queries over a year that is in an object storage: of a node, of Thanos, and of a stock Prometheus that has the same blocks on its disk.
+// Package history benchmarks queries over a year of data in object storage. It compares a Deucalion
+// node with Thanos, and with a stock Prometheus that has the same blocks on local disk.
 package history
 
 import (
@@ -16,16 +17,16 @@ import (
 	"time"
 )
 
-// Options of Run.
+// Options configures Run.
 type Options struct {
-	Bin, Stock string   // binaries of a node and of a stock Prometheus
-	Thanos     string   // the same, "" leaves it out
-	Flags      []string // for the node
-	Dir        string   // data and logs are made below it; the bucket is used again
+	Bin, Stock string   // Paths of the deucalion and prometheus binaries.
+	Thanos     string   // Path of the thanos binary. If empty, Thanos is not measured.
+	Flags      []string // Extra flags for the node.
+	Dir        string   // Directory for data and logs. A bucket from an earlier run is reused.
 	Series     int
-	Interval   time.Duration // between samples
-	Latency    time.Duration // of the object storage
-	Rounds     int           // cold starts for each query
+	Interval   time.Duration // Time between samples.
+	Latency    time.Duration // Simulated latency of the object storage.
+	Rounds     int           // Number of cold starts per query.
 	Only       *regexp.Regexp
 	Out        io.Writer
 }
@@ -36,7 +37,7 @@ const (
 	year    = 365 * day
 )
 
-// Run prints a table.
+// Run runs the benchmark and prints the result table.
 func Run(ctx context.Context, o Options) error {
 	buckets := filepath.Join(o.Dir, "buckets")
 	end, name, err := prepare(ctx, o, buckets)
@@ -52,7 +53,7 @@ func Run(ctx context.Context, o Options) error {
 	if err := os.WriteFile(config, objstore(name, addr), 0o600); err != nil {
 		return err
 	}
-	for _, old := range []string{"stock", "node", "thanos"} { // only the bucket is used again
+	for _, old := range []string{"stock", "node", "thanos"} { // Only the bucket is reused.
 		if err := os.RemoveAll(filepath.Join(o.Dir, old)); err != nil {
 			return err
 		}
@@ -89,12 +90,13 @@ func Run(ctx context.Context, o Options) error {
 	return nil
 }
 
-// objstore configures a bucket of the server at addr.
+// objstore returns the object storage configuration for a bucket on the S3 server at addr.
 func objstore(bucket, addr string) []byte {
 	return fmt.Appendf(nil, "type: S3\nconfig: {bucket: %s, endpoint: %q, access_key: a, secret_key: b, insecure: true, region: r, bucket_lookup_type: path}\n", bucket, addr)
 }
 
-// prepare makes the bucket, if an earlier run has not.
+// prepare creates the bucket unless an earlier run did. It returns the end time of the data and the
+// bucket's name.
 func prepare(ctx context.Context, o Options, buckets string) (end time.Time, name string, err error) {
 	if err := os.MkdirAll(buckets, 0o755); err != nil {
 		return end, "", err
@@ -113,6 +115,6 @@ func prepare(ctx context.Context, o Options, buckets string) (end time.Time, nam
 	name = form + end.Format(time.DateOnly)
 	start := time.Now()
 	err = fill(ctx, filepath.Join(buckets, name), o, end)
-	fmt.Fprintf(o.Out, "a year of %d series, a sample every %s, made in %.0f s\n", o.Series, o.Interval, time.Since(start).Seconds())
+	fmt.Fprintf(o.Out, "generated a year of %d series with a sample every %s in %.0f s\n", o.Series, o.Interval, time.Since(start).Seconds())
 	return end, name, err
 }

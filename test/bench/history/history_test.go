@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 )
 
-// What all contenders read is a year without a gap, and an S3 client finds it.
+// TestBucket checks that the generated bucket covers a whole year and is readable by an S3 client.
 func TestBucket(t *testing.T) {
 	o := Options{Dir: t.TempDir(), Series: 40, Interval: 6 * time.Hour, Out: io.Discard}
 	buckets := filepath.Join(o.Dir, "buckets")
@@ -24,7 +24,7 @@ func TestBucket(t *testing.T) {
 	require.NoError(t, err)
 	again, same, err := prepare(t.Context(), o, buckets)
 	require.NoError(t, err)
-	require.Equal(t, []any{end, name}, []any{again, same}, "it is made once")
+	require.Equal(t, []any{end, name}, []any{again, same}, "the bucket must be reused")
 
 	addr, stop, err := serve(buckets, 0)
 	require.NoError(t, err)

@@ -15,13 +15,14 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// query is a request to the API of Prometheus.
+// query is a request to the Prometheus HTTP API.
 type query struct {
 	name, path string
 	params     url.Values
 }
 
-// queries are what dashboards ask for. A graph has the steps of a Grafana panel of 1000 points, and its $__rate_interval, which leaves out no sample.
+// queries returns typical dashboard queries. The range queries use the step of a Grafana panel with
+// 1000 points, and Grafana's $__rate_interval, so that no sample is skipped.
 func queries(o Options, end time.Time) (out []query) {
 	for _, of := range []struct{ name, expr string }{
 		{"sum of 200 series", `sum by (mode) (requests_3_total)`},
@@ -44,8 +45,9 @@ func queries(o Options, end time.Time) (out []query) {
 	}})
 }
 
-// ask returns how long an answer takes, and what it says but for the labels: Thanos shows external ones.
-func (q query) ask(ctx context.Context, s *local.Server) (took time.Duration, said string, err error) {
+// run sends the query to s and returns the latency and the result. The result omits series labels,
+// because Thanos adds external labels.
+func (q query) run(ctx context.Context, s *local.Server) (took time.Duration, result string, err error) {
 	c := s.Client()
 	defer c.Close()
 	start := time.Now()
@@ -53,15 +55,15 @@ func (q query) ask(ctx context.Context, s *local.Server) (took time.Duration, sa
 	if took = time.Since(start); err != nil {
 		return took, "", err
 	}
-	var answer struct{ Data json.RawMessage }
+	var response struct{ Data json.RawMessage }
 	var graph struct {
 		Result []struct{ Values json.RawMessage }
 	}
-	if err := json.Unmarshal(resp.Body, &answer); err != nil {
+	if err := json.Unmarshal(resp.Body, &response); err != nil {
 		return took, "", err
 	}
-	if json.Unmarshal(answer.Data, &graph) != nil {
-		return took, string(answer.Data), nil
+	if json.Unmarshal(response.Data, &graph) != nil {
+		return took, string(response.Data), nil
 	}
 	var lines []string
 	for _, r := range graph.Result {

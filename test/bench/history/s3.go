@@ -13,9 +13,10 @@ import (
 	"time"
 )
 
-// s3 shows a directory as an S3 server does, as far as reading goes. The first byte of each answer takes as long as from a cloud.
+// s3 serves a directory as a read-only S3 server. It delays each response to simulate the latency
+// of cloud storage.
 type s3 struct {
-	dir     string // with a directory for each bucket
+	dir     string // Contains one subdirectory per bucket.
 	latency time.Duration
 }
 
@@ -32,13 +33,13 @@ func (s s3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case info.IsDir():
 		s.list(w, name, r.URL.Query().Get("prefix"), r.URL.Query().Get("delimiter"))
 	default:
-		w.Header().Set("ETag", `"1"`) // nothing changes
+		w.Header().Set("ETag", `"1"`) // Objects never change.
 		w.Header().Set("Content-Type", "application/octet-stream")
 		http.ServeFile(w, r, name)
 	}
 }
 
-// list answers ListObjects, all at once.
+// list serves a ListObjects request, without pagination.
 func (s3) list(w http.ResponseWriter, bucket, prefix, delimiter string) {
 	type object struct {
 		Key, LastModified, ETag string
@@ -59,7 +60,7 @@ func (s3) list(w http.ResponseWriter, bucket, prefix, delimiter string) {
 			key += "/"
 		}
 		switch {
-		case e.IsDir() && strings.HasPrefix(prefix, key): // on the way there
+		case e.IsDir() && strings.HasPrefix(prefix, key): // Descend into ancestors of the prefix.
 		case !strings.HasPrefix(key, prefix):
 			if e.IsDir() {
 				return fs.SkipDir

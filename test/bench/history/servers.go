@@ -22,16 +22,17 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// contender answers queries over the year.
+// contender is one of the systems under test.
 type contender struct {
 	name    string
-	servers []*local.Server // the last one is asked
-	cache   string          // what a cold start does without
+	servers []*local.Server // Queries go to the last server.
+	cache   string          // Cache directory, removed for a cold start.
 	found   func(context.Context) error
 	close   func() error
 }
 
-// restart has it begin anew, without anything of the bucket.
+// restart restarts the contender with an empty cache, and waits until it has found the blocks and
+// is idle.
 func (c *contender) restart(ctx context.Context) error {
 	if err := c.stop(); err != nil {
 		return err
@@ -55,13 +56,13 @@ func (c *contender) restart(ctx context.Context) error {
 		}
 	}
 	if err := local.Poll(ctx, c.found); err != nil {
-		return fmt.Errorf("%s does not find the blocks: %w", c.name, err)
+		return fmt.Errorf("%s did not find the blocks: %w", c.name, err)
 	}
-	return c.settle(ctx)
+	return c.waitIdle(ctx)
 }
 
-// settle waits until there is next to nothing left of the work of a start.
-func (c *contender) settle(ctx context.Context) error {
+// waitIdle waits until the servers have finished their startup work and use almost no CPU.
+func (c *contender) waitIdle(ctx context.Context) error {
 	const quiet = time.Second / 2
 	for before := time.Duration(0); ; {
 		used := time.Duration(0)
@@ -93,7 +94,7 @@ func (c *contender) stop() error {
 	return nil
 }
 
-// peak is the most memory that its processes have had.
+// peak returns the sum of the peak resident memory of the contender's processes, in bytes.
 func (c *contender) peak() (total int64, err error) {
 	for _, s := range c.servers {
 		u, err := bench.ReadUsage(s.PID())
@@ -107,7 +108,8 @@ func (c *contender) peak() (total int64, err error) {
 
 const startTimeout = 2 * time.Minute
 
-// serve shows the directories below dir as buckets until the function that it returns is called.
+// serve starts an S3 server for the buckets in dir. It returns the server's address and a function
+// that stops it.
 func serve(dir string, latency time.Duration) (addr string, end func() error, err error) {
 	l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -118,7 +120,7 @@ func serve(dir string, latency time.Duration) (addr string, end func() error, er
 	return l.Addr().String(), srv.Close, nil
 }
 
-// newStock has hard links to the blocks.
+// newStock returns a stock Prometheus whose data directory has hard links to the bucket's blocks.
 func newStock(o Options, bucket string) (*contender, error) {
 	dir := filepath.Join(o.Dir, "stock")
 	data := filepath.Join(dir, "data")
@@ -137,7 +139,8 @@ func newStock(o Options, bucket string) (*contender, error) {
 	}
 	s, err := local.NewStock(local.StockOptions{
 		Bin: o.Stock, Dir: dir, Data: data, Config: "global: {}\n",
-		Flags: []string{"--storage.tsdb.min-block-duration=2h", "--storage.tsdb.max-block-duration=2h"}, // it leaves the blocks as they are
+		// These flags disable compaction.
+		Flags: []string{"--storage.tsdb.min-block-duration=2h", "--storage.tsdb.max-block-duration=2h"},
 	})
 	if err != nil {
 		return nil, err
@@ -145,7 +148,7 @@ func newStock(o Options, bucket string) (*contender, error) {
 	return &contender{name: "Prometheus", servers: []*local.Server{s.Server}, found: func(context.Context) error { return nil }, close: s.Close}, nil
 }
 
-// newNode returns a single-node cluster that queries the blocks without adopting them.
+// newNode returns a single-node cluster that queries the blocks without taking ownership of them.
 func newNode(ctx context.Context, o Options, objstore string) (*contender, error) {
 	dir := filepath.Join(o.Dir, "node")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -162,13 +165,14 @@ func newNode(ctx context.Context, o Options, objstore string) (*contender, error
 		return nil, err
 	}
 	n := c.Nodes[0]
-	if err := first(ctx, n); err != nil {
+	if err := startAndWrite(ctx, n); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	found := func(ctx context.Context) error {
 		cl := n.Client()
 		defer cl.Close()
-		// The blocks are foreign, so they show in the status but do not move the upload position.
+		// Another writer uploaded the blocks, so they appear in the status but do not move the
+		// upload position.
 		var status struct {
 			Nodes []struct{ History struct{ Blocks int } }
 		}
@@ -181,8 +185,8 @@ func newNode(ctx context.Context, o Options, objstore string) (*contender, error
 	return &contender{name: "Deucalion", servers: c.Nodes, cache: filepath.Join(n.Dir, "objstore-cache"), found: found, close: c.Close}, nil
 }
 
-// first starts a node and writes its first sample.
-func first(ctx context.Context, n *local.Server) error {
+// startAndWrite starts a node and writes its first sample.
+func startAndWrite(ctx context.Context, n *local.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := n.Start(); err != nil {
@@ -193,10 +197,13 @@ func first(ctx context.Context, n *local.Server) error {
 	}
 	cl := n.Client()
 	defer cl.Close()
-	return cl.Write(ctx, []prompb.TimeSeries{{Labels: client.Labels("__name__", "now"), Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}}}})
+	return cl.Write(ctx, []prompb.TimeSeries{{
+		Labels:  client.Labels("__name__", "now"),
+		Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}},
+	}})
 }
 
-// newThanos is a store gateway and a querier.
+// newThanos returns a Thanos store gateway with a querier in front of it.
 func newThanos(o Options, objstore string) (*contender, error) {
 	dir := filepath.Join(o.Dir, "thanos")
 	var ports freeport.Ports

@@ -16,44 +16,45 @@ import (
 )
 
 const (
-	// again is how long a query is repeated after a start, at least once.
-	again = 2 * time.Second
-	// enough is how long a query is measured, after which no round begins.
-	enough = time.Minute
+	// warmTime is how long a query is repeated after a cold start. It is repeated at least once.
+	warmTime = 2 * time.Second
+	// maxQueryTime is the time per query after which no new round starts.
+	maxQueryTime = time.Minute
 )
 
-// table has a line for each query.
+// table prints one row per query.
 type table struct{ out io.Writer }
 
 func (t *table) head(all []*contender) {
-	fmt.Fprintf(t.out, "%-34s", "ms: first, again; most MiB")
+	fmt.Fprintf(t.out, "%-34s", "cold ms, warm ms, peak MiB")
 	for _, c := range all {
 		fmt.Fprintf(t.out, " | %-24s", c.name)
 	}
 	fmt.Fprintln(t.out)
 }
 
-var errDiffers = errors.New("answers differ")
+var errDiffers = errors.New("query results differ")
 
-// measure lets the contenders answer a query in turns, and holds that they say the same.
+// measure runs a query on each contender in turn, checks that the results are equal, and prints a
+// row.
 func (t *table) measure(ctx context.Context, rounds int, q query, all []*contender) error {
 	cold, warm, peak := make([][]time.Duration, len(all)), make([][]time.Duration, len(all)), make([]int64, len(all))
 	want := ""
-	for n, start := 0, time.Now(); n < rounds && time.Since(start) < enough; n++ {
+	for n, start := 0, time.Now(); n < rounds && time.Since(start) < maxQueryTime; n++ {
 		for i, c := range all {
 			if err := c.restart(ctx); err != nil {
 				return err
 			}
-			for n, start := 0, time.Now(); n < 2 || time.Since(start) < again; n++ {
-				took, said, err := q.ask(ctx, c.servers[len(c.servers)-1])
+			for n, start := 0, time.Now(); n < 2 || time.Since(start) < warmTime; n++ {
+				took, got, err := q.run(ctx, c.servers[len(c.servers)-1])
 				if err != nil {
 					return fmt.Errorf("%s: %w", c.name, err)
 				}
 				if want == "" {
-					want = said
+					want = got
 				}
-				if said != want {
-					return fmt.Errorf("%w: %s says %.500s, not %.500s", errDiffers, c.name, said, want)
+				if got != want {
+					return fmt.Errorf("%w: %s returned %.500s, want %.500s", errDiffers, c.name, got, want)
 				}
 				if n == 0 {
 					cold[i] = append(cold[i], took)
@@ -66,7 +67,7 @@ func (t *table) measure(ctx context.Context, rounds int, q query, all []*contend
 				return err
 			}
 			peak[i] = max(peak[i], used)
-			if err := c.stop(); err != nil { // the next one has the machine for itself
+			if err := c.stop(); err != nil { // Free the machine for the next contender.
 				return err
 			}
 		}

@@ -16,11 +16,12 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// A place tells which byte of a file of n, whose content is b, is to be damaged.
-type place func(t *testing.T, n *local.Server, b []byte) int
+// A locator returns the offset of the byte to corrupt in b, the content of one of n's files.
+type locator func(t *testing.T, n *local.Server, b []byte) int
 
-// share of the bytes that are not zero: files are allocated in advance.
-func share(x float64) place {
+// atFraction locates the byte at fraction x of the file's non-zero bytes. Zeros are skipped because
+// files are preallocated.
+func atFraction(x float64) locator {
 	return func(_ *testing.T, _ *local.Server, b []byte) int {
 		var written []int
 		for i, x := range b {
@@ -32,17 +33,18 @@ func share(x float64) place {
 	}
 }
 
-func offset(i int) place { return func(*testing.T, *local.Server, []byte) int { return i } }
+func atOffset(i int) locator { return func(*testing.T, *local.Server, []byte) int { return i } }
 
-// port is the last digit of the first port in a list of addresses.
-func port(t *testing.T, _ *local.Server, b []byte) int {
+// inPort locates the last digit of the first port in a JSON object of addresses.
+func inPort(t *testing.T, _ *local.Server, b []byte) int {
 	t.Helper()
 	i := bytes.Index(b, []byte(`":"`)) + len(`":"`)
 	return i + bytes.IndexByte(b[i:], '"') - 1
 }
 
-// entries of the log, which are what raft-wal says that they are: after a header frames of a type, a length, and a payload
-// that begins with the index of the entry.
+// entries parses a raft-wal segment and returns the start and end offset of each entry by log
+// index. A segment is a header followed by frames. Each frame has a type, a length and a payload,
+// and the payload of an entry starts with its index.
 func entries(t *testing.T, b []byte) map[uint64][]int {
 	t.Helper()
 	const header, frame, entry, index, commit = 32, 8, 1, 2, 3
@@ -57,7 +59,7 @@ func entries(t *testing.T, b []byte) map[uint64][]int {
 		case commit:
 			n = 0
 		default:
-			t.Fatalf("frame of type %d at %d", b[at], at)
+			t.Fatalf("unknown frame type %d at offset %d", b[at], at)
 		}
 		at += frame + (n+frame-1)/frame*frame
 	}
@@ -65,8 +67,9 @@ func entries(t *testing.T, b []byte) map[uint64][]int {
 	return out
 }
 
-// longest entry of the log from the newest snapshot on, or before it: a place in the middle of its data.
-func longest(after bool) place {
+// inLongestEntry locates the middle of the longest log entry after the newest snapshot or, if after
+// is false, of the longest entry that the snapshot covers.
+func inLongestEntry(after bool) locator {
 	return func(t *testing.T, n *local.Server, b []byte) int {
 		t.Helper()
 		snapshot := newestSnapshot(t, n)
@@ -76,13 +79,13 @@ func longest(after bool) place {
 				from, to = x[0], x[1]
 			}
 		}
-		require.Greater(t, to-from, 100, "bytes of an entry")
+		require.Greater(t, to-from, 100, "entry size in bytes")
 		return (from + to) / 2
 	}
 }
 
-// last entry of the log.
-func last(t *testing.T, _ *local.Server, b []byte) int {
+// inLastEntry locates the middle of the last log entry.
+func inLastEntry(t *testing.T, _ *local.Server, b []byte) int {
 	t.Helper()
 	newest := uint64(0)
 	all := entries(t, b)
@@ -92,28 +95,29 @@ func last(t *testing.T, _ *local.Server, b []byte) int {
 	return (all[newest][0] + all[newest][1]) / 2
 }
 
-// term is a place in the value of the current term that a bbolt file has; older ones lie around in free pages.
-func term(t *testing.T, _ *local.Server, b []byte) int {
+// inCurrentTerm locates the value of the current term in a bbolt file. It searches only leaf pages,
+// because free pages may still contain older terms.
+func inCurrentTerm(t *testing.T, _ *local.Server, b []byte) int {
 	t.Helper()
 	key := []byte("CurrentTerm")
 	for _, p := range pages(t, b, "leaf") {
 		if i := bytes.Index(b[p[0]:p[1]], key); i >= 0 {
-			return p[0] + i + len(key) + 12 // a version, a sum, and eight bytes
+			return p[0] + i + len(key) + 12 // The value is a version, a checksum and an 8-byte term.
 		}
 	}
-	t.Fatal("no page has a term")
+	t.Fatal("no leaf page contains the current term")
 	return 0
 }
 
-// free is a place in a page that bbolt will write before it reads it.
-func free(t *testing.T, _ *local.Server, b []byte) int {
+// inFreePage locates a byte in a free page, which bbolt overwrites before it reads it.
+func inFreePage(t *testing.T, _ *local.Server, b []byte) int {
 	t.Helper()
 	all := pages(t, b, "free")
 	require.NotEmpty(t, all)
 	return (all[0][0] + all[0][1]) / 2
 }
 
-// pages lists those of a type of the bbolt file b.
+// pages returns the start and end offsets of the pages of the given kind in the bbolt file b.
 func pages(t *testing.T, b []byte, kind string) (out [][2]int) {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "copy")

@@ -23,18 +23,20 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// TestShipToPrometheus has a stock Prometheus as the remote store of a cluster whose leaders are killed, also while it
-// is away itself. It takes no sample that is older than the newest of its series, so that an order that is lost is seen.
-func TestShipToPrometheus(t *testing.T) {
+// TestRemoteWriteToPrometheus uses a stock Prometheus as the cluster's remote-write endpoint. It
+// kills the leader repeatedly, once together with the endpoint. Prometheus rejects out-of-order
+// samples, so any reordering shows up as data loss.
+func TestRemoteWriteToPrometheus(t *testing.T) {
 	t.Parallel()
 	sink := harness.Stock(t, local.StockOptions{Config: "{}", Flags: []string{"--web.enable-remote-write-receiver"}})
 	file := filepath.Join(t.TempDir(), "prometheus.yml")
-	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "global: {external_labels: {cluster: main}}\nremote_write: [{url: 'http://%s/api/v1/write'}]\n", sink.Addr), 0o644))
+	config := fmt.Appendf(nil, "global: {external_labels: {cluster: main}}\nremote_write: [{url: 'http://%s/api/v1/write'}]\n", sink.Addr)
+	require.NoError(t, os.WriteFile(file, config, 0o644))
 	c := harness.New(t, "--config.file="+file)
 	cl := sink.Client()
 	defer cl.Close()
 
-	// The remote store begins with what comes after the leader has found it in its file.
+	// Only samples written after the leader has loaded the endpoint's configuration are sent.
 	awaitFirst(t, c, cl)
 	l := ledger.New("ship")
 	w := l.StartWriters(ledger.Load{
@@ -56,7 +58,7 @@ func TestShipToPrometheus(t *testing.T) {
 	}
 	w.Finish()
 	start := time.Now()
-	harness.Await(t, 2*time.Minute, "everything in the remote store", func(ctx context.Context) error {
+	harness.Await(t, 2*time.Minute, "all samples to reach the endpoint", func(ctx context.Context) error {
 		all, err := cl.ReadAll(ctx)
 		if err != nil {
 			return err
@@ -72,17 +74,20 @@ func TestShipToPrometheus(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("%s; the last arrived %s after the last write", l.Summary(), time.Since(start).Round(time.Millisecond))
+	t.Logf("%s; the last sample arrived %s after the last write", l.Summary(), time.Since(start).Round(time.Millisecond))
 }
 
-// awaitFirst writes until something arrives.
+// awaitFirst writes samples to the cluster until one arrives at sink.
 func awaitFirst(t *testing.T, c *local.Cluster, sink *client.Client) {
 	t.Helper()
 	to := c.Nodes[0].Client()
 	defer to.Close()
-	harness.Await(t, time.Minute, "the first sample in the remote store", func(ctx context.Context) error {
+	harness.Await(t, time.Minute, "the first sample to reach the endpoint", func(ctx context.Context) error {
 		now := time.Now().UnixMilli()
-		if err := to.Write(ctx, []prompb.TimeSeries{{Labels: client.Labels("__name__", "first"), Samples: []prompb.Sample{{Timestamp: now, Value: 1}}}}); err != nil {
+		if err := to.Write(ctx, []prompb.TimeSeries{{
+			Labels:  client.Labels("__name__", "first"),
+			Samples: []prompb.Sample{{Timestamp: now, Value: 1}},
+		}}); err != nil {
 			return err
 		}
 		got, err := sink.ReadAll(ctx)

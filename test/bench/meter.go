@@ -10,22 +10,22 @@ import (
 	"strings"
 )
 
-// Account follows named processes and directories over a load.
-type Account struct {
-	PIDs map[string]int    // processes by name
-	Dirs map[string]string // directories by name
+// Meter measures the resources that a set of processes and directories use during a load.
+type Meter struct {
+	PIDs map[string]int    // Process IDs by name.
+	Dirs map[string]string // Directory paths by name.
 
 	before map[string]Usage
 }
 
-// Open reads the usages before the load.
-func (a *Account) Open() error {
+// Start records the resource usage before the load.
+func (a *Meter) Start() error {
 	var err error
 	a.before, err = a.usages()
 	return err
 }
 
-func (a *Account) usages() (map[string]Usage, error) {
+func (a *Meter) usages() (map[string]Usage, error) {
 	out := map[string]Usage{}
 	for name, pid := range a.PIDs {
 		u, err := ReadUsage(pid)
@@ -37,17 +37,18 @@ func (a *Account) usages() (map[string]Usage, error) {
 	return out, nil
 }
 
-// Cost is what a load has cost in one process or directory.
+// Cost is the resource usage of one process or directory during a load.
 type Cost struct {
 	Name          string
-	CPUPerMillion float64 // CPU seconds per million acknowledged samples
-	RSS, Peak     int64   // bytes
-	Disk          Disk    // of the directory of the same name, zero without one
-	DiskPerSample float64 // allocated bytes per acknowledged sample
+	CPUPerMillion float64 // CPU seconds per million acknowledged samples.
+	RSS, Peak     int64   // Current and peak resident memory, in bytes.
+	Disk          Disk    // Size of the directory with the same name, or zero if there is none.
+	DiskPerSample float64 // Allocated bytes per acknowledged sample.
 }
 
-// Close tells the costs since Open for a load that had this many samples acknowledged, in order of names.
-func (a *Account) Close(samples int) ([]Cost, error) {
+// Stop returns the costs since Start, sorted by name. samples is the number of acknowledged
+// samples.
+func (a *Meter) Stop(samples int) ([]Cost, error) {
 	after, err := a.usages()
 	if err != nil {
 		return nil, err
@@ -75,7 +76,7 @@ func (a *Account) Close(samples int) ([]Cost, error) {
 	return out, nil
 }
 
-// FormatCosts writes costs as a table.
+// FormatCosts formats costs as a table.
 func FormatCosts(costs []Cost) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-28s %14s %10s %10s %12s %12s %12s\n",
@@ -87,5 +88,5 @@ func FormatCosts(costs []Cost) string {
 	return b.String()
 }
 
-// MiB converts bytes.
+// MiB converts bytes to mebibytes.
 func MiB(bytes int64) float64 { return float64(bytes) / (1 << 20) }

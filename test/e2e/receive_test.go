@@ -21,17 +21,17 @@ import (
 )
 
 var (
-	// errNotEnded is given while scraping goes on.
-	errNotEnded = errors.New("series has not ended")
-	// errNotYet is given while a count is too low or a queue too full.
+	// errNotStale is returned while a series is still being scraped.
+	errNotStale = errors.New("series is not stale yet")
+	// errNotYet is returned while a polled condition is not met.
 	errNotYet = errors.New("not yet")
 )
 
-// TestMainJob is what Deucalion is for: an unchanged Prometheus scrapes real targets and remote-writes to one
-// node, the leader dies and comes back, and in the end every node has exactly what that Prometheus has, and
-// answers promtool as it does.
-func TestMainJob(t *testing.T) {
-	t.Parallel() // it mostly waits
+// TestRemoteWriteFromPrometheus covers the main use case. A stock Prometheus scrapes real targets
+// and remote-writes to one node, while the leader is killed and restarted. At the end, every node
+// must have exactly the same samples as Prometheus and return the same results to promtool.
+func TestRemoteWriteFromPrometheus(t *testing.T) {
+	t.Parallel() // The test mostly waits.
 	c := harness.New(t)
 	jobs := map[string][]string{"node": {newExporter(t).Addr}, "deucalion": nil}
 	for _, n := range c.Nodes {
@@ -64,7 +64,7 @@ func TestMainJob(t *testing.T) {
 	compareTools(t, append([]*local.Server{stock.Server}, c.Nodes...), data)
 }
 
-// awaitCount waits until a query about the stock server's own data gives at least want.
+// awaitCount waits until expr evaluates to at least want on the stock Prometheus.
 func awaitCount(t *testing.T, sc *client.Client, expr string, want float64) {
 	t.Helper()
 	harness.Await(t, 3*time.Minute, expr, func(ctx context.Context) error {
@@ -86,8 +86,8 @@ func awaitCount(t *testing.T, sc *client.Client, expr string, want float64) {
 	})
 }
 
-// drained waits until scraping has ended, stale markers and all, and the queue has sent everything, and returns
-// what the stock server has. Nothing may have been dropped on the way.
+// drained waits until all series are stale and the remote write queue is empty, and returns the
+// data of the stock Prometheus. It fails the test if any sample was rejected or dropped.
 func drained(t *testing.T, sc *client.Client) client.Data {
 	t.Helper()
 	var data client.Data
@@ -96,14 +96,14 @@ func drained(t *testing.T, sc *client.Client) client.Data {
 		if data, err = sc.ReadAll(ctx); err != nil {
 			return err
 		}
-		return ended(data)
+		return checkAllStale(data)
 	})
 	harness.Await(t, 2*time.Minute, "the queue to drain", func(ctx context.Context) error {
 		m, err := sc.Metrics(ctx)
 		if err != nil {
 			return err
 		}
-		require.Zero(t, m.Sum("prometheus_remote_storage_samples_failed_total"), "samples refused by the node")
+		require.Zero(t, m.Sum("prometheus_remote_storage_samples_failed_total"), "samples rejected by the node")
 		require.Zero(t, m.Sum("prometheus_remote_storage_samples_dropped_total"), "samples dropped by the sender")
 		sent := m.Sum("prometheus_remote_storage_queue_highest_sent_timestamp_seconds")
 		highest := m.Sum("prometheus_remote_storage_highest_timestamp_in_seconds")

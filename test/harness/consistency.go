@@ -20,19 +20,20 @@ import (
 
 var errIncomplete = errors.New("digests are incomplete")
 
-// Same insists that all nodes of c hold the same: the digests at one log index, which cover series table and settings
-// too, and what each answers about exemplars and metadata, which Same returns. All nodes must be well, and nobody may be
-// writing.
+// Same checks that all nodes of c have the same state, and returns their exemplars and metadata as
+// JSON. It runs a consistency check, which also covers the series table and the settings, and
+// compares the responses of the exemplar and metadata APIs. All nodes must be healthy, and no
+// writes may be in flight.
 func Same(t *testing.T, c *local.Cluster) (exemplars, metadata string) {
 	t.Helper()
 	sameDigest(t, Leader(t, c))
 	now := time.Now()
 	for i, n := range c.Nodes {
-		x := answer(t, n, "/api/v1/query_exemplars", url.Values{
+		x := getData(t, n, "/api/v1/query_exemplars", url.Values{
 			"query": {`{__name__=~".+"}`},
 			"start": {client.Seconds(now.Add(-24 * time.Hour).UnixMilli())}, "end": {client.Seconds(now.Add(time.Hour).UnixMilli())},
 		})
-		m := answer(t, n, "/api/v1/metadata", nil)
+		m := getData(t, n, "/api/v1/metadata", nil)
 		if i == 0 {
 			exemplars, metadata = x, m
 		}
@@ -42,7 +43,8 @@ func Same(t *testing.T, c *local.Cluster) (exemplars, metadata string) {
 	return exemplars, metadata
 }
 
-// sameDigest asks again while a node has no result: it may be busy with a scheduled digest, or have just been elected.
+// sameDigest runs a consistency check and requires it to pass. It retries while any node has no
+// result, because that node may be busy with a scheduled check or may have just been elected.
 func sameDigest(t *testing.T, leader *local.Server) {
 	t.Helper()
 	cl := leader.Client()
@@ -59,8 +61,8 @@ func sameDigest(t *testing.T, leader *local.Server) {
 	require.Equal(t, "equal", d.Result, "%s", text)
 }
 
-// answer is the data of a linearizable answer, as text.
-func answer(t *testing.T, n *local.Server, path string, params url.Values) string {
+// getData returns the "data" field of the response to a linearizable API request.
+func getData(t *testing.T, n *local.Server, path string, params url.Values) string {
 	t.Helper()
 	cl := n.Client().At(client.Linearizable)
 	defer cl.Close()

@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// Progress waits for n more acknowledged writes.
+// Progress waits until n more writes have been acknowledged.
 func Progress(t *testing.T, l *ledger.Ledger, n int) {
 	t.Helper()
 	want := l.Acks() + n
@@ -28,10 +28,11 @@ func Progress(t *testing.T, l *ledger.Ledger, n int) {
 	})
 }
 
-// Check holds the data of all nodes against the book and against each other. Nobody may be writing.
+// Check compares the data of every node with the ledger and with the other nodes. No writes may be
+// in flight.
 func Check(t *testing.T, c *local.Cluster, l *ledger.Ledger) {
 	t.Helper()
-	require.Empty(t, l.Faults(), "answers other than 2xx, 503 and broken connections")
+	require.Empty(t, l.Faults(), "write failures other than 503 or a broken connection")
 	for _, n := range c.Nodes {
 		for _, level := range []string{client.Linearizable, client.Local} {
 			cl := n.Client().At(level)

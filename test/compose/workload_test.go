@@ -27,23 +27,24 @@ const (
 	readers = 4
 )
 
-// work is what clients do all the time, each one after the other: some write, some ask.
-type work struct {
-	written *atomic.Int64 // samples acknowledged, of all works
+// workload is a set of writers and readers, each of which sends one request after another.
+type workload struct {
+	written *atomic.Int64 // Acknowledged samples. Shared by all workloads of a test.
 	counts  [writers + readers]atomic.Int64
-	slowest atomic.Int64 // call, in ns
+	slowest atomic.Int64 // Duration of the slowest request, in nanoseconds.
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
-	mu   sync.Mutex // protects errs
+	mu   sync.Mutex // Protects errs.
 	errs []error
 }
 
-// startWork calls the server until stop, with a client for each writer and reader, and adds to written.
-func startWork(t *testing.T, s *local.Server, written *atomic.Int64) *work {
+// startWorkload sends requests to s until stop is called, with one client per writer and reader. It
+// adds acknowledged samples to written.
+func startWorkload(t *testing.T, s *local.Server, written *atomic.Int64) *workload {
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &work{written: written, cancel: cancel}
-	t.Cleanup(func() { // a test that has failed before stop
+	w := &workload{written: written, cancel: cancel}
+	t.Cleanup(func() { // In case the test fails before it calls stop.
 		cancel()
 		w.wg.Wait()
 	})
@@ -57,11 +58,11 @@ func startWork(t *testing.T, s *local.Server, written *atomic.Int64) *work {
 				if i < writers {
 					err = w.write(ctx, cl, fmt.Sprintf("%s-%d-%d", t.Name(), i, n))
 				} else {
-					err = ask(ctx, cl, n)
+					err = runQuery(ctx, cl, n)
 				}
 				if err != nil && ctx.Err() == nil {
 					w.mu.Lock()
-					w.errs = append(w.errs, fmt.Errorf("client %d, call %d: %w", i, n, err))
+					w.errs = append(w.errs, fmt.Errorf("client %d, request %d: %w", i, n, err))
 					w.mu.Unlock()
 				}
 				w.counts[i].Add(1)
@@ -76,14 +77,14 @@ func startWork(t *testing.T, s *local.Server, written *atomic.Int64) *work {
 	return w
 }
 
-func (w *work) took(d time.Duration) {
+func (w *workload) took(d time.Duration) {
 	for old := w.slowest.Load(); int64(d) > old && !w.slowest.CompareAndSwap(old, int64(d)); old = w.slowest.Load() {
 	}
 }
 
-// write sends a sample of a series of its own. What has failed so that it may be repeated is sent once more, as
-// Prometheus's queues do after 30 ms.
-func (w *work) write(ctx context.Context, cl *client.Client, name string) error {
+// write sends one sample in a new series. It retries a retryable failure once after 30 ms, as
+// Prometheus's remote write queue does.
+func (w *workload) write(ctx context.Context, cl *client.Client, name string) error {
 	body, err := client.Encode([]prompb.TimeSeries{{
 		Labels:  client.Labels("__name__", "balanced", "name", name),
 		Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}},
@@ -105,15 +106,16 @@ func (w *work) write(ctx context.Context, cl *client.Client, name string) error 
 	return nil
 }
 
-// ask queries by GET and by POST in turns, as Grafana does. It is not repeated.
-func ask(ctx context.Context, cl *client.Client, n int) error {
+// runQuery sends a query, alternating between GET and POST as Grafana does. It does not retry.
+func runQuery(ctx context.Context, cl *client.Client, n int) error {
 	form := url.Values{"query": {"count(balanced) or vector(0)"}}
 	var resp *client.Response
 	var err error
 	if n%2 == 0 {
 		resp, err = cl.Do(ctx, http.MethodGet, "/api/v1/query?"+form.Encode(), nil, nil)
 	} else {
-		resp, err = cl.Do(ctx, http.MethodPost, "/api/v1/query", http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}, []byte(form.Encode()))
+		header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
+		resp, err = cl.Do(ctx, http.MethodPost, "/api/v1/query", header, []byte(form.Encode()))
 	}
 	if err != nil {
 		return err
@@ -121,8 +123,8 @@ func ask(ctx context.Context, cl *client.Client, n int) error {
 	return resp.Err()
 }
 
-// await waits until every client has been served n more times.
-func (w *work) await(t *testing.T, n int64) {
+// await waits until every client has completed n more requests.
+func (w *workload) await(t *testing.T, n int64) {
 	t.Helper()
 	var goals [writers + readers]int64
 	for i := range w.counts {
@@ -131,22 +133,22 @@ func (w *work) await(t *testing.T, n int64) {
 	harness.Await(t, time.Minute, "clients to be served", func(context.Context) error {
 		for i := range w.counts {
 			if got := w.counts[i].Load(); got < goals[i] {
-				return fmt.Errorf("client %d has done %d calls of %d", i, got, goals[i])
+				return fmt.Errorf("client %d has completed %d of %d requests", i, got, goals[i])
 			}
 		}
 		return nil
 	})
 }
 
-// stop ends the work and fails the test if any call had failed.
-func (w *work) stop(t *testing.T) {
+// stop stops the workload and fails the test if any request failed.
+func (w *workload) stop(t *testing.T) {
 	t.Helper()
 	w.cancel()
 	w.wg.Wait()
 	require.NoError(t, errors.Join(w.errs...))
 }
 
-// requireWritten insists that all nodes have what was acknowledged.
+// requireWritten checks that every node has at least the acknowledged number of samples.
 func requireWritten(t *testing.T, c *local.Cluster, acknowledged int64) {
 	t.Helper()
 	require.Positive(t, acknowledged)

@@ -12,7 +12,8 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 )
 
-// WriteStarts sends series by remote write 2.0 and insists on 2xx. start gives the start timestamp of a sample, 0 for none.
+// WriteStarts sends series with start timestamps by remote write 2.0. The start function returns
+// the start timestamp of a sample, or 0 for none. A non-2xx status is an error.
 func (c *Client) WriteStarts(ctx context.Context, series []prompb.TimeSeries, start func(name string, t int64) int64) error {
 	symbols := writev2.NewSymbolTable()
 	var r writev2.Request

@@ -18,7 +18,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/netns"
 )
 
-// hosts are three machines with a node each; the balancer and the clients are on a fourth.
+// hosts is a cluster with each node in its own network namespace. The load balancer and the clients
+// run in the test's namespace.
 type hosts struct {
 	*netns.Net
 	cluster *local.Cluster
@@ -46,7 +47,7 @@ func (h *hosts) unplug(n *local.Server) error { return h.of(n).Unplug() }
 
 func (h *hosts) plug(n *local.Server) error { return h.of(n).Plug() }
 
-// isolate drops what comes from the other nodes; clients still reach it.
+// isolate drops packets from the other nodes to n. Clients can still reach n.
 func (h *hosts) isolate(n *local.Server) error {
 	for _, peer := range h.Hosts {
 		if peer != h.of(n) {
@@ -58,8 +59,8 @@ func (h *hosts) isolate(n *local.Server) error {
 	return nil
 }
 
-// fromLeader drops what comes from the leader alone.
-func (h *hosts) fromLeader(n *local.Server) error {
+// isolateFromLeader drops only the packets from the leader to n.
+func (h *hosts) isolateFromLeader(n *local.Server) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	leader, err := h.cluster.Leader(ctx)
@@ -75,7 +76,8 @@ func (h *hosts) drop(n *local.Server, peer *netns.Host) error {
 
 func (h *hosts) heal(n *local.Server) error { return h.of(n).Filter("-F", "INPUT") }
 
-// TestBalancerCut cuts one node after the other off, under load: from everybody, and from the other nodes alone.
+// TestBalancerCut partitions one node at a time under load: from the whole network, from the other
+// nodes, or from the leader only.
 func TestBalancerCut(t *testing.T) {
 	h := startHosts(t, 90, local.ClusterOptions{Bin: os.Getenv("DEUCALION_BIN")})
 	b := startBalancer(t, h.cluster.Nodes)
@@ -85,13 +87,13 @@ func TestBalancerCut(t *testing.T) {
 	}
 	var written atomic.Int64
 	for _, f := range []fault{
-		{name: "follower unplugged", fail: h.unplug, mend: h.plug},
-		{name: "leader unplugged", leader: true, fail: h.unplug, mend: h.plug},
-		{name: "follower cut off from the nodes", fail: h.isolate, mend: h.heal},
-		{name: "follower cut off from the leader", fail: h.fromLeader, mend: h.heal},
-		{name: "leader cut off from the nodes", leader: true, fail: h.isolate, mend: h.heal},
+		{name: "follower unplugged", inject: h.unplug, undo: h.plug},
+		{name: "leader unplugged", leader: true, inject: h.unplug, undo: h.plug},
+		{name: "follower cut off from the nodes", inject: h.isolate, undo: h.heal},
+		{name: "follower cut off from the leader", inject: h.isolateFromLeader, undo: h.heal},
+		{name: "leader cut off from the nodes", leader: true, inject: h.isolate, undo: h.heal},
 	} {
-		t.Run(f.name, func(t *testing.T) { b.suffer(t, h.cluster, f, &written) })
+		t.Run(f.name, func(t *testing.T) { b.testFault(t, h.cluster, f, &written) })
 	}
 	s.finish(t, h.cluster)
 	requireWritten(t, h.cluster, written.Load())
