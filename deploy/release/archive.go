@@ -16,16 +16,18 @@ import (
 	"strings"
 )
 
-// entry is a file of an archive, a folder, whose name ends with a slash, or a symbolic link.
+// entry is a file, directory or symbolic link in an archive. The name of a directory ends with a
+// slash.
 type entry struct {
 	name string
 	mode int64
-	from string // the file with its data, if data has none
+	from string // If set, the contents are read from this file.
 	data []byte
-	link string // what it leads to
+	link string // Target of a symbolic link.
 }
 
-// archive has what Prometheus's archives have, and what starts three nodes on one machine.
+// archive writes the release tarball for t. It has the same kinds of files as a Prometheus tarball,
+// plus a script that starts three nodes on one machine.
 func (r *release) archive(t target) error {
 	name := fmt.Sprintf("deucalion-%s.%s-%s", r.version, t.os, t.arch)
 	return r.tarball(name+".tar.gz", []entry{
@@ -38,7 +40,8 @@ func (r *release) archive(t target) error {
 	})
 }
 
-// image makes a context for "docker build": the files of "make image-root", and the Dockerfile up to the stage that takes them.
+// image writes a build context for "docker build". It holds the files that "make image-root"
+// creates, and the Dockerfile up to the end of the stage that copies them.
 func (r *release) image(t target) error {
 	dockerfile, err := os.ReadFile(r.path("deploy/docker/Dockerfile"))
 	if err != nil {
@@ -46,7 +49,7 @@ func (r *release) image(t target) error {
 	}
 	stages, _, found := strings.Cut(string(dockerfile), "\nFROM node:")
 	if !found {
-		return errors.New("the Dockerfile has no stage for the page after the one for a prebuilt binary")
+		return errors.New("the Dockerfile has no web UI stage (FROM node:) after the prebuilt stage")
 	}
 	stages = strings.NewReplacer("VERSION=unknown", "VERSION="+r.version, "REVISION=unknown", "REVISION="+r.revision,
 		"CREATED=1970-01-01T00:00:00Z", "CREATED="+r.date.Format("2006-01-02T15:04:05Z")).Replace(stages)
@@ -60,7 +63,7 @@ func (r *release) image(t target) error {
 	})
 }
 
-// chart makes what "helm package --version --app-version" makes.
+// chart writes the same archive as "helm package --version --app-version".
 func (r *release) chart() error {
 	version := regexp.MustCompile(`(?m)^(version|appVersion): .*$`)
 	var entries []entry
@@ -82,7 +85,8 @@ func (r *release) chart() error {
 	return r.tarball("deucalion-"+r.version+".tgz", entries)
 }
 
-// tarball writes entries in their order, each after its folders. All are root's and as old as the commit.
+// tarball writes entries to a gzipped tar file in order, each preceded by its parent directories.
+// All entries are owned by root and have the commit time as their modification time.
 func (r *release) tarball(name string, entries []entry) error {
 	var out bytes.Buffer
 	gz := gzip.NewWriter(&out)
@@ -97,7 +101,7 @@ func (r *release) tarball(name string, entries []entry) error {
 			e.data = data
 		}
 		h := &tar.Header{Name: e.name, Mode: e.mode, Size: int64(len(e.data)), ModTime: r.date, Linkname: e.link, Format: tar.FormatUSTAR}
-		if e.link != "" { // the name tells folders from files
+		if e.link != "" { // Otherwise, tar infers the type from the trailing slash.
 			h.Typeflag = tar.TypeSymlink
 		}
 		if err := tw.WriteHeader(h); err != nil {
@@ -111,12 +115,12 @@ func (r *release) tarball(name string, entries []entry) error {
 			if folder := e.name[:i+1]; c == '/' && !seen[folder] {
 				seen[folder] = true
 				if err := add(entry{name: folder, mode: 0o755}); err != nil {
-					return fmt.Errorf("write %s of %s: %w", folder, name, err)
+					return fmt.Errorf("write %s to %s: %w", folder, name, err)
 				}
 			}
 		}
 		if err := add(e); err != nil {
-			return fmt.Errorf("write %s of %s: %w", e.name, name, err)
+			return fmt.Errorf("write %s to %s: %w", e.name, name, err)
 		}
 	}
 	if err := errors.Join(tw.Close(), gz.Close()); err != nil {

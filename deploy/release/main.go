@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Command release makes what a stranger downloads. "make release" calls it. The same commit gives the same bytes: no file
-// tells who made it, where or when.
+// Command release builds the release artifacts: tarballs, SBOMs, Docker build contexts, deb and rpm
+// packages, and the Helm chart. "make release" runs it. The output is reproducible: it depends on
+// the commit, and not on the user, host or time of the build.
 package main
 
 import (
@@ -21,11 +22,11 @@ import (
 
 type release struct {
 	version, revision string
-	date              time.Time // of the commit, and of all files
+	date              time.Time // Commit time, used as the timestamp of all files.
 	root, out, work   string
 }
 
-// path finds a file by its name, which begins at the root of the sources unless it is absolute.
+// path resolves name against the root of the source tree, unless name is absolute.
 func (r *release) path(name string) string {
 	if filepath.IsAbs(name) {
 		return name
@@ -33,18 +34,18 @@ func (r *release) path(name string) string {
 	return filepath.Join(r.root, name)
 }
 
-// target is a binary, and what it runs on.
+// target is a compiled binary and its platform.
 type target struct{ os, arch, path string }
 
 func main() {
 	r := release{}
 	version := flag.String("version", "", "version to release, such as 0.1.0")
-	flag.StringVar(&r.revision, "revision", "unknown", "commit that is released")
-	epoch := flag.Int64("epoch", 0, "time of that commit, in seconds since 1970")
-	flag.StringVar(&r.root, "root", "../..", "folder of the sources")
-	flag.StringVar(&r.out, "out", "../../dist", "folder for the results; what it holds is removed")
-	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64", "what to compile for")
-	kinds := flag.String("kinds", "archive,sbom,image,deb,rpm,chart", "what to make")
+	flag.StringVar(&r.revision, "revision", "commit to release", "commit that is released")
+	epoch := flag.Int64("epoch", 0, "commit time, in seconds since the Unix epoch")
+	flag.StringVar(&r.root, "root", "../..", "root of the source tree")
+	flag.StringVar(&r.out, "out", "../../dist", "output directory; existing contents are deleted")
+	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64", "comma-separated OS/architecture pairs to build for")
+	kinds := flag.String("kinds", "archive,sbom,image,deb,rpm,chart", "comma-separated kinds of artifacts to build")
 	flag.Parse()
 	r.version, r.date = strings.TrimPrefix(*version, "v"), time.Unix(*epoch, 0).UTC()
 	if err := r.run(strings.Split(*platforms, ","), strings.Split(*kinds, ",")); err != nil {
@@ -55,19 +56,19 @@ func main() {
 
 func (r *release) run(platforms, kinds []string) error {
 	if strings.Count(r.version, ".") < 2 || !semver.IsValid("v"+r.version) {
-		return fmt.Errorf("%q is no version: say one such as 0.1.0", r.version)
+		return fmt.Errorf("invalid version %q: use a semantic version such as 0.1.0", r.version)
 	}
 	work, err := os.MkdirTemp("", "deucalion-release")
 	if err != nil {
-		return fmt.Errorf("make a folder to work in: %w", err)
+		return fmt.Errorf("create temporary directory: %w", err)
 	}
 	defer os.RemoveAll(work)
 	r.work = work
 	if err := os.RemoveAll(r.out); err != nil {
-		return fmt.Errorf("remove old results: %w", err)
+		return fmt.Errorf("remove old output directory: %w", err)
 	}
 	if err := os.MkdirAll(r.out, 0o755); err != nil {
-		return fmt.Errorf("make the folder for the results: %w", err)
+		return fmt.Errorf("create output directory: %w", err)
 	}
 	for _, platform := range platforms {
 		t, err := r.compile(platform)
@@ -76,13 +77,13 @@ func (r *release) run(platforms, kinds []string) error {
 		}
 		for _, kind := range kinds {
 			if err := r.make(kind, t); err != nil {
-				return fmt.Errorf("make %s for %s: %w", kind, platform, err)
+				return fmt.Errorf("build %s for %s: %w", kind, platform, err)
 			}
 		}
 	}
 	if slices.Contains(kinds, "chart") {
 		if err := r.chart(); err != nil {
-			return fmt.Errorf("make the chart: %w", err)
+			return fmt.Errorf("build Helm chart: %w", err)
 		}
 	}
 	return r.checksums()
@@ -94,7 +95,8 @@ func (r *release) make(kind string, t target) error {
 		return r.archive(t)
 	case kind == "sbom":
 		return r.sbom(t)
-	case kind == "chart" || t.os != "linux": // the chart is the same for all, and the others are for Linux
+	// The chart is built once for all platforms. The remaining kinds are Linux-only.
+	case kind == "chart" || t.os != "linux":
 		return nil
 	case kind == "image":
 		return r.image(t)
@@ -122,13 +124,13 @@ func (r *release) compile(platform string) (target, error) {
 func (r *release) checksums() error {
 	names, err := os.ReadDir(r.out)
 	if err != nil {
-		return fmt.Errorf("list the results: %w", err)
+		return fmt.Errorf("list artifacts: %w", err)
 	}
 	var sums strings.Builder
 	for _, name := range names {
 		data, err := os.ReadFile(filepath.Join(r.out, name.Name()))
 		if err != nil {
-			return fmt.Errorf("read a result: %w", err)
+			return fmt.Errorf("read artifact: %w", err)
 		}
 		fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(data), name.Name())
 	}

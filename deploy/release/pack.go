@@ -20,13 +20,13 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// pack makes a deb or an rpm.
+// pack builds a deb or rpm package.
 func (r *release) pack(format string, t target) error {
 	unit, err := os.ReadFile(r.path("deploy/systemd/deucalion.service"))
 	if err != nil {
 		return err
 	}
-	// /usr/local is for what no package brings.
+	// /usr/local is reserved for software that is not installed from a package.
 	unit = bytes.ReplaceAll(unit, []byte("/usr/local/bin/"), []byte("/usr/bin/"))
 	packaged := filepath.Join(r.work, "deucalion.service")
 	if err := os.WriteFile(packaged, unit, 0o644); err != nil {
@@ -66,10 +66,12 @@ func (r *release) pack(format string, t target) error {
 	return os.WriteFile(filepath.Join(r.out, name), out.Bytes(), 0o644)
 }
 
-// sbom lists the modules that a binary is made of, as it tells them itself, in CycloneDX's JSON.
+// sbom writes a software bill of materials in CycloneDX JSON format. The list of modules comes from
+// the build information in the binary.
 func (r *release) sbom(t target) error {
 	generator, err := bin.NewGenerator(t.path, bin.WithLogger(zerolog.Nop()), bin.WithIncludeStdlib(true),
-		bin.WithVersionOverride("v"+r.version), bin.WithShortPURLS(true)) // a long one names the platform that this runs on
+		// A long package URL would include the platform of the build host.
+		bin.WithVersionOverride("v"+r.version), bin.WithShortPURLS(true))
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ const (
 	kubernetesDir = "../../deploy/kubernetes"
 )
 
-// objects are manifests by kind and name.
+// objects holds Kubernetes manifests, keyed by kind and name.
 type objects map[string]map[string]any
 
 func (o objects) add(t *testing.T, text string) {
@@ -36,7 +36,7 @@ func (o objects) add(t *testing.T, text string) {
 		var object map[string]any
 		require.NoError(t, yaml.UnmarshalStrict([]byte(doc), &object), "%s", doc)
 		if object == nil {
-			continue // only comments
+			continue // The document contains only comments.
 		}
 		require.Contains(t, object, "kind", "%s", doc)
 		key := object["kind"].(string) + " " + object["metadata"].(map[string]any)["name"].(string)
@@ -61,7 +61,7 @@ func render(t *testing.T, release string, values map[string]any) objects {
 	return out
 }
 
-// kustomized does to the manifests what their kustomization says.
+// kustomized returns the manifests in deploy/kubernetes with their kustomization applied.
 func kustomized(t *testing.T) objects {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(kubernetesDir, "kustomization.yaml"))
@@ -96,8 +96,10 @@ func containerOf(set map[string]any) map[string]any {
 	return pod["containers"].([]any)[0].(map[string]any)
 }
 
-// Without values the chart is what kubectl makes of deploy/kubernetes, which test/deploy reads as an API server does.
-func TestChartIsTheManifests(t *testing.T) {
+// TestChartMatchesManifests checks that the chart with default values renders the same objects as
+// kubectl builds from deploy/kubernetes. test/deploy validates those objects as an API server
+// would.
+func TestChartMatchesManifests(t *testing.T) {
 	want, got := kustomized(t), render(t, "deucalion", nil)
 	require.Equal(t, slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(got)))
 	for key := range want {
@@ -105,7 +107,7 @@ func TestChartIsTheManifests(t *testing.T) {
 	}
 }
 
-// The guide's command sets what it says.
+// TestGuide checks that the "helm install" command in the Kubernetes guide sets the image.
 func TestGuide(t *testing.T) {
 	text, err := os.ReadFile("../../docs/how-to/kubernetes.md")
 	require.NoError(t, err)
@@ -117,7 +119,7 @@ func TestGuide(t *testing.T) {
 	require.Contains(t, containerOf(got["StatefulSet "+m[1]])["image"], "registry.example.com/deucalion:")
 }
 
-// Every value does what it says.
+// TestValues checks that each chart value affects the rendered objects.
 func TestValues(t *testing.T) {
 	got := render(t, "metrics", map[string]any{
 		"image":     map[string]any{"repository": "registry.example.com/deucalion", "tag": "v1"},
@@ -155,12 +157,13 @@ func TestValues(t *testing.T) {
 		name := o["metadata"].(map[string]any)["name"].(string)
 		require.True(t, strings.HasPrefix(name, "metrics"), key)
 	}
-	set1, err := yaml.Marshal(got)
+	rendered, err := yaml.Marshal(got)
 	require.NoError(t, err)
-	require.NotContains(t, string(set1), "name: deucalion-nodes")
+	require.NotContains(t, string(rendered), "name: deucalion-nodes")
 }
 
-// A node refuses to start with an object storage and no external labels.
+// TestObjectStorage checks that the objstore value mounts the secret and sets external labels. A
+// node with object storage does not start without external labels.
 func TestObjectStorage(t *testing.T) {
 	got := render(t, "metrics", map[string]any{"objstore": "bucket"})
 	text, err := yaml.Marshal(got["StatefulSet metrics"])

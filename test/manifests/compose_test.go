@@ -12,7 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Compose takes the file. Its nodes know each other, what is mounted is there, and ports are published on loopback alone.
+// TestCompose checks that the Compose file loads, that its nodes list each other as peers, that all
+// bind mounts exist and that ports are published only on loopback.
 func TestCompose(t *testing.T) {
 	o, err := composecli.NewProjectOptions([]string{"../../deploy/compose/compose.yaml"}, composecli.WithName("deucalion"))
 	require.NoError(t, err)
@@ -34,11 +35,12 @@ func TestCompose(t *testing.T) {
 	for _, s := range p.Services {
 		for _, port := range s.Ports {
 			require.Equal(t, "127.0.0.1", port.HostIP, s.Name)
-			require.Empty(t, published[port.Published], "%s and %s", s.Name, port.Published)
+			require.Empty(t, published[port.Published], "service %s publishes port %s, which is already in use", s.Name, port.Published)
 			published[port.Published] = s.Name
 		}
 		for _, v := range s.Volumes {
-			if v.Type == types.VolumeTypeBind { // one that is not there is mounted as an empty directory
+			// Docker would mount a missing source as an empty directory.
+			if v.Type == types.VolumeTypeBind {
 				_, err := os.Stat(v.Source)
 				require.NoError(t, err, s.Name)
 			}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package manifests is a module of its own that renders the chart in deploy/helm as Helm does,
-// and holds it against deploy/kubernetes. It reads the Compose file as Compose does. It keeps
-// what only these need out of Deucalion's module.
+// Package manifests renders the chart in deploy/helm with Helm's libraries and compares the result
+// with deploy/kubernetes. It also loads the Compose file with Compose's library. It is a separate
+// module to keep those dependencies out of the main module.
 package manifests

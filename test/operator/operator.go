@@ -1,8 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package operator tells what the Prometheus Operator makes of an object of kind Prometheus. It is a module of its own, which keeps what only the Operator
-// needs out of Deucalion's. What it makes of the object in the guide is kept in test/deploy/testdata/operator.json, and test/deploy runs pods from that.
+// Package operator generates the StatefulSets and the configuration that the Prometheus Operator
+// would create for a Prometheus resource. It is a separate module to keep the Operator's
+// dependencies out of the main module.
+//
+// The output for the resource in the Kubernetes guide is stored in
+// test/deploy/testdata/operator.json, from which test/deploy runs pods.
 package operator
 
 import (
@@ -21,28 +25,29 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// makeStatefulSet is the Operator's own, which it exports to nobody.
+// makeStatefulSet links to the unexported function of the same name in the Operator.
 //
 //go:linkname makeStatefulSet github.com/prometheus-operator/prometheus-operator/pkg/prometheus/server.makeStatefulSet
 func makeStatefulSet(name string, p *v1.Prometheus, c prometheus.Config, cg *prometheus.ConfigGenerator, rules []string, hash string, shard int32,
 	tls *operator.ShardedSecret) (*appsv1.StatefulSet, error)
 
-// Made is what the Operator makes.
-type Made struct {
-	Sets   []*appsv1.StatefulSet `json:"sets"` // one for each shard
+// Generated is the Operator's output for one Prometheus resource.
+type Generated struct {
+	Sets   []*appsv1.StatefulSet `json:"sets"` // One per shard.
 	Config string                `json:"config"`
 }
 
-// Make reads the object as an API server with strict validation does.
-func Make(object []byte) ([]byte, error) {
+// Generate returns the Operator's output for a Prometheus resource as a JSON-encoded Generated. It
+// rejects unknown fields, like an API server with strict validation.
+func Generate(object []byte) ([]byte, error) {
 	var p v1.Prometheus
 	if err := yaml.UnmarshalStrict(object, &p); err != nil {
 		return nil, err
 	}
 	if p.Kind != v1.PrometheusesKind {
-		return nil, fmt.Errorf("this is a %s, and no %s", p.Kind, v1.PrometheusesKind)
+		return nil, fmt.Errorf("resource has kind %s, want %s", p.Kind, v1.PrometheusesKind)
 	}
-	// The API server fills in the defaults that the definition of the kind names.
+	// An API server would fill in these defaults from the custom resource definition.
 	p.Spec.ScrapeInterval, p.Spec.EvaluationInterval = cmp.Or(p.Spec.ScrapeInterval, "30s"), cmp.Or(p.Spec.EvaluationInterval, "30s")
 	cg, err := prometheus.NewConfigGenerator(nil, &p)
 	if err != nil {
@@ -52,7 +57,7 @@ func Make(object []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := Made{Config: string(config)}
+	out := Generated{Config: string(config)}
 	c := prometheus.Config{ReloaderConfig: operator.DefaultReloaderTestConfig.ReloaderConfig, PrometheusDefaultBaseImage: operator.DefaultPrometheusBaseImage}
 	for shard, name := range prometheus.ExpectedStatefulSetShardNames(&p) {
 		set, err := makeStatefulSet(name, &p, c, cg, nil, "", int32(shard), &operator.ShardedSecret{})

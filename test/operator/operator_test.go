@@ -21,12 +21,12 @@ import (
 	"github.com/deucaliondb/deucalion/test/operator"
 )
 
-const made = "../deploy/testdata/operator.json"
+const goldenFile = "../deploy/testdata/operator.json"
 
-var update = flag.Bool("update", false, "write what the Operator makes now")
+var update = flag.Bool("update", false, "update the golden file with the Operator's current output")
 
-// blocks are the YAML texts of a guide.
-func blocks(t *testing.T, guide string) (out []string) {
+// yamlBlocks returns the YAML code blocks of a how-to guide.
+func yamlBlocks(t *testing.T, guide string) (out []string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/how-to/" + guide)
 	require.NoError(t, err)
@@ -36,22 +36,24 @@ func blocks(t *testing.T, guide string) (out []string) {
 	return out
 }
 
-// The Operator takes the object of the guide, word by word, and makes of it what test/deploy starts.
+// TestGuide checks that the Operator accepts the resource in the Kubernetes guide verbatim, and
+// that its output matches the golden file that test/deploy runs.
 func TestGuide(t *testing.T) {
-	all := blocks(t, "kubernetes.md")
-	got, err := operator.Make([]byte(all[0]))
+	all := yamlBlocks(t, "kubernetes.md")
+	got, err := operator.Generate([]byte(all[0]))
 	require.NoError(t, err)
 	if *update {
-		require.NoError(t, os.WriteFile(made, got, 0o644))
+		require.NoError(t, os.WriteFile(goldenFile, got, 0o644))
 	}
-	want, err := os.ReadFile(made)
+	want, err := os.ReadFile(goldenFile)
 	require.NoError(t, err)
-	require.Equal(t, string(want), string(got), "write it anew: cd test/operator && go test -update")
+	require.Equal(t, string(want), string(got), "the golden file is out of date; run: cd test/operator && go test -update")
 }
 
-// The values for kube-prometheus-stack say the same. Its template copies fields into the object, but for two.
+// TestValues checks that the guide's values for kube-prometheus-stack describe the same resource.
+// That chart's template copies all fields unchanged, except for the two that are replaced here.
 func TestValues(t *testing.T) {
-	all := blocks(t, "kubernetes.md")
+	all := yamlBlocks(t, "kubernetes.md")
 	var p v1.Prometheus
 	require.NoError(t, yaml.UnmarshalStrict([]byte(all[0]), &p))
 	values := strings.NewReplacer(
@@ -67,13 +69,14 @@ func TestValues(t *testing.T) {
 	require.Equal(t, p.Spec, stack.Prometheus.PrometheusSpec)
 }
 
-// Each shard is a StatefulSet of its own, and so a cluster, see package cluster/statefulset. The label that tells them apart comes from the program that writes the
-// configuration into the pod. The Service finds the pods of one shard.
+// TestShards checks the example in the sharding guide. Each shard is a separate StatefulSet and
+// therefore a separate cluster (see package cluster/statefulset). The config reloader fills in the
+// label that distinguishes the shards. The Service selects the pods of one shard.
 func TestShards(t *testing.T) {
-	all := blocks(t, "sharding.md")
-	text, err := operator.Make([]byte(all[0]))
+	all := yamlBlocks(t, "sharding.md")
+	text, err := operator.Generate([]byte(all[0]))
 	require.NoError(t, err)
-	var got operator.Made
+	var got operator.Generated
 	require.NoError(t, json.Unmarshal(text, &got))
 	require.Len(t, got.Sets, 2)
 	require.Contains(t, got.Config, "shard: $(SHARD)")

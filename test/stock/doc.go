@@ -3,8 +3,9 @@
 
 //go:build tools
 
-// Package stock is a module of its own that builds a Prometheus server to compare with, of the release that Deucalion
-// is made from. It keeps what only that server needs out of Deucalion's module.
+// Package stock builds an unmodified Prometheus server for comparison tests, from the release that
+// Deucalion depends on. It is a separate module to keep that server's dependencies out of the main
+// module.
 package stock
 
 import _ "github.com/prometheus/prometheus/cmd/prometheus"

@@ -19,7 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// linearizable makes every read of a client see what was written before.
+// linearizable is an http.RoundTripper that requests linearizable consistency, so that every read
+// sees all earlier writes.
 type linearizable struct{ http.RoundTripper }
 
 func (l linearizable) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -35,9 +36,9 @@ func goClient(t *testing.T, n *local.Server) v1.API {
 	return v1.NewAPI(c)
 }
 
-// Every method of Prometheus's Go client.
+// TestGoClient calls every method of Prometheus's Go client.
 func TestGoClient(t *testing.T) {
-	onEach(t, func(t *testing.T, n *local.Server, _ []*local.Server) {
+	onSoloAndFollower(t, func(t *testing.T, n *local.Server, _ []*local.Server) {
 		at := write(t, n, "m", 3)
 		c := goClient(t, n)
 		goClientReads(t, c, at)
@@ -74,7 +75,7 @@ func goClientReads(t *testing.T, c v1.API, at time.Time) {
 	require.Equal(t, map[string][]v1.Metadata{"m": {{Type: "gauge", Help: "Help."}}}, metadata)
 	text, err := c.FormatQuery(ctx, "a+b")
 	require.NoError(t, err)
-	require.Equal(t, `"a + b"`, text) // the client leaves the JSON as it is
+	require.Equal(t, `"a + b"`, text) // The client does not decode the JSON string.
 	_, _, _, err = c.Query(ctx, "sum(", at)
 	var failure *v1.Error
 	require.ErrorAs(t, err, &failure)

@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// buildOldClient compiles oldclient, which is a module of its own.
+// buildOldClient compiles oldclient, which is a separate module, and returns the binary's path.
 func buildOldClient(t *testing.T) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -41,11 +41,11 @@ func callOldClient(t *testing.T, bin string, args ...string) string {
 	return string(out)
 }
 
-// The admin API that Prometheus 2.5 had over gRPC, through the stubs that it was released with: what a call says is
-// done, is done on all nodes when it returns.
+// TestOldStubs calls the gRPC admin API through the stubs that were released with Prometheus 2.5. A
+// successful call must have taken effect on all nodes by the time it returns.
 func TestOldStubs(t *testing.T) {
 	bin := buildOldClient(t)
-	onEach(t, func(t *testing.T, n *local.Server, others []*local.Server) {
+	onSoloAndFollower(t, func(t *testing.T, n *local.Server, others []*local.Server) {
 		at := write(t, n, "m", 3)
 		out := callOldClient(t, bin, n.Addr, "m", "1|2")
 		match := regexp.MustCompile(`^snapshot (\d{8}T\d{6}Z-[0-9a-f]{16})\ndelete OK\ndelete InvalidArgument\nclean OK\n$`).FindStringSubmatch(out)

@@ -24,12 +24,13 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// What an exporter of OTLP was told is stored is on all nodes; without a quorum it is told to try again.
+// TestOTLP checks that an acknowledged OTLP export is readable on all nodes, and that an export
+// without quorum gets a retryable error.
 func TestOTLP(t *testing.T) {
-	onEach(t, func(t *testing.T, n *local.Server, others []*local.Server) {
+	onSoloAndFollower(t, func(t *testing.T, n *local.Server, others []*local.Server) {
 		require.Equal(t, http.StatusOK, export(t, n, 5).Status)
 		for _, s := range append(others, n) {
-			require.Equal(t, "5", jobs(t, s, client.Linearizable), s.Name)
+			require.Equal(t, "5", queryJobs(t, s, client.Linearizable), s.Name)
 		}
 		if len(others) == 0 {
 			return
@@ -38,9 +39,9 @@ func TestOTLP(t *testing.T) {
 			require.NoError(t, s.Kill())
 		}
 		resp := export(t, n, 6)
-		require.Equal(t, http.StatusServiceUnavailable, resp.Status, "the specification wants exporters to retry it")
+		require.Equal(t, http.StatusServiceUnavailable, resp.Status, "the OTLP specification requires exporters to retry this status")
 		require.NotEmpty(t, resp.Header.Get("Retry-After"))
-		require.Equal(t, "5", jobs(t, n, client.Local), "what is not acknowledged is not there")
+		require.Equal(t, "5", queryJobs(t, n, client.Local), "an unacknowledged sample must not be visible")
 		for _, s := range others {
 			require.NoError(t, s.Start())
 		}
@@ -48,11 +49,11 @@ func TestOTLP(t *testing.T) {
 			harness.WaitReady(t, s)
 		}
 		require.Equal(t, http.StatusOK, export(t, n, 7).Status)
-		require.Equal(t, "7", jobs(t, others[0], client.Linearizable))
+		require.Equal(t, "7", queryJobs(t, others[0], client.Linearizable))
 	}, "--web.enable-otlp-receiver")
 }
 
-// export sends the counter "jobs" as the OpenTelemetry SDKs do.
+// export sends the counter "jobs" in the same way as the OpenTelemetry SDKs.
 func export(t *testing.T, n *local.Server, value int64) *client.Response {
 	t.Helper()
 	md := pmetric.NewMetrics()
@@ -79,7 +80,7 @@ func export(t *testing.T, n *local.Server, value int64) *client.Response {
 	return resp
 }
 
-func jobs(t *testing.T, n *local.Server, level string) string {
+func queryJobs(t *testing.T, n *local.Server, level string) string {
 	t.Helper()
 	c := n.Client().At(level)
 	defer c.Close()
@@ -89,9 +90,10 @@ func jobs(t *testing.T, n *local.Server, level string) string {
 	return got.Series[0].Points[0].Value
 }
 
-// A federating server gets the newest samples of what it asks for, on any node.
+// TestFederation checks that every node serves the latest samples of the matching series on
+// /federate.
 func TestFederation(t *testing.T) {
-	onEach(t, func(t *testing.T, n *local.Server, others []*local.Server) {
+	onSoloAndFollower(t, func(t *testing.T, n *local.Server, others []*local.Server) {
 		at := write(t, n, "m", 3)
 		for _, s := range append(others, n) {
 			c := s.Client().At(client.Linearizable)

@@ -25,14 +25,15 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// sample is one of the metric late with the label i.
+// sample is a sample of the metric "late", with the value of its label i and its timestamp.
 type sample struct {
 	i  string
 	ms int64
 }
 
-// writers send samples by one protocol, and tell by the answer how many were refused.
-var writers = map[string]func(ctx context.Context, c *client.Client, all ...sample) (refused string, err error){
+// writers holds a write function for each protocol. Each expects a partial rejection and returns
+// the response body, which reports the number of rejected samples.
+var writers = map[string]func(ctx context.Context, c *client.Client, all ...sample) (body string, err error){
 	"rw1": func(ctx context.Context, c *client.Client, all ...sample) (string, error) {
 		req := &prompb.WriteRequest{}
 		for _, s := range all {
@@ -45,7 +46,7 @@ var writers = map[string]func(ctx context.Context, c *client.Client, all ...samp
 			return "", err
 		}
 		resp, err := c.WriteBody(ctx, body)
-		return told(resp, err, http.StatusBadRequest)
+		return rejectionBody(resp, err, http.StatusBadRequest)
 	},
 	"rw2": func(ctx context.Context, c *client.Client, all ...sample) (string, error) {
 		req := &writev2.Request{Symbols: []string{"", "__name__", "late", "i"}}
@@ -63,9 +64,9 @@ var writers = map[string]func(ctx context.Context, c *client.Client, all ...samp
 			"Content-Encoding": {"snappy"}, "Content-Type": {"application/x-protobuf;proto=io.prometheus.write.v2.Request"},
 		}, snappy.Encode(nil, raw))
 		if err == nil && resp.Status == http.StatusBadRequest && resp.Header.Get("X-Prometheus-Remote-Write-Samples-Written") != fmt.Sprint(len(all)-1) {
-			return "", fmt.Errorf("written: %v", resp.Header)
+			return "", fmt.Errorf("wrong number of written samples in the response headers: %v", resp.Header)
 		}
-		return told(resp, err, http.StatusBadRequest)
+		return rejectionBody(resp, err, http.StatusBadRequest)
 	},
 	"otlp": func(ctx context.Context, c *client.Client, all ...sample) (string, error) {
 		md := pmetric.NewMetrics()
@@ -83,12 +84,13 @@ var writers = map[string]func(ctx context.Context, c *client.Client, all ...samp
 			return "", err
 		}
 		resp, err := c.Do(ctx, http.MethodPost, "/api/v1/otlp/v1/metrics", http.Header{"Content-Type": {"application/json"}}, raw)
-		return told(resp, err, http.StatusOK)
+		return rejectionBody(resp, err, http.StatusOK)
 	},
 }
 
-// told returns the answer to a request that was refused in part, which has that status.
-func told(resp *client.Response, err error, status int) (string, error) {
+// rejectionBody returns the body of the response to a partially rejected request. It returns an
+// error unless the response has the given status.
+func rejectionBody(resp *client.Response, err error, status int) (string, error) {
 	if err == nil && resp.Status != status {
 		err = resp.Err()
 		if err == nil {
@@ -101,9 +103,10 @@ func told(resp *client.Response, err error, status int) (string, error) {
 	return string(resp.Body), nil
 }
 
-// A follower that was paused has much to catch up with when clients ask it again. It must not take for stored what the
-// log refuses, and the rest of each request is stored.
-func TestLateSamplesThroughNodeBehind(t *testing.T) {
+// TestOutOfOrderThroughLaggingFollower writes through a follower that was paused and is still
+// catching up. The follower must not acknowledge samples that are rejected when the log is applied,
+// and the other samples in each request must be stored.
+func TestOutOfOrderThroughLaggingFollower(t *testing.T) {
 	const series = 60
 	c := harness.New(t, "--web.enable-otlp-receiver")
 	leader := harness.Leader(t, c)
@@ -113,7 +116,7 @@ func TestLateSamplesThroughNodeBehind(t *testing.T) {
 	defer up.Close()
 	put := func(ms int64) {
 		g, ctx := errgroup.WithContext(t.Context())
-		for i := range series { // an entry each
+		for i := range series { // One log entry per series.
 			g.Go(func() error {
 				return up.Write(ctx, []prompb.TimeSeries{{
 					Labels: client.Labels("__name__", "late", "i", fmt.Sprint(i)), Samples: []prompb.Sample{{Timestamp: start + ms, Value: 2}},
@@ -129,22 +132,22 @@ func TestLateSamplesThroughNodeBehind(t *testing.T) {
 	}
 	require.NoError(t, paused.Resume())
 
-	asked := paused.Client()
-	defer asked.Close()
+	follower := paused.Client()
+	defer follower.Close()
 	protocols := []string{"rw1", "rw2", "otlp"}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var g errgroup.Group
 	for i := range series {
 		g.Go(func() error {
-			protocol, answer := protocols[i%len(protocols)], ""
-			// It may say that it is not ready, or that there is no leader; then the same comes again.
+			protocol, body := protocols[i%len(protocols)], ""
+			// Retry the same request while the node is not ready or has no leader.
 			err := local.Poll(ctx, func(ctx context.Context) (err error) {
-				answer, err = writers[protocol](ctx, asked, sample{fmt.Sprint(i), start + 1000}, sample{fmt.Sprint("new", i), start})
+				body, err = writers[protocol](ctx, follower, sample{fmt.Sprint(i), start + 1000}, sample{fmt.Sprint("new", i), start})
 				return err
 			})
-			if err == nil && !strings.Contains(answer, "1 out_of_order; written: 1") {
-				err = fmt.Errorf("not told of the late sample: %q", answer)
+			if err == nil && !strings.Contains(body, "1 out_of_order; written: 1") {
+				err = fmt.Errorf("the response does not report the out-of-order sample: %q", body)
 			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", protocol, err)

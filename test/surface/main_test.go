@@ -17,8 +17,9 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// onEach runs f on a node alone and on a follower of three, all started with flags. others are the other nodes.
-func onEach(t *testing.T, f func(t *testing.T, n *local.Server, others []*local.Server), flags ...string) {
+// onSoloAndFollower runs f against a single node and against a follower in a three-node
+// cluster. All nodes are started with flags. f receives the remaining nodes in others.
+func onSoloAndFollower(t *testing.T, f func(t *testing.T, n *local.Server, others []*local.Server), flags ...string) {
 	t.Helper()
 	for name, nodes := range map[string]int{"solo": 1, "follower": 3} {
 		t.Run(name, func(t *testing.T) {
@@ -39,7 +40,8 @@ func onEach(t *testing.T, f func(t *testing.T, n *local.Server, others []*local.
 	}
 }
 
-// write stores a sample of the present in each of the series m{i="0"}, m{i="1"}, ... of a metric, with metadata.
+// write stores a sample and an exemplar at the current time in each of the series metric{i="0"},
+// metric{i="1"} and so on, with metadata. It returns the timestamp.
 func write(t *testing.T, n *local.Server, metric string, series int) (at time.Time) {
 	t.Helper()
 	at = time.Now().Truncate(time.Millisecond)

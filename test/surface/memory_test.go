@@ -21,8 +21,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// peak is the most memory that a process has had, in MiB.
-func peak(t *testing.T, n *local.Server) int {
+// peakRSS returns the peak resident set size of the node's process, in MiB.
+func peakRSS(t *testing.T, n *local.Server) int {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))
 	require.NoError(t, err)
@@ -33,11 +33,13 @@ func peak(t *testing.T, n *local.Server) int {
 	return kib >> 10
 }
 
-// A dashboard whose panels together take much more memory than a node has is answered.
+// TestDashboardOnASmallNode checks that all queries of a dashboard succeed within the memory limit,
+// although running them all at once would need much more memory.
 func TestDashboardOnASmallNode(t *testing.T) {
 	const (
 		series, samples, interval = 10_000, 120, 15 * time.Second
-		limit, program            = 200, 80 // MiB; what is mapped from files does not count against the limit
+		// In MiB. The mapped binary does not count against GOMEMLIMIT.
+		limit, program = 200, 80
 	)
 	cluster := harness.Prepare(t, local.ClusterOptions{Nodes: 1})
 	n := cluster.Nodes[0]
@@ -72,5 +74,5 @@ func TestDashboardOnASmallNode(t *testing.T) {
 		})
 	}
 	require.NoError(t, panels.Wait())
-	require.Less(t, peak(t, n), limit+program)
+	require.Less(t, peakRSS(t, n), limit+program)
 }

@@ -16,11 +16,13 @@ import (
 	"github.com/deucaliondb/deucalion/test/internal/buckettest"
 )
 
-// catalogRelease is a site of log level 9, the first whose catalog records who owns each block. The
-// adoption and the deletes are in its snapshot, and the last compaction is in its log.
+// catalogRelease is a site recorded at log format level 9, the first level whose catalog records
+// the owner of each block. The block adoption and the deletes are in its snapshot, and the last
+// compaction is in its Raft log.
 const catalogRelease = "testdata/v0.1-level9/catalog"
 
-// catalogStates maps the parts that blocks play in catalogRelease to their columns in `bucket ls`.
+// catalogStates maps the role of each block in catalogRelease to a regular expression for its
+// columns in the output of `bucket ls`.
 var catalogStates = map[string]string{
 	"own":              "own +ok",
 	"own, retired":     "own +superseded, removal after .*",
@@ -43,7 +45,7 @@ func TestMakeCatalog(t *testing.T) {
 	s.restart("", s.bucketFlag())
 	s.write(0, 2*day+13*hour, "orders", "secret")
 	s.awaitCompacted(2 * day)
-	command(t, "bucket", "adopt", "--yes", "--block="+kept, "--block="+rewritten, "--url=http://"+s.node.Addr)
+	runCommand(t, "bucket", "adopt", "--yes", "--block="+kept, "--block="+rewritten, "--url=http://"+s.node.Addr)
 	s.delete("secret")
 	buckettest.AwaitListed(t, s.node, map[string]string{rewritten: catalogStates["adopted, retired"]})
 	s.awaitCompacted(2 * day)
@@ -57,21 +59,22 @@ func TestMakeCatalog(t *testing.T) {
 		if b.Origin() == nil {
 			continue
 		}
-		part := "own"
+		role := "own"
 		if b.Origin().Adopted {
-			part = "adopted"
+			role = "adopted"
 		}
 		if b.Mark != nil {
-			part += ", retired"
+			role += ", retired"
 		}
-		s.Blocks[part] = append(s.Blocks[part], id)
+		s.Blocks[role] = append(s.Blocks[role], id)
 	}
 	buckettest.AwaitListed(t, s.node, s.listing(catalogStates))
 	require.Empty(t, client.Diff(s.Data, readAll(t, s.node), 10))
 	s.save(catalogRelease)
 }
 
-// TestCatalog starts this version on a catalog, deletion marks and an owner record of log level 9.
+// TestCatalog starts this version on a catalog, deletion marks and an owner record that were
+// written at log format level 9.
 func TestCatalog(t *testing.T) {
 	s := openSite(t, catalogRelease)
 	buckettest.DateMarks(t, s.bucket, time.Now()) // The grace period must not be over yet.
@@ -79,9 +82,10 @@ func TestCatalog(t *testing.T) {
 	require.Empty(t, client.Diff(s.Data, harness.ReadAll(t, s.node), 10))
 	buckettest.AwaitListed(t, s.node, s.listing(catalogStates))
 	require.Empty(t, s.warnings())
-	command(t, "bucket", "verify", "--url=http://"+s.node.Addr)
+	runCommand(t, "bucket", "verify", "--url=http://"+s.node.Addr)
 
-	// It recognizes the owner record and the marks as its own, or it would not compact and delete.
+	// Compaction and deletion happen only if the node recognizes the owner record and the deletion
+	// marks as its own.
 	s.write(5*day, 6*day+13*hour, "orders")
 	s.awaitCompacted(6 * day)
 	s.sweep()
@@ -94,8 +98,8 @@ func TestCatalog(t *testing.T) {
 	require.Len(t, records, 1)
 }
 
-// TestCatalogOfAnotherCluster starts a new cluster on the bucket alone. The recorded owner record
-// keeps the deleted series hidden in the block that was never adopted.
+// TestCatalogOfAnotherCluster starts a new cluster with only the recorded bucket. The old cluster's
+// owner record keeps the deleted series hidden in the block that was never adopted.
 func TestCatalogOfAnotherCluster(t *testing.T) {
 	s := openSite(t, catalogRelease)
 	s.dir = t.TempDir()

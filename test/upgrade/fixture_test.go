@@ -27,46 +27,47 @@ import (
 
 const (
 	hour = int64(3_600_000)
-	// base is the time of the first sample: 2026-01-01.
+	// base is the timestamp of the first sample, 2026-01-01, in milliseconds.
 	base = int64(1_767_225_600_000)
 )
 
-// fixtureEnv names the directory into which TestMakeFixture writes: the data directory and the answers.
+// fixtureEnv is the environment variable that enables the recording of fixtures. TestMakeFixture
+// writes the data directory and the expected results to the directory that it names.
 const fixtureEnv = "DEUCALION_FIXTURE"
 
-// TestMakeFixture makes the data directory of a release. Only fixture.sh asks for it.
+// TestMakeFixture records the data directory of a release. Only test/scripts/fixture.sh runs it.
 func TestMakeFixture(t *testing.T) {
 	out := os.Getenv(fixtureEnv)
 	if out == "" {
 		t.Skip("only for test/scripts/fixture.sh")
 	}
-	most, early, config := remotes(t)
-	s := nodeWith(t, []string{"--enable-feature=st-storage", "--web.remote-write-receiver.replica-label=prometheus_replica"}, config)
+	most, early, config := newEndpoints(t)
+	s := prepareNodeWithFlags(t, []string{"--enable-feature=st-storage", "--web.remote-write-receiver.replica-label=prometheus_replica"}, config)
 	start(t, s)
 	awaitLevel(t, s)
-	imports(t, s, "old", -30*60)
-	write(t, s, 0, 180)
-	pair(t, s, 120, 180)
-	remove(t, s, "counter", 30, 60)
+	importBlock(t, s, "old", -30*60)
+	writeSamples(t, s, 0, 180)
+	writeHAPair(t, s, 120, 180)
+	deleteSamples(t, s, "counter", 30, 60)
 	most.await(t, "counter", 36)
 	early.await(t, "counter", 36)
-	awaitNoted(t, s, most, early)
-	require.NoError(t, s.Stop()) // with a snapshot
-	early.refuse()
+	awaitPositionsPersisted(t, s, most, early)
+	require.NoError(t, s.Stop()) // A clean shutdown takes a snapshot.
+	early.startRejecting()
 	start(t, s)
-	write(t, s, 180, 240) // into the log alone
-	pair(t, s, 180, 240)
-	remove(t, s, "gone", 0, 240)
-	late(t, s)
-	imports(t, s, "older", -60*60)
+	writeSamples(t, s, 180, 240) // Everything from here on is only in the Raft log.
+	writeHAPair(t, s, 180, 240)
+	deleteSamples(t, s, "gone", 0, 240)
+	writeOutOfOrder(t, s)
+	importBlock(t, s, "older", -60*60)
 	most.await(t, "counter", 48+4)
-	awaitNoted(t, s, most)
-	most.refuse()
-	tail(t, s)
-	a := ask(t, s)
-	a.Unshipped = unshipped
+	awaitPositionsPersisted(t, s, most)
+	most.startRejecting()
+	writeUnsent(t, s)
+	a := queryResults(t, s)
+	a.Unshipped = unsentMetric
 	require.NoError(t, s.Kill())
-	require.Zero(t, most.samples(unshipped)+early.samples(unshipped))
+	require.Zero(t, most.samples(unsentMetric)+early.samples(unsentMetric))
 	require.NotContains(t, a.Data, `{__name__="gone"}`)
 	require.Greater(t, a.Data.Len(), 250)
 	require.Len(t, a.Starts, 4)
@@ -75,16 +76,17 @@ func TestMakeFixture(t *testing.T) {
 	b, err := json.MarshalIndent(a, "", " ")
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(out, "answers.json"), b, 0o666))
-	require.NoError(t, os.RemoveAll(filepath.Join(s.Dir, "live"))) // the next start does that first
+	// A node deletes this directory at startup anyway.
+	require.NoError(t, os.RemoveAll(filepath.Join(s.Dir, "live")))
 	require.NoError(t, os.CopyFS(filepath.Join(out, "data"), os.DirFS(s.Dir)))
 }
 
-// awaitLevel waits until s may use all that it knows.
+// awaitLevel waits until s has reached the highest log format level that this version supports.
 func awaitLevel(t *testing.T, s *local.Server) {
 	t.Helper()
 	c := s.Client()
 	defer c.Close()
-	harness.Await(t, deadline, "the level of the log format", func(ctx context.Context) error {
+	harness.Await(t, deadline, "the highest log format level", func(ctx context.Context) error {
 		var status struct {
 			Level uint32 `json:"level"`
 		}
@@ -102,16 +104,16 @@ func start(t *testing.T, s *local.Server) {
 	harness.WaitReady(t, s)
 }
 
-// write sends a sample of every type in five minutes, in requests of ten minutes. Start timestamps come by remote write 2.0, the rest by
-// 1.0.
-func write(t *testing.T, s *local.Server, from, to int64) {
+// writeSamples writes the series of testSeries for the minutes [from, to), ten minutes per request.
+// Start timestamps are sent with remote write 2.0, and everything else with 1.0.
+func writeSamples(t *testing.T, s *local.Server, from, to int64) {
 	t.Helper()
 	c := s.Client()
 	defer c.Close()
 	for ; from < to; from += 10 {
-		require.NoError(t, c.WriteStarts(t.Context(), minutes(from, from+10), startOf))
+		require.NoError(t, c.WriteStarts(t.Context(), testSeries(from, from+10), startTimestamp))
 		send(t, s, &prompb.WriteRequest{
-			Timeseries: minutes(from, from+10),
+			Timeseries: testSeries(from, from+10),
 			Metadata: []prompb.MetricMetadata{
 				{MetricFamilyName: "counter", Type: prompb.MetricMetadata_COUNTER, Help: "Counts, with ü.", Unit: "seconds"},
 				{MetricFamilyName: "ints", Type: prompb.MetricMetadata_HISTOGRAM, Help: fmt.Sprint("hour ", from/60)},
@@ -120,8 +122,9 @@ func write(t *testing.T, s *local.Server, from, to int64) {
 	}
 }
 
-// startOf gives start timestamps to a counter that begins anew every hour, and to histograms.
-func startOf(name string, t int64) int64 {
+// startTimestamp returns the start timestamp of a sample at time t, or 0 if it has none. The
+// counter and the counter histograms reset every hour.
+func startTimestamp(name string, t int64) int64 {
 	switch name {
 	case "counter", "ints", "floats", "custom":
 		return t - t%hour - 5
@@ -140,7 +143,7 @@ func send(t *testing.T, s *local.Server, r *prompb.WriteRequest) {
 	require.NoError(t, resp.Err())
 }
 
-func minutes(from, to int64) []prompb.TimeSeries {
+func testSeries(from, to int64) []prompb.TimeSeries {
 	names := []string{"counter", "gone", "odd", "ints", "floats", "custom", "gauge"}
 	out := make([]prompb.TimeSeries, len(names))
 	for k, name := range names {
@@ -172,8 +175,9 @@ func minutes(from, to int64) []prompb.TimeSeries {
 	return out
 }
 
-// pair sends a series from two replicas, in turns. That of the second one stands by.
-func pair(t *testing.T, s *local.Server, from, to int64) {
+// writeHAPair writes one series alternately from the two replicas of an HA pair. The second replica
+// is the standby.
+func writeHAPair(t *testing.T, s *local.Server, from, to int64) {
 	t.Helper()
 	for ; from < to; from += 5 {
 		for i, replica := range []string{"a", "b"} {
@@ -185,8 +189,8 @@ func pair(t *testing.T, s *local.Server, from, to int64) {
 	}
 }
 
-// late writes out of order.
-func late(t *testing.T, s *local.Server) {
+// writeOutOfOrder writes four samples of a new series, newest first.
+func writeOutOfOrder(t *testing.T, s *local.Server) {
 	t.Helper()
 	ts := prompb.TimeSeries{Labels: client.Labels("__name__", "counter", "job", "late")}
 	for _, i := range []int64{239, 200, 170, 150} {
@@ -195,7 +199,7 @@ func late(t *testing.T, s *local.Server) {
 	}
 }
 
-func remove(t *testing.T, s *local.Server, name string, from, to int64) {
+func deleteSamples(t *testing.T, s *local.Server, name string, from, to int64) {
 	t.Helper()
 	c := s.Client()
 	defer c.Close()

@@ -19,30 +19,34 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// Answers are what a node says about its data.
+// Answers holds a node's responses to queries about its data. Each fixture stores them as the
+// expected results.
 type Answers struct {
-	Data      client.Data        `json:"data"`
-	Starts    map[string][]int64 `json:"starts,omitempty"` // start timestamps of the series that have some
+	Data client.Data `json:"data"`
+	// Start timestamps by series, for series that have any.
+	Starts    map[string][]int64 `json:"starts,omitempty"`
 	Metadata  json.RawMessage    `json:"metadata"`
 	Exemplars json.RawMessage    `json:"exemplars"`
-	Digest    string             `json:"digest"` // of all samples
-	// Senders are the replicas that it knows, from level 8 on.
+	Digest    string             `json:"digest"` // Hash of all samples.
+	// Senders lists the HA replicas that the node has seen. It is set from log format level 8 on.
 	Senders json.RawMessage `json:"senders,omitempty"`
-	// Unshipped is a metric that no remote store has got yet. "" if the node shipped to none.
+	// Unshipped is the name of a metric that no remote-write endpoint has received yet. It is empty
+	// if the node had no endpoints.
 	Unshipped string `json:"unshipped,omitempty"`
 }
 
-// Releases lists the archives below testdata, the oldest first, without their suffix: names sort as versions do.
+// Releases returns the paths of the archives in the testdata directory without their suffix, oldest
+// first. Archives are named so that lexical order is version order.
 func Releases(testdata string) ([]string, error) {
 	out, err := filepath.Glob(filepath.Join(testdata, "*.tar.gz"))
 	for i := range out {
 		out[i] = strings.TrimSuffix(out[i], ".tar.gz")
 	}
-	slices.Sort(out) // without it, as "v0.1" comes before "v0.1-later"
+	slices.Sort(out) // Sort without the suffix, so that "v0.1" precedes "v0.1-later".
 	return out, err
 }
 
-// Recorded are the answers of the node whose data a release is.
+// Recorded returns the expected results that are stored with the archive of a release.
 func Recorded(release string) (a Answers, err error) {
 	b, err := os.ReadFile(release + ".json")
 	if err != nil {
@@ -51,7 +55,7 @@ func Recorded(release string) (a Answers, err error) {
 	return a, json.Unmarshal(b, &a)
 }
 
-// Unpack fills the data directory dir. The node's id is n1.
+// Unpack extracts the archive of a release into dir. The node ID in a single-node archive is n1.
 func Unpack(release, dir string) error {
 	f, err := os.Open(release + ".tar.gz")
 	if err != nil {
@@ -78,7 +82,7 @@ func Unpack(release, dir string) error {
 
 func unpackOne(dir string, h *tar.Header, r io.Reader) error {
 	if !filepath.IsLocal(h.Name) {
-		return fmt.Errorf("%s: not below the archive", h.Name)
+		return fmt.Errorf("%s: path is outside the target directory", h.Name)
 	}
 	name := filepath.Join(dir, h.Name)
 	switch h.Typeflag {
@@ -93,7 +97,7 @@ func unpackOne(dir string, h *tar.Header, r io.Reader) error {
 	return writeSparse(name, r)
 }
 
-// writeSparse leaves out the zeros of which a preallocated log file is full.
+// writeSparse copies r to a sparse file, because preallocated log segments are mostly zeros.
 func writeSparse(name string, r io.Reader) error {
 	f, err := os.Create(name)
 	if err != nil {

@@ -24,20 +24,21 @@ import (
 	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
-// What the first release has left outside of a data directory that one node needs: see TestBucket and TestOutage.
+// Fixtures from the first release that are not a single node's data directory. TestBucket and
+// TestOutage use them.
 const (
 	bucketRelease = "testdata/v0.1/bucket"
 	outageRelease = "testdata/v0.1/outage"
 )
 
-// outage is what a node without a majority answered.
+// outage is the recorded query result of a node that had lost quorum.
 type outage struct {
-	At      int64             `json:"at"` // ms
+	At      int64             `json:"at"` // Query time in milliseconds.
 	Scraped map[string]string `json:"scraped"`
 }
 
-// pack keeps a directory, and what a node answered.
-func pack(t *testing.T, release, dir string, answers any) {
+// pack writes a fixture: an archive of dir, and the expected results as JSON.
+func pack(t *testing.T, release, dir string, results any) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "bash", "-c", `tar --create --sparse --hole-detection=raw --sort=name --owner=0 --group=0 --numeric-owner -C "$0" . | gzip -9 -n`, dir)
 	out, err := os.Create(release + ".tar.gz")
@@ -45,12 +46,12 @@ func pack(t *testing.T, release, dir string, answers any) {
 	defer out.Close()
 	cmd.Stdout = out
 	require.NoError(t, cmd.Run())
-	b, err := json.Marshal(answers)
+	b, err := json.Marshal(results)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(release+".json", b, 0o666))
 }
 
-func command(t *testing.T, args ...string) string {
+func runCommand(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), os.Getenv("DEUCALION_BIN"), args...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
@@ -66,7 +67,8 @@ func readAll(t *testing.T, s *local.Server) client.Data {
 	return data
 }
 
-// TestBucket restores what the first release has put into object storage: a backup, and ranges that it shipped before.
+// TestBucket restores from a bucket that the first release wrote: first from its backup, and then
+// from only the blocks that it had uploaded before the backup.
 func TestBucket(t *testing.T) {
 	if os.Getenv(fixtureEnv) != "" {
 		makeBucket(t)
@@ -75,31 +77,33 @@ func TestBucket(t *testing.T) {
 	want := recorded(t, bucketRelease).Data
 	dir := t.TempDir()
 	unpack(t, bucketRelease, dir)
-	s := forEver(t)
-	command(t, "restore", "--from="+dir, "--url=http://"+s.Addr)
+	s := startWithLongRetention(t)
+	runCommand(t, "restore", "--from="+dir, "--url=http://"+s.Addr)
 	require.Empty(t, client.Diff(want, readAll(t, s), 10))
 
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "backup")))
-	s = forEver(t)
-	command(t, "restore", "--from="+dir, "--url=http://"+s.Addr)
+	s = startWithLongRetention(t)
+	runCommand(t, "restore", "--from="+dir, "--url=http://"+s.Addr)
 	got := readAll(t, s)
 	require.NotEmpty(t, got)
-	for key, samples := range got { // the last range was not shipped
+	for key, samples := range got { // The newest time range had not been uploaded.
 		require.Equal(t, want[key][:len(samples)], samples, key)
 		require.Greater(t, len(samples), len(want[key])/2)
 	}
 }
 
-// forEver starts a node that keeps old samples.
-func forEver(t *testing.T) *local.Server {
+// startWithLongRetention starts a node whose retention is long enough to keep the fixture's
+// samples.
+func startWithLongRetention(t *testing.T) *local.Server {
 	t.Helper()
-	s := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--config.file=" + labelled(t), "--storage.tsdb.retention.time=100y"}}).Nodes[0]
+	s := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--config.file=" + externalLabelsConfig(t), "--storage.tsdb.retention.time=100y"}}).Nodes[0]
 	start(t, s)
 	return s
 }
 
-// labelled makes the configuration of the cluster whose history that is.
-func labelled(t *testing.T) string {
+// externalLabelsConfig writes a configuration file with the external labels of the cluster that
+// owns the recorded buckets, and returns its path.
+func externalLabelsConfig(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "c.yml")
 	require.NoError(t, os.WriteFile(file, []byte("global: {external_labels: {cluster: eu1}}\n"), 0o600))
@@ -110,39 +114,42 @@ func makeBucket(t *testing.T) {
 	bucket := t.TempDir()
 	config := filepath.Join(t.TempDir(), "bucket.yml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "type: FILESYSTEM\nconfig: {directory: %q}\n", bucket), 0o600))
-	s := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--config.file=" + labelled(t), "--objstore.config-file=" + config}}).Nodes[0]
+	s := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--config.file=" + externalLabelsConfig(t), "--objstore.config-file=" + config}}).Nodes[0]
 	start(t, s)
 	for from := int64(0); from < 600; from += 60 {
-		send(t, s, &prompb.WriteRequest{Timeseries: minutes(from, from+60)})
+		send(t, s, &prompb.WriteRequest{Timeseries: testSeries(from, from+60)})
 	}
 	c := s.Client()
 	defer c.Close()
-	harness.Await(t, deadline, "shipped ranges", func(ctx context.Context) error {
+	harness.Await(t, deadline, "the block uploads", func(ctx context.Context) error {
 		m, err := c.Metrics(ctx)
 		if err == nil && m.Sum("deucalion_ship_until_timestamp_seconds") < float64(base/1000+8*3600) {
 			err = errNotYet
 		}
 		return err
 	})
-	command(t, "backup", "--to="+bucket, "--url=http://"+s.Addr)
+	runCommand(t, "backup", "--to="+bucket, "--url=http://"+s.Addr)
 	pack(t, bucketRelease, bucket, upgrade.Answers{Data: readAll(t, s)})
 }
 
-// TestOutage starts three nodes on what the first release has left in the midst of an outage: two died, and the third went on by itself until it
-// was killed, too. Its scrapes and those before are there.
+// TestOutage starts three nodes on data directories that the first release left during an outage.
+// Two nodes were killed, and the third kept scraping in island mode (degraded mode without quorum)
+// until it was killed too. Every node must return the scrapes from before and during the outage.
 func TestOutage(t *testing.T) {
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "answer 42") }))
 	t.Cleanup(target.Close)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "c.yml")
-	making := os.Getenv(fixtureEnv) != ""
-	scrapes := "[]" // later ones would only be in the way
-	if making {
+	recording := os.Getenv(fixtureEnv) != ""
+	scrapes := "[]" // New scrapes would only interfere with the comparison.
+	if recording {
 		scrapes = fmt.Sprintf("[{job_name: j, static_configs: [{targets: ['a:1']}], proxy_url: 'http://%s'}]", target.Listener.Addr())
 	}
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "global: {scrape_interval: 1s, scrape_timeout: 1s}\nscrape_configs: %s\n", scrapes), 0o600))
 	c := harness.Prepare(t, local.ClusterOptions{Dir: dir, Flags: []string{"--config.file=" + file, "--cluster.island-after=5s"}})
-	scraped := func(s *local.Server, at int64) map[string]string { // times and values; what a node has by itself is in queries alone
+	// scraped returns values by timestamp. It uses PromQL because samples that were scraped in
+	// island mode are visible only to queries.
+	scraped := func(s *local.Server, at int64) map[string]string {
 		cl := s.Client()
 		defer cl.Close()
 		r, err := cl.At(client.Local).Query(t.Context(), "answer[5m]", at)
@@ -155,7 +162,7 @@ func TestOutage(t *testing.T) {
 		}
 		return out
 	}
-	if making {
+	if recording {
 		harness.Start(t, c)
 		time.Sleep(5 * time.Second)
 		for _, n := range c.Nodes[:2] {

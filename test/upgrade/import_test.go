@@ -17,8 +17,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// imports brings a block, in which a series has a sample a minute, from the minute on (base is 0).
-func imports(t *testing.T, s *local.Server, name string, from int64) {
+// importBlock imports a block with one series that has a sample every minute, starting from minutes
+// after base.
+func importBlock(t *testing.T, s *local.Server, name string, from int64) {
 	t.Helper()
 	const samples = 100
 	dir := t.TempDir()

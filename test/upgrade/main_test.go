@@ -24,17 +24,17 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// deadline bounds every wait.
+// deadline is the timeout of every wait.
 const deadline = 60 * time.Second
 
-// node lays out a cluster of one, n1, whose data directory may be filled before it is started. sections are more of its
-// configuration.
-func node(t *testing.T, sections ...string) *local.Server {
+// prepareNode configures a single-node cluster with the node ID n1. It does not start the node, so
+// the caller can fill its data directory first. sections are appended to the configuration file.
+func prepareNode(t *testing.T, sections ...string) *local.Server {
 	t.Helper()
-	return nodeWith(t, nil, sections...)
+	return prepareNodeWithFlags(t, nil, sections...)
 }
 
-func nodeWith(t *testing.T, flags []string, sections ...string) *local.Server {
+func prepareNodeWithFlags(t *testing.T, flags []string, sections ...string) *local.Server {
 	t.Helper()
 	dir := t.TempDir()
 	config := filepath.Join(dir, "deucalion.yml")
@@ -43,7 +43,7 @@ func nodeWith(t *testing.T, flags []string, sections ...string) *local.Server {
 	return harness.Prepare(t, local.ClusterOptions{Dir: dir, Nodes: 1, Flags: append(flags, "--config.file="+config)}).Nodes[0]
 }
 
-func ask(t *testing.T, s *local.Server) upgrade.Answers {
+func queryResults(t *testing.T, s *local.Server) upgrade.Answers {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
@@ -53,7 +53,7 @@ func ask(t *testing.T, s *local.Server) upgrade.Answers {
 	var err error
 	a.Data, err = c.ReadAll(ctx)
 	require.NoError(t, err)
-	a.Starts = startsOf(t, c)
+	a.Starts = startTimestamps(t, c)
 	require.NoError(t, c.Data(ctx, "/api/v1/metadata", nil, &a.Metadata))
 	require.NoError(t, c.Data(ctx, "/api/v1/query_exemplars", map[string][]string{
 		"query": {`{__name__=~".+"}`}, "start": {client.Seconds(base)}, "end": {client.Seconds(base + 24*hour)},
@@ -65,8 +65,8 @@ func ask(t *testing.T, s *local.Server) upgrade.Answers {
 	return a
 }
 
-// startsOf are the start timestamps of each series that has some.
-func startsOf(t *testing.T, c *client.Client) map[string][]int64 {
+// startTimestamps returns the start timestamps of each series that has any.
+func startTimestamps(t *testing.T, c *client.Client) map[string][]int64 {
 	t.Helper()
 	data, _, err := c.ReadChunks(t.Context(), "Prometheus/3.16.0", base, base+24*hour, &prompb.LabelMatcher{Type: prompb.LabelMatcher_RE, Name: "__name__", Value: ".+"})
 	require.NoError(t, err)

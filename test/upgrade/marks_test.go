@@ -18,20 +18,21 @@ import (
 	"github.com/deucaliondb/deucalion/test/internal/buckettest"
 )
 
-// marksRelease is a site that 4d36677 has left with right and wrong deletion marks. In days after base:
+// marksRelease is a site in which commit 4d36677 wrote both correct and incorrect deletion marks.
+// It contains these time ranges, in days after base:
+//   - -6 to -4: a sidecar block that was rewritten for a delete. The result expired because of a
+//     mistyped retention.
+//   - -4 to -2: a sidecar block that expired because of the same typo.
+//   - -2 to 0: a sidecar block that was rewritten for the delete.
+//   - 0 to 4: local samples that were never uploaded.
+//   - 4 to 8: sidecar blocks that were replaced by blocks of local samples, which lack the series
+//     "payments". The results were rewritten for the delete.
+//   - 8 to 10: the cluster's own blocks, compacted.
 //
-//	-6 to -4  a sidecar block, rewritten for a delete; the result expired through a retention typo
-//	-4 to -2  a sidecar block that expired through the same typo
-//	-2 to  0  a sidecar block, rewritten for the delete
-//	 0 to  4  local samples that were never uploaded
-//	 4 to  8  sidecar blocks that were replaced from local samples, which lack the series payments;
-//	          the results were rewritten for the delete
-//	 8 to 10  the cluster's own blocks, compacted
-//
-// The deleted series is secret.
+// The deleted series is "secret".
 const marksRelease = "testdata/4d36677/marks"
 
-// The parts that blocks play in marksRelease.
+// The roles of the blocks in marksRelease. The strings are keys in the recorded JSON.
 const (
 	replacedWrongly = "sidecar, replaced from local samples"
 	expiredSidecar  = "sidecar, expired by a typo"
@@ -56,7 +57,8 @@ func TestMakeMarks(t *testing.T) {
 	s.restart(old, s.bucketFlag())
 	s.awaitCompacted(10 * day)
 
-	// These blocks come later, because they would have made it upload the first four days.
+	// These blocks are added later because they would have made the node upload the first four
+	// days.
 	s.sidecar(deletedSidecar, -6*day, "orders", "secret")
 	s.sidecar(expiredSidecar, -4*day, "orders")
 	s.sidecar(deletedSidecar, -2*day, "orders", "secret")
@@ -73,14 +75,14 @@ func TestMakeMarks(t *testing.T) {
 	s.restart(old, s.bucketFlag(), fmt.Sprintf("--objstore.retention=%.0fh", time.Since(time.UnixMilli(base-day)).Hours()))
 	s.awaitBlocks("the expiry", func(_ string, b buckettest.Block) bool { return b.Mark != nil || b.MaxTime > base-day })
 	s.restart(old, s.bucketFlag())
-	s.write(11*day, 11*day+1, "orders") // into the log alone
+	s.write(11*day, 11*day+1, "orders") // This sample is only in the Raft log.
 	s.awaitCompacted(10*day + 14*hour)
 
 	blocks, err := buckettest.Blocks(s.bucket)
 	require.NoError(t, err)
 	for id, b := range blocks {
 		require.False(t, b.MinTime >= base && b.MinTime < base+4*day, "the first days must not be uploaded")
-		part := deletedOwn
+		role := deletedOwn
 		switch {
 		case b.Origin() == nil:
 			require.NotNil(t, b.Mark)
@@ -88,25 +90,27 @@ func TestMakeMarks(t *testing.T) {
 		case b.Mark == nil:
 			continue
 		case b.Mark.UnprovenExpiry():
-			part = expiredOwn
+			role = expiredOwn
 		case before[id].Mark != nil:
-			part = compactedOwn
+			role = compactedOwn
 		}
-		s.Blocks[part] = append(s.Blocks[part], id)
+		s.Blocks[role] = append(s.Blocks[role], id)
 	}
 	require.Len(t, s.Blocks, 6)
-	require.NotContains(t, readAll(t, s.node), keyOf("payments"), "this binary does not lose samples")
+	require.NotContains(t, readAll(t, s.node), keyOf("payments"), "the old binary must have the bug that loses samples")
 	s.save(marksRelease)
 }
 
-// openMarks unpacks marksRelease with marks whose grace period is long over.
+// openMarks unpacks marksRelease and backdates its deletion marks, so that their grace period has
+// long expired.
 func openMarks(t *testing.T) *site {
 	s := openSite(t, marksRelease)
 	buckettest.DateMarks(t, s.bucket, time.UnixMilli(base+11*day))
 	return s
 }
 
-// TestWrongMarks upgrades the cluster that set the marks. It needs no operator to recover.
+// TestWrongMarks upgrades the cluster that wrote the deletion marks. It must recover without
+// operator action.
 func TestWrongMarks(t *testing.T) {
 	s := openMarks(t)
 	s.restart("", s.bucketFlag())
@@ -114,7 +118,7 @@ func TestWrongMarks(t *testing.T) {
 		t.Helper()
 		buckettest.AwaitSamples(t, "all samples", s.Data, func(ctx context.Context) (client.Data, error) {
 			all, err := s.node.Client().ReadAll(ctx)
-			require.NotContains(t, all, keyOf("secret"), "deleted samples must not be visible for a moment")
+			require.NotContains(t, all, keyOf("secret"), "deleted samples must never be visible, even briefly")
 			return all, err
 		})
 		// The sample of day 11 is too recent for an upload.
@@ -135,16 +139,17 @@ func TestWrongMarks(t *testing.T) {
 	check()
 
 	// After an adoption, no copy of the deleted series is left in the bucket.
-	command(t, "bucket", "adopt", "--yes", "--url=http://"+s.node.Addr)
+	runCommand(t, "bucket", "adopt", "--yes", "--url=http://"+s.node.Addr)
 	buckettest.AwaitSamples(t, "the rewritten blocks", between(s.Data, -6*day, 11*day), func(ctx context.Context) (client.Data, error) {
 		return buckettest.Unmarked(ctx, s.bucket, eu1)
 	})
 	check()
-	command(t, "bucket", "verify", "--url=http://"+s.node.Addr)
+	runCommand(t, "bucket", "verify", "--url=http://"+s.node.Addr)
 }
 
-// TestWrongMarksOfAnotherCluster starts a new cluster on the bucket alone. It knows nothing of the
-// delete, so it cannot distinguish lost samples from deleted ones, and leaves that to the operator.
+// TestWrongMarksOfAnotherCluster starts a new cluster with only the recorded bucket. The new
+// cluster has no record of the delete, so it cannot distinguish lost samples from deleted ones and
+// leaves the decision to the operator.
 func TestWrongMarksOfAnotherCluster(t *testing.T) {
 	s := openMarks(t)
 	before, err := buckettest.Blocks(s.bucket)
@@ -172,14 +177,14 @@ func TestWrongMarksOfAnotherCluster(t *testing.T) {
 	require.Equal(t, before, after, "a new cluster must not change any block or mark")
 
 	// Without --block, adoption leaves disputed blocks alone.
-	command(t, "bucket", "adopt", "--yes", "--url=http://"+s.node.Addr)
+	runCommand(t, "bucket", "adopt", "--yes", "--url=http://"+s.node.Addr)
 	buckettest.AwaitListed(t, s.node, s.listing(map[string]string{expiredSidecar: "adopted +ok", replacedWrongly: disputed}))
 	buckettest.AwaitSamples(t, "the undisputed samples", want, s.samples)
 
 	// The second block also holds deleted samples, so the operator repeats the delete first.
 	s.delete("secret")
 	wrong := s.Blocks[replacedWrongly]
-	require.Contains(t, command(t, "bucket", "adopt", "--yes", "--block="+wrong[0], "--block="+wrong[1], "--url=http://"+s.node.Addr), "Adopted 2 blocks.")
+	require.Contains(t, runCommand(t, "bucket", "adopt", "--yes", "--block="+wrong[0], "--block="+wrong[1], "--url=http://"+s.node.Addr), "Adopted 2 blocks.")
 	want[keyOf("payments")] = payments
 	buckettest.AwaitSamples(t, "the lost series", want, s.samples)
 	buckettest.AwaitSamples(t, "all samples in unmarked blocks", want, func(ctx context.Context) (client.Data, error) {

@@ -24,14 +24,15 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// A later version may have written each of these. This one must end, say why, and leave the data alone: with the
-// patch undone, all is there.
-func TestNewerDataAreRefused(t *testing.T) {
+// TestNewerDataIsRejected patches a data directory so that it appears to come from a later version.
+// The node must exit, log the reason and leave the data unchanged. After the patch is reverted, the
+// node must return all data.
+func TestNewerDataIsRejected(t *testing.T) {
 	all := releases(t)
 	release := all[len(all)-1]
 	for name, tc := range map[string]struct {
 		patch func(*testing.T, string)
-		says  string
+		wantLog  string
 	}{
 		"snapshot format": {func(t *testing.T, data string) {
 			filetest.Reseal(t, filepath.Join(data, "manifest.json"), func(m map[string]any) { m["version"] = 9 })
@@ -39,43 +40,43 @@ func TestNewerDataAreRefused(t *testing.T) {
 		"level": {raiseLevel, fmt.Sprintf("needs version level %d, this binary knows %d: upgrade", entry.Level+1, entry.Level)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := node(t)
+			s := prepareNode(t)
 			unpack(t, release, s.Dir)
-			data := snapshots(t, s.Dir)
+			data := snapshotDirs(t, s.Dir)
 			require.NotEmpty(t, data)
-			before := files(t, filepath.Join(s.Dir, "snapshots-raft"))
+			before := readFiles(t, filepath.Join(s.Dir, "snapshots-raft"))
 			for _, d := range data {
 				tc.patch(t, d)
 			}
-			patched := files(t, filepath.Join(s.Dir, "snapshots-raft"))
+			patched := readFiles(t, filepath.Join(s.Dir, "snapshots-raft"))
 			require.NotEqual(t, before, patched)
 			for range 2 {
-				refused(t, s, tc.says)
+				requireStartFails(t, s, tc.wantLog)
 			}
-			require.Equal(t, patched, files(t, filepath.Join(s.Dir, "snapshots-raft")), "nothing is changed or set aside")
+			require.Equal(t, patched, readFiles(t, filepath.Join(s.Dir, "snapshots-raft")), "no snapshot file may be changed or moved")
 			for name, b := range before {
 				require.NoError(t, os.WriteFile(filepath.Join(s.Dir, "snapshots-raft", name), []byte(b), 0o666))
 			}
 			start(t, s)
-			same(t, recorded(t, release), ask(t, s))
+			requireSameResults(t, recorded(t, release), queryResults(t, s))
 		})
 	}
 }
 
-// refused starts s, which must end by itself.
-func refused(t *testing.T, s *local.Server, says string) {
+// requireStartFails starts s and requires that it exits with wantLog in its log.
+func requireStartFails(t *testing.T, s *local.Server, wantLog string) {
 	t.Helper()
 	require.NoError(t, os.RemoveAll(s.Log))
 	require.NoError(t, s.Start())
-	ended(t, s, says)
+	requireExit(t, s, wantLog)
 }
 
-func ended(t *testing.T, s *local.Server, says string) {
+func requireExit(t *testing.T, s *local.Server, wantLog string) {
 	t.Helper()
 	select {
 	case <-s.Process().Done():
 	case <-time.After(deadline):
-		t.Fatal("it goes on")
+		t.Fatal("the node did not exit")
 	}
 	_, err := s.Process().Exited()
 	var exit *exec.ExitError
@@ -83,19 +84,19 @@ func ended(t *testing.T, s *local.Server, says string) {
 	require.Equal(t, 1, exit.ExitCode())
 	log, err := os.ReadFile(s.Log)
 	require.NoError(t, err)
-	require.Contains(t, string(log), says)
+	require.Contains(t, string(log), wantLog)
 	require.NotContains(t, string(log), "damaged")
 }
 
-// snapshots lists the directories of Raft snapshots that hold a manifest.
-func snapshots(t *testing.T, dir string) []string {
+// snapshotDirs returns the data directories of the Raft snapshots in dir. Each holds a manifest.
+func snapshotDirs(t *testing.T, dir string) []string {
 	t.Helper()
 	out, err := filepath.Glob(filepath.Join(dir, "snapshots-raft", "*", "data"))
 	require.NoError(t, err)
 	return out
 }
 
-func files(t *testing.T, dir string) map[string]string {
+func readFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	require.NoError(t, fs.WalkDir(os.DirFS(dir), ".", func(p string, d fs.DirEntry, err error) error {
@@ -112,7 +113,8 @@ func files(t *testing.T, dir string) map[string]string {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// raiseLevel changes the settings in the state file, whose first section is JSON.
+// raiseLevel sets the log format level in a snapshot's state file to one above the highest
+// supported level. The level is in the first section of the file, which is JSON.
 func raiseLevel(t *testing.T, data string) {
 	t.Helper()
 	name := filepath.Join(data, "state")
@@ -120,9 +122,9 @@ func raiseLevel(t *testing.T, data string) {
 	require.NoError(t, err)
 	state := regexp.MustCompile(`"min_version":\d+`).ReplaceAll(b, fmt.Appendf(nil, `"min_version":%d`, entry.Level+1))
 	require.NotEqual(t, b, state)
-	// The section's length follows its type, and grows if the level has one digit more.
+	// Update the section length, which follows the type byte. It grows if the level gains a digit.
 	binary.LittleEndian.PutUint32(state[1:], binary.LittleEndian.Uint32(b[1:])+uint32(len(state)-len(b)))
-	require.NoError(t, os.Remove(name)) // it may be hard-linked
+	require.NoError(t, os.Remove(name)) // The file may be a hard link.
 	require.NoError(t, os.WriteFile(name, state, 0o666))
 	filetest.Reseal(t, filepath.Join(data, "manifest.json"), func(m map[string]any) {
 		file := m["state"].(map[string]any)

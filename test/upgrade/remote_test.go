@@ -24,34 +24,36 @@ import (
 
 var errNotYet = errors.New("not yet")
 
-// remote is a store that a node ships to.
-type remote struct {
+// endpoint is a fake remote-write endpoint that counts the samples that it receives.
+type endpoint struct {
 	*httptest.Server
-	name string // under which the node notes what has arrived
+	name string // The node persists its send position under this name.
 
-	mu      sync.Mutex // protects the following
-	refuses bool
-	got     map[string]int // samples by name of the metric
+	mu        sync.Mutex // Protects the fields below.
+	rejecting bool
+	received  map[string]int // Number of samples by metric name.
 }
 
-func newRemote(t *testing.T, name string) *remote {
+func newEndpoint(t *testing.T, name string) *endpoint {
 	t.Helper()
-	r := &remote{name: name, got: map[string]int{}}
+	r := &endpoint{name: name, received: map[string]int{}}
 	r.Server = httptest.NewServer(r)
 	t.Cleanup(r.Close)
 	return r
 }
 
-// remotes are the two stores of the fixtures: one that had everything but the tail, of which the last entry that notes it
-// tells, and one that had nothing any more after the snapshot, which tells of it.
-func remotes(t *testing.T) (most, early *remote, config string) {
+// newEndpoints returns the two endpoints of the fixtures and their remote_write configuration. When
+// a fixture is recorded, most receives everything except the last sample, so its send position is
+// restored from the Raft log. early receives nothing after the snapshot, so its send position is
+// restored from the snapshot.
+func newEndpoints(t *testing.T) (most, early *endpoint, config string) {
 	t.Helper()
-	most, early = newRemote(t, "most"), newRemote(t, "early")
+	most, early = newEndpoint(t, "most"), newEndpoint(t, "early")
 	return most, early, fmt.Sprintf("remote_write: [{name: most, url: %q}, {name: early, url: %q}]\n", most.URL, early.URL)
 }
 
-// ServeHTTP takes remote write 1.0.
-func (r *remote) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+// ServeHTTP accepts remote write 1.0 requests.
+func (r *endpoint) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	var wr prompb.WriteRequest
 	body, err := io.ReadAll(req.Body)
 	if err == nil {
@@ -65,35 +67,35 @@ func (r *remote) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusBadRequest)
-	case r.refuses:
+	case r.rejecting:
 		w.WriteHeader(http.StatusServiceUnavailable)
 	default:
 		for _, ts := range wr.Timeseries {
 			for _, l := range ts.Labels {
 				if l.Name == "__name__" {
-					r.got[l.Value] += len(ts.Samples) + len(ts.Histograms)
+					r.received[l.Value] += len(ts.Samples) + len(ts.Histograms)
 				}
 			}
 		}
 	}
 }
 
-func (r *remote) refuse() {
+func (r *endpoint) startRejecting() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.refuses = true
+	r.rejecting = true
 }
 
-func (r *remote) samples(name string) int {
+func (r *endpoint) samples(name string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.got[name]
+	return r.received[name]
 }
 
-// await waits for samples of a metric.
-func (r *remote) await(t *testing.T, name string, want int) {
+// await waits until the endpoint has received at least want samples of the named metric.
+func (r *endpoint) await(t *testing.T, name string, want int) {
 	t.Helper()
-	harness.Await(t, deadline, fmt.Sprintf("%d samples of %s in the remote store", want, name), func(context.Context) error {
+	harness.Await(t, deadline, fmt.Sprintf("%d samples of %s at the remote-write endpoint", want, name), func(context.Context) error {
 		if n := r.samples(name); n < want {
 			return fmt.Errorf("%w: %d", errNotYet, n)
 		}
@@ -101,15 +103,16 @@ func (r *remote) await(t *testing.T, name string, want int) {
 	})
 }
 
-// awaitNoted waits until s has noted in its log that all stores have got everything up to now.
-func awaitNoted(t *testing.T, s *local.Server, stores ...*remote) {
+// awaitPositionsPersisted waits until the endpoints have received the whole current log and s has
+// recorded their send positions in its Raft log.
+func awaitPositionsPersisted(t *testing.T, s *local.Server, endpoints ...*endpoint) {
 	t.Helper()
-	const quiet = 5 * time.Second // twice as long as positions wait to be noted
+	const quiet = 5 * time.Second // Twice the delay before positions are persisted.
 	c := s.Client()
 	defer c.Close()
-	var end float64 // of the log
+	var end float64 // Last log index at the first poll.
 	arrived := time.Now()
-	harness.Await(t, deadline, "noted positions", func(ctx context.Context) error {
+	harness.Await(t, deadline, "the send positions to be persisted", func(ctx context.Context) error {
 		m, err := c.Metrics(ctx)
 		if err != nil {
 			return err
@@ -117,20 +120,20 @@ func awaitNoted(t *testing.T, s *local.Server, stores ...*remote) {
 		if end == 0 {
 			end = m.Sum("deucalion_raft_last_log_index")
 		}
-		for _, r := range stores {
+		for _, r := range endpoints {
 			if at := r.position(m); at < end {
 				arrived = time.Now()
-				return fmt.Errorf("%w: %s has the log up to %v, not %v", errNotYet, r.name, at, end)
+				return fmt.Errorf("%w: endpoint %s is at log index %v, want %v", errNotYet, r.name, at, end)
 			}
 		}
 		if time.Since(arrived) < quiet {
-			return fmt.Errorf("%w: the positions may not be noted", errNotYet)
+			return fmt.Errorf("%w: the send positions may not be persisted yet", errNotYet)
 		}
 		return nil
 	})
 }
 
-func (r *remote) position(m client.Metrics) float64 {
+func (r *endpoint) position(m client.Metrics) float64 {
 	for _, x := range m["deucalion_remote_storage_position"].GetMetric() {
 		for _, l := range x.GetLabel() {
 			if l.GetValue() == r.name {
@@ -141,12 +144,13 @@ func (r *remote) position(m client.Metrics) float64 {
 	return 0
 }
 
-// tail is written after the store has begun to refuse.
-func tail(t *testing.T, s *local.Server) {
+// writeUnsent writes one sample. It is called once both endpoints reject requests, so that the
+// sample is still unsent in the fixture.
+func writeUnsent(t *testing.T, s *local.Server) {
 	t.Helper()
 	send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-		Labels: client.Labels("__name__", unshipped), Samples: []prompb.Sample{{Timestamp: base + 240*60_000, Value: 1}},
+		Labels: client.Labels("__name__", unsentMetric), Samples: []prompb.Sample{{Timestamp: base + 240*60_000, Value: 1}},
 	}}})
 }
 
-const unshipped = "tail"
+const unsentMetric = "tail"

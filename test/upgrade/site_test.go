@@ -28,14 +28,14 @@ import (
 
 const day = 24 * hour
 
-// eu1 are the external labels that labelled configures.
+// eu1 is the set of external labels that externalLabelsConfig configures.
 var eu1 = map[string]string{"cluster": "eu1"}
 
-// siteRecord is stored beside the archive of a site.
+// siteRecord is the JSON file that is stored with the archive of a site.
 type siteRecord struct {
-	// Data are all samples that were written and not deleted.
+	// Data holds all samples that were written and not deleted.
 	Data client.Data `json:"data"`
-	// Blocks are the ULIDs of blocks, by the part that they play in a test.
+	// Blocks holds the ULIDs of blocks by their role in the test.
 	Blocks map[string][]string `json:"blocks"`
 }
 
@@ -51,7 +51,7 @@ func newSite(t *testing.T) *site {
 	return &site{siteRecord: siteRecord{client.Data{}, map[string][]string{}}, t: t, dir: t.TempDir(), bucket: t.TempDir()}
 }
 
-// openSite unpacks a recording.
+// openSite unpacks a recorded site.
 func openSite(t *testing.T, release string) *site {
 	t.Helper()
 	s := newSite(t)
@@ -63,7 +63,7 @@ func openSite(t *testing.T, release string) *site {
 	return s
 }
 
-// save kills the node and writes the recording.
+// save kills the node and records the site as a fixture.
 func (s *site) save(release string) {
 	require.NoError(s.t, s.node.Kill())
 	require.NoError(s.t, os.RemoveAll(filepath.Join(s.node.Dir, "live")))
@@ -74,11 +74,11 @@ func (s *site) save(release string) {
 	pack(s.t, release, all, s.siteRecord)
 }
 
-// restart stops the node if it runs, and starts bin, or this tree's binary if bin is empty.
+// restart stops the node if it is running, and starts bin. An empty bin means this tree's binary.
 func (s *site) restart(bin string, flags ...string) {
 	s.t.Helper()
 	s.stop()
-	flags = append(flags, "--config.file="+labelled(s.t), "--storage.tsdb.retention.time=100y")
+	flags = append(flags, "--config.file="+externalLabelsConfig(s.t), "--storage.tsdb.retention.time=100y")
 	s.node = harness.Prepare(s.t, local.ClusterOptions{Bin: bin, Dir: s.dir, Nodes: 1, Flags: flags}).Nodes[0]
 	start(s.t, s.node)
 }
@@ -115,14 +115,15 @@ func (s *site) write(from, to int64, names ...string) {
 	buckettest.Add(s.Data, eu1, sparse(from, to, names...)...)
 }
 
-// sidecar uploads a block of two days, and records its part.
-func (s *site) sidecar(part string, from int64, names ...string) string {
+// sidecar uploads a two-day block as a Thanos sidecar would, records it under role and returns its
+// ULID.
+func (s *site) sidecar(role string, from int64, names ...string) string {
 	series := sparse(from, from+2*day, names...)
 	id := buckettest.Sidecar{
 		Labels: map[string]string{"cluster": "eu1", "replica": "a"}, From: base + from, To: base + from + 2*day, Series: series,
 	}.Upload(s.t, s.bucket)
 	buckettest.Add(s.Data, eu1, series...)
-	s.Blocks[part] = append(s.Blocks[part], id)
+	s.Blocks[role] = append(s.Blocks[role], id)
 	return id
 }
 
@@ -133,7 +134,7 @@ func (s *site) delete(name string) {
 	delete(s.Data, keyOf(name))
 }
 
-// between returns the samples of d in a range of milliseconds after base.
+// between returns the samples of d in [from, to), in milliseconds after base.
 func between(d client.Data, from, to int64) client.Data {
 	out := client.Data{}
 	for key, samples := range d {
@@ -174,7 +175,8 @@ func (s *site) awaitCompacted(until int64) {
 	})
 }
 
-// sweep restarts the node after the grace period of all marks, and waits for the deletions.
+// sweep backdates all deletion marks beyond their grace period, restarts the node and waits until
+// the marked blocks are deleted.
 func (s *site) sweep() {
 	s.t.Helper()
 	s.stop()
@@ -183,20 +185,21 @@ func (s *site) sweep() {
 	s.awaitBlocks("the deletion of marked blocks", func(_ string, b buckettest.Block) bool { return b.Mark == nil })
 }
 
-// listing returns the argument of buckettest.AwaitListed for the columns wanted of each part.
-func (s *site) listing(parts map[string]string) map[string]string {
+// listing converts expected columns by role into expected columns by block ID, for
+// buckettest.AwaitListed.
+func (s *site) listing(roles map[string]string) map[string]string {
 	want := map[string]string{}
-	for part, columns := range parts {
-		require.NotEmpty(s.t, s.Blocks[part], part)
-		for _, id := range s.Blocks[part] {
+	for role, columns := range roles {
+		require.NotEmpty(s.t, s.Blocks[role], role)
+		for _, id := range s.Blocks[role] {
 			want[id] = columns
 		}
 	}
 	return want
 }
 
-// query returns all samples and the warnings through PromQL. Unlike remote read, it succeeds when
-// blocks are left out.
+// query reads all samples with PromQL and returns them with the query's warnings. Unlike remote
+// read, PromQL succeeds when blocks are skipped.
 func (s *site) query() (client.Data, []string) {
 	s.t.Helper()
 	resp, err := s.node.Client().Get(s.t.Context(), "/api/v1/query", url.Values{"query": {`{__name__=~".+"}[30d]`}, "time": {client.Seconds(base + 15*day)}})

@@ -97,7 +97,7 @@ func adminFields(t *testing.T, c *client.Client) map[string][]string {
 	}
 
 	dir := t.TempDir()
-	command(t, "backup", "--url="+c.URL, "--to="+dir)
+	runCommand(t, "backup", "--url="+c.URL, "--to="+dir)
 	var manifests [][]byte
 	require.NoError(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".json") || entry.Name() == "meta.json" {
@@ -123,7 +123,7 @@ func membershipFields(t *testing.T) map[string][]string {
 		{"/admin/cluster/transfer_leader", nil},
 		{"/admin/cluster/remove_peer", url.Values{"id": {"n3"}}},
 	} {
-		// A new cluster refuses these calls until all nodes vote.
+		// A new cluster rejects these calls until all nodes are voters.
 		harness.Await(t, deadline, call.path, func(ctx context.Context) error {
 			resp, err := c.Post(ctx, "/api/v1"+call.path, call.params)
 			if err == nil {

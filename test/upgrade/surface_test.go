@@ -28,27 +28,30 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// recordEnv names the release whose surface TestSurface records, in testdata/NAME/surface.json.
+// recordEnv is the environment variable that makes TestSurface record testdata/NAME/surface.json.
+// Its value is the release name.
 const recordEnv = "DEUCALION_RECORD_SURFACE"
 
 // surface is the part of a release that users' scripts, dashboards and alert routes depend on.
 // Later versions may add to it, but may not remove or change anything.
 type surface struct {
-	Flags    map[string]string   `json:"flags"`    // defaults, by name
-	Commands map[string][]string `json:"commands"` // flags, by subcommand
-	Metrics  map[string][]string `json:"metrics"`  // labels, by name
-	API      map[string][]string `json:"api"`      // parameters, by method and path
-	Alerts   map[string][]string `json:"alerts"`   // labels, by name
-	JSON     map[string][]string `json:"json"`     // fields and their types, by response, file or Go type
+	Flags    map[string]string   `json:"flags"`    // Default values by flag name.
+	Commands map[string][]string `json:"commands"` // Flags by subcommand.
+	Metrics  map[string][]string `json:"metrics"`  // Label names by metric name.
+	API      map[string][]string `json:"api"`      // Parameters by method and path.
+	Alerts   map[string][]string `json:"alerts"`   // Label names by alert name.
+	// Fields and their types by response, file or Go type.
+	JSON map[string][]string `json:"json"`
 }
 
-// ownFlags are those that these tests set.
-var ownFlags = []string{
+// testFlags lists the flags that these tests set, so the node does not report their defaults.
+var testFlags = []string{
 	"config.file", "storage.tsdb.path", "web.listen-address", "cluster.listen-address", "cluster.bootstrap-expect", "node.id", "objstore.config-file", "web.enable-admin-api",
 }
 
-// offered asks a node that does a bit of everything.
-func offered(t *testing.T) (of func() surface) {
+// startSurfaceNode starts a node that uses most features, and returns a function that collects the
+// node's current surface.
+func startSurfaceNode(t *testing.T) (collect func() surface) {
 	t.Helper()
 	dir := t.TempDir()
 	mux := http.NewServeMux()
@@ -100,12 +103,12 @@ var (
 func commandsOf(t *testing.T) map[string][]string {
 	t.Helper()
 	names := []string{"backup verify"}
-	for _, m := range commandLine.FindAllStringSubmatch(command(t, "--help"), -1) {
+	for _, m := range commandLine.FindAllStringSubmatch(runCommand(t, "--help"), -1) {
 		names = append(names, m[1])
 	}
 	out := map[string][]string{}
 	for _, name := range names {
-		for _, m := range flagLine.FindAllStringSubmatch(command(t, append(strings.Fields(name), "--help")...), -1) {
+		for _, m := range flagLine.FindAllStringSubmatch(runCommand(t, append(strings.Fields(name), "--help")...), -1) {
 			out[name] = append(out[name], m[1])
 		}
 	}
@@ -145,7 +148,7 @@ func shippedAlerts(t *testing.T) map[string][]string {
 func flagsOf(t *testing.T, c *client.Client) (flags map[string]string) {
 	t.Helper()
 	require.NoError(t, c.Data(t.Context(), "/api/v1/status/flags", nil, &flags))
-	maps.DeleteFunc(flags, func(name, _ string) bool { return slices.Contains(ownFlags, name) })
+	maps.DeleteFunc(flags, func(name, _ string) bool { return slices.Contains(testFlags, name) })
 	return flags
 }
 
@@ -159,10 +162,10 @@ func metricsOf(t *testing.T, c *client.Client) map[string][]string {
 	out := map[string][]string{}
 	for name, f := range families {
 		if !strings.HasPrefix(name, "deucalion_") && !strings.HasPrefix(name, "prometheus_") {
-			continue // of Go and its libraries
+			continue // Metrics of the Go runtime and of libraries.
 		}
 		if strings.HasPrefix(name, "prometheus_sd_") || strings.HasPrefix(name, "prometheus_treecache_") {
-			continue // of service discoveries, which these tests may be built without
+			continue // The tests may be built without service discovery.
 		}
 		out[name] = []string{}
 		for _, l := range f.Metric[0].Label {
@@ -195,10 +198,10 @@ func apiOf(t *testing.T, c *client.Client) map[string][]string {
 
 // TestSurface checks that this version still offers the surface of every release.
 func TestSurface(t *testing.T) {
-	of := offered(t)
+	collect := startSurfaceNode(t)
 	if release := os.Getenv(recordEnv); release != "" {
 		time.Sleep(5 * time.Second) // Scrapes, rules and notifications create metrics and fields.
-		of().record(t, release)
+		collect().record(t, release)
 		return
 	}
 	files, err := filepath.Glob("testdata/*/surface.json")
@@ -211,8 +214,8 @@ func TestSurface(t *testing.T) {
 		var want surface
 		require.NoError(t, json.Unmarshal(b, &want), file)
 		require.Greater(t, min(len(want.Flags), len(want.Metrics), len(want.API)), 20, file)
-		missing := want.lacking(of())
-		for ; len(missing) > 0 && time.Now().Before(end); missing = want.lacking(of()) {
+		missing := want.missingFrom(collect())
+		for ; len(missing) > 0 && time.Now().Before(end); missing = want.missingFrom(collect()) {
 			time.Sleep(200 * time.Millisecond)
 		}
 		if len(missing) > 0 {
@@ -232,8 +235,8 @@ func (want surface) record(t *testing.T, release string) {
 	require.NoError(t, os.WriteFile(file, append(b, '\n'), 0o666))
 }
 
-// lacking lists the parts of want that got does not have.
-func (want surface) lacking(got surface) (out []string) {
+// missingFrom returns the parts of want that got lacks or has changed.
+func (want surface) missingFrom(got surface) (out []string) {
 	for name, value := range want.Flags {
 		if now, ok := got.Flags[name]; !ok || now != value {
 			out = append(out, fmt.Sprintf("--%s=%s, now %q", name, value, now))

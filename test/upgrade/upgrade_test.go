@@ -22,42 +22,43 @@ func releases(t *testing.T) []string {
 	return out
 }
 
-// TestUpgrade starts this version on what each release has left behind after a kill -9.
+// TestUpgrade starts this version on the data directory that each release left after a kill -9.
 func TestUpgrade(t *testing.T) {
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			want := recorded(t, release)
-			most, early, config := remotes(t)
+			most, early, config := newEndpoints(t)
 			if want.Unshipped == "" {
 				config = ""
 			}
-			s := node(t, config)
+			s := prepareNode(t, config)
 			unpack(t, release, s.Dir)
 			start(t, s)
-			same(t, want, ask(t, s))
-			if want.Unshipped != "" { // it goes on where it was
+			requireSameResults(t, want, queryResults(t, s))
+			if want.Unshipped != "" { // Remote write resumes from the persisted send positions.
 				most.await(t, want.Unshipped, 1)
 				early.await(t, want.Unshipped, 1)
-				require.Zero(t, most.samples("counter"), "it has had all")
+				require.Zero(t, most.samples("counter"), "samples that the endpoint already had were sent again")
 				early.await(t, "counter", 12+4)
-				require.Less(t, early.samples("counter"), 36, "it has had those before the snapshot")
+				require.Less(t, early.samples("counter"), 36, "samples from before the snapshot were sent again")
 			}
 
-			// It takes writes, and all is there after a stop with a snapshot in this version's format.
+			// The node accepts writes, and keeps all data across a restart from a snapshot in this
+			// version's format.
 			more := prompb.TimeSeries{Labels: client.Labels("__name__", "more"), Samples: []prompb.Sample{{Timestamp: base + 4*hour, Value: 7}}}
 			send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{more}})
 			require.NoError(t, s.Stop())
 			start(t, s)
-			got := ask(t, s)
+			got := queryResults(t, s)
 			require.Equal(t, 1, len(got.Data[`{__name__="more"}`]))
 			delete(got.Data, `{__name__="more"}`)
 			got.Digest = want.Digest
-			same(t, want, got)
+			requireSameResults(t, want, got)
 		})
 	}
 }
 
-func same(t *testing.T, want, got upgrade.Answers) {
+func requireSameResults(t *testing.T, want, got upgrade.Answers) {
 	t.Helper()
 	require.Empty(t, client.Diff(want.Data, got.Data, 10))
 	require.Equal(t, len(want.Starts), len(got.Starts))
@@ -69,7 +70,7 @@ func same(t *testing.T, want, got upgrade.Answers) {
 	if want.Senders != nil {
 		require.JSONEq(t, string(want.Senders), string(got.Senders))
 	}
-	require.Equal(t, want.Digest, got.Digest, "two versions that compute it differently would take each other for damaged")
+	require.Equal(t, want.Digest, got.Digest, "the digest must not change between versions, or a mixed cluster would report corruption")
 }
 
 func recorded(t *testing.T, release string) upgrade.Answers {

@@ -3,8 +3,8 @@
 
 //go:build tools
 
-// Package victoria is a module of its own that builds a VictoriaMetrics server to compare with. It keeps what only that
-// server needs out of Deucalion's module.
+// Package victoria builds a VictoriaMetrics server for comparisons. It is a separate module to keep
+// that server's dependencies out of the main module.
 package victoria
 
 import _ "github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics"

@@ -1,9 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Command client calls the gRPC admin API with the stubs that Prometheus 2.5 was released with. It is a module of its
-// own, because those cannot be in one program with a Prometheus of today. It prints one line a call: the name of the
-// snapshot, or the code of the failure.
+// Command oldclient calls the gRPC admin API with the stubs that were released with Prometheus 2.5.
+// It is a separate module because those stubs cannot be linked with a current Prometheus. It prints
+// one line per call, with the snapshot name or the gRPC status code.
 package main
 
 import (
@@ -18,7 +18,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// main takes an address, the metric to delete, and a regular expression for its label i.
+// main expects three arguments: the address, the metric to delete and a regular expression for its
+// label i.
 func main() {
 	conn, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
