@@ -1,4 +1,4 @@
-# What may be merged passes .ci/run. It installs what it needs.
+# Every change must pass .ci/run before it is merged. The script installs its own dependencies.
 name: ci
 on:
   push: {branches: [main]}
@@ -9,11 +9,11 @@ jobs:
     runs-on: ubuntu-latest
     container:
       image: golang:trixie
-      options: --privileged # for the network namespaces and mounts of the fault suites
+      options: --privileged # The fault injection suites create network namespaces and mounts.
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-        with: {fetch-depth: 0} # the upgrade and compatibility checks build the last release
+        with: {fetch-depth: 0} # The upgrade and compatibility checks build the previous release.
       - uses: actions/setup-node@v4
         with: {node-version: 22}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -1,4 +1,5 @@
-# Runs the randomized suites with new seeds, and the fuzzers. CONTRIBUTING.md says what to do with a failure.
+# Runs the fuzzers, and the randomized suites with new seeds. See CONTRIBUTING.md for how to
+# handle a failure.
 name: nightly
 on:
   schedule: [{cron: "17 2 * * *"}]
@@ -9,7 +10,7 @@ jobs:
     runs-on: ubuntu-latest
     container:
       image: golang:trixie
-      options: --privileged # for the network namespaces of the fault suite
+      options: --privileged # The fault injection suite creates network namespaces.
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v4

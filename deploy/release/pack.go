@@ -9,15 +9,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
-	cyclonedx "github.com/CycloneDX/cyclonedx-go"
-	"github.com/CycloneDX/cyclonedx-gomod/pkg/generate/bin"
 	"github.com/goreleaser/nfpm/v2"
-	_ "github.com/goreleaser/nfpm/v2/deb" // the two formats
+	_ "github.com/goreleaser/nfpm/v2/deb" // Registers the deb format.
 	"github.com/goreleaser/nfpm/v2/files"
-	_ "github.com/goreleaser/nfpm/v2/rpm"
-	"github.com/rs/zerolog"
+	_ "github.com/goreleaser/nfpm/v2/rpm" // Registers the rpm format.
 )
 
 // pack builds a deb or rpm package.
@@ -33,7 +29,10 @@ func (r *release) pack(format string, t target) error {
 		return err
 	}
 	file := func(source, destination, kind string, mode fs.FileMode) *files.Content {
-		return &files.Content{Source: r.path(source), Destination: destination, Type: kind, FileInfo: &files.ContentFileInfo{Mode: mode, MTime: r.date}}
+		return &files.Content{
+			Source: r.path(source), Destination: destination, Type: kind,
+			FileInfo: &files.ContentFileInfo{Mode: mode, MTime: r.date},
+		}
 	}
 	info := nfpm.WithDefaults(&nfpm.Info{
 		Name: "deucalion", Version: r.version, Arch: t.arch, MTime: r.date, Section: "net", Priority: "optional", License: "Apache-2.0",
@@ -49,7 +48,11 @@ func (r *release) pack(format string, t target) error {
 				file("deploy/prometheus/dead-mans-switch.yml", "/usr/share/deucalion/dead-mans-switch.yml", files.TypeFile, 0o644),
 				file("LICENSE", "/usr/share/doc/deucalion/copyright", files.TypeFile, 0o644),
 			},
-			Scripts: nfpm.Scripts{PostInstall: r.path("deploy/release/postinstall.sh"), PreRemove: r.path("deploy/release/preremove.sh"), PostRemove: r.path("deploy/release/postremove.sh")},
+			Scripts: nfpm.Scripts{
+				PostInstall: r.path("deploy/release/postinstall.sh"),
+				PreRemove:   r.path("deploy/release/preremove.sh"),
+				PostRemove:  r.path("deploy/release/postremove.sh"),
+			},
 			Depends: map[string][]string{"deb": {"passwd"}, "rpm": {"/usr/sbin/useradd"}}[format],
 			RPM:     nfpm.RPM{BuildHost: "release", Summary: "One logical Prometheus server made of three nodes"},
 		},
@@ -64,25 +67,4 @@ func (r *release) pack(format string, t target) error {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
 	return os.WriteFile(filepath.Join(r.out, name), out.Bytes(), 0o644)
-}
-
-// sbom writes a software bill of materials in CycloneDX JSON format. The list of modules comes from
-// the build information in the binary.
-func (r *release) sbom(t target) error {
-	generator, err := bin.NewGenerator(t.path, bin.WithLogger(zerolog.Nop()), bin.WithIncludeStdlib(true),
-		// A long package URL would include the platform of the build host.
-		bin.WithVersionOverride("v"+r.version), bin.WithShortPURLS(true))
-	if err != nil {
-		return err
-	}
-	bom, err := generator.Generate()
-	if err != nil {
-		return fmt.Errorf("read the binary's modules: %w", err)
-	}
-	bom.Metadata.Timestamp = r.date.Format(time.RFC3339)
-	var out bytes.Buffer
-	if err := cyclonedx.NewBOMEncoder(&out, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(bom); err != nil {
-		return fmt.Errorf("encode: %w", err)
-	}
-	return os.WriteFile(filepath.Join(r.out, fmt.Sprintf("deucalion-%s.%s-%s.cdx.json", r.version, t.os, t.arch)), out.Bytes(), 0o644)
 }

@@ -2,7 +2,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# It starts and restarts nothing: the nodes of a cluster must not restart all at once.
+# Creates the user and the data directory. It does not start or restart the service, because the
+# nodes of a cluster must not all restart at once.
 set -e
 if ! getent passwd deucalion >/dev/null; then
   useradd --system --user-group --home-dir /var/lib/deucalion --no-create-home --shell /usr/sbin/nologin deucalion

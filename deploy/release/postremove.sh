@@ -2,6 +2,6 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# The data and its user stay.
+# The data directory and the deucalion user are kept on purpose.
 set -e
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi

@@ -1,7 +1,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# An example, the same on all nodes of a cluster. It takes what Prometheus's configuration takes.
+# Example configuration, in the same format as Prometheus's. Use the same file on all nodes.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,4 +1,4 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// With this file the compiler takes functions without a body.
+// This empty file lets the compiler accept the go:linkname declaration, which has no body.

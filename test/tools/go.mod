@@ -1,4 +1,5 @@
-// The tools of "make lint", "make check" and "make compatibility". They have a module of their own, so that the product's lists what it is made of.
+// Tools for "make lint", "make check" and "make compatibility". They are in a separate module so
+// that the main go.mod lists only the dependencies of the product.
 module github.com/deucaliondb/deucalion/test/tools
 
 go 1.26.0

@@ -91,7 +91,9 @@ func TestCatalog(t *testing.T) {
 	s.sweep()
 	require.Empty(t, client.Diff(s.Data, harness.ReadAll(t, s.node), 10))
 	buckettest.AwaitListed(t, s.node, s.listing(map[string]string{
-		"adopted": catalogStates["adopted"], "foreign": catalogStates["foreign"], "foreign, masked": catalogStates["foreign, masked"],
+		"adopted":         catalogStates["adopted"],
+		"foreign":         catalogStates["foreign"],
+		"foreign, masked": catalogStates["foreign, masked"],
 	}))
 	records, err := os.ReadDir(filepath.Join(s.bucket, "deucalion"))
 	require.NoError(t, err)

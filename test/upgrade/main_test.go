@@ -6,7 +6,9 @@ package upgrade_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -68,7 +70,8 @@ func queryResults(t *testing.T, s *local.Server) upgrade.Answers {
 // startTimestamps returns the start timestamps of each series that has any.
 func startTimestamps(t *testing.T, c *client.Client) map[string][]int64 {
 	t.Helper()
-	data, _, err := c.ReadChunks(t.Context(), "Prometheus/3.16.0", base, base+24*hour, &prompb.LabelMatcher{Type: prompb.LabelMatcher_RE, Name: "__name__", Value: ".+"})
+	data, _, err := c.ReadChunks(t.Context(), "Prometheus/3.16.0", base, base+24*hour,
+		&prompb.LabelMatcher{Type: prompb.LabelMatcher_RE, Name: "__name__", Value: ".+"})
 	require.NoError(t, err)
 	out := map[string][]int64{}
 	for key, samples := range data {
@@ -101,3 +104,27 @@ func digest(t *testing.T, c *client.Client) string {
 	require.Len(t, report.Data.Nodes[0].Result.Ranges, 1, "%s", resp.Body)
 	return report.Data.Nodes[0].Result.Ranges[0].Hash
 }
+
+func runCommand(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), os.Getenv("DEUCALION_BIN"), args...).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	return string(out)
+}
+
+func readAll(t *testing.T, s *local.Server) client.Data {
+	t.Helper()
+	c := s.Client()
+	defer c.Close()
+	data, err := c.At(client.Local).ReadAll(t.Context())
+	require.NoError(t, err)
+	return data
+}
+
+func start(t *testing.T, s *local.Server) {
+	t.Helper()
+	require.NoError(t, s.Start())
+	harness.WaitReady(t, s)
+}
+
+var errNotYet = errors.New("not yet")

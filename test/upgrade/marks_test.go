@@ -19,15 +19,15 @@ import (
 )
 
 // marksRelease is a site in which commit 4d36677 wrote both correct and incorrect deletion marks.
-// It contains these time ranges, in days after base:
-//   - -6 to -4: a sidecar block that was rewritten for a delete. The result expired because of a
+// It contains these time ranges, relative to base:
+//   - Days -6 to -4: a sidecar block that was rewritten for a delete. The result expired because of a
 //     mistyped retention.
-//   - -4 to -2: a sidecar block that expired because of the same typo.
-//   - -2 to 0: a sidecar block that was rewritten for the delete.
-//   - 0 to 4: local samples that were never uploaded.
-//   - 4 to 8: sidecar blocks that were replaced by blocks of local samples, which lack the series
+//   - Days -4 to -2: a sidecar block that expired because of the same typo.
+//   - Days -2 to 0: a sidecar block that was rewritten for the delete.
+//   - Days 0 to 4: local samples that were never uploaded.
+//   - Days 4 to 8: sidecar blocks that were replaced by blocks of local samples, which lack the series
 //     "payments". The results were rewritten for the delete.
-//   - 8 to 10: the cluster's own blocks, compacted.
+//   - Days 8 to 10: the cluster's own blocks, compacted.
 //
 // The deleted series is "secret".
 const marksRelease = "testdata/4d36677/marks"
@@ -184,7 +184,8 @@ func TestWrongMarksOfAnotherCluster(t *testing.T) {
 	// The second block also holds deleted samples, so the operator repeats the delete first.
 	s.delete("secret")
 	wrong := s.Blocks[replacedWrongly]
-	require.Contains(t, runCommand(t, "bucket", "adopt", "--yes", "--block="+wrong[0], "--block="+wrong[1], "--url=http://"+s.node.Addr), "Adopted 2 blocks.")
+	out := runCommand(t, "bucket", "adopt", "--yes", "--block="+wrong[0], "--block="+wrong[1], "--url=http://"+s.node.Addr)
+	require.Contains(t, out, "Adopted 2 blocks.")
 	want[keyOf("payments")] = payments
 	buckettest.AwaitSamples(t, "the lost series", want, s.samples)
 	buckettest.AwaitSamples(t, "all samples in unmarked blocks", want, func(ctx context.Context) (client.Data, error) {

@@ -31,8 +31,8 @@ func TestNewerDataIsRejected(t *testing.T) {
 	all := releases(t)
 	release := all[len(all)-1]
 	for name, tc := range map[string]struct {
-		patch func(*testing.T, string)
-		wantLog  string
+		patch   func(*testing.T, string)
+		wantLog string
 	}{
 		"snapshot format": {func(t *testing.T, data string) {
 			filetest.Reseal(t, filepath.Join(data, "manifest.json"), func(m map[string]any) { m["version"] = 9 })
@@ -85,7 +85,7 @@ func requireExit(t *testing.T, s *local.Server, wantLog string) {
 	log, err := os.ReadFile(s.Log)
 	require.NoError(t, err)
 	require.Contains(t, string(log), wantLog)
-	require.NotContains(t, string(log), "damaged")
+	require.NotRegexp(t, `(?i)damaged|corrupt`, string(log), "a newer format must not be reported as corruption")
 }
 
 // snapshotDirs returns the data directories of the Raft snapshots in dir. Each holds a manifest.

@@ -5,7 +5,6 @@ package upgrade_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,8 +20,6 @@ import (
 	"github.com/deucaliondb/deucalion/test/harness"
 	"github.com/deucaliondb/deucalion/test/local"
 )
-
-var errNotYet = errors.New("not yet")
 
 // endpoint is a fake remote-write endpoint that counts the samples that it receives.
 type endpoint struct {

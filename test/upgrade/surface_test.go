@@ -5,6 +5,7 @@ package upgrade_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -46,7 +47,8 @@ type surface struct {
 
 // testFlags lists the flags that these tests set, so the node does not report their defaults.
 var testFlags = []string{
-	"config.file", "storage.tsdb.path", "web.listen-address", "cluster.listen-address", "cluster.bootstrap-expect", "node.id", "objstore.config-file", "web.enable-admin-api",
+	"config.file", "storage.tsdb.path", "web.listen-address", "cluster.listen-address",
+	"cluster.bootstrap-expect", "node.id", "objstore.config-file", "web.enable-admin-api",
 }
 
 // startSurfaceNode starts a node that uses most features, and returns a function that collects the
@@ -76,7 +78,9 @@ alerting: {alertmanagers: [{static_configs: [{targets: ['%s']}]}]}
 remote_write: [{name: r, url: 'http://%s'}]
 scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: h, http_sd_configs: [{url: 'http://%s'}]}]
 `, rules, at, at, at, at))
-	s := harness.Prepare(t, local.ClusterOptions{Dir: dir, Nodes: 1, Flags: []string{"--config.file=" + config, "--objstore.config-file=" + bucket}}).Nodes[0]
+	s := harness.Prepare(t, local.ClusterOptions{Dir: dir, Nodes: 1, Flags: []string{
+		"--config.file=" + config, "--objstore.config-file=" + bucket,
+	}}).Nodes[0]
 	start(t, s)
 	c := s.Client()
 	t.Cleanup(c.Close)
@@ -199,28 +203,31 @@ func apiOf(t *testing.T, c *client.Client) map[string][]string {
 // TestSurface checks that this version still offers the surface of every release.
 func TestSurface(t *testing.T) {
 	collect := startSurfaceNode(t)
-	if release := os.Getenv(recordEnv); release != "" {
-		time.Sleep(5 * time.Second) // Scrapes, rules and notifications create metrics and fields.
-		collect().record(t, release)
-		return
-	}
 	files, err := filepath.Glob("testdata/*/surface.json")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
-	end := time.Now().Add(deadline)
+	ctx, cancel := context.WithTimeout(t.Context(), deadline)
+	defer cancel()
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		require.NoError(t, err)
 		var want surface
 		require.NoError(t, json.Unmarshal(b, &want), file)
 		require.Greater(t, min(len(want.Flags), len(want.Metrics), len(want.API)), 20, file)
-		missing := want.missingFrom(collect())
-		for ; len(missing) > 0 && time.Now().Before(end); missing = want.missingFrom(collect()) {
-			time.Sleep(200 * time.Millisecond)
+		// Some metrics and fields appear only after the first scrape, rule evaluation or notification.
+		err = local.Poll(ctx, func(context.Context) error {
+			if missing := want.missingFrom(collect()); len(missing) > 0 {
+				return fmt.Errorf("released in %s, but removed or changed:\n%s", file, strings.Join(missing, "\n"))
+			}
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
 		}
-		if len(missing) > 0 {
-			t.Errorf("released in %s, but removed or changed:\n%s", file, strings.Join(missing, "\n"))
-		}
+	}
+	// Record last, because the checks above have waited for those metrics and fields to appear.
+	if release := os.Getenv(recordEnv); release != "" && !t.Failed() {
+		collect().record(t, release)
 	}
 }
 

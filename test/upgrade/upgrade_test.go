@@ -14,14 +14,6 @@ import (
 	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
-func releases(t *testing.T) []string {
-	t.Helper()
-	out, err := upgrade.Releases("testdata")
-	require.NoError(t, err)
-	require.NotEmpty(t, out)
-	return out
-}
-
 // TestUpgrade starts this version on the data directory that each release left after a kill -9.
 func TestUpgrade(t *testing.T) {
 	for _, release := range releases(t) {
@@ -71,17 +63,4 @@ func requireSameResults(t *testing.T, want, got upgrade.Answers) {
 		require.JSONEq(t, string(want.Senders), string(got.Senders))
 	}
 	require.Equal(t, want.Digest, got.Digest, "the digest must not change between versions, or a mixed cluster would report corruption")
-}
-
-func recorded(t *testing.T, release string) upgrade.Answers {
-	t.Helper()
-	a, err := upgrade.Recorded(release)
-	require.NoError(t, err)
-	require.NotEmpty(t, a.Data)
-	return a
-}
-
-func unpack(t *testing.T, release, dir string) {
-	t.Helper()
-	require.NoError(t, upgrade.Unpack(release, dir))
 }

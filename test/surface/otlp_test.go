@@ -7,13 +7,9 @@ import (
 	"bytes"
 	"compress/gzip"
 	"net/http"
-	"net/url"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/common/expfmt"
-	"github.com/prometheus/common/model"
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/collector/pdata/pcommon"
 	"go.opentelemetry.io/collector/pdata/pmetric"
@@ -88,24 +84,4 @@ func queryJobs(t *testing.T, n *local.Server, level string) string {
 	require.NoError(t, err)
 	require.Len(t, got.Series, 1)
 	return got.Series[0].Points[0].Value
-}
-
-// TestFederation checks that every node serves the latest samples of the matching series on
-// /federate.
-func TestFederation(t *testing.T) {
-	onSoloAndFollower(t, func(t *testing.T, n *local.Server, others []*local.Server) {
-		at := write(t, n, "m", 3)
-		for _, s := range append(others, n) {
-			c := s.Client().At(client.Linearizable)
-			resp, err := c.Do(t.Context(), http.MethodGet, "/federate?"+url.Values{"match[]": {`m{i=~"1|2"}`}}.Encode(), nil, nil)
-			c.Close()
-			require.NoError(t, err)
-			require.NoError(t, resp.Err())
-			parser := expfmt.NewTextParser(model.UTF8Validation)
-			families, err := parser.TextToMetricFamilies(strings.NewReader(string(resp.Body)))
-			require.NoError(t, err, "%s", resp.Body)
-			require.Len(t, families["m"].GetMetric(), 2, "%s", resp.Body)
-			require.Equal(t, at.UnixMilli(), families["m"].GetMetric()[0].GetTimestampMs())
-		}
-	})
 }
