@@ -146,9 +146,9 @@ func between(d client.Data, from, to int64) client.Data {
 }
 
 // awaitBlocks waits until check accepts every block in the bucket.
-func (s *site) awaitBlocks(what string, check func(id string, b buckettest.Block) bool) {
+func (s *site) awaitBlocks(description string, check func(id string, b buckettest.Block) bool) {
 	s.t.Helper()
-	harness.Await(s.t, deadline, what, func(context.Context) error {
+	harness.Await(s.t, deadline, description, func(context.Context) error {
 		blocks, err := buckettest.Blocks(s.bucket)
 		for id, b := range blocks {
 			if !check(id, b) {
