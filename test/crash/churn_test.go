@@ -122,7 +122,7 @@ func (v *churner) write(ctx context.Context) {
 			// this suite causes by chance. The user agent is part of a write's identity, so vary it.
 			v.attempts++
 			c = c.At("")
-			c.Header.Set("User-Agent", fmt.Sprint("victims/", v.attempts))
+			c.Header.Set("User-Agent", fmt.Sprint("churner/", v.attempts))
 			return c.Write(ctx, []prompb.TimeSeries{{Labels: ls, Samples: half}})
 		})
 	}

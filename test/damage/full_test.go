@@ -83,7 +83,7 @@ func removeFiller(t *testing.T, n *local.Server) {
 const diskLow = "deucalion_storage_disk_low"
 
 // doomed is the number of series that the test deletes one by one. It exceeds
-// cluster.snapshotErasures, so that the deletes trigger a Raft snapshot on each node.
+// cluster.deletesPerSnapshot, so that the deletes trigger a Raft snapshot on each node.
 const doomed = 700
 
 // TestAllDisksFull fills the disks of all nodes. Writes must be rejected, no data may be lost, and

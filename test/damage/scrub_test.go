@@ -40,7 +40,7 @@ func TestScrub(t *testing.T) {
 				}
 				return nil
 			})
-			awaitLine(t, n, mark, "A block on the disk is damaged", name)
+			awaitLine(t, n, mark, "Found a corrupt block on disk", name)
 			supervise(t, n)
 			awaitLine(t, n, mark, msgSnapshotQuarantined, "/"+file)
 			requireQuarantined(t, n, snapshots, before)

@@ -34,8 +34,7 @@ const (
 	missedSpan = time.Hour     // Time range of the data that the first node misses.
 	// sampleBytes is the size of a random sample in a block, including its share of the index.
 	sampleBytes = 8.2
-	// defaultLog is the default of both --raft.snapshot-log-bytes and --raft.trailing-log-bytes.
-	// See logFlags.
+	// defaultLog is the default of --raft.trailing-log-bytes. logFlags lowers it for small loads.
 	defaultLog = 64 << 20
 	// settleTimeout limits each wait for the nodes.
 	settleTimeout = 30 * time.Minute
