@@ -46,8 +46,10 @@ DEUCALION_SIDEBYSIDE_TIME ?= 10m
 DEUCALION_PAIRS_TIME     ?= 5m
 FUZZTIME                 ?= 10s
 BENCH_FLAGS              ?=
-# The newest release. "make upgrade" and "make compatibility" compare this tree with it.
-PREVIOUS                 ?= 4d3667767c33c86f9da805389e30e08ec7fc70ad
+# The released commits, oldest first. "make compatibility" compares this tree with each of them, and
+# "make upgrade" with the latest.
+RELEASES                 := febe96c 4d36677
+PREVIOUS                 ?= $(lastword $(RELEASES))
 
 # The web UI needs Node.js 20.19 or newer. Without it, the binary serves a placeholder page.
 PAGE := ui/embedded/dist/index.html
@@ -103,7 +105,7 @@ cluster: build ## run three nodes on loopback ports 9090, 9092 and 9094 with dat
 	deploy/cluster.sh bin/deucalion .cluster
 
 check: format ## check formatting and run the unit tests; 3 minutes on two cores
-	TMPDIR=$(UNITTMP) $(GO) test -short -tags remove_all_sd -timeout 10m $(PARALLEL) $$($(UNIT)) ./test/layout
+	TMPDIR=$(UNITTMP) $(GO) test -short -tags remove_all_sd -timeout 10m $(PARALLEL) $$($(UNIT)) ./test/layout ./test/docs
 
 test: check ## run "check" and the essential process-level tests; under 10 minutes on two cores
 	$(GO) test -short -timeout 10m -p 1 -count 1 $(ESSENTIAL) # The test cache cannot see changes to the binary.
@@ -123,14 +125,14 @@ tidy: ## check that go.mod and go.sum of every module are tidy
 	test/scripts/tidy.sh
 
 compatibility: ## check that the released Go API, flags, routes, metrics, alerts and JSON fields are still there
-	test/scripts/apidiff.sh $(PREVIOUS)
+	test/scripts/apidiff.sh $(RELEASES)
 	$(GO) test -tags remove_all_sd -timeout 10m -count 1 -run '^TestSurface$$' ./test/upgrade
 
 long: ## run the full versions of the tests that "make test" shortens, except those of "make twin"
 	TMPDIR=$(UNITTMP) $(GO) test -timeout 25m $(PARALLEL) -run "^($$($(SHORTENED) | paste -sd '|'))$$" ./cluster ./cluster/raftlog ./cmd/deucalion ./server
 
 processes: ## run the process-level tests that "make test" omits; SHORT=-short shortens them
-	$(GO) test $(SHORT) -timeout 25m -p 1 -count 1 $$($(GO) list ./test/... | grep -v -e /test/layout $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART)))
+	$(GO) test $(SHORT) -timeout 25m -p 1 -count 1 $$($(GO) list ./test/... | grep -v -e /test/layout -e /test/docs $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART)))
 
 root-test: ## run the tests that need root
 	GO=$(GO) test/scripts/root.sh

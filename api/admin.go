@@ -18,7 +18,7 @@ type AdminOptions struct {
 	// Enable enables the admin API.
 	Enable  bool
 	Imports Importer
-	Digests Comparer
+	Digests ConsistencyChecker
 	// Bucket is nil if the node has no object storage.
 	Bucket BucketAdmin
 	// ChangesFull reports whether too many deletes are waiting to be applied to object storage, in

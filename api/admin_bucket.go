@@ -21,7 +21,7 @@ type BucketAdmin interface {
 	Inventory(ctx context.Context) (*ship.Inventory, error)
 	Adopt(ctx context.Context, r ship.AdoptRequest) (*ship.AdoptPlan, error)
 	Forget(ctx context.Context, id ulid.ULID) (*ship.BlockInfo, error)
-	Verify(ctx context.Context, id ulid.ULID) (*ship.Verdict, error)
+	Verify(ctx context.Context, id ulid.ULID) (*ship.VerifyResult, error)
 }
 
 // withBucket adapts a call that needs object storage.

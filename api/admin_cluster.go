@@ -54,7 +54,7 @@ func membershipError(err error) error {
 	switch {
 	case errors.Is(err, cluster.ErrUnknownNode):
 		return apiError{error: err, code: http.StatusNotFound}
-	case errors.Is(err, cluster.ErrRefused):
+	case errors.Is(err, cluster.ErrRejected):
 		return apiError{error: err, code: http.StatusConflict}
 	}
 	return err
@@ -63,8 +63,8 @@ func membershipError(err error) error {
 // digestTimeout limits a consistency check, which may read all data on all nodes.
 const digestTimeout = 30 * time.Minute
 
-// Comparer runs a consistency check across the nodes. *digest.Comparer implements it.
-type Comparer interface {
+// ConsistencyChecker runs a consistency check across the nodes. *digest.Comparer implements it.
+type ConsistencyChecker interface {
 	// Digest has all members hash their data at the same Raft index, and compares the hashes.
 	Digest(ctx context.Context, ranges []entry.TimeRange) (*digest.Report, error)
 }

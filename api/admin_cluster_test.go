@@ -79,7 +79,7 @@ func TestMembershipEndpoints(t *testing.T) {
 		retry string
 	}{
 		"unknown":         {fmt.Errorf("%w: n9 is not in the configuration", cluster.ErrUnknownNode), 404, "not_found", ""},
-		"rejected":        {fmt.Errorf("%w: node n2 is alive", cluster.ErrRefused), 409, "conflict", ""},
+		"rejected":        {fmt.Errorf("%w: node n2 is alive", cluster.ErrRejected), 409, "conflict", ""},
 		"no leader":       {cluster.ErrNoLeader, 503, "unavailable", "1"},
 		"transfer failed": {cluster.ErrTransfer, 503, "unavailable", "1"},
 		"shutting down":   {cluster.ErrStopped, 503, "unavailable", "1"},

@@ -44,7 +44,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}
 	h.Index, _ = a.cfg.FSM.Applied()
 	h.Terms = a.cfg.FSM.Terms()
-	h.ReplicaLabels = a.cfg.FSM.Settings().TakenOff()
+	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()
 	var err error
 	if h.LongTerm, err = ship.Describe(a.cfg.FSM); err != nil {
 		return adminResult{}, err
@@ -88,7 +88,7 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	if rejection := read.Refusal(); rejection != nil {
 		return rejection
 	}
-	if err := admission.Take(ctx, indexBytesPerSeries*a.cfg.FSM.SeriesCount()); err != nil {
+	if err := admission.Reserve(ctx, indexBytesPerSeries*a.cfg.FSM.SeriesCount()); err != nil {
 		return err
 	}
 	dir, m, err := a.cfg.FSM.WriteBlock(ctx, m)

@@ -41,7 +41,7 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 	switch {
 	case err == nil, errors.Is(err, cluster.ErrLevel):
 		return res, err
-	case errors.Is(err, imports.ErrRefused):
+	case errors.Is(err, imports.ErrRejected):
 		return res, badData(err)
 	case res.index > 0:
 		return res, postCommitError(res.index, http.StatusInternalServerError, err)

@@ -40,7 +40,7 @@ func TestImportEndpoint(t *testing.T) {
 		typ   string
 		retry string
 	}{
-		"rejected":             {state{ImportErr: fmt.Errorf("%w: not a block", imports.ErrRefused)}, 400, "bad_data", ""},
+		"rejected":             {state{ImportErr: fmt.Errorf("%w: not a block", imports.ErrRejected)}, 400, "bad_data", ""},
 		"format level too old": {state{ImportErr: cluster.ErrLevel}, 503, "unavailable", ""},
 		"busy":                 {state{ImportErr: imports.ErrBusy}, 503, "unavailable", "10"},
 		"no leader":            {state{ImportErr: cluster.ErrNoLeader}, 503, "unavailable", "10"},

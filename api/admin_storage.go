@@ -99,7 +99,7 @@ func (a admin) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, err
 		ID:   requestID(),
 		Name: time.Now().UTC().Format("20060102T150405Z0700") + "-" + requestID(),
 		// Below this format level, all chunks are XOR-compatible anyway.
-		Common: xorOnly && a.cfg.FSM.Settings().MinVersion >= entry.LevelStarts,
+		Common: xorOnly && a.cfg.FSM.Settings().MinVersion >= entry.LevelStartTimestamps,
 	}
 	res, down, err := a.onAllNodes(ctx, entry.EncodeUserSnapshot(s), s.ID, snapshotTimeout)
 	for _, id := range down {

@@ -28,7 +28,7 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 			return
 		}
 		if form(r).Get("stats") != "" {
-			ctx = split.Whole(ctx)
+			ctx = split.WithoutSplitting(ctx)
 		}
 		next(&admissionStatusWriter{w, read}, r.WithContext(ctx))
 	}
@@ -92,5 +92,5 @@ func (q exemplarQuerier) Select(start, end int64, matchers ...[]*labels.Matcher)
 			bytes += exemplarJSONBytes + 4*int64(e.Labels.ByteSize())
 		}
 	}
-	return found, admission.Take(q.ctx, bytes)
+	return found, admission.Reserve(q.ctx, bytes)
 }

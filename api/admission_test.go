@@ -26,7 +26,7 @@ func newLimitedInstance(t *testing.T, limit int64) *instance {
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, c.FSM, prometheus.NewRegistry(), limit)
 		c.Engine = c.Budget.NewEngine(engineOptions(c.Parser), 20)
-		c.Source = c.Budget.Charge(c.Source, admission.Listed)
+		c.Source = c.Budget.Charge(c.Source, admission.SeriesAPIFootprint)
 	})
 	var all []prompb.TimeSeries
 	for n := range 200 {

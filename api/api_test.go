@@ -104,7 +104,7 @@ func engineOptions(parse parser.Parser) promql.EngineOpts {
 
 func newBudget(t *testing.T, f *fsm.FSM, registry prometheus.Registerer, limit int64) *admission.Budget {
 	b := admission.New(admission.Options{
-		Patience: 30 * time.Second, Series: f.SeriesCount, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
+		MaxWait: 30 * time.Second, Series: f.SeriesCount, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		Limit: func() int64 { return limit },
 		// Pretend that the heap is empty.
 		Live: func() (int64, uint64) { return 0, 1 }, Collect: func() {},

@@ -49,26 +49,26 @@ type nodeStatus struct {
 	ClockOff        bool     `json:"clock_off,omitempty"`
 
 	// Node attributes and status fields. Each is nil unless the member reports it.
-	Migration           *reported[adopt.Progress]      `json:"adopting,omitempty"`
-	BlocksBytes         *reported[int64]               `json:"blocks_bytes,omitempty"`
-	Bucket              *reported[bucketCheck]         `json:"bucket,omitempty"`
-	Capacity            *reported[capacity.Offer]      `json:"capacity,omitempty"`
-	CatchUp             *reported[snapshots.Progress]  `json:"catch_up,omitempty"`
-	ConfigHash          *reported[string]              `json:"config_hash,omitempty"`
-	Digest              *reported[digest.Status]       `json:"digest,omitempty"`
-	Elections           *reported[[]peers.Election]    `json:"elections,omitempty"`
-	ExternalLabels      *reported[map[string]string]   `json:"external_labels,omitempty"`
-	Quarantined         *reported[[]suspects.Held]     `json:"held_back,omitempty"`
-	LongTermStorage     *reported[ship.Status]         `json:"history,omitempty"`
-	Island              *reported[islandState]         `json:"island,omitempty"`
-	LastCrash           *reported[active.End]          `json:"last_end,omitempty"`
-	Repairing           *reported[bool]                `json:"repairs,omitempty"`
-	Scraping            *reported[bool]                `json:"scrape,omitempty"`
-	Settings            *reported[nodeSettings]        `json:"settings,omitempty"`
-	SettingsDifferences *reported[[]settingDifference] `json:"settings_differences,omitempty"`
-	SizeCutoff          *reported[int64]               `json:"size_cutoff,omitempty"`
-	SnapshotTime        *reported[time.Time]           `json:"snapshot_time,omitempty"`
-	TargetsHash         *reported[string]              `json:"targets,omitempty"`
+	Migration           *reported[adopt.Progress]             `json:"adopting,omitempty"`
+	BlocksBytes         *reported[int64]                      `json:"blocks_bytes,omitempty"`
+	Bucket              *reported[bucketCheck]                `json:"bucket,omitempty"`
+	Capacity            *reported[capacity.NodeCapacity]      `json:"capacity,omitempty"`
+	CatchUp             *reported[snapshots.Progress]         `json:"catch_up,omitempty"`
+	ConfigHash          *reported[string]                     `json:"config_hash,omitempty"`
+	Digest              *reported[digest.Status]              `json:"digest,omitempty"`
+	Elections           *reported[[]peers.Election]           `json:"elections,omitempty"`
+	ExternalLabels      *reported[map[string]string]          `json:"external_labels,omitempty"`
+	Quarantined         *reported[[]suspects.QuarantinedWork] `json:"held_back,omitempty"`
+	LongTermStorage     *reported[ship.Status]                `json:"history,omitempty"`
+	Island              *reported[islandState]                `json:"island,omitempty"`
+	LastCrash           *reported[active.Crash]               `json:"last_end,omitempty"`
+	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
+	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
+	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
+	SettingsDifferences *reported[[]settingDifference]        `json:"settings_differences,omitempty"`
+	SizeCutoff          *reported[int64]                      `json:"size_cutoff,omitempty"`
+	SnapshotTime        *reported[time.Time]                  `json:"snapshot_time,omitempty"`
+	TargetsHash         *reported[string]                     `json:"targets,omitempty"`
 
 	// unknown holds the attributes that have no field above, such as those of a newer version. They
 	// are passed through unchanged.

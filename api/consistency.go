@@ -17,22 +17,22 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
-// Level is the consistency level of a read: how up to date the node's state must be to serve it.
-type Level string
+// ConsistencyLevel is the consistency level of a read: how up to date the node's state must be to serve it.
+type ConsistencyLevel string
 
 const (
 	// Local reads this node's state, however stale it is.
-	Local Level = "local"
+	Local ConsistencyLevel = "local"
 	// Bounded reads this node's state if it lags behind the leader's by at most
 	// ReadOptions.MaxStaleness.
-	Bounded Level = "bounded"
+	Bounded ConsistencyLevel = "bounded"
 	// Linearizable reads every write that any node acknowledged before the read began.
-	Linearizable Level = "linearizable"
+	Linearizable ConsistencyLevel = "linearizable"
 )
 
-// ParseLevel parses a consistency level from a flag, URL parameter or header.
-func ParseLevel(s string) (Level, error) {
-	switch l := Level(s); l {
+// ParseConsistencyLevel parses a consistency level from a flag, URL parameter or header.
+func ParseConsistencyLevel(s string) (ConsistencyLevel, error) {
+	switch l := ConsistencyLevel(s); l {
 	case Local, Bounded, Linearizable:
 		return l, nil
 	}
@@ -52,7 +52,7 @@ const (
 // ReadOptions configures the consistency of reads.
 type ReadOptions struct {
 	// Level is the consistency level of requests that do not specify one.
-	Level Level
+	Level ConsistencyLevel
 	// MaxStaleness is the maximum lag behind the leader for Bounded reads.
 	MaxStaleness time.Duration
 	// Timeout limits how long a read waits for the node to catch up. The default and the maximum
@@ -83,10 +83,10 @@ func (a *API) withConsistency(next http.HandlerFunc) http.HandlerFunc {
 
 // parseConsistency returns the consistency level and the minimum index that r requests. The header
 // takes precedence over the parameter, and both over the default.
-func (a *API) parseConsistency(r *http.Request) (level Level, minIndex uint64, err error) {
+func (a *API) parseConsistency(r *http.Request) (level ConsistencyLevel, minIndex uint64, err error) {
 	level = a.cfg.Reads.Level
 	if s := requestedLevel(r); s != "" {
-		if level, err = ParseLevel(s); err != nil {
+		if level, err = ParseConsistencyLevel(s); err != nil {
 			return "", 0, err
 		}
 	}
@@ -117,7 +117,7 @@ func requestsLocal(r *http.Request) bool { return requestedLevel(r) == string(Lo
 
 // awaitConsistency blocks until this node's state satisfies level and includes minIndex, or returns
 // an error that explains why it does not.
-func (a *API) awaitConsistency(ctx context.Context, level Level, minIndex uint64) error {
+func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minIndex uint64) error {
 	opts := a.cfg.Reads
 	ctx, cancel := context.WithTimeout(ctx, min(cmp.Or(opts.Timeout, maxConsistencyWait), maxConsistencyWait))
 	defer cancel()

@@ -21,13 +21,13 @@ func TestConsistency(t *testing.T) {
 	unknown := state{Staleness: math.MaxInt64}
 	noLeader := state{Staleness: math.MaxInt64, ReadIndexErr: cluster.ErrNoLeader, NoLeader: true}
 	const q = "/api/v1/query?query=a"
-	instances := map[api.Level]*instance{
+	instances := map[api.ConsistencyLevel]*instance{
 		"":        newInstance(t, nil),
 		api.Local: newInstance(t, func(c *api.Config) { c.Reads.Level = api.Local }),
 	}
 	for name, tc := range map[string]struct {
 		state  state
-		level  api.Level
+		level  api.ConsistencyLevel
 		target string
 		header []string
 		code   int

@@ -29,7 +29,7 @@ func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 		maps.DeleteFunc(all, func(family string, _ []metadata.Metadata) bool { return family != metric })
 	}
 	out := limitMetadata(all, limit, perMetric)
-	if err := admission.Take(r.Context(), metadataBytes(out)); err != nil {
+	if err := admission.Reserve(r.Context(), metadataBytes(out)); err != nil {
 		respondError(w, err)
 		return
 	}

@@ -39,7 +39,7 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 	source := compatibleChunks{externalLabelsQueryable{struct {
 		storage.Queryable
 		storage.ChunkQueryable // not metered, because chunks are streamed
-	}{a.cfg.Budget.Charge(exact, admission.Sampled), exact}, a.externalLabels, true}}
+	}{a.cfg.Budget.Charge(exact, admission.RemoteReadFootprint), exact}, a.externalLabels, true}}
 	handler := remote.NewReadHandler(a.logger.With("component", "remote read"), a.cfg.Registerer, source, a.remoteReadConfig,
 		// The handler's gate would admit nothing with a limit of 0.
 		limits.Samples, cmp.Or(limits.Concurrency, math.MaxInt32), limits.BytesInFrame)
@@ -73,7 +73,7 @@ func (v compatibleChunks) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, 
 	if err != nil {
 		return nil, err
 	}
-	return view.CommonChunks(q, func(ctx context.Context) bool { return ctx.Value(xorOnlyKey{}) == true }), nil
+	return view.CompatibleChunks(q, func(ctx context.Context) bool { return ctx.Value(xorOnlyKey{}) == true }), nil
 }
 
 // supportsStartTimestamps reports whether the client can decode chunks with start timestamps. This

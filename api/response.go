@@ -98,9 +98,9 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 type preallocatingCodec struct{ v1.JSONCodec }
 
 func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
-	size := admission.TextBytes(resp.Data)
+	size := admission.JSONBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
-		size = admission.TextBytes(data.Result)
+		size = admission.JSONBytes(data.Result)
 	}
 	if size < 64<<10 {
 		return c.JSONCodec.Encode(resp)

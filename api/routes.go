@@ -104,7 +104,7 @@ func (a *API) dataRoutes(mux *http.ServeMux, prefix string) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
 	handle("/federate", "/federate", httputil.CompressionHandler{Handler: federate.New(federate.Config{
-		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.FSM, admission.Exposed), a.externalLabels, false},
+		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.FSM, admission.FederationFootprint), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,
 		ExternalLabels: a.externalLabels,

@@ -160,11 +160,11 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	if !canMatch {
 		return nil
 	}
-	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.Stored).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
+	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.StoreAPIFootprint).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
 	if err != nil {
 		return err
 	}
-	q = view.CommonChunks(q, func(context.Context) bool { return true })
+	q = view.CompatibleChunks(q, func(context.Context) bool { return true })
 	defer func() { err = errors.Join(err, q.Close()) }()
 	var all []relabeledSeries
 	set := q.Select(ctx, true, &storage.SelectHints{Start: r.GetMinTime(), End: r.GetMaxTime(), Limit: int(r.GetLimit())}, stored...)
@@ -263,7 +263,7 @@ func (s *storeServer) labels(
 		return nil, err
 	}
 	defer done()
-	q, err := s.cfg.Budget.Charge(s.cfg.FSM, admission.Stored).ChunkQuerier(mint, maxt)
+	q, err := s.cfg.Budget.Charge(s.cfg.FSM, admission.StoreAPIFootprint).ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}

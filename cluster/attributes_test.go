@@ -72,7 +72,7 @@ func TestAttributeStates(t *testing.T) {
 
 		// Gossip takes longer to declare the node dead than its report takes to become stale.
 		nodes[1].crash()
-		time.Sleep(peers.Lost + peers.Every)
+		time.Sleep(peers.StaleAfter + peers.PollInterval)
 		members = reader.Members()
 		require.Len(t, members, 3)
 		stale := count.Get(members[1])

@@ -20,7 +20,7 @@ const (
 	callAwait = "await"
 )
 
-// awaitRequest asks a node to call AwaitHere.
+// awaitRequest asks a node to call AwaitLocal.
 type awaitRequest struct {
 	Index uint64 `json:"index"`
 	Task  string `json:"task,omitempty"`
@@ -39,7 +39,7 @@ func (n *Node) AwaitAll(ctx context.Context, index uint64, task string) (away []
 	ctx, cancel := WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 	// Catch up first, because a lagging node may not know of a member that was just added.
-	if err := n.AwaitHere(ctx, index, ""); err != nil {
+	if err := n.AwaitLocal(ctx, index, ""); err != nil {
 		return nil, fmt.Errorf("node %s: %w", n.id, err)
 	}
 	ids := n.raft.memberIDs()
@@ -47,7 +47,7 @@ func (n *Node) AwaitAll(ctx context.Context, index uint64, task string) (away []
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		wg.Go(func() {
-			_, errs[i] = wire.AskUntil[struct{}](ctx, n.network.calls, n.Alive, id, callAwait, awaitRequest{index, task})
+			_, errs[i] = wire.LongPoll[struct{}](ctx, n.network.calls, n.Alive, id, callAwait, awaitRequest{index, task})
 		})
 	}
 	wg.Wait()
@@ -62,8 +62,8 @@ func (n *Node) AwaitAll(ctx context.Context, index uint64, task string) (away []
 	return away, err
 }
 
-// AwaitHere waits until this node has applied index and has finished task. See AwaitAll.
-func (n *Node) AwaitHere(ctx context.Context, index uint64, task string) error {
+// AwaitLocal waits until this node has applied index and has finished task. See AwaitAll.
+func (n *Node) AwaitLocal(ctx context.Context, index uint64, task string) error {
 	if n.fsm.Err() != nil {
 		return fmt.Errorf("%w: %w", ErrFSMFailed, n.fsm.Err())
 	}

@@ -55,7 +55,7 @@ type bootstrapper struct {
 	started  time.Time          // When the node was opened.
 	meta     func() gossip.Meta // Returns this node's gossip metadata.
 
-	joinErrors gossip.Obstacles
+	joinErrors gossip.JoinProblems
 
 	mu            sync.Mutex // Protects the fields below.
 	reservedBy    string
@@ -71,7 +71,7 @@ func (b *bootstrapper) run(ctx context.Context) {
 			if err := b.bootstrap(ctx, group); err != nil {
 				reason = err.Error()
 			}
-			b.joinErrors.Note("form", reason)
+			b.joinErrors.Record("form", reason)
 		}
 		if time.Since(logged) > waitingLogInterval && !b.raft.hasState() {
 			logged = time.Now()
@@ -138,7 +138,7 @@ func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) err
 
 func (b *bootstrapper) reserveAll(ctx context.Context, r reservation) error {
 	for _, id := range r.Group {
-		_, err := wire.Ask[struct{}](ctx, b.network.calls, id, callReserve, r)
+		_, err := wire.CallJSON[struct{}](ctx, b.network.calls, id, callReserve, r)
 		if netErr := (*net.OpError)(nil); errors.As(err, &netErr) {
 			return fmt.Errorf("node %s cannot be reached at %s; if that address is wrong, set --cluster.advertise-address on that node: %w",
 				id, b.network.address(id), err)
@@ -175,7 +175,7 @@ func (b *bootstrapper) handleReserve(_ context.Context, r reservation) (none str
 	}
 	b.reservedBy, b.reservedUntil = r.For, time.Now().Add(reservationTTL)
 	if r.Form {
-		return none, b.recovery.Form(r.Group) // This must be durable before the response is sent.
+		return none, b.recovery.AgreeToBootstrap(r.Group) // This must be durable before the response is sent.
 	}
 	return none, nil
 }
@@ -231,11 +231,11 @@ func (b *bootstrapper) handleForeignNode(m gossip.Member) (advice string) {
 			return "it was recovered from this cluster, which is still working; " +
 				"if that was a mistake, stop that node, empty its data directory, and start it again"
 		}
-		b.recovery.Yield(time.Now().Add(gossip.ObstacleTime))
+		b.recovery.Yield(time.Now().Add(gossip.JoinProblemTTL))
 		advice = "its cluster was recovered from this one, without this node; to join it, stop this node, empty its data directory, and start it again"
 	default:
 		advice = "if they belong together, stop one of them, empty its data directory, and start it again; if not, check --cluster.peer on both sides"
 	}
-	b.joinErrors.Note("foreign "+m.ID, fmt.Sprintf("node %s belongs to another cluster: %s", m.ID, advice))
+	b.joinErrors.Record("foreign "+m.ID, fmt.Sprintf("node %s belongs to another cluster: %s", m.ID, advice))
 	return advice
 }

@@ -118,7 +118,7 @@ func TestImportWithWrongClock(t *testing.T) {
 		off[n.ID()].Store(-time.Now().UnixNano())
 		_, err := n.Import(t.Context(), blockOf(t, 0, 10))
 		require.ErrorIs(t, err, cluster.ErrClockOff)
-		require.NotErrorIs(t, err, imports.ErrRefused)
+		require.NotErrorIs(t, err, imports.ErrRejected)
 		require.Empty(t, n.importDirs())
 		require.Zero(t, n.count())
 		off[n.ID()].Store(0)

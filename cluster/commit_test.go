@@ -35,7 +35,7 @@ func TestSlowerFollowerSyncsLess(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := leaderOf(t, startCluster(t, nil))
 		near, far := followers[0], followers[1]
-		t.net.Slow(map[simnet.Flow]time.Duration{{From: leader.ID(), To: far.ID()}: 200 * time.Microsecond})
+		t.net.SetLatency(map[simnet.Flow]time.Duration{{From: leader.ID(), To: far.ID()}: 200 * time.Microsecond})
 
 		ctx, stop := context.WithCancel(t.Context())
 		var writer sync.WaitGroup

@@ -81,7 +81,7 @@ func (n *Node) buildMaintenance() {
 			logBytes: n.cfg.SnapshotLogBytes, entries: n.cfg.SnapshotEntries, age: n.cfg.SnapshotAge,
 			trailingBytes: n.cfg.TrailingLogBytes,
 		},
-		beingFetched: func(id string) bool { return n.FetchedLately(snapshots.Kind, id) },
+		beingFetched: func(id string) bool { return n.RecentlyFetched(snapshots.Kind, id) },
 		testHook:     n.cfg.Hooks.Snapshot,
 	}
 	target := &catchUpTarget{fsm: n.fsm, snapshotter: n.snapshotter, disk: n.disk}

@@ -40,7 +40,7 @@ type Config struct {
 	// that is a wildcard, to an address of this machine that the peers can reach (see
 	// gossip.Advertise). A host name is resolved on every dial.
 	ListenAddress, AdvertiseAddress string
-	// Credentials returns the TLS credentials for a node ID. The default, wire.Public, accepts
+	// Credentials returns the TLS credentials for a node ID. The default, wire.InsecureCredentials, accepts
 	// every peer.
 	Credentials func(id string) (*wire.Credentials, error)
 	// Peers lists other nodes as host:port. Every address that a name resolves to is tried, and
@@ -170,10 +170,10 @@ func (c Config) withDefaults() (Config, error) {
 		c.Now = time.Now
 	}
 	if c.Credentials == nil {
-		c.Credentials = wire.Public
+		c.Credentials = wire.InsecureCredentials
 	}
 	if c.Hooks.Room == nil {
-		c.Hooks.Room = durable.Room
+		c.Hooks.Room = durable.DiskSpace
 	}
 	if c.Hooks.Network == nil {
 		c.Hooks.Network = wire.TCP{}
@@ -191,7 +191,7 @@ func (c Config) withDefaults() (Config, error) {
 // zero value.
 type Hooks struct {
 	Network wire.Network
-	// Room replaces durable.Room, which returns the free and the total disk space.
+	// Room replaces durable.DiskSpace, which returns the free and the total disk space.
 	Room func(dir string) (free, total int64, err error)
 	// LogFiles is the file system of the WAL. BeforeWrite runs before each write of the log, the
 	// term or the vote, with no lock held.

@@ -133,7 +133,7 @@ func testTwoDivergedNodes(t *testing.T, later time.Duration) {
 			require.NoError(t, snapshots.DropAfter(n.cfg.Dir, 0))
 		}
 		for _, n := range others {
-			n.fsm.OtherLog()
+			n.fsm.Diverged()
 			time.Sleep(later)
 		}
 		for range others {
@@ -170,8 +170,8 @@ func TestFailedWriteAfterCorruption(t *testing.T) {
 		others[1].stop() // Makes the repair wait.
 		corruptChunks(t, bad.cfg.Dir)
 		bad.fsm.Storage().Scrub()
-		<-bad.fsm.Damaged()
-		bad.fsm.NoteWriteError(&fs.PathError{Op: "sync", Path: "x", Err: syscall.EIO})
+		<-bad.fsm.Corrupted()
+		bad.fsm.StopOnWriteError(&fs.PathError{Op: "sync", Path: "x", Err: syscall.EIO})
 		select {
 		case err := <-exited:
 			require.ErrorIs(t, err, durable.ErrWrite)

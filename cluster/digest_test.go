@@ -220,7 +220,7 @@ func sealSnapshot(t testing.TB, manifest string) {
 			file["crc32c"] = crc32.Checksum(content, castagnoli)
 		}
 	}
-	filetest.Reseal(t, manifest, func(m map[string]any) {
+	filetest.EditWithChecksum(t, manifest, func(m map[string]any) {
 		for _, x := range m["blocks"].([]any) {
 			block := x.(map[string]any)
 			for _, y := range block["files"].([]any) {

@@ -62,6 +62,6 @@ func (d divergenceCheck) discardAfter(commonIndex uint64) error {
 	if err := snapshots.DropAfter(d.dir, commonIndex); err != nil {
 		return err // The next read index request detects the divergence again.
 	}
-	d.fsm.OtherLog()
-	return fsm.ErrOtherLog
+	d.fsm.Diverged()
+	return fsm.ErrDiverged
 }

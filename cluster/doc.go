@@ -42,7 +42,7 @@
 // Node, and this package does not import them. They register their hooks between Open and Start:
 //
 //   - Node.PublishAttribute and Node.AddStatusField publish information about the node.
-//   - Node.AddDuty and Node.WhileLeading run code on the leader.
+//   - Node.AddLeaderTask and Node.WhileLeading run code on the leader.
 //   - Node.CheckEntries validates entries before they are proposed.
 //   - Node.Calls, Node.HandlePeers and Node.ServeFiles serve requests from other nodes.
 //

@@ -25,7 +25,7 @@ var (
 	ErrOverloaded = flow.ErrOverloaded
 	// ErrDiskFull means that this node, the leader or a majority of the nodes is low on disk space.
 	// The entry was not proposed; retry later.
-	ErrDiskFull = durable.ErrFull
+	ErrDiskFull = durable.ErrDiskFull
 	// ErrTooLarge means that the entry exceeds MaxEntryBytes. It will never be accepted.
 	ErrTooLarge = wire.ErrTooLarge
 	// ErrBadEntry means that no node could apply the entry. It was not proposed and will never be
@@ -45,9 +45,9 @@ var (
 	ErrLevel = errors.New("not all members support this kind of entry")
 	// ErrUnknownNode means that the node is not in the Raft configuration.
 	ErrUnknownNode = errors.New("no such node")
-	// ErrRefused means that the request is unsafe in the cluster's current state. Nothing was
+	// ErrRejected means that the request is unsafe in the cluster's current state. Nothing was
 	// changed.
-	ErrRefused = errors.New("refused")
+	ErrRejected = errors.New("refused")
 	// ErrTransfer means that a leadership transfer was attempted but did not elect its target.
 	ErrTransfer = errors.New("leadership not transferred")
 
@@ -67,7 +67,7 @@ func wireErrors() map[string]error {
 		"stopped":      ErrStopped,
 		"fsm-failed":   ErrFSMFailed,
 		"unknown-node": ErrUnknownNode,
-		"refused":      ErrRefused,
+		"refused":      ErrRejected,
 		"transfer":     ErrTransfer,
 	}
 }

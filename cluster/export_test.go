@@ -73,7 +73,7 @@ func (n *Node) Reserve(from string, group []string, form bool) error {
 }
 
 // DiskSpare reports whether the node sees enough free disk space on a majority of the nodes.
-func (n *Node) DiskSpare() bool { return n.disk.MajorityHasRoom() }
+func (n *Node) DiskSpare() bool { return n.disk.QuorumHasSpace() }
 
 // CaughtUp reports whether node id would pass a promotion check now.
 func (n *Node) CaughtUp(ctx context.Context, id string) bool {

@@ -18,7 +18,7 @@ import (
 
 // openSurvivor inspects the node's data directory, as "deucalion recover" does before it asks for
 // confirmation.
-func openSurvivor(t testing.TB, n *testNode) *survivor.Remains {
+func openSurvivor(t testing.TB, n *testNode) *survivor.DataDir {
 	t.Helper()
 	r, err := survivor.Open(n.cfg.Dir, n.cfg.Logger)
 	require.NoError(t, err)

@@ -28,8 +28,8 @@ func (n *Node) watchFSM(ctx context.Context) {
 	err := n.fsm.Err()
 	mustExit := errors.Is(err, entry.ErrNewer) || // The binary is too old; there is nothing to inspect.
 		errors.Is(err, durable.ErrWrite) || // Treated like a failed write to the log.
-		durable.Refused(err) // An OS error, such as too many open files, which a restart may fix.
-	if n.fsm.Damage() != nil && !mustExit {
+		durable.IsSystemError(err) // An OS error, such as too many open files, which a restart may fix.
+	if n.fsm.Corruption() != nil && !mustExit {
 		if n.voteWithoutLeading(ctx); ctx.Err() != nil {
 			return
 		}
@@ -37,7 +37,7 @@ func (n *Node) watchFSM(ctx context.Context) {
 	n.logger.Error("The state machine has stopped; this node no longer takes part in Raft", "err", err)
 	n.raft.shutdown()
 	if mustExit {
-		n.life.fatal(durable.Explain(err, n.cfg.Dir))
+		n.life.fatal(durable.WithAdvice(err, n.cfg.Dir))
 	}
 	// Raft closes its transport only when the shutdown future is awaited, and markStopped releases
 	// the futures that Raft abandons. Without both, every message from another node would leak a

@@ -34,9 +34,9 @@ func TestFailedWriteIsFatal(t *testing.T) {
 		n := startNode(t, cluster.Config{OnFatal: func(err error) { exited <- err }})
 		n.waitReady()
 		n.mustWrite(1)
-		n.fsm.NoteWriteError(&fs.PathError{Op: "read", Path: "x", Err: syscall.EIO})
+		n.fsm.StopOnWriteError(&fs.PathError{Op: "read", Path: "x", Err: syscall.EIO})
 		n.mustWrite(2)
-		n.fsm.NoteWriteError(&fs.PathError{Op: "sync", Path: "x", Err: syscall.EIO})
+		n.fsm.StopOnWriteError(&fs.PathError{Op: "sync", Path: "x", Err: syscall.EIO})
 		select {
 		case err := <-exited:
 			require.ErrorIs(t, err, durable.ErrWrite)
@@ -175,7 +175,7 @@ func TestFailedNodeKeepsNoConnections(t *testing.T) {
 		n.waitReady()
 		_, err := n.ProposeUnchecked(t.Context(), []byte("no entry at all"))
 		require.ErrorIs(t, err, cluster.ErrFSMFailed)
-		credentials, err := wire.Public("n1")
+		credentials, err := wire.InsecureCredentials("n1")
 		require.NoError(t, err)
 		other, err := wire.Open(wire.Config{Address: "127.0.0.1:0", ID: "n1", Network: t.net.Host("n1", "127.0.0.1"), Credentials: credentials, Refused: func(net.Addr, error) {}})
 		require.NoError(t, err)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// fastPollInterval replaces peers.Every while there is no quorum or the clock is still
+	// fastPollInterval replaces peers.PollInterval while there is no quorum or the clock is still
 	// unchecked.
 	fastPollInterval = 50 * time.Millisecond
 
@@ -57,16 +57,16 @@ func (h *healthMonitor) run(ctx context.Context) {
 	defer wg.Wait()
 	h.quorum.Lost = true
 	for ctx.Err() == nil {
-		h.peers.Round(ctx, &wg, append(h.raft.otherMembers(), h.id))
+		h.peers.PollAsync(ctx, &wg, append(h.raft.otherMembers(), h.id))
 		h.checkLeaderContact()
-		h.quorum.Look(h.peers.Quorum(h.raft.voters(), h.id), h.raft.isLeader(), h.logger)
+		h.quorum.Observe(h.peers.Quorum(h.raft.voters(), h.id), h.raft.isLeader(), h.logger)
 		h.checkClock()
 		h.disk.Watch(h.id, h.raft.voters(), h.peers, h.onDiskLevel)
 		h.stepDownIfUnhealthy(ctx, &wg)
 		if h.quorum.Lost || !h.clock.Ready() {
 			Sleep(ctx, fastPollInterval)
 		} else {
-			Sleep(ctx, peers.Every)
+			Sleep(ctx, peers.PollInterval)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (h *healthMonitor) checkLeaderContact() {
 func (h *healthMonitor) partitionErr() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.partitionedFrom == "" || time.Since(h.partitionedSince) < peers.Every {
+	if h.partitionedFrom == "" || time.Since(h.partitionedSince) < peers.PollInterval {
 		return nil
 	}
 	return fmt.Errorf("no contact with the leader %s, which other nodes reach", h.partitionedFrom)
@@ -121,7 +121,7 @@ func (h *healthMonitor) partitionErr() error {
 // checkClock compares the clocks and logs when this node's clock becomes wrong or correct again.
 // Polls use the same network path as Raft, so the comparison works even if gossip packets are lost.
 func (h *healthMonitor) checkClock() {
-	if len(h.raft.servers()) == 0 || !h.clock.Judge(h.raft.otherMembers()) {
+	if len(h.raft.servers()) == 0 || !h.clock.Compare(h.raft.otherMembers()) {
 		return
 	}
 	wall, trusted, off := h.clock.Now()

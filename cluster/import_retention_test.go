@@ -63,7 +63,7 @@ func TestImportOfOldSamplesNeedsTheBucket(t *testing.T) {
 		n := startWithCutoff(t, entry.Settings{Bucket: true})
 		for _, to := range []int{5, 25} {
 			_, err := n.Import(t.Context(), blockOf(t, 0, to))
-			require.ErrorIs(t, err, imports.ErrRefused)
+			require.ErrorIs(t, err, imports.ErrRejected)
 			require.ErrorIs(t, err, imports.ErrNoBucket)
 		}
 		require.Empty(t, n.importDirs())
@@ -93,7 +93,7 @@ func TestImportBlocksOwnsItsFiles(t *testing.T) {
 				_, err := n.ImportBlocks(t.Context(), blocks[0])
 				require.NoError(t, err)
 				require.NoError(t, os.Remove(filepath.Join(dir, "index")))
-				for _, file := range filetest.Below(t, filepath.Join(n.cfg.Dir, "imports")) {
+				for _, file := range filetest.ListFiles(t, filepath.Join(n.cfg.Dir, "imports")) {
 					info, err := os.Lstat(file)
 					require.True(t, os.IsNotExist(err) || info.Mode().IsRegular(), file)
 				}

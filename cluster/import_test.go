@@ -188,7 +188,7 @@ func TestImportRejectsInvalidInput(t *testing.T) {
 			"short tombstones":  shortTombstones(t, good),
 		} {
 			_, err := n.Import(t.Context(), bytes.NewReader(b))
-			require.ErrorIs(t, err, imports.ErrRefused, name)
+			require.ErrorIs(t, err, imports.ErrRejected, name)
 			t.Log(name, err)
 		}
 		require.Empty(t, n.importDirs())
@@ -211,7 +211,7 @@ func TestImportOfTruncatedArchive(t *testing.T) {
 		whole := packDir(t, dir).Bytes()
 		for i := 0; i < len(whole); i += 128 {
 			_, err := n.Import(t.Context(), bytes.NewReader(whole[:i]))
-			require.ErrorIs(t, err, imports.ErrRefused, "%d of %d bytes", i, len(whole))
+			require.ErrorIs(t, err, imports.ErrRejected, "%d of %d bytes", i, len(whole))
 			require.ErrorContains(t, err, "is truncated")
 		}
 		require.Zero(t, n.count())

@@ -20,7 +20,7 @@ func TestMachineOfAddress(t *testing.T) {
 		"127.0.0.1:9190": "localhost", "127.0.0.2:9190": "localhost", "[::1]:9190": "localhost", "localhost:9190": "localhost",
 		"10.0.0.1:9190": "10.0.0.1", "[2001:db8::1]:9190": "2001:db8::1", "node1:9190": "node1",
 	} {
-		require.Equal(t, want, gossip.Machine(address))
+		require.Equal(t, want, gossip.Host(address))
 	}
 }
 

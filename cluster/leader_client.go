@@ -20,7 +20,7 @@ type leaderClient struct {
 	fsm   *fsm.FSM
 	life  *lifecycle
 	watch *leaderWatch
-	calls *wire.Calls
+	calls *wire.RPC
 }
 
 // call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Duty is a periodic task that runs only on the leader.
-type Duty struct {
+// LeaderTask is a periodic task that runs only on the leader.
+type LeaderTask struct {
 	// Name identifies the task in logs and in the failure metric.
 	Name string
 	// Every is the interval between runs. The first run starts at the beginning of the term.
@@ -23,13 +23,13 @@ type Duty struct {
 	OnReload bool
 }
 
-// AddDuty registers a leader task. It must be called before Start.
-func (n *Node) AddDuty(d Duty) { n.leadership.addTask(d) }
+// AddLeaderTask registers a leader task. It must be called before Start.
+func (n *Node) AddLeaderTask(d LeaderTask) { n.leadership.addTask(d) }
 
-// RunDuty runs the named leader task ahead of its schedule and waits for it. ctx must be canceled
+// RunLeaderTask runs the named leader task ahead of its schedule and waits for it. ctx must be canceled
 // when this node loses the leadership, as the context of WhileLeading is. An error is discarded,
 // but a regular run follows immediately, and its error is logged and counted.
-func (n *Node) RunDuty(ctx context.Context, name string) {
+func (n *Node) RunLeaderTask(ctx context.Context, name string) {
 	for _, task := range n.leadership.tasks {
 		if task.spec.Name != name {
 			continue
@@ -45,11 +45,11 @@ func (n *Node) RunDuty(ctx context.Context, name string) {
 
 // leaderTask is a registered task.
 type leaderTask struct {
-	spec    Duty
+	spec    LeaderTask
 	trigger chan chan error // Requests an extra run. The result is sent to the inner channel.
 }
 
-func (l *leadership) addTask(spec Duty) {
+func (l *leadership) addTask(spec LeaderTask) {
 	l.tasks = append(l.tasks, &leaderTask{spec: spec, trigger: make(chan chan error)})
 	// Create the series now, because an alert on its rate needs a zero before the first failure.
 	l.taskFailures.WithLabelValues(spec.Name)

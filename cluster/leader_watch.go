@@ -40,7 +40,7 @@ func (w *leaderWatch) run(ctx context.Context) {
 	defer w.raft.get().DeregisterObserver(observer)
 	for {
 		leader, _ := w.raft.leader()
-		w.elections.Note(time.Now(), w.raft.term(), leader)
+		w.elections.Record(time.Now(), w.raft.term(), leader)
 		select {
 		case <-ctx.Done():
 			return

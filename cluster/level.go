@@ -11,9 +11,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// LevelReached returns an error that wraps ErrLevel if the cluster's log format level is too low
+// CheckFormatLevel returns an error that wraps ErrLevel if the cluster's log format level is too low
 // for the entry b. The error names the members that must be upgraded.
-func (n *Node) LevelReached(b []byte) error { return n.levels.check(b) }
+func (n *Node) CheckFormatLevel(b []byte) error { return n.levels.check(b) }
 
 // formatLevels lets members of different versions work together, by keeping entries out of the log
 // that the oldest member cannot decode.
@@ -43,7 +43,7 @@ func (l *formatLevels) common() uint32 {
 	return lowest
 }
 
-// check implements Node.LevelReached.
+// check implements Node.CheckFormatLevel.
 func (l *formatLevels) check(data []byte) error {
 	need, have := entry.KindOf(data).Level(), max(l.fsm.Settings().MinVersion, 1)
 	if need <= have {

@@ -28,18 +28,18 @@ func (n *Node) FirstLogIndex() uint64 { return n.logReader.FirstLogIndex() }
 // entry that may or may not be committed later.
 func (n *Node) AllApplied() bool { return n.logReader.AllApplied() }
 
-// Forgotten reports whether the entry at index is covered by a snapshot and has been truncated from
+// IsCompacted reports whether the entry at index is covered by a snapshot and has been truncated from
 // the log, so that no restart will apply it again.
-func (n *Node) Forgotten(index uint64) bool { return n.logReader.Forgotten(index) }
+func (n *Node) IsCompacted(index uint64) bool { return n.logReader.IsCompacted(index) }
 
-// ReplayKnown applies the entries that this node had applied before its restart. Raft does not
+// ReplayApplied applies the entries that this node had applied before its restart. Raft does not
 // replay them without a quorum, because the log alone does not show how far it is committed.
-func (n *Node) ReplayKnown(ctx context.Context) error {
+func (n *Node) ReplayApplied(ctx context.Context) error {
 	last, err := n.log.Log.LastIndex()
 	if err != nil {
 		return err
 	}
-	return n.machine.Replay(ctx, n.log.Log, min(n.log.WasApplied(), last))
+	return n.machine.Replay(ctx, n.log.Log, min(n.log.PreviousAppliedIndex(), last))
 }
 
 // openLog opens and verifies the Raft log and the stable store. A member of a multi-node cluster
@@ -61,18 +61,18 @@ func (n *Node) openLog(isNew bool) (err error) {
 		OnFatal:      n.life.fatal,
 		Files:        n.cfg.Hooks.LogFiles,
 		BeforeWrite:  n.cfg.Hooks.BeforeWrite,
-	}, raftlog.Known{
+	}, raftlog.NodeState{
 		Snapshot:     index,
 		SnapshotTerm: term,
-		Damaged:      n.snapshots.Damaged(),
+		Damaged:      n.snapshots.CorruptIndex(),
 		New:          isNew,
 		TermLost:     n.recovery.Active(),
-		OtherLog:     n.snapshots.OtherLog(),
+		OtherLog:     n.snapshots.LogDiverged(),
 	}, n.beginRecovery)
 	if err != nil {
 		return err
 	}
-	if n.snapshots.OtherLog() {
+	if n.snapshots.LogDiverged() {
 		if err := n.snapshots.LogReplaced(); err != nil {
 			return err
 		}
@@ -91,13 +91,13 @@ func (n *Node) openLog(isNew bool) (err error) {
 // without a snapshot, if this node is configured with peers or has seen some. A snapshot that lists
 // only this node overrides the flags: the node would elect itself at once and lose the data
 // silently.
-func (n *Node) beginRecovery(corruption *raftlog.Damage) error {
+func (n *Node) beginRecovery(corruption *raftlog.CorruptionError) error {
 	replicated := false
 	if c, ok := n.snapshots.Configuration(); ok {
 		replicated = slices.ContainsFunc(raftnet.Voters(c.Servers), func(id string) bool { return id != n.id })
 	} else {
 		seen, err := gossip.ReadSeen(filepath.Join(n.raftDir(), gossip.SeenFile))
-		if durable.Refused(err) {
+		if durable.IsSystemError(err) {
 			return err
 		}
 		replicated = n.hasPeers() || len(seen) > 0
@@ -117,7 +117,7 @@ func (n *Node) beginRecovery(corruption *raftlog.Damage) error {
 // Config.UnshippedLogBytes and the disk has enough free space.
 func (n *Node) keepLogFrom() uint64 {
 	keep := n.snapshots.Oldest()
-	sent, ok := n.fsm.ShippedFrom()
+	sent, ok := n.fsm.MinSendPosition()
 	if !ok || sent >= keep || n.disk.Level() != diskspace.OK || n.log == nil {
 		return keep
 	}

@@ -104,7 +104,7 @@ func uniqueAddress(node gossip.Member, servers map[string]raft.Server) raft.Serv
 // removed or have a failed FSM, and must either be new or have belonged to this cluster before. A
 // node that has Raft state but has not published a cluster ID yet is checked again in the next run.
 func (m *membership) canJoin(ctx context.Context, node gossip.Member) bool {
-	r, err := m.peers.AskOne(ctx, peers.Question{}, node.ID)
+	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, node.ID)
 	if err != nil && m.logLimiter.Allow("unreachable "+node.ID) {
 		m.logger.Warn("Cannot add a node because it does not respond at its advertised address; check its --cluster.advertise-address",
 			"id", node.ID, "address", node.Address, "err", err)
@@ -133,9 +133,9 @@ func (m *membership) awaitChange(ctx context.Context, f raft.Future) error {
 // readyToPromote runs one promotion check on a non-voter and reports whether it has now passed
 // enough checks in a row.
 func (m *membership) readyToPromote(ctx context.Context, id string) bool {
-	r, err := m.peers.AskOne(ctx, peers.Question{}, id)
+	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, id)
 	// A node whose disk space is critical accepts no entries.
-	unhealthy := err != nil || !r.Votes() || r.Disk == diskspace.Critical.String()
+	unhealthy := err != nil || !r.CanVote() || r.Disk == diskspace.Critical.String()
 	if unhealthy || r.AppliedIndex == 0 || r.AppliedIndex+maxVoterLag < m.raft.commitIndex() {
 		delete(m.passedChecks, id)
 		return false

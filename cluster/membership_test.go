@@ -30,7 +30,7 @@ func (n *testNode) removeDead(id string) {
 			require.False(n.t, r.Running)
 			return true
 		}
-		require.ErrorIs(n.t, err, cluster.ErrRefused)
+		require.ErrorIs(n.t, err, cluster.ErrRejected)
 		return false
 	}, 60*time.Second, 100*time.Millisecond)
 }
@@ -108,7 +108,7 @@ func TestRemoveLivePeers(t *testing.T) {
 		leader.writeMany(10, 20)
 		leader.waitReady()
 		_, err = leader.RemovePeer(t.Context(), leader.ID())
-		require.ErrorIs(t, err, cluster.ErrRefused)
+		require.ErrorIs(t, err, cluster.ErrRejected)
 		require.ErrorContains(t, err, "only voter")
 
 		// After a restart, the removed node rejoins.
@@ -159,7 +159,7 @@ func TestRemovePeerNeverBelowTheQuorum(t *testing.T) {
 		rest[1].stop()
 		require.Eventually(t, func() bool {
 			_, err := rest[0].RemovePeer(t.Context(), rest[1].ID())
-			require.ErrorIs(t, err, cluster.ErrRefused)
+			require.ErrorIs(t, err, cluster.ErrRejected)
 			return strings.Contains(err.Error(), "only 1 of 2 voters could vote")
 		}, 30*time.Second, 100*time.Millisecond)
 		require.Len(t, leader.Nodes(t.Context()), 3)
@@ -189,7 +189,7 @@ func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 		var err error
 		leader.eventually("the removal is no longer rejected", func() bool {
 			_, err = leader.RemovePeer(t.Context(), gone.ID())
-			return !errors.Is(err, cluster.ErrRefused)
+			return !errors.Is(err, cluster.ErrRejected)
 		})
 		if _, member := full.voting(gone.ID()); member { // The full node has not received the removal.
 			require.ErrorIs(t, err, cluster.ErrNoLeader)

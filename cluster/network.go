@@ -20,7 +20,7 @@ import (
 func (n *Node) Address() string { return n.network.advertised.Address }
 
 // Calls returns the client and server for RPCs between nodes. Handlers must be added before Start.
-func (n *Node) Calls() *wire.Calls { return n.network.calls }
+func (n *Node) Calls() *wire.RPC { return n.network.calls }
 
 // HandlePeers registers h for the requests that other nodes send with AskPeer. The pattern has the
 // syntax of http.ServeMux. Only cluster members can reach h, which sees the path and the query that
@@ -28,7 +28,7 @@ func (n *Node) Calls() *wire.Calls { return n.network.calls }
 func (n *Node) HandlePeers(pattern string, h http.Handler) { n.network.calls.HandleHTTP(pattern, h) }
 
 // AskPeer sends an HTTP request to a handler that node id registered with HandlePeers. See
-// wire.Calls.Do.
+// wire.RPC.Do.
 func (n *Node) AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
 	return n.network.calls.Do(ctx, id, method, uri, header, body)
 }
@@ -37,9 +37,9 @@ func (n *Node) AskPeer(ctx context.Context, id, method, uri string, header http.
 // before Start.
 func (n *Node) ServeFiles(name string, k files.Kind) { n.fileKinds[name] = k }
 
-// FetchedLately reports whether another node is fetching the given set of files, or did so
+// RecentlyFetched reports whether another node is fetching the given set of files, or did so
 // recently.
-func (n *Node) FetchedLately(kind, id string) bool { return n.fileServer.InUse(kind, id) }
+func (n *Node) RecentlyFetched(kind, id string) bool { return n.fileServer.InUse(kind, id) }
 
 // Alive reports whether gossip considers node id alive.
 func (n *Node) Alive(id string) bool { return n.network.isAlive(id) }
@@ -58,9 +58,9 @@ type network struct {
 	raft *raftHandle
 
 	// Set by Node.listen.
-	listener   *wire.Door
+	listener   *wire.Transport
 	advertised *gossip.Advertised
-	calls      *wire.Calls
+	calls      *wire.RPC
 
 	// gossip is set by Node.Start. It is atomic because Raft starts first and resolves addresses.
 	gossip atomic.Pointer[gossip.Gossip]
@@ -109,7 +109,7 @@ func (nw *network) machines() (machines map[string]string, many bool) {
 		if id == nw.id {
 			address = nw.advertised.Address
 		}
-		host := gossip.Machine(address)
+		host := gossip.Host(address)
 		many = many || previous != "" && previous != host
 		machines[id], previous = host, host
 	}

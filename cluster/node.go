@@ -30,7 +30,7 @@ import (
 type Node struct {
 	// Reader is embedded only because released versions exposed it and its fields.
 	//
-	// Deprecated: Use the methods AppliedEntry, FirstLogIndex, AllApplied and Forgotten of Node.
+	// Deprecated: Use the methods AppliedEntry, FirstLogIndex, AllApplied and IsCompacted of Node.
 	*raftlog.Reader
 
 	cfg      Config

@@ -271,7 +271,7 @@ func TestPowerLoss(t *testing.T) {
 				mu.Unlock()
 			}
 			for _, d := range disks {
-				d.Fail()
+				d.CutPower()
 			}
 			close(next)
 			cancel()
@@ -279,7 +279,7 @@ func TestPowerLoss(t *testing.T) {
 			lost := 0
 			for _, n := range nodes {
 				n.crash()
-				n1, err := disks[n.cfg.NodeID].Lose(n.cfg.Dir, n.cfg.Dir)
+				n1, err := disks[n.cfg.NodeID].DropUnsynced(n.cfg.Dir, n.cfg.Dir)
 				require.NoError(t, err)
 				lost += n1
 			}

@@ -37,12 +37,12 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = durable.Explain(err, cfg.Dir) }()
+	defer func() { err = durable.WithAdvice(err, cfg.Dir) }()
 	dir := filepath.Join(cfg.Dir, "raft")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
-	isNew := identity.New(dir)
+	isNew := identity.IsNew(dir)
 	// Open the recovery state before the node ID is written. After a crash between the two steps,
 	// the directory still counts as new.
 	recoveryState, err := recovery.Open(dir, isNew, cfg.Logger)
@@ -98,18 +98,18 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 	n.life = newLifecycle(cfg.OnFatal, n.metrics.fatal, n.logger)
 	n.network = &network{id: id, raft: n.raft}
 
-	s.Attach(id, f.NoteWriteError)
+	s.Attach(id, f.StopOnWriteError)
 	persisting, cancel := context.WithCancel(context.Background())
 	n.cancelPersist = cancel
 	n.machine = &machine.Machine{
 		FSM:        f,
 		Persisting: persisting,
 		Installs:   n.metrics.snapshotInstalls,
-		Restored:   func() { n.fetcher.Poke() },
-		Named:      func(clusterID string) error { return identity.NoteCluster(n.raftDir(), clusterID) },
+		Restored:   func() { n.fetcher.Wake() },
+		Named:      func(clusterID string) error { return identity.SaveCluster(n.raftDir(), clusterID) },
 		Cluster:    n.identity.persisted,
 	}
-	if s.Damaged() > 0 {
+	if s.CorruptIndex() > 0 {
 		n.metrics.repairs.WithLabelValues(partSnapshot).Inc()
 	}
 	return n
@@ -159,7 +159,7 @@ func (n *Node) listen() error {
 	}
 	n.cfg.HTTPAddress = nw.advertised.Reachable(n.cfg.HTTPAddress)
 	self := wire.Identity{Node: n.id, Cluster: n.identity.clusterID, Address: nw.address}
-	nw.calls = wire.NewCalls(nw.listener, self, wireErrors())
+	nw.calls = wire.NewRPC(nw.listener, self, wireErrors())
 	n.peers = peers.NewTable(nw.calls, n.clock)
 	n.peers.SetAttributeObserver(&decodeFailureLog{logger: n.logger, failures: n.metrics.decodeFailures})
 	n.Go(func(ctx context.Context) { credentials.Watch(ctx, n.logger, n.metrics.invalidCredentials) })

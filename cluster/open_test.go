@@ -55,7 +55,7 @@ func TestCorruptSnapshot(t *testing.T) {
 		defer f.Close()
 		n.cfg.Registerer = prometheus.NewRegistry()
 		_, err = cluster.Open(n.cfg, f, s)
-		require.ErrorIs(t, err, durable.ErrDamaged)
+		require.ErrorIs(t, err, durable.ErrCorrupt)
 	})
 }
 

@@ -33,10 +33,10 @@ func (n *Node) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return res, err
 }
 
-// ProposeHere is like Propose, but fails unless this node is the leader, and does not retry. Use it
+// ProposeAsLeader is like Propose, but fails unless this node is the leader, and does not retry. Use it
 // for a leader's decisions, which must not be forwarded to its successor. If the FSM rejects the
-// entry, ProposeHere returns that as an error.
-func (n *Node) ProposeHere(ctx context.Context, entry []byte) (fsm.Result, error) {
+// entry, ProposeAsLeader returns that as an error.
+func (n *Node) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return n.proposer.proposeAsLeader(ctx, entry)
 }
 
@@ -95,7 +95,7 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 	return res, err
 }
 
-// proposeAsLeader implements Node.ProposeHere.
+// proposeAsLeader implements Node.ProposeAsLeader.
 func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
 	if !p.raft.isLeader() {
 		return fsm.Result{}, errNotLeader
@@ -180,7 +180,7 @@ func (p *proposer) checkDiskSpace(data []byte) error {
 		return p.disk.Err()
 	case entry.KindOf(data) != entry.KindAppend:
 		return nil
-	case level == diskspace.Low && p.disk.MajorityHasRoom():
+	case level == diskspace.Low && p.disk.QuorumHasSpace():
 		// The caller retries on the next leader.
 		return fmt.Errorf("%w: transferring leadership because the disk is nearly full", errNotLeader)
 	case level == diskspace.Low:

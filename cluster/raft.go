@@ -139,7 +139,7 @@ func (h *raftHandle) await(ctx context.Context, f raft.Future) error {
 // result waits for a Raft future and returns its error. If Raft stops first, the error wraps
 // ErrStopped, or ErrFSMFailed if a failure of the FSM was the cause.
 func (h *raftHandle) result(f raft.Future) error {
-	err := raftnet.EndWith(f, h.stopped).Error()
+	err := raftnet.WithShutdownCh(f, h.stopped).Error()
 	switch {
 	case !errors.Is(err, raft.ErrRaftShutdown):
 		return err

@@ -60,7 +60,7 @@ type readIndexer struct {
 	id         string // The ID of this node.
 	raft       *raftHandle
 	leader     *leaderClient
-	calls      *wire.Calls
+	calls      *wire.RPC
 	fsm        *fsm.FSM
 	recovery   *recovery.State
 	divergence divergenceCheck

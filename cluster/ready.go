@@ -61,7 +61,7 @@ func (n *Node) checkReady() error {
 	return n.health.partitionErr()
 }
 
-// HasMajority reports whether this node belongs to a cluster and a quorum of its voters responds.
-func (n *Node) HasMajority() bool { return !n.quorum().Lost() }
+// HasQuorum reports whether this node belongs to a cluster and a quorum of its voters responds.
+func (n *Node) HasQuorum() bool { return !n.quorum().Lost() }
 
 func (n *Node) quorum() peers.Quorum { return n.peers.Quorum(n.raft.voters(), n.id) }

@@ -370,7 +370,7 @@ func TestNoRepairOnSingleNode(t *testing.T) {
 				defer f.Close()
 				n.cfg.Registerer = prometheus.NewRegistry()
 				_, err = cluster.Open(n.cfg, f, s)
-				require.ErrorIs(t, err, durable.ErrDamaged)
+				require.ErrorIs(t, err, durable.ErrCorrupt)
 				require.ErrorContains(t, err, filepath.Join(n.cfg.Dir, "raft"))
 				require.ErrorContains(t, err, "backup")
 				aside, err := filepath.Glob(filepath.Join(n.cfg.Dir, "raft", "*.damaged*"))
@@ -392,7 +392,7 @@ func TestRecoveryGetsNoLeadership(t *testing.T) {
 		rest[0].restart(nodes)
 		rest[0].waitReady()
 		err := rest[1].TransferLeadership(t.Context(), rest[0].ID())
-		require.ErrorIs(t, err, cluster.ErrRefused)
+		require.ErrorIs(t, err, cluster.ErrRejected)
 		require.ErrorContains(t, err, "cannot vote: the data directory was empty")
 		for range 2 {
 			l, _ := leaderOf(t, nodes)

@@ -43,7 +43,7 @@ type Removal struct {
 // is added again if it restarts, or if it was down during the removal and comes back. The default
 // timeout is 10 s.
 //
-// The error wraps ErrRefused if id is the only voter or the remaining voters would lack a quorum.
+// The error wraps ErrRejected if id is the only voter or the remaining voters would lack a quorum.
 // The other errors are ErrUnknownNode, ErrNoLeader and ErrStopped.
 func (n *Node) RemovePeer(ctx context.Context, id string) (*Removal, error) {
 	return n.membership.remove(ctx, id)
@@ -123,20 +123,20 @@ func (m *membership) checkRemoval(ctx context.Context, id string) error {
 	}
 	remaining := slices.DeleteFunc(voters, func(v string) bool { return v == id })
 	if len(remaining) == 0 {
-		return fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", ErrRefused, id)
+		return fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", ErrRejected, id)
 	}
-	reports := m.peers.Ask(ctx, remaining...)
+	reports := m.peers.Poll(ctx, remaining...)
 	var unable []string
 	for _, v := range remaining {
 		// A node that has lost its Raft state cannot vote. If the quorum depended on it, the
 		// cluster might never elect a leader again.
-		if r, ok := reports[v]; v != m.id && (!ok || !r.Votes()) {
+		if r, ok := reports[v]; v != m.id && (!ok || !r.CanVote()) {
 			unable = append(unable, v)
 		}
 	}
 	if able := len(remaining) - len(unable); able < peers.Majority(len(remaining)) {
 		return fmt.Errorf("%w: without node %s only %d of %d voters could vote, which is not a quorum; first bring back or remove %s",
-			ErrRefused, id, able, len(remaining), strings.Join(unable, ", "))
+			ErrRejected, id, able, len(remaining), strings.Join(unable, ", "))
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (m *membership) notifyRemoved(ctx context.Context, id string, r Removal) bo
 	ctx, cancel := context.WithTimeout(ctx, wire.DialTimeout)
 	defer cancel()
 	r.Running = true
-	if _, err := wire.Ask[struct{}](ctx, m.network.calls, id, callRemoved, r); err != nil {
+	if _, err := wire.CallJSON[struct{}](ctx, m.network.calls, id, callRemoved, r); err != nil {
 		m.logger.Info("The removed node does not respond; it will be added again if it comes back", "id", id, "err", err)
 		return false
 	}

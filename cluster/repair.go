@@ -49,9 +49,9 @@ func (r *repairer) run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
-	case <-r.fsm.Damaged():
+	case <-r.fsm.Corrupted():
 	}
-	err := r.fsm.Damage()
+	err := r.fsm.Corruption()
 	for pause := time.Duration(0); ctx.Err() == nil; Sleep(ctx, pause) {
 		if voters := r.raft.voters(); len(voters) == 1 && voters[0] == r.id {
 			r.logger.Error("Data is corrupt and there is no other node to repair it from; restore the data directory from a backup", "err", err)

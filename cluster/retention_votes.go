@@ -46,13 +46,13 @@ func (n *Node) SetDefaultRetention(retention func() Retention) {
 // not report its retention, counts as keeping everything. 0 means that nothing may be dropped by
 // age right now; it does not imply that the configured retention has grown.
 func (n *Node) AgreedRetention(ctx context.Context) time.Duration {
-	return n.settingsPoller.poll(n.peers.Ask(ctx, n.raft.otherVoters()...)).Retention()
+	return n.settingsPoller.poll(n.peers.Poll(ctx, n.raft.otherVoters()...)).Retention()
 }
 
 // RetentionVotes polls the voters for at most a second and returns one element per voter.
 func (n *Node) RetentionVotes(ctx context.Context) []RetentionVote {
-	reports := n.peers.Ask(ctx, n.raft.otherVoters()...)
-	reports[n.id] = n.status.report(peers.Question{})
+	reports := n.peers.Poll(ctx, n.raft.otherVoters()...)
+	reports[n.id] = n.status.report(peers.PollRequest{})
 	return retentionVotes(n.raft.voters(), reports)
 }
 

@@ -60,7 +60,7 @@ func retry[T any](
 // ErrFSMFailed are transient if they come from another node, which will not stay the leader for
 // long.
 func isPermanent(err error) bool {
-	for _, e := range []error{ErrOverloaded, wire.ErrTooLarge, ErrDiskFull, ErrBadEntry, ErrUnknownNode, ErrRefused, ErrTransfer} {
+	for _, e := range []error{ErrOverloaded, wire.ErrTooLarge, ErrDiskFull, ErrBadEntry, ErrUnknownNode, ErrRejected, ErrTransfer} {
 		if errors.Is(err, e) {
 			return true
 		}

@@ -52,7 +52,7 @@ func (n *Node) reloadAsLeader(ctx context.Context, _ adminRequest) (index uint64
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
-	n.peers.Ask(ctx, n.raft.otherVoters()...) // The cached reports may predate the reload.
+	n.peers.Poll(ctx, n.raft.otherVoters()...) // The cached reports may predate the reload.
 	if err := n.leadership.runReloadTasks(ctx); err != nil {
 		return 0, err
 	}
@@ -90,7 +90,7 @@ func (s *settingsReplicator) initCluster(ctx context.Context) bool {
 		if s.identity.clusterID() != "" {
 			return true
 		}
-		first, err := s.desired(s.fsm.Settings(), s.peers.Ask(ctx, s.raft.otherVoters()...))
+		first, err := s.desired(s.fsm.Settings(), s.peers.Poll(ctx, s.raft.otherVoters()...))
 		if err != nil {
 			Sleep(ctx, minBackoff)
 			continue

@@ -167,7 +167,7 @@ func (s *snapshotter) snapshot(ctx context.Context) error {
 				return err
 			}
 		}
-		return raftnet.EndWith(s.raft.get().Snapshot(), s.raft.stopped).Error()
+		return raftnet.WithShutdownCh(s.raft.get().Snapshot(), s.raft.stopped).Error()
 	}))
 	// Raft has no sentinel for this error.
 	if err != nil && strings.Contains(err.Error(), "wait until the configuration entry") {

@@ -30,7 +30,7 @@ func (n *Node) Start() (err error) {
 	defer func() {
 		if err != nil {
 			n.stopOnce.Do(func() { n.stopErr = n.abort() })
-			err = errors.Join(durable.Explain(err, n.cfg.Dir), n.stopErr)
+			err = errors.Join(durable.WithAdvice(err, n.cfg.Dir), n.stopErr)
 		}
 	}()
 	hadState, err := raft.HasExistingState(n.log.Log, n.log.Stable, n.snapshots)
@@ -93,8 +93,8 @@ func (n *Node) startGossip() error {
 		Meta:       n.gossipMeta,
 		Members:    n.raft.otherMembers,
 		Foreign:    n.bootstrapper.handleForeignNode,
-		Changed:    n.peers.Change,
-		Obstacle:   n.bootstrapper.joinErrors.Note,
+		Changed:    n.peers.NotifyChanged,
+		Obstacle:   n.bootstrapper.joinErrors.Record,
 		Logger:     n.logger,
 		Registerer: n.cfg.Registerer,
 	})
@@ -133,10 +133,10 @@ func (n *Node) publishAttributes() {
 func (n *Node) registerHandlers() {
 	calls := n.network.calls
 	instance := identity.Random(8)
-	wire.HandleJSON(calls, gossip.CallWho, func(context.Context, struct{}) (gossip.Who, error) {
-		return gossip.Who{ID: n.id, Instance: instance}, nil
+	wire.HandleJSON(calls, gossip.CallIdentity, func(context.Context, struct{}) (gossip.IdentityResponse, error) {
+		return gossip.IdentityResponse{ID: n.id, Instance: instance}, nil
 	})
-	wire.HandleJSON(calls, peers.Call, func(_ context.Context, q peers.Question) (peers.Report, error) {
+	wire.HandleJSON(calls, peers.Call, func(_ context.Context, q peers.PollRequest) (peers.Report, error) {
 		return n.status.report(q), nil
 	})
 	wire.HandleJSON(calls, callReserve, n.bootstrapper.handleReserve)
@@ -144,8 +144,8 @@ func (n *Node) registerHandlers() {
 	calls.Handle(callPropose, MaxEntryBytes, n.proposer.handlePropose)
 	calls.Handle(callReadIndex, positionBytes, n.readIndexer.handleReadIndex)
 	calls.Handle(callTerm, 0, n.readIndexer.handleTerm)
-	wire.HandleLater(calls, callAwait, func(ctx context.Context, r awaitRequest) (struct{}, error) {
-		return struct{}{}, n.AwaitHere(ctx, r.Index, r.Task)
+	wire.HandleLongPoll(calls, callAwait, func(ctx context.Context, r awaitRequest) (struct{}, error) {
+		return struct{}{}, n.AwaitLocal(ctx, r.Index, r.Task)
 	})
 	handleAdminRequest(n.leaderClient, callTransfer, n.transferrer.transferAsLeader)
 	handleAdminRequest(n.leaderClient, callRemove, n.membership.removeAsLeader)
@@ -156,13 +156,13 @@ func (n *Node) registerHandlers() {
 // startGoroutines adds this package's leader tasks and starts the goroutines that run until
 // Shutdown.
 func (n *Node) startGoroutines() {
-	n.AddDuty(Duty{Name: "settings", Every: settingsInterval, Do: n.settings.reconcile, OnReload: true})
-	n.AddDuty(Duty{Name: "membership", Every: membershipInterval, Do: n.membership.reconcile})
+	n.AddLeaderTask(LeaderTask{Name: "settings", Every: settingsInterval, Do: n.settings.reconcile, OnReload: true})
+	n.AddLeaderTask(LeaderTask{Name: "membership", Every: membershipInterval, Do: n.membership.reconcile})
 	if n.cfg.Siblings != nil {
 		s := &scaleDown{
 			id: n.id, siblings: n.cfg.Siblings, raft: n.raft, network: n.network, membership: n.membership, logger: n.logger,
 		}
-		n.AddDuty(Duty{Name: "dismissal", Every: scaleDownInterval, Do: s.removeDropped})
+		n.AddLeaderTask(LeaderTask{Name: "dismissal", Every: scaleDownInterval, Do: s.removeDropped})
 	}
 	n.Go(n.leaderWatch.run)
 	n.Go(n.leadership.run)
@@ -193,7 +193,7 @@ func (n *Node) rejoin(ctx context.Context) {
 			}
 			return ids
 		},
-		Ask:     n.peers.Ask,
+		Ask:     n.peers.Poll,
 		Applied: n.appliedIndex,
 		Fresh:   func() bool { _, caughtUp := n.freshness.Age(); return caughtUp },
 	})

@@ -47,7 +47,7 @@ type statusReporter struct {
 }
 
 // report returns this node's response to a poll.
-func (s *statusReporter) report(req peers.Question) peers.Report {
+func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 	wall, trusted, clockOff := s.clock.Now()
 	applied, _ := s.fsm.Applied()
 	term, isLeader := s.raft.leadingTerm()
@@ -66,10 +66,10 @@ func (s *statusReporter) report(req peers.Question) peers.Report {
 		Disk:         s.disk.Level().String(),
 		ClockOffset:  wall.Sub(trusted).Seconds(),
 		ClockOff:     clockOff,
-		Times:        s.clock.Tell(),
+		Times:        s.clock.Times(),
 		Told:         s.attributes.encode(req.All),
 	}
-	if err := s.fsm.Damage(); err != nil {
+	if err := s.fsm.Corruption(); err != nil {
 		r.Damaged = err.Error()
 	}
 	if removed := s.life.removed.Load(); removed != nil {
@@ -110,7 +110,7 @@ func (s *statusReporter) pollMembers(ctx context.Context) []peers.Status {
 func (s *statusReporter) pollMember(ctx context.Context, server raft.Server) peers.Status {
 	st := peers.Status{ID: string(server.ID), Voter: server.Suffrage == raft.Voter}
 	m, alive := s.network.member(st.ID)
-	r, err := s.peers.AskOne(ctx, peers.Question{All: true}, st.ID)
+	r, err := s.peers.PollOne(ctx, peers.PollRequest{All: true}, st.ID)
 	if err != nil {
 		r = peers.Report{HTTPAddress: m.HTTPAddress, Version: m.Version, Level: m.Level, Err: err.Error()}
 	}

@@ -31,7 +31,7 @@ const (
 // empty. It can be called on any node, and returns when this node knows the new leader. It succeeds
 // if id is already the leader. The default timeout is 10 s.
 //
-// After ErrUnknownNode or ErrRefused, nothing was changed. After ErrTransfer, a transfer was
+// After ErrUnknownNode or ErrRejected, nothing was changed. After ErrTransfer, a transfer was
 // attempted and the cluster has a leader, possibly the same one. The other errors are ErrNoLeader,
 // ErrStopped and ErrFSMFailed.
 func (n *Node) TransferLeadership(ctx context.Context, id string) error {
@@ -124,7 +124,7 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 		return errNotLeader
 	}
 	if !t.raft.transferring.CompareAndSwap(false, true) {
-		return fmt.Errorf("%w: a leadership transfer is in progress", ErrRefused)
+		return fmt.Errorf("%w: a leadership transfer is in progress", ErrRejected)
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
@@ -155,19 +155,19 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 // disks, recovering nodes and wrong clocks.
 func (t *transferrer) successor(ctx context.Context, id string) (best raft.Server, err error) {
 	servers := t.raft.servers()
-	reports := t.peers.Ask(ctx, t.raft.otherMembers()...)
+	reports := t.peers.Poll(ctx, t.raft.otherMembers()...)
 	if id != "" {
 		return t.checkSuccessor(id, servers, reports)
 	}
 	var applied uint64
 	for _, s := range servers {
 		r, ok := reports[string(s.ID)]
-		if ok && s.Suffrage == raft.Voter && r.Unfit() == "" && r.AppliedIndex >= applied {
+		if ok && s.Suffrage == raft.Voter && r.CannotLeadReason() == "" && r.AppliedIndex >= applied {
 			best, applied = s, r.AppliedIndex
 		}
 	}
 	if best.ID == "" {
-		return best, fmt.Errorf("%w: no other voter is alive and able to lead", ErrRefused)
+		return best, fmt.Errorf("%w: no other voter is alive and able to lead", ErrRejected)
 	}
 	return best, nil
 }
@@ -179,7 +179,7 @@ func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports m
 		return raft.Server{}, fmt.Errorf("%w: %s is not in the configuration", ErrUnknownNode, id)
 	}
 	r, responded := reports[id]
-	reason := r.Unfit()
+	reason := r.CannotLeadReason()
 	switch {
 	case servers[i].Suffrage != raft.Voter:
 		reason = "is not a voter"
@@ -189,7 +189,7 @@ func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports m
 		reason = fmt.Sprintf("is %d entries behind", t.raft.commitIndex()-r.AppliedIndex)
 	}
 	if reason != "" {
-		return raft.Server{}, fmt.Errorf("%w: node %s %s", ErrRefused, id, reason)
+		return raft.Server{}, fmt.Errorf("%w: node %s %s", ErrRejected, id, reason)
 	}
 	return servers[i], nil
 }

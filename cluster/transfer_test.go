@@ -77,7 +77,7 @@ func TestTransferLeadershipRejected(t *testing.T) {
 		rest[0].crash()
 		for _, n := range []*testNode{leader, rest[1]} {
 			err := n.TransferLeadership(t.Context(), rest[0].ID())
-			require.ErrorIs(t, err, cluster.ErrRefused)
+			require.ErrorIs(t, err, cluster.ErrRejected)
 			require.ErrorContains(t, err, "does not respond")
 		}
 		leader.mustWrite(1)
@@ -91,7 +91,7 @@ func TestTransferLeadershipRejected(t *testing.T) {
 
 		alone := startNode(t, cluster.Config{})
 		alone.waitReady()
-		require.ErrorIs(t, alone.TransferLeadership(t.Context(), ""), cluster.ErrRefused)
+		require.ErrorIs(t, alone.TransferLeadership(t.Context(), ""), cluster.ErrRejected)
 		alone.mustWrite(1)
 	})
 }

@@ -54,7 +54,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		return nil
 	}
 	a := &appendOp{f: f, result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
-	plain, known := e.Plain(), false
+	plain, known := e.OnlyKnownFloats(), false
 	if plain {
 		known = hasAllSeries(f.table.Load(), e.Known.Floats)
 	} else {
@@ -88,7 +88,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	takeSlot(&f.values, e.Claim.Slot)
 	f.trackLocalTimestamps(e)
 	if e.Replica != "" {
-		f.table.Load().Senders.Note(e.Replica, 2*len(a.dedup.deduplicated) > int(a.pos))
+		f.table.Load().Senders.SetStandby(e.Replica, 2*len(a.dedup.deduplicated) > int(a.pos))
 	}
 	r.dedup = a.dedup
 	f.metrics.deduplicated.Add(float64(len(a.dedup.deduplicated)))
@@ -167,7 +167,7 @@ func (a *appendOp) applySamples(e *entry.Append) error {
 		}
 	}
 	slices.Sort(a.dedup.deduplicated)
-	slices.SortFunc(a.result.Refused, func(a, b Refusal) int { return cmp.Compare(a.Pos, b.Pos) })
+	slices.SortFunc(a.result.Refused, func(a, b Rejection) int { return cmp.Compare(a.Pos, b.Pos) })
 	return nil
 }
 
@@ -230,7 +230,7 @@ func (a *appendOp) admit(u pendingSample, s *table.Series) error {
 }
 
 func (a *appendOp) reject(u pendingSample, r Reason) {
-	a.result.Refused = append(a.result.Refused, Refusal{u.pos, r})
+	a.result.Refused = append(a.result.Refused, Rejection{u.pos, r})
 }
 
 // storeSample stores an admitted sample. by is the HA replica that sent it, or 0 for any other
@@ -252,7 +252,7 @@ func (a *appendOp) storeSample(s *table.Series, lastT int64, x storage.Sample, b
 		owner = nil
 	}
 	if s.Owner() != owner {
-		a.f.table.Load().Own(s, owner)
+		a.f.table.Load().SetOwner(s, owner)
 	}
 	a.advanceMaxTime(x.T)
 }

@@ -21,13 +21,13 @@ import (
 type dedupResult struct {
 	deduplicated []uint32 // Positions of the dropped samples, in ascending order.
 	// gapFills are earlier standby samples that were stored to fill gaps.
-	gapFills []refusals.Also
+	gapFills []refusals.ExtraSample
 }
 
 // Replicas returns the known HA replicas. It omits those that have sent only exemplars so far.
-func (f *FSM) Replicas() []pairs.Known {
+func (f *FSM) Replicas() []pairs.ReplicaInfo {
 	all, _ := f.table.Load().Senders.List()
-	return slices.DeleteFunc(all, func(k pairs.Known) bool { return k.Newest == storage.NoTime })
+	return slices.DeleteFunc(all, func(k pairs.ReplicaInfo) bool { return k.Newest == storage.NoTime })
 }
 
 // registerSender records which HA replica sent the entry.
@@ -38,7 +38,7 @@ func (a *appendOp) registerSender(e *entry.Append) {
 			newest = max(newest, x.T)
 		}
 	}
-	a.sender = a.f.table.Load().Senders.Hear(e.Replica, newest)
+	a.sender = a.f.table.Load().Senders.Observe(e.Replica, newest)
 }
 
 // deduplicate reports whether a replica's sample is dropped because the other replica's sample
@@ -55,7 +55,7 @@ func (a *appendOp) deduplicate(u pendingSample, s *table.Series) (bool, error) {
 // the verdict, and last is the newest timestamp of the series.
 func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.Replica, last int64, v pairs.Verdict) (bool, error) {
 	p := s.Pair(true)
-	a.f.table.Load().Senders.Hold(before, p.Holder)
+	a.f.table.Load().Senders.MoveSeries(before, p.Holder)
 	if before != 0 && p.Holder != 0 && before != p.Holder {
 		a.f.metrics.replicaChanges.Inc()
 	}
@@ -66,7 +66,7 @@ func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.R
 		}
 		if effect {
 			a.storeSample(s, last, b.Sample, b.By)
-			a.dedup.gapFills = append(a.dedup.gapFills, refusals.Also{Series: s.ID, Sample: b.Sample})
+			a.dedup.gapFills = append(a.dedup.gapFills, refusals.ExtraSample{Series: s.ID, Sample: b.Sample})
 		}
 	}
 	if v.Hole > 0 {
@@ -74,7 +74,7 @@ func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.R
 		if err != nil {
 			return false, err
 		}
-		v.Twin = !pairs.Fills(u.x.T, v.Hole, before, after)
+		v.Twin = !pairs.FillsGap(u.x.T, v.Hole, before, after)
 	}
 	if v.Twin {
 		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)
@@ -94,7 +94,7 @@ func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by
 	} else {
 		p.Stored(x, by, lastT)
 	}
-	a.f.table.Load().Senders.Hold(before, p.Holder)
+	a.f.table.Load().Senders.MoveSeries(before, p.Holder)
 }
 
 // dropStandbySamples discards the standby samples that a delete covers, so that they cannot be
@@ -102,5 +102,5 @@ func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by
 func (f *FSM) dropStandbySamples(d storage.Deletion) {
 	f.table.Load().ChangePairs(func(ls labels.Labels, p *pairs.Pair) bool {
 		return p.Spare.By != 0 && d.Mint <= p.Spare.T && p.Spare.T <= d.Maxt && d.Matches(ls)
-	}, func(p *pairs.Pair) { p.Spare = pairs.Spare{} })
+	}, func(p *pairs.Pair) { p.Spare = pairs.StandbySample{} })
 }

@@ -36,7 +36,7 @@ func sendAs(t *testing.T, f *FSM, l *raftLog, ls labels.Labels, text string) (ou
 		_, err := fmt.Sscanf(x[1:], "%d", &at)
 		require.NoError(t, err)
 		b := f.NewBatch()
-		b.Replica(x[:1])
+		b.SetReplica(x[:1])
 		b.Series(ls)
 		b.Add(storage.Sample{T: base + at*1000, V: float64(at)})
 		out, err = b.Commit(t.Context(), l)

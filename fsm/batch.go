@@ -32,7 +32,7 @@ type Batch struct {
 	curLabels  labels.Labels // Labels of the current series if cur is nil.
 	curHash    uint64        // Hash of curLabels.
 	curFresh   int           // Index of curLabels in entry.Series, or -1.
-	reserved   bool          // The current series may exceed the limit; see Reserved.
+	reserved   bool          // The current series may exceed the limit; see UseSeriesReserve.
 	curInvalid bool          // The labels of the current series cannot be stored.
 
 	known      []*table.Series  // Series that the entry refers to by ID.
@@ -44,7 +44,7 @@ type Batch struct {
 	keepStarts      bool   // Start timestamps are stored.
 	erasuresAtStart uint64 // Value of FSM.erasures when the batch was created.
 	behind          bool   // New series were dropped that the cluster may already have.
-	verdict         Reason // Result of the last Add or Refuse.
+	verdict         Reason // Result of the last Add or Reject.
 	tally
 }
 
@@ -52,7 +52,7 @@ type Batch struct {
 func (f *FSM) NewBatch() *Batch {
 	b := f.batches.Get().(*Batch)
 	b.f, b.erasuresAtStart = f, f.erasures.Load()
-	b.keepStarts = f.opts.StartTimestamps && f.settings.Load().MinVersion >= entry.LevelStarts
+	b.keepStarts = f.opts.StartTimestamps && f.settings.Load().MinVersion >= entry.LevelStartTimestamps
 	return b
 }
 
@@ -87,21 +87,21 @@ func (b *Batch) Add(x storage.Sample) {
 	}
 }
 
-// Replica sets the HA replica that sent all samples of the batch. See package pairs.
-func (b *Batch) Replica(name string) {
+// SetReplica sets the HA replica that sent all samples of the batch. See package pairs.
+func (b *Batch) SetReplica(name string) {
 	b.entry.Replica, b.predictor = name, 0
-	if b.f.table.Load().Senders.StandsBy(name) {
+	if b.f.table.Load().Senders.IsStandby(name) {
 		b.predictor = 1
 	}
 }
 
-// Claim sets the write options for the whole batch: the fencing term, series owner, key-value
+// SetWriteOptions sets the write options for the whole batch: the fencing term, series owner, key-value
 // changes and scrape slot. A batch without samples still produces a log entry if c has values, but
 // not if it only has an owner. The batch takes ownership of c.Values.
-func (b *Batch) Claim(c entry.Claim) { b.entry.Claim = c }
+func (b *Batch) SetWriteOptions(c entry.WriteOptions) { b.entry.Claim = c }
 
-// ScrapedAt sets the time of the scrape slot that was passed to Claim.
-func (b *Batch) ScrapedAt(t int64) { b.entry.Claim.Slot.At = t }
+// SetScrapeTime sets the time of the scrape slot that was passed to SetWriteOptions.
+func (b *Batch) SetScrapeTime(t int64) { b.entry.Claim.Slot.At = t }
 
 // Exemplar adds an exemplar to the current series.
 func (b *Batch) Exemplar(e exemplar.Exemplar) {
@@ -125,9 +125,9 @@ func (b *Batch) Metadata(family string, m metadata.Metadata) {
 	}
 }
 
-// Refuse counts a sample of the current series as rejected. It is for samples that the caller
+// Reject counts a sample of the current series as rejected. It is for samples that the caller
 // itself rejects, such as those with a timestamp far in the future.
-func (b *Batch) Refuse(t int64, r Reason) {
+func (b *Batch) Reject(t int64, r Reason) {
 	b.verdict = r
 	b.reject(b.Labels(), t, r)
 }

@@ -58,12 +58,12 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 		return Outcome{}, err
 	}
 	if b.f.Settings().MinVersion < entry.LevelSlots {
-		b.entry.Claim.Slot = entry.Slot{}
+		b.entry.Claim.Slot = entry.ScrapeSlot{}
 	}
 	if err := b.confirmVerdicts(ctx, p); err != nil {
 		return Outcome{}, err
 	}
-	if b.Taken() {
+	if b.SlotTaken() {
 		return Outcome{}, nil
 	}
 	b.addStartSamples()
@@ -144,9 +144,9 @@ func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (
 	return results, g.Wait()
 }
 
-// Taken reports whether the batch is a scrape whose slot another node has already filled, according
+// SlotTaken reports whether the batch is a scrape whose slot another node has already filled, according
 // to this node's state. If so, none of the batch will be stored.
-func (b *Batch) Taken() bool { return isSlotTaken(&b.f.values, b.entry.Claim.Slot) }
+func (b *Batch) SlotTaken() bool { return isSlotTaken(&b.f.values, b.entry.Claim.Slot) }
 
 // mayAliasSeries reports whether the series table changed while the batch was being filled, so that
 // the batch may refer to the same series both by ID and by labels.
@@ -209,7 +209,7 @@ func (b *Batch) split(e *entry.Append) []*entry.Append {
 	e.Fresh.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
 		b.repeats = append(b.repeats, repeatedSample{e.Series[ref].Labels, x, again})
 	})
-	return e.Cut()
+	return e.Split()
 }
 
 func (b *Batch) labelsByID() map[uint64]labels.Labels {

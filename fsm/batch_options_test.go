@@ -30,9 +30,9 @@ func owned(f *FSM, owner string) []string {
 }
 
 // putWithOptions commits one sample with the write options c.
-func putWithOptions(t *testing.T, f *FSM, l *raftLog, c entry.Claim, ls labels.Labels, ts int64, v float64) Outcome {
+func putWithOptions(t *testing.T, f *FSM, l *raftLog, c entry.WriteOptions, ls labels.Labels, ts int64, v float64) Outcome {
 	return commit(t, f, l, func(b *Batch) {
-		b.Claim(c)
+		b.SetWriteOptions(c)
 		b.Series(ls)
 		b.Add(storage.Sample{T: ts, V: v})
 	})
@@ -41,7 +41,7 @@ func putWithOptions(t *testing.T, f *FSM, l *raftLog, c entry.Claim, ls labels.L
 // A series belongs to the writer of its newest sample, and other owners cannot mark it as stale.
 func TestOwnerMarksOnlyItsOwnSeriesStale(t *testing.T) {
 	f, l := newSingleNode(t)
-	one, two := entry.Claim{Owner: "one"}, entry.Claim{Owner: "two"}
+	one, two := entry.WriteOptions{Owner: "one"}, entry.WriteOptions{Owner: "two"}
 	putWithOptions(t, f, l, one, name("a"), base, 1)
 	putWithOptions(t, f, l, one, name("b"), base, 1)
 	putWithOptions(t, f, l, one, name("b"), base+1, 1)
@@ -49,7 +49,7 @@ func TestOwnerMarksOnlyItsOwnSeriesStale(t *testing.T) {
 	require.Equal(t, []labels.Labels{name("a")}, f.Owned("one", base+1))
 
 	put(t, f, l, name("b"), base+2, 2) // A client without an owner name takes over the series.
-	for _, c := range []entry.Claim{one, two} {
+	for _, c := range []entry.WriteOptions{one, two} {
 		require.Equal(t, map[Reason]int{NotOwner: 1}, putWithOptions(t, f, l, c, name("b"), base+3, stale).Refused)
 		require.Equal(t, map[Reason]int{NotOwner: 1}, putWithOptions(t, f, l, c, name("new"), base+3, stale).Refused)
 	}
@@ -69,7 +69,7 @@ func TestBatchIsFencedByTerm(t *testing.T) {
 	b := f.NewBatch()
 	defer b.Release()
 	// The log is in term 1.
-	b.Claim(entry.Claim{Term: 2, Owner: "one", Values: map[string][]byte{"k": {1}}})
+	b.SetWriteOptions(entry.WriteOptions{Term: 2, Owner: "one", Values: map[string][]byte{"k": {1}}})
 	b.Series(name("a"))
 	b.Add(storage.Sample{T: base, V: 1})
 	_, err := b.Commit(t.Context(), l)
@@ -86,11 +86,11 @@ func TestBatchIsFencedByTerm(t *testing.T) {
 // because a series ID was dropped.
 func TestWriteOptionsApplyToWholeBatch(t *testing.T) {
 	f, l := newSingleNode(t)
-	c := entry.Claim{Term: 1, Owner: "one", Values: map[string][]byte{"k": {1}}}
+	c := entry.WriteOptions{Term: 1, Owner: "one", Values: map[string][]byte{"k": {1}}}
 	n := entry.MaxSeries + 1
 	write := func(ts int64) func(*Batch) {
 		return func(b *Batch) {
-			b.Claim(c)
+			b.SetWriteOptions(c)
 			for i := range n {
 				b.Series(labels.FromStrings("i", fmt.Sprint(i)))
 				b.Add(storage.Sample{T: ts, V: 1})
@@ -120,8 +120,10 @@ func TestWriteOptionsApplyToWholeBatch(t *testing.T) {
 func TestWriteOptionsWithoutSamples(t *testing.T) {
 	f, l := newSingleNode(t)
 	before := l.len()
-	commit(t, f, l, func(b *Batch) { b.Claim(entry.Claim{Term: 1, Owner: "one"}) })
+	commit(t, f, l, func(b *Batch) { b.SetWriteOptions(entry.WriteOptions{Term: 1, Owner: "one"}) })
 	require.Equal(t, before, l.len())
-	commit(t, f, l, func(b *Batch) { b.Claim(entry.Claim{Term: 1, Values: map[string][]byte{"a/1": {}, "b/1": {2}}}) })
+	commit(t, f, l, func(b *Batch) {
+		b.SetWriteOptions(entry.WriteOptions{Term: 1, Values: map[string][]byte{"a/1": {}, "b/1": {2}}})
+	})
 	require.Equal(t, map[string][]byte{"a/1": {}}, f.Values("a/"))
 }

@@ -25,7 +25,7 @@ type Outcome struct {
 	Floats, Histograms, Exemplars int
 	// Refused counts the rejected samples by reason, and RefusedSamples lists them.
 	Refused        map[Reason]int
-	RefusedSamples []RefusedSample
+	RefusedSamples []RejectedSample
 	// RefusedExemplars counts the exemplars that were not stored because the series has a newer
 	// one, the series is unknown, or Settings.MaxExemplars is zero.
 	RefusedExemplars int
@@ -50,8 +50,8 @@ func (o *Outcome) Join(x Outcome) {
 	}
 }
 
-// RefusedSample is a sample that was rejected.
-type RefusedSample struct {
+// RejectedSample is a sample that was rejected.
+type RejectedSample struct {
 	Labels labels.Labels
 	T      int64
 	Reason Reason
@@ -63,7 +63,7 @@ type sampleKey struct {
 	t      int64
 }
 
-func (s RefusedSample) key() sampleKey { return sampleKey{s.Labels.Hash(), s.T} }
+func (s RejectedSample) key() sampleKey { return sampleKey{s.Labels.Hash(), s.T} }
 
 // repeatedSample is a sample with the same series and timestamp as an earlier one in the batch. The
 // entry contains only the first, whose result also determines the result of this one.
@@ -76,7 +76,7 @@ type repeatedSample struct {
 // syntheticSample is a sample that the client did not send, and that the Outcome therefore
 // excludes.
 type syntheticSample struct {
-	sample RefusedSample // Reason is not set.
+	sample RejectedSample // Reason is not set.
 	x      storage.Sample
 	to     *entry.Samples // Section that addStartSamples adds it to; nil if already added.
 	ref    chunks.HeadSeriesRef
@@ -93,7 +93,7 @@ type tally struct {
 // Outcome excludes it, whether or not it is accepted.
 func (b *Batch) Extra(t int64, v float64) {
 	b.Add(storage.Sample{T: t, V: v})
-	b.synthetic = append(b.synthetic, syntheticSample{sample: RefusedSample{Labels: b.Labels(), T: t}, x: storage.Sample{T: t, V: v}})
+	b.synthetic = append(b.synthetic, syntheticSample{sample: RejectedSample{Labels: b.Labels(), T: t}, x: storage.Sample{T: t, V: v}})
 }
 
 // Start adds a synthetic zero sample at the time began, when the counter or histogram of the
@@ -118,7 +118,7 @@ func (b *Batch) Start(began, t int64, h *histogram.Histogram, fh *histogram.Floa
 		}
 	}
 	to, ref := b.target()
-	b.synthetic = append(b.synthetic, syntheticSample{RefusedSample{Labels: b.Labels(), T: began}, x, to, ref})
+	b.synthetic = append(b.synthetic, syntheticSample{RejectedSample{Labels: b.Labels(), T: began}, x, to, ref})
 }
 
 // addStartSamples appends the samples from Start after the client's samples, so that the client's
@@ -132,7 +132,7 @@ func (b *Batch) addStartSamples() {
 }
 
 func (t *tally) reject(ls labels.Labels, at int64, r Reason) {
-	t.out.RefusedSamples = append(t.out.RefusedSamples, RefusedSample{ls, at, r})
+	t.out.RefusedSamples = append(t.out.RefusedSamples, RejectedSample{ls, at, r})
 }
 
 // count adds n to the number of accepted samples of x's type.
@@ -171,7 +171,7 @@ func (t *tally) countRepeats() {
 	for _, x := range t.repeats {
 		r := Accepted
 		if len(rejected) > 0 {
-			r = rejected[RefusedSample{Labels: x.labels, T: x.x.T}.key()]
+			r = rejected[RejectedSample{Labels: x.labels, T: x.x.T}.key()]
 		}
 		switch {
 		case r != Accepted:
@@ -192,7 +192,7 @@ func (t *tally) excludeSynthetic() {
 	for _, s := range t.synthetic {
 		left[s.sample.key()]++
 	}
-	t.out.RefusedSamples = slices.DeleteFunc(t.out.RefusedSamples, func(s RefusedSample) bool {
+	t.out.RefusedSamples = slices.DeleteFunc(t.out.RefusedSamples, func(s RejectedSample) bool {
 		k := s.key()
 		if left[k] == 0 {
 			return false

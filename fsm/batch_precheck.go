@@ -30,7 +30,7 @@ type localVerdict struct {
 func (b *Batch) precheck(x storage.Sample) bool {
 	switch {
 	case b.curInvalid, (x.H != nil || x.FH != nil) && !(x.Valid() && x.Computable()):
-		b.Refuse(x.T, Invalid)
+		b.Reject(x.T, Invalid)
 		return true
 	case b.entry.Replica != "" && b.cur != nil:
 		return false // Deduplication happens only when the entry is applied.
@@ -104,7 +104,7 @@ func (b *Batch) confirmVerdicts(ctx context.Context, p Proposer) error {
 	if err != nil && !behind {
 		return err
 	}
-	if b.Taken() {
+	if b.SlotTaken() {
 		return nil
 	}
 	if !behind {

@@ -88,10 +88,10 @@ func (b *Batch) Labels() labels.Labels {
 	return b.curLabels
 }
 
-// Reserved allows the current series to be created even if the series limit has been reached, up to
+// UseSeriesReserve allows the current series to be created even if the series limit has been reached, up to
 // a small reserve. It is meant for the few series that report on the monitoring itself, such as up
 // and ALERTS.
-func (b *Batch) Reserved() { b.reserved = true }
+func (b *Batch) UseSeriesReserve() { b.reserved = true }
 
 // findFresh returns the index of ls in entry.Series, or -1.
 func (b *Batch) findFresh(hash uint64, ls labels.Labels) int {

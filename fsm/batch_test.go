@@ -34,7 +34,7 @@ func TestBatchVerdicts(t *testing.T) {
 		b.Add(storage.Sample{T: base, V: 9})             // A different value.
 		b.Add(storage.Sample{T: base + 90_000, V: 4})    // Accepted.
 		b.Add(storage.Sample{T: base - 3_600_001, V: 5}) // Below the horizon.
-		b.Refuse(base+1e9, OutOfBounds)                  // Rejected by the caller.
+		b.Reject(base+1e9, OutOfBounds)                  // Rejected by the caller.
 	})
 	require.Equal(t, 1, out.Floats)
 	require.Equal(t, map[Reason]int{OutOfOrder: 1, Duplicate: 1, TooOld: 1, OutOfBounds: 1}, out.Refused)

@@ -121,8 +121,8 @@ func TestCatchUpReplacesCorruptBlocks(t *testing.T) {
 		return b
 	})
 	b := openBase(t, bad)
-	require.Len(t, b.Damaged(), 1)
-	require.ErrorIs(t, b.Damaged()[0], durable.ErrDamaged)
+	require.Len(t, b.BlockErrors(), 1)
+	require.ErrorIs(t, b.BlockErrors()[0], durable.ErrCorrupt)
 	dst, c := catchUp(t, offer, b)
 	require.Len(t, c.Fetch, 2)
 	require.NoError(t, follower.Restore(dst))

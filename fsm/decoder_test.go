@@ -20,7 +20,7 @@ func TestLevels(t *testing.T) {
 	for k, want := range map[entry.Kind]uint32{
 		0: 0, entry.KindAppend: 1, entry.KindDelete: 1, entry.KindClean: 1, entry.KindCutoff: 1, entry.KindUserSnapshot: 1,
 		entry.KindNoop: 1, entry.KindSettings: 1,
-		entry.KindDigest: 2, entry.KindShipped: 3, entry.KindImport: 5, entry.KindClockBack: 6, entry.KindCommonSnapshot: 7,
+		entry.KindDigest: 2, entry.KindShipped: 3, entry.KindImport: 5, entry.KindClockBack: 6, entry.KindCompatibleSnapshot: 7,
 		entry.KindLowerCutoff: 9, entry.KindGuardedCutoff: 9, entry.KindGuardedCutoff + 1: 0, 255: 0,
 	} {
 		require.Equal(t, want, k.Level(), k)

@@ -19,9 +19,9 @@ var (
 	ErrUnknownTask = errors.New("unknown task")
 	// ErrLowDisk is returned if a node skipped a user snapshot for lack of free disk space.
 	ErrLowDisk = errors.New("the disk is nearly full")
-	// ErrLeaveOut is returned by ImportFiles.Ensure to skip an import. That is allowed only if this
+	// ErrSkipImport is returned by ImportFiles.Ensure to skip an import. That is allowed only if this
 	// is the last remaining node, because its state would diverge from that of any other.
-	ErrLeaveOut = errors.New("import skipped")
+	ErrSkipImport = errors.New("import skipped")
 	// ErrClosed is returned by waits that Close interrupts.
 	ErrClosed = errors.New("state machine is closed")
 )

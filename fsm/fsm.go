@@ -64,7 +64,7 @@ type FSM struct {
 	requestIDs recentMap[struct{}] // Recently applied deletes and imports.
 	settings   atomic.Pointer[entry.Settings]
 	maxT       atomic.Int64 // See MaxTime.
-	stampedTo  atomic.Int64 // See StampedTo.
+	stampedTo  atomic.Int64 // See MaxLocalTimestamp.
 	// minValidTime caches lowestValidTime for the apply goroutine.
 	minValidTime int64
 	// storedTo is the time up to which storage may have samples that the series table does not
@@ -123,7 +123,7 @@ func Open(o Options, from string) (*FSM, error) {
 	so := o.Storage
 	so.Dir, so.Logger, so.Registerer = filepath.Join(o.Dir, "live"), o.Logger, o.Registerer
 	so.OnDamage, so.OnWriteError = f.health.markCorrupt, f.health.stopOnWriteError
-	so.Newer = func() bool { return f.Settings().MinVersion >= entry.LevelStarts }
+	so.Newer = func() bool { return f.Settings().MinVersion >= entry.LevelStartTimestamps }
 	if f.store, err = storage.Open(so); err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}

@@ -139,7 +139,7 @@ func goldenFresh() *entry.Append {
 
 // goldenWriteOptions returns an entry that has write options and nothing else.
 func goldenWriteOptions() *entry.Append {
-	return &entry.Append{Claim: entry.Claim{Term: 1, Owner: "ownër", Values: map[string][]byte{"a": {0, 255}, "b": nil, "c": {}}}}
+	return &entry.Append{Claim: entry.WriteOptions{Term: 1, Owner: "ownër", Values: map[string][]byte{"a": {0, 255}, "b": nil, "c": {}}}}
 }
 
 func goldenDelete() entry.Delete {
@@ -177,7 +177,7 @@ func goldenSettings() entry.Settings {
 }
 
 func TestGoldenAppend(t *testing.T) {
-	scrape := &entry.Append{Claim: entry.Claim{Slot: entry.Slot{Target: 1 << 63, By: 2, At: base, Every: 15_000}}}
+	scrape := &entry.Append{Claim: entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 1 << 63, By: 2, At: base, Every: 15_000}}}
 	replica := goldenAppend()
 	replica.Replica = "prometheus-ä"
 	for name, want := range map[string]*entry.Append{
@@ -225,7 +225,7 @@ func TestGoldenOtherKinds(t *testing.T) {
 	s := entry.UserSnapshot{ID: "snapshot-1", Name: "20260101T000000Z-1"}
 	require.Equal(t, s, goldenKind[entry.UserSnapshot](t, "snapshot", entry.KindUserSnapshot, entry.EncodeUserSnapshot(s)))
 	common := entry.UserSnapshot{ID: "snapshot-1", Name: "20260101T000000Z-1", Common: true}
-	require.Equal(t, common, goldenKind[entry.UserSnapshot](t, "snapshot-common", entry.KindCommonSnapshot,
+	require.Equal(t, common, goldenKind[entry.UserSnapshot](t, "snapshot-common", entry.KindCompatibleSnapshot,
 		entry.EncodeUserSnapshot(common)))
 	for name, x := range map[string]entry.Digest{"digest": goldenDigest(), "digest-state": {ID: "digest-2"}} {
 		require.Equal(t, x, goldenKind[entry.Digest](t, name, entry.KindDigest, entry.EncodeDigest(x)))
@@ -247,7 +247,7 @@ func TestGoldenOtherKinds(t *testing.T) {
 
 func goldenResults() map[string]Result {
 	return map[string]Result{
-		"result": {Index: 1 << 40, Refused: []Refusal{
+		"result": {Index: 1 << 40, Refused: []Rejection{
 			{0, TooOld},
 			{7, OutOfOrder},
 			{300, Duplicate},
@@ -265,7 +265,7 @@ func TestGoldenResult(t *testing.T) {
 		b, err := want.MarshalBinary()
 		require.NoError(t, err)
 		b = golden(t, name, b)
-		got := Result{Err: "left over", Refused: []Refusal{{1, 1}}}
+		got := Result{Err: "left over", Refused: []Rejection{{1, 1}}}
 		require.NoError(t, got.UnmarshalBinary(b))
 		require.Equal(t, want, got, name)
 		for i := range b {

@@ -22,35 +22,35 @@ func (f *FSM) Failed() <-chan struct{} { return f.health.failed.Done() }
 // Err returns the error that stopped the FSM, or nil.
 func (f *FSM) Err() error { return context.Cause(f.health.failed) }
 
-// NoteWriteError stops the FSM if err is a failed disk write or sync (see durable.MarkWrite), for
+// StopOnWriteError stops the FSM if err is a failed disk write or sync (see durable.MarkWriteFailure), for
 // example while writing a snapshot. Err then wraps durable.ErrWrite. Other errors are ignored.
-func (f *FSM) NoteWriteError(err error) { f.health.stopOnWriteError(err) }
+func (f *FSM) StopOnWriteError(err error) { f.health.stopOnWriteError(err) }
 
-// Damaged returns a channel that is closed when a corrupt block is found on disk. Reads of that
+// Corrupted returns a channel that is closed when a corrupt block is found on disk. Reads of that
 // block fail, but the FSM keeps running, unless it was Apply that found the corruption. Damage
 // returns the details.
-func (f *FSM) Damaged() <-chan struct{} { return f.health.corrupt.Done() }
+func (f *FSM) Corrupted() <-chan struct{} { return f.health.corrupt.Done() }
 
-// Damage returns an error that describes the first corruption that was found, or nil.
-func (f *FSM) Damage() error { return context.Cause(f.health.corrupt) }
+// Corruption returns an error that describes the first corruption that was found, or nil.
+func (f *FSM) Corruption() error { return context.Cause(f.health.corrupt) }
 
-// ErrOtherLog means that this node has applied entries that are not in the cluster's log.
-var ErrOtherLog = errors.New("this node's state has diverged from the cluster's log")
+// ErrDiverged means that this node has applied entries that are not in the cluster's log.
+var ErrDiverged = errors.New("this node's state has diverged from the cluster's log")
 
-// OtherLog reports to the FSM that its state has diverged from the cluster's log. It marks the
+// Diverged reports to the FSM that its state has diverged from the cluster's log. It marks the
 // state as corrupt, so that it is rebuilt, and stops the FSM.
-func (f *FSM) OtherLog() {
+func (f *FSM) Diverged() {
 	// Mark the corruption first, so that a caller who sees the failure knows that it is repairable.
-	f.health.markCorrupt(ErrOtherLog)
-	f.health.stop(ErrOtherLog)
+	f.health.markCorrupt(ErrDiverged)
+	f.health.stop(ErrDiverged)
 }
 
 // fail stops the FSM because the entry at index cannot be applied.
 func (f *FSM) fail(index uint64, err error) Result {
-	err = fmt.Errorf("applying log entry %d: %w", index, durable.MarkWrite(err))
+	err = fmt.Errorf("applying log entry %d: %w", index, durable.MarkWriteFailure(err))
 	// Local corruption can be repaired from the other nodes. A checksum error proves corruption. Any
 	// other error may be caused by it too, which the scrub finds out.
-	if errors.Is(err, durable.ErrDamaged) {
+	if errors.Is(err, durable.ErrCorrupt) {
 		f.health.markCorrupt(err)
 	}
 	f.health.stop(err)
@@ -83,7 +83,7 @@ func (h *health) stop(err error) {
 }
 
 func (h *health) stopOnWriteError(err error) {
-	if err = durable.MarkWrite(err); errors.Is(err, durable.ErrWrite) {
+	if err = durable.MarkWriteFailure(err); errors.Is(err, durable.ErrWrite) {
 		h.stop(err)
 	}
 }

@@ -104,13 +104,13 @@ func (f *FSM) recordImportChange(index uint64, x entry.Import) {
 		mint, maxt = min(mint, b.MinTime), max(maxt, b.MaxTime-1)
 	}
 	if mint <= maxt {
-		f.recordChange(index, ImportNote(mint, maxt))
+		f.recordChange(index, EncodeImportChange(mint, maxt))
 	}
 }
 
-// ImportNote returns the encoded change for an import into [mint, maxt]. It states that any sample
+// EncodeImportChange returns the encoded change for an import into [mint, maxt]. It states that any sample
 // in that range may have changed.
-func ImportNote(mint, maxt int64) []byte {
+func EncodeImportChange(mint, maxt int64) []byte {
 	_, payload, err := entry.Open(entry.EncodeDelete(entry.Delete{Mint: mint, Maxt: maxt}))
 	if err != nil {
 		panic(fmt.Sprintf("cannot open a delete entry that was just encoded: %v", err))

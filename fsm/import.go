@@ -22,7 +22,7 @@ type ImportFiles interface {
 	// log index of the entry.
 	//
 	// An error means that the files will never be available or that ctx is done. Any error other
-	// than ErrLeaveOut stops the state machine.
+	// than ErrSkipImport stops the state machine.
 	Ensure(ctx context.Context, index uint64, x entry.Import) (dir string, err error)
 }
 
@@ -48,7 +48,7 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 		return errors.New("cannot apply import: this node has no source of import files")
 	}
 	dir, err := f.importFiles.Ensure(f.background.ctx, index, x)
-	if errors.Is(err, ErrLeaveOut) {
+	if errors.Is(err, ErrSkipImport) {
 		return nil
 	}
 	if err != nil {
@@ -117,5 +117,5 @@ func isRetryable(err error, waited time.Duration) bool {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return true
 	}
-	return err != nil && durable.Refused(err) && !errors.Is(err, syscall.EIO) && waited < osRetryTimeout
+	return err != nil && durable.IsSystemError(err) && !errors.Is(err, syscall.EIO) && waited < osRetryTimeout
 }

@@ -49,7 +49,7 @@ func outcomeOfImport(t *testing.T, f *FSM) storage.ImportStats {
 	t.Helper()
 	for worked := true; worked; {
 		var err error
-		worked, err = f.Storage().CompareOne()
+		worked, err = f.Storage().DeduplicateOne()
 		require.NoError(t, err)
 	}
 	st, err := f.ImportOutcome(t.Context(), importName)
@@ -148,7 +148,7 @@ func TestDeleteOnFullDisk(t *testing.T) {
 	filetest.Fill(t, filepath.Join(dir, "filler"))
 	l.apply(t, entry.EncodeDelete(entry.Delete{Mint: base, Maxt: base + 500, Selectors: [][]*labels.Matcher{equals("__name__", "a")}}))
 	require.Equal(t, "1000=2", floatsOf(t, f, name("a")), "only the sample after the deleted one must remain")
-	_, err = f.Storage().SettleOne()
+	_, err = f.Storage().ResolveDeletesOne()
 	require.NoError(t, err)
 	require.Equal(t, "1000=2", floatsOf(t, f, name("a")))
 }

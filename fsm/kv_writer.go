@@ -62,6 +62,6 @@ func EncodePut(term uint64, changes kv.Changes) ([]byte, error) {
 	if len(values) == 0 {
 		return nil, err
 	}
-	e := entry.Append{Claim: entry.Claim{Term: term, Values: values}}
+	e := entry.Append{Claim: entry.WriteOptions{Term: term, Values: values}}
 	return e.Encode(), nil
 }

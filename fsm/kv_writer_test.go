@@ -55,7 +55,7 @@ func TestPutMatchesBatchWithoutSamples(t *testing.T) {
 	for _, term := range []uint64{kv.Unfenced, 1} {
 		require.NoError(t, KVWriter{Proposer: l}.Put(t.Context(), term, uploadedUntil(10)))
 		commit(t, f, l, func(b *Batch) {
-			b.Claim(entry.Claim{Term: term, Values: map[string][]byte{"ship/until": []byte("10")}})
+			b.SetWriteOptions(entry.WriteOptions{Term: term, Values: map[string][]byte{"ship/until": []byte("10")}})
 		})
 		require.Equal(t, l.entries[l.len()-1], l.entries[l.len()-2])
 	}

@@ -35,10 +35,10 @@ func (f *FSM) LimitSeries(l SeriesLimit) { f.limiter.limit.Store(&l) }
 // SeriesLimit returns the series limit in effect.
 func (f *FSM) SeriesLimit() SeriesLimit { return *f.limiter.limit.Load() }
 
-// FullBeside reports whether the series limit forbids creating the series ls in a separate local
+// ExceedsSeriesLimit reports whether the series limit forbids creating the series ls in a separate local
 // store, such as that of island mode, that already has the given number of series. A series that
 // exists in the replicated state is always allowed.
-func (f *FSM) FullBeside(series int64, ls labels.Labels) bool {
+func (f *FSM) ExceedsSeriesLimit(series int64, ls labels.Labels) bool {
 	l := f.limiter.limit.Load()
 	return (l.Short != "" || l.Series > 0 && series >= l.Series) && f.table.Load().ByLabels(ls) == nil
 }
@@ -74,7 +74,7 @@ type seriesLimiter struct {
 	pending pendingSeries
 }
 
-// Series marked with Batch.Reserved may exceed the limit by 1/reserveDivisor.
+// Series marked with Batch.UseSeriesReserve may exceed the limit by 1/reserveDivisor.
 const reserveDivisor = 16
 
 // isFull reports whether a new series with size bytes of labels would exceed the limit. applied is

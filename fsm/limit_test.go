@@ -57,7 +57,7 @@ func TestSeriesLimit(t *testing.T) {
 
 	require.Empty(t, commit(t, f, l, func(b *Batch) {
 		b.Series(labels.FromStrings(model.MetricNameLabel, "up", "instance", "new"))
-		b.Reserved()
+		b.UseSeriesReserve()
 		b.Add(storage.Sample{T: base, V: 0})
 	}).Refused, "reserved series such as up must be accepted at the limit")
 

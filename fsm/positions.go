@@ -10,13 +10,13 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// Shipped returns, for each remote-write endpoint, the log index up to which samples have been
+// SendPositions returns, for each remote-write endpoint, the log index up to which samples have been
 // sent. See entry.Shipped. The caller owns the map.
-func (f *FSM) Shipped() map[string]uint64 { return f.positions.copy() }
+func (f *FSM) SendPositions() map[string]uint64 { return f.positions.copy() }
 
-// ShippedFrom returns the lowest position of any remote-write endpoint. ok is false if there is no
+// MinSendPosition returns the lowest position of any remote-write endpoint. ok is false if there is no
 // endpoint.
-func (f *FSM) ShippedFrom() (index uint64, ok bool) { return f.positions.lowest() }
+func (f *FSM) MinSendPosition() (index uint64, ok bool) { return f.positions.lowest() }
 
 // sendPositions records how much of the log has been sent to each remote-write endpoint. Any
 // goroutine may read it, but only the apply goroutine writes it.

@@ -58,9 +58,9 @@ func (f *FSM) StartTime() (int64, error) {
 	return max(f.store.StartTime(), f.store.Cutoff()), nil
 }
 
-// Decided returns the timestamp in milliseconds below which appends are no longer accepted, or
+// AppendHorizon returns the timestamp in milliseconds below which appends are no longer accepted, or
 // storage.NoTime if there is none. Deletes and imports can still change older data.
-func (f *FSM) Decided() int64 {
+func (f *FSM) AppendHorizon() int64 {
 	return horizon(f.MaxTime(), storage.NoTime, f.Settings().OutOfOrderWindow)
 }
 
@@ -78,7 +78,7 @@ func (f *FSM) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ t
 		m, err = blocks.Write(ctx, tmp, m, func() promstorage.SeriesSet { return q.Select(ctx, true, nil, all) })
 		err = errors.Join(err, q.Close())
 	}
-	f.NoteWriteError(err)
+	f.StopOnWriteError(err)
 	return tmp, m, err
 }
 

@@ -20,14 +20,14 @@ const (
 	Duplicate   Reason = 3 // A different value is already stored at the timestamp.
 	OutOfBounds Reason = 4 // Too far in the future by the receiving node's clock.
 	Invalid     Reason = 5 // The labels or the histogram cannot be stored.
-	NotOwner    Reason = 6 // A stale marker for a series with another owner; see entry.Claim.
+	NotOwner    Reason = 6 // A stale marker for a series with another owner; see entry.WriteOptions.
 	// TooManySeries means that a new series would exceed the SeriesLimit. Only a Batch returns it;
 	// Apply never does.
 	TooManySeries Reason = 7
 )
 
-// Refusals lists the rejection reasons that are reported to clients.
-var Refusals = []Reason{TooOld, OutOfOrder, Duplicate, OutOfBounds, Invalid, TooManySeries}
+// RejectionReasons lists the rejection reasons that are reported to clients.
+var RejectionReasons = []Reason{TooOld, OutOfOrder, Duplicate, OutOfBounds, Invalid, TooManySeries}
 
 // ErrTooManySeries is the error for a new series that would exceed the SeriesLimit.
 var ErrTooManySeries = errors.New("too many series: new series are rejected (see /api/v1/cluster for the limit and the largest metrics)")

@@ -16,21 +16,21 @@ import (
 // Result is the result of applying an entry. It is the same on every node. If Unknown, Late or
 // Taken is set, no part of the entry was applied.
 type Result struct {
-	Index   uint64    // Log index of the entry.
-	Unknown bool      // The entry referred to the ID of a dropped series.
-	Late    bool      // The entry was not committed in its fencing term.
-	Taken   bool      // Another node's scrape has already filled the scrape slot.
-	Err     string    // Why an entry other than an append was rejected, or empty.
-	Refused []Refusal // Rejected samples of an append, sorted by position.
+	Index   uint64      // Log index of the entry.
+	Unknown bool        // The entry referred to the ID of a dropped series.
+	Late    bool        // The entry was not committed in its fencing term.
+	Taken   bool        // Another node's scrape has already filled the scrape slot.
+	Err     string      // Why an entry other than an append was rejected, or empty.
+	Refused []Rejection // Rejected samples of an append, sorted by position.
 
 	Exemplars uint32 // Number of exemplars of an append that were not stored.
 
 	dedup dedupResult // Local to this node; not marshaled.
 }
 
-// Refusal identifies a rejected sample by its position among all samples of an append entry, in
+// Rejection identifies a rejected sample by its position among all samples of an append entry, in
 // payload order.
-type Refusal struct {
+type Rejection struct {
 	Pos    uint32
 	Reason Reason
 }
@@ -70,7 +70,7 @@ func (r *Result) UnmarshalBinary(b []byte) error {
 		return errors.New("decode result: the number of rejected samples exceeds the message size")
 	}
 	for range n {
-		r.Refused = append(r.Refused, Refusal{uint32(d.Uvarint()), Reason(d.Byte())})
+		r.Refused = append(r.Refused, Rejection{uint32(d.Uvarint()), Reason(d.Byte())})
 	}
 	r.Exemplars = uint32(d.Uvarint())
 	if d.Err() == nil && d.Len() > 0 {

@@ -20,7 +20,7 @@ func (f *FSM) SeriesCount() int64 { return f.table.Load().N.Load() }
 func (f *FSM) LabelBytes() int64 { return f.table.Load().Bytes.Load() }
 
 // Owned returns the labels of the series that owner owns and whose newest sample is older than
-// before, in milliseconds. See entry.Claim for ownership.
+// before, in milliseconds. See entry.WriteOptions for ownership.
 func (f *FSM) Owned(owner string, before int64) []labels.Labels {
 	return f.table.Load().Owned(owner, before)
 }

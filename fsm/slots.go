@@ -11,7 +11,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
-// While a target moves from one node to another, both may scrape it. Scrape slots (entry.Slot)
+// While a target moves from one node to another, both may scrape it. Scrape slots (entry.ScrapeSlot)
 // ensure that only the first scrape of each interval is stored. To that end, the key-value store
 // records which nodes have recently scraped each target.
 
@@ -26,7 +26,7 @@ const (
 // scrapeSpan is a period in which one process scraped a target at every interval. Its fields are
 // stored in this order, so the layout must not change.
 type scrapeSpan struct {
-	By       uint64 // See entry.Slot.By.
+	By       uint64 // See entry.ScrapeSlot.By.
 	From, To int64  // Times of the first and last scrape, in milliseconds.
 }
 
@@ -41,7 +41,7 @@ var scrapeSpans = kv.BindMap(kv.ScrapeSlots, kv.Codec[[]scrapeSpan]{
 })
 
 // isSlotTaken reports whether another process has already scraped the target in the interval of s.
-func isSlotTaken(r kv.Reader, s entry.Slot) bool {
+func isSlotTaken(r kv.Reader, s entry.ScrapeSlot) bool {
 	if s.Target == 0 {
 		return false
 	}
@@ -52,7 +52,7 @@ func isSlotTaken(r kv.Reader, s entry.Slot) bool {
 }
 
 // takeSlot records a scrape. It must be called from the apply goroutine.
-func takeSlot(t *kvTable, s entry.Slot) {
+func takeSlot(t *kvTable, s entry.ScrapeSlot) {
 	if s.Target == 0 {
 		return
 	}

@@ -20,7 +20,7 @@ func TestOneScrapePerInterval(t *testing.T) {
 	const every = 10_000
 	scrape := func(by uint64, at int64) (samples int) {
 		out := commit(t, f, l, func(b *Batch) {
-			b.Claim(entry.Claim{Slot: entry.Slot{Target: 7, By: by, At: at, Every: every}})
+			b.SetWriteOptions(entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 7, By: by, At: at, Every: every}})
 			b.Series(name("ms"))
 			b.Add(storage.Sample{T: at, V: float64(by)})
 		})
@@ -54,7 +54,7 @@ func TestOneScrapePerInterval(t *testing.T) {
 	}
 
 	restored := newFSM(t, persist(t, f))
-	slot := entry.Slot{Target: 7, By: 1, At: base + 60_000, Every: every}
+	slot := entry.ScrapeSlot{Target: 7, By: 1, At: base + 60_000, Every: every}
 	require.True(t, isSlotTaken(restored, slot), "slots must survive a snapshot")
 	slot.By = 3
 	require.False(t, isSlotTaken(restored, slot))
@@ -71,7 +71,7 @@ func TestLogReaderOmitsDuplicateScrape(t *testing.T) {
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 	for by := range uint64(2) {
 		e := &entry.Append{
-			Claim:  entry.Claim{Slot: entry.Slot{Target: 7, By: by, At: base + int64(by), Every: 1000}},
+			Claim:  entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 7, By: by, At: base + int64(by), Every: 1000}},
 			Series: []record.RefSeries{refSeries(0, name("ms"))},
 		}
 		e.Fresh.Floats = []record.RefSample{{Ref: 0, T: base + int64(by), V: 1}}
@@ -86,7 +86,7 @@ func TestNoSlotsBelowFormatLevel(t *testing.T) {
 	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelSlots - 1}))
 	commit(t, f, l, func(b *Batch) {
-		b.Claim(entry.Claim{Slot: entry.Slot{Target: 7, By: 1, At: base, Every: 1000}})
+		b.SetWriteOptions(entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 7, By: 1, At: base, Every: 1000}})
 		b.Series(name("ms"))
 		b.Add(storage.Sample{T: base, V: 1})
 	})
@@ -99,7 +99,7 @@ func TestNoScrapeFromEmptyState(t *testing.T) {
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 	b := newFSM(t, "").NewBatch()
 	defer b.Release()
-	b.Claim(entry.Claim{Slot: entry.Slot{Target: 7, By: 1, At: base, Every: 1000}})
+	b.SetWriteOptions(entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 7, By: 1, At: base, Every: 1000}})
 	b.Series(name("ms"))
 	b.Add(storage.Sample{T: base, V: 1})
 	_, err := b.Commit(t.Context(), l)

@@ -111,7 +111,7 @@ func TestSnapshotOfManySeriesAllocatesLittle(t *testing.T) {
 	f, l := newSingleNode(t)
 	write := func(ts int64) {
 		commit(t, f, l, func(b *Batch) {
-			b.Claim(entry.Claim{Owner: "target"})
+			b.SetWriteOptions(entry.WriteOptions{Owner: "target"})
 			for i := range n {
 				b.Series(name(fmt.Sprint("m", i)))
 				b.Add(storage.Sample{T: ts, V: 1})
@@ -216,7 +216,7 @@ func TestSnapshotVerifierReadsOnce(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
 	require.NoError(t, verify(b), "the shared file was already verified, so it must not be read again")
-	require.ErrorIs(t, snapshot.Verifier(true)(b), durable.ErrDamaged)
+	require.ErrorIs(t, snapshot.Verifier(true)(b), durable.ErrCorrupt)
 	require.NoError(t, snapshot.Verifier(false)(b))
 
 	// A file that is not shared is read.
@@ -225,7 +225,7 @@ func TestSnapshotVerifierReadsOnce(t *testing.T) {
 	require.ErrorIs(t, verify(corruptCopy(t, b, filepath.Join(snapshot.BlocksName, blocks[0].Name(), "index"), func(x []byte) []byte {
 		x[len(x)/2] ^= 4
 		return x
-	})), durable.ErrDamaged)
+	})), durable.ErrCorrupt)
 }
 
 // If a block's index has a valid checksum but cannot be opened, Restore fails and leaves the state

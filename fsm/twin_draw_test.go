@@ -66,7 +66,7 @@ func (w *twin) drawSamples() []genSample {
 
 func (w *twin) drawSample(series int, t int64) storage.Sample {
 	x := storage.Sample{T: t}
-	if w.model.settings.MinVersion >= entry.LevelStarts && (series%3 == 0 || w.chance(5)) {
+	if w.model.settings.MinVersion >= entry.LevelStartTimestamps && (series%3 == 0 || w.chance(5)) {
 		x.ST = oneOf(w, []int64{0, t - minute, w.now / (90 * minute) * 90 * minute, 1})
 	}
 	v := between(w, int64(0), 4)
@@ -115,8 +115,8 @@ func (w *twin) drawSample(series int, t int64) storage.Sample {
 
 // drawWriteOptions generates write options. It picks one of two owners, so that they take over each
 // other's series.
-func (w *twin) drawWriteOptions() entry.Claim {
-	c := entry.Claim{Term: uint64(between(w, 0, 1)), Owner: fmt.Sprint("owner-", between(w, 1, 2))}
+func (w *twin) drawWriteOptions() entry.WriteOptions {
+	c := entry.WriteOptions{Term: uint64(between(w, 0, 1)), Owner: fmt.Sprint("owner-", between(w, 1, 2))}
 	for range between(w, 0, 2) {
 		if c.Values == nil {
 			c.Values = map[string][]byte{}
@@ -128,7 +128,7 @@ func (w *twin) drawWriteOptions() entry.Claim {
 		c.Values[fmt.Sprint("key-", between(w, 0, 4))] = v
 	}
 	if w.chance(50) {
-		c.Slot = entry.Slot{Target: between(w, uint64(1), 3), By: between(w, uint64(1), 3), At: w.now, Every: 4 * minute}
+		c.Slot = entry.ScrapeSlot{Target: between(w, uint64(1), 3), By: between(w, uint64(1), 3), At: w.now, Every: 4 * minute}
 	}
 	return c
 }

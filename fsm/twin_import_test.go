@@ -57,7 +57,7 @@ func (w *twin) stepImport() {
 	}
 	for _, r := range w.replicas {
 		if w.chance(60) {
-			require.NoError(w, r.f.Storage().LookAhead(w.Context(), filepath.Join(string(w.imports), x.ID), x.Blocks))
+			require.NoError(w, r.f.Storage().PreloadImport(w.Context(), filepath.Join(string(w.imports), x.ID), x.Blocks))
 		}
 	}
 	if w.chance(50) {

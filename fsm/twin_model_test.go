@@ -117,7 +117,7 @@ func refSeries(pos int, ls labels.Labels) record.RefSeries {
 }
 
 // append applies an append entry and returns the expected rejections.
-func (m *twinModel) append(e *entry.Append) (out []Refusal) {
+func (m *twinModel) append(e *entry.Append) (out []Rejection) {
 	type pending struct {
 		pos    uint32
 		series int
@@ -143,7 +143,7 @@ func (m *twinModel) append(e *entry.Append) (out []Refusal) {
 		for _, p := range all {
 			newest = max(newest, p.x.T)
 		}
-		by = m.senders.Hear(e.Replica, newest)
+		by = m.senders.Observe(e.Replica, newest)
 	}
 	for _, p := range all {
 		if by.Replica != 0 && m.deduplicate(p.series, p.x, e.Claim.Owner, by) {
@@ -151,10 +151,10 @@ func (m *twinModel) append(e *entry.Append) (out []Refusal) {
 			continue
 		}
 		if r := m.addSample(p.series, p.x, e.Claim.Owner, by.Replica); r != Accepted {
-			out = append(out, Refusal{p.pos, r})
+			out = append(out, Rejection{p.pos, r})
 		}
 	}
-	slices.SortFunc(out, func(a, b Refusal) int { return int(a.Pos) - int(b.Pos) })
+	slices.SortFunc(out, func(a, b Rejection) int { return int(a.Pos) - int(b.Pos) })
 	for _, x := range e.Known.Exemplars {
 		m.addExemplar(m.seriesOf(e, true, x.Ref), x)
 	}
@@ -203,7 +203,7 @@ func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by pairs.
 	}
 	before := row.pair.Holder
 	v := row.pair.Next(x, false, by, row.lastT)
-	m.senders.Hold(before, row.pair.Holder)
+	m.senders.MoveSeries(before, row.pair.Holder)
 	if b := v.Bridge; b != nil && b.T >= m.minValidTime() {
 		if _, there := m.samples[s][b.T]; !there {
 			m.store(s, b.Sample, owner, b.By)
@@ -222,7 +222,7 @@ func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by pairs.
 				after = min(after, t)
 			}
 		}
-		v.Twin = !pairs.Fills(x.T, v.Hole, before, after)
+		v.Twin = !pairs.FillsGap(x.T, v.Hole, before, after)
 	}
 	return v.Twin
 }
@@ -284,7 +284,7 @@ func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replic
 	} else {
 		row.pair.Stored(x, by, row.lastT)
 	}
-	m.senders.Hold(before, row.pair.Holder)
+	m.senders.MoveSeries(before, row.pair.Holder)
 	if row.lastT, row.owner = x.T, owner; valueText(x) == "stale" {
 		row.owner = ""
 	}
@@ -292,7 +292,7 @@ func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replic
 
 // drop removes a series from the table.
 func (m *twinModel) drop(s int) {
-	m.senders.Hold(m.table[s].pair.Holder, 0)
+	m.senders.MoveSeries(m.table[s].pair.Holder, 0)
 	delete(m.table, s)
 }
 
@@ -315,7 +315,7 @@ func (m *twinModel) delete(d entry.Delete) {
 	floor := m.minValidTime()
 	for s, row := range m.table {
 		if t := row.pair.Spare.T; row.pair.Spare.By != 0 && d.Mint <= t && t <= d.Maxt && matches(s) {
-			row.pair.Spare = pairs.Spare{}
+			row.pair.Spare = pairs.StandbySample{}
 			m.events["standby sample deleted"]++
 		}
 		if m.settings.MinVersion >= entry.LevelEndedSeries && d.Mint <= floor && row.lastT <= d.Maxt && matches(s) {

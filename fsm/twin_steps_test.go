@@ -158,13 +158,13 @@ func (w *twin) stepAppend(gs []genSample) {
 		w.events["nonexistent ID used"]++
 	}
 	w.addExtras(e)
-	if w.model.settings.MinVersion >= entry.LevelPairs && w.chance(60) {
+	if w.model.settings.MinVersion >= entry.LevelHADedup && w.chance(60) {
 		e.Replica = oneOf(w, []string{"a", "a", "b", "b", "c"})
 	}
 	if w.chance(40) {
 		e.Claim = w.drawWriteOptions()
 	}
-	if e.Plain() && e.Len() > 0 && e.Replica == "" {
+	if e.OnlyKnownFloats() && e.Len() > 0 && e.Replica == "" {
 		w.events["only floats of known series"]++
 	}
 	if w.chance(5) {
@@ -189,7 +189,7 @@ func (w *twin) stepAppend(gs []genSample) {
 		e.Claim = claim
 		w.events["sent again with labels"]++
 	}
-	var want []Refusal
+	var want []Rejection
 	w.model.next(w, func(m *twinModel) { want = m.append(e) })
 	w.apply(e.Encode(), want, false)
 	w.model.learnIDs()

@@ -267,7 +267,7 @@ func (w *twin) run(entries int) {
 }
 
 // apply applies the next entry to every replica, and compares the results with the model's.
-func (w *twin) apply(entry []byte, want []Refusal, unknown bool) {
+func (w *twin) apply(entry []byte, want []Rejection, unknown bool) {
 	w.log = append(w.log, entry)
 	index := uint64(len(w.log))
 	w.begun.Store(int64(index))
@@ -300,15 +300,15 @@ func (w *twin) disturb(r *replica) {
 		require.NoError(w, err)
 	}
 	if w.chance(r.resolve) {
-		_, err := s.SettleOne()
+		_, err := s.ResolveDeletesOne()
 		require.NoError(w, err)
 	}
 	if w.chance(r.resolve) {
-		_, err := s.CompareOne()
+		_, err := s.DeduplicateOne()
 		require.NoError(w, err)
 	}
 	if w.chance(r.compact) {
-		_, err := s.MergeOne()
+		_, err := s.CompactOne()
 		require.NoError(w, err)
 	}
 	if w.chance(r.clean) {
@@ -470,7 +470,7 @@ func (w *twin) compare() {
 			require.Equal(w, names, gotNames, "%s: label names in %v", r.name, rg)
 			require.Equal(w, values, gotValues, "%s: label values in %v", r.name, rg)
 			require.Equal(w, newestOf(w, w.Context(), r.f, rg[0], rg[1]),
-				newestOf(w, hints.WithNewest(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
+				newestOf(w, hints.WithLatestOnly(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), seriesOf(w, r.f, rg[0], rg[1], group), "%s: series in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), valuesOf(w, r.f, rg[0], rg[1], group),
 				"%s: label values of %s in %v", r.name, group, rg)
@@ -487,7 +487,7 @@ func (w *twin) compare() {
 		values := r.f.Values("")
 		maps.DeleteFunc(values, func(key string, _ []byte) bool { return strings.HasPrefix(key, kv.ScrapeSlots.Prefix()) })
 		require.Equal(w, w.model.values, values, "%s: values", r.name)
-		require.Equal(w, w.model.shipped, r.f.Shipped(), "%s: positions of remote-write endpoints", r.name)
+		require.Equal(w, w.model.shipped, r.f.SendPositions(), "%s: positions of remote-write endpoints", r.name)
 		require.Equal(w, w.model.settings, r.f.Settings(), "%s: settings", r.name)
 		require.Equal(w, w.model.maxT, r.f.MaxTime(), "%s: largest timestamp", r.name)
 		require.Equal(w, w.model.cutoff, r.f.Cutoff(), "%s: cutoff", r.name)

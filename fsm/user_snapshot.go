@@ -76,7 +76,7 @@ func writeUserSnapshot(ctx context.Context, snap *storage.Snapshot, dst string, 
 	}
 	var err error
 	if common {
-		err = snap.PersistCommon(ctx, tmp)
+		err = snap.PersistCompatible(ctx, tmp)
 	} else {
 		_, err = snap.PersistClean(ctx, tmp)
 	}

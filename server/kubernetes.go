@@ -53,7 +53,7 @@ func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, e
 	}
 	if cfg.KeySecret != "" {
 		file := filepath.Join(env.Dir, "cluster.key")
-		cfg.Node.Credentials = func(id string) (*wire.Credentials, error) { return wire.Keys(file, id) }
+		cfg.Node.Credentials = func(id string) (*wire.Credentials, error) { return wire.KeyFileCredentials(file, id) }
 		err = syncClusterKey(env, set.Secret(cfg.KeySecret), file, failures)
 	}
 	return pods, err
@@ -132,6 +132,6 @@ func probeOverride(pods *statefulset.Set, c *cluster.Node, httpAddr, clusterAddr
 	_, clusterPort, _ := net.SplitHostPort(clusterAddr)
 	probes := pods.Probes(httpPort, clusterPort)
 	return func(ctx context.Context, island bool) bool {
-		return island && probes.StartAwaited(ctx) || !c.HasMajority() && probes.UpdateAwaited(ctx)
+		return island && probes.StartAwaited(ctx) || !c.HasQuorum() && probes.UpdateAwaited(ctx)
 	}
 }

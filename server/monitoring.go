@@ -28,14 +28,14 @@ type monitoring struct {
 	shared
 	env        node.Env
 	repl       *node.Replication
-	quarantine *suspects.Suspects
+	quarantine *suspects.Quarantine
 	sdMetrics  *discovery.SDMetrics // shared by the discovery of targets and of Alertmanagers
 
 	scraper *scraper.Scraper
 	ruler   *ruler.Ruler
 }
 
-func newMonitoring(env node.Env, sh shared, repl *node.Replication, quarantine *suspects.Suspects) (*monitoring, error) {
+func newMonitoring(env node.Env, sh shared, repl *node.Replication, quarantine *suspects.Quarantine) (*monitoring, error) {
 	sdMetrics, err := discovery.CreateAndRegisterSDMetrics(env.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("register service discovery metrics: %w", err)
@@ -62,7 +62,7 @@ func (m *monitoring) startScraper(o scraper.Options) (err error) {
 	return nil
 }
 
-func (m *monitoring) startRuler(o ruler.Options, q *queryPath, migration *adopt.Adopter, externalURL *url.URL) (err error) {
+func (m *monitoring) startRuler(o ruler.Options, q *queryPath, migration *adopt.Migrator, externalURL *url.URL) (err error) {
 	o.Source, o.Engine, o.Parser = q.source, q.engine, m.parser
 	o.ConcurrentEvals = m.features.has("concurrent-rule-eval")
 	o.SDMetrics, o.Features = m.sdMetrics, m.featureRegistry

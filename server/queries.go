@@ -28,10 +28,10 @@ type queryPath struct {
 }
 
 // newReadBudget returns the memory budget that all reads share.
-func newReadBudget(env node.Env, cfg QueryConfig, f *fsm.FSM, quarantine *suspects.Suspects) *admission.Budget {
+func newReadBudget(env node.Env, cfg QueryConfig, f *fsm.FSM, quarantine *suspects.Quarantine) *admission.Budget {
 	budget := admission.New(admission.Options{
-		Patience: cfg.Engine.Timeout, Series: f.SeriesCount,
-		Hold: func(ctx context.Context, text string) (func(), error) {
+		MaxWait: cfg.Engine.Timeout, Series: f.SeriesCount,
+		Track: func(ctx context.Context, text string) (func(), error) {
 			return quarantine.Begin(ctx, suspects.Read, text)
 		},
 		Logger: env.ComponentLogger("reads"), Registerer: env.Registerer,
@@ -45,7 +45,7 @@ func newReadBudget(env node.Env, cfg QueryConfig, f *fsm.FSM, quarantine *suspec
 func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Budget, f *fsm.FSM, stored promstorage.SampleAndChunkQueryable) (*queryPath, error) {
 	reader := remotestore.NewReader(f, stored, env.ComponentLogger("remote"))
 	sh.reloader.subscribe("remote_read", reader.ApplyConfig)
-	q := &queryPath{budget: budget, source: budget.Charge(reader, admission.Listed)}
+	q := &queryPath{budget: budget, source: budget.Charge(reader, admission.SeriesAPIFootprint)}
 
 	o := cfg.Engine
 	o.Logger = env.ComponentLogger("query engine")

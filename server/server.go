@@ -52,7 +52,7 @@ type Server struct {
 	activity    *node.Activity
 	web         *webServer
 	replication *node.Replication
-	quarantine  *suspects.Suspects
+	quarantine  *suspects.Quarantine
 	longTerm    *node.LongTerm
 	queries     *queryPath
 	monitoring  *monitoring
@@ -103,7 +103,7 @@ func (s *Server) RuntimeConfig() config.RuntimeConfig {
 func (s *Server) Start() error {
 	s.notifications.AddNotification(startingNotification)
 	if err := s.start(); err != nil {
-		return errors.Join(durable.Explain(err, s.cfg.DataDir), s.shutdown.Run(context.Background()))
+		return errors.Join(durable.WithAdvice(err, s.cfg.DataDir), s.shutdown.Run(context.Background()))
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func (s *Server) Reload() {
 // Wait blocks until the server should be stopped. It returns nil if ctx is canceled or a client has
 // requested /-/quit, and an error if the server has failed. Call Stop after Wait has returned.
 //
-// An error that wraps fsm.ErrOtherLog means that the local state has diverged from the Raft log of
+// An error that wraps fsm.ErrDiverged means that the local state has diverged from the Raft log of
 // the cluster. A new process recovers from that without an operator.
 func (s *Server) Wait(ctx context.Context) error {
 	select {
@@ -134,7 +134,7 @@ func (s *Server) Wait(ctx context.Context) error {
 		return fmt.Errorf("serve HTTP: %w", err)
 	case err := <-s.fatal:
 		s.failed = true
-		if errors.Is(err, fsm.ErrOtherLog) {
+		if errors.Is(err, fsm.ErrDiverged) {
 			// The in-flight work did not cause this exit, so it must not be quarantined.
 			_ = errors.Join(s.quarantine.Stop(), s.activity.Close())
 		}

@@ -169,14 +169,14 @@ func TestHungDiskDoesNotBlockForeground(t *testing.T) {
 		do   func(x *tester) error
 	}{
 		{"flush", func(x *tester) error { _, err := x.FlushOne(); return err }},
-		{"settle", func(x *tester) error { _, err := x.SettleOne(); return err }},
-		{"compare", func(x *tester) error { _, err := x.CompareOne(); return err }},
-		{"merge", func(x *tester) error { _, err := x.MergeOne(); return err }},
+		{"settle", func(x *tester) error { _, err := x.ResolveDeletesOne(); return err }},
+		{"compare", func(x *tester) error { _, err := x.DeduplicateOne(); return err }},
+		{"merge", func(x *tester) error { _, err := x.CompactOne(); return err }},
 		{"clean", func(x *tester) error { return x.Clean(x.t.Context()) }},
 		{"scrub", func(x *tester) error { return x.scrub(rate.NewLimiter(rate.Inf, blocks.ReadSize)) }},
 		{"preload", func(x *tester) error {
 			dir := filepath.Join(filepath.Dir(x.opts.Dir), "other")
-			return x.LookAhead(x.t.Context(), dir, []blocks.Files{x.prepared(dir, base, 3, 1).Files})
+			return x.PreloadImport(x.t.Context(), dir, []blocks.Files{x.prepared(dir, base, 3, 1).Files})
 		}},
 	} {
 		t.Run(work.name, func(t *testing.T) { hungDuring(t, work.do, i%2 == 0) })
@@ -205,7 +205,7 @@ func hungDuring(t *testing.T, work func(x *tester) error, skipSnapshot bool) {
 	x.freeze()
 	x.fill("m1", now+3*m, 3)
 	x.fill("m2", now+3*m, 3)
-	require.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{second.Files}))
+	require.NoError(t, x.PreloadImport(t.Context(), dir, []blocks.Files{second.Files}))
 
 	resume := disk.hang()
 	worked, served := make(chan error, 1), make(chan struct{})

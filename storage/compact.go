@@ -25,9 +25,9 @@ func (s *Store) SetLowDisk(low bool) {
 // LowDisk returns the value last passed to SetLowDisk.
 func (s *Store) LowDisk() bool { return s.lowDisk.Load() }
 
-// MergeOne runs the next compaction that package plan selects, and reports whether there was one.
+// CompactOne runs the next compaction that package plan selects, and reports whether there was one.
 // It does nothing while disk space is low.
-func (s *Store) MergeOne() (bool, error) {
+func (s *Store) CompactOne() (bool, error) {
 	if s.LowDisk() {
 		return false, nil
 	}
@@ -88,7 +88,7 @@ func (s *Store) compact(sources []ulid.ULID) error {
 	if err != nil {
 		return s.reportCorruption(s.reportReadError(err))
 	}
-	fault.Point(fault.MergeBeforeInstall)
+	fault.Point(fault.CompactionBeforeInstall)
 	s.installCompacted(old, output, resets)
 	return nil
 }
@@ -103,7 +103,7 @@ func (s *Store) writeCompacted(old []blockView) (*blocks.Block, error) {
 		}
 		from = append(from, x)
 	}
-	return s.folder.MakeOf(s.ctx, from...)
+	return s.folder.MakeCompacted(s.ctx, from...)
 }
 
 // installCompacted replaces the source blocks with the output block, which may be nil.
@@ -124,7 +124,7 @@ func (s *Store) installCompacted(sources []blockView, output *blocks.Block, rese
 	var fresh []*block
 	if output != nil {
 		dels := *s.compactionDeletes
-		if plant.LoseDeleteAtMerge {
+		if plant.LoseDeleteAtCompaction {
 			dels = nil
 		}
 		fresh = []*block{newBlock(output, dels)}

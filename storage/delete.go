@@ -54,10 +54,10 @@ func hides(dels []Deletion, ls labels.Labels, t int64) bool {
 	return slices.ContainsFunc(dels, func(d Deletion) bool { return d.overlaps(t, t) && d.Matches(ls) })
 }
 
-// Hidden returns the intervals within the closed range [mint, maxt] that dels delete from series
+// DeletedIntervals returns the intervals within the closed range [mint, maxt] that dels delete from series
 // ls. maxt must be less than math.MaxInt64, because Intervals.Add panics on a second interval that
 // ends there.
-func Hidden(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs tombstones.Intervals) {
+func DeletedIntervals(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs tombstones.Intervals) {
 	for _, d := range dels {
 		if d.overlaps(mint, maxt) && d.Matches(ls) {
 			ivs = ivs.Add(tombstones.Interval{Mint: max(d.Mint, mint), Maxt: min(d.Maxt, maxt)})

@@ -4,8 +4,12 @@
 package storage
 
 import (
+	"context"
+
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 )
 
 // BlockFiles is the former name of [blocks.Files].
@@ -31,7 +35,7 @@ func TotalBytes(bs []blocks.Files) int64 { return blocks.TotalBytes(bs) }
 // ErrDamaged is wrapped by errors about corrupt files in the data directory.
 //
 // Deprecated: Use fsm.FSM.Corruption to find out whether local storage is corrupt.
-var ErrDamaged = durable.ErrDamaged
+var ErrDamaged = durable.ErrCorrupt
 
 // ErrWrite is wrapped by errors about a write or fsync that the disk failed.
 //
@@ -47,15 +51,56 @@ func Advice(err error, dir string) string { return durable.Advice(err, dir) }
 // Explain appends the Advice, if there is any, to err.
 //
 // Deprecated: This helper is not specific to storage and has no public replacement.
-func Explain(err error, dir string) error { return durable.Explain(err, dir) }
+func Explain(err error, dir string) error { return durable.WithAdvice(err, dir) }
 
 // MarkWrite wraps err in ErrWrite if it is an I/O error from a write or fsync.
 //
 // Deprecated: This helper is not specific to storage and has no public replacement.
-func MarkWrite(err error) error { return durable.MarkWrite(err) }
+func MarkWrite(err error) error { return durable.MarkWriteFailure(err) }
 
 // Refused reports whether err is an operating system error or a timeout that says nothing about the
 // content of a file, such as a permission error.
 //
 // Deprecated: This helper is not specific to storage and has no public replacement.
-func Refused(err error) bool { return durable.Refused(err) }
+func Refused(err error) bool { return durable.IsSystemError(err) }
+
+// MergeOne is the former name of [Store.CompactOne].
+//
+// Deprecated: Use CompactOne.
+func (s *Store) MergeOne() (bool, error) { return s.CompactOne() }
+
+// Hidden is the former name of [DeletedIntervals].
+//
+// Deprecated: Use DeletedIntervals.
+func Hidden(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs tombstones.Intervals) {
+	return DeletedIntervals(dels, ls, mint, maxt)
+}
+
+// LookAhead is the former name of [storeState.PreloadImport].
+//
+// Deprecated: Use PreloadImport.
+func (s *storeState) LookAhead(ctx context.Context, dir string, from []blocks.Files) error {
+	return s.PreloadImport(ctx, dir, from)
+}
+
+// Known is the former name of [SeriesResolver].
+//
+// Deprecated: Use SeriesResolver.
+type Known = SeriesResolver
+
+// PersistCommon is the former name of [Snapshot.PersistCompatible].
+//
+// Deprecated: Use PersistCompatible.
+func (p *Snapshot) PersistCommon(ctx context.Context, dst string) error {
+	return p.PersistCompatible(ctx, dst)
+}
+
+// SettleOne is the former name of [storeState.ResolveDeletesOne].
+//
+// Deprecated: Use ResolveDeletesOne.
+func (s *storeState) SettleOne() (bool, error) { return s.ResolveDeletesOne() }
+
+// CompareOne is the former name of [storeState.DeduplicateOne].
+//
+// Deprecated: Use DeduplicateOne.
+func (s *storeState) CompareOne() (bool, error) { return s.DeduplicateOne() }

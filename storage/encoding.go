@@ -36,7 +36,7 @@ var errNewerEncoding = errors.New("block has chunks in an encoding that some nod
 
 // readable reports whether all nodes can read chunks with encoding e.
 func (s *storeState) readable(e chunkenc.Encoding) bool {
-	return view.Common(e) || s.opts.Newer()
+	return view.IsCompatibleEncoding(e) || s.opts.Newer()
 }
 
 // makeCompatible rewrites the block in dir in place if it has chunks that some versions of
@@ -50,7 +50,7 @@ func makeCompatible(ctx context.Context, dir string) error {
 				if err != nil {
 					return err
 				}
-				compatible = compatible && view.Common(c.Encoding())
+				compatible = compatible && view.IsCompatibleEncoding(c.Encoding())
 			}
 			return ctx.Err()
 		})
@@ -79,7 +79,7 @@ func Reencode(ctx context.Context, dir string, starts bool) error {
 			if starts {
 				return set
 			}
-			return view.WithoutStarts(set)
+			return view.WithoutStartTimestamps(set)
 		})
 		return err
 	})

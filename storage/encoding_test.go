@@ -93,7 +93,7 @@ func TestImportNewerEncodings(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, want, p.Samples)
 		for e := range encodings(filepath.Join(dst, p.ULID.String())) {
-			require.True(t, known || view.Common(e), e)
+			require.True(t, known || view.IsCompatibleEncoding(e), e)
 		}
 		require.NoError(t, withBlock(filepath.Join(dst, p.ULID.String()), func(b *tsdb.Block) error {
 			return eachSeries(b, func(x blockSeries) error {
@@ -103,7 +103,7 @@ func TestImportNewerEncodings(t *testing.T) {
 				}
 				it := c.Iterator(nil)
 				for it.Next() != chunkenc.ValNone {
-					require.Equal(t, !view.Common(c.Encoding()), it.AtST() == 1000)
+					require.Equal(t, !view.IsCompatibleEncoding(c.Encoding()), it.AtST() == 1000)
 				}
 				return it.Err()
 			})

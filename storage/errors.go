@@ -13,7 +13,7 @@ import (
 // reportWriteError calls Options.OnWriteError if err is a disk write failure. It returns err,
 // marked as a durable.ErrWrite in that case.
 func (s *storeState) reportWriteError(err error) error {
-	err = durable.MarkWrite(err)
+	err = durable.MarkWriteFailure(err)
 	if errors.Is(err, durable.ErrWrite) {
 		s.opts.OnWriteError(err)
 	}
@@ -33,7 +33,7 @@ func (s *storeState) reportReadError(err error) error {
 // reportCorruption calls Options.OnDamage if err indicates corruption, so that the node can repair
 // itself. It returns err.
 func (s *storeState) reportCorruption(err error) error {
-	if errors.Is(err, durable.ErrDamaged) {
+	if errors.Is(err, durable.ErrCorrupt) {
 		s.metrics.corrupt.Set(1)
 		s.opts.Logger.Error("Found a corrupt block on disk", "err", err)
 		s.opts.OnDamage(err)

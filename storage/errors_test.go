@@ -57,11 +57,11 @@ func TestMarkWrite(t *testing.T) {
 	require.ErrorIs(t, read, syscall.EIO)
 	cleaned := errors.Join(&fs.PathError{Op: "remove", Path: "x", Err: syscall.ENOTEMPTY}, fmt.Errorf("write: %w", written))
 	for _, err := range []error{written, cleaned, fmt.Errorf("sync: %w", syscall.EIO), &fs.PathError{Op: "sync", Path: "x", Err: syscall.EIO}} {
-		require.ErrorIs(t, durable.MarkWrite(err), durable.ErrWrite)
-		require.ErrorIs(t, durable.MarkWrite(err), syscall.EIO)
+		require.ErrorIs(t, durable.MarkWriteFailure(err), durable.ErrWrite)
+		require.ErrorIs(t, durable.MarkWriteFailure(err), syscall.EIO)
 	}
 	for _, err := range []error{nil, read, syscall.ENOSPC, &fs.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}, errors.Join(read, syscall.ENOSPC)} {
-		require.Equal(t, err, durable.MarkWrite(err))
+		require.Equal(t, err, durable.MarkWriteFailure(err))
 	}
 }
 
@@ -95,16 +95,16 @@ func TestRefused(t *testing.T) {
 		syscall.EACCES, syscall.EPERM, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EIO, syscall.ETIMEDOUT, syscall.EAGAIN,
 		syscall.ESTALE, syscall.ENOSPC, syscall.EROFS, os.ErrDeadlineExceeded, context.DeadlineExceeded, context.Canceled,
 	} {
-		require.True(t, durable.Refused(fmt.Errorf("open index: %w", &fs.PathError{Op: "open", Path: "index", Err: err})), err)
+		require.True(t, durable.IsSystemError(fmt.Errorf("open index: %w", &fs.PathError{Op: "open", Path: "index", Err: err})), err)
 	}
 	for _, err := range []error{
 		nil, syscall.ENOENT, io.ErrUnexpectedEOF, io.EOF, errors.New("checksum mismatch"), syscall.EINVAL, syscall.ENOTDIR,
-		errors.Join(durable.ErrDamaged, syscall.EMFILE),
+		errors.Join(durable.ErrCorrupt, syscall.EMFILE),
 	} {
-		require.False(t, durable.Refused(err), err)
+		require.False(t, durable.IsSystemError(err), err)
 	}
-	require.ErrorContains(t, durable.Explain(syscall.EACCES, "/data"), "chown -R")
-	require.ErrorContains(t, durable.Explain(durable.Explain(syscall.EMFILE, "/data"), "/data"), "LimitNOFILE")
-	require.Equal(t, io.EOF, durable.Explain(io.EOF, "/data"))
-	require.NoError(t, durable.Explain(nil, "/data"))
+	require.ErrorContains(t, durable.WithAdvice(syscall.EACCES, "/data"), "chown -R")
+	require.ErrorContains(t, durable.WithAdvice(durable.WithAdvice(syscall.EMFILE, "/data"), "/data"), "LimitNOFILE")
+	require.Equal(t, io.EOF, durable.WithAdvice(io.EOF, "/data"))
+	require.NoError(t, durable.WithAdvice(nil, "/data"))
 }

@@ -110,7 +110,7 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 	}
 	s.metrics.flushSeconds.Observe(time.Since(start).Seconds())
 	if len(flushed) > 0 { // Queries for recent data only read the newest block, so cache only its labels.
-		if err := flushed[len(flushed)-1].Remember(s.ctx, m.Ordered()); err != nil {
+		if err := flushed[len(flushed)-1].CacheLabels(s.ctx, m.Ordered()); err != nil {
 			return nil, fmt.Errorf("flush memtable: %w", err)
 		}
 	}

@@ -104,7 +104,7 @@ func (x *tester) freezeFlush() { x.freeze(); x.flush() }
 func (x *tester) compactAll() (n int) {
 	x.t.Helper()
 	for ; ; n++ {
-		worked, err := x.MergeOne()
+		worked, err := x.CompactOne()
 		require.NoError(x.t, err)
 		if !worked {
 			return n

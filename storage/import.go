@@ -31,7 +31,7 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 	var fresh []*block
 	undo := func(err error) error {
 		unpin(fresh...)
-		return fmt.Errorf("import blocks: %w", durable.MarkDamage(err))
+		return fmt.Errorf("import blocks: %w", durable.MarkCorruption(err))
 	}
 	for _, f := range from {
 		b := s.takePreloaded(f.ULID)

@@ -133,7 +133,7 @@ func finalizeMeta(dir string, f blocks.Files, mint, maxt int64) (blocks.Files, e
 	if err := durable.SyncTree(dir); err != nil {
 		return f, err
 	}
-	return f.Noted(dir)
+	return f.RefreshMeta(dir)
 }
 
 // blockChecker validates every sample of a block, or only every chunk if trusted is set.

@@ -26,9 +26,9 @@ type preloadedBlock struct {
 	since time.Time
 }
 
-// LookAhead opens the given blocks in dir for an upcoming Import, so that the Import needs no disk
+// PreloadImport opens the given blocks in dir for an upcoming Import, so that the Import needs no disk
 // I/O. It has no other effect. It should not be called from the apply goroutine.
-func (s *storeState) LookAhead(ctx context.Context, dir string, from []blocks.Files) error {
+func (s *storeState) PreloadImport(ctx context.Context, dir string, from []blocks.Files) error {
 	for _, f := range from {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -60,7 +60,7 @@ func (s *storeState) addPreloaded(b *block) (drop []*block) {
 	return drop
 }
 
-// takePreloaded removes and returns a block that LookAhead opened, or nil if there is none.
+// takePreloaded removes and returns a block that PreloadImport opened, or nil if there is none.
 func (s *storeState) takePreloaded(id ulid.ULID) *block {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -68,7 +68,7 @@ func (x *tester) beginImport(dir string, from ...Prepared) <-chan ImportStats {
 func (x *tester) deduplicateAll() {
 	x.t.Helper()
 	for {
-		worked, err := x.CompareOne()
+		worked, err := x.DeduplicateOne()
 		require.NoError(x.t, err)
 		if !worked {
 			return
@@ -142,7 +142,7 @@ func TestExistingSamplesWinOverImport(t *testing.T) {
 				dir := filepath.Dir(x.opts.Dir)
 				p := x.prepared(dir, base, 10, -5)
 				if preload {
-					require.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{p.Files}))
+					require.NoError(t, x.PreloadImport(t.Context(), dir, []blocks.Files{p.Files}))
 				}
 				if tc.before != nil {
 					tc.before(x)
@@ -198,7 +198,7 @@ func TestDeleteRacesImport(t *testing.T) {
 	go func() {
 		defer close(finished)
 		for range 50 {
-			assert.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{p.Files}))
+			assert.NoError(t, x.PreloadImport(t.Context(), dir, []blocks.Files{p.Files}))
 		}
 	}()
 	for range 100 {
@@ -209,7 +209,7 @@ func TestDeleteRacesImport(t *testing.T) {
 	finished = make(chan struct{})
 	go func() {
 		defer close(finished)
-		_, err := x.CompareOne()
+		_, err := x.DeduplicateOne()
 		assert.NoError(t, err)
 	}()
 	for len(done) == 0 {
@@ -241,11 +241,11 @@ func TestUnusedPreloadIsReleased(t *testing.T) {
 	dir := filepath.Dir(x.opts.Dir)
 	p := x.prepared(dir, base, 10, 1)
 	for range 3 {
-		require.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{p.Files}))
+		require.NoError(t, x.PreloadImport(t.Context(), dir, []blocks.Files{p.Files}))
 		require.Len(t, x.preloaded, 1)
 	}
 	require.NoError(t, x.reset("", nil, NoTime))
 	require.Empty(t, x.preloaded)
 	x.noLeftovers()
-	require.NoError(t, x.LookAhead(t.Context(), dir, []blocks.Files{p.Files}))
+	require.NoError(t, x.PreloadImport(t.Context(), dir, []blocks.Files{p.Files}))
 }

@@ -20,7 +20,7 @@ func LinkBlock(ctx context.Context, src, dst string, f blocks.Files, dels []Dele
 	switch {
 	case len(dels) == 0:
 		return f.Link(dir, dst, nil)
-	case f.InMemory():
+	case f.IsMemtable():
 		return deleteFromMemFile(ctx, f, src, dst, dels)
 	}
 	tombs, err := blocks.ReadTombstones(dir)

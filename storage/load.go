@@ -28,7 +28,7 @@ func (s *storeState) Load(dir string, from []blocks.Files) (_ *Content, err erro
 		}
 	}()
 	for _, f := range from {
-		if !f.InMemory() {
+		if !f.IsMemtable() {
 			b, err := s.loadBlock(dir, f)
 			if err != nil {
 				return nil, err

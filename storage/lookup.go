@@ -18,7 +18,7 @@ import (
 )
 
 // Lookup returns the sample of series ls at timestamp t, searching all tiers. A stale marker may be
-// returned as a float or as a histogram. If the data is corrupt, the error is a durable.ErrDamaged.
+// returned as a float or as a histogram. If the data is corrupt, the error is a durable.ErrCorrupt.
 //
 // r is the Ref of the series and may be nil. It speeds up the lookup in the active memtable. Lookup
 // is safe for concurrent use, but r must not be modified during the call.
@@ -39,7 +39,7 @@ func (s *storeState) Lookup(r *Ref, ls labels.Labels, t int64) (x Sample, found 
 	}
 	_ = closeTiers(ts, readers)
 	if err != nil {
-		return Sample{}, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkDamage(s.reportReadError(err)))
+		return Sample{}, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkCorruption(s.reportReadError(err)))
 	}
 	return x, found, nil
 }
@@ -75,7 +75,7 @@ func (s *storeState) Around(ls labels.Labels, t, reach int64) (before, after int
 		err = errors.Join(err, it.Err())
 	}
 	if err = errors.Join(err, set.Err()); err != nil {
-		err = fmt.Errorf("look up samples of %s around %d: %w", ls, t, durable.MarkDamage(err))
+		err = fmt.Errorf("look up samples of %s around %d: %w", ls, t, durable.MarkCorruption(err))
 	}
 	return before, after, err
 }

@@ -31,9 +31,9 @@ const (
 	minFlushSamples       = 12 << 20
 )
 
-// Known returns the caller's own copy of a label set and a pointer to the caller's Ref for that
+// SeriesResolver returns the caller's own copy of a label set and a pointer to the caller's Ref for that
 // series. The pointer is nil if the caller does not know the series.
-type Known func(labels.Labels) (labels.Labels, *Ref)
+type SeriesResolver func(labels.Labels) (labels.Labels, *Ref)
 
 // worthFlushing reports whether a snapshot should flush the memtable to blocks. Otherwise the
 // snapshot writes it to a memtable file. Must be called from the apply goroutine.
@@ -82,7 +82,7 @@ func readMemFile(under string, f blocks.Files) (*mem.Table, error) {
 
 // restoreRefs fills in the caller's Ref for each series that the caller knows, so that appends to a
 // loaded memtable can continue. Must be called from the apply goroutine.
-func (m *memtable) restoreRefs(known Known) {
+func (m *memtable) restoreRefs(known SeriesResolver) {
 	m.Share(func(ref storage.SeriesRef, ls labels.Labels) labels.Labels {
 		if own, r := known(ls); r != nil {
 			*r = Ref{m.gen, uint32(ref)}

@@ -49,7 +49,7 @@ func (s *storeState) scrubLoop() {
 		switch {
 		case err == nil:
 			s.metrics.corrupt.Set(0) // Retention may have dropped the corrupt block.
-		case errors.Is(err, durable.ErrDamaged):
+		case errors.Is(err, durable.ErrCorrupt):
 			_ = s.reportCorruption(err)
 		default:
 			s.metrics.scrubFailures.Inc()
@@ -61,7 +61,7 @@ func (s *storeState) scrubLoop() {
 }
 
 // scrub verifies all blocks that are installed when it starts. The error lists every file that is
-// corrupt or unreadable. It is a durable.ErrDamaged if at least one file is corrupt.
+// corrupt or unreadable. It is a durable.ErrCorrupt if at least one file is corrupt.
 func (s *storeState) scrub(l *rate.Limiter) error {
 	var errs []error
 	for _, b := range s.pinBlocks() {

@@ -50,7 +50,7 @@ func TestScrub(t *testing.T) {
 		require.NoError(t, err)
 		flipBit(t, name, fi.Size()/2)
 		err = x.scrub(l)
-		require.ErrorIs(t, err, durable.ErrDamaged)
+		require.ErrorIs(t, err, durable.ErrCorrupt)
 		require.ErrorContains(t, err, name)
 		flipBit(t, name, fi.Size()/2)
 		require.NoError(t, x.scrub(l))
@@ -96,14 +96,14 @@ func TestCorruptionIsNotCopied(t *testing.T) {
 	at := minTimeDigit(t, name)
 	flipBit(t, name, at)
 	err = x.scrub(l)
-	require.ErrorIs(t, err, durable.ErrDamaged)
+	require.ErrorIs(t, err, durable.ErrCorrupt)
 	require.ErrorContains(t, err, name)
 
 	*found = nil
 	p = x.Snapshot()
 	_, err = p.Persist(t.Context(), t.TempDir())
 	p.Release()
-	require.ErrorIs(t, err, durable.ErrDamaged)
+	require.ErrorIs(t, err, durable.ErrCorrupt)
 	require.ErrorContains(t, err, name)
 	require.Equal(t, []error{err}, *found)
 
@@ -164,13 +164,13 @@ func TestBackgroundWorkReportsCorruption(t *testing.T) {
 	}{
 		"delete": {indexFile, func(x *tester) error {
 			x.delete("a", base, base+1)
-			_, err := x.SettleOne()
+			_, err := x.ResolveDeletesOne()
 			return err
 		}},
 		"import": {chunksFile, func(x *tester) error {
 			dir := filepath.Dir(x.opts.Dir)
 			x.beginImport(dir, x.prepared(dir, base, 2, 1))
-			_, err := x.CompareOne()
+			_, err := x.DeduplicateOne()
 			return err
 		}},
 	} {
@@ -180,7 +180,7 @@ func TestBackgroundWorkReportsCorruption(t *testing.T) {
 				Manual: true, OnDamage: func(err error) { found = append(found, err) },
 			}, tc.file)
 			err := tc.do(x)
-			require.ErrorIs(t, err, durable.ErrDamaged)
+			require.ErrorIs(t, err, durable.ErrCorrupt)
 			require.Equal(t, []error{err}, found)
 		})
 	}
@@ -199,8 +199,8 @@ func TestScrubOnDemand(t *testing.T) {
 		trigger func(x *tester) error
 		wantErr string
 	}{
-		"look-up":              {chunksFile, 0, lookUp, durable.ErrDamaged.Error()},
-		"look-up in the index": {indexFile, 0, lookUp, durable.ErrDamaged.Error()},
+		"look-up":              {chunksFile, 0, lookUp, durable.ErrCorrupt.Error()},
+		"look-up in the index": {indexFile, 0, lookUp, durable.ErrCorrupt.Error()},
 		"query": {chunksFile, time.Hour, func(x *tester) error {
 			q, err := x.Querier(base, base+partition)
 			require.NoError(t, err)
@@ -232,7 +232,7 @@ func TestScrubOnDemand(t *testing.T) {
 			}
 			select {
 			case err := <-found:
-				require.ErrorIs(t, err, durable.ErrDamaged)
+				require.ErrorIs(t, err, durable.ErrCorrupt)
 				require.ErrorContains(t, err, name)
 			case <-time.After(deadline):
 				require.FailNow(t, "no scrub reported the corruption")
@@ -255,14 +255,14 @@ func TestUnreadableIsNotDamaged(t *testing.T) {
 			"check": func() error { return f.CheckFile(block.Dir()) },
 		} {
 			var err error
-			filetest.AsStranger(t, x.opts.Dir, name, func() { err = do() })
+			filetest.AsUnprivilegedUser(t, x.opts.Dir, name, func() { err = do() })
 			require.ErrorIs(t, err, syscall.EACCES, what)
-			require.NotErrorIs(t, err, durable.ErrDamaged, what)
+			require.NotErrorIs(t, err, durable.ErrCorrupt, what)
 			require.ErrorContains(t, err, name, what)
 			require.NoError(t, do())
 		}
 	}
 	require.Empty(t, found)
 	require.NoError(t, os.Remove(filepath.Join(block.Dir(), indexFile)))
-	require.ErrorIs(t, x.scrub(rate.NewLimiter(rate.Inf, blocks.ReadSize)), durable.ErrDamaged, "a missing file must count as corruption")
+	require.ErrorIs(t, x.scrub(rate.NewLimiter(rate.Inf, blocks.ReadSize)), durable.ErrCorrupt, "a missing file must count as corruption")
 }

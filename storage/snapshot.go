@@ -119,7 +119,7 @@ func (p *Snapshot) Persist(ctx context.Context, dst string) ([]blocks.Files, err
 
 // PersistClean is like Persist, but rewrites blocks so that deleted and expired samples are
 // physically removed. Use it when other programs read the directory: stock Prometheus does not know
-// the cutoff, and can panic on a series with two tombstones (see Hidden).
+// the cutoff, and can panic on a series with two tombstones (see DeletedIntervals).
 func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files, error) {
 	if p.cutoff == NoTime {
 		return p.persist(ctx, dst, nil, true)
@@ -128,9 +128,9 @@ func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files
 	return p.persist(ctx, dst, []Deletion{{math.MinInt64, p.cutoff - 1, [][]*labels.Matcher{all}}}, true)
 }
 
-// PersistCommon is like PersistClean, but drops start timestamps and only writes chunk encodings
+// PersistCompatible is like PersistClean, but drops start timestamps and only writes chunk encodings
 // that every version of Prometheus and Thanos can read.
-func (p *Snapshot) PersistCommon(ctx context.Context, dst string) error {
+func (p *Snapshot) PersistCompatible(ctx context.Context, dst string) error {
 	written, err := p.PersistClean(ctx, dst)
 	for i := 0; err == nil && i < len(written); i++ {
 		err = p.s.reportWriteError(makeCompatible(ctx, written[i].Dir(dst)))
@@ -151,7 +151,7 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, cle
 		switch {
 		case err != nil:
 		case clean && x.Dead.N > 0:
-			f, err = p.s.folder.Merge(ctx, dst, x)
+			f, err = p.s.folder.Compact(ctx, dst, x)
 		default:
 			f, err = f.Link(h.b.Dir(), dst, x.Dead)
 		}

@@ -71,13 +71,13 @@ func Open(o Options) (*Store, error) {
 	if !o.Manual {
 		s.wg.Go(func() { s.runWorker("Memtable flush failed", s.FlushOne, s.kickFlush, s.metrics.flushFailures) })
 		s.wg.Go(func() {
-			s.runWorker("Block compaction failed", s.MergeOne, s.kickCompact, s.metrics.compactionFailures)
+			s.runWorker("Block compaction failed", s.CompactOne, s.kickCompact, s.metrics.compactionFailures)
 		})
 		s.wg.Go(func() {
-			s.runWorker("Failed to resolve deletes into tombstones", s.SettleOne, s.kickResolve, s.metrics.resolveFailures)
+			s.runWorker("Failed to resolve deletes into tombstones", s.ResolveDeletesOne, s.kickResolve, s.metrics.resolveFailures)
 		})
 		s.wg.Go(func() {
-			s.runWorker("Failed to deduplicate an imported block", s.CompareOne, s.kickDedup, s.metrics.resolveFailures)
+			s.runWorker("Failed to deduplicate an imported block", s.DeduplicateOne, s.kickDedup, s.metrics.resolveFailures)
 		})
 		s.wg.Go(s.scrubLoop)
 		s.wg.Go(s.prepareLoop)
@@ -122,7 +122,7 @@ func (s *Store) runWorker(name string, step func() (bool, error), kick <-chan st
 // called for each series of the new active memtable. The results of running flushes and compactions
 // are discarded. Running queries keep reading the old content. Must be called from the apply
 // goroutine.
-func (s *Store) Reset(c *Content, cutoff int64, known Known) {
+func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
 	active := c.mems[len(c.mems)-1]
 	if known == nil {
 		known = func(labels.Labels) (labels.Labels, *Ref) { return labels.EmptyLabels(), nil }

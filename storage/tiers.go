@@ -96,7 +96,7 @@ func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
 		deleted, err := r.tombstones.Get(ref)
 		if len(dels) > 0 {
 			deleted = slices.Clone(deleted) // Add modifies the slice in place.
-			for _, iv := range Hidden(dels, ls, t.mint, t.maxt) {
+			for _, iv := range DeletedIntervals(dels, ls, t.mint, t.maxt) {
 				deleted = deleted.Add(iv)
 			}
 		}

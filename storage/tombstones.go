@@ -18,20 +18,20 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// SettleOne resolves the pending deletes of one block into in-memory tombstones, and reports
+// ResolveDeletesOne resolves the pending deletes of one block into in-memory tombstones, and reports
 // whether any block had pending deletes. A background goroutine calls it, unless Options.Manual is
 // set.
-func (s *storeState) SettleOne() (bool, error) {
+func (s *storeState) ResolveDeletesOne() (bool, error) {
 	// Pick the block with the most pending deletes, so that no block starves while deletes keep
 	// arriving.
 	dels := func(b *block) int { return len(b.deletes) }
 	return s.processBusiestBlock(dels, func(b *block) error { return s.resolveDeletes(b, nil) })
 }
 
-// CompareOne finds the duplicate samples of one imported block and hides them with tombstones. It
+// DeduplicateOne finds the duplicate samples of one imported block and hides them with tombstones. It
 // reports whether any block was waiting for this. A background goroutine calls it, unless
 // Options.Manual is set.
-func (s *storeState) CompareOne() (bool, error) {
+func (s *storeState) DeduplicateOne() (bool, error) {
 	return s.processBusiestBlock(func(b *block) int {
 		if b.dedup == nil {
 			return 0
@@ -72,7 +72,7 @@ func (s *storeState) deduplicate(b *block) error {
 	s.opts.onDisk()
 	found, err := d.find(s.ctx, b.Block.Block)
 	if err != nil {
-		return s.reportCorruption(durable.MarkDamage(s.reportReadError(err)))
+		return s.reportCorruption(durable.MarkCorruption(s.reportReadError(err)))
 	}
 	if err := s.resolveDeletes(b, found); err != nil {
 		return err
@@ -140,7 +140,7 @@ func computeTombstones(ctx context.Context, b *tsdb.Block, g deleteState, dup se
 	for _, d := range overlappingDeletes(g.deletes, b.MinTime(), b.MaxTime()-1) {
 		for _, ms := range d.Selectors {
 			if err := d.addTombstones(ctx, more, ir, ms); err != nil {
-				return nil, fmt.Errorf("delete from block %s: %w", b.Dir(), durable.MarkDamage(err))
+				return nil, fmt.Errorf("delete from block %s: %w", b.Dir(), durable.MarkCorruption(err))
 			}
 		}
 	}

@@ -40,7 +40,7 @@ func FuzzHostileWrites(f *testing.F) {
 				require.Contains(t, []int{200, 204, 400}, a.code, a.text)
 			}
 			node.FSM.Storage().Freeze()
-			for _, do := range []func() (bool, error){node.FSM.Storage().FlushOne, node.FSM.Storage().MergeOne} {
+			for _, do := range []func() (bool, error){node.FSM.Storage().FlushOne, node.FSM.Storage().CompactOne} {
 				for more := true; more; {
 					var err error
 					more, err = do()

@@ -48,7 +48,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	for _, t := range []string{"float", "histogram", "exemplar"} {
 		m.accepted.WithLabelValues(t)
 	}
-	for _, r := range fsm.Refusals {
+	for _, r := range fsm.RejectionReasons {
 		m.rejected.WithLabelValues(r.String())
 	}
 	for _, reason := range []string{reasonLabels, reasonHistogram, reasonExemplar, reasonUntranslatable, reasonLateDelta} {

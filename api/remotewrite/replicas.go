@@ -26,7 +26,7 @@ type batch interface {
 // strips them from each series.
 func (h *Handler) newBatch() batch {
 	first := h.cfg.FSM.NewBatch()
-	names := h.cfg.FSM.Settings().TakenOff()
+	names := h.cfg.FSM.Settings().ReplicaLabelNames()
 	if len(names) == 0 {
 		return first
 	}
@@ -63,7 +63,7 @@ func (b *replicaBatch) selectBatch() {
 		if i > 0 {
 			next = b.fsm.NewBatch()
 		}
-		next.Replica(string(b.replica))
+		next.SetReplica(string(b.replica))
 		b.replicas, b.batches = append(b.replicas, string(b.replica)), append(b.batches, next)
 	}
 	b.Batch = b.batches[i]

@@ -25,11 +25,11 @@ type request struct {
 	compressed bytes.Buffer
 	decoded    []byte
 	reserved   int64  // bytes reserved from Handler.limiter
-	done       func() // returned by Options.Hold; may be nil
+	done       func() // returned by Options.Track; may be nil
 	decoder    decoder
 }
 
-// finishDecoding unregisters the request from crash-loop protection (see Options.Hold). Waiting for
+// finishDecoding unregisters the request from crash-loop protection (see Options.Track). Waiting for
 // the commit must not count against a request, because commits are slow precisely when nodes crash.
 func (r *request) finishDecoding() {
 	if r.done != nil {

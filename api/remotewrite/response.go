@@ -46,7 +46,7 @@ func textResponder(v2 bool) responder {
 func (h *Handler) fail(w http.ResponseWriter, respond responder, code int, err error) {
 	var tooLarge *http.MaxBytesError
 	switch {
-	case errors.Is(err, ErrBusy), errors.Is(err, suspects.ErrHeld):
+	case errors.Is(err, ErrBusy), errors.Is(err, suspects.ErrQuarantined):
 		code = http.StatusServiceUnavailable
 	case errors.Is(err, ErrTooLarge), errors.Is(err, cluster.ErrTooLarge), errors.As(err, &tooLarge):
 		code = http.StatusRequestEntityTooLarge

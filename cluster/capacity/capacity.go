@@ -24,10 +24,10 @@ import (
 
 var (
 	// capacityAttr is the node attribute with a node's current capacity.
-	capacityAttr = attribute.NewKey[Offer]("capacity")
+	capacityAttr = attribute.NewKey[NodeCapacity]("capacity")
 	// storedCapacity holds the last known capacity of each member, so that a member that is down
 	// still counts, even on nodes that started after it went down.
-	storedCapacity = kv.BindJSONMap[Offer](kv.NodeCapacity)
+	storedCapacity = kv.BindJSONMap[NodeCapacity](kv.NodeCapacity)
 )
 
 const (
@@ -35,8 +35,8 @@ const (
 	persistInterval = 5 * time.Second
 )
 
-// Offer is the series capacity of one node.
-type Offer struct {
+// NodeCapacity is the series capacity of one node.
+type NodeCapacity struct {
 	Series     int64 `json:"series,omitempty"`      // Maximum number of series. 0 means no limit.
 	LabelBytes int64 `json:"label_bytes,omitempty"` // Maximum size of all labels. 0 means no limit.
 	Short      bool  `json:"short,omitempty"`       // The node is currently low on memory.
@@ -58,11 +58,11 @@ type limiter struct {
 	heap      heapMonitor
 }
 
-// Keep makes this node reject new series once any member is at capacity. series is this node's
+// Register makes this node reject new series once any member is at capacity. series is this node's
 // --storage.max-series, or Auto to derive it from the memory limit. Keep must be called before
 // n.Start. The returned function must be called after n.Start, and keeps the limit up to date as
 // the members change.
-func Keep(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Registerer) (follow func()) {
+func Register(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Registerer) (follow func()) {
 	lim := &limiter{cluster: n, fsm: f, maxSeries: series}
 	f.LimitSeries(lim.limit())
 	gauge := func(name, help string, value func() float64) {
@@ -84,11 +84,11 @@ func Keep(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Registerer) 
 			return 0
 		})
 	capacityAttr.Publish(n, lim.local)
-	n.AddDuty(cluster.Duty{Name: "capacity", Every: persistInterval, Do: lim.persist})
+	n.AddLeaderTask(cluster.LeaderTask{Name: "capacity", Every: persistInterval, Do: lim.persist})
 	return func() { n.Go(lim.run) }
 }
 
-func (lim *limiter) local() Offer {
+func (lim *limiter) local() NodeCapacity {
 	o := localCapacity(lim.maxSeries)
 	o.Short = lim.heap.underPressure.Load()
 	return o
@@ -125,14 +125,14 @@ func (lim *limiter) limit() (l fsm.SeriesLimit) {
 
 // capacityOf returns a member's current capacity if it has reported one recently, and otherwise its
 // last stored capacity.
-func (lim *limiter) capacityOf(id string, reports map[string]peers.Report) Offer {
+func (lim *limiter) capacityOf(id string, reports map[string]peers.Report) NodeCapacity {
 	if id == lim.cluster.ID() {
 		return lim.local()
 	}
 	if r := attribute.Lookup(capacityAttr, reports, id); r.State == attribute.Present {
 		return r.Value
 	}
-	// A missing or undecodable value is the zero Offer, which imposes no limit.
+	// A missing or undecodable value is the zero NodeCapacity, which imposes no limit.
 	stored, _, _ := storedCapacity.Get(lim.fsm, id)
 	return stored
 }
@@ -142,7 +142,7 @@ func (lim *limiter) capacityOf(id string, reports map[string]peers.Report) Offer
 func (lim *limiter) persist(ctx context.Context) error {
 	members, _ := lim.cluster.Machines()
 	var changes kv.Changes
-	store := func(id string, o Offer) {
+	store := func(id string, o NodeCapacity) {
 		o.Short = false // Memory pressure is transient.
 		storedCapacity.Set(&changes, id, o)
 	}

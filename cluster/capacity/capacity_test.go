@@ -23,7 +23,7 @@ type fakeNode struct {
 	f        *fsm.FSM
 	index    uint64
 	nodes    map[string]string
-	reported map[string]Offer
+	reported map[string]NodeCapacity
 }
 
 func (c *fakeNode) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
@@ -58,7 +58,7 @@ func TestSmallestNodeCounts(t *testing.T) {
 	defer f.Close()
 	c := &fakeNode{
 		f: f, nodes: map[string]string{"n1": "", "n2": "", "n3": ""},
-		reported: map[string]Offer{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}},
+		reported: map[string]NodeCapacity{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}},
 	}
 	lim := &limiter{cluster: c, fsm: f, maxSeries: 90}
 	require.NoError(t, lim.persist(t.Context()))
@@ -76,7 +76,7 @@ func TestSmallestNodeCounts(t *testing.T) {
 	require.EqualValues(t, 70, l.Series)
 	require.EqualValues(t, 9, l.LabelBytes)
 	require.Empty(t, l.Short, "memory pressure must not be persisted")
-	c.reported = map[string]Offer{"n2": {Series: 100}}
+	c.reported = map[string]NodeCapacity{"n2": {Series: 100}}
 	require.EqualValues(t, 80, lim.limit().Series, "n2 was given more memory")
 
 	delete(c.nodes, "n3")
@@ -88,12 +88,12 @@ func TestSmallestNodeCounts(t *testing.T) {
 func TestLocalCapacity(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	debug.SetMemoryLimit(math.MaxInt64)
-	require.Equal(t, Offer{}, localCapacity(Auto))
-	require.Equal(t, Offer{Series: 7}, localCapacity(7))
+	require.Equal(t, NodeCapacity{}, localCapacity(Auto))
+	require.Equal(t, NodeCapacity{Series: 7}, localCapacity(7))
 	debug.SetMemoryLimit(225 << 20)
 	small := localCapacity(Auto)
 	require.Equal(t, small.LabelBytes, localCapacity(7).LabelBytes, "the label limit does not depend on the series limit")
-	require.Equal(t, Offer{}, localCapacity(0))
+	require.Equal(t, NodeCapacity{}, localCapacity(0))
 	debug.SetMemoryLimit(1800 << 20)
 	require.Greater(t, localCapacity(Auto).Series, 8*small.Series)
 }

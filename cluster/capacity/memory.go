@@ -71,13 +71,13 @@ const (
 )
 
 // localCapacity returns this node's capacity for the given value of --storage.max-series.
-func localCapacity(series int64) Offer {
+func localCapacity(series int64) NodeCapacity {
 	limit := memory.Limit()
 	if series == 0 || limit == math.MaxInt64 {
-		return Offer{Series: max(series, 0)}
+		return NodeCapacity{Series: max(series, 0)}
 	}
 	free := max(limit-baseBytes, limit/4)
-	o := Offer{Series: series, LabelBytes: int64(float64(free) * labelsShare)}
+	o := NodeCapacity{Series: series, LabelBytes: int64(float64(free) * labelsShare)}
 	if series == Auto {
 		o.Series = free / bytesPerSeries
 	}

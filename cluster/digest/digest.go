@@ -119,11 +119,11 @@ func New(o Options) *Comparer {
 		}
 		return 0
 	})
-	wire.HandleLater(o.Cluster.Calls(), callCompute, c.compute)
+	wire.HandleLongPoll(o.Cluster.Calls(), callCompute, c.compute)
 	wire.HandleJSON(o.Cluster.Calls(), callOutcome, c.handleOutcome)
 	statusField.Publish(o.Cluster, c.outcomes.status)
 	if c.Interval > 0 {
-		o.Cluster.AddDuty(cluster.Duty{Name: "digest", Every: min(30*time.Second, c.Interval), Do: c.schedule})
+		o.Cluster.AddLeaderTask(cluster.LeaderTask{Name: "digest", Every: min(30*time.Second, c.Interval), Do: c.schedule})
 	}
 	return c
 }
@@ -147,7 +147,7 @@ func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, schedul
 	r := &Report{ID: rand.Text(), Ranges: ranges, Scheduled: scheduled}
 	propose := c.Cluster.Propose
 	if scheduled {
-		propose = c.Cluster.ProposeHere
+		propose = c.Cluster.ProposeAsLeader
 	}
 	pctx, stop := context.WithTimeout(ctx, proposeTimeout)
 	defer stop()
@@ -175,7 +175,7 @@ func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, schedul
 // node to apply the entry. If that fails, it compares the members that the node knows of.
 func (c *Comparer) collect(ctx context.Context, r *Report) {
 	wctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
-	_ = c.Cluster.AwaitHere(wctx, r.Index, "")
+	_ = c.Cluster.AwaitLocal(wctx, r.Index, "")
 	cancel()
 	ids := c.Cluster.Servers()
 	r.Nodes = make([]Node, len(ids))
@@ -185,7 +185,7 @@ func (c *Comparer) collect(ctx context.Context, r *Report) {
 			r.Nodes[i].ID = id
 			// AskUntil gives up on a dead or unreachable member. After a restart, that member would
 			// skip the digest anyway.
-			res, err := wire.AskUntil[fsm.DigestResult](ctx, c.Cluster.Calls(), c.Cluster.Alive, id, callCompute,
+			res, err := wire.LongPoll[fsm.DigestResult](ctx, c.Cluster.Calls(), c.Cluster.Alive, id, callCompute,
 				computeRequest{r.Index, r.ID})
 			if err != nil {
 				r.Nodes[i].Missing = err.Error()
@@ -206,7 +206,7 @@ var errSkipped = errors.New("this node skipped the digest because it restarted o
 
 // compute waits for the local node's result and returns it.
 func (c *Comparer) compute(ctx context.Context, q computeRequest) (fsm.DigestResult, error) {
-	if err := c.Cluster.AwaitHere(ctx, q.Index, ""); err != nil {
+	if err := c.Cluster.AwaitLocal(ctx, q.Index, ""); err != nil {
 		return fsm.DigestResult{}, err
 	}
 	res, err := c.FSM.WaitDigest(ctx, q.ID)
@@ -245,7 +245,7 @@ func (c *Comparer) broadcast(ctx context.Context, r *Report) {
 	var wg sync.WaitGroup
 	for _, d := range r.Nodes {
 		wg.Go(func() {
-			if _, err := wire.Ask[struct{}](ctx, c.Cluster.Calls(), d.ID, callOutcome, r); err != nil {
+			if _, err := wire.CallJSON[struct{}](ctx, c.Cluster.Calls(), d.ID, callOutcome, r); err != nil {
 				c.Logger.Debug("Failed to send the outcome of a consistency check to a member", "member", d.ID, "err", err)
 			}
 		})

@@ -19,7 +19,7 @@ func (c *Comparer) schedule(ctx context.Context) error {
 		last = c.started
 	}
 	if time.Since(last) < c.Interval || len(c.Cluster.Servers()) < 2 ||
-		c.Cluster.LevelReached(entry.EncodeDigest(entry.Digest{})) != nil {
+		c.Cluster.CheckFormatLevel(entry.EncodeDigest(entry.Digest{})) != nil {
 		return nil
 	}
 	_, err := c.digest(ctx, c.ranges(time.Now(), before), true)

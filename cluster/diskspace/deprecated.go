@@ -7,3 +7,18 @@ package diskspace
 //
 // Deprecated: This is the value that was passed to New.
 func (d *Disk) Min() int64 { return d.minFree }
+
+// RefusesEntries is the former name of [Disk.RejectsEntries].
+//
+// Deprecated: Use RejectsEntries.
+func (d *Disk) RefusesEntries() bool { return d.RejectsEntries() }
+
+// MajorityHasRoom is the former name of [Disk.QuorumHasSpace].
+//
+// Deprecated: Use QuorumHasSpace.
+func (d *Disk) MajorityHasRoom() bool { return d.QuorumHasSpace() }
+
+// Compare is the former name of [Disk.UpdateQuorum].
+//
+// Deprecated: Use UpdateQuorum.
+func (d *Disk) Compare(voters, withSpace, low int) { d.UpdateQuorum(voters, withSpace, low) }

@@ -25,7 +25,7 @@ const (
 // DefaultMinFree returns the default of --storage.min-free for the file system of dir. It is 1 GiB,
 // but at most a tenth of the file system, so that small volumes remain usable.
 func DefaultMinFree(dir string) int64 {
-	_, total, err := durable.Room(dir)
+	_, total, err := durable.DiskSpace(dir)
 	if err != nil {
 		return maxDefaultMinFree
 	}
@@ -66,7 +66,7 @@ type Disk struct {
 }
 
 // New returns a Disk for the data directory dir. minFree is the number of bytes to keep free, and 0
-// disables monitoring. statfs is durable.Room or a substitute for tests.
+// disables monitoring. statfs is durable.DiskSpace or a substitute for tests.
 func New(dir string, least int64, statfs func(dir string) (free, total int64, err error), logger *slog.Logger) *Disk {
 	return &Disk{minFree: max(least, 0), dirs: []string{dir, filepath.Join(dir, "raft")}, statfs: statfs, logger: logger}
 }
@@ -107,7 +107,7 @@ func (d *Disk) CheckStart() error {
 	d.Measure()
 	if free := d.free.Load(); free < d.minFree/startupDivisor {
 		return fmt.Errorf("%w: %d bytes free, but startup needs %d (an eighth of --storage.min-free); free up disk space or lower the flag",
-			durable.ErrFull, free, d.minFree/startupDivisor)
+			durable.ErrDiskFull, free, d.minFree/startupDivisor)
 	}
 	return nil
 }
@@ -132,20 +132,20 @@ func (d *Disk) nextLevel(was Level, free int64) Level {
 	return OK
 }
 
-// RefusesEntries reports whether a follower should reject log entries: at level Critical, or at
+// RejectsEntries reports whether a follower should reject log entries: at level Critical, or at
 // level Low if the other voters can form a quorum without it. It still accepts heartbeats and
 // votes.
-func (d *Disk) RefusesEntries() bool {
+func (d *Disk) RejectsEntries() bool {
 	l := d.Level()
 	return l == Critical || l == Low && d.quorumHasSpace.Load()
 }
 
-// Err returns an error that wraps durable.ErrFull unless the level is OK.
+// Err returns an error that wraps durable.ErrDiskFull unless the level is OK.
 func (d *Disk) Err() error {
 	if d.Level() == OK {
 		return nil
 	}
-	return fmt.Errorf("%w: %d bytes free, want %d", durable.ErrFull, d.free.Load(), d.minFree)
+	return fmt.Errorf("%w: %d bytes free, want %d", durable.ErrDiskFull, d.free.Load(), d.minFree)
 }
 
 // Full is like Err but returns an error only at level Critical.
@@ -156,7 +156,7 @@ func (d *Disk) Full() error {
 	return d.Err()
 }
 
-// Fits returns an error that wraps durable.ErrFull if writing that many more bytes to dir would
+// Fits returns an error that wraps durable.ErrDiskFull if writing that many more bytes to dir would
 // leave less than --storage.min-free. It returns nil if free space cannot be determined.
 func (d *Disk) Fits(dir string, bytes int64) error {
 	free, _, err := d.statfs(dir)
@@ -164,21 +164,21 @@ func (d *Disk) Fits(dir string, bytes int64) error {
 		return nil
 	}
 	return fmt.Errorf("%w: %d bytes free, but %d are needed: %d for the new data and %d for --storage.min-free",
-		durable.ErrFull, free, bytes+d.minFree, bytes, d.minFree)
+		durable.ErrDiskFull, free, bytes+d.minFree, bytes, d.minFree)
 }
 
 // Free returns the free bytes at the last measurement.
 func (d *Disk) Free() int64 { return d.free.Load() }
 
-// MajorityHasRoom reports whether this node is low on disk space while a quorum of other voters is
+// QuorumHasSpace reports whether this node is low on disk space while a quorum of other voters is
 // not.
-func (d *Disk) MajorityHasRoom() bool { return d.quorumHasSpace.Load() }
+func (d *Disk) QuorumHasSpace() bool { return d.quorumHasSpace.Load() }
 
 // MajorityLow reports whether a majority of the voters is low on disk space.
 func (d *Disk) MajorityLow() bool { return d.majorityLow.Load() }
 
 // Watch runs one monitoring step and must be called frequently. It measures free space at most once
-// per second and calls changed when the level changes. It also updates MajorityHasRoom and
+// per second and calls changed when the level changes. It also updates QuorumHasSpace and
 // MajorityLow from the reports of the other voters.
 func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed func(Level)) {
 	if d.minFree == 0 {
@@ -199,11 +199,11 @@ func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed 
 		switch {
 		case r.Disk != "":
 			low++
-		case r.Votes():
+		case r.CanVote():
 			withSpace++
 		}
 	}
-	d.Compare(len(voters), withSpace, low)
+	d.UpdateQuorum(len(voters), withSpace, low)
 }
 
 func (d *Disk) logLevel() {
@@ -218,9 +218,9 @@ func (d *Disk) logLevel() {
 	}
 }
 
-// Compare updates MajorityHasRoom and MajorityLow from the number of voters, and from how many of
+// UpdateQuorum updates QuorumHasSpace and MajorityLow from the number of voters, and from how many of
 // them, including this node, have enough space and are low on space.
-func (d *Disk) Compare(voters, withSpace, low int) {
+func (d *Disk) UpdateQuorum(voters, withSpace, low int) {
 	majority := peers.Majority(voters)
 	d.quorumHasSpace.Store(d.Level() != OK && withSpace >= majority)
 	d.majorityLow.Store(voters > 0 && low >= majority)

@@ -31,11 +31,11 @@ const (
 	retryMax = 5 * time.Second
 )
 
-// ErrWrongBytes is returned when a file fails its checksum in two consecutive downloads, which
+// ErrChecksumMismatch is returned when a file fails its checksum in two consecutive downloads, which
 // means that the source's copy is corrupt.
-var ErrWrongBytes = errors.New("wrong checksum")
+var ErrChecksumMismatch = errors.New("wrong checksum")
 
-// Streamer streams large responses from other nodes; see wire.Calls.Stream.
+// Streamer streams large responses from other nodes; see wire.RPC.Stream.
 type Streamer interface {
 	Stream(ctx context.Context, node, path string, q url.Values) (io.ReadCloser, error)
 }
@@ -53,9 +53,9 @@ type Source struct {
 	Failed func(err error, wait time.Duration)
 }
 
-// Note is a progress callback. n is the number of bytes just received, and have is the total on
+// ProgressFunc is a progress callback. n is the number of bytes just received, and have is the total on
 // disk. n is 0 when bytes from an earlier attempt are reported.
-type Note func(n int, have int64)
+type ProgressFunc func(n int, have int64)
 
 // open streams a file of the set, starting at offset.
 func (s Source) open(ctx context.Context, path string, offset int64) (io.ReadCloser, error) {
@@ -76,7 +76,7 @@ func (s Source) Touch(ctx context.Context, path string, size int64) error {
 
 // FetchBlocks downloads blocks from the set's subdirectory under into dir. Progress is reported
 // cumulatively over all files.
-func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.Files, dir string, progress Note) error {
+func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.Files, dir string, progress ProgressFunc) error {
 	var before int64 // Total size of the completed files.
 	for _, b := range blocks {
 		for _, x := range b.Files {
@@ -94,7 +94,7 @@ func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.F
 // Fetch downloads the file at path, whose size and checksum are given by x, to the local file name.
 // It does nothing if that file is already correct. It returns wire.ErrGone if the source no longer
 // has the set.
-func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name string, progress Note) error {
+func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name string, progress ProgressFunc) error {
 	last := time.Now() // When data was last received.
 	for wait := retryMin; ; wait = min(2*wait, retryMax) {
 		err := s.attempt(ctx, path, x, name, func(n int, have int64) {
@@ -106,7 +106,7 @@ func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name stri
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() != nil || errors.Is(err, wire.ErrGone) || errors.Is(err, ErrWrongBytes) || IsFull(err) ||
+		if ctx.Err() != nil || errors.Is(err, wire.ErrGone) || errors.Is(err, ErrChecksumMismatch) || IsFull(err) ||
 			time.Since(last) >= s.Patience {
 			return fmt.Errorf("%s from node %s: %w", path, s.Node, err)
 		}
@@ -120,10 +120,10 @@ func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name stri
 
 // IsFull reports whether err indicates insufficient disk space.
 func IsFull(err error) bool {
-	return errors.Is(err, durable.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	return errors.Is(err, durable.ErrDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-func (s Source) attempt(ctx context.Context, path string, x blocks.File, name string, progress Note) error {
+func (s Source) attempt(ctx context.Context, path string, x blocks.File, name string, progress ProgressFunc) error {
 	same, err := alreadyDownloaded(name, x)
 	if same {
 		progress(0, x.Size)
@@ -136,7 +136,7 @@ func (s Source) attempt(ctx context.Context, path string, x blocks.File, name st
 	}
 	err = s.download(ctx, path, x, name, progress)
 	// The corruption may be in the partial file from an earlier attempt.
-	if errors.Is(err, ErrWrongBytes) {
+	if errors.Is(err, ErrChecksumMismatch) {
 		err = s.download(ctx, path, x, name, progress)
 	}
 	return err
@@ -146,7 +146,7 @@ func (s Source) attempt(ctx context.Context, path string, x blocks.File, name st
 // corrupt or belongs to another set, and is deleted. An unreadable file is an error.
 func alreadyDownloaded(name string, x blocks.File) (bool, error) {
 	err := blocks.File{Path: filepath.Base(name), Size: x.Size, CRC32C: x.CRC32C}.CheckFile(filepath.Dir(name))
-	if err == nil || durable.Refused(err) {
+	if err == nil || durable.IsSystemError(err) {
 		return err == nil, err
 	}
 	if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -161,7 +161,7 @@ func PartOf(name string, x blocks.File) string {
 }
 
 // download completes the partial file, and renames it once it has been verified and synced.
-func (s Source) download(ctx context.Context, path string, x blocks.File, name string, progress Note) error {
+func (s Source) download(ctx context.Context, path string, x blocks.File, name string, progress ProgressFunc) error {
 	part := PartOf(name, x)
 	out, err := os.OpenFile(part, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
@@ -170,14 +170,14 @@ func (s Source) download(ctx context.Context, path string, x blocks.File, name s
 	sum := crc32.New(durable.Castagnoli)
 	err = s.appendMissing(ctx, path, x, out, sum, progress)
 	if err == nil && sum.Sum32() != x.CRC32C {
-		err = fmt.Errorf("%w: %08x, want %08x", ErrWrongBytes, sum.Sum32(), x.CRC32C)
+		err = fmt.Errorf("%w: %08x, want %08x", ErrChecksumMismatch, sum.Sum32(), x.CRC32C)
 	}
 	if err == nil {
 		err = out.Sync()
 	}
 	err = errors.Join(err, out.Close())
 	switch {
-	case errors.Is(err, ErrWrongBytes):
+	case errors.Is(err, ErrChecksumMismatch):
 		return errors.Join(err, os.Remove(part))
 	case err != nil:
 		return err
@@ -186,13 +186,13 @@ func (s Source) download(ctx context.Context, path string, x blocks.File, name s
 }
 
 // appendMissing downloads the bytes that out lacks, and feeds the whole file to sum.
-func (s Source) appendMissing(ctx context.Context, path string, x blocks.File, out *os.File, sum hash.Hash32, progress Note) error {
+func (s Source) appendMissing(ctx context.Context, path string, x blocks.File, out *os.File, sum hash.Hash32, progress ProgressFunc) error {
 	have, err := io.Copy(sum, out)
 	if err != nil {
 		return err
 	}
 	if have > x.Size {
-		return fmt.Errorf("%w: %d bytes, want %d", ErrWrongBytes, have, x.Size)
+		return fmt.Errorf("%w: %d bytes, want %d", ErrChecksumMismatch, have, x.Size)
 	}
 	progress(0, have)
 	if have == x.Size {

@@ -169,7 +169,7 @@ func TestFetch(t *testing.T) {
 	require.True(t, string(b) == big)
 
 	small := blocks.File{Size: 9, CRC32C: 7}
-	require.ErrorIs(t, from.Fetch(t.Context(), "a/b", small, name, progress), ErrWrongBytes)
+	require.ErrorIs(t, from.Fetch(t.Context(), "a/b", small, name, progress), ErrChecksumMismatch)
 	require.NoFileExists(t, name, "the file from another set must be deleted")
 	left, err := os.ReadDir(filepath.Dir(name))
 	require.NoError(t, err)

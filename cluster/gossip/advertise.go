@@ -211,8 +211,8 @@ func CheckPeers(peers []string) error {
 	return nil
 }
 
-// Machine returns the host of an advertised address. All loopback addresses map to "localhost".
-func Machine(address string) string {
+// Host returns the host of an advertised address. All loopback addresses map to "localhost".
+func Host(address string) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		host = address

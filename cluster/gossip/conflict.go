@@ -17,14 +17,14 @@ import (
 // movedTimeout is how long a member's new address is trusted without confirmation by memberlist.
 const movedTimeout = time.Minute
 
-// Who is the response to the CallWho RPC.
-type Who struct {
+// IdentityResponse is the response to the CallIdentity RPC.
+type IdentityResponse struct {
 	ID       string `json:"id"`
 	Instance string `json:"instance"` // Random per process, to tell apart nodes with the same ID.
 }
 
-// CallWho is the name of the RPC that returns a node's identity.
-const CallWho = "who"
+// CallIdentity is the name of the RPC that returns a node's identity.
+const CallIdentity = "who"
 
 // NotifyConflict implements memberlist.ConflictDelegate. It is called, repeatedly, when a known ID
 // appears at a different address. memberlist keeps the old address until it declares that node
@@ -58,7 +58,7 @@ func (d *delegate) NotifyConflict(_, other *memberlist.Node) {
 // either one node has two addresses, or two live nodes share an ID. Raft cannot tolerate the
 // latter, because the two nodes would share one vote.
 func (g *Gossip) resolveConflict(m Member, before string) {
-	var old Who
+	var old IdentityResponse
 	var wg sync.WaitGroup
 	wg.Go(func() { old = g.identify(before) })
 	now := g.identify(m.Address)
@@ -86,15 +86,15 @@ func (g *Gossip) resolveConflict(m Member, before string) {
 }
 
 // identify returns the identity of the node at address, or the zero value if it does not respond.
-func (g *Gossip) identify(address string) Who {
+func (g *Gossip) identify(address string) IdentityResponse {
 	if address == "" {
-		return Who{}
+		return IdentityResponse{}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), wire.DialTimeout)
 	defer cancel()
-	w, err := wire.AskAt[Who](ctx, g.config.Calls, "", address, CallWho, nil)
+	w, err := wire.CallJSONAt[IdentityResponse](ctx, g.config.Calls, "", address, CallIdentity, nil)
 	if err != nil {
-		return Who{}
+		return IdentityResponse{}
 	}
 	return w
 }

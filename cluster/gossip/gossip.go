@@ -69,8 +69,8 @@ func (m Meta) encode(limit int) []byte {
 // Config configures a Gossip. All fields are required. No callback except Find may block.
 type Config struct {
 	ID        string
-	Door      *wire.Door
-	Calls     *wire.Calls
+	Door      *wire.Transport
+	Calls     *wire.RPC
 	Advertise *Advertised
 	Peers     []string // Peers as host:port. All addresses of a name are retried indefinitely.
 	SeenFile  string   // File that stores the last known peer addresses.
@@ -143,7 +143,7 @@ func Start(c Config) (*Gossip, error) {
 	d := (*delegate)(g)
 	conf.Delegate, conf.Events, conf.Alive, conf.Conflict = d, d, d, d
 	conf.Logger = liblog.Memberlist(c.Logger)
-	transport := wire.NewMembers(c.Door)
+	transport := wire.NewMemberlistTransport(c.Door)
 	conf.Transport = transport
 	if g.list, err = memberlist.Create(conf); err != nil {
 		return nil, errors.Join(fmt.Errorf("gossip: %w", err), transport.Shutdown())

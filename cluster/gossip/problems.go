@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// ObstacleTime is how long a problem is reported after it last occurred. It must exceed
+// JoinProblemTTL is how long a problem is reported after it last occurred. It must exceed
 // joinInterval.
-const ObstacleTime = 30 * time.Second
+const JoinProblemTTL = 30 * time.Second
 
-// Obstacles collects recent problems that may prevent a node from joining a cluster, as messages
+// JoinProblems collects recent problems that may prevent a node from joining a cluster, as messages
 // for the operator. Safe for concurrent use.
-type Obstacles struct {
+type JoinProblems struct {
 	mu    sync.Mutex // Protects known.
 	known map[string]joinProblem
 }
@@ -28,8 +28,8 @@ type joinProblem struct {
 	last time.Time
 }
 
-// Note records a problem, replacing any earlier one with the same key. An empty text clears it.
-func (o *Obstacles) Note(key, text string) {
+// Record records a problem, replacing any earlier one with the same key. An empty text clears it.
+func (o *JoinProblems) Record(key, text string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if text == "" {
@@ -43,11 +43,11 @@ func (o *Obstacles) Note(key, text string) {
 }
 
 // List returns the messages of the problems that have not expired.
-func (o *Obstacles) List() (texts []string) {
+func (o *JoinProblems) List() (texts []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(o.known)) {
-		if x := o.known[key]; time.Since(x.last) < ObstacleTime {
+		if x := o.known[key]; time.Since(x.last) < JoinProblemTTL {
 			texts = append(texts, x.text)
 		}
 	}

@@ -49,8 +49,8 @@ func Read(dir string) (string, error) {
 	return string(id), err
 }
 
-// New reports whether raft, the Raft subdirectory of a data directory, has no node ID yet.
-func New(raft string) bool {
+// IsNew reports whether raft, the Raft subdirectory of a data directory, has no node ID yet.
+func IsNew(raft string) bool {
 	_, err := os.Stat(filepath.Join(raft, nodeIDFile))
 	return errors.Is(err, os.ErrNotExist)
 }
@@ -64,8 +64,8 @@ func Cluster(raft string) string {
 	return string(id)
 }
 
-// NoteCluster persists the cluster ID in the directory raft.
-func NoteCluster(raft, id string) error {
+// SaveCluster persists the cluster ID in the directory raft.
+func SaveCluster(raft, id string) error {
 	return durable.ReplaceLine(filepath.Join(raft, clusterIDFile), []byte(id))
 }
 
@@ -80,13 +80,13 @@ func Node(dir, given string, logger *slog.Logger) (string, error) {
 	b, err := durable.ReadLine(name)
 	stored := string(b)
 	if err == nil && !wire.ValidID(stored) {
-		err = durable.ErrSum
+		err = durable.ErrChecksum
 	}
 	switch {
-	case errors.Is(err, durable.ErrSum) && given == "":
+	case errors.Is(err, durable.ErrChecksum) && given == "":
 		return "", fmt.Errorf("%w: %s: %w; set --node.id to the ID by which the other nodes know this node",
-			durable.ErrDamaged, name, durable.ErrSum)
-	case errors.Is(err, durable.ErrSum):
+			durable.ErrCorrupt, name, durable.ErrChecksum)
+	case errors.Is(err, durable.ErrChecksum):
 		logger.Warn("Node ID file is corrupt; rewriting it", "file", name, "id", given)
 		return given, durable.ReplaceLine(name, []byte(given))
 	case err == nil && given != "" && given != stored:

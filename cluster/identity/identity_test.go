@@ -26,7 +26,7 @@ func TestNodeIDFile(t *testing.T) {
 	b[0] ^= 1
 	require.NoError(t, os.WriteFile(name, b, 0o644))
 	_, err = Node(dir, "", slog.New(slog.DiscardHandler))
-	require.ErrorIs(t, err, durable.ErrDamaged)
+	require.ErrorIs(t, err, durable.ErrCorrupt)
 	require.ErrorContains(t, err, name)
 	require.ErrorContains(t, err, "--node.id")
 	got, err := Node(dir, id, slog.New(slog.DiscardHandler))

@@ -48,7 +48,7 @@ func (m *Importer) obsolete(id string) bool {
 	}
 	busy := m.fetches[id] != nil || m.runningID.Load() == id
 	m.mu.Unlock()
-	if busy || m.cluster.FetchedLately(filesKind, id) {
+	if busy || m.cluster.RecentlyFetched(filesKind, id) {
 		return false
 	}
 	index, ok := m.logIndex(id)
@@ -57,5 +57,5 @@ func (m *Importer) obsolete(id string) bool {
 		// the files while it has unapplied entries, so the other nodes can safely delete theirs.
 		return known && time.Since(used) > orphanRetention && m.cluster.AllApplied()
 	}
-	return m.cluster.Forgotten(index)
+	return m.cluster.IsCompacted(index)
 }

@@ -126,7 +126,7 @@ func (m *Importer) logIndex(id string) (index uint64, ok bool) {
 		return index, true
 	}
 	b, err := os.ReadFile(filepath.Join(m.path(id), indexFile))
-	if durable.Refused(err) {
+	if durable.IsSystemError(err) {
 		return math.MaxUint64, true // The index is unknown, so never treat it as compacted.
 	}
 	if err != nil {

@@ -35,7 +35,7 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 	for i, id := range ids {
 		if id != m.cluster.ID() {
 			wg.Go(func() {
-				_, errs[i] = wire.AskUntil[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch,
+				_, errs[i] = wire.LongPoll[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch,
 					fetchRequest{x, m.cluster.ID()})
 			})
 		}
@@ -116,7 +116,7 @@ func (m *Importer) startFetch(x entry.Import, from []string) (f *fetch, started 
 // lookAhead does the expensive part of an import in advance, so that it does not block the apply
 // goroutine for long.
 func (m *Importer) lookAhead(ctx context.Context, x entry.Import) {
-	if err := m.fsm.Storage().LookAhead(ctx, m.path(x.ID), x.Blocks); err != nil && ctx.Err() == nil {
+	if err := m.fsm.Storage().PreloadImport(ctx, m.path(x.ID), x.Blocks); err != nil && ctx.Err() == nil {
 		m.logger.Warn("Failed to prepare an import in advance; applying it will block the log for longer", "id", x.ID, "err", err)
 	}
 }

@@ -46,8 +46,8 @@ const proposeTimeout = 10 * time.Second
 var (
 	// ErrBusy is returned when this node is already running an import.
 	ErrBusy = errors.New("another import is in progress on this node")
-	// ErrRefused is returned when the input cannot be imported.
-	ErrRefused = errors.New("import rejected")
+	// ErrRejected is returned when the input cannot be imported.
+	ErrRejected = errors.New("import rejected")
 )
 
 // Report describes the result of an import.
@@ -79,7 +79,7 @@ type Importer struct {
 	*store
 	cluster   *cluster.Node
 	fsm       *fsm.FSM
-	uploadOld func(ctx context.Context, dir string, before int64) error // See KeepOld.
+	uploadOld func(ctx context.Context, dir string, before int64) error // See SetBackfillUploader.
 	// Held while this node runs an import.
 	runMu     sync.Mutex
 	runningID atomic.Value // ID of that import, or "".
@@ -116,7 +116,7 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 	f.SetImportFiles(m)
 	n.ServeFiles(filesKind, m.files())
 	n.CheckEntries(m.checkEntry)
-	wire.HandleLater(n.Calls(), callFetch, m.handleFetch)
+	wire.HandleLongPoll(n.Calls(), callFetch, m.handleFetch)
 	n.Go(m.cleanupLoop)
 	return m, err
 }
@@ -133,7 +133,7 @@ func (m *Importer) touch(id string) {
 // node and returns once all live members serve the samples. If ctx carries a fencing term (see
 // cluster.TermOf), the import has no effect after that term.
 //
-// It can fail with ErrRefused, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull, cluster.ErrClockOff,
+// It can fail with ErrRejected, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull, cluster.ErrClockOff,
 // or any error of Propose. After the entry is committed, errors of AwaitAll are returned together
 // with the report.
 func (m *Importer) Import(ctx context.Context, tarball io.Reader) (*Report, error) {
@@ -148,7 +148,7 @@ func (m *Importer) ImportBlocks(ctx context.Context, dirs ...string) (*Report, e
 }
 
 func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
-	if err := m.cluster.LevelReached(entry.EncodeImport(entry.Import{})); err != nil {
+	if err := m.cluster.CheckFormatLevel(entry.EncodeImport(entry.Import{})); err != nil {
 		return nil, err
 	}
 	if !m.runMu.TryLock() {

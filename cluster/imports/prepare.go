@@ -62,7 +62,7 @@ func (m *Importer) prepareBlocks(
 		}
 		p, err := m.prepare(ctx, src, m.path(x.ID), maxTime, from.trusted)
 		if errors.Is(err, storage.ErrImport) {
-			return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
+			return nil, nil, fmt.Errorf("%w: %w", ErrRejected, err)
 		}
 		if err != nil {
 			return nil, nil, err
@@ -76,7 +76,7 @@ func (m *Importer) prepareBlocks(
 		// Preparing the blocks so far may have taken hours.
 		before = max(before, cutoff+backfillMargin.Milliseconds())
 		if err := m.checkBucket(foreign.ULID, p.MinTime, cutoff); err != nil {
-			return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
+			return nil, nil, fmt.Errorf("%w: %w", ErrRejected, err)
 		}
 		if m.uploadOld != nil && p.MinTime < before {
 			if err := m.uploadOld(ctx, dir, before); err != nil {
@@ -104,7 +104,7 @@ func (m *Importer) prepareBlocks(
 		}
 	}
 	if len(r.Blocks) == 0 {
-		return nil, nil, fmt.Errorf("%w: %s", ErrRefused, strings.Join(r.Warnings, "; "))
+		return nil, nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))
 	}
 	if len(x.Blocks) == 0 {
 		return r, installs, os.RemoveAll(m.path(x.ID))

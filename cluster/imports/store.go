@@ -101,14 +101,14 @@ func (s *store) hasFiles(x entry.Import) (bool, error) {
 		return true, nil
 	}
 	if _, err := s.list(x.ID); err != nil {
-		if durable.Refused(err) {
+		if durable.IsSystemError(err) {
 			return false, err
 		}
 		return false, nil
 	}
 	for _, b := range x.Blocks {
 		err := b.Check(s.path(x.ID), false, nil)
-		if durable.Refused(err) {
+		if durable.IsSystemError(err) {
 			return false, err
 		}
 		if err != nil {
@@ -147,11 +147,11 @@ func OpenOffline(dataDir string, logger *slog.Logger, missing func(index uint64)
 	return &Offline{newStore(dataDir, logger), missing}
 }
 
-// Ensure implements fsm.ImportFiles. It returns fsm.ErrLeaveOut if the files are missing.
+// Ensure implements fsm.ImportFiles. It returns fsm.ErrSkipImport if the files are missing.
 func (o *Offline) Ensure(_ context.Context, index uint64, x entry.Import) (string, error) {
 	if present, err := o.store.hasFiles(x); err != nil || present {
 		return o.store.path(x.ID), err
 	}
 	o.missing(index)
-	return "", fsm.ErrLeaveOut
+	return "", fsm.ErrSkipImport
 }

@@ -45,10 +45,10 @@ func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n
 			return 0, errTarTruncated
 		}
 		if errors.Is(err, tar.ErrHeader) && files == 0 {
-			return 0, fmt.Errorf("%w: input is not a tar or tar.gz archive", ErrRefused)
+			return 0, fmt.Errorf("%w: input is not a tar or tar.gz archive", ErrRejected)
 		}
 		if err := errors.Join(err, ctx.Err()); err != nil {
-			return 0, fmt.Errorf("%w: read tar: %w", ErrRefused, err)
+			return 0, fmt.Errorf("%w: read tar: %w", ErrRejected, err)
 		}
 		if h.Typeflag == tar.TypeDir {
 			continue
@@ -56,7 +56,7 @@ func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n
 		name := path.Clean(h.Name)
 		parts := blockFile.FindStringSubmatch(name)
 		if h.Typeflag != tar.TypeReg || parts == nil || !filepath.IsLocal(filepath.FromSlash(name)) {
-			return 0, fmt.Errorf("%w: %q is not a file of a block", ErrRefused, h.Name)
+			return 0, fmt.Errorf("%w: %q is not a file of a block", ErrRejected, h.Name)
 		}
 		k, known := blocks[parts[1]]
 		if !known {
@@ -64,7 +64,7 @@ func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n
 			blocks[parts[1]] = k
 		}
 		if files++; files > maxImportFiles || len(blocks) > maxImportBlocks {
-			return 0, fmt.Errorf("%w: more than %d blocks or %d files", ErrRefused, maxImportBlocks, maxImportFiles)
+			return 0, fmt.Errorf("%w: more than %d blocks or %d files", ErrRejected, maxImportBlocks, maxImportFiles)
 		}
 		// Reserve twice the size, because the block is rewritten. Clamp it to avoid overflow,
 		// because a sparse file can claim any size.
@@ -76,10 +76,10 @@ func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n
 		}
 	}
 	if _, err := io.Copy(io.Discard, tarball); err != nil { // Drain the padding of the last tar record.
-		return 0, fmt.Errorf("%w: read tar: %w", ErrRefused, err)
+		return 0, fmt.Errorf("%w: read tar: %w", ErrRejected, err)
 	}
 	if len(blocks) == 0 {
-		return 0, fmt.Errorf("%w: no block in the tar", ErrRefused)
+		return 0, fmt.Errorf("%w: no block in the tar", ErrRejected)
 	}
 	return len(blocks), nil
 }
@@ -92,12 +92,12 @@ func maybeGunzip(r io.Reader) (io.Reader, error) {
 	}
 	out, err := gzip.NewReader(in)
 	if err != nil {
-		return nil, fmt.Errorf("%w: read gzip: %w", ErrRefused, err)
+		return nil, fmt.Errorf("%w: read gzip: %w", ErrRejected, err)
 	}
 	return out, nil
 }
 
-var errTarTruncated = fmt.Errorf("%w: the tar archive is truncated", ErrRefused)
+var errTarTruncated = fmt.Errorf("%w: the tar archive is truncated", ErrRejected)
 
 // strictEOFReader turns EOF into io.ErrUnexpectedEOF. A tar.Reader stops at the archive's end
 // marker, two blocks of zeros, and never reaches EOF in a complete archive. Without this wrapper,
@@ -121,7 +121,7 @@ func unpackFile(name string, in io.Reader, size int64) error {
 	}
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("%w: %s occurs twice in the tar archive", ErrRefused, filepath.Base(name))
+		return fmt.Errorf("%w: %s occurs twice in the tar archive", ErrRejected, filepath.Base(name))
 	}
 	if err != nil {
 		return err

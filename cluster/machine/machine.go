@@ -94,7 +94,7 @@ func (m *Machine) recordClusterID() {
 		return
 	}
 	if err := m.Named(id); err != nil {
-		m.FSM.NoteWriteError(err) // Unless this stops the FSM, the next batch retries.
+		m.FSM.StopOnWriteError(err) // Unless this stops the FSM, the next batch retries.
 		return
 	}
 	m.Cluster = id

@@ -39,7 +39,7 @@ const (
 )
 
 // Clock checks this node's wall clock against the clocks of the other nodes. The time that the
-// majority agrees on is the trusted time. Between two calls of Judge, the trusted time advances
+// majority agrees on is the trusted time. Between two calls of Compare, the trusted time advances
 // with the monotonic clock, so it never jumps when the wall clock does.
 //
 // Every clock is stored as its offset from the monotonic clock, which stays constant as time
@@ -52,7 +52,7 @@ type Clock struct {
 	hasTrusted   bool       // Whether trusted is valid. If not, the wall clock is trusted.
 	trusted      time.Duration
 	readings     map[string]reading // By node ID.
-	off          bool               // Whether the last call of Judge found the wall clock wrong.
+	off          bool               // Whether the last call of Compare found the wall clock wrong.
 	compared     bool               // See Ready.
 	probationEnd time.Duration      // In monotonic time. See clockProbation.
 }
@@ -82,9 +82,9 @@ func (c *Clock) readLocked() (mono, wall, trusted time.Duration) {
 	return mono, wall, c.trusted
 }
 
-// Judge updates the trusted time from this node's clock and the readings of the other members. It
+// Compare updates the trusted time from this node's clock and the readings of the other members. It
 // reports whether the wall clock has changed from correct to wrong or back.
-func (c *Clock) Judge(others []string) (changed bool) {
+func (c *Clock) Compare(others []string) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	mono, own, _ := c.readLocked()
@@ -147,8 +147,8 @@ func (c *Clock) record(id string, t Times, rtt time.Duration) {
 	c.readings[id] = reading{at: mono, wall: at(t.Wall), trusted: at(t.Trusted), hasTrusted: t.Trusted != 0}
 }
 
-// Tell returns the times for this node's report. The trusted time is 0 if there is none.
-func (c *Clock) Tell() (t Times) {
+// Times returns the times for this node's report. The trusted time is 0 if there is none.
+func (c *Clock) Times() (t Times) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	mono, wall, trusted := c.readLocked()
@@ -160,7 +160,7 @@ func (c *Clock) Tell() (t Times) {
 }
 
 // Now returns the wall clock time and the trusted time, and whether the wall clock is wrong. It
-// detects a jump of the wall clock immediately, without waiting for the next call of Judge.
+// detects a jump of the wall clock immediately, without waiting for the next call of Compare.
 func (c *Clock) Now() (wall, trusted time.Time, off bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

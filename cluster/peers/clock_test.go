@@ -58,10 +58,10 @@ func (w *clockSim) poll(i int, whom ...int) {
 	}
 	for _, j := range whom {
 		if j != i {
-			w.clocks[i].record(w.names[j], w.clocks[j].Tell(), 0)
+			w.clocks[i].record(w.names[j], w.clocks[j].Times(), 0)
 		}
 	}
-	w.clocks[i].Judge(others)
+	w.clocks[i].Compare(others)
 }
 
 // require checks the offset of node i's trusted time from the true time, and whether the node
@@ -100,7 +100,7 @@ func TestClockThatJumps(t *testing.T) {
 				}
 			}
 			w.off[0] = 0
-			w.require(0, 0, true) // The clock counts as wrong until the next call of Judge.
+			w.require(0, 0, true) // The clock counts as wrong until the next call of Compare.
 			w.advance(time.Second, all...)
 			w.require(0, 0, false)
 		}
@@ -194,7 +194,7 @@ func TestStaleClockReadings(t *testing.T) {
 	w.off[1], w.off[2] = time.Hour, time.Hour
 	w.clocks[0].record("b", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
 	w.clocks[0].record("c", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
-	w.clocks[0].Judge(nil)
+	w.clocks[0].Compare(nil)
 	w.require(0, 0, false)
 	w.clocks[0].record("b", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
 	w.clocks[0].record("c", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)

@@ -26,8 +26,8 @@ type Elections struct {
 	seen []Election
 }
 
-// Note records an election unless it repeats the previous one.
-func (e *Elections) Note(at time.Time, term uint64, leader string) {
+// Record records an election unless it repeats the previous one.
+func (e *Elections) Record(at time.Time, term uint64, leader string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if n := len(e.seen); n > 0 {

@@ -13,17 +13,17 @@ import (
 func TestElections(t *testing.T) {
 	var e Elections
 	at := time.Unix(1000, 0).UTC()
-	e.Note(at, 1, "") // There has been no leader yet.
+	e.Record(at, 1, "") // There has been no leader yet.
 	require.Empty(t, e.List())
-	e.Note(at, 2, "a")
-	e.Note(at, 2, "a") // A repeated observation.
-	e.Note(at, 2, "")
-	e.Note(at, 3, "") // A failed election.
-	e.Note(at, 4, "a")
+	e.Record(at, 2, "a")
+	e.Record(at, 2, "a") // A repeated observation.
+	e.Record(at, 2, "")
+	e.Record(at, 3, "") // A failed election.
+	e.Record(at, 4, "a")
 	require.Equal(t, []Election{{at, 2, "a"}, {at, 2, ""}, {at, 4, "a"}}, e.List())
 
 	for term := range uint64(1000) {
-		e.Note(at, 10+term, "b")
+		e.Record(at, 10+term, "b")
 	}
 	all := e.List()
 	require.Len(t, all, maxElections)

@@ -43,7 +43,7 @@ func Majority(voters int) int { return voters/2 + 1 }
 func (t *Table) Quorum(voters []string, self string) Quorum {
 	var unreachable []string
 	for _, id := range voters {
-		if id != self && !t.Answers(id) {
+		if id != self && !t.Responsive(id) {
 			unreachable = append(unreachable, id)
 		}
 	}
@@ -63,7 +63,7 @@ func QuorumOf(members []Status) Quorum {
 		if s.Role == RoleUnreachable {
 			unreachable = append(unreachable, s.ID)
 		}
-		if s.Role == RoleUnreachable || !s.Votes() {
+		if s.Role == RoleUnreachable || !s.CanVote() {
 			missing = append(missing, s.ID)
 		}
 	}
@@ -104,8 +104,8 @@ type QuorumWatch struct {
 	nextWarning time.Time // When to log the next warning about the missing voters.
 }
 
-// Look takes the result of a round of polls and logs any change.
-func (w *QuorumWatch) Look(q Quorum, isLeader bool, logger *slog.Logger) {
+// Observe takes the result of a round of polls and logs any change.
+func (w *QuorumWatch) Observe(q Quorum, isLeader bool, logger *slog.Logger) {
 	switch now := q.Lost(); {
 	case now && !w.Lost:
 		logger.Warn("Lost contact with a quorum of the voters", "voters", q.Voters, "heard", q.Reachable)

@@ -54,7 +54,7 @@ type Report struct {
 	observer attribute.Observer
 }
 
-// Times holds a node's wall clock time and trusted time in Unix milliseconds. See Clock.Tell.
+// Times holds a node's wall clock time and trusted time in Unix milliseconds. See Clock.Times.
 type Times struct {
 	Wall    int64 `json:"wall,omitempty"`
 	Trusted int64 `json:"trusted,omitempty"`
@@ -66,8 +66,8 @@ func (r Report) Attributes() attribute.Set {
 	return attribute.Set{Node: r.node, Values: r.Told, Stale: r.stale, Observer: r.observer}
 }
 
-// Unfit returns the reason that the node cannot be the leader, or "" if it can.
-func (r *Report) Unfit() string {
+// CannotLeadReason returns the reason that the node cannot be the leader, or "" if it can.
+func (r *Report) CannotLeadReason() string {
 	switch {
 	case r.Err != "":
 		return "has failed: " + r.Err
@@ -81,8 +81,8 @@ func (r *Report) Unfit() string {
 	return ""
 }
 
-// Votes reports whether the node is able to vote, assuming that it is a voter.
-func (r *Report) Votes() bool { return r.Err == "" && r.Recovering == "" }
+// CanVote reports whether the node is able to vote, assuming that it is a voter.
+func (r *Report) CanVote() bool { return r.Err == "" && r.Recovering == "" }
 
 // Status describes one member of the cluster. For an unreachable member, Report holds only the
 // gossip metadata and the error of the poll.

@@ -6,7 +6,7 @@
 // Each node polls every member for a Report four times a second. A Table caches the latest reports,
 // and other components read them from there: whether a quorum is reachable (Quorum), whose clock is
 // wrong (Clock), which nodes have free disk space, and which could become the leader. A caller that
-// needs current information polls again with Table.Ask.
+// needs current information polls again with Table.Poll.
 package peers
 
 import (
@@ -23,22 +23,22 @@ import (
 )
 
 const (
-	// Every is the interval between two polls of a node.
-	Every = 250 * time.Millisecond
-	// Lost is the age at which a node's latest report becomes stale. With a load balancer that
+	// PollInterval is the interval between two polls of a node.
+	PollInterval = 250 * time.Millisecond
+	// StaleAfter is the age at which a node's latest report becomes stale. With a load balancer that
 	// probes readiness four times a second, a partitioned node is taken out of rotation within 2 s.
-	Lost = time.Second
+	StaleAfter = time.Second
 	// pollTimeout limits one poll.
 	pollTimeout = time.Second
 )
 
-// Question is the request of a poll.
-type Question struct {
+// PollRequest is the request of a poll.
+type PollRequest struct {
 	// All requests the node's status fields in addition to its attributes.
 	All bool `json:"all,omitempty"`
 }
 
-// Call is the name of the RPC that takes a Question and returns a Report.
+// Call is the name of the RPC that takes a PollRequest and returns a Report.
 const Call = "report"
 
 // peerState is the result of the polls of one node. The times are those at which a poll started.
@@ -46,12 +46,12 @@ type peerState struct {
 	respondedAt time.Time // The latest poll that got a response, even an error.
 	reportedAt  time.Time // The latest poll that returned a report, or zero.
 	report      Report
-	polling     bool // Whether a poll started by Round is in flight.
+	polling     bool // Whether a poll started by PollAsync is in flight.
 }
 
 // Table holds the latest report of each node. Safe for concurrent use.
 type Table struct {
-	calls    *wire.Calls
+	calls    *wire.RPC
 	clock    *Clock
 	observer attribute.Observer // May be nil.
 
@@ -61,7 +61,7 @@ type Table struct {
 }
 
 // NewTable returns an empty Table. It passes the times in the reports that it receives to clock.
-func NewTable(calls *wire.Calls, clock *Clock) *Table {
+func NewTable(calls *wire.RPC, clock *Clock) *Table {
 	return &Table{calls: calls, clock: clock, nodes: make(map[string]peerState), changed: make(chan struct{})}
 }
 
@@ -69,20 +69,20 @@ func NewTable(calls *wire.Calls, clock *Clock) *Table {
 // reports. It must be called before the first poll.
 func (t *Table) SetAttributeObserver(o attribute.Observer) { t.observer = o }
 
-// Round polls the given nodes in the background, skipping any whose previous poll is still in
+// PollAsync polls the given nodes in the background, skipping any whose previous poll is still in
 // flight. The polls are added to wg and stop when ctx is done.
-func (t *Table) Round(ctx context.Context, wg *sync.WaitGroup, ids []string) {
+func (t *Table) PollAsync(ctx context.Context, wg *sync.WaitGroup, ids []string) {
 	for _, id := range ids {
 		if !t.setPolling(id, true) {
 			wg.Go(func() {
 				defer t.setPolling(id, false)
-				_, _ = t.AskOne(ctx, Question{}, id)
+				_, _ = t.PollOne(ctx, PollRequest{}, id)
 			})
 		}
 	}
 }
 
-// setPolling records whether a poll by Round is in flight and returns the previous value.
+// setPolling records whether a poll by PollAsync is in flight and returns the previous value.
 func (t *Table) setPolling(id string, polling bool) (was bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -92,15 +92,15 @@ func (t *Table) setPolling(id string, polling bool) (was bool) {
 	return was
 }
 
-// Ask polls the given nodes concurrently for at most a second. The result omits nodes that do not
+// Poll polls the given nodes concurrently for at most a second. The result omits nodes that do not
 // respond.
-func (t *Table) Ask(ctx context.Context, ids ...string) map[string]Report {
+func (t *Table) Poll(ctx context.Context, ids ...string) map[string]Report {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := make(map[string]Report)
 	for _, id := range ids {
 		wg.Go(func() {
-			r, err := t.AskOne(ctx, Question{}, id)
+			r, err := t.PollOne(ctx, PollRequest{}, id)
 			if err != nil {
 				return
 			}
@@ -113,12 +113,12 @@ func (t *Table) Ask(ctx context.Context, ids ...string) map[string]Report {
 	return out
 }
 
-// AskOne polls one node for at most a second and caches its report.
-func (t *Table) AskOne(ctx context.Context, q Question, id string) (Report, error) {
+// PollOne polls one node for at most a second and caches its report.
+func (t *Table) PollOne(ctx context.Context, q PollRequest, id string) (Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	start := time.Now()
-	r, err := wire.Ask[Report](ctx, t.calls, id, Call, q)
+	r, err := wire.CallJSON[Report](ctx, t.calls, id, Call, q)
 	if err == nil {
 		r.node, r.observer = id, t.observer
 		t.clock.record(id, r.Times, time.Since(start))
@@ -141,16 +141,16 @@ func (t *Table) AskOne(ctx context.Context, q Question, id string) (Report, erro
 	return r, err
 }
 
-// Answers reports whether a node has responded within Lost, even if with an error.
-func (t *Table) Answers(id string) bool {
+// Responsive reports whether a node has responded within StaleAfter, even if with an error.
+func (t *Table) Responsive(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Since(t.nodes[id].respondedAt) <= Lost
+	return time.Since(t.nodes[id].respondedAt) <= StaleAfter
 }
 
-// Get returns the latest report of a node and reports whether it is at most Lost old. The caller
+// Get returns the latest report of a node and reports whether it is at most StaleAfter old. The caller
 // must not modify the report.
-func (t *Table) Get(id string) (r Report, fresh bool) { return t.Within(id, Lost) }
+func (t *Table) Get(id string) (r Report, fresh bool) { return t.Within(id, StaleAfter) }
 
 // Within returns the newest report of a node and reports whether it is at most maxAge old. The
 // caller must not modify the report.
@@ -163,7 +163,7 @@ func (t *Table) Within(id string, maxAge time.Duration) (r Report, ok bool) {
 	return r, !r.stale
 }
 
-// Fresh returns the reports of the given nodes that are at most Lost old.
+// Fresh returns the reports of the given nodes that are at most StaleAfter old.
 func (t *Table) Fresh(ids []string) map[string]Report {
 	out := make(map[string]Report)
 	for _, id := range ids {
@@ -174,8 +174,8 @@ func (t *Table) Fresh(ids []string) map[string]Report {
 	return out
 }
 
-// Change wakes the callers of Changed. It is called when a node joins or leaves.
-func (t *Table) Change() {
+// NotifyChanged wakes the callers of Changed. It is called when a node joins or leaves.
+func (t *Table) NotifyChanged() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.changeLocked()

@@ -47,10 +47,10 @@ func boltError(path, part string, err error) error {
 	switch {
 	case errors.Is(err, bbolterrors.ErrTimeout):
 		return fmt.Errorf("%s is locked: another process is using this data directory: %w", path, err)
-	case durable.Refused(err), errors.Is(err, entry.ErrNewer):
+	case durable.IsSystemError(err), errors.Is(err, entry.ErrNewer):
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	return &Damage{part, path, err}
+	return &CorruptionError{part, path, err}
 }
 
 // catchPanic calls fn and converts a panic or memory fault into an error. The underlying stores do
@@ -139,7 +139,7 @@ func (p *boltPages) meta() (root, freelist uint64) {
 		m := p.read(i*p.pageSize+boltHeaderSize, 64)
 		sum := fnv.New64a()
 		_, _ = sum.Write(m[:56])
-		must(le.Uint32(m) == boltMagic && le.Uint64(m[56:]) == sum.Sum64(), "meta page %d: %w", i, durable.ErrSum)
+		must(le.Uint32(m) == boltMagic && le.Uint64(m[56:]) == sum.Sum64(), "meta page %d: %w", i, durable.ErrChecksum)
 		if tx := le.Uint64(m[48:]); i == 0 || tx > newest {
 			newest, p.pageSize = tx, uint64(le.Uint32(m[8:]))
 			root, freelist, p.high = le.Uint64(m[16:]), le.Uint64(m[32:]), le.Uint64(m[40:])

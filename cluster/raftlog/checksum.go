@@ -68,7 +68,7 @@ func (s *checksumLog) StoreLogs(ls []*raft.Log) error {
 	return nil
 }
 
-// GetLog implements raft.LogStore. It returns durable.ErrDamaged for a corrupt entry. OS errors and
+// GetLog implements raft.LogStore. It returns durable.ErrCorrupt for a corrupt entry. OS errors and
 // entries from a newer version are not treated as corruption.
 func (s *checksumLog) GetLog(i uint64, l *raft.Log) error {
 	err := catchPanic(func() error { return s.LogStore.GetLog(i, l) })
@@ -78,11 +78,11 @@ func (s *checksumLog) GetLog(i uint64, l *raft.Log) error {
 	case errors.Is(err, raft.ErrLogNotFound), errors.Is(err, types.ErrClosed):
 		return err
 	}
-	if errors.Is(err, entry.ErrNewer) || durable.Refused(err) {
+	if errors.Is(err, entry.ErrNewer) || durable.IsSystemError(err) {
 		return fmt.Errorf("%s: entry %d: %w", s.dir, i, err)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %s: entry %d: %w", durable.ErrDamaged, s.dir, i, err)
+		return fmt.Errorf("%w: %s: entry %d: %w", durable.ErrCorrupt, s.dir, i, err)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func verifyChecksum(b []byte, sum func([]byte) uint32) ([]byte, error) {
 	case version == checksumVersion && stored == want:
 		return rest, nil
 	case version == checksumVersion:
-		return nil, durable.ErrSum
+		return nil, durable.ErrChecksum
 	case version > checksumVersion && stored == newerChecksum(version, want):
 		return nil, fmt.Errorf("%w: checksum has version %d, but this node supports only %d and must be upgraded",
 			entry.ErrNewer, version, checksumVersion)
@@ -125,7 +125,7 @@ func verifyEntry(i uint64, l *raft.Log) error {
 		return fmt.Errorf("found entry %d instead", l.Index)
 	}
 	ext, err := verifyChecksum(l.Extensions, func(ext []byte) uint32 { return entryChecksum(l, ext) })
-	if plant.IgnoreLogChecksum && errors.Is(err, durable.ErrSum) {
+	if plant.IgnoreLogChecksum && errors.Is(err, durable.ErrChecksum) {
 		ext, err = l.Extensions[checksumHeaderSize:], nil
 	}
 	if err != nil {

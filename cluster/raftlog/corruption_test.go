@@ -105,10 +105,10 @@ func flipDetected(t *testing.T, original, rel, kind string, good []byte, at int,
 	s, err := openTestStores(t, dir, kind)
 	if err == nil {
 		defer s.Close()
-		err = s.verify(Known{})
+		err = s.verify(NodeState{})
 	}
 	if err != nil {
-		require.ErrorIs(t, err, durable.ErrDamaged, name)
+		require.ErrorIs(t, err, durable.ErrCorrupt, name)
 		require.ErrorContains(t, err, dir, name)
 		return true
 	}
@@ -152,7 +152,7 @@ func TestLogEnd(t *testing.T) {
 		require.NoError(t, s.Log.DeleteRange(15, 20)) // Raft removes conflicting entries.
 		require.NoError(t, s.Close())
 		s = reopen()
-		require.NoError(t, s.verify(Known{}))
+		require.NoError(t, s.verify(NodeState{}))
 		mark, _ := s.base.end.get()
 		require.Equal(t, uint64(14), mark)
 		require.NoError(t, s.Log.StoreLog(&raft.Log{Index: 15, Term: 1, Data: []byte("x")}))
@@ -162,16 +162,16 @@ func TestLogEnd(t *testing.T) {
 		require.NoError(t, s.base.LogStore.DeleteRange(15, 15)) // Bypasses the end marker.
 		require.NoError(t, s.Close())
 		s = reopen()
-		err := s.verify(Known{})
-		require.ErrorIs(t, err, durable.ErrDamaged)
+		err := s.verify(NodeState{})
+		require.ErrorIs(t, err, durable.ErrCorrupt)
 		require.ErrorContains(t, err, "entry 15 was durable")
 
 		// An installed snapshot replaces the whole log.
 		require.NoError(t, s.Log.DeleteRange(1, 14))
-		require.NoError(t, s.verify(Known{}))
+		require.NoError(t, s.verify(NodeState{}))
 		require.NoError(t, s.Close())
 		s = reopen()
-		require.NoError(t, s.verify(Known{}))
+		require.NoError(t, s.verify(NodeState{}))
 		require.NoError(t, s.Close())
 	}
 }
@@ -188,7 +188,7 @@ func TestEntryChecksum(t *testing.T) {
 	require.NoError(t, s.guard.GetLog(1, &got))
 	require.Equal(t, "chunk", string(got.Extensions))
 	require.NoError(t, s.base.LogStore.StoreLog(newEntry(2))) // Stored without a checksum.
-	require.ErrorIs(t, s.base.GetLog(2, &got), durable.ErrDamaged)
+	require.ErrorIs(t, s.base.GetLog(2, &got), durable.ErrCorrupt)
 }
 
 // Reading a corrupt entry is fatal, and the error is reported before Raft can panic.
@@ -203,7 +203,7 @@ func TestGuardReportsCorruption(t *testing.T) {
 	require.Equal(t, [][2]uint64{{1, 5}}, log.deleted)
 	require.Equal(t, 1.0, testutil.ToFloat64(g.options.Metrics.repairs))
 	require.Empty(t, fatal)
-	require.ErrorIs(t, g.GetLog(7, &l), durable.ErrDamaged)
+	require.ErrorIs(t, g.GetLog(7, &l), durable.ErrCorrupt)
 	require.ErrorContains(t, <-fatal, "/x/wal: entry 7")
 }
 
@@ -218,7 +218,7 @@ func (*corruptLog) GetLog(i uint64, l *raft.Log) error {
 func TestPruneQuarantined(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "wal")
 	for _, ms := range []string{"101", "100", "102"} {
-		require.NoError(t, os.MkdirAll(path+durable.DamagedSuffix+"-"+ms+"/x", 0o755))
+		require.NoError(t, os.MkdirAll(path+durable.CorruptSuffix+"-"+ms+"/x", 0o755))
 	}
 	require.NoError(t, os.Mkdir(path, 0o755))
 	require.NoError(t, pruneQuarantined(path))
@@ -239,11 +239,11 @@ func withVersion(version byte, b []byte) []byte {
 func requireRejectedAsNewer(t *testing.T, data, kind, message string) {
 	t.Helper()
 	dir := filepath.Join(data, "raft")
-	_, err := OpenVerified(testOptions(t, dir, kind), Known{}, func(*Damage) error { return nil })
+	_, err := OpenVerified(testOptions(t, dir, kind), NodeState{}, func(*CorruptionError) error { return nil })
 	require.ErrorIs(t, err, entry.ErrNewer)
-	require.NotErrorIs(t, err, durable.ErrDamaged)
+	require.NotErrorIs(t, err, durable.ErrCorrupt)
 	require.ErrorContains(t, err, message)
-	quarantined, err := filepath.Glob(filepath.Join(dir, "*"+durable.DamagedSuffix+"*"))
+	quarantined, err := filepath.Glob(filepath.Join(dir, "*"+durable.CorruptSuffix+"*"))
 	require.NoError(t, err)
 	require.Empty(t, quarantined)
 }
@@ -275,7 +275,7 @@ func TestNewerLogIsRejected(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, uint64(6), last)
 				if name == "flipped" {
-					require.ErrorIs(t, s.verify(Known{}), durable.ErrDamaged)
+					require.ErrorIs(t, s.verify(NodeState{}), durable.ErrCorrupt)
 				}
 				require.NoError(t, s.Close())
 			})
@@ -310,19 +310,19 @@ func TestUnreadableFilesAreNotDamaged(t *testing.T) {
 			require.NoError(t, err)
 			fillStores(t, s, 10)
 			require.NoError(t, s.Close())
-			files := filetest.Below(t, dir)
+			files := filetest.ListFiles(t, dir)
 			for _, name := range files {
 				var err error
-				filetest.AsStranger(t, dir, name, func() {
+				filetest.AsUnprivilegedUser(t, dir, name, func() {
 					var s *Stores
 					if s, err = openTestStores(t, dir, kind); err == nil {
-						err = s.verify(Known{})
+						err = s.verify(NodeState{})
 					}
 				})
 				require.ErrorIs(t, err, syscall.EACCES, name)
-				require.NotErrorIs(t, err, durable.ErrDamaged, name)
+				require.NotErrorIs(t, err, durable.ErrCorrupt, name)
 				require.ErrorContains(t, err, name)
-				require.Equal(t, files, filetest.Below(t, dir))
+				require.Equal(t, files, filetest.ListFiles(t, dir))
 			}
 		})
 	}
@@ -349,7 +349,7 @@ func TestUnreadableLogIsNotCorrupt(t *testing.T) {
 		for _, snap := range []uint64{0, 5, 9} {
 			_, err = verifyLog(s, snap, discard)
 			require.ErrorIs(t, err, errno)
-			require.NotErrorIs(t, err, durable.ErrDamaged)
+			require.NotErrorIs(t, err, durable.ErrCorrupt)
 		}
 		require.Empty(t, l.deleted)
 		require.NoError(t, end.Close())
@@ -369,6 +369,6 @@ func TestReadable(t *testing.T) {
 	require.NoError(t, checkReadable(dir))
 	require.NoError(t, checkReadable(filepath.Join(dir, "missing")))
 	var err error
-	filetest.AsStranger(t, dir, name, func() { err = checkReadable(dir) })
+	filetest.AsUnprivilegedUser(t, dir, name, func() { err = checkReadable(dir) })
 	require.True(t, errors.Is(err, syscall.EACCES), "%v", err)
 }

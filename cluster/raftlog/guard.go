@@ -153,10 +153,10 @@ func (g *guard) StoreLogs(ls []*raft.Log) error {
 // fatal and is truncated instead.
 func (g *guard) GetLog(i uint64, l *raft.Log) error {
 	err := g.LogStore.GetLog(i, l)
-	if errors.Is(err, durable.ErrDamaged) && i <= g.options.Snapshot() {
+	if errors.Is(err, durable.ErrCorrupt) && i <= g.options.Snapshot() {
 		err = g.truncateThrough(i, err)
 	}
-	if errors.Is(err, durable.ErrDamaged) || durable.Refused(err) {
+	if errors.Is(err, durable.ErrCorrupt) || durable.IsSystemError(err) {
 		g.mu.Lock()
 		g.failLocked(err)
 		g.mu.Unlock()

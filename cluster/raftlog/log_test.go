@@ -282,14 +282,14 @@ func TestLogCache(t *testing.T) {
 func TestVerifyBounds(t *testing.T) {
 	check := func(l *fakeLog, snapshot, corrupt uint64) error {
 		s := &Stores{Log: l, base: &checksumLog{dir: "/x/wal"}, options: Options{Logger: discard}}
-		return s.verifyBounds(Known{Snapshot: snapshot, Damaged: corrupt})
+		return s.verifyBounds(NodeState{Snapshot: snapshot, Damaged: corrupt})
 	}
 	ok := &fakeLog{first: 50, last: 100}
 	require.NoError(t, check(ok, 80, 0))
 	require.NoError(t, check(ok, 49, 90))
-	require.ErrorIs(t, check(ok, 48, 90), durable.ErrDamaged, "gap between the snapshot and the log")
-	require.ErrorIs(t, check(ok, 49, 101), durable.ErrDamaged, "the log ends before the corrupt snapshot")
-	require.ErrorIs(t, check(&fakeLog{}, 0, 10), durable.ErrDamaged)
+	require.ErrorIs(t, check(ok, 48, 90), durable.ErrCorrupt, "gap between the snapshot and the log")
+	require.ErrorIs(t, check(ok, 49, 101), durable.ErrCorrupt, "the log ends before the corrupt snapshot")
+	require.ErrorIs(t, check(&fakeLog{}, 0, 10), durable.ErrCorrupt)
 	require.NoError(t, check(&fakeLog{}, 10, 0))
 	require.Empty(t, ok.deleted)
 	require.NoError(t, check(ok, 200, 0))
@@ -300,15 +300,15 @@ func TestUndoPartialBootstrap(t *testing.T) {
 	dir := t.TempDir()
 	b := openTestBolt(t, dir)
 	s := &Stores{Log: &fakeLog{}, stable: b}
-	require.NoError(t, s.undoPartialBootstrap(Known{}))
+	require.NoError(t, s.undoPartialBootstrap(NodeState{}))
 	require.NoError(t, b.SetUint64([]byte("CurrentTerm"), 1))
-	require.NoError(t, s.undoPartialBootstrap(Known{}))
+	require.NoError(t, s.undoPartialBootstrap(NodeState{}))
 	term, err := b.GetUint64([]byte("CurrentTerm"))
 	require.NoError(t, err)
 	require.Zero(t, term)
 	require.NoError(t, b.SetUint64([]byte("CurrentTerm"), 1))
 	require.NoError(t, b.SetUint64([]byte("LastVoteTerm"), 1))
-	require.NoError(t, s.undoPartialBootstrap(Known{}))
+	require.NoError(t, s.undoPartialBootstrap(NodeState{}))
 	term, _ = b.GetUint64([]byte("CurrentTerm"))
 	require.Equal(t, uint64(1), term, "the term must be kept after a vote")
 }

@@ -242,8 +242,8 @@ func (s *Stores) DurableEnd() uint64 {
 	return index
 }
 
-// WasApplied returns the applied index that the end marker recorded during the previous run.
-func (s *Stores) WasApplied() uint64 { return s.base.end.wasApplied }
+// PreviousAppliedIndex returns the applied index that the end marker recorded during the previous run.
+func (s *Stores) PreviousAppliedIndex() uint64 { return s.base.end.wasApplied }
 
 // Written returns the payload bytes written since Open, plus those read while CountReads was on.
 func (s *Stores) Written() int64 { return s.guard.bytes.Load() }

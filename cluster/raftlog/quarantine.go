@@ -22,22 +22,24 @@ const (
 	PartStable = "stable" // The term and vote.
 )
 
-// Damage is the error for a corrupt log or stable store. It wraps durable.ErrDamaged.
-type Damage struct {
+// CorruptionError is the error for a corrupt log or stable store. It wraps durable.ErrCorrupt.
+type CorruptionError struct {
 	Part string
 	File string
 	Err  error
 }
 
 // Error implements error.
-func (d *Damage) Error() string { return fmt.Sprintf("%v: %s: %v", durable.ErrDamaged, d.File, d.Err) }
+func (d *CorruptionError) Error() string {
+	return fmt.Sprintf("%v: %s: %v", durable.ErrCorrupt, d.File, d.Err)
+}
 
-// Unwrap returns durable.ErrDamaged and the underlying error.
-func (d *Damage) Unwrap() []error { return []error{durable.ErrDamaged, d.Err} }
+// Unwrap returns durable.ErrCorrupt and the underlying error.
+func (d *CorruptionError) Unwrap() []error { return []error{durable.ErrCorrupt, d.Err} }
 
 // quarantine renames the files of the corrupt part. It calls lose first, because the node must stop
 // voting before it forgets any entries.
-func (o Options) quarantine(d *Damage, lose func(*Damage) error) error {
+func (o Options) quarantine(d *CorruptionError, lose func(*CorruptionError) error) error {
 	names := []string{stableFile}
 	if d.Part == PartLog {
 		names = []string{logName(o.Kind), endMarkerFile}
@@ -50,7 +52,7 @@ func (o Options) quarantine(d *Damage, lose func(*Damage) error) error {
 	if err := lose(d); err != nil {
 		return err
 	}
-	suffix := fmt.Sprintf("%s-%d", durable.DamagedSuffix, time.Now().UnixMilli())
+	suffix := fmt.Sprintf("%s-%d", durable.CorruptSuffix, time.Now().UnixMilli())
 	for _, name := range names {
 		path := filepath.Join(o.Dir, name)
 		err := os.Rename(path, path+suffix)
@@ -68,7 +70,7 @@ func (o Options) quarantine(d *Damage, lose func(*Damage) error) error {
 
 // pruneQuarantined deletes all but the newest quarantined copies of path.
 func pruneQuarantined(path string) error {
-	old, err := filepath.Glob(path + durable.DamagedSuffix + "-*")
+	old, err := filepath.Glob(path + durable.CorruptSuffix + "-*")
 	if err != nil {
 		return err
 	}
@@ -93,7 +95,7 @@ func checkReadable(path string) error {
 				err = errors.Join(err, f.Close())
 			}
 		}
-		if durable.Refused(err) {
+		if durable.IsSystemError(err) {
 			return err
 		}
 		return nil

@@ -56,9 +56,9 @@ func (r *Reader) AllApplied() bool {
 	return err == nil && r.Applied() >= last
 }
 
-// Forgotten reports whether the entry at index is covered by a snapshot and removed from the log,
+// IsCompacted reports whether the entry at index is covered by a snapshot and removed from the log,
 // so that no restart of this node can apply it again.
-func (r *Reader) Forgotten(index uint64) bool {
+func (r *Reader) IsCompacted(index uint64) bool {
 	first, err := r.Log.FirstIndex()
 	return err == nil && r.Snapshot() >= index && (first == 0 || first > index)
 }

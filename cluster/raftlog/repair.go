@@ -47,7 +47,7 @@ func newRepairingLog(w LogStore, stable raft.StableStore, logger *slog.Logger, m
 	}
 	var l raft.Log
 	if err := h.codec.Decode(b, &l); err != nil {
-		return nil, fmt.Errorf("%w: decode the entry saved during log repair: %w", durable.ErrDamaged, err)
+		return nil, fmt.Errorf("%w: decode the entry saved during log repair: %w", durable.ErrCorrupt, err)
 	}
 	last, err := w.LastIndex()
 	if err != nil {
@@ -62,7 +62,7 @@ func newRepairingLog(w LogStore, stable raft.StableStore, logger *slog.Logger, m
 		logger.Warn("Completed a Raft log repair that was interrupted by a crash", "index", l.Index)
 	default:
 		return nil, fmt.Errorf("%w: log ends at index %d, but the entry saved during log repair has index %d",
-			durable.ErrDamaged, last, l.Index)
+			durable.ErrCorrupt, last, l.Index)
 	}
 	return h, stable.Set(keyRepairEntry, nil)
 }

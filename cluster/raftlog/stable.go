@@ -54,7 +54,7 @@ func (s checksumStable) Get(k []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w", s.file, err)
 	}
 	if err != nil {
-		return nil, &Damage{PartStable, s.file, err}
+		return nil, &CorruptionError{PartStable, s.file, err}
 	}
 	return v, nil
 }
@@ -77,7 +77,7 @@ func (s checksumStable) GetUint64(k []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(b) != 8 {
-		return 0, &Damage{PartStable, s.file, fmt.Errorf("value of %q has %d bytes", k, len(b))}
+		return 0, &CorruptionError{PartStable, s.file, fmt.Errorf("value of %q has %d bytes", k, len(b))}
 	}
 	return binary.BigEndian.Uint64(b), nil
 }

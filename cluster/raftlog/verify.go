@@ -16,9 +16,9 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// Known describes the node's state outside the log and stable store. OpenVerified checks the stores
+// NodeState describes the node's state outside the log and stable store. OpenVerified checks the stores
 // against it.
-type Known struct {
+type NodeState struct {
 	// Snapshot and SnapshotTerm are the index and term of the newest valid snapshot, or 0 if there
 	// is none. Damaged is the highest index of any corrupt snapshot.
 	Snapshot, SnapshotTerm, Damaged uint64
@@ -30,7 +30,7 @@ type Known struct {
 }
 
 // verify checks that the log, end marker, snapshots and stable store are consistent.
-func (s *Stores) verify(k Known) error {
+func (s *Stores) verify(k NodeState) error {
 	if err := s.undoPartialBootstrap(k); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (s *Stores) verify(k Known) error {
 // undoPartialBootstrap reverts a bootstrap that crashed between its two writes, term 1 and the
 // first entry. The node has neither voted nor acknowledged anything, but Raft would treat it as
 // having existing state, and it would wait forever.
-func (s *Stores) undoPartialBootstrap(k Known) error {
+func (s *Stores) undoPartialBootstrap(k NodeState) error {
 	last, err := s.Log.LastIndex()
 	if err != nil || last > 0 || k.Snapshot > 0 {
 		return err
@@ -65,14 +65,14 @@ func (s *Stores) undoPartialBootstrap(k Known) error {
 // verifyBounds checks the first and last index of the log against the snapshots. Raft would panic
 // on a gap, and a node that silently forgets acknowledged entries can cause the whole cluster to
 // lose them.
-func (s *Stores) verifyBounds(k Known) error {
+func (s *Stores) verifyBounds(k NodeState) error {
 	first, last, err := Bounds(s.Log)
 	if err != nil {
 		return err
 	}
 	const advice = "empty the data directory and let this node rejoin with the same ID"
 	corrupt := func(format string, args ...any) error {
-		return &Damage{PartLog, s.base.dir, fmt.Errorf(format+"; "+advice, args...)}
+		return &CorruptionError{PartLog, s.base.dir, fmt.Errorf(format+"; "+advice, args...)}
 	}
 	switch {
 	case k.Damaged > k.Snapshot && last < k.Damaged:
@@ -102,7 +102,7 @@ func (s *Stores) verifyTerm(least uint64, lost bool) error {
 		return s.SetTerm(least)
 	}
 	err = fmt.Errorf("current term is %d, but there are entries from term %d", term, least)
-	return &Damage{PartStable, filepath.Join(s.options.Dir, stableFile), err}
+	return &CorruptionError{PartStable, filepath.Join(s.options.Dir, stableFile), err}
 }
 
 // verifyLog checks the entries that Raft reads at startup and returns the term of the last entry.
@@ -115,7 +115,7 @@ func verifyLog(s *checksumLog, snap uint64, logger *slog.Logger) (lastTerm uint6
 	}
 	mark, markTerm := s.end.get()
 	if mark > max(last, snap) {
-		return 0, &Damage{PartLog, s.dir, fmt.Errorf("log ends at index %d, but entry %d was durable", last, mark)}
+		return 0, &CorruptionError{PartLog, s.dir, fmt.Errorf("log ends at index %d, but entry %d was durable", last, mark)}
 	}
 	for i := max(first, min(snap+1, last)); i <= last && last > 0; i++ {
 		var l raft.Log
@@ -129,10 +129,10 @@ func verifyLog(s *checksumLog, snap uint64, logger *slog.Logger) (lastTerm uint6
 		switch {
 		case err == nil:
 			lastTerm = l.Term
-		case errors.Is(err, entry.ErrNewer), durable.Refused(err):
+		case errors.Is(err, entry.ErrNewer), durable.IsSystemError(err):
 			return 0, err // This is no evidence of corruption.
 		case i > snap:
-			return 0, &Damage{PartLog, s.dir, err}
+			return 0, &CorruptionError{PartLog, s.dir, err}
 		default:
 			logger.Warn("The last Raft log entry is corrupt; clearing the log because a snapshot covers it", "log", s.dir, "err", err)
 			return 0, s.DeleteRange(first, last)
@@ -153,16 +153,16 @@ const (
 // quarantined and recreated empty, which makes the node forget promises that it made to its peers.
 // lose is called first and must durably record that loss. If lose returns an error, the part is
 // left in place and OpenVerified fails.
-func OpenVerified(o Options, k Known, lose func(*Damage) error) (*Stores, error) {
+func OpenVerified(o Options, k NodeState, lose func(*CorruptionError) error) (*Stores, error) {
 	_, err := os.Stat(filepath.Join(o.Dir, stableFile))
 	if k.New && k.Snapshot > 0 && errors.Is(err, os.ErrNotExist) {
-		if err := o.quarantine(&Damage{PartLog, o.Dir, errors.New("the log is missing, but a snapshot exists")}, lose); err != nil {
+		if err := o.quarantine(&CorruptionError{PartLog, o.Dir, errors.New("the log is missing, but a snapshot exists")}, lose); err != nil {
 			return nil, err
 		}
 		k.TermLost = true
 	}
 	if k.OtherLog {
-		if err := o.quarantine(&Damage{PartLog, o.Dir, errors.New("the log has diverged from the cluster's log")}, lose); err != nil {
+		if err := o.quarantine(&CorruptionError{PartLog, o.Dir, errors.New("the log has diverged from the cluster's log")}, lose); err != nil {
 			return nil, err
 		}
 	}
@@ -174,7 +174,7 @@ func OpenVerified(o Options, k Known, lose func(*Damage) error) (*Stores, error)
 			}
 			err = errors.Join(err, s.Close())
 		}
-		var d *Damage
+		var d *CorruptionError
 		if !errors.As(err, &d) || attempt == maxOpenAttempts {
 			return nil, err
 		}

@@ -62,7 +62,7 @@ func (f *filter) handle(rpc raft.RPC) {
 		f.wg.Go(func() {
 			select {
 			case <-f.stop:
-			case <-f.recovery.Learnt():
+			case <-f.recovery.MinTermKnown():
 			case <-time.After(holdTime):
 			}
 			if resp, err, hold := f.decide(rpc); hold {
@@ -117,7 +117,7 @@ func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 			return &raft.RequestPreVoteResponse{RPCHeader: header(), Term: f.view.Term()}, nil, false
 		}
 	case *raft.TimeoutNowRequest:
-		if !f.recovery.MayStand() {
+		if !f.recovery.MayCampaign() {
 			return nil, errRecovering, false
 		}
 	case *raft.AppendEntriesRequest:
@@ -127,7 +127,7 @@ func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 			return nil, nil, true
 		case !ok:
 			return &raft.AppendEntriesResponse{RPCHeader: header(), Term: stale}, nil, false
-		case len(c.Entries) > 0 && f.disk.RefusesEntries():
+		case len(c.Entries) > 0 && f.disk.RejectsEntries():
 			return nil, errDiskFull, false
 		}
 	case *raft.InstallSnapshotRequest:

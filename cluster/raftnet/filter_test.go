@@ -69,7 +69,7 @@ func TestRecoveringNodeRejectsStaleLeader(t *testing.T) {
 	_, err = a.Term(3)
 	require.Error(t, err, "reporting a term could confirm a stale leader")
 
-	a.Learn(5, "")
+	a.SetMinTerm(5, "")
 	r := send(t, f, in, entries(4)).Response.(*raft.AppendEntriesResponse)
 	require.Equal(t, uint64(5), r.Term)
 	require.False(t, r.Success)
@@ -85,7 +85,7 @@ func TestRecoveringNodeRejectsStaleLeader(t *testing.T) {
 	preVote := &raft.RequestPreVoteRequest{RPCHeader: from("a"), Term: 9}
 	require.False(t, send(t, f, in, preVote).Response.(*raft.RequestPreVoteResponse).Granted)
 	require.Error(t, send(t, f, in, &raft.TimeoutNowRequest{RPCHeader: from("a")}).Error)
-	a.Learn(5, "a") // "a" is the other voter of a two-node cluster.
+	a.SetMinTerm(5, "a") // "a" is the other voter of a two-node cluster.
 	require.NotNil(t, send(t, f, in, vote("a", 4)))
 	require.Nil(t, send(t, f, in, vote("a", 6)))
 	require.NotNil(t, send(t, f, in, vote("b", 6)))
@@ -104,7 +104,7 @@ func TestRecoveringNodeDelaysLeaderRequest(t *testing.T) {
 	require.NoError(t, err)
 	f, in := testFilter(t, a, &diskspace.Disk{})
 	in <- raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: from("a"), Term: 5}, RespChan: make(chan raft.RPCResponse, 1)}
-	a.Learn(5, "")
+	a.SetMinTerm(5, "")
 	select {
 	case <-f.out:
 	case <-time.After(10 * time.Second):
@@ -117,18 +117,18 @@ func TestBootstrapAppliesToOneCluster(t *testing.T) {
 	dir := t.TempDir()
 	a, err := recovery.Open(dir, true, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	require.NoError(t, a.Form([]string{"a", "b"}))
+	require.NoError(t, a.AgreeToBootstrap([]string{"a", "b"}))
 	a, err = recovery.Open(dir, false, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	require.True(t, a.MayVote("a", 2))
 	require.False(t, a.MayVote("z", 2))
 	ok, _, _ := a.MayFollow("b", 2)
 	require.True(t, ok)
-	require.True(t, a.MayStand())
+	require.True(t, a.MayCampaign())
 	ok, wait, _ := a.MayFollow("z", 2)
 	require.True(t, !ok && wait)
 	require.False(t, a.MayVote("a", 2), "the node now belongs to z's cluster")
-	require.False(t, a.MayStand())
+	require.False(t, a.MayCampaign())
 
 	// A corrupt recovery marker still puts the node into recovery.
 	name := filepath.Join(dir, "recovering")
@@ -148,7 +148,7 @@ func TestDiskFilter(t *testing.T) {
 	setFree := func(bytes int64, othersWithSpace int) {
 		free = bytes
 		d.Measure()
-		d.Compare(3, othersWithSpace, 1)
+		d.UpdateQuorum(3, othersWithSpace, 1)
 	}
 	f, in := testFilter(t, &recovery.State{}, d)
 	entries := &raft.AppendEntriesRequest{RPCHeader: from("a"), Term: 5, Entries: []*raft.Log{{Index: 1}}}

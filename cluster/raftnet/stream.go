@@ -16,11 +16,11 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// streamLayer implements raft.StreamLayer on top of a wire.Door.
+// streamLayer implements raft.StreamLayer on top of a wire.Transport.
 type streamLayer struct {
 	net.Listener
 	advertise net.Addr
-	transport *wire.Door
+	transport *wire.Transport
 }
 
 // Addr implements net.Listener. It returns the address that Raft advertises to peers.

@@ -55,7 +55,7 @@ func (t Transport) Consumer() <-chan raft.RPC { return t.filter.out }
 func (t Transport) RequestVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
-	if !t.filter.recovery.MayStand() {
+	if !t.filter.recovery.MayCampaign() {
 		*resp = raft.RequestVoteResponse{Term: args.Term}
 		return nil
 	}
@@ -66,7 +66,7 @@ func (t Transport) RequestVote(
 func (t Transport) RequestPreVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
-	if !t.filter.recovery.MayStand() {
+	if !t.filter.recovery.MayCampaign() {
 		*resp = raft.RequestPreVoteResponse{Term: args.Term}
 		return nil
 	}
@@ -136,7 +136,7 @@ func (t Transport) AppendEntries(
 
 // Config configures a Transport.
 type Config struct {
-	Door      *wire.Door
+	Door      *wire.Transport
 	Advertise string                 // Address advertised to peers.
 	Address   func(id string) string // Returns a node's address, or "" if unknown.
 	Recovery  *recovery.State

@@ -99,7 +99,7 @@ func (r *rejoin) run(ctx context.Context) {
 }
 
 // step runs one round of recovery and reports whether the node may fully participate again.
-func (r *rejoin) step(ctx context.Context, lost *Loss) bool {
+func (r *rejoin) step(ctx context.Context, lost *Marker) bool {
 	ids := r.Voters()
 	switch {
 	case slices.Equal(ids, []string{r.ID}): // A sole voter has made no promises to other nodes.
@@ -122,7 +122,7 @@ func (r *rejoin) step(ctx context.Context, lost *Loss) bool {
 	if !enough {
 		return false
 	}
-	r.Learn(minTerm, partner)
+	r.SetMinTerm(minTerm, partner)
 	// This result is final: the node makes no promises while it recovers, and its peers might lose
 	// their state later.
 	r.minTermKnown, r.termFloor, r.voter = true, minTerm, member
@@ -131,11 +131,11 @@ func (r *rejoin) step(ctx context.Context, lost *Loss) bool {
 
 // checkBootstrap reports whether the node is in the cluster that it agreed to bootstrap, which may
 // have grown since. If it is in a different cluster, the node falls back to normal recovery.
-func (r *rejoin) checkBootstrap(lost *Loss, voters []string) bool {
+func (r *rejoin) checkBootstrap(lost *Marker, voters []string) bool {
 	if !slices.ContainsFunc(lost.Forming, func(id string) bool { return !slices.Contains(voters, id) }) {
 		return true
 	}
-	if err := r.Form(nil); err != nil {
+	if err := r.AgreeToBootstrap(nil); err != nil {
 		r.logger.Warn("Failed to persist the recovery marker", "err", err)
 	}
 	return false

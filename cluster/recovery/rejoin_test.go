@@ -32,7 +32,7 @@ func TestBootstrapEndsRecovery(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, err := Open(t.TempDir(), true, slog.New(slog.DiscardHandler))
 				require.NoError(t, err)
-				require.NoError(t, s.Form([]string{"a", "b", "c"}))
+				require.NoError(t, s.AgreeToBootstrap([]string{"a", "b", "c"}))
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				s.Rejoin(ctx, Node{

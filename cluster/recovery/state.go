@@ -49,15 +49,15 @@ type State struct {
 	logger *slog.Logger
 
 	mu         sync.Mutex    // Protects the fields below.
-	record     *Loss         // Nil unless the node is recovering.
+	record     *Marker       // Nil unless the node is recovering.
 	minTerm    uint64        // Lowest term to accept, or 0 if not known yet.
-	partner    string        // The only node that may get this node's vote; see Learn.
+	partner    string        // The only node that may get this node's vote; see SetMinTerm.
 	learned    chan struct{} // Closed when minTerm is known.
 	yieldUntil time.Time     // The node does not campaign before this time; see Yield.
 }
 
-// Loss is the content of the recovery marker file. It is immutable.
-type Loss struct {
+// Marker is the content of the recovery marker file. It is immutable.
+type Marker struct {
 	Reason string    `json:"reason"`
 	Since  time.Time `json:"since"`
 	// Forming lists the voters of the cluster that this new node has agreed to bootstrap. No
@@ -72,12 +72,12 @@ func Open(dir string, fresh bool, logger *slog.Logger) (*State, error) {
 	b, err := durable.ReadLine(s.path)
 	switch {
 	case err == nil:
-		s.record = &Loss{}
+		s.record = &Marker{}
 		if err := json.Unmarshal(b, s.record); err != nil {
-			s.record = &Loss{Reason: "the recovery marker cannot be decoded", Since: time.Now()}
+			s.record = &Marker{Reason: "the recovery marker cannot be decoded", Since: time.Now()}
 		}
-	case errors.Is(err, durable.ErrSum):
-		s.record = &Loss{Reason: "the recovery marker is corrupt", Since: time.Now()}
+	case errors.Is(err, durable.ErrChecksum):
+		s.record = &Marker{Reason: "the recovery marker is corrupt", Since: time.Now()}
 	case !errors.Is(err, os.ErrNotExist):
 		return nil, err
 	case fresh:
@@ -90,14 +90,14 @@ func Open(dir string, fresh bool, logger *slog.Logger) (*State, error) {
 func (s *State) Begin(reason string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x := Loss{Reason: reason, Since: time.Now()}
+	x := Marker{Reason: reason, Since: time.Now()}
 	if s.record != nil {
 		x.Reason, x.Since = s.record.Reason, s.record.Since
 	}
 	return s.writeLocked(x)
 }
 
-func (s *State) writeLocked(x Loss) error {
+func (s *State) writeLocked(x Marker) error {
 	b, err := json.Marshal(x)
 	if err != nil {
 		return err
@@ -109,9 +109,9 @@ func (s *State) writeLocked(x Loss) error {
 	return nil
 }
 
-// Form lets a new node exchange Raft RPCs with group, the voters of the cluster that it is about to
+// AgreeToBootstrap lets a new node exchange Raft RPCs with group, the voters of the cluster that it is about to
 // bootstrap.
-func (s *State) Form(group []string) error {
+func (s *State) AgreeToBootstrap(group []string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.record == nil || slices.Equal(s.record.Forming, group) {
@@ -140,7 +140,7 @@ func (s *State) End() error {
 }
 
 // Get returns the recovery marker, or nil if there is none.
-func (s *State) Get() *Loss {
+func (s *State) Get() *Marker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.record // Safe to share because it is immutable.
@@ -158,11 +158,11 @@ func (s *State) Reason() string {
 	return x.Reason
 }
 
-// Learn sets the lowest term that the node accepts. partner, if not empty, is the only other voter
+// SetMinTerm sets the lowest term that the node accepts. partner, if not empty, is the only other voter
 // with intact state, and the only candidate that this node may vote for. In a two-node cluster the
 // partner holds every committed entry, because a commit needs both nodes. It is therefore safe to
 // elect, and no leader could be elected without this node's vote.
-func (s *State) Learn(minTerm uint64, partner string) {
+func (s *State) SetMinTerm(minTerm uint64, partner string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.minTerm == 0 {
@@ -171,8 +171,8 @@ func (s *State) Learn(minTerm uint64, partner string) {
 	s.minTerm, s.partner = max(s.minTerm, minTerm, 1), partner
 }
 
-// Learnt returns a channel that is closed once the lowest acceptable term is known.
-func (s *State) Learnt() <-chan struct{} { return s.learned }
+// MinTermKnown returns a channel that is closed once the lowest acceptable term is known.
+func (s *State) MinTermKnown() <-chan struct{} { return s.learned }
 
 // Term returns the term to report to a leader that is confirming its leadership, given Raft's
 // current term. It fails while a recovering node does not know the lowest acceptable term.
@@ -193,7 +193,7 @@ func (s *State) MayVote(candidate string, term uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.record == nil || plant.VoteWithoutMemory:
+	case s.record == nil || plant.VoteAfterStateLoss:
 		return true
 	case s.record.Forming != nil:
 		return slices.Contains(s.record.Forming, candidate)
@@ -208,12 +208,12 @@ func (s *State) Yield(until time.Time) {
 	s.yieldUntil = until
 }
 
-// MayStand reports whether the node may campaign.
-func (s *State) MayStand() bool {
+// MayCampaign reports whether the node may campaign.
+func (s *State) MayCampaign() bool {
 	s.mu.Lock()
 	yielding := time.Now().Before(s.yieldUntil)
 	s.mu.Unlock()
-	return !yielding && (!s.Active() || plant.VoteWithoutMemory)
+	return !yielding && (!s.Active() || plant.VoteAfterStateLoss)
 }
 
 // MayFollow reports whether a leader's entries or snapshot should be passed to Raft. If not, either
@@ -222,7 +222,7 @@ func (s *State) MayStand() bool {
 func (s *State) MayFollow(leader string, term uint64) (ok, wait bool, stale uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.record == nil || plant.VoteWithoutMemory {
+	if s.record == nil || plant.VoteAfterStateLoss {
 		return true, false, 0
 	}
 	if s.record.Forming != nil {

@@ -24,12 +24,12 @@ const (
 func (rc *controller) checkClock(ctx context.Context) error {
 	safeUntil, _ := rc.cluster.Newest()
 	now := safeUntil.Add(-peers.MaxAhead)
-	ahead := time.UnixMilli(rc.fsm.StampedTo()).Sub(now)
+	ahead := time.UnixMilli(rc.fsm.MaxLocalTimestamp()).Sub(now)
 	if ahead <= maxClockLead || rc.fsm.Settings().MinVersion < entry.KindClockBack.Level() {
 		return nil
 	}
 	rc.logger.Warn("Node clocks were ahead and have been corrected; series continue at the current time, and samples with later timestamps are kept",
 		"by", ahead.Round(time.Second))
-	_, err := rc.cluster.ProposeHere(ctx, entry.EncodeClockBack(now.UnixMilli()))
+	_, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeClockBack(now.UnixMilli()))
 	return err
 }

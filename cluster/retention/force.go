@@ -16,7 +16,7 @@ import (
 // forcedCutoff returns how far the safety limits allow the cutoff to pass samples that are not
 // uploaded, and the reason. It returns storage.NoTime if no limit is reached.
 func (rc *controller) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64, reason string) {
-	s, decided := rc.stall, rc.fsm.Decided()
+	s, decided := rc.stall, rc.fsm.AppendHorizon()
 	if s.SizeWaiting && v.disksLow() {
 		return bySize, "the retention size is exceeded and a majority of the nodes is low on disk space"
 	}

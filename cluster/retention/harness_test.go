@@ -74,7 +74,7 @@ func (c *fakeCluster) Newest() (sure, never time.Time) {
 	return now.Add(min(c.skew, 0)), now.Add(max(c.skew, 0))
 }
 
-func (c *fakeCluster) ProposeHere(_ context.Context, b []byte) (fsm.Result, error) {
+func (c *fakeCluster) ProposeAsLeader(_ context.Context, b []byte) (fsm.Result, error) {
 	c.index++
 	c.entries[entry.KindOf(b)]++
 	r := c.f.Apply(c.index, 1, b)
@@ -85,13 +85,13 @@ func (c *fakeCluster) ProposeHere(_ context.Context, b []byte) (fsm.Result, erro
 func (c *fakeCluster) PutAsLeader(ctx context.Context, changes kv.Changes) error {
 	data, err := fsm.EncodePut(kv.Unfenced, changes)
 	if data != nil {
-		_, err = c.ProposeHere(ctx, data)
+		_, err = c.ProposeAsLeader(ctx, data)
 	}
 	return err
 }
 
 func (c *fakeCluster) Propose(ctx context.Context, b []byte) (fsm.Result, error) {
-	return c.ProposeHere(ctx, b)
+	return c.ProposeAsLeader(ctx, b)
 }
 func (c *fakeCluster) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
 

@@ -66,7 +66,7 @@ func (rc *controller) lower(ctx context.Context, v votes) error {
 	if recorded && size.binds(have, v.supportedLimit(retentionSize)) {
 		return nil
 	}
-	if _, err := rc.cluster.ProposeHere(ctx, entry.EncodeLowerCutoff(want)); err != nil {
+	if _, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeLowerCutoff(want)); err != nil {
 		return err
 	}
 	rc.logger.Info("Lowered the retention cutoff because the retention was raised; older blocks can be imported again",

@@ -37,17 +37,17 @@ const (
 // Limits returns this node's retention time and the size limit of its blocks. 0 means no limit.
 type Limits func() (age time.Duration, bytes int64)
 
-// Needed returns the oldest timestamp, in milliseconds, whose local samples are not recorded as
+// OldestNotUploaded returns the oldest timestamp, in milliseconds, whose local samples are not recorded as
 // uploaded: 0 or less before the first upload, and math.MaxInt64 if the cluster has no bucket. An
 // import may lower it. Retention keeps those samples unless uploads stall or disks run out of space.
-type Needed func() int64
+type OldestNotUploaded func() int64
 
 // node is the part of *cluster.Node that the leader tasks use.
 type node interface {
 	AgreedRetention(ctx context.Context) time.Duration
 	RetentionVotes(ctx context.Context) []cluster.RetentionVote
 	Newest() (sure, never time.Time)
-	ProposeHere(ctx context.Context, entry []byte) (fsm.Result, error)
+	ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
 	PutAsLeader(ctx context.Context, changes kv.Changes) error
 }
 
@@ -55,7 +55,7 @@ type node interface {
 type controller struct {
 	cluster node
 	fsm     *fsm.FSM
-	needed  Needed
+	needed  OldestNotUploaded
 	logger  *slog.Logger
 	lost    prometheus.Counter
 
@@ -64,10 +64,10 @@ type controller struct {
 	stall     stallTimer
 }
 
-// Keep registers the retention leader tasks with n, which must not have been started yet. limits
+// Register registers the retention leader tasks with n, which must not have been started yet. limits
 // provides the node's vote unless cluster.Config.Retention is set. A nil needed means that there is
 // no bucket.
-func Keep(n *cluster.Node, f *fsm.FSM, limits Limits, needed Needed, logger *slog.Logger, reg prometheus.Registerer) {
+func Register(n *cluster.Node, f *fsm.FSM, limits Limits, needed OldestNotUploaded, logger *slog.Logger, reg prometheus.Registerer) {
 	if needed == nil {
 		needed = func() int64 { return math.MaxInt64 }
 	}
@@ -83,8 +83,8 @@ func Keep(n *cluster.Node, f *fsm.FSM, limits Limits, needed Needed, logger *slo
 		return 0, false
 	})
 	n.BeforeTerm(rc.beginTerm)
-	n.AddDuty(cluster.Duty{Name: taskName, Every: taskInterval, Do: rc.updateCutoff, OnReload: true})
-	n.AddDuty(cluster.Duty{Name: "clock", Every: clockCheckInterval, Do: rc.checkClock})
+	n.AddLeaderTask(cluster.LeaderTask{Name: taskName, Every: taskInterval, Do: rc.updateCutoff, OnReload: true})
+	n.AddLeaderTask(cluster.LeaderTask{Name: "clock", Every: clockCheckInterval, Do: rc.checkClock})
 	n.WhileLeading(func(term context.Context) { watchVotes(term, n, f) })
 }
 
@@ -148,7 +148,7 @@ func (rc *controller) raise(ctx context.Context, to int64, u uploads) error {
 }
 
 func (rc *controller) proposeCutoff(ctx context.Context, cutoff []byte) error {
-	_, err := rc.cluster.ProposeHere(ctx, cutoff)
+	_, err := rc.cluster.ProposeAsLeader(ctx, cutoff)
 	if err == nil {
 		rc.lastEntry = time.Now()
 	}

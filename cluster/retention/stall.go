@@ -49,7 +49,7 @@ func (rc *controller) uploads(v votes) uploads {
 	}
 	// Time without local samples needs no upload. Letting the cutoff pass it sends imports of old
 	// blocks straight to the bucket.
-	decided := rc.fsm.Decided()
+	decided := rc.fsm.AppendHorizon()
 	oldest, _ := rc.fsm.StartTime() // Never fails.
 	u := uploads{index: index, hold: max(needed, min(oldest, decided)), position: max(needed, oldest)}
 	u.due = u.position < decided && rangeEnd(u.position) <= decided

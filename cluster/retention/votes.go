@@ -54,7 +54,7 @@ func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 		}
 		if now != last {
 			last = now
-			n.RunDuty(term, taskName)
+			n.RunLeaderTask(term, taskName)
 		}
 	}
 }

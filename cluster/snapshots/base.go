@@ -40,7 +40,7 @@ func (f *fetch) refreshBase(ctx context.Context) {
 func (f *fetch) openBase(ctx context.Context) *snapshot.Base {
 	for _, dir := range f.candidates() {
 		unpin := func() error { return nil }
-		if id := filepath.Base(filepath.Dir(dir)); dir == f.store.dataDir(id) && !strings.HasSuffix(id, durable.DamagedSuffix) {
+		if id := filepath.Base(filepath.Dir(dir)); dir == f.store.dataDir(id) && !strings.HasSuffix(id, durable.CorruptSuffix) {
 			var err error
 			if _, unpin, err = f.store.pin(id); err != nil {
 				continue // The snapshot was reaped after it was listed.
@@ -56,7 +56,7 @@ func (f *fetch) openBase(ctx context.Context) *snapshot.Base {
 			f.logger.Warn("Cannot reuse local snapshot for catch-up", "dir", dir, "err", err)
 			continue
 		}
-		for _, err := range base.Damaged() {
+		for _, err := range base.BlockErrors() {
 			f.logger.Warn("Cannot reuse local block for catch-up", "dir", dir, "err", err)
 		}
 		f.logger.Info("Verified local snapshot for reuse in catch-up",
@@ -71,7 +71,7 @@ func (f *fetch) openBase(ctx context.Context) *snapshot.Base {
 // newest first. At the same index, quarantined snapshots come last.
 func (f *fetch) candidates() (dirs []string) {
 	index := func(dir string) uint64 { return indexOf(filepath.Base(filepath.Dir(dir))) }
-	for _, pattern := range []string{"*[0-9]", filepath.Join(incomingName, "*[0-9]"), "*" + durable.DamagedSuffix} {
+	for _, pattern := range []string{"*[0-9]", filepath.Join(incomingName, "*[0-9]"), "*" + durable.CorruptSuffix} {
 		found, err := filepath.Glob(filepath.Join(f.store.dir, pattern, dataName))
 		if err != nil {
 			f.logger.Warn("Failed to list local snapshots", "err", err)

@@ -53,7 +53,7 @@ func (c *Fetcher) DiskChanged() {
 	if err := c.node.Full(); err != nil && c.cancel != nil {
 		c.cancel(err)
 	}
-	c.Poke()
+	c.Wake()
 }
 
 // discardIfDiskFull deletes staged snapshots if the disk is full, because the node rejects
@@ -75,7 +75,7 @@ const minFreeToOpen = 16 << 20
 
 // ensureSpaceToOpen deletes downloaded data if there is not enough disk space to open the FSM.
 func (s *Store) ensureSpaceToOpen() error {
-	free, _, err := durable.Room(s.dir)
+	free, _, err := durable.DiskSpace(s.dir)
 	if err != nil || free >= minFreeToOpen { // Package diskspace logs a warning if free space is unknown.
 		return nil
 	}

@@ -120,7 +120,7 @@ func (f *fetch) blocksDir() string { return filepath.Join(f.dir, blocksName) }
 func (f *fetch) prepareStageDir() error {
 	name := filepath.Join(f.stageDir(f.offer), offerName)
 	b, err := os.ReadFile(name)
-	if err == nil && bytes.Equal(b, f.offer.raw) || durable.Refused(err) {
+	if err == nil && bytes.Equal(b, f.offer.raw) || durable.IsSystemError(err) {
 		return err
 	}
 	if err := os.RemoveAll(f.stageDir(f.offer)); err != nil {

@@ -51,10 +51,10 @@ type Node interface {
 	Applied() (index, term uint64)
 	// Snapshot takes a local snapshot, if possible.
 	Snapshot(ctx context.Context) error
-	// Fits returns an error that wraps durable.ErrFull if the file system of dir cannot hold that
+	// Fits returns an error that wraps durable.ErrDiskFull if the file system of dir cannot hold that
 	// many more bytes.
 	Fits(dir string, bytes int64) error
-	// Full returns an error that wraps durable.ErrFull while the disk is too full for the node to
+	// Full returns an error that wraps durable.ErrDiskFull while the disk is too full for the node to
 	// write.
 	Full() error
 }
@@ -95,7 +95,7 @@ func NewFetcher(s *Store, n Node, from files.Streamer, reg prometheus.Registerer
 func (c *Fetcher) receive(o *offer, dst string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer c.Poke()
+	defer c.Wake()
 	index, term := c.node.Applied()
 	installed := c.store.find(o.Index, o.Term) != "" && index == o.manifest.Index && term == o.manifest.Term
 	if !installed && !o.same(c.ready) {
@@ -119,8 +119,8 @@ func (c *Fetcher) receive(o *offer, dst string) error {
 	return os.Rename(c.dataDir(o), dst)
 }
 
-// Poke wakes the Fetcher. It is called after a snapshot is installed or free disk space changes.
-func (c *Fetcher) Poke() {
+// Wake wakes the Fetcher. It is called after a snapshot is installed or free disk space changes.
+func (c *Fetcher) Wake() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -175,7 +175,7 @@ func (c *Fetcher) fetch(ctx context.Context, o *offer) {
 	if err := f.unpin(); err != nil {
 		c.logger.Error("Failed to remove old Raft snapshot", "err", err)
 	}
-	if cause := context.Cause(running); err != nil && errors.Is(cause, durable.ErrFull) {
+	if cause := context.Cause(running); err != nil && errors.Is(cause, durable.ErrDiskFull) {
 		err = cause
 	}
 	switch {

@@ -25,7 +25,7 @@ func parseSnapshotID(s string) (id snapshotID, ok bool) {
 
 // indexOf returns the index in a snapshot's directory name, or 0 if name is not a snapshot.
 func indexOf(name string) uint64 {
-	id, ok := parseSnapshotID(strings.TrimSuffix(name, durable.DamagedSuffix))
+	id, ok := parseSnapshotID(strings.TrimSuffix(name, durable.CorruptSuffix))
 	if !ok {
 		return 0
 	}

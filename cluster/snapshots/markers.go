@@ -34,14 +34,14 @@ const dropAfterName = "drop-after"
 
 // DropAfter makes the next Open of the data directory dir delete all snapshots after index, because
 // they have diverged from the cluster's log. The caller must then quarantine the log too; see
-// OtherLog.
+// LogDiverged.
 func DropAfter(dir string, index uint64) error {
 	return durable.ReplaceFile(filepath.Join(dir, dropAfterName), strconv.AppendUint(nil, index, 10))
 }
 
-// OtherLog reports whether Open found a DropAfter marker, which means that the local log has
+// LogDiverged reports whether Open found a DropAfter marker, which means that the local log has
 // diverged.
-func (s *Store) OtherLog() bool { return s.dropAfter != math.MaxUint64 }
+func (s *Store) LogDiverged() bool { return s.dropAfter != math.MaxUint64 }
 
 // LogReplaced removes the DropAfter marker. Call it once the diverged log has been removed.
 func (s *Store) LogReplaced() error {

@@ -55,13 +55,13 @@ func encodeOffer(node string, m raft.SnapshotMeta, manifest []byte) []byte {
 		panic(err) // Marshaling strings and numbers cannot fail.
 	}
 	b := append(append(head, '\n'), manifest...)
-	return durable.AppendSum(b, b)
+	return durable.AppendChecksum(b, b)
 }
 
 // parseOffer decodes an offer and validates everything that can be checked without its files. Names
 // in the offer become local paths, so it rejects any that could escape their directory.
 func parseOffer(b []byte) (*offer, error) {
-	body, ok := bytes.CutSuffix(b, durable.AppendSum(nil, b[:max(0, len(b)-durable.SumLength)]))
+	body, ok := bytes.CutSuffix(b, durable.AppendChecksum(nil, b[:max(0, len(b)-durable.ChecksumLength)]))
 	if !ok {
 		return nil, fmt.Errorf("%w: wrong checksum", errBadOffer)
 	}

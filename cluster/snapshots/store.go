@@ -61,7 +61,7 @@ type Store struct {
 	dropAfter uint64 // See DropAfter.
 
 	mu           sync.Mutex        // Protects the fields below and the entries of dir.
-	corruptIndex uint64            // See Damaged.
+	corruptIndex uint64            // See CorruptIndex.
 	retained     []*storedSnapshot // Complete, valid snapshots, newest first.
 }
 
@@ -96,7 +96,7 @@ func (s *Store) Attach(node string, onError func(error)) { s.node, s.onError = n
 // Chunk segments are checked only by size, unless <dir>/verify-all exists. In that case every byte
 // is verified and the marker is removed.
 func Open(dir string, logger *slog.Logger) (_ *Store, err error) {
-	defer func() { err = durable.Explain(err, dir) }()
+	defer func() { err = durable.WithAdvice(err, dir) }()
 	mark := filepath.Join(dir, verifyAllName)
 	_, err = os.Stat(mark)
 	full := err == nil
@@ -133,7 +133,7 @@ func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Stor
 		case indexOf(name) > s.dropAfter:
 			logger.Warn("Removing Raft snapshot that has diverged from the cluster's log", "snapshot", name)
 			err = os.RemoveAll(filepath.Join(s.dir, name))
-		case strings.HasSuffix(name, durable.DamagedSuffix):
+		case strings.HasSuffix(name, durable.CorruptSuffix):
 			quarantined = append(quarantined, name)
 		case e.IsDir():
 			err = s.load(name, verify)
@@ -174,13 +174,13 @@ func (s *Store) load(name string, verify func(string) error) error {
 // OS error or the snapshot is from a newer version, quarantine returns why instead.
 func (s *Store) quarantine(name string, why error) error {
 	dir := filepath.Join(s.dir, name)
-	if errors.Is(why, entry.ErrNewer) || durable.Refused(why) {
+	if errors.Is(why, entry.ErrNewer) || durable.IsSystemError(why) {
 		return fmt.Errorf("snapshot %s: %w", dir, why)
 	}
 	s.corruptIndex = max(s.corruptIndex, indexOf(name))
 	s.logger.Error("Quarantined corrupt Raft snapshot; falling back to the previous one",
-		"snapshot", dir+durable.DamagedSuffix, "err", why)
-	if err := os.Rename(dir, dir+durable.DamagedSuffix); err != nil {
+		"snapshot", dir+durable.CorruptSuffix, "err", why)
+	if err := os.Rename(dir, dir+durable.CorruptSuffix); err != nil {
 		return err
 	}
 	return durable.SyncDir(s.dir)
@@ -229,8 +229,8 @@ func (s *Store) sortLocked() {
 	})
 }
 
-// Damaged returns the highest index of any snapshot that was quarantined at startup, or 0.
-func (s *Store) Damaged() uint64 {
+// CorruptIndex returns the highest index of any snapshot that was quarantined at startup, or 0.
+func (s *Store) CorruptIndex() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.corruptIndex
@@ -325,14 +325,14 @@ func (s *Store) find(index, term uint64) string {
 func (s *Store) publish(x *storedSnapshot, tmp string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fault.Point(fault.SnapshotBeforeName)
+	fault.Point(fault.SnapshotBeforeRename)
 	if err := os.Rename(tmp, filepath.Join(s.dir, x.Raft.ID)); err != nil {
 		return err
 	}
 	if err := durable.SyncDir(s.dir); err != nil {
 		return err
 	}
-	fault.Point(fault.SnapshotAfterName)
+	fault.Point(fault.SnapshotAfterRename)
 	s.retained = append(s.retained, x)
 	s.sortLocked()
 	for len(s.retained) > retainSnapshots {

@@ -68,7 +68,7 @@ func testManifest() snapshot.Manifest {
 func manifestBytes(t testing.TB, m snapshot.Manifest) []byte {
 	b, err := json.Marshal(m)
 	require.NoError(t, err)
-	return durable.AppendSum(append(b, '\n'), b)
+	return durable.AppendChecksum(append(b, '\n'), b)
 }
 
 // writeFiles fills dir as fsm.Snapshot.Persist does.
@@ -249,8 +249,8 @@ func TestCorruptSnapshotIsQuarantined(t *testing.T) {
 			latest, ok := s.Latest()
 			require.True(t, ok)
 			require.Contains(t, latest, good)
-			require.DirExists(t, filepath.Join(s.dir, bad+durable.DamagedSuffix))
-			require.Equal(t, uint64(6), s.Damaged())
+			require.DirExists(t, filepath.Join(s.dir, bad+durable.CorruptSuffix))
+			require.Equal(t, uint64(6), s.CorruptIndex())
 			require.Zero(t, s.Oldest(), "with only one snapshot, the whole log must be kept")
 		})
 	}
@@ -287,18 +287,18 @@ func TestUnreadableFilesAreNotDamaged(t *testing.T) {
 	require.NoError(t, err)
 	takeSnapshot(t, s, 7)
 	takeSnapshot(t, s, 8)
-	files := filetest.Below(t, dir)
+	files := filetest.ListFiles(t, dir)
 	require.NotEmpty(t, files)
 	for _, name := range files {
 		if filepath.Base(filepath.Dir(name)) == "chunks" {
 			continue // Chunk segments are checked only by size.
 		}
 		var err error
-		filetest.AsStranger(t, dir, name, func() { _, err = Open(dir, discard) })
+		filetest.AsUnprivilegedUser(t, dir, name, func() { _, err = Open(dir, discard) })
 		require.ErrorIs(t, err, syscall.EACCES, name)
 		require.ErrorContains(t, err, name)
 		require.ErrorContains(t, err, "chown -R")
-		require.Equal(t, files, filetest.Below(t, dir), name)
+		require.Equal(t, files, filetest.ListFiles(t, dir), name)
 		s, err := Open(dir, discard)
 		require.NoError(t, err)
 		index, _ := s.Newest()
@@ -367,11 +367,11 @@ func TestOfferIsChecked(t *testing.T) {
 
 func FuzzParseOffer(f *testing.F) {
 	good := makeOffer(f, "a", "2-7-100", testManifest())
-	f.Add(good[:len(good)-durable.SumLength])
+	f.Add(good[:len(good)-durable.ChecksumLength])
 	f.Add([]byte("{}\n"))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		// Append a valid checksum, or no input would reach the parser.
-		o, err := parseOffer(durable.AppendSum(bytes.Clone(body), body))
+		o, err := parseOffer(durable.AppendChecksum(bytes.Clone(body), body))
 		if err != nil {
 			require.ErrorIs(t, err, errBadOffer)
 			return

@@ -43,9 +43,9 @@ import (
 // backupPrefix is the name prefix of the directory to which the old Raft state is moved.
 const backupPrefix = "before-recovery-"
 
-// Remains describes the recoverable contents of a stopped node's data directory. It is not safe for
+// DataDir describes the recoverable contents of a stopped node's data directory. It is not safe for
 // concurrent use.
-type Remains struct {
+type DataDir struct {
 	NodeID string
 	Voters []string // Voters in the newest configuration.
 	// Index and Term identify the last readable entry in the log or snapshot.
@@ -73,8 +73,8 @@ type Remains struct {
 
 // Open inspects the data directory dir. The caller must hold the directory's lock and must call
 // Close.
-func Open(dir string, logger *slog.Logger) (_ *Remains, err error) {
-	r := &Remains{dir: dir, kind: raftlog.WAL, logger: logger}
+func Open(dir string, logger *slog.Logger) (_ *DataDir, err error) {
+	r := &DataDir{dir: dir, kind: raftlog.WAL, logger: logger}
 	id, err := identity.Read(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a node's data directory, or its node ID is lost: %w", dir, err)
@@ -90,11 +90,11 @@ func Open(dir string, logger *slog.Logger) (_ *Remains, err error) {
 		r.Voters = raftnet.Voters(c.Servers)
 	}
 	r.Snapshot, r.Term = r.snapshots.Newest()
-	r.Index, r.Written, r.end = r.Snapshot, r.snapshots.NewestTime(), max(r.Snapshot, r.snapshots.Damaged())
-	if r.snapshots.Damaged() > r.Snapshot {
-		r.Problems = append(r.Problems, fmt.Sprintf("the snapshot at index %d is corrupt", r.snapshots.Damaged()))
+	r.Index, r.Written, r.end = r.Snapshot, r.snapshots.NewestTime(), max(r.Snapshot, r.snapshots.CorruptIndex())
+	if r.snapshots.CorruptIndex() > r.Snapshot {
+		r.Problems = append(r.Problems, fmt.Sprintf("the snapshot at index %d is corrupt", r.snapshots.CorruptIndex()))
 	}
-	var d *raftlog.Damage
+	var d *raftlog.CorruptionError
 	r.stores, err = r.openStores()
 	if err == nil {
 		err = r.readLog()
@@ -112,7 +112,7 @@ func Open(dir string, logger *slog.Logger) (_ *Remains, err error) {
 	return r, nil
 }
 
-func (r *Remains) openStores() (*raftlog.Stores, error) {
+func (r *DataDir) openStores() (*raftlog.Stores, error) {
 	zero := func() uint64 { return 0 } // Never truncate the log while inspecting it.
 	return raftlog.Open(raftlog.Options{
 		Dir: filepath.Join(r.dir, "raft"), Kind: r.kind, SegmentBytes: 64 << 20, WriteTimeout: time.Minute,
@@ -121,7 +121,7 @@ func (r *Remains) openStores() (*raftlog.Stores, error) {
 }
 
 // readLog finds the last entry that can be applied on top of the snapshot.
-func (r *Remains) readLog() error {
+func (r *DataDir) readLog() error {
 	first, last, err := raftlog.Bounds(r.stores.Log)
 	if err != nil {
 		return err
@@ -154,13 +154,13 @@ func (r *Remains) readLog() error {
 }
 
 // Newer reports whether r is more up to date than o, by the rule that Raft uses in elections.
-func (r *Remains) Newer(o *Remains) bool {
+func (r *DataDir) Newer(o *DataDir) bool {
 	return r.Term > o.Term || r.Term == o.Term && r.Index > o.Index
 }
 
 // Replay restores the snapshot and applies all readable entries. It takes as long as a restart
 // after a crash and does not change the node's logical state.
-func (r *Remains) Replay(ctx context.Context) (err error) {
+func (r *DataDir) Replay(ctx context.Context) (err error) {
 	if r.fsm, err = fsm.Open(fsm.Options{Dir: r.dir, Logger: r.logger}, ""); err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func (r *Remains) Replay(ctx context.Context) (err error) {
 	r.fsm.SkipDigests(r.end)
 	if index, _ := r.fsm.Applied(); index != r.Snapshot {
 		return fmt.Errorf("%w: the snapshot at index %d cannot be restored; run the command again to use the previous snapshot",
-			durable.ErrDamaged, r.Snapshot)
+			durable.ErrCorrupt, r.Snapshot)
 	}
 	for i := r.Snapshot + 1; i <= r.Index && ctx.Err() == nil; i++ {
 		var l raft.Log
@@ -195,7 +195,7 @@ func (r *Remains) Replay(ctx context.Context) (err error) {
 
 // Recover turns the node into a single-node cluster and returns the directory that holds the old
 // Raft state. Replay must be called first.
-func (r *Remains) Recover(ctx context.Context) (backupDir string, err error) {
+func (r *DataDir) Recover(ctx context.Context) (backupDir string, err error) {
 	index, term := r.end+1, r.Term
 	if r.stores != nil {
 		current, err := r.stores.Term()
@@ -219,7 +219,7 @@ func (r *Remains) Recover(ctx context.Context) (backupDir string, err error) {
 }
 
 // publish writes the snapshot from which the node will start.
-func (r *Remains) publish(ctx context.Context, index, term uint64) error {
+func (r *DataDir) publish(ctx context.Context, index, term uint64) error {
 	// The address is a placeholder, because a node never dials itself.
 	self := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(r.NodeID), Address: raft.ServerAddress(r.NodeID)}}}
 	snapshot, err := r.fsm.Snapshot()
@@ -239,7 +239,7 @@ func (r *Remains) publish(ctx context.Context, index, term uint64) error {
 
 // moveOldState moves everything that the new snapshot supersedes to backupDir: the log, all older
 // snapshots and, if the stores are corrupt, the stable store.
-func (r *Remains) moveOldState(backupDir string, term uint64) error {
+func (r *DataDir) moveOldState(backupDir string, term uint64) error {
 	snapDir := r.snapshots.Path()
 	moves := raftlog.Files(filepath.Join(r.dir, "raft"), r.kind, r.stores == nil)
 	if r.stores != nil {
@@ -275,7 +275,7 @@ func (r *Remains) moveOldState(backupDir string, term uint64) error {
 }
 
 // Close releases the data directory. Unless Recover was called, the node's state is unchanged.
-func (r *Remains) Close() error {
+func (r *DataDir) Close() error {
 	var errs []error
 	if r.fsm != nil {
 		errs = append(errs, r.fsm.Close())
@@ -287,6 +287,6 @@ func (r *Remains) Close() error {
 }
 
 // Others returns the voters other than this node.
-func (r *Remains) Others() []string {
+func (r *DataDir) Others() []string {
 	return slices.DeleteFunc(slices.Clone(r.Voters), func(id string) bool { return id == r.NodeID })
 }

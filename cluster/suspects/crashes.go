@@ -34,16 +34,16 @@ const (
 )
 
 // crashesLocked returns all known crashes.
-func (s *Suspects) crashesLocked() []Ending { return slices.Collect(maps.Values(s.crashes)) }
+func (s *Quarantine) crashesLocked() []Crash { return slices.Collect(maps.Values(s.crashes)) }
 
-func (s *Suspects) digest() uint64 {
+func (s *Quarantine) digest() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.digestLocked()
 }
 
 // digestLocked returns a hash that is equal on nodes that know of the same crashes.
-func (s *Suspects) digestLocked() (sum uint64) {
+func (s *Quarantine) digestLocked() (sum uint64) {
 	for run, e := range s.crashes {
 		if !e.Guessed { // Inferred crashes differ from node to node.
 			sum ^= xxhash.Sum64String(run)
@@ -53,7 +53,7 @@ func (s *Suspects) digestLocked() (sum uint64) {
 }
 
 // addLocked records a crash. A node's own report of a crash replaces an inferred one.
-func (s *Suspects) addLocked(e Ending) {
+func (s *Quarantine) addLocked(e Crash) {
 	old, have := s.crashes[e.Run]
 	if e.Run == "" || e.Run == s.opts.File.Run() || have && (!old.Guessed || e.Guessed) {
 		return
@@ -79,7 +79,7 @@ func (s *Suspects) addLocked(e Ending) {
 		s.lastCrash = e.when
 	}
 	if len(s.crashes) > maxCrashes {
-		oldest := slices.MinFunc(s.crashesLocked(), func(a, b Ending) int { return a.when.Compare(b.when) })
+		oldest := slices.MinFunc(s.crashesLocked(), func(a, b Crash) int { return a.when.Compare(b.when) })
 		delete(s.crashes, oldest.Run)
 	}
 	clear(s.knownSafe) // Work that has been safe so far may now be the cause.
@@ -100,8 +100,8 @@ func workNames(works []active.Work) []string {
 
 // loadCrashes reads this node's earlier crashes from the file, and appends the crash of the
 // previous run, if any.
-func (s *Suspects) loadCrashes(name string) {
-	var crashes []Ending
+func (s *Quarantine) loadCrashes(name string) {
+	var crashes []Crash
 	b, err := os.ReadFile(name)
 	if err == nil {
 		err = json.Unmarshal(b, &crashes)
@@ -112,7 +112,7 @@ func (s *Suspects) loadCrashes(name string) {
 	if last := s.opts.Last; last != nil {
 		s.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "under_way", workNames(last.Doing),
 			"memory_used", last.UsedBytes, "memory_limit", last.LimitBytes)
-		e := Ending{Node: s.id, End: *last}
+		e := Crash{Node: s.id, Crash: *last}
 		slices.SortStableFunc(e.Doing, func(a, b active.Work) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
 		e.Doing = e.Doing[:min(len(e.Doing), maxWorkItems)]
 		crashes = append(crashes, e)
@@ -160,8 +160,8 @@ func newMetric(reg prometheus.Registerer) *prometheus.CounterVec {
 	return v
 }
 
-// Ending describes the crash of a node.
-type Ending struct {
+// Crash describes the crash of a node.
+type Crash struct {
 	Node string `json:"node"`
 	active.End
 	// Guessed is true if a peer inferred the crash and the node has not reported it yet. Doing then
@@ -172,7 +172,7 @@ type Ending struct {
 }
 
 // work returns the work with the given ID, or nil if it was not running at the time of the crash.
-func (e *Ending) work(id uint64) *active.Work {
+func (e *Crash) work(id uint64) *active.Work {
 	for i := range e.Doing {
 		if e.Doing[i].ID == id {
 			return &e.Doing[i]

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Held describes quarantined work.
-type Held struct {
+// QuarantinedWork describes quarantined work.
+type QuarantinedWork struct {
 	Kind  string    `json:"kind"`
 	Name  string    `json:"name"`
 	Nodes []string  `json:"nodes"` // Nodes that crashed while running it.
@@ -18,7 +18,7 @@ type Held struct {
 }
 
 // quarantined returns the work that is currently quarantined, or nil if there is none.
-func (s *Suspects) quarantined(now time.Time) (out []Held) {
+func (s *Quarantine) quarantined(now time.Time) (out []QuarantinedWork) {
 	s.mu.Lock()
 	crashes := s.crashesLocked()
 	s.mu.Unlock()
@@ -30,7 +30,7 @@ func (s *Suspects) quarantined(now time.Time) (out []Held) {
 			}
 			seen[w.ID] = true
 			if v := judge(slices.Clone(crashes), w.ID); len(v.nodes) > 1 && now.Before(v.until) {
-				out = append(out, Held{w.Kind, w.Name, v.nodes, v.until.UTC()})
+				out = append(out, QuarantinedWork{w.Kind, w.Name, v.nodes, v.until.UTC()})
 			}
 		}
 	}
@@ -54,9 +54,9 @@ type verdict struct {
 // judge looks for a sequence of crashes during the work with the given ID. If the work had already
 // succeeded on a node that crashed, earlier crashes are not attributed to it. Otherwise a
 // frequently evaluated rule would be blamed whenever a leader is killed.
-func judge(crashes []Ending, id uint64) verdict {
-	slices.SortFunc(crashes, func(a, b Ending) int { return cmp.Or(a.when.Compare(b.when), cmp.Compare(a.Run, b.Run)) })
-	var sequence []*Ending
+func judge(crashes []Crash, id uint64) verdict {
+	slices.SortFunc(crashes, func(a, b Crash) int { return cmp.Or(a.when.Compare(b.when), cmp.Compare(a.Run, b.Run)) })
+	var sequence []*Crash
 	isFirst := false
 	for i := range crashes {
 		e := &crashes[i]

@@ -17,31 +17,31 @@ func TestJudge(t *testing.T) {
 	start := time.Now()
 	minute := func(n float64) time.Time { return start.Add(time.Duration(n * float64(time.Minute))) }
 	const bad = 7
-	at := func(n float64, node string, works ...active.Work) Ending {
-		return Ending{Node: node, End: active.End{Run: fmt.Sprint(node, n), Doing: works}, when: minute(n)}
+	at := func(n float64, node string, works ...active.Work) Crash {
+		return Crash{Node: node, Crash: active.Crash{Run: fmt.Sprint(node, n), Doing: works}, when: minute(n)}
 	}
-	guessed := func(e Ending) Ending { e.Guessed = true; return e }
+	guessed := func(e Crash) Crash { e.Guessed = true; return e }
 	write := active.Work{ID: bad, First: true, Kind: string(Write)}
 	first, known, other := active.Work{ID: bad, First: true}, active.Work{ID: bad}, active.Work{ID: 8, First: true}
 	for name, c := range map[string]struct {
-		crashes []Ending
+		crashes []Crash
 		nodes   []string
 		until   float64
 	}{
 		"no crash":                                     {},
-		"crashes during other work":                    {crashes: []Ending{at(0, "a", other), at(1, "b", other)}},
-		"one crash":                                    {[]Ending{at(0, "a", first)}, []string{"a"}, 0},
-		"two nodes":                                    {[]Ending{at(1, "b", other, first), at(0, "a", first)}, []string{"a", "b"}, 11},
-		"one node twice":                               {[]Ending{at(0, "a", first), at(1, "a", first)}, []string{"a", "a"}, 11},
-		"known work crashes the first node":            {[]Ending{at(0, "a", known), at(1, "b", first)}, []string{"a", "b"}, 11},
-		"work succeeded between the crashes":           {[]Ending{at(0, "a", first), at(1, "b", known)}, []string{"b"}, 1},
-		"too far apart":                                {[]Ending{at(0, "a", first), at(11, "b", first)}, []string{"b"}, 11},
-		"the retry crashes a third node":               {[]Ending{at(0, "a", first), at(1, "b", first), at(12, "c", first)}, []string{"a", "b", "c"}, 32},
-		"crash long after the quarantine":              {[]Ending{at(0, "a", first), at(1, "b", first), at(25, "c", first)}, []string{"c"}, 25},
-		"the first node is still down":                 {[]Ending{guessed(at(0, "a", other)), guessed(at(1, "b", write))}, []string{"b", "a"}, 11},
-		"the first node reported other work":           {[]Ending{at(0, "a", other), guessed(at(1, "b", write))}, []string{"b"}, 1},
-		"the first node would have announced the work": {[]Ending{guessed(at(0, "a", other)), guessed(at(1, "b", first))}, []string{"b"}, 1},
-		"known work and one node down":                 {[]Ending{guessed(at(0, "a")), at(1, "b", known)}, []string{"b"}, 1},
+		"crashes during other work":                    {crashes: []Crash{at(0, "a", other), at(1, "b", other)}},
+		"one crash":                                    {[]Crash{at(0, "a", first)}, []string{"a"}, 0},
+		"two nodes":                                    {[]Crash{at(1, "b", other, first), at(0, "a", first)}, []string{"a", "b"}, 11},
+		"one node twice":                               {[]Crash{at(0, "a", first), at(1, "a", first)}, []string{"a", "a"}, 11},
+		"known work crashes the first node":            {[]Crash{at(0, "a", known), at(1, "b", first)}, []string{"a", "b"}, 11},
+		"work succeeded between the crashes":           {[]Crash{at(0, "a", first), at(1, "b", known)}, []string{"b"}, 1},
+		"too far apart":                                {[]Crash{at(0, "a", first), at(11, "b", first)}, []string{"b"}, 11},
+		"the retry crashes a third node":               {[]Crash{at(0, "a", first), at(1, "b", first), at(12, "c", first)}, []string{"a", "b", "c"}, 32},
+		"crash long after the quarantine":              {[]Crash{at(0, "a", first), at(1, "b", first), at(25, "c", first)}, []string{"c"}, 25},
+		"the first node is still down":                 {[]Crash{guessed(at(0, "a", other)), guessed(at(1, "b", write))}, []string{"b", "a"}, 11},
+		"the first node reported other work":           {[]Crash{at(0, "a", other), guessed(at(1, "b", write))}, []string{"b"}, 1},
+		"the first node would have announced the work": {[]Crash{guessed(at(0, "a", other)), guessed(at(1, "b", first))}, []string{"b"}, 1},
+		"known work and one node down":                 {[]Crash{guessed(at(0, "a")), at(1, "b", known)}, []string{"b"}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := judge(c.crashes, bad)

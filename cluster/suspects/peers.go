@@ -66,14 +66,14 @@ type message struct {
 	Doing []active.Work `json:"doing,omitempty"`
 	// Sum is the hash of the crashes that the sender knows of. A response includes the crashes in
 	// Ends if the hashes differ.
-	Sum  uint64   `json:"sum,string"`
-	Ends []Ending `json:"ends,omitempty"`
+	Sum  uint64  `json:"sum,string"`
+	Ends []Crash `json:"ends,omitempty"`
 	// Busy lists the announced work that the requesting node must wait for.
 	Busy []uint64 `json:"busy,omitempty"`
 }
 
 // Start begins monitoring the peers in the background until Stop is called.
-func (s *Suspects) Start() {
+func (s *Quarantine) Start() {
 	s.running.Go(s.heartbeatLoop)
 	s.running.Go(func() {
 		for tick := time.Tick(time.Second); ; {
@@ -103,7 +103,7 @@ func (s *Suspects) Start() {
 }
 
 // Stop notifies the peers that this node is shutting down cleanly, and stops monitoring them.
-func (s *Suspects) Stop() error {
+func (s *Quarantine) Stop() error {
 	s.mu.Lock()
 	s.cancel() // Under mu, so that peerLocked starts no more goroutines.
 	s.mu.Unlock()
@@ -112,13 +112,13 @@ func (s *Suspects) Stop() error {
 	return nil
 }
 
-func (s *Suspects) heartbeatLoop() {
+func (s *Quarantine) heartbeatLoop() {
 	for ; s.ctx.Err() == nil; cluster.Sleep(s.ctx, heartbeatInterval) {
 		s.opts.File.Beat(memoryUsage())
 	}
 }
 
-func (s *Suspects) peer(id string) *peer {
+func (s *Quarantine) peer(id string) *peer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.peerLocked(id)
@@ -126,7 +126,7 @@ func (s *Suspects) peer(id string) *peer {
 
 // peerLocked returns the state of a peer and starts watching it if necessary. It returns nil for
 // the local node, and for a new peer after Stop.
-func (s *Suspects) peerLocked(id string) *peer {
+func (s *Quarantine) peerLocked(id string) *peer {
 	p := s.peers[id]
 	if p == nil && id != s.id && s.ctx.Err() == nil {
 		p = &peer{contacted: make(chan struct{})}
@@ -139,7 +139,7 @@ func (s *Suspects) peerLocked(id string) *peer {
 
 // awaitFirstContact waits for the initial exchange with the live peers, because they may know of
 // work that has crashed other nodes.
-func (s *Suspects) awaitFirstContact(ctx context.Context) {
+func (s *Quarantine) awaitFirstContact(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, firstContactTimeout)
 	defer cancel()
 	for _, id := range s.opts.Cluster.Servers() {
@@ -154,7 +154,7 @@ func (s *Suspects) awaitFirstContact(ctx context.Context) {
 
 // watch holds a request to a peer open to detect its exit immediately. It returns when the peer is
 // no longer a member.
-func (s *Suspects) watch(id string, p *peer) {
+func (s *Quarantine) watch(id string, p *peer) {
 	markContacted := sync.OnceFunc(func() { close(p.contacted) })
 	defer markContacted()
 	defer func() {
@@ -180,7 +180,7 @@ func (s *Suspects) watch(id string, p *peer) {
 }
 
 // serveAlive holds the response open, and writes shutdownNotice when this node shuts down cleanly.
-func (s *Suspects) serveAlive(w http.ResponseWriter, r *http.Request) {
+func (s *Quarantine) serveAlive(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Time{})
 	if rc.Flush() != nil {
@@ -195,7 +195,7 @@ func (s *Suspects) serveAlive(w http.ResponseWriter, r *http.Request) {
 
 // announce sends this node's new work to all peers and learns which of it must wait. It includes
 // peers that appear to be dead, because they may only have been briefly partitioned.
-func (s *Suspects) announce(ctx context.Context) {
+func (s *Quarantine) announce(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	var all sync.WaitGroup
@@ -218,7 +218,7 @@ func (s *Suspects) announce(ctx context.Context) {
 }
 
 // exchange sends this node's announcement to one peer and processes the response.
-func (s *Suspects) exchange(ctx context.Context, id string, p *peer) {
+func (s *Quarantine) exchange(ctx context.Context, id string, p *peer) {
 	start := time.Now()
 	request, _ := json.Marshal(s.message(false)) // Never fails.
 	var response message
@@ -250,7 +250,7 @@ func (s *Suspects) exchange(ctx context.Context, id string, p *peer) {
 
 // exchangeOnce sends one request to a peer. stopping is true if the peer is shutting down, and late
 // is true if err is a timeout.
-func (s *Suspects) exchangeOnce(
+func (s *Quarantine) exchangeOnce(
 	ctx context.Context, id string, request []byte, timeout time.Duration,
 ) (response message, stopping, late bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -265,7 +265,7 @@ func (s *Suspects) exchangeOnce(
 }
 
 // serveWork handles a peer's announcement and responds with this node's own.
-func (s *Suspects) serveWork(w http.ResponseWriter, r *http.Request) {
+func (s *Quarantine) serveWork(w http.ResponseWriter, r *http.Request) {
 	if s.ctx.Err() != nil { // Send nothing after the shutdown notice.
 		http.Error(w, shutdownNotice, http.StatusServiceUnavailable)
 		return
@@ -282,7 +282,7 @@ func (s *Suspects) serveWork(w http.ResponseWriter, r *http.Request) {
 }
 
 // message returns this node's current announcement.
-func (s *Suspects) message(withCrashes bool) message {
+func (s *Quarantine) message(withCrashes bool) message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.seq++
@@ -298,7 +298,7 @@ func (s *Suspects) message(withCrashes bool) message {
 
 // busy returns the work in a peer's announcement that this node is already trying. If neither node
 // has started it yet, the node with the lower ID goes first.
-func (s *Suspects) busy(of *message) (out []uint64) {
+func (s *Quarantine) busy(of *message) (out []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range of.Doing {
@@ -314,7 +314,7 @@ func (s *Suspects) busy(of *message) (out []uint64) {
 }
 
 // handleMessage updates the local state from a peer's request or response.
-func (s *Suspects) handleMessage(m *message) {
+func (s *Quarantine) handleMessage(m *message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.peerLocked(m.Node); p != nil { // The peer may learn of this node first.
@@ -341,7 +341,7 @@ func (s *Suspects) handleMessage(m *message) {
 
 // markDown records that a peer has stopped responding, and infers a crash unless it shut down
 // cleanly.
-func (s *Suspects) markDown(id string, p *peer, orderly bool) {
+func (s *Quarantine) markDown(id string, p *peer, orderly bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !p.alive {
@@ -349,7 +349,7 @@ func (s *Suspects) markDown(id string, p *peer, orderly bool) {
 	}
 	p.alive = false
 	if !orderly {
-		s.addLocked(Ending{Node: id, Guessed: true, End: active.End{Run: p.run, At: time.Now().UTC(), Doing: p.doing}})
+		s.addLocked(Crash{Node: id, Guessed: true, Crash: active.Crash{Run: p.run, At: time.Now().UTC(), Doing: p.doing}})
 	}
 	p.doing = nil
 }

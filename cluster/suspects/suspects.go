@@ -54,13 +54,13 @@ const (
 	maxKnownSafe = 100_000
 )
 
-// ErrHeld is returned for quarantined work, which may have crashed two nodes.
-var ErrHeld = errors.New("request quarantined")
+// ErrQuarantined is returned for quarantined work, which may have crashed two nodes.
+var ErrQuarantined = errors.New("request quarantined")
 
 // Status fields with this node's last crash and the currently quarantined work.
 var (
-	lastCrashField   = attribute.NewField[*active.End]("last_end")
-	quarantinedField = attribute.NewField[[]Held]("held_back")
+	lastCrashField   = attribute.NewField[*active.Crash]("last_end")
+	quarantinedField = attribute.NewField[[]QuarantinedWork]("held_back")
 )
 
 // Cluster is the part of *cluster.Node that this package uses.
@@ -76,7 +76,7 @@ type Cluster interface {
 	Show(name string, value func() any)
 }
 
-// Options configures Suspects.
+// Options configures Quarantine.
 type Options struct {
 	Cluster Cluster
 	// Dir is the directory for this node's crash history.
@@ -84,14 +84,14 @@ type Options struct {
 	// File records this node's running work and may be nil. Last is the content that the previous
 	// run left in the file, or nil if that run shut down cleanly.
 	File       *active.File
-	Last       *active.End
+	Last       *active.Crash
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Suspects tracks running work and crashes, and quarantines work that may crash nodes. A nil
+// Quarantine tracks running work and crashes, and quarantines work that may crash nodes. A nil
 // *Suspects admits all work. Safe for concurrent use.
-type Suspects struct {
+type Quarantine struct {
 	opts           Options
 	id             string // Local node ID.
 	rejected       *prometheus.CounterVec
@@ -105,8 +105,8 @@ type Suspects struct {
 	knownSafe map[uint64]struct{}
 	trials    map[uint64]*trial // New work in progress on this node.
 	peers     map[string]*peer
-	seq       uint64            // Sequence number of the last message.
-	crashes   map[string]Ending // Known crashes by run ID.
+	seq       uint64           // Sequence number of the last message.
+	crashes   map[string]Crash // Known crashes by run ID.
 	// lastCrash is the time of the most recent known crash.
 	lastCrash time.Time
 }
@@ -120,11 +120,11 @@ type trial struct {
 	busy    bool          // Another node is running the work or goes first.
 }
 
-// New returns a Suspects and registers its handlers and status fields. The caller must call Start.
-func New(o Options) *Suspects {
-	s := &Suspects{
+// New returns a Quarantine and registers its handlers and status fields. The caller must call Start.
+func New(o Options) *Quarantine {
+	s := &Quarantine{
 		opts: o, id: o.Cluster.ID(), rejected: newMetric(o.Registerer), announceNeeded: make(chan struct{}, 1),
-		knownSafe: map[uint64]struct{}{}, trials: map[uint64]*trial{}, peers: map[string]*peer{}, crashes: map[string]Ending{},
+		knownSafe: map[uint64]struct{}{}, trials: map[uint64]*trial{}, peers: map[string]*peer{}, crashes: map[string]Crash{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.announcer = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.announce(ctx); return 0, nil })
@@ -132,15 +132,15 @@ func New(o Options) *Suspects {
 	o.Cluster.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
 	o.Cluster.HandlePeers(alivePath, http.HandlerFunc(s.serveAlive))
 	status := attribute.FieldPublisherFunc(o.Cluster.Show)
-	lastCrashField.Publish(status, func() *active.End { return o.Last })
-	quarantinedField.Publish(status, func() []Held { return s.quarantined(time.Now()) })
+	lastCrashField.Publish(status, func() *active.Crash { return o.Last })
+	quarantinedField.Publish(status, func() []QuarantinedWork { return s.quarantined(time.Now()) })
 	return s
 }
 
 // Begin records the start of work and returns a function that records its end. If the work is
-// quarantined, it returns an error that wraps ErrHeld. New work blocks until it has been announced
+// quarantined, it returns an error that wraps ErrQuarantined. New work blocks until it has been announced
 // to the peers.
-func (s *Suspects) Begin(ctx context.Context, kind Kind, name string) (end func(), err error) {
+func (s *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end func(), err error) {
 	if s == nil {
 		return func() {}, nil
 	}
@@ -152,13 +152,13 @@ func (s *Suspects) Begin(ctx context.Context, kind Kind, name string) (end func(
 	s.mu.Unlock()
 	isTrial := !known && !skipAnnounce
 	if isTrial {
-		work := active.Work{ID: id, Kind: string(kind), Name: active.Cut(name, maxNameLength), First: true}
+		work := active.Work{ID: id, Kind: string(kind), Name: active.Truncate(name, maxNameLength), First: true}
 		if err := s.beginTrial(ctx, work); err != nil {
 			return nil, err
 		}
 	}
 	slot := s.opts.File.Begin(id, string(kind), name, !known)
-	plant.Deadly(string(kind), name)
+	plant.CrashOn(string(kind), name)
 	return func() {
 		s.opts.File.End(slot)
 		if isTrial {
@@ -168,7 +168,7 @@ func (s *Suspects) Begin(ctx context.Context, kind Kind, name string) (end func(
 }
 
 // beginTrial blocks until the work has been announced and this node may try it.
-func (s *Suspects) beginTrial(ctx context.Context, w active.Work) error {
+func (s *Quarantine) beginTrial(ctx context.Context, w active.Work) error {
 	if err := s.checkQuarantine(w, true); err != nil {
 		return err
 	}
@@ -202,7 +202,7 @@ func (s *Suspects) beginTrial(ctx context.Context, w active.Work) error {
 
 // awaitTurn blocks until no other node is trying the same work. It returns false if another node
 // still is when ctx expires.
-func (s *Suspects) awaitTurn(ctx context.Context, t *trial) (alone bool) {
+func (s *Quarantine) awaitTurn(ctx context.Context, t *trial) (alone bool) {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -229,7 +229,7 @@ func (s *Suspects) awaitTurn(ctx context.Context, t *trial) (alone bool) {
 }
 
 // finishTrial removes one caller from a trial. If the work succeeded, it is no longer new.
-func (s *Suspects) finishTrial(id uint64, succeeded bool) {
+func (s *Quarantine) finishTrial(id uint64, succeeded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.trials[id]
@@ -249,7 +249,7 @@ func (s *Suspects) finishTrial(id uint64, succeeded bool) {
 }
 
 // scheduleAnnounce triggers an announcement in the background.
-func (s *Suspects) scheduleAnnounce() {
+func (s *Quarantine) scheduleAnnounce() {
 	select {
 	case s.announceNeeded <- struct{}{}:
 	default:
@@ -258,7 +258,7 @@ func (s *Suspects) scheduleAnnounce() {
 
 // checkQuarantine returns an error unless the work may be tried now. alone indicates that no other
 // node is trying it.
-func (s *Suspects) checkQuarantine(w active.Work, alone bool) error {
+func (s *Quarantine) checkQuarantine(w active.Work, alone bool) error {
 	s.mu.Lock()
 	v := judge(s.crashesLocked(), w.ID)
 	s.mu.Unlock()
@@ -274,5 +274,5 @@ func (s *Suspects) checkQuarantine(w active.Work, alone bool) error {
 		return nil
 	}
 	s.rejected.WithLabelValues(w.Kind).Inc()
-	return fmt.Errorf("%w: it was running when node %s crashed; %s", ErrHeld, strings.Join(v.nodes, " and then node "), reason)
+	return fmt.Errorf("%w: it was running when node %s crashed; %s", ErrQuarantined, strings.Join(v.nodes, " and then node "), reason)
 }

@@ -35,7 +35,7 @@ type testCluster struct {
 
 // testNode is one run of a node.
 type testNode struct {
-	*Suspects
+	*Quarantine
 	cluster *testCluster
 	id      string
 	dir     string
@@ -112,7 +112,7 @@ func (w *testCluster) start(id string) *testNode {
 	file, last, err := active.Open(filepath.Join(n.dir, "work.active"))
 	require.NoError(w.t, err)
 	n.file = file
-	n.Suspects = New(Options{
+	n.Quarantine = New(Options{
 		Cluster: n, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),
 		Registerer: prometheus.NewRegistry(),
 	})
@@ -154,7 +154,7 @@ func TestQueryOfDeathSparesThirdNode(t *testing.T) {
 		require.NoError(t, c.try("bad", false), "the query succeeded once before")
 		require.NoError(t, a.try("bad", true))
 		require.NoError(t, b.try("bad", true))
-		require.ErrorIs(t, c.try("bad", true), ErrHeld, "the quarantine must apply before any node has restarted")
+		require.ErrorIs(t, c.try("bad", true), ErrQuarantined, "the quarantine must apply before any node has restarted")
 		require.NoError(t, c.try("good", false))
 
 		// Both nodes restart and enforce the quarantine too.
@@ -173,9 +173,9 @@ func TestQueryOfDeathSparesThirdNode(t *testing.T) {
 		require.ErrorContains(t, c.try("bad", true), "another node is trying it")
 		b.crash()
 		synctest.Wait()
-		require.ErrorIs(t, c.try("bad", true), ErrHeld)
+		require.ErrorIs(t, c.try("bad", true), ErrQuarantined)
 		time.Sleep(crashWindow + time.Minute)
-		require.ErrorIs(t, a.try("bad", true), ErrHeld, "the second quarantine must be longer")
+		require.ErrorIs(t, a.try("bad", true), ErrQuarantined, "the second quarantine must be longer")
 		end()
 	})
 }
@@ -199,7 +199,7 @@ func TestAnnouncementsReachSlowNodes(t *testing.T) {
 			// Slow nodes are not waited for, so give the peers time to notice the crash.
 			time.Sleep(time.Millisecond)
 		}
-		require.ErrorIs(t, c.try("bad", true), ErrHeld)
+		require.ErrorIs(t, c.try("bad", true), ErrQuarantined)
 
 		a, b = w.start("a"), w.start("b")
 		_, err := a.Begin(a.exited, Read, "good")
@@ -208,7 +208,7 @@ func TestAnnouncementsReachSlowNodes(t *testing.T) {
 		time.Sleep(time.Second) // The peers respond in time again.
 		require.NoError(t, a.try("worse", true))
 		require.NoError(t, b.try("worse", true))
-		require.ErrorIs(t, c.try("worse", true), ErrHeld)
+		require.ErrorIs(t, c.try("worse", true), ErrQuarantined)
 	})
 }
 

@@ -18,8 +18,8 @@ import (
 type (
 	// Kind is an alias of [files.Kind].
 	Kind = files.Kind
-	// Note is an alias of [files.Note].
-	Note = files.Note
+	// Note is an alias of [files.ProgressFunc].
+	Note = files.ProgressFunc
 	// Server is an alias of [files.Server].
 	Server = files.Server
 	// Set is an alias of [files.Set].
@@ -37,8 +37,8 @@ const (
 	Path = files.Path
 )
 
-// ErrWrongBytes is [files.ErrWrongBytes].
-var ErrWrongBytes = files.ErrWrongBytes
+// ErrWrongBytes is [files.ErrChecksumMismatch].
+var ErrWrongBytes = files.ErrChecksumMismatch
 
 // IsFull calls [files.IsFull].
 func IsFull(err error) bool { return files.IsFull(err) }

@@ -15,7 +15,7 @@ import (
 
 // serverHandshake upgrades c to TLS, checks that the dialer wants this node, and returns the
 // listener of the negotiated protocol.
-func (d *Door) serverHandshake(c *conn) (*protocolListener, error) {
+func (d *Transport) serverHandshake(c *conn) (*protocolListener, error) {
 	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}

@@ -35,13 +35,13 @@ func NewKey() string {
 	return base64.StdEncoding.EncodeToString(key)
 }
 
-// Keys returns credentials derived from a file with one cluster key per line. Blank lines and lines
+// KeyFileCredentials returns credentials derived from a file with one cluster key per line. Blank lines and lines
 // that begin with # are ignored. The node authenticates with the first key and accepts peers that
 // use any of the keys.
 //
 // To rotate keys without an outage, first append the new key on all nodes, then move it to the top,
 // and finally remove the old key.
-func Keys(file, id string) (*Credentials, error) {
+func KeyFileCredentials(file, id string) (*Credentials, error) {
 	return newCredentials(func() ([]byte, error) { return os.ReadFile(file) }, func(b []byte) (tlsConfigs, error) {
 		keys, err := parseKeys(b)
 		if err != nil {
@@ -51,8 +51,8 @@ func Keys(file, id string) (*Credentials, error) {
 	})
 }
 
-// Public returns credentials derived from a well-known key. They provide no authentication.
-func Public(id string) (*Credentials, error) {
+// InsecureCredentials returns credentials derived from a well-known key. They provide no authentication.
+func InsecureCredentials(id string) (*Credentials, error) {
 	return newCredentials(func() ([]byte, error) { return nil, nil }, func([]byte) (tlsConfigs, error) {
 		return configsFromKeys([][]byte{make([]byte, keySize)}, id)
 	})

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// LaterPoll is the time limit for one long-poll request of AskUntil.
-	LaterPoll      = 5 * time.Second
-	pollRetryDelay = 300 * time.Millisecond
-	// unreachableGrace is how long AskUntil retries an unreachable node that gossip still considers
+	// LongPollTimeout is the time limit for one long-poll request of LongPoll.
+	LongPollTimeout = 5 * time.Second
+	pollRetryDelay  = 300 * time.Millisecond
+	// unreachableGrace is how long LongPoll retries an unreachable node that gossip still considers
 	// alive. Gossip takes several seconds to detect a failure.
 	unreachableGrace = 15 * time.Second
 )
@@ -22,21 +22,21 @@ const (
 // ErrDead is returned when a node does not respond and is no longer considered alive.
 var ErrDead = errors.New("node is unreachable")
 
-// Later is the response to a long-poll request. If neither field is set, the result is still
+// Pending is the response to a long-poll request. If neither field is set, the result is still
 // pending.
-type Later[A any] struct {
+type Pending[A any] struct {
 	Answer *A     `json:"answer,omitempty"`
 	Err    string `json:"err,omitempty"`
 }
 
-// AskUntil long-polls an RPC that was registered with HandleLater until it has a result. It gives
+// LongPoll long-polls an RPC that was registered with HandleLongPoll until it has a result. It gives
 // up when the node does not respond and is not alive (ErrDead), when the node has been unreachable
 // for 15 seconds, or when ctx is done. The node may be the local one.
-func AskUntil[A any](ctx context.Context, c *Calls, alive func(id string) bool, id, name string, request any) (result A, err error) {
+func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id, name string, request any) (result A, err error) {
 	var unreachableSince time.Time // When the node became unreachable.
 	for ctx.Err() == nil {
-		pctx, cancel := context.WithTimeout(ctx, LaterPoll+DialTimeout)
-		pending, err := Ask[Later[A]](pctx, c, id, name, request)
+		pctx, cancel := context.WithTimeout(ctx, LongPollTimeout+DialTimeout)
+		pending, err := CallJSON[Pending[A]](pctx, c, id, name, request)
 		cancel()
 		switch {
 		case err == nil && pending.Err != "":
@@ -64,11 +64,11 @@ func AskUntil[A any](ctx context.Context, c *Calls, alive func(id string) bool, 
 	return result, ctx.Err()
 }
 
-// HandleLater registers h as the handler of an RPC that is called with AskUntil. If the context of
+// HandleLongPoll registers h as the handler of an RPC that is called with LongPoll. If the context of
 // h expires, h is called again for the next poll.
-func HandleLater[Q, A any](c *Calls, name string, h func(context.Context, Q) (A, error)) {
-	HandleJSON(c, name, func(ctx context.Context, q Q) (pending Later[A], err error) {
-		ctx, cancel := context.WithTimeout(ctx, LaterPoll)
+func HandleLongPoll[Q, A any](c *RPC, name string, h func(context.Context, Q) (A, error)) {
+	HandleJSON(c, name, func(ctx context.Context, q Q) (pending Pending[A], err error) {
+		ctx, cancel := context.WithTimeout(ctx, LongPollTimeout)
 		defer cancel()
 		result, err := h(ctx, q)
 		switch {

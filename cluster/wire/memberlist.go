@@ -25,10 +25,10 @@ const (
 	linkIdleTimeout = time.Minute
 )
 
-// Members implements memberlist.NodeAwareTransport on top of a Door. Packets are sent over
+// MemberlistTransport implements memberlist.NodeAwareTransport on top of a Transport. Packets are sent over
 // persistent connections, one per peer and direction.
-type Members struct {
-	transport *Door
+type MemberlistTransport struct {
+	transport *Transport
 	packets   chan *memberlist.Packet
 	ctx       context.Context
 	cancel    context.CancelFunc
@@ -38,15 +38,15 @@ type Members struct {
 	links map[string]chan []byte // Send queues by peer address.
 }
 
-// NewMembers returns a transport for a single memberlist instance.
-func NewMembers(d *Door) *Members {
-	m := &Members{transport: d, packets: make(chan *memberlist.Packet), links: make(map[string]chan []byte)}
+// NewMemberlistTransport returns a transport for a single memberlist instance.
+func NewMemberlistTransport(d *Transport) *MemberlistTransport {
+	m := &MemberlistTransport{transport: d, packets: make(chan *memberlist.Packet), links: make(map[string]chan []byte)}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.accept)
 	return m
 }
 
-func (m *Members) accept() {
+func (m *MemberlistTransport) accept() {
 	ln := m.transport.Listener(Packets)
 	for {
 		c, err := ln.Accept()
@@ -58,7 +58,7 @@ func (m *Members) accept() {
 }
 
 // receive reads packets from c. Each has a two-byte length prefix.
-func (m *Members) receive(c net.Conn) {
+func (m *MemberlistTransport) receive(c net.Conn) {
 	defer c.Close()
 	defer context.AfterFunc(m.ctx, func() { _ = c.Close() })()
 	for {
@@ -80,7 +80,7 @@ func (m *Members) receive(c net.Conn) {
 
 // WriteToAddress implements memberlist.NodeAwareTransport. It never blocks and does not report
 // dropped packets.
-func (m *Members) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+func (m *MemberlistTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	if len(b) > 1<<16-1 {
 		return time.Time{}, errors.New("packet is too long")
 	}
@@ -102,7 +102,7 @@ func (m *Members) WriteToAddress(b []byte, a memberlist.Address) (time.Time, err
 
 // send dials a and writes the packets from link until a write fails or the link has been idle for
 // linkIdleTimeout.
-func (m *Members) send(a memberlist.Address, link chan []byte) {
+func (m *MemberlistTransport) send(a memberlist.Address, link chan []byte) {
 	defer func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -128,35 +128,35 @@ func (m *Members) send(a memberlist.Address, link chan []byte) {
 	}
 }
 
-func (m *Members) dial(p Protocol, a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+func (m *MemberlistTransport) dial(p Protocol, a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(m.ctx, timeout)
 	defer cancel()
 	return m.transport.Dial(ctx, p, a.Name, a.Addr)
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
-func (m *Members) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+func (m *MemberlistTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	return m.dial(Gossip, a, timeout)
 }
 
 // WriteTo implements memberlist.Transport.
-func (m *Members) WriteTo(b []byte, addr string) (time.Time, error) {
+func (m *MemberlistTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return m.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
 // DialTimeout implements memberlist.Transport.
-func (m *Members) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
+func (m *MemberlistTransport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	return m.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
 // PacketCh implements memberlist.Transport.
-func (m *Members) PacketCh() <-chan *memberlist.Packet { return m.packets }
+func (m *MemberlistTransport) PacketCh() <-chan *memberlist.Packet { return m.packets }
 
 // StreamCh implements memberlist.Transport.
-func (m *Members) StreamCh() <-chan net.Conn { return m.transport.listeners[Gossip].conns }
+func (m *MemberlistTransport) StreamCh() <-chan net.Conn { return m.transport.listeners[Gossip].conns }
 
 // FinalAdvertiseAddr implements memberlist.Transport.
-func (*Members) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+func (*MemberlistTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	parsed := net.ParseIP(ip)
 	if parsed == nil {
 		return nil, 0, errors.New("no IP address to advertise: " + strconv.Quote(ip))
@@ -164,8 +164,8 @@ func (*Members) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	return parsed, port, nil
 }
 
-// Shutdown implements memberlist.Transport. It leaves the Door open.
-func (m *Members) Shutdown() error {
+// Shutdown implements memberlist.Transport. It leaves the Transport open.
+func (m *MemberlistTransport) Shutdown() error {
 	m.mu.Lock() // WriteToAddress starts goroutines while holding mu.
 	m.cancel()
 	m.mu.Unlock()

@@ -53,11 +53,11 @@ type Identity struct {
 	Address func(node string) string // Returns a node's address, or "" if unknown.
 }
 
-// Calls is the client and server for RPCs between nodes, which use HTTP/2 over a Door. All
+// RPC is the client and server for RPCs between nodes, which use HTTP/2 over a Transport. All
 // goroutines share one connection per peer, and a deadline or cancellation affects only the
 // caller's own request. Handlers must be registered before Serve. Safe for concurrent use.
-type Calls struct {
-	transport *Door
+type RPC struct {
+	transport *Transport
 	self      Identity
 	sentinels map[string]error // Errors that survive an RPC, by wire name.
 
@@ -69,10 +69,10 @@ type Calls struct {
 	bulk   *http.Transport // Separate connections for Stream.
 }
 
-// NewCalls returns a Calls that is not serving yet. If a handler's error wraps one of the
+// NewRPC returns a RPC that is not serving yet. If a handler's error wraps one of the
 // sentinels, the error returned to the remote caller wraps that sentinel too.
-func NewCalls(d *Door, self Identity, sentinels map[string]error) *Calls {
-	c := &Calls{transport: d, self: self, sentinels: map[string]error{
+func NewRPC(d *Transport, self Identity, sentinels map[string]error) *RPC {
+	c := &RPC{transport: d, self: self, sentinels: map[string]error{
 		"wrong-node": ErrWrongNode, "too-large": ErrTooLarge, "no-handler": ErrNoHandler, "deadline": context.DeadlineExceeded,
 	}, mux: http.NewServeMux(), client: newClient(d, 0), bulk: newClient(d, bulkBuffer)}
 	maps.Copy(c.sentinels, sentinels)
@@ -93,7 +93,7 @@ func NewCalls(d *Door, self Identity, sentinels map[string]error) *Calls {
 	return c
 }
 
-// h2c selects cleartext HTTP/2 with prior knowledge, because the Door already provides TLS.
+// h2c selects cleartext HTTP/2 with prior knowledge, because the Transport already provides TLS.
 func h2c() *http.Protocols {
 	p := new(http.Protocols)
 	p.SetUnencryptedHTTP2(true)
@@ -101,7 +101,7 @@ func h2c() *http.Protocols {
 }
 
 // Handle registers h as the handler of the named RPC. Request bodies are limited to maxBody bytes.
-func (c *Calls) Handle(name string, maxBody int64, h func(ctx context.Context, body []byte) ([]byte, error)) {
+func (c *RPC) Handle(name string, maxBody int64, h func(ctx context.Context, body []byte) ([]byte, error)) {
 	c.mux.HandleFunc("POST "+callPrefix+name, func(w http.ResponseWriter, r *http.Request) {
 		body, err := readBody(w, r, maxBody)
 		var out []byte
@@ -116,8 +116,8 @@ func (c *Calls) Handle(name string, maxBody int64, h func(ctx context.Context, b
 	})
 }
 
-// HandleJSON is like Calls.Handle, with requests and responses encoded as JSON.
-func HandleJSON[Q, A any](c *Calls, name string, h func(context.Context, Q) (A, error)) {
+// HandleJSON is like RPC.Handle, with requests and responses encoded as JSON.
+func HandleJSON[Q, A any](c *RPC, name string, h func(context.Context, Q) (A, error)) {
 	c.Handle(name, maxJSON, func(ctx context.Context, body []byte) ([]byte, error) {
 		var q Q
 		if err := json.Unmarshal(body, &q); err != nil {
@@ -133,18 +133,18 @@ func HandleJSON[Q, A any](c *Calls, name string, h func(context.Context, Q) (A, 
 
 // HandleHTTP registers h for requests that peers send with Do. The pattern is an http.ServeMux
 // pattern without a method. Unlike Handle, it may be called after Serve.
-func (c *Calls) HandleHTTP(pattern string, h http.Handler) {
+func (c *RPC) HandleHTTP(pattern string, h http.Handler) {
 	c.mux.Handle(pathPrefix+pattern, http.StripPrefix(pathPrefix, h))
 }
 
 // Serve starts serving RPCs in the background until Close is called.
-func (c *Calls) Serve() {
+func (c *RPC) Serve() {
 	c.wg.Go(func() { _ = c.server.Serve(c.transport.Listener(HTTP)) }) // Returns ErrServerClosed.
 }
 
 // serve dispatches a request. It rejects requests meant for another node that previously had this
 // address.
-func (c *Calls) serve(w http.ResponseWriter, r *http.Request) {
+func (c *RPC) serve(w http.ResponseWriter, r *http.Request) {
 	err := SameCluster(r.Header.Get(headerCluster), c.self.Cluster())
 	if to := r.Header.Get(headerTo); to != c.self.Node && to != anyNode {
 		err = fmt.Errorf("%w: this is %s, not %s", ErrWrongNode, c.self.Node, to)
@@ -181,7 +181,7 @@ func readBody(w http.ResponseWriter, r *http.Request, maxBody int64) ([]byte, er
 }
 
 // writeError sends err as the response and names the sentinel it wraps in a header.
-func (c *Calls) writeError(w http.ResponseWriter, err error) {
+func (c *RPC) writeError(w http.ResponseWriter, err error) {
 	for name, sentinel := range c.sentinels {
 		if errors.Is(err, sentinel) {
 			w.Header().Set(headerError, name)
@@ -191,7 +191,7 @@ func (c *Calls) writeError(w http.ResponseWriter, err error) {
 }
 
 // Close waits up to closeGrace for in-flight requests and then closes their connections.
-func (c *Calls) Close() {
+func (c *RPC) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeGrace)
 	defer cancel()
 	if c.server.Shutdown(ctx) != nil {

@@ -38,7 +38,7 @@ const (
 // errStalled is returned when a stream receives no data for StallTimeout.
 var errStalled = errors.New("no data received for " + StallTimeout.String())
 
-func newClient(d *Door, buffer int) *http.Transport {
+func newClient(d *Transport, buffer int) *http.Transport {
 	return &http.Transport{
 		Protocols:              h2c(),
 		IdleConnTimeout:        time.Minute,
@@ -59,7 +59,7 @@ func newClient(d *Door, buffer int) *http.Transport {
 
 // request builds a request to a node. An empty node matches any node at address. An empty address
 // is looked up from the node ID.
-func (c *Calls) request(ctx context.Context, method, node, address, uri string, body io.Reader) (*http.Request, error) {
+func (c *RPC) request(ctx context.Context, method, node, address, uri string, body io.Reader) (*http.Request, error) {
 	if address == "" {
 		address = c.self.Address(node)
 	}
@@ -80,7 +80,7 @@ func (c *Calls) request(ctx context.Context, method, node, address, uri string, 
 }
 
 // send performs the request and returns the response, or the error that the peer reported.
-func (c *Calls) send(t *http.Transport, req *http.Request) (*http.Response, error) {
+func (c *RPC) send(t *http.Transport, req *http.Request) (*http.Response, error) {
 	resp, err := t.RoundTrip(req)
 	if err != nil {
 		return nil, err
@@ -103,11 +103,11 @@ func (c *Calls) send(t *http.Transport, req *http.Request) (*http.Response, erro
 // Call invokes the named RPC on a node and returns the response body. Errors reported by the peer
 // wrap ErrRemote and, if there is one, the peer's sentinel error. Any other error is a connection
 // error. The only time limit is that of ctx.
-func (c *Calls) Call(ctx context.Context, node, name string, body []byte) ([]byte, error) {
+func (c *RPC) Call(ctx context.Context, node, name string, body []byte) ([]byte, error) {
 	return c.callAt(ctx, node, "", name, body)
 }
 
-func (c *Calls) callAt(ctx context.Context, node, address, name string, body []byte) ([]byte, error) {
+func (c *RPC) callAt(ctx context.Context, node, address, name string, body []byte) ([]byte, error) {
 	req, err := c.request(ctx, http.MethodPost, node, address, callPrefix+name, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -124,13 +124,13 @@ func (c *Calls) callAt(ctx context.Context, node, address, name string, body []b
 	return out, err
 }
 
-// Ask is like Calls.Call, with the request and response encoded as JSON.
-func Ask[A any](ctx context.Context, c *Calls, node, name string, request any) (result A, err error) {
-	return AskAt[A](ctx, c, node, "", name, request)
+// CallJSON is like RPC.Call, with the request and response encoded as JSON.
+func CallJSON[A any](ctx context.Context, c *RPC, node, name string, request any) (result A, err error) {
+	return CallJSONAt[A](ctx, c, node, "", name, request)
 }
 
-// AskAt is like Ask but sends the request to the given address. An empty node matches any node.
-func AskAt[A any](ctx context.Context, c *Calls, node, address, name string, request any) (result A, err error) {
+// CallJSONAt is like CallJSON but sends the request to the given address. An empty node matches any node.
+func CallJSONAt[A any](ctx context.Context, c *RPC, node, address, name string, request any) (result A, err error) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return result, err
@@ -146,7 +146,7 @@ func AskAt[A any](ctx context.Context, c *Calls, node, address, name string, req
 // Do sends an HTTP request to a handler that node registered with HandleHTTP. The node may be the
 // local one. uri holds the path and query and must begin with a slash. body may be nil. The caller
 // must close the response body. The only time limit is that of ctx.
-func (c *Calls) Do(ctx context.Context, node, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
+func (c *RPC) Do(ctx context.Context, node, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
 	req, err := c.request(ctx, method, node, "", pathPrefix+uri, body)
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func (c *Calls) Do(ctx context.Context, node, method, uri string, header http.He
 // Stream performs a GET request with a large response. It uses separate connections so that
 // proposals and read index requests do not queue behind bulk data. The reader fails if no data
 // arrives for StallTimeout. Any status other than 200 is an error, and 404 wraps ErrGone.
-func (c *Calls) Stream(ctx context.Context, node, path string, q url.Values) (io.ReadCloser, error) {
+func (c *RPC) Stream(ctx context.Context, node, path string, q url.Values) (io.ReadCloser, error) {
 	b := &stream{}
 	b.ctx, b.cancel = context.WithCancelCause(ctx)
 	b.timer = time.AfterFunc(StallTimeout, func() { b.cancel(errStalled) })

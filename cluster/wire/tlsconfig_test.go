@@ -78,10 +78,10 @@ tls_client_config: {cert_file: `+name+`.pem, key_file: `+name+`-key.pem, ca_file
 // Operator-provided certificates admit only the allowed SANs and are reloaded when they change.
 func TestFiles(t *testing.T) {
 	p := newPKI(t, t.TempDir())
-	transports := map[string]*Door{}
+	transports := map[string]*Transport{}
 	for _, name := range []string{"n1", "n2", "laptop"} {
 		p.node(t, name)
-		c, err := Files(p.config(t, name, ", client_auth_type: RequireAndVerifyClientCert, client_allowed_sans: [n1, n2]"))
+		c, err := TLSFileCredentials(p.config(t, name, ", client_auth_type: RequireAndVerifyClientCert, client_allowed_sans: [n1, n2]"))
 		require.NoError(t, err)
 		transports[name], _ = open(t, name, c, TCP{})
 		echo(t, transports[name], Raft)
@@ -104,13 +104,13 @@ func TestFiles(t *testing.T) {
 func TestInsecureTLSConfigIsRejected(t *testing.T) {
 	p := newPKI(t, t.TempDir())
 	p.node(t, "n1")
-	_, err := Files(p.config(t, "n1", ", client_auth_type: VerifyClientCertIfGiven"))
+	_, err := TLSFileCredentials(p.config(t, "n1", ", client_auth_type: VerifyClientCertIfGiven"))
 	require.ErrorContains(t, err, "tls_server_config does not authenticate clients")
 	file := filepath.Join(p.dir, "x.yml")
 	require.NoError(t, os.WriteFile(file, []byte(`
 tls_server_config: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem, client_auth_type: RequireAndVerifyClientCert}
 tls_client_config: {insecure_skip_verify: true}
 `), 0o600))
-	_, err = Files(file)
+	_, err = TLSFileCredentials(file)
 	require.ErrorContains(t, err, "insecure_skip_verify")
 }

@@ -12,9 +12,9 @@
 // # Authentication
 //
 // Credentials determine which peers are accepted. By default they come from a key that all nodes
-// share (see Keys). Each node derives the same certificate authority from the key and signs its own
+// share (see KeyFileCredentials). Each node derives the same certificate authority from the key and signs its own
 // certificate, so the key is the only secret to distribute. Operators can use their own
-// certificates instead (see Files). Public accepts any peer that speaks the protocol and is meant
+// certificates instead (see TLSFileCredentials). Public accepts any peer that speaks the protocol and is meant
 // only for loopback and trusted networks.
 //
 // Credentials are reloaded for every connection, so they can be rotated without a restart.
@@ -44,9 +44,9 @@ type Protocol string
 // The protocols on the cluster port. The values are ALPN protocol IDs.
 const (
 	Raft    Protocol = "deucalion-raft/1"
-	HTTP    Protocol = "deucalion-http/1"    // RPCs; see Calls.
+	HTTP    Protocol = "deucalion-http/1"    // RPCs; see RPC.
 	Gossip  Protocol = "deucalion-gossip/1"  // memberlist's push/pull state sync.
-	Packets Protocol = "deucalion-packets/1" // memberlist's packets; see Members.
+	Packets Protocol = "deucalion-packets/1" // memberlist's packets; see MemberlistTransport.
 )
 
 var protocols = []Protocol{Raft, HTTP, Gossip, Packets}
@@ -62,7 +62,7 @@ const (
 // ErrRefused is returned by Dial when the peer rejects the connection during the handshake.
 var ErrRefused = errors.New("connection refused")
 
-// Network provides the raw connections of a Door.
+// Network provides the raw connections of a Transport.
 type Network interface {
 	Listen(address string) (net.Listener, error)
 	Dial(ctx context.Context, address string) (net.Conn, error)
@@ -79,7 +79,7 @@ func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// Config configures a Door. All fields are required.
+// Config configures a Transport. All fields are required.
 type Config struct {
 	Address     string // Listen address as host:port. Port 0 picks a free port.
 	ID          string // ID of the local node.
@@ -89,9 +89,9 @@ type Config struct {
 	Refused func(from net.Addr, err error)
 }
 
-// Door accepts authenticated connections from peers and dials peers. It must be closed with Close.
+// Transport accepts authenticated connections from peers and dials peers. It must be closed with Close.
 // Safe for concurrent use.
-type Door struct {
+type Transport struct {
 	config    Config
 	ln        net.Listener
 	listeners map[Protocol]*protocolListener
@@ -104,12 +104,12 @@ type Door struct {
 }
 
 // Open listens on the configured address and starts accepting connections.
-func Open(c Config) (*Door, error) {
+func Open(c Config) (*Transport, error) {
 	ln, err := c.Network.Listen(c.Address)
 	if err != nil {
 		return nil, err
 	}
-	d := &Door{config: c, ln: ln, listeners: make(map[Protocol]*protocolListener), conns: make(map[*conn]struct{})}
+	d := &Transport{config: c, ln: ln, listeners: make(map[Protocol]*protocolListener), conns: make(map[*conn]struct{})}
 	for _, p := range protocols {
 		d.listeners[p] = &protocolListener{addr: ln.Addr(), conns: make(chan net.Conn), done: make(chan struct{})}
 	}
@@ -118,10 +118,10 @@ func Open(c Config) (*Door, error) {
 }
 
 // Addr returns the listen address.
-func (d *Door) Addr() net.Addr { return d.ln.Addr() }
+func (d *Transport) Addr() net.Addr { return d.ln.Addr() }
 
 // Self returns an address at which the node can reach itself.
-func (d *Door) Self() string {
+func (d *Transport) Self() string {
 	listen := d.Addr().(*net.TCPAddr)
 	ip := listen.IP
 	if ip.IsUnspecified() {
@@ -131,9 +131,9 @@ func (d *Door) Self() string {
 }
 
 // Listener returns the listener for protocol p. Closing it does not affect other protocols.
-func (d *Door) Listener(p Protocol) net.Listener { return d.listeners[p] }
+func (d *Transport) Listener(p Protocol) net.Listener { return d.listeners[p] }
 
-func (d *Door) accept() {
+func (d *Transport) accept() {
 	for {
 		raw, err := d.ln.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -151,7 +151,7 @@ func (d *Door) accept() {
 }
 
 // dispatch authenticates c and hands it to the listener of its protocol.
-func (d *Door) dispatch(c *conn) {
+func (d *Transport) dispatch(c *conn) {
 	listener, err := d.serverHandshake(c)
 	d.finishHandshake(c)
 	if err != nil {
@@ -168,7 +168,7 @@ func (d *Door) dispatch(c *conn) {
 
 // Dial connects to node id at address. An empty id matches any node. The only time limit is that of
 // ctx.
-func (d *Door) Dial(ctx context.Context, p Protocol, id, address string) (net.Conn, error) {
+func (d *Transport) Dial(ctx context.Context, p Protocol, id, address string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (d *Door) Dial(ctx context.Context, p Protocol, id, address string) (net.Co
 }
 
 // Close closes the port and all incoming connections, and waits for background goroutines.
-func (d *Door) Close() error {
+func (d *Transport) Close() error {
 	err := d.ln.Close()
 	for _, r := range d.listeners {
 		_ = r.Close()
@@ -217,17 +217,17 @@ var validID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 // with a letter or digit.
 func ValidID(id string) bool { return validID.MatchString(id) }
 
-// conn is an incoming connection. Closing it removes it from the Door's set of connections.
+// conn is an incoming connection. Closing it removes it from the Transport's set of connections.
 type conn struct {
 	net.Conn  // The raw connection, replaced by the TLS one after the handshake.
 	raw       net.Conn
-	transport *Door
+	transport *Transport
 }
 
-// track registers a new connection before its handshake. It returns nil if the Door is closed. If
+// track registers a new connection before its handshake. It returns nil if the Transport is closed. If
 // too many handshakes are pending, it closes the oldest rather than the newest, so that a flood of
 // idle connections cannot lock out a real peer.
-func (d *Door) track(raw net.Conn) *conn {
+func (d *Transport) track(raw net.Conn) *conn {
 	c := &conn{Conn: raw, raw: raw, transport: d}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -245,14 +245,14 @@ func (d *Door) track(raw net.Conn) *conn {
 }
 
 // finishHandshake removes c from the pending handshakes.
-func (d *Door) finishHandshake(c *conn) {
+func (d *Transport) finishHandshake(c *conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.handshaking = slices.DeleteFunc(d.handshaking, func(e *conn) bool { return e == c })
 }
 
 // Connections returns the number of open incoming connections.
-func (d *Door) Connections() int {
+func (d *Transport) Connections() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.conns)

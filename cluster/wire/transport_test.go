@@ -46,7 +46,7 @@ func writeKeys(t *testing.T, file string, keys ...string) {
 
 func withKeys(t *testing.T, file, id string) *Credentials {
 	t.Helper()
-	c, err := Keys(file, id)
+	c, err := KeyFileCredentials(file, id)
 	require.NoError(t, err)
 	return c
 }
@@ -69,7 +69,7 @@ func (r *rejections) count() int {
 	return len(r.errs)
 }
 
-func open(t *testing.T, id string, c *Credentials, n Network) (*Door, *rejections) {
+func open(t *testing.T, id string, c *Credentials, n Network) (*Transport, *rejections) {
 	t.Helper()
 	r := &rejections{}
 	d, err := Open(Config{Address: "127.0.0.1:0", ID: id, Network: n, Credentials: c, Refused: r.record})
@@ -79,7 +79,7 @@ func open(t *testing.T, id string, c *Credentials, n Network) (*Door, *rejection
 }
 
 // echo serves protocol p by sending the protocol's name and then echoing all input.
-func echo(t *testing.T, d *Door, p Protocol) {
+func echo(t *testing.T, d *Transport, p Protocol) {
 	ln := d.Listener(p)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -102,7 +102,7 @@ func echo(t *testing.T, d *Door, p Protocol) {
 }
 
 // roundTrip sends text to an echo server and returns the response.
-func roundTrip(t *testing.T, from *Door, p Protocol, id, address, text string) (string, error) {
+func roundTrip(t *testing.T, from *Transport, p Protocol, id, address, text string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -217,7 +217,7 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	address := d.Addr().String()
 	raw, err := parseKeys([]byte(key))
 	require.NoError(t, err)
-	public, err := Public("stranger")
+	public, err := InsecureCredentials("stranger")
 	require.NoError(t, err)
 	for name, c := range map[string]*Credentials{
 		"another key":            withKeys(t, keyFile(t, NewKey()), "n2"),
@@ -342,7 +342,7 @@ func TestMembers(t *testing.T) {
 		id := fmt.Sprint("n", i)
 		d, _ := open(t, id, withKeys(t, keys, id), TCP{})
 		c := memberlist.DefaultLocalConfig()
-		c.Name, c.Transport, c.Logger = id, NewMembers(d), log.New(io.Discard, "", 0)
+		c.Name, c.Transport, c.Logger = id, NewMemberlistTransport(d), log.New(io.Discard, "", 0)
 		c.AdvertiseAddr, c.AdvertisePort = "127.0.0.1", d.Addr().(*net.TCPAddr).Port
 		l, err := memberlist.Create(c)
 		require.NoError(t, err)

@@ -73,9 +73,9 @@ func isLoopback(address string) bool {
 func (a clusterAccess) credentials(id string) (*wire.Credentials, error) {
 	switch {
 	case a.keyFile != "":
-		return wire.Keys(a.keyFile, id)
+		return wire.KeyFileCredentials(a.keyFile, id)
 	case a.tlsConfig != "":
-		return wire.Files(a.tlsConfig)
+		return wire.TLSFileCredentials(a.tlsConfig)
 	}
-	return wire.Public(id)
+	return wire.InsecureCredentials(id)
 }

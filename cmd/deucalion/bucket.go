@@ -113,7 +113,7 @@ func runBucketVerify(ctx context.Context, args []string, stdout, stderr io.Write
 		}
 		failed := 0
 		for _, id := range *blocks {
-			v, err := client.PostForm[ship.Verdict](ctx, *base, "api/v1/admin/bucket/verify", url.Values{"block": {id}})
+			v, err := client.PostForm[ship.VerifyResult](ctx, *base, "api/v1/admin/bucket/verify", url.Values{"block": {id}})
 			switch {
 			case ctx.Err() != nil:
 				return ctx.Err()

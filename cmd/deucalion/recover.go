@@ -49,7 +49,7 @@ func runRecover(ctx context.Context, args []string, stdout, stderr io.Writer) in
 
 func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr io.Writer) error {
 	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	best, bestDir := (*survivor.Remains)(nil), ""
+	best, bestDir := (*survivor.DataDir)(nil), ""
 	for _, dir := range r.dirs[1:] {
 		other, release, err := inspectDir(ctx, dir, stdout, logger)
 		if err != nil {
@@ -87,7 +87,7 @@ func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr i
 
 // inspectDir replays the Raft log in dir and prints a summary of the node. The caller must call
 // release.
-func inspectDir(ctx context.Context, dir string, stdout io.Writer, logger *slog.Logger) (_ *survivor.Remains, release func(), err error) {
+func inspectDir(ctx context.Context, dir string, stdout io.Writer, logger *slog.Logger) (_ *survivor.DataDir, release func(), err error) {
 	remains, release, err := openDataDir(dir, logger)
 	if err != nil {
 		return nil, nil, err
@@ -103,7 +103,7 @@ func inspectDir(ctx context.Context, dir string, stdout io.Writer, logger *slog.
 
 // openDataDir locks and opens the data directory of a node. It fails if the node is running. The
 // returned function closes and unlocks the directory.
-func openDataDir(dir string, logger *slog.Logger) (*survivor.Remains, func(), error) {
+func openDataDir(dir string, logger *slog.Logger) (*survivor.DataDir, func(), error) {
 	if _, err := os.Stat(filepath.Join(dir, "raft")); err != nil {
 		return nil, nil, fmt.Errorf("%s is not the data directory of a node: %w", dir, err)
 	}
@@ -143,7 +143,7 @@ func checkOwner(dir string) error {
 	return fmt.Errorf("%s belongs to user %s; run the command as that user: sudo -u '%s' deucalion recover", dir, name, name)
 }
 
-func printNodeSummary(w io.Writer, dir string, remains *survivor.Remains) {
+func printNodeSummary(w io.Writer, dir string, remains *survivor.DataDir) {
 	newest := "none"
 	if remains.Newest != storage.NoTime {
 		newest = formatTime(remains.Newest)
@@ -159,7 +159,7 @@ func printNodeSummary(w io.Writer, dir string, remains *survivor.Remains) {
 }
 
 // confirm prints the consequences of the recovery and, unless --yes is set, asks for confirmation.
-func (r *recoverOptions) confirm(remains *survivor.Remains, in io.Reader, w io.Writer) error {
+func (r *recoverOptions) confirm(remains *survivor.DataDir, in io.Reader, w io.Writer) error {
 	others := cmp.Or(strings.Join(remains.Others(), ", "), "other nodes")
 	fmt.Fprintf(w, "This permanently turns node %s into a single-node cluster. Data that only %s had is lost. The last log entries are kept, even if they were never acknowledged to a client.\n"+
 		"Continue only if the quorum cannot be restored. Otherwise start the missing nodes, and nothing is lost. After the recovery, they cannot rejoin with their old data.\n", remains.NodeID, others)

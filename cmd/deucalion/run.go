@@ -79,7 +79,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	logger.Info("Starting Deucalion", "version", version.Info(), "build_context", version.BuildContext())
 	if err := serve(ctx, srv, logger); err != nil {
 		logger.Error("Deucalion is exiting because of an error", "err", err)
-		if errors.Is(err, fsm.ErrOtherLog) {
+		if errors.Is(err, fsm.ErrDiverged) {
 			return exitRestart
 		}
 		return exitFailed

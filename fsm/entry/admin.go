@@ -23,7 +23,7 @@ type UserSnapshot struct {
 func EncodeUserSnapshot(s UserSnapshot) []byte {
 	k := KindUserSnapshot
 	if s.Common {
-		k = KindCommonSnapshot
+		k = KindCompatibleSnapshot
 	}
 	return seal(AppendString(AppendString(newEntry(k), s.ID), s.Name))
 }

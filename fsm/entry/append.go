@@ -25,7 +25,7 @@ import (
 // section.
 //
 // Tags are strictly increasing, so each occurs at most once. The position of a sample
-// (fsm.Refusal.Pos) counts through the sample sections in that order.
+// (fsm.Rejection.Pos) counts through the sample sections in that order.
 type section byte
 
 const (
@@ -133,7 +133,7 @@ type Append struct {
 	Known, Fresh Samples
 	Series       []record.RefSeries
 	Metadata     []Metadata
-	Claim        Claim
+	Claim        WriteOptions
 	// Replica is the name of the HA replica that sent the samples, or empty. See package pairs.
 	Replica string
 
@@ -146,14 +146,14 @@ func (e *Append) Reset() {
 	e.Fresh.Reset()
 	clear(e.Series)
 	clear(e.Metadata)
-	e.Series, e.Metadata, e.Claim, e.Replica = e.Series[:0], e.Metadata[:0], Claim{}, ""
+	e.Series, e.Metadata, e.Claim, e.Replica = e.Series[:0], e.Metadata[:0], WriteOptions{}, ""
 }
 
 // Len returns the number of samples.
 func (e *Append) Len() int { return e.Known.Len() + e.Fresh.Len() }
 
-// Plain reports whether all samples are floats of known series.
-func (e *Append) Plain() bool { return len(e.Series) == 0 && len(e.Known.Floats) == e.Len() }
+// OnlyKnownFloats reports whether all samples are floats of known series.
+func (e *Append) OnlyKnownFloats() bool { return len(e.Series) == 0 && len(e.Known.Floats) == e.Len() }
 
 func (e *Append) exemplars() int { return len(e.Known.Exemplars) + len(e.Fresh.Exemplars) }
 

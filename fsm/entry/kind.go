@@ -15,20 +15,20 @@ type Kind byte
 
 // The kinds of entries. Most decode to the type of the same name.
 const (
-	KindAppend         Kind = 1
-	KindDelete         Kind = 2
-	KindClean          Kind = 3
-	KindCutoff         Kind = 4
-	KindUserSnapshot   Kind = 5
-	KindNoop           Kind = 6
-	KindSettings       Kind = 7
-	KindDigest         Kind = 8
-	KindShipped        Kind = 9
-	KindImport         Kind = 10
-	KindClockBack      Kind = 11
-	KindCommonSnapshot Kind = 12 // A UserSnapshot with Common set.
-	KindLowerCutoff    Kind = 13
-	KindGuardedCutoff  Kind = 14
+	KindAppend             Kind = 1
+	KindDelete             Kind = 2
+	KindClean              Kind = 3
+	KindCutoff             Kind = 4
+	KindUserSnapshot       Kind = 5
+	KindNoop               Kind = 6
+	KindSettings           Kind = 7
+	KindDigest             Kind = 8
+	KindShipped            Kind = 9
+	KindImport             Kind = 10
+	KindClockBack          Kind = 11
+	KindCompatibleSnapshot Kind = 12 // A UserSnapshot with Common set.
+	KindLowerCutoff        Kind = 13
+	KindGuardedCutoff      Kind = 14
 )
 
 // kinds holds, for each known kind, its name (used as a metric label value), the level that
@@ -50,7 +50,7 @@ var kinds = [...]struct {
 	KindDigest:   {"digest", 2, untyped(decodeDigest)},
 	KindShipped:  {"shipped", 3, untyped(decodeShipped)},
 	KindImport:   {"import", 5, untyped(decodeImport)},
-	KindCommonSnapshot: {"common_snapshot", 7, fromDecbuf(func(d *encoding.Decbuf) any {
+	KindCompatibleSnapshot: {"common_snapshot", 7, fromDecbuf(func(d *encoding.Decbuf) any {
 		return UserSnapshot{ReadString(d), ReadString(d), true}
 	})},
 	KindClockBack: {"clock_back", 6, fromDecbuf(func(d *encoding.Decbuf) any { return ClockBack(d.Varint64()) })},

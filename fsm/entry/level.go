@@ -23,19 +23,19 @@ const LevelLoneExemplars = 5
 // capacity that others need.
 const LevelEndedSeries = 6
 
-// LevelSlots is the first level at which an append may carry a scrape Slot.
+// LevelSlots is the first level at which an append may carry a scrape ScrapeSlot.
 const LevelSlots = 6
 
 // LevelTerms is the first level at which the state records which log it was built from. See
 // snapshot.Terms.
 const LevelTerms = 6
 
-// LevelPairs is the first level at which an append may name the HA replica that sent it.
-const LevelPairs = 8
+// LevelHADedup is the first level at which an append may name the HA replica that sent it.
+const LevelHADedup = 8
 
-// LevelStarts is the first level at which samples may have start timestamps, both in the log and in
+// LevelStartTimestamps is the first level at which samples may have start timestamps, both in the log and in
 // blocks, and at which blocks may have XOR2 chunks.
-const LevelStarts = 7
+const LevelStartTimestamps = 7
 
 // LevelHistory is the first level at which deletes and imports are recorded for long-term storage.
 const LevelHistory = 6

@@ -42,11 +42,11 @@ type Settings struct {
 	BucketRetention time.Duration `json:"bucket_retention_ns,omitzero"`
 }
 
-// TakenOff returns the names of the replica labels, which proposers remove from incoming series
+// ReplicaLabelNames returns the names of the replica labels, which proposers remove from incoming series
 // because they only identify the sending replica. It returns nil until all nodes support HA
-// deduplication (LevelPairs).
-func (s Settings) TakenOff() []string {
-	if s.ReplicaLabels == "" || s.MinVersion < LevelPairs {
+// deduplication (LevelHADedup).
+func (s Settings) ReplicaLabelNames() []string {
+	if s.ReplicaLabels == "" || s.MinVersion < LevelHADedup {
 		return nil
 	}
 	return strings.Split(s.ReplicaLabels, "\n")

@@ -56,9 +56,9 @@ func (s *Samples) addAll(other *Samples, ref func(chunks.HeadSeriesRef) chunks.H
 	}
 }
 
-// Cut splits e into entries within MaxSamples and MaxSeries, keeping the samples of each series
+// Split splits e into entries within MaxSamples and MaxSeries, keeping the samples of each series
 // together. It returns nil if e is empty.
-func (e *Append) Cut() []*Append {
+func (e *Append) Split() []*Append {
 	size := e.Len() + e.exemplars()
 	switch {
 	case size+len(e.Metadata)+len(e.Claim.Values) == 0:

@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/encoding"
 )
 
-// Claim holds the write options that a node attaches to samples that it produces itself, such as
+// WriteOptions holds the write options that a node attaches to samples that it produces itself, such as
 // rule results and scrapes. They are in the same log entry as the samples, so a new leader sees
 // either both or neither. The state machine does not interpret owner names, keys or values.
-type Claim struct {
+type WriteOptions struct {
 	// Term is the fencing term, or 0 for none. If another leader's term has started by the time the
 	// entry is applied, the whole entry is rejected with fsm.ErrTermOver. This keeps a deposed
 	// leader from overwriting the work of its successor.
@@ -26,17 +26,17 @@ type Claim struct {
 	// keeps the whole store in memory and writes it to each snapshot.
 	Values map[string][]byte
 	// Slot, if its Target is set, marks the samples as one scrape of that target.
-	Slot Slot
+	Slot ScrapeSlot
 }
 
-func (c Claim) empty() bool { return c.Term == 0 && c.Owner == "" && len(c.Values) == 0 }
+func (c WriteOptions) empty() bool { return c.Term == 0 && c.Owner == "" && len(c.Values) == 0 }
 
-func (c Claim) encode(b []byte) []byte {
+func (c WriteOptions) encode(b []byte) []byte {
 	b = AppendString(binary.AppendUvarint(b, c.Term), c.Owner)
 	return EncodeValues(c.Values, b)
 }
 
-func decodeWriteOptions(p []byte) (c Claim, err error) {
+func decodeWriteOptions(p []byte) (c WriteOptions, err error) {
 	d := encoding.Decbuf{B: p}
 	c.Term, c.Owner = d.Uvarint64(), ReadString(&d)
 	c.Values = DecodeValues(&d)

@@ -19,7 +19,7 @@ var (
 )
 
 // Collector exports metrics for the replicas that the function returns.
-type Collector func() []Known
+type Collector func() []ReplicaInfo
 
 // Describe implements prometheus.Collector.
 func (Collector) Describe(out chan<- *prometheus.Desc) {

@@ -53,12 +53,12 @@ type Pair struct {
 	// Alone is the timestamp after which only Last has sent this series. Out-of-order samples after
 	// it skip deduplication.
 	Alone int64
-	Spare Spare
+	Spare StandbySample
 }
 
-// Spare is the standby sample of a series: the newest sample from a replica that was not elected
+// StandbySample is the standby sample of a series: the newest sample from a replica that was not elected
 // when the sample arrived.
-type Spare struct {
+type StandbySample struct {
 	storage.Sample
 	By     Replica // The replica that sent it, or 0 if there is no standby sample.
 	Timely bool    // The sample arrived on time, and its replica can still scrape the series.
@@ -70,11 +70,11 @@ type Verdict struct {
 	// became the standby sample. Otherwise the normal admission rules apply, and the caller must
 	// call Stored if it stores the sample as the newest one.
 	Twin bool
-	// Hole, if not 0, is the scrape interval to pass to Fills. The sample is out of order, and is
+	// Hole, if not 0, is the scrape interval to pass to FillsGap. The sample is out of order, and is
 	// deduplicated unless it fills a gap.
 	Hole int64
 	// Bridge, if not nil, is a standby sample that the caller must store first to fill a gap.
-	Bridge *Spare
+	Bridge *StandbySample
 }
 
 var (
@@ -192,11 +192,11 @@ func (p *Pair) fromStandby(x storage.Sample, down bool, by Sender, last int64) V
 	switch {
 	case 2*gap >= 3*every: // The elected replica is silent, so fail over.
 		v := Verdict{Bridge: p.gapFiller(x, by.Replica, last)}
-		before := Spare{}
+		before := StandbySample{}
 		// Keep the timestamp of the old replica's last sample, to measure its interval when it
 		// returns.
 		if p.Newest == p.Holder {
-			before = Spare{Sample: storage.Sample{T: last}, By: p.Holder}
+			before = StandbySample{Sample: storage.Sample{T: last}, By: p.Holder}
 		}
 		p.elect(by.Replica)
 		p.Spare = before
@@ -239,7 +239,7 @@ func (p *Pair) outOfOrder(x storage.Sample, down bool, by Replica, last int64) V
 func (p *Pair) elect(by Replica) { p.Holder, p.Ago = by, 0 }
 
 func (p *Pair) setStandby(x storage.Sample, by Replica, timely bool) {
-	p.Spare = Spare{x, by, timely}
+	p.Spare = StandbySample{x, by, timely}
 }
 
 // interval returns the scrape interval of the series. It returns the distance between x and the
@@ -257,7 +257,7 @@ func (p *Pair) interval(x storage.Sample, by Replica) int64 {
 
 // gapFiller returns the standby sample if it lies in the gap that storing x would otherwise leave,
 // and nil if not.
-func (p *Pair) gapFiller(x storage.Sample, by Replica, last int64) *Spare {
+func (p *Pair) gapFiller(x storage.Sample, by Replica, last int64) *StandbySample {
 	every := p.interval(x, by)
 	if p.Spare.By != 0 && every > 0 && 2*(x.T-last) >= 3*every && 2*(p.Spare.T-last) >= every && 2*(x.T-p.Spare.T) >= every {
 		return new(p.Spare)
@@ -294,17 +294,17 @@ func (p *Pair) Stored(x storage.Sample, by Replica, last int64) {
 // a standby sample that is newer.
 func (p *Pair) LowerTimes(at int64) {
 	if p.Spare.T > at {
-		p.Spare = Spare{}
+		p.Spare = StandbySample{}
 	}
 	if p.Alone = min(p.Alone, at); p.Since != never {
 		p.Since = min(p.Since, at)
 	}
 }
 
-// Fills reports whether an out-of-order sample at t fills a gap in a series with the scrape
+// FillsGap reports whether an out-of-order sample at t fills a gap in a series with the scrape
 // interval every. before and after are the timestamps of the adjacent stored samples. They are
 // storage.NoTime and math.MaxInt64, respectively, if there is no such sample within 1.5 intervals.
-func Fills(t, every, before, after int64) bool {
+func FillsGap(t, every, before, after int64) bool {
 	// Check for the sentinel values first, because the subtraction would overflow.
 	near := func(from, to, halves int64) bool {
 		return from != storage.NoTime && to != math.MaxInt64 && 2*(to-from) < halves*every

@@ -58,7 +58,7 @@ func (s *series) append(x sent) {
 				after = min(after, o.T)
 			}
 		}
-		v.Twin = !Fills(x.T, v.Hole, before, after)
+		v.Twin = !FillsGap(x.T, v.Hole, before, after)
 	}
 	switch {
 	case v.Twin:

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// Known describes a replica that has sent samples.
-type Known struct {
+// ReplicaInfo describes a replica that has sent samples.
+type ReplicaInfo struct {
 	Number Replica `json:"number"`
 	Name   string  `json:"name"`
 	// Newest is the timestamp of its newest sample in milliseconds, whether stored or deduplicated.
@@ -24,8 +24,8 @@ type Known struct {
 // it. Any goroutine may read it.
 type Senders struct {
 	mu       sync.RWMutex // mu guards the fields below.
-	byName   map[string]*Known
-	byNumber map[Replica]*Known
+	byName   map[string]*ReplicaInfo
+	byNumber map[Replica]*ReplicaInfo
 	last     Replica // The last number assigned. Numbers are never reused.
 	// standBy is true for replicas whose latest samples were mostly deduplicated. It is a hint for
 	// proposers, and not part of the replicated state.
@@ -33,25 +33,25 @@ type Senders struct {
 }
 
 // Reset replaces the state with the replicas and the last assigned number from a snapshot.
-func (s *Senders) Reset(all []Known, last Replica) {
+func (s *Senders) Reset(all []ReplicaInfo, last Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.byName, s.byNumber, s.last, s.standBy = map[string]*Known{}, map[Replica]*Known{}, last, map[string]bool{}
+	s.byName, s.byNumber, s.last, s.standBy = map[string]*ReplicaInfo{}, map[Replica]*ReplicaInfo{}, last, map[string]bool{}
 	for _, k := range all {
 		s.byName[k.Name], s.byNumber[k.Number] = &k, &k
 	}
 }
 
-// Hear records that the named replica has sent samples up to the timestamp newest, and returns its
+// Observe records that the named replica has sent samples up to the timestamp newest, and returns its
 // Sender. It assigns a number to a new replica. Replicas take precedence in the order of their
 // names.
-func (s *Senders) Hear(name string, newest int64) Sender {
+func (s *Senders) Observe(name string, newest int64) Sender {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := s.byName[name]
 	if k == nil {
 		s.last++
-		k = &Known{Number: s.last, Name: name, Newest: newest}
+		k = &ReplicaInfo{Number: s.last, Name: name, Newest: newest}
 		s.byName[name], s.byNumber[k.Number] = k, k
 	}
 	k.Newest = max(k.Newest, newest)
@@ -63,9 +63,9 @@ func (s *Senders) Hear(name string, newest int64) Sender {
 	}}
 }
 
-// Note records whether the latest samples of the named replica were mostly deduplicated.
-func (s *Senders) Note(name string, leftOut bool) {
-	if s.StandsBy(name) == leftOut {
+// SetStandby records whether the latest samples of the named replica were mostly deduplicated.
+func (s *Senders) SetStandby(name string, leftOut bool) {
+	if s.IsStandby(name) == leftOut {
 		return
 	}
 	s.mu.Lock()
@@ -73,16 +73,16 @@ func (s *Senders) Note(name string, leftOut bool) {
 	s.standBy[name] = leftOut
 }
 
-// StandsBy reports whether the named replica is a standby, as last recorded by Note.
-func (s *Senders) StandsBy(name string) bool {
+// IsStandby reports whether the named replica is a standby, as last recorded by SetStandby.
+func (s *Senders) IsStandby(name string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.standBy[name]
 }
 
-// Hold updates the series counts when the elected replica of a series changes. Either argument may
+// MoveSeries updates the series counts when the elected replica of a series changes. Either argument may
 // be 0.
-func (s *Senders) Hold(from, to Replica) {
+func (s *Senders) MoveSeries(from, to Replica) {
 	if from == to {
 		return
 	}
@@ -111,12 +111,12 @@ func (s *Senders) Forget(before int64) {
 }
 
 // List returns all replicas sorted by name, and the last assigned number.
-func (s *Senders) List() (all []Known, last Replica) {
+func (s *Senders) List() (all []ReplicaInfo, last Replica) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, k := range s.byName {
 		all = append(all, *k)
 	}
-	slices.SortFunc(all, func(a, b Known) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(all, func(a, b ReplicaInfo) int { return cmp.Compare(a.Name, b.Name) })
 	return all, s.last
 }

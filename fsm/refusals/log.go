@@ -13,9 +13,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Also is a sample that was stored while applying an entry, but is not part of that entry. It is a
+// ExtraSample is a sample that was stored while applying an entry, but is not part of that entry. It is a
 // standby sample from an earlier entry that fills a gap. See package pairs.
-type Also struct {
+type ExtraSample struct {
 	Series uint64 // Series ID.
 	storage.Sample
 }
@@ -38,7 +38,7 @@ type Log struct {
 type Refusals struct {
 	None    bool // The whole entry was rejected.
 	Refused []Run
-	Also    []Also
+	Also    []ExtraSample
 }
 
 // Run is a half-open range [From, End) of sample positions.
@@ -55,7 +55,7 @@ func (v Refusals) size() int {
 // Add records the outcome of the entry at index. none means that the whole entry was rejected, also
 // lists the extra samples that were stored, and positions lists the samples that were not stored.
 // The oldest records are evicted when the Log is full.
-func (l *Log) Add(index uint64, none bool, also []Also, positions ...[]uint32) {
+func (l *Log) Add(index uint64, none bool, also []ExtraSample, positions ...[]uint32) {
 	v := Refusals{none, runsOf(positions...), also}
 	if v.size() == 0 {
 		return

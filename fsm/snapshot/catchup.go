@@ -65,8 +65,8 @@ func OpenBase(ctx context.Context, dir string) (*Base, error) {
 // Index returns the log index of the snapshot.
 func (b *Base) Index() uint64 { return b.header.Index }
 
-// Damaged returns one error for each block that failed verification.
-func (b *Base) Damaged() []error { return b.errs }
+// BlockErrors returns one error for each block that failed verification.
+func (b *Base) BlockErrors() []error { return b.errs }
 
 // CatchUp is a plan for reconstructing another node's snapshot on this node. Some blocks are
 // fetched from that node, and others are kept from a local Base.

@@ -34,7 +34,7 @@ func (m Manifest) Bytes() int64 { return m.State.Size + blocks.TotalBytes(m.Bloc
 // ParseManifest verifies and decodes the content of a manifest file.
 func ParseManifest(b []byte) (Manifest, error) {
 	body, sum, ok := bytes.Cut(b, []byte("\n"))
-	if !ok || !bytes.Equal(sum, durable.AppendSum(nil, body)) && !plant.IgnoreChecksum {
+	if !ok || !bytes.Equal(sum, durable.AppendChecksum(nil, body)) && !plant.IgnoreChecksum {
 		return Manifest{}, fmt.Errorf("%w: %s does not match its checksum", ErrUnusable, ManifestName)
 	}
 	var m Manifest
@@ -84,13 +84,13 @@ func (m Manifest) Write(dir string) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, ManifestName), durable.AppendSum(append(b, '\n'), b))
+	return durable.WriteFile(filepath.Join(dir, ManifestName), durable.AppendChecksum(append(b, '\n'), b))
 }
 
 // unusable wraps err in ErrUnusable if it indicates a corrupt or missing file. Other OS errors are
 // returned unchanged, because the snapshot may be intact.
 func unusable(err error) error {
-	if durable.Refused(err) {
+	if durable.IsSystemError(err) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrUnusable, err)

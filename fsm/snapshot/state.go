@@ -83,8 +83,8 @@ type Header struct {
 	// StampedTo is the newest timestamp that a node has assigned to a sample from its own clock.
 	StampedTo int64 `json:"stamped_to,omitempty"`
 	// Replicas are the known HA replicas, and LastReplica is the last replica number assigned.
-	Replicas    []pairs.Known `json:"replicas,omitempty"`
-	LastReplica pairs.Replica `json:"last_replica,omitempty"`
+	Replicas    []pairs.ReplicaInfo `json:"replicas,omitempty"`
+	LastReplica pairs.Replica       `json:"last_replica,omitempty"`
 }
 
 // Delete is the log index and encoded payload of a delete entry.
@@ -107,7 +107,7 @@ type Exemplar struct {
 	exemplar.Exemplar
 }
 
-// Owner lists the series that belong to one owner. See entry.Claim.
+// Owner lists the series that belong to one owner. See entry.WriteOptions.
 type Owner struct {
 	Name   string
 	Series []uint64 // Series IDs in ascending order.

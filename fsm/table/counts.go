@@ -21,7 +21,7 @@ type valueCounts struct {
 }
 
 func (c *valueCounts) add(value string, n int) {
-	if len(c.series) == 0 || c.values.Texts()[c.last] != value {
+	if len(c.series) == 0 || c.values.Strings()[c.last] != value {
 		var added bool
 		if c.last, added = c.values.Add(value); added {
 			c.series = append(c.series, 0)
@@ -38,7 +38,7 @@ func (c *valueCounts) add(value string, n int) {
 // all yields each value that has series, with their number.
 func (c *valueCounts) all() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
-		for i, value := range c.values.Texts() {
+		for i, value := range c.values.Strings() {
 			if n := c.series[i]; n > 0 && !yield(value, int(n)) {
 				return
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// Owner is the writer of the newest samples of a set of series. See entry.Claim. The table only
+// Owner is the writer of the newest samples of a set of series. See entry.WriteOptions. The table only
 // keeps owners that have at least one series.
 type Owner struct {
 	name   string
@@ -27,8 +27,8 @@ func (t *Table) Owner(name string) *Owner {
 	return &Owner{name: name, series: map[*Series]struct{}{}}
 }
 
-// Own makes o the owner of s. o may be nil. Must be called from the apply goroutine.
-func (t *Table) Own(s *Series, o *Owner) {
+// SetOwner makes o the owner of s. o may be nil. Must be called from the apply goroutine.
+func (t *Table) SetOwner(s *Series, o *Owner) {
 	old := s.Owner()
 	if old == o {
 		return
@@ -75,7 +75,7 @@ func (t *Table) ResetOwners(owners []snapshot.Owner) error {
 			if s == nil || o == nil {
 				return fmt.Errorf("%w: owner %q refers to an unknown series", snapshot.ErrUnusable, x.Name)
 			}
-			t.Own(s, o)
+			t.SetOwner(s, o)
 		}
 	}
 	return nil

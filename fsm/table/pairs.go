@@ -61,7 +61,7 @@ func (t *Table) ResetPairs(all []snapshot.Pair) error {
 			return fmt.Errorf("%w: deduplication state refers to an unknown series", snapshot.ErrUnusable)
 		}
 		*s.Pair(true) = x.Pair
-		t.Senders.Hold(0, x.Holder)
+		t.Senders.MoveSeries(0, x.Holder)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ type Series struct {
 	// After is the series that followed this one in the latest request that contained it. It
 	// predicts the next series, because most clients send series in a stable order. The replicas of
 	// an HA pair have different orders, so the second element is for standbys (see
-	// pairs.Senders.StandsBy).
+	// pairs.Senders.IsStandby).
 	After [2]atomic.Pointer[Series]
 }
 
@@ -222,9 +222,9 @@ func (t *Table) unlink(s *Series) {
 	t.Bytes.Add(-int64(s.Labels.ByteSize()))
 	s.After[0].Store(nil)
 	s.After[1].Store(nil)
-	t.Own(s, nil)
+	t.SetOwner(s, nil)
 	if p := s.Pair(false); p != nil {
-		t.Senders.Hold(p.Holder, 0)
+		t.Senders.MoveSeries(p.Holder, 0)
 		*p = pairs.Pair{}
 	}
 	t.mu.Lock()

@@ -52,7 +52,7 @@ func TestSeriesChurn(t *testing.T) {
 			require.ElementsMatch(t, want.CardinalityLabelStats, got.CardinalityLabelStats)
 			require.ElementsMatch(t, want.LabelValueStats, got.LabelValueStats)
 			if pods := counts.counts["pod"]; pods != nil {
-				require.Less(t, len(pods.values.Texts()), 2*len(live), "the values of dropped series must be released")
+				require.Less(t, len(pods.values.Strings()), 2*len(live), "the values of dropped series must be released")
 			}
 		}
 	}

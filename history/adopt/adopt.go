@@ -49,7 +49,7 @@ const (
 
 var progressAttr = attribute.NewKey[Progress](Attribute)
 
-// Options configures an Adopter. All fields except Appendable are required.
+// Options configures an Migrator. All fields except Appendable are required.
 type Options struct {
 	Dir     string // The node's data directory.
 	Cluster *cluster.Node
@@ -81,8 +81,8 @@ type Progress struct {
 	Newest bool `json:"newest"`
 }
 
-// Adopter migrates the Prometheus data in the data directory of a node.
-type Adopter struct {
+// Migrator migrates the Prometheus data in the data directory of a node.
+type Migrator struct {
 	opts       Options
 	logger     *slog.Logger
 	failures   prometheus.Counter
@@ -91,7 +91,7 @@ type Adopter struct {
 	known    chan struct{}            // Closed once it is known whether there is anything to migrate.
 	progress atomic.Pointer[Progress] // Nil while nothing is being migrated.
 
-	*runState // A pointer keeps Adopter comparable, as it is in released versions.
+	*runState // A pointer keeps Migrator comparable, as it is in released versions.
 }
 
 // runState is only accessed by the goroutine that executes run.
@@ -105,9 +105,9 @@ type runState struct {
 
 // Start migrates the Prometheus data in o.Dir, if there is any, in the background. The migration
 // stops when the node stops.
-func Start(o Options) *Adopter {
+func Start(o Options) *Migrator {
 	metrics := promauto.With(o.Registerer)
-	a := &Adopter{
+	a := &Migrator{
 		opts: o, logger: o.Logger, known: make(chan struct{}), runState: &runState{failed: map[string]bool{}, abandoned: map[string]bool{}},
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_adopt_failures_total", Help: "Failed attempts to migrate the Prometheus data in the data directory.",
@@ -132,14 +132,14 @@ func Start(o Options) *Adopter {
 	return a
 }
 
-func (a *Adopter) resetIncomplete() {
+func (a *Migrator) resetIncomplete() {
 	a.incomplete.WithLabelValues("error").Set(0)
 	a.incomplete.WithLabelValues("retention").Set(0)
 }
 
 // AwaitNewest blocks until every node that is migrating has imported its most recent samples, or
 // until ctx is canceled.
-func (a *Adopter) AwaitNewest(ctx context.Context) {
+func (a *Migrator) AwaitNewest(ctx context.Context) {
 	select {
 	case <-a.known:
 	case <-ctx.Done():
@@ -160,7 +160,7 @@ func (a *Adopter) AwaitNewest(ctx context.Context) {
 
 // run migrates d, and then monitors the retention until the old files are deleted or ctx is
 // canceled.
-func (a *Adopter) run(ctx context.Context, d Directory) {
+func (a *Migrator) run(ctx context.Context, d Directory) {
 	// Remove files left by a crash. If the directory is unusable, migrate reports it.
 	_ = os.RemoveAll(a.workDir())
 	a.resume(a.awaitReady(ctx))
@@ -208,7 +208,7 @@ func sources(d Directory) (names []string) {
 }
 
 // pending returns the sources that have samples to import or to verify.
-func (a *Adopter) pending(d Directory) []string {
+func (a *Migrator) pending(d Directory) []string {
 	return slices.DeleteFunc(sources(d), func(name string) bool {
 		r := a.state.Sources[name]
 		return a.abandoned[name] || r != nil && !r.hasGap(a.state.Horizon) && (r.Verified || a.failed[name])
@@ -216,7 +216,7 @@ func (a *Adopter) pending(d Directory) []string {
 }
 
 // migrateAll migrates the named sources in order, and publishes the progress.
-func (a *Adopter) migrateAll(ctx context.Context, d Directory, names []string) {
+func (a *Migrator) migrateAll(ctx context.Context, d Directory, names []string) {
 	p := Progress{Blocks: len(names), Newest: names[0] != walName || a.state.Sources[walName] != nil}
 	for _, name := range names {
 		a.publish(p)
@@ -227,19 +227,19 @@ func (a *Adopter) migrateAll(ctx context.Context, d Directory, names []string) {
 		p.Done, p.Samples, p.Newest = p.Done+1, p.Samples+samples, true
 		if a.failed[name] = err != nil; err != nil {
 			p.Refused++
-			a.abandoned[name] = errors.Is(err, imports.ErrRefused)
+			a.abandoned[name] = errors.Is(err, imports.ErrRejected)
 			a.reportFailure(fmt.Errorf("%s: %w", name, err))
 		}
 		a.observeHorizon(ctx)
 	}
 }
 
-// retry calls try until it succeeds, its error wraps imports.ErrRefused, or ctx is done.
-func (a *Adopter) retry(ctx context.Context, name string, try func() error) error {
+// retry calls try until it succeeds, its error wraps imports.ErrRejected, or ctx is done.
+func (a *Migrator) retry(ctx context.Context, name string, try func() error) error {
 	for {
 		err := try()
 		switch {
-		case err == nil, errors.Is(err, imports.ErrRefused):
+		case err == nil, errors.Is(err, imports.ErrRejected):
 			return err
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -252,6 +252,6 @@ func (a *Adopter) retry(ctx context.Context, name string, try func() error) erro
 }
 
 // workDir returns the directory for temporary blocks.
-func (a *Adopter) workDir() string { return filepath.Join(a.opts.Dir, Attribute) }
+func (a *Migrator) workDir() string { return filepath.Join(a.opts.Dir, Attribute) }
 
-func (a *Adopter) publish(p Progress) { a.progress.Store(&p) }
+func (a *Migrator) publish(p Progress) { a.progress.Store(&p) }

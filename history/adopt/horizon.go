@@ -21,13 +21,13 @@ const (
 )
 
 // hasBucket reports whether samples older than the cutoff belong in object storage.
-func (a *Adopter) hasBucket(r imports.Retention) bool {
+func (a *Migrator) hasBucket(r imports.Retention) bool {
 	return r.Uploads || a.opts.FSM.Settings().Bucket
 }
 
 // horizon returns the time before which the cluster keeps no samples, neither on the nodes nor in
 // object storage. It ignores a pending size limit, because that estimate moves in both directions.
-func (a *Adopter) horizon() int64 {
+func (a *Migrator) horizon() int64 {
 	r := a.opts.Imports.Retention()
 	if a.hasBucket(r) {
 		return min(r.Agreed, a.bucketHorizon())
@@ -36,7 +36,7 @@ func (a *Adopter) horizon() int64 {
 }
 
 // bucketHorizon returns the time before which object storage keeps no samples.
-func (a *Adopter) bucketHorizon() int64 {
+func (a *Migrator) bucketHorizon() int64 {
 	if age := a.opts.FSM.Settings().BucketRetention; age > 0 {
 		return time.Now().Add(-age).UnixMilli()
 	}
@@ -44,7 +44,7 @@ func (a *Adopter) bucketHorizon() int64 {
 }
 
 // observeHorizon saves the state if the horizon has changed significantly.
-func (a *Adopter) observeHorizon(ctx context.Context) {
+func (a *Migrator) observeHorizon(ctx context.Context) {
 	if a.state.observe(a.horizon(), time.Now().UnixMilli(), a.savedHorizon) {
 		a.save(ctx)
 	}
@@ -61,7 +61,7 @@ type cutoffObservation struct {
 // cutoff had just before it was lowered, followed by the current value. These peaks matter because,
 // after a restart with a longer retention, the leader may lower the cutoff before the migration
 // resumes.
-func (a *Adopter) awaitReady(ctx context.Context) (peaks []cutoffObservation) {
+func (a *Migrator) awaitReady(ctx context.Context) (peaks []cutoffObservation) {
 	last := cutoffObservation{cutoff: math.MinInt64}
 	notReadyAt := time.Now()
 	for done := false; !done && ctx.Err() == nil; cluster.Sleep(ctx, replayPoll) {
@@ -81,7 +81,7 @@ func (a *Adopter) awaitReady(ctx context.Context) (peaks []cutoffObservation) {
 }
 
 // resume loads the state, and accounts for the samples that expired after it was saved.
-func (a *Adopter) resume(peaks []cutoffObservation) {
+func (a *Migrator) resume(peaks []cutoffObservation) {
 	a.load()
 	if a.hasBucket(a.opts.Imports.Retention()) {
 		return

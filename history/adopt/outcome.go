@@ -23,7 +23,7 @@ type outcome struct {
 }
 
 // reportFailure logs that samples of a source are not in the cluster, with the remedy.
-func (a *Adopter) reportFailure(err error) {
+func (a *Migrator) reportFailure(err error) {
 	remedy := "repair or restore the files and restart this node"
 	switch {
 	case errors.Is(err, imports.ErrNoBucket):
@@ -41,7 +41,7 @@ func (a *Adopter) reportFailure(err error) {
 
 // reportOutcome logs whether the old files are still needed, unless the outcome is unchanged since
 // the last call. It must only be called when no source is pending.
-func (a *Adopter) reportOutcome(d Directory) {
+func (a *Migrator) reportOutcome(d Directory) {
 	r, settings := a.opts.Imports.Retention(), a.opts.FSM.Settings()
 	o := outcome{failed: len(d.Unreadable)}
 	limit := r.Expected

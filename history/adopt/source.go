@@ -39,7 +39,7 @@ type source struct {
 // migrate imports the samples of a source that the cluster has not received yet, compares the
 // source with the cluster, and saves the result. It returns the number of imported samples, and an
 // error if the cluster lacks samples for a reason other than the retention.
-func (a *Adopter) migrate(ctx context.Context, name, head string) (imported uint64, err error) {
+func (a *Migrator) migrate(ctx context.Context, name, head string) (imported uint64, err error) {
 	defer os.RemoveAll(a.workDir())
 	s := source{name: name, dirs: []string{filepath.Join(a.opts.Dir, name)}}
 	if name == walName {
@@ -81,7 +81,7 @@ func (a *Adopter) migrate(ctx context.Context, name, head string) (imported uint
 
 // importGap imports the samples of s before r.From, as far back as the cluster accepts them, and
 // updates r.
-func (a *Adopter) importGap(ctx context.Context, s source, r *record) (uint64, error) {
+func (a *Migrator) importGap(ctx context.Context, s source, r *record) (uint64, error) {
 	retention := a.opts.Imports.Retention()
 	from := retention.Cutoff
 	if a.hasBucket(retention) {
@@ -119,7 +119,7 @@ func (a *Adopter) importGap(ctx context.Context, s source, r *record) (uint64, e
 			return 0, err
 		}
 		if got := report.Samples + report.Expired; got != want {
-			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRefused, got, want)
+			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRejected, got, want)
 		}
 		a.logger.Info("Imported Prometheus samples",
 			"what", s.name, "samples", report.Samples, "there_already", report.Duplicates, "expired", report.Expired)
@@ -129,7 +129,7 @@ func (a *Adopter) importGap(ctx context.Context, s source, r *record) (uint64, e
 }
 
 // trim returns a view of the block in dir that has only the samples in [from, to).
-func (a *Adopter) trim(ctx context.Context, dir string, from, to int64) (view string, s samplecount.Stats, err error) {
+func (a *Migrator) trim(ctx context.Context, dir string, from, to int64) (view string, s samplecount.Stats, err error) {
 	view = filepath.Join(a.workDir(), "trimmed", filepath.Base(dir))
 	if err := errors.Join(os.RemoveAll(view), mirror(dir, view)); err != nil {
 		return "", s, markPermanent(err)
@@ -151,7 +151,7 @@ func (a *Adopter) trim(ctx context.Context, dir string, from, to int64) (view st
 // verify looks up the samples of s in this node's replica, and returns a non-nil problem if some
 // are missing. It skips the samples that the previous record, if any, has verified. It also skips
 // samples older than the cutoff: they are not on the nodes, and the import verifies their upload.
-func (a *Adopter) verify(ctx context.Context, s source, r record, previous *record) (problem, err error) {
+func (a *Migrator) verify(ctx context.Context, s source, r record, previous *record) (problem, err error) {
 	to := r.MaxTime
 	if previous != nil && previous.Verified {
 		to = min(to, previous.From-1)

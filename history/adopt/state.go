@@ -108,7 +108,7 @@ func (s *state) upgrade() {
 }
 
 // load reads this node's state. A missing or undecodable state starts the migration from scratch.
-func (a *Adopter) load() {
+func (a *Migrator) load() {
 	var err error
 	if a.state, _, err = migrations.Get(a.opts.FSM, a.opts.Cluster.ID()); err != nil {
 		a.logger.Warn("Cannot decode the recorded migration progress; starting over", "err", err)
@@ -122,7 +122,7 @@ func (a *Adopter) load() {
 
 // save writes the state to the replicated key-value store. It retries until it succeeds or ctx is
 // canceled.
-func (a *Adopter) save(ctx context.Context) {
+func (a *Migrator) save(ctx context.Context) {
 	_ = a.retry(ctx, "migration record", func() error {
 		a.state.Index, _ = a.opts.FSM.Applied()
 		var changes kv.Changes

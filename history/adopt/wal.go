@@ -48,13 +48,13 @@ func ReadHead(dir, work string) (blocks []string, err error) {
 // ReplayHead converts the write-ahead log of a stopped Prometheus in dir into blocks. It writes
 // them below work, which it empties first and which the caller must remove. It does not modify dir,
 // and needs about as much time and memory as Prometheus needed to start. Errors that a retry cannot
-// resolve wrap imports.ErrRefused.
+// resolve wrap imports.ErrRejected.
 func ReplayHead(ctx context.Context, dir, work string) (Head, error) {
 	head, err := replayHead(ctx, dir, work)
 	return head, markPermanent(err)
 }
 
-// markPermanent wraps an error from reading the old files in imports.ErrRefused, unless the cause
+// markPermanent wraps an error from reading the old files in imports.ErrRejected, unless the cause
 // is transient, such as a full disk.
 func markPermanent(err error) error {
 	transient := []error{
@@ -63,7 +63,7 @@ func markPermanent(err error) error {
 	if err == nil || slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) }) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", imports.ErrRefused, err)
+	return fmt.Errorf("%w: %w", imports.ErrRejected, err)
 }
 
 func replayHead(ctx context.Context, dir, work string) (head Head, err error) {

@@ -177,7 +177,7 @@ func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
 	}
 	var missing []error
 	for _, x := range r.source.Listed {
-		needed := (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).Wipe(x) &&
+		needed := (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).CoversBlock(x) &&
 			(r.Until.IsZero() || x.MinTime <= r.Until.UnixMilli())
 		if needed && !accounted[x.ULID] && contents.Unreadable[x.ULID] == nil {
 			missing = append(missing, fmt.Errorf("block %s (%s to %s) is missing from long-term storage",

@@ -154,7 +154,7 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 			for i, q := range qs {
 				sets = append(sets, rankedSet{q.Select(ctx, true, nil, everySeries), i})
 			}
-			return view.NonEmpty(view.WithoutStarts(storage.NewMergeSeriesSet(sets, 0, overlayByRank)), 0)
+			return view.NonEmpty(view.WithoutStartTimestamps(storage.NewMergeSeriesSet(sets, 0, overlayByRank)), 0)
 		})
 	return meta.Stats.NumSamples > 0, err
 }

@@ -137,7 +137,7 @@ func (r *restorer) prepare(ctx context.Context) ([]blockRange, error) {
 		case p.maxt > cutoff:
 			// An operator writes off a lost block by deleting its time range, so such a block must
 			// not be read.
-			return p.longTerm && r.deletes(p.entry).Wipe(p.entry)
+			return p.longTerm && r.deletes(p.entry).CoversBlock(p.entry)
 		case served(p):
 			r.plan.Served++
 		default:

@@ -67,3 +67,23 @@ func Size(dir string) (n int64, err error) {
 	}
 	return n, err
 }
+
+// Later is the former name of [LazyBucket].
+//
+// Deprecated: Use LazyBucket.
+type Later = LazyBucket
+
+// OpenLater is the former name of [OpenLazy].
+//
+// Deprecated: Use OpenLazy.
+func OpenLater(open func() (objstore.Bucket, error)) *LazyBucket { return OpenLazy(open) }
+
+// WithoutCopies is the former name of [WithoutCompacted].
+//
+// Deprecated: Use WithoutCompacted.
+func WithoutCopies(all []*Meta) (out []*Meta) { return WithoutCompacted(all) }
+
+// Patient is the former name of [TimeoutBucket].
+//
+// Deprecated: Use TimeoutBucket.
+type Patient = TimeoutBucket

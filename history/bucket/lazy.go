@@ -11,20 +11,20 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// Later is a bucket that is opened on first use, so that a node can start while object storage is
+// LazyBucket is a bucket that is opened on first use, so that a node can start while object storage is
 // unreachable. It is safe for concurrent use.
-type Later struct {
+type LazyBucket struct {
 	open func() (objstore.Bucket, error)
 
 	mu sync.Mutex // guards b
 	b  objstore.Bucket
 }
 
-// OpenLater returns a bucket that calls open on first use, and again after each failure.
-func OpenLater(open func() (objstore.Bucket, error)) *Later { return &Later{open: open} }
+// OpenLazy returns a bucket that calls open on first use, and again after each failure.
+func OpenLazy(open func() (objstore.Bucket, error)) *LazyBucket { return &LazyBucket{open: open} }
 
 // Open returns the underlying bucket, opening it if necessary.
-func (l *Later) Open() (_ objstore.Bucket, err error) {
+func (l *LazyBucket) Open() (_ objstore.Bucket, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.b == nil {
@@ -34,7 +34,7 @@ func (l *Later) Open() (_ objstore.Bucket, err error) {
 }
 
 // GetRange calls GetRange on the underlying bucket.
-func (l *Later) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
+func (l *LazyBucket) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
 	b, err := l.Open()
 	if err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func (l *Later) GetRange(ctx context.Context, name string, off, length int64) (i
 }
 
 // Attributes calls Attributes on the underlying bucket.
-func (l *Later) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
+func (l *LazyBucket) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
 	b, err := l.Open()
 	if err != nil {
 		return objstore.ObjectAttributes{}, err
@@ -52,7 +52,7 @@ func (l *Later) Attributes(ctx context.Context, name string) (objstore.ObjectAtt
 }
 
 // IsObjNotFoundErr reports whether err means that an object does not exist.
-func (l *Later) IsObjNotFoundErr(err error) bool {
+func (l *LazyBucket) IsObjNotFoundErr(err error) bool {
 	b, e := l.Open()
 	return e == nil && b.IsObjNotFoundErr(err)
 }

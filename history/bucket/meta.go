@@ -99,12 +99,12 @@ type Hash struct {
 	Value string `json:"value"` // hexadecimal
 }
 
-// WithoutCopies drops each block that has been compacted into another one. Like Thanos, it compares
+// WithoutCompacted drops each block that has been compacted into another one. Like Thanos, it compares
 // source lists: a compacted block lists the sources of all its inputs.
 //
 // Two blocks with equal sources are both kept. An earlier version could upload two states of one
 // range after a rollback of the cluster, and each may contain samples that the other lacks.
-func WithoutCopies(all []*Meta) (out []*Meta) {
+func WithoutCompacted(all []*Meta) (out []*Meta) {
 	slices.SortFunc(all, func(a, b *Meta) int {
 		return cmp.Or(len(b.Sources())-len(a.Sources()), a.ULID.Compare(b.ULID))
 	})

@@ -83,7 +83,7 @@ func TestWithoutCopiesDistrustsUnreadSources(t *testing.T) {
 	sidecar.SetID(ulid.ULID{1})
 	replacement.SetID(ulid.ULID{2}, sidecar)
 	replacement.Thanos.Source, replacement.Thanos.Extensions.Origin = source, &Origin{}
-	require.Len(t, WithoutCopies([]*Meta{sidecar, replacement}), 2)
+	require.Len(t, WithoutCompacted([]*Meta{sidecar, replacement}), 2)
 	replacement.Origin().Version = OriginVersion
-	require.Equal(t, []*Meta{replacement}, WithoutCopies([]*Meta{sidecar, replacement}))
+	require.Equal(t, []*Meta{replacement}, WithoutCompacted([]*Meta{sidecar, replacement}))
 }

@@ -108,9 +108,9 @@ func (c Catalog) Find(id ulid.ULID) (Block, bool) {
 	return Block{}, false
 }
 
-// Needed returns the oldest time before the upload position whose local samples are not recorded
+// OldestNotUploaded returns the oldest time before the upload position whose local samples are not recorded
 // as uploaded, or math.MaxInt64 if there is none.
-func (c Catalog) Needed() int64 {
+func (c Catalog) OldestNotUploaded() int64 {
 	if c.Upgraded && !c.Listed {
 		return c.Cutoff
 	}

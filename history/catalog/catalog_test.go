@@ -53,7 +53,7 @@ func TestPending(t *testing.T) {
 	require.Empty(t, pending(5, 0, 20))
 	require.Equal(t, []int64{0, 30}, pending(0, 10, 31))
 	require.Empty(t, pending(0, 11, 30))
-	require.EqualValues(t, 40, c.Needed(), "retention should wait until the import is uploaded")
+	require.EqualValues(t, 40, c.OldestNotUploaded(), "retention should wait until the import is uploaded")
 	ivs := c.Pending(Block{MinTime: 20, MaxTime: 40}).Hidden(labels.FromStrings("a", "b"), 20, 39)
 	require.Len(t, ivs, 1)
 	require.EqualValues(t, 30, ivs[0].Mint)

@@ -32,3 +32,13 @@ func (c Catalog) Values(blocks []Block) map[string][]byte {
 	values, _ := changes.Encoded() // Encoding a block list never fails.
 	return values
 }
+
+// Needed is the former name of [Catalog.OldestNotUploaded].
+//
+// Deprecated: Use OldestNotUploaded.
+func (c Catalog) Needed() int64 { return c.OldestNotUploaded() }
+
+// Wipe is the former name of [Deletes.CoversBlock].
+//
+// Deprecated: Use CoversBlock.
+func (d Deletes) Wipe(b Block) bool { return d.CoversBlock(b) }

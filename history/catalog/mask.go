@@ -71,12 +71,12 @@ type Deletes []storage.Deletion
 // Hidden returns the intervals within [mint, maxt] in which the deletes hide samples of the series
 // ls.
 func (d Deletes) Hidden(ls labels.Labels, mint, maxt int64) tombstones.Intervals {
-	return storage.Hidden(d, ls, mint, maxt)
+	return storage.DeletedIntervals(d, ls, mint, maxt)
 }
 
-// Wipe reports whether a single delete covers every series for the entire time range of b. Such a
+// CoversBlock reports whether a single delete covers every series for the entire time range of b. Such a
 // block need not be read, so an operator can write off a lost block by deleting its range.
-func (d Deletes) Wipe(b Block) bool {
+func (d Deletes) CoversBlock(b Block) bool {
 	everySeries := func(ms []*labels.Matcher) bool {
 		return len(ms) == 1 && ms[0].Name == model.MetricNameLabel && ms[0].Type == labels.MatchRegexp &&
 			(ms[0].Value == ".+" || ms[0].Value == ".*")

@@ -33,7 +33,7 @@ func (c *accountedSet) Next() bool {
 		return false
 	}
 	if c.unreserved += c.bytesPerSeries; c.unreserved >= reserveBatchBytes {
-		c.err = admission.Take(c.ctx, c.unreserved)
+		c.err = admission.Reserve(c.ctx, c.unreserved)
 		c.unreserved = 0
 	}
 	return c.err == nil

@@ -115,7 +115,7 @@ func (b *block) drop() bool {
 func (b *block) openLocked(ctx context.Context) (err error) {
 	defer catch(&err)
 	if b.index == nil || b.index.Size < tocSize {
-		return fmt.Errorf("%w: its index was missing when the bucket was last listed", pages.ErrDamaged)
+		return fmt.Errorf("%w: its index was missing when the bucket was last listed", pages.ErrCorrupt)
 	}
 	for attempt := range 2 { // If the local copy is corrupt, download the header again.
 		x := &indexBytes{window: newWindow(b.cache, b.index, indexPages)}
@@ -138,7 +138,7 @@ func (b *block) openLocked(ctx context.Context) (err error) {
 				return nil
 			}
 		}
-		err = errors.Join(fmt.Errorf("%w: %w", pages.ErrDamaged, err), x.file.Close())
+		err = errors.Join(fmt.Errorf("%w: %w", pages.ErrCorrupt, err), x.file.Close())
 	}
 	return err
 }
@@ -203,7 +203,7 @@ func (x *indexBytes) writeHeader(ctx context.Context, name string) error {
 		return err
 	}
 	if err := x.parseTOC(toc); err != nil {
-		return fmt.Errorf("%w: %w", pages.ErrDamaged, err)
+		return fmt.Errorf("%w: %w", pages.ErrCorrupt, err)
 	}
 	f, err := os.Create(name + durable.TmpSuffix)
 	if err != nil {
@@ -244,6 +244,6 @@ func catch(err *error) {
 	case readPanic:
 		*err = x.err
 	default:
-		*err = fmt.Errorf("%w: %v", pages.ErrDamaged, x)
+		*err = fmt.Errorf("%w: %v", pages.ErrCorrupt, x)
 	}
 }

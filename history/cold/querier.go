@@ -75,7 +75,7 @@ func (q *querier) fail(ctx context.Context, err error) error {
 		end = max(end, min(b.MaxTime-1, q.maxt))
 	}
 	err = fmt.Errorf("some history before %s is not available: %w", time.UnixMilli(end+1).UTC().Format(time.RFC3339), err)
-	return admission.Missing(ctx, err, !errors.Is(err, pages.ErrDamaged))
+	return admission.AbortIncomplete(ctx, err, !errors.Is(err, pages.ErrCorrupt))
 }
 
 // each opens the blocks of the closed range concurrently and calls f for each. With partial, a block
@@ -95,7 +95,7 @@ func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f fu
 		if !b.Overlaps(mint, maxt) {
 			continue
 		}
-		if deletes := append(q.catalog.Pending(b), q.catalog.Inherited(b)...); !deletes.Wipe(b) {
+		if deletes := append(q.catalog.Pending(b), q.catalog.Inherited(b)...); !deletes.CoversBlock(b) {
 			work.Go(func() error {
 				errs[i] = q.visit(ctx, opening, b, mint, maxt, func(r *reader) error { return f(i, r, r.source(b, deletes)) })
 				return errs[i]

@@ -135,11 +135,11 @@ type chunkReader struct {
 func (c *chunkReader) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.Iterable, error) {
 	segment, at := chunks.BlockChunkRef(m.Ref).Unpack()
 	if segment >= len(c.segments) {
-		return nil, nil, fmt.Errorf("%w: chunk segment %d does not exist", pages.ErrDamaged, segment)
+		return nil, nil, fmt.Errorf("%w: chunk segment %d does not exist", pages.ErrCorrupt, segment)
 	}
 	w, start := c.segments[segment], int64(at)
 	corrupt := func(field string) error {
-		return fmt.Errorf("%w: %s: chunk at offset %d has an invalid %s", pages.ErrDamaged, w.object.Name, start, field)
+		return fmt.Errorf("%w: %s: chunk at offset %d has an invalid %s", pages.ErrCorrupt, w.object.Name, start, field)
 	}
 	if start >= w.object.Size {
 		return nil, nil, corrupt("offset")

@@ -43,7 +43,7 @@ func (s *Samples) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string,
 // write writes all series of q as a block into a new directory, and closes q.
 func (s *Store) write(ctx context.Context, q storage.Querier, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
 	if dir, err = s.TempDir(); err == nil {
-		m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return view.WithoutStarts(q.Select(ctx, true, nil, everySeries)) })
+		m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return view.WithoutStartTimestamps(q.Select(ctx, true, nil, everySeries)) })
 	}
 	return dir, m, errors.Join(err, q.Close())
 }

@@ -53,8 +53,8 @@ const (
 var (
 	// ErrUnavailable means that a request failed for a reason that may be temporary.
 	ErrUnavailable = errors.New("object storage is unavailable")
-	// ErrDamaged means that an object is missing or does not have its recorded size.
-	ErrDamaged = errors.New("object is corrupt or missing")
+	// ErrCorrupt means that an object is missing or does not have its recorded size.
+	ErrCorrupt = errors.New("object is corrupt or missing")
 )
 
 // Object identifies an immutable object in the bucket.
@@ -329,7 +329,7 @@ func (c *Cache) request(o *Object, off int64, buf []byte) error {
 	c.metrics.failures.Inc()
 	kind := ErrUnavailable
 	if a, e := c.Bucket.Attributes(ctx, o.Name); e == nil && a.Size != o.Size || e != nil && c.Bucket.IsObjNotFoundErr(e) {
-		kind = ErrDamaged
+		kind = ErrCorrupt
 	}
 	c.unavailable.Store(kind == ErrUnavailable)
 	return fmt.Errorf("%w: %s: %w", kind, o.Name, err)

@@ -129,10 +129,10 @@ func TestMissingObjects(t *testing.T) {
 	c := open(t, f, t.TempDir(), 100)
 	defer c.Close()
 	_, err := c.Read(t.Context(), NewObject("gone", 5), 0)
-	require.ErrorIs(t, err, ErrDamaged)
+	require.ErrorIs(t, err, ErrCorrupt)
 	require.NoError(t, f.Upload(t.Context(), objects[0].Name, bytes.NewReader(make([]byte, Size+3))))
 	_, err = c.Read(t.Context(), objects[0], 2)
-	require.ErrorIs(t, err, ErrDamaged)
+	require.ErrorIs(t, err, ErrCorrupt)
 }
 
 // TestCacheIsBounded reads more data than the cache can hold from many goroutines. Every read must

@@ -28,7 +28,7 @@ type Admin struct{ opts Options }
 func NewAdmin(o Options) *Admin { return &Admin{o} }
 
 // open returns the bucket, and a catalog that has every change committed before the call.
-func (a *Admin) open(ctx context.Context) (c catalog.Catalog, store bucket.Patient, err error) {
+func (a *Admin) open(ctx context.Context) (c catalog.Catalog, store bucket.TimeoutBucket, err error) {
 	wait, cancel := context.WithTimeout(ctx, retryInterval)
 	defer cancel()
 	index, err := a.opts.Cluster.ReadIndex(wait)
@@ -47,15 +47,15 @@ func (a *Admin) open(ctx context.Context) (c catalog.Catalog, store bucket.Patie
 	return c, store, err
 }
 
-// Verdict is the result of verifying one block.
-type Verdict struct {
+// VerifyResult is the result of verifying one block.
+type VerifyResult struct {
 	// Fault describes the corruption. It is empty for an intact block.
 	Fault string `json:"fault,omitempty"`
 }
 
 // Verify reads a block and compares it with its checksums. If the result contradicts the catalog,
 // Verify asks the leader to check the block too, and to repair it from local samples if possible.
-func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
+func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*VerifyResult, error) {
 	c, store, err := a.open(ctx)
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*Verdict, error) {
 			return nil, cmp.Or(err, fmt.Errorf("%w: there is no block %s", ErrInvalid, id))
 		}
 	}
-	var v Verdict
+	var v VerifyResult
 	if err := verifyBlock(ctx, store, a.opts.Samples.Store, id); errors.Is(err, bucket.ErrCorrupt) ||
 		errors.Is(err, bucket.ErrBadMeta) {
 		v.Fault = err.Error()

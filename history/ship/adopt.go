@@ -200,7 +200,7 @@ func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
 		return "expire"
 	case b.NoCompact:
 		return "keep"
-	case pending.Wipe(b):
+	case pending.CoversBlock(b):
 		return "delete"
 	case len(pending) > 0:
 		return "rewrite"

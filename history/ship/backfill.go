@@ -25,10 +25,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// Old backfills long-term storage: it uploads imported samples that are older than the local
+// Backfiller backfills long-term storage: it uploads imported samples that are older than the local
 // retention directly to the bucket. It works on any node. Samples that are already in the bucket
 // take precedence.
-type Old struct {
+type Backfiller struct {
 	Open func() (objstore.Bucket, error)
 	FSM  *fsm.FSM
 	// Appendable commits changes to the catalog. It is usually the *cluster.Node.
@@ -39,7 +39,7 @@ type Old struct {
 
 // Put uploads the samples of the block in dir that are older than before. It rounds before up to a
 // two-hour boundary, so it may also upload some later samples.
-func (o *Old) Put(ctx context.Context, dir string, before int64) error {
+func (o *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (o *Old) Put(ctx context.Context, dir string, before int64) error {
 }
 
 // put uploads the samples of b in [from, to) as one block, and adds that block to the catalog.
-func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error) {
+func (o *Backfiller) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error) {
 	origin := originOf(o.FSM)
 	origin.Imported = true
 	dir, err := os.MkdirTemp(o.Dir, "block-*")
@@ -70,7 +70,7 @@ func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error
 	}
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	m, err := blocks.Write(ctx, dir, tsdb.BlockMeta{MinTime: from, MaxTime: to}, func() storage.SeriesSet {
-		return view.WithoutStarts(q.Select(ctx, true, nil, all))
+		return view.WithoutStartTimestamps(q.Select(ctx, true, nil, all))
 	})
 	if err = errors.Join(err, q.Close()); err != nil || m.Stats.NumSamples == 0 {
 		return err
@@ -83,7 +83,7 @@ func (o *Old) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error
 	if err != nil {
 		return err
 	}
-	u := uploader{bucket.Patient{Bucket: in}, o.Appendable, catalog.ScopeOf(o.Labels())}
+	u := uploader{bucket.TimeoutBucket{Bucket: in}, o.Appendable, catalog.ScopeOf(o.Labels())}
 	if err := requireRecord(ctx, u.store, c); err != nil {
 		return err
 	}

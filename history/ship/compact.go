@@ -106,13 +106,13 @@ func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, er
 		return false, nil
 	}
 	wiped := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
-		return !b.Writable(l.scope) || b.NoCompact || b.Readable() && !b.Masked || !c.Pending(b).Wipe(b)
+		return !b.Writable(l.scope) || b.NoCompact || b.Readable() && !b.Masked || !c.Pending(b).CoversBlock(b)
 	})
 	if len(wiped) > 0 {
 		err := l.update(term, func(e *edit) error { e.replace(wiped, nil); return nil })
 		return err == nil, err
 	}
-	all := compactions(c, l.scope, Until(l.opts.FSM))
+	all := compactions(c, l.scope, UploadPosition(l.opts.FSM))
 	slices.SortStableFunc(all, func(a, b span) int { return l.compareLastFailure(a.blocks[0].ULID, b.blocks[0].ULID) })
 	for _, x := range all {
 		key := blockTask{"compact", x.blocks[0].ULID}

@@ -99,7 +99,7 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	if len(c.Added) > 0 {
 		l.listing.at = time.Time{}
 	}
-	e := newEdit(c, Until(l.opts.FSM))
+	e := newEdit(c, UploadPosition(l.opts.FSM))
 	if err := change(e); err != nil {
 		return err
 	}

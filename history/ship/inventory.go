@@ -41,7 +41,7 @@ type BlockInfo struct {
 
 // survey is the result of examining every block in the bucket, without using cached state.
 type survey struct {
-	store    bucket.Patient
+	store    bucket.TimeoutBucket
 	catalog  catalog.Catalog
 	identity identity
 	seen     map[ulid.ULID]*observation
@@ -115,7 +115,7 @@ func (s *survey) describe(id ulid.ULID) BlockInfo {
 	if info.State = s.unlistedState(id, readable); listed {
 		info.State = s.listedState(b)
 	}
-	info.Needed = listed && b.Proof == 0 && !s.catalog.Pending(b).Wipe(b) ||
+	info.Needed = listed && b.Proof == 0 && !s.catalog.Pending(b).CoversBlock(b) ||
 		!listed && !o.marked() && (readable || o.badMeta != nil || o.err != nil)
 	return info
 }

@@ -38,7 +38,7 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 			continue
 		}
 		matches, err := true, error(nil)
-		if !deletes.Wipe(b) {
+		if !deletes.CoversBlock(b) {
 			matches, err = l.opts.Samples.Store.Affected(term, b, deletes)
 		}
 		if err != nil {

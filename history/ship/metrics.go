@@ -29,7 +29,7 @@ func newMetrics(s *shipper) *metrics {
 	}
 	gauge("deucalion_ship_until_timestamp_seconds",
 		"End of the newest range that was uploaded to object storage. 0 before the first upload.",
-		func(catalog.Catalog, catalog.Scope) float64 { return float64(Until(s.opts.FSM)) / 1000 })
+		func(catalog.Catalog, catalog.Scope) float64 { return float64(UploadPosition(s.opts.FSM)) / 1000 })
 	gauge("deucalion_ship_local_timestamp_seconds",
 		"Time from which the nodes hold all samples that the cluster has uploaded. +Inf if they hold none.",
 		func(c catalog.Catalog, _ catalog.Scope) float64 {

@@ -64,7 +64,7 @@ type identity struct {
 func identityOf(o Options, c catalog.Catalog, external labels.Labels) identity {
 	id := identity{
 		clusters: c.Clusters, labels: external, scope: catalog.ScopeOf(external),
-		replica: slices.Concat(commonReplicaLabels, o.FSM.Settings().TakenOff()),
+		replica: slices.Concat(commonReplicaLabels, o.FSM.Settings().ReplicaLabelNames()),
 		shared:  func(origin *bucket.Origin) (uint64, bool) { return sharedIndex(o.FSM, origin) },
 	}
 	// A label that is in this node's configuration file but not in effect differs between the

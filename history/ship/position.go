@@ -12,18 +12,18 @@ import (
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
-// Until returns the upload position: the end of the last uploaded time range in Unix milliseconds,
+// UploadPosition returns the upload position: the end of the last uploaded time range in Unix milliseconds,
 // or 0 before the first upload.
-func Until(f *fsm.FSM) int64 {
+func UploadPosition(f *fsm.FSM) int64 {
 	// An undecodable position counts as 0, so that no range is considered uploaded.
 	until, _, _ := kv.UploadPosition.Get(f)
 	return until
 }
 
-// NotUploaded returns the oldest time whose local samples are not recorded as uploaded, or
+// OldestNotUploaded returns the oldest time whose local samples are not recorded as uploaded, or
 // math.MaxInt64 if the cluster has no bucket. configured reports whether this node has a bucket. It
 // only matters before entry.LevelOwnership, from which on the majority's setting is replicated.
-func NotUploaded(f *fsm.FSM, configured bool) int64 {
+func OldestNotUploaded(f *fsm.FSM, configured bool) int64 {
 	if s := f.Settings(); !s.Bucket && (s.MinVersion >= entry.LevelOwnership || !configured) {
 		return math.MaxInt64
 	}
@@ -31,5 +31,5 @@ func NotUploaded(f *fsm.FSM, configured bool) int64 {
 	if err != nil || c.Created == 0 { // An earlier version may have skipped ranges.
 		return math.MinInt64
 	}
-	return min(Until(f), c.Needed())
+	return min(UploadPosition(f), c.OldestNotUploaded())
 }

@@ -18,10 +18,10 @@ import (
 // maxGapWarnings limits the number of warnings about individual blocks in one query result.
 const maxGapWarnings = 5
 
-// NewSamples returns a queryable over local storage and the blocks in the catalog of f. store is
+// NewQueryable returns a queryable over local storage and the blocks in the catalog of f. store is
 // nil on a node without object storage; if the cluster has a bucket, queries that need the bucket
 // then fail. With exact, an incomplete result is an error instead of a warning.
-func NewSamples(f *fsm.FSM, local storage.SampleAndChunkQueryable, store *cold.Store, exact bool) *cold.Samples {
+func NewQueryable(f *fsm.FSM, local storage.SampleAndChunkQueryable, store *cold.Store, exact bool) *cold.Samples {
 	reader := catalog.NewReader(f)
 	oldest := func() int64 {
 		t, _ := f.StartTime() // StartTime never fails.

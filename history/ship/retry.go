@@ -54,7 +54,7 @@ func (l *leader) compareLastFailure(a, b ulid.ULID) int { return l.failedAt[a].C
 // mayBeCorrupt reports whether a read failed for a reason other than an unreachable bucket.
 func mayBeCorrupt(err error) bool {
 	var read readError
-	return errors.Is(err, pages.ErrDamaged) || errors.As(err, &read) && !errors.Is(err, pages.ErrUnavailable)
+	return errors.Is(err, pages.ErrCorrupt) || errors.As(err, &read) && !errors.Is(err, pages.ErrUnavailable)
 }
 
 // readError is a failure to build a block from its inputs.

@@ -223,7 +223,7 @@ func (r *review) dropCompacted(added map[ulid.ULID]bool) {
 		}
 	}
 	needed := map[ulid.ULID]bool{}
-	for _, m := range bucket.WithoutCopies(metas) {
+	for _, m := range bucket.WithoutCompacted(metas) {
 		needed[m.ULID] = true
 	}
 	for i, b := range r.blocks {

@@ -127,7 +127,7 @@ func (s *shipper) open() (objstore.Bucket, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.bucket == nil {
-		s.bucket = bucket.Patient{Bucket: objstore.WrapWithMetrics(b, s.opts.Registerer, b.Name())}
+		s.bucket = bucket.TimeoutBucket{Bucket: objstore.WrapWithMetrics(b, s.opts.Registerer, b.Name())}
 	}
 	return s.bucket, nil
 }

@@ -121,7 +121,7 @@ func pendingChanges(c catalog.Catalog, scope catalog.Scope) (out []storage.Delet
 // range an operator has deleted.
 func unhealthyBlocks(c catalog.Catalog) []catalog.Block {
 	return slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
-		return b.Health == catalog.Healthy || c.Pending(b).Wipe(b)
+		return b.Health == catalog.Healthy || c.Pending(b).CoversBlock(b)
 	})
 }
 
@@ -179,7 +179,7 @@ func (s *shipper) status() Status {
 	if err != nil {
 		return Status{Err: err.Error()}
 	}
-	st := summary(c, catalog.ScopeOf(s.opts.Labels()), Until(s.opts.FSM))
+	st := summary(c, catalog.ScopeOf(s.opts.Labels()), UploadPosition(s.opts.FSM))
 	st.Local = localRanges(s.opts.FSM)
 	if s.lastRecordCheck() == (recordCheck{Token: c.RecordToken}) && c.Record != "" {
 		st.Warnings = append(st.Warnings, wrongBucketMessage)

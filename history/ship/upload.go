@@ -31,7 +31,7 @@ const resumeWithin = gracePeriod / 2
 // uploadNext uploads the next two-hour range, once the log accepts no more samples for it.
 func (l *leader) uploadNext(term context.Context, c catalog.Catalog) (more bool, err error) {
 	oldest, err := l.opts.FSM.StartTime()
-	from, decided := Until(l.opts.FSM), l.opts.FSM.Decided()
+	from, decided := UploadPosition(l.opts.FSM), l.opts.FSM.AppendHorizon()
 	if err != nil || decided == math.MinInt64 {
 		return false, err
 	}

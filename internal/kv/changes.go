@@ -39,7 +39,7 @@ func (c *Changes) DropUnchanged(r Reader) {
 	maps.DeleteFunc(c.values, func(key string, value []byte) bool { return bytes.Equal(r.Value(key), value) })
 }
 
-// Encoded returns the changes in the form of entry.Claim.Values, in which a nil value deletes its
+// Encoded returns the changes in the form of entry.WriteOptions.Values, in which a nil value deletes its
 // key. It fails if any change could not be encoded. The caller must not modify the map.
 func (c *Changes) Encoded() (map[string][]byte, error) {
 	if c.err != nil {

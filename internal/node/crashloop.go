@@ -20,7 +20,7 @@ import (
 // process knows which work was running. Startup itself counts as such work.
 type Activity struct {
 	file      *active.File
-	lastCrash *active.End // nil unless the previous process crashed
+	lastCrash *active.Crash // nil unless the previous process crashed
 	endStart  func()
 }
 
@@ -61,7 +61,7 @@ func (a *Activity) Close() error { return a.file.Close() }
 
 // StartQuarantine starts crash-loop protection, which stops a single scrape, rule, query or write
 // from crashing every node in turn.
-func StartQuarantine(env Env, c *cluster.Node, a *Activity) *suspects.Suspects {
+func StartQuarantine(env Env, c *cluster.Node, a *Activity) *suspects.Quarantine {
 	q := suspects.New(suspects.Options{
 		Cluster: c, Dir: env.Dir, File: a.file, Last: a.lastCrash,
 		Logger: env.ComponentLogger("suspects"), Registerer: env.Registerer,

@@ -47,8 +47,8 @@ type LongTerm struct {
 	opts    LongTermOptions
 	repl    *Replication
 	catalog *catalog.Reader
-	bucket  *bucket.Later // nil without a bucket
-	samples *cold.Samples // exact samples, local and in the bucket; nil without a bucket
+	bucket  *bucket.LazyBucket // nil without a bucket
+	samples *cold.Samples      // exact samples, local and in the bucket; nil without a bucket
 }
 
 // OpenLongTerm opens long-term storage for reading. It connects lazily, so the node can start while
@@ -60,16 +60,16 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 			return nil, err
 		}
 	}
-	exact := ship.NewSamples(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
-	queryable := ship.NewSamples(r.FSM, r.Island.Source(), r.bucketCache, false)
+	exact := ship.NewQueryable(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
+	queryable := ship.NewQueryable(r.FSM, r.Island.Source(), r.bucketCache, false)
 	l.Exact, l.Queryable = exact, queryable
 	if l.bucket == nil {
 		return l, nil
 	}
 	l.samples = exact
 	env.Shutdown.Go(exact.Run)
-	backfill := &ship.Old{Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Appender, Labels: l.externalLabels, Dir: r.bucketCache.Dir}
-	r.Imports.KeepOld(backfill.Put)
+	backfill := &ship.Backfiller{Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Appender, Labels: l.externalLabels, Dir: r.bucketCache.Dir}
+	r.Imports.SetBackfillUploader(backfill.Put)
 	if o.CacheBytes == 0 {
 		l.Exact = r.FSM.ExactQueryable()
 		queryable.Disabled = "samples in object storage are left out of this result because this node runs with --objstore.cache-size=0"
@@ -81,7 +81,7 @@ func (l *LongTerm) openCache(env Env) (err error) {
 	if l.opts.FileLabels().IsEmpty() {
 		return ship.ErrNoLabels
 	}
-	l.bucket = bucket.OpenLater(l.opts.OpenBucket)
+	l.bucket = bucket.OpenLazy(l.opts.OpenBucket)
 	l.repl.bucketCache, err = cold.Open(cold.Options{
 		Bucket: l.bucket, Dir: filepath.Join(env.Dir, "objstore-cache"),
 		Bytes:  cmp.Or(l.opts.CacheBytes, maintenanceCacheBytes),
@@ -133,7 +133,7 @@ func (l *LongTerm) externalLabels() labels.Labels {
 // pendingBackfill returns an error while old samples may still arrive, either from a node that was
 // in island mode or from the migration of a Prometheus data directory. Uploads wait for them.
 func (l *LongTerm) pendingBackfill(term context.Context) error {
-	if !l.repl.Island.Settled(term) {
+	if !l.repl.Island.Recovered(term) {
 		return errors.New("samples written during a quorum loss are still being backfilled")
 	}
 	for _, m := range l.repl.Cluster.Members() {

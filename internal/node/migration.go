@@ -13,7 +13,7 @@ var migrationAttr = attribute.NewKey[adopt.Progress]("adopting")
 
 // StartMigration imports, in the background, the blocks and the write-ahead log that a Prometheus
 // server has left in the data directory. The migration stops when the cluster shuts down.
-func StartMigration(env Env, r *Replication) *adopt.Adopter {
+func StartMigration(env Env, r *Replication) *adopt.Migrator {
 	return adopt.Start(adopt.Options{
 		Dir: env.Dir, Cluster: r.Cluster, FSM: r.FSM, Imports: r.Imports, Appendable: r.Appender,
 		Logger: env.ComponentLogger("adopt"), Registerer: env.Registerer,

@@ -20,11 +20,11 @@ const migrationWait = time.Minute
 
 // StartScraper starts the scraper, which has no targets until a configuration is applied to it. It
 // sets the fields of o that refer to other components. Tests may preset o.Appendable.
-func StartScraper(env Env, r *Replication, quarantine *suspects.Suspects, o scraper.Options) (*scraper.Scraper, error) {
+func StartScraper(env Env, r *Replication, quarantine *suspects.Quarantine, o scraper.Options) (*scraper.Scraper, error) {
 	if o.Appendable == nil {
 		o.Appendable = r.Island
 	}
-	o.Cluster, o.Source, o.Suspects = r.Island.Scraping(), r.Island.Source(), quarantine
+	o.Cluster, o.Source, o.Suspects = r.Island.ScraperView(), r.Island.Source(), quarantine
 	o.Logger, o.Registerer = env.Logger, env.Registerer
 	s, err := scraper.New(o)
 	if err != nil {
@@ -38,8 +38,8 @@ func StartScraper(env Env, r *Replication, quarantine *suspects.Suspects, o scra
 // StartRuler starts the ruler, which evaluates rules and sends alerts while this node is the leader
 // or in island mode. The caller sets the query engine and its source in o, and StartRuler sets the
 // fields that refer to the other components.
-func StartRuler(env Env, r *Replication, quarantine *suspects.Suspects, migration *adopt.Adopter, o ruler.Options) (*ruler.Ruler, error) {
-	ruling := r.Island.Ruling(func(ctx context.Context) {
+func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migration *adopt.Migrator, o ruler.Options) (*ruler.Ruler, error) {
+	ruling := r.Island.RulerView(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, migrationWait)
 		defer cancel()
 		migration.AwaitNewest(ctx)

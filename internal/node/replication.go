@@ -87,9 +87,9 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		own := o.Cluster.Retention()
 		return own.Time, own.Size
 	}
-	notUploaded := func() int64 { return ship.NotUploaded(f, o.HasBucket) }
-	retention.Keep(c, f, limits, notUploaded, env.ComponentLogger("retention"), reg)
-	startCapacity := capacity.Keep(c, f, o.MaxSeries, reg)
+	notUploaded := func() int64 { return ship.OldestNotUploaded(f, o.HasBucket) }
+	retention.Register(c, f, limits, notUploaded, env.ComponentLogger("retention"), reg)
+	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)
 
 	if err := c.Start(); err != nil {
 		return nil, fmt.Errorf("start cluster: %w", err)

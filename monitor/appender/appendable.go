@@ -66,8 +66,8 @@ func New(o Options) *Appendable {
 		Help: "Total number of samples from scrapes and rules that were rejected, by reason.",
 	}, []string{"reason"})}
 	// Export every series from the start, so that increase() sees the first rejection.
-	for _, r := range fsm.Refusals {
-		a.Refused(r, 0)
+	for _, r := range fsm.RejectionReasons {
+		a.CountRejected(r, 0)
 	}
 	return a
 }
@@ -79,7 +79,7 @@ func (a *Appendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 		oldest: math.MinInt64, newest: math.MaxInt64, returned: map[fsm.Reason]int{},
 	}
 	claim := ClaimOf(ctx)
-	b.batch.Claim(claim)
+	b.batch.SetWriteOptions(claim)
 	b.fromRule, b.fromScrape = claim.Owner != "", claim.Slot.Target != 0
 	if a.opts.Clock != nil {
 		oldest, newest := a.opts.Clock.OwnTimes()
@@ -91,8 +91,8 @@ func (a *Appendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	return b
 }
 
-// Refused adds n to the number of samples that were rejected for reason r.
-func (a *Appendable) Refused(r fsm.Reason, n int) {
+// CountRejected adds n to the number of samples that were rejected for reason r.
+func (a *Appendable) CountRejected(r fsm.Reason, n int) {
 	a.rejected.WithLabelValues(r.String()).Add(float64(n))
 }
 

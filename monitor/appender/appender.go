@@ -49,7 +49,7 @@ func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, 
 	}
 	if b.fromScrape && isReportMetric(o.MetricFamilyName) {
 		// Use the report's timestamp, because a target may set its own on other samples.
-		b.batch.ScrapedAt(t)
+		b.batch.SetScrapeTime(t)
 	}
 	ref, err := b.add(ref, ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}, o)
 	if err == nil && b.appendable.opts.ZeroSamples {
@@ -90,12 +90,12 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 	}
 	// A sample in the future would make the whole cluster reject current samples.
 	if x.T < b.oldest || x.T > b.newest {
-		b.appendable.Refused(fsm.OutOfBounds, 1)
+		b.appendable.CountRejected(fsm.OutOfBounds, 1)
 		return 0, storage.ErrOutOfBounds
 	}
 	b.batch.Series(ls)
 	if isReportMetric(o.MetricFamilyName) || b.fromRule && strings.HasPrefix(ls.Get(model.MetricNameLabel), "ALERTS") {
-		b.batch.Reserved()
+		b.batch.UseSeriesReserve()
 	}
 	// At an equal timestamp, the outcome depends on the value.
 	if o.RejectOutOfOrder && x.T < b.batch.NewestTime() {
@@ -148,8 +148,8 @@ func (b *appender) slotTaken(t int64) bool {
 	if !b.fromScrape {
 		return false
 	}
-	b.batch.ScrapedAt(t)
-	return b.batch.Taken()
+	b.batch.SetScrapeTime(t)
+	return b.batch.SlotTaken()
 }
 
 // seriesLimitError returns the error for a new series that exceeds the series limit.
@@ -211,7 +211,7 @@ func (b *appender) Commit() error {
 		return fmt.Errorf("commit: %w", err)
 	}
 	for r, n := range out.Refused {
-		b.appendable.Refused(r, n)
+		b.appendable.CountRejected(r, n)
 		if n > b.returned[r] {
 			b.appendable.opts.Logger.Warn(logMessage(out, r), "num_dropped", n-b.returned[r], "example", exampleSeries(out, r))
 		}

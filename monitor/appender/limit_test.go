@@ -51,7 +51,7 @@ func TestAppenderSeriesLimit(t *testing.T) {
 	require.Contains(t, lines.String(), "m grows by its label id")
 	require.Equal(t, map[string]float64{"too_many_series": 2}, RejectedSamples(t, registry))
 
-	rule := WithClaim(t.Context(), entry.Claim{Owner: "group"})
+	rule := WithClaim(t.Context(), entry.WriteOptions{Owner: "group"})
 	_, errs = write(rule, promstorage.AppendV2Options{RejectOutOfOrder: true}, "1", "3", "4")
 	require.Equal(t, []error{nil, fsm.ErrTooManySeries, nil}, errs)
 }

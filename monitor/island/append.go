@@ -93,7 +93,7 @@ type scrapeAppender struct {
 
 // exceedsLimit reports whether ls is a new series that would exceed the series limit.
 func (a *scrapeAppender) exceedsLimit(ls labels.Labels) bool {
-	if !a.island.opts.FSM.FullBeside(int64(a.store.db.Head().NumSeries()), ls) {
+	if !a.island.opts.FSM.ExceedsSeriesLimit(int64(a.store.db.Head().NumSeries()), ls) {
 		return false
 	}
 	ref, _ := a.AppenderV2.(storage.GetRef).GetRef(ls, ls.Hash())
@@ -122,7 +122,7 @@ func (a *scrapeAppender) Commit() error {
 		return a.AppenderV2.Rollback()
 	}
 	if a.dropped > 0 {
-		a.island.opts.Appendable.Refused(fsm.TooManySeries, a.dropped)
+		a.island.opts.Appendable.CountRejected(fsm.TooManySeries, a.dropped)
 		a.island.logger.Warn("Series limit reached in island mode, dropped new series from a scrape", "num_dropped", a.dropped)
 	}
 	return a.AppenderV2.Commit()

@@ -172,7 +172,7 @@ func (i *Island) watch() {
 			}
 			i.saveRuleState()
 		case <-check:
-			if c := i.opts.Cluster.Contact(); c.After(contact) {
+			if c := i.opts.Cluster.LastLeaderContact(); c.After(contact) {
 				contact = c
 			}
 			noQuorum := i.opts.After > 0 && time.Since(contact) >= i.opts.After && i.isMember()
@@ -219,7 +219,7 @@ func (i *Island) enter(since time.Time) {
 	if i.ensureStore() != nil {
 		return
 	}
-	if err := i.opts.Cluster.ReplayKnown(i.ctx); err != nil {
+	if err := i.opts.Cluster.ReplayApplied(i.ctx); err != nil {
 		i.failures.Inc()
 		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored",
 			"err", err)
@@ -232,7 +232,7 @@ func (i *Island) enter(since time.Time) {
 	if !r.olderThan(e.newest()) {
 		e.clearValues()
 	}
-	ctx, cancel := context.WithCancel(context.WithValue(ruler.Alone(i.ctx), storeKey{}, e.store))
+	ctx, cancel := context.WithCancel(context.WithValue(ruler.WithoutQuorum(i.ctx), storeKey{}, e.store))
 	e.cancel = cancel
 	i.active.Store(e)
 	for _, task := range i.tasks {

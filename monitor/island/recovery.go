@@ -58,9 +58,11 @@ func (i *Island) lead(term context.Context) {
 	}
 }
 
-// Settled reports whether the leader has finished recovering from earlier outages, as far as it
+// Recovered reports whether the leader has finished recovering from earlier outages, as far as it
 // knows, in the term to which the context belongs.
-func (i *Island) Settled(term context.Context) bool { return i.settled.Load() == cluster.TermOf(term) }
+func (i *Island) Recovered(term context.Context) bool {
+	return i.settled.Load() == cluster.TermOf(term)
+}
 
 // lastIsland returns the node that stayed in island mode the longest during the latest outage, or
 // "" if there is none. sure reports whether no other node can have newer state, either because this

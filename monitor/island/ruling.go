@@ -15,24 +15,24 @@ import (
 // recoveryTimeout limits how long a new leader delays rule evaluation to wait for the recovery.
 const recoveryTimeout = 30 * time.Second
 
-// Ruling is the ruler's view of the cluster and of the replicated state. In island mode, the node
+// RulerView is the ruler's view of the cluster and of the replicated state. In island mode, the node
 // appears to be the leader, and its changes to the state stay local.
-type Ruling struct {
+type RulerView struct {
 	island *Island
 	await  func(term context.Context)
 }
 
-// Ruling returns the view for a ruler, which must be created before Start. A leader does not
+// RulerView returns the view for a ruler, which must be created before Start. A leader does not
 // evaluate rules until await has returned.
-func (i *Island) Ruling(await func(term context.Context)) Ruling { return Ruling{i, await} }
+func (i *Island) RulerView(await func(term context.Context)) RulerView { return RulerView{i, await} }
 
 // WhileLeading runs fn while this node is the leader or in island mode. After an outage, the leader
 // first waits for the recovery. Otherwise the islands' alerts would start over, and rules would see
 // a gap in the data.
-func (r Ruling) WhileLeading(fn func(context.Context)) {
+func (r RulerView) WhileLeading(fn func(context.Context)) {
 	i := r.island
 	i.opts.Cluster.WhileLeading(func(term context.Context) {
-		for start := time.Now(); !i.Settled(term) && time.Since(start) < recoveryTimeout && term.Err() == nil; {
+		for start := time.Now(); !i.Recovered(term) && time.Since(start) < recoveryTimeout && term.Err() == nil; {
 			cluster.Sleep(term, 20*time.Millisecond)
 		}
 		r.await(term)
@@ -45,7 +45,7 @@ func (r Ruling) WhileLeading(fn func(context.Context)) {
 
 // ConfirmLeader returns nil if this node is in island mode, or if a quorum confirms after the start
 // of the call that it is the leader.
-func (r Ruling) ConfirmLeader(ctx context.Context) error {
+func (r RulerView) ConfirmLeader(ctx context.Context) error {
 	if r.island.active.Load() != nil {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (r Ruling) ConfirmLeader(ctx context.Context) error {
 
 // Value returns the value of key, or nil if it does not exist. In island mode it includes local
 // changes.
-func (r Ruling) Value(key string) []byte {
+func (r RulerView) Value(key string) []byte {
 	if e := r.island.active.Load(); e != nil {
 		if v, ok := e.value(key); ok {
 			return v
@@ -65,7 +65,7 @@ func (r Ruling) Value(key string) []byte {
 
 // Values returns the values of all keys with the given prefix. In island mode it includes local
 // changes.
-func (r Ruling) Values(prefix string) map[string][]byte {
+func (r RulerView) Values(prefix string) map[string][]byte {
 	values := r.island.opts.FSM.Values(prefix)
 	if e := r.island.active.Load(); e != nil {
 		e.overlay(values, prefix)
@@ -76,7 +76,7 @@ func (r Ruling) Values(prefix string) map[string][]byte {
 // Owned returns the series of owner whose newest sample is older than before. In island mode it
 // returns them only once per owner, which lets the ruler mark series from before the outage as
 // stale. Prometheus itself handles staleness for the series written in island mode.
-func (r Ruling) Owned(owner string, before int64) []labels.Labels {
+func (r RulerView) Owned(owner string, before int64) []labels.Labels {
 	if e := r.island.active.Load(); e != nil && !e.firstUse(owner) {
 		return nil
 	}

@@ -11,28 +11,30 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
-// Scraping is the scraper's view of the cluster. In island mode, this node appears to be the only
+// ScraperView is the scraper's view of the cluster. In island mode, this node appears to be the only
 // member, and the scraper's attributes are hidden from other nodes.
-type Scraping struct {
+type ScraperView struct {
 	*cluster.Node
 	island     *Island
 	attributes map[string]func() any
 }
 
-// Scraping returns the view for a scraper, which must be created before Start.
-func (i *Island) Scraping() *Scraping { return &Scraping{i.opts.Cluster, i, map[string]func() any{}} }
+// ScraperView returns the view for a scraper, which must be created before Start.
+func (i *Island) ScraperView() *ScraperView {
+	return &ScraperView{i.opts.Cluster, i, map[string]func() any{}}
+}
 
 // Ready returns nil if this node should scrape.
-func (s *Scraping) Ready() error {
+func (s *ScraperView) Ready() error {
 	err := s.Node.Ready()
-	if s.island.active.Load() != nil && !scraper.Barred(err) {
+	if s.island.active.Load() != nil && !scraper.MustStopScraping(err) {
 		return nil
 	}
 	return err
 }
 
 // Leader returns the ID of the leader, which is this node in island mode.
-func (s *Scraping) Leader() (string, bool) {
+func (s *ScraperView) Leader() (string, bool) {
 	if s.island.active.Load() != nil {
 		return s.ID(), true
 	}
@@ -40,7 +42,7 @@ func (s *Scraping) Leader() (string, bool) {
 }
 
 // Members returns the members of the cluster, or only this node in island mode.
-func (s *Scraping) Members() []cluster.Member {
+func (s *ScraperView) Members() []cluster.Member {
 	if s.island.active.Load() == nil {
 		return s.Node.Members()
 	}
@@ -54,10 +56,10 @@ func (s *Scraping) Members() []cluster.Member {
 }
 
 // Tell implements scraper.Cluster by calling PublishAttribute.
-func (s *Scraping) Tell(name string, value func() any) { s.PublishAttribute(name, value) }
+func (s *ScraperView) Tell(name string, value func() any) { s.PublishAttribute(name, value) }
 
 // PublishAttribute publishes a node attribute. In island mode, only this node sees it.
-func (s *Scraping) PublishAttribute(name string, value func() any) {
+func (s *ScraperView) PublishAttribute(name string, value func() any) {
 	s.attributes[name] = value
 	s.Node.PublishAttribute(name, func() any {
 		if s.island.active.Load() != nil {
@@ -68,7 +70,7 @@ func (s *Scraping) PublishAttribute(name string, value func() any) {
 }
 
 // WhileLeading runs fn while this node is the leader or in island mode.
-func (s *Scraping) WhileLeading(fn func(context.Context)) {
+func (s *ScraperView) WhileLeading(fn func(context.Context)) {
 	s.Node.WhileLeading(fn)
 	s.island.tasks = append(s.island.tasks, fn)
 }

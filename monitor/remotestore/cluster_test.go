@@ -98,7 +98,7 @@ func awaitShipping(t *testing.T, nodes []*shipNode) {
 	t.Helper()
 	require.Eventually(t, func() bool {
 		for _, n := range nodes {
-			if n.Ready() != nil || len(n.FSM.Shipped()) != 1 {
+			if n.Ready() != nil || len(n.FSM.SendPositions()) != 1 {
 				return false
 			}
 		}
@@ -195,12 +195,12 @@ func TestRemoteWriteAcrossFailovers(t *testing.T) {
 		before := w.written()
 		require.Eventually(t, func() bool { return w.written() > before+200 }, testnode.Timeout, 10*time.Millisecond)
 		l := testnode.Leader(t, nodes)
-		at, _ := l.FSM.ShippedFrom()
+		at, _ := l.FSM.MinSendPosition()
 		require.Eventually(t, func() bool { // The position must advance under constant load.
-			now, _ := l.FSM.ShippedFrom()
+			now, _ := l.FSM.MinSendPosition()
 			return now > at+100
 		}, testnode.Timeout, 10*time.Millisecond)
-		recorded, _ := l.FSM.ShippedFrom()
+		recorded, _ := l.FSM.MinSendPosition()
 		if round%2 == 1 {
 			l.restart()
 		} else if l.TransferLeadership(t.Context(), "") == nil {

@@ -256,7 +256,7 @@ func (s *solo) add(name string, t int64, v float64) string {
 // awaitPositions waits until the positions of n endpoints have been recorded.
 func (s *solo) awaitPositions(n int) {
 	s.t.Helper()
-	require.Eventually(s.t, func() bool { return len(s.log.FSM.Shipped()) == n }, testnode.Timeout, 5*time.Millisecond)
+	require.Eventually(s.t, func() bool { return len(s.log.FSM.SendPositions()) == n }, testnode.Timeout, 5*time.Millisecond)
 }
 
 func (s *solo) metric(name string) (sum float64) { return testnode.Sum(s.t, s.registry, name) }

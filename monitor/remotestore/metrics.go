@@ -53,7 +53,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			"Total number of samples that the remote-write endpoint rejected and that an earlier leader may have delivered already.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
 			"Total number of remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
-		queues: &libmetrics.Collector{Wanted: func(name string) bool {
+		queues: &libmetrics.Collector{Filter: func(name string) bool {
 			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp
 		}},
 	}

@@ -86,7 +86,7 @@ func TestIdlePositionIsNotRecordedAgain(t *testing.T) {
 	to.await(t, s.add("m", 1000, 1))
 	applied, _ := s.log.FSM.Applied()
 	position := func() uint64 {
-		i, _ := s.log.FSM.ShippedFrom()
+		i, _ := s.log.FSM.MinSendPosition()
 		return i
 	}
 	require.Eventually(t, func() bool { return position() >= applied }, testnode.Timeout, 10*time.Millisecond)
@@ -110,7 +110,7 @@ func TestRemoteWriteEndpointDown(t *testing.T) {
 		want = append(want, s.add(fmt.Sprint("m", i%7), int64(1000+i), float64(i)))
 	}
 	require.Eventually(t, func() bool { return to.attempts() > 3 }, testnode.Timeout, 10*time.Millisecond)
-	start, _ := s.log.FSM.ShippedFrom()
+	start, _ := s.log.FSM.MinSendPosition()
 	require.Less(t, start, uint64(10))
 	s.resign()
 	s.lead()
@@ -220,7 +220,7 @@ func TestStopRecordsPositions(t *testing.T) {
 	applied, _ := s.log.FSM.Applied()
 	to.await(t, last)
 	require.NoError(t, s.Stop(t.Context()))
-	position, ok := s.log.FSM.ShippedFrom()
+	position, ok := s.log.FSM.MinSendPosition()
 	require.True(t, ok)
 	require.GreaterOrEqual(t, position, applied)
 	s.lead() // Has no effect after Stop.
@@ -248,6 +248,6 @@ func TestStopHonorsDeadline(t *testing.T) {
 	began := time.Now()
 	require.Error(t, s.Stop(ctx))
 	require.Less(t, time.Since(began), 5*time.Second, "Stop waited for the flush deadline")
-	require.GreaterOrEqual(t, s.log.FSM.Shipped()["name:live"], written)
-	require.Less(t, s.log.FSM.Shipped()["name:dead"], written)
+	require.GreaterOrEqual(t, s.log.FSM.SendPositions()["name:live"], written)
+	require.Less(t, s.log.FSM.SendPositions()["name:dead"], written)
 }

@@ -86,7 +86,7 @@ func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 			continue
 		}
 		f := &feed{shipper: t.Shipper, endpoint: r}
-		index, known := t.opts.FSM.Shipped()[r.key]
+		index, known := t.opts.FSM.SendPositions()[r.key]
 		if !known { // A new endpoint receives only the samples written from now on.
 			index, _ = t.opts.FSM.Applied()
 		}
@@ -154,7 +154,7 @@ func (t *shipTerm) stop() {
 // advanced only if it has passed an entry with samples. Otherwise each recorded position would
 // cause another.
 func (t *shipTerm) recordPositions(ctx context.Context) {
-	known := t.opts.FSM.Shipped()
+	known := t.opts.FSM.SendPositions()
 	applied, _ := t.opts.FSM.Applied()
 	out := entry.Shipped{Positions: map[string]uint64{}}
 	for key, f := range t.feeds {

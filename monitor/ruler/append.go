@@ -24,7 +24,7 @@ func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if !ok { // A group that was removed by a reload is writing its stale markers.
 		origin, _ := ctx.Value(promql.QueryOrigin{}).(map[string]any)
 		group, _ := origin["ruleGroup"].(map[string]string)
-		return t.fencedAppender(ctx, entry.Claim{Owner: ownerName(rules.GroupKey(group["file"], group["name"]))})
+		return t.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(rules.GroupKey(group["file"], group["name"]))})
 	}
 	pending, _ := e.notifications.LoadAndDelete(ctx)
 	n, _ := pending.(notification) // Recording rules have no notification.
@@ -38,11 +38,11 @@ func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	}
 	changes.DropUnchanged(state)
 	values, _ := changes.Encoded() // Encoding a position cannot fail.
-	return ruleAppender{t.fencedAppender(ctx, entry.Claim{Owner: ownerName(key), Values: values}), t, e, n.send}
+	return ruleAppender{t.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(key), Values: values}), t, e, n.send}
 }
 
 // fencedAppender returns an appender whose commit is rejected once this term is over.
-func (t *term) fencedAppender(ctx context.Context, c entry.Claim) storage.AppenderV2 {
+func (t *term) fencedAppender(ctx context.Context, c entry.WriteOptions) storage.AppenderV2 {
 	c.Term = cluster.TermOf(t.ctx)
 	return t.ruler.opts.Appendable.AppenderV2(appender.WithClaim(ctx, c))
 }

@@ -72,7 +72,7 @@ func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now 
 
 // markGroupStale writes stale markers for all series that the named group owns.
 func (t *term) markGroupStale(ctx context.Context, name string, at time.Time) error {
-	app := t.fencedAppender(ctx, entry.Claim{Owner: name})
+	app := t.fencedAppender(ctx, entry.WriteOptions{Owner: name})
 	for _, ls := range t.ruler.opts.State.Owned(name, math.MaxInt64) {
 		// Rejected if the series has another writer by now.
 		_, _ = app.Append(0, ls, 0, timestamp.FromTime(at), math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})

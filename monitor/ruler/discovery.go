@@ -31,7 +31,7 @@ func startAlertmanagerDiscovery(o Options) (*alertmanagerDiscovery, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	a := &alertmanagerDiscovery{cancel: cancel, changed: make(chan struct{})}
 	a.manager = discovery.NewManager(ctx, o.Logger.With("component", "discovery manager notify"), o.Registerer, o.SDMetrics,
-		discovery.Name("notify"), scraper.BoundDiscovery())
+		discovery.Name("notify"), scraper.LimitDiscoveryResponses())
 	if a.manager == nil {
 		cancel()
 		return nil, errors.New("cannot register the metrics of Alertmanager discovery")
@@ -39,7 +39,7 @@ func startAlertmanagerDiscovery(o Options) (*alertmanagerDiscovery, error) {
 	a.wg.Go(func() { _ = a.manager.Run() }) // Run only returns the context's error.
 	a.wg.Go(func() {
 		for groups := range a.manager.SyncCh() {
-			groups = scraper.FitLabels(groups, o.Logger)
+			groups = scraper.DropOversizedLabels(groups, o.Logger)
 			a.mu.Lock()
 			a.groups = groups
 			close(a.changed)

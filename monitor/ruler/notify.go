@@ -138,7 +138,7 @@ type notification struct {
 // every alert that Alertmanagers have received. They are sent even if the commit fails, because
 // they may be about the cause of the failure, such as full disks.
 func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
-	if t.islandMode { // See Alone.
+	if t.islandMode { // See WithoutQuorum.
 		alerts = slices.DeleteFunc(alerts, func(a *rules.Alert) bool { return !a.ResolvedAt.IsZero() && a.FiredAt.Before(t.began) })
 	}
 	for _, a := range alerts {

@@ -55,7 +55,7 @@ type Options struct {
 	Source     storage.Queryable
 	Engine     promql.QueryEngine
 	// Suspects quarantines rules that may have crashed other nodes. Optional.
-	Suspects *suspects.Suspects
+	Suspects *suspects.Quarantine
 	// Parser must be the parser that Engine uses.
 	Parser parser.Parser
 

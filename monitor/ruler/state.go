@@ -26,7 +26,7 @@ var (
 )
 
 // ownerName returns the name under which the group with the given key owns the series that its
-// rules have recorded. See entry.Claim.
+// rules have recorded. See entry.WriteOptions.
 func ownerName(key string) string { return groupPositions.Key(key).Name() }
 
 // State is the part of *fsm.FSM that a Ruler uses to continue where the previous leader stopped.
@@ -80,5 +80,5 @@ func (t *term) put(ctx context.Context, changes kv.Changes) error {
 	if err != nil {
 		return err
 	}
-	return t.fencedAppender(ctx, entry.Claim{Values: values}).Commit()
+	return t.fencedAppender(ctx, entry.WriteOptions{Values: values}).Commit()
 }

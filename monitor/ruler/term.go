@@ -25,7 +25,7 @@ type term struct {
 	metrics    *prometheus.Registry // Metrics of the rule manager and the notifier.
 	notifier   *termNotifier
 	rules      *rules.Manager
-	islandMode bool // Whether this is island mode. See Alone.
+	islandMode bool // Whether this is island mode. See WithoutQuorum.
 	began      time.Time
 	notBefore  time.Time          // Earlier slots are not evaluated.
 	cancel     context.CancelFunc // Stops the background cleanup.
@@ -39,11 +39,13 @@ type term struct {
 
 type aloneKey struct{}
 
-// Alone marks ctx as the context of a term that is not backed by a quorum, as in island mode. Other
+// WithoutQuorum marks ctx as the context of a term that is not backed by a quorum, as in island mode. Other
 // nodes may be evaluating the same rules and may reach more targets. Therefore the ruler does not
 // send a resolution for an alert that was firing before the term. Alertmanager resolves such an
 // alert itself if no node refreshes it.
-func Alone(ctx context.Context) context.Context { return context.WithValue(ctx, aloneKey{}, true) }
+func WithoutQuorum(ctx context.Context) context.Context {
+	return context.WithValue(ctx, aloneKey{}, true)
+}
 
 // newTerm starts a rule manager and a notifier with the configuration cfg.
 //

@@ -41,7 +41,7 @@ func (a scrapeAppendable) forTarget(t *scrape.Target) storage.AppenderV2 {
 	if err != nil { // Prometheus does not scrape such a target anyway.
 		return a.AppendableV2.AppenderV2(a.ctx)
 	}
-	return a.AppendableV2.AppenderV2(appender.WithClaim(a.ctx, entry.Claim{Slot: entry.Slot{
+	return a.AppendableV2.AppenderV2(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: entry.ScrapeSlot{
 		Target: slotTargetID(t), By: a.runID, Every: time.Duration(every).Milliseconds(),
 	}}))
 }

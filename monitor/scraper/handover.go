@@ -13,7 +13,7 @@ import (
 // handoverOverlap is how long a node keeps scraping a target that has moved to another node. The
 // new owner needs a few hundred milliseconds to learn of the change, and would miss a scrape that
 // is due in that time. If both nodes scrape, the state machine keeps the first scrape. See
-// entry.Slot.
+// entry.ScrapeSlot.
 const handoverOverlap = time.Second
 
 // handover holds the targets that have moved to other nodes but that this node still scrapes.

@@ -52,7 +52,7 @@ func (p *participation) update(err error, now time.Time) bool {
 	switch {
 	case err == nil:
 		p.active, p.lastReady = true, now
-	case Barred(err):
+	case MustStopScraping(err):
 		p.active = false
 	default:
 		p.active = p.active && now.Sub(p.lastReady) < participationGrace
@@ -60,9 +60,9 @@ func (p *participation) update(err error, now time.Time) bool {
 	return p.active
 }
 
-// Barred reports whether a node that is not ready because of err must stop scraping immediately,
+// MustStopScraping reports whether a node that is not ready because of err must stop scraping immediately,
 // without a grace period.
-func Barred(err error) bool {
+func MustStopScraping(err error) bool {
 	return errors.Is(err, cluster.ErrStopped) || errors.Is(err, cluster.ErrDiskFull) ||
 		errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrFSMFailed)
 }

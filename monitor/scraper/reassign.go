@@ -47,7 +47,7 @@ func (s *Scraper) runAssignment() {
 			}
 		case discovered := <-s.discovery.SyncCh():
 			if discovered != nil { // Nil means that the channel was closed.
-				pending = FitLabels(discovered, s.logger)
+				pending = DropOversizedLabels(discovered, s.logger)
 			}
 		case <-due:
 			due = nil

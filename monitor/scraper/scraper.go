@@ -65,7 +65,7 @@ type Options struct {
 	// Source queries the samples that were written to Appendable.
 	Source storage.Queryable
 	// Suspects quarantines targets that may have crashed other nodes. Optional.
-	Suspects *suspects.Suspects
+	Suspects *suspects.Quarantine
 	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread. It
 	// must be the same on all nodes.
 	Mode ShardMode
@@ -85,7 +85,7 @@ type Options struct {
 // for concurrent use.
 type Scraper struct {
 	cluster           Cluster
-	suspects          *suspects.Suspects
+	suspects          *suspects.Quarantine
 	logger            *slog.Logger
 	mode              ShardMode
 	discoveryInterval time.Duration // Minimum time between discovery updates.
@@ -139,7 +139,7 @@ func New(o Options) (*Scraper, error) {
 	targetsAttribute.PublishOptional(publisher, s.comparer.ownHash)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.discovery = discovery.NewManager(s.ctx, o.Logger.With("component", "discovery manager scrape"), o.Registerer, o.SDMetrics,
-		discovery.Name("scrape"), discovery.FeatureRegistry(o.Features), BoundDiscovery())
+		discovery.Name("scrape"), discovery.FeatureRegistry(o.Features), LimitDiscoveryResponses())
 	if s.discovery == nil {
 		return nil, errors.New("cannot create the scrape discovery manager; see the log for details")
 	}

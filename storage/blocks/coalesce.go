@@ -106,7 +106,7 @@ func recode(parts []chunkenc.Chunk, e chunkenc.Encoding) (chunkenc.Chunk, error)
 		if err != nil {
 			return nil, err
 		}
-		return mem.Smallest(times, values)
+		return mem.EncodeOptimalXOR(times, values)
 	}
 	own, err := chunkenc.NewEmptyChunk(e)
 	if err != nil {

@@ -56,8 +56,8 @@ type Files struct {
 // Dir returns the block's directory within the given parent directory.
 func (f Files) Dir(under string) string { return filepath.Join(under, f.ULID.String()) }
 
-// InMemory reports whether the block is a memtable file rather than a TSDB block.
-func (f Files) InMemory() bool { return len(f.Files) == 1 && f.Files[0].Path == MemtableName }
+// IsMemtable reports whether the block is a memtable file rather than a TSDB block.
+func (f Files) IsMemtable() bool { return len(f.Files) == 1 && f.Files[0].Path == MemtableName }
 
 // Tombstoned reports whether the block has tombstones.
 func (f Files) Tombstoned() bool {
@@ -116,9 +116,9 @@ func Sum(dir string, f Files) (Files, error) {
 	return f, err
 }
 
-// Noted returns f with its time range and the checksum of meta.json updated. Call it after
+// RefreshMeta returns f with its time range and the checksum of meta.json updated. Call it after
 // rewriting the meta.json in dir.
-func (f Files) Noted(dir string) (Files, error) {
+func (f Files) RefreshMeta(dir string) (Files, error) {
 	m, err := ReadMeta(dir)
 	if err != nil {
 		return f, err
@@ -147,7 +147,7 @@ func ReadMeta(dir string) (m tsdb.BlockMeta, err error) {
 		return m, err
 	}
 	if err := json.Unmarshal(b, &m); err != nil {
-		return m, fmt.Errorf("%w: %s: %w", durable.ErrDamaged, name, err)
+		return m, fmt.Errorf("%w: %s: %w", durable.ErrCorrupt, name, err)
 	}
 	return m, nil
 }

@@ -117,9 +117,9 @@ func (f *Folder) Make(ctx context.Context, m tsdb.BlockMeta, pos uint64, size in
 	return f.openWritten(x, err)
 }
 
-// MakeOf is like Make, but compacts existing blocks, as Merge does.
-func (f *Folder) MakeOf(ctx context.Context, from ...Source) (*Block, error) {
-	return f.openWritten(f.Merge(ctx, f.dir, from...))
+// MakeCompacted is like Make, but compacts existing blocks, as Compact does.
+func (f *Folder) MakeCompacted(ctx context.Context, from ...Source) (*Block, error) {
+	return f.openWritten(f.Compact(ctx, f.dir, from...))
 }
 
 func (f *Folder) openWritten(x Files, err error) (*Block, error) {

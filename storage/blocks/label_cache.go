@@ -26,9 +26,9 @@ type labelCache struct {
 	labels []labels.Labels
 }
 
-// Remember caches the label sets in inMemory that belong to series of the block, for labelCacheTTL.
+// CacheLabels caches the label sets in inMemory that belong to series of the block, for labelCacheTTL.
 // inMemory must be sorted.
-func (b *Block) Remember(ctx context.Context, inMemory []labels.Labels) error {
+func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error {
 	r, err := b.Index()
 	if err != nil {
 		return err

@@ -49,7 +49,7 @@ func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err
 // of each chunk on read, so a corrupt chunk causes an error and never a wrong result. Most of the
 // index has no such protection.
 //
-// The error is a durable.ErrDamaged if a file is corrupt or missing. Any other error means that a
+// The error is a durable.ErrCorrupt if a file is corrupt or missing. Any other error means that a
 // file could not be read.
 //
 // If sums is not nil, it caches checksums across calls.
@@ -63,7 +63,7 @@ func (f Files) Check(dir string, full bool, sums Sums) error {
 }
 
 // Scrub verifies the size and checksum of every file of the block in dir, at the rate that l
-// allows. The error lists every file that is corrupt or unreadable. It is a durable.ErrDamaged if
+// allows. The error lists every file that is corrupt or unreadable. It is a durable.ErrCorrupt if
 // at least one file is corrupt.
 func (f Files) Scrub(ctx context.Context, dir string, l *rate.Limiter) error {
 	var errs []error
@@ -104,18 +104,18 @@ func (x File) check(dir string, summed bool, sum func(string, os.FileInfo) (uint
 	name := filepath.Join(dir, filepath.FromSlash(x.Path))
 	fi, err := os.Stat(name)
 	if err != nil {
-		return durable.Missing(err)
+		return durable.MarkMissing(err)
 	}
 	if fi.Size() != x.Size {
-		return fmt.Errorf("%w: %s has %d bytes, expected %d", durable.ErrDamaged, name, fi.Size(), x.Size)
+		return fmt.Errorf("%w: %s has %d bytes, expected %d", durable.ErrCorrupt, name, fi.Size(), x.Size)
 	}
 	if !summed {
 		return nil
 	}
 	if crc, err := sum(name, fi); err != nil {
-		return durable.Missing(err)
+		return durable.MarkMissing(err)
 	} else if crc != x.CRC32C && !plant.IgnoreChecksum {
-		return fmt.Errorf("%w: %s has CRC-32C %08x, expected %08x", durable.ErrDamaged, name, crc, x.CRC32C)
+		return fmt.Errorf("%w: %s has CRC-32C %08x, expected %08x", durable.ErrCorrupt, name, crc, x.CRC32C)
 	}
 	return nil
 }

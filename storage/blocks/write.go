@@ -60,9 +60,9 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	return Sum(x.Dir(dir), x)
 }
 
-// Merge compacts one or more blocks into a new block under dir, omitting deleted samples. Its
+// Compact compacts one or more blocks into a new block under dir, omitting deleted samples. Its
 // result is like that of Write.
-func (f *Folder) Merge(ctx context.Context, dir string, from ...Source) (Files, error) {
+func (f *Folder) Compact(ctx context.Context, dir string, from ...Source) (Files, error) {
 	var metas []*tsdb.BlockMeta
 	var readers []tsdb.BlockReader
 	var size int64

@@ -84,7 +84,7 @@ func (p *postings) labelValues(name string) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if v := p.names[name]; v != nil {
-		return v.Texts()
+		return v.Strings()
 	}
 	return nil
 }

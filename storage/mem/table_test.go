@@ -22,7 +22,7 @@ import (
 )
 
 // TSDB can decode our float chunks. They are smaller overall than TSDB's own, and no chunk is
-// smaller than the one from Smallest.
+// smaller than the one from EncodeOptimalXOR.
 func TestFloatsAreXORChunks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	kinds := []func(last float64) float64{
@@ -52,7 +52,7 @@ func TestFloatsAreXORChunks(t *testing.T) {
 		}
 		grown, err := r.readableChunk(true).open()
 		require.NoError(t, err)
-		best, err := Smallest(times, values)
+		best, err := EncodeOptimalXOR(times, values)
 		require.NoError(t, err)
 		for _, c := range []chunkenc.Chunk{grown, best} {
 			require.Equal(t, len(times), c.NumSamples())

@@ -9,10 +9,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// Smallest encodes at most 255 float samples, in time order, into the smallest XOR chunk that the
+// EncodeOptimalXOR encodes at most 255 float samples, in time order, into the smallest XOR chunk that the
 // format allows. Because all values are known in advance, it can choose each window to suit the
 // values that follow (see run.writeChange). The result is a standard XOR chunk.
-func Smallest(times []int64, values []float64) (chunkenc.Chunk, error) {
+func EncodeOptimalXOR(times []int64, values []float64) (chunkenc.Chunk, error) {
 	r := run{maxt: math.MinInt64}
 	changes := make([]uint64, 0, len(values))
 	for i := 1; i < len(values); i++ {

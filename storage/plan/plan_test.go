@@ -79,7 +79,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// compactOnce replaces the chosen blocks with one, as Store.MergeOne does.
+// compactOnce replaces the chosen blocks with one, as Store.CompactOne does.
 func compactOnce(t *testing.T, spans []Block, chosen []ulid.ULID, next *uint16) []Block {
 	*next++
 	out := Block{ID: ulid.ULID{14: byte(*next >> 8), 15: byte(*next)}}

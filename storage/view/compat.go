@@ -17,14 +17,14 @@ import (
 // Start timestamps need chunk encodings that Thanos, and Prometheus before 3.14, cannot read. The
 // code in this file removes them from data that is sent to those readers.
 
-// Common reports whether every version of Prometheus and Thanos that supports native histograms can
+// IsCompatibleEncoding reports whether every version of Prometheus and Thanos that supports native histograms can
 // read chunks with encoding e.
-func Common(e chunkenc.Encoding) bool {
+func IsCompatibleEncoding(e chunkenc.Encoding) bool {
 	return e == chunkenc.EncXOR || e == chunkenc.EncHistogram || e == chunkenc.EncFloatHistogram
 }
 
-// WithoutStarts returns set with the start timestamps of all samples removed.
-func WithoutStarts(set storage.SeriesSet) storage.SeriesSet { return noStartSet{set} }
+// WithoutStartTimestamps returns set with the start timestamps of all samples removed.
+func WithoutStartTimestamps(set storage.SeriesSet) storage.SeriesSet { return noStartSet{set} }
 
 type noStartSet struct{ storage.SeriesSet }
 
@@ -42,10 +42,10 @@ type noStartIterator struct{ chunkenc.Iterator }
 
 func (noStartIterator) AtST() int64 { return 0 }
 
-// CommonChunks wraps q so that it only returns chunk encodings for which Common is true,
+// CompatibleChunks wraps q so that it only returns chunk encodings for which IsCompatibleEncoding is true,
 // re-encoding chunks as needed. This applies to the Select calls for whose context choose returns
 // true.
-func CommonChunks(q storage.ChunkQuerier, choose func(context.Context) bool) storage.ChunkQuerier {
+func CompatibleChunks(q storage.ChunkQuerier, choose func(context.Context) bool) storage.ChunkQuerier {
 	return compatibleQuerier{q, choose}
 }
 
@@ -85,7 +85,7 @@ func (c *compatibleChunks) Next() bool {
 		return false
 	}
 	c.cur = c.Iterator.At()
-	if !Common(c.cur.Chunk.Encoding()) {
+	if !IsCompatibleEncoding(c.cur.Chunk.Encoding()) {
 		c.cur.Chunk, c.err = recode(c.cur.Chunk)
 	}
 	return c.err == nil

@@ -39,7 +39,7 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 	if len(q.Sources) == 0 || mint > maxt {
 		return storage.EmptySeriesSet()
 	}
-	newest := hints.Newest(ctx) && !exact
+	newest := hints.LatestOnly(ctx) && !exact
 	sets := make([]*sourceSet, len(q.Sources))
 	// Check each sample against maxt only if necessary, because the check is not free.
 	end := int64(math.MaxInt64)

@@ -75,7 +75,7 @@ func crashOnHit(rng *rand.Rand, n fault.Name) int {
 	switch n {
 	case fault.RestoreHalf, fault.CatchUpFetched, fault.CatchUpBeforeCommit:
 		return 1 // Reached only once per start.
-	case fault.LogAfterTruncate, fault.MergeBeforeInstall:
+	case fault.LogAfterTruncate, fault.CompactionBeforeInstall:
 		return 1 + rng.IntN(2)
 	default:
 		return 1 + rng.IntN(5)

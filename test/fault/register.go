@@ -101,7 +101,7 @@ func (r *Registers) Check(ctx context.Context) ([]string, error) {
 	for i, g := range all {
 		histories[i] = g.history()
 	}
-	problems, err := linear.Judge(ctx, histories)
+	problems, err := linear.Check(ctx, histories)
 	for i, problem := range problems {
 		if problem == "" {
 			r.counts.Judged += len(histories[i])

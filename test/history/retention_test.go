@@ -137,7 +137,7 @@ func (p bucketFixture) awaitBlocks(t *testing.T, want client.Data, blocks int) {
 			return errors.Join(err, fmt.Errorf("the bucket has %d blocks", len(all)))
 		}
 		have, dir := client.Data{}, t.TempDir()
-		for _, m := range bucket.WithoutCopies(all) {
+		for _, m := range bucket.WithoutCompacted(all) {
 			at := filepath.Join(dir, m.ULID.String())
 			if err := bucket.Download(ctx, b, m.ULID, at); err != nil {
 				return err

@@ -2,5 +2,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package layout checks the structure of the repository: the direction of imports, package comments,
-// license headers, and references to tests by name.
+// license headers, links between documentation pages, and references to tests by name.
 package layout

@@ -25,9 +25,9 @@ type Operation struct {
 	Call, Return int64
 }
 
-// Judge checks each history and returns a description of its problem, or "" if it is linearizable.
+// Check checks each history and returns a description of its problem, or "" if it is linearizable.
 // It requires the go command, and the working directory must be a sibling of this package's.
-func Judge(ctx context.Context, histories [][]Operation) ([]string, error) {
+func Check(ctx context.Context, histories [][]Operation) ([]string, error) {
 	in, err := json.Marshal(histories)
 	if err != nil {
 		return nil, err

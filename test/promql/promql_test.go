@@ -43,7 +43,7 @@ var skippedEvals = map[string]map[string]string{
 func TestPromQL(t *testing.T) {
 	n := startFollower(t, startCluster(t))
 	budget := admission.New(admission.Options{
-		Patience: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(), Series: func() int64 { return 0 },
+		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(), Series: func() int64 { return 0 },
 	})
 	t.Cleanup(func() { require.NoError(t, budget.Close()) })
 	engine := budget.NewEngine(promql.EngineOpts{ // Same options as promqltest.NewTestEngine.
@@ -69,7 +69,7 @@ func TestPromQL(t *testing.T) {
 			left += len(out)
 			promqltest.RunTestWithStorage(t, without(t, string(text), out), engine, func(tb testing.TB) storage.Storage {
 				n.empty(tb)
-				return charged{n, budget.Charge(n, admission.Listed)}
+				return charged{n, budget.Charge(n, admission.SeriesAPIFootprint)}
 			})
 		})
 	}

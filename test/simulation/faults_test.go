@@ -134,7 +134,7 @@ func (w *world) injectFault(i int) {
 // repair removes all network, disk and clock faults, and restarts stopped nodes.
 func (w *world) repair() {
 	w.net.Cut(false)
-	w.net.Slow(nil)
+	w.net.SetLatency(nil)
 	for _, m := range w.machines {
 		m.writeLatency.Store(0)
 		m.diskFull.Store(false)
@@ -214,7 +214,7 @@ func (s *injection) slow() {
 	for _, f := range s.randomFlows() {
 		delays[f] = time.Millisecond + upTo(s.rng, 250*time.Millisecond)
 	}
-	s.w.net.Slow(delays)
+	s.w.net.SetLatency(delays)
 }
 
 // transfer transfers leadership repeatedly. In half of the cases it also partitions the network.

@@ -58,7 +58,7 @@ func (p *haPair) replica(ctx context.Context, name string, rng *rand.Rand) {
 
 func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
 	err := p.w.machines[rng.IntN(len(p.w.machines))].use(func(on *process) error {
-		if on.fsm.Settings().MinVersion < entry.LevelPairs {
+		if on.fsm.Settings().MinVersion < entry.LevelHADedup {
 			// The log format level does not support replicas yet. Any error causes a retry.
 			return errCorrupt
 		}
@@ -66,7 +66,7 @@ func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
 		defer cancel()
 		b := on.fsm.NewBatch()
 		defer b.Release()
-		b.Replica(name)
+		b.SetReplica(name)
 		b.Series(pairLabels())
 		for _, t := range times {
 			b.Add(storage.Sample{T: t, V: float64(t)})
@@ -78,7 +78,7 @@ func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for _, t := range times {
-			if !slices.ContainsFunc(out.RefusedSamples, func(r fsm.RefusedSample) bool { return r.T == t }) {
+			if !slices.ContainsFunc(out.RefusedSamples, func(r fsm.RejectedSample) bool { return r.T == t }) {
 				p.accepted = append(p.accepted, t)
 			}
 		}

@@ -121,7 +121,7 @@ func (s *historyLoad) uploaded(p *process) (c catalog.Catalog, until int64, err 
 	if err := p.catchUp(ctx); err != nil {
 		return c, 0, err
 	}
-	until = ship.Until(p.fsm)
+	until = ship.UploadPosition(p.fsm)
 	if c, err = catalog.Of(p.fsm); err != nil {
 		return c, 0, err
 	}

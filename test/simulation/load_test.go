@@ -266,7 +266,7 @@ func (l *load) check(final map[string][]sample) {
 		ops += len(history)
 		histories = append(histories, history)
 	}
-	wrong, err := linear.Judge(context.Background(), histories)
+	wrong, err := linear.Check(context.Background(), histories)
 	if err != nil {
 		l.w.Error(err)
 	}

@@ -84,13 +84,13 @@ func (m *machine) kill(powerLoss bool) {
 	p := m.running.Swap(nil)
 	p.killed.Store(true)
 	if powerLoss {
-		m.disk.Fail()
+		m.disk.CutPower()
 	}
 	synctest.Wait() // Make sure that no goroutine is in a system call.
 	next := filepath.Join(m.w.dir, fmt.Sprintf("%s-%d", m.id, m.starts+1))
 	err := os.CopyFS(next, os.DirFS(p.dir))
 	if powerLoss {
-		_, lost := m.disk.Lose(p.dir, next)
+		_, lost := m.disk.DropUnsynced(p.dir, next)
 		err = errors.Join(err, lost)
 	}
 	if err != nil {
@@ -123,5 +123,5 @@ func (m *machine) fatalError() error {
 // isExpectedFatal reports whether err comes from a watchdog that detects a known state which only a
 // restart can fix.
 func (w *world) isExpectedFatal(err error) bool {
-	return strings.Contains(err.Error(), "raft#696") || w.rollbacks && errors.Is(err, fsm.ErrOtherLog)
+	return strings.Contains(err.Error(), "raft#696") || w.rollbacks && errors.Is(err, fsm.ErrDiverged)
 }

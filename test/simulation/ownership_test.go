@@ -170,7 +170,7 @@ func (s *sharedBucketRun) sidecar(rng *rand.Rand) (ids []ulid.ULID, x *change) {
 	for i, begin := range []int64{s.to - length, s.from + rng.Int64N(s.to-length-s.from)} {
 		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(1+rng.IntN(4)), "pod", fmt.Sprint(sidecarPod, x.sentAt.Unix(), i))
 		// An earlier delete also hides the samples of a block that arrives later.
-		row := slices.DeleteFunc(scraped(begin, begin+length), func(x sample) bool { return len(own.Hidden(s.deletes, ls, x.t, x.t)) > 0 })
+		row := slices.DeleteFunc(scraped(begin, begin+length), func(x sample) bool { return len(own.DeletedIntervals(s.deletes, ls, x.t, x.t)) > 0 })
 		if len(row) > 0 {
 			s.model.write(x, ls, row)
 			id := s.w.sidecarUpload("a", ls, row)

@@ -67,7 +67,7 @@ type process struct {
 	fsm      *fsm.FSM
 	cluster  *cluster.Node
 	imports  *imports.Importer
-	suspects *suspects.Suspects
+	suspects *suspects.Quarantine
 	longTerm *node.LongTerm
 	shutdown node.Shutdown
 	registry *prometheus.Registry

@@ -208,7 +208,7 @@ func (w *world) writeConfig() {
 // stopAll heals the network and stops all nodes.
 func (w *world) stopAll() {
 	w.net.Cut(false)
-	w.net.Slow(nil)
+	w.net.SetLatency(nil)
 	for _, m := range w.machines {
 		if m.running.Load() != nil {
 			m.stop()
@@ -281,7 +281,7 @@ func (w *world) healthProblem() string {
 			if n := len(p.cluster.Servers()); n != len(w.machines) {
 				return fmt.Errorf("the cluster has %d members", n)
 			}
-			if !slices.Contains(p.cluster.Voters(), m.id) || len(w.machines) > 1 && (len(reports[m.id]) == 0 || !reports[m.id][0].Votes()) {
+			if !slices.Contains(p.cluster.Voters(), m.id) || len(w.machines) > 1 && (len(reports[m.id]) == 0 || !reports[m.id][0].CanVote()) {
 				return errors.New("it is not voting")
 			}
 			return nil

@@ -19,9 +19,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// Answers holds a node's responses to queries about its data. Each fixture stores them as the
+// Results holds a node's responses to queries about its data. Each fixture stores them as the
 // expected results.
-type Answers struct {
+type Results struct {
 	Data client.Data `json:"data"`
 	// Start timestamps by series, for series that have any.
 	Starts    map[string][]int64 `json:"starts,omitempty"`
@@ -47,7 +47,7 @@ func Releases(testdata string) ([]string, error) {
 }
 
 // Recorded returns the expected results that are stored with the archive of a release.
-func Recorded(release string) (a Answers, err error) {
+func Recorded(release string) (a Results, err error) {
 	b, err := os.ReadFile(release + ".json")
 	if err != nil {
 		return a, err

@@ -42,7 +42,7 @@ func releases(t *testing.T) []string {
 	return out
 }
 
-func recorded(t *testing.T, release string) upgrade.Answers {
+func recorded(t *testing.T, release string) upgrade.Results {
 	t.Helper()
 	a, err := upgrade.Recorded(release)
 	require.NoError(t, err)

@@ -88,5 +88,5 @@ func makeBucket(t *testing.T) {
 		return err
 	})
 	runCommand(t, "backup", "--to="+bucket, "--url=http://"+s.Addr)
-	pack(t, bucketRelease, bucket, upgrade.Answers{Data: readAll(t, s)})
+	pack(t, bucketRelease, bucket, upgrade.Results{Data: readAll(t, s)})
 }

@@ -45,13 +45,13 @@ func prepareNodeWithFlags(t *testing.T, flags []string, sections ...string) *loc
 	return harness.Prepare(t, local.ClusterOptions{Dir: dir, Nodes: 1, Flags: append(flags, "--config.file="+config)}).Nodes[0]
 }
 
-func queryResults(t *testing.T, s *local.Server) upgrade.Answers {
+func queryResults(t *testing.T, s *local.Server) upgrade.Results {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
 	c := s.Client()
 	defer c.Close()
-	var a upgrade.Answers
+	var a upgrade.Results
 	var err error
 	a.Data, err = c.ReadAll(ctx)
 	require.NoError(t, err)

@@ -35,7 +35,7 @@ func TestNewerDataIsRejected(t *testing.T) {
 		wantLog string
 	}{
 		"snapshot format": {func(t *testing.T, data string) {
-			filetest.Reseal(t, filepath.Join(data, "manifest.json"), func(m map[string]any) { m["version"] = 9 })
+			filetest.EditWithChecksum(t, filepath.Join(data, "manifest.json"), func(m map[string]any) { m["version"] = 9 })
 		}, "format version 9"},
 		"level": {raiseLevel, fmt.Sprintf("needs version level %d, this binary knows %d: upgrade", entry.Level+1, entry.Level)},
 	} {
@@ -126,7 +126,7 @@ func raiseLevel(t *testing.T, data string) {
 	binary.LittleEndian.PutUint32(state[1:], binary.LittleEndian.Uint32(b[1:])+uint32(len(state)-len(b)))
 	require.NoError(t, os.Remove(name)) // The file may be a hard link.
 	require.NoError(t, os.WriteFile(name, state, 0o666))
-	filetest.Reseal(t, filepath.Join(data, "manifest.json"), func(m map[string]any) {
+	filetest.EditWithChecksum(t, filepath.Join(data, "manifest.json"), func(m map[string]any) {
 		file := m["state"].(map[string]any)
 		file["size"], file["crc32c"] = len(state), crc32.Checksum(state, castagnoli)
 	})

@@ -50,7 +50,7 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-func requireSameResults(t *testing.T, want, got upgrade.Answers) {
+func requireSameResults(t *testing.T, want, got upgrade.Results) {
 	t.Helper()
 	require.Empty(t, client.Diff(want.Data, got.Data, 10))
 	require.Equal(t, len(want.Starts), len(got.Starts))

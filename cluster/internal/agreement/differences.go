@@ -67,7 +67,7 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 	}
 	compare(nameWindow, model.Duration(node.OutOfOrderWindow).String(), model.Duration(current.OutOfOrderWindow).String())
 	compare(nameExemplars, strconv.FormatInt(node.MaxExemplars, 10), strconv.FormatInt(current.MaxExemplars, 10))
-	if current.MinVersion >= entry.LevelPairs {
+	if current.MinVersion >= entry.LevelHADedup {
 		compare(nameReplicaLabels, formatNames(node.ReplicaLabels), formatNames(SplitNames(current.ReplicaLabels)))
 	}
 	if !labels.Equal(p.sharedLabels(nodeLabels), p.sharedLabels(current.ExternalLabels)) {

@@ -69,7 +69,7 @@ func (p Poll) Decide(current entry.Settings, level uint32) entry.Settings {
 	next.MaxExemplars = elect(p, current.MaxExemplars, isNew, func(v Values) int64 { return v.MaxExemplars })
 	next.ExternalLabels = p.externalLabels(current.ExternalLabels, isNew)
 	// Older nodes drop the fields that they do not know, so their digests would differ.
-	if level >= entry.LevelPairs {
+	if level >= entry.LevelHADedup {
 		next.ReplicaLabels = p.replicaLabels(current.ReplicaLabels, isNew)
 	}
 	if level >= entry.LevelOwnership {

@@ -25,13 +25,13 @@ import (
 
 // Options configures a Budget.
 type Options struct {
-	// Patience is the maximum time that a read waits for memory.
-	Patience   time.Duration
+	// MaxWait is the maximum time that a read waits for memory.
+	MaxWait    time.Duration
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// Hold registers a read with crash-loop protection. It returns a function to call when the read
+	// Track registers a read with crash-loop protection. It returns a function to call when the read
 	// finishes, or an error if the read is quarantined. Optional.
-	Hold func(ctx context.Context, text string) (end func(), err error)
+	Track func(ctx context.Context, text string) (end func(), err error)
 	// Series returns the number of stored series.
 	Series func() int64
 	// Limit, Live and Collect replace memory.Limit, memory.Live and runtime.GC in tests. Optional.
@@ -71,7 +71,7 @@ type Read struct {
 	cancel     context.CancelCauseFunc
 	plan       *plan // set while a PromQL query is being evaluated
 
-	done     func() // returned by Options.Hold; may be nil
+	done     func() // returned by Options.Track; may be nil
 	reserved int64
 	waiting  bool  // blocked on memory or on the turn
 	err      error // the *Error that aborted the read, or nil
@@ -113,8 +113,8 @@ func fromContext(ctx context.Context) *Read {
 func (b *Budget) Begin(ctx context.Context, kind, text string) (context.Context, *Read) {
 	r := &Read{budget: b, kind: kind, text: text, rule: kind == KindRule, began: time.Now()}
 	ctx, r.cancel = context.WithCancelCause(context.WithValue(ctx, contextKey{}, r))
-	if b.opts.Hold != nil && !r.rule { // The rule manager registers rule queries itself.
-		done, err := b.opts.Hold(ctx, cmp.Or(text, kind))
+	if b.opts.Track != nil && !r.rule { // The rule manager registers rule queries itself.
+		done, err := b.opts.Track(ctx, cmp.Or(text, kind))
 		if r.done = done; err != nil {
 			r.err = &Error{reasonQuarantined, err.Error()}
 			r.cancel(r.err)

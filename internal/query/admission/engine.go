@@ -77,7 +77,7 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 	result := r.evaluate(ctx, q.Query)
 	resultBytes := before
 	if result.Err == nil {
-		resultBytes += valueBytes(result.Value) + TextBytes(result.Value)
+		resultBytes += valueBytes(result.Value) + JSONBytes(result.Value)
 	}
 	if err := r.resize(ctx, resultBytes); err != nil && result.Err == nil {
 		return &promql.Result{Err: err, Warnings: result.Warnings}

@@ -59,9 +59,9 @@ func (r *Read) Refusal() *Error {
 	return reason
 }
 
-// Missing aborts the read in ctx, whose result would be incomplete because of err. temporary
+// AbortIncomplete aborts the read in ctx, whose result would be incomplete because of err. temporary
 // indicates that a retry may succeed. It returns err as an *Error.
-func Missing(ctx context.Context, err error, temporary bool) error {
+func AbortIncomplete(ctx context.Context, err error, temporary bool) error {
 	reason := &Error{reasonLost, err.Error()}
 	if temporary {
 		reason.reason = reasonUnavailable

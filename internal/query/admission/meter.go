@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// Keeps estimates how much memory a caller retains for the series that it selects.
-type Keeps struct {
+// Footprint estimates how much memory a caller retains for the series that it selects.
+type Footprint struct {
 	// Series, Label and Sample are the bytes retained per series, per byte of labels and per
 	// sample. Sample is 0 if the caller retains no samples.
 	Series, Label, Sample int64
@@ -22,22 +22,22 @@ type Keeps struct {
 
 // Memory estimates for the endpoints of package api.
 var (
-	// Listed is the estimate for /api/v1/series, which holds all label sets and their JSON
+	// SeriesAPIFootprint is the estimate for /api/v1/series, which holds all label sets and their JSON
 	// encoding.
-	Listed = Keeps{Series: 256 + jsonSeriesBytes, Label: 2 + jsonLabelBytes}
-	// Exposed is the estimate for /federate, whose encoder needs a whole metric family at once.
-	Exposed = Keeps{Series: 1024, Label: 8}
-	// Sampled is the estimate for a non-streaming remote read, which holds the samples decoded,
+	SeriesAPIFootprint = Footprint{Series: 256 + jsonSeriesBytes, Label: 2 + jsonLabelBytes}
+	// FederationFootprint is the estimate for /federate, whose encoder needs a whole metric family at once.
+	FederationFootprint = Footprint{Series: 1024, Label: 8}
+	// RemoteReadFootprint is the estimate for a non-streaming remote read, which holds the samples decoded,
 	// marshaled and compressed.
-	Sampled = Keeps{Series: 512, Label: 8, Sample: 72}
-	// Stored is the estimate for the Thanos Store API, which sorts the series before sending them.
-	Stored = Keeps{Series: selectedSeriesBytes, Label: 2}
+	RemoteReadFootprint = Footprint{Series: 512, Label: 8, Sample: 72}
+	// StoreAPIFootprint is the estimate for the Thanos Store API, which sorts the series before sending them.
+	StoreAPIFootprint = Footprint{Series: selectedSeriesBytes, Label: 2}
 )
 
 // meter reserves memory for the series that a read selects. It reserves in batches: pending is the
 // estimate that has not been reserved yet.
 type meter struct {
-	Keeps
+	Footprint
 	ctx               context.Context
 	read              *Read
 	seen              int64 // number of series so far

@@ -80,8 +80,8 @@ func (p *plan) latestOnly(h *storage.SelectHints) bool {
 }
 
 // estimate returns the memory that the query retains for the series of a selector.
-func (p *plan) estimate(hints *storage.SelectHints) Keeps {
-	k := Keeps{Series: selectedSeriesBytes, Label: 1, steps: p.steps, point: pointBytes}
+func (p *plan) estimate(hints *storage.SelectHints) Footprint {
+	k := Footprint{Series: selectedSeriesBytes, Label: 1, steps: p.steps, point: pointBytes}
 	if p.subquery && hints != nil && hints.Step > 0 {
 		k.steps = max(k.steps, (hints.End-hints.Start-hints.Range)/hints.Step+1)
 	}

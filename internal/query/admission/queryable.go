@@ -16,14 +16,14 @@ import (
 // Charge wraps q so that each selected series is charged to the Read in the context before the
 // caller receives it. perSeries is ignored for PromQL queries, whose estimate is derived from the
 // expression; see Engine.
-func (b *Budget) Charge(q storage.SampleAndChunkQueryable, perSeries Keeps) storage.SampleAndChunkQueryable {
+func (b *Budget) Charge(q storage.SampleAndChunkQueryable, perSeries Footprint) storage.SampleAndChunkQueryable {
 	return &queryable{q, b, perSeries}
 }
 
 type queryable struct {
 	storage.SampleAndChunkQueryable
 	budget    *Budget
-	perSeries Keeps
+	perSeries Footprint
 }
 
 func (q *queryable) Querier(mint, maxt int64) (storage.Querier, error) {
@@ -55,12 +55,12 @@ func (q *querier) Select(ctx context.Context, sorted bool, h *storage.SelectHint
 	}
 	selectCtx := ctx
 	if r.plan.latestOnly(h) {
-		selectCtx = hints.WithNewest(ctx)
+		selectCtx = hints.WithLatestOnly(ctx)
 	}
 	set := q.series.Select(selectCtx, sorted, h, ms...)
-	m := meter{Keeps: q.parent.perSeries, ctx: ctx, read: r}
+	m := meter{Footprint: q.parent.perSeries, ctx: ctx, read: r}
 	if r.plan != nil {
-		m.Keeps = r.plan.estimate(h)
+		m.Footprint = r.plan.estimate(h)
 		m.points = m.steps * m.point
 	}
 	if r.plan == nil || r.plan.selectors == 1 {
@@ -84,7 +84,7 @@ func (q *chunkQuerier) Select(
 	if r == nil {
 		return set
 	}
-	return &meteredSet[storage.ChunkSeries]{SeriesSet: set, meter: meter{Keeps: q.parent.perSeries, ctx: ctx, read: r}}
+	return &meteredSet[storage.ChunkSeries]{SeriesSet: set, meter: meter{Footprint: q.parent.perSeries, ctx: ctx, read: r}}
 }
 
 // SeriesSet is a storage.SeriesSet or a storage.ChunkSeriesSet.

@@ -8,9 +8,9 @@ import (
 	"io"
 )
 
-// Take reserves bytes for the read in ctx, in addition to the memory for the series that it
+// Reserve reserves bytes for the read in ctx, in addition to the memory for the series that it
 // selects. It blocks until the memory is available, and does nothing if ctx carries no read.
-func Take(ctx context.Context, bytes int64) error {
+func Reserve(ctx context.Context, bytes int64) error {
 	r := fromContext(ctx)
 	if r == nil {
 		return nil
@@ -33,7 +33,7 @@ type reader struct {
 func (r *reader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if r.pending += r.factor * int64(n); r.pending >= significantBytes {
-		if reserveErr := Take(r.ctx, r.pending); reserveErr != nil {
+		if reserveErr := Reserve(r.ctx, r.pending); reserveErr != nil {
 			return n, reserveErr
 		}
 		r.pending = 0

@@ -52,9 +52,9 @@ func (r *Read) reserve(ctx context.Context, bytes int64) error {
 }
 
 // wait blocks until it can receive from done. It returns an error if ctx is done first, or once
-// Options.Patience has elapsed, counted from since.
+// Options.MaxWait has elapsed, counted from since.
 func (r *Read) wait(ctx context.Context, done <-chan struct{}, since time.Time) error {
-	timeout := time.NewTimer(r.budget.opts.Patience - time.Since(since))
+	timeout := time.NewTimer(r.budget.opts.MaxWait - time.Since(since))
 	defer timeout.Stop()
 	select {
 	case <-done:

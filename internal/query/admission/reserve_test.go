@@ -36,7 +36,7 @@ func newBudget(t *testing.T) (*Budget, *fakeHeap) {
 	h.live.Store(100 * mib)
 	h.collections.Store(1)
 	b := New(Options{
-		Patience: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Series: func() int64 { return 0 }, Limit: func() int64 { return 1200 * mib }, Live: h.Live, Collect: h.Collect,
 	})
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
@@ -182,7 +182,7 @@ func TestManyReads(t *testing.T) {
 
 func manyReads(t *testing.T, random *rand.Rand) {
 	b, _ := newBudget(t)
-	b.opts.Patience = time.Hour
+	b.opts.MaxWait = time.Hour
 	var all sync.WaitGroup
 	var succeeded atomic.Int32
 	for range 100 {

@@ -18,9 +18,9 @@ const (
 	jsonBucketBytes = 80
 )
 
-// TextBytes estimates the size of the JSON encoding of a query result or a list of label sets. It
+// JSONBytes estimates the size of the JSON encoding of a query result or a list of label sets. It
 // errs on the high side.
-func TextBytes(v any) (n int64) {
+func JSONBytes(v any) (n int64) {
 	visitResult(v, func(ls labels.Labels, floats int) {
 		n += jsonSeriesBytes + jsonLabelBytes*int64(ls.ByteSize()) + jsonPointBytes*int64(floats)
 	}, func(h *histogram.FloatHistogram) {

@@ -9,13 +9,13 @@ import "context"
 
 type newestKey struct{}
 
-// WithNewest returns a context for a Select call that needs only the latest sample of each series.
-func WithNewest(ctx context.Context) context.Context {
+// WithLatestOnly returns a context for a Select call that needs only the latest sample of each series.
+func WithLatestOnly(ctx context.Context) context.Context {
 	return context.WithValue(ctx, newestKey{}, true)
 }
 
-// Newest reports whether ctx is derived from WithNewest.
-func Newest(ctx context.Context) bool { return ctx.Value(newestKey{}) != nil }
+// LatestOnly reports whether ctx is derived from WithLatestOnly.
+func LatestOnly(ctx context.Context) bool { return ctx.Value(newestKey{}) != nil }
 
 type urgentKey struct{}
 

@@ -286,7 +286,7 @@ func TestPeakSamples(t *testing.T) {
 	}
 	unsplit := peak(t.Context(), e.Engine)
 	require.Greater(t, peak(t.Context(), splittingEngine{e}), unsplit)
-	require.Equal(t, unsplit, peak(Whole(t.Context()), splittingEngine{e}))
+	require.Equal(t, unsplit, peak(WithoutSplitting(t.Context()), splittingEngine{e}))
 	l, err := logging.NewJSONFileLogger(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
 	e.SetQueryLogger(l)

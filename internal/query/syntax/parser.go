@@ -34,15 +34,17 @@ const (
 // NewParser returns a parser that rejects expressions that nest too deeply or contain too long a
 // regular expression. The limits depend on the memory limit of the process.
 func NewParser(o parser.Options) parser.Parser {
-	return limitedParser{parser.NewParser(o), int(memory.Share(1./8, maxDepth*levelBytes) / levelBytes), LongestRegexp()}
+	return limitedParser{parser.NewParser(o), int(memory.Share(1./8, maxDepth*levelBytes) / levelBytes), MaxRegexpLength()}
 }
 
-// LongestRegexp returns the maximum length in bytes of a regular expression, other than an
+// MaxRegexpLength returns the maximum length in bytes of a regular expression, other than an
 // alternation of plain literals.
-func LongestRegexp() int { return int(memory.Share(1./4, maxRegexp*regexpExpansion) / regexpExpansion) }
+func MaxRegexpLength() int {
+	return int(memory.Share(1./4, maxRegexp*regexpExpansion) / regexpExpansion)
+}
 
 // CheckRegexp returns an error if compiling the regular expression would need too much memory.
-func CheckRegexp(text string) error { return checkRegexp(text, LongestRegexp()) }
+func CheckRegexp(text string) error { return checkRegexp(text, MaxRegexpLength()) }
 
 func checkRegexp(text string, limit int) error {
 	if len(text) <= limit || !strings.ContainsAny(text, `\.+*?()[]{}^$`) {

@@ -37,14 +37,14 @@ const (
 	FlushAfterInstall Name = "flush-after-install"
 	// DeleteHalf: delete visible to queries, tombstones not yet written.
 	DeleteHalf Name = "delete-half"
-	// MergeBeforeInstall: compaction or tombstone cleanup written, not yet installed.
-	MergeBeforeInstall Name = "merge-before-install"
+	// CompactionBeforeInstall: compaction or tombstone cleanup written, not yet installed.
+	CompactionBeforeInstall Name = "merge-before-install"
 	// SnapshotLinked: snapshot files linked, manifest not yet written.
 	SnapshotLinked Name = "snapshot-linked"
-	// SnapshotBeforeName: snapshot written, not yet renamed.
-	SnapshotBeforeName Name = "snapshot-before-name"
-	// SnapshotAfterName: snapshot renamed, log not yet truncated.
-	SnapshotAfterName Name = "snapshot-after-name"
+	// SnapshotBeforeRename: snapshot written, not yet renamed.
+	SnapshotBeforeRename Name = "snapshot-before-name"
+	// SnapshotAfterRename: snapshot renamed, log not yet truncated.
+	SnapshotAfterRename Name = "snapshot-after-name"
 	// RestoreHalf: blocks restored, tables not yet restored.
 	RestoreHalf Name = "restore-half"
 	// CatchUpFetching: file of the leader's snapshot partly downloaded.
@@ -61,7 +61,7 @@ const (
 func All() []Name {
 	return []Name{
 		LogBeforeWrite, LogHang, LogAfterSync, ApplyBefore, ApplyAfter, FreezeSwapped, FlushBeforeInstall, FlushAfterInstall,
-		DeleteHalf, MergeBeforeInstall, SnapshotLinked, SnapshotBeforeName, SnapshotAfterName, RestoreHalf,
+		DeleteHalf, CompactionBeforeInstall, SnapshotLinked, SnapshotBeforeRename, SnapshotAfterRename, RestoreHalf,
 		CatchUpFetching, CatchUpFetched, CatchUpBeforeCommit, LogAfterTruncate,
 	}
 }

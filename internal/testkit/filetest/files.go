@@ -47,9 +47,9 @@ func Fill(t testing.TB, path string) {
 	}
 }
 
-// Reseal applies change to a file that consists of a line of JSON and a line with its CRC-32C, and
+// EditWithChecksum applies change to a file that consists of a line of JSON and a line with its CRC-32C, and
 // updates the checksum. Numbers are passed to change as json.Number.
-func Reseal(t testing.TB, name string, change func(map[string]any)) {
+func EditWithChecksum(t testing.TB, name string, change func(map[string]any)) {
 	t.Helper()
 	b, err := os.ReadFile(name)
 	require.NoError(t, err)
@@ -67,10 +67,10 @@ func Reseal(t testing.TB, name string, change func(map[string]any)) {
 
 const nobody = 65534
 
-// AsStranger runs f as an unprivileged user who has full access to everything below dir except the
+// AsUnprivilegedUser runs f as an unprivileged user who has full access to everything below dir except the
 // file secret. This simulates a data directory that was once used by a process running as root. The
 // user applies only to f's goroutine. It skips the test unless run as root.
-func AsStranger(t testing.TB, dir, secret string, f func()) {
+func AsUnprivilegedUser(t testing.TB, dir, secret string, f func()) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("only root can switch to another user")
@@ -97,8 +97,8 @@ func AsStranger(t testing.TB, dir, secret string, f func()) {
 	require.NoError(t, os.Chmod(secret, 0o644))
 }
 
-// Below returns the paths of all files below dir.
-func Below(t testing.TB, dir string) (out []string) {
+// ListFiles returns the paths of all files below dir.
+func ListFiles(t testing.TB, dir string) (out []string) {
 	t.Helper()
 	require.NoError(t, filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {

@@ -65,6 +65,6 @@ const (
 	HideForeignBlocks = false
 )
 
-// Deadly does nothing without the build tag "plants". With the tag, it crashes the process when a
+// CrashOn does nothing without the build tag "plants". With the tag, it crashes the process when a
 // configured operation starts.
-func Deadly(_, _ string) {}
+func CrashOn(_, _ string) {}

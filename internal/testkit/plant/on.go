@@ -22,25 +22,25 @@ func is(name string) bool {
 
 // The injected bugs. See off.go for descriptions.
 var (
-	AckBeforeCommit     = is("ack-before-commit")
-	StaleLinearizable   = is("stale-linearizable")
-	IgnoreStaleness     = is("ignore-staleness")
-	UnconfirmedLeader   = is("unconfirmed-leader")
-	PublishEarly        = is("publish-early")
-	HeartbeatFastPath   = is("heartbeat-fast-path")
-	SkipLogFsync        = is("skip-log-fsync")
-	ApplyTwice          = is("apply-twice")
-	LoseDeleteAtFlush   = is("lose-delete-at-flush")
-	LoseDeleteAtMerge   = is("lose-delete-at-merge")
-	ForgetOutOfOrder    = is("forget-out-of-order")
-	StaleSeriesRef      = is("stale-series-ref")
-	IgnoreChecksum      = is("ignore-checksum")
-	RestoreKeepsTables  = is("restore-keeps-tables")
-	ForgetMissedDeletes = is("forget-missed-deletes")
-	VoteWithoutMemory   = is("vote-without-memory")
-	BlindDigest         = is("blind-digest")
-	IgnoreLogChecksum   = is("ignore-log-checksum")
-	HideForeignBlocks   = is("hide-foreign-blocks")
+	AckBeforeCommit        = is("ack-before-commit")
+	StaleLinearizable      = is("stale-linearizable")
+	IgnoreStaleness        = is("ignore-staleness")
+	UnconfirmedLeader      = is("unconfirmed-leader")
+	PublishEarly           = is("publish-early")
+	HeartbeatFastPath      = is("heartbeat-fast-path")
+	SkipLogFsync           = is("skip-log-fsync")
+	ApplyTwice             = is("apply-twice")
+	LoseDeleteAtFlush      = is("lose-delete-at-flush")
+	LoseDeleteAtCompaction = is("lose-delete-at-merge")
+	ForgetOutOfOrder       = is("forget-out-of-order")
+	StaleSeriesRef         = is("stale-series-ref")
+	IgnoreChecksum         = is("ignore-checksum")
+	RestoreKeepsTables     = is("restore-keeps-tables")
+	ForgetMissedDeletes    = is("forget-missed-deletes")
+	VoteAfterStateLoss     = is("vote-without-memory")
+	BlindDigest            = is("blind-digest")
+	IgnoreLogChecksum      = is("ignore-log-checksum")
+	HideForeignBlocks      = is("hide-foreign-blocks")
 )
 
 func init() {
@@ -50,10 +50,10 @@ func init() {
 	}
 }
 
-// Deadly crashes the process if the operation matches DEUCALION_DEADLY. That variable has three
+// CrashOn crashes the process if the operation matches DEUCALION_DEADLY. That variable has three
 // space-separated fields: "panic" or "kill", the kind of the operation, and a substring of its
 // name. The panic is raised in a new goroutine so that it cannot be recovered.
-func Deadly(kind, name string) {
+func CrashOn(kind, name string) {
 	how, work, _ := strings.Cut(os.Getenv("DEUCALION_DEADLY"), " ")
 	of, part, ok := strings.Cut(work, " ")
 	if !ok || of != kind || !strings.Contains(name, part) {

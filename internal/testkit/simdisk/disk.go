@@ -109,17 +109,17 @@ func (f *file) Sync() error {
 	return nil
 }
 
-// Fail cuts the power permanently. All later writes and syncs fail.
-func (d *Disk) Fail() {
+// CutPower cuts the power permanently. All later writes and syncs fail.
+func (d *Disk) CutPower() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.off = true
 }
 
-// Lose undoes the changes that were not synced before Fail, and returns their number. The files
+// DropUnsynced undoes the changes that were not synced before CutPower, and returns their number. The files
 // were created below the directory from and are now below the directory to. They must not be in
 // use.
-func (d *Disk) Lose(from, to string) (lost int, err error) {
+func (d *Disk) DropUnsynced(from, to string) (lost int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for path, f := range d.files {

@@ -77,8 +77,8 @@ func (n *Net) Cut(reset bool, flows ...Flow) {
 	}
 }
 
-// Slow sets the additional latency of the given flows, replacing any earlier setting.
-func (n *Net) Slow(delays map[Flow]time.Duration) {
+// SetLatency sets the additional latency of the given flows, replacing any earlier setting.
+func (n *Net) SetLatency(delays map[Flow]time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.slow = delays

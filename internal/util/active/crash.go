@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// End describes a process that crashed or was killed.
-type End struct {
+// Crash describes a process that crashed or was killed.
+type Crash struct {
 	Run string `json:"run"` // random ID of the process; see File.Run
 	// At is the time of the last heartbeat.
 	At time.Time `json:"at"`
@@ -36,7 +36,7 @@ type Work struct {
 // read parses the file left by the previous process. It returns nil if there is no file or the
 // process exited cleanly. It also returns nil for a malformed file, which a power failure can
 // cause.
-func read(name string) (*End, error) {
+func read(name string) (*Crash, error) {
 	b, err := os.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -47,7 +47,7 @@ func read(name string) (*End, error) {
 	if len(b) != headerSize+slots*slotSize || !strings.HasPrefix(string(b[:headerSize]), magic) || b[atClosed] != 0 {
 		return nil, nil
 	}
-	end := &End{
+	end := &Crash{
 		Run:        string(b[atRun:atBegan]),
 		At:         time.UnixMilli(get(b, atBeat)).UTC(),
 		UsedBytes:  get(b, atUsed),
@@ -72,3 +72,7 @@ func read(name string) (*End, error) {
 	}
 	return end, nil
 }
+
+// End is an alias of Crash. suspects.Crash embeds the type under this name, which is part of its
+// released API.
+type End = Crash

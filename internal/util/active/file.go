@@ -55,7 +55,7 @@ type File struct {
 
 // Open replaces the named file with an empty one. If the previous process crashed, Open also
 // returns a description of the crash; otherwise that result is nil.
-func Open(name string) (*File, *End, error) {
+func Open(name string) (*File, *Crash, error) {
 	last, err := read(name)
 	if err != nil {
 		return nil, nil, err
@@ -133,7 +133,7 @@ func (f *File) Begin(id uint64, kind, name string, isFirst bool) (slot int) {
 	n := copy(b[atText:], kind)
 	b[atText+n] = 0
 	n++
-	n += copy(b[atText+n:], Cut(name, maxText-n))
+	n += copy(b[atText+n:], Truncate(name, maxText-n))
 	binary.LittleEndian.PutUint16(b[atLength:], uint16(n))
 	b[0] = slotKnown
 	if isFirst {
@@ -181,8 +181,8 @@ func (f *File) Close() error {
 	return errors.Join(f.m.Unmap(), f.f.Close())
 }
 
-// Cut truncates s to at most n bytes without splitting a UTF-8 sequence.
-func Cut(s string, n int) string {
+// Truncate truncates s to at most n bytes without splitting a UTF-8 sequence.
+func Truncate(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}

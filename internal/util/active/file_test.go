@@ -14,7 +14,7 @@ import (
 
 // open simulates the start of a process. Unless the test closes the file, the next call of open
 // sees a crash.
-func open(t *testing.T, name string) (*File, *End) {
+func open(t *testing.T, name string) (*File, *Crash) {
 	t.Helper()
 	f, last, err := Open(name)
 	require.NoError(t, err)

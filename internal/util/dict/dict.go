@@ -16,9 +16,9 @@ type Dict struct {
 
 var seed = maphash.MakeSeed()
 
-// Texts returns the strings, indexed by number. The caller must not modify the slice, but may read
+// Strings returns the strings, indexed by number. The caller must not modify the slice, but may read
 // it while more strings are added.
-func (d *Dict) Texts() []string { return d.texts }
+func (d *Dict) Strings() []string { return d.texts }
 
 // Find returns the number of text, and whether it is in the dictionary.
 func (d *Dict) Find(text string) (number int, ok bool) {

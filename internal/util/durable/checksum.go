@@ -12,27 +12,27 @@ import (
 	"slices"
 )
 
-// ErrSum indicates that a file, or a part of one, does not match its checksum.
-var ErrSum = errors.New("wrong checksum")
+// ErrChecksum indicates that a file, or a part of one, does not match its checksum.
+var ErrChecksum = errors.New("wrong checksum")
 
 // Castagnoli is the CRC-32C table used for all checksums on disk.
 var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// SumLength is the number of bytes that AppendSum appends.
-const SumLength = 9
+// ChecksumLength is the number of bytes that AppendChecksum appends.
+const ChecksumLength = 9
 
-// AppendSum appends the CRC-32C of data to b, in hexadecimal and followed by a newline.
-func AppendSum(b, data []byte) []byte {
+// AppendChecksum appends the CRC-32C of data to b, in hexadecimal and followed by a newline.
+func AppendChecksum(b, data []byte) []byte {
 	return fmt.Appendf(b, "%08x\n", crc32.Checksum(data, Castagnoli))
 }
 
 // ReplaceLine atomically replaces the named file with line, followed by a second line that holds
 // its checksum.
 func ReplaceLine(name string, line []byte) error {
-	return ReplaceFile(name, AppendSum(append(slices.Clip(line), '\n'), line))
+	return ReplaceFile(name, AppendChecksum(append(slices.Clip(line), '\n'), line))
 }
 
-// ReadLine returns the line written by ReplaceLine. The error wraps ErrSum if the checksum does not
+// ReadLine returns the line written by ReplaceLine. The error wraps ErrChecksum if the checksum does not
 // match.
 func ReadLine(name string) ([]byte, error) {
 	b, err := os.ReadFile(name)
@@ -40,8 +40,8 @@ func ReadLine(name string) ([]byte, error) {
 		return nil, err
 	}
 	line, sum, _ := bytes.Cut(b, []byte("\n"))
-	if !bytes.Equal(sum, AppendSum(nil, line)) {
-		return nil, fmt.Errorf("%s: %w", name, ErrSum)
+	if !bytes.Equal(sum, AppendChecksum(nil, line)) {
+		return nil, fmt.Errorf("%s: %w", name, ErrChecksum)
 	}
 	return line, nil
 }

@@ -7,9 +7,9 @@ package durable
 
 import "syscall"
 
-// Room returns the bytes available to this process on the file system that contains dir, and the
+// DiskSpace returns the bytes available to this process on the file system that contains dir, and the
 // total size of that file system.
-func Room(dir string) (free, total int64, err error) {
+func DiskSpace(dir string) (free, total int64, err error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return 0, 0, err

@@ -7,5 +7,5 @@ package durable
 
 import "math"
 
-// Room reports unlimited space, because free disk space cannot be determined on this platform.
-func Room(string) (free, total int64, err error) { return math.MaxInt64, math.MaxInt64, nil }
+// DiskSpace reports unlimited space, because free disk space cannot be determined on this platform.
+func DiskSpace(string) (free, total int64, err error) { return math.MaxInt64, math.MaxInt64, nil }

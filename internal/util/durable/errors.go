@@ -14,21 +14,21 @@ import (
 	"syscall"
 )
 
-// ErrDamaged indicates that data that this node has acknowledged is corrupt or missing.
-var ErrDamaged = errors.New("data directory is corrupt")
+// ErrCorrupt indicates that data that this node has acknowledged is corrupt or missing.
+var ErrCorrupt = errors.New("data directory is corrupt")
 
-// ErrFull indicates that there is not enough free disk space. The operation can be retried later.
-var ErrFull = errors.New("disk is full")
+// ErrDiskFull indicates that there is not enough free disk space. The operation can be retried later.
+var ErrDiskFull = errors.New("disk is full")
 
 // ErrWrite indicates that a write or sync failed with an I/O error. The contents of the disk are
 // unknown afterward, so the operation must not be retried.
 var ErrWrite = errors.New("disk write failed")
 
-// Refused reports whether err is a failure of the operating system or a timeout, such as missing
+// IsSystemError reports whether err is a failure of the operating system or a timeout, such as missing
 // permissions, too many open files, lack of memory or an I/O error. Such an error says nothing
 // about the contents of a file, so it must not be treated as corruption.
-func Refused(err error) bool {
-	if errors.Is(err, ErrDamaged) {
+func IsSystemError(err error) bool {
+	if errors.Is(err, ErrCorrupt) {
 		return false
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
@@ -42,9 +42,9 @@ func Refused(err error) bool {
 	return errors.As(err, &errno) && !slices.Contains(aboutFile, errno)
 }
 
-// Explain appends the result of Advice to err, unless it is empty or already included. dir is the
+// WithAdvice appends the result of Advice to err, unless it is empty or already included. dir is the
 // data directory.
-func Explain(err error, dir string) error {
+func WithAdvice(err error, dir string) error {
 	if advice := Advice(err, dir); advice != "" && !strings.Contains(err.Error(), advice) {
 		return fmt.Errorf("%w; %s", err, advice)
 	}
@@ -73,27 +73,27 @@ func Advice(err error, dir string) string {
 	return ""
 }
 
-// Missing wraps the error from opening a file that must exist in ErrDamaged. Errors for which
+// MarkMissing wraps the error from opening a file that must exist in ErrCorrupt. Errors for which
 // Refused is true are returned unchanged, because the file may be intact.
-func Missing(err error) error {
-	if err == nil || Refused(err) || errors.Is(err, ErrDamaged) {
+func MarkMissing(err error) error {
+	if err == nil || IsSystemError(err) || errors.Is(err, ErrCorrupt) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrDamaged, err)
+	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
-// MarkDamage wraps err in ErrDamaged if it reports a checksum mismatch. It matches the error text
+// MarkCorruption wraps err in ErrCorrupt if it reports a checksum mismatch. It matches the error text
 // because TSDB has no sentinel for these errors.
-func MarkDamage(err error) error {
-	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "checksum") {
+func MarkCorruption(err error) error {
+	if err == nil || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "checksum") {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrDamaged, err)
+	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
-// MarkWrite wraps err in ErrWrite if a write or sync failed with EIO. Other errors are returned
+// MarkWriteFailure wraps err in ErrWrite if a write or sync failed with EIO. Other errors are returned
 // unchanged, including read errors (which count as corruption) and a full disk.
-func MarkWrite(err error) error {
+func MarkWriteFailure(err error) error {
 	if errors.Is(err, ErrWrite) || !failedWrite(err) {
 		return err
 	}

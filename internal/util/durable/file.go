@@ -15,9 +15,9 @@ import (
 // TmpSuffix marks files and directories that are incomplete or are being removed.
 const TmpSuffix = ".tmp"
 
-// DamagedSuffix is appended to the names of files and directories that were moved aside because
+// CorruptSuffix is appended to the names of files and directories that were moved aside because
 // they are corrupt. More text may follow it.
-const DamagedSuffix = ".damaged"
+const CorruptSuffix = ".damaged"
 
 // ReplaceFile atomically replaces the contents of the named file with b. After a crash, the file
 // has either the old or the new contents.

@@ -16,8 +16,8 @@ import (
 
 // Collector exposes the metrics of a changing set of registries. Safe for concurrent use.
 type Collector struct {
-	// Wanted filters metrics by name. If nil, all metrics are exposed.
-	Wanted func(name string) bool
+	// Filter filters metrics by name. If nil, all metrics are exposed.
+	Filter func(name string) bool
 
 	mu      sync.Mutex // protects sources
 	sources []prometheus.Collector
@@ -31,7 +31,7 @@ var globalNames = regexp.MustCompile(`^(net_conntrack|prometheus_(remote_read_cl
 // Global returns a Collector for the metrics that Prometheus's packages register with the default
 // registry.
 func Global() *Collector {
-	return &Collector{Wanted: globalNames.MatchString, sources: []prometheus.Collector{prometheus.DefaultRegisterer.(*prometheus.Registry)}}
+	return &Collector{Filter: globalNames.MatchString, sources: []prometheus.Collector{prometheus.DefaultRegisterer.(*prometheus.Registry)}}
 }
 
 // Add starts exposing the metrics of r.
@@ -57,7 +57,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range c.sources {
-		if c.Wanted == nil {
+		if c.Filter == nil {
 			r.Collect(out)
 			continue
 		}
@@ -67,7 +67,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 			close(in)
 		}()
 		for x := range in {
-			if c.Wanted(nameOf(x.Desc())) {
+			if c.Filter(nameOf(x.Desc())) {
 				out <- x
 			}
 		}

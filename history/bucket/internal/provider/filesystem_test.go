@@ -112,7 +112,7 @@ func TestUnreadableDirectories(t *testing.T) {
 	lost := filepath.Join(dir, "lost+found")
 	require.NoError(t, os.Mkdir(lost, 0o700))
 	without := func(secret, from string, options ...objstore.IterOption) (all []string, err error) {
-		filetest.AsStranger(t, dir, secret, func() { all, err = names(b, from, options...) })
+		filetest.AsUnprivilegedUser(t, dir, secret, func() { all, err = names(b, from, options...) })
 		return all, err
 	}
 

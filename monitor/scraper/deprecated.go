@@ -1,0 +1,28 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"log/slog"
+
+	"github.com/prometheus/prometheus/discovery"
+	"github.com/prometheus/prometheus/discovery/targetgroup"
+)
+
+// BoundDiscovery is the former name of [LimitDiscoveryResponses].
+//
+// Deprecated: Use LimitDiscoveryResponses.
+func BoundDiscovery() func(*discovery.Manager) { return LimitDiscoveryResponses() }
+
+// FitLabels is the former name of [DropOversizedLabels].
+//
+// Deprecated: Use DropOversizedLabels.
+func FitLabels(found map[string][]*targetgroup.Group, logger *slog.Logger) map[string][]*targetgroup.Group {
+	return DropOversizedLabels(found, logger)
+}
+
+// Barred is the former name of [MustStopScraping].
+//
+// Deprecated: Use MustStopScraping.
+func Barred(err error) bool { return MustStopScraping(err) }
