@@ -112,7 +112,7 @@ func (s *Quarantine) loadCrashes(name string) {
 	if last := s.opts.Last; last != nil {
 		s.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "under_way", workNames(last.Doing),
 			"memory_used", last.UsedBytes, "memory_limit", last.LimitBytes)
-		e := Crash{Node: s.id, Crash: *last}
+		e := Crash{Node: s.id, End: *last}
 		slices.SortStableFunc(e.Doing, func(a, b active.Work) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
 		e.Doing = e.Doing[:min(len(e.Doing), maxWorkItems)]
 		crashes = append(crashes, e)

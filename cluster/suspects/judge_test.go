@@ -18,7 +18,7 @@ func TestJudge(t *testing.T) {
 	minute := func(n float64) time.Time { return start.Add(time.Duration(n * float64(time.Minute))) }
 	const bad = 7
 	at := func(n float64, node string, works ...active.Work) Crash {
-		return Crash{Node: node, Crash: active.Crash{Run: fmt.Sprint(node, n), Doing: works}, when: minute(n)}
+		return Crash{Node: node, End: active.Crash{Run: fmt.Sprint(node, n), Doing: works}, when: minute(n)}
 	}
 	guessed := func(e Crash) Crash { e.Guessed = true; return e }
 	write := active.Work{ID: bad, First: true, Kind: string(Write)}

@@ -349,7 +349,7 @@ func (s *Quarantine) markDown(id string, p *peer, orderly bool) {
 	}
 	p.alive = false
 	if !orderly {
-		s.addLocked(Crash{Node: id, Guessed: true, Crash: active.Crash{Run: p.run, At: time.Now().UTC(), Doing: p.doing}})
+		s.addLocked(Crash{Node: id, Guessed: true, End: active.Crash{Run: p.run, At: time.Now().UTC(), Doing: p.doing}})
 	}
 	p.doing = nil
 }

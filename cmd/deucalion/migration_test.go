@@ -84,7 +84,7 @@ func TestMigratePrometheusDataDir(t *testing.T) {
 	}
 	p := launch(t, dir)
 	have(p.ready(t), "old", `"420"]`)
-	const all = "The cluster has all data that a Prometheus has left here"
+	const all = "Migration from Prometheus is complete"
 	require.Eventually(t, func() bool { return strings.Contains(p.log.String(), all) }, 30*time.Second, 20*time.Millisecond)
 	require.Equal(t, before, prometheusFileSums(t, dir), "the Prometheus files must be unchanged")
 	stop(p)
@@ -92,7 +92,7 @@ func TestMigratePrometheusDataDir(t *testing.T) {
 	p = launch(t, dir)
 	have(p.ready(t), "old", `"420"]`)
 	require.Eventually(t, func() bool { return strings.Contains(p.log.String(), all) }, 30*time.Second, 20*time.Millisecond)
-	require.NotContains(t, p.log.String(), "Found the data of a Prometheus", "the migration must not run again")
+	require.NotContains(t, p.log.String(), "Found Prometheus data in the data directory", "the migration must not run again")
 	stop(p)
 
 	// Prometheus runs again for a while, as after a rollback.

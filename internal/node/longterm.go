@@ -68,7 +68,7 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	}
 	l.samples = exact
 	env.Shutdown.Go(exact.Run)
-	backfill := &ship.Backfiller{Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Appender, Labels: l.externalLabels, Dir: r.bucketCache.Dir}
+	backfill := &ship.Backfiller{Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Cluster, Labels: l.externalLabels, Dir: r.bucketCache.Dir}
 	r.Imports.SetBackfillUploader(backfill.Put)
 	if o.CacheBytes == 0 {
 		l.Exact = r.FSM.ExactQueryable()
@@ -98,7 +98,7 @@ func (l *LongTerm) StartUploads(env Env) error {
 		return nil
 	}
 	o := ship.Options{
-		Open: l.bucket.Open, Cluster: l.repl.Cluster, FSM: l.repl.FSM, Appendable: l.repl.Appender,
+		Open: l.bucket.Open, Cluster: l.repl.Cluster, FSM: l.repl.FSM,
 		Labels: l.externalLabels, FileLabels: l.opts.FileLabels, Samples: l.samples, Incomplete: l.pendingBackfill,
 		Logger: env.ComponentLogger("ship"), Registerer: env.Registerer,
 	}

@@ -15,7 +15,7 @@ var migrationAttr = attribute.NewKey[adopt.Progress]("adopting")
 // server has left in the data directory. The migration stops when the cluster shuts down.
 func StartMigration(env Env, r *Replication) *adopt.Migrator {
 	return adopt.Start(adopt.Options{
-		Dir: env.Dir, Cluster: r.Cluster, FSM: r.FSM, Imports: r.Imports, Appendable: r.Appender,
+		Dir: env.Dir, Cluster: r.Cluster, FSM: r.FSM, Imports: r.Imports,
 		Logger: env.ComponentLogger("adopt"), Registerer: env.Registerer,
 	})
 }

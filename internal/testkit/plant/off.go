@@ -37,9 +37,9 @@ const (
 	// LoseDeleteAtFlush (lose-delete-at-flush): deletes in a frozen memtable are not applied to
 	// the flushed blocks.
 	LoseDeleteAtFlush = false
-	// LoseDeleteAtMerge (lose-delete-at-merge): deletes during a compaction are not applied to its
+	// LoseDeleteAtCompaction (lose-delete-at-merge): deletes during a compaction are not applied to its
 	// output.
-	LoseDeleteAtMerge = false
+	LoseDeleteAtCompaction = false
 	// ForgetOutOfOrder (forget-out-of-order): out-of-order samples are stored but never returned.
 	ForgetOutOfOrder = false
 	// StaleSeriesRef (stale-series-ref): a series keeps its reference into a memtable that was
@@ -53,9 +53,9 @@ const (
 	// ForgetMissedDeletes (forget-missed-deletes): deletes that a node missed are not applied to
 	// the blocks that it keeps.
 	ForgetMissedDeletes = false
-	// VoteWithoutMemory (vote-without-memory): a node votes after losing its persistent Raft
+	// VoteAfterStateLoss (vote-without-memory): a node votes after losing its persistent Raft
 	// state.
-	VoteWithoutMemory = false
+	VoteAfterStateLoss = false
 	// BlindDigest (blind-digest): the consistency check ignores sample values.
 	BlindDigest = false
 	// IgnoreLogChecksum (ignore-log-checksum): Raft log checksums are not verified.
