@@ -1,9 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ui holds the web page, which is written in TypeScript beside this file. "npm ci && npm run build" in this
-// folder puts it into embedded/dist, and a Go build after that embeds it. A Go build without it works as well: the page
-// then says how to build it.
+// Package ui embeds and serves the web UI, whose TypeScript source is in the src directory. Running
+// "npm ci && npm run build" in this directory writes the UI to embedded/dist, and the next Go build
+// embeds it. A binary built without that step serves a placeholder page with build instructions.
 package ui
 
 import (
@@ -23,35 +23,37 @@ import (
 //go:embed all:embedded
 var embedded embed.FS
 
-// policy keeps the browser from asking other hosts and from running scripts that are not ours. The editor makes its
-// style sheets at run time, so styles may be inline.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; " +
+// contentSecurityPolicy stops the browser from contacting other hosts and from running foreign
+// scripts. It allows inline styles because the expression editor generates style sheets at run
+// time.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'self'"
 
-// Options fill in what the page shows of its server.
+// Options holds the server settings that are inserted into the UI's HTML.
 type Options struct {
-	Title    string
-	Consoles string // path of the console templates' index; "": there is none
+	Title    string // Title of the browser tab.
+	Consoles string // Path of the console templates' index page, or empty if there is none.
 }
 
-// Page serves the web page. All its addresses are relative, so it works below any path.
+// Page serves the web UI. All its URLs are relative, so it works under any path prefix.
 type Page struct {
 	index  *file
 	assets map[string]*file
 }
 
-// New prepares the page.
+// New returns a Page that serves the embedded UI, or the placeholder if the UI was not built.
 func New(o Options) *Page { return newPage(embedded, o) }
 
 func newPage(files fs.FS, o Options) *Page {
 	p := &Page{assets: map[string]*file{}}
 	index, err := fs.ReadFile(files, "embedded/dist/index.html")
 	if err != nil {
-		index, _ = fs.ReadFile(files, "embedded/unbuilt.html") // is there, or this package does not compile
+		// Cannot fail: the file is always embedded.
+		index, _ = fs.ReadFile(files, "embedded/unbuilt.html")
 	}
 	fill := strings.NewReplacer("TITLE_PLACEHOLDER", html.EscapeString(o.Title), "CONSOLES_PLACEHOLDER", html.EscapeString(o.Consoles))
 	p.index = newFile("index.html", []byte(fill.Replace(string(index))))
-	names, _ := fs.Glob(files, "embedded/dist/assets/*") // the pattern is valid
+	names, _ := fs.Glob(files, "embedded/dist/assets/*") // Cannot fail: the pattern is valid.
 	for _, name := range names {
 		if text, err := fs.ReadFile(files, name); err == nil {
 			p.assets[path.Base(name)] = newFile(name, text)
@@ -60,16 +62,18 @@ func newPage(files fs.FS, o Options) *Page {
 	return p
 }
 
-// Index serves the page, whatever the path: the page itself looks at it.
+// Index serves the UI's HTML document. It is the same for all paths, because routing happens in the
+// browser.
 func (p *Page) Index(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", policy)
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-cache")
 	p.index.serve(w, r)
 }
 
-// Asset serves the file that the path value "file" names. Its name has a hash of its content, so it is never old.
+// Asset serves the static file named by the path value "file". File names contain a content hash,
+// so clients may cache them indefinitely.
 func (p *Page) Asset(w http.ResponseWriter, r *http.Request) {
 	f, ok := p.assets[r.PathValue("file")]
 	if !ok {
@@ -80,7 +84,8 @@ func (p *Page) Asset(w http.ResponseWriter, r *http.Request) {
 	f.serve(w, r)
 }
 
-// mediaTypes of what the page is made of; those of package mime depend on the machine.
+// mediaTypes maps file extensions to content types. Package mime is not used because its results
+// depend on the host.
 var mediaTypes = map[string]string{
 	".css":  "text/css; charset=utf-8",
 	".html": "text/html; charset=utf-8",
@@ -88,7 +93,7 @@ var mediaTypes = map[string]string{
 	".svg":  "image/svg+xml",
 }
 
-// file is kept in memory, and compressed when first asked for.
+// file is a static file held in memory. It is compressed on the first request that accepts gzip.
 type file struct {
 	text       []byte
 	mediaType  string
@@ -101,7 +106,8 @@ func newFile(name string, text []byte) *file {
 	f := &file{text: text, mediaType: mediaTypes[path.Ext(name)], tag: hex.EncodeToString(sum[:12])}
 	f.compressed = sync.OnceValue(func() []byte {
 		var b bytes.Buffer
-		z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is valid, and a buffer takes all
+		// Cannot fail: the level is valid, and writes to a bytes.Buffer always succeed.
+		z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression)
 		_, _ = z.Write(text)
 		_ = z.Close()
 		return b.Bytes()
@@ -126,6 +132,6 @@ func (f *file) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(text) // the client is gone if this fails
+		_, _ = w.Write(text) // An error means that the client has disconnected.
 	}
 }

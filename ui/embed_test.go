@@ -15,7 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func ask(h http.HandlerFunc, pattern, target string, headers ...string) *httptest.ResponseRecorder {
+// get sends a GET request to h and returns the response. headers alternates names and values.
+func get(h http.HandlerFunc, pattern, target string, headers ...string) *httptest.ResponseRecorder {
 	mux := http.NewServeMux()
 	mux.HandleFunc(pattern, h)
 	r := httptest.NewRequest(http.MethodGet, target, nil)
@@ -34,16 +35,16 @@ func TestPage(t *testing.T) {
 		"embedded/dist/assets/_a.js": {Data: []byte(script)},
 	}, Options{Title: "<b>CONSOLES_PLACEHOLDER", Consoles: "consoles/index.html"})
 
-	w := ask(p.Index, "GET /query", "/query")
+	w := get(p.Index, "GET /query", "/query")
 	require.Equal(t, `<title>&lt;b&gt;CONSOLES_PLACEHOLDER</title><meta content="consoles/index.html">`, w.Body.String())
 	require.Equal(t, "text/html; charset=utf-8", w.Header().Get("Content-Type"))
 	require.Contains(t, w.Header().Get("Content-Security-Policy"), "default-src 'none'")
 
-	w = ask(p.Index, "GET /query", "/query", "If-None-Match", w.Header().Get("ETag"))
+	w = get(p.Index, "GET /query", "/query", "If-None-Match", w.Header().Get("ETag"))
 	require.Equal(t, http.StatusNotModified, w.Code)
 	require.Empty(t, w.Body.String())
 
-	w = ask(p.Asset, "GET /assets/{file}", "/assets/_a.js", "Accept-Encoding", "br, gzip")
+	w = get(p.Asset, "GET /assets/{file}", "/assets/_a.js", "Accept-Encoding", "br, gzip")
 	require.Contains(t, w.Header().Get("Cache-Control"), "immutable")
 	require.Less(t, w.Body.Len(), len(script))
 	z, err := gzip.NewReader(w.Body)
@@ -52,13 +53,13 @@ func TestPage(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, script, string(text))
 
-	require.Equal(t, http.StatusNotFound, ask(p.Asset, "GET /assets/{file}", "/assets/none.js").Code)
+	require.Equal(t, http.StatusNotFound, get(p.Asset, "GET /assets/{file}", "/assets/none.js").Code)
 }
 
-// Without Node.js there is a page that says how to get the real one.
+// TestUnbuiltPage checks that a binary built without the UI serves build instructions.
 func TestUnbuiltPage(t *testing.T) {
 	text, err := embedded.ReadFile("embedded/unbuilt.html")
 	require.NoError(t, err)
 	p := newPage(fstest.MapFS{"embedded/unbuilt.html": {Data: text}}, Options{Title: "Deucalion"})
-	require.Contains(t, ask(p.Index, "GET /query", "/query").Body.String(), "npm run build")
+	require.Contains(t, get(p.Index, "GET /query", "/query").Body.String(), "npm run build")
 }

@@ -3,14 +3,15 @@
 
 import { defineConfig } from 'vite';
 
-// Relative addresses let the page work below any path.
+// Relative URLs let the UI work under any path prefix.
 export default defineConfig({
   base: './',
   build: {
     outDir: 'embedded/dist',
     emptyOutDir: true,
     target: 'es2022',
-    assetsInlineLimit: 0, // the Content-Security-Policy allows files of our own
+    // Emit assets as files, because the Content-Security-Policy restricts inline content.
+    assetsInlineLimit: 0,
     modulePreload: { polyfill: false },
   },
   server: { proxy: { '^/(api|version|metrics|-)(/|$)': 'http://127.0.0.1:9090' } },

@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Three nodes with all that the page can show: targets, one of them down, exemplars, native histograms, rules, alerts,
-// and an Alertmanager that keeps what it gets.
+// Starts a three-node cluster with data for every page of the UI: targets (one of them down),
+// exemplars, native histograms, rules and alerts. A fake Alertmanager records notifications.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const root = path.join(import.meta.dirname, '../..');
 export const binary = process.env.DEUCALION_BIN || path.join(root, 'bin/deucalion');
 
-/** Ports that nobody listens on now. */
+/** Returns n loopback ports that are currently unused. */
 export async function freePorts(n) {
   const servers = await Promise.all(
     Array.from({ length: n }, async () => {
@@ -28,9 +28,12 @@ export async function freePorts(n) {
   return ports;
 }
 
-/** Asks again until check returns something true, for two minutes at most. */
-export async function until(what, check, patience = 120_000) {
-  const end = Date.now() + patience;
+/**
+ * Polls check until it returns a truthy value, and returns that value. Throws after timeout
+ * milliseconds.
+ */
+export async function until(what, check, timeout = 120_000) {
+  const end = Date.now() + timeout;
   let last;
   while (Date.now() < end) {
     try {
@@ -42,10 +45,10 @@ export async function until(what, check, patience = 120_000) {
     }
     await sleep(200);
   }
-  throw new Error(`${what}: not in time: ${last?.message ?? last}`);
+  throw new Error(`timed out waiting for "${what}": ${last?.message ?? last}`);
 }
 
-/** One process and its data directory. */
+/** A deucalion process and its data directory. */
 export class Node {
   constructor(name, dir, args) {
     Object.assign(this, { name, dir, args });
@@ -54,16 +57,16 @@ export class Node {
     mkdirSync(path.join(this.dir, this.name), { recursive: true });
     const log = openSync(path.join(this.dir, `${this.name}.log`), 'a');
     this.process = spawn(binary, this.args, { stdio: ['ignore', log, log] });
-    this.ended = once(this.process, 'exit');
+    this.exited = once(this.process, 'exit');
   }
   async kill() {
     if (!this.process || this.process.exitCode !== null || this.process.signalCode) return;
     this.process.kill('SIGKILL');
-    await this.ended;
+    await this.exited;
   }
 }
 
-/** An HTTP server on loopback. */
+/** Starts an HTTP server on the loopback interface. */
 async function serve(port, handle) {
   const s = createServer(handle).listen(port, '127.0.0.1');
   await once(s, 'listening');
@@ -71,7 +74,10 @@ async function serve(port, handle) {
 }
 
 export class Cluster {
-  /** prefix is the path of --web.external-url, such as "/metrics-db". */
+  /**
+   * Starts the cluster and waits until it is ready. prefix is the path of --web.external-url, such
+   * as "/metrics-db".
+   */
   static async start(dir, prefix) {
     if (!existsSync(binary)) throw new Error(`${binary} is missing: run "make build", or set DEUCALION_BIN`);
     const c = new Cluster();
@@ -84,7 +90,7 @@ export class Cluster {
         const now = Date.now() / 1000;
         const n = Math.floor(now) % 100_000;
         res.end(
-          `# TYPE app_requests counter\n# HELP app_requests Requests that were answered.\napp_requests_total{code="200",path="/a"} ${n} # {trace_id="4bf92f3577b34da6"} 1 ${now}\n` +
+          `# TYPE app_requests counter\n# HELP app_requests Total number of requests served.\napp_requests_total{code="200",path="/a"} ${n} # {trace_id="4bf92f3577b34da6"} 1 ${now}\n` +
             `app_requests_total{code="500",path="/a"} ${Math.floor(n / 9)}\n# TYPE app_build info\n# HELP app_build The version.\napp_build_info{version="1"} 1\n# EOF\n`,
         );
       }),
@@ -132,14 +138,14 @@ export class Cluster {
   }
 
   async api(node, path) {
-    const answer = await fetch(`${node.url}/api/v1${path}`);
-    return (await answer.json()).data;
+    const response = await fetch(`${node.url}/api/v1${path}`);
+    return (await response.json()).data;
   }
 
-  /** The node that leads, as another one sees it. */
-  async leader(asked = this.nodes.find((n) => n.process.exitCode === null && !n.process.signalCode)) {
+  /** Waits until the observer node reports a leader, and returns the leader. */
+  async leader(observer = this.nodes.find((n) => n.process.exitCode === null && !n.process.signalCode)) {
     return until('a leader', async () => {
-      const { leader } = await this.api(asked, '/cluster');
+      const { leader } = await this.api(observer, '/cluster');
       return this.nodes.find((n) => n.name === leader);
     });
   }
@@ -156,7 +162,7 @@ const rules = `groups:
   rules:
   - record: code:app_requests:rate1m
     expr: sum by (code) (rate(app_requests_total[1m]))
-  - alert: AppIsThere
+  - alert: AppRunning
     expr: app_build_info > 0
     labels: {severity: page}
     annotations:

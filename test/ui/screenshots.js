@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Makes the pictures of the web page in docs/images, from a cluster that has run for some minutes:
-// node screenshots.js http://127.0.0.1:9090
+// Takes the screenshots in docs/images from a cluster that has been running for a few minutes.
+//
+// Usage: node screenshots.js http://127.0.0.1:9090
 import path from 'node:path';
 import { chromium } from 'playwright-core';
 

@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// The web page in a real browser, on a live cluster whose address has a path. It fails, and does not skip, when the page
-// is not in the binary.
+// Tests the web UI in a real browser, against a live cluster that is served under a path prefix.
+// The tests fail rather than skip if the binary was built without the UI.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -16,23 +16,36 @@ import { Cluster, freePorts, Node, until } from './cluster.js';
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 const prefix = '/metrics-db';
 const pages = {
-  query: 'Query', explore: 'Metrics', alerts: 'Alerts', rules: 'Rules', targets: 'Targets', 'service-discovery': 'Service discovery', cluster: 'Cluster',
-  status: 'Runtime', 'tsdb-status': 'Storage', flags: 'Flags', config: 'Configuration', 'alertmanager-discovery': 'Alertmanagers',
+  query: 'Query',
+  explore: 'Metrics',
+  alerts: 'Alerts',
+  rules: 'Rule health',
+  targets: 'Target health',
+  'service-discovery': 'Service discovery',
+  cluster: 'Cluster',
+  status: 'Runtime & build information',
+  'tsdb-status': 'TSDB status',
+  flags: 'Command-line flags',
+  config: 'Configuration',
+  'alertmanager-discovery': 'Alertmanager discovery',
 };
 
 let dir, cluster, browser, follower;
-const faults = []; // what no page may do
+const pageErrors = []; // Collected from all pages and checked by the last test.
 
-/** A page of its own; its scripts' errors and its requests to other hosts are noted. */
+/**
+ * Opens a page in a new browser context. Script errors, Content-Security-Policy violations and
+ * requests to other hosts are recorded in pageErrors.
+ */
 async function open(where, options = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, acceptDownloads: true, ...options });
   const page = await context.newPage();
   page.setDefaultTimeout(60_000);
-  page.on('pageerror', (e) => faults.push(`${page.url()}: ${e.stack}`));
-  page.on('console', (m) => /Content.Security.Policy/i.test(m.text()) && faults.push(`${page.url()}: ${m.text()}`));
+  page.on('pageerror', (e) => pageErrors.push(`${page.url()}: ${e.stack}`));
+  page.on('console', (m) => /Content.Security.Policy/i.test(m.text()) && pageErrors.push(`${page.url()}: ${m.text()}`));
   page.on('request', (r) => {
     const url = new URL(r.url());
-    if (/^http/.test(url.protocol) && url.hostname !== '127.0.0.1') faults.push(`${page.url()} asks ${url}`);
+    if (/^http/.test(url.protocol) && url.hostname !== '127.0.0.1') pageErrors.push(`${page.url()} requested ${url}`);
   });
   await page.goto(/^(http|about)/.test(where) ? where : `${follower.url}/${where}`);
   return page;
@@ -45,7 +58,7 @@ before(async () => {
   dir = mkdtempSync(path.join(os.tmpdir(), 'deucalion-ui-'));
   cluster = await Cluster.start(dir, prefix);
   const html = await (await fetch(`${cluster.nodes[0].url}/query`)).text();
-  assert.match(html, /name="deucalion-ui" content="built"/, 'The binary has no web page. Run "npm ci && npm run build" in ui/, then build it again.');
+  assert.match(html, /name="deucalion-ui" content="built"/, 'The binary was built without the web UI. Run "npm ci && npm run build" in ui/, then build it again.');
   const leader = await cluster.leader();
   follower = cluster.nodes.find((n) => n !== leader);
   browser = await chromium.launch({
@@ -53,7 +66,7 @@ before(async () => {
     args: ['--no-sandbox', '--disable-gpu', '--disable-background-networking', '--disable-component-update', '--host-resolver-rules=MAP * ~NOTFOUND , EXCLUDE 127.0.0.1'],
   });
   await until('the alert fires', () => cluster.notified.length > 0);
-  await until('there are histograms', async () => {
+  await until('native histograms are scraped', async () => {
     const { result } = await cluster.api(follower, '/query?query=prometheus_engine_query_duration_histogram_seconds');
     return result.some((s) => s.histogram);
   });
@@ -65,7 +78,7 @@ after(async () => {
   if (dir) rmSync(dir, { recursive: true, force: true });
 });
 
-test('every page shows its data, fits, and is accessible', async () => {
+test('every page loads, fits the viewport and is accessible', async () => {
   const wide = { colorScheme: 'light' };
   const narrow = { colorScheme: 'dark', viewport: { width: 390, height: 844 } };
   for (const options of [wide, narrow]) {
@@ -78,12 +91,14 @@ test('every page shows its data, fits, and is accessible', async () => {
       assert.equal(await page.locator('main .notice.bad').count(), 0, `${where}: ${await page.locator('main').innerText()}`);
       const over = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
       assert.ok(over <= 0, `${where} is ${over} pixels too wide`);
-      await accessible(page, where, options === narrow ? ['color-contrast'] : undefined); // the rest is the same
+      // The second pass only checks the contrast of the dark theme.
+      await accessible(page, where, options === narrow ? ['color-contrast'] : undefined);
     }
     await page.context().close();
   }
 });
 
+/** Asserts that axe finds no serious or critical accessibility violations on the page. */
 async function accessible(page, what, rules = ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa']) {
   await page.evaluate(axe);
   const { violations } = await page.evaluate((runOnly) => window.axe.run(document, { runOnly, resultTypes: ['violations'] }), rules);
@@ -91,7 +106,7 @@ async function accessible(page, what, rules = ['wcag2a', 'wcag2aa', 'wcag21a', '
   assert.deepEqual(bad.map((v) => `${v.id}: ${v.nodes.slice(0, 3).map((n) => `${n.html} ${n.failureSummary}`).join(' | ')}`), [], what);
 }
 
-test('an expression is completed, run, drawn, zoomed and explained', async () => {
+test('a query can be autocompleted, executed, graphed, zoomed and explained', async () => {
   const page = await open('query');
   const editor = page.locator('.cm-content');
   await editor.waitFor();
@@ -114,22 +129,23 @@ test('an expression is completed, run, drawn, zoomed and explained', async () =>
   await page.mouse.down();
   await page.mouse.move(box.x + box.width / 2, box.y + 60, { steps: 5 });
   await page.mouse.up();
-  await until('the range is a quarter', () => /^1[45]m/.test(param(page, 'range_input')));
+  await until('the range is 15m', () => /^1[45]m/.test(param(page, 'range_input')));
   await page.goBack();
-  await until('back to an hour', () => param(page, 'range_input') === '1h');
+  await until('the range is 1h again', () => param(page, 'range_input') === '1h');
 
   await page.getByRole('textbox', { name: 'Range' }).fill('5m');
   await page.keyboard.press('Enter');
-  await until('five minutes', () => param(page, 'range_input') === '5m');
+  await until('the range is 5m', () => param(page, 'range_input') === '5m');
   await page.locator('.chart').focus();
   for (let end = null, i = 0; i < 8; i++) {
     await page.keyboard.press('ArrowLeft');
     await until('an earlier end', () => param(page, 'end_input') !== end);
     end = param(page, 'end_input');
   }
-  await page.getByText('No series in this time.').waitFor(); // the keys still lead back
+  // The shortcuts must still work on an empty graph.
+  await page.getByText('Empty query result').waitFor();
   await page.keyboard.press('0');
-  await until('no end', () => !param(page, 'end_input'));
+  await until('the end time is reset', () => !param(page, 'end_input'));
 
   const entries = page.locator('button.entry');
   await entries.nth(1).waitFor();
@@ -142,36 +158,36 @@ test('an expression is completed, run, drawn, zoomed and explained', async () =>
   await accessible(page, 'graph');
 
   const saved = page.waitForEvent('download');
-  await page.getByRole('button', { name: 'Save as CSV' }).click();
+  await page.getByRole('button', { name: 'Export CSV' }).click();
   assert.match(readFileSync(await (await saved).path(), 'utf8'), /^\uFEFFcode,timestamp,value\r\n200,20/);
 
   await page.getByRole('tab', { name: 'Explain' }).click();
-  const tree = page.getByRole('list', { name: 'Parts of the expression' });
+  const tree = page.getByRole('list', { name: 'Query tree' });
   await tree.getByRole('button', { name: /rate\(\).*2 series/ }).click();
   await page.getByText('Calculate per-second increase').waitFor();
   await accessible(page, 'explain');
   await page.context().close();
 });
 
-test('a wrong expression says why, and format puts one in order', async () => {
+test('an invalid expression shows the parse error, and Format reformats a valid one', async () => {
   const page = await open(query({ expr: 'sum(', tab: '1' }));
   await page.getByText(/parse error/).first().waitFor();
   await page.goto(`${follower.url}/${query({ expr: 'sum( up  )by(job)', tab: '1' })}`);
   await page.locator('.cm-content').waitFor();
   await page.getByRole('button', { name: 'Format' }).click();
-  await until('it is formatted', async () => (await page.locator('.cm-content').innerText()) === 'sum by (job) (up)');
+  await until('the expression is formatted', async () => (await page.locator('.cm-content').innerText()) === 'sum by (job) (up)');
   await page.context().close();
 });
 
-test('native histograms are bars and a heat map, exemplars are shown', async () => {
+test('native histograms render as bars and as a heatmap, and exemplars can be opened', async () => {
   const expr = 'prometheus_engine_query_duration_histogram_seconds';
   const page = await open(query({ expr, tab: 'table' }));
   await page.locator('.histogram rect').first().waitFor({ state: 'attached' });
   await page.getByRole('tab', { name: 'Graph' }).click();
-  await page.getByRole('group', { name: /^Heat map/ }).locator('canvas').waitFor();
+  await page.getByRole('group', { name: /^Heatmap/ }).locator('canvas').waitFor();
   await page.goto(`${follower.url}/${query({ expr: 'app_requests_total', tab: 'graph', range_input: '1m', show_exemplars: '1' })}`);
   await page.locator('.u-over').waitFor();
-  // They lie at the lower edge, for their values are far below those of the counter.
+  // The exemplar values are far below the counter's, so they are drawn at the bottom edge.
   const box = await page.locator('.u-over').boundingBox();
   await until('an exemplar opens', async () => {
     for (let x = box.width; x > 0; x -= 8) {
@@ -183,18 +199,18 @@ test('native histograms are bars and a heat map, exemplars are shown', async () 
   await page.context().close();
 });
 
-test('the link of an alert opens its expression', async () => {
-  const { generatorURL, labels } = cluster.notified.find((a) => a.labels.alertname === 'AppIsThere');
+test('the generator URL of an alert opens its expression', async () => {
+  const { generatorURL, labels } = cluster.notified.find((a) => a.labels.alertname === 'AppRunning');
   assert.equal(labels.severity, 'page');
   const page = await open(generatorURL);
   await page.getByRole('region', { name: 'Result' }).getByText('app_build_info').waitFor();
   assert.equal(param(page, 'expr'), 'app_build_info > 0');
 
-  // As Prometheus 2 wrote them.
+  // URLs in the format of Prometheus 2 also work.
   await page.goto(`${follower.url}/graph?g0.range_input=2h&g0.expr=vector(1)&g0.tab=0&g0.stacked=1&g0.end_input=2026-01-31%2014%3A05&g0.step_input=60`);
   await page.getByRole('tab', { name: 'Graph', selected: true }).waitFor();
   await page.getByRole('button', { name: 'Stacked', pressed: true }).waitFor();
-  assert.equal(await page.getByRole('textbox', { name: 'End', exact: true }).inputValue(), '2026-01-31 14:05:00');
+  assert.equal(await page.getByRole('textbox', { name: 'End time', exact: true }).inputValue(), '2026-01-31 14:05:00');
   assert.equal(await page.getByRole('textbox', { name: 'Range' }).inputValue(), '2h');
   assert.equal(await page.getByRole('textbox', { name: 'Step' }).inputValue(), '1m');
 
@@ -202,16 +218,16 @@ test('the link of an alert opens its expression', async () => {
   await page.getByText('Version 1 runs.').waitFor();
   await page.getByRole('link', { name: 'runbook' }).waitFor();
   await page.getByRole('searchbox').fill('severity=none');
-  await page.getByText('Nothing matches the filter.').waitFor();
+  await page.getByText('No matching alerts').waitFor();
   await page.context().close();
 });
 
-test('targets, relabelling, rules and metrics tell the details', async () => {
+test('the target, service discovery, rule and metric pages show details', async () => {
   const page = await open('targets?health=down');
   await page.getByText(/HTTP status 500/).first().waitFor();
   await page.goto(`${follower.url}/service-discovery?show=dropped`);
-  await page.getByRole('button', { name: 'Steps' }).click();
-  await page.getByText('drops the target').waitFor();
+  await page.getByRole('button', { name: 'Show relabeling' }).click();
+  await page.getByText('target dropped').waitFor();
   await page.goto(`${follower.url}/rules?show=err`);
   await page.getByText('many', { exact: true }).waitFor();
   await page.goto(`${follower.url}/explore?search=app_requests`);
@@ -223,13 +239,13 @@ test('targets, relabelling, rules and metrics tell the details', async () => {
   await page.context().close();
 });
 
-test('one time line tells what the nodes and the object storage have', async () => {
+test('the long-term storage timeline shows local and uploaded ranges', async () => {
   const page = await open('tsdb-status');
   const lane = (name) => page.locator('.lane', { hasText: name });
-  await lane('Nodes').locator('.near').waitFor({ state: 'attached' });
+  await lane('Local storage').locator('.local').waitFor({ state: 'attached' });
   await lane('Object storage').getByText('0 blocks').waitFor();
 
-  // A hundred days, which no test can wait for.
+  // Inject a status that covers 100 days of data.
   const end = Date.now();
   const day = (n) => end - (100 - n) * 864e5;
   const history = {
@@ -247,30 +263,34 @@ test('one time line tells what the nodes and the object storage have', async () 
   await lane('Object storage').getByText('1.0 TiB in 45 blocks').waitFor();
   const text = (ms) => new Date(ms).toISOString().slice(0, 19).replace('T', ' ');
   await page.getByText(`queries that need them fail: ${text(day(20))} to ${text(day(30))}.`).waitFor();
-  await page.getByText('3 deletes and imports are not in the blocks').waitFor();
-  await page.getByText('The newest 1d 0h are on the nodes alone').waitFor();
-  await page.getByText(`no samples here: ${text(day(60))} to ${text(day(66))}.`).waitFor();
+  await page.getByText('3 deletes and imports have not been applied to object storage').waitFor();
+  await page.getByText('Not uploaded yet: the most recent 1d 0h').waitFor();
+  await page.getByText(`Gaps without samples: ${text(day(60))} to ${text(day(66))}.`).waitFor();
   await page.getByText('access <b>denied</b>').waitFor();
   await page.getByText('7 foreign blocks are read-only until deucalion bucket adopt is run.').waitFor();
-  await page.getByText('wait for the adoption of 1 block.').waitFor();
+  await page.getByText('cannot be applied to 1 unadopted block.').waitFor();
   await page.getByText('another <b>writer</b>').waitFor();
+  /** Returns the start and end of the first mark of a kind, as percentages of the lane's width. */
   const at = async (name, mark) => {
     const [bar, part] = await Promise.all([lane(name).locator('.bar').boundingBox(), lane(name).locator(`.bar .${mark}`).first().boundingBox()]);
     return [part.x - bar.x, part.x + part.width - bar.x].map((x) => Math.round((x / bar.width) * 100));
   };
-  assert.deepEqual([await at('Nodes', 'near'), await at('Object storage', 'far'), await at('Object storage', 'missing')], [[90, 100], [0, 60], [20, 30]]);
+  assert.deepEqual(
+    [await at('Local storage', 'local'), await at('Object storage', 'uploaded'), await at('Object storage', 'missing')],
+    [[90, 100], [0, 60], [20, 30]],
+  );
   await accessible(page, 'history');
   await page.getByRole('button', { name: '2 days' }).click();
-  assert.deepEqual([await at('Nodes', 'near'), await at('Object storage', 'waits')], [[0, 100], [50, 100]]);
+  assert.deepEqual([await at('Local storage', 'local'), await at('Object storage', 'unuploaded')], [[0, 100], [50, 100]]);
   await page.getByRole('link', { name: 'Cluster' }).first().click();
-  await page.getByText('Blocks are missing in the object storage').waitFor();
+  await page.getByText('Blocks are missing from object storage').waitFor();
   await page.context().close();
 });
 
-test('senders are listed, and marked if one alone is silent', async () => {
+test('HA replicas are listed, and marked as silent unless all are silent', async () => {
   const page = await open('cluster');
-  await page.getByText(/All 3 nodes are well/).waitFor();
-  assert.equal(await page.getByRole('heading', { name: 'Senders' }).count(), 0);
+  await page.getByText(/All 3 nodes are healthy/).waitFor();
+  assert.equal(await page.getByRole('heading', { name: 'HA replicas' }).count(), 0);
 
   const now = Date.now();
   const long = `<b>${'prometheus-'.repeat(30)}</b>`;
@@ -282,19 +302,19 @@ test('senders are listed, and marked if one alone is silent', async () => {
     json.data.senders = senders;
     await route.fulfill({ response, json });
   });
-  const table = page.getByRole('region', { name: 'Senders' });
+  const table = page.getByRole('region', { name: 'HA replicas' });
   await table.getByRole('row', { name: /^a \d+s ago 1.234$/ }).waitFor();
   await table.getByRole('row', { name: `${long} silent 1h 00m ago 0` }).waitFor();
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'senders');
-  senders = senders.map((s) => ({ ...s, newest: now - 36e5 })); // so it is not one of them
-  await until('nobody is marked', async () => (await table.getByText('silent').count()) === 0);
+  senders = senders.map((s) => ({ ...s, newest: now - 36e5 })); // Now all replicas are silent.
+  await until('no replica is marked', async () => (await table.getByText('silent').count()) === 0);
   await page.context().close();
 });
 
-test('a node whose settings differ is named', async () => {
+test('a settings mismatch is reported for the affected node', async () => {
   const page = await open('cluster', { viewport: { width: 390, height: 800 } });
-  await page.getByText(/All 3 nodes are well/).waitFor();
+  await page.getByText(/All 3 nodes are healthy/).waitFor();
   await page.route('**/api/v1/cluster', async (route) => {
     const response = await route.fetch();
     const json = await response.json();
@@ -302,13 +322,13 @@ test('a node whose settings differ is named', async () => {
     await route.fulfill({ response, json });
   });
   await page.getByText('n2 differs from the cluster-wide settings in web.remote-write-receiver.replica-label.').waitFor();
-  await page.getByRole('article', { name: 'Node n2' }).getByText('not set here, replica in effect').waitFor();
+  await page.getByRole('article', { name: 'Node n2' }).getByText('not set on this node, replica in effect').waitFor();
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'settings');
   await page.context().close();
 });
 
-test('it is small, and draws 100 series with 1,000 points at once', async () => {
+test('the initial download is small, and 100 series of 1,000 points render quickly', async () => {
   const page = await open('about:blank');
   let bytes = 0;
   page.on('response', async (r) => (bytes += new URL(r.url()).pathname.includes('/api/') ? 0 : (await r.request().sizes()).responseBodySize));
@@ -322,7 +342,7 @@ test('it is small, and draws 100 series with 1,000 points at once', async () => 
   const canvas = page.locator('.u-over:not([data-old])');
   await canvas.waitFor();
   assert.ok((await page.locator('button.entry').count()) >= 100);
-  // The time that the processor spends on scripts, and not that of the clock: the machine may be busy.
+  // Measure the CPU time of scripts instead of wall time, because the machine may be busy.
   const cdp = await page.context().newCDPSession(page);
   await cdp.send('Performance.enable', { timeDomain: 'threadTicks' });
   const spent = async () => (await cdp.send('Performance.getMetrics')).metrics.find((m) => m.name === 'ScriptDuration').value * 1000;
@@ -330,7 +350,7 @@ test('it is small, and draws 100 series with 1,000 points at once', async () => 
   for (const colorScheme of ['dark', 'light', 'dark', 'light', 'dark', 'light']) {
     await canvas.evaluate((e) => (e.dataset.old = ''));
     const before = await spent();
-    await page.emulateMedia({ colorScheme }); // which draws it again
+    await page.emulateMedia({ colorScheme }); // Changing the color scheme redraws the graph.
     await canvas.waitFor();
     times.push(Math.round((await spent()) - before));
   }
@@ -339,56 +359,56 @@ test('it is small, and draws 100 series with 1,000 points at once', async () => 
   await page.context().close();
 });
 
-test('the page goes on when the leader dies, and removes nothing without asking', async () => {
+test('the UI keeps working when the leader is killed, and admin actions ask for confirmation', async () => {
   const page = await open('cluster');
-  await page.getByText(/All 3 nodes are well/).waitFor();
+  await page.getByText(/All 3 nodes are healthy/).waitFor();
   const old = await cluster.leader(follower);
   await old.kill();
-  await page.getByText(`${old.name} does not answer. Reads, writes and alerts go on`, { exact: false }).first().waitFor();
+  await page.getByText(`${old.name} is unreachable. The cluster still has quorum`, { exact: false }).first().waitFor();
   await page.getByRole('link', { name: 'Query' }).click();
   await page.locator('.cm-content').click();
   await page.keyboard.type('vector(42)');
   await page.keyboard.press('Escape');
-  await page.getByRole('button', { name: 'Run' }).click();
+  await page.getByRole('button', { name: 'Execute' }).click();
   await page.getByRole('region', { name: 'Result' }).getByText('42', { exact: true }).waitFor();
 
   await page.getByRole('link', { name: 'Cluster' }).first().click();
-  await page.getByRole('button', { name: 'Remove it' }).click();
-  await page.getByRole('dialog').getByText('Do this only when').waitFor();
+  await page.getByRole('button', { name: 'Remove node' }).click();
+  await page.getByRole('dialog').getByText('only if it is permanently lost').waitFor();
   await accessible(page, 'dialog');
   await page.getByRole('button', { name: 'Cancel' }).click();
   old.start();
-  await page.getByText(/All 3 nodes are well/).waitFor({ timeout: 120_000 });
+  await page.getByText(/All 3 nodes are healthy/).waitFor({ timeout: 120_000 });
 
   const next = cluster.nodes.find((n) => n.name !== follower.name && n.name !== old.name);
   const card = page.getByRole('article', { name: `Node ${(await cluster.leader(follower)) === next ? follower.name : next.name}` });
-  await card.getByRole('button', { name: 'Make it the leader' }).click();
-  await page.getByRole('button', { name: 'Move it' }).click();
-  await page.getByText(/leads now/).waitFor();
+  await card.getByRole('button', { name: 'Make leader' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Transfer' }).click();
+  await page.getByText(/Leadership transferred to/).waitFor();
   await page.getByRole('button', { name: 'Close' }).click();
   await page.context().close();
 });
 
-test('a page whose own node dies shows the way to the others', async () => {
+test('the UI links to the other nodes when its own node is killed', async () => {
   const page = await open('alerts');
-  await page.getByText('AppIsThere').waitFor();
+  await page.getByText('AppRunning').waitFor();
   await follower.kill();
-  await page.getByText(`${follower.name} does not answer.`).waitFor();
+  await page.getByText(`${follower.name} is unreachable.`).waitFor();
   const other = cluster.nodes.find((n) => n !== follower);
   await page.getByRole('link', { name: other.name, exact: true }).click();
-  await page.getByText('AppIsThere').waitFor();
+  await page.getByText('AppRunning').waitFor();
   assert.ok(page.url().startsWith(other.url));
   await page.context().close();
 });
 
-test('it works behind TLS and a password', async () => {
+test('the UI works with TLS and basic authentication', async () => {
   const [web, nodes] = await freePorts(2);
   const file = (name, text) => (text && writeFileSync(path.join(dir, name), text), path.join(dir, name));
   execFileSync('openssl', [
     'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '2', '-subj', '/CN=127.0.0.1',
     '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', file('key.pem'), '-out', file('cert.pem'),
   ], { stdio: 'ignore' });
-  // The password is "test"; the hash is that of Prometheus's documentation.
+  // The password is "test". The hash is from the Prometheus documentation.
   const config = file('web.yml', `tls_server_config: {cert_file: cert.pem, key_file: key.pem}
 basic_auth_users: {admin: $2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlgWj81Ay}
 `);
@@ -399,13 +419,13 @@ basic_auth_users: {admin: $2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlg
   node.start();
   try {
     const options = { ignoreHTTPSErrors: true, httpCredentials: { username: 'admin', password: 'test' } };
-    const page = await until('it answers', () => open(`https://127.0.0.1:${web}/`, options));
+    const page = await until('the node serves the UI', () => open(`https://127.0.0.1:${web}/`, options));
     await page.goto(`https://127.0.0.1:${web}/cluster`);
-    await page.getByText('This node is well.').first().waitFor();
+    await page.getByText('This node is healthy.').first().waitFor();
     await page.context().close();
   } finally {
     await node.kill();
   }
 });
 
-test('no page failed or asked another host', () => assert.deepEqual(faults, []));
+test('no page threw an error or contacted another host', () => assert.deepEqual(pageErrors, []));

@@ -3,22 +3,23 @@
 
 import { base } from './router';
 
-/** Why a request has no answer. */
+/** The error that a failed API request throws. */
 export class APIError extends Error {
   constructor(
     message: string,
-    readonly type: string, // Prometheus's errorType, or "network" or "timeout"
+    readonly type: string, // Prometheus's errorType, "http", "network" or "timeout".
     readonly status = 0,
   ) {
     super(message);
   }
 }
 
-export interface Answer<T> {
+/** A successful API response. */
+export interface APIResponse<T> {
   data: T;
   warnings: string[];
   infos: string[];
-  node: string; // the node that answered, "" if it does not say
+  node: string; // ID of the node that served the request, or "" if the response does not name it.
 }
 
 export type Params = Record<string, string | number | boolean | string[] | undefined>;
@@ -26,8 +27,8 @@ export type Params = Record<string, string | number | boolean | string[] | undef
 export interface CallOptions {
   method?: 'GET' | 'POST';
   signal?: AbortSignal;
-  timeout?: number; // ms, for the answer
-  patience?: number; // ms during which a node that is not ready is asked again
+  timeout?: number; // Timeout of each attempt, in milliseconds.
+  retryFor?: number; // How long to retry while the node is not ready, in milliseconds.
 }
 
 const sleep = (ms: number, signal?: AbortSignal) =>
@@ -46,25 +47,27 @@ function encode(params: Params): URLSearchParams {
 }
 
 /**
- * Asks this node's API; path is below /api/v1. A node that is not ready (503 with Retry-After: an election, say) is asked
- * again for as long as the patience lasts, unless the request is a change. Throws APIError, or the signal's reason.
+ * Sends a request to this node's API. path is relative to /api/v1. A node that is not ready, for
+ * example during an election, returns 503. Such requests are retried for retryFor milliseconds,
+ * except for admin requests, which change state. Throws an APIError, or the signal's reason if the
+ * caller aborts.
  */
-export async function call<T>(path: string, params: Params = {}, o: CallOptions = {}): Promise<Answer<T>> {
-  const until = Date.now() + (o.patience ?? 8000);
+export async function call<T>(path: string, params: Params = {}, o: CallOptions = {}): Promise<APIResponse<T>> {
+  const deadline = Date.now() + (o.retryFor ?? 8000);
   for (;;) {
     try {
-      return await once<T>(path, params, o);
+      return await attempt<T>(path, params, o);
     } catch (e) {
-      const change = path.startsWith('/admin/');
-      if (!(e instanceof APIError) || e.status !== 503 || change || Date.now() > until) throw e;
+      const isAdmin = path.startsWith('/admin/');
+      if (!(e instanceof APIError) || e.status !== 503 || isAdmin || Date.now() > deadline) throw e;
     }
     await sleep(700, o.signal);
   }
 }
 
-async function once<T>(path: string, params: Params, o: CallOptions): Promise<Answer<T>> {
-  const late = AbortSignal.timeout(o.timeout ?? 150_000);
-  const signal = o.signal ? AbortSignal.any([o.signal, late]) : late;
+async function attempt<T>(path: string, params: Params, o: CallOptions): Promise<APIResponse<T>> {
+  const timeoutSignal = AbortSignal.timeout(o.timeout ?? 150_000);
+  const signal = o.signal ? AbortSignal.any([o.signal, timeoutSignal]) : timeoutSignal;
   const method = o.method ?? 'GET';
   const query = encode(params);
   const url = new URL(`api/v1${path}${method === 'GET' && query.size ? `?${query}` : ''}`, base);
@@ -75,8 +78,8 @@ async function once<T>(path: string, params: Params, o: CallOptions): Promise<An
     text = await response.text();
   } catch (e) {
     if (o.signal?.aborted) throw o.signal.reason;
-    if (late.aborted) throw new APIError('The node did not answer in time.', 'timeout');
-    throw new APIError('The node does not answer. It may be down, or the network between you and it.', 'network');
+    if (timeoutSignal.aborted) throw new APIError('The request timed out.', 'timeout');
+    throw new APIError('Connection failed. The node may be down, or there may be a network problem.', 'network');
   }
   let body: { status?: string; data?: T; error?: string; errorType?: string; warnings?: string[]; infos?: string[] };
   try {
@@ -85,7 +88,7 @@ async function once<T>(path: string, params: Params, o: CallOptions): Promise<An
     body = { error: text.trim().slice(0, 300) };
   }
   if (!response.ok || body.status !== 'success') {
-    const reason = response.status === 401 ? 'This server wants a password. Load the page again.' : body.error;
+    const reason = response.status === 401 ? 'Authentication required. Reload the page to sign in.' : body.error;
     throw new APIError(reason || `${response.status} ${response.statusText}`, body.errorType ?? 'http', response.status);
   }
   return {

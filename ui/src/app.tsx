@@ -5,11 +5,11 @@ import { Component, type ComponentChildren, type ComponentType } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import icon from './icon.svg';
 import { message } from './api';
-import { elsewhere, pulse, useHeartbeat } from './cluster/pulse';
-import { judge, tone } from './cluster/judge';
+import { peerURLs, clusterStatus, useClusterPolling } from './cluster/status';
+import { checkHealth, nodeTone } from './cluster/health';
 import * as f from './format';
-import { shownKeys, useData, useKey } from './hooks';
-import { Check, Dialog, Empty, Menu, Notice, Time, Waiting } from './parts';
+import { shortcuts, useData, useShortcut } from './hooks';
+import { Check, Dialog, Empty, Menu, Notice, Time, Loading } from './components';
 import { base, followLinks, go, href, useRoute } from './router';
 import * as settings from './settings';
 import type { Notice as ServerNotice } from './types';
@@ -19,19 +19,19 @@ interface Page {
   path: string;
   title: string;
   load: Load;
-  key?: string; // after "g"
+  key?: string; // The shortcut that opens the page is "g" followed by this key.
 }
 
-// Pages of one group share a place in the navigation, and tabs.
+// Each group is one entry in the navigation bar. Its pages are shown as tabs.
 const groups: { name: string; pages: Page[] }[] = [
   { name: 'Query', pages: [{ path: 'query', title: 'Query', load: () => import('./query/page'), key: 'q' }] },
   { name: 'Metrics', pages: [{ path: 'explore', title: 'Metrics', load: () => import('./pages/explore'), key: 'm' }] },
   { name: 'Alerts', pages: [{ path: 'alerts', title: 'Alerts', load: () => import('./pages/alerts'), key: 'a' }] },
-  { name: 'Rules', pages: [{ path: 'rules', title: 'Rules', load: () => import('./pages/rules'), key: 'r' }] },
+  { name: 'Rules', pages: [{ path: 'rules', title: 'Rule health', load: () => import('./pages/rules'), key: 'r' }] },
   {
     name: 'Targets',
     pages: [
-      { path: 'targets', title: 'Targets', load: () => import('./pages/targets'), key: 't' },
+      { path: 'targets', title: 'Target health', load: () => import('./pages/targets'), key: 't' },
       { path: 'service-discovery', title: 'Service discovery', load: () => import('./pages/discovery'), key: 'd' },
     ],
   },
@@ -39,11 +39,11 @@ const groups: { name: string; pages: Page[] }[] = [
   {
     name: 'Status',
     pages: [
-      { path: 'status', title: 'Runtime', load: () => import('./pages/status'), key: 's' },
-      { path: 'tsdb-status', title: 'Storage', load: () => import('./pages/storage') },
-      { path: 'flags', title: 'Flags', load: () => import('./pages/flags') },
+      { path: 'status', title: 'Runtime & build information', load: () => import('./pages/status'), key: 's' },
+      { path: 'tsdb-status', title: 'TSDB status', load: () => import('./pages/storage') },
+      { path: 'flags', title: 'Command-line flags', load: () => import('./pages/flags') },
       { path: 'config', title: 'Configuration', load: () => import('./pages/config') },
-      { path: 'alertmanager-discovery', title: 'Alertmanagers', load: () => import('./pages/alertmanagers') },
+      { path: 'alertmanager-discovery', title: 'Alertmanager discovery', load: () => import('./pages/alertmanagers') },
     ],
   },
 ];
@@ -54,18 +54,19 @@ const siteTitle = document.title;
 export function App() {
   const { page: path } = useRoute();
   const [help, setHelp] = useState(false);
-  useHeartbeat(path === 'cluster' ? 2000 : 5000);
-  useKey('?', 'Show these keys', () => setHelp(true));
+  useClusterPolling(path === 'cluster' ? 2000 : 5000);
+  useShortcut('?', 'Show keyboard shortcuts', () => setHelp(true));
   const page = pages.get(path);
   const group = groups.find((g) => page && g.pages.includes(page));
   useEffect(() => {
     document.title = page ? `${page.title} · ${siteTitle}` : siteTitle;
-    document.querySelector('.nav [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' }); // it may be wider than a phone
+    // The navigation bar can be wider than a phone screen.
+    document.querySelector('.nav [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
   }, [page]);
   return (
     <>
       <a class="skip" href="#main">
-        Skip to the content
+        Skip to content
       </a>
       <header class="top">
         <a class="brand" href={href('query')}>
@@ -80,12 +81,12 @@ export function App() {
           ))}
           <Consoles />
         </nav>
-        <Pulse />
-        <Notices />
+        <ClusterIndicator />
+        <Notifications />
         <Settings onHelp={() => setHelp(true)} />
       </header>
       <main id="main" class="page" tabIndex={-1}>
-        <Lost />
+        <ConnectionError />
         {group && group.pages.length > 1 && (
           <nav class="tabs" aria-label={group.name}>
             {group.pages.map((p) => (
@@ -95,16 +96,19 @@ export function App() {
             ))}
           </nav>
         )}
-        <Boundary key={path}>{page ? <Lazy key={path} load={page.load} /> : <Empty title="There is no such page." />}</Boundary>
+        <ErrorBoundary key={path}>
+          {page ? <Lazy key={path} load={page.load} /> : <Empty title="Page not found" />}
+        </ErrorBoundary>
       </main>
-      {[...pages.values()].map((p) => p.key && <Jump key={p.path} page={p} />)}
+      {[...pages.values()].map((p) => p.key && <PageShortcut key={p.path} page={p} />)}
       {help && <Help onClose={() => setHelp(false)} />}
     </>
   );
 }
 
-function Jump({ page }: { page: Page }) {
-  useKey(`g ${page.key}`, `Go to ${page.title}`, () => go(href(page.path)));
+/** Registers the keyboard shortcut that opens a page. Renders nothing. */
+function PageShortcut({ page }: { page: Page }) {
+  useShortcut(`g ${page.key}`, `Go to ${page.title}`, () => go(href(page.path)));
   return null;
 }
 
@@ -113,35 +117,35 @@ function Consoles() {
   return path && !path.includes('PLACEHOLDER') ? <a href={new URL(path, base).href}>Consoles</a> : null;
 }
 
-/** The nodes as dots, on every page. */
-function Pulse() {
-  const { data, error } = pulse.use();
+/** The cluster health summary in the header: one dot per node, and the current leader. */
+function ClusterIndicator() {
+  const { data, error } = clusterStatus.use();
   if (!data && !error) return null;
-  const worst = error ? { tone: 'bad', text: 'This node does not answer.' } : judge(data!)[0];
-  const text = error ? 'No answer' : data!.leader ? `${data!.leader} leads` : 'No leader';
+  const worst = error ? { tone: 'bad', text: 'This node is unreachable.' } : checkHealth(data!)[0];
+  const text = error ? 'Disconnected' : data!.leader ? `Leader: ${data!.leader}` : 'No leader';
   return (
-    <a class={`pulse ${worst.tone}`} href={href('cluster')} title={worst.text}>
+    <a class={`cluster-indicator ${worst.tone}`} href={href('cluster')} title={worst.text}>
       <span class="sr">Cluster: </span>
       <span class="dots">
-        {data?.nodes.map((n) => <i key={n.id} class={`dot ${error ? 'dim' : tone(n)}`} />)}
+        {data?.nodes.map((n) => <i key={n.id} class={`dot ${error ? 'dim' : nodeTone(n)}`} />)}
       </span>
       {text}
     </a>
   );
 }
 
-/** Shows the way to the other nodes when this one is gone. */
-function Lost() {
-  const p = pulse.use();
+/** Shows an error with links to the other nodes when the node that serves the UI is unreachable. */
+function ConnectionError() {
+  const p = clusterStatus.use();
   if (!p.error) return null;
-  const others = elsewhere(p);
+  const others = peerURLs(p);
   return (
-    <Notice tone="bad" title={`${p.node || 'This node'} does not answer.`}>
-      {message(p.error)} The page tries again by itself.
+    <Notice tone="bad" title={`${p.node || 'This node'} is unreachable.`}>
+      {message(p.error)} Retrying automatically.
       {others.length > 0 && (
         <>
           {' '}
-          Open it on{' '}
+          Open this page on{' '}
           {others.map((o, i) => (
             <span key={o.id}>
               {i > 0 && ' or '}
@@ -155,12 +159,12 @@ function Lost() {
   );
 }
 
-function Notices() {
+function Notifications() {
   const { data } = useData<ServerNotice[]>('/notifications', {}, 30_000);
   const active = data?.filter((n) => n.active) ?? [];
   if (!active.length) return null;
   return (
-    <Menu title={f.plural(active.length, 'message')} label={<span class="badge warn">{f.plural(active.length, 'message')}</span>}>
+    <Menu title="Notifications" label={<span class="badge warn">{f.plural(active.length, 'notification')}</span>}>
       {() => (
         <ul class="notes">
           {active.map((n) => (
@@ -181,35 +185,35 @@ function Settings({ onHelp }: { onHelp: () => void }) {
     <Menu title="Settings" label={<><span class="sr">Settings: </span>{local ? 'Local' : 'UTC'} ▾</>}>
       {(close) => (
         <>
-          <h3>Times</h3>
+          <h3>Time zone</h3>
           <label class="check">
             <input type="radio" name="zone" checked={!local} onChange={() => settings.localTime.set(false)} />
             UTC
           </label>
           <label class="check">
             <input type="radio" name="zone" checked={local} onChange={() => settings.localTime.set(true)} />
-            This browser's ({Intl.DateTimeFormat().resolvedOptions().timeZone})
+            Local time ({Intl.DateTimeFormat().resolvedOptions().timeZone})
           </label>
-          <h3>Colours</h3>
+          <h3>Theme</h3>
           {(['auto', 'light', 'dark'] as const).map((t) => (
             <label class="check" key={t}>
               <input type="radio" name="theme" checked={theme === t} onChange={() => settings.setTheme(t)} />
-              {{ auto: 'As the system', light: 'Light', dark: 'Dark' }[t]}
+              {{ auto: 'System', light: 'Light', dark: 'Dark' }[t]}
             </label>
           ))}
-          <h3>Editor</h3>
-          <Check store={settings.completion}>Complete names and labels</Check>
-          <Check store={settings.highlighting}>Colour the expression</Check>
-          <Check store={settings.linting}>Mark errors while typing</Check>
-          <Check store={settings.keepHistory}>Keep a history in this browser</Check>
-          <Check store={settings.showNotices}>Show warnings and notes of queries</Check>
+          <h3>Query page</h3>
+          <Check store={settings.completion}>Enable autocomplete</Check>
+          <Check store={settings.highlighting}>Enable syntax highlighting</Check>
+          <Check store={settings.linting}>Enable linter</Check>
+          <Check store={settings.keepHistory}>Enable query history</Check>
+          <Check store={settings.showNotices}>Show query warnings and notices</Check>
           <h3>Help</h3>
           <div class="row">
             <button type="button" class="link" onClick={() => (close(), onHelp())}>
-              Keys
+              Keyboard shortcuts
             </button>
             <a href={new URL('api/v1/openapi.yaml', base).href}>API</a>
-            <a href={new URL('metrics', base).href}>Metrics of this node</a>
+            <a href={new URL('metrics', base).href}>Node metrics</a>
             <a href="https://prometheus.io/docs/prometheus/latest/querying/basics/" target="_blank" rel="noreferrer">
               PromQL
             </a>
@@ -221,9 +225,9 @@ function Settings({ onHelp }: { onHelp: () => void }) {
 }
 
 function Help({ onClose }: { onClose: () => void }) {
-  const keys = shownKeys.use();
+  const keys = shortcuts.use();
   return (
-    <Dialog title="Keys" onClose={onClose}>
+    <Dialog title="Keyboard shortcuts" onClose={onClose}>
       <table>
         <tbody>
           {[...new Map(keys.map((k) => [k.keys, k])).values()].map((k) => (
@@ -233,7 +237,7 @@ function Help({ onClose }: { onClose: () => void }) {
                   <kbd key={key}>{{ ArrowLeft: '←', ArrowRight: '→' }[key] ?? key}</kbd>
                 ))}
               </td>
-              <td class="wide">{k.does}</td>
+              <td class="wide">{k.description}</td>
             </tr>
           ))}
         </tbody>
@@ -247,6 +251,7 @@ function Help({ onClose }: { onClose: () => void }) {
   );
 }
 
+/** Loads the code of a page on demand and renders the page. */
 function Lazy({ load }: { load: Load }) {
   const [state, setState] = useState<{ Page?: ComponentType; error?: unknown }>({});
   useEffect(() => {
@@ -257,23 +262,23 @@ function Lazy({ load }: { load: Load }) {
   }, []);
   if (state.error) {
     return (
-      <Notice tone="bad" title="This part of the page did not load.">
-        The server may have been upgraded meanwhile. <a href={location.href}>Load the page again</a>.
+      <Notice tone="bad" title="Error loading page">
+        The server may have been upgraded. <a href={location.href}>Reload the page</a>.
       </Notice>
     );
   }
-  return state.Page ? <state.Page /> : <Waiting />;
+  return state.Page ? <state.Page /> : <Loading />;
 }
 
-/** Keeps the rest of the page when one part of it fails. */
-class Boundary extends Component<{ children: ComponentChildren }, { error?: unknown }> {
+/** Catches a rendering error in a page, so that the header and the navigation keep working. */
+class ErrorBoundary extends Component<{ children: ComponentChildren }, { error?: unknown }> {
   static override getDerivedStateFromError(error: unknown) {
     return { error };
   }
   override render() {
     if (!this.state.error) return this.props.children;
     return (
-      <Notice tone="bad" title="This page has failed. That is a fault of the page, not of your data.">
+      <Notice tone="bad" title="Error rendering page. This is a bug in the web UI, and your data is not affected.">
         {message(this.state.error)}
       </Notice>
     );

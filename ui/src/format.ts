@@ -3,13 +3,14 @@
 
 const units: [string, number][] = [['y', 31536e6], ['w', 6048e5], ['d', 864e5], ['h', 36e5], ['m', 6e4], ['s', 1e3], ['ms', 1]];
 
-/** A duration as Prometheus writes it: 90000 is "1m30s". */
+/** Formats milliseconds as a Prometheus duration: 90000 becomes "1m30s". */
 export function duration(ms: number): string {
   if (ms === 0) return '0s';
   let out = ms < 0 ? '-' : '';
   let rest = Math.abs(Math.round(ms));
   for (const [name, size] of units) {
-    // As Prometheus does: years and weeks only when nothing is left, for 36 d says more than 5w1d.
+    // Like Prometheus, use years and weeks only if they divide evenly, because 36d is easier to
+    // read than 5w1d.
     if ((name === 'y' || name === 'w') && rest % size !== 0) continue;
     const n = Math.floor(rest / size);
     if (n > 0) out += n + name;
@@ -18,7 +19,10 @@ export function duration(ms: number): string {
   return out;
 }
 
-/** The milliseconds of a text like "1h30m", or undefined. A bare number is in seconds. */
+/**
+ * Parses a duration such as "1h30m" into milliseconds. A bare number is in seconds. Returns
+ * undefined if the text is invalid or the duration is zero.
+ */
 export function parseDuration(text: string): number | undefined {
   const s = text.trim();
   if (/^\d+(\.\d+)?$/.test(s)) return Number(s) * 1000 || undefined;
@@ -29,7 +33,7 @@ export function parseDuration(text: string): number | undefined {
 
 const two = (n: number) => String(n).padStart(2, '0');
 
-/** "2026-01-31 14:05:09", in UTC or the browser's time zone. */
+/** Formats a timestamp as "2026-01-31 14:05:09", in UTC or in the browser's time zone. */
 export function time(ms: number, local: boolean, fraction = false): string {
   const d = new Date(ms);
   if (isNaN(+d)) return '–';
@@ -40,7 +44,10 @@ export function time(ms: number, local: boolean, fraction = false): string {
   return `${f[0]}-${two(f[1])}-${two(f[2])} ${two(f[3])}:${two(f[4])}:${two(f[5])}${ms3}`;
 }
 
-/** The inverse of time: also takes a date alone, minutes without seconds, RFC 3339 and Unix seconds. */
+/**
+ * Parses the output of time(). Also accepts a date alone, a time without seconds, RFC 3339 and Unix
+ * seconds. Returns undefined if the text is invalid.
+ */
 export function parseTime(text: string, local: boolean): number | undefined {
   const s = text.trim();
   if (/^\d{9,11}(\.\d+)?$/.test(s)) return Number(s) * 1000;
@@ -51,7 +58,7 @@ export function parseTime(text: string, local: boolean): number | undefined {
   return /^\d{4}-\d\d-\d\d/.test(s) && !isNaN(ms) ? ms : undefined;
 }
 
-/** How long ago, in one or two units: "3m 12s". */
+/** Formats an elapsed time with at most two units, such as "3m 12s". */
 export function age(ms: number): string {
   if (!isFinite(ms)) return 'never';
   const s = Math.max(0, Math.round(ms / 1000));
@@ -61,13 +68,16 @@ export function age(ms: number): string {
   return `${Math.floor(s / 86400)}d ${Math.floor(s / 3600) % 24}h`;
 }
 
-/** The milliseconds of a server's time; its zero time is "never". */
-export function stamp(t?: string): number {
+/**
+ * Parses an API timestamp into Unix milliseconds. Returns NaN for Go's zero time, which means
+ * "never".
+ */
+export function parseTimestamp(t?: string): number {
   const ms = t ? Date.parse(t) : NaN;
   return ms > 0 ? ms : NaN;
 }
 
-/** Seconds as "12.3ms" or "1.5s". */
+/** Formats a duration in seconds with a suitable unit, such as "12ms" or "1.50s". */
 export function took(seconds: number): string {
   const ms = seconds * 1000;
   if (ms === 0) return '0ms';
@@ -87,7 +97,7 @@ const grouped = new Intl.NumberFormat('en-US');
 export const count = (n: number) => grouped.format(n).replaceAll(',', '\u202f');
 export const plural = (n: number, one: string, many = `${one}s`) => `${count(n)} ${n === 1 ? one : many}`;
 
-/** An axis label: 1500000 is "1.5M". */
+/** Formats a number with an SI prefix for an axis label: 1500000 becomes "1.5M". */
 export function short(v: number): string {
   const a = Math.abs(v);
   if (a === 0 || !isFinite(v)) return String(v);
@@ -105,7 +115,7 @@ const plainLabel = /^[a-zA-Z_][a-zA-Z0-9_]*$/;
 
 export const labelName = (n: string) => (plainLabel.test(n) ? n : quote(n));
 
-/** A series as one would write it in PromQL. */
+/** Formats a label set as a PromQL selector. */
 export function selector(metric: Record<string, string>): string {
   const { __name__: name = '', ...labels } = metric;
   const parts = Object.entries(labels).map(([k, v]) => `${labelName(k)}=${quote(v)}`);
@@ -113,5 +123,8 @@ export function selector(metric: Record<string, string>): string {
   return name && !parts.length ? name : `${name}{${parts.join(', ')}}`;
 }
 
-/** The metric that has the type and help of another one: x_bucket, x_sum and x_count belong to x. */
-export const familyOf = (metric: string) => metric.replace(/_(bucket|sum|count|total|created|info)$/, '');
+/**
+ * Returns the metric family name, under which the type and help text are stored. For example,
+ * x_bucket, x_sum and x_count belong to the family x.
+ */
+export const metricFamily = (metric: string) => metric.replace(/_(bucket|sum|count|total|created|info)$/, '');

@@ -2,20 +2,25 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
-import { call, isAbort, type Answer, type Params } from './api';
+import { call, isAbort, type APIResponse, type Params } from './api';
 import { store } from './store';
 
-export interface Loaded<T> extends Partial<Answer<T>> {
-  error?: unknown; // of the newest request; data are then those before
+/** The state of a request made by useData. */
+export interface Loaded<T> extends Partial<APIResponse<T>> {
+  error?: unknown; // Set if the latest request failed. data then holds the previous result.
   loading: boolean;
-  at?: number; // when the data came
+  at?: number; // When the data arrived, in Unix milliseconds.
   reload(): void;
 }
 
-/** The answer of an API path, kept while the next one is on its way. every: ms between requests while the page is seen. */
+/**
+ * Fetches an API path, and keeps the previous response while a refresh is in flight. If every is
+ * not 0, it refreshes at that interval, in milliseconds, while the tab is visible. A null path
+ * fetches nothing.
+ */
 export function useData<T>(path: string | null, params: Params = {}, every = 0): Loaded<T> {
   const [state, setState] = useState<Omit<Loaded<T>, 'reload'>>({ loading: path !== null });
-  const [turn, setTurn] = useState(0);
+  const [runCount, setRunCount] = useState(0);
   const key = path === null ? null : JSON.stringify([path, params]);
   const last = useRef(key);
   useEffect(() => {
@@ -25,16 +30,16 @@ export function useData<T>(path: string | null, params: Params = {}, every = 0):
     const ctl = new AbortController();
     let timer = 0;
     const next = () => {
-      if (every) timer = setTimeout(ask, every);
+      if (every) timer = setTimeout(fetchData, every);
     };
-    const ask = async () => {
+    const fetchData = async () => {
       if (document.hidden) {
         next();
         return;
       }
       try {
-        const answer = await call<T>(path, params, { signal: ctl.signal });
-        setState({ ...answer, loading: false, at: Date.now() });
+        const response = await call<T>(path, params, { signal: ctl.signal });
+        setState({ ...response, loading: false, at: Date.now() });
       } catch (error) {
         if (isAbort(error)) return;
         setState((s) => ({ ...s, error, loading: false }));
@@ -42,36 +47,43 @@ export function useData<T>(path: string | null, params: Params = {}, every = 0):
       next();
     };
     setState((s) => (same ? { ...s, loading: true } : { loading: true }));
-    void ask();
+    void fetchData();
     return () => {
       ctl.abort();
       clearTimeout(timer);
     };
-  }, [key, every, turn]);
-  const reload = useCallback(() => setTurn((t) => t + 1), []);
+  }, [key, every, runCount]);
+  const reload = useCallback(() => setRunCount((t) => t + 1), []);
   return { ...state, reload };
 }
 
-/** The time, in steps of a second while the page is seen: one clock for all ages that grow. */
+/**
+ * The current time, updated every second while the tab is visible. All relative times share this
+ * one timer.
+ */
 const clock = store(Date.now());
 setInterval(() => !document.hidden && clock.set(Date.now()), 1000);
 export const useNow = () => clock.use();
 
-export interface Key {
-  keys: string; // as shown, such as "/"
-  does: string;
+/** A keyboard shortcut, as listed in the help dialog. */
+export interface Shortcut {
+  keys: string; // Space-separated keys, such as "/" or "g q".
+  description: string;
 }
-export const shownKeys = store<Key[]>([]);
+export const shortcuts = store<Shortcut[]>([]);
 
 const typing = (e: Event) => (e.target as HTMLElement).closest?.('input, textarea, select, [contenteditable]') !== null;
 
-/** Runs an action when a key is pressed outside of fields, and lists it in the help. */
-export function useKey(keys: string, does: string, action: (e: KeyboardEvent) => void) {
-  const newest = useRef(action);
-  newest.current = action;
+/**
+ * Registers a keyboard shortcut and lists it in the help dialog. Shortcuts are ignored while an
+ * input has the focus or a dialog is open.
+ */
+export function useShortcut(keys: string, description: string, action: (e: KeyboardEvent) => void) {
+  const latest = useRef(action);
+  latest.current = action;
   useEffect(() => {
-    const entry = { keys, does };
-    shownKeys.set([...shownKeys.get(), entry]);
+    const entry = { keys, description };
+    shortcuts.set([...shortcuts.get(), entry]);
     const sequence = keys.split(' ');
     let at = 0;
     const press = (e: KeyboardEvent) => {
@@ -80,12 +92,12 @@ export function useKey(keys: string, does: string, action: (e: KeyboardEvent) =>
       if (at < sequence.length) return;
       at = 0;
       e.preventDefault();
-      newest.current(e);
+      latest.current(e);
     };
     document.addEventListener('keydown', press);
     return () => {
       document.removeEventListener('keydown', press);
-      shownKeys.set(shownKeys.get().filter((k) => k !== entry));
+      shortcuts.set(shortcuts.get().filter((k) => k !== entry));
     };
-  }, [keys, does]);
+  }, [keys, description]);
 }

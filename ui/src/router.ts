@@ -3,19 +3,19 @@
 
 import { store } from './store';
 
-/** The folder of all pages: whatever path the server or a proxy has put before them. */
+/** The base URL of all pages, including any path prefix added by the server or a proxy. */
 export const base = new URL('.', location.href);
 
-const here = store(location.href);
-addEventListener('popstate', () => here.set(location.href));
+const currentURL = store(location.href);
+addEventListener('popstate', () => currentURL.set(location.href));
 
 export interface Route {
-  page: string; // such as "alerts"
+  page: string; // The path relative to base, such as "alerts".
   query: URLSearchParams;
 }
 
 export function useRoute(): Route {
-  const url = new URL(here.use());
+  const url = new URL(currentURL.use());
   return { page: url.pathname.slice(base.pathname.length), query: url.searchParams };
 }
 
@@ -24,15 +24,18 @@ export function href(page: string, query?: Record<string, string> | URLSearchPar
   return base.pathname + page + (text && `?${text}`);
 }
 
+/** Navigates to a URL without reloading the document. */
 export function go(to: string, replace = false) {
   const url = new URL(to, base).href;
   if (url === location.href) return;
   if (replace) history.replaceState(null, '', url);
   else history.pushState(null, '', url);
-  here.set(url);
+  currentURL.set(url);
 }
 
-/** Changes parameters of this page's address in place; "" removes one. */
+/**
+ * Updates query parameters without adding a history entry. An empty value removes the parameter.
+ */
 export function setQuery(change: Record<string, string>) {
   const url = new URL(location.href);
   for (const [name, value] of Object.entries(change)) {
@@ -42,7 +45,7 @@ export function setQuery(change: Record<string, string>) {
   go(url.href, true);
 }
 
-/** Follows links to our own pages without loading the document again. */
+/** Intercepts clicks on links to the given pages, so that they navigate without a full reload. */
 export function followLinks(pages: ReadonlySet<string>) {
   document.addEventListener('click', (e) => {
     const a = (e.target as Element).closest?.('a');

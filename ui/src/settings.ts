@@ -1,16 +1,16 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { kept } from './store';
+import { persistentStore } from './store';
 
-export const theme = kept<'auto' | 'light' | 'dark'>('theme', 'auto');
-export const localTime = kept('localTime', false);
-export const queryHistory = kept<string[]>('history', []);
-export const keepHistory = kept('keepHistory', true);
-export const completion = kept('completion', true);
-export const highlighting = kept('highlighting', true);
-export const linting = kept('linting', true);
-export const showNotices = kept('notices', true);
+export const theme = persistentStore<'auto' | 'light' | 'dark'>('theme', 'auto');
+export const localTime = persistentStore('localTime', false);
+export const queryHistory = persistentStore<string[]>('history', []);
+export const keepHistory = persistentStore('keepHistory', true);
+export const completion = persistentStore('completion', true);
+export const highlighting = persistentStore('highlighting', true);
+export const linting = persistentStore('linting', true);
+export const showNotices = persistentStore('notices', true);
 
 function applyTheme() {
   const t = theme.get();
@@ -24,8 +24,8 @@ export function setTheme(t: 'auto' | 'light' | 'dark') {
   applyTheme();
 }
 
-/** Puts an expression first in the history, which has the last 100. */
-export function remember(expr: string) {
+/** Moves an expression to the front of the query history, which keeps the last 100. */
+export function addToHistory(expr: string) {
   if (!keepHistory.get() || !expr.trim()) return;
   queryHistory.set([expr, ...queryHistory.get().filter((e) => e !== expr)].slice(0, 100));
 }

@@ -3,46 +3,46 @@
 
 import { useEffect, useState } from 'preact/hooks';
 
-/** A value that components follow. */
+/** An observable value that components can subscribe to. */
 export interface Store<T> {
   get(): T;
   set(value: T): void;
-  /** The value, in a component that is drawn again when it changes. */
+  /** A hook that returns the value and re-renders the component when it changes. */
   use(): T;
 }
 
 export function store<T>(value: T): Store<T> {
-  const followers = new Set<() => void>();
+  const subscribers = new Set<() => void>();
   return {
     get: () => value,
     set(next) {
       if (Object.is(next, value)) return;
       value = next;
-      followers.forEach((f) => f());
+      subscribers.forEach((f) => f());
     },
     use() {
-      const [, draw] = useState({});
+      const [, rerender] = useState({});
       useEffect(() => {
         const seen = value;
-        const f = () => draw({});
-        followers.add(f);
+        const f = () => rerender({});
+        subscribers.add(f);
         if (!Object.is(seen, value)) f();
-        return () => void followers.delete(f);
+        return () => void subscribers.delete(f);
       }, []);
       return value;
     },
   };
 }
 
-/** A store whose value outlives the page, in this browser. */
-export function kept<T>(name: string, initial: T): Store<T> {
+/** Returns a store that is persisted in localStorage. */
+export function persistentStore<T>(name: string, initial: T): Store<T> {
   const key = `deucalion.${name}`;
   let value = initial;
   try {
     const text = localStorage.getItem(key);
     if (text !== null) value = JSON.parse(text) as T;
   } catch {
-    // A browser may refuse storage: then the settings last as long as the page.
+    // The browser may block localStorage. The value then lasts only until the page is closed.
   }
   const s = store(value);
   return {
@@ -52,7 +52,7 @@ export function kept<T>(name: string, initial: T): Store<T> {
       try {
         localStorage.setItem(key, JSON.stringify(next));
       } catch {
-        // as above
+        // localStorage is blocked or full. Keep the value in memory only.
       }
     },
   };

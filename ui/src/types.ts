@@ -1,12 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// The answers of /api/v1. Those of Prometheus: https://prometheus.io/docs/prometheus/latest/querying/api/
+// Response types of /api/v1. The types shared with Prometheus are documented at
+// https://prometheus.io/docs/prometheus/latest/querying/api/.
 
 export type Labels = Record<string, string>;
 
 export type Sample = [time: number, value: string];
-/** boundaries: 0 (a, b], 1 [a, b), 2 (a, b), 3 [a, b] */
+/** A histogram bucket. boundaries is 0 for (a, b], 1 for [a, b), 2 for (a, b) and 3 for [a, b]. */
 export type Bucket = [boundaries: number, lower: string, upper: string, count: string];
 export interface Histogram {
   count: string;
@@ -67,7 +68,7 @@ export interface Rule {
   lastError?: string;
   evaluationTime: number;
   lastEvaluation: string;
-  // alerting rules only
+  // The remaining fields are set for alerting rules only.
   state?: AlertState;
   duration?: number;
   keepFiringFor?: number;
@@ -149,7 +150,7 @@ export interface ClusterNode {
   blocks_bytes: number;
   level: number;
   config_hash?: string;
-  /** Cluster-wide settings for which this node is configured with another value than the one in effect. */
+  /** Cluster-wide settings whose value on this node differs from the value in effect. */
   settings_differences?: { setting: string; value: string; in_effect: string }[];
   recovering?: string;
   disk?: string;
@@ -169,48 +170,54 @@ export interface ClusterNode {
   snapshot_time?: string;
   elections?: { time: string; leader: string; term: number }[];
   digest?: { index: number; time: string; result: string; differing: boolean };
-  /** How the run before this one ended, if it had no time to say so. */
+  /** Set if the node's previous process crashed. doing lists the operations that were in flight. */
   last_end?: { at: string; used_bytes?: number; limit_bytes?: number; doing: Work[] };
+  /** Work that is quarantined because nodes crashed while running it. */
   held_back?: (Work & { nodes: string[]; until: string })[];
-  /** Only with an object storage. */
+  /** The state of long-term storage. Set only if object storage is configured. */
   history?: History;
 }
-/** Times in ms; to is exclusive. */
+/** A time range in Unix milliseconds. to is exclusive. */
 export interface Range {
   from: number;
   to: number;
 }
 export interface History {
-  /** What the node has itself. */
+  /** The time ranges that the node stores locally. */
   local: Range[];
-  // The rest is of the object storage.
+  // The remaining fields describe the object storage.
   blocks: number;
   bytes: number;
   ranges: Range[];
-  /** Up to here it has all that the nodes had. */
+  /** The end of the last uploaded range. All local data before it has been uploaded. */
   until: number;
-  /** How many deletes and imports are not in the blocks yet, and where. */
+  /**
+   * The number of deletes and imports that the blocks do not reflect yet. changed has their ranges.
+   */
   changes?: number;
   changed?: Range[];
   /** Blocks that another writer uploaded. They are read-only until they are adopted. */
   foreign_blocks?: number;
-  /** Blocks for which deletes or retention wait for adoption. */
+  /**
+   * The number of blocks that must be adopted before deletes or retention can be applied to them.
+   */
   awaiting_adoption?: number;
   warnings?: string[];
-  // These only the leader knows.
+  // Only the leader reports the remaining fields.
   missing?: Range[];
   err?: string;
 }
+/** An operation that was in flight: a scrape, rule evaluation, read or write. */
 export interface Work {
   kind: string;
   name: string;
 }
-/** One of several replicas that send the same series. */
+/** One replica of an HA pair. */
 export interface Sender {
   name: string;
-  /** Time of its newest sample in ms. */
+  /** The time of its newest sample, in Unix milliseconds. */
   newest: number;
-  /** How many series have their samples from it. */
+  /** The number of series for which it is the elected replica. */
   series: number;
 }
 export interface Cluster {
@@ -219,9 +226,12 @@ export interface Cluster {
   level: number;
   voters: number;
   reachable_voters: number;
-  /** How many more voters may fail while writes go on. */
+  /** The number of additional voters that can fail without losing quorum. */
   failure_tolerance: number;
-  /** limit: none if there is none. short: a node that is short of memory, for which no new series are taken. */
+  /**
+   * Series usage. limit is absent if there is no limit. short names a node that is low on memory,
+   * which causes new series to be rejected.
+   */
   series?: { used: number; limit?: number; limited_by?: string; short?: string; top: { metric: string; series: number; label?: string }[] };
   senders?: Sender[];
   nodes: ClusterNode[];

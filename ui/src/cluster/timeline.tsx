@@ -3,18 +3,19 @@
 
 import * as f from '../format';
 import { useNow } from '../hooks';
-import { Time } from '../parts';
+import { Time } from '../components';
 import type { ClusterNode } from '../types';
 
-interface Reign {
-  leader: string; // "": there was none
+/** A period with one leader, or without a leader. Times are in Unix milliseconds. */
+interface Period {
+  leader: string; // Empty if there was no leader.
   term: number;
   from: number;
   to: number;
 }
 
-/** Who led when, as the node knows it that has watched the longest. */
-function reigns(nodes: ClusterNode[], now: number): Reign[] {
+/** Returns the leadership periods as recorded by the node whose history goes back furthest. */
+function periods(nodes: ClusterNode[], now: number): Period[] {
   const lists = nodes.map((n) => n.elections ?? []).filter((e) => e.length);
   const longest = lists.sort((a, b) => Date.parse(a[0].time) - Date.parse(b[0].time))[0] ?? [];
   return longest.map((e, i) => ({
@@ -25,9 +26,10 @@ function reigns(nodes: ClusterNode[], now: number): Reign[] {
   }));
 }
 
+/** Shows the leadership history as a bar, and the latest changes as a list. */
 export function Timeline({ nodes }: { nodes: ClusterNode[] }) {
   const now = useNow();
-  const all = reigns(nodes, now);
+  const all = periods(nodes, now);
   if (!all.length) return null;
   const start = all[0].from;
   const span = Math.max(now - start, 1);
@@ -36,9 +38,9 @@ export function Timeline({ nodes }: { nodes: ClusterNode[] }) {
   return (
     <section class="card timeline">
       <header>
-        <h2>Leaders</h2>
+        <h2>Leadership history</h2>
         <span class="dim">
-          {f.plural(Math.max(elections.length - 1, 0), 'change')} in {f.age(span)}
+          {f.plural(Math.max(elections.length - 1, 0), 'leader change')} in the last {f.age(span)}
         </span>
       </header>
       <div class="body">
@@ -46,7 +48,7 @@ export function Timeline({ nodes }: { nodes: ClusterNode[] }) {
           {all.map((r, i) => (
             <span
               key={i}
-              class={r.leader ? `reign n${ids.indexOf(r.leader) % 5}` : 'reign none'}
+              class={r.leader ? `period n${ids.indexOf(r.leader) % 5}` : 'period none'}
               style={{ left: `${((r.from - start) / span) * 100}%`, width: `${((r.to - r.from) / span) * 100}%` }}
               title={`${r.leader || 'No leader'}, ${f.age(r.to - r.from)}`}
             >
@@ -64,13 +66,13 @@ export function Timeline({ nodes }: { nodes: ClusterNode[] }) {
                 <span>
                   {r.leader ? (
                     <>
-                      <strong>{r.leader}</strong> leads <span class="dim">(term {r.term})</span>
+                      <strong>{r.leader}</strong> elected leader <span class="dim">(term {r.term})</span>
                     </>
                   ) : (
                     <span class="warn-text">no leader</span>
                   )}
                 </span>
-                <span class="dim num">{r.to - r.from < 60_000 ? f.took((r.to - r.from) / 1000) : f.age(r.to - r.from)}</span>
+                <span class="dim num">for {r.to - r.from < 60_000 ? f.took((r.to - r.from) / 1000) : f.age(r.to - r.from)}</span>
               </li>
             ))}
         </ol>

@@ -2,34 +2,36 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useData } from '../hooks';
-import { Badge, Empty, State } from '../parts';
+import { Badge, Empty, RequestStatus } from '../components';
 
-interface Found {
+interface Alertmanagers {
   activeAlertmanagers: { url: string }[];
   droppedAlertmanagers: { url: string }[];
 }
 
 export default function AlertmanagersPage() {
-  const answer = useData<Found>('/alertmanagers', {}, 15_000);
-  const active = answer.data?.activeAlertmanagers ?? [];
-  const dropped = answer.data?.droppedAlertmanagers ?? [];
+  const response = useData<Alertmanagers>('/alertmanagers', {}, 15_000);
+  const active = response.data?.activeAlertmanagers ?? [];
+  const dropped = response.data?.droppedAlertmanagers ?? [];
   return (
     <>
-      <h1>Alertmanagers</h1>
-      <State of={answer} what="Alertmanagers" />
-      {answer.data && !active.length && (
-        <Empty title="Alerts are sent to nobody.">Alertmanagers are named by alerting.alertmanagers in the configuration.</Empty>
+      <h1>Alertmanager discovery</h1>
+      <RequestStatus of={response} what="Alertmanagers" />
+      {response.data && !active.length && (
+        <Empty title="No active Alertmanagers found">
+          Alerts are not being sent. Set alerting.alertmanagers in the configuration.
+        </Empty>
       )}
       {active.length + dropped.length > 0 && (
         <ul class="card lines">
           {active.map((a) => (
             <li key={a.url}>
-              <Badge tone="ok">gets alerts</Badge> <span class="mono">{a.url}</span>
+              <Badge tone="ok">active</Badge> <span class="mono">{a.url}</span>
             </li>
           ))}
           {dropped.map((a) => (
             <li key={a.url}>
-              <Badge>dropped by relabelling</Badge> <span class="mono">{a.url}</span>
+              <Badge>dropped by relabeling</Badge> <span class="mono">{a.url}</span>
             </li>
           ))}
         </ul>

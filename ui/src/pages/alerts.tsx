@@ -4,7 +4,7 @@
 import { useMemo } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, Choice, commonLabels, Empty, Growing, LabelSet, labelText, matcher, Search, State, Time, useSearch, type Tone } from '../parts';
+import { Badge, SegmentedControl, commonLabels, Empty, IncrementalList, LabelSet, labelText, matcher, Search, RequestStatus, Time, useSearch, type Tone } from '../components';
 import { queryFor } from '../query/panels';
 import { href, setQuery, useRoute } from '../router';
 import type { Alert, AlertState, Labels, Rule, RuleGroup } from '../types';
@@ -16,14 +16,14 @@ type Filter = 'all' | 'active' | AlertState;
 interface Item {
   rule: Rule;
   group: RuleGroup;
-  alerts: Alert[]; // that the filters let through
+  alerts: Alert[]; // The rule's alerts that match the filters.
 }
 
 export default function AlertsPage() {
-  const answer = useData<{ groups: RuleGroup[] }>('/rules', { type: 'alert' }, 10_000);
+  const response = useData<{ groups: RuleGroup[] }>('/rules', { type: 'alert' }, 10_000);
   const search = useSearch();
-  const asked = useRoute().query.get('state') ?? '';
-  const rules = useMemo(() => answer.data?.groups.flatMap((group) => group.rules.map((rule) => ({ rule, group }))) ?? [], [answer.data]);
+  const requested = useRoute().query.get('state') ?? '';
+  const rules = useMemo(() => response.data?.groups.flatMap((group) => group.rules.map((rule) => ({ rule, group }))) ?? [], [response.data]);
   const counts = useMemo(() => {
     const n: Record<string, number> = { firing: 0, pending: 0, inactive: 0, unknown: 0 };
     for (const { rule } of rules) {
@@ -32,16 +32,16 @@ export default function AlertsPage() {
     }
     return n;
   }, [rules]);
-  // Without a choice: what is active, or all when nothing is.
+  // By default, show the active alerts, or all rules if no alert is active.
   const active = counts.firing + counts.pending;
-  const state: Filter = asked === 'all' || states.includes(asked as 'firing') ? (asked as Filter) : search || !active ? 'all' : 'active';
+  const state: Filter = requested === 'all' || states.includes(requested as 'firing') ? (requested as Filter) : search || !active ? 'all' : 'active';
   const items = useMemo(() => {
-    const has = matcher(search);
+    const matches = matcher(search);
     const wanted = (s?: AlertState) => state === 'all' || s === state || (state === 'active' && (s === 'firing' || s === 'pending'));
     const out: Item[] = [];
     for (const { rule, group } of rules) {
-      const alerts = (rule.alerts ?? []).filter((a) => wanted(a.state) && has(`${rule.name} ${group.name} ${labelText(a.labels)}`, a.labels));
-      const own = !rule.alerts?.length && wanted(rule.state) && has(`${rule.name} ${group.name} ${rule.query} ${labelText(rule.labels ?? {})}`, rule.labels);
+      const alerts = (rule.alerts ?? []).filter((a) => wanted(a.state) && matches(`${rule.name} ${group.name} ${labelText(a.labels)}`, a.labels));
+      const own = !rule.alerts?.length && wanted(rule.state) && matches(`${rule.name} ${group.name} ${rule.query} ${labelText(rule.labels ?? {})}`, rule.labels);
       if (alerts.length || own) out.push({ rule, group, alerts: alerts.sort((a, b) => states.indexOf(a.state) - states.indexOf(b.state)) });
     }
     return out.sort((a, b) => states.indexOf(a.rule.state ?? 'unknown') - states.indexOf(b.rule.state ?? 'unknown'));
@@ -50,7 +50,7 @@ export default function AlertsPage() {
     <>
       <div class="head">
         <h1>Alerts</h1>
-        <Choice<Filter>
+        <SegmentedControl<Filter>
           label="State"
           value={state}
           onChange={(v) => setQuery({ state: v })}
@@ -62,14 +62,14 @@ export default function AlertsPage() {
             { value: 'all', text: 'All' },
           ]}
         />
-        <Search hint="Filter by name or label: severity=page" />
+        <Search hint="Filter by name or label, such as severity=page" />
       </div>
-      <State of={answer} what="alerts" />
-      {answer.data && !rules.length && <Empty title="There are no alerting rules.">Rule files are named by rule_files in the configuration.</Empty>}
-      {rules.length > 0 && !items.length && <Empty title="Nothing matches the filter." />}
-      <Growing items={items} step={40}>
+      <RequestStatus of={response} what="alerts" />
+      {response.data && !rules.length && <Empty title="No alerting rules found">Add rule files to rule_files in the configuration.</Empty>}
+      {rules.length > 0 && !items.length && <Empty title="No matching alerts" />}
+      <IncrementalList items={items} step={40}>
         {(item) => <RuleCard key={`${item.group.file} ${item.group.name} ${item.rule.name} ${item.rule.query}`} {...item} />}
-      </Growing>
+      </IncrementalList>
     </>
   );
 }
@@ -88,7 +88,7 @@ function RuleCard({ rule, group, alerts }: Item) {
             return n > 0 && <Badge key={s} tone={tones[s]}>{`${f.count(n)} ${s}`}</Badge>;
           })}
           <h2>{rule.name}</h2>
-          {rule.health === 'err' && <Badge tone="bad">evaluation fails</Badge>}
+          {rule.health === 'err' && <Badge tone="bad">evaluation failed</Badge>}
           <span class="dim group">{group.name}</span>
         </summary>
         <RuleBody rule={rule} group={group} />
@@ -101,9 +101,9 @@ function RuleCard({ rule, group, alerts }: Item) {
               <LabelSet labels={labels} onPick={pick} /> <Annotations of={annotations} />
             </p>
           )}
-          <Growing items={alerts} step={100}>
-            {(a) => <Instance key={labelText(a.labels)} alert={a} shared={labels} told={annotations} odd={a.state !== state} />}
-          </Growing>
+          <IncrementalList items={alerts} step={100}>
+            {(a) => <Instance key={labelText(a.labels)} alert={a} shared={labels} sharedAnnotations={annotations} showState={a.state !== state} />}
+          </IncrementalList>
         </div>
       )}
     </article>
@@ -114,13 +114,13 @@ const pick = (name: string, value: string) => setQuery({ search: `${name}=${valu
 
 interface InstanceProps {
   alert: Alert;
-  shared: Labels; // labels that all alerts of the rule have
-  told: Labels; // and annotations
-  odd: boolean; // its state is not that of the rule
+  shared: Labels; // Labels that all alerts of the rule share.
+  sharedAnnotations: Labels; // Annotations that all alerts of the rule share.
+  showState: boolean; // Whether the alert's state differs from the rule's.
 }
 
-function Instance({ alert: a, shared, told, odd }: InstanceProps) {
-  const rest = Object.fromEntries(Object.entries(a.annotations).filter(([k]) => !(k in told)));
+function Instance({ alert: a, shared, sharedAnnotations, showState }: InstanceProps) {
+  const rest = Object.fromEntries(Object.entries(a.annotations).filter(([k]) => !(k in sharedAnnotations)));
   return (
     <div class="instance">
       <LabelSet labels={a.labels} without={['alertname', ...Object.keys(shared)]} onPick={pick} />
@@ -128,9 +128,9 @@ function Instance({ alert: a, shared, told, odd }: InstanceProps) {
       <span class="mono value" title="Value">
         {f.short(Number(a.value))}
       </span>
-      <span class="since">
-        {odd && <Badge tone={tones[a.state]}>{a.state}</Badge>} <Time at={a.activeAt} ago />
-        {f.stamp(a.keepFiringSince) > 0 && <span class="dim"> (kept)</span>}
+      <span class="since" title="Active since">
+        {showState && <Badge tone={tones[a.state]}>{a.state}</Badge>} <Time at={a.activeAt} ago />
+        {f.parseTimestamp(a.keepFiringSince) > 0 && <span class="dim"> (keep_firing_for)</span>}
       </span>
     </div>
   );
@@ -138,7 +138,10 @@ function Instance({ alert: a, shared, told, odd }: InstanceProps) {
 
 const isLink = (text: string) => /^https?:\/\//.test(text);
 
-/** The usual annotations speak for themselves. Links come last. */
+/**
+ * Shows annotations, with links last. The names of the common annotations (summary, description and
+ * message) are omitted.
+ */
 function Annotations({ of }: { of: Labels }) {
   const all = Object.entries(of).sort(([, a], [, b]) => Number(isLink(a)) - Number(isLink(b)));
   return (
@@ -159,21 +162,21 @@ function Annotations({ of }: { of: Labels }) {
   );
 }
 
-/** All that a rule says, for both the alerts and the rules page. */
+/** Shows the definition of a rule. The Alerts and Rules pages both use it. */
 export function RuleBody({ rule, group }: { rule: Rule; group: RuleGroup }) {
   return (
     <div class="rule-body">
       <pre class="code wrap">{rule.query}</pre>
       <p class="row dim">
-        <a href={href('query', queryFor(rule.query))}>Query it</a>
+        <a href={href('query', queryFor(rule.query))}>Run query</a>
         {rule.type === 'alerting' && (
-          <a href={href('query', queryFor(`ALERTS{alertname=${JSON.stringify(rule.name)}}`, { tab: 'graph' }))}>Its past</a>
+          <a href={href('query', queryFor(`ALERTS{alertname=${JSON.stringify(rule.name)}}`, { tab: 'graph' }))}>Alert history</a>
         )}
         {!!rule.duration && <span>for {f.duration(rule.duration * 1000)}</span>}
-        {!!rule.keepFiringFor && <span>keeps firing for {f.duration(rule.keepFiringFor * 1000)}</span>}
+        {!!rule.keepFiringFor && <span>keep firing for {f.duration(rule.keepFiringFor * 1000)}</span>}
         <span>every {f.duration(group.interval * 1000)}</span>
         <span>
-          evaluated <Time at={rule.lastEvaluation} ago /> ago in {f.took(rule.evaluationTime)}
+          evaluated <Time at={rule.lastEvaluation} ago /> ago, took {f.took(rule.evaluationTime)}
         </span>
         <span class="file">{group.file}</span>
       </p>

@@ -2,31 +2,31 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useData } from '../hooks';
-import { Copy, Notice, State } from '../parts';
-import { pulse } from '../cluster/pulse';
+import { Copy, Notice, RequestStatus } from '../components';
+import { clusterStatus } from '../cluster/status';
 import { Yaml } from './yaml';
 
 export default function ConfigPage() {
-  const answer = useData<{ yaml: string }>('/status/config');
-  const hashes = new Set(pulse.use().data?.nodes.map((n) => n.config_hash).filter(Boolean));
+  const response = useData<{ yaml: string }>('/status/config');
+  const hashes = new Set(clusterStatus.use().data?.nodes.map((n) => n.config_hash).filter(Boolean));
   return (
     <>
       <div class="head">
         <h1>Configuration</h1>
-        {answer.data && <Copy text={answer.data.yaml} />}
-        <button type="button" class="small" onClick={answer.reload}>
-          Load again
+        {response.data && <Copy text={response.data.yaml} />}
+        <button type="button" class="small" onClick={response.reload}>
+          Refresh
         </button>
       </div>
       {hashes.size > 1 && (
-        <Notice tone="warn" title="The nodes do not have the same configuration.">
-          This is the one of the node that answers.
+        <Notice tone="warn" title="The configuration differs between nodes.">
+          This page shows the configuration of the node that serves it.
         </Notice>
       )}
-      <State of={answer} what="settings" />
-      {answer.data && (
+      <RequestStatus of={response} what="configuration" />
+      {response.data && (
         <section class="card">
-          <Yaml text={answer.data.yaml} />
+          <Yaml text={response.data.yaml} />
         </section>
       )}
     </>

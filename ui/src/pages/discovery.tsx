@@ -4,23 +4,23 @@
 import { useMemo, useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, Choice, commonLabels, Dialog, Empty, Growing, LabelSet, labelText, matcher, Search, State, useSearch } from '../parts';
+import { Badge, SegmentedControl, commonLabels, Dialog, Empty, IncrementalList, LabelSet, labelText, matcher, Search, RequestStatus, useSearch } from '../components';
 import { setQuery, useRoute } from '../router';
 import type { Labels, RelabelStep, Targets } from '../types';
 
 type Filter = 'all' | 'kept' | 'dropped';
-interface Found {
+interface DiscoveredTarget {
   discovered: Labels;
-  labels?: Labels; // missing: relabelling drops it
+  labels?: Labels; // Undefined if relabeling drops the target.
   pool: string;
 }
 
 export default function DiscoveryPage() {
-  const answer = useData<Targets>('/targets', {}, 30_000);
+  const response = useData<Targets>('/targets', {}, 30_000);
   const search = useSearch();
   const show = (useRoute().query.get('show') ?? 'all') as Filter;
-  const { data } = answer;
-  const all = useMemo<Found[]>(
+  const { data } = response;
+  const all = useMemo<DiscoveredTarget[]>(
     () => [
       ...(data?.activeTargets ?? []).map((t) => ({ discovered: t.discoveredLabels, labels: t.labels, pool: t.scrapePool })),
       ...(data?.droppedTargets ?? []).map((t) => ({ discovered: t.discoveredLabels, pool: t.scrapePool })),
@@ -29,7 +29,7 @@ export default function DiscoveryPage() {
   );
   const pools = useMemo(() => {
     const has = matcher(search);
-    const found = new Map<string, Found[]>();
+    const found = new Map<string, DiscoveredTarget[]>();
     for (const t of all) {
       if (show !== 'all' && (show === 'kept') !== !!t.labels) continue;
       if (!has(`${t.pool} ${labelText(t.discovered)} ${labelText(t.labels ?? {})}`, { ...t.discovered, ...t.labels })) continue;
@@ -42,63 +42,63 @@ export default function DiscoveryPage() {
     <>
       <div class="head">
         <h1>Service discovery</h1>
-        <Choice<Filter>
+        <SegmentedControl<Filter>
           label="Result"
           value={show}
           onChange={(v) => setQuery({ show: v === 'all' ? '' : v })}
           options={[
             { value: 'all', text: 'All' },
-            { value: 'kept', text: 'Scraped', count: data?.activeTargets.length, tone: 'ok' },
+            { value: 'kept', text: 'Active', count: data?.activeTargets.length, tone: 'ok' },
             { value: 'dropped', text: 'Dropped', count: dropped },
           ]}
         />
-        <Search hint="Filter by label" />
+        <Search hint="Filter by labels" />
       </div>
-      <State of={answer} what="targets" />
-      {data && !all.length && <Empty title="Nothing was discovered.">Targets are found as scrape_configs in the configuration says.</Empty>}
-      {all.length > 0 && !pools.length && <Empty title="Nothing matches the filter." />}
-      <Growing items={pools} step={20}>
+      <RequestStatus of={response} what="targets" />
+      {data && !all.length && <Empty title="No targets discovered">Check scrape_configs in the configuration.</Empty>}
+      {all.length > 0 && !pools.length && <Empty title="No matching targets" />}
+      <IncrementalList items={pools} step={20}>
         {([name, found]) => <Pool key={name} name={name} found={found} dropped={data?.droppedTargetCounts?.[name] ?? 0} />}
-      </Growing>
+      </IncrementalList>
     </>
   );
 }
 
-function Pool({ name, found, dropped }: { name: string; found: Found[]; dropped: number }) {
+function Pool({ name, found, dropped }: { name: string; found: DiscoveredTarget[]; dropped: number }) {
   const common = useMemo(() => commonLabels(found.map((t) => t.discovered)), [found]);
   return (
     <section class="card discovery">
       <header>
         <h2>{name}</h2>
         <span class="dim">
-          {f.count(found.filter((t) => t.labels).length)} scraped, {f.count(dropped)} dropped
+          {f.count(found.filter((t) => t.labels).length)} active, {f.count(dropped)} dropped
         </span>
       </header>
       {Object.keys(common).length > 0 && (
         <p class="shared">
-          <span class="dim">All have</span> <LabelSet labels={common} />
+          <span class="dim">Common labels:</span> <LabelSet labels={common} />
         </p>
       )}
       <div class="found heading" aria-hidden="true">
         <span>Discovered labels</span>
-        <span>Labels of the target</span>
+        <span>Target labels</span>
       </div>
-      <Growing items={found} step={60}>
+      <IncrementalList items={found} step={60}>
         {(t) => <Row key={labelText(t.discovered)} found={t} common={common} />}
-      </Growing>
+      </IncrementalList>
     </section>
   );
 }
 
-function Row({ found: t, common }: { found: Found; common: Labels }) {
+function Row({ found: t, common }: { found: DiscoveredTarget; common: Labels }) {
   const [open, setOpen] = useState(false);
   return (
     <div class="found">
       <LabelSet labels={t.discovered} without={Object.keys(common)} />
       <div>
-        {t.labels ? <LabelSet labels={t.labels} /> : <Badge>dropped by relabelling</Badge>}
+        {t.labels ? <LabelSet labels={t.labels} /> : <Badge>dropped by relabeling</Badge>}
         <button type="button" class="small" onClick={() => setOpen(true)}>
-          Steps
+          Show relabeling
         </button>
       </div>
       {open && <Steps found={t} onClose={() => setOpen(false)} />}
@@ -106,14 +106,14 @@ function Row({ found: t, common }: { found: Found; common: Labels }) {
   );
 }
 
-/** What each relabelling rule does to the labels. */
-function Steps({ found, onClose }: { found: Found; onClose: () => void }) {
-  const answer = useData<{ steps: RelabelStep[] }>('/targets/relabel_steps', { scrapePool: found.pool, labels: JSON.stringify(found.discovered) });
-  const steps = answer.data?.steps;
+/** Shows how each relabeling rule changes the labels of a target. */
+function Steps({ found, onClose }: { found: DiscoveredTarget; onClose: () => void }) {
+  const response = useData<{ steps: RelabelStep[] }>('/targets/relabel_steps', { scrapePool: found.pool, labels: JSON.stringify(found.discovered) });
+  const steps = response.data?.steps;
   return (
-    <Dialog title="Relabelling, step by step" onClose={onClose}>
-      <State of={answer} what="steps" />
-      {steps && !steps.length && <Empty title="This scrape pool has no relabelling rules." />}
+    <Dialog title="Relabeling steps for target" onClose={onClose}>
+      <RequestStatus of={response} what="relabeling steps" />
+      {steps && !steps.length && <Empty title="This scrape pool has no relabeling rules" />}
       <ol class="steps">
         {steps?.map((s, i) => {
           const before = i ? steps[i - 1] : { output: found.discovered, keep: true };
@@ -124,7 +124,7 @@ function Steps({ found, onClose }: { found: Found; onClose: () => void }) {
                 {i + 1}. {String(s.rule.action ?? 'replace')}
               </h3>
               <code>{ruleText(s.rule)}</code>
-              {s.keep ? <Changes before={before.output} after={s.output} /> : <Badge tone="warn">drops the target</Badge>}
+              {s.keep ? <Changes before={before.output} after={s.output} /> : <Badge tone="warn">target dropped</Badge>}
             </li>
           );
         })}

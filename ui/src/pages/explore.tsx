@@ -4,7 +4,7 @@
 import { useMemo, useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, Empty, Growing, matcher, Search, State, useSearch, Waiting } from '../parts';
+import { Badge, Empty, IncrementalList, matcher, Search, RequestStatus, useSearch, Loading } from '../components';
 import { GraphTab } from '../query/graph';
 import { emptyPanel, queryFor, type Panel } from '../query/panels';
 import { href, setQuery, useRoute } from '../router';
@@ -28,7 +28,7 @@ export default function ExplorePage() {
   const all = useMemo<Metric[]>(() => {
     const series = new Map(sizes.data?.seriesCountByMetricName.map((c) => [c.name, c.value]));
     return (names.data ?? []).map((name) => {
-      const m = (metadata.data?.[name] ?? metadata.data?.[f.familyOf(name)])?.[0];
+      const m = (metadata.data?.[name] ?? metadata.data?.[f.metricFamily(name)])?.[0];
       return { name, type: m?.type ?? '', help: m?.help ?? '', unit: m?.unit ?? '', series: series.get(name) };
     });
   }, [names.data, metadata.data, sizes.data]);
@@ -45,36 +45,36 @@ export default function ExplorePage() {
         <Search hint="Filter by name or help" />
         <label class="check">
           <input type="checkbox" checked={bySize} onChange={(e) => setBySize(e.currentTarget.checked)} />
-          Largest first
+          Sort by series count
         </label>
         <span class="dim end">{names.data && f.plural(found.length, 'metric')}</span>
       </div>
-      <State of={names} what="metrics" />
-      {names.data && !names.data.length && <Empty title="Nothing is stored yet.">Metrics come from scraping, from rules and by remote write.</Empty>}
+      <RequestStatus of={names} what="metrics" />
+      {names.data && !names.data.length && <Empty title="No metrics found">Metrics come from scrapes, recording rules and remote write.</Empty>}
       {all.length > 0 && (
         <div class={`explore ${metric ? 'open' : ''}`}>
           <div class="card metrics">
-            {!found.length && <Empty title="Nothing matches the filter." />}
-            <Growing items={found} step={150}>
+            {!found.length && <Empty title="No matching metrics" />}
+            <IncrementalList items={found} step={150}>
               {(m) => (
                 <a key={m.name} href={href('explore', { ...(search && { search }), metric: m.name })} aria-current={m === metric ? 'true' : undefined}>
                   <span class="mono name">{m.name}</span>
                   <span class="dim type">{m.type}</span>
-                  <span class="num">{m.series !== undefined && f.count(m.series)}</span>
+                  <span class="num" title="Number of series">{m.series !== undefined && f.count(m.series)}</span>
                   <span class="dim help">{m.help}</span>
                 </a>
               )}
-            </Growing>
+            </IncrementalList>
           </div>
-          {metric ? <Details key={metric.name} metric={metric} /> : <Empty title="Choose a metric.">It shows its graph, its labels and their values.</Empty>}
+          {metric ? <Details key={metric.name} metric={metric} /> : <Empty title="No metric selected">Select a metric to see its graph and labels.</Empty>}
         </div>
       )}
     </>
   );
 }
 
-/** A first look that suits the type. */
-function firstLook({ name, type }: Metric): string {
+/** Returns a default query that suits the type of the metric. */
+function defaultQuery({ name, type }: Metric): string {
   const sel = /^[a-zA-Z_:][\w:]*$/.test(name) ? name : `{${JSON.stringify(name)}}`;
   if (type === 'histogram' && name.endsWith('_bucket')) return `sum by (le) (rate(${sel}[5m]))`;
   if (type === 'counter' || /_(total|sum|count)$/.test(name) || type === 'histogram') return `rate(${sel}[5m])`;
@@ -82,9 +82,9 @@ function firstLook({ name, type }: Metric): string {
 }
 
 function Details({ metric }: { metric: Metric }) {
-  const expr = firstLook(metric);
+  const expr = defaultQuery(metric);
   const [panel, setPanel] = useState<Panel>({ ...emptyPanel, expr, tab: 'graph' });
-  const [turn, setTurn] = useState(0);
+  const [runCount, setRunCount] = useState(0);
   const series = useData<Labels[]>('/series', { 'match[]': `{__name__=${JSON.stringify(metric.name)}}`, limit: 10_000, start: Math.floor(Date.now() / 6e5) * 600 - 3600 });
   const labels = useMemo(() => {
     const values = new Map<string, Map<string, number>>();
@@ -104,7 +104,7 @@ function Details({ metric }: { metric: Metric }) {
         {metric.type && <Badge>{metric.type}</Badge>}
         {metric.unit && <Badge>{metric.unit}</Badge>}
         <a class="end" href={href('query', queryFor(expr, { tab: 'graph' }))}>
-          Open as a query
+          Open in Query page
         </a>
         <button type="button" class="link" onClick={() => setQuery({ metric: '' })}>
           Close
@@ -115,18 +115,18 @@ function Details({ metric }: { metric: Metric }) {
         <p class="mono expr">{expr}</p>
         <GraphTab
           panel={panel}
-          turn={turn}
+          runCount={runCount}
           onChange={(change) => {
             setPanel({ ...panel, ...change });
-            setTurn(turn + 1);
+            setRunCount(runCount + 1);
           }}
         />
       </div>
       <div class="body">
         <h3>Labels in the last hour</h3>
-        <State of={series} what="labels" />
-        {series.loading && !series.data && <Waiting />}
-        {series.data && !labels.length && <p class="dim">None.</p>}
+        <RequestStatus of={series} what="labels" />
+        {series.loading && !series.data && <Loading />}
+        {series.data && !labels.length && <p class="dim">No labels.</p>}
         {labels.map(([name, values]) => (
           <details key={name} class="values">
             <summary>

@@ -2,22 +2,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useData } from '../hooks';
-import { Empty, matcher, Search, State, Table, useSearch } from '../parts';
+import { Empty, matcher, Search, RequestStatus, Table, useSearch } from '../components';
 
 export default function FlagsPage() {
-  const answer = useData<Record<string, string>>('/status/flags');
+  const response = useData<Record<string, string>>('/status/flags');
   const has = matcher(useSearch());
-  const rows = Object.entries(answer.data ?? {})
+  const rows = Object.entries(response.data ?? {})
     .filter(([name, value]) => has(`--${name} ${value}`))
     .sort(([a], [b]) => (a < b ? -1 : 1));
   return (
     <>
       <div class="head">
-        <h1>Flags</h1>
-        <Search hint="Filter by name or value" />
+        <h1>Command-line flags</h1>
+        <Search hint="Filter by flag name or value" />
       </div>
-      <State of={answer} what="flags" />
-      {answer.data && !rows.length && <Empty title="Nothing matches the filter." />}
+      <RequestStatus of={response} what="flags" />
+      {response.data && !rows.length && <Empty title="No matching flags" />}
       {rows.length > 0 && (
         <section class="card">
           <Table

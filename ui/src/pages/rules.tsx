@@ -4,7 +4,7 @@
 import { useMemo } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, Choice, Empty, Growing, labelText, matcher, Search, State, Time, useSearch } from '../parts';
+import { Badge, SegmentedControl, Empty, IncrementalList, labelText, matcher, Search, RequestStatus, Time, useSearch } from '../components';
 import { setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup } from '../types';
 import { RuleBody, tones } from './alerts';
@@ -12,10 +12,10 @@ import { RuleBody, tones } from './alerts';
 type Filter = 'all' | 'err' | 'alerting' | 'recording';
 
 export default function RulesPage() {
-  const answer = useData<{ groups: RuleGroup[] }>('/rules', {}, 15_000);
+  const response = useData<{ groups: RuleGroup[] }>('/rules', {}, 15_000);
   const search = useSearch();
   const show = (useRoute().query.get('show') ?? 'all') as Filter;
-  const all = answer.data?.groups;
+  const all = response.data?.groups;
   const rules = useMemo(() => all?.flatMap((g) => g.rules) ?? [], [all]);
   const groups = useMemo(() => {
     const has = matcher(search);
@@ -28,9 +28,9 @@ export default function RulesPage() {
   return (
     <>
       <div class="head">
-        <h1>Rules</h1>
-        <Choice<Filter>
-          label="Kind"
+        <h1>Rule health</h1>
+        <SegmentedControl<Filter>
+          label="Rule type"
           value={show}
           onChange={(v) => setQuery({ show: v === 'all' ? '' : v })}
           options={[
@@ -42,30 +42,35 @@ export default function RulesPage() {
         />
         <Search hint="Filter by name, expression or label" />
       </div>
-      <State of={answer} what="rules" />
-      {all && !all.length && <Empty title="There are no rules.">Rule files are named by rule_files in the configuration.</Empty>}
-      {rules.length > 0 && !groups.length && <Empty title="Nothing matches the filter." />}
-      <Growing items={groups} step={15}>
+      <RequestStatus of={response} what="rules" />
+      {all && !all.length && <Empty title="No rules found">Add rule files to rule_files in the configuration.</Empty>}
+      {rules.length > 0 && !groups.length && <Empty title="No matching rules" />}
+      <IncrementalList items={groups} step={15}>
         {(g) => <Group key={`${g.file} ${g.name}`} group={g} />}
-      </Growing>
+      </IncrementalList>
     </>
   );
 }
 
 function Group({ group: g }: { group: RuleGroup }) {
-  const late = g.evaluationTime > g.interval;
+  const overrun = g.evaluationTime > g.interval;
   return (
     <section class="card rules">
       <header>
         <h2>{g.name}</h2>
         <span class="dim file">{g.file}</span>
         <span class="dim end">
-          every {f.duration(g.interval * 1000)} · <Time at={g.lastEvaluation} ago /> ago in{' '}
-          <span class={late ? 'bad-text' : ''}>{f.took(g.evaluationTime)}</span>
+          every {f.duration(g.interval * 1000)} · last run <Time at={g.lastEvaluation} ago /> ago · took{' '}
+          <span class={overrun ? 'bad-text' : ''}>{f.took(g.evaluationTime)}</span>
         </span>
       </header>
-      {late && <p class="bad-text error">An evaluation takes longer than the interval, so some are left out. Split this group, or make its expressions cheaper.</p>}
-      <Growing items={g.rules} step={100}>
+      {overrun && (
+        <p class="bad-text error">
+          Evaluation takes longer than the group interval, so iterations are missed. Split the group or simplify its
+          expressions.
+        </p>
+      )}
+      <IncrementalList items={g.rules} step={100}>
         {(r, i) => (
           <details key={`${r.name} ${i}`} class="rule">
             <summary>
@@ -74,13 +79,13 @@ function Group({ group: g }: { group: RuleGroup }) {
               </span>
               <span class="name">{r.name}</span>
               <code class="dim">{r.query}</code>
-              <span class="dim right">{f.took(r.evaluationTime)}</span>
+              <span class="dim right" title="Duration of last rule evaluation">{f.took(r.evaluationTime)}</span>
               {r.lastError && <span class="bad-text error">{r.lastError}</span>}
             </summary>
             <RuleBody rule={r} group={g} />
           </details>
         )}
-      </Growing>
+      </IncrementalList>
     </section>
   );
 }

@@ -4,8 +4,8 @@
 import type { ComponentChildren } from 'preact';
 import { bytes, count } from '../format';
 import { useData } from '../hooks';
-import { Badge, Facts, State, Time } from '../parts';
-import { pulse } from '../cluster/pulse';
+import { Badge, DescriptionList, RequestStatus, Time } from '../components';
+import { clusterStatus } from '../cluster/status';
 
 interface Runtime {
   startTime: string;
@@ -26,28 +26,31 @@ export default function StatusPage() {
   const runtime = useData<Runtime>('/status/runtimeinfo', {}, 10_000);
   const build = useData<Record<string, string>>('/status/buildinfo');
   const features = useData<Record<string, Record<string, boolean>>>('/features');
-  const { node } = pulse.use();
+  const { node } = clusterStatus.use();
   const r = runtime.data;
   const b = build.data;
   return (
     <>
       <div class="head">
-        <h1>Runtime</h1>
-        <span class="dim">of {node || 'this node'}</span>
+        <h1>Runtime & build information</h1>
+        <span class="dim">{node ? `Node ${node}` : 'This node'}</span>
       </div>
-      <State of={runtime} what="facts" />
+      <RequestStatus of={runtime} what="runtime information" />
       <div class="grid">
         {r && (
-          <Box title="Process">
-            <Facts
+          <Box title="Runtime information">
+            <DescriptionList
               of={[
-                ['Running for', <Time at={r.startTime} ago />],
-                ['Started', <Time at={r.startTime} />],
-                ['Clock', <Time at={r.serverTime} />],
-                ['Host', r.hostname],
+                ['Uptime', <Time at={r.startTime} ago />],
+                ['Start time', <Time at={r.startTime} />],
+                ['Server time', <Time at={r.serverTime} />],
+                ['Hostname', r.hostname],
                 ['Working directory', r.CWD],
-                ['Configuration', r.reloadConfigSuccess ? <>loaded <Time at={r.lastConfigTime} /></> : <Badge tone="bad">the last reload failed</Badge>],
-                ['Retention', r.storageRetention || 'unlimited'],
+                [
+                  'Configuration reload',
+                  r.reloadConfigSuccess ? <>successful at <Time at={r.lastConfigTime} /></> : <Badge tone="bad">unsuccessful</Badge>,
+                ],
+                ['Storage retention', r.storageRetention || 'unlimited'],
                 ['Goroutines', count(r.goroutineCount)],
                 ['GOMAXPROCS', r.GOMAXPROCS],
                 ['GOMEMLIMIT', r.GOMEMLIMIT > 2 ** 60 ? 'none' : bytes(r.GOMEMLIMIT)],
@@ -59,22 +62,22 @@ export default function StatusPage() {
         )}
         <div class="column">
           {b && (
-            <Box title="Build">
-              <Facts
+            <Box title="Build information">
+              <DescriptionList
                 of={[
                   ['Version', b.version],
                   ['Revision', b.revision || '–'],
                   ['Branch', b.branch || '–'],
-                  ['Built by', b.buildUser || '–'],
-                  ['Built', b.buildDate || '–'],
-                  ['Go', b.goVersion],
+                  ['Build user', b.buildUser || '–'],
+                  ['Build date', b.buildDate || '–'],
+                  ['Go version', b.goVersion],
                 ]}
               />
             </Box>
           )}
           {features.data && (
             <Box title="Features">
-              <Facts
+              <DescriptionList
                 of={Object.entries(features.data).map(([name, all]) => [
                   name.replaceAll('_', ' '),
                   Object.entries(all)

@@ -2,31 +2,31 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useState } from 'preact/hooks';
-import { pulse } from '../cluster/pulse';
+import { clusterStatus } from '../cluster/status';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Empty, State, Table, Time } from '../parts';
+import { Empty, RequestStatus, Table, Time } from '../components';
 import { queryFor } from '../query/panels';
 import { href } from '../router';
 import type { Block, Cluster, Count, TSDBStatus } from '../types';
-import { History } from './history';
+import { LongTermStorage } from './long-term-storage';
 
 export default function StoragePage() {
   const [limit, setLimit] = useState(10);
   const status = useData<TSDBStatus>('/status/tsdb', { limit });
   const blocks = useData<{ blocks: Block[] }>('/status/tsdb/blocks');
-  const cluster = pulse.use().data;
+  const cluster = clusterStatus.use().data;
   const all = cluster?.series;
   const s = status.data;
   const series = s?.headStats.numSeries || 1;
-  const far = cluster?.nodes.find((n) => n.history)?.history?.ranges[0]?.from ?? Infinity;
-  const oldest = Math.min(s?.headStats.minTime || Infinity, far);
+  const oldestUploaded = cluster?.nodes.find((n) => n.history)?.history?.ranges[0]?.from ?? Infinity;
+  const oldest = Math.min(s?.headStats.minTime || Infinity, oldestUploaded);
   return (
     <>
       <div class="head">
-        <h1>Storage</h1>
+        <h1>TSDB status</h1>
         <label class="check">
-          Show the largest
+          Show top
           <select value={limit} onChange={(e) => setLimit(Number(e.currentTarget.value))}>
             {[10, 50, 200, 1000].map((n) => (
               <option key={n}>{n}</option>
@@ -34,32 +34,37 @@ export default function StoragePage() {
           </select>
         </label>
       </div>
-      <State of={status} what="statistics" />
+      <RequestStatus of={status} what="TSDB status" />
       {s && (
         <>
           <dl class="figures">
             <Figure name="Series" value={f.count(s.headStats.numSeries)} />
-            {all?.limit && <Figure name="At most" value={<Limit of={all} />} />}
+            {all?.limit && <Figure name="Series limit" value={<Limit of={all} />} />}
             <Figure name="Label pairs" value={f.count(s.headStats.numLabelPairs)} />
             <Figure name="Oldest sample" value={oldest > 0 && isFinite(oldest) ? <Time at={oldest} /> : '–'} />
             <Figure name="Newest sample" value={s.headStats.maxTime > 0 ? <Time at={s.headStats.maxTime} /> : '–'} />
             <Figure name="Blocks" value={f.count(blocks.data?.blocks?.length ?? 0)} />
           </dl>
-          {cluster && <History nodes={cluster.nodes} />}
+          {cluster && <LongTermStorage nodes={cluster.nodes} />}
           <div class="grid">
-            <Top title="Series by metric" rows={s.seriesCountByMetricName} of={series} link={(n) => `{__name__=${JSON.stringify(n)}}`} />
-            <Top title="Series by label pair" rows={s.seriesCountByLabelValuePair} of={series} link={pair} />
-            <Top title="Values by label" rows={s.labelValueCountByLabelName} />
-            <Top title="Memory by label" rows={s.memoryInBytesByLabelName} show={f.bytes} />
+            <Top
+              title="Series count by metric name"
+              rows={s.seriesCountByMetricName}
+              of={series}
+              link={(n) => `{__name__=${JSON.stringify(n)}}`}
+            />
+            <Top title="Series count by label value pair" rows={s.seriesCountByLabelValuePair} of={series} link={pair} />
+            <Top title="Value count by label name" rows={s.labelValueCountByLabelName} />
+            <Top title="Memory usage by label name" rows={s.memoryInBytesByLabelName} show={f.bytes} />
           </div>
         </>
       )}
-      <State of={blocks} what="blocks" />
+      <RequestStatus of={blocks} what="blocks" />
       {blocks.data && (
         <section class="card">
           <header>
             <h2>Blocks</h2>
-            <span class="dim">on this node; where their borders are differs from node to node</span>
+            <span class="dim">On this node. Block boundaries differ between nodes.</span>
           </header>
           {blocks.data.blocks?.length ? (
             <Table
@@ -67,17 +72,17 @@ export default function StoragePage() {
               rows={blocks.data.blocks.toSorted((a, b) => b.minTime - a.minTime)}
               id={(b) => b.ulid}
               columns={[
-                { name: 'From', cell: (b) => <Time at={b.minTime} />, sort: (b) => b.minTime, class: 'nowrap' },
-                { name: 'Length', cell: (b) => f.age(b.maxTime - b.minTime), sort: (b) => b.maxTime - b.minTime, right: true },
+                { name: 'Start time', cell: (b) => <Time at={b.minTime} />, sort: (b) => b.minTime, class: 'nowrap' },
+                { name: 'Duration', cell: (b) => f.age(b.maxTime - b.minTime), sort: (b) => b.maxTime - b.minTime, right: true },
                 { name: 'Samples', cell: (b) => f.count(b.stats.numSamples ?? 0), sort: (b) => b.stats.numSamples ?? 0, right: true },
                 { name: 'Series', cell: (b) => f.count(b.stats.numSeries ?? 0), sort: (b) => b.stats.numSeries ?? 0, right: true },
                 { name: 'Chunks', cell: (b) => f.count(b.stats.numChunks ?? 0), sort: (b) => b.stats.numChunks ?? 0, right: true },
-                { name: 'Level', cell: (b) => b.compaction.level, sort: (b) => b.compaction.level, right: true },
-                { name: 'Name', cell: (b) => b.ulid, class: 'mono dim', wide: true },
+                { name: 'Compaction level', cell: (b) => b.compaction.level, sort: (b) => b.compaction.level, right: true },
+                { name: 'ULID', cell: (b) => b.ulid, class: 'mono dim', wide: true },
               ]}
             />
           ) : (
-            <Empty title="There are no blocks yet.">New samples are in memory for up to two hours.</Empty>
+            <Empty title="No blocks yet">New samples stay in memory for up to two hours.</Empty>
           )}
         </section>
       )}
@@ -90,12 +95,15 @@ const pair = (name: string) => {
   return `{${f.labelName(name.slice(0, at))}=${JSON.stringify(name.slice(at + 1))}}`;
 };
 
-/** How many series there may be, and how much of that is used. */
+/** Shows the series limit and the percentage in use. */
 function Limit({ of }: { of: NonNullable<Cluster['series']> }) {
   const part = of.used / of.limit!;
   return (
-    <span class={part >= 1 || of.short ? 'bad-text' : part >= 0.8 ? 'warn-text' : undefined} title={of.limited_by && `As many as ${of.limited_by} bears`}>
-      {f.count(of.limit!)} <small>({(part * 100).toFixed(0)} % used)</small>
+    <span
+      class={part >= 1 || of.short ? 'bad-text' : part >= 0.8 ? 'warn-text' : undefined}
+      title={of.limited_by && `Limited by the capacity of ${of.limited_by}`}
+    >
+      {f.count(of.limit!)} <small>({(part * 100).toFixed(0)}% used)</small>
     </span>
   );
 }
@@ -109,6 +117,9 @@ function Figure({ name, value }: { name: string; value: preact.ComponentChildren
   );
 }
 
+/**
+ * Shows a ranking with a bar for each row. A full bar stands for of, or else for the largest value.
+ */
 function Top({ title, rows, of, link, show = f.count }: { title: string; rows: Count[]; of?: number; link?: (name: string) => string; show?: (n: number) => string }) {
   const top = of ?? Math.max(...rows.map((r) => r.value), 1);
   return (
@@ -133,7 +144,7 @@ function Top({ title, rows, of, link, show = f.count }: { title: string; rows: C
           ))}
         </ol>
       ) : (
-        <Empty title="Nothing is stored yet." />
+        <Empty title="No data" />
       )}
     </section>
   );

@@ -4,7 +4,7 @@
 import { useMemo, useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, Choice, Dialog, Empty, Growing, LabelSet, labelText, matcher, Search, State, Time, useSearch, Waiting, type Tone } from '../parts';
+import { Badge, SegmentedControl, Dialog, Empty, IncrementalList, LabelSet, labelText, matcher, Search, RequestStatus, Time, useSearch, Loading, type Tone } from '../components';
 import { setQuery, useRoute } from '../router';
 import type { Target, Targets } from '../types';
 import { Yaml } from './yaml';
@@ -14,12 +14,12 @@ const tones: Record<Target['health'], Tone> = { up: 'ok', down: 'bad', unknown: 
 const order = ['down', 'unknown', 'up'];
 
 export default function TargetsPage() {
-  const answer = useData<Targets>('/targets', { state: 'active' }, 10_000);
+  const response = useData<Targets>('/targets', { state: 'active' }, 10_000);
   const search = useSearch();
   const { query } = useRoute();
   const health = (query.get('health') ?? 'all') as Health;
   const only = query.get('pool') ?? query.get('scrapePool') ?? '';
-  const all = answer.data?.activeTargets;
+  const all = response.data?.activeTargets;
   const names = useMemo(() => [...new Set(all?.map((t) => t.scrapePool))], [all]);
   const pools = useMemo(() => {
     const has = matcher(search);
@@ -37,15 +37,15 @@ export default function TargetsPage() {
   return (
     <>
       <div class="head">
-        <h1>Targets</h1>
-        <Choice<Health>
+        <h1>Target health</h1>
+        <SegmentedControl<Health>
           label="Health"
           value={health}
           onChange={(v) => setQuery({ health: v === 'all' ? '' : v })}
           options={[
             { value: 'all', text: 'All', count: all?.length },
             { value: 'down', text: 'Down', count: n('down'), tone: 'bad' },
-            { value: 'unknown', text: 'Not scraped yet', count: n('unknown') },
+            { value: 'unknown', text: 'Unknown', count: n('unknown') },
             { value: 'up', text: 'Up', count: n('up'), tone: 'ok' },
           ]}
         />
@@ -57,36 +57,40 @@ export default function TargetsPage() {
             ))}
           </select>
         )}
-        <Search hint="Filter by address, label or node" />
+        <Search hint="Filter by endpoint, labels or node" />
       </div>
-      <State of={answer} what="targets" />
-      {all && !all.length && <Empty title="No targets are scraped.">They are named by scrape_configs in the configuration. Service discovery shows those that relabelling drops.</Empty>}
-      {all && all.length > 0 && !pools.length && <Empty title="Nothing matches the filter." />}
-      <Growing items={pools} step={20}>
+      <RequestStatus of={response} what="targets" />
+      {all && !all.length && (
+        <Empty title="No targets">
+          Check scrape_configs in the configuration. The Service discovery page shows targets that relabeling dropped.
+        </Empty>
+      )}
+      {all && all.length > 0 && !pools.length && <Empty title="No matching targets" />}
+      <IncrementalList items={pools} step={20}>
         {([name, targets]) => <Pool key={name} name={name} targets={targets} all={all!} />}
-      </Growing>
+      </IncrementalList>
     </>
   );
 }
 
 function Pool({ name, targets, all }: { name: string; targets: Target[]; all: Target[] }) {
   const [config, setConfig] = useState(false);
-  const mine = all.filter((t) => t.scrapePool === name);
-  const up = mine.filter((t) => t.health === 'up').length;
+  const poolTargets = all.filter((t) => t.scrapePool === name);
+  const up = poolTargets.filter((t) => t.health === 'up').length;
   return (
     <section class="card targets">
       <header>
         <h2>{name}</h2>
-        <Badge tone={up === mine.length ? 'ok' : 'bad'}>
-          {f.count(up)} of {f.count(mine.length)} up
+        <Badge tone={up === poolTargets.length ? 'ok' : 'bad'}>
+          {f.count(up)} of {f.count(poolTargets.length)} up
         </Badge>
         <button type="button" class="link end" onClick={() => setConfig(true)}>
           Configuration
         </button>
       </header>
-      <Growing items={targets} step={100}>
+      <IncrementalList items={targets} step={100}>
         {(t) => <Row key={`${t.scrapeUrl} ${t.node} ${labelText(t.labels)}`} target={t} />}
-      </Growing>
+      </IncrementalList>
       {config && <PoolConfig name={name} onClose={() => setConfig(false)} />}
     </section>
   );
@@ -96,15 +100,15 @@ function Row({ target: t }: { target: Target }) {
   return (
     <details class="target">
       <summary>
-        <Badge tone={tones[t.health]}>{t.health === 'unknown' ? 'new' : t.health}</Badge>
+        <Badge tone={tones[t.health]}>{t.health}</Badge>
         <span class="mono url">{t.scrapeUrl}</span>
         <LabelSet labels={t.labels} without={['job']} />
         <span class="last">
-          <span title="The node that scrapes it">{t.node}</span>
-          <span>
+          <span title="Node that scrapes this target">{t.node}</span>
+          <span title="Last target scrape">
             <Time at={t.lastScrape} ago />
           </span>
-          <span title="Duration of the last scrape">{f.took(t.lastScrapeDuration)}</span>
+          <span title="Duration of last target scrape">{f.took(t.lastScrapeDuration)}</span>
         </span>
         {t.lastError && <span class="bad-text error">{t.lastError}</span>}
       </summary>
@@ -114,7 +118,7 @@ function Row({ target: t }: { target: Target }) {
             {t.globalUrl}
           </a>
           <span class="dim">
-            every {t.scrapeInterval}, given up after {t.scrapeTimeout}
+            Scrape interval {t.scrapeInterval}, scrape timeout {t.scrapeTimeout}
           </span>
         </p>
         <h3>Discovered labels</h3>
@@ -125,11 +129,11 @@ function Row({ target: t }: { target: Target }) {
 }
 
 function PoolConfig({ name, onClose }: { name: string; onClose: () => void }) {
-  const answer = useData<{ yaml: string }>('/scrape_pools/config', { scrapePool: name });
+  const response = useData<{ yaml: string }>('/scrape_pools/config', { scrapePool: name });
   return (
     <Dialog title={`Scrape pool ${name}`} onClose={onClose}>
-      <State of={answer} what="settings" />
-      {answer.data ? <Yaml text={answer.data.yaml} /> : answer.loading && <Waiting />}
+      <RequestStatus of={response} what="scrape pool configuration" />
+      {response.data ? <Yaml text={response.data.yaml} /> : response.loading && <Loading />}
       <div class="row end">
         <button type="button" class="btn" onClick={onClose}>
           Close

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-/** YAML with its keys and comments in other colours than its values. */
+/** Shows YAML with syntax highlighting for keys and comments. */
 export function Yaml({ text }: { text: string }) {
   return (
     <pre class="code yaml" tabIndex={0} aria-label="YAML">

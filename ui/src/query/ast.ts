@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// The answer of /api/v1/parse_query: a PromQL expression as a tree.
+// The PromQL syntax tree that /api/v1/parse_query returns, and functions to format it.
 import { duration, labelName } from '../format';
 
 type ValueType = 'vector' | 'scalar' | 'matrix' | 'string' | 'none';
@@ -16,7 +16,7 @@ interface DurationNode {
   wrapped?: boolean;
 }
 
-interface When {
+interface TimeModifiers {
   offset: number;
   offsetExpr: DurationNode | null;
   timestamp: number | null;
@@ -29,7 +29,7 @@ export interface Matcher {
   value: string;
 }
 
-export interface Selector extends When {
+export interface Selector extends TimeModifiers {
   type: 'vectorSelector' | 'matrixSelector';
   name: string;
   matchers: Matcher[];
@@ -61,7 +61,7 @@ export type Node =
   | Binary
   | { type: 'aggregation'; op: string; expr: Node; param: Node | null; grouping: string[]; without: boolean }
   | { type: 'call'; func: { name: string; returnType: ValueType }; args: Node[] }
-  | ({ type: 'subquery'; expr: Node; range: number; rangeExpr: DurationNode | null; step: number; stepExpr: DurationNode | null } & When)
+  | ({ type: 'subquery'; expr: Node; range: number; rangeExpr: DurationNode | null; step: number; stepExpr: DurationNode | null } & TimeModifiers)
   | { type: 'numberLiteral' | 'stringLiteral'; val: string }
   | { type: 'parenExpr'; expr: Node }
   | { type: 'unaryExpr'; op: string; expr: Node };
@@ -118,7 +118,7 @@ function durationText(n: DurationNode): string {
   return n.wrapped ? `(${text})` : text;
 }
 
-function when(n: When): string {
+function timeModifiers(n: TimeModifiers): string {
   const at = n.timestamp !== null ? ` @ ${n.timestamp / 1000}` : n.startOrEnd ? ` @ ${n.startOrEnd}()` : '';
   return at + (n.offset || n.offsetExpr ? ` offset ${span(n.offset, n.offsetExpr)}` : '');
 }
@@ -131,10 +131,12 @@ function selector(n: Selector): string {
   if (n.name && !plain) matchers.unshift(JSON.stringify(n.name));
   const labels = matchers.length || !plain ? `{${matchers.join(', ')}}` : '';
   const range = n.type === 'matrixSelector' ? `[${span(n.range!, n.rangeExpr)}]` : '';
-  return (plain ? n.name : '') + labels + range + (n.anchored ? ' anchored' : n.smoothed ? ' smoothed' : '') + when(n);
+  return (plain ? n.name : '') + labels + range + (n.anchored ? ' anchored' : n.smoothed ? ' smoothed' : '') + timeModifiers(n);
 }
 
-/** How the two sides of an operator find each other. */
+/**
+ * Formats the vector matching modifiers of a binary operator: on, ignoring, group_left and so on.
+ */
 export function matchingText(m: Matching | null): string {
   if (!m) return '';
   const grouped = m.card === 'many-to-one' ? 'left' : m.card === 'one-to-many' ? 'right' : '';
@@ -147,7 +149,7 @@ export function matchingText(m: Matching | null): string {
   return text;
 }
 
-/** What a node does itself, without its parts. */
+/** Formats a node without its children, for one row of the tree view. */
 export function head(n: Node): string {
   switch (n.type) {
     case 'aggregation':
@@ -157,7 +159,7 @@ export function head(n: Node): string {
     case 'call':
       return `${n.func.name}()`;
     case 'subquery':
-      return `[${span(n.range, n.rangeExpr)}:${n.step || n.stepExpr ? span(n.step, n.stepExpr) : ''}]${when(n)}`;
+      return `[${span(n.range, n.rangeExpr)}:${n.step || n.stepExpr ? span(n.step, n.stepExpr) : ''}]${timeModifiers(n)}`;
     case 'unaryExpr':
       return n.op;
     case 'parenExpr':
@@ -171,21 +173,21 @@ export function head(n: Node): string {
   }
 }
 
-/** The expression of a node. */
-export function write(n: Node): string {
+/** Formats a node and its children as PromQL. */
+export function serialize(n: Node): string {
   switch (n.type) {
     case 'aggregation':
-      return `${head(n)} (${children(n).map(write).join(', ')})`;
+      return `${head(n)} (${children(n).map(serialize).join(', ')})`;
     case 'binaryExpr':
-      return `${write(n.lhs)} ${head(n)} ${write(n.rhs)}`;
+      return `${serialize(n.lhs)} ${head(n)} ${serialize(n.rhs)}`;
     case 'call':
-      return `${n.func.name}(${n.args.map(write).join(', ')})`;
+      return `${n.func.name}(${n.args.map(serialize).join(', ')})`;
     case 'subquery':
-      return write(n.expr) + head(n);
+      return serialize(n.expr) + head(n);
     case 'parenExpr':
-      return `(${write(n.expr)})`;
+      return `(${serialize(n.expr)})`;
     case 'unaryExpr':
-      return n.op + write(n.expr);
+      return n.op + serialize(n.expr);
     default:
       return head(n);
   }

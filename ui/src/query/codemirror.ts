@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// The editor: its libraries are the largest part of the page, so they come after it.
+// The CodeMirror expression editor. Its libraries are the largest part of the UI, so this module is
+// loaded lazily.
 import { autocompletion, closeBrackets, closeBracketsKeymap, completionKeymap, type CompletionContext, type CompletionResult } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap, insertNewlineAndIndent } from '@codemirror/commands';
 import { bracketMatching, forceParsing, HighlightStyle, syntaxHighlighting, syntaxTree } from '@codemirror/language';
@@ -32,7 +33,7 @@ export interface Handle {
   close(): void;
 }
 
-const colours = HighlightStyle.define([
+const highlightStyle = HighlightStyle.define([
   { tag: [tags.keyword, tags.operatorKeyword, tags.modifier], color: 'var(--code-keyword)' },
   { tag: [tags.function(tags.variableName), tags.standard(tags.name)], color: 'var(--code-function)' },
   { tag: tags.labelName, color: 'var(--code-label)' },
@@ -42,7 +43,7 @@ const colours = HighlightStyle.define([
   { tag: tags.invalid, color: 'var(--bad)' },
 ]);
 
-/** Names, labels and values from the server, and whole expressions from the history. */
+/** Adds matching expressions from the query history to the completions from the server. */
 class WithHistory implements CompleteStrategy {
   constructor(private readonly server: CompleteStrategy) {}
   async promQL(context: CompletionContext): Promise<CompletionResult | null> {
@@ -63,7 +64,7 @@ class WithHistory implements CompleteStrategy {
   }
 }
 
-/** Shows what the function around the cursor wants. */
+/** Returns a tooltip with the signature of the function or aggregation around the cursor. */
 function hint(state: EditorState): Tooltip | null {
   const { head, empty } = state.selection.main;
   if (!empty) return null;
@@ -81,7 +82,7 @@ function hint(state: EditorState): Tooltip | null {
         dom.className = 'cm-signature';
         const code = document.createElement('code');
         code.textContent = text.form;
-        dom.append(code, ` ${text.does}`);
+        dom.append(code, ` ${text.description}`);
         return { dom };
       },
     };
@@ -131,9 +132,10 @@ export function open(parent: HTMLElement, o: Options): Handle {
     ),
     keymap.of([...defaultKeymap, ...historyKeymap, ...lintKeymap]),
   ];
-  if (o.highlighting) extensions.push(syntaxHighlighting(colours));
+  if (o.highlighting) extensions.push(syntaxHighlighting(highlightStyle));
   const view = new EditorView({ state: EditorState.create({ doc: o.text, extensions }), parent });
-  forceParsing(view, o.text.length); // or the first marks of errors may be of a half-read expression
+  // Otherwise the linter may first run on a partially parsed expression and report false errors.
+  forceParsing(view, o.text.length);
   return {
     text: () => view.state.doc.toString(),
     set(text) {

@@ -6,42 +6,45 @@ import { completion, highlighting, linting } from '../settings';
 import type { Handle } from './codemirror';
 
 interface Props {
-  given: { text: string }; // a new object replaces what is in the editor
+  content: { text: string }; // Passing a new object replaces the editor's text.
   onChange: (text: string) => void;
   onRun: () => void;
-  first: boolean; // takes the focus when the page opens
+  first: boolean; // Whether to take the focus when the page opens.
   label: string;
 }
 
-/** A plain field that works at once, and becomes the real editor when that is here. */
+/**
+ * The expression input. It starts as a plain textarea, and switches to CodeMirror once that has
+ * loaded.
+ */
 export function Editor(p: Props) {
   const box = useRef<HTMLDivElement>(null);
   const field = useRef<HTMLTextAreaElement>(null);
   const handle = useRef<Handle | null>(null);
-  const newest = useRef(p);
-  newest.current = p;
+  const latest = useRef(p);
+  latest.current = p;
   const options = [completion.use(), highlighting.use(), linting.use()];
 
   useEffect(() => {
-    let gone = false;
+    let unmounted = false;
     void import('./codemirror').then(({ open }) => {
-      if (gone || !box.current) return;
+      if (unmounted || !box.current) return;
       const plain = field.current;
       const focused = plain !== null && document.activeElement === plain;
       handle.current = open(box.current, {
-        text: plain?.value ?? newest.current.given.text,
-        label: newest.current.label,
-        onChange: (text) => newest.current.onChange(text),
-        onRun: () => newest.current.onRun(),
+        text: plain?.value ?? latest.current.content.text,
+        label: latest.current.label,
+        onChange: (text) => latest.current.onChange(text),
+        onRun: () => latest.current.onRun(),
         completion: options[0],
         highlighting: options[1],
         linting: options[2],
       });
       if (plain) plain.hidden = true;
       if (focused) handle.current.focus(plain.selectionStart);
-    }, () => undefined); // the plain field goes on
+    }, () => undefined); // If CodeMirror fails to load, keep the textarea.
     return () => {
-      gone = true;
+      unmounted = true;
       if (handle.current && field.current) field.current.value = handle.current.text();
       handle.current?.close();
       handle.current = null;
@@ -49,11 +52,11 @@ export function Editor(p: Props) {
     };
   }, options);
   useEffect(() => {
-    if (field.current) field.current.value = p.given.text;
-    handle.current?.set(p.given.text);
-  }, [p.given]);
+    if (field.current) field.current.value = p.content.text;
+    handle.current?.set(p.content.text);
+  }, [p.content]);
   useEffect(() => {
-    if (p.first && !p.given.text) field.current?.focus();
+    if (p.first && !p.content.text) field.current?.focus();
   }, []);
 
   return (

@@ -6,12 +6,12 @@ import { useEffect, useMemo, useState } from 'preact/hooks';
 import { call, isAbort, message } from '../api';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Empty, Notice, Series, Waiting } from '../parts';
+import { Empty, Notice, Series, Loading } from '../components';
 import type { InstantSeries, Metadata, QueryData } from '../types';
-import { children, head, valueType, write, type Binary, type Node, type Selector } from './ast';
+import { children, head, valueType, serialize, type Binary, type Node, type Selector } from './ast';
 import type { Signature } from './functions';
 import { match, type Group } from './match';
-import { Outcome, useRun } from './run';
+import { QueryStatus, useRun } from './run';
 import { maxSeries, type TabProps } from './table';
 
 interface Row {
@@ -20,10 +20,10 @@ interface Row {
   expr: string;
 }
 
-/** The parts of an expression from the outside in. Parentheses only group. */
+/** Lists the subexpressions in pre-order. Parentheses do not get a row of their own. */
 function flatten(node: Node, depth = 0): Row[] {
   if (node.type === 'parenExpr') return flatten(node.expr, depth);
-  return [{ node, depth, expr: write(node) }, ...children(node).flatMap((c) => flatten(c, depth + 1))];
+  return [{ node, depth, expr: serialize(node) }, ...children(node).flatMap((c) => flatten(c, depth + 1))];
 }
 
 interface Cost {
@@ -33,8 +33,11 @@ interface Cost {
   error?: string;
 }
 
-/** A query that tells how many series a part has, without sending them. */
-function counting({ node, expr }: Row): string | null {
+/**
+ * Returns a query that counts the series of a subexpression without fetching them. A scalar is
+ * queried as it is. Returns null for literals, which need no query.
+ */
+function countQuery({ node, expr }: Row): string | null {
   switch (valueType(node)) {
     case 'vector':
       return `count(${expr})`;
@@ -47,7 +50,7 @@ function counting({ node, expr }: Row): string | null {
   }
 }
 
-/** Asks for all parts, three at a time. */
+/** Measures the series count and evaluation time of each row, with three queries at a time. */
 function useCosts(rows: Row[] | undefined, time: number): Cost[] {
   const [costs, setCosts] = useState<Cost[]>([]);
   useEffect(() => {
@@ -58,7 +61,7 @@ function useCosts(rows: Row[] | undefined, time: number): Cost[] {
     const work = async () => {
       while (next < rows.length) {
         const i = next++;
-        const query = counting(rows[i]);
+        const query = countQuery(rows[i]);
         if (query === null) continue;
         const cost: Cost = {};
         try {
@@ -79,26 +82,26 @@ function useCosts(rows: Row[] | undefined, time: number): Cost[] {
   return costs;
 }
 
-export function Explain({ panel, turn, onCopy }: TabProps & { onCopy: (change: { expr: string; tab?: 'table' }) => void }) {
+export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (change: { expr: string; tab?: 'table' }) => void }) {
   const tree = useRun<Node & { stats?: undefined }>('/parse_query', () => (panel.expr ? { query: panel.expr } : null), [panel.expr]);
-  const rows = useMemo(() => tree.answer && flatten(tree.answer.data), [tree.answer]);
-  const time = useMemo(() => panel.end ?? Date.now(), [panel.end, panel.expr, turn]);
+  const rows = useMemo(() => tree.response && flatten(tree.response.data), [tree.response]);
+  const time = useMemo(() => panel.end ?? Date.now(), [panel.end, panel.expr, runCount]);
   const costs = useCosts(rows, time);
   const [chosen, setChosen] = useState(0);
   useEffect(() => setChosen(0), [panel.expr]);
-  if (!panel.expr) return <Empty title="Type an expression to see its parts." />;
-  if (tree.error) return <Outcome run={tree} />;
-  if (!rows) return <Waiting />;
+  if (!panel.expr) return <Empty title="Enter an expression to explain" />;
+  if (tree.error) return <QueryStatus run={tree} />;
+  if (!rows) return <Loading />;
   const slowest = Math.max(...costs.map((c) => c?.seconds ?? 0));
   const row = rows[Math.min(chosen, rows.length - 1)];
   return (
     <div class="explain">
-      <ul class="tree" aria-label="Parts of the expression">
+      <ul class="tree" aria-label="Query tree">
         {rows.map((r, i) => (
           <li key={i}>
             <button type="button" aria-pressed={r === row} onClick={() => setChosen(i)} style={{ paddingInlineStart: `${10 + r.depth * 18}px` }}>
               <code>{head(r.node)}</code>
-              <Costs cost={costs[i]} slowest={slowest} known={counting(r) !== null} />
+              <Costs cost={costs[i]} slowest={slowest} known={countQuery(r) !== null} />
             </button>
           </li>
         ))}
@@ -109,7 +112,7 @@ export function Explain({ panel, turn, onCopy }: TabProps & { onCopy: (change: {
         {(valueType(row.node) === 'vector' || valueType(row.node) === 'matrix') && <LabelsOf expr={row.expr} time={time} />}
         <div class="row">
           <button type="button" class="btn" onClick={() => onCopy({ expr: row.expr, tab: 'table' })}>
-            Query this part
+            Query this subexpression
           </button>
         </div>
       </div>
@@ -120,7 +123,7 @@ export function Explain({ panel, turn, onCopy }: TabProps & { onCopy: (change: {
 function Costs({ cost, slowest, known }: { cost?: Cost; slowest: number; known: boolean }) {
   if (!known) return null;
   if (!cost) return <span class="costs dim">…</span>;
-  if (cost.error) return <span class="costs bad-text" title={cost.error}>fails</span>;
+  if (cost.error) return <span class="costs bad-text" title={cost.error}>error</span>;
   return (
     <span class="costs">
       <span class={cost.series === 0 ? 'bad-text' : ''}>{cost.value ?? f.plural(cost.series ?? 0, 'series', 'series')}</span>
@@ -129,16 +132,16 @@ function Costs({ cost, slowest, known }: { cost?: Cost; slowest: number; known: 
   );
 }
 
-/** The labels of a part, with the number of values of each. */
+/** Lists the label names in the result of a subexpression, with the number of values of each. */
 function LabelsOf({ expr, time }: { expr: string; time: number }) {
   const run = useRun<QueryData>('/query', () => ({ query: expr, time: time / 1000, limit: maxSeries }), [expr, time]);
   const names = useMemo(() => {
     const values = new Map<string, Set<string>>();
-    for (const s of (run.answer?.data.result as InstantSeries[] | undefined) ?? []) {
+    for (const s of (run.response?.data.result as InstantSeries[] | undefined) ?? []) {
       for (const [k, v] of Object.entries(s.metric ?? {})) values.set(k, (values.get(k) ?? new Set()).add(v));
     }
     return [...values].sort((a, b) => b[1].size - a[1].size);
-  }, [run.answer]);
+  }, [run.response]);
   if (!names.length) return null;
   return (
     <table class="plain">
@@ -146,7 +149,7 @@ function LabelsOf({ expr, time }: { expr: string; time: number }) {
         <tr>
           <th>Label</th>
           <th class="right">Values</th>
-          <th class="wide">Such as</th>
+          <th class="wide">Examples</th>
         </tr>
       </thead>
       <tbody>
@@ -166,10 +169,10 @@ function About({ node, time }: { node: Node; time: number }): ComponentChildren 
   switch (node.type) {
     case 'aggregation': {
       const keep = node.without
-        ? `One result for each set of labels that is left without ${node.grouping.join(', ') || 'any'}.`
+        ? `Groups by all labels${node.grouping.length ? ` except ${node.grouping.join(', ')}` : ''}.`
         : node.grouping.length
-          ? `One result for each ${node.grouping.join(' and ')}. All other labels are dropped.`
-          : 'One result for all series. All labels are dropped.';
+          ? `Groups by ${node.grouping.join(' and ')}. All other labels are dropped.`
+          : 'Aggregates all series into one. All labels are dropped.';
       return (
         <>
           <Function name={node.op} />
@@ -185,9 +188,9 @@ function About({ node, time }: { node: Node; time: number }): ComponentChildren 
     case 'binaryExpr':
       return <AboutBinary node={node} time={time} />;
     case 'subquery':
-      return <p>Evaluates the expression at each step of the range before, and gives all results.</p>;
+      return <p>Evaluates the expression at each step of the range and returns the results as a range vector.</p>;
     case 'unaryExpr':
-      return <p>{node.op === '-' ? 'Turns the sign of each value.' : 'Changes nothing.'}</p>;
+      return <p>{node.op === '-' ? 'Negates each value.' : 'Returns each value unchanged.'}</p>;
     default:
       return null;
   }
@@ -201,14 +204,15 @@ function Function({ name }: { name: string }) {
     <p>
       <code>{text.form}</code>
       <br />
-      {text.does}
+      {text.description}
     </p>
   );
 }
 
 function AboutSelector({ node }: { node: Selector }) {
   const own = useData<Metadata>(node.name ? '/metadata' : null, { metric: node.name }).data;
-  const family = f.familyOf(node.name); // in OpenMetrics x_total belongs to x
+  // In OpenMetrics, the metadata of x_total is stored under x.
+  const family = f.metricFamily(node.name);
   const whole = useData<Metadata>(own && !own[node.name] ? '/metadata' : null, { metric: family }).data;
   const meta = (own?.[node.name] ?? whole?.[family])?.[0];
   const words = { '=': 'is', '!=': 'is not', '=~': 'matches', '!~': 'does not match' };
@@ -220,8 +224,8 @@ function AboutSelector({ node }: { node: Selector }) {
         </p>
       )}
       <p>
-        {node.type === 'matrixSelector' ? `All samples of the last ${f.duration(node.range!)}` : 'The newest sample'} of each series
-        {node.matchers.length > 0 && ' whose'}
+        Selects {node.type === 'matrixSelector' ? `the last ${f.duration(node.range!)} of samples` : 'the latest sample'} of each series
+        {node.matchers.length > 0 && ' where:'}
       </p>
       <ul class="matchers">
         {node.matchers.map((m) => (
@@ -234,52 +238,64 @@ function AboutSelector({ node }: { node: Selector }) {
   );
 }
 
-const set: Record<string, string> = {
-  and: 'The series on the left that have a partner on the right.',
-  or: 'All series on the left, and those on the right that have no partner there.',
-  unless: 'The series on the left that have no partner on the right.',
+const setOperators: Record<string, string> = {
+  and: 'Returns the left-hand series that have a match on the right.',
+  or: 'Returns all left-hand series, and the right-hand series that have no match on the left.',
+  unless: 'Returns the left-hand series that have no match on the right.',
 };
-const comparing = ['==', '!=', '>', '<', '>=', '<='];
+const comparisonOperators = ['==', '!=', '>', '<', '>=', '<='];
+
+const cardinalities: Record<string, string> = {
+  'one-to-one': ' (one-to-one)',
+  'many-to-one': ' (many-to-one: several left-hand series may match one right-hand series)',
+  'one-to-many': ' (one-to-many: several right-hand series may match one left-hand series)',
+};
 
 function AboutBinary({ node, time }: { node: Binary; time: number }) {
   const m = node.matching;
-  const does =
-    set[node.op] ??
-    (comparing.includes(node.op) ? (node.bool ? 'Gives 1 where the comparison holds, and 0 elsewhere.' : 'Keeps the series for which the comparison holds.') : 'Computes with each value.');
+  const comparison = node.bool
+    ? 'Returns 1 where the comparison is true, and 0 otherwise.'
+    : 'Keeps the series for which the comparison is true.';
+  const description =
+    setOperators[node.op] ?? (comparisonOperators.includes(node.op) ? comparison : 'Applies the operator to each value.');
   return (
     <>
-      <p>{does}</p>
+      <p>{description}</p>
       {m && valueType(node.lhs) === 'vector' && valueType(node.rhs) === 'vector' && (
         <>
           <p>
-            Series are partners when {m.on ? `they have the same ${m.labels.join(', ') || 'nothing: all are'}` : `all their labels are the same${m.labels.length ? `, apart from ${m.labels.join(', ')}` : ''}`}
-            {m.card === 'one-to-one' ? ', one on each side' : m.card === 'many-to-one' ? '; several on the left may share one on the right' : m.card === 'one-to-many' ? '; several on the right may share one on the left' : ''}.
+            Series are matched on{' '}
+            {m.on
+              ? m.labels.join(', ') || 'no labels, so all series match'
+              : `all labels${m.labels.length ? ` except ${m.labels.join(', ')}` : ''}`}
+            {cardinalities[m.card]}.
           </p>
-          <Partners node={node} time={time} />
+          <VectorMatching node={node} time={time} />
         </>
       )}
     </>
   );
 }
 
-function Partners({ node, time }: { node: Binary; time: number }) {
-  const ask = (n: Node) => useRun<QueryData>('/query', () => ({ query: write(n), time: time / 1000, limit: maxSeries }), [write(n), time]);
-  const [left, right] = [ask(node.lhs), ask(node.rhs)];
+/** Queries both sides of a binary operator and shows which series match. */
+function VectorMatching({ node, time }: { node: Binary; time: number }) {
+  const useOperand = (n: Node) => useRun<QueryData>('/query', () => ({ query: serialize(n), time: time / 1000, limit: maxSeries }), [serialize(n), time]);
+  const [left, right] = [useOperand(node.lhs), useOperand(node.rhs)];
   const found = useMemo(
-    () => left.answer && right.answer && match(node.matching!, left.answer.data.result as InstantSeries[], right.answer.data.result as InstantSeries[]),
-    [left.answer, right.answer],
+    () => left.response && right.response && match(node.matching!, left.response.data.result as InstantSeries[], right.response.data.result as InstantSeries[]),
+    [left.response, right.response],
   );
   if (!found) return null;
   return (
     <>
-      {found.clashes.length > 0 && (
-        <Notice tone="bad" title={`${f.plural(found.clashes.length, 'group')} with too many series on a side: the query fails.`}>
-          Aggregate that side, or match by more labels.
+      {found.conflicts.length > 0 && (
+        <Notice tone="bad" title={`The query fails: duplicate series in ${f.plural(found.conflicts.length, 'match group')}.`}>
+          Aggregate the side that has duplicates, or match on more labels.
         </Notice>
       )}
-      {!found.pairs.length && !found.clashes.length && <Notice tone="warn">No series on one side has a partner on the other.</Notice>}
-      <Groups name="with a partner" groups={found.pairs} />
-      <Groups name="with too many" groups={found.clashes} />
+      {!found.pairs.length && !found.conflicts.length && <Notice tone="warn">No series match between the two sides.</Notice>}
+      <Groups name="matched" groups={found.pairs} />
+      <Groups name="with duplicate series" groups={found.conflicts} />
       <Groups name="only on the left" groups={found.onlyLeft} />
       <Groups name="only on the right" groups={found.onlyRight} />
     </>

@@ -1,14 +1,14 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// What PromQL's functions and aggregations want and do, as the editor's library knows it.
+// Signatures and descriptions of PromQL functions and aggregations, taken from codemirror-promql.
 import { aggregateOpTerms, functionIdentifierTerms } from '@prometheus-io/codemirror-promql/dist/esm/complete/promql.terms';
 import { getFunction, type PromQLFunction } from '@prometheus-io/codemirror-promql/dist/esm/types/function';
 import * as terms from '@prometheus-io/lezer-promql';
 
 export interface Signature {
-  form: string; // rate(matrix) vector
-  does: string;
+  form: string; // For example, "rate(range vector)".
+  description: string;
 }
 
 const functions = new Map<string, PromQLFunction>();
@@ -25,13 +25,14 @@ export function signature(name: string): Signature | undefined {
   const aggregation = aggregateOpTerms.find((t) => t.label === name);
   if (aggregation) {
     const parameter = withParameter[name] ? `${withParameter[name]}, ` : '';
-    return { form: `${name} by|without (labels) (${parameter}instant vector)`, does: `${aggregation.info}.` };
+    return { form: `${name} by|without (labels) (${parameter}instant vector)`, description: `${aggregation.info}.` };
   }
   const fn = functions.get(name);
   const term = functionIdentifierTerms.find((t) => t.label === name);
   if (!fn || !term) return undefined;
   const args: string[] = fn.argTypes.map((t) => words[t] ?? t);
-  const needed = args.length - (fn.variadic === 0 ? 0 : 1); // as Prometheus's parser counts
+  // As in Prometheus's parser, the last argument of a variadic function is optional.
+  const needed = args.length - (fn.variadic === 0 ? 0 : 1);
   const form = args.map((a, i) => (i < needed ? a : `[${a}]`)).join(', ') + (fn.variadic < 0 || fn.variadic > 1 ? ', …' : '');
-  return { form: `${name}(${form})`, does: `${String(term.info)}.` };
+  return { form: `${name}(${form})`, description: `${String(term.info)}.` };
 }

@@ -4,36 +4,36 @@
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { call, isAbort, message } from '../api';
 import * as f from '../format';
-import { shownKeys, type Key } from '../hooks';
-import { Choice, commonLabels, Empty, Growing, LabelSet, matcher, Notice, Series, Time, Waiting } from '../parts';
+import { shortcuts, type Shortcut } from '../hooks';
+import { SegmentedControl, commonLabels, Empty, IncrementalList, LabelSet, matcher, Notice, Series, Time, Loading } from '../components';
 import { localTime, theme } from '../settings';
 import type { ExemplarSeries, RangeData } from '../types';
 import { csv, download } from './csv';
-import { classicGroups, fromClassic, fromNative, isClassic, type Heat } from './heat';
-import { colour, grid, lines, text, type Line } from './lines';
-import { stepOf, type Display } from './panels';
+import { classicGroups, fromClassic, fromNative, isClassic, type Heatmap } from './heatmap';
+import { color, grid, lines, text, type Line } from './lines';
+import { rangeStep, type Display } from './panels';
 import type { Exemplar, Plot, PlotOptions } from './plot';
-import { Outcome, useRun } from './run';
+import { QueryStatus, useRun } from './run';
 import type { TabProps } from './table';
-import { longer, Moment, Range, shorter } from './time';
+import { longer, TimeInput, RangeInput, shorter } from './time';
 
-/** Lines that are asked for: a browser cannot draw more in good time, nor can eyes tell them apart. */
+/** The maximum number of series in a graph. More would be slow to draw and impossible to read. */
 const maxLines = 1000;
 
-export function GraphTab({ panel, turn, onChange }: TabProps) {
-  const step = stepOf(panel);
+export function GraphTab({ panel, runCount, onChange }: TabProps) {
+  const step = rangeStep(panel);
   const run = useRun<RangeData>(
     '/query_range',
     () => {
       if (!panel.expr) return null;
-      // Times on a grid: a graph that is drawn again shows the same points.
+      // Align the range to the step, so that rerunning the query returns the same points.
       const end = Math.floor((panel.end ?? Date.now()) / step) * step;
       const start = Math.ceil((end - panel.range) / step) * step;
       return { query: panel.expr, start: start / 1000, end: end / 1000, step: step / 1000, stats: 'true', limit: maxLines };
     },
-    [panel.expr, panel.end, panel.range, step, turn],
+    [panel.expr, panel.end, panel.range, step, runCount],
   );
-  const result = run.answer?.data.result;
+  const result = run.response?.data.result;
   const onlyHistograms = !!result?.length && result.every((s) => s.histograms && !s.values);
   const save = () => {
     const rows = (result ?? []).flatMap((s) => (s.values ?? []).map(([time, value]) => ({ metric: s.metric, time, value })));
@@ -42,8 +42,8 @@ export function GraphTab({ panel, turn, onChange }: TabProps) {
   return (
     <>
       <div class="controls">
-        <Range value={panel.range} onChange={(range) => onChange({ range })} />
-        <Moment label="End" value={panel.end} step={panel.range / 2} onChange={(end) => onChange({ end })} />
+        <RangeInput value={panel.range} onChange={(range) => onChange({ range })} />
+        <TimeInput label="End time" value={panel.end} step={panel.range / 2} onChange={(end) => onChange({ end })} />
         <select
           aria-label="Resolution"
           value={panel.step ? 'custom' : panel.density}
@@ -52,43 +52,43 @@ export function GraphTab({ panel, turn, onChange }: TabProps) {
             onChange(v === 'custom' ? { step } : { density: v as 'low', step: null });
           }}
         >
-          <option value="low">Coarse</option>
-          <option value="medium">Medium</option>
-          <option value="high">Fine</option>
-          <option value="custom">Step…</option>
+          <option value="low">Low res.</option>
+          <option value="medium">Medium res.</option>
+          <option value="high">High res.</option>
+          <option value="custom">Custom…</option>
         </select>
         {panel.step && <Step value={panel.step} onChange={(ms) => onChange({ step: ms })} />}
-        <Choice<Display>
-          label="Drawn as"
+        <SegmentedControl<Display>
+          label="Display mode"
           value={onlyHistograms ? 'heatmap' : panel.display}
           onChange={(display) => onChange({ display })}
           options={[
-            { value: 'lines', text: 'Lines' },
+            { value: 'lines', text: 'Unstacked' },
             { value: 'stacked', text: 'Stacked' },
-            { value: 'heatmap', text: 'Heat map' },
+            { value: 'heatmap', text: 'Heatmap' },
           ]}
         />
         <label class="check">
           <input type="checkbox" checked={panel.yMin === 0} onChange={(e) => onChange({ yMin: e.currentTarget.checked ? 0 : null })} />
-          From zero
+          Start Y axis at 0
         </label>
         <label class="check">
           <input type="checkbox" checked={panel.exemplars} onChange={(e) => onChange({ exemplars: e.currentTarget.checked })} />
-          Exemplars
+          Show exemplars
         </label>
       </div>
       <div class="controls">
-        <Outcome run={run} series={result?.length} />
+        <QueryStatus run={run} series={result?.length} />
         {result && result.length > 0 && (
           <span class="end">
             <button type="button" class="small" onClick={save}>
-              Save as CSV
+              Export CSV
             </button>
           </span>
         )}
       </div>
-      {!panel.expr && <Empty title="Type an expression and press Enter." />}
-      {result && !result.length && <Empty title="No series in this time." />}
+      {!panel.expr && <Empty title="No data queried yet" />}
+      {result && !result.length && <Empty title="Empty query result">This query returned no data in the selected time range.</Empty>}
       {result && run.params && (
         <Graph
           panel={panel}
@@ -108,7 +108,7 @@ function Step({ value, onChange }: { value: number; onChange: (ms: number) => vo
     <input
       size={5}
       aria-label="Step"
-      title="Such as 15s"
+      title="Query resolution step, such as 15s"
       defaultValue={f.duration(value)}
       key={value}
       onChange={(e) => {
@@ -120,10 +120,10 @@ function Step({ value, onChange }: { value: number; onChange: (ms: number) => vo
   );
 }
 
-const keys: Key[] = [
-  { keys: 'ArrowLeft ArrowRight', does: 'On a graph: earlier, later' },
-  { keys: '+ -', does: 'On a graph: a shorter or longer range' },
-  { keys: '0', does: 'On a graph: up to now' },
+const keys: Shortcut[] = [
+  { keys: 'ArrowLeft ArrowRight', description: 'Graph: move back or forward in time' },
+  { keys: '+ -', description: 'Graph: zoom in or out' },
+  { keys: '0', description: 'Graph: reset the end time to now' },
 ];
 
 interface GraphProps {
@@ -149,13 +149,13 @@ function Graph({ panel, onChange, series, start, end, step }: GraphProps) {
     const has = matcher(filter);
     return filter ? all.filter((l) => has(l.id, l.metric)) : all;
   }, [all, filter]);
-  const seen = useMemo(() => matching.filter((l) => !off.has(l.id)), [matching, off]);
+  const visible = useMemo(() => matching.filter((l) => !off.has(l.id)), [matching, off]);
   const histograms = useMemo(() => series.filter((s) => s.histograms), [series]);
   const wantsHeat = histograms.length > 0 || (panel.display === 'heatmap' && isClassic(series));
 
   useEffect(() => {
-    shownKeys.set([...shownKeys.get(), ...keys]);
-    return () => shownKeys.set(shownKeys.get().filter((k) => !keys.includes(k)));
+    shortcuts.set([...shortcuts.get(), ...keys]);
+    return () => shortcuts.set(shortcuts.get().filter((k) => !keys.includes(k)));
   }, []);
   const press = (e: KeyboardEvent) => {
     const at = panel.end ?? Date.now();
@@ -177,7 +177,7 @@ function Graph({ panel, onChange, series, start, end, step }: GraphProps) {
     const next = new Set(off);
     if (more) {
       if (!next.delete(line.id)) next.add(line.id);
-    } else if (seen.length === 1 && seen[0] === line) next.clear();
+    } else if (visible.length === 1 && visible[0] === line) next.clear();
     else {
       all.forEach((l) => next.add(l.id));
       next.delete(line.id);
@@ -187,24 +187,37 @@ function Graph({ panel, onChange, series, start, end, step }: GraphProps) {
   return (
     <>
       {panel.display === 'heatmap' && !wantsHeat && (
-        <Notice tone="info" title="A heat map needs a histogram.">
-          That is a native one, or all buckets of a classic one, such as <code>sum by (le) (rate(x_bucket[5m]))</code>.
+        <Notice tone="info" title="A heatmap requires a histogram.">
+          Query a native histogram, or all buckets of a classic histogram, such as <code>sum by (le) (rate(x_bucket[5m]))</code>.
         </Notice>
       )}
-      {wantsHeat && <HeatMaps series={series} start={start} step={step} shared={shared} onKeyDown={press} />}
-      {(all.length > 0 || !series.length) && !(wantsHeat && !histograms.length) && ( // also empty: its keys lead back to where there is something
+      {wantsHeat && <HeatmapView series={series} start={start} step={step} shared={shared} onKeyDown={press} />}
+      {/* Render the chart even for an empty result, so that its keyboard shortcuts keep working. */}
+      {(all.length > 0 || !series.length) && !(wantsHeat && !histograms.length) && (
         <>
           <Chart
-            label={`Graph of ${f.plural(seen.length, 'series', 'series')}`}
+            label={`Graph of ${f.plural(visible.length, 'series', 'series')}`}
             onKeyDown={press}
             chart={chart}
-            options={{ ...shared, lines: seen, stacked: panel.display === 'stacked', yMin: panel.yMin, exemplars: exemplars.found, onExemplar: setPicked, height: 340 }}
-            inputs={[seen, panel.display, panel.yMin, exemplars.found, local, dark]}
+            options={{ ...shared, lines: visible, stacked: panel.display === 'stacked', yMin: panel.yMin, exemplars: exemplars.found, onExemplar: setPicked, height: 340 }}
+            inputs={[visible, panel.display, panel.yMin, exemplars.found, local, dark]}
           />
-          {exemplars.error && <Notice tone="warn">Exemplars: {exemplars.error}</Notice>}
-          {panel.exemplars && exemplars.found?.length === 0 && <p class="dim note">There are no exemplars in this time.</p>}
+          {exemplars.error && <Notice tone="warn">Error fetching exemplars: {exemplars.error}</Notice>}
+          {panel.exemplars && exemplars.found?.length === 0 && <p class="dim note">No exemplars in the selected time range.</p>}
           {picked && <Picked exemplar={picked} onClose={() => setPicked(null)} />}
-          {all.length > 0 && <Legend all={all} matching={matching} seen={seen} off={off} dark={dark} filter={filter} onFilter={setFilter} onPick={pick} onHover={(i) => chart.current?.focus(i)} />}
+          {all.length > 0 && (
+            <Legend
+              all={all}
+              matching={matching}
+              visible={visible}
+              off={off}
+              dark={dark}
+              filter={filter}
+              onFilter={setFilter}
+              onPick={pick}
+              onHover={(i) => chart.current?.focus(i)}
+            />
+          )}
         </>
       )}
     </>
@@ -260,7 +273,7 @@ function useDark(): boolean {
 interface ChartProps {
   label: string;
   options: PlotOptions;
-  inputs: unknown[]; // it is drawn again when one of them changes
+  inputs: unknown[]; // The chart is redrawn when one of these values changes.
   chart?: { current: Plot | null };
   onKeyDown: (e: KeyboardEvent) => void;
 }
@@ -268,15 +281,15 @@ interface ChartProps {
 function Chart({ label, options, inputs, chart, onKeyDown }: ChartProps) {
   const box = useRef<HTMLDivElement>(null);
   const [lib, setLib] = useState<typeof import('./plot')>();
-  const newest = useRef(options);
-  newest.current = options;
+  const latest = useRef(options);
+  latest.current = options;
   useEffect(() => void import('./plot').then(setLib), []);
   useEffect(() => {
     if (!lib || !box.current) return;
     const p = lib.plot(box.current, {
-      ...newest.current,
-      onZoom: (a, b) => newest.current.onZoom(a, b),
-      onExemplar: (e) => newest.current.onExemplar?.(e),
+      ...latest.current,
+      onZoom: (a, b) => latest.current.onZoom(a, b),
+      onExemplar: (e) => latest.current.onExemplar?.(e),
     });
     if (chart) chart.current = p;
     const o = new ResizeObserver(([e]) => p.resize(e.contentRect.width));
@@ -288,14 +301,22 @@ function Chart({ label, options, inputs, chart, onKeyDown }: ChartProps) {
     };
   }, [lib, options.xs, ...inputs]);
   return (
-    <div class="chart" ref={box} role="group" aria-label={`${label}. Arrows move in time, plus and minus change the range.`} tabIndex={0} onKeyDown={onKeyDown} style={{ minHeight: options.height }}>
-      {!lib && <Waiting />}
+    <div
+      class="chart"
+      ref={box}
+      role="group"
+      aria-label={`${label}. Use the arrow keys to move in time, and plus and minus to zoom.`}
+      tabIndex={0}
+      onKeyDown={onKeyDown}
+      style={{ minHeight: options.height }}
+    >
+      {!lib && <Loading />}
     </div>
   );
 }
 
-/** One heat map at a time: of several histograms one is chosen. */
-function HeatMaps(p: { series: RangeData['result']; start: number; step: number; shared: Omit<PlotOptions, 'height'>; onKeyDown: (e: KeyboardEvent) => void }) {
+/** Shows the heatmap of one histogram, and a selector if the result has several. */
+function HeatmapView(p: { series: RangeData['result']; start: number; step: number; shared: Omit<PlotOptions, 'height'>; onKeyDown: (e: KeyboardEvent) => void }) {
   const [chosen, setChosen] = useState(0);
   const maps = useMemo(() => {
     const native = p.series.filter((s) => s.histograms).map((s) => ({ metric: s.metric, heat: () => fromNative(s, p.start, p.step) }));
@@ -303,7 +324,7 @@ function HeatMaps(p: { series: RangeData['result']; start: number; step: number;
     return classicGroups(p.series).map((g) => ({ metric: g.metric, heat: () => fromClassic(g.buckets, p.start, p.step) }));
   }, [p.series]);
   const map = maps[Math.min(chosen, maps.length - 1)];
-  const heat: Heat = useMemo(() => map.heat(), [map]);
+  const heat: Heatmap = useMemo(() => map.heat(), [map]);
   return (
     <>
       {maps.length > 1 && (
@@ -315,10 +336,10 @@ function HeatMaps(p: { series: RangeData['result']; start: number; step: number;
               </option>
             ))}
           </select>
-          <span class="dim">one of {maps.length} histograms; sum() puts them together</span>
+          <span class="dim">Showing 1 of {maps.length} histograms. Use sum() to aggregate them.</span>
         </div>
       )}
-      <Chart label="Heat map" onKeyDown={p.onKeyDown} options={{ ...p.shared, heat, height: 340 }} inputs={[heat, p.shared.local, p.shared.dark]} />
+      <Chart label="Heatmap" onKeyDown={p.onKeyDown} options={{ ...p.shared, heat, height: 340 }} inputs={[heat, p.shared.local, p.shared.dark]} />
     </>
   );
 }
@@ -326,7 +347,7 @@ function HeatMaps(p: { series: RangeData['result']; start: number; step: number;
 interface LegendProps {
   all: Line[];
   matching: Line[];
-  seen: Line[];
+  visible: Line[];
   off: ReadonlySet<string>;
   dark: boolean;
   filter: string;
@@ -335,32 +356,32 @@ interface LegendProps {
   onHover: (i: number | null) => void;
 }
 
-function Legend({ all, matching, seen, off, dark, filter, onFilter, onPick, onHover }: LegendProps) {
+function Legend({ all, matching, visible, off, dark, filter, onFilter, onPick, onHover }: LegendProps) {
   const common = useMemo(() => commonLabels(all.map((l) => l.metric)), [all]);
-  const place = useMemo(() => new Map(seen.map((l, i) => [l, i])), [seen]);
+  const place = useMemo(() => new Map(visible.map((l, i) => [l, i])), [visible]);
   const [by, setBy] = useState<'last' | 'mean' | 'max' | null>(null);
   const sorted = useMemo(() => (by ? matching.toSorted((a, b) => (b[by] || -Infinity) - (a[by] || -Infinity)) : matching), [matching, by]);
   return (
     <div class="legend">
       <div class="controls">
         {all.length > 8 && (
-          <input class="search" type="search" placeholder="Filter the series" aria-label="Filter the series" value={filter} onInput={(e) => onFilter(e.currentTarget.value)} />
+          <input class="search" type="search" placeholder="Filter series" aria-label="Filter series" value={filter} onInput={(e) => onFilter(e.currentTarget.value)} />
         )}
         {Object.keys(common).length > 0 && (
           <span class="common">
-            <span class="dim">All have</span> <Series metric={common} />
+            <span class="dim">Common labels:</span> <Series metric={common} />
           </span>
         )}
       </div>
       <div class="entry heading">
-        <span>Click: only this one. Ctrl+click: hide or show.</span>
+        <span>Click: show single series. Ctrl+click: toggle series.</span>
         {(['last', 'mean', 'max'] as const).map((column) => (
-          <button key={column} type="button" title="Largest first" aria-pressed={by === column} onClick={() => setBy(by === column ? null : column)}>
+          <button key={column} type="button" title="Sort descending" aria-pressed={by === column} onClick={() => setBy(by === column ? null : column)}>
             {column}
           </button>
         ))}
       </div>
-      <Growing items={sorted} step={100}>
+      <IncrementalList items={sorted} step={100}>
         {(l) => (
           <button
             key={l.id}
@@ -372,7 +393,7 @@ function Legend({ all, matching, seen, off, dark, filter, onFilter, onPick, onHo
             onPointerLeave={() => onHover(null)}
           >
             <span>
-              <i class="swatch" style={{ background: colour(l.colour, dark) }} />
+              <i class="swatch" style={{ background: color(l.color, dark) }} />
               <span class="series">{text(l.shown)}</span>
             </span>
             <span>{f.short(l.last)}</span>
@@ -380,7 +401,7 @@ function Legend({ all, matching, seen, off, dark, filter, onFilter, onPick, onHo
             <span>{f.short(l.max)}</span>
           </button>
         )}
-      </Growing>
+      </IncrementalList>
     </div>
   );
 }

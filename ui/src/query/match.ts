@@ -5,8 +5,9 @@ import { labelName } from '../format';
 import type { InstantSeries, Labels } from '../types';
 import type { Matching } from './ast';
 
+/** A match group: the series on both sides that have the same matching labels. */
 export interface Group {
-  key: string; // the labels by which series find each other
+  key: string; // The matching labels, formatted as a selector.
   left: Labels[];
   right: Labels[];
 }
@@ -15,10 +16,10 @@ export interface Matches {
   pairs: Group[];
   onlyLeft: Group[];
   onlyRight: Group[];
-  clashes: Group[]; // more series on a side than the operator allows
+  conflicts: Group[]; // Groups with more series on one side than the cardinality allows.
 }
 
-/** Does what a binary operator does before it computes: finds for each series its partner. */
+/** Performs PromQL vector matching on the two operands of a binary operator. */
 export function match(m: Matching, left: InstantSeries[], right: InstantSeries[]): Matches {
   const groups = new Map<string, Group>();
   const put = (series: InstantSeries[], side: 'left' | 'right') => {
@@ -36,11 +37,11 @@ export function match(m: Matching, left: InstantSeries[], right: InstantSeries[]
   put(right, 'right');
   const all = [...groups.values()];
   const many = m.card === 'many-to-many';
-  const clash = (g: Group) =>
+  const conflict = (g: Group) =>
     !many && g.left.length > 0 && g.right.length > 0 && ((g.left.length > 1 && m.card !== 'many-to-one') || (g.right.length > 1 && m.card !== 'one-to-many'));
   return {
-    clashes: all.filter(clash),
-    pairs: all.filter((g) => g.left.length && g.right.length && !clash(g)),
+    conflicts: all.filter(conflict),
+    pairs: all.filter((g) => g.left.length && g.right.length && !conflict(g)),
     onlyLeft: all.filter((g) => !g.right.length),
     onlyRight: all.filter((g) => !g.left.length),
   };

@@ -2,15 +2,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useRef } from 'preact/hooks';
-import { useKey } from '../hooks';
+import { useShortcut } from '../hooks';
 import { go, href, useRoute } from '../router';
 import { QueryPanel } from './panel';
 import { decode, emptyPanel, encode, type Panel } from './panels';
 
-/** The address is the state of this page: going back goes back. */
+/** The Query page. Its state is stored in the URL, so the browser's back button undoes a change. */
 export default function QueryPage() {
   const panels = decode(useRoute().query);
-  // Ids let a panel keep its unsaved text when one before it is removed.
+  // Stable keys let a panel keep its unsubmitted text when an earlier panel is removed.
   const ids = useRef<number[]>([]);
   const next = useRef(0);
   while (ids.current.length < panels.length) ids.current.push(next.current++);
@@ -18,7 +18,7 @@ export default function QueryPage() {
 
   const show = (all: Panel[]) => go(href('query', encode(all)));
   const add = (p: Panel) => show([...panels, p]);
-  useKey('n', 'Add a query', () => add(emptyPanel));
+  useShortcut('n', 'Add query', () => add(emptyPanel));
   return (
     <>
       <h1 class="sr">Query</h1>
@@ -41,7 +41,7 @@ export default function QueryPage() {
       ))}
       <div>
         <button type="button" class="btn" onClick={() => add(emptyPanel)}>
-          Add a query
+          Add query
         </button>
       </div>
     </>

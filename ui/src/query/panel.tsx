@@ -3,8 +3,8 @@
 
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { call, isAbort, message } from '../api';
-import { Menu, Notice } from '../parts';
-import { keepHistory, queryHistory, remember } from '../settings';
+import { Menu, Notice } from '../components';
+import { keepHistory, queryHistory, addToHistory } from '../settings';
 import { Editor } from './editor';
 import { Explain } from './explain';
 import { GraphTab } from './graph';
@@ -22,70 +22,71 @@ interface Props {
 const tabNames: [Tab, string][] = [['table', 'Table'], ['graph', 'Graph'], ['explain', 'Explain']];
 
 export function QueryPanel({ panel, number, onChange, onCopy, onRemove }: Props) {
-  // The editor owns its text: it is told of a new one, and tells what is typed.
+  // The editor is uncontrolled: it reports edits through onChange, and replaceText overwrites its
+  // contents.
   const text = useRef(panel.expr);
-  const [given, setGiven] = useState({ text: panel.expr });
-  const give = (expr: string) => {
+  const [content, setContent] = useState({ text: panel.expr });
+  const replaceText = (expr: string) => {
     text.current = expr;
-    setGiven({ text: expr });
+    setContent({ text: expr });
   };
-  const [turn, setTurn] = useState(0); // counts repeated runs of one query
+  const [runCount, setRunCount] = useState(0); // Incremented to rerun an unchanged query.
   const [formatError, setFormatError] = useState('');
   useEffect(() => {
-    if (panel.expr !== text.current.trim()) give(panel.expr);
+    if (panel.expr !== text.current.trim()) replaceText(panel.expr);
   }, [panel.expr]);
 
-  // Whatever is changed, the text in the editor is what is meant.
+  // Every change to the panel also submits the current text of the editor.
   const run = (change: Partial<Panel> = {}) => {
     const expr = text.current.trim();
-    remember(expr);
-    setTurn((t) => t + 1);
+    addToHistory(expr);
+    setRunCount((t) => t + 1);
     onChange({ expr, ...change });
   };
   const format = async () => {
     if (!text.current.trim()) return;
     try {
       const { data } = await call<string>('/format_query', { query: text.current }, { method: 'POST' });
-      give(data);
+      replaceText(data);
       setFormatError('');
     } catch (e) {
       if (!isAbort(e)) setFormatError(message(e));
     }
   };
-  const props = { panel, turn, onChange: run };
+  const props = { panel, runCount, onChange: run };
   return (
     <section class="card query" aria-label={`Query ${number}`}>
       <form
-        class="ask"
+        class="expression"
         onSubmit={(e) => {
           e.preventDefault();
           run();
         }}
       >
-        <Editor given={given} onChange={(t) => (text.current = t)} onRun={run} first={number === 1} label={`Expression ${number}`} />
+        <Editor content={content} onChange={(t) => (text.current = t)} onRun={run} first={number === 1} label={`Expression ${number}`} />
         <div class="row">
-          <button class="btn main">Run</button>
+          <button class="btn main">Execute</button>
           <button type="button" class="btn" onClick={format}>
             Format
           </button>
           <History
             onPick={(expr) => {
-              give(expr);
+              replaceText(expr);
               run();
             }}
           />
-          <Menu title="More" label={<><span class="sr">More</span><span aria-hidden="true">⋯</span></>}>
+          <Menu title="Show query options" label={<><span class="sr">Show query options</span><span aria-hidden="true">⋯</span></>}>
             {(close) => (
               <div class="actions" onClick={close}>
                 <button type="button" class="quiet" onClick={() => onCopy({ expr: text.current })}>
-                  Copy to a new query
+                  Duplicate query
                 </button>
                 <button type="button" class="quiet" onClick={() => run({ tree: !panel.tree })}>
-                  {panel.tree ? 'Hide the tree' : 'Show the tree above the result'}
+                  {panel.tree ? 'Hide tree view' : 'Show tree view'}
                 </button>
                 {onRemove && (
                   <button type="button" class="quiet" onClick={onRemove}>
-                    Remove this query
+                    Remove query
                   </button>
                 )}
               </div>
@@ -94,7 +95,7 @@ export function QueryPanel({ panel, number, onChange, onCopy, onRemove }: Props)
         </div>
       </form>
       {formatError && (
-        <Notice tone="bad" title="This cannot be formatted.">
+        <Notice tone="bad" title="Error formatting query">
           {formatError}
         </Notice>
       )}
@@ -135,11 +136,11 @@ function History({ onPick }: { onPick: (expr: string) => void }) {
   if (!keepHistory.use() || !all.length) return null;
   const found = all.filter((e) => e.toLowerCase().includes(filter.toLowerCase()));
   return (
-    <Menu title="History" label="History ▾">
+    <Menu title="Query history" label="History ▾">
       {(close) => (
         <div class="history">
           <div class="row">
-            <input type="search" placeholder="Filter the history" aria-label="Filter the history" value={filter} onInput={(e) => setFilter(e.currentTarget.value)} />
+            <input type="search" placeholder="Filter history" aria-label="Filter history" value={filter} onInput={(e) => setFilter(e.currentTarget.value)} />
             <button type="button" class="small" onClick={() => (queryHistory.set([]), close())}>
               Clear
             </button>

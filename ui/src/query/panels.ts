@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// The panels of the query page, and the page's address, which has the parameters of Prometheus's: bookmarks, links in
-// alerts and links from Grafana work.
+// The state of the query panels and its encoding in the URL. The parameters are the same as
+// Prometheus's, so bookmarks and links from alerts and Grafana work.
 import { duration, parseDuration, parseTime, time } from '../format';
 
 export type Tab = 'table' | 'graph' | 'explain';
@@ -12,11 +12,11 @@ export type Density = 'low' | 'medium' | 'high';
 export interface Panel {
   expr: string;
   tab: Tab;
-  tree: boolean; // the tree of the expression, above any tab
-  range: number; // ms
-  end: number | null; // ms; null is now
+  tree: boolean; // Whether to show the tree view above the tabs.
+  range: number; // In milliseconds.
+  end: number | null; // In Unix milliseconds. null means now.
   density: Density;
-  step: number | null; // ms, in place of the density
+  step: number | null; // In milliseconds. Overrides density if set.
   display: Display;
   yMin: number | null;
   exemplars: boolean;
@@ -46,7 +46,7 @@ export function decode(query: URLSearchParams): Panel[] {
     p.tree = get('show_tree') === '1';
     p.range = parseDuration(get('range_input')) ?? p.range;
     p.end = parseTime(get('moment_input') || get('end_input'), false) ?? null;
-    if (get('stacked') === '1') p.display = 'stacked'; // of Prometheus 2
+    if (get('stacked') === '1') p.display = 'stacked'; // Used by Prometheus 2.
     const display = get('display_mode');
     if (display === 'lines' || display === 'stacked' || display === 'heatmap') p.display = display;
     const density = get('res_density');
@@ -87,11 +87,11 @@ export function encode(panels: Panel[]): URLSearchParams {
   return query;
 }
 
-/** The address of one expression on this page. */
+/** Returns the URL parameters that open one expression on the Query page. */
 export const queryFor = (expr: string, change: Partial<Panel> = {}) => encode([{ ...emptyPanel, expr, ...change }]);
 
-/** The step of a range query in ms. */
-export function stepOf(p: Panel): number {
+/** Returns the step of the panel's range query, in milliseconds. */
+export function rangeStep(p: Panel): number {
   if (p.step) return p.step;
   const points = { low: 100, medium: 250, high: 750 }[p.density];
   return Math.max(1000, Math.ceil(p.range / points / 1000) * 1000);

@@ -1,32 +1,32 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// uPlot, dressed: https://github.com/leeoniya/uPlot
+// Draws line graphs, heatmaps and exemplars with uPlot (https://github.com/leeoniya/uPlot).
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import * as f from '../format';
-import type { Heat } from './heat';
-import { colour, text, type Line } from './lines';
+import type { Heatmap } from './heatmap';
+import { color, text, type Line } from './lines';
 import type { Labels } from '../types';
 
 export interface Exemplar {
-  time: number; // s
+  time: number; // In Unix seconds.
   value: number;
   labels: Labels;
   series: Labels;
 }
 
 export interface PlotOptions {
-  xs: number[]; // s
+  xs: number[]; // The time of each step, in Unix seconds.
   lines?: Line[];
   stacked?: boolean;
   yMin?: number | null;
-  heat?: Heat;
+  heat?: Heatmap;
   exemplars?: Exemplar[];
   local: boolean;
   dark: boolean;
   height: number;
-  onZoom: (from: number, to: number) => void; // ms
+  onZoom: (from: number, to: number) => void; // Times are in Unix milliseconds.
   onExemplar?: (e: Exemplar) => void;
 }
 
@@ -49,7 +49,7 @@ function ticks(local: boolean) {
   };
 }
 
-/** Each line on top of those before it. Where one has no value, it adds nothing. */
+/** Returns the cumulative values for a stacked graph. A missing value counts as 0. */
 function stack(lines: Line[], length: number): number[][] {
   const sum = new Array<number>(length).fill(0);
   return lines.map((l) => l.ys.map((y, i) => (sum[i] += y ?? 0)));
@@ -75,7 +75,8 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
   const ys = !lines.length ? [o.xs.map(() => null)] : o.stacked ? stack(lines, o.xs.length) : lines.map((l) => l.ys);
   let near: number | null = null;
   let spots: { x: number; y: number; exemplar: Exemplar }[] = [];
-  const focusable = lines.length > 1 && lines.length * o.xs.length <= 50_000; // it draws all lines again
+  // Highlighting one line redraws all of them, which is too slow for large graphs.
+  const focusable = lines.length > 1 && lines.length * o.xs.length <= 50_000;
 
   const u: uPlot = new uPlot(
     {
@@ -115,13 +116,13 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
         {},
         ...(!lines.length ? [{ show: true, paths: () => null, points: { show: false } }] : []),
         ...lines.map((l): uPlot.Series => ({
-          stroke: colour(l.colour, o.dark),
+          stroke: color(l.color, o.dark),
           width: lines.length > 50 ? 1 : 1.5,
-          points: l.lone.length ? { show: true, size: 5, filter: () => l.lone, fill: colour(l.colour, o.dark) } : { show: false },
-          fill: o.stacked ? colour(l.colour, o.dark, 0.35) : undefined,
+          points: l.isolated.length ? { show: true, size: 5, filter: () => l.isolated, fill: color(l.color, o.dark) } : { show: false },
+          fill: o.stacked ? color(l.color, o.dark, 0.35) : undefined,
         })),
       ],
-      bands: o.stacked ? lines.slice(1).map((l, i) => ({ series: [i + 2, i + 1], fill: colour(l.colour, o.dark, 0.35) })) : undefined,
+      bands: o.stacked ? lines.slice(1).map((l, i) => ({ series: [i + 2, i + 1], fill: color(l.color, o.dark, 0.35) })) : undefined,
       hooks: {
         setSelect: [
           (u) => {
@@ -176,7 +177,7 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
     const l = near === null ? undefined : lines[near - 1];
     const y = l?.ys[idx];
     if (!l || y == null) return [];
-    return [time, row(text(l.shown), String(+y.toPrecision(8)), colour(l.colour, o.dark))];
+    return [time, row(text(l.shown), String(+y.toPrecision(8)), color(l.color, o.dark))];
   }
 
   return {
@@ -186,7 +187,7 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
   };
 }
 
-function drawHeat(u: uPlot, h: Heat, o: PlotOptions) {
+function drawHeat(u: uPlot, h: Heatmap, o: PlotOptions) {
   const { ctx } = u;
   const w = Math.max(1, u.bbox.width / Math.max(o.xs.length - 1, 1));
   ctx.save();
@@ -205,7 +206,10 @@ function drawHeat(u: uPlot, h: Heat, o: PlotOptions) {
   ctx.restore();
 }
 
-/** Exemplars lie on the graph; those beyond its values at its edge. Of several in one spot one is shown. */
+/**
+ * Draws the exemplars and returns their positions. Values outside the Y range are clamped to the
+ * edge, and only one of several overlapping exemplars is drawn.
+ */
 function drawExemplars(u: uPlot, all: Exemplar[], dark: boolean, edge: string) {
   const taken = new Set<string>();
   const spots: { x: number; y: number; exemplar: Exemplar }[] = [];

@@ -3,48 +3,48 @@
 
 import { useMemo } from 'preact/hooks';
 import * as f from '../format';
-import { commonLabels, Copy, Empty, Series, Table, Time } from '../parts';
+import { commonLabels, Copy, Empty, Series, Table, Time } from '../components';
 import type { InstantSeries, Labels, QueryData } from '../types';
-import { Bars } from './bars';
+import { HistogramChart } from './histogram';
 import { csv, download } from './csv';
 import type { Panel } from './panels';
-import { Outcome, useRun } from './run';
-import { Moment } from './time';
+import { QueryStatus, useRun } from './run';
+import { TimeInput } from './time';
 
 export interface TabProps {
   panel: Panel;
-  turn: number;
+  runCount: number;
   onChange: (change: Partial<Panel>) => void;
 }
 
-/** Series that a browser can hold. */
+/** The maximum number of series to fetch for a table, to limit the browser's memory usage. */
 export const maxSeries = 10_000;
 
-export function TableTab({ panel, turn, onChange }: TabProps) {
+export function TableTab({ panel, runCount, onChange }: TabProps) {
   const run = useRun<QueryData>(
     '/query',
     () => (panel.expr ? { query: panel.expr, time: (panel.end ?? Date.now()) / 1000, stats: 'true', limit: maxSeries } : null),
-    [panel.expr, panel.end, turn],
+    [panel.expr, panel.end, runCount],
   );
-  const data = run.answer?.data;
+  const data = run.response?.data;
   const rows = data && (data.resultType === 'vector' || data.resultType === 'matrix') ? data.result : undefined;
   const save = () => rows && download('query.csv', csv(samples(rows)));
   return (
     <>
       <div class="controls">
-        <Moment label="Evaluation time" value={panel.end} step={panel.range / 2} onChange={(end) => onChange({ end })} />
-        <Outcome run={run} series={rows?.length} />
+        <TimeInput label="Evaluation time" value={panel.end} step={panel.range / 2} onChange={(end) => onChange({ end })} />
+        <QueryStatus run={run} series={rows?.length} />
         {rows && rows.length > 0 && (
           <span class="end row">
             <button type="button" class="small" onClick={save}>
-              Save as CSV
+              Export CSV
             </button>
           </span>
         )}
       </div>
       {!panel.expr && (
-        <Empty title="Type an expression and press Enter.">
-          Names are completed from the server. <code>Shift</code>+<code>Enter</code> makes a new line.
+        <Empty title="No data queried yet">
+          Enter an expression and press <code>Enter</code>. Use <code>Shift</code>+<code>Enter</code> for a new line.
         </Empty>
       )}
       {data && !rows && (
@@ -53,7 +53,7 @@ export function TableTab({ panel, turn, onChange }: TabProps) {
         </p>
       )}
       {rows && !rows.length && (
-        <Empty title="No series match.">The Explain tab shows which part of the expression is empty.</Empty>
+        <Empty title="Empty query result">This query returned no data. The Explain tab shows which subexpression is empty.</Empty>
       )}
       {rows && rows.length > 0 && <Result rows={rows} />}
     </>
@@ -70,7 +70,9 @@ function* each(rows: InstantSeries[]) {
 }
 const samples = (rows: InstantSeries[]) => [...each(rows)];
 
-/** What all series have is told once, so that the rest can be seen. */
+/**
+ * The result table. Labels that all series share are shown once, so that the differences stand out.
+ */
 function Result({ rows }: { rows: InstantSeries[] }) {
   const common = useMemo(() => commonLabels(rows.map((r) => r.metric)), [rows]);
   const rest = (metric: Labels) => Object.fromEntries(Object.entries(metric).filter(([name]) => !(name in common)));
@@ -100,7 +102,7 @@ function Result({ rows }: { rows: InstantSeries[] }) {
     <>
       {Object.keys(common).length > 0 && (
         <p class="common">
-          <span class="dim">All have</span> <Series metric={common} />
+          <span class="dim">Common labels:</span> <Series metric={common} />
         </p>
       )}
       <Table label="Result" columns={columns} rows={rows} id={(_, i) => i} />
@@ -110,7 +112,7 @@ function Result({ rows }: { rows: InstantSeries[] }) {
 
 function Value({ of }: { of: InstantSeries }) {
   if (of.value) return <span class="mono value">{of.value[1]}</span>;
-  if (of.histogram) return <Bars histogram={of.histogram[1]} />;
+  if (of.histogram) return <HistogramChart histogram={of.histogram[1]} />;
   return (
     <ul class="mono">
       {samples([of]).map((s) => (

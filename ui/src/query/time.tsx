@@ -5,8 +5,8 @@ import { useEffect, useState } from 'preact/hooks';
 import * as f from '../format';
 import { localTime } from '../settings';
 
-/** A moment that is typed, stepped by the arrows beside it, or "now". */
-export function Moment({ value, step, label, onChange }: { value: number | null; step: number; label: string; onChange: (v: number | null) => void }) {
+/** A timestamp input with buttons to step back and forward. A null value means now. */
+export function TimeInput({ value, step, label, onChange }: { value: number | null; step: number; label: string; onChange: (v: number | null) => void }) {
   const local = localTime.use();
   const shown = value === null ? '' : f.time(value, local);
   const [text, setText] = useState(shown);
@@ -53,8 +53,8 @@ export function Moment({ value, step, label, onChange }: { value: number | null;
 
 const ranges = [1, 5, 15, 30, 60, 120, 360, 720, 1440, 2880, 10080, 20160, 43200, 86400, 259200, 525600].map((m) => m * 60_000);
 
-/** A length of time that is typed or stepped through the usual ones. */
-export function Range({ value, onChange }: { value: number; onChange: (v: number) => void }) {
+/** A duration input with buttons to step through common ranges. */
+export function RangeInput({ value, onChange }: { value: number; onChange: (v: number) => void }) {
   const [text, setText] = useState(f.duration(value));
   const [bad, setBad] = useState(false);
   useEffect(() => (setText(f.duration(value)), setBad(false)), [value]);
@@ -65,14 +65,14 @@ export function Range({ value, onChange }: { value: number; onChange: (v: number
   };
   return (
     <span class="stepper">
-      <button type="button" aria-label="Shorter range" disabled={value <= ranges[0]} onClick={() => onChange(shorter(value))}>
+      <button type="button" aria-label="Decrease range" disabled={value <= ranges[0]} onClick={() => onChange(shorter(value))}>
         −
       </button>
       <input
         size={6}
         aria-label="Range"
         aria-invalid={bad}
-        title="Such as 45m, 1h30m or 2w"
+        title="Range, such as 45m, 1h30m or 2w"
         value={text}
         onInput={(e) => setText(e.currentTarget.value)}
         onBlur={commit}
@@ -82,7 +82,7 @@ export function Range({ value, onChange }: { value: number; onChange: (v: number
           commit();
         }}
       />
-      <button type="button" aria-label="Longer range" onClick={() => onChange(longer(value))}>
+      <button type="button" aria-label="Increase range" onClick={() => onChange(longer(value))}>
         +
       </button>
     </span>

@@ -5,7 +5,7 @@ import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Choice, Time } from '../parts';
+import { SegmentedControl, Time } from '../components';
 import { localTime } from '../settings';
 import type { ClusterNode, Range } from '../types';
 
@@ -13,14 +13,18 @@ const hour = 36e5;
 const day = 24 * hour;
 const views = { all: Infinity, '30d': 30 * day, '2d': 2 * day };
 
-type Kind = 'near' | 'far' | 'waits' | 'changed' | 'missing';
+/** The kind of a time range on the timeline. It is also the CSS class that sets its color. */
+type Kind = 'local' | 'uploaded' | 'unuploaded' | 'changed' | 'missing';
 interface Mark extends Range {
   kind: Kind;
 }
 const marks = (kind: Kind, ranges: Range[] = []): Mark[] => ranges.map((r) => ({ ...r, kind }));
 
-/** What the nodes and the object storage have, on one time line. The leader knows the most of it. */
-export function History({ nodes }: { nodes: ClusterNode[] }) {
+/**
+ * Shows the time ranges in local storage and in object storage on one timeline. It prefers the
+ * leader's status, because only the leader reports errors and missing blocks.
+ */
+export function LongTermStorage({ nodes }: { nodes: ClusterNode[] }) {
   const [view, setView] = useState<keyof typeof views>('all');
   const flags = useData<Record<string, string>>('/status/flags').data;
   const node = nodes.find((n) => n.role === 'leader' && n.history) ?? nodes.find((n) => n.history);
@@ -31,21 +35,21 @@ export function History({ nodes }: { nodes: ClusterNode[] }) {
   const oldest = all[0]?.from;
   const start = Math.max(oldest ?? 0, end - views[view]);
   const newest = h.local.at(-1)?.to ?? 0;
-  const waiting = newest > h.until ? [{ from: Math.max(h.until, h.local[0].from), to: newest }] : [];
-  const holes = gaps(all);
-  const unused = /^0[A-Z]*$/.test(flags?.['objstore.cache-size'] ?? '');
+  const unuploaded = newest > h.until ? [{ from: Math.max(h.until, h.local[0].from), to: newest }] : [];
+  const gapRanges = gaps(all);
+  const queriesDisabled = /^0[A-Z]*$/.test(flags?.['objstore.cache-size'] ?? '');
   return (
-    <section class="card past">
+    <section class="card long-term">
       <header>
-        <h2>History</h2>
+        <h2>Long-term storage</h2>
         {oldest && (
           <span class="dim">
-            since <Time at={oldest} />, {f.age(end - oldest)}
+            data since <Time at={oldest} /> ({f.age(end - oldest)})
           </span>
         )}
         <span class="end">
-          <Choice
-            label="Time that is shown"
+          <SegmentedControl
+            label="Time range"
             value={view}
             onChange={setView}
             options={[{ value: 'all', text: 'All' }, { value: '30d', text: '30 days' }, { value: '2d', text: '2 days' }]}
@@ -53,24 +57,35 @@ export function History({ nodes }: { nodes: ClusterNode[] }) {
         </span>
       </header>
       <div class="body">
-        <Lane name="Nodes" about={node.blocks_bytes ? `${f.bytes(node.blocks_bytes)} on each disk` : 'in memory'} start={start} end={end} marks={marks('near', h.local)} />
+        <Lane
+          name="Local storage"
+          about={node.blocks_bytes ? `${f.bytes(node.blocks_bytes)} per node` : 'in memory only'}
+          start={start}
+          end={end}
+          marks={marks('local', h.local)}
+        />
         <Lane
           name="Object storage"
           about={`${f.bytes(h.bytes)} in ${f.plural(h.blocks, 'block')}`}
           start={start}
           end={end}
-          marks={[...marks('far', h.ranges), ...marks('waits', waiting), ...marks('changed', h.changed), ...marks('missing', h.missing)]}
+          marks={[
+            ...marks('uploaded', h.ranges),
+            ...marks('unuploaded', unuploaded),
+            ...marks('changed', h.changed),
+            ...marks('missing', h.missing),
+          ]}
         />
         {oldest && <Axis start={start} end={end} />}
         <ul class="findings">
           {h.err && (
             <Finding tone="warn">
-              The object storage cannot be brought up to date. It is tried again all the time. <span class="dim">{h.err}</span>
+              Updating object storage failed. The leader keeps retrying. <span class="dim">{h.err}</span>
             </Finding>
           )}
           {h.missing && (
             <Finding kind="missing">
-              Blocks are missing in the object storage, and queries that need them fail: <Ranges of={h.missing} />
+              Blocks are missing from object storage, and queries that need them fail: <Ranges of={h.missing} />
             </Finding>
           )}
           {h.warnings?.map((text) => (
@@ -80,7 +95,8 @@ export function History({ nodes }: { nodes: ClusterNode[] }) {
           ))}
           {!!h.awaiting_adoption && (
             <Finding tone="warn">
-              Deletes or retention wait for the adoption of {f.plural(h.awaiting_adoption, 'block')}. Queries hide the affected samples, but they remain in the object storage.
+              Deletes or retention cannot be applied to {f.plural(h.awaiting_adoption, 'unadopted block')}. Queries hide the
+              affected samples, but they remain in object storage.
             </Finding>
           )}
           {!!h.foreign_blocks && (
@@ -88,20 +104,24 @@ export function History({ nodes }: { nodes: ClusterNode[] }) {
               {f.plural(h.foreign_blocks, 'foreign block is', 'foreign blocks are')} read-only until <code>deucalion bucket adopt</code> is run.
             </Finding>
           )}
-          {unused && <Finding tone="info">Queries are answered from the nodes alone, because --objstore.cache-size is 0.</Finding>}
+          {queriesDisabled && (
+            <Finding tone="info">Queries do not read from object storage, because --objstore.cache-size is 0.</Finding>
+          )}
           {h.changes && (
             <Finding kind="changed">
-              {f.plural(h.changes, 'delete or import is', 'deletes and imports are')} not in the blocks of the object storage yet. Answers know of {h.changes > 1 ? 'them' : 'it'}.
+              {f.plural(h.changes, 'delete or import has', 'deletes and imports have')} not been applied to object storage yet.
+              Query results already reflect {h.changes > 1 ? 'them' : 'it'}.
             </Finding>
           )}
-          {waiting.map((r) => (
-            <Finding key="waits" kind="waits">
-              The newest {f.age(r.to - r.from)} are on the nodes alone. They follow in ranges of two hours, once no more samples of that time are taken.
+          {unuploaded.map((r) => (
+            <Finding key="unuploaded" kind="unuploaded">
+              Not uploaded yet: the most recent {f.age(r.to - r.from)}. Each two-hour range is uploaded once it no longer
+              accepts samples.
             </Finding>
           ))}
-          {holes.length > 0 && (
+          {gapRanges.length > 0 && (
             <Finding tone="dim">
-              There are no samples here: <Ranges of={holes} />
+              Gaps without samples: <Ranges of={gapRanges} />
             </Finding>
           )}
         </ul>
@@ -110,7 +130,7 @@ export function History({ nodes }: { nodes: ClusterNode[] }) {
   );
 }
 
-/** The time between ranges, which are in order. */
+/** Returns the gaps between the ranges, which must be sorted by start time. */
 function gaps(all: Range[]): Range[] {
   const out: Range[] = [];
   let to = all[0]?.to ?? 0;
@@ -144,7 +164,8 @@ function Axis({ start, end }: { start: number; end: number }) {
   const { at, text } = ticks(start, end, local);
   return (
     <div class="axis" aria-hidden="true">
-      {at.filter((t) => t < end - (end - start) / 9).map((t) => ( // the last one needs room for its text
+      {/* Skip ticks near the right edge, where the label would not fit. */}
+      {at.filter((t) => t < end - (end - start) / 9).map((t) => (
         <span key={t} style={{ left: `${((t - start) / (end - start)) * 100}%` }}>
           {f.time(t, local).slice(...text)}
         </span>
@@ -153,7 +174,10 @@ function Axis({ start, end }: { start: number; end: number }) {
   );
 }
 
-/** At most eight round times, and what of them is worth showing. */
+/**
+ * Returns up to about eight tick times at round intervals, and the slice of the formatted timestamp
+ * to use as their label.
+ */
 function ticks(start: number, end: number, local: boolean): { at: number[]; text: [number, number] } {
   const at: number[] = [];
   const few = (step: number) => (end - start) / step <= 8;
@@ -179,7 +203,7 @@ function Finding({ kind, tone, children }: { kind?: Kind; tone?: string; childre
   );
 }
 
-/** The newest ones in words. */
+/** Lists the three newest ranges, and the number of remaining ones. */
 function Ranges({ of }: { of: Range[] }) {
   const shown = of.toReversed().slice(0, 3);
   return (

@@ -1,12 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// What several pages are made of.
+// Components and helpers that several pages share.
 import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useMemo, useRef, useState } from 'preact/hooks';
 import { APIError, message } from './api';
 import * as f from './format';
-import { useKey, useNow, type Loaded } from './hooks';
+import { useShortcut, useNow, type Loaded } from './hooks';
 import { setQuery, useRoute } from './router';
 import { localTime } from './settings';
 import type { Labels } from './types';
@@ -30,10 +30,13 @@ export function Notice({ tone, title, children }: { tone: Tone; title?: Componen
   );
 }
 
-/** An absolute time in the chosen zone, or how long ago it was with the time as a hint. */
+/**
+ * Shows a timestamp in the selected time zone. With ago, it shows the elapsed time instead, and the
+ * timestamp as a tooltip.
+ */
 export function Time({ at, ago }: { at: number | string | undefined; ago?: boolean }) {
   const local = localTime.use();
-  const ms = typeof at === 'number' ? at : f.stamp(at);
+  const ms = typeof at === 'number' ? at : f.parseTimestamp(at);
   if (isNaN(ms)) return <span class="dim">never</span>;
   const text = f.time(ms, local);
   return ago ? <Ago ms={ms} text={text} /> : <time dateTime={new Date(ms).toISOString()}>{text}</time>;
@@ -48,7 +51,7 @@ function Ago({ ms, text }: { ms: number; text: string }) {
   );
 }
 
-/** Labels as one reads them: the name in a quiet colour, the value in a strong one. */
+/** Shows labels as name="value" pairs. If onPick is set, each label is a button. */
 export function LabelSet({ labels, without = [], onPick }: { labels: Labels; without?: string[]; onPick?: (name: string, value: string) => void }) {
   const all = Object.entries(labels).filter(([name]) => !without.includes(name));
   return (
@@ -62,7 +65,7 @@ export function LabelSet({ labels, without = [], onPick }: { labels: Labels; wit
           </>
         );
         return onPick ? (
-          <button type="button" class="label" key={name} title="Show only these" onClick={() => onPick(name, value)}>
+          <button type="button" class="label" key={name} title="Filter by this label" onClick={() => onPick(name, value)}>
             {text}
           </button>
         ) : (
@@ -75,7 +78,7 @@ export function LabelSet({ labels, without = [], onPick }: { labels: Labels; wit
   );
 }
 
-/** A series, with its metric name first. */
+/** Shows a series in PromQL notation. */
 export function Series({ metric }: { metric: Labels }) {
   const { __name__: name, ...labels } = metric;
   if (!name && !Object.keys(labels).length) return <span class="dim">{'{}'}</span>;
@@ -93,7 +96,7 @@ export function Series({ metric }: { metric: Labels }) {
   );
 }
 
-/** What all of several label sets have. */
+/** Returns the labels that all sets have in common, or none if there are fewer than two sets. */
 export function commonLabels(sets: Labels[]): Labels {
   if (sets.length < 2) return {};
   const common = { ...sets[0] };
@@ -103,25 +106,28 @@ export function commonLabels(sets: Labels[]): Labels {
   return common;
 }
 
-/** What an answer came with, or why there is none. Data from before stay on the page below it. */
-export function State({ of, what }: { of: Loaded<unknown>; what: string }) {
+/**
+ * Shows the loading indicator, error or warnings of a request. After an error, the page keeps
+ * showing the previous data below it. what names the data in the error message.
+ */
+export function RequestStatus({ of, what }: { of: Loaded<unknown>; what: string }) {
   if (of.error) {
     const e = of.error;
-    const unready = e instanceof APIError && e.status === 503;
+    const notReady = e instanceof APIError && e.status === 503;
     return (
       <Notice
         tone={of.data ? 'warn' : 'bad'}
-        title={of.data ? `These ${what} are old: the newest request failed.` : `There are no ${what}: the request failed.`}
+        title={`Error fetching ${what}${of.data ? '. The data below is stale.' : ''}`}
       >
         {message(e)}{' '}
-        {unready && 'The cluster page shows what is missing. '}
+        {notReady && 'See the Cluster page for the cause. '}
         <button type="button" class="link" onClick={of.reload}>
-          Try again
+          Retry
         </button>
       </Notice>
     );
   }
-  if (!of.data) return of.loading ? <Waiting /> : null;
+  if (!of.data) return of.loading ? <Loading /> : null;
   return (
     <>
       {of.warnings?.map((w) => (
@@ -133,7 +139,7 @@ export function State({ of, what }: { of: Loaded<unknown>; what: string }) {
   );
 }
 
-export function Waiting() {
+export function Loading() {
   return (
     <div class="waiting" role="status">
       Loading…
@@ -150,7 +156,7 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
-/** The text of a filter, which the page's address keeps as ?search=. */
+/** Returns the filter text, which is stored in the "search" URL parameter. */
 export function useSearch(): string {
   return useRoute().query.get('search') ?? '';
 }
@@ -158,7 +164,7 @@ export function useSearch(): string {
 export function Search({ hint }: { hint: string }) {
   const text = useSearch();
   const field = useRef<HTMLInputElement>(null);
-  useKey('/', 'Filter this page', () => field.current?.select());
+  useShortcut('/', 'Filter this page', () => field.current?.select());
   return (
     <input
       ref={field}
@@ -173,7 +179,10 @@ export function Search({ hint }: { hint: string }) {
   );
 }
 
-/** Tells whether all words of a filter are in a text. A word like job=node must be a whole label; -word must be missing. */
+/**
+ * Returns a predicate that reports whether a text contains all words of the filter, ignoring case.
+ * A word such as job=node also matches a whole label, and -word excludes matches.
+ */
 export function matcher(search: string): (text: string, labels?: Labels) => boolean {
   const words = search.toLowerCase().split(/\s+/).filter(Boolean);
   return (text, labels) => {
@@ -190,8 +199,8 @@ export function matcher(search: string): (text: string, labels?: Labels) => bool
 
 export const labelText = (labels: Labels) => Object.entries(labels).map(([k, v]) => `${k}="${v}"`).join(' ');
 
-/** Buttons of which one is on, with the number of things behind each. */
-export function Choice<T extends string>(p: {
+/** A group of buttons of which exactly one is selected. Each can show a count. */
+export function SegmentedControl<T extends string>(p: {
   label: string;
   options: { value: T; text: ComponentChildren; count?: number; tone?: Tone }[];
   value: T;
@@ -210,8 +219,8 @@ export function Choice<T extends string>(p: {
   );
 }
 
-/** Draws long lists piece by piece as they are scrolled to. */
-export function Growing<T>({ items, step = 200, children }: { items: T[]; step?: number; children: (item: T, i: number) => ComponentChildren }) {
+/** Renders a long list in batches of step items as the user scrolls. */
+export function IncrementalList<T>({ items, step = 200, children }: { items: T[]; step?: number; children: (item: T, i: number) => ComponentChildren }) {
   const [shown, setShown] = useState(step);
   const end = useRef<HTMLButtonElement>(null);
   const more = items.length > shown;
@@ -244,7 +253,7 @@ export interface Column<T> {
 
 const order = new Intl.Collator('en', { numeric: true });
 
-/** A table that is sorted by a click on a column's name. */
+/** A table that renders its rows in batches, and sorts them when a column header is clicked. */
 export function Table<T>(p: { columns: Column<T>[]; rows: T[]; id: (row: T, i: number) => string | number; label: string; step?: number }) {
   const [by, setBy] = useState<[column: number, down: boolean] | null>(null);
   const [shown, setShown] = useState(p.step ?? 200);
@@ -322,23 +331,23 @@ export function Check({ store, children }: { store: { use(): boolean; set(v: boo
   );
 }
 
-/** A button that opens a small panel below it. Escape and a click elsewhere close it. */
+/** A button that opens a dropdown panel. Escape or a click outside closes the panel. */
 export function Menu(p: { label: ComponentChildren; title: string; class?: string; children: (close: () => void) => ComponentChildren }) {
   const [open, setOpen] = useState(false);
   const box = useRef<HTMLDivElement>(null);
   const id = useId();
   useEffect(() => {
     if (!open) return;
-    const away = (e: Event) => !box.current?.contains(e.target as Node) && setOpen(false);
+    const onPointerDown = (e: Event) => !box.current?.contains(e.target as Node) && setOpen(false);
     const esc = (e: KeyboardEvent) => {
       if (e.key !== 'Escape') return;
       setOpen(false);
       box.current?.querySelector('button')?.focus();
     };
-    document.addEventListener('pointerdown', away);
+    document.addEventListener('pointerdown', onPointerDown);
     document.addEventListener('keydown', esc);
     return () => {
-      document.removeEventListener('pointerdown', away);
+      document.removeEventListener('pointerdown', onPointerDown);
       document.removeEventListener('keydown', esc);
     };
   }, [open]);
@@ -356,7 +365,7 @@ export function Menu(p: { label: ComponentChildren; title: string; class?: strin
   );
 }
 
-/** A dialog that keeps the focus until it is closed. */
+/** A modal dialog. */
 export function Dialog({ title, onClose, children }: { title: string; onClose: () => void; children: ComponentChildren }) {
   const box = useRef<HTMLDialogElement>(null);
   const id = useId();
@@ -383,7 +392,7 @@ export function Copy({ text, label = 'Copy' }: { text: string; label?: string })
   }, [done]);
   const copy = async () => {
     if (navigator.clipboard) await navigator.clipboard.writeText(text);
-    else copyOld(text); // a page that came by plain HTTP has no clipboard
+    else copyWithExecCommand(text); // The Clipboard API is unavailable over plain HTTP.
     setDone(true);
   };
   return (
@@ -393,7 +402,7 @@ export function Copy({ text, label = 'Copy' }: { text: string; label?: string })
   );
 }
 
-function copyOld(text: string) {
+function copyWithExecCommand(text: string) {
   const area = document.createElement('textarea');
   area.value = text;
   document.body.append(area);
@@ -402,8 +411,8 @@ function copyOld(text: string) {
   area.remove();
 }
 
-/** Name and value pairs, one a line. */
-export function Facts({ of }: { of: [name: string, value: ComponentChildren][] }) {
+/** Shows name and value pairs, one per line. */
+export function DescriptionList({ of }: { of: [name: string, value: ComponentChildren][] }) {
   return (
     <dl class="facts">
       {of.map(([name, value]) => (

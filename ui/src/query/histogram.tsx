@@ -3,13 +3,13 @@
 
 import { useState } from 'preact/hooks';
 import * as f from '../format';
-import { Choice } from '../parts';
+import { SegmentedControl } from '../components';
 import type { Histogram } from '../types';
 
 const brackets = [['(', ']'], ['[', ')'], ['(', ')'], ['[', ']']];
 
-/** A native histogram: its sums, its buckets as bars, and on demand as numbers. */
-export function Bars({ histogram: h }: { histogram: Histogram }) {
+/** Shows a native histogram: its count and sum, a bar chart, and an expandable table of buckets. */
+export function HistogramChart({ histogram: h }: { histogram: Histogram }) {
   const [widths, setWidths] = useState<'equal' | 'true'>('equal');
   const buckets = (h.buckets ?? []).map(([edge, lower, upper, n]) => {
     const [lo, hi] = [Number(lower), Number(upper)];
@@ -32,7 +32,8 @@ export function Bars({ histogram: h }: { histogram: Histogram }) {
     </span>
   );
   if (!buckets.length) return facts;
-  // The height of a bar is its share of the observations, or with true widths its density.
+  // With equal widths, the height of a bar is the bucket's count. On a linear scale, it is the
+  // density: the count divided by the bucket's width.
   const from = buckets[0].lo;
   const span = buckets.at(-1)!.hi - from;
   const height = (b: (typeof buckets)[0]) => (widths === 'equal' ? b.n : b.n / (b.hi - b.lo || 1));
@@ -54,13 +55,13 @@ export function Bars({ histogram: h }: { histogram: Histogram }) {
       </svg>
       <div class="axis dim">
         <span>{f.short(from)}</span>
-        <Choice
-          label="Widths of the bars"
+        <SegmentedControl
+          label="X axis scale"
           value={widths}
           onChange={setWidths}
           options={[
             { value: 'equal', text: 'Equal widths' },
-            { value: 'true', text: 'True widths' },
+            { value: 'true', text: 'Linear' },
           ]}
         />
         <span>{f.short(buckets.at(-1)!.hi)}</span>
