@@ -32,7 +32,7 @@ export async function freePorts(n) {
  * Polls check until it returns a truthy value, and returns that value. Throws after timeout
  * milliseconds.
  */
-export async function until(what, check, timeout = 120_000) {
+export async function until(condition, check, timeout = 120_000) {
   const end = Date.now() + timeout;
   let last;
   while (Date.now() < end) {
@@ -45,7 +45,7 @@ export async function until(what, check, timeout = 120_000) {
     }
     await sleep(200);
   }
-  throw new Error(`timed out waiting for "${what}": ${last?.message ?? last}`);
+  throw new Error(`timed out waiting for "${condition}": ${last?.message ?? last}`);
 }
 
 /** A deucalion process and its data directory. */

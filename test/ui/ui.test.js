@@ -99,11 +99,11 @@ test('every page loads, fits the viewport and is accessible', async () => {
 });
 
 /** Asserts that axe finds no serious or critical accessibility violations on the page. */
-async function accessible(page, what, rules = ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa']) {
+async function accessible(page, name, rules = ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa']) {
   await page.evaluate(axe);
   const { violations } = await page.evaluate((runOnly) => window.axe.run(document, { runOnly, resultTypes: ['violations'] }), rules);
   const bad = violations.filter((v) => v.impact === 'serious' || v.impact === 'critical');
-  assert.deepEqual(bad.map((v) => `${v.id}: ${v.nodes.slice(0, 3).map((n) => `${n.html} ${n.failureSummary}`).join(' | ')}`), [], what);
+  assert.deepEqual(bad.map((v) => `${v.id}: ${v.nodes.slice(0, 3).map((n) => `${n.html} ${n.failureSummary}`).join(' | ')}`), [], name);
 }
 
 test('a query can be autocompleted, executed, graphed, zoomed and explained', async () => {
@@ -153,7 +153,7 @@ test('a query can be autocompleted, executed, graphed, zoomed and explained', as
   assert.equal(await entries.nth(1).getAttribute('aria-pressed'), 'false');
   await entries.nth(0).click();
   assert.equal(await entries.nth(1).getAttribute('aria-pressed'), 'true');
-  await page.getByRole('button', { name: 'Stacked' }).click();
+  await page.getByRole('button', { name: 'Stacked', exact: true }).click();
   await until('stacked', () => param(page, 'display_mode') === 'stacked');
   await accessible(page, 'graph');
 
@@ -209,7 +209,7 @@ test('the generator URL of an alert opens its expression', async () => {
   // URLs in the format of Prometheus 2 also work.
   await page.goto(`${follower.url}/graph?g0.range_input=2h&g0.expr=vector(1)&g0.tab=0&g0.stacked=1&g0.end_input=2026-01-31%2014%3A05&g0.step_input=60`);
   await page.getByRole('tab', { name: 'Graph', selected: true }).waitFor();
-  await page.getByRole('button', { name: 'Stacked', pressed: true }).waitFor();
+  await page.getByRole('button', { name: 'Stacked', exact: true, pressed: true }).waitFor();
   assert.equal(await page.getByRole('textbox', { name: 'End time', exact: true }).inputValue(), '2026-01-31 14:05:00');
   assert.equal(await page.getByRole('textbox', { name: 'Range' }).inputValue(), '2h');
   assert.equal(await page.getByRole('textbox', { name: 'Step' }).inputValue(), '1m');

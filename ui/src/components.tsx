@@ -108,16 +108,16 @@ export function commonLabels(sets: Labels[]): Labels {
 
 /**
  * Shows the loading indicator, error or warnings of a request. After an error, the page keeps
- * showing the previous data below it. what names the data in the error message.
+ * showing the previous data below it. subject names the data in the error message.
  */
-export function RequestStatus({ of, what }: { of: Loaded<unknown>; what: string }) {
+export function RequestStatus({ of, subject }: { of: Loaded<unknown>; subject: string }) {
   if (of.error) {
     const e = of.error;
     const notReady = e instanceof APIError && e.status === 503;
     return (
       <Notice
         tone={of.data ? 'warn' : 'bad'}
-        title={`Error fetching ${what}${of.data ? '. The data below is stale.' : ''}`}
+        title={`Error fetching ${subject}${of.data ? '. The data below is stale.' : ''}`}
       >
         {message(e)}{' '}
         {notReady && 'See the Cluster page for the cause. '}

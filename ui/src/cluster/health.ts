@@ -155,7 +155,8 @@ export function checkHealth(c: Cluster): Finding[] {
     );
   }
   const { used = 0, limit, limited_by, short, top } = c.series ?? {};
-  const largest = top?.length ? ` The largest metric is ${top[0].metric}${top[0].label ? ` (label ${top[0].label})` : ''}.` : '';
+  const largestLabel = top?.[0]?.label ? ` Its label with the most values is ${top[0].label}.` : '';
+  const largest = top?.length ? ` The metric with the most series is ${top[0].metric}.${largestLabel}` : '';
   if (short) {
     add('bad', `${short} is low on memory. New series are rejected.`, `Existing series still accept samples.${largest}`);
   } else if (limit && used >= 0.8 * limit) {

@@ -16,7 +16,7 @@ export default function AlertmanagersPage() {
   return (
     <>
       <h1>Alertmanager discovery</h1>
-      <RequestStatus of={response} what="Alertmanagers" />
+      <RequestStatus of={response} subject="Alertmanagers" />
       {response.data && !active.length && (
         <Empty title="No active Alertmanagers found">
           Alerts are not being sent. Set alerting.alertmanagers in the configuration.

@@ -64,7 +64,7 @@ export default function AlertsPage() {
         />
         <Search hint="Filter by name or label, such as severity=page" />
       </div>
-      <RequestStatus of={response} what="alerts" />
+      <RequestStatus of={response} subject="alerts" />
       {response.data && !rules.length && <Empty title="No alerting rules found">Add rule files to rule_files in the configuration.</Empty>}
       {rules.length > 0 && !items.length && <Empty title="No matching alerts" />}
       <IncrementalList items={items} step={40}>
@@ -125,11 +125,11 @@ function Instance({ alert: a, shared, sharedAnnotations, showState }: InstancePr
     <div class="instance">
       <LabelSet labels={a.labels} without={['alertname', ...Object.keys(shared)]} onPick={pick} />
       <Annotations of={rest} />
-      <span class="mono value" title="Value">
-        {f.short(Number(a.value))}
+      <span class="mono value">
+        <span class="dim">value</span> {f.short(Number(a.value))}
       </span>
-      <span class="since" title="Active since">
-        {showState && <Badge tone={tones[a.state]}>{a.state}</Badge>} <Time at={a.activeAt} ago />
+      <span class="since">
+        {showState && <Badge tone={tones[a.state]}>{a.state}</Badge>} active for <Time at={a.activeAt} ago />
         {f.parseTimestamp(a.keepFiringSince) > 0 && <span class="dim"> (keep_firing_for)</span>}
       </span>
     </div>

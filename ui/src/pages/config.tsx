@@ -23,7 +23,7 @@ export default function ConfigPage() {
           This page shows the configuration of the node that serves it.
         </Notice>
       )}
-      <RequestStatus of={response} what="configuration" />
+      <RequestStatus of={response} subject="configuration" />
       {response.data && (
         <section class="card">
           <Yaml text={response.data.yaml} />

@@ -54,7 +54,7 @@ export default function DiscoveryPage() {
         />
         <Search hint="Filter by labels" />
       </div>
-      <RequestStatus of={response} what="targets" />
+      <RequestStatus of={response} subject="targets" />
       {data && !all.length && <Empty title="No targets discovered">Check scrape_configs in the configuration.</Empty>}
       {all.length > 0 && !pools.length && <Empty title="No matching targets" />}
       <IncrementalList items={pools} step={20}>
@@ -112,7 +112,7 @@ function Steps({ found, onClose }: { found: DiscoveredTarget; onClose: () => voi
   const steps = response.data?.steps;
   return (
     <Dialog title="Relabeling steps for target" onClose={onClose}>
-      <RequestStatus of={response} what="relabeling steps" />
+      <RequestStatus of={response} subject="relabeling steps" />
       {steps && !steps.length && <Empty title="This scrape pool has no relabeling rules" />}
       <ol class="steps">
         {steps?.map((s, i) => {

@@ -49,7 +49,7 @@ export default function ExplorePage() {
         </label>
         <span class="dim end">{names.data && f.plural(found.length, 'metric')}</span>
       </div>
-      <RequestStatus of={names} what="metrics" />
+      <RequestStatus of={names} subject="metrics" />
       {names.data && !names.data.length && <Empty title="No metrics found">Metrics come from scrapes, recording rules and remote write.</Empty>}
       {all.length > 0 && (
         <div class={`explore ${metric ? 'open' : ''}`}>
@@ -60,7 +60,7 @@ export default function ExplorePage() {
                 <a key={m.name} href={href('explore', { ...(search && { search }), metric: m.name })} aria-current={m === metric ? 'true' : undefined}>
                   <span class="mono name">{m.name}</span>
                   <span class="dim type">{m.type}</span>
-                  <span class="num" title="Number of series">{m.series !== undefined && f.count(m.series)}</span>
+                  <span class="num">{m.series !== undefined && f.plural(m.series, 'series', 'series')}</span>
                   <span class="dim help">{m.help}</span>
                 </a>
               )}
@@ -124,7 +124,7 @@ function Details({ metric }: { metric: Metric }) {
       </div>
       <div class="body">
         <h3>Labels in the last hour</h3>
-        <RequestStatus of={series} what="labels" />
+        <RequestStatus of={series} subject="labels" />
         {series.loading && !series.data && <Loading />}
         {series.data && !labels.length && <p class="dim">No labels.</p>}
         {labels.map(([name, values]) => (

@@ -16,7 +16,7 @@ export default function FlagsPage() {
         <h1>Command-line flags</h1>
         <Search hint="Filter by flag name or value" />
       </div>
-      <RequestStatus of={response} what="flags" />
+      <RequestStatus of={response} subject="flags" />
       {response.data && !rows.length && <Empty title="No matching flags" />}
       {rows.length > 0 && (
         <section class="card">

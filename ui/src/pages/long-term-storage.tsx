@@ -59,7 +59,7 @@ export function LongTermStorage({ nodes }: { nodes: ClusterNode[] }) {
       <div class="body">
         <Lane
           name="Local storage"
-          about={node.blocks_bytes ? `${f.bytes(node.blocks_bytes)} per node` : 'in memory only'}
+          about={node.blocks_bytes ? `${f.bytes(node.blocks_bytes)} per node` : 'no blocks on disk yet'}
           start={start}
           end={end}
           marks={marks('local', h.local)}

@@ -42,7 +42,7 @@ export default function RulesPage() {
         />
         <Search hint="Filter by name, expression or label" />
       </div>
-      <RequestStatus of={response} what="rules" />
+      <RequestStatus of={response} subject="rules" />
       {all && !all.length && <Empty title="No rules found">Add rule files to rule_files in the configuration.</Empty>}
       {rules.length > 0 && !groups.length && <Empty title="No matching rules" />}
       <IncrementalList items={groups} step={15}>
@@ -74,7 +74,7 @@ function Group({ group: g }: { group: RuleGroup }) {
         {(r, i) => (
           <details key={`${r.name} ${i}`} class="rule">
             <summary>
-              <span class="what">
+              <span class="kind">
                 {r.type === 'recording' ? <Badge>record</Badge> : <Badge tone={tones[r.state ?? 'unknown']}>{r.state ?? 'alert'}</Badge>}
               </span>
               <span class="name">{r.name}</span>

@@ -35,7 +35,7 @@ export default function StatusPage() {
         <h1>Runtime & build information</h1>
         <span class="dim">{node ? `Node ${node}` : 'This node'}</span>
       </div>
-      <RequestStatus of={runtime} what="runtime information" />
+      <RequestStatus of={runtime} subject="runtime information" />
       <div class="grid">
         {r && (
           <Box title="Runtime information">

@@ -34,7 +34,7 @@ export default function StoragePage() {
           </select>
         </label>
       </div>
-      <RequestStatus of={status} what="TSDB status" />
+      <RequestStatus of={status} subject="TSDB status" />
       {s && (
         <>
           <dl class="figures">
@@ -43,7 +43,7 @@ export default function StoragePage() {
             <Figure name="Label pairs" value={f.count(s.headStats.numLabelPairs)} />
             <Figure name="Oldest sample" value={oldest > 0 && isFinite(oldest) ? <Time at={oldest} /> : '–'} />
             <Figure name="Newest sample" value={s.headStats.maxTime > 0 ? <Time at={s.headStats.maxTime} /> : '–'} />
-            <Figure name="Blocks" value={f.count(blocks.data?.blocks?.length ?? 0)} />
+            <Figure name="Local blocks" value={f.count(blocks.data?.blocks?.length ?? 0)} />
           </dl>
           {cluster && <LongTermStorage nodes={cluster.nodes} />}
           <div class="grid">
@@ -59,7 +59,7 @@ export default function StoragePage() {
           </div>
         </>
       )}
-      <RequestStatus of={blocks} what="blocks" />
+      <RequestStatus of={blocks} subject="blocks" />
       {blocks.data && (
         <section class="card">
           <header>

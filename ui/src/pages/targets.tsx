@@ -59,7 +59,7 @@ export default function TargetsPage() {
         )}
         <Search hint="Filter by endpoint, labels or node" />
       </div>
-      <RequestStatus of={response} what="targets" />
+      <RequestStatus of={response} subject="targets" />
       {all && !all.length && (
         <Empty title="No targets">
           Check scrape_configs in the configuration. The Service discovery page shows targets that relabeling dropped.
@@ -104,11 +104,12 @@ function Row({ target: t }: { target: Target }) {
         <span class="mono url">{t.scrapeUrl}</span>
         <LabelSet labels={t.labels} without={['job']} />
         <span class="last">
-          <span title="Node that scrapes this target">{t.node}</span>
+          <span title="Node that scrapes this target">{t.node && `by ${t.node}`}</span>
           <span title="Last target scrape">
             <Time at={t.lastScrape} ago />
+            {f.parseTimestamp(t.lastScrape) > 0 && ' ago'}
           </span>
-          <span title="Duration of last target scrape">{f.took(t.lastScrapeDuration)}</span>
+          <span title="Duration of last target scrape">took {f.took(t.lastScrapeDuration)}</span>
         </span>
         {t.lastError && <span class="bad-text error">{t.lastError}</span>}
       </summary>
@@ -132,7 +133,7 @@ function PoolConfig({ name, onClose }: { name: string; onClose: () => void }) {
   const response = useData<{ yaml: string }>('/scrape_pools/config', { scrapePool: name });
   return (
     <Dialog title={`Scrape pool ${name}`} onClose={onClose}>
-      <RequestStatus of={response} what="scrape pool configuration" />
+      <RequestStatus of={response} subject="scrape pool configuration" />
       {response.data ? <Yaml text={response.data.yaml} /> : response.loading && <Loading />}
       <div class="row end">
         <button type="button" class="btn" onClick={onClose}>
