@@ -51,9 +51,9 @@ export function checkHealth(c: Cluster): Finding[] {
     add(
       'bad',
       `No quorum: ${names(down)} ${verb(down, 'is', 'are')} unreachable. Writes are rejected.`,
-      'Scrapes and rules run only in island mode (see --cluster.island-after). ' +
-        `Restart ${missing === 1 && down.length > 1 ? 'one of the nodes' : names(down)} with the existing data. ` +
-        'If that data is permanently lost, stop a surviving node and run "deucalion recover" on it.',
+      `Restart ${missing === 1 && down.length > 1 ? 'at least one of them' : names(down)} with the existing data directory. ` +
+        'If that data is permanently lost, stop a surviving node and run "deucalion recover" on it. ' +
+        'Until then, the surviving nodes scrape and alert on their own (island mode), unless --cluster.island-after is 0.',
     );
   } else if (!c.leader) {
     add(

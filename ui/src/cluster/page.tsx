@@ -163,7 +163,7 @@ function NodeCard({ node: n, commitIndex, isLocal, all, onAction }: CardProps) {
           value={n.digest ? <LastCheck node={n} /> : down ? '–' : 'not run yet'}
           tone={n.digest?.differing ? 'bad' : undefined}
         />
-        <Field name="Address" value={<span class="mono">{n.http_address || n.raft_address}</span>} />
+        <Field name={n.http_address ? 'Address' : 'Raft address'} value={<span class="mono">{n.http_address || n.raft_address}</span>} />
       </dl>
       <SettingsDifferences node={n} />
       <footer class="row">
