@@ -184,7 +184,6 @@ type lateTimer struct {
 func (c lateTimer) Deadline() (time.Time, bool) { return c.deadline, true }
 
 // A proposal whose deadline has passed never reaches the log, so it must not be acknowledged.
-// TestPartitions found this bug.
 func TestProposeAfterItsDeadline(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "n0"})

@@ -52,7 +52,7 @@ func (d decoder) decode(k entry.Kind, p []byte, buf *entry.Append) (any, error) 
 // checkLevel returns an error if the cluster's format level is above the decoder's.
 func (d decoder) checkLevel(s entry.Settings) error {
 	if s.MinVersion > d.level {
-		return fmt.Errorf("%w: the cluster needs version level %d, this binary knows %d: upgrade",
+		return fmt.Errorf("%w: the cluster needs log format level %d, but this binary supports only %d; upgrade it",
 			entry.ErrNewer, s.MinVersion, d.level)
 	}
 	return nil

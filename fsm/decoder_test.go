@@ -49,7 +49,7 @@ func TestOlderLevelStops(t *testing.T) {
 	f := olderFSM(t, 1)
 	f.Apply(1, 1, entry.EncodeSettings(entry.Settings{MinVersion: 2}))
 	require.ErrorIs(t, f.Err(), entry.ErrNewer)
-	require.ErrorContains(t, f.Err(), "needs version level 2, this binary knows 1: upgrade")
+	require.ErrorContains(t, f.Err(), "needs log format level 2, but this binary supports only 1; upgrade it")
 	require.Zero(t, f.Settings().MinVersion)
 }
 
@@ -62,7 +62,7 @@ func TestOlderLevelRejectsSnapshot(t *testing.T) {
 
 	_, err := Open(Options{Dir: t.TempDir(), Level: 1}, dir)
 	require.ErrorIs(t, err, entry.ErrNewer)
-	require.ErrorContains(t, err, "needs version level 2, this binary knows 1: upgrade")
+	require.ErrorContains(t, err, "needs log format level 2, but this binary supports only 1; upgrade it")
 
 	g := olderFSM(t, 1)
 	require.ErrorIs(t, g.Restore(dir), entry.ErrNewer)

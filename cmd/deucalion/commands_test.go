@@ -46,7 +46,7 @@ n1    leader       true   true   h1:1     h1:3  70       0    -
 n2    nonvoter     false  true   h2:1     h2:3  60       10   not voting: wiped; disk low; fetching a snapshot
 n3    unreachable  true   false  h3:1     -     -        -    no answer
 leader n1, cluster c
-warning: 1 of 2 voters are available (not n3): nothing can be written until there are 2; start the others with their data; if that is lost for good, deucalion recover makes a cluster of one from what a node still has
+warning: 1 of 2 voters are available (not n3): no quorum, so nothing can be written until there are 2; start the other nodes with their data; if their data is permanently lost, deucalion recover creates a single-node cluster from the data of one node
 `, out)
 
 	_, out, code = runWithResponse(t, 200, `{"status":"success","data":{"leader":"","nodes":[]}}`, "peers")
@@ -232,7 +232,7 @@ func TestImportCommand(t *testing.T) {
 	require.Contains(t, out, "sent 100% of")
 	require.Contains(t, out, "warning: block X: beware\n")
 	require.Contains(t, out, "X  1970-01-01T00:00:00Z to 1970-01-01T00:00:01Z  2 series  30 samples")
-	require.Contains(t, out, "imported at log index 9: 30 samples, of them 4 were there already")
+	require.Contains(t, out, "imported at log index 9: 30 samples, of which 4 were already stored")
 	var want []string
 	for _, name := range []string{"/meta.json", "/index", "/tombstones", "/chunks/000001"} {
 		want = append(want, older+name+" "+older+name)

@@ -61,7 +61,7 @@ func TestImport(t *testing.T) {
 		}
 		return nil
 	})
-	require.Regexp(t, `imported at log index \d+: 14000 samples, of them 1000 were there already`, out)
+	require.Regexp(t, `imported at log index \d+: 14000 samples, of which 1000 were already stored`, out)
 	written := during()
 	fill.Merge(model, written)
 	fill.Merge(model, live) // The first write wins.

@@ -8,6 +8,11 @@ set -euo pipefail
 
 cd "$(dirname "$0")/../.."
 exceptions=test/upgrade/testdata/api-exceptions.txt
+# These constants hold the newest format version, so they grow with every new format.
+ignored='^\./(fsm/entry\.Level|fsm/snapshot\.Version): value changed '
+# cluster.Node and fsm.FSM contain locks and must not be copied, so only the methods of their pointer
+# types matter.
+ignored+='|, method set of (Node|FSM): removed$'
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
@@ -26,9 +31,7 @@ for ref in "$@"; do
     cat "$dir/log" >&2
     exit 1
   fi
-  if sed "s|$module/||g; s|^- |$ref |" "$dir/changes" | grep -vxF -f "$exceptions" |
-    # These constants hold the newest format version, so they grow with every new format.
-    grep -Ev '\./(fsm/entry\.Level|fsm/snapshot\.Version): value changed '; then
+  if sed -n "s|$module/||g; s|^- ||p" "$dir/changes" | grep -vxF -f "$exceptions" | grep -Ev "$ignored"; then
     echo "These changes break Go code that compiles against $ref." >&2
     echo "Keep the old name and signature as a deprecated alias or forwarder." >&2
     result=1

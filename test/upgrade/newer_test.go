@@ -37,7 +37,7 @@ func TestNewerDataIsRejected(t *testing.T) {
 		"snapshot format": {func(t *testing.T, data string) {
 			filetest.EditWithChecksum(t, filepath.Join(data, "manifest.json"), func(m map[string]any) { m["version"] = 9 })
 		}, "format version 9"},
-		"level": {raiseLevel, fmt.Sprintf("needs version level %d, this binary knows %d: upgrade", entry.Level+1, entry.Level)},
+		"level": {raiseLevel, fmt.Sprintf("needs log format level %d, but this binary supports only %d; upgrade it", entry.Level+1, entry.Level)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := prepareNode(t)
