@@ -247,7 +247,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
-      description: 'At the limit, new series are rejected, while existing series still accept samples. The Storage page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
+      description: 'At the limit, new series are rejected, while existing series still accept samples. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   - alert: DeucalionNewSeriesRefused
     expr: sum by (job) (increase(deucalion_remote_write_refused_samples_total{reason="too_many_series"}[5m]) or increase(deucalion_appender_refused_samples_total{reason="too_many_series"}[5m])) > 0
@@ -368,7 +368,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
-      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The Storage page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
+      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The TSDB status page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
   - alert: DeucalionHistoryDropPending
     expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
