@@ -29,7 +29,8 @@ const (
 	maxGatewayBody = 1 << 20
 )
 
-// gatewayRoutes serves the gRPC admin service as JSON over HTTP, as the grpc-gateway of Prometheus 2.0 to 2.21 did.
+// gatewayRoutes serves the gRPC admin service as JSON over HTTP, as the grpc-gateway of Prometheus
+// 2.0 to 2.21 did.
 func (s adminServer) gatewayRoutes(handle func(path string, h http.HandlerFunc)) {
 	names := map[string]string{"TSDBSnapshot": "snapshot", "TSDBCleanTombstones": "clean_tombstones", "DeleteSeries": "delete_series"}
 	for _, m := range adminpb.Admin_ServiceDesc.Methods {

@@ -17,7 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
-// ConsistencyLevel is the consistency level of a read: how up to date the node's state must be to serve it.
+// ConsistencyLevel is the consistency level of a read: how up to date the node's state must be to
+// serve it.
 type ConsistencyLevel string
 
 const (

@@ -40,8 +40,8 @@ type Config struct {
 	// that is a wildcard, to an address of this machine that the peers can reach (see
 	// gossip.Advertise). A host name is resolved on every dial.
 	ListenAddress, AdvertiseAddress string
-	// Credentials returns the TLS credentials for a node ID. The default, wire.InsecureCredentials, accepts
-	// every peer.
+	// Credentials returns the TLS credentials for a node ID. The default, wire.InsecureCredentials,
+	// accepts every peer.
 	Credentials func(id string) (*wire.Credentials, error)
 	// Peers lists other nodes as host:port. Every address that a name resolves to is tried, and
 	// attempts are repeated indefinitely.

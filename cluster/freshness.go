@@ -28,8 +28,8 @@ func (n *Node) Staleness() time.Duration {
 	return age
 }
 
-// LastLeaderContact returns the last time at which this node knew of a leader with a quorum, or the zero time
-// if it has not since it started. It does not block.
+// LastLeaderContact returns the last time at which this node knew of a leader with a quorum, or the
+// zero time if it has not since it started. It does not block.
 func (n *Node) LastLeaderContact() time.Time { return n.freshness.Contact() }
 
 // trackFreshness runs a read index round every second and right after a leader change. The leader

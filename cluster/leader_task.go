@@ -26,9 +26,9 @@ type LeaderTask struct {
 // AddLeaderTask registers a leader task. It must be called before Start.
 func (n *Node) AddLeaderTask(d LeaderTask) { n.leadership.addTask(d) }
 
-// RunLeaderTask runs the named leader task ahead of its schedule and waits for it. ctx must be canceled
-// when this node loses the leadership, as the context of WhileLeading is. An error is discarded,
-// but a regular run follows immediately, and its error is logged and counted.
+// RunLeaderTask runs the named leader task ahead of its schedule and waits for it. ctx must be
+// canceled when this node loses the leadership, as the context of WhileLeading is. An error is
+// discarded, but a regular run follows immediately, and its error is logged and counted.
 func (n *Node) RunLeaderTask(ctx context.Context, name string) {
 	for _, task := range n.leadership.tasks {
 		if task.spec.Name != name {

@@ -11,8 +11,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// CheckFormatLevel returns an error that wraps ErrLevel if the cluster's log format level is too low
-// for the entry b. The error names the members that must be upgraded.
+// CheckFormatLevel returns an error that wraps ErrLevel if the cluster's log format level is too
+// low for the entry b. The error names the members that must be upgraded.
 func (n *Node) CheckFormatLevel(b []byte) error { return n.levels.check(b) }
 
 // formatLevels lets members of different versions work together, by keeping entries out of the log

@@ -28,8 +28,8 @@ func (n *Node) FirstLogIndex() uint64 { return n.logReader.FirstLogIndex() }
 // entry that may or may not be committed later.
 func (n *Node) AllApplied() bool { return n.logReader.AllApplied() }
 
-// IsCompacted reports whether the entry at index is covered by a snapshot and has been truncated from
-// the log, so that no restart will apply it again.
+// IsCompacted reports whether the entry at index is covered by a snapshot and has been truncated
+// from the log, so that no restart will apply it again.
 func (n *Node) IsCompacted(index uint64) bool { return n.logReader.IsCompacted(index) }
 
 // ReplayApplied applies the entries that this node had applied before its restart. Raft does not

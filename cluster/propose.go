@@ -33,9 +33,9 @@ func (n *Node) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return res, err
 }
 
-// ProposeAsLeader is like Propose, but fails unless this node is the leader, and does not retry. Use it
-// for a leader's decisions, which must not be forwarded to its successor. If the FSM rejects the
-// entry, ProposeAsLeader returns that as an error.
+// ProposeAsLeader is like Propose, but fails unless this node is the leader, and does not retry.
+// Use it for a leader's decisions, which must not be forwarded to its successor. If the FSM rejects
+// the entry, ProposeAsLeader returns that as an error.
 func (n *Node) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return n.proposer.proposeAsLeader(ctx, entry)
 }

@@ -25,8 +25,8 @@ const (
 )
 
 // ApplySettings makes the leader poll the voters and run the leader tasks that depend on their
-// configuration (Duty.OnReload). It returns when the resulting changes are in effect on this node;
-// a value that has no majority yet is not an error. Call it on any node after the result of
+// configuration (LeaderTask.OnReload). It returns when the resulting changes are in effect on this
+// node; a value that has no majority yet is not an error. Call it on any node after the result of
 // Config.Settings or Config.Retention has changed. The default timeout is 10 s.
 func (n *Node) ApplySettings(ctx context.Context) error {
 	ctx, cancel := WithTimeout(ctx, defaultTimeout)

@@ -95,9 +95,9 @@ func (b *Batch) SetReplica(name string) {
 	}
 }
 
-// SetWriteOptions sets the write options for the whole batch: the fencing term, series owner, key-value
-// changes and scrape slot. A batch without samples still produces a log entry if c has values, but
-// not if it only has an owner. The batch takes ownership of c.Values.
+// SetWriteOptions sets the write options for the whole batch: the fencing term, series owner,
+// key-value changes and scrape slot. A batch without samples still produces a log entry if c has
+// values, but not if it only has an owner. The batch takes ownership of c.Values.
 func (b *Batch) SetWriteOptions(c entry.WriteOptions) { b.entry.Claim = c }
 
 // SetScrapeTime sets the time of the scrape slot that was passed to SetWriteOptions.

@@ -144,8 +144,8 @@ func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (
 	return results, g.Wait()
 }
 
-// SlotTaken reports whether the batch is a scrape whose slot another node has already filled, according
-// to this node's state. If so, none of the batch will be stored.
+// SlotTaken reports whether the batch is a scrape whose slot another node has already filled,
+// according to this node's state. If so, none of the batch will be stored.
 func (b *Batch) SlotTaken() bool { return isSlotTaken(&b.f.values, b.entry.Claim.Slot) }
 
 // mayAliasSeries reports whether the series table changed while the batch was being filled, so that

@@ -88,9 +88,9 @@ func (b *Batch) Labels() labels.Labels {
 	return b.curLabels
 }
 
-// UseSeriesReserve allows the current series to be created even if the series limit has been reached, up to
-// a small reserve. It is meant for the few series that report on the monitoring itself, such as up
-// and ALERTS.
+// UseSeriesReserve allows the current series to be created even if the series limit has been
+// reached, up to a small reserve. It is meant for the few series that report on the monitoring
+// itself, such as up and ALERTS.
 func (b *Batch) UseSeriesReserve() { b.reserved = true }
 
 // findFresh returns the index of ls in entry.Series, or -1.

@@ -7,8 +7,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// MaxLocalTimestamp returns the newest timestamp that any node has assigned from its own clock, to a scrape
-// or a rule evaluation, or 0 if there is none.
+// MaxLocalTimestamp returns the newest timestamp that any node has assigned from its own clock, to
+// a scrape or a rule evaluation, or 0 if there is none.
 func (f *FSM) MaxLocalTimestamp() int64 { return f.stampedTo.Load() }
 
 // trackLocalTimestamps advances stampedTo past the samples of a scrape or rule evaluation.

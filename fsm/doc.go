@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fsm is the replicated state machine. It applies Raft log entries, such as samples, deletes
-// and settings, to local storage, and decides which samples are accepted.
+// Package fsm is the replicated state machine. It applies Raft log entries, such as samples,
+// deletes and settings, to local storage, and decides which samples are accepted.
 //
 // The state is a pure function of the log. Apply does not depend on the wall clock, random numbers,
 // map iteration order or local configuration; the proposer of an entry puts any such values into

@@ -19,8 +19,8 @@ var (
 	ErrUnknownTask = errors.New("unknown task")
 	// ErrLowDisk is returned if a node skipped a user snapshot for lack of free disk space.
 	ErrLowDisk = errors.New("the disk is nearly full")
-	// ErrSkipImport is returned by ImportFiles.Ensure to skip an import. That is allowed only if this
-	// is the last remaining node, because its state would diverge from that of any other.
+	// ErrSkipImport is returned by ImportFiles.Ensure to skip an import. That is allowed only if
+	// this is the last remaining node, because its state would diverge from that of any other.
 	ErrSkipImport = errors.New("import skipped")
 	// ErrClosed is returned by waits that Close interrupts.
 	ErrClosed = errors.New("state machine is closed")

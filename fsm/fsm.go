@@ -86,8 +86,8 @@ type FSM struct {
 	refusals      refusals.Log // Rejected samples of recent entries, for LogReader.
 	sums          *table.Sums  // Label hash function, shared by successive series tables.
 	batches       sync.Pool    // Holds *Batch.
-	// erasures counts the entries that have removed samples. If it is unchanged after a proposer has
-	// waited for an index, the samples that the proposer saw earlier still exist at that index.
+	// erasures counts the entries that have removed samples. If it is unchanged after a proposer
+	// has waited for an index, the samples that the proposer saw earlier still exist at that index.
 	erasures atomic.Uint64
 
 	// Used only by the apply goroutine.

@@ -22,12 +22,13 @@ func (f *FSM) Failed() <-chan struct{} { return f.health.failed.Done() }
 // Err returns the error that stopped the FSM, or nil.
 func (f *FSM) Err() error { return context.Cause(f.health.failed) }
 
-// StopOnWriteError stops the FSM if err is a failed disk write or sync (see durable.MarkWriteFailure), for
-// example while writing a snapshot. Err then wraps durable.ErrWrite. Other errors are ignored.
+// StopOnWriteError stops the FSM if err is a failed disk write or sync (see
+// durable.MarkWriteFailure), for example while writing a snapshot. Err then wraps durable.ErrWrite.
+// Other errors are ignored.
 func (f *FSM) StopOnWriteError(err error) { f.health.stopOnWriteError(err) }
 
 // Corrupted returns a channel that is closed when a corrupt block is found on disk. Reads of that
-// block fail, but the FSM keeps running, unless it was Apply that found the corruption. Damage
+// block fail, but the FSM keeps running, unless it was Apply that found the corruption. Corruption
 // returns the details.
 func (f *FSM) Corrupted() <-chan struct{} { return f.health.corrupt.Done() }
 
@@ -48,8 +49,8 @@ func (f *FSM) Diverged() {
 // fail stops the FSM because the entry at index cannot be applied.
 func (f *FSM) fail(index uint64, err error) Result {
 	err = fmt.Errorf("applying log entry %d: %w", index, durable.MarkWriteFailure(err))
-	// Local corruption can be repaired from the other nodes. A checksum error proves corruption. Any
-	// other error may be caused by it too, which the scrub finds out.
+	// Local corruption can be repaired from the other nodes. A checksum error proves corruption.
+	// Any other error may be caused by it too, which the scrub finds out.
 	if errors.Is(err, durable.ErrCorrupt) {
 		f.health.markCorrupt(err)
 	}

@@ -108,8 +108,8 @@ func (f *FSM) recordImportChange(index uint64, x entry.Import) {
 	}
 }
 
-// EncodeImportChange returns the encoded change for an import into [mint, maxt]. It states that any sample
-// in that range may have changed.
+// EncodeImportChange returns the encoded change for an import into [mint, maxt]. It states that any
+// sample in that range may have changed.
 func EncodeImportChange(mint, maxt int64) []byte {
 	_, payload, err := entry.Open(entry.EncodeDelete(entry.Delete{Mint: mint, Maxt: maxt}))
 	if err != nil {

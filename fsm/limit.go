@@ -35,9 +35,9 @@ func (f *FSM) LimitSeries(l SeriesLimit) { f.limiter.limit.Store(&l) }
 // SeriesLimit returns the series limit in effect.
 func (f *FSM) SeriesLimit() SeriesLimit { return *f.limiter.limit.Load() }
 
-// ExceedsSeriesLimit reports whether the series limit forbids creating the series ls in a separate local
-// store, such as that of island mode, that already has the given number of series. A series that
-// exists in the replicated state is always allowed.
+// ExceedsSeriesLimit reports whether the series limit forbids creating the series ls in a separate
+// local store, such as that of island mode, that already has the given number of series. A series
+// that exists in the replicated state is always allowed.
 func (f *FSM) ExceedsSeriesLimit(series int64, ls labels.Labels) bool {
 	l := f.limiter.limit.Load()
 	return (l.Short != "" || l.Series > 0 && series >= l.Series) && f.table.Load().ByLabels(ls) == nil
@@ -50,9 +50,9 @@ func (f *FSM) seriesLimitAdvice() string {
 	var b strings.Builder
 	b.WriteString("too many series, new series are rejected")
 	if g := f.cardinality.Growth(t); g.Metric != "" {
-		fmt.Fprintf(&b, ": %s grows", g.Metric)
+		fmt.Fprintf(&b, ": metric %s is growing", g.Metric)
 		if g.Label != "" {
-			fmt.Fprintf(&b, " by its label %s", g.Label)
+			fmt.Fprintf(&b, " because of label %s", g.Label)
 		}
 		b.WriteString("; drop it at the source and delete the series")
 	}

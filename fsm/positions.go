@@ -10,12 +10,12 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// SendPositions returns, for each remote-write endpoint, the log index up to which samples have been
-// sent. See entry.Shipped. The caller owns the map.
+// SendPositions returns, for each remote-write endpoint, the log index up to which samples have
+// been sent. See entry.Shipped. The caller owns the map.
 func (f *FSM) SendPositions() map[string]uint64 { return f.positions.copy() }
 
-// MinSendPosition returns the lowest position of any remote-write endpoint. ok is false if there is no
-// endpoint.
+// MinSendPosition returns the lowest position of any remote-write endpoint. ok is false if there is
+// no endpoint.
 func (f *FSM) MinSendPosition() (index uint64, ok bool) { return f.positions.lowest() }
 
 // sendPositions records how much of the log has been sent to each remote-write endpoint. Any

@@ -58,8 +58,8 @@ func (f *FSM) StartTime() (int64, error) {
 	return max(f.store.StartTime(), f.store.Cutoff()), nil
 }
 
-// AppendHorizon returns the timestamp in milliseconds below which appends are no longer accepted, or
-// storage.NoTime if there is none. Deletes and imports can still change older data.
+// AppendHorizon returns the timestamp in milliseconds below which appends are no longer accepted,
+// or storage.NoTime if there is none. Deletes and imports can still change older data.
 func (f *FSM) AppendHorizon() int64 {
 	return horizon(f.MaxTime(), storage.NoTime, f.Settings().OutOfOrderWindow)
 }

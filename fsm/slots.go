@@ -11,13 +11,13 @@ import (
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
-// While a target moves from one node to another, both may scrape it. Scrape slots (entry.ScrapeSlot)
-// ensure that only the first scrape of each interval is stored. To that end, the key-value store
-// records which nodes have recently scraped each target.
+// While a target moves from one node to another, both may scrape it. Scrape slots
+// (entry.ScrapeSlot) ensure that only the first scrape of each interval is stored. To that end, the
+// key-value store records which nodes have recently scraped each target.
 
 const (
-	// maxSpanMillis is how far back a node's scrapes are remembered. It covers the time that another
-	// node may need to commit a competing scrape.
+	// maxSpanMillis is how far back a node's scrapes are remembered. It covers the time that
+	// another node may need to commit a competing scrape.
 	maxSpanMillis = 15_000
 	// maxSpansPerTarget limits the spans that are kept for one target.
 	maxSpansPerTarget = 4

@@ -42,7 +42,8 @@ type Config struct {
 
 	// Logger is required.
 	Logger *slog.Logger
-	// Registry receives all metrics and is served at /metrics. If it is nil, the server creates one.
+	// Registry receives all metrics and is served at /metrics. If it is nil, the server creates
+	// one.
 	Registry *prometheus.Registry
 	// ApplyRuntime, if not nil, is called with the result of Server.RuntimeConfig whenever the
 	// configuration file is applied. These settings affect the whole process, so the server leaves
@@ -87,7 +88,8 @@ type StorageConfig struct {
 	// If both are 0, samples are kept for 15 days.
 	RetentionTime time.Duration
 	RetentionSize int64
-	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no limit.
+	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no
+	// limit.
 	MaxSeries int64
 	// ReplicaLabels are the sorted names of the labels that distinguish the replicas of an HA pair.
 	ReplicaLabels []string
@@ -95,7 +97,8 @@ type StorageConfig struct {
 
 // LongTermConfig configures long-term storage in a bucket.
 type LongTermConfig struct {
-	// ConfigFile is the path of a Thanos object storage configuration. "" disables long-term storage.
+	// ConfigFile is the path of a Thanos object storage configuration. "" disables long-term
+	// storage.
 	ConfigFile string
 	// CacheBytes is the maximum size of the on-disk cache. 0 disables queries against the bucket.
 	CacheBytes int64
@@ -110,8 +113,8 @@ type ClusterConfig struct {
 	ScaleMinFree bool
 	// DigestInterval is the time between consistency checks across the nodes. 0 disables them.
 	DigestInterval time.Duration
-	// IslandAfter is how long a node without quorum waits before it enters island mode, the degraded
-	// mode in which it scrapes and alerts on its own. 0 disables island mode.
+	// IslandAfter is how long a node without quorum waits before it enters island mode, the
+	// degraded mode in which it scrapes and alerts on its own. 0 disables island mode.
 	IslandAfter time.Duration
 	// Kubernetes discovers the other nodes as the pods of this pod's StatefulSet.
 	Kubernetes bool

@@ -29,12 +29,13 @@ const (
 	keyTimeout = time.Minute
 	// keyRefreshInterval is how often the Secret is checked for a new cluster key.
 	keyRefreshInterval = 30 * time.Second
-	// volumeTimeout bounds the lookup of the data volume. It is short because it delays every start.
+	// volumeTimeout bounds the lookup of the data volume. It is short because it delays every
+	// start.
 	volumeTimeout = 2 * time.Second
 )
 
-// setUpKubernetes fills in the fields of cfg.Node that come from the Kubernetes API. It returns this
-// pod's StatefulSet if cfg.Kubernetes is set, and nil otherwise.
+// setUpKubernetes fills in the fields of cfg.Node that come from the Kubernetes API. It returns
+// this pod's StatefulSet if cfg.Kubernetes is set, and nil otherwise.
 func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, err error) {
 	failures := promauto.With(env.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_cluster_key_secret_failures_total",
@@ -59,8 +60,8 @@ func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, e
 	return pods, err
 }
 
-// useStatefulSet makes the pods of set the nodes of the cluster. The pod name is the default node ID,
-// because it is stable even if the pod loses its volume.
+// useStatefulSet makes the pods of set the nodes of the cluster. The pod name is the default node
+// ID, because it is stable even if the pod loses its volume.
 func useStatefulSet(env node.Env, c *cluster.Config, set *statefulset.Set) {
 	c.Siblings = set
 	if _, err := identity.Read(env.Dir); err != nil && c.NodeID == "" {

@@ -90,8 +90,8 @@ func TestAutoReloadDetectsChanges(t *testing.T) {
 	require.Equal(t, 6, applied)
 }
 
-// A reload can block on a component, for example on a rule evaluation, until the shutdown stops that
-// component. The shutdown must therefore not wait for the reload first.
+// A reload can block on a component, for example on a rule evaluation, until the shutdown stops
+// that component. The shutdown must therefore not wait for the reload first.
 func TestStopDuringReload(t *testing.T) {
 	r := newTestReloader(t, FileConfig{Path: filepath.Join(t.TempDir(), "c.yml"), Optional: true})
 	reloading, aborted := make(chan struct{}), make(chan struct{})

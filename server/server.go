@@ -2,7 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package server runs one node of a Deucalion cluster: a Prometheus server whose samples are
-// replicated with Raft. The deucalion command is a thin wrapper that adds flags and signal handling.
+// replicated with Raft. The deucalion command is a thin wrapper that adds flags and signal
+// handling.
 //
 //	srv, err := server.New(cfg)
 //	if err != nil {
@@ -88,8 +89,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// RuntimeConfig returns the runtime section of the current configuration file. Its LogLevel is empty
-// if the file does not set one. Safe for concurrent use.
+// RuntimeConfig returns the runtime section of the current configuration file. Its LogLevel is
+// empty if the file does not set one. Safe for concurrent use.
 func (s *Server) RuntimeConfig() config.RuntimeConfig {
 	c := s.reloader.config()
 	section := c.file.Runtime

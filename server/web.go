@@ -98,8 +98,8 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	return api.New(c)
 }
 
-// computeExternalURL parses the external URL s as Prometheus does. If s is empty, the URL is derived
-// from the host name and the port of addr.
+// computeExternalURL parses the external URL s as Prometheus does. If s is empty, the URL is
+// derived from the host name and the port of addr.
 func computeExternalURL(s string, addr net.Addr, tls bool) (*url.URL, error) {
 	if s == "" {
 		host, err := os.Hostname()

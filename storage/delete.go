@@ -54,9 +54,9 @@ func hides(dels []Deletion, ls labels.Labels, t int64) bool {
 	return slices.ContainsFunc(dels, func(d Deletion) bool { return d.overlaps(t, t) && d.Matches(ls) })
 }
 
-// DeletedIntervals returns the intervals within the closed range [mint, maxt] that dels delete from series
-// ls. maxt must be less than math.MaxInt64, because Intervals.Add panics on a second interval that
-// ends there.
+// DeletedIntervals returns the intervals within the closed range [mint, maxt] that dels delete from
+// series ls. maxt must be less than math.MaxInt64, because Intervals.Add panics on a second
+// interval that ends there.
 func DeletedIntervals(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs tombstones.Intervals) {
 	for _, d := range dels {
 		if d.overlaps(mint, maxt) && d.Matches(ls) {

@@ -42,8 +42,8 @@ func checkLabelSizes(b *tsdb.Block) error {
 	return p.Err()
 }
 
-// withinLabelLimit reports whether the labels in sb fit in MaxLabelBytes. It recovers from the panic
-// that building an oversized label set causes.
+// withinLabelLimit reports whether the labels in sb fit in MaxLabelBytes. It recovers from the
+// panic that building an oversized label set causes.
 func withinLabelLimit(sb *labels.ScratchBuilder) (ok bool) {
 	defer func() {
 		if recover() != nil {

@@ -26,8 +26,8 @@ type preloadedBlock struct {
 	since time.Time
 }
 
-// PreloadImport opens the given blocks in dir for an upcoming Import, so that the Import needs no disk
-// I/O. It has no other effect. It should not be called from the apply goroutine.
+// PreloadImport opens the given blocks in dir for an upcoming Import, so that the Import needs no
+// disk I/O. It has no other effect. It should not be called from the apply goroutine.
 func (s *storeState) PreloadImport(ctx context.Context, dir string, from []blocks.Files) error {
 	for _, f := range from {
 		if err := ctx.Err(); err != nil {

@@ -31,8 +31,8 @@ const (
 	minFlushSamples       = 12 << 20
 )
 
-// SeriesResolver returns the caller's own copy of a label set and a pointer to the caller's Ref for that
-// series. The pointer is nil if the caller does not know the series.
+// SeriesResolver returns the caller's own copy of a label set and a pointer to the caller's Ref for
+// that series. The pointer is nil if the caller does not know the series.
 type SeriesResolver func(labels.Labels) (labels.Labels, *Ref)
 
 // worthFlushing reports whether a snapshot should flush the memtable to blocks. Otherwise the

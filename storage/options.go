@@ -62,8 +62,9 @@ type Options struct {
 	// and start timestamps. The default always returns true.
 	Newer func() bool
 
-	// Manual disables the background goroutines. The caller must call FlushOne, CompactOne, ResolveDeletesOne
-	// and DeduplicateOne instead. It is meant for tests that control the schedule.
+	// Manual disables the background goroutines. The caller must call FlushOne, CompactOne,
+	// ResolveDeletesOne and DeduplicateOne instead. It is meant for tests that control the
+	// schedule.
 	Manual bool
 
 	Logger     *slog.Logger

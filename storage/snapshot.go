@@ -128,8 +128,8 @@ func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files
 	return p.persist(ctx, dst, []Deletion{{math.MinInt64, p.cutoff - 1, [][]*labels.Matcher{all}}}, true)
 }
 
-// PersistCompatible is like PersistClean, but drops start timestamps and only writes chunk encodings
-// that every version of Prometheus and Thanos can read.
+// PersistCompatible is like PersistClean, but drops start timestamps and only writes chunk
+// encodings that every version of Prometheus and Thanos can read.
 func (p *Snapshot) PersistCompatible(ctx context.Context, dst string) error {
 	written, err := p.PersistClean(ctx, dst)
 	for i := 0; err == nil && i < len(written); i++ {

@@ -18,9 +18,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// ResolveDeletesOne resolves the pending deletes of one block into in-memory tombstones, and reports
-// whether any block had pending deletes. A background goroutine calls it, unless Options.Manual is
-// set.
+// ResolveDeletesOne resolves the pending deletes of one block into in-memory tombstones, and
+// reports whether any block had pending deletes. A background goroutine calls it, unless
+// Options.Manual is set.
 func (s *storeState) ResolveDeletesOne() (bool, error) {
 	// Pick the block with the most pending deletes, so that no block starves while deletes keep
 	// arriving.
@@ -28,8 +28,8 @@ func (s *storeState) ResolveDeletesOne() (bool, error) {
 	return s.processBusiestBlock(dels, func(b *block) error { return s.resolveDeletes(b, nil) })
 }
 
-// DeduplicateOne finds the duplicate samples of one imported block and hides them with tombstones. It
-// reports whether any block was waiting for this. A background goroutine calls it, unless
+// DeduplicateOne finds the duplicate samples of one imported block and hides them with tombstones.
+// It reports whether any block was waiting for this. A background goroutine calls it, unless
 // Options.Manual is set.
 func (s *storeState) DeduplicateOne() (bool, error) {
 	return s.processBusiestBlock(func(b *block) int {

@@ -29,8 +29,9 @@ type request struct {
 	decoder    decoder
 }
 
-// finishDecoding unregisters the request from crash-loop protection (see Options.Track). Waiting for
-// the commit must not count against a request, because commits are slow precisely when nodes crash.
+// finishDecoding unregisters the request from crash-loop protection (see Options.Track). Waiting
+// for the commit must not count against a request, because commits are slow precisely when nodes
+// crash.
 func (r *request) finishDecoding() {
 	if r.done != nil {
 		r.done()

@@ -218,8 +218,8 @@ func (d *Disk) logLevel() {
 	}
 }
 
-// UpdateQuorum updates QuorumHasSpace and MajorityLow from the number of voters, and from how many of
-// them, including this node, have enough space and are low on space.
+// UpdateQuorum updates QuorumHasSpace and MajorityLow from the number of voters, and from how many
+// of them, including this node, have enough space and are low on space.
 func (d *Disk) UpdateQuorum(voters, withSpace, low int) {
 	majority := peers.Majority(voters)
 	d.quorumHasSpace.Store(d.Level() != OK && withSpace >= majority)

@@ -31,8 +31,8 @@ const (
 	retryMax = 5 * time.Second
 )
 
-// ErrChecksumMismatch is returned when a file fails its checksum in two consecutive downloads, which
-// means that the source's copy is corrupt.
+// ErrChecksumMismatch is returned when a file fails its checksum in two consecutive downloads,
+// which means that the source's copy is corrupt.
 var ErrChecksumMismatch = errors.New("wrong checksum")
 
 // Streamer streams large responses from other nodes; see wire.RPC.Stream.
@@ -53,8 +53,8 @@ type Source struct {
 	Failed func(err error, wait time.Duration)
 }
 
-// ProgressFunc is a progress callback. n is the number of bytes just received, and have is the total on
-// disk. n is 0 when bytes from an earlier attempt are reported.
+// ProgressFunc is a progress callback. n is the number of bytes just received, and have is the
+// total on disk. n is 0 when bytes from an earlier attempt are reported.
 type ProgressFunc func(n int, have int64)
 
 // open streams a file of the set, starting at offset.

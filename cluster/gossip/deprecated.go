@@ -31,4 +31,4 @@ type Obstacles = JoinProblems
 // Note is the former name of [Obstacles.Record].
 //
 // Deprecated: Use Record.
-func (o *JoinProblems) Note(key, text string) { o.Record(key, text) }
+func (p *JoinProblems) Note(key, text string) { p.Record(key, text) }

@@ -29,25 +29,25 @@ type joinProblem struct {
 }
 
 // Record records a problem, replacing any earlier one with the same key. An empty text clears it.
-func (o *JoinProblems) Record(key, text string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (p *JoinProblems) Record(key, text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if text == "" {
-		delete(o.known, key)
+		delete(p.known, key)
 		return
 	}
-	if o.known == nil || len(o.known) > 64 { // Bound the map. Problems that persist are recorded again.
-		o.known = map[string]joinProblem{}
+	if p.known == nil || len(p.known) > 64 { // Bound the map. Problems that persist are recorded again.
+		p.known = map[string]joinProblem{}
 	}
-	o.known[key] = joinProblem{text, time.Now()}
+	p.known[key] = joinProblem{text, time.Now()}
 }
 
 // List returns the messages of the problems that have not expired.
-func (o *JoinProblems) List() (texts []string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, key := range slices.Sorted(maps.Keys(o.known)) {
-		if x := o.known[key]; time.Since(x.last) < JoinProblemTTL {
+func (p *JoinProblems) List() (texts []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(p.known)) {
+		if x := p.known[key]; time.Since(x.last) < JoinProblemTTL {
 			texts = append(texts, x.text)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 // advances further, uploadRemainder uploads the difference afterward.
 const backfillMargin = 6 * time.Hour
 
-// SetBackfillUploader registers put, which uploads samples that are too old for the local retention to
-// long-term storage. put must store the samples of the block in dir that are older than before.
+// SetBackfillUploader registers put, which uploads samples that are too old for the local retention
+// to long-term storage. put must store the samples of the block in dir that are older than before.
 // SetBackfillUploader must be called before the first import.
 func (m *Importer) SetBackfillUploader(put func(ctx context.Context, dir string, before int64) error) {
 	m.uploadOld = put

@@ -43,7 +43,8 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 	}
 	now := m.Retention()
 	for _, k := range blocks {
-		// Lowering the cutoff deletes the samples below it, so the higher of the two values applies.
+		// Lowering the cutoff deletes the samples below it, so the higher of the two values
+		// applies.
 		b, cutoff := &r.Blocks[k.report], max(k.cutoff, now.Cutoff)
 		if err := m.checkBucket(k.name, b.MinTime, cutoff); err != nil {
 			return err

@@ -55,7 +55,8 @@ type Report struct {
 	Index   uint64  `json:"index"` // Log index at which the import became visible.
 	Blocks  []Block `json:"blocks"`
 	Samples uint64  `json:"samples"` // Total over all blocks, excluding expired samples.
-	// Expired is the number of samples that were left out because they are older than the retention.
+	// Expired is the number of samples that were left out because they are older than the
+	// retention.
 	Expired uint64 `json:"expired,omitempty"`
 	// Duplicates is the number of samples that were ignored because their series already had a
 	// sample at that timestamp.
@@ -133,9 +134,9 @@ func (m *Importer) touch(id string) {
 // node and returns once all live members serve the samples. If ctx carries a fencing term (see
 // cluster.TermOf), the import has no effect after that term.
 //
-// It can fail with ErrRejected, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull, cluster.ErrClockOff,
-// or any error of Propose. After the entry is committed, errors of AwaitAll are returned together
-// with the report.
+// It can fail with ErrRejected, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull,
+// cluster.ErrClockOff, or any error of Propose. After the entry is committed, errors of AwaitAll
+// are returned together with the report.
 func (m *Importer) Import(ctx context.Context, tarball io.Reader) (*Report, error) {
 	return m.run(ctx, source{stage: func(ctx context.Context, dir string) (int, error) { return m.unpack(ctx, dir, tarball) }})
 }

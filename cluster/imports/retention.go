@@ -22,8 +22,8 @@ type Retention struct {
 	Cutoff int64
 	// Agreed is the cutoff once the retention time of a majority of all voters has taken effect.
 	Agreed int64
-	// Expected is a cautious estimate of the next cutoff. It also considers size limits, and ignores
-	// voters whose configuration is unknown.
+	// Expected is a cautious estimate of the next cutoff. It also considers size limits, and
+	// ignores voters whose configuration is unknown.
 	Expected int64
 	// Known reports whether the configuration of a majority of the voters is known.
 	Known bool

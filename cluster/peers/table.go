@@ -25,8 +25,9 @@ import (
 const (
 	// PollInterval is the interval between two polls of a node.
 	PollInterval = 250 * time.Millisecond
-	// StaleAfter is the age at which a node's latest report becomes stale. With a load balancer that
-	// probes readiness four times a second, a partitioned node is taken out of rotation within 2 s.
+	// StaleAfter is the age at which a node's latest report becomes stale. With a load balancer
+	// that probes readiness four times a second, a partitioned node is taken out of rotation within
+	// 2 s.
 	StaleAfter = time.Second
 	// pollTimeout limits one poll.
 	pollTimeout = time.Second
@@ -148,8 +149,8 @@ func (t *Table) Responsive(id string) bool {
 	return time.Since(t.nodes[id].respondedAt) <= StaleAfter
 }
 
-// Get returns the latest report of a node and reports whether it is at most StaleAfter old. The caller
-// must not modify the report.
+// Get returns the latest report of a node and reports whether it is at most StaleAfter old. The
+// caller must not modify the report.
 func (t *Table) Get(id string) (r Report, fresh bool) { return t.Within(id, StaleAfter) }
 
 // Within returns the newest report of a node and reports whether it is at most maxAge old. The

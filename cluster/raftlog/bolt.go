@@ -22,7 +22,7 @@ import (
 )
 
 // openBolt verifies and opens a bbolt store; see checkBolt. inspect runs further checks and may be
-// nil. If the file is corrupt, the error is a *Damage for the given part.
+// nil. If the file is corrupt, the error is a *CorruptionError for the given part.
 //
 // All writes are synced except the freelist, which bbolt can rebuild. After a few log truncations,
 // writing the freelist would cost more than writing the entries.

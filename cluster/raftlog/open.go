@@ -178,7 +178,8 @@ func logName(kind string) string {
 	return "wal"
 }
 
-// openLog opens the underlying log store. If its files are corrupt, the error is a *Damage.
+// openLog opens the underlying log store. If its files are corrupt, the error is a
+// *CorruptionError.
 func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	o := s.options
 	path := filepath.Join(o.Dir, logName(o.Kind))
@@ -242,7 +243,8 @@ func (s *Stores) DurableEnd() uint64 {
 	return index
 }
 
-// PreviousAppliedIndex returns the applied index that the end marker recorded during the previous run.
+// PreviousAppliedIndex returns the applied index that the end marker recorded during the previous
+// run.
 func (s *Stores) PreviousAppliedIndex() uint64 { return s.base.end.wasApplied }
 
 // Written returns the payload bytes written since Open, plus those read while CountReads was on.

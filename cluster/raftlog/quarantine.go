@@ -30,12 +30,12 @@ type CorruptionError struct {
 }
 
 // Error implements error.
-func (d *CorruptionError) Error() string {
-	return fmt.Sprintf("%v: %s: %v", durable.ErrCorrupt, d.File, d.Err)
+func (e *CorruptionError) Error() string {
+	return fmt.Sprintf("%v: %s: %v", durable.ErrCorrupt, e.File, e.Err)
 }
 
 // Unwrap returns durable.ErrCorrupt and the underlying error.
-func (d *CorruptionError) Unwrap() []error { return []error{durable.ErrCorrupt, d.Err} }
+func (e *CorruptionError) Unwrap() []error { return []error{durable.ErrCorrupt, e.Err} }
 
 // quarantine renames the files of the corrupt part. It calls lose first, because the node must stop
 // voting before it forgets any entries.

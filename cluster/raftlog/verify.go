@@ -16,8 +16,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// NodeState describes the node's state outside the log and stable store. OpenVerified checks the stores
-// against it.
+// NodeState describes the node's state outside the log and stable store. OpenVerified checks the
+// stores against it.
 type NodeState struct {
 	// Snapshot and SnapshotTerm are the index and term of the newest valid snapshot, or 0 if there
 	// is none. Damaged is the highest index of any corrupt snapshot.

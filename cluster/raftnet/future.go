@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// WithShutdownCh makes f.Error return once dead is closed, which the caller does when Raft shuts down. It
-// must be called before anything waits on f.
+// WithShutdownCh makes f.Error return once dead is closed, which the caller does when Raft shuts
+// down. It must be called before anything waits on f.
 //
 // Workaround: on shutdown, hashicorp/raft 1.7.3 drops its queued entries, both proposed ones and
 // committed but unapplied ones, and Error on their futures blocks forever. Each future has a

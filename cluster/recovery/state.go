@@ -109,8 +109,8 @@ func (s *State) writeLocked(x Marker) error {
 	return nil
 }
 
-// AgreeToBootstrap lets a new node exchange Raft RPCs with group, the voters of the cluster that it is about to
-// bootstrap.
+// AgreeToBootstrap lets a new node exchange Raft RPCs with group, the voters of the cluster that it
+// is about to bootstrap.
 func (s *State) AgreeToBootstrap(group []string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,10 +158,10 @@ func (s *State) Reason() string {
 	return x.Reason
 }
 
-// SetMinTerm sets the lowest term that the node accepts. partner, if not empty, is the only other voter
-// with intact state, and the only candidate that this node may vote for. In a two-node cluster the
-// partner holds every committed entry, because a commit needs both nodes. It is therefore safe to
-// elect, and no leader could be elected without this node's vote.
+// SetMinTerm sets the lowest term that the node accepts. partner, if not empty, is the only other
+// voter with intact state, and the only candidate that this node may vote for. In a two-node
+// cluster the partner holds every committed entry, because a commit needs both nodes. It is
+// therefore safe to elect, and no leader could be elected without this node's vote.
 func (s *State) SetMinTerm(minTerm uint64, partner string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -33,7 +33,8 @@ func (rc *controller) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64,
 	return cutoff, reason
 }
 
-// force drops samples that are not uploaded if a safety limit is reached, and accounts for the loss.
+// force drops samples that are not uploaded if a safety limit is reached, and accounts for the
+// loss.
 //
 // Needed only reports the oldest range that is not uploaded, and later ones may be. So force drops
 // one range at a time and asks again, which keeps uploaded ranges out of the loss.

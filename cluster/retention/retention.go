@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package retention moves the retention cutoff, so that all nodes drop old samples at one log index.
+// Package retention moves the retention cutoff, so that all nodes drop old samples at one log
+// index.
 //
 // The leader raises the cutoff as far as a majority of the voters agrees (votes.go), but not past
 // samples that still have to be uploaded, unless uploads have stalled for too long (stall.go,
@@ -37,9 +38,10 @@ const (
 // Limits returns this node's retention time and the size limit of its blocks. 0 means no limit.
 type Limits func() (age time.Duration, bytes int64)
 
-// OldestNotUploaded returns the oldest timestamp, in milliseconds, whose local samples are not recorded as
-// uploaded: 0 or less before the first upload, and math.MaxInt64 if the cluster has no bucket. An
-// import may lower it. Retention keeps those samples unless uploads stall or disks run out of space.
+// OldestNotUploaded returns the oldest timestamp, in milliseconds, whose local samples are not
+// recorded as uploaded: 0 or less before the first upload, and math.MaxInt64 if the cluster has no
+// bucket. An import may lower it. Retention keeps those samples unless uploads stall or disks run
+// out of space.
 type OldestNotUploaded func() int64
 
 // node is the part of *cluster.Node that the leader tasks use.
@@ -64,9 +66,9 @@ type controller struct {
 	stall     stallTimer
 }
 
-// Register registers the retention leader tasks with n, which must not have been started yet. limits
-// provides the node's vote unless cluster.Config.Retention is set. A nil needed means that there is
-// no bucket.
+// Register registers the retention leader tasks with n, which must not have been started yet.
+// limits provides the node's vote unless cluster.Config.Retention is set. A nil needed means that
+// there is no bucket.
 func Register(n *cluster.Node, f *fsm.FSM, limits Limits, needed OldestNotUploaded, logger *slog.Logger, reg prometheus.Registerer) {
 	if needed == nil {
 		needed = func() int64 { return math.MaxInt64 }

@@ -51,11 +51,11 @@ type Node interface {
 	Applied() (index, term uint64)
 	// Snapshot takes a local snapshot, if possible.
 	Snapshot(ctx context.Context) error
-	// Fits returns an error that wraps durable.ErrDiskFull if the file system of dir cannot hold that
-	// many more bytes.
+	// Fits returns an error that wraps durable.ErrDiskFull if the file system of dir cannot hold
+	// that many more bytes.
 	Fits(dir string, bytes int64) error
-	// Full returns an error that wraps durable.ErrDiskFull while the disk is too full for the node to
-	// write.
+	// Full returns an error that wraps durable.ErrDiskFull while the disk is too full for the node
+	// to write.
 	Full() error
 }
 

@@ -112,122 +112,122 @@ func Open(dir string, logger *slog.Logger) (_ *DataDir, err error) {
 	return r, nil
 }
 
-func (r *DataDir) openStores() (*raftlog.Stores, error) {
+func (d *DataDir) openStores() (*raftlog.Stores, error) {
 	zero := func() uint64 { return 0 } // Never truncate the log while inspecting it.
 	return raftlog.Open(raftlog.Options{
-		Dir: filepath.Join(r.dir, "raft"), Kind: r.kind, SegmentBytes: 64 << 20, WriteTimeout: time.Minute,
-		KeepFrom: zero, Snapshot: zero, Applied: zero, Logger: r.logger, Metrics: raftlog.NewMetrics(nil), OnFatal: func(error) {},
+		Dir: filepath.Join(d.dir, "raft"), Kind: d.kind, SegmentBytes: 64 << 20, WriteTimeout: time.Minute,
+		KeepFrom: zero, Snapshot: zero, Applied: zero, Logger: d.logger, Metrics: raftlog.NewMetrics(nil), OnFatal: func(error) {},
 	})
 }
 
 // readLog finds the last entry that can be applied on top of the snapshot.
-func (r *DataDir) readLog() error {
-	first, last, err := raftlog.Bounds(r.stores.Log)
+func (d *DataDir) readLog() error {
+	first, last, err := raftlog.Bounds(d.stores.Log)
 	if err != nil {
 		return err
 	}
-	mark := r.stores.DurableEnd()
-	r.end = max(r.end, last, mark)
-	if last > r.Snapshot && first > r.Snapshot+1 {
-		r.Problems = append(r.Problems, fmt.Sprintf("the log begins at index %d, so entries %d to %d are missing and later entries cannot be applied",
-			first, r.Snapshot+1, first-1))
+	mark := d.stores.DurableEnd()
+	d.end = max(d.end, last, mark)
+	if last > d.Snapshot && first > d.Snapshot+1 {
+		d.Problems = append(d.Problems, fmt.Sprintf("the log begins at index %d, so entries %d to %d are missing and later entries cannot be applied",
+			first, d.Snapshot+1, first-1))
 		return nil
 	}
-	for i := r.Snapshot + 1; i <= last; i++ {
+	for i := d.Snapshot + 1; i <= last; i++ {
 		var l raft.Log
-		if err := r.stores.Read(i, &l); errors.Is(err, entry.ErrNewer) {
+		if err := d.stores.Read(i, &l); errors.Is(err, entry.ErrNewer) {
 			return err
 		} else if err != nil {
-			r.Problems = append(r.Problems, fmt.Sprintf("the log ends at index %d, but the entries after %d cannot be read: %v",
-				r.end, i-1, err))
+			d.Problems = append(d.Problems, fmt.Sprintf("the log ends at index %d, but the entries after %d cannot be read: %v",
+				d.end, i-1, err))
 			return nil
 		}
 		if l.Type == raft.LogConfiguration {
-			r.Voters = raftnet.Voters(raft.DecodeConfiguration(l.Data).Servers)
+			d.Voters = raftnet.Voters(raft.DecodeConfiguration(l.Data).Servers)
 		}
-		r.Index, r.Term, r.Written = l.Index, l.Term, l.AppendedAt
+		d.Index, d.Term, d.Written = l.Index, l.Term, l.AppendedAt
 	}
-	if mark > max(last, r.Snapshot) {
-		r.Problems = append(r.Problems, fmt.Sprintf("entries %d to %d were written but are missing", max(last, r.Snapshot)+1, mark))
+	if mark > max(last, d.Snapshot) {
+		d.Problems = append(d.Problems, fmt.Sprintf("entries %d to %d were written but are missing", max(last, d.Snapshot)+1, mark))
 	}
 	return nil
 }
 
 // Newer reports whether r is more up to date than o, by the rule that Raft uses in elections.
-func (r *DataDir) Newer(o *DataDir) bool {
-	return r.Term > o.Term || r.Term == o.Term && r.Index > o.Index
+func (d *DataDir) Newer(o *DataDir) bool {
+	return d.Term > o.Term || d.Term == o.Term && d.Index > o.Index
 }
 
 // Replay restores the snapshot and applies all readable entries. It takes as long as a restart
 // after a crash and does not change the node's logical state.
-func (r *DataDir) Replay(ctx context.Context) (err error) {
-	if r.fsm, err = fsm.Open(fsm.Options{Dir: r.dir, Logger: r.logger}, ""); err != nil {
+func (d *DataDir) Replay(ctx context.Context) (err error) {
+	if d.fsm, err = fsm.Open(fsm.Options{Dir: d.dir, Logger: d.logger}, ""); err != nil {
 		return err
 	}
-	if err := r.snapshots.Restore(r.fsm); err != nil {
+	if err := d.snapshots.Restore(d.fsm); err != nil {
 		return err
 	}
-	r.fsm.SetImportFiles(imports.OpenOffline(r.dir, r.logger, func(index uint64) {
-		r.Problems = append(r.Problems, fmt.Sprintf("the blocks of the import at index %d are missing, so the import is skipped; import them again",
+	d.fsm.SetImportFiles(imports.OpenOffline(d.dir, d.logger, func(index uint64) {
+		d.Problems = append(d.Problems, fmt.Sprintf("the blocks of the import at index %d are missing, so the import is skipped; import them again",
 			index))
 	}))
-	r.fsm.SkipDigests(r.end)
-	if index, _ := r.fsm.Applied(); index != r.Snapshot {
+	d.fsm.SkipDigests(d.end)
+	if index, _ := d.fsm.Applied(); index != d.Snapshot {
 		return fmt.Errorf("%w: the snapshot at index %d cannot be restored; run the command again to use the previous snapshot",
-			durable.ErrCorrupt, r.Snapshot)
+			durable.ErrCorrupt, d.Snapshot)
 	}
-	for i := r.Snapshot + 1; i <= r.Index && ctx.Err() == nil; i++ {
+	for i := d.Snapshot + 1; i <= d.Index && ctx.Err() == nil; i++ {
 		var l raft.Log
-		if err := r.stores.Read(i, &l); err != nil {
+		if err := d.stores.Read(i, &l); err != nil {
 			return err
 		}
 		if l.Type == raft.LogCommand {
-			r.fsm.Apply(l.Index, l.Term, l.Data)
+			d.fsm.Apply(l.Index, l.Term, l.Data)
 		}
-		if err := r.fsm.Err(); err != nil {
+		if err := d.fsm.Err(); err != nil {
 			return err
 		}
-		r.fsm.Publish(l.Index, l.Term)
+		d.fsm.Publish(l.Index, l.Term)
 	}
-	r.ClusterID, r.Newest = r.fsm.Settings().ClusterID, r.fsm.MaxTime()
+	d.ClusterID, d.Newest = d.fsm.Settings().ClusterID, d.fsm.MaxTime()
 	return ctx.Err()
 }
 
 // Recover turns the node into a single-node cluster and returns the directory that holds the old
 // Raft state. Replay must be called first.
-func (r *DataDir) Recover(ctx context.Context) (backupDir string, err error) {
-	index, term := r.end+1, r.Term
-	if r.stores != nil {
-		current, err := r.stores.Term()
+func (d *DataDir) Recover(ctx context.Context) (backupDir string, err error) {
+	index, term := d.end+1, d.Term
+	if d.stores != nil {
+		current, err := d.stores.Term()
 		if err != nil {
 			return "", err
 		}
 		term = max(term, current)
 	}
-	r.fsm.Apply(index, term, entry.EncodeNoop())
-	r.fsm.RenameCluster(identity.Recovered(r.ClusterID, time.Now()))
-	r.fsm.Publish(index, term)
-	if err := r.publish(ctx, index, term); err != nil {
+	d.fsm.Apply(index, term, entry.EncodeNoop())
+	d.fsm.RenameCluster(identity.Recovered(d.ClusterID, time.Now()))
+	d.fsm.Publish(index, term)
+	if err := d.publish(ctx, index, term); err != nil {
 		return "", fmt.Errorf("nothing was changed: %w", err)
 	}
-	r.ClusterID, r.Voters = r.fsm.Settings().ClusterID, []string{r.NodeID}
-	backupDir = filepath.Join(r.dir, backupPrefix+time.Now().UTC().Format("20060102T150405Z"))
-	if err := r.moveOldState(backupDir, term); err != nil {
+	d.ClusterID, d.Voters = d.fsm.Settings().ClusterID, []string{d.NodeID}
+	backupDir = filepath.Join(d.dir, backupPrefix+time.Now().UTC().Format("20060102T150405Z"))
+	if err := d.moveOldState(backupDir, term); err != nil {
 		return "", fmt.Errorf("the node was recovered, but moving its old Raft state failed: %w", err)
 	}
 	return backupDir, nil
 }
 
 // publish writes the snapshot from which the node will start.
-func (r *DataDir) publish(ctx context.Context, index, term uint64) error {
+func (d *DataDir) publish(ctx context.Context, index, term uint64) error {
 	// The address is a placeholder, because a node never dials itself.
-	self := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(r.NodeID), Address: raft.ServerAddress(r.NodeID)}}}
-	snapshot, err := r.fsm.Snapshot()
+	self := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(d.NodeID), Address: raft.ServerAddress(d.NodeID)}}}
+	snapshot, err := d.fsm.Snapshot()
 	if err != nil {
 		return err
 	}
 	defer snapshot.Release()
-	sink, err := r.snapshots.Create(1, index, term, self, index, nil)
+	sink, err := d.snapshots.Create(1, index, term, self, index, nil)
 	if err != nil {
 		return err
 	}
@@ -239,11 +239,11 @@ func (r *DataDir) publish(ctx context.Context, index, term uint64) error {
 
 // moveOldState moves everything that the new snapshot supersedes to backupDir: the log, all older
 // snapshots and, if the stores are corrupt, the stable store.
-func (r *DataDir) moveOldState(backupDir string, term uint64) error {
-	snapDir := r.snapshots.Path()
-	moves := raftlog.Files(filepath.Join(r.dir, "raft"), r.kind, r.stores == nil)
-	if r.stores != nil {
-		if err := r.stores.Close(); err != nil {
+func (d *DataDir) moveOldState(backupDir string, term uint64) error {
+	snapDir := d.snapshots.Path()
+	moves := raftlog.Files(filepath.Join(d.dir, "raft"), d.kind, d.stores == nil)
+	if d.stores != nil {
+		if err := d.stores.Close(); err != nil {
 			return err
 		}
 	}
@@ -252,12 +252,12 @@ func (r *DataDir) moveOldState(backupDir string, term uint64) error {
 		return err
 	}
 	for _, e := range es {
-		if e.Name() != r.snapshots.NewestID() {
+		if e.Name() != d.snapshots.NewestID() {
 			moves = append(moves, filepath.Join(snapDir, e.Name()))
 		}
 	}
 	for _, from := range moves {
-		to := filepath.Join(backupDir, strings.TrimPrefix(from, r.dir))
+		to := filepath.Join(backupDir, strings.TrimPrefix(from, d.dir))
 		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 			return err
 		}
@@ -265,28 +265,28 @@ func (r *DataDir) moveOldState(backupDir string, term uint64) error {
 			return err
 		}
 	}
-	if r.stores, err = r.openStores(); err != nil {
+	if d.stores, err = d.openStores(); err != nil {
 		return err
 	}
-	if current, err := r.stores.Term(); err != nil || current >= term {
+	if current, err := d.stores.Term(); err != nil || current >= term {
 		return err
 	}
-	return r.stores.SetTerm(term)
+	return d.stores.SetTerm(term)
 }
 
 // Close releases the data directory. Unless Recover was called, the node's state is unchanged.
-func (r *DataDir) Close() error {
+func (d *DataDir) Close() error {
 	var errs []error
-	if r.fsm != nil {
-		errs = append(errs, r.fsm.Close())
+	if d.fsm != nil {
+		errs = append(errs, d.fsm.Close())
 	}
-	if r.stores != nil {
-		errs = append(errs, r.stores.Close())
+	if d.stores != nil {
+		errs = append(errs, d.stores.Close())
 	}
 	return errors.Join(errs...)
 }
 
 // Others returns the voters other than this node.
-func (r *DataDir) Others() []string {
-	return slices.DeleteFunc(slices.Clone(r.Voters), func(id string) bool { return id == r.NodeID })
+func (d *DataDir) Others() []string {
+	return slices.DeleteFunc(slices.Clone(d.Voters), func(id string) bool { return id == d.NodeID })
 }

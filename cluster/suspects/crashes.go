@@ -34,17 +34,17 @@ const (
 )
 
 // crashesLocked returns all known crashes.
-func (s *Quarantine) crashesLocked() []Crash { return slices.Collect(maps.Values(s.crashes)) }
+func (q *Quarantine) crashesLocked() []Crash { return slices.Collect(maps.Values(q.crashes)) }
 
-func (s *Quarantine) digest() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.digestLocked()
+func (q *Quarantine) digest() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.digestLocked()
 }
 
 // digestLocked returns a hash that is equal on nodes that know of the same crashes.
-func (s *Quarantine) digestLocked() (sum uint64) {
-	for run, e := range s.crashes {
+func (q *Quarantine) digestLocked() (sum uint64) {
+	for run, e := range q.crashes {
 		if !e.Guessed { // Inferred crashes differ from node to node.
 			sum ^= xxhash.Sum64String(run)
 		}
@@ -53,12 +53,12 @@ func (s *Quarantine) digestLocked() (sum uint64) {
 }
 
 // addLocked records a crash. A node's own report of a crash replaces an inferred one.
-func (s *Quarantine) addLocked(e Crash) {
-	old, have := s.crashes[e.Run]
-	if e.Run == "" || e.Run == s.opts.File.Run() || have && (!old.Guessed || e.Guessed) {
+func (q *Quarantine) addLocked(e Crash) {
+	old, have := q.crashes[e.Run]
+	if e.Run == "" || e.Run == q.opts.File.Run() || have && (!old.Guessed || e.Guessed) {
 		return
 	}
-	for _, p := range s.peers {
+	for _, p := range q.peers {
 		// The node is alive, and only unreachable from the reporting node.
 		if p.alive && p.run == e.Run {
 			return
@@ -74,19 +74,19 @@ func (s *Quarantine) addLocked(e Crash) {
 	if now.Sub(e.when) > maxQuarantine+crashWindow {
 		return
 	}
-	s.crashes[e.Run] = e
-	if e.when.After(s.lastCrash) {
-		s.lastCrash = e.when
+	q.crashes[e.Run] = e
+	if e.when.After(q.lastCrash) {
+		q.lastCrash = e.when
 	}
-	if len(s.crashes) > maxCrashes {
-		oldest := slices.MinFunc(s.crashesLocked(), func(a, b Crash) int { return a.when.Compare(b.when) })
-		delete(s.crashes, oldest.Run)
+	if len(q.crashes) > maxCrashes {
+		oldest := slices.MinFunc(q.crashesLocked(), func(a, b Crash) int { return a.when.Compare(b.when) })
+		delete(q.crashes, oldest.Run)
 	}
-	clear(s.knownSafe) // Work that has been safe so far may now be the cause.
+	clear(q.knownSafe) // Work that has been safe so far may now be the cause.
 	if !have {
-		s.opts.Logger.Warn("A node has crashed", "node", e.Node, "at", e.At, "under_way", workNames(e.Doing))
+		q.opts.Logger.Warn("A node has crashed", "node", e.Node, "at", e.At, "under_way", workNames(e.Doing))
 	}
-	s.scheduleAnnounce()
+	q.scheduleAnnounce()
 }
 
 // workNames returns the names of the first ten work items, for logging.
@@ -100,19 +100,19 @@ func workNames(works []active.Work) []string {
 
 // loadCrashes reads this node's earlier crashes from the file, and appends the crash of the
 // previous run, if any.
-func (s *Quarantine) loadCrashes(name string) {
+func (q *Quarantine) loadCrashes(name string) {
 	var crashes []Crash
 	b, err := os.ReadFile(name)
 	if err == nil {
 		err = json.Unmarshal(b, &crashes)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		s.opts.Logger.Warn("Failed to read this node's crash history", "file", name, "err", err)
+		q.opts.Logger.Warn("Failed to read this node's crash history", "file", name, "err", err)
 	}
-	if last := s.opts.Last; last != nil {
-		s.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "under_way", workNames(last.Doing),
+	if last := q.opts.Last; last != nil {
+		q.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "under_way", workNames(last.Doing),
 			"memory_used", last.UsedBytes, "memory_limit", last.LimitBytes)
-		e := Crash{Node: s.id, End: *last}
+		e := Crash{Node: q.id, End: *last}
 		slices.SortStableFunc(e.Doing, func(a, b active.Work) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
 		e.Doing = e.Doing[:min(len(e.Doing), maxWorkItems)]
 		crashes = append(crashes, e)
@@ -122,13 +122,13 @@ func (s *Quarantine) loadCrashes(name string) {
 			err = durable.ReplaceFile(name, b)
 		}
 		if err != nil {
-			s.opts.Logger.Warn("Failed to write this node's crash history", "file", name, "err", err)
+			q.opts.Logger.Warn("Failed to write this node's crash history", "file", name, "err", err)
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	for _, e := range crashes {
-		s.addLocked(e)
+		q.addLocked(e)
 	}
 }
 

@@ -18,10 +18,10 @@ type QuarantinedWork struct {
 }
 
 // quarantined returns the work that is currently quarantined, or nil if there is none.
-func (s *Quarantine) quarantined(now time.Time) (out []QuarantinedWork) {
-	s.mu.Lock()
-	crashes := s.crashesLocked()
-	s.mu.Unlock()
+func (q *Quarantine) quarantined(now time.Time) (out []QuarantinedWork) {
+	q.mu.Lock()
+	crashes := q.crashesLocked()
+	q.mu.Unlock()
 	seen := map[uint64]bool{}
 	for _, e := range crashes {
 		for _, w := range e.Doing {

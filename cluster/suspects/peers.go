@@ -73,77 +73,77 @@ type message struct {
 }
 
 // Start begins monitoring the peers in the background until Stop is called.
-func (s *Quarantine) Start() {
-	s.running.Go(s.heartbeatLoop)
-	s.running.Go(func() {
+func (q *Quarantine) Start() {
+	q.running.Go(q.heartbeatLoop)
+	q.running.Go(func() {
 		for tick := time.Tick(time.Second); ; {
-			changed := s.opts.Cluster.MembersChanged()
-			for _, id := range s.opts.Cluster.Servers() {
-				s.peer(id)
+			changed := q.opts.Cluster.MembersChanged()
+			for _, id := range q.opts.Cluster.Servers() {
+				q.peer(id)
 			}
 			select {
-			case <-s.ctx.Done():
+			case <-q.ctx.Done():
 				return
 			case <-changed:
 			case <-tick: // Changes to the Raft configuration are not signaled.
 			}
 		}
 	})
-	s.running.Go(func() {
+	q.running.Go(func() {
 		for {
 			select {
-			case <-s.ctx.Done():
+			case <-q.ctx.Done():
 				return
-			case <-s.announceNeeded:
+			case <-q.announceNeeded:
 			}
-			cluster.Sleep(s.ctx, updateDelay)
-			_, _ = s.announcer.Do(s.ctx) // Fails only when stopping.
+			cluster.Sleep(q.ctx, updateDelay)
+			_, _ = q.announcer.Do(q.ctx) // Fails only when stopping.
 		}
 	})
 }
 
 // Stop notifies the peers that this node is shutting down cleanly, and stops monitoring them.
-func (s *Quarantine) Stop() error {
-	s.mu.Lock()
-	s.cancel() // Under mu, so that peerLocked starts no more goroutines.
-	s.mu.Unlock()
-	s.announcer.Wait()
-	s.running.Wait()
+func (q *Quarantine) Stop() error {
+	q.mu.Lock()
+	q.cancel() // Under mu, so that peerLocked starts no more goroutines.
+	q.mu.Unlock()
+	q.announcer.Wait()
+	q.running.Wait()
 	return nil
 }
 
-func (s *Quarantine) heartbeatLoop() {
-	for ; s.ctx.Err() == nil; cluster.Sleep(s.ctx, heartbeatInterval) {
-		s.opts.File.Beat(memoryUsage())
+func (q *Quarantine) heartbeatLoop() {
+	for ; q.ctx.Err() == nil; cluster.Sleep(q.ctx, heartbeatInterval) {
+		q.opts.File.Beat(memoryUsage())
 	}
 }
 
-func (s *Quarantine) peer(id string) *peer {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.peerLocked(id)
+func (q *Quarantine) peer(id string) *peer {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.peerLocked(id)
 }
 
 // peerLocked returns the state of a peer and starts watching it if necessary. It returns nil for
 // the local node, and for a new peer after Stop.
-func (s *Quarantine) peerLocked(id string) *peer {
-	p := s.peers[id]
-	if p == nil && id != s.id && s.ctx.Err() == nil {
+func (q *Quarantine) peerLocked(id string) *peer {
+	p := q.peers[id]
+	if p == nil && id != q.id && q.ctx.Err() == nil {
 		p = &peer{contacted: make(chan struct{})}
-		p.exchanges = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.exchange(ctx, id, p); return 0, nil })
-		s.peers[id] = p
-		s.running.Go(func() { s.watch(id, p) })
+		p.exchanges = flow.NewBatcher(q.ctx, func(ctx context.Context) (uint64, error) { q.exchange(ctx, id, p); return 0, nil })
+		q.peers[id] = p
+		q.running.Go(func() { q.watch(id, p) })
 	}
 	return p
 }
 
 // awaitFirstContact waits for the initial exchange with the live peers, because they may know of
 // work that has crashed other nodes.
-func (s *Quarantine) awaitFirstContact(ctx context.Context) {
+func (q *Quarantine) awaitFirstContact(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, firstContactTimeout)
 	defer cancel()
-	for _, id := range s.opts.Cluster.Servers() {
-		if p := s.peer(id); p != nil {
+	for _, id := range q.opts.Cluster.Servers() {
+		if p := q.peer(id); p != nil {
 			select {
 			case <-p.contacted:
 			case <-ctx.Done():
@@ -154,40 +154,40 @@ func (s *Quarantine) awaitFirstContact(ctx context.Context) {
 
 // watch holds a request to a peer open to detect its exit immediately. It returns when the peer is
 // no longer a member.
-func (s *Quarantine) watch(id string, p *peer) {
+func (q *Quarantine) watch(id string, p *peer) {
 	markContacted := sync.OnceFunc(func() { close(p.contacted) })
 	defer markContacted()
 	defer func() {
-		s.mu.Lock()
-		delete(s.peers, id)
-		s.mu.Unlock()
+		q.mu.Lock()
+		delete(q.peers, id)
+		q.mu.Unlock()
 		p.exchanges.Wait()
 	}()
-	for s.ctx.Err() == nil && slices.Contains(s.opts.Cluster.Servers(), id) {
-		resp, err := s.opts.Cluster.AskPeer(s.ctx, id, http.MethodGet, alivePath, nil, nil)
+	for q.ctx.Err() == nil && slices.Contains(q.opts.Cluster.Servers(), id) {
+		resp, err := q.opts.Cluster.AskPeer(q.ctx, id, http.MethodGet, alivePath, nil, nil)
 		if err == nil && resp.StatusCode == http.StatusOK {
-			_, _ = p.exchanges.Do(s.ctx) // Fails only when stopping.
+			_, _ = p.exchanges.Do(q.ctx) // Fails only when stopping.
 			markContacted()
 			notice, err := io.ReadAll(io.LimitReader(resp.Body, int64(len(shutdownNotice))))
 			resp.Body.Close()
-			if s.ctx.Err() == nil {
-				s.markDown(id, p, err == nil && string(notice) == shutdownNotice)
+			if q.ctx.Err() == nil {
+				q.markDown(id, p, err == nil && string(notice) == shutdownNotice)
 			}
 		}
 		markContacted()
-		cluster.Sleep(s.ctx, reconnectInterval)
+		cluster.Sleep(q.ctx, reconnectInterval)
 	}
 }
 
 // serveAlive holds the response open, and writes shutdownNotice when this node shuts down cleanly.
-func (s *Quarantine) serveAlive(w http.ResponseWriter, r *http.Request) {
+func (q *Quarantine) serveAlive(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Time{})
 	if rc.Flush() != nil {
 		return
 	}
 	select {
-	case <-s.ctx.Done():
+	case <-q.ctx.Done():
 		_, _ = io.WriteString(w, shutdownNotice)
 	case <-r.Context().Done():
 	}
@@ -195,67 +195,67 @@ func (s *Quarantine) serveAlive(w http.ResponseWriter, r *http.Request) {
 
 // announce sends this node's new work to all peers and learns which of it must wait. It includes
 // peers that appear to be dead, because they may only have been briefly partitioned.
-func (s *Quarantine) announce(ctx context.Context) {
+func (q *Quarantine) announce(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	var all sync.WaitGroup
-	s.mu.Lock()
-	for _, p := range s.peers {
+	q.mu.Lock()
+	for _, p := range q.peers {
 		if p.slow {
 			p.exchanges.Begin()
 			continue
 		}
 		all.Go(func() {
 			if _, err := p.exchanges.Do(ctx); err != nil {
-				s.mu.Lock()
+				q.mu.Lock()
 				p.slow = true
-				s.mu.Unlock()
+				q.mu.Unlock()
 			}
 		})
 	}
-	s.mu.Unlock()
+	q.mu.Unlock()
 	all.Wait()
 }
 
 // exchange sends this node's announcement to one peer and processes the response.
-func (s *Quarantine) exchange(ctx context.Context, id string, p *peer) {
+func (q *Quarantine) exchange(ctx context.Context, id string, p *peer) {
 	start := time.Now()
-	request, _ := json.Marshal(s.message(false)) // Never fails.
+	request, _ := json.Marshal(q.message(false)) // Never fails.
 	var response message
 	var stopping, late bool
 	var err error
 	for _, timeout := range []time.Duration{quickAttemptTimeout, quickAttemptTimeout, lastAttemptTimeout} {
-		if response, stopping, late, err = s.exchangeOnce(ctx, id, request, timeout); !late {
+		if response, stopping, late, err = q.exchangeOnce(ctx, id, request, timeout); !late {
 			break
 		}
 	}
 	switch {
 	case stopping:
-		s.markDown(id, p, true)
+		q.markDown(id, p, true)
 		return
 	case err == nil:
-		s.handleMessage(&response)
+		q.handleMessage(&response)
 	// The connection broke. Record the crash now, because a load balancer may fail over just as
 	// quickly.
 	case !late:
-		s.markDown(id, p, false)
+		q.markDown(id, p, false)
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	if p.slow = time.Since(start) > announceTimeout; p.slow {
-		s.scheduleAnnounce() // Retry until the peer responds in time.
+		q.scheduleAnnounce() // Retry until the peer responds in time.
 	}
 }
 
 // exchangeOnce sends one request to a peer. stopping is true if the peer is shutting down, and late
 // is true if err is a timeout.
-func (s *Quarantine) exchangeOnce(
+func (q *Quarantine) exchangeOnce(
 	ctx context.Context, id string, request []byte, timeout time.Duration,
 ) (response message, stopping, late bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	resp, err := s.opts.Cluster.AskPeer(ctx, id, http.MethodPost, workPath, nil, bytes.NewReader(request))
+	resp, err := q.opts.Cluster.AskPeer(ctx, id, http.MethodPost, workPath, nil, bytes.NewReader(request))
 	if err == nil {
 		stopping = resp.StatusCode != http.StatusOK
 		err = json.NewDecoder(io.LimitReader(resp.Body, maxMessage)).Decode(&response)
@@ -265,8 +265,8 @@ func (s *Quarantine) exchangeOnce(
 }
 
 // serveWork handles a peer's announcement and responds with this node's own.
-func (s *Quarantine) serveWork(w http.ResponseWriter, r *http.Request) {
-	if s.ctx.Err() != nil { // Send nothing after the shutdown notice.
+func (q *Quarantine) serveWork(w http.ResponseWriter, r *http.Request) {
+	if q.ctx.Err() != nil { // Send nothing after the shutdown notice.
 		http.Error(w, shutdownNotice, http.StatusServiceUnavailable)
 		return
 	}
@@ -275,36 +275,36 @@ func (s *Quarantine) serveWork(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	s.handleMessage(&request)
-	response := s.message(request.Sum != s.digest())
-	response.Busy = s.busy(&request)
+	q.handleMessage(&request)
+	response := q.message(request.Sum != q.digest())
+	response.Busy = q.busy(&request)
 	_ = json.NewEncoder(w).Encode(response) // On failure, the peer retries.
 }
 
 // message returns this node's current announcement.
-func (s *Quarantine) message(withCrashes bool) message {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.seq++
-	m := message{Node: s.id, Run: s.opts.File.Run(), Turn: s.seq, Sum: s.digestLocked()}
-	for _, t := range s.trials {
+func (q *Quarantine) message(withCrashes bool) message {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.seq++
+	m := message{Node: q.id, Run: q.opts.File.Run(), Turn: q.seq, Sum: q.digestLocked()}
+	for _, t := range q.trials {
 		m.Doing = append(m.Doing, t.Work)
 	}
 	if withCrashes {
-		m.Ends = s.crashesLocked()
+		m.Ends = q.crashesLocked()
 	}
 	return m
 }
 
 // busy returns the work in a peer's announcement that this node is already trying. If neither node
 // has started it yet, the node with the lower ID goes first.
-func (s *Quarantine) busy(of *message) (out []uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (q *Quarantine) busy(of *message) (out []uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	for _, w := range of.Doing {
-		switch t := s.trials[w.ID]; {
+		switch t := q.trials[w.ID]; {
 		case t == nil:
-		case t.started, s.id < of.Node:
+		case t.started, q.id < of.Node:
 			out = append(out, w.ID)
 		default:
 			t.busy = true
@@ -314,12 +314,12 @@ func (s *Quarantine) busy(of *message) (out []uint64) {
 }
 
 // handleMessage updates the local state from a peer's request or response.
-func (s *Quarantine) handleMessage(m *message) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p := s.peerLocked(m.Node); p != nil { // The peer may learn of this node first.
-		if m.Sum != p.digest && m.Sum != s.digestLocked() {
-			s.scheduleAnnounce() // The responses will include the missing crashes.
+func (q *Quarantine) handleMessage(m *message) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if p := q.peerLocked(m.Node); p != nil { // The peer may learn of this node first.
+		if m.Sum != p.digest && m.Sum != q.digestLocked() {
+			q.scheduleAnnounce() // The responses will include the missing crashes.
 		}
 		if m.Run != p.run || m.Turn > p.seq {
 			p.run, p.seq, p.doing, p.digest = m.Run, m.Turn, m.Doing, m.Sum
@@ -327,29 +327,29 @@ func (s *Quarantine) handleMessage(m *message) {
 		p.alive = true
 	}
 	for _, id := range m.Busy {
-		if t := s.trials[id]; t != nil {
+		if t := q.trials[id]; t != nil {
 			t.busy = true
 		}
 	}
-	if e, ok := s.crashes[m.Run]; ok && e.Guessed { // The node is alive and was only partitioned.
-		delete(s.crashes, m.Run)
+	if e, ok := q.crashes[m.Run]; ok && e.Guessed { // The node is alive and was only partitioned.
+		delete(q.crashes, m.Run)
 	}
 	for _, e := range m.Ends {
-		s.addLocked(e)
+		q.addLocked(e)
 	}
 }
 
 // markDown records that a peer has stopped responding, and infers a crash unless it shut down
 // cleanly.
-func (s *Quarantine) markDown(id string, p *peer, orderly bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (q *Quarantine) markDown(id string, p *peer, orderly bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	if !p.alive {
 		return
 	}
 	p.alive = false
 	if !orderly {
-		s.addLocked(Crash{Node: id, Guessed: true, End: active.Crash{Run: p.run, At: time.Now().UTC(), Doing: p.doing}})
+		q.addLocked(Crash{Node: id, Guessed: true, End: active.Crash{Run: p.run, At: time.Now().UTC(), Doing: p.doing}})
 	}
 	p.doing = nil
 }

@@ -90,7 +90,7 @@ type Options struct {
 }
 
 // Quarantine tracks running work and crashes, and quarantines work that may crash nodes. A nil
-// *Suspects admits all work. Safe for concurrent use.
+// *Quarantine admits all work. Safe for concurrent use.
 type Quarantine struct {
 	opts           Options
 	id             string // Local node ID.
@@ -120,7 +120,8 @@ type trial struct {
 	busy    bool          // Another node is running the work or goes first.
 }
 
-// New returns a Quarantine and registers its handlers and status fields. The caller must call Start.
+// New returns a Quarantine and registers its handlers and status fields. The caller must call
+// Start.
 func New(o Options) *Quarantine {
 	s := &Quarantine{
 		opts: o, id: o.Cluster.ID(), rejected: newMetric(o.Registerer), announceNeeded: make(chan struct{}, 1),
@@ -138,50 +139,50 @@ func New(o Options) *Quarantine {
 }
 
 // Begin records the start of work and returns a function that records its end. If the work is
-// quarantined, it returns an error that wraps ErrQuarantined. New work blocks until it has been announced
-// to the peers.
-func (s *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end func(), err error) {
-	if s == nil {
+// quarantined, it returns an error that wraps ErrQuarantined. New work blocks until it has been
+// announced to the peers.
+func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end func(), err error) {
+	if q == nil {
 		return func() {}, nil
 	}
 	id := active.ID(string(kind), name)
-	s.mu.Lock()
-	_, known := s.knownSafe[id]
+	q.mu.Lock()
+	_, known := q.knownSafe[id]
 	// All writes are new work, so they are announced only after a recent crash.
-	skipAnnounce := kind == Write && time.Since(s.lastCrash) > crashWindow
-	s.mu.Unlock()
+	skipAnnounce := kind == Write && time.Since(q.lastCrash) > crashWindow
+	q.mu.Unlock()
 	isTrial := !known && !skipAnnounce
 	if isTrial {
 		work := active.Work{ID: id, Kind: string(kind), Name: active.Truncate(name, maxNameLength), First: true}
-		if err := s.beginTrial(ctx, work); err != nil {
+		if err := q.beginTrial(ctx, work); err != nil {
 			return nil, err
 		}
 	}
-	slot := s.opts.File.Begin(id, string(kind), name, !known)
+	slot := q.opts.File.Begin(id, string(kind), name, !known)
 	plant.CrashOn(string(kind), name)
 	return func() {
-		s.opts.File.End(slot)
+		q.opts.File.End(slot)
 		if isTrial {
-			s.finishTrial(id, kind != Write)
+			q.finishTrial(id, kind != Write)
 		}
 	}, nil
 }
 
 // beginTrial blocks until the work has been announced and this node may try it.
-func (s *Quarantine) beginTrial(ctx context.Context, w active.Work) error {
-	if err := s.checkQuarantine(w, true); err != nil {
+func (q *Quarantine) beginTrial(ctx context.Context, w active.Work) error {
+	if err := q.checkQuarantine(w, true); err != nil {
 		return err
 	}
-	s.awaitFirstContact(ctx)
-	s.mu.Lock()
-	t, joined := s.trials[w.ID], true
+	q.awaitFirstContact(ctx)
+	q.mu.Lock()
+	t, joined := q.trials[w.ID], true
 	if t == nil {
 		w.Since = time.Now().UTC()
 		t, joined = &trial{Work: w, ready: make(chan struct{})}, false
-		s.trials[w.ID] = t
+		q.trials[w.ID] = t
 	}
 	t.callers++
-	s.mu.Unlock()
+	q.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, peerAttemptWait)
 	defer cancel()
 	alone := true
@@ -191,36 +192,36 @@ func (s *Quarantine) beginTrial(ctx context.Context, w active.Work) error {
 		case <-ctx.Done():
 		}
 	} else {
-		alone = s.awaitTurn(ctx, t)
+		alone = q.awaitTurn(ctx, t)
 	}
-	err := s.checkQuarantine(w, alone) // Check again, because other nodes may have crashed in the meantime.
+	err := q.checkQuarantine(w, alone) // Check again, because other nodes may have crashed in the meantime.
 	if err != nil {
-		s.finishTrial(w.ID, false)
+		q.finishTrial(w.ID, false)
 	}
 	return err
 }
 
 // awaitTurn blocks until no other node is trying the same work. It returns false if another node
 // still is when ctx expires.
-func (s *Quarantine) awaitTurn(ctx context.Context, t *trial) (alone bool) {
+func (q *Quarantine) awaitTurn(ctx context.Context, t *trial) (alone bool) {
 	defer func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+		q.mu.Lock()
+		defer q.mu.Unlock()
 		close(t.ready)
 		t.started = true
 	}()
 	for {
-		s.mu.Lock()
+		q.mu.Lock()
 		t.busy = false
-		s.mu.Unlock()
-		if _, err := s.announcer.Do(ctx); err != nil {
+		q.mu.Unlock()
+		if _, err := q.announcer.Do(ctx); err != nil {
 			return !errors.Is(err, context.DeadlineExceeded)
 		}
-		s.mu.Lock()
+		q.mu.Lock()
 		if alone = !t.busy; alone {
 			t.started = true // Set under the same lock, before a peer can ask.
 		}
-		s.mu.Unlock()
+		q.mu.Unlock()
 		if alone {
 			return true
 		}
@@ -229,39 +230,39 @@ func (s *Quarantine) awaitTurn(ctx context.Context, t *trial) (alone bool) {
 }
 
 // finishTrial removes one caller from a trial. If the work succeeded, it is no longer new.
-func (s *Quarantine) finishTrial(id uint64, succeeded bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	t := s.trials[id]
+func (q *Quarantine) finishTrial(id uint64, succeeded bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	t := q.trials[id]
 	if t == nil {
 		return
 	}
 	if t.callers--; t.callers == 0 {
-		delete(s.trials, id)
-		s.scheduleAnnounce()
+		delete(q.trials, id)
+		q.scheduleAnnounce()
 	}
 	if succeeded {
-		if len(s.knownSafe) >= maxKnownSafe {
-			clear(s.knownSafe)
+		if len(q.knownSafe) >= maxKnownSafe {
+			clear(q.knownSafe)
 		}
-		s.knownSafe[id] = struct{}{}
+		q.knownSafe[id] = struct{}{}
 	}
 }
 
 // scheduleAnnounce triggers an announcement in the background.
-func (s *Quarantine) scheduleAnnounce() {
+func (q *Quarantine) scheduleAnnounce() {
 	select {
-	case s.announceNeeded <- struct{}{}:
+	case q.announceNeeded <- struct{}{}:
 	default:
 	}
 }
 
 // checkQuarantine returns an error unless the work may be tried now. alone indicates that no other
 // node is trying it.
-func (s *Quarantine) checkQuarantine(w active.Work, alone bool) error {
-	s.mu.Lock()
-	v := judge(s.crashesLocked(), w.ID)
-	s.mu.Unlock()
+func (q *Quarantine) checkQuarantine(w active.Work, alone bool) error {
+	q.mu.Lock()
+	v := judge(q.crashesLocked(), w.ID)
+	q.mu.Unlock()
 	var reason string
 	switch {
 	case len(v.nodes) < 2:
@@ -273,6 +274,6 @@ func (s *Quarantine) checkQuarantine(w active.Work, alone bool) error {
 	default:
 		return nil
 	}
-	s.rejected.WithLabelValues(w.Kind).Inc()
+	q.rejected.WithLabelValues(w.Kind).Inc()
 	return fmt.Errorf("%w: it was running when node %s crashed; %s", ErrQuarantined, strings.Join(v.nodes, " and then node "), reason)
 }

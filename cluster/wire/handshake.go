@@ -15,11 +15,11 @@ import (
 
 // serverHandshake upgrades c to TLS, checks that the dialer wants this node, and returns the
 // listener of the negotiated protocol.
-func (d *Transport) serverHandshake(c *conn) (*protocolListener, error) {
+func (tr *Transport) serverHandshake(c *conn) (*protocolListener, error) {
 	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
-	config := withTLSDefaults(d.config.Credentials.current().server.Clone())
+	config := withTLSDefaults(tr.config.Credentials.current().server.Clone())
 	for _, p := range protocols {
 		config.NextProtos = append(config.NextProtos, string(p))
 	}
@@ -28,7 +28,7 @@ func (d *Transport) serverHandshake(c *conn) (*protocolListener, error) {
 		return nil, err
 	}
 	c.Conn = session
-	listener := d.listeners[Protocol(session.ConnectionState().NegotiatedProtocol)]
+	listener := tr.listeners[Protocol(session.ConnectionState().NegotiatedProtocol)]
 	if listener == nil {
 		return nil, errors.New("client did not negotiate an ALPN protocol")
 	}
@@ -37,8 +37,8 @@ func (d *Transport) serverHandshake(c *conn) (*protocolListener, error) {
 		return nil, err
 	}
 	var reason string
-	if wantID != "" && wantID != d.config.ID {
-		reason = fmt.Sprintf("this is node %s, not %s", d.config.ID, wantID)
+	if wantID != "" && wantID != tr.config.ID {
+		reason = fmt.Sprintf("this is node %s, not %s", tr.config.ID, wantID)
 	}
 	if err := writeString(c, reason); err != nil {
 		return nil, err

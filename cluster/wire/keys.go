@@ -35,9 +35,9 @@ func NewKey() string {
 	return base64.StdEncoding.EncodeToString(key)
 }
 
-// KeyFileCredentials returns credentials derived from a file with one cluster key per line. Blank lines and lines
-// that begin with # are ignored. The node authenticates with the first key and accepts peers that
-// use any of the keys.
+// KeyFileCredentials returns credentials derived from a file with one cluster key per line. Blank
+// lines and lines that begin with # are ignored. The node authenticates with the first key and
+// accepts peers that use any of the keys.
 //
 // To rotate keys without an outage, first append the new key on all nodes, then move it to the top,
 // and finally remove the old key.
@@ -51,7 +51,8 @@ func KeyFileCredentials(file, id string) (*Credentials, error) {
 	})
 }
 
-// InsecureCredentials returns credentials derived from a well-known key. They provide no authentication.
+// InsecureCredentials returns credentials derived from a well-known key. They provide no
+// authentication.
 func InsecureCredentials(id string) (*Credentials, error) {
 	return newCredentials(func() ([]byte, error) { return nil, nil }, func([]byte) (tlsConfigs, error) {
 		return configsFromKeys([][]byte{make([]byte, keySize)}, id)

@@ -29,9 +29,9 @@ type Pending[A any] struct {
 	Err    string `json:"err,omitempty"`
 }
 
-// LongPoll long-polls an RPC that was registered with HandleLongPoll until it has a result. It gives
-// up when the node does not respond and is not alive (ErrDead), when the node has been unreachable
-// for 15 seconds, or when ctx is done. The node may be the local one.
+// LongPoll long-polls an RPC that was registered with HandleLongPoll until it has a result. It
+// gives up when the node does not respond and is not alive (ErrDead), when the node has been
+// unreachable for 15 seconds, or when ctx is done. The node may be the local one.
 func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id, name string, request any) (result A, err error) {
 	var unreachableSince time.Time // When the node became unreachable.
 	for ctx.Err() == nil {
@@ -64,8 +64,8 @@ func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id
 	return result, ctx.Err()
 }
 
-// HandleLongPoll registers h as the handler of an RPC that is called with LongPoll. If the context of
-// h expires, h is called again for the next poll.
+// HandleLongPoll registers h as the handler of an RPC that is called with LongPoll. If the context
+// of h expires, h is called again for the next poll.
 func HandleLongPoll[Q, A any](c *RPC, name string, h func(context.Context, Q) (A, error)) {
 	HandleJSON(c, name, func(ctx context.Context, q Q) (pending Pending[A], err error) {
 		ctx, cancel := context.WithTimeout(ctx, LongPollTimeout)

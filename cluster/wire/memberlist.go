@@ -25,8 +25,8 @@ const (
 	linkIdleTimeout = time.Minute
 )
 
-// MemberlistTransport implements memberlist.NodeAwareTransport on top of a Transport. Packets are sent over
-// persistent connections, one per peer and direction.
+// MemberlistTransport implements memberlist.NodeAwareTransport on top of a Transport. Packets are
+// sent over persistent connections, one per peer and direction.
 type MemberlistTransport struct {
 	transport *Transport
 	packets   chan *memberlist.Packet

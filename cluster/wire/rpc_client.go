@@ -129,7 +129,8 @@ func CallJSON[A any](ctx context.Context, c *RPC, node, name string, request any
 	return CallJSONAt[A](ctx, c, node, "", name, request)
 }
 
-// CallJSONAt is like CallJSON but sends the request to the given address. An empty node matches any node.
+// CallJSONAt is like CallJSON but sends the request to the given address. An empty node matches any
+// node.
 func CallJSONAt[A any](ctx context.Context, c *RPC, node, address, name string, request any) (result A, err error) {
 	body, err := json.Marshal(request)
 	if err != nil {

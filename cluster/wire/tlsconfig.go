@@ -21,9 +21,10 @@ type tlsFiles struct {
 	Client config.TLSConfig `yaml:"tls_client_config"`
 }
 
-// TLSFileCredentials returns credentials that use the operator's own certificates, configured by a file in the
-// format of Alertmanager's --cluster.tls-config. An authenticated peer has full access, so the file
-// must require client certificates. Use client_allowed_sans to restrict which are accepted.
+// TLSFileCredentials returns credentials that use the operator's own certificates, configured by a
+// file in the format of Alertmanager's --cluster.tls-config. An authenticated peer has full access,
+// so the file must require client certificates. Use client_allowed_sans to restrict which are
+// accepted.
 func TLSFileCredentials(file string) (*Credentials, error) {
 	var f *tlsFiles // The latest read. Each tlsConfigs keeps the copy it was built from.
 	return newCredentials(func() ([]byte, error) {

@@ -12,10 +12,10 @@
 // # Authentication
 //
 // Credentials determine which peers are accepted. By default they come from a key that all nodes
-// share (see KeyFileCredentials). Each node derives the same certificate authority from the key and signs its own
-// certificate, so the key is the only secret to distribute. Operators can use their own
-// certificates instead (see TLSFileCredentials). Public accepts any peer that speaks the protocol and is meant
-// only for loopback and trusted networks.
+// share (see KeyFileCredentials). Each node derives the same certificate authority from the key and
+// signs its own certificate, so the key is the only secret to distribute. Operators can use their
+// own certificates instead (see TLSFileCredentials). InsecureCredentials accepts any peer that
+// speaks the protocol and is meant only for loopback and trusted networks.
 //
 // Credentials are reloaded for every connection, so they can be rotated without a restart.
 //
@@ -89,8 +89,8 @@ type Config struct {
 	Refused func(from net.Addr, err error)
 }
 
-// Transport accepts authenticated connections from peers and dials peers. It must be closed with Close.
-// Safe for concurrent use.
+// Transport accepts authenticated connections from peers and dials peers. It must be closed with
+// Close. Safe for concurrent use.
 type Transport struct {
 	config    Config
 	ln        net.Listener
@@ -118,11 +118,11 @@ func Open(c Config) (*Transport, error) {
 }
 
 // Addr returns the listen address.
-func (d *Transport) Addr() net.Addr { return d.ln.Addr() }
+func (tr *Transport) Addr() net.Addr { return tr.ln.Addr() }
 
 // Self returns an address at which the node can reach itself.
-func (d *Transport) Self() string {
-	listen := d.Addr().(*net.TCPAddr)
+func (tr *Transport) Self() string {
+	listen := tr.Addr().(*net.TCPAddr)
 	ip := listen.IP
 	if ip.IsUnspecified() {
 		ip = net.IPv4(127, 0, 0, 1)
@@ -131,31 +131,31 @@ func (d *Transport) Self() string {
 }
 
 // Listener returns the listener for protocol p. Closing it does not affect other protocols.
-func (d *Transport) Listener(p Protocol) net.Listener { return d.listeners[p] }
+func (tr *Transport) Listener(p Protocol) net.Listener { return tr.listeners[p] }
 
-func (d *Transport) accept() {
+func (tr *Transport) accept() {
 	for {
-		raw, err := d.ln.Accept()
+		raw, err := tr.ln.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil { // Transient, such as EMFILE or a reset before accept.
-			d.config.Refused(d.ln.Addr(), fmt.Errorf("accept: %w", err))
+			tr.config.Refused(tr.ln.Addr(), fmt.Errorf("accept: %w", err))
 			time.Sleep(50 * time.Millisecond)
 			continue
 		}
-		if c := d.track(raw); c != nil {
-			d.wg.Go(func() { d.dispatch(c) })
+		if c := tr.track(raw); c != nil {
+			tr.wg.Go(func() { tr.dispatch(c) })
 		}
 	}
 }
 
 // dispatch authenticates c and hands it to the listener of its protocol.
-func (d *Transport) dispatch(c *conn) {
-	listener, err := d.serverHandshake(c)
-	d.finishHandshake(c)
+func (tr *Transport) dispatch(c *conn) {
+	listener, err := tr.serverHandshake(c)
+	tr.finishHandshake(c)
 	if err != nil {
-		d.config.Refused(c.RemoteAddr(), err)
+		tr.config.Refused(c.RemoteAddr(), err)
 		_ = c.Close()
 		return
 	}
@@ -168,17 +168,17 @@ func (d *Transport) dispatch(c *conn) {
 
 // Dial connects to node id at address. An empty id matches any node. The only time limit is that of
 // ctx.
-func (d *Transport) Dial(ctx context.Context, p Protocol, id, address string) (net.Conn, error) {
+func (tr *Transport) Dial(ctx context.Context, p Protocol, id, address string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
-	raw, err := d.config.Network.Dial(ctx, address)
+	raw, err := tr.config.Network.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	config := withTLSDefaults(d.config.Credentials.current().client(host))
+	config := withTLSDefaults(tr.config.Credentials.current().client(host))
 	config.NextProtos = []string{string(p)}
 	session := tls.Client(raw, config)
 	if err := clientHandshake(session, id); err != nil {
@@ -196,18 +196,18 @@ func (d *Transport) Dial(ctx context.Context, p Protocol, id, address string) (n
 }
 
 // Close closes the port and all incoming connections, and waits for background goroutines.
-func (d *Transport) Close() error {
-	err := d.ln.Close()
-	for _, r := range d.listeners {
+func (tr *Transport) Close() error {
+	err := tr.ln.Close()
+	for _, r := range tr.listeners {
 		_ = r.Close()
 	}
-	d.mu.Lock()
-	d.closed = true
-	for c := range d.conns {
+	tr.mu.Lock()
+	tr.closed = true
+	for c := range tr.conns {
 		_ = c.raw.Close()
 	}
-	d.mu.Unlock()
-	d.wg.Wait()
+	tr.mu.Unlock()
+	tr.wg.Wait()
 	return err
 }
 
@@ -224,38 +224,38 @@ type conn struct {
 	transport *Transport
 }
 
-// track registers a new connection before its handshake. It returns nil if the Transport is closed. If
-// too many handshakes are pending, it closes the oldest rather than the newest, so that a flood of
-// idle connections cannot lock out a real peer.
-func (d *Transport) track(raw net.Conn) *conn {
-	c := &conn{Conn: raw, raw: raw, transport: d}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.closed {
+// track registers a new connection before its handshake. It returns nil if the Transport is closed.
+// If too many handshakes are pending, it closes the oldest rather than the newest, so that a flood
+// of idle connections cannot lock out a real peer.
+func (tr *Transport) track(raw net.Conn) *conn {
+	c := &conn{Conn: raw, raw: raw, transport: tr}
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if tr.closed {
 		_ = raw.Close()
 		return nil
 	}
-	if len(d.handshaking) >= maxHandshakes {
-		_ = d.handshaking[0].raw.Close() // Makes its handshake goroutine fail.
-		d.handshaking = d.handshaking[1:]
+	if len(tr.handshaking) >= maxHandshakes {
+		_ = tr.handshaking[0].raw.Close() // Makes its handshake goroutine fail.
+		tr.handshaking = tr.handshaking[1:]
 	}
-	d.conns[c] = struct{}{}
-	d.handshaking = append(d.handshaking, c)
+	tr.conns[c] = struct{}{}
+	tr.handshaking = append(tr.handshaking, c)
 	return c
 }
 
 // finishHandshake removes c from the pending handshakes.
-func (d *Transport) finishHandshake(c *conn) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.handshaking = slices.DeleteFunc(d.handshaking, func(e *conn) bool { return e == c })
+func (tr *Transport) finishHandshake(c *conn) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.handshaking = slices.DeleteFunc(tr.handshaking, func(e *conn) bool { return e == c })
 }
 
 // Connections returns the number of open incoming connections.
-func (d *Transport) Connections() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return len(d.conns)
+func (tr *Transport) Connections() int {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return len(tr.conns)
 }
 
 func (c *conn) Close() error {

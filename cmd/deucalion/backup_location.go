@@ -20,7 +20,8 @@ import (
 
 const (
 	locationHelp = "A directory, or an object storage configuration file in the Thanos format."
-	// locationRemedy is appended to the errors for values that were probably meant as object storage.
+	// locationRemedy is appended to the errors for values that were probably meant as object
+	// storage.
 	locationRemedy = "pass a local directory, or the path of a YAML file that configures the object storage, " +
 		"such as {type: S3, config: {bucket: NAME, endpoint: HOST}, prefix: PATH}"
 )

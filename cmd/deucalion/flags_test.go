@@ -130,9 +130,10 @@ func TestIgnoredFlags(t *testing.T) {
 	require.Error(t, err)
 }
 
-// A Thanos sidecar expects to upload blocks if the minimum and maximum block durations are equal. It
-// would find none here and stay silent, so the API reports different durations, which makes the
-// sidecar fail at startup. With the third flag the sidecar skips that check, so the flag is rejected.
+// A Thanos sidecar expects to upload blocks if the minimum and maximum block durations are equal.
+// It would find none here and stay silent, so the API reports different durations, which makes the
+// sidecar fail at startup. With the third flag the sidecar skips that check, so the flag is
+// rejected.
 func TestThanosSidecarSeesThatItCannotUpload(t *testing.T) {
 	o, err := parse(t, "--storage.tsdb.min-block-duration=2h", "--storage.tsdb.max-block-duration=2h", "--storage.tsdb.path=d")
 	require.NoError(t, err)

@@ -38,8 +38,8 @@ func activeNotifications(t *testing.T, base string) (texts []string) {
 	return texts
 }
 
-// Both the notifications endpoint and its live stream report a failed reload until one succeeds. The
-// stream also reports the shutdown.
+// Both the notifications endpoint and its live stream report a failed reload until one succeeds.
+// The stream also reports the shutdown.
 func TestNotifications(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }

@@ -58,9 +58,9 @@ func (p *processOptions) apply(logger *slog.Logger) {
 	}
 }
 
-// applyRuntime applies the runtime section of the configuration file. --log.level applies unless the
-// file sets a level. As in Prometheus, GOGC defaults to 75, and is written back to the environment,
-// from where /api/v1/status/runtimeinfo reads it.
+// applyRuntime applies the runtime section of the configuration file. --log.level applies unless
+// the file sets a level. As in Prometheus, GOGC defaults to 75, and is written back to the
+// environment, from where /api/v1/status/runtimeinfo reads it.
 func (o *options) applyRuntime(c config.RuntimeConfig) error {
 	if err := o.log.Level.Set(cmp.Or(string(c.LogLevel), o.logLevel)); err != nil {
 		return err

@@ -59,8 +59,8 @@ func serve(ctx context.Context, srv *server.Server, logger *slog.Logger) error {
 	}
 }
 
-// waitForStop blocks until the server should be stopped. It reports whether a signal was the reason,
-// and returns the error if the server has failed.
+// waitForStop blocks until the server should be stopped. It reports whether a signal was the
+// reason, and returns the error if the server has failed.
 func waitForStop(ctx context.Context, srv *server.Server, signals <-chan os.Signal, logger *slog.Logger) (signaled bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -33,8 +33,8 @@ const LevelTerms = 6
 // LevelHADedup is the first level at which an append may name the HA replica that sent it.
 const LevelHADedup = 8
 
-// LevelStartTimestamps is the first level at which samples may have start timestamps, both in the log and in
-// blocks, and at which blocks may have XOR2 chunks.
+// LevelStartTimestamps is the first level at which samples may have start timestamps, both in the
+// log and in blocks, and at which blocks may have XOR2 chunks.
 const LevelStartTimestamps = 7
 
 // LevelHistory is the first level at which deletes and imports are recorded for long-term storage.

@@ -42,8 +42,8 @@ type Settings struct {
 	BucketRetention time.Duration `json:"bucket_retention_ns,omitzero"`
 }
 
-// ReplicaLabelNames returns the names of the replica labels, which proposers remove from incoming series
-// because they only identify the sending replica. It returns nil until all nodes support HA
+// ReplicaLabelNames returns the names of the replica labels, which proposers remove from incoming
+// series because they only identify the sending replica. It returns nil until all nodes support HA
 // deduplication (LevelHADedup).
 func (s Settings) ReplicaLabelNames() []string {
 	if s.ReplicaLabels == "" || s.MinVersion < LevelHADedup {

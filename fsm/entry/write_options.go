@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/encoding"
 )
 
-// WriteOptions holds the write options that a node attaches to samples that it produces itself, such as
-// rule results and scrapes. They are in the same log entry as the samples, so a new leader sees
-// either both or neither. The state machine does not interpret owner names, keys or values.
+// WriteOptions holds the write options that a node attaches to samples that it produces itself,
+// such as rule results and scrapes. They are in the same log entry as the samples, so a new leader
+// sees either both or neither. The state machine does not interpret owner names, keys or values.
 type WriteOptions struct {
 	// Term is the fencing term, or 0 for none. If another leader's term has started by the time the
 	// entry is applied, the whole entry is rejected with fsm.ErrTermOver. This keeps a deposed

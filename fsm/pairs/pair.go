@@ -56,8 +56,8 @@ type Pair struct {
 	Spare StandbySample
 }
 
-// StandbySample is the standby sample of a series: the newest sample from a replica that was not elected
-// when the sample arrived.
+// StandbySample is the standby sample of a series: the newest sample from a replica that was not
+// elected when the sample arrived.
 type StandbySample struct {
 	storage.Sample
 	By     Replica // The replica that sent it, or 0 if there is no standby sample.
@@ -70,8 +70,8 @@ type Verdict struct {
 	// became the standby sample. Otherwise the normal admission rules apply, and the caller must
 	// call Stored if it stores the sample as the newest one.
 	Twin bool
-	// Hole, if not 0, is the scrape interval to pass to FillsGap. The sample is out of order, and is
-	// deduplicated unless it fills a gap.
+	// Hole, if not 0, is the scrape interval to pass to FillsGap. The sample is out of order, and
+	// is deduplicated unless it fills a gap.
 	Hole int64
 	// Bridge, if not nil, is a standby sample that the caller must store first to fill a gap.
 	Bridge *StandbySample

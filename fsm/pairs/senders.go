@@ -42,8 +42,8 @@ func (s *Senders) Reset(all []ReplicaInfo, last Replica) {
 	}
 }
 
-// Observe records that the named replica has sent samples up to the timestamp newest, and returns its
-// Sender. It assigns a number to a new replica. Replicas take precedence in the order of their
+// Observe records that the named replica has sent samples up to the timestamp newest, and returns
+// its Sender. It assigns a number to a new replica. Replicas take precedence in the order of their
 // names.
 func (s *Senders) Observe(name string, newest int64) Sender {
 	s.mu.Lock()
@@ -80,8 +80,8 @@ func (s *Senders) IsStandby(name string) bool {
 	return s.standBy[name]
 }
 
-// MoveSeries updates the series counts when the elected replica of a series changes. Either argument may
-// be 0.
+// MoveSeries updates the series counts when the elected replica of a series changes. Either
+// argument may be 0.
 func (s *Senders) MoveSeries(from, to Replica) {
 	if from == to {
 		return

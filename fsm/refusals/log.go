@@ -13,8 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// ExtraSample is a sample that was stored while applying an entry, but is not part of that entry. It is a
-// standby sample from an earlier entry that fills a gap. See package pairs.
+// ExtraSample is a sample that was stored while applying an entry, but is not part of that entry.
+// It is a standby sample from an earlier entry that fills a gap. See package pairs.
 type ExtraSample struct {
 	Series uint64 // Series ID.
 	storage.Sample

@@ -11,8 +11,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// Owner is the writer of the newest samples of a set of series. See entry.WriteOptions. The table only
-// keeps owners that have at least one series.
+// Owner is the writer of the newest samples of a set of series. See entry.WriteOptions. The table
+// only keeps owners that have at least one series.
 type Owner struct {
 	name   string
 	series map[*Series]struct{} // Guarded by Table.mu.

@@ -132,16 +132,16 @@ func Start(o Options) *Migrator {
 	return a
 }
 
-func (a *Migrator) resetIncomplete() {
-	a.incomplete.WithLabelValues("error").Set(0)
-	a.incomplete.WithLabelValues("retention").Set(0)
+func (mg *Migrator) resetIncomplete() {
+	mg.incomplete.WithLabelValues("error").Set(0)
+	mg.incomplete.WithLabelValues("retention").Set(0)
 }
 
 // AwaitNewest blocks until every node that is migrating has imported its most recent samples, or
 // until ctx is canceled.
-func (a *Migrator) AwaitNewest(ctx context.Context) {
+func (mg *Migrator) AwaitNewest(ctx context.Context) {
 	select {
-	case <-a.known:
+	case <-mg.known:
 	case <-ctx.Done():
 	}
 	behind := func(m cluster.Member) bool {
@@ -150,8 +150,8 @@ func (a *Migrator) AwaitNewest(ctx context.Context) {
 		return ok && !p.Newest
 	}
 	for ctx.Err() == nil {
-		own := a.progress.Load()
-		if (own == nil || own.Newest) && !slices.ContainsFunc(a.opts.Cluster.Members(), behind) {
+		own := mg.progress.Load()
+		if (own == nil || own.Newest) && !slices.ContainsFunc(mg.opts.Cluster.Members(), behind) {
 			return
 		}
 		cluster.Sleep(ctx, readyPollInterval)
@@ -160,38 +160,38 @@ func (a *Migrator) AwaitNewest(ctx context.Context) {
 
 // run migrates d, and then monitors the retention until the old files are deleted or ctx is
 // canceled.
-func (a *Migrator) run(ctx context.Context, d Directory) {
+func (mg *Migrator) run(ctx context.Context, d Directory) {
 	// Remove files left by a crash. If the directory is unusable, migrate reports it.
-	_ = os.RemoveAll(a.workDir())
-	a.resume(a.awaitReady(ctx))
+	_ = os.RemoveAll(mg.workDir())
+	mg.resume(mg.awaitReady(ctx))
 	// Prometheus has run on the directory since the last migration.
-	if d.HasHead() && d.head != a.state.Head {
-		delete(a.state.Sources, walName)
+	if d.HasHead() && d.head != mg.state.Head {
+		delete(mg.state.Sources, walName)
 	}
-	a.state.observe(a.horizon(), time.Now().UnixMilli(), a.savedHorizon)
-	if pending := a.pending(d); len(pending) > 0 {
-		a.publish(Progress{Blocks: len(pending), Newest: !d.HasHead() || a.state.Sources[walName] != nil})
-		a.logger.Info("Found Prometheus data in the data directory; migrating it into the cluster",
-			"dir", a.opts.Dir, "blocks", len(d.Blocks), "write_ahead_log", slices.Contains(pending, walName))
+	mg.state.observe(mg.horizon(), time.Now().UnixMilli(), mg.savedHorizon)
+	if pending := mg.pending(d); len(pending) > 0 {
+		mg.publish(Progress{Blocks: len(pending), Newest: !d.HasHead() || mg.state.Sources[walName] != nil})
+		mg.logger.Info("Found Prometheus data in the data directory; migrating it into the cluster",
+			"dir", mg.opts.Dir, "blocks", len(d.Blocks), "write_ahead_log", slices.Contains(pending, walName))
 	}
-	close(a.known)
-	a.save(ctx)
+	close(mg.known)
+	mg.save(ctx)
 	for _, err := range d.Unreadable {
-		a.reportFailure(err)
+		mg.reportFailure(err)
 	}
 	for ; ctx.Err() == nil; cluster.Sleep(ctx, watchInterval) {
-		if d = d.remaining(a.opts.Dir); d.empty() {
-			a.progress.Store(nil)
-			a.resetIncomplete()
+		if d = d.remaining(mg.opts.Dir); d.empty() {
+			mg.progress.Store(nil)
+			mg.resetIncomplete()
 			return
 		}
-		a.observeHorizon(ctx)
-		for pending := a.pending(d); len(pending) > 0 && ctx.Err() == nil; pending = a.pending(d) {
-			a.migrateAll(ctx, d, pending)
+		mg.observeHorizon(ctx)
+		for pending := mg.pending(d); len(pending) > 0 && ctx.Err() == nil; pending = mg.pending(d) {
+			mg.migrateAll(ctx, d, pending)
 		}
 		if ctx.Err() == nil {
-			a.progress.Store(nil)
-			a.reportOutcome(d)
+			mg.progress.Store(nil)
+			mg.reportOutcome(d)
 		}
 	}
 }
@@ -208,34 +208,34 @@ func sources(d Directory) (names []string) {
 }
 
 // pending returns the sources that have samples to import or to verify.
-func (a *Migrator) pending(d Directory) []string {
+func (mg *Migrator) pending(d Directory) []string {
 	return slices.DeleteFunc(sources(d), func(name string) bool {
-		r := a.state.Sources[name]
-		return a.abandoned[name] || r != nil && !r.hasGap(a.state.Horizon) && (r.Verified || a.failed[name])
+		r := mg.state.Sources[name]
+		return mg.abandoned[name] || r != nil && !r.hasGap(mg.state.Horizon) && (r.Verified || mg.failed[name])
 	})
 }
 
 // migrateAll migrates the named sources in order, and publishes the progress.
-func (a *Migrator) migrateAll(ctx context.Context, d Directory, names []string) {
-	p := Progress{Blocks: len(names), Newest: names[0] != walName || a.state.Sources[walName] != nil}
+func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string) {
+	p := Progress{Blocks: len(names), Newest: names[0] != walName || mg.state.Sources[walName] != nil}
 	for _, name := range names {
-		a.publish(p)
-		samples, err := a.migrate(ctx, name, d.head)
+		mg.publish(p)
+		samples, err := mg.migrate(ctx, name, d.head)
 		if ctx.Err() != nil {
 			return
 		}
 		p.Done, p.Samples, p.Newest = p.Done+1, p.Samples+samples, true
-		if a.failed[name] = err != nil; err != nil {
+		if mg.failed[name] = err != nil; err != nil {
 			p.Refused++
-			a.abandoned[name] = errors.Is(err, imports.ErrRejected)
-			a.reportFailure(fmt.Errorf("%s: %w", name, err))
+			mg.abandoned[name] = errors.Is(err, imports.ErrRejected)
+			mg.reportFailure(fmt.Errorf("%s: %w", name, err))
 		}
-		a.observeHorizon(ctx)
+		mg.observeHorizon(ctx)
 	}
 }
 
 // retry calls try until it succeeds, its error wraps imports.ErrRejected, or ctx is done.
-func (a *Migrator) retry(ctx context.Context, name string, try func() error) error {
+func (mg *Migrator) retry(ctx context.Context, name string, try func() error) error {
 	for {
 		err := try()
 		switch {
@@ -244,14 +244,14 @@ func (a *Migrator) retry(ctx context.Context, name string, try func() error) err
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case !errors.Is(err, imports.ErrBusy):
-			a.failures.Inc()
-			a.logger.Warn("Migration step failed; will retry", "what", name, "err", err, "wait", retryInterval)
+			mg.failures.Inc()
+			mg.logger.Warn("Migration step failed; will retry", "what", name, "err", err, "wait", retryInterval)
 		}
 		cluster.Sleep(ctx, retryInterval)
 	}
 }
 
 // workDir returns the directory for temporary blocks.
-func (a *Migrator) workDir() string { return filepath.Join(a.opts.Dir, Attribute) }
+func (mg *Migrator) workDir() string { return filepath.Join(mg.opts.Dir, Attribute) }
 
-func (a *Migrator) publish(p Progress) { a.progress.Store(&p) }
+func (mg *Migrator) publish(p Progress) { mg.progress.Store(&p) }

@@ -21,32 +21,32 @@ const (
 )
 
 // hasBucket reports whether samples older than the cutoff belong in object storage.
-func (a *Migrator) hasBucket(r imports.Retention) bool {
-	return r.Uploads || a.opts.FSM.Settings().Bucket
+func (mg *Migrator) hasBucket(r imports.Retention) bool {
+	return r.Uploads || mg.opts.FSM.Settings().Bucket
 }
 
 // horizon returns the time before which the cluster keeps no samples, neither on the nodes nor in
 // object storage. It ignores a pending size limit, because that estimate moves in both directions.
-func (a *Migrator) horizon() int64 {
-	r := a.opts.Imports.Retention()
-	if a.hasBucket(r) {
-		return min(r.Agreed, a.bucketHorizon())
+func (mg *Migrator) horizon() int64 {
+	r := mg.opts.Imports.Retention()
+	if mg.hasBucket(r) {
+		return min(r.Agreed, mg.bucketHorizon())
 	}
 	return r.Agreed
 }
 
 // bucketHorizon returns the time before which object storage keeps no samples.
-func (a *Migrator) bucketHorizon() int64 {
-	if age := a.opts.FSM.Settings().BucketRetention; age > 0 {
+func (mg *Migrator) bucketHorizon() int64 {
+	if age := mg.opts.FSM.Settings().BucketRetention; age > 0 {
 		return time.Now().Add(-age).UnixMilli()
 	}
 	return math.MinInt64
 }
 
 // observeHorizon saves the state if the horizon has changed significantly.
-func (a *Migrator) observeHorizon(ctx context.Context) {
-	if a.state.observe(a.horizon(), time.Now().UnixMilli(), a.savedHorizon) {
-		a.save(ctx)
+func (mg *Migrator) observeHorizon(ctx context.Context) {
+	if mg.state.observe(mg.horizon(), time.Now().UnixMilli(), mg.savedHorizon) {
+		mg.save(ctx)
 	}
 }
 
@@ -61,17 +61,17 @@ type cutoffObservation struct {
 // cutoff had just before it was lowered, followed by the current value. These peaks matter because,
 // after a restart with a longer retention, the leader may lower the cutoff before the migration
 // resumes.
-func (a *Migrator) awaitReady(ctx context.Context) (peaks []cutoffObservation) {
+func (mg *Migrator) awaitReady(ctx context.Context) (peaks []cutoffObservation) {
 	last := cutoffObservation{cutoff: math.MinInt64}
 	notReadyAt := time.Now()
 	for done := false; !done && ctx.Err() == nil; cluster.Sleep(ctx, replayPoll) {
-		if a.opts.Cluster.Ready() != nil {
+		if mg.opts.Cluster.Ready() != nil {
 			notReadyAt = time.Now()
 		} else {
-			done = a.opts.Imports.Retention().Known || time.Since(notReadyAt) > votesWait
+			done = mg.opts.Imports.Retention().Known || time.Since(notReadyAt) > votesWait
 		}
-		index, _ := a.opts.FSM.Applied()
-		cutoff := a.opts.FSM.Cutoff()
+		index, _ := mg.opts.FSM.Applied()
+		cutoff := mg.opts.FSM.Cutoff()
 		if cutoff < last.cutoff {
 			peaks = append(peaks, last)
 		}
@@ -81,14 +81,14 @@ func (a *Migrator) awaitReady(ctx context.Context) (peaks []cutoffObservation) {
 }
 
 // resume loads the state, and accounts for the samples that expired after it was saved.
-func (a *Migrator) resume(peaks []cutoffObservation) {
-	a.load()
-	if a.hasBucket(a.opts.Imports.Retention()) {
+func (mg *Migrator) resume(peaks []cutoffObservation) {
+	mg.load()
+	if mg.hasBucket(mg.opts.Imports.Retention()) {
 		return
 	}
 	for _, p := range peaks {
-		if p.index > a.state.Index {
-			a.state.expire(p.cutoff)
+		if p.index > mg.state.Index {
+			mg.state.expire(p.cutoff)
 		}
 	}
 }

@@ -39,12 +39,12 @@ type source struct {
 // migrate imports the samples of a source that the cluster has not received yet, compares the
 // source with the cluster, and saves the result. It returns the number of imported samples, and an
 // error if the cluster lacks samples for a reason other than the retention.
-func (a *Migrator) migrate(ctx context.Context, name, head string) (imported uint64, err error) {
-	defer os.RemoveAll(a.workDir())
-	s := source{name: name, dirs: []string{filepath.Join(a.opts.Dir, name)}}
+func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported uint64, err error) {
+	defer os.RemoveAll(mg.workDir())
+	s := source{name: name, dirs: []string{filepath.Join(mg.opts.Dir, name)}}
 	if name == walName {
-		err = a.retry(ctx, name, func() error {
-			h, err := ReplayHead(ctx, a.opts.Dir, filepath.Join(a.workDir(), "head"))
+		err = mg.retry(ctx, name, func() error {
+			h, err := ReplayHead(ctx, mg.opts.Dir, filepath.Join(mg.workDir(), "head"))
 			s.dirs, s.corruption = h.Blocks, h.Corruption
 			return err
 		})
@@ -53,15 +53,15 @@ func (a *Migrator) migrate(ctx context.Context, name, head string) (imported uin
 		}
 	}
 	r := record{From: math.MaxInt64}
-	known := a.state.Sources[name]
+	known := mg.state.Sources[name]
 	if known != nil {
 		r = *known
 	}
 	var problem error
-	err = a.retry(ctx, name, func() error {
-		n, err := a.importGap(ctx, s, &r)
+	err = mg.retry(ctx, name, func() error {
+		n, err := mg.importGap(ctx, s, &r)
 		if imported += n; err == nil && (n > 0 || !r.Verified) {
-			problem, err = a.verify(ctx, s, r, known)
+			problem, err = mg.verify(ctx, s, r, known)
 			r.Verified = err == nil && problem == nil && s.corruption == nil
 		}
 		return err
@@ -69,22 +69,22 @@ func (a *Migrator) migrate(ctx context.Context, name, head string) (imported uin
 	if err != nil {
 		return imported, err
 	}
-	a.state.Sources[name] = &r
+	mg.state.Sources[name] = &r
 	if name == walName {
-		a.state.Head = head
-	} else if !slices.Contains(a.state.Blocks, name) {
-		a.state.Blocks = append(a.state.Blocks, name)
+		mg.state.Head = head
+	} else if !slices.Contains(mg.state.Blocks, name) {
+		mg.state.Blocks = append(mg.state.Blocks, name)
 	}
-	a.save(ctx)
+	mg.save(ctx)
 	return imported, errors.Join(s.corruption, problem)
 }
 
 // importGap imports the samples of s before r.From, as far back as the cluster accepts them, and
 // updates r.
-func (a *Migrator) importGap(ctx context.Context, s source, r *record) (uint64, error) {
-	retention := a.opts.Imports.Retention()
+func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64, error) {
+	retention := mg.opts.Imports.Retention()
 	from := retention.Cutoff
-	if a.hasBucket(retention) {
+	if mg.hasBucket(retention) {
 		from = math.MinInt64
 	}
 	var dirs []string
@@ -100,7 +100,7 @@ func (a *Migrator) importGap(ctx context.Context, s source, r *record) (uint64, 
 			continue
 		}
 		if all.MaxTime >= r.From {
-			if dir, all, err = a.trim(ctx, dir, from, r.From); err != nil {
+			if dir, all, err = mg.trim(ctx, dir, from, r.From); err != nil {
 				return 0, err
 			}
 		}
@@ -111,17 +111,17 @@ func (a *Migrator) importGap(ctx context.Context, s source, r *record) (uint64, 
 	report := &imports.Report{}
 	if len(dirs) > 0 {
 		var err error
-		if report, err = a.opts.Imports.ImportBlocks(ctx, dirs...); err != nil {
-			if a.opts.FSM.Cutoff() > newest && !a.hasBucket(retention) {
+		if report, err = mg.opts.Imports.ImportBlocks(ctx, dirs...); err != nil {
+			if mg.opts.FSM.Cutoff() > newest && !mg.hasBucket(retention) {
 				// The samples expired during the import, so the retry skips them.
-				return a.importGap(ctx, s, r)
+				return mg.importGap(ctx, s, r)
 			}
 			return 0, err
 		}
 		if got := report.Samples + report.Expired; got != want {
 			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRejected, got, want)
 		}
-		a.logger.Info("Imported Prometheus samples",
+		mg.logger.Info("Imported Prometheus samples",
 			"what", s.name, "samples", report.Samples, "there_already", report.Duplicates, "expired", report.Expired)
 	}
 	r.From = min(r.From, from)
@@ -129,8 +129,8 @@ func (a *Migrator) importGap(ctx context.Context, s source, r *record) (uint64, 
 }
 
 // trim returns a view of the block in dir that has only the samples in [from, to).
-func (a *Migrator) trim(ctx context.Context, dir string, from, to int64) (view string, s samplecount.Stats, err error) {
-	view = filepath.Join(a.workDir(), "trimmed", filepath.Base(dir))
+func (mg *Migrator) trim(ctx context.Context, dir string, from, to int64) (view string, s samplecount.Stats, err error) {
+	view = filepath.Join(mg.workDir(), "trimmed", filepath.Base(dir))
 	if err := errors.Join(os.RemoveAll(view), mirror(dir, view)); err != nil {
 		return "", s, markPermanent(err)
 	}
@@ -151,7 +151,7 @@ func (a *Migrator) trim(ctx context.Context, dir string, from, to int64) (view s
 // verify looks up the samples of s in this node's replica, and returns a non-nil problem if some
 // are missing. It skips the samples that the previous record, if any, has verified. It also skips
 // samples older than the cutoff: they are not on the nodes, and the import verifies their upload.
-func (a *Migrator) verify(ctx context.Context, s source, r record, previous *record) (problem, err error) {
+func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *record) (problem, err error) {
 	to := r.MaxTime
 	if previous != nil && previous.Verified {
 		to = min(to, previous.From-1)
@@ -160,14 +160,14 @@ func (a *Migrator) verify(ctx context.Context, s source, r record, previous *rec
 	if from > to {
 		return nil, nil
 	}
-	q, err := a.opts.FSM.ChunkQuerier(from, to)
+	q, err := mg.opts.FSM.ChunkQuerier(from, to)
 	if err != nil {
 		return nil, err
 	}
 	defer q.Close()
 	// Read the retention after creating the querier, so that this cutoff is at least as recent as
 	// the one by which the querier hides samples.
-	retention := a.opts.Imports.Retention()
+	retention := mg.opts.Imports.Retention()
 	for _, dir := range s.dirs {
 		n, err := samplecount.Missing(ctx, dir, max(from, retention.Cutoff), to, q)
 		if err != nil {
@@ -178,7 +178,7 @@ func (a *Migrator) verify(ctx context.Context, s source, r record, previous *rec
 	switch {
 	case missing > 0:
 		return fmt.Errorf("%d of its %w", missing, errMissing), nil
-	case previous != nil && !previous.Verified && a.hasBucket(retention) && max(previous.From, r.MinTime) < retention.Cutoff:
+	case previous != nil && !previous.Verified && mg.hasBucket(retention) && max(previous.From, r.MinTime) < retention.Cutoff:
 		return errUnverified, nil
 	}
 	return nil, nil

@@ -108,29 +108,29 @@ func (s *state) upgrade() {
 }
 
 // load reads this node's state. A missing or undecodable state starts the migration from scratch.
-func (a *Migrator) load() {
+func (mg *Migrator) load() {
 	var err error
-	if a.state, _, err = migrations.Get(a.opts.FSM, a.opts.Cluster.ID()); err != nil {
-		a.logger.Warn("Cannot decode the recorded migration progress; starting over", "err", err)
+	if mg.state, _, err = migrations.Get(mg.opts.FSM, mg.opts.Cluster.ID()); err != nil {
+		mg.logger.Warn("Cannot decode the recorded migration progress; starting over", "err", err)
 	}
-	if a.state.ObservedAt == 0 {
-		a.state.Horizon = math.MinInt64
+	if mg.state.ObservedAt == 0 {
+		mg.state.Horizon = math.MinInt64
 	}
-	a.savedHorizon = a.state.Horizon
-	a.state.upgrade()
+	mg.savedHorizon = mg.state.Horizon
+	mg.state.upgrade()
 }
 
 // save writes the state to the replicated key-value store. It retries until it succeeds or ctx is
 // canceled.
-func (a *Migrator) save(ctx context.Context) {
-	_ = a.retry(ctx, "migration record", func() error {
-		a.state.Index, _ = a.opts.FSM.Applied()
+func (mg *Migrator) save(ctx context.Context) {
+	_ = mg.retry(ctx, "migration record", func() error {
+		mg.state.Index, _ = mg.opts.FSM.Applied()
 		var changes kv.Changes
-		migrations.Set(&changes, a.opts.Cluster.ID(), a.state)
-		if err := a.opts.writer().Put(ctx, kv.Unfenced, changes); err != nil {
+		migrations.Set(&changes, mg.opts.Cluster.ID(), mg.state)
+		if err := mg.opts.writer().Put(ctx, kv.Unfenced, changes); err != nil {
 			return fmt.Errorf("record the progress of the migration: %w", err)
 		}
-		a.savedHorizon = a.state.Horizon
+		mg.savedHorizon = mg.state.Horizon
 		return nil
 	})
 }

@@ -75,8 +75,8 @@ func replayHead(ctx context.Context, dir, work string) (head Head, err error) {
 			return Head{}, err
 		}
 	}
-	// The replay skips the samples that existing blocks contain. An unreadable block would keep TSDB
-	// from opening, and without that block the replay merely yields more samples.
+	// The replay skips the samples that existing blocks contain. An unreadable block would keep
+	// TSDB from opening, and without that block the replay merely yields more samples.
 	var existing []string
 	for _, block := range Blocks(dir) {
 		name := filepath.Base(block)
@@ -121,7 +121,8 @@ func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
 	// Keep everything that the log may hold: start timestamps and out-of-order samples.
 	o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
 	o.OutOfOrderTimeWindow = (100 * 365 * 24 * time.Hour).Milliseconds()
-	// TSDB truncates a corrupt log and opens successfully. It reveals the position only in a warning.
+	// TSDB truncates a corrupt log and opens successfully. It reveals the position only in a
+	// warning.
 	position := "at an unknown position"
 	logger := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if err, ok := a.Value.Any().(error); ok {

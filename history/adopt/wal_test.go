@@ -112,7 +112,8 @@ func replay(t *testing.T, dir string) (samples uint64, corruption error) {
 	return samples, head.Corruption
 }
 
-// replaceWithSymlink moves name to another directory, and leaves a relative symbolic link in its place.
+// replaceWithSymlink moves name to another directory, and leaves a relative symbolic link in its
+// place.
 func replaceWithSymlink(t *testing.T, name string) (target string) {
 	t.Helper()
 	target = filepath.Join(t.TempDir(), "moved")

@@ -88,7 +88,8 @@ type merger struct {
 	pairs catalog.Catalog
 }
 
-// openPairs opens m.store for the staged blocks that replicas of an HA pair wrote, if there are any.
+// openPairs opens m.store for the staged blocks that replicas of an HA pair wrote, if there are
+// any.
 func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) {
 	m.pairs.Blocks = nil
 	for _, p := range parts {

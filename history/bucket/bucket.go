@@ -95,8 +95,9 @@ func expand(text []byte) (out []byte, err error) {
 
 var shellReference = regexp.MustCompile(`\$\{[a-zA-Z_][a-zA-Z_0-9]*(:?[-=?+][^}]*)?\}`)
 
-// warnUnexpanded warns of a value that contains ${NAME}. Expanding it would move an existing bucket,
-// and rejecting it would stop a node that works. The value is not logged, because it may be secret.
+// warnUnexpanded warns of a value that contains ${NAME}. Expanding it would move an existing
+// bucket, and rejecting it would stop a node that works. The value is not logged, because it may be
+// secret.
 func warnUnexpanded(logger *slog.Logger, setting string, value any) {
 	if text, ok := value.(string); ok && shellReference.MatchString(text) {
 		logger.Warn("The object storage configuration contains ${NAME}, which is used literally. "+

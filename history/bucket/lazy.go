@@ -11,8 +11,8 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// LazyBucket is a bucket that is opened on first use, so that a node can start while object storage is
-// unreachable. It is safe for concurrent use.
+// LazyBucket is a bucket that is opened on first use, so that a node can start while object storage
+// is unreachable. It is safe for concurrent use.
 type LazyBucket struct {
 	open func() (objstore.Bucket, error)
 

@@ -99,8 +99,8 @@ type Hash struct {
 	Value string `json:"value"` // hexadecimal
 }
 
-// WithoutCompacted drops each block that has been compacted into another one. Like Thanos, it compares
-// source lists: a compacted block lists the sources of all its inputs.
+// WithoutCompacted drops each block that has been compacted into another one. Like Thanos, it
+// compares source lists: a compacted block lists the sources of all its inputs.
 //
 // Two blocks with equal sources are both kept. An earlier version could upload two states of one
 // range after a rollback of the cluster, and each may contain samples that the other lacks.

@@ -20,49 +20,49 @@ const (
 	uploadTimeout = 2 * time.Hour
 )
 
-// TimeoutBucket adds a deadline to the requests of a bucket, so that a half-open connection cannot block
-// the caller.
+// TimeoutBucket adds a deadline to the requests of a bucket, so that a half-open connection cannot
+// block the caller.
 type TimeoutBucket struct{ objstore.Bucket }
 
 // Iter implements objstore.Bucket.
-func (p TimeoutBucket) Iter(ctx context.Context, dir string, f func(string) error, options ...objstore.IterOption) error {
+func (b TimeoutBucket) Iter(ctx context.Context, dir string, f func(string) error, options ...objstore.IterOption) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	return p.Bucket.Iter(ctx, dir, f, options...)
+	return b.Bucket.Iter(ctx, dir, f, options...)
 }
 
 // Exists implements objstore.Bucket.
-func (p TimeoutBucket) Exists(ctx context.Context, name string) (bool, error) {
+func (b TimeoutBucket) Exists(ctx context.Context, name string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return p.Bucket.Exists(ctx, name)
+	return b.Bucket.Exists(ctx, name)
 }
 
 // Attributes implements objstore.Bucket.
-func (p TimeoutBucket) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
+func (b TimeoutBucket) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return p.Bucket.Attributes(ctx, name)
+	return b.Bucket.Attributes(ctx, name)
 }
 
 // Delete implements objstore.Bucket.
-func (p TimeoutBucket) Delete(ctx context.Context, name string) error {
+func (b TimeoutBucket) Delete(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return p.Bucket.Delete(ctx, name)
+	return b.Bucket.Delete(ctx, name)
 }
 
 // Upload implements objstore.Bucket.
-func (p TimeoutBucket) Upload(ctx context.Context, name string, r io.Reader, options ...objstore.ObjectUploadOption) error {
+func (b TimeoutBucket) Upload(ctx context.Context, name string, r io.Reader, options ...objstore.ObjectUploadOption) error {
 	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 	defer cancel()
-	return p.Bucket.Upload(ctx, name, r, options...)
+	return b.Bucket.Upload(ctx, name, r, options...)
 }
 
 // Get implements objstore.Bucket.
-func (p TimeoutBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+func (b TimeoutBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	r, err := p.Bucket.Get(ctx, name)
+	r, err := b.Bucket.Get(ctx, name)
 	if err != nil {
 		cancel()
 		return nil, err

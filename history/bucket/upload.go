@@ -97,7 +97,8 @@ func Upload(ctx context.Context, b objstore.Bucket, dir string, m Meta, at int64
 	return &m, Put(ctx, b, dir, &m)
 }
 
-// Describe fills in the Thanos section for the block in dir, with the size and checksum of each file.
+// Describe fills in the Thanos section for the block in dir, with the size and checksum of each
+// file.
 func (m *Meta) Describe(dir string) error {
 	files, err := dataFiles(dir)
 	if err != nil {

@@ -17,7 +17,8 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// ErrCorrupt is wrapped by errors about an object that is missing or has the wrong size or checksum.
+// ErrCorrupt is wrapped by errors about an object that is missing or has the wrong size or
+// checksum.
 var ErrCorrupt = errors.New("corrupt block")
 
 const hashSHA256 = "SHA256"

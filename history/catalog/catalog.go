@@ -108,8 +108,8 @@ func (c Catalog) Find(id ulid.ULID) (Block, bool) {
 	return Block{}, false
 }
 
-// OldestNotUploaded returns the oldest time before the upload position whose local samples are not recorded
-// as uploaded, or math.MaxInt64 if there is none.
+// OldestNotUploaded returns the oldest time before the upload position whose local samples are not
+// recorded as uploaded, or math.MaxInt64 if there is none.
 func (c Catalog) OldestNotUploaded() int64 {
 	if c.Upgraded && !c.Listed {
 		return c.Cutoff

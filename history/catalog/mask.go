@@ -74,8 +74,8 @@ func (d Deletes) Hidden(ls labels.Labels, mint, maxt int64) tombstones.Intervals
 	return storage.DeletedIntervals(d, ls, mint, maxt)
 }
 
-// CoversBlock reports whether a single delete covers every series for the entire time range of b. Such a
-// block need not be read, so an operator can write off a lost block by deleting its range.
+// CoversBlock reports whether a single delete covers every series for the entire time range of b.
+// Such a block need not be read, so an operator can write off a lost block by deleting its range.
 func (d Deletes) CoversBlock(b Block) bool {
 	everySeries := func(ms []*labels.Matcher) bool {
 		return len(ms) == 1 && ms[0].Name == model.MetricNameLabel && ms[0].Type == labels.MatchRegexp &&

@@ -26,7 +26,8 @@ const unbounded = math.MinInt64 / 2
 type queryPlan struct {
 	catalog    catalog.Catalog
 	mint, maxt int64 // the closed range to read from object storage
-	// blocks take precedence over local storage, and local storage over imports: the first write wins.
+	// blocks take precedence over local storage, and local storage over imports: the first write
+	// wins.
 	blocks, imports []catalog.Block
 	// disjoint reports that the blocks are only read before Catalog.Kept, where local storage
 	// starts.

@@ -26,7 +26,8 @@ import (
 const (
 	// maxConcurrentBlocks limits the blocks that one query opens concurrently.
 	maxConcurrentBlocks = 128
-	// outageWait is how long a query that may be partial waits for a bucket that is known to be down.
+	// outageWait is how long a query that may be partial waits for a bucket that is known to be
+	// down.
 	outageWait = time.Second
 )
 
@@ -78,8 +79,8 @@ func (q *querier) fail(ctx context.Context, err error) error {
 	return admission.AbortIncomplete(ctx, err, !errors.Is(err, pages.ErrCorrupt))
 }
 
-// each opens the blocks of the closed range concurrently and calls f for each. With partial, a block
-// that fails is left out and reported in a warning.
+// each opens the blocks of the closed range concurrently and calls f for each. With partial, a
+// block that fails is left out and reported in a warning.
 func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f func(i int, r *reader, s *view.Source) error) (warnings annotations.Annotations, err error) {
 	opening := ctx
 	if partial && q.store != nil && q.store.pages.Unavailable() {

@@ -37,7 +37,8 @@ type Samples struct {
 	// Disabled, if it is not empty, is the warning that a query gets instead of the samples in
 	// object storage.
 	Disabled string
-	// Warnings returns the reasons why a query for the closed range may lack samples. It may be nil.
+	// Warnings returns the reasons why a query for the closed range may lack samples. It may be
+	// nil.
 	Warnings func(c catalog.Catalog, mint, maxt int64) []string
 }
 

@@ -29,7 +29,8 @@ import (
 type AdoptRequest struct {
 	Blocks []ulid.ULID
 	Match  []*labels.Matcher // Matched against the external labels of each block.
-	// DiscardDeletes rejects the deletes inherited from earlier clusters instead of confirming them.
+	// DiscardDeletes rejects the deletes inherited from earlier clusters instead of confirming
+	// them.
 	DiscardDeletes bool
 	DryRun         bool
 	// Plan, if set, must equal the ID of the resulting AdoptPlan. This ensures that the adoption
@@ -57,7 +58,8 @@ type AdoptItem struct {
 	Effect string `json:"effect"`
 }
 
-// Adopt makes blocks writable for the cluster, so that its deletes and retention remove their samples.
+// Adopt makes blocks writable for the cluster, so that its deletes and retention remove their
+// samples.
 func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	err := a.await(ctx, "the leader has not listed the bucket yet; a majority of the nodes needs access to it, and all need this version",
 		func(c catalog.Catalog) bool { return c.Listed && c.InheritedFor == catalog.ScopeOf(a.opts.Labels()) })

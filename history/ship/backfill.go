@@ -39,7 +39,7 @@ type Backfiller struct {
 
 // Put uploads the samples of the block in dir that are older than before. It rounds before up to a
 // two-hour boundary, so it may also upload some later samples.
-func (o *Backfiller) Put(ctx context.Context, dir string, before int64) error {
+func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (o *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 	end := min(before, b.MaxTime())
 	end = (plan.Window(end-1, plan.Partition) + 1) * plan.Partition
 	for from := plan.Window(b.MinTime(), compactionWindow) * compactionWindow; from < end; from += compactionWindow {
-		if err := o.put(ctx, b, from, min(from+compactionWindow, end)); err != nil {
+		if err := bf.put(ctx, b, from, min(from+compactionWindow, end)); err != nil {
 			return fmt.Errorf("upload old samples: %w", err)
 		}
 	}
@@ -56,10 +56,10 @@ func (o *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 }
 
 // put uploads the samples of b in [from, to) as one block, and adds that block to the catalog.
-func (o *Backfiller) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error) {
-	origin := originOf(o.FSM)
+func (bf *Backfiller) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error) {
+	origin := originOf(bf.FSM)
 	origin.Imported = true
-	dir, err := os.MkdirTemp(o.Dir, "block-*")
+	dir, err := os.MkdirTemp(bf.Dir, "block-*")
 	if err != nil {
 		return err
 	}
@@ -75,27 +75,27 @@ func (o *Backfiller) put(ctx context.Context, b *tsdb.Block, from, to int64) (er
 	if err = errors.Join(err, q.Close()); err != nil || m.Stats.NumSamples == 0 {
 		return err
 	}
-	in, err := o.Open()
+	in, err := bf.Open()
 	if err != nil {
 		return err
 	}
-	c, err := catalog.Of(o.FSM)
+	c, err := catalog.Of(bf.FSM)
 	if err != nil {
 		return err
 	}
-	u := uploader{bucket.TimeoutBucket{Bucket: in}, o.Appendable, catalog.ScopeOf(o.Labels())}
+	u := uploader{bucket.TimeoutBucket{Bucket: in}, bf.Appendable, catalog.ScopeOf(bf.Labels())}
 	if err := requireRecord(ctx, u.store, c); err != nil {
 		return err
 	}
-	block, err := u.upload(ctx, c, dir, newMeta(m, o.Labels(), origin), nil)
+	block, err := u.upload(ctx, c, dir, newMeta(m, bf.Labels(), origin), nil)
 	if err != nil {
 		return err
 	}
-	if o.FSM.Settings().MinVersion < entry.LevelOwnership {
+	if bf.FSM.Settings().MinVersion < entry.LevelOwnership {
 		block.Owner = catalog.Unclassified // Older nodes must be able to decode the block list.
 	}
 	var changes kv.Changes
 	catalog.AddBlocks(&changes, block.ULID, *block)
 	kv.HistoryUploading.Delete(&changes, block.ULID.String())
-	return put(ctx, o.Appendable, changes)
+	return put(ctx, bf.Appendable, changes)
 }

@@ -122,8 +122,8 @@ func (l *leader) abandoned(ctx context.Context, id ulid.ULID) (wait time.Duratio
 	if wait = id.Timestamp().Add(gracePeriod).Sub(now(l.opts.Cluster)); wait > 0 {
 		return wait, false, nil
 	}
-	// Only an intent with the current scope permits a deletion. A clone of the cluster that has other
-	// labels has a copy of the intent, but does not own the upload.
+	// Only an intent with the current scope permits a deletion. A clone of the cluster that has
+	// other labels has a copy of the intent, but does not own the upload.
 	scope, found, err := kv.HistoryUploading.Get(l.opts.FSM, id.String())
 	if !found || err != nil || catalog.Scope(scope) != l.scope {
 		return 0, false, nil

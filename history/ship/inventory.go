@@ -30,7 +30,8 @@ type BlockInfo struct {
 	MaxTime int64     `json:"max_time"`
 	Bytes   int64     `json:"bytes"`
 	Labels  string    `json:"labels"`
-	// Owner is "own", "adopted", "foreign" (read-only), or "other" for a block that the cluster ignores.
+	// Owner is "own", "adopted", "foreign" (read-only), or "other" for a block that the cluster
+	// ignores.
 	Owner string `json:"owner"`
 	State string `json:"state"`
 	// Needed reports that the block is, or may be, part of the cluster's long-term storage.

@@ -73,8 +73,8 @@ func identityOf(o Options, c catalog.Catalog, external labels.Labels) identity {
 	return id
 }
 
-// extraLabels returns the labels of a block that are neither the cluster's nor replica labels. ok is
-// false if the block lacks one of the cluster's labels.
+// extraLabels returns the labels of a block that are neither the cluster's nor replica labels. ok
+// is false if the block lacks one of the cluster's labels.
 func (id identity) extraLabels(m *bucket.Meta) (extra []string, ok bool) {
 	ok = true
 	id.labels.Range(func(l labels.Label) { ok = ok && m.Thanos.Labels[l.Name] == l.Value })

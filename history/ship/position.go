@@ -12,8 +12,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
-// UploadPosition returns the upload position: the end of the last uploaded time range in Unix milliseconds,
-// or 0 before the first upload.
+// UploadPosition returns the upload position: the end of the last uploaded time range in Unix
+// milliseconds, or 0 before the first upload.
 func UploadPosition(f *fsm.FSM) int64 {
 	// An undecodable position counts as 0, so that no range is considered uploaded.
 	until, _, _ := kv.UploadPosition.Get(f)

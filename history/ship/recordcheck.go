@@ -89,7 +89,8 @@ func (s *shipper) voterRecordChecks() (byNode map[string]recordCheck, majority i
 		case attribute.Present:
 			byNode[id] = r.Value
 		case attribute.NotReported, attribute.Stale, attribute.Undecodable:
-			// The voter has no bucket or its result is unknown, so it does not count toward a quorum.
+			// The voter has no bucket or its result is unknown, so it does not count toward a
+			// quorum.
 		}
 	}
 	return byNode, peers.Majority(len(voters))

@@ -66,7 +66,8 @@ func (l *leader) verifySuspect(term context.Context, c catalog.Catalog) (more bo
 	return err == nil, err
 }
 
-// errChecksum is wrapped, together with bucket.ErrCorrupt, by errors about the content of an object.
+// errChecksum is wrapped, together with bucket.ErrCorrupt, by errors about the content of an
+// object.
 var errChecksum = errors.New("checksum verification failed")
 
 // verifyBlock reads a whole block, bypassing the cache. If meta.json has no checksums, as with most

@@ -39,8 +39,8 @@ func (c *Changes) DropUnchanged(r Reader) {
 	maps.DeleteFunc(c.values, func(key string, value []byte) bool { return bytes.Equal(r.Value(key), value) })
 }
 
-// Encoded returns the changes in the form of entry.WriteOptions.Values, in which a nil value deletes its
-// key. It fails if any change could not be encoded. The caller must not modify the map.
+// Encoded returns the changes in the form of entry.WriteOptions.Values, in which a nil value
+// deletes its key. It fails if any change could not be encoded. The caller must not modify the map.
 func (c *Changes) Encoded() (map[string][]byte, error) {
 	if c.err != nil {
 		return nil, c.err

@@ -29,7 +29,8 @@ type ReplicationOptions struct {
 	BeforeStart func(*cluster.Node)
 	// DigestInterval is the time between consistency checks. 0 disables them.
 	DigestInterval time.Duration
-	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no limit.
+	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no
+	// limit.
 	MaxSeries int64
 	// HasBucket is true if this node is configured with long-term storage. Retention then keeps
 	// samples until they have been uploaded.
@@ -38,14 +39,15 @@ type ReplicationOptions struct {
 	ZeroSamples bool
 	// StartTimestamps must have the value that was passed to OpenState.
 	StartTimestamps bool
-	// IslandAfter is how long a node without quorum waits before it enters island mode, the degraded
-	// mode in which it scrapes and alerts on its own. 0 disables island mode.
+	// IslandAfter is how long a node without quorum waits before it enters island mode, the
+	// degraded mode in which it scrapes and alerts on its own. 0 disables island mode.
 	IslandAfter time.Duration
 	// IslandChanged receives a notice for users when island mode changes, and "" when it ends.
 	IslandChanged func(notice string)
 }
 
-// Replication is a node's membership in the cluster, together with the write paths into the Raft log.
+// Replication is a node's membership in the cluster, together with the write paths into the Raft
+// log.
 type Replication struct {
 	*State
 	Cluster  *cluster.Node
@@ -55,8 +57,8 @@ type Replication struct {
 	Island   *island.Island
 }
 
-// StartReplication joins the cluster and starts applying the Raft log to state. It does not wait for
-// the node to catch up. Island mode stays off until EnableIsland is called.
+// StartReplication joins the cluster and starts applying the Raft log to state. It does not wait
+// for the node to catch up. Island mode stays off until EnableIsland is called.
 func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication, error) {
 	f, reg := state.FSM, env.Registerer
 	o.Cluster.Dir, o.Cluster.Logger, o.Cluster.Registerer = env.Dir, env.ComponentLogger("cluster"), reg

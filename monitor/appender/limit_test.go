@@ -48,7 +48,7 @@ func TestAppenderSeriesLimit(t *testing.T) {
 	require.Zero(t, refs[2], "with a reference, the scrape loop would write a stale marker later")
 	require.EqualValues(t, 2, log.FSM.SeriesCount())
 	require.Equal(t, 1, strings.Count(lines.String(), "\n"), lines.String())
-	require.Contains(t, lines.String(), "m grows by its label id")
+	require.Contains(t, lines.String(), "metric m is growing because of label id")
 	require.Equal(t, map[string]float64{"too_many_series": 2}, RejectedSamples(t, registry))
 
 	rule := WithClaim(t.Context(), entry.WriteOptions{Owner: "group"})

@@ -282,7 +282,8 @@ func (i *Island) Notice() string {
 }
 
 func (e *episode) notice() string {
-	// Load balancer health checks match "reached no majority since" (see deploy/compose/haproxy.cfg).
+	// Load balancer health checks match "reached no majority since" (see
+	// deploy/compose/haproxy.cfg).
 	return fmt.Sprintf("This node has reached no majority since %s (quorum lost). "+
 		"It scrapes and alerts on its own (island mode) and rejects writes from clients. "+
 		"Restart the other nodes; if their data is lost, see deucalion recover.", e.since.UTC().Format(time.RFC3339))

@@ -15,8 +15,8 @@ import (
 // recoveryTimeout limits how long a new leader delays rule evaluation to wait for the recovery.
 const recoveryTimeout = 30 * time.Second
 
-// RulerView is the ruler's view of the cluster and of the replicated state. In island mode, the node
-// appears to be the leader, and its changes to the state stay local.
+// RulerView is the ruler's view of the cluster and of the replicated state. In island mode, the
+// node appears to be the leader, and its changes to the state stay local.
 type RulerView struct {
 	island *Island
 	await  func(term context.Context)

@@ -11,8 +11,8 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
-// ScraperView is the scraper's view of the cluster. In island mode, this node appears to be the only
-// member, and the scraper's attributes are hidden from other nodes.
+// ScraperView is the scraper's view of the cluster. In island mode, this node appears to be the
+// only member, and the scraper's attributes are hidden from other nodes.
 type ScraperView struct {
 	*cluster.Node
 	island     *Island

@@ -39,10 +39,10 @@ type term struct {
 
 type aloneKey struct{}
 
-// WithoutQuorum marks ctx as the context of a term that is not backed by a quorum, as in island mode. Other
-// nodes may be evaluating the same rules and may reach more targets. Therefore the ruler does not
-// send a resolution for an alert that was firing before the term. Alertmanager resolves such an
-// alert itself if no node refreshes it.
+// WithoutQuorum marks ctx as the context of a term that is not backed by a quorum, as in island
+// mode. Other nodes may be evaluating the same rules and may reach more targets. Therefore the
+// ruler does not send a resolution for an alert that was firing before the term. Alertmanager
+// resolves such an alert itself if no node refreshes it.
 func WithoutQuorum(ctx context.Context) context.Context {
 	return context.WithValue(ctx, aloneKey{}, true)
 }

@@ -49,10 +49,10 @@ func (s *Scraper) limitBodySize(cfg *config.Config) (*config.Config, error) {
 	return &out, nil
 }
 
-// LimitDiscoveryResponses returns a discovery manager option that limits the size of HTTP responses. Every
-// discovery manager needs it, because http_sd_configs reads a whole response into memory and all
-// nodes query the same server, so one response could crash them all. It disables HTTP/2, which
-// would hide where a response begins.
+// LimitDiscoveryResponses returns a discovery manager option that limits the size of HTTP
+// responses. Every discovery manager needs it, because http_sd_configs reads a whole response into
+// memory and all nodes query the same server, so one response could crash them all. It disables
+// HTTP/2, which would hide where a response begins.
 func LimitDiscoveryResponses() func(*discovery.Manager) {
 	limit := memory.Share(1./32, 256<<20)
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -85,10 +85,10 @@ func (c *limitedConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// DropOversizedLabels removes oversized labels from a discovery result, because Prometheus's managers panic
-// on a label larger than 16 MiB. It modifies and returns found. A target whose labels are too large
-// loses the largest ones. Its scrapes then fail with an error that /api/v1/targets shows, while an
-// Alertmanager keeps working without the labels.
+// DropOversizedLabels removes oversized labels from a discovery result, because Prometheus's
+// managers panic on a label larger than 16 MiB. It modifies and returns found. A target whose
+// labels are too large loses the largest ones. Its scrapes then fail with an error that
+// /api/v1/targets shows, while an Alertmanager keeps working without the labels.
 func DropOversizedLabels(found map[string][]*targetgroup.Group, logger *slog.Logger) map[string][]*targetgroup.Group {
 	for job, groups := range found {
 		for i, g := range groups {

@@ -60,8 +60,8 @@ func (p *participation) update(err error, now time.Time) bool {
 	return p.active
 }
 
-// MustStopScraping reports whether a node that is not ready because of err must stop scraping immediately,
-// without a grace period.
+// MustStopScraping reports whether a node that is not ready because of err must stop scraping
+// immediately, without a grace period.
 func MustStopScraping(err error) bool {
 	return errors.Is(err, cluster.ErrStopped) || errors.Is(err, cluster.ErrDiskFull) ||
 		errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrFSMFailed)

@@ -26,8 +26,8 @@ type labelCache struct {
 	labels []labels.Labels
 }
 
-// CacheLabels caches the label sets in inMemory that belong to series of the block, for labelCacheTTL.
-// inMemory must be sorted.
+// CacheLabels caches the label sets in inMemory that belong to series of the block, for
+// labelCacheTTL. inMemory must be sorted.
 func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error {
 	r, err := b.Index()
 	if err != nil {

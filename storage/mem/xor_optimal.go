@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// EncodeOptimalXOR encodes at most 255 float samples, in time order, into the smallest XOR chunk that the
-// format allows. Because all values are known in advance, it can choose each window to suit the
-// values that follow (see run.writeChange). The result is a standard XOR chunk.
+// EncodeOptimalXOR encodes at most 255 float samples, in time order, into the smallest XOR chunk
+// that the format allows. Because all values are known in advance, it can choose each window to
+// suit the values that follow (see run.writeChange). The result is a standard XOR chunk.
 func EncodeOptimalXOR(times []int64, values []float64) (chunkenc.Chunk, error) {
 	r := run{maxt: math.MinInt64}
 	changes := make([]uint64, 0, len(values))

@@ -17,8 +17,8 @@ import (
 // Start timestamps need chunk encodings that Thanos, and Prometheus before 3.14, cannot read. The
 // code in this file removes them from data that is sent to those readers.
 
-// IsCompatibleEncoding reports whether every version of Prometheus and Thanos that supports native histograms can
-// read chunks with encoding e.
+// IsCompatibleEncoding reports whether every version of Prometheus and Thanos that supports native
+// histograms can read chunks with encoding e.
 func IsCompatibleEncoding(e chunkenc.Encoding) bool {
 	return e == chunkenc.EncXOR || e == chunkenc.EncHistogram || e == chunkenc.EncFloatHistogram
 }
@@ -42,9 +42,9 @@ type noStartIterator struct{ chunkenc.Iterator }
 
 func (noStartIterator) AtST() int64 { return 0 }
 
-// CompatibleChunks wraps q so that it only returns chunk encodings for which IsCompatibleEncoding is true,
-// re-encoding chunks as needed. This applies to the Select calls for whose context choose returns
-// true.
+// CompatibleChunks wraps q so that it only returns chunk encodings for which IsCompatibleEncoding
+// is true, re-encoding chunks as needed. This applies to the Select calls for whose context choose
+// returns true.
 func CompatibleChunks(q storage.ChunkQuerier, choose func(context.Context) bool) storage.ChunkQuerier {
 	return compatibleQuerier{q, choose}
 }

@@ -66,7 +66,7 @@ func TestSeriesLimit(t *testing.T) {
 	require.Equal(t, http.StatusNoContent, write(0, limit-10).Status)
 	rejected := write(1000, 50)
 	require.Equal(t, http.StatusBadRequest, rejected.Status, "the status must not make the sender retry")
-	require.Contains(t, string(rejected.Body), "http_requests_total grows by its label request_id")
+	require.Contains(t, string(rejected.Body), "metric http_requests_total is growing because of label request_id")
 	require.Equal(t, http.StatusNoContent, write(0, limit-10).Status, "existing series must be accepted")
 	for _, n := range c.Nodes {
 		use := seriesOf(t, n)

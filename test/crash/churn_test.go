@@ -118,8 +118,9 @@ func (v *churner) write(ctx context.Context) {
 	}
 	for _, half := range [][]prompb.Sample{samples[samplesPerSeries/2:], samples[:samplesPerSeries/2]} {
 		v.retry(ctx, func(ctx context.Context, c *client.Client) error {
-			// The cluster quarantines a write for ten minutes if it was running when nodes crashed, which
-			// this suite causes by chance. The user agent is part of a write's identity, so vary it.
+			// The cluster quarantines a write for ten minutes if it was running when nodes crashed,
+			// which this suite causes by chance. The user agent is part of a write's identity, so
+			// vary it.
 			v.attempts++
 			c = c.At("")
 			c.Header.Set("User-Agent", fmt.Sprint("churner/", v.attempts))

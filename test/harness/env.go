@@ -59,7 +59,8 @@ func ReadAll(t *testing.T, n *local.Server) client.Data {
 	return data
 }
 
-// HasFlag reports whether a server binary, usually that of an earlier release, lists flag in its help.
+// HasFlag reports whether a server binary, usually that of an earlier release, lists flag in its
+// help.
 func HasFlag(t *testing.T, bin, flag string) bool {
 	t.Helper()
 	help, err := exec.CommandContext(t.Context(), bin, "--help").CombinedOutput()

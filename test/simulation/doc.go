@@ -33,14 +33,14 @@
 //
 // # Real and simulated parts
 //
-// Each node is built with the constructors of internal/node, in the same order as in package server,
-// and shuts down in the same order and with the same timeouts. That covers the data directory lock,
-// the state machine, Raft, imports, consistency checks, retention, series limits, crash-loop
-// protection, the appender, island mode (the degraded mode without quorum), migration, long-term
-// storage, scraping and rules.
+// Each node is built with the constructors of internal/node, in the same order as in package
+// server, and shuts down in the same order and with the same timeouts. That covers the data
+// directory lock, the state machine, Raft, imports, consistency checks, retention, series limits,
+// crash-loop protection, the appender, island mode (the degraded mode without quorum), migration,
+// long-term storage, scraping and rules.
 //
-// The network, the files of the Raft log, the free disk space, the wall clock and the object storage
-// are replaced, so that faults can be injected into them.
+// The network, the files of the Raft log, the free disk space, the wall clock and the object
+// storage are replaced, so that faults can be injected into them.
 //
 // These parts of the server are left out:
 //

@@ -35,7 +35,7 @@ const (
 	readerPause = 700 * time.Millisecond
 )
 
-var errCorrupt = errors.New("series is not the sequence 1, 2, 3, ...")
+var errCorrupt = errors.New("series values do not count up from 1")
 
 type sample struct {
 	t int64

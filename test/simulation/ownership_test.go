@@ -114,7 +114,8 @@ func (s *sharedBucketRun) day(rng *rand.Rand, round, mistake int) {
 	s.checkConverged()
 }
 
-// sharedNight stops the cluster, lets a sidecar upload, and has one kind of neighbor use the bucket.
+// sharedNight stops the cluster, lets a sidecar upload, and has one kind of neighbor use the
+// bucket.
 func (s *sharedBucketRun) sharedNight(rng *rand.Rand, kind int) {
 	w := s.w
 	for _, m := range w.machines {
@@ -198,7 +199,8 @@ func (s *sharedBucketRun) outlastGracePeriod() {
 	s.checkForeignUnchanged()
 }
 
-// replaceCluster starts a new cluster on the bucket. Its first data is a restore of the oldest hours.
+// replaceCluster starts a new cluster on the bucket. Its first data is a restore of the oldest
+// hours.
 func (s *sharedBucketRun) replaceCluster() {
 	w := s.w.neighbor("replacement", s.w.storageFlags)
 	w.startNodes(1)

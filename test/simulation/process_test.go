@@ -53,7 +53,8 @@ func (f storageFlags) externalLabels() labels.Labels {
 	return labels.FromStrings("cluster", cmp.Or(f.name, "sim"))
 }
 
-// cacheBytes is smaller than the block indexes of a run, so that the bucket cache has to evict pages.
+// cacheBytes is smaller than the block indexes of a run, so that the bucket cache has to evict
+// pages.
 const cacheBytes = 1 << 20
 
 // process is one incarnation of a node, from its start until it is stopped or killed.
@@ -120,8 +121,8 @@ func (p *process) start(logger *slog.Logger) error {
 	return nil
 }
 
-// clusterConfig connects the node to the simulated network, disk and clock of its machine. The small
-// sizes make snapshots and log truncation frequent.
+// clusterConfig connects the node to the simulated network, disk and clock of its machine. The
+// small sizes make snapshots and log truncation frequent.
 func (p *process) clusterConfig() cluster.Config {
 	m := p.m
 	return cluster.Config{
@@ -216,8 +217,8 @@ func (p *process) metric(name string) (sum float64) {
 	return sum
 }
 
-// delayedAppendable adds a few milliseconds to the timestamps of scrapes. Scrapes start slightly late
-// on real machines, whereas in simulated time all nodes would use exactly the same timestamps.
+// delayedAppendable adds a few milliseconds to the timestamps of scrapes. Scrapes start slightly
+// late on real machines, whereas in simulated time all nodes would use exactly the same timestamps.
 type delayedAppendable struct {
 	promstorage.AppendableV2
 	millis int64

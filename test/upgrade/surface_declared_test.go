@@ -64,7 +64,8 @@ func declaredFields(t *testing.T) map[string][]string {
 	return out
 }
 
-// fill sets v and all its exported fields to non-zero values, so that none is omitted from its JSON.
+// fill sets v and all its exported fields to non-zero values, so that none is omitted from its
+// JSON.
 func fill(v reflect.Value) {
 	switch kind := v.Kind(); {
 	case kind == reflect.Struct && v.Type() != reflect.TypeFor[time.Time]():

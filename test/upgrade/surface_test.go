@@ -213,7 +213,8 @@ func TestSurface(t *testing.T) {
 		var want surface
 		require.NoError(t, json.Unmarshal(b, &want), file)
 		require.Greater(t, min(len(want.Flags), len(want.Metrics), len(want.API)), 20, file)
-		// Some metrics and fields appear only after the first scrape, rule evaluation or notification.
+		// Some metrics and fields appear only after the first scrape, rule evaluation or
+		// notification.
 		err = local.Poll(ctx, func(context.Context) error {
 			if missing := want.missingFrom(collect()); len(missing) > 0 {
 				return fmt.Errorf("released in %s, but removed or changed:\n%s", file, strings.Join(missing, "\n"))

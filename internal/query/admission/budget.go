@@ -29,8 +29,8 @@ type Options struct {
 	MaxWait    time.Duration
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// Track registers a read with crash-loop protection. It returns a function to call when the read
-	// finishes, or an error if the read is quarantined. Optional.
+	// Track registers a read with crash-loop protection. It returns a function to call when the
+	// read finishes, or an error if the read is quarantined. Optional.
 	Track func(ctx context.Context, text string) (end func(), err error)
 	// Series returns the number of stored series.
 	Series func() int64

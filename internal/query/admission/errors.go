@@ -59,8 +59,8 @@ func (r *Read) Refusal() *Error {
 	return reason
 }
 
-// AbortIncomplete aborts the read in ctx, whose result would be incomplete because of err. temporary
-// indicates that a retry may succeed. It returns err as an *Error.
+// AbortIncomplete aborts the read in ctx, whose result would be incomplete because of err.
+// temporary indicates that a retry may succeed. It returns err as an *Error.
 func AbortIncomplete(ctx context.Context, err error, temporary bool) error {
 	reason := &Error{reasonLost, err.Error()}
 	if temporary {

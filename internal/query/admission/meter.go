@@ -22,15 +22,17 @@ type Footprint struct {
 
 // Memory estimates for the endpoints of package api.
 var (
-	// SeriesAPIFootprint is the estimate for /api/v1/series, which holds all label sets and their JSON
-	// encoding.
+	// SeriesAPIFootprint is the estimate for /api/v1/series, which holds all label sets and their
+	// JSON encoding.
 	SeriesAPIFootprint = Footprint{Series: 256 + jsonSeriesBytes, Label: 2 + jsonLabelBytes}
-	// FederationFootprint is the estimate for /federate, whose encoder needs a whole metric family at once.
+	// FederationFootprint is the estimate for /federate, whose encoder needs a whole metric family
+	// at once.
 	FederationFootprint = Footprint{Series: 1024, Label: 8}
-	// RemoteReadFootprint is the estimate for a non-streaming remote read, which holds the samples decoded,
-	// marshaled and compressed.
+	// RemoteReadFootprint is the estimate for a non-streaming remote read, which holds the samples
+	// decoded, marshaled and compressed.
 	RemoteReadFootprint = Footprint{Series: 512, Label: 8, Sample: 72}
-	// StoreAPIFootprint is the estimate for the Thanos Store API, which sorts the series before sending them.
+	// StoreAPIFootprint is the estimate for the Thanos Store API, which sorts the series before
+	// sending them.
 	StoreAPIFootprint = Footprint{Series: selectedSeriesBytes, Label: 2}
 )
 

@@ -9,7 +9,8 @@ import "context"
 
 type newestKey struct{}
 
-// WithLatestOnly returns a context for a Select call that needs only the latest sample of each series.
+// WithLatestOnly returns a context for a Select call that needs only the latest sample of each
+// series.
 func WithLatestOnly(ctx context.Context) context.Context {
 	return context.WithValue(ctx, newestKey{}, true)
 }

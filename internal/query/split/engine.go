@@ -75,8 +75,8 @@ func (e *Engine) NewRangeQuery(ctx context.Context, data storage.Queryable, o pr
 
 type noSplitKey struct{}
 
-// WithoutSplitting returns a context in which queries are not split. Use it if the caller reports the query's
-// peak samples, which splitting changes.
+// WithoutSplitting returns a context in which queries are not split. Use it if the caller reports
+// the query's peak samples, which splitting changes.
 func WithoutSplitting(ctx context.Context) context.Context {
 	return context.WithValue(ctx, noSplitKey{}, true)
 }

@@ -47,8 +47,8 @@ func Fill(t testing.TB, path string) {
 	}
 }
 
-// EditWithChecksum applies change to a file that consists of a line of JSON and a line with its CRC-32C, and
-// updates the checksum. Numbers are passed to change as json.Number.
+// EditWithChecksum applies change to a file that consists of a line of JSON and a line with its
+// CRC-32C, and updates the checksum. Numbers are passed to change as json.Number.
 func EditWithChecksum(t testing.TB, name string, change func(map[string]any)) {
 	t.Helper()
 	b, err := os.ReadFile(name)
@@ -67,9 +67,9 @@ func EditWithChecksum(t testing.TB, name string, change func(map[string]any)) {
 
 const nobody = 65534
 
-// AsUnprivilegedUser runs f as an unprivileged user who has full access to everything below dir except the
-// file secret. This simulates a data directory that was once used by a process running as root. The
-// user applies only to f's goroutine. It skips the test unless run as root.
+// AsUnprivilegedUser runs f as an unprivileged user who has full access to everything below dir
+// except the file secret. This simulates a data directory that was once used by a process running
+// as root. The user applies only to f's goroutine. It skips the test unless run as root.
 func AsUnprivilegedUser(t testing.TB, dir, secret string, f func()) {
 	t.Helper()
 	if os.Getuid() != 0 {

@@ -37,8 +37,8 @@ const (
 	// LoseDeleteAtFlush (lose-delete-at-flush): deletes in a frozen memtable are not applied to
 	// the flushed blocks.
 	LoseDeleteAtFlush = false
-	// LoseDeleteAtCompaction (lose-delete-at-merge): deletes during a compaction are not applied to its
-	// output.
+	// LoseDeleteAtCompaction (lose-delete-at-merge): deletes during a compaction are not applied to
+	// its output.
 	LoseDeleteAtCompaction = false
 	// ForgetOutOfOrder (forget-out-of-order): out-of-order samples are stored but never returned.
 	ForgetOutOfOrder = false

@@ -116,9 +116,9 @@ func (d *Disk) CutPower() {
 	d.off = true
 }
 
-// DropUnsynced undoes the changes that were not synced before CutPower, and returns their number. The files
-// were created below the directory from and are now below the directory to. They must not be in
-// use.
+// DropUnsynced undoes the changes that were not synced before CutPower, and returns their number.
+// The files were created below the directory from and are now below the directory to. They must not
+// be in use.
 func (d *Disk) DropUnsynced(from, to string) (lost int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

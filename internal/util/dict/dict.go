@@ -16,8 +16,8 @@ type Dict struct {
 
 var seed = maphash.MakeSeed()
 
-// Strings returns the strings, indexed by number. The caller must not modify the slice, but may read
-// it while more strings are added.
+// Strings returns the strings, indexed by number. The caller must not modify the slice, but may
+// read it while more strings are added.
 func (d *Dict) Strings() []string { return d.texts }
 
 // Find returns the number of text, and whether it is in the dictionary.

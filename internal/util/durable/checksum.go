@@ -32,8 +32,8 @@ func ReplaceLine(name string, line []byte) error {
 	return ReplaceFile(name, AppendChecksum(append(slices.Clip(line), '\n'), line))
 }
 
-// ReadLine returns the line written by ReplaceLine. The error wraps ErrChecksum if the checksum does not
-// match.
+// ReadLine returns the line written by ReplaceLine. The error wraps ErrChecksum if the checksum
+// does not match.
 func ReadLine(name string) ([]byte, error) {
 	b, err := os.ReadFile(name)
 	if err != nil {

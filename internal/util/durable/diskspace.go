@@ -7,8 +7,8 @@ package durable
 
 import "syscall"
 
-// DiskSpace returns the bytes available to this process on the file system that contains dir, and the
-// total size of that file system.
+// DiskSpace returns the bytes available to this process on the file system that contains dir, and
+// the total size of that file system.
 func DiskSpace(dir string) (free, total int64, err error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {

@@ -17,16 +17,17 @@ import (
 // ErrCorrupt indicates that data that this node has acknowledged is corrupt or missing.
 var ErrCorrupt = errors.New("data directory is corrupt")
 
-// ErrDiskFull indicates that there is not enough free disk space. The operation can be retried later.
+// ErrDiskFull indicates that there is not enough free disk space. The operation can be retried
+// later.
 var ErrDiskFull = errors.New("disk is full")
 
 // ErrWrite indicates that a write or sync failed with an I/O error. The contents of the disk are
 // unknown afterward, so the operation must not be retried.
 var ErrWrite = errors.New("disk write failed")
 
-// IsSystemError reports whether err is a failure of the operating system or a timeout, such as missing
-// permissions, too many open files, lack of memory or an I/O error. Such an error says nothing
-// about the contents of a file, so it must not be treated as corruption.
+// IsSystemError reports whether err is a failure of the operating system or a timeout, such as
+// missing permissions, too many open files, lack of memory or an I/O error. Such an error says
+// nothing about the contents of a file, so it must not be treated as corruption.
 func IsSystemError(err error) bool {
 	if errors.Is(err, ErrCorrupt) {
 		return false
@@ -42,8 +43,8 @@ func IsSystemError(err error) bool {
 	return errors.As(err, &errno) && !slices.Contains(aboutFile, errno)
 }
 
-// WithAdvice appends the result of Advice to err, unless it is empty or already included. dir is the
-// data directory.
+// WithAdvice appends the result of Advice to err, unless it is empty or already included. dir is
+// the data directory.
 func WithAdvice(err error, dir string) error {
 	if advice := Advice(err, dir); advice != "" && !strings.Contains(err.Error(), advice) {
 		return fmt.Errorf("%w; %s", err, advice)
@@ -74,7 +75,7 @@ func Advice(err error, dir string) string {
 }
 
 // MarkMissing wraps the error from opening a file that must exist in ErrCorrupt. Errors for which
-// Refused is true are returned unchanged, because the file may be intact.
+// IsSystemError is true are returned unchanged, because the file may be intact.
 func MarkMissing(err error) error {
 	if err == nil || IsSystemError(err) || errors.Is(err, ErrCorrupt) {
 		return err
@@ -82,8 +83,8 @@ func MarkMissing(err error) error {
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
-// MarkCorruption wraps err in ErrCorrupt if it reports a checksum mismatch. It matches the error text
-// because TSDB has no sentinel for these errors.
+// MarkCorruption wraps err in ErrCorrupt if it reports a checksum mismatch. It matches the error
+// text because TSDB has no sentinel for these errors.
 func MarkCorruption(err error) error {
 	if err == nil || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "checksum") {
 		return err
@@ -91,8 +92,8 @@ func MarkCorruption(err error) error {
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
-// MarkWriteFailure wraps err in ErrWrite if a write or sync failed with EIO. Other errors are returned
-// unchanged, including read errors (which count as corruption) and a full disk.
+// MarkWriteFailure wraps err in ErrWrite if a write or sync failed with EIO. Other errors are
+// returned unchanged, including read errors (which count as corruption) and a full disk.
 func MarkWriteFailure(err error) error {
 	if errors.Is(err, ErrWrite) || !failedWrite(err) {
 		return err

@@ -39,7 +39,7 @@ func NewS3(config []byte, component string, logger *slog.Logger) (objstore.Bucke
 			return v2
 		}
 		// Over plain HTTP the client interleaves version 4 signatures with the body of an upload.
-		// So it is told to use HTTPS, and the round tripper restores the scheme.
+		// So it is configured for HTTPS, and the round tripper restores the scheme.
 		c.Insecure = false
 	}
 	return s3.NewBucketWithConfig(log.NewNopLogger(), c, component, wrap)
