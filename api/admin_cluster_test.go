@@ -78,7 +78,7 @@ func TestMembershipEndpoints(t *testing.T) {
 		typ   string
 		retry string
 	}{
-		"unknown":         {fmt.Errorf("%w: n9 is not in the configuration", cluster.ErrUnknownNode), 404, "not_found", ""},
+		"unknown":         {fmt.Errorf("%w: n9 is not a cluster member", cluster.ErrUnknownNode), 404, "not_found", ""},
 		"rejected":        {fmt.Errorf("%w: node n2 is alive", cluster.ErrRejected), 409, "conflict", ""},
 		"no leader":       {cluster.ErrNoLeader, 503, "unavailable", "1"},
 		"transfer failed": {cluster.ErrTransfer, 503, "unavailable", "1"},

@@ -264,7 +264,7 @@
                             example:
                               status: success
                               warnings:
-                                - '2 of 3 voters are available (not n3): one more failure stops all writes; restart the missing nodes, or remove those that are permanently lost: deucalion remove-peer --id=n3'
+                                - '2 of 3 voters are available (unavailable: n3): one more failure stops all writes; restart the missing nodes, or remove those that are permanently lost: deucalion remove-peer --id=n3'
                               data:
                                 leader: n1
                                 cluster_id: 5f0c2a9d41b7e836

@@ -61,7 +61,7 @@ func TestClusterWarnsOfMissingVoters(t *testing.T) {
 	require.EqualValues(t, 3, data["voters"])
 	require.EqualValues(t, 1, data["reachable_voters"])
 	require.EqualValues(t, 0, data["failure_tolerance"])
-	require.Contains(t, body["warnings"].([]any)[0], "1 of 3 voters are available (not n2, n3)")
+	require.Contains(t, body["warnings"].([]any)[0], "1 of 3 voters are available (unavailable: n2, n3)")
 }
 
 // The stream of live notifications stays open until the client disconnects.

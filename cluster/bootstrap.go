@@ -211,7 +211,9 @@ func (b *bootstrapper) waitingFor() string {
 		applied, _ := b.fsm.Applied()
 		reason = fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, b.raft.commitIndex())
 	}
-	return strings.Join(append([]string{reason}, b.joinErrors.List()...), "; ")
+	// Join errors come first, because a wrong key or a foreign cluster is the cause of the missing
+	// quorum, and the general advice for a lost quorum would then be misleading.
+	return strings.Join(append(b.joinErrors.List(), reason), "; ")
 }
 
 // handleForeignNode is called when gossip meets a node of another cluster. It returns advice for

@@ -95,11 +95,11 @@ func TestQuorumWarning(t *testing.T) {
 	}{
 		"one":                {voters(up), 0, nil},
 		"three":              {voters(up, up, up, peers.RoleNonvoter), 1, nil},
-		"one of three":       {voters(up, up, down), 0, []string{"2 of 3 voters are available (not n3)", "one more failure stops all writes", "remove-peer --id=n3"}},
-		"one of five":        {voters(up, up, up, up, down), 1, []string{"4 of 5 voters are available (not n5): 1 more can fail"}},
-		"two never removed":  {voters(up, up, up, down, down), 0, []string{"3 of 5 voters are available (not n4, n5): one more failure stops all writes", "--id=n4"}},
+		"one of three":       {voters(up, up, down), 0, []string{"2 of 3 voters are available (unavailable: n3)", "one more failure stops all writes", "remove-peer --id=n3"}},
+		"one of five":        {voters(up, up, up, up, down), 1, []string{"4 of 5 voters are available (unavailable: n5): 1 more can fail"}},
+		"two never removed":  {voters(up, up, up, down, down), 0, []string{"3 of 5 voters are available (unavailable: n4, n5): one more failure stops all writes", "--id=n4"}},
 		"no majority":        {voters(up, up, down, down, down), 0, []string{"nothing can be written until there are 3", "deucalion recover"}},
-		"one without a vote": {voters(up, up, "recovering"), 0, []string{"2 of 3 voters are available (not n3): one more failure stops all writes"}},
+		"one without a vote": {voters(up, up, "recovering"), 0, []string{"2 of 3 voters are available (unavailable: n3): one more failure stops all writes"}},
 	} {
 		q := peers.QuorumOf(tc.nodes)
 		require.Equal(t, tc.tolerance, q.FailureTolerance, name)

@@ -181,7 +181,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.Hooks.CommitTimeout = cmp.Or(c.Hooks.CommitTimeout, commitTimeout)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if least := 2 * int64(c.LogSegmentBytes); c.LogStore == raftlog.WAL && c.MinFree > 0 && c.MinFree < least {
-		c.Logger.Warn("Raising the minimum free disk space to two segments of the Raft log", "min_free", least, "asked", c.MinFree)
+		c.Logger.Warn("Raising the minimum free disk space to two segments of the Raft log", "min_free", least, "configured", c.MinFree)
 		c.MinFree = least
 	}
 	return c, nil

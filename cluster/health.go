@@ -125,7 +125,7 @@ func (h *healthMonitor) checkClock() {
 		return
 	}
 	wall, trusted, off := h.clock.Now()
-	logger := h.logger.With("clock", wall.UTC(), "by_the_others", trusted.UTC(), "offset", wall.Sub(trusted))
+	logger := h.logger.With("clock", wall.UTC(), "cluster_time", trusted.UTC(), "offset", wall.Sub(trusted))
 	if off {
 		logger.Error("The clock of this node is wrong, so it is not ready, does not scrape and avoids being the leader; " +
 			"correct the clock and check that NTP is running")

@@ -73,7 +73,7 @@ func (m *membership) reconcile(ctx context.Context) error {
 		case !isMember && node.Level < level:
 			if m.logLimiter.Allow("too old " + node.ID) {
 				m.logger.Error("A node is too old to join the cluster; upgrade it",
-					"id", node.ID, "version", node.Version, "knows_level", node.Level, "cluster_level", level)
+					"id", node.ID, "version", node.Version, "supported_level", node.Level, "cluster_level", level)
 			}
 		case !isMember && m.canJoin(ctx, node):
 			m.logger.Info("Adding a node as non-voter", "id", node.ID, "address", node.Address)

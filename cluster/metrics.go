@@ -93,7 +93,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		snapshotDuration:  histogram("deucalion_raft_snapshot_duration_seconds", "Time taken to create a Raft snapshot.", 0.01, 3, 10),
 		snapshotSentBytes: counter("deucalion_raft_snapshot_sent_bytes_total", "Bytes of snapshots and imports sent to other nodes."),
 		snapshotInstalls: counter("deucalion_raft_snapshot_installs_total",
-			"Snapshots from other nodes that this node has installed. A steady rate indicates raft#697: wipe the node and let it rejoin."),
+			"Snapshots from other nodes that this node has installed. A steady rate indicates a snapshot install loop (hashicorp/raft#697): wipe the node and let it rejoin."),
 		leaderChanges: counter("deucalion_cluster_leader_changes_total", "Leader changes seen by this node."),
 		transfers: counterVec("deucalion_cluster_leadership_transfers_total",
 			"Leadership transfers started on this node, by result.", "result", "ok", "error"),

@@ -92,10 +92,10 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 		}
 	}
 	if err != nil {
-		m.logger.Info("Not removing a node", "id", id, "asked_on", req.Requester, "err", err)
+		m.logger.Info("Not removing a node", "id", id, "requested_on", req.Requester, "err", err)
 		return nil, err
 	}
-	m.logger.Warn("Removing a node from the configuration", "id", id, "asked_on", req.Requester)
+	m.logger.Warn("Removing a node from the configuration", "id", id, "requested_on", req.Requester)
 	if id == m.id {
 		if err := m.transferrer.transferToBest(ctx); err != nil {
 			return nil, fmt.Errorf("transfer leadership before removing the leader: %w", err)
@@ -108,14 +108,14 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 	}
 	removal := &Removal{Index: f.Index(), Voters: m.raft.voters()}
 	removal.Running = m.notifyRemoved(ctx, id, *removal)
-	m.logger.Info("Node removed", "id", id, "asked_on", req.Requester, "index", f.Index(), "voters", removal.Voters)
+	m.logger.Info("Node removed", "id", id, "requested_on", req.Requester, "index", f.Index(), "voters", removal.Voters)
 	return removal, nil
 }
 
 // checkRemoval returns an error if node id is not a member or cannot be removed safely.
 func (m *membership) checkRemoval(ctx context.Context, id string) error {
 	if !slices.Contains(m.raft.memberIDs(), id) {
-		return fmt.Errorf("%w: %s is not in the configuration", ErrUnknownNode, id)
+		return fmt.Errorf("%w: %s is not a cluster member", ErrUnknownNode, id)
 	}
 	voters := m.raft.voters()
 	if !slices.Contains(voters, id) {

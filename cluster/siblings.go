@@ -89,7 +89,7 @@ func (s *scaleDown) removeDropped(ctx context.Context) error {
 		if now.Sub(period.first) < scaleDownDelay {
 			continue
 		}
-		s.logger.Info("Removing a node that was scaled down", "id", id, "silent_since", period.first)
+		s.logger.Info("Removing a node that was scaled down", "id", id, "unreachable_since", period.first)
 		if _, err := s.membership.removeAsLeader(ctx, adminRequest{Target: id, Requester: s.id}); err != nil {
 			return fmt.Errorf("remove node %s after a scale-down: %w", id, err)
 		}

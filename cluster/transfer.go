@@ -100,7 +100,7 @@ func (t *transferrer) transferAsLeader(ctx context.Context, req adminRequest) (p
 	if err != nil {
 		return "", err
 	}
-	t.logger.Info("Transferring leadership on request", "to", to.ID, "asked_on", req.Requester)
+	t.logger.Info("Transferring leadership on request", "to", to.ID, "requested_on", req.Requester)
 	err = t.transferTo(ctx, to)
 	if err != nil && !errors.Is(err, errNotLeader) && !isPermanent(err) {
 		// The cause is not wrapped, because an RPC response carries only one sentinel error.
@@ -176,7 +176,7 @@ func (t *transferrer) successor(ctx context.Context, id string) (best raft.Serve
 func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports map[string]peers.Report) (raft.Server, error) {
 	i := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	if i < 0 {
-		return raft.Server{}, fmt.Errorf("%w: %s is not in the configuration", ErrUnknownNode, id)
+		return raft.Server{}, fmt.Errorf("%w: %s is not a cluster member", ErrUnknownNode, id)
 	}
 	r, responded := reports[id]
 	reason := r.CannotLeadReason()

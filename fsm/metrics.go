@@ -38,7 +38,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		seriesDropped: p.NewCounter(opts("series_dropped_total",
 			"Series dropped from the series table because they were idle or deleted.")),
 		predecided: p.NewCounterVec(opts("samples_predecided_total",
-			"Samples that this node did not propose, because its local state showed them to be retries or rejected."), []string{"reason"}),
+			"Samples that this node dropped before replication, because they were retries or invalid."), []string{"reason"}),
 		snapshotHold: p.NewHistogram(prometheus.HistogramOpts{
 			Name:    "deucalion_fsm_snapshot_seconds",
 			Help:    "Time for which taking a snapshot blocked the apply goroutine.",

@@ -43,7 +43,7 @@ func (r *reloader) warnLabelsDiffer(own, effective labels.Labels) {
 	all.Labels().Range(func(l labels.Label) {
 		if own.Get(l.Name) != effective.Get(l.Name) {
 			r.logger.Warn("An external label differs between the configuration files of the nodes, but the cluster uses a single value. "+
-				"Set the same value on all nodes, or remove the label from all", "label", l.Name, "in_file", own.Get(l.Name), "in_force", effective.Get(l.Name))
+				"Set the same value on all nodes, or remove the label from all", "label", l.Name, "in_file", own.Get(l.Name), "in_effect", effective.Get(l.Name))
 		}
 	})
 }

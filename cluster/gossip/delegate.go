@@ -46,7 +46,7 @@ func (d *delegate) NotifyAlive(node *memberlist.Node) error {
 	advice := d.config.Foreign(m)
 	if d.limit.Allow("foreign " + m.ID) {
 		d.config.Logger.Error("Rejected a member of another cluster; "+advice,
-			"member", m.ID, "address", m.Address, "its_cluster", m.ClusterID, "our_cluster", ours)
+			"member", m.ID, "address", m.Address, "member_cluster", m.ClusterID, "our_cluster", ours)
 	}
 	return fmt.Errorf("member of cluster %s", m.ClusterID)
 }

@@ -61,7 +61,7 @@ func WaitingFor(members []Member, own Meta) string {
 	byExpect := map[int][]string{} // Node IDs by value of --cluster.bootstrap-expect.
 	for _, m := range members {
 		if m.HasState || m.ClusterID != "" {
-			why := fmt.Sprintf("waiting for the leader of the cluster of node %s to add this one", m.ID)
+			why := fmt.Sprintf("waiting for the leader to add this node to the cluster that %s belongs to", m.ID)
 			if m.Level > own.Level {
 				why += fmt.Sprintf("; that node runs version %s, and this node's version %s may be too old", m.Version, own.Version)
 			}

@@ -79,7 +79,7 @@ func (q Quorum) Warning() string {
 	if len(q.missing) == 0 {
 		return ""
 	}
-	s := fmt.Sprintf("%d of %d voters are available (not %s): ", q.Reachable, q.Voters, strings.Join(q.missing, ", "))
+	s := fmt.Sprintf("%d of %d voters are available (unavailable: %s): ", q.Reachable, q.Voters, strings.Join(q.missing, ", "))
 	switch {
 	case q.Lost():
 		return s + fmt.Sprintf("no quorum, so nothing can be written until there are %d; start the other nodes with their data; "+
@@ -108,9 +108,9 @@ type QuorumWatch struct {
 func (w *QuorumWatch) Observe(q Quorum, isLeader bool, logger *slog.Logger) {
 	switch now := q.Lost(); {
 	case now && !w.Lost:
-		logger.Warn("Lost contact with a quorum of the voters", "voters", q.Voters, "heard", q.Reachable)
+		logger.Warn("Lost contact with a quorum of the voters", "voters", q.Voters, "reachable", q.Reachable)
 	case !now && w.Lost:
-		logger.Info("In contact with a quorum of the voters", "voters", q.Voters, "heard", q.Reachable)
+		logger.Info("In contact with a quorum of the voters", "voters", q.Voters, "reachable", q.Reachable)
 	case isLeader && w.warningDue(q, time.Now()):
 		logger.Warn(q.Warning())
 	}

@@ -64,7 +64,7 @@ func (o Options) quarantine(d *CorruptionError, lose func(*CorruptionError) erro
 		}
 	}
 	o.Logger.Error("Quarantined corrupt Raft state; this node will recover it from its peers and cannot vote until then",
-		"file", d.File, "err", d.Err, "kept_as", filepath.Join(o.Dir, names[0])+suffix)
+		"file", d.File, "err", d.Err, "moved_to", filepath.Join(o.Dir, names[0])+suffix)
 	return durable.SyncDir(o.Dir)
 }
 

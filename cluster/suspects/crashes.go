@@ -84,7 +84,7 @@ func (q *Quarantine) addLocked(e Crash) {
 	}
 	clear(q.knownSafe) // Work that has been safe so far may now be the cause.
 	if !have {
-		q.opts.Logger.Warn("A node has crashed", "node", e.Node, "at", e.At, "under_way", workNames(e.Doing))
+		q.opts.Logger.Warn("A node has crashed", "node", e.Node, "at", e.At, "in_flight", workNames(e.Doing))
 	}
 	q.scheduleAnnounce()
 }
@@ -110,7 +110,7 @@ func (q *Quarantine) loadCrashes(name string) {
 		q.opts.Logger.Warn("Failed to read this node's crash history", "file", name, "err", err)
 	}
 	if last := q.opts.Last; last != nil {
-		q.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "under_way", workNames(last.Doing),
+		q.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "in_flight", workNames(last.Doing),
 			"memory_used", last.UsedBytes, "memory_limit", last.LimitBytes)
 		e := Crash{Node: q.id, End: *last}
 		slices.SortStableFunc(e.Doing, func(a, b active.Work) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })

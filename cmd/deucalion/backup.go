@@ -108,7 +108,7 @@ func runBackupList(ctx context.Context, args []string, stdout, stderr io.Writer)
 			fmt.Fprintf(stderr, "warning: %s\n", l.Unreadable[name])
 		}
 		if !slices.ContainsFunc(l.Backups, selector().Matches) {
-			fmt.Fprintf(stderr, "No backup matches; the location has %d. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
+			fmt.Fprintf(stderr, "None of the %d backups at this location matches. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
 		}
 		return w.Flush()
 	})

@@ -204,7 +204,7 @@ func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {
 	for _, x := range [][2]string{
 		{"expire", "DELETED after 48 hours, because of the retention of " + plan.Retention},
 		{"delete", "DELETED after 48 hours, because of an earlier delete"},
-		{"clean up", "deleted after 48 hours, as already replaced or emptied by the writer"},
+		{"clean up", "deleted after 48 hours, because the original writer has replaced or emptied the data"},
 		{"rewrite", "rewritten if earlier deletes match any samples"},
 	} {
 		if n := effects[x[0]]; n > 0 {

@@ -57,7 +57,7 @@ func printRestorePlan(w io.Writer, p backup.Plan) {
 		fmt.Fprintf(w, "applying the recorded deletes to long-term storage: %d\n", p.Deletes)
 	}
 	if p.Served > 0 {
-		fmt.Fprintf(w, "skipping %d blocks that are older than the local retention; the target cluster already serves them from its bucket\n", p.Served)
+		fmt.Fprintf(w, "blocks skipped: %d; they are older than the local retention, and the target cluster already serves them from its bucket\n", p.Served)
 	}
 	if p.Expired > 0 {
 		fmt.Fprintf(w, "warning: skipping %d blocks that are older than the retention of the target cluster (%s); "+

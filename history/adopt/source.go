@@ -122,7 +122,7 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRejected, got, want)
 		}
 		mg.logger.Info("Imported Prometheus samples",
-			"what", s.name, "samples", report.Samples, "there_already", report.Duplicates, "expired", report.Expired)
+			"source", s.name, "samples", report.Samples, "duplicates", report.Duplicates, "expired", report.Expired)
 	}
 	r.From = min(r.From, from)
 	return report.Samples, nil

@@ -205,7 +205,7 @@ func TestResultsMatchTSDB(t *testing.T) {
 		require.NoError(t, err)
 		got, err := dump(s.Querier(known, mint, maxt, true), rand.New(rand.NewPCG(seed, 2)))
 		if err != nil && mayFail {
-			require.ErrorContains(t, err, "history before")
+			require.ErrorContains(t, err, "cannot be read from object storage")
 			failed++
 			return
 		}

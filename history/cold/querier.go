@@ -75,7 +75,7 @@ func (q *querier) fail(ctx context.Context, err error) error {
 	for _, b := range q.blocks {
 		end = max(end, min(b.MaxTime-1, q.maxt))
 	}
-	err = fmt.Errorf("some history before %s is not available: %w", time.UnixMilli(end+1).UTC().Format(time.RFC3339), err)
+	err = fmt.Errorf("samples before %s cannot be read from object storage: %w", time.UnixMilli(end+1).UTC().Format(time.RFC3339), err)
 	return admission.AbortIncomplete(ctx, err, !errors.Is(err, pages.ErrCorrupt))
 }
 

@@ -154,7 +154,7 @@ func TestBucketDown(t *testing.T) {
 		require.Equal(t, 1, warnings)
 
 		_, _, err = f.query(2999, 6000)
-		require.ErrorContains(t, err, "is not available")
+		require.ErrorContains(t, err, "cannot be read from object storage")
 
 		q, err := f.samples.Querier(math.MinInt64, math.MaxInt64)
 		require.NoError(t, err)
@@ -165,6 +165,6 @@ func TestBucketDown(t *testing.T) {
 
 		f.samples.Exact = true
 		_, _, err = f.query(3000, 6000)
-		require.ErrorContains(t, err, "is not available", "remote read cannot carry a warning")
+		require.ErrorContains(t, err, "cannot be read from object storage", "remote read cannot carry a warning")
 	}
 }

@@ -31,7 +31,7 @@ func newMetrics(s *shipper) *metrics {
 		"End of the newest range that was uploaded to object storage. 0 before the first upload.",
 		func(catalog.Catalog, catalog.Scope) float64 { return float64(UploadPosition(s.opts.FSM)) / 1000 })
 	gauge("deucalion_ship_local_timestamp_seconds",
-		"Time from which the nodes hold all samples that the cluster has uploaded. +Inf if they hold none.",
+		"Timestamp from which all uploaded samples are also on local disk. +Inf if none are.",
 		func(c catalog.Catalog, _ catalog.Scope) float64 {
 			oldest, _ := s.opts.FSM.StartTime() // StartTime never fails.
 			if oldest = max(oldest, c.Kept); oldest < math.MaxInt64 {

@@ -310,7 +310,7 @@ func (r *review) revive(b *catalog.Block, reason string) bool {
 		return false
 	}
 	b.Proof, b.Successor = 0, ulid.ULID{}
-	r.logger.Info("Retired block is back in service", "block", b.ULID, "reason", reason)
+	r.logger.Info("Reactivated a retired block", "block", b.ULID, "reason", reason)
 	return true
 }
 

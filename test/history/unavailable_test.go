@@ -64,7 +64,7 @@ func TestBucketUnavailable(t *testing.T) {
 	require.Equal(t, http.StatusOK, queryAt(end.Add(-time.Hour)).Status)
 	unavailable := queryAt(first)
 	require.Equal(t, http.StatusServiceUnavailable, unavailable.Status, "%s", unavailable.Body)
-	require.Contains(t, string(unavailable.Body), "history before")
+	require.Contains(t, string(unavailable.Body), "cannot be read from object storage")
 	serve()
 	require.Equal(t, http.StatusOK, queryAt(first).Status)
 
