@@ -202,26 +202,39 @@ func before(all client.Data, end time.Time) client.Data {
 	return out
 }
 
-// requireEachRangeOnce checks that the blocks in the bucket cover the time from start to end
-// without gaps or overlaps.
+// requireEachRangeOnce checks that the blocks in the bucket come to cover the time from start to end
+// without gaps or overlaps. If a leader is killed between an upload and its catalog entry, the next
+// leader uploads the range again and then compacts the two blocks, so the check has to wait.
 func requireEachRangeOnce(t *testing.T, p bucketFixture, start, end time.Time) {
 	t.Helper()
 	b, err := bucket.OpenPath(p.config)
 	require.NoError(t, err)
-	blocks, err := bucket.List(t.Context(), b, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	slices.SortFunc(blocks, func(a, b *bucket.Meta) int { return cmp.Compare(a.MinTime, b.MinTime) })
-	at := start.Truncate(2 * time.Hour).UnixMilli()
-	for _, m := range blocks {
-		require.Equal(t, at, m.MinTime, "%s", m.ULID)
-		require.Len(t, m.Compaction.Sources, 1)
-		require.Equal(t, map[string]string{"cluster": "eu1"}, m.Thanos.Labels)
-		at = m.MaxTime
-	}
-	require.Equal(t, end.UnixMilli(), at)
+	var blocks []*bucket.Meta
+	harness.Await(t, time.Minute, "the bucket to have each range once", func(ctx context.Context) (err error) {
+		if blocks, err = bucket.List(ctx, b, slog.New(slog.DiscardHandler)); err != nil {
+			return err
+		}
+		slices.SortFunc(blocks, func(a, b *bucket.Meta) int { return cmp.Compare(a.MinTime, b.MinTime) })
+		at := start.Truncate(2 * time.Hour)
+		for _, m := range blocks {
+			if next := at.Add(2 * time.Hour); m.MinTime == at.UnixMilli() && m.MaxTime == next.UnixMilli() {
+				at = next
+				continue
+			}
+			return fmt.Errorf("block %s covers [%d, %d), want two hours from %d", m.ULID, m.MinTime, m.MaxTime, at.UnixMilli())
+		}
+		if !at.Equal(end) {
+			return fmt.Errorf("the blocks end at %s, want %s", at, end)
+		}
+		return nil
+	})
 	want := []string{"deucalion/"} // The directory of the owner record.
 	for _, m := range blocks {
-		want = append(want, m.ULID.String()+"/")
+		require.Equal(t, map[string]string{"cluster": "eu1"}, m.Thanos.Labels)
+		// The sources include the block itself. The others stay for the deletion grace period.
+		for _, id := range m.Compaction.Sources {
+			want = append(want, id.String()+"/")
+		}
 	}
 	var names []string
 	require.NoError(t, b.Iter(t.Context(), "", func(name string) error {
