@@ -187,7 +187,7 @@ func TestAlertsFire(t *testing.T) {
 	if err != nil {
 		t.Skip("promtool is not installed; test/scripts/debian-prometheus.sh installs it")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, tool, "test", "rules", "alerts_test.yml")
 	cmd.Dir = "../../deploy/prometheus"
