@@ -5,6 +5,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/health"
 )
 
 // clusterStatusTimeout limits how long /api/v1/cluster waits for unresponsive members.
@@ -94,6 +96,9 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 		node, decodeWarnings := newNodeStatus(m)
 		resp.Nodes = append(resp.Nodes, node)
 		warnings = append(warnings, decodeWarnings...)
+		for _, c := range health.DegradedField.Get(m).Or(nil) {
+			warnings = append(warnings, fmt.Sprintf("node %s is degraded (%s): %s", m.ID, c.Reason, c.Detail))
+		}
 	}
 	w.Header().Set(headerNode, a.id)
 	respond(w, resp, warnings...)

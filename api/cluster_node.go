@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/util/active"
 )
 
@@ -55,6 +56,7 @@ type nodeStatus struct {
 	Capacity            *reported[capacity.NodeCapacity]      `json:"capacity,omitempty"`
 	CatchUp             *reported[snapshots.Progress]         `json:"catch_up,omitempty"`
 	ConfigHash          *reported[string]                     `json:"config_hash,omitempty"`
+	Degraded            *reported[[]health.Condition]         `json:"degraded,omitempty"`
 	Digest              *reported[digest.Status]              `json:"digest,omitempty"`
 	Elections           *reported[[]peers.Election]           `json:"elections,omitempty"`
 	ExternalLabels      *reported[map[string]string]          `json:"external_labels,omitempty"`
@@ -129,6 +131,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "capacity", &node.Capacity)
 	decodeAttribute(d, "catch_up", &node.CatchUp)
 	decodeAttribute(d, "config_hash", &node.ConfigHash)
+	decodeAttribute(d, "degraded", &node.Degraded)
 	decodeAttribute(d, "digest", &node.Digest)
 	decodeAttribute(d, "elections", &node.Elections)
 	decodeAttribute(d, "external_labels", &node.ExternalLabels)

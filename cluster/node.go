@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/health"
 )
 
 // Node is this process's member of the cluster. Open creates it, the layers above then register
@@ -50,6 +51,7 @@ type Node struct {
 	disk          *diskspace.Disk
 	recovery      *recovery.State
 	freshness     *flow.Freshness
+	conditions    *health.Tracker
 	cancelPersist context.CancelFunc // Aborts the snapshot that is being written, if any.
 
 	// Communication with other nodes.
@@ -86,6 +88,11 @@ type Node struct {
 
 // ID returns the ID of this node.
 func (n *Node) ID() string { return n.id }
+
+// AddHealthCheck registers a check for a degraded condition of this node. See package health.
+func (n *Node) AddHealthCheck(reason health.Reason, check health.Check) {
+	n.conditions.AddHealthCheck(reason, check)
+}
 
 // Newest returns the upper bounds for the timestamps of samples that clients send. See
 // peers.Clock.Newest.

@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -80,19 +81,20 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 // newNode returns a Node with the parts that need neither the log nor the listener.
 func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.State) *Node {
 	n := &Node{
-		cfg:       cfg,
-		id:        id,
-		started:   time.Now(),
-		logger:    cfg.Logger,
-		metrics:   newMetrics(cfg.Registerer),
-		fsm:       f,
-		snapshots: s,
-		disk:      diskspace.New(cfg.Dir, cfg.MinFree, cfg.Hooks.Room, cfg.Logger),
-		recovery:  r,
-		freshness: flow.NewFreshness(f),
-		raft:      newRaftHandle(id, f),
-		clock:     peers.NewClock(cfg.Now),
-		fileKinds: map[string]files.Kind{snapshots.Kind: s.Files()},
+		cfg:        cfg,
+		id:         id,
+		started:    time.Now(),
+		logger:     cfg.Logger,
+		metrics:    newMetrics(cfg.Registerer),
+		fsm:        f,
+		snapshots:  s,
+		disk:       diskspace.New(cfg.Dir, cfg.MinFree, cfg.Hooks.Room, cfg.Logger),
+		recovery:   r,
+		freshness:  flow.NewFreshness(f),
+		conditions: health.NewTracker(cfg.Logger, cfg.Registerer),
+		raft:       newRaftHandle(id, f),
+		clock:      peers.NewClock(cfg.Now),
+		fileKinds:  map[string]files.Kind{snapshots.Kind: s.Files()},
 	}
 	n.identity = &clusterIdentity{fsm: f, persisted: identity.Cluster(n.raftDir())}
 	n.life = newLifecycle(cfg.OnFatal, n.metrics.fatal, n.logger)

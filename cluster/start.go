@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -121,6 +122,7 @@ func (n *Node) publishAttributes() {
 	labelsAttr.Publish(n, func() labels.Labels { return n.settingsPoller.ownSettings().ExternalLabels })
 	repairAttr.PublishOptional(n, func() (bool, bool) { return true, n.repairer.announced.Load() })
 
+	health.DegradedField.Publish(n, n.conditions.Conditions)
 	catchUpField.Publish(n, n.fetcher.Progress)
 	electionsField.Publish(n, n.leaderWatch.elections.List)
 	snapshotTimeField.Publish(n, n.snapshots.NewestTime)
@@ -169,6 +171,12 @@ func (n *Node) startGoroutines() {
 	n.Go(n.bootstrapper.run)
 	n.Go(n.rejoin)
 	n.Go(n.health.run)
+	n.Go(func(ctx context.Context) {
+		for ctx.Err() == nil {
+			n.conditions.Update()
+			Sleep(ctx, peers.PollInterval)
+		}
+	})
 	n.Go(n.trackFreshness)
 	n.Go(n.snapshotter.run)
 	n.Go(n.fileServer.Expire)

@@ -1,0 +1,99 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package health describes the conditions under which a node is running but degraded.
+//
+// A feature registers a Check for a Reason with cluster.Node.AddHealthCheck. The node runs its
+// checks periodically, publishes the results to its peers, and shows each degraded condition in its
+// status, its metrics and its log. Some reasons also make a node unfit to lead.
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/attribute"
+)
+
+// Reason identifies a kind of degradation. The values appear in the HTTP API and in metric labels,
+// so they must not change.
+type Reason string
+
+// Reasons that make a node unfit to lead.
+const (
+	DiskSpace       Reason = "disk_space"
+	Clock           Reason = "clock"
+	Unreachable     Reason = "unreachable"
+	FileDescriptors Reason = "file_descriptors"
+	SlowFsync       Reason = "slow_fsync"
+	RulesDiffer     Reason = "rules_differ"
+	BucketAccess    Reason = "bucket_access"
+)
+
+// Reasons that are only reported, because the affected work moves to other nodes by itself.
+const (
+	CannotScrape      Reason = "cannot_scrape"
+	DiscoveryDiffers  Reason = "discovery_differs"
+	CannotNotify      Reason = "cannot_notify"
+	CannotRemoteWrite Reason = "cannot_remote_write"
+)
+
+var (
+	// Ranked lists the reasons that make a node unfit to lead, most severe first.
+	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, BucketAccess}
+	// Reasons lists all reasons.
+	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, DiscoveryDiffers, CannotNotify, CannotRemoteWrite})
+)
+
+// State is the outcome of a Check.
+type State int
+
+const (
+	// Unknown means that the check has no evidence either way. It is not shown to operators, and
+	// never makes a node fitter than another.
+	Unknown State = iota
+	// Healthy means that the check has passed.
+	Healthy
+	// Degraded means that the check has failed.
+	Degraded
+)
+
+// Result is returned by a Check.
+type Result struct {
+	State State
+	// Detail describes a degraded state to operators. It is sent to other nodes, so it must not
+	// contain secrets.
+	Detail string
+	// Version is only used with RulesDiffer. It identifies the rules that this node has loaded, so
+	// that the steps of one rolling reload can be told apart from separate faults.
+	Version string
+}
+
+// OK returns a healthy Result.
+func OK() Result { return Result{State: Healthy} }
+
+// Degradedf returns a degraded Result with a formatted detail.
+func Degradedf(format string, args ...any) Result {
+	return Result{State: Degraded, Detail: fmt.Sprintf(format, args...)}
+}
+
+// Check returns the current state of this node with respect to one Reason. It is called several
+// times a second, so it must be cheap and must not block.
+type Check func() Result
+
+// Registry is implemented by cluster.Node.
+type Registry interface {
+	AddHealthCheck(Reason, Check)
+}
+
+// Condition is an element of "degraded" in /api/v1/cluster.
+type Condition struct {
+	Reason Reason    `json:"reason"`
+	Detail string    `json:"detail"`
+	Since  time.Time `json:"since"`
+}
+
+// DegradedField lists the conditions of a node in the order of Reasons. It is not reported by a
+// healthy node.
+var DegradedField = attribute.NewField[[]Condition]("degraded")
