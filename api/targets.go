@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/prometheus/prometheus/config"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
@@ -49,6 +50,9 @@ func (a *API) targets(path string) http.HandlerFunc {
 			respondError(w, apiError{error: err, code: http.StatusInternalServerError})
 			return
 		}
+		if targets, ok := data.(*targetDiscovery); ok {
+			targets.limitDropped(a.cfg.Scraping.ScrapePoolConfig)
+		}
 		respond(w, data, warnings...)
 	})
 }
@@ -64,7 +68,7 @@ func (resp nodeResponse) decode(into any) error {
 // mergeTargets merges the targets, sorted by scrape pool and URL. A target that is moving between
 // nodes may appear twice or not at all.
 func mergeTargets(_ *http.Request, responses []nodeResponse) (any, error) {
-	out := targetDiscovery{ActiveTargets: []target{}, DroppedTargets: []*v1.DroppedTarget{}}
+	out := &targetDiscovery{ActiveTargets: []target{}, DroppedTargets: []*v1.DroppedTarget{}}
 	for _, resp := range responses {
 		var found v1.TargetDiscovery
 		if err := resp.decode(&found); err != nil {
@@ -86,6 +90,21 @@ func mergeTargets(_ *http.Request, responses []nodeResponse) (any, error) {
 	})
 	slices.SortStableFunc(out.DroppedTargets, func(a, b *v1.DroppedTarget) int { return cmp.Compare(a.ScrapePool, b.ScrapePool) })
 	return out, nil
+}
+
+// limitDropped reapplies keep_dropped_targets, which each node has applied to its own share of a
+// scrape pool. As in Prometheus, the counts still include all dropped targets.
+func (d *targetDiscovery) limitDropped(poolConfig func(pool string) (*config.ScrapeConfig, error)) {
+	limits, seen := map[string]uint{}, map[string]uint{}
+	d.DroppedTargets = slices.DeleteFunc(d.DroppedTargets, func(t *v1.DroppedTarget) bool {
+		pool := t.ScrapePool
+		if seen[pool]++; seen[pool] == 1 {
+			if cfg, err := poolConfig(pool); err == nil { // Fails if only other nodes have the pool.
+				limits[pool] = cfg.KeepDroppedTargets
+			}
+		}
+		return limits[pool] > 0 && seen[pool] > limits[pool]
+	})
 }
 
 // mergeTargetMetadata concatenates the metadata and reapplies the limit that each node has applied

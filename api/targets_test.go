@@ -8,12 +8,19 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/discovery/targetgroup"
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
@@ -86,6 +93,30 @@ func TestTargetsOfAllNodes(t *testing.T) {
 	require.Len(t, data["droppedTargets"], 2)
 	require.Equal(t, map[string]any{"j": 7.0, "k": 0.0}, data["droppedTargetCounts"])
 	require.Equal(t, []any{"node d: no route to host", "node e: 503 Service Unavailable"}, body["warnings"])
+}
+
+// keep_dropped_targets limits the dropped targets of all nodes together, but not their count.
+func TestKeepDroppedTargets(t *testing.T) {
+	const dropped = `{"discoveredLabels":{"x":"1"},"scrapePool":"j"}`
+	peer := respondWith(map[string]string{"/api/v1/targets": `{"activeTargets":[],
+		"droppedTargets":[` + dropped + `,` + dropped + `],"droppedTargetCounts":{"j":5}}`})
+	manager, err := scrape.NewManager(&scrape.Options{DiscoveryReloadOnStartup: true}, nil, nil, struct{ storage.Appendable }{}, nil, prometheus.NewRegistry())
+	require.NoError(t, err)
+	i := newInstance(t, func(c *api.Config) {
+		c.Cluster, c.Scraping = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"b": peer, "c": peer}}, manager
+	})
+	cfg, err := config.Load("scrape_configs: [{job_name: j, keep_dropped_targets: 3}]", slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	require.NoError(t, manager.ApplyConfig(cfg))
+	groups := make(chan map[string][]*targetgroup.Group, 1)
+	groups <- map[string][]*targetgroup.Group{"j": nil}
+	go func() { _ = manager.Run(groups) }()
+	defer manager.Stop()
+	require.Eventually(t, func() bool { return len(manager.ScrapePools()) == 1 }, time.Minute, 10*time.Millisecond)
+
+	data := i.get("/api/v1/targets").json(t)["data"].(map[string]any)
+	require.Len(t, data["droppedTargets"], 3)
+	require.Equal(t, map[string]any{"j": 10.0}, data["droppedTargetCounts"])
 }
 
 func TestTargetsForwardParameters(t *testing.T) {
