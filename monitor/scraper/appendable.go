@@ -23,12 +23,14 @@ import (
 type scrapeAppendable struct {
 	storage.AppendableV2
 	observe func(*scrape.Target) // Called at the start of each scrape.
+	first   *firstScrapes
 	ctx     context.Context
 	runID   uint64 // A random ID that differs between nodes and between restarts.
 }
 
 func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if t, ok := scrape.TargetFromContext(ctx); ok {
+		a.first.await(ctx, t)
 		a.observe(t)
 		return a.forTarget(t)
 	}

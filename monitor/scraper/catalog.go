@@ -25,6 +25,8 @@ type identity struct {
 	hash   uint64 // See targetHash. 0 if the target is dropped or invalid.
 	local  bool   // Whether the target is machine-local. See local.go.
 	panics bool   // Whether relabeling the target makes Prometheus panic.
+
+	labelsHash uint64 // Includes the internal labels, as the scrape manager's deduplication does.
 }
 
 type jobGroup struct {
@@ -104,6 +106,8 @@ func identifyOne(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 		key:   targetKey(cfg.JobName, t.URL().String()),
 		hash:  targetHash(b, t),
 		local: localTarget(cfg, t.DiscoveredLabels(b), ls),
+
+		labelsHash: ls.Hash(),
 	}, nil
 }
 

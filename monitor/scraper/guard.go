@@ -29,6 +29,7 @@ func (s *Scraper) observe(t *scrape.Target) {
 	if s.guarded.Load() {
 		prompatch.ObserveScrape(t, &attempt{
 			scraper: s, target: t, lastScrape: t.LastScrape(), lastErr: t.LastError(), start: time.Now(),
+			limitErr: s.targetLimit.check(t),
 		})
 	}
 }
@@ -40,6 +41,7 @@ type attempt struct {
 	lastScrape time.Time // Time of the previous scrape by this node, or zero.
 	lastErr    error     // Error of the previous scrape.
 	start      time.Time
+	limitErr   error // Set if the job exceeds its target_limit.
 
 	mayBeLarge bool   // Whether the response is subject to the memory limiter.
 	hasPermit  bool   // Whether the scrape holds one of the memory limiter's permits.
@@ -47,15 +49,23 @@ type attempt struct {
 }
 
 // BeforeRequest registers the scrape with the memory limiter and with crash-loop protection. If the
-// target is quarantined, it returns a canceled context, so that the request fails with the reason.
+// target is quarantined or its job exceeds target_limit, it returns a canceled context, so that the
+// request fails with the reason.
 func (a *attempt) BeforeRequest(ctx context.Context) context.Context {
+	if a.limitErr != nil {
+		return canceledContext(ctx, a.limitErr)
+	}
 	ctx = a.scraper.limiter.register(ctx, a)
 	var err error
 	if a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, a.target.URL().Redacted()); err != nil {
-		canceled, cancel := context.WithCancelCause(ctx)
-		cancel(err)
-		return canceled
+		return canceledContext(ctx, err)
 	}
+	return ctx
+}
+
+func canceledContext(ctx context.Context, cause error) context.Context {
+	ctx, cancel := context.WithCancelCause(ctx)
+	cancel(cause)
 	return ctx
 }
 
@@ -68,7 +78,12 @@ func (a *attempt) AfterParse(bodyBytes int64) { a.scraper.limiter.recordSize(a, 
 // BeforeCommit ends the tracking for crash-loop protection, because the response can no longer
 // crash this node. Commits are slow while nodes are crashing, so a scrape that is only waiting for
 // the Raft log would be blamed wrongly.
-func (a *attempt) BeforeCommit() { a.stopTracking() }
+func (a *attempt) BeforeCommit() {
+	a.stopTracking()
+	if a.limitErr != nil { // Remove the prefix that the HTTP client has added to the error.
+		a.target.Report(a.target.LastScrape(), a.target.LastScrapeDuration(), a.limitErr)
+	}
+}
 
 func (a *attempt) Panicked(reason any, stack []byte) { a.scraper.handlePanic(a, reason, stack) }
 

@@ -117,6 +117,8 @@ func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *ha
 	s.targets.Set(float64(targets.count()))
 	s.active.Store(&activeJobs{c.configs, targets})
 	s.limiter.resetSizes()
+	s.targetLimit.update(c, targets)
+	s.makeUpForMoves(current, targets)
 	select {
 	case <-s.updates:
 	default:

@@ -103,6 +103,9 @@ type Scraper struct {
 
 	comparer *discoveryComparer
 
+	makeUps     *makeUpScraper
+	targetLimit *targetLimiter
+
 	targets prometheus.Gauge
 	moves   *prometheus.CounterVec
 	panics  prometheus.Counter
@@ -155,13 +158,17 @@ func New(o Options) (*Scraper, error) {
 	s.options = options
 	var err error
 	s.appendable.AppendableV2 = o.Appendable
-	s.appendable.observe = s.observe
+	s.appendable.observe, s.appendable.first = s.observe, &firstScrapes{}
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
 		logging.NewJSONFileLogger, nil, s.appendable, o.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("scrape manager: %w", err)
+	}
+	s.makeUps = newMakeUpScraper(o, s.manager, s.appendable.first)
+	if s.targetLimit, err = newTargetLimiter(o.Registerer); err != nil {
+		return nil, err
 	}
 	metrics := promauto.With(o.Registerer)
 	s.targets = metrics.NewGauge(prometheus.GaugeOpts{
@@ -204,6 +211,10 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 	for _, job := range cfg.ScrapeConfigs {
 		sdConfigs[job.JobName] = job.ServiceDiscoveryConfigs
 		configs[job.JobName] = job
+	}
+	cfg, limited := withoutTargetLimits(cfg)
+	if limited {
+		s.Guard() // The scrape hook enforces the limits.
 	}
 	// Update the scrape manager first, because it must know a job before it receives its targets.
 	err = s.manager.ApplyConfig(cfg)

@@ -171,6 +171,21 @@ func (x *weather) checkAlerts() {
 	}
 }
 
+// inSlot reports whether the scrape row[i] is the only sample of its slot, and is either on schedule
+// or a make-up scrape, which is less than half an interval late.
+func inSlot(row []sample, i int) bool {
+	between := func(a, b sample) time.Duration { return time.Duration(b.t-a.t) * time.Millisecond }
+	scheduled := row[0]
+	for j := 1; j < len(row); j++ {
+		if (between(row[j-1], row[j]) - scrapeInterval).Abs() <= maxScrapeDelay {
+			scheduled = row[j]
+			break
+		}
+	}
+	slot := between(scheduled, row[i]).Round(scrapeInterval)
+	return between(scheduled, row[i]) >= slot-maxScrapeDelay && between(scheduled, row[i-1]).Round(scrapeInterval) < slot
+}
+
 // checkSeries checks that no rule evaluation was missed, that few scrapes were missed, and that no
 // target was scraped twice in one interval. After a quorum loss, some intervals pass before a node
 // enters island mode. More are missed if the next fault comes before the cluster has merged the
@@ -195,7 +210,7 @@ func (x *weather) checkSeries(final map[string][]sample) {
 			if rule && gap != scrapeInterval && !excused {
 				x.w.Errorf("rules were not evaluated for %s before %s", gap, time.UnixMilli(s.t).UTC())
 			}
-			if !rule && (gap-gap.Round(scrapeInterval)).Abs() > maxScrapeDelay || gap < scrapeInterval/2 {
+			if gap < scrapeInterval/2 || !rule && !inSlot(row, i) {
 				x.w.Errorf("%s has two samples %s apart, at %s", key, gap, time.UnixMilli(s.t).UTC())
 			}
 			if scrape && gap > islandAfter+3*scrapeInterval+maxScrapeDelay && !excused {

@@ -1,0 +1,193 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	common "github.com/prometheus/common/config"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/discovery"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
+)
+
+// failoverCluster runs three scrapers in a synctest bubble. They share one state machine, and reach
+// their targets without a network. The leader is n1.
+type failoverCluster struct {
+	*testnode.Solo
+	t        *testing.T
+	nodes    []*failoverNode
+	latency  time.Duration // How long a target takes to respond.
+	requests atomic.Int64
+}
+
+type failoverNode struct {
+	*singleNode
+	id      string
+	cluster *failoverCluster
+	crashed atomic.Bool // Whether the node's requests and commits are lost.
+	removed atomic.Bool // Whether the crash has been detected.
+}
+
+func (n *failoverNode) ID() string { return n.id }
+
+func (n *failoverNode) Members() (members []cluster.Member) {
+	for _, other := range n.cluster.nodes {
+		if !other.removed.Load() {
+			m := other.singleNode.Members()[0]
+			m.ID = other.id
+			members = append(members, m)
+		}
+	}
+	return members
+}
+
+func (n *failoverNode) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
+	if n.crashed.Load() {
+		return fsm.Result{}, cluster.ErrStopped
+	}
+	return n.Solo.Propose(ctx, entry)
+}
+
+// dial connects to a target. Each response has one series that no other response has.
+func (n *failoverNode) dial(context.Context, string, string) (net.Conn, error) {
+	if n.crashed.Load() {
+		return nil, cluster.ErrStopped
+	}
+	client, server := net.Pipe()
+	go func() {
+		defer server.Close()
+		if _, err := http.ReadRequest(bufio.NewReader(server)); err != nil {
+			return
+		}
+		w := httptest.NewRecorder()
+		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
+		fmt.Fprintf(w, "requested_ms %d\nonce{request=\"%d\"} 1\nunwanted 1\n", time.Now().UnixMilli(), n.cluster.requests.Add(1))
+		time.Sleep(n.cluster.latency)
+		_ = w.Result().Write(server) // Fails if the scrape was canceled.
+	}()
+	return client, nil
+}
+
+func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *failoverCluster {
+	c := &failoverCluster{Solo: testnode.NewSolo(t), t: t, latency: latency}
+	_, err := c.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelSlots}))
+	require.NoError(t, err)
+	for _, id := range []string{"n1", "n2", "n3"} {
+		n := &failoverNode{id: id, cluster: c, singleNode: &singleNode{
+			Solo: c.Solo, registry: prometheus.NewRegistry(), attributes: map[string]func() any{},
+		}}
+		sd, err := discovery.CreateAndRegisterSDMetrics(n.registry)
+		require.NoError(t, err)
+		n.Scraper, err = scraper.New(scraper.Options{
+			Cluster: n, Source: c.FSM, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
+			Appendable: appender.New(appender.Options{FSM: c.FSM, Proposer: n, Registerer: n.registry}),
+			Scrape:     scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
+		})
+		require.NoError(t, err)
+		n.Guard()
+		c.nodes = append(c.nodes, n)
+	}
+	c.configure(yaml)
+	for _, n := range c.nodes {
+		n.Start()
+	}
+	t.Cleanup(func() {
+		var stopped sync.WaitGroup
+		for _, n := range c.nodes {
+			stopped.Go(func() { _ = n.Stop(context.Background()) })
+		}
+		stopped.Wait()
+		time.Sleep(time.Minute) // Let the targets finish their responses.
+	})
+	time.Sleep(time.Minute)
+	return c
+}
+
+func (c *failoverCluster) configure(yaml string) {
+	for _, n := range c.nodes {
+		cfg, err := config.Load(yaml, slog.New(slog.DiscardHandler))
+		require.NoError(c.t, err)
+		require.NoError(c.t, n.ApplyConfig(cfg))
+	}
+}
+
+// crash crashes a node, and returns when the other nodes have detected that.
+func (c *failoverCluster) crash(node int, detection time.Duration) {
+	c.nodes[node].crashed.Store(true)
+	time.Sleep(detection)
+	c.nodes[node].removed.Store(true)
+}
+
+// metric returns the sum of a metric over the nodes that have not crashed.
+func (c *failoverCluster) metric(name string) (sum float64) {
+	for _, n := range c.nodes {
+		if !n.crashed.Load() {
+			sum += n.metric(c.t, name)
+		}
+	}
+	return sum
+}
+
+// gaps returns the sorted times between consecutive samples of all targets. It checks that each
+// sample has the time of its request.
+func (c *failoverCluster) gaps() (gaps []time.Duration) {
+	q, err := c.FSM.Querier(0, 1<<50)
+	require.NoError(c.t, err)
+	defer q.Close()
+	set := q.Select(c.t.Context(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "requested_ms"))
+	for set.Next() {
+		var last int64
+		for it := set.At().Iterator(nil); it.Next() == chunkenc.ValFloat; {
+			at, requested := it.At()
+			require.InDelta(c.t, requested, at, 1)
+			if last != 0 {
+				gaps = append(gaps, time.Duration(at-last)*time.Millisecond)
+			}
+			last = at
+		}
+	}
+	require.NoError(c.t, set.Err())
+	slices.Sort(gaps)
+	return gaps
+}
+
+// appConfig returns a configuration with one job of n targets. extra holds more fields of the job.
+func appConfig(n int, extra string) string {
+	var targets []string
+	for i := range n {
+		targets = append(targets, fmt.Sprintf("'t%d.test:80'", i))
+	}
+	return fmt.Sprintf(`
+global: {scrape_interval: 15s}
+scrape_configs:
+- job_name: app
+  static_configs: [{targets: [%s]}]
+  metric_relabel_configs: [{action: drop, source_labels: [__name__], regex: unwanted}]
+  %s
+`, strings.Join(targets, ","), extra)
+}
