@@ -41,7 +41,7 @@ type failoverCluster struct {
 	*testnode.Solo
 	t        *testing.T
 	nodes    []*failoverNode
-	latency  time.Duration // How long a target takes to respond.
+	latency  atomic.Int64 // How long a target takes to respond, in nanoseconds.
 	requests atomic.Int64
 }
 
@@ -50,7 +50,7 @@ type failoverNode struct {
 	id      string
 	cluster *failoverCluster
 	crashed atomic.Bool // Whether the node's requests and commits are lost.
-	removed atomic.Bool // Whether the crash has been detected.
+	removed atomic.Bool // Whether the node is missing from the member list.
 }
 
 func (n *failoverNode) ID() string { return n.id }
@@ -87,14 +87,15 @@ func (n *failoverNode) dial(context.Context, string, string) (net.Conn, error) {
 		w := httptest.NewRecorder()
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
 		fmt.Fprintf(w, "requested_ms %d\nonce{request=\"%d\"} 1\nunwanted 1\n", time.Now().UnixMilli(), n.cluster.requests.Add(1))
-		time.Sleep(n.cluster.latency)
+		time.Sleep(time.Duration(n.cluster.latency.Load()))
 		_ = w.Result().Write(server) // Fails if the scrape was canceled.
 	}()
 	return client, nil
 }
 
 func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *failoverCluster {
-	c := &failoverCluster{Solo: testnode.NewSolo(t), t: t, latency: latency}
+	c := &failoverCluster{Solo: testnode.NewSolo(t), t: t}
+	c.latency.Store(int64(latency))
 	_, err := c.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelSlots}))
 	require.NoError(t, err)
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -117,16 +118,22 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 		n.Start()
 	}
 	t.Cleanup(func() {
+		c.removeLatency()
 		var stopped sync.WaitGroup
 		for _, n := range c.nodes {
 			stopped.Go(func() { _ = n.Stop(context.Background()) })
 		}
 		stopped.Wait()
-		time.Sleep(time.Minute) // Let the targets finish their responses.
+		time.Sleep(time.Minute) // Let the connections close.
 	})
 	time.Sleep(time.Minute)
 	return c
 }
+
+// removeLatency makes the targets respond immediately. It must precede a reload or a shutdown: the
+// scrape manager then waits for scrapes while it holds a mutex, and simulated time stands still
+// while a goroutine waits for a mutex.
+func (c *failoverCluster) removeLatency() { time.Sleep(time.Duration(c.latency.Swap(0))) }
 
 func (c *failoverCluster) configure(yaml string) {
 	for _, n := range c.nodes {

@@ -75,14 +75,15 @@ func TestNoMakeUpScrapeInNextSlot(t *testing.T) {
 	})
 }
 
-// A graceful stop misses no scrape, even if the previous owner is still waiting for a response when
-// the target moves. Neither does a reload that changes the schedule.
+// A handover misses no scrape, even if the previous owner is still waiting for a response when the
+// target moves. Neither does a reload that changes the schedule.
 func TestNoMakeUpScrapeWithoutMissedScrape(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startFailoverCluster(t, 1500*time.Millisecond, appConfig(60, ""))
-		require.NoError(t, c.nodes[2].Stop(t.Context()))
+		c.nodes[2].removed.Store(true)
 		time.Sleep(2 * appInterval)
 		require.InDelta(t, appInterval, slices.Max(c.gaps()), float64(time.Millisecond))
+		c.removeLatency()
 		c.configure(appConfig(60, "metrics_path: /other"))
 		time.Sleep(2 * appInterval)
 		require.Zero(t, c.metric(makeUps))
