@@ -64,6 +64,7 @@ type nodeStatus struct {
 	LongTermStorage     *reported[ship.Status]                `json:"history,omitempty"`
 	Island              *reported[islandState]                `json:"island,omitempty"`
 	LastCrash           *reported[active.Crash]               `json:"last_end,omitempty"`
+	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
 	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
 	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
@@ -105,6 +106,13 @@ type (
 		ReplicaLabels       []string      `json:"replica_labels,omitempty"`
 	}
 
+	// remoteWriteEndpoint is a remote_write section of a node's configuration.
+	remoteWriteEndpoint struct {
+		ID       string        `json:"id"`
+		Position string        `json:"position"`
+		Timeout  time.Duration `json:"timeout_ns"`
+	}
+
 	// settingDifference is a setting whose value on a node is not the one in effect.
 	settingDifference struct {
 		Setting  string `json:"setting"`
@@ -139,6 +147,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "history", &node.LongTermStorage)
 	decodeAttribute(d, "island", &node.Island)
 	decodeAttribute(d, "last_end", &node.LastCrash)
+	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)
 	decodeAttribute(d, "scrape", &node.Scraping)
 	decodeAttribute(d, "settings", &node.Settings)

@@ -232,6 +232,16 @@
                                                     name: {type: string, description: Query text or target URL. May be truncated.}
                                                     since: {type: string, format: date-time, description: Start time.}
                                                     first: {type: boolean, description: Whether the same operation had never completed before.}
+                                          remote_write:
+                                            type: array
+                                            description: The remote_write endpoints to which the node can send, also on behalf of the leader.
+                                            items:
+                                              type: object
+                                              required: [id, position, timeout_ns]
+                                              properties:
+                                                id: {type: string, description: Hash that is equal on all nodes that have the endpoint.}
+                                                position: {type: string, description: Hash of the key under which the node records the position of the endpoint.}
+                                                timeout_ns: {type: integer, description: The remote_timeout of the endpoint.}
                                           repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
                                           scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
                                           settings:

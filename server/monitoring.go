@@ -91,7 +91,7 @@ func (m *monitoring) warnLocalAddresses(context.Context) {
 // Samples that scrapes and rules write after it has stopped are sent by the next leader, which
 // resumes from the recorded log position.
 func (m *monitoring) startRemoteWrite(o remotestore.ShipperOptions) error {
-	o.Log, o.FSM, o.Dir = m.repl.Cluster, m.repl.FSM, m.env.Dir
+	o.Log, o.Cluster, o.FSM, o.Dir = m.repl.Cluster, m.repl.Cluster, m.repl.FSM, m.env.Dir
 	o.TypeAndUnitLabels = m.features.has("type-and-unit-labels")
 	o.Logger, o.Registerer = m.env.ComponentLogger("remote"), m.env.Registerer
 	sender, err := remotestore.NewShipper(o)

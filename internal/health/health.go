@@ -22,13 +22,14 @@ type Reason string
 
 // Reasons that make a node unfit to lead.
 const (
-	DiskSpace       Reason = "disk_space"
-	Clock           Reason = "clock"
-	Unreachable     Reason = "unreachable"
-	FileDescriptors Reason = "file_descriptors"
-	SlowFsync       Reason = "slow_fsync"
-	RulesDiffer     Reason = "rules_differ"
-	BucketAccess    Reason = "bucket_access"
+	DiskSpace          Reason = "disk_space"
+	Clock              Reason = "clock"
+	Unreachable        Reason = "unreachable"
+	FileDescriptors    Reason = "file_descriptors"
+	SlowFsync          Reason = "slow_fsync"
+	RulesDiffer        Reason = "rules_differ"
+	BucketAccess       Reason = "bucket_access"
+	RemoteWriteDiffers Reason = "remote_write_differs"
 )
 
 // Reasons that are only reported, because the affected work moves to other nodes by itself.
@@ -41,7 +42,7 @@ const (
 
 var (
 	// Ranked lists the reasons that make a node unfit to lead, most severe first.
-	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, BucketAccess}
+	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, BucketAccess, RemoteWriteDiffers}
 	// Reasons lists all reasons.
 	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, DiscoveryDiffers, CannotNotify, CannotRemoteWrite})
 )

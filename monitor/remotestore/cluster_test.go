@@ -32,7 +32,9 @@ type shipNode struct {
 func (n *shipNode) startShipper() {
 	n.t.Helper()
 	var err error
-	n.shipper, err = NewShipper(ShipperOptions{Log: n.Node.Node, FSM: n.FSM, Dir: n.Config.Dir, Logger: n.Config.Logger, Registerer: n.Registry})
+	n.shipper, err = NewShipper(ShipperOptions{
+		Log: n.Node.Node, Cluster: n.Node.Node, FSM: n.FSM, Dir: n.Config.Dir, Logger: n.Config.Logger, Registerer: n.Registry,
+	})
 	require.NoError(n.t, err)
 	require.NoError(n.t, n.shipper.ApplyConfig(n.sink.conf(n.t)))
 }

@@ -5,6 +5,7 @@ package remotestore
 
 import (
 	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage/remote"
+	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -19,11 +21,14 @@ import (
 // endpoint is one remote_write section of the configuration file.
 type endpoint struct {
 	key      string // Identifies the endpoint's position in the Raft log. Survives most edits.
+	id       string // Identifies the endpoint across nodes. See endpointIDs.
 	name     string // Used in metrics and logs, as in Prometheus.
 	hash     string // Hash of the section. A change requires a new queue.
 	config   *config.RemoteWriteConfig
 	external labels.Labels
-	client   atomic.Pointer[remote.WriteClient]
+	client   atomic.Pointer[remote.Client] // A reload may replace it to change secrets.
+	// bareClient has no credentials and no custom headers. It builds the requests for relays.
+	bareClient *remote.Client
 }
 
 // newEndpoints validates the remote_write sections and creates a client for each.
@@ -33,14 +38,15 @@ func newEndpoints(c *config.Config) ([]*endpoint, error) {
 	}
 	var out []*endpoint
 	hashes, sameURL := map[string]bool{}, map[string]int{}
-	for _, rw := range c.RemoteWriteConfigs {
+	ids := endpointIDs(c.RemoteWriteConfigs)
+	for i, rw := range c.RemoteWriteConfigs {
 		hash, err := sectionHash("write", rw, rw.URL, hashes)
 		if err != nil {
 			return nil, err
 		}
 		section := *rw
 		moveCredentials(&section.URL, &section.HTTPClientConfig)
-		r := &endpoint{hash: hash, config: &section, external: c.GlobalConfig.ExternalLabels}
+		r := &endpoint{id: ids[i], hash: hash, config: &section, external: c.GlobalConfig.ExternalLabels}
 		r.name, r.key = rw.Name, "name:"+rw.Name
 		if rw.Name == "" {
 			url := rw.URL.Redacted()
@@ -50,24 +56,74 @@ func newEndpoints(c *config.Config) ([]*endpoint, error) {
 		if len(r.key) > entry.MaxRemoteName {
 			r.key = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(r.key)))
 		}
-		client, err := remote.NewWriteClient(r.name, &remote.ClientConfig{
+		client, err := newWriteClient(r.name, &remote.ClientConfig{
 			URL: section.URL, WriteProtoMsg: section.ProtobufMessage, Timeout: section.RemoteTimeout,
 			HTTPClientConfig: section.HTTPClientConfig, Headers: section.Headers,
 			SigV4Config: section.SigV4Config, AzureADConfig: section.AzureADConfig, GoogleIAMConfig: section.GoogleIAMConfig,
 			RetryOnRateLimit: section.QueueConfig.RetryOnRateLimit, RoundRobinDNS: section.RoundRobinDNS,
 		})
+		if err == nil {
+			r.bareClient, err = newWriteClient(r.name, &remote.ClientConfig{
+				URL: section.URL, WriteProtoMsg: section.ProtobufMessage, Timeout: section.RemoteTimeout,
+				RetryOnRateLimit: section.QueueConfig.RetryOnRateLimit,
+			})
+		}
 		if err != nil {
 			return nil, fmt.Errorf("remote_write %s: %w", rw.URL.Redacted(), err)
 		}
-		r.client.Store(&client)
+		r.client.Store(client)
 		out = append(out, r)
 	}
 	return out, nil
 }
 
+func newWriteClient(name string, c *remote.ClientConfig) (*remote.Client, error) {
+	client, err := remote.NewWriteClient(name, c)
+	if err != nil {
+		return nil, err
+	}
+	concrete, ok := client.(*remote.Client)
+	if !ok {
+		return nil, fmt.Errorf("unexpected remote-write client type %T", client)
+	}
+	return concrete, nil
+}
+
+// endpointIDs returns the IDs by which nodes match their remote_write sections. An ID covers the
+// protocol version and either the name or the URL without the parts that may hold a secret. If
+// several unnamed sections share that URL, they usually differ in their tenant, so their IDs cover
+// all settings that may select one.
+func endpointIDs(sections []*config.RemoteWriteConfig) []string {
+	ids, sharing := make([]string, len(sections)), map[string]int{}
+	for i, rw := range sections {
+		ids[i] = "name:" + rw.Name
+		if rw.Name == "" {
+			ids[i] = "url:" + rw.URL.Scheme + "://" + rw.URL.Host + rw.URL.Path
+		}
+		sharing[ids[i]]++
+	}
+	seen := map[string]int{}
+	for i, rw := range sections {
+		id := ids[i]
+		if sharing[id] > 1 {
+			// Secrets are masked. The error is nil, because newEndpoints rejects the section otherwise.
+			settings, _ := yaml.Marshal([]any{rw.URL, rw.Headers, rw.HTTPClientConfig, rw.WriteRelabelConfigs})
+			id += string(settings)
+		}
+		ids[i] = shortHash(fmt.Sprintf("%s %s %d", id, rw.ProtobufMessage, seen[id]))
+		seen[id]++
+	}
+	return ids
+}
+
+func shortHash(s string) string {
+	sum := sha256.Sum256([]byte(s))
+	return hex.EncodeToString(sum[:8])
+}
+
 // sameQueue reports whether the queue of r can be reused for other.
 func (r *endpoint) sameQueue(other *endpoint) bool {
-	return r.hash == other.hash && labels.Equal(r.external, other.external)
+	return r.id == other.id && r.hash == other.hash && labels.Equal(r.external, other.external)
 }
 
 // maxBatchDeadline limits how long a sample waits for its batch to fill. It should be shorter than

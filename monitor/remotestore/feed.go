@@ -36,6 +36,7 @@ const (
 type feed struct {
 	shipper  *Shipper
 	endpoint *endpoint
+	router   *router
 
 	cancel context.CancelFunc // Makes run return.
 	flush  context.Context    // Limits the queue's final flush. Set before cancel is called.
@@ -61,8 +62,12 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 	f.done = make(chan struct{})
 	f.delivered.Store(&logPosition{index: index})
 	f.shipper.metrics.initEndpoint(f.endpoint.name)
+	f.router = newRouter(endpointRoutes{f.endpoint, f.shipper.opts.Cluster},
+		f.shipper.opts.Logger.With("remote_name", f.endpoint.name), f.shipper.metrics.relayed.WithLabelValues(f.endpoint.name))
+	f.shipper.routers.Store(f.endpoint.key, f.router)
 	go func() {
 		defer close(f.done)
+		defer f.router.close()
 		if prev != nil {
 			<-prev.done
 			f.delivered.Store(prev.delivered.Load())
@@ -76,6 +81,7 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 // stop stops the feed without waiting. The queue keeps sending its contents until flush is done.
 // f.done is closed once the feed has stopped.
 func (f *feed) stop(flush context.Context) {
+	f.shipper.routers.CompareAndDelete(f.endpoint.key, f.router)
 	f.flush = flush
 	f.cancel()
 }
@@ -83,7 +89,7 @@ func (f *feed) stop(flush context.Context) {
 // run opens a queue and feeds it until ctx is done or the queue has dropped data. The next queue
 // starts from the last delivered position.
 func (f *feed) run(ctx context.Context) {
-	q, err := f.shipper.openQueue(f.endpoint)
+	q, err := f.shipper.openQueue(f.endpoint, f.router)
 	if err != nil {
 		f.retryLater(ctx, "queue", err)
 		return
@@ -122,6 +128,18 @@ func (f *feed) markDelivered() {
 	f.delivered.Store(&enqueued)
 }
 
+// countFailed counts the samples that the queue has given up on, once the position is about to
+// pass them. total is their number since the queue was opened. If resending is true, the endpoint
+// may have rejected them only because it already has them.
+func (f *feed) countFailed(total float64, resending bool) {
+	counter := f.shipper.metrics.dropped
+	if f.queue.client.samplesRejected.Swap(false) && resending {
+		counter = f.shipper.metrics.rejected
+	}
+	counter.WithLabelValues(f.endpoint.name).Add(max(total-f.queue.counted, 0))
+	f.queue.counted = total
+}
+
 // fillQueue feeds the queue until ctx is done, or until the queue has dropped data or is closed.
 func (f *feed) fillQueue(ctx context.Context) {
 	reader := f.shipper.opts.FSM.NewLogReader()
@@ -139,10 +157,11 @@ func (f *feed) fillQueue(ctx context.Context) {
 				cluster.Sleep(ctx, feedRetryDelay)
 			}
 		case idle || time.Since(lastDrain) >= drainInterval:
-			switch pending, err := f.queue.pending(); {
+			switch pending, failed, err := f.queue.progress(); {
 			case err != nil || !pending && f.queue.client.mayHaveDropped():
 				return
 			case !pending:
+				f.countFailed(failed, f.delivered.Load().index < resendUntil)
 				f.markDelivered()
 				lastDrain = time.Now()
 				if f.enqueued.index >= resendUntil {

@@ -22,6 +22,8 @@ type shipMetrics struct {
 	lost     *prometheus.CounterVec
 	rewinds  *prometheus.CounterVec
 	rejected *prometheus.CounterVec
+	dropped  *prometheus.CounterVec
+	relayed  *prometheus.CounterVec
 	failures *prometheus.CounterVec
 	// queues collects the metrics of Prometheus's queues. It omits the WAL metrics, because there
 	// is no WAL, and the highest timestamp, which is the same for all queues.
@@ -51,6 +53,10 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			"Total number of times that a remote-write queue dropped data, which was then read from the Raft log and sent again.", "remote_name"),
 		rejected: counter("deucalion_remote_storage_repeats_refused_total",
 			"Total number of samples that the remote-write endpoint rejected and that an earlier leader may have delivered already.", "remote_name"),
+		dropped: counter("deucalion_remote_storage_dropped_samples_total",
+			"Total number of samples that were dropped because the remote-write endpoint rejected them and no other node could deliver them.", "remote_name"),
+		relayed: counter("deucalion_remote_storage_relayed_requests_total",
+			"Total number of remote-write requests that another node delivered for this node, because they failed here.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
 			"Total number of remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
 		queues: &libmetrics.Collector{Filter: func(name string) bool {
@@ -76,7 +82,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 // initEndpoint exports the counters of an endpoint with the value zero, so that rate() sees their
 // first increase.
 func (m *shipMetrics) initEndpoint(name string) {
-	for _, v := range []*prometheus.CounterVec{m.skipped, m.lost, m.rewinds, m.rejected} {
+	for _, v := range []*prometheus.CounterVec{m.skipped, m.lost, m.rewinds, m.rejected, m.dropped, m.relayed} {
 		v.WithLabelValues(name)
 	}
 }

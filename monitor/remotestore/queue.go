@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
+	promconfig "github.com/prometheus/common/config"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
@@ -33,6 +34,7 @@ type queue struct {
 	client   *queueClient
 	registry *prometheus.Registry // Holds only this queue's metrics.
 	epoch    int
+	counted  float64 // Failed samples that the feed has added to its metrics.
 }
 
 // makeEmptyWAL creates an empty WAL in <dir>/wal, because every queue manager watches one.
@@ -47,13 +49,16 @@ func makeEmptyWAL(dir string) error {
 	return os.WriteFile(wlog.SegmentName(wal, 0), nil, 0o666)
 }
 
-// openQueue creates and starts a queue for r.
-func (s *Shipper) openQueue(r *endpoint) (*queue, error) {
-	q := &queue{client: newQueueClient(&r.client, s.metrics.rejected.WithLabelValues(r.name)), registry: prometheus.NewRegistry()}
+// openQueue creates and starts a queue for r that sends through router.
+func (s *Shipper) openQueue(r *endpoint, router *router) (*queue, error) {
+	q := &queue{client: newQueueClient(routedClient{r.bareClient, router}, s.metrics.rejected.WithLabelValues(r.name)), registry: prometheus.NewRegistry()}
 	logger := slog.New(mutingHandler{s.opts.Logger.Handler(), q.client.abandoned})
 	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, s.opts.FlushDeadline, nil, s.opts.TypeAndUnitLabels)
 	conf := *r.config
 	conf.Name, conf.QueueConfig.BatchSendDeadline = r.name, model.Duration(r.batchDeadline())
+	// The storage builds a client that is replaced below. That must not fail on a missing file.
+	conf.HTTPClientConfig = promconfig.DefaultHTTPClientConfig
+	conf.SigV4Config, conf.AzureADConfig, conf.GoogleIAMConfig = nil, nil, nil
 	err := q.storage.ApplyConfig(&config.Config{
 		GlobalConfig: config.GlobalConfig{ExternalLabels: r.external}, RemoteWriteConfigs: []*config.RemoteWriteConfig{&conf},
 	})
@@ -101,24 +106,22 @@ func (q *queue) pruneSeries(remaining []walrecord.RefSeries) {
 	q.manager.SeriesReset(q.epoch)
 }
 
-// pending reports whether any enqueued data has been neither sent nor dropped by the queue.
-func (q *queue) pending() (bool, error) {
+// progress reports whether any enqueued data has been neither sent nor dropped by the queue, and
+// returns the number of samples that the queue has given up on since it was opened.
+func (q *queue) progress() (pending bool, failed float64, err error) {
 	families, err := q.registry.Gather()
-	if err != nil {
-		return false, err
-	}
 	for _, f := range families {
-		switch f.GetName() {
-		case "prometheus_remote_storage_samples_pending", "prometheus_remote_storage_histograms_pending",
-			"prometheus_remote_storage_exemplars_pending":
-			for _, m := range f.GetMetric() {
-				if m.GetGauge().GetValue() != 0 {
-					return true, nil
-				}
+		for _, m := range f.GetMetric() {
+			switch f.GetName() {
+			case "prometheus_remote_storage_samples_pending", "prometheus_remote_storage_histograms_pending",
+				"prometheus_remote_storage_exemplars_pending":
+				pending = pending || m.GetGauge().GetValue() != 0
+			case "prometheus_remote_storage_samples_failed_total", "prometheus_remote_storage_histograms_failed_total":
+				failed += m.GetCounter().GetValue()
 			}
 		}
 	}
-	return false, nil
+	return pending, failed, err
 }
 
 // close stops the queue and reports whether all of its data was sent. The queue flushes until ctx

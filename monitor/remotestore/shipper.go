@@ -6,7 +6,10 @@
 //
 // A Shipper on the leader reads committed samples from the Raft log and sends them to the
 // remote-write endpoints. The position of each endpoint is replicated, so that a new leader can
-// continue from there. A Reader on every node merges remote-read results into queries.
+// continue from there. A request that fails on the leader is relayed through another node, which
+// uses its own configuration of the endpoint (router.go, relay.go).
+//
+// A Reader on every node merges remote-read results into queries.
 package remotestore
 
 import (
@@ -38,6 +41,8 @@ type ShipLog interface {
 type ShipperOptions struct {
 	Log ShipLog
 	FSM *fsm.FSM
+	// Cluster enables relaying through the other nodes. Optional.
+	Cluster Cluster
 	// Dir is the data directory. The Shipper owns its subdirectory remote-write.
 	Dir string
 	// FlushDeadline is how long a queue may keep sending when it is stopped. It corresponds to
@@ -57,8 +62,12 @@ type Shipper struct {
 	metrics *shipMetrics
 	dir     string // Parent directory of the empty WAL.
 
+	relayBudget relayBudget
+	routers     sync.Map // The *router of each running feed, by endpoint key.
+
 	mu        sync.Mutex // Protects the fields below.
 	endpoints []*endpoint
+	published []endpointInfo  // Describes endpoints. Nil before the first ApplyConfig.
 	changed   chan struct{}   // Closed and replaced when endpoints changes.
 	stopped   context.Context // The context passed to Stop. Nil before that.
 	term      *shipTerm       // The latest term, or nil.
@@ -83,6 +92,9 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 		return nil, err
 	}
 	s := &Shipper{opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir, changed: make(chan struct{})}
+	if o.Cluster != nil {
+		s.joinCluster(o.Cluster)
+	}
 	o.Log.WhileLeading(s.lead)
 	return s, nil
 }
@@ -96,10 +108,16 @@ func (s *Shipper) ApplyConfig(c *config.Config) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.endpoints = endpoints
+	s.endpoints, s.published = endpoints, describe(endpoints)
 	close(s.changed)
 	s.changed = make(chan struct{})
 	return nil
+}
+
+func (s *Shipper) currentEndpoints() []*endpoint {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.endpoints
 }
 
 // Stop stops remote write. The queues are flushed for at most the flush deadline, and only until

@@ -29,7 +29,7 @@ import (
 // This fails if a new version of Prometheus breaks prompatch.QueueManager.
 func TestQueueManagerIsReachable(t *testing.T) {
 	s := newSolo(t, newSink(t).conf(t))
-	q, err := s.openQueue(s.endpoints[0])
+	q, err := s.openQueue(s.endpoints[0], nil)
 	require.NoError(t, err)
 	require.NotNil(t, q.manager)
 	require.True(t, q.close(t.Context()))

@@ -25,8 +25,7 @@ const (
 	// positions.
 	recordReserve = time.Second
 	// orphanRetention is how long a position is kept after its endpoint has disappeared from the
-	// leader's configuration. The delay is needed because the nodes' files do not all change at
-	// once.
+	// configurations of the leader and of a majority of the voters. The delay allows for a rollback.
 	orphanRetention = 10 * time.Minute
 )
 
@@ -86,7 +85,7 @@ func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 			continue
 		}
 		f := &feed{shipper: t.Shipper, endpoint: r}
-		index, known := t.opts.FSM.SendPositions()[r.key]
+		index, known := t.takeCensus().resumeIndex(r, t.opts.FSM.SendPositions())
 		if !known { // A new endpoint receives only the samples written from now on.
 			index, _ = t.opts.FSM.Applied()
 		}
@@ -150,6 +149,22 @@ func (t *shipTerm) stop() {
 	t.metrics.behind.Reset()
 }
 
+// expiredPositions returns the keys of the positions that have been unused for orphanRetention.
+// The leader's configuration alone proves nothing, because it may be the one that is wrong.
+func (t *shipTerm) expiredPositions(known map[string]uint64) (keys []string) {
+	census := t.takeCensus()
+	for key := range known {
+		if t.feeds[key] != nil || !census.unused(key) {
+			delete(t.orphans, key)
+		} else if since, ok := t.orphans[key]; !ok {
+			t.orphans[key] = time.Now()
+		} else if time.Since(since) >= orphanRetention {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
 // recordPositions writes the positions that have advanced to the Raft log. A position counts as
 // advanced only if it has passed an entry with samples. Otherwise each recorded position would
 // cause another.
@@ -166,15 +181,7 @@ func (t *shipTerm) recordPositions(ctx context.Context) {
 		t.metrics.position.WithLabelValues(f.endpoint.name).Set(float64(at.index))
 		t.metrics.behind.WithLabelValues(f.endpoint.name).Set(float64(applied - min(applied, at.index)))
 	}
-	for key := range known {
-		if t.feeds[key] != nil {
-			delete(t.orphans, key)
-		} else if since, ok := t.orphans[key]; !ok {
-			t.orphans[key] = time.Now()
-		} else if time.Since(since) >= orphanRetention {
-			out.Forget = append(out.Forget, key)
-		}
-	}
+	out.Forget = t.expiredPositions(known)
 	if len(out.Positions)+len(out.Forget) == 0 {
 		return
 	}

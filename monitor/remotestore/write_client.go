@@ -29,27 +29,28 @@ type metadataKey struct{}
 // flush deadline when it reshards or stops. It then cancels the context that all requests of those
 // shards share.
 type queueClient struct {
-	// The endpoint's client. A reload may replace it to change secrets.
-	inner     *atomic.Pointer[remote.WriteClient]
+	inner     remote.WriteClient
 	abandoned context.Context
 	abandon   context.CancelFunc
 	mayRepeat atomic.Bool        // Whether Remote-Write 1.0 requests may repeat samples. See resend.
 	rejected  prometheus.Counter // Counts samples that were rejected even when sent alone.
+	// samplesRejected is set when a request fails because of its samples. The feed resets it.
+	samplesRejected atomic.Bool
 
 	mu     sync.Mutex      // Protects the fields below.
 	shards context.Context // Context of the latest set of shards that sent a request.
 	lost   bool
 }
 
-func newQueueClient(inner *atomic.Pointer[remote.WriteClient], rejected prometheus.Counter) *queueClient {
+func newQueueClient(inner remote.WriteClient, rejected prometheus.Counter) *queueClient {
 	c := &queueClient{inner: inner, rejected: rejected}
 	c.abandoned, c.abandon = context.WithCancel(context.Background())
 	return c
 }
 
-func (c *queueClient) Name() string { return (*c.inner.Load()).Name() }
+func (c *queueClient) Name() string { return c.inner.Name() }
 
-func (c *queueClient) Endpoint() string { return (*c.inner.Load()).Endpoint() }
+func (c *queueClient) Endpoint() string { return c.inner.Endpoint() }
 
 // Store implements remote.WriteClient.
 func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remote.WriteResponseStats, error) {
@@ -63,9 +64,12 @@ func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remot
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.abandoned, cancel)()
-	stats, err := (*c.inner.Load()).Store(ctx, req, attempt)
+	stats, err := c.inner.Store(ctx, req, attempt)
 	if fromShard && c.mayRepeat.Load() && isPermanentRejection(err) {
 		stats, err = remote.WriteResponseStats{}, c.resend(ctx, req, attempt)
+	}
+	if fromShard && rejectsSamples(statusOf(err)) {
+		c.samplesRejected.Store(true)
 	}
 	if err != nil && c.abandoned.Err() != nil {
 		err = errAbandoned // Keeps the queue from retrying.
@@ -122,7 +126,7 @@ func (c *queueClient) sendHalves(ctx context.Context, series []prompb.TimeSeries
 		if err != nil {
 			return err
 		}
-		_, err = (*c.inner.Load()).Store(ctx, snappy.Encode(nil, b), attempt)
+		_, err = c.inner.Store(ctx, snappy.Encode(nil, b), attempt)
 		if isPermanentRejection(err) {
 			err = c.sendHalves(ctx, batch, attempt)
 		}

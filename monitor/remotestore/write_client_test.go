@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"testing"
 
 	"github.com/klauspost/compress/snappy"
@@ -20,7 +19,7 @@ import (
 // The client detects that the queue has canceled its shards.
 func TestClientDetectsCanceledShards(t *testing.T) {
 	inner := &fakeClient{err: errors.New("no")}
-	c := newQueueClient(inner.pointer(), prometheus.NewCounter(prometheus.CounterOpts{}))
+	c := newQueueClient(inner, prometheus.NewCounter(prometheus.CounterOpts{}))
 	shards, kill := context.WithCancel(t.Context())
 	_, err := c.Store(shards, nil, 0)
 	require.ErrorIs(t, err, inner.err)
@@ -41,7 +40,7 @@ func TestClientDetectsCanceledShards(t *testing.T) {
 // A rejected metadata request is not bisected, because it has no series.
 func TestRejectedMetadataIsNotBisected(t *testing.T) {
 	inner := &fakeClient{err: errors.New(badRequest + " Bad Request: no metadata here")}
-	c := newQueueClient(inner.pointer(), prometheus.NewCounter(prometheus.CounterOpts{}))
+	c := newQueueClient(inner, prometheus.NewCounter(prometheus.CounterOpts{}))
 	c.mayRepeat.Store(true)
 	req, err := (&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "m", Help: "help text"}}}).Marshal()
 	require.NoError(t, err)
@@ -61,13 +60,6 @@ type fakeClient struct {
 func (c *fakeClient) Store(context.Context, []byte, int) (remote.WriteResponseStats, error) {
 	c.requests++
 	return remote.WriteResponseStats{}, c.err
-}
-
-func (c *fakeClient) pointer() *atomic.Pointer[remote.WriteClient] {
-	var client remote.WriteClient = c
-	p := &atomic.Pointer[remote.WriteClient]{}
-	p.Store(&client)
-	return p
 }
 
 func (c *fakeClient) Name() string { return "fake" }
