@@ -54,6 +54,9 @@ const (
 type ReadOptions struct {
 	// Level is the consistency level of requests that do not specify one.
 	Level ConsistencyLevel
+	// LevelIsDefault is true if the operator has not chosen Level. Only then does the last pod on
+	// Kubernetes relax it. See StatusOptions.LastPod.
+	LevelIsDefault bool
 	// MaxStaleness is the maximum lag behind the leader for Bounded reads.
 	MaxStaleness time.Duration
 	// Timeout limits how long a read waits for the node to catch up. The default and the maximum
@@ -64,13 +67,19 @@ type ReadOptions struct {
 // withConsistency delays a read until this node's state satisfies the requested consistency level.
 // It sets a response header to the applied index before the read starts, so the response reflects
 // at least that index.
-func (a *API) withConsistency(next http.HandlerFunc) http.HandlerFunc {
+//
+// canWarn is true if the response has a place for the warning that the storage adds in island mode.
+// Only then does the last pod serve a read from its local state without being asked to.
+func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerNode, a.id)
 		level, minIndex, err := a.parseConsistency(r)
 		if err != nil {
 			respondError(w, badData(err))
 			return
+		}
+		if canWarn && a.cfg.Reads.LevelIsDefault && requestedLevel(r) == "" && a.isLastPod() {
+			level = Local
 		}
 		if err := a.awaitConsistency(r.Context(), level, minIndex); err != nil {
 			respondError(w, err)

@@ -32,7 +32,7 @@ func (a *API) checkServing() error {
 	case err == nil, errors.Is(err, cluster.ErrDiskFull), errors.Is(err, cluster.ErrClockOff):
 		a.caughtUp.Store(true)
 		return nil
-	case errors.Is(err, cluster.ErrStopped) || !a.caughtUp.Load():
+	case errors.Is(err, cluster.ErrStopped) || !a.caughtUp.Load() && !a.isLastPod():
 		return err
 	}
 	return nil
@@ -57,6 +57,18 @@ func notReady(w http.ResponseWriter, err error, text string) {
 	fmt.Fprint(w, text)
 }
 
+func (a *API) isLastPod() bool { return a.cfg.Status.LastPod != nil && a.cfg.Status.LastPod() }
+
+// passesProbe reports whether r is a Kubernetes probe that succeeds although the node is not ready
+// because of err.
+func (a *API) passesProbe(r *http.Request, err error, island bool) bool {
+	if !strings.HasPrefix(r.UserAgent(), "kube-probe/") {
+		return false
+	}
+	pass := a.cfg.Status.PassProbe
+	return a.isLastPod() && !errors.Is(err, cluster.ErrStopped) || pass != nil && pass(r.Context(), island)
+}
+
 // ready serves /-/ready. Unlike checkServing, it reflects every change in readiness, so that load
 // balancers can choose between nodes.
 func (a *API) ready(w http.ResponseWriter, r *http.Request) {
@@ -66,8 +78,7 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 		if notice != "" {
 			text += notice + "\n"
 		}
-		pass := a.cfg.Status.PassProbe
-		if pass != nil && strings.HasPrefix(r.UserAgent(), "kube-probe/") && pass(r.Context(), notice != "") {
+		if a.passesProbe(r, err, notice != "") {
 			fmt.Fprint(w, text)
 			return
 		}

@@ -9,6 +9,7 @@ import (
 	"math"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -60,4 +61,31 @@ func TestReadiness(t *testing.T) {
 	i.Set(state{ReadyErr: cluster.ErrStopped})
 	require.Equal(t, "true", i.get("/-/ready").header.Get("X-Prometheus-Stopping"))
 	require.Equal(t, 503, i.get("/api/v1/query?query=1&consistency=local").code)
+}
+
+// The last pod is ready for Kubernetes and answers queries, unless a level was chosen.
+func TestLastPod(t *testing.T) {
+	const query = "/api/v1/query?query=1"
+	for _, levelIsDefault := range []bool{true, false} {
+		serving := false
+		i := newInstance(t, func(c *api.Config) {
+			c.Reads.LevelIsDefault = levelIsDefault
+			c.Status.LastPod = func() bool { return serving }
+		})
+		i.Set(state{ReadyErr: errors.New("no quorum"), Staleness: time.Minute})
+		probe := func() int { return i.get("/-/ready", "User-Agent", "kube-probe/1.34").code }
+		require.Equal(t, 503, probe())
+		require.Equal(t, 503, i.get(query).code)
+
+		serving = true
+		require.Equal(t, 200, probe())
+		require.Equal(t, 503, i.get("/-/ready").code)
+		require.Equal(t, levelIsDefault, i.get(query).code == 200)
+		require.Equal(t, 503, i.get(query+"&consistency=bounded").code)
+		require.Equal(t, 503, i.get(query, "X-Deucalion-Consistency", "bounded").code)
+		require.Equal(t, 503, i.get("/federate?match[]=up").code, "this response cannot carry a warning")
+
+		i.Set(state{ReadyErr: cluster.ErrStopped})
+		require.Equal(t, 503, probe())
+	}
 }

@@ -6,6 +6,7 @@ package api
 import (
 	"net/http"
 	"runtime/debug"
+	"strings"
 
 	"github.com/prometheus/prometheus/util/httputil"
 	"go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp"
@@ -99,5 +100,6 @@ func (w *optionsWriter) Write(b []byte) (int, error) {
 // read wraps a handler that reads stored data with the readiness check, the consistency level and
 // memory admission.
 func (a *API) read(kind string, next http.HandlerFunc) http.HandlerFunc {
-	return a.whenReady(a.withConsistency(a.withAdmission(kind, queryText, next)))
+	canWarn := strings.HasPrefix(kind, "/api/v1/")
+	return a.whenReady(a.withConsistency(canWarn, a.withAdmission(kind, queryText, next)))
 }

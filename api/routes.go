@@ -73,7 +73,7 @@ func (a *API) ownRoutes(mux *http.ServeMux) error {
 			mux.Handle(method+" "+path, h)
 		}
 	}
-	handle("POST", "/read", a.whenReady(a.withConsistency(a.newRemoteRead())))
+	handle("POST", "/read", a.whenReady(a.withConsistency(false, a.newRemoteRead())))
 	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targetRoutes {
 		handle("GET", path, a.withCORSAndCompression(a.withAdmission("/api/v1"+path, queryText, a.targets(path))))

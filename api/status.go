@@ -60,6 +60,9 @@ type StatusOptions struct {
 	// PassProbe reports whether a Kubernetes probe should succeed even though the node is not
 	// ready. island is true if the node is in island mode. Optional.
 	PassProbe func(ctx context.Context, island bool) bool
+	// LastPod reports whether this node is in island mode and serves the clients of a Kubernetes
+	// Service, because no pod has a quorum. It must not block. Optional.
+	LastPod func() bool
 }
 
 // runtimeInfo returns the data for /api/v1/status/runtimeinfo.

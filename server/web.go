@@ -4,6 +4,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path"
 	"strings"
 
 	"github.com/prometheus/prometheus/config"
@@ -82,6 +84,9 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.Notifications = s.notifications
 	c.Status.Island = repl.Island.Notice
+	readyPath := path.Join("/", cmp.Or(c.Site.RoutePrefix, c.Site.ExternalURL.Path), "-/ready")
+	c.Status.LastPod = watchLastPod(env, pods, repl,
+		askQuorum(repl.Cluster.Calls(), s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath))
 	if pods != nil {
 		c.Status.PassProbe = probeOverride(pods, repl.Cluster, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
 	}

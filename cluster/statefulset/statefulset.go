@@ -78,12 +78,16 @@ func (s *Set) Pod() string { return s.pod }
 func (s *Set) Addresses(ctx context.Context) (ips []string, err error) {
 	_, pods, err := s.pods(ctx)
 	for _, p := range pods {
-		// Terminated pods have released their addresses.
-		if p.Status.PodIP != "" && p.Status.Phase != corev1.PodFailed && p.Status.Phase != corev1.PodSucceeded {
+		if hasAddress(&p) {
 			ips = append(ips, p.Status.PodIP)
 		}
 	}
 	return ips, err
+}
+
+// hasAddress reports whether the pod has an IP address. Terminated pods have released theirs.
+func hasAddress(p *corev1.Pod) bool {
+	return p.Status.PodIP != "" && p.Status.Phase != corev1.PodFailed && p.Status.Phase != corev1.PodSucceeded
 }
 
 // Dropped returns the nodes whose pods were removed by a scale-down. A scale-down removes the

@@ -45,7 +45,7 @@ type options struct {
 	logLevel string
 
 	// These record whether a flag was given on the command line.
-	configFileSet, minFreeSet, clusterListenSet, bootstrapExpectSet bool
+	configFileSet, minFreeSet, clusterListenSet, bootstrapExpectSet, consistencySet bool
 }
 
 // parseFlags parses and validates the server flags. After --help or --version, it returns the exit
@@ -156,8 +156,8 @@ func (o *options) queryFlags(app *kingpin.Application) {
 		Default("20").IntVar(&o.server.Query.MaxConcurrency)
 	app.Flag("query.max-samples", "Maximum number of samples a single query can load into memory. Note that queries will fail if they try to load more samples than this into memory, so this also limits the number of samples a query can return.").
 		Default("50000000").IntVar(&o.server.Query.Engine.MaxSamples)
-	app.Flag("query.consistency", "Default consistency level of reads: local, bounded or linearizable. A request can override it.").
-		Default(string(api.Bounded)).EnumVar((*string)(&o.server.Web.API.Reads.Level), string(api.Local), string(api.Bounded), string(api.Linearizable))
+	app.Flag("query.consistency", "Default consistency level of reads: local, bounded or linearizable. A request can override it. Unless this flag is set, a node with --cluster.kubernetes answers queries from its local state, with a warning, while no pod has a quorum.").
+		Default(string(api.Bounded)).IsSetByUser(&o.consistencySet).EnumVar((*string)(&o.server.Web.API.Reads.Level), string(api.Local), string(api.Bounded), string(api.Linearizable))
 	app.Flag("query.max-staleness", "Maximum time by which this node may lag behind the leader and still serve reads at consistency level bounded.").
 		Default("10s").SetValue((*model.Duration)(&o.server.Web.API.Reads.MaxStaleness))
 }
@@ -229,6 +229,7 @@ func (o *options) webHandlerFlags(app *kingpin.Application) {
 // check applies the defaults that depend on other flags, and rejects values that parse but are
 // invalid.
 func (o *options) check() error {
+	o.server.Web.API.Reads.LevelIsDefault = !o.consistencySet
 	if o.server.Cluster.Kubernetes && !o.bootstrapExpectSet {
 		o.server.Cluster.Node.BootstrapExpect = kubernetesBootstrapExpect
 	}

@@ -1,7 +1,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# The Service for clients. It routes to ready nodes only.
+# The Service for clients. It routes to ready nodes only. While no node has a quorum, the remaining
+# nodes count as ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -52,6 +52,7 @@ spec:
         - --cluster.key-secret=deucalion
         - --cluster.bootstrap-expect=3
         - --cluster.peer=deucalion-nodes:9190
+        - --cluster.kubernetes # keeps the last pod in the Service, and follows a scale-down
         env:
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/prometheus/prometheus/config"
@@ -132,6 +133,10 @@ func TestKubernetesNodes(t *testing.T) {
 	require.Contains(t, c.Args, "--cluster.key-secret="+named[*corev1.Secret](t, all, "").Name)
 	require.Contains(t, c.Args, "--cluster.peer="+nodes.Name+":9190")
 	require.Contains(t, c.Args, fmt.Sprintf("--cluster.bootstrap-expect=%d", *set.Spec.Replicas))
+	require.Contains(t, c.Args, "--cluster.kubernetes", "the Service must keep the last pod")
+	require.True(t, slices.ContainsFunc(named[*rbacv1.Role](t, all, "").Rules, func(r rbacv1.PolicyRule) bool {
+		return slices.Contains(r.Resources, "pods") && slices.Contains(r.Verbs, "list")
+	}), "--cluster.kubernetes lists pods")
 	require.Equal(t, "/-/ready", c.ReadinessProbe.HTTPGet.Path)
 	require.Equal(t, "/-/healthy", c.LivenessProbe.HTTPGet.Path)
 	require.Equal(t, "/-/healthy", c.StartupProbe.HTTPGet.Path)

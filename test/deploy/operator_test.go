@@ -19,6 +19,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -44,6 +45,8 @@ type kubernetes struct {
 	files map[string]string // contents of the mounted volumes, by path
 	image string            // directory with the image's files
 	api   *httptest.Server
+
+	podLists atomic.Int64 // number of pod lists that the first pod has requested
 
 	mu     sync.Mutex // protects the fields below
 	pods   map[string]corev1.Pod
@@ -97,6 +100,9 @@ func (k *kubernetes) serveAPI(w http.ResponseWriter, r *http.Request) {
 	case what != "pods":
 		w.WriteHeader(http.StatusNotFound)
 		return
+	}
+	if strings.HasPrefix(r.RemoteAddr, k.net.Hosts[0].Addr+":") {
+		k.podLists.Add(1)
 	}
 	var list corev1.PodList
 	for _, p := range k.pods {
@@ -239,20 +245,24 @@ func (k *kubernetes) voters(names []string) func(context.Context) error {
 }
 
 // TestKubernetesPods checks that the pods of the shipped manifests discover each other and generate
-// a shared key.
+// a shared key, and that the last one stays in the Service.
 func TestKubernetesPods(t *testing.T) {
 	all := manifests(t)
 	k := startKubernetes(t, named[*appsv1.StatefulSet](t, all, ""))
 	for name, text := range named[*corev1.ConfigMap](t, all, "").Data {
 		k.files["etc/deucalion/"+name] = text
 	}
+	c := &k.set.Spec.Template.Spec.Containers[0]
+	c.Args = append(c.Args, "--cluster.island-after=5s")
 	var names []string
+	var pods []container
 	for i := range k.net.Hosts {
-		name, _ := k.start(i, t.TempDir())
-		names = append(names, name)
+		name, p := k.start(i, t.TempDir())
+		names, pods = append(names, name), append(pods, p)
 	}
 	harness.Await(t, time.Minute, "the cluster to form", k.voters(names))
 	require.Len(t, k.secret.Data["cluster.key"], len(wire.NewKey()))
+	checkLastPod(t, k, pods)
 }
 
 // TestPrometheusOperator migrates a Prometheus HA pair to a three-node cluster with the documented

@@ -53,6 +53,9 @@ spec:
         - --cluster.key-secret={{ .Values.keySecret | default .Release.Name }}
         - --cluster.bootstrap-expect={{ .Values.replicas }}
         - --cluster.peer={{ .Release.Name }}-nodes:9190
+        {{- if not (has "--cluster.kubernetes" (.Values.extraArgs | default list)) }}
+        - --cluster.kubernetes # keeps the last pod in the Service, and follows a scale-down
+        {{- end }}
         {{- with .Values.retention }}
         - --storage.tsdb.retention.time={{ . }}
         {{- end }}

@@ -1,0 +1,110 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/statefulset"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+const lastPodInterval = time.Second
+
+// watchLastPod returns the function for api.StatusOptions.LastPod, and keeps its result current
+// until shutdown. The work runs in the background, because it takes longer than a probe may. pods
+// is nil outside Kubernetes, and so is the result.
+func watchLastPod(env node.Env, pods *statefulset.Set, repl *node.Replication, ask statefulset.AskQuorum) func() bool {
+	metrics := promauto.With(env.Registerer)
+	gauge := metrics.NewGauge(prometheus.GaugeOpts{
+		Name: "deucalion_island_serving",
+		Help: "Whether this node passes the Kubernetes readiness probe in island mode, because no pod has a quorum.",
+	})
+	failures := metrics.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_island_serving_check_failures_total",
+		Help: "Total number of times that this node, in island mode, could not list the pods of its StatefulSet.",
+	})
+	if pods == nil {
+		return nil
+	}
+	last := pods.LastPod(ask)
+	env.Shutdown.Go(func(ctx context.Context) {
+		var limiter liblog.Limiter
+		wasReady, logged := false, ""
+		for ; ctx.Err() == nil; cluster.Sleep(ctx, lastPodInterval) {
+			// A node that has never been ready may lack data, and may be the broken result of a
+			// rolling update, which must stop there.
+			wasReady = wasReady || repl.Cluster.Ready() == nil
+			if !wasReady || repl.Island.Notice() == "" {
+				last.Reset()
+				gauge.Set(0)
+				logged = ""
+				continue
+			}
+			wasServing := last.Serving()
+			obstacle, err := last.Check(ctx, peers.Majority(len(repl.Cluster.Voters())))
+			switch {
+			case err != nil && ctx.Err() == nil:
+				failures.Inc()
+				if limiter.Allow("check") {
+					env.Logger.Warn("Cannot check whether another pod has a quorum, will retry", "err", err)
+				}
+			case obstacle != "" && obstacle != logged:
+				logged = obstacle
+				env.Logger.Info("Failing the readiness probe in island mode", "reason", obstacle)
+			case last.Serving() && !wasServing:
+				logged = ""
+				env.Logger.Warn("No pod has a quorum; passing the readiness probe and serving queries in island mode")
+			}
+			if last.Serving() {
+				gauge.Set(1)
+			} else {
+				gauge.Set(0)
+			}
+		}
+	})
+	return func() bool { return last.Serving() && repl.Island.Notice() != "" }
+}
+
+// askQuorum returns a function that asks another pod whether it has a quorum. It asks on both
+// ports, because a network policy may block only the cluster port. readyPath is the path of the
+// readiness check, which reports the true state to all clients but the kubelet.
+func askQuorum(calls *wire.RPC, httpAddr, clusterAddr, readyPath string) statefulset.AskQuorum {
+	_, httpPort, _ := net.SplitHostPort(httpAddr)
+	_, clusterPort, _ := net.SplitHostPort(clusterAddr)
+	transport := &http.Transport{DisableKeepAlives: true}
+	return func(ctx context.Context, ip string) (bool, error) {
+		pollCtx, cancel := context.WithTimeout(ctx, peers.StaleAfter) // Leaves time for the other port.
+		defer cancel()
+		report, pollErr := wire.CallJSONAt[peers.Report](pollCtx, calls, "", net.JoinHostPort(ip, clusterPort), peers.Call, peers.PollRequest{})
+		if pollErr == nil {
+			return report.Hears != "", nil
+		}
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(ip, httpPort)+readyPath, http.NoBody)
+		if err != nil {
+			return false, err
+		}
+		resp, err := transport.RoundTrip(req)
+		if err != nil {
+			return false, errors.Join(pollErr, err)
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusServiceUnavailable {
+			return false, fmt.Errorf("readiness check: %s", resp.Status) // It requires TLS or a password.
+		}
+		return resp.StatusCode == http.StatusOK, nil
+	}
+}
