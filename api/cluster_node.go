@@ -51,6 +51,7 @@ type nodeStatus struct {
 
 	// Node attributes and status fields. Each is nil unless the member reports it.
 	Migration           *reported[adopt.Progress]             `json:"adopting,omitempty"`
+	Alertmanagers       *reported[[]string]                   `json:"alertmanagers,omitempty"`
 	BlocksBytes         *reported[int64]                      `json:"blocks_bytes,omitempty"`
 	Bucket              *reported[bucketCheck]                `json:"bucket,omitempty"`
 	Capacity            *reported[capacity.NodeCapacity]      `json:"capacity,omitempty"`
@@ -66,6 +67,7 @@ type nodeStatus struct {
 	LastCrash           *reported[active.Crash]               `json:"last_end,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
+	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
 	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
 	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
 	SettingsDifferences *reported[[]settingDifference]        `json:"settings_differences,omitempty"`
@@ -134,6 +136,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 		Corruption: s.Damaged, Err: s.Err, ClockOffset: s.ClockOffset, ClockOff: s.ClockOff,
 	}
 	decodeAttribute(d, "adopting", &node.Migration)
+	decodeAttribute(d, "alertmanagers", &node.Alertmanagers)
 	decodeAttribute(d, "blocks_bytes", &node.BlocksBytes)
 	decodeAttribute(d, "bucket", &node.Bucket)
 	decodeAttribute(d, "capacity", &node.Capacity)
@@ -149,6 +152,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "last_end", &node.LastCrash)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)
+	decodeAttribute(d, "rules_hash", &node.RulesHash)
 	decodeAttribute(d, "scrape", &node.Scraping)
 	decodeAttribute(d, "settings", &node.Settings)
 	decodeAttribute(d, "settings_differences", &node.SettingsDifferences)

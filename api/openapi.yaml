@@ -94,6 +94,7 @@
                                               refused: {type: integer, description: Processed blocks that could not be imported. The log gives the reason.}
                                               samples: {type: integer, description: Samples imported so far.}
                                               newest: {type: boolean, description: Whether the most recent hours have been imported. They are imported first.}
+                                          alertmanagers: {type: array, items: {type: string}, description: URLs of the Alertmanagers that the node has discovered.}
                                           blocks_bytes: {type: integer, description: Size of the local blocks.}
                                           bucket:
                                             type: object
@@ -243,6 +244,7 @@
                                                 position: {type: string, description: Hash of the key under which the node records the position of the endpoint.}
                                                 timeout_ns: {type: integer, description: The remote_timeout of the endpoint.}
                                           repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
+                                          rules_hash: {type: string, description: Hash of the rules that the node has loaded. It should be the same on all nodes.}
                                           scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
                                           settings:
                                             type: object

@@ -24,6 +24,9 @@ func (n *Node) Leader() (id string, ok bool) { return n.raft.leader() }
 // IsLeader reports whether this node believes that it is the leader. See also ConfirmLeader.
 func (n *Node) IsLeader() bool { return n.raft.isLeader() }
 
+// CurrentTerm returns the latest Raft term that this node has seen.
+func (n *Node) CurrentTerm() uint64 { return n.raft.term() }
+
 // Servers returns the IDs of all members of the Raft configuration.
 func (n *Node) Servers() (ids []string) { return n.raft.memberIDs() }
 

@@ -45,7 +45,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 		migration.AwaitNewest(ctx)
 	})
 	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Island.ForRules(), quarantine
-	o.Logger, o.Registerer = env.Logger, env.Registerer
+	o.Peers, o.Logger, o.Registerer = r.Cluster, env.Logger, env.Registerer
 	rules, err := ruler.New(o)
 	if err != nil {
 		return nil, fmt.Errorf("start rules: %w", err)

@@ -24,7 +24,11 @@ func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if !ok { // A group that was removed by a reload is writing its stale markers.
 		origin, _ := ctx.Value(promql.QueryOrigin{}).(map[string]any)
 		group, _ := origin["ruleGroup"].(map[string]string)
-		return t.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(rules.GroupKey(group["file"], group["name"]))})
+		app := t.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(rules.GroupKey(group["file"], group["name"]))})
+		if !t.hasMajorityRules() {
+			return discardingAppender{app} // cleanUp writes the markers once the majority agrees.
+		}
+		return app
 	}
 	pending, _ := e.notifications.LoadAndDelete(ctx)
 	n, _ := pending.(notification) // Recording rules have no notification.
@@ -46,6 +50,11 @@ func (t *term) fencedAppender(ctx context.Context, c entry.WriteOptions) storage
 	c.Term = cluster.TermOf(t.ctx)
 	return t.ruler.opts.Appendable.AppenderV2(appender.WithClaim(ctx, c))
 }
+
+// discardingAppender rolls back instead of committing.
+type discardingAppender struct{ storage.AppenderV2 }
+
+func (a discardingAppender) Commit() error { return a.Rollback() }
 
 // ruleAppender sends a rule's alerts after it has committed the rule's samples.
 type ruleAppender struct {

@@ -22,7 +22,7 @@ import (
 func (t *term) runCleanup(ctx context.Context) {
 	removedAt := map[string]time.Time{}
 	for {
-		cluster.Sleep(ctx, time.Duration(t.config.Load().conf.GlobalConfig.EvaluationInterval))
+		cluster.Sleep(ctx, t.config.Load().interval)
 		if ctx.Err() != nil {
 			return
 		}
@@ -36,13 +36,10 @@ func (t *term) runCleanup(ctx context.Context) {
 // As in Prometheus, the series of a removed group are marked stale after two intervals, which gives
 // a renamed group time to take them over.
 func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now time.Time) error {
-	groups, alerts := map[string]bool{}, map[string]bool{}
-	for _, g := range t.rules.RuleGroups() {
-		groups[groupKey(g)] = true
-		for _, id := range ruleIDs(g) {
-			alerts[alertsID(groupKey(g), id)] = true
-		}
+	if !t.hasMajorityRules() {
+		return nil
 	}
+	groups, alerts := t.stateIDs()
 	var changes kv.Changes
 	deletedGroups := map[string]bool{}
 	for key, p := range t.positions() {
@@ -68,6 +65,18 @@ func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now 
 		}
 	}
 	return t.put(ctx, changes)
+}
+
+// stateIDs returns the keys of the term's groups and the alertsIDs of their rules.
+func (t *term) stateIDs() (groups, alerts map[string]bool) {
+	groups, alerts = map[string]bool{}, map[string]bool{}
+	for _, g := range t.rules.RuleGroups() {
+		groups[groupKey(g)] = true
+		for _, id := range ruleIDs(g) {
+			alerts[alertsID(groupKey(g), id)] = true
+		}
+	}
+	return groups, alerts
 }
 
 // markGroupStale writes stale markers for all series that the named group owns.

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/url"
 	"path/filepath"
+	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
@@ -21,13 +22,15 @@ import (
 type loadedConfig struct {
 	conf        *config.Config
 	externalURL *url.URL
-	files       []string
-	groups      map[string]*rulefmt.RuleGroups // By file name.
+	ruleSet
 }
 
 // loadConfig reads and validates the rule files of c.
 func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *slog.Logger) (*loadedConfig, error) {
-	out := &loadedConfig{conf: c, externalURL: external, groups: map[string]*rulefmt.RuleGroups{}}
+	out := &loadedConfig{conf: c, externalURL: external, ruleSet: ruleSet{
+		groups:   map[string]*rulefmt.RuleGroups{},
+		interval: time.Duration(c.GlobalConfig.EvaluationInterval), queryOffset: time.Duration(c.GlobalConfig.RuleQueryOffset),
+	}}
 	for _, pattern := range c.RuleFiles {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
@@ -47,6 +50,10 @@ func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *sl
 			out.files = append(out.files, file)
 			out.groups[file] = groups
 		}
+	}
+	var err error
+	if out.hash, err = out.computeHash(p); err != nil {
+		return nil, err
 	}
 	return out, nil
 }

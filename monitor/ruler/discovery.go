@@ -6,6 +6,10 @@ package ruler
 import (
 	"context"
 	"errors"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
 	"sync"
 
 	"github.com/prometheus/prometheus/config"
@@ -15,21 +19,28 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
-// alertmanagerDiscovery discovers Alertmanagers. It runs on every node, so that a new leader knows
-// them before its first alert fires.
-type alertmanagerDiscovery struct {
-	manager *discovery.Manager
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+// maxRelayURLs limits the size of alertmanagersAttr if discovery is misconfigured.
+const maxRelayURLs = 100
 
-	mu      sync.Mutex // Protects the fields below.
-	groups  map[string][]*targetgroup.Group
-	changed chan struct{} // Closed and replaced when groups changes.
+// alertmanagerDiscovery discovers Alertmanagers. It runs on every node, so that a new leader knows
+// them before its first alert fires, and so that followers can relay alerts.
+type alertmanagerDiscovery struct {
+	manager   *discovery.Manager
+	transport http.RoundTripper // See Options.Transport.
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
+
+	mu        sync.Mutex // Protects the fields below.
+	entries   config.AlertmanagerConfigs
+	groups    map[string][]*targetgroup.Group // By the discovery key of the entry.
+	endpoints map[string]*endpoint            // Likewise.
+	byURL     map[string][]*endpoint          // The endpoints that have discovered each Alertmanager.
+	changed   chan struct{}                   // Closed and replaced when groups changes.
 }
 
 func startAlertmanagerDiscovery(o Options) (*alertmanagerDiscovery, error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	a := &alertmanagerDiscovery{cancel: cancel, changed: make(chan struct{})}
+	a := &alertmanagerDiscovery{transport: o.Transport, cancel: cancel, changed: make(chan struct{})}
 	a.manager = discovery.NewManager(ctx, o.Logger.With("component", "discovery manager notify"), o.Registerer, o.SDMetrics,
 		discovery.Name("notify"), scraper.LimitDiscoveryResponses())
 	if a.manager == nil {
@@ -41,23 +52,79 @@ func startAlertmanagerDiscovery(o Options) (*alertmanagerDiscovery, error) {
 		for groups := range a.manager.SyncCh() {
 			groups = scraper.DropOversizedLabels(groups, o.Logger)
 			a.mu.Lock()
-			a.groups = groups
-			close(a.changed)
-			a.changed = make(chan struct{})
+			a.setGroupsLocked(groups)
 			a.mu.Unlock()
 		}
 	})
 	return a, nil
 }
 
-// latest returns the discovered target groups, and a channel that is closed when they change.
-func (a *alertmanagerDiscovery) latest() (map[string][]*targetgroup.Group, <-chan struct{}) {
+func (a *alertmanagerDiscovery) setGroupsLocked(groups map[string][]*targetgroup.Group) {
+	a.groups, a.byURL = groups, map[string][]*endpoint{}
+	for key, e := range a.endpoints {
+		for _, url := range e.urls(groups[key]) {
+			a.byURL[url] = append(a.byURL[url], e)
+		}
+	}
+	close(a.changed)
+	a.changed = make(chan struct{})
+}
+
+// nextChange returns a channel that is closed when the discovered target groups change.
+func (a *alertmanagerDiscovery) nextChange() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.groups, a.changed
+	return a.changed
+}
+
+// groupsFor returns the target groups for the given entries, by discovery key. It omits the entries
+// whose discovery has no result yet. Entries are matched by their discovery settings and not by
+// position, so that a reload never pairs an address with the credentials of another entry.
+func (a *alertmanagerDiscovery) groupsFor(entries config.AlertmanagerConfigs) map[string][]*targetgroup.Group {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.groupsForLocked(entries)
+}
+
+func (a *alertmanagerDiscovery) groupsForLocked(entries config.AlertmanagerConfigs) map[string][]*targetgroup.Group {
+	out := map[string][]*targetgroup.Group{}
+	for key, entry := range entries.ToMap() {
+		i := slices.IndexFunc(a.entries, func(running *config.AlertmanagerConfig) bool {
+			return reflect.DeepEqual(running.ServiceDiscoveryConfigs, entry.ServiceDiscoveryConfigs)
+		})
+		if groups, ok := a.groups[discoveryKey(i)]; ok && len(entry.ServiceDiscoveryConfigs) > 0 {
+			out[key] = groups
+		}
+	}
+	return out
+}
+
+// endpointsOf returns the endpoints that have discovered the Alertmanager with the given URL.
+func (a *alertmanagerDiscovery) endpointsOf(url string) []*endpoint {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.byURL[url]
+}
+
+// relayURLs returns the sorted URLs of the discovered Alertmanagers.
+func (a *alertmanagerDiscovery) relayURLs() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	urls := slices.Sorted(maps.Keys(a.byURL))
+	return urls[:min(len(urls), maxRelayURLs)]
 }
 
 func (a *alertmanagerDiscovery) applyConfig(c *config.Config) error {
+	endpoints, err := newEndpoints(c.AlertingConfig, a.transport)
+	if err != nil {
+		return err
+	}
+	a.mu.Lock()
+	groups := a.groupsForLocked(c.AlertingConfig.AlertmanagerConfigs)
+	a.entries, a.endpoints = c.AlertingConfig.AlertmanagerConfigs, endpoints
+	a.setGroupsLocked(groups)
+	a.mu.Unlock()
+
 	configs := make(map[string]discovery.Configs)
 	for name, am := range c.AlertingConfig.AlertmanagerConfigs.ToMap() {
 		configs[name] = am.ServiceDiscoveryConfigs

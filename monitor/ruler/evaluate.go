@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -181,8 +182,17 @@ func committed(err error) bool {
 // records the group's position, in case no rule has done so.
 func (t *term) finish(ctx context.Context, g *rules.Group, slot time.Time, unknown map[string]bool) error {
 	at := timestamp.FromTime(slot.Add(-g.QueryOffset()))
+	owned := t.ruler.opts.State.Owned(ownerName(groupKey(g)), at)
+	if len(owned) > 0 && !t.hasMajorityRules() {
+		// The other series may belong to rules that only this node lacks.
+		evaluated := map[string]bool{}
+		for _, rule := range g.Rules() {
+			evaluated[rule.Name()] = true
+		}
+		owned = slices.DeleteFunc(slices.Clone(owned), func(ls labels.Labels) bool { return !evaluated[ruleOf(ls)] })
+	}
 	app := t.AppenderV2(ctx)
-	for _, ls := range t.ruler.opts.State.Owned(ownerName(groupKey(g)), at) {
+	for _, ls := range owned {
 		if !unknown[ruleOf(ls)] {
 			// Rejected if the series has another writer by now.
 			_, _ = app.Append(0, ls, 0, at, math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})

@@ -15,6 +15,7 @@ type rulerMetrics struct {
 	late        prometheus.Counter
 	restored    prometheus.Counter
 	failures    prometheus.Counter
+	relayed     *prometheus.CounterVec
 	// term collects the metrics of the current term's rule manager and notifier. Followers do not
 	// export them, because a metric such as the time of the last evaluation would look stuck.
 	term *libmetrics.Collector
@@ -36,8 +37,14 @@ func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMet
 	counter := func(name, help string) prometheus.Counter {
 		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
+	relayed := f.NewCounterVec(prometheus.CounterOpts{
+		Name: "deucalion_notifications_relay_requests_total",
+		Help: "Total number of batches of alerts that this node asked another node to send to an Alertmanager, by result.",
+	}, []string{"result"})
+	relayed.WithLabelValues("success")
+	relayed.WithLabelValues("failure")
 	return &rulerMetrics{
-		term: term,
+		term: term, relayed: relayed,
 		unconfirmed: counter("deucalion_rules_unconfirmed_evaluations_total",
 			"Total number of rule group evaluations that were skipped because no quorum confirmed this node's leadership."),
 		late: counter("deucalion_rules_late_evaluations_total",

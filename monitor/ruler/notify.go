@@ -4,7 +4,6 @@
 package ruler
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -19,10 +18,15 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/rules"
+
+	"github.com/deucaliondb/deucalion/cluster"
 )
 
 // drainTimeout limits the time spent sending queued alerts during shutdown.
 const drainTimeout = 10 * time.Second
+
+// confirmTimeout limits the wait for a quorum before a request to an Alertmanager.
+const confirmTimeout = 10 * time.Second
 
 // maxNotifyResponseBytes limits how much of an Alertmanager's response is read. Only the status
 // code matters.
@@ -33,51 +37,126 @@ const maxNotifyResponseBytes = 64 << 10
 // leader's alerts.
 type termNotifier struct {
 	manager       *notifier.Manager
+	discovery     *alertmanagerDiscovery
+	relay         *alertRelay // Nil in island mode and without Options.Peers.
 	confirmLeader func(context.Context) error
 	transport     http.RoundTripper // If nil, the client from the configuration is used.
 	ctx           context.Context   // Canceling it aborts requests to Alertmanagers.
 	cancel        context.CancelFunc
 	wg            sync.WaitGroup
+	feed          chan map[string][]*targetgroup.Group // Passes Alertmanagers to the manager.
+
+	// mu protects the fields below. It is also held while the manager's Alertmanagers are updated,
+	// because an alert would be lost or duplicated while one of them moves between queues.
+	// It is a channel because an update can wait for the network, and simulated time does not
+	// advance while a goroutine waits for a sync.Mutex.
+	mu      chan struct{}
+	entries config.AlertmanagerConfigs // As given to the manager.
+	remote  []string                   // The result of peerAlertmanagers at the last update.
 }
 
 // startNotifier starts a notifier that knows the Alertmanagers discovered so far.
 func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg prometheus.Registerer) (*termNotifier, error) {
-	n := &termNotifier{confirmLeader: r.confirmLeader, transport: r.opts.Transport}
+	logger := r.logger.With("component", "notifier")
+	n := &termNotifier{
+		discovery: r.discovery, confirmLeader: r.confirmLeader, transport: r.opts.Transport,
+		feed: make(chan map[string][]*targetgroup.Group), mu: make(chan struct{}, 1),
+	}
+	if r.opts.Peers != nil && !withoutQuorum(ctx) {
+		n.relay = &alertRelay{
+			peers: r.opts.Peers, term: cluster.TermOf(ctx), confirmLeader: r.confirmLeader,
+			requests: r.metrics.relayed, logger: logger, routes: map[string]route{},
+		}
+	}
 	// Detach from ctx, because a graceful shutdown drains the queue after the rules have stopped.
 	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	n.manager = notifier.NewManager(&notifier.Options{
 		QueueCapacity: r.opts.QueueCapacity, MaxBatchSize: r.opts.MaxBatchSize, DrainOnShutdown: r.opts.Drain,
 		Do: n.do, Registerer: reg,
-	}, cfg.conf.GlobalConfig.MetricNameValidationScheme, r.logger.With("component", "notifier"))
-	if err := n.manager.ApplyConfig(cfg.conf); err != nil {
-		n.cancel()
-		return nil, fmt.Errorf("notifier: %w", err)
-	}
-	groups, changed := r.discovery.latest()
-	feed := make(chan map[string][]*targetgroup.Group)
+	}, cfg.conf.GlobalConfig.MetricNameValidationScheme, logger)
 	n.wg.Go(func() {
 		defer n.cancel()
-		n.manager.Run(feed)
+		n.manager.Run(n.feed)
 	})
-	// Send twice. The manager accepts the second update only after it has processed the first, so
-	// it knows the Alertmanagers before the first alert arrives.
-	feed <- groups
-	feed <- groups
-	n.wg.Go(func() {
-		for {
-			select {
-			case <-n.ctx.Done():
-				return
-			case <-changed:
-			}
-			groups, changed = r.discovery.latest()
-			select {
-			case <-n.ctx.Done():
-			case feed <- groups:
-			}
-		}
-	})
+	discovered := n.discovery.nextChange()
+	if err := n.applyConfig(cfg.conf); err != nil {
+		n.stop(ctx)
+		return nil, fmt.Errorf("notifier: %w", err)
+	}
+	n.wg.Go(func() { n.watch(discovered) })
 	return n, nil
+}
+
+func (n *termNotifier) lock()   { n.mu <- struct{}{} }
+func (n *termNotifier) unlock() { <-n.mu }
+
+func (n *termNotifier) applyConfig(c *config.Config) error {
+	if n.relay != nil {
+		c = withRelayEntry(c)
+	}
+	n.lock()
+	defer n.unlock()
+	if err := n.manager.ApplyConfig(c); err != nil {
+		return err
+	}
+	n.entries = c.AlertingConfig.AlertmanagerConfigs
+	n.updateLocked()
+	return nil
+}
+
+// watch updates the manager whenever this node or a peer discovers other Alertmanagers.
+func (n *termNotifier) watch(discovered <-chan struct{}) {
+	for ownChanged := false; n.ctx.Err() == nil; {
+		var membersChanged <-chan struct{}
+		if n.relay != nil {
+			membersChanged = n.relay.peers.MembersChanged()
+		}
+		n.lock()
+		if ownChanged || n.relay != nil && !slices.Equal(n.remote, peerAlertmanagers(n.relay.peers)) {
+			n.updateLocked()
+		}
+		n.unlock()
+		select {
+		case <-n.ctx.Done():
+		case <-membersChanged:
+			ownChanged = false
+		case <-discovered:
+			discovered, ownChanged = n.discovery.nextChange(), true
+		}
+	}
+}
+
+// updateLocked gives the manager a queue for each Alertmanager that any node has discovered.
+func (n *termNotifier) updateLocked() {
+	n.setTargets(n.discovery.groupsFor(n.entries))
+	if n.relay == nil {
+		return
+	}
+	n.remote = peerAlertmanagers(n.relay.peers)
+	n.setTargets(map[string][]*targetgroup.Group{discoveryKey(0): relayTargets(n.remote, n.manager.Alertmanagers())})
+	var queues []string
+	for _, u := range n.manager.Alertmanagers() {
+		queues = append(queues, u.String())
+	}
+	n.relay.setQueues(queues)
+}
+
+// setTargets returns after the manager has processed groups. The manager accepts the second, empty
+// update only after it has processed the first.
+func (n *termNotifier) setTargets(groups map[string][]*targetgroup.Group) {
+	for _, update := range []map[string][]*targetgroup.Group{groups, nil} {
+		select {
+		case <-n.ctx.Done():
+		case n.feed <- update:
+		}
+	}
+}
+
+// Send implements rules.Sender.
+func (n *termNotifier) Send(alerts ...*notifier.Alert) {
+	n.lock()
+	defer n.unlock()
+	n.manager.Send(alerts...)
 }
 
 // checkNotifier returns an error if a notifier would reject c, for example because a certificate
@@ -92,27 +171,61 @@ func checkNotifier(c *config.Config) error {
 // leader. The check is needed because alerts may have been queued for a while, and a deposed leader
 // may not have noticed yet. If leadership is lost while the request is in flight, the next leader
 // sends the same alert with the same start time.
+//
+// With a relay, the result is that of the delivery through any node, so the manager's metrics count
+// an alert as dropped only if every node has failed.
 func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
-	if err := n.confirmLeader(ctx); err != nil {
+	body, err := io.ReadAll(req.Body)
+	if err != nil {
 		return nil, err
 	}
 	if n.transport != nil {
 		client = &http.Client{Transport: n.transport}
 	}
-	resp, err := client.Do(req.WithContext(ctx))
-	if err != nil {
+	// The configured timeout applies to this node's attempt alone, to leave time for the peers.
+	deadline, _ := ctx.Deadline()
+	timeout := time.Until(deadline)
+	b := batch{queue: req.URL.String(), body: body}
+	if n.relay == nil || b.target() == b.queue {
+		b.sendDirect = func(ctx context.Context) (int, error) {
+			ctx, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			return postAlerts(ctx, client, b.queue, body)
+		}
+	}
+	if err := n.deliver(b); err != nil {
 		return nil, err
 	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxNotifyResponseBytes))
-	if err != nil {
-		return nil, err
+	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+}
+
+func (n *termNotifier) deliver(b batch) error {
+	switch own := len(n.discovery.endpointsOf(b.target())); {
+	case n.relay == nil:
+	case b.sendDirect == nil && own > 0:
+		// This node has discovered the Alertmanager by now, so the manager is draining the old queue.
+		// That blocks all other queues, so it must not wait long for an Alertmanager that is down.
+		ctx, cancel := context.WithTimeout(n.ctx, minHedgeDelay)
+		defer cancel()
+		return n.relay.deliver(ctx, b)
+	case own <= 1: // See errAmbiguous.
+		return n.relay.deliver(n.ctx, b)
 	}
-	resp.Body = io.NopCloser(bytes.NewReader(body))
-	return resp, nil
+	if err := confirmBeforeSend(n.ctx, n.confirmLeader); err != nil {
+		return err
+	}
+	var a attempt
+	if a.status, a.err = b.sendDirect(n.ctx); !a.delivered() {
+		return a.failure()
+	}
+	return nil
+}
+
+// confirmBeforeSend calls confirmLeader with a deadline.
+func confirmBeforeSend(ctx context.Context, confirmLeader func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	return confirmLeader(ctx)
 }
 
 // stop stops the notifier. If Options.Drain is set, it first sends the queued alerts, for as long
@@ -150,7 +263,7 @@ func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
 	e := ctx.Value(evaluationKey{}).(*evaluation)
 	e.notifications.Store(ctx, notification{rules: e.state.alerts[expr], send: func() {
 		if len(alerts) > 0 && t.ctx.Err() == nil {
-			rules.SendAlerts(t.notifier.manager, t.config.Load().externalURL.String())(ctx, expr, alerts...)
+			rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())(ctx, expr, alerts...)
 		}
 	}})
 }

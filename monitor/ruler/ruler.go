@@ -7,6 +7,9 @@
 // The leader stores the progress of each rule group and the active alerts in the replicated
 // key-value store, so the next leader continues where it stopped (state.go, resume.go). In this
 // package, a "slot" is a timestamp at which a group is scheduled to be evaluated.
+//
+// A fault of the leader alone does not stop alerting: the leader sends alerts through other nodes
+// if it has to (relay.go), and compares its rules with theirs (majority.go).
 package ruler
 
 import (
@@ -47,6 +50,8 @@ type Cluster interface {
 // Options configures a Ruler. All fields are required unless marked optional.
 type Options struct {
 	Cluster Cluster
+	// Peers relays alerts and compares rules. Optional: without it, the leader acts on its own.
+	Peers Peers
 	// Appendable receives the samples that rules record, together with the rule state. It must
 	// honor appender.WithClaim, as *appender.Appendable does. State reads that state back. Engine
 	// runs queries against Source, which must include the recorded samples.
@@ -89,6 +94,7 @@ type Ruler struct {
 	logger    *slog.Logger
 	metrics   *rulerMetrics
 	discovery *alertmanagerDiscovery
+	votes     ruleVotes
 
 	applyMu sync.Mutex    // Held while a configuration is applied. Protects config.
 	config  *loadedConfig // Nil before the first ApplyConfig.
@@ -113,6 +119,9 @@ func New(o Options) (*Ruler, error) {
 	if r.discovery, err = startAlertmanagerDiscovery(o); err != nil {
 		return nil, err
 	}
+	if r.votes.peers = o.Peers; o.Peers != nil {
+		r.joinPeers(o.Peers)
+	}
 	o.Cluster.WhileLeading(r.lead)
 	return r, nil
 }
@@ -120,6 +129,8 @@ func New(o Options) (*Ruler, error) {
 // ApplyConfig applies the rule files and the global and alerting sections of c. Followers also read
 // and validate the files, and keep their contents in case they become the leader. On error, the
 // previous configuration stays in effect. ApplyConfig blocks while a term is starting.
+//
+// The leader keeps evaluating its previous rules until a majority of the voters has the new ones.
 func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 	loaded, err := loadConfig(c, externalURL, r.opts.Parser, r.logger)
 	if err != nil {
@@ -131,7 +142,7 @@ func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
 	if t := r.current.Load(); t != nil {
-		if err := t.apply(loaded); err != nil {
+		if err := r.applyToTerm(t, loaded); err != nil {
 			// Make discovery resend the Alertmanagers to the notifier.
 			return errors.Join(err, r.discovery.applyConfig(r.config.conf))
 		}
@@ -145,6 +156,7 @@ func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 		close(r.configured)
 	}
 	r.config = loaded
+	r.votes.setOwnHash(loaded.hash)
 	return nil
 }
 
@@ -163,13 +175,17 @@ func (r *Ruler) lead(ctx context.Context) {
 	case <-evaluating.Done():
 	}
 	for evaluating.Err() == nil {
-		if t := r.startTerm(ctx); t != nil {
-			<-evaluating.Done()
-			r.current.Store(nil)
-			t.stop()
+		if r.awaitMajority(evaluating); evaluating.Err() != nil {
 			return
 		}
-		cluster.Sleep(evaluating, startRetryDelay)
+		t := r.startTerm(ctx)
+		if t == nil {
+			cluster.Sleep(evaluating, startRetryDelay)
+			continue
+		}
+		r.followMajority(evaluating, t)
+		r.current.Store(nil)
+		t.stop()
 	}
 }
 
@@ -239,9 +255,10 @@ func (r *Ruler) AlertingRules() []*rules.AlertingRule {
 	return fromCurrentTerm(r, func(t *term) []*rules.AlertingRule { return t.rules.AlertingRules() })
 }
 
-// Alertmanagers returns the Alertmanagers to which this node sends alerts.
+// Alertmanagers returns the Alertmanagers to which this node sends alerts, directly or through a
+// peer.
 func (r *Ruler) Alertmanagers() []*url.URL {
-	return fromCurrentTerm(r, func(t *term) []*url.URL { return t.notifier.manager.Alertmanagers() })
+	return fromCurrentTerm(r, func(t *term) []*url.URL { return withoutRelayScheme(t.notifier.manager.Alertmanagers()) })
 }
 
 // DroppedAlertmanagers returns the Alertmanagers that were discovered but dropped by relabeling.

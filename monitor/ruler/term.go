@@ -47,6 +47,8 @@ func WithoutQuorum(ctx context.Context) context.Context {
 	return context.WithValue(ctx, aloneKey{}, true)
 }
 
+func withoutQuorum(ctx context.Context) bool { return ctx.Value(aloneKey{}) != nil }
+
 // newTerm starts a rule manager and a notifier with the configuration cfg.
 //
 // Rules see every sample that was recorded earlier: a term starts only after this node has applied
@@ -55,7 +57,7 @@ func WithoutQuorum(ctx context.Context) context.Context {
 // evaluation.
 func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	t := &term{
-		ruler: r, ctx: ctx, islandMode: ctx.Value(aloneKey{}) != nil, logger: r.logger,
+		ruler: r, ctx: ctx, islandMode: withoutQuorum(ctx), logger: r.logger,
 		groups: map[string]*groupState{}, metrics: prometheus.NewRegistry(), began: time.Now(),
 		engine: rules.EngineQueryFunc(r.opts.Engine, r.opts.Source),
 	}
@@ -76,21 +78,19 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 	o := t.ruler.opts
 	return rules.NewManager(&rules.ManagerOptions{
-		NameValidationScheme: cfg.conf.GlobalConfig.MetricNameValidationScheme,
-		ExternalURL:          cfg.externalURL,
-		QueryFunc:            t.query,
-		NotifyFunc:           t.send,
-		Context:              t.ctx,
-		AppendableV2:         t,
-		Logger:               t.logger.With("component", "rule manager"),
-		ResendDelay:          o.ResendDelay,
-		Queryable:            o.Source, // This field and the next two are for Group.RestoreForState.
-		OutageTolerance:      o.OutageTolerance,
-		ForGracePeriod:       o.ForGracePeriod,
-		GroupLoader:          t,
-		DefaultRuleQueryOffset: func() time.Duration {
-			return time.Duration(t.config.Load().conf.GlobalConfig.RuleQueryOffset)
-		},
+		NameValidationScheme:   cfg.conf.GlobalConfig.MetricNameValidationScheme,
+		ExternalURL:            cfg.externalURL,
+		QueryFunc:              t.query,
+		NotifyFunc:             t.send,
+		Context:                t.ctx,
+		AppendableV2:           t,
+		Logger:                 t.logger.With("component", "rule manager"),
+		ResendDelay:            o.ResendDelay,
+		Queryable:              o.Source, // This field and the next two are for Group.RestoreForState.
+		OutageTolerance:        o.OutageTolerance,
+		ForGracePeriod:         o.ForGracePeriod,
+		GroupLoader:            t,
+		DefaultRuleQueryOffset: func() time.Duration { return t.config.Load().queryOffset },
 		MaxConcurrentEvals:     o.MaxConcurrentEvals,
 		ConcurrentEvalsEnabled: o.ConcurrentEvals,
 		Metrics:                rules.NewGroupMetrics(t.metrics),
@@ -126,14 +126,14 @@ func (t *term) start(cfg *loadedConfig) error {
 
 // apply applies a new configuration.
 func (t *term) apply(cfg *loadedConfig) error {
-	if err := t.notifier.manager.ApplyConfig(cfg.conf); err != nil {
+	if err := t.notifier.applyConfig(cfg.conf); err != nil {
 		return fmt.Errorf("notifier: %w", err)
 	}
 	t.catchUps.Wait() // The update copies the state of the groups, which must not be evaluating.
 	old := t.config.Swap(cfg)
 	if err := t.update(cfg.files); err != nil {
 		t.config.Store(old)
-		return errors.Join(err, t.notifier.manager.ApplyConfig(old.conf))
+		return errors.Join(err, t.notifier.applyConfig(old.conf))
 	}
 	return nil
 }
@@ -141,8 +141,7 @@ func (t *term) apply(cfg *loadedConfig) error {
 // update makes the rule manager run the groups in files.
 func (t *term) update(files []string) error {
 	cfg := t.config.Load()
-	global := cfg.conf.GlobalConfig
-	return t.rules.Update(time.Duration(global.EvaluationInterval), files, global.ExternalLabels, cfg.externalURL.String(), t.evaluate)
+	return t.rules.Update(cfg.interval, files, cfg.conf.GlobalConfig.ExternalLabels, cfg.externalURL.String(), t.evaluate)
 }
 
 // stop stops all work of the term and waits for it to finish.

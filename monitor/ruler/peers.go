@@ -1,0 +1,52 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/health"
+)
+
+var (
+	// rulesAttr is the hash of the rules that a node has loaded. See ruleSet.
+	rulesAttr = attribute.NewKey[string]("rules_hash")
+	// alertmanagersAttr lists the URLs of the Alertmanagers to which a node can relay alerts.
+	alertmanagersAttr = attribute.NewKey[[]string]("alertmanagers")
+)
+
+// Peers is the part of *cluster.Node through which a Ruler works with the rulers of other nodes.
+// The methods are documented there.
+type Peers interface {
+	ID() string
+	CurrentTerm() uint64
+	Voters() []string
+	Members() []cluster.Member
+	MembersChanged() <-chan struct{}
+	PublishAttribute(name string, value func() any)
+	AddHealthCheck(reason health.Reason, check health.Check)
+	HandlePeers(pattern string, h http.Handler)
+	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
+}
+
+// joinPeers publishes this node's rules, Alertmanagers and health, and serves relay requests.
+func (r *Ruler) joinPeers(p Peers) {
+	rulesAttr.PublishOptional(p, func() (string, bool) {
+		hash := r.votes.ownHash()
+		return hash, hash != ""
+	})
+	alertmanagersAttr.Publish(p, r.discovery.relayURLs)
+	p.AddHealthCheck(health.RulesDiffer, func() health.Result { return r.votes.count().health() })
+	p.AddHealthCheck(health.CannotNotify, func() health.Result {
+		if t := r.current.Load(); t != nil && t.notifier.relay != nil {
+			return t.notifier.relay.health()
+		}
+		return health.Result{}
+	})
+	p.HandlePeers(relayPath, &relayHandler{term: p.CurrentTerm, endpoints: r.discovery.endpointsOf})
+}

@@ -1,0 +1,274 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
+)
+
+const (
+	// minHedgeDelay is the shortest time after which the next node is tried although a request is
+	// still in flight. Waiting for the timeout of a request that a firewall drops could let firing
+	// alerts expire. A duplicate is harmless, because Alertmanager identifies alerts by their labels.
+	minHedgeDelay = 2 * time.Second
+	// directRetryInterval is how long a peer that has delivered alerts is tried before this node.
+	directRetryInterval = time.Minute
+	// relayTimeout limits a request to a peer, which applies its own timeout for the Alertmanager.
+	relayTimeout = time.Minute
+	// degradedAfter is how long alerts must have been relayed before this node counts as degraded.
+	// The discovery of a healthy node can be a few seconds behind that of its peers.
+	degradedAfter = 10 * time.Second
+	// degradedFor is how long this node counts as degraded after its last relayed batch.
+	degradedFor = 5 * time.Minute
+
+	direct = "" // In place of a peer's ID, this node.
+)
+
+// alertRelay delivers batches of alerts through whichever node can reach the Alertmanager. The
+// notifier sends one batch at a time per Alertmanager, so alerts stay in order, and an Alertmanager
+// that is down does not delay the others. Safe for concurrent use.
+type alertRelay struct {
+	peers         Peers
+	term          uint64
+	confirmLeader func(context.Context) error
+	requests      *prometheus.CounterVec
+	logger        *slog.Logger
+	limiter       liblog.Limiter
+
+	mu     sync.Mutex       // Protects routes.
+	routes map[string]route // By the URL of the notifier's queue.
+}
+
+// route records how the latest batch reached an Alertmanager.
+type route struct {
+	via           string
+	latency       time.Duration
+	at            time.Time
+	triedDirectAt time.Time // When this node was last tried.
+	relayedSince  time.Time // Since when via has been a peer.
+}
+
+// batch is one request to an Alertmanager.
+type batch struct {
+	queue string // The URL of the notifier's queue. See relayScheme.
+	body  []byte
+	// sendDirect is nil if only peers have discovered the Alertmanager. The alerts have then not
+	// been relabeled.
+	sendDirect func(context.Context) (status int, err error)
+}
+
+// target returns the URL of the Alertmanager.
+func (b batch) target() string { return strings.TrimPrefix(b.queue, relayScheme) }
+
+// attempt is the result of sending a batch through one node.
+type attempt struct {
+	via     string
+	status  int // 0 if err is set.
+	err     error
+	latency time.Duration
+}
+
+func (a attempt) delivered() bool { return a.status/100 == 2 }
+
+// rejected reports whether the Alertmanager would give every node the same response.
+func (a attempt) rejected() bool {
+	return a.status == http.StatusBadRequest || a.status == http.StatusTooManyRequests
+}
+
+func (a attempt) failure() error {
+	err := a.err
+	if err == nil {
+		err = fmt.Errorf("bad response status %d %s", a.status, http.StatusText(a.status))
+	}
+	if a.via != direct {
+		err = fmt.Errorf("through node %s: %w", a.via, err)
+	}
+	return redact.Error(err)
+}
+
+// deliver tries one node after another until the Alertmanager has accepted or rejected b. It
+// cancels and awaits the remaining requests before it returns.
+func (r *alertRelay) deliver(ctx context.Context, b batch) error {
+	r.mu.Lock()
+	last := r.routes[b.queue]
+	r.mu.Unlock()
+	pending := r.candidates(b, last)
+	if len(pending) == 0 {
+		return errors.New("no node has discovered this Alertmanager")
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan attempt, len(pending))
+	var errs []error
+	triedDirect := false
+	for total := len(pending); len(errs) < total; {
+		var hedge <-chan time.Time
+		if len(pending) > 0 && len(results) == 0 {
+			if err := confirmBeforeSend(ctx, r.confirmLeader); err != nil {
+				return errors.Join(append(errs, err)...)
+			}
+		}
+		// A result that arrived during the confirmation may make another request unnecessary.
+		if len(pending) > 0 && len(results) == 0 {
+			via := pending[0]
+			pending, triedDirect = pending[1:], triedDirect || via == direct
+			wg.Go(func() { results <- r.try(ctx, b, via) })
+			// An Alertmanager that is always slow must not get every batch from every node.
+			hedge = time.After(max(minHedgeDelay, 2*last.latency))
+		}
+		select {
+		case <-hedge:
+		case a := <-results:
+			if a.delivered() {
+				r.record(b, last, a, triedDirect, errs)
+				return nil
+			}
+			if errs = append(errs, a.failure()); a.rejected() {
+				total = len(errs)
+			}
+		}
+	}
+	r.setRoute(b.queue, route{latency: last.latency})
+	return errors.Join(errs...)
+}
+
+// candidates returns the nodes that have discovered the Alertmanager of b, in the order in which to
+// try them.
+func (r *alertRelay) candidates(b batch, last route) []string {
+	var fresh, stale []string
+	for _, m := range r.peers.Members() {
+		// A stale report counts, because a slow peer may be the only one that can deliver.
+		switch urls, _ := alertmanagersAttr.Get(m).LastKnown(); {
+		case m.ID == r.peers.ID() || !slices.Contains(urls, b.target()):
+		case m.Stale:
+			stale = append(stale, m.ID)
+		case m.ID == last.via:
+			fresh = slices.Insert(fresh, 0, m.ID)
+		default:
+			fresh = append(fresh, m.ID)
+		}
+	}
+	if b.sendDirect != nil {
+		position := 0
+		if len(fresh) > 0 && fresh[0] == last.via && time.Since(last.triedDirectAt) < directRetryInterval {
+			position = 1
+		}
+		fresh = slices.Insert(fresh, position, direct)
+	}
+	return append(fresh, stale...)
+}
+
+func (r *alertRelay) try(ctx context.Context, b batch, via string) attempt {
+	a, start := attempt{via: via}, time.Now()
+	if via == direct {
+		a.status, a.err = b.sendDirect(ctx)
+	} else {
+		a.status, a.err = r.askPeer(ctx, b, via)
+		switch {
+		case a.delivered():
+			r.requests.WithLabelValues("success").Inc()
+		case ctx.Err() == nil:
+			r.requests.WithLabelValues("failure").Inc()
+		}
+	}
+	a.latency = time.Since(start)
+	return a
+}
+
+func (r *alertRelay) askPeer(ctx context.Context, b batch, id string) (status int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
+	defer cancel()
+	q := url.Values{
+		relayParamTerm:    {strconv.FormatUint(r.term, 10)},
+		relayParamURL:     {b.target()},
+		relayParamRelabel: {strconv.FormatBool(b.sendDirect == nil)},
+	}
+	resp, err := r.peers.AskPeer(ctx, id, http.MethodPost, relayPath+"?"+q.Encode(), nil, bytes.NewReader(b.body))
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+	if text, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10)); len(text) > 0 {
+		return 0, errors.New(strings.TrimSpace(string(text)))
+	}
+	return resp.StatusCode, nil
+}
+
+// record records a delivery. errs are the failures that preceded it.
+func (r *alertRelay) record(b batch, last route, a attempt, triedDirect bool, errs []error) {
+	now := time.Now()
+	next := route{via: a.via, latency: a.latency, at: now, triedDirectAt: last.triedDirectAt, relayedSince: last.relayedSince}
+	if triedDirect {
+		next.triedDirectAt = now
+	}
+	if last.via == direct {
+		next.relayedSince = now
+	}
+	r.setRoute(b.queue, next)
+	if a.via != direct && (a.via != last.via || triedDirect) && r.limiter.Allow(b.queue) {
+		reason := cmp.Or(errors.Join(errs...), errors.New("no response"))
+		if b.sendDirect == nil {
+			reason = errors.New("this node has not discovered the Alertmanager")
+		}
+		r.logger.Warn("Sent alerts through another node; check this node's credentials, network and discovery",
+			"alertmanager", b.target(), "peer", a.via, "err", reason)
+	}
+}
+
+// setQueues sets the queues whose routes are recorded.
+func (r *alertRelay) setQueues(queues []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	routes := map[string]route{}
+	for _, queue := range queues {
+		routes[queue] = r.routes[queue]
+	}
+	r.routes = routes
+}
+
+// setRoute records a route, unless its queue was removed while the batch was in flight.
+func (r *alertRelay) setRoute(queue string, to route) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, ok := r.routes[queue]; ok {
+		r.routes[queue] = to
+	}
+}
+
+// health reports whether this node depends on a peer to reach an Alertmanager. An Alertmanager that
+// no node can reach is not a fault of this node.
+func (r *alertRelay) health() health.Result {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, queue := range slices.Sorted(maps.Keys(r.routes)) {
+		route := r.routes[queue]
+		if route.via != direct && time.Since(route.relayedSince) >= degradedAfter && time.Since(route.at) < degradedFor {
+			return health.Degradedf("it sends alerts to %s through node %s; check its credentials, network and discovery",
+				strings.TrimPrefix(queue, relayScheme), route.via)
+		}
+	}
+	return health.OK()
+}
