@@ -69,6 +69,7 @@ type nodeStatus struct {
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
 	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
 	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
+	ScrapeState         *reported[scrapeState]                `json:"scrape_state,omitempty"`
 	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
 	SettingsDifferences *reported[[]settingDifference]        `json:"settings_differences,omitempty"`
 	SizeCutoff          *reported[int64]                      `json:"size_cutoff,omitempty"`
@@ -94,6 +95,12 @@ type (
 		Since  time.Time `json:"since,omitzero"`
 		Store  bool      `json:"store,omitempty"`
 		Newest time.Time `json:"newest,omitzero"`
+	}
+
+	// scrapeState describes the scrapes that a node leaves to other nodes.
+	scrapeState struct {
+		DeclinedHash string `json:"declined_hash,omitempty"`
+		CannotCommit bool   `json:"cannot_commit,omitempty"`
 	}
 
 	// nodeSettings holds a node's configured values for the cluster-wide settings.
@@ -154,6 +161,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "repairs", &node.Repairing)
 	decodeAttribute(d, "rules_hash", &node.RulesHash)
 	decodeAttribute(d, "scrape", &node.Scraping)
+	decodeAttribute(d, "scrape_state", &node.ScrapeState)
 	decodeAttribute(d, "settings", &node.Settings)
 	decodeAttribute(d, "settings_differences", &node.SettingsDifferences)
 	decodeAttribute(d, "size_cutoff", &node.SizeCutoff)

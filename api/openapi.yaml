@@ -246,6 +246,12 @@
                                           repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
                                           rules_hash: {type: string, description: Hash of the rules that the node has loaded. It should be the same on all nodes.}
                                           scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
+                                          scrape_state:
+                                            type: object
+                                            description: The scrapes that the node leaves to other nodes. Empty on a healthy node.
+                                            properties:
+                                              declined_hash: {type: string, description: Hash of the targets that the node cannot scrape.}
+                                              cannot_commit: {type: boolean, description: Set while the scrapes of the node fail to commit.}
                                           settings:
                                             type: object
                                             description: Values of the cluster-wide settings as this node is configured.

@@ -6,6 +6,7 @@ package scraper
 import (
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/common/model"
@@ -26,7 +27,10 @@ type identity struct {
 	local  bool   // Whether the target is machine-local. See local.go.
 	panics bool   // Whether relabeling the target makes Prometheus panic.
 
-	labelsHash uint64 // Includes the internal labels, as the scrape manager's deduplication does.
+	labelsHash uint64        // Includes the internal labels, as the scrape manager's deduplication does.
+	socket     bool          // Whether the target is scraped through a Unix socket.
+	series     uint64        // The hash of the labels that the target's series get.
+	interval   time.Duration // The scrape interval.
 }
 
 type jobGroup struct {
@@ -102,12 +106,16 @@ func identifyOne(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 		return identity{key: targetKey(cfg.JobName, addressOf(own, group))}, nil
 	}
 	t := scrape.NewTarget(ls, cfg, own, group)
+	interval, _ := model.ParseDuration(ls.Get(model.ScrapeIntervalLabel)) // PopulateLabels has validated it.
 	return identity{
 		key:   targetKey(cfg.JobName, t.URL().String()),
 		hash:  targetHash(b, t),
 		local: localTarget(cfg, t.DiscoveredLabels(b), ls),
 
 		labelsHash: ls.Hash(),
+		socket:     ls.Get(scrape.UnixSocketLabel) != "",
+		series:     t.Labels(b).Hash(),
+		interval:   time.Duration(interval),
 	}, nil
 }
 

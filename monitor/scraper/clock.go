@@ -37,6 +37,7 @@ func (s *Scraper) stopAllScrapes(c *catalog) {
 	for job, targets := range s.manager.TargetsActive() {
 		s.manager.DisableEndOfRunStalenessMarkers(job, targets)
 	}
+	s.lost = lostTargets{}
 	s.updateTargets(c, &assignment{}, &handover{})
 	cluster.Sleep(s.ctx, 3*time.Duration(managerReloadInterval)) // Let the manager apply the empty update.
 }

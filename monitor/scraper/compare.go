@@ -6,17 +6,17 @@ package scraper
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
@@ -28,48 +28,98 @@ var targetsAttribute = attribute.NewKey[string]("targets")
 const (
 	// targetsPath is the peer endpoint that serves the keys of a node's discovered targets.
 	targetsPath = "/scrape/targets"
-	// maxTargetsBytes limits the size of a response from targetsPath.
-	maxTargetsBytes = 64 << 20
 
-	compareInterval = 2 * time.Second
+	compareInterval = 500 * time.Millisecond
 	// discoveryGrace is how much later than this node a peer may discover a target. After that, the
 	// target is assigned to a node that has discovered it.
 	discoveryGrace = 8 * time.Second
-	// removalGrace replaces discoveryGrace for a target that the peer used to have. Such a target
-	// has probably been removed, and this node will soon notice too.
+	// removalGrace replaces discoveryGrace for a target that the peer used to have, and that most
+	// nodes lack. Such a target has probably been removed, and this node will soon notice too.
 	removalGrace = 2 * time.Minute
+	// lackingGrace is how long this node may lack a target of the majority before it counts as
+	// degraded. It exceeds the default refresh interval of HTTP and most cloud discoveries.
+	lackingGrace = 90 * time.Second
 )
 
-// discoveryComparer compares the targets that the nodes have discovered. Usually all nodes have the
-// same targets, which equal hashes confirm. If they differ, as with files that an agent writes on
-// each machine, a target must be assigned to a node that has discovered it.
+// discoveryComparer compares the targets that the nodes have discovered and declined. Usually all
+// nodes have the same targets, which equal hashes confirm. If they differ, as with files that an
+// agent writes on each machine, a target must be assigned to a node that has discovered it.
 type discoveryComparer struct {
-	cluster Cluster
-	logger  *slog.Logger
+	view     *memberView
+	logger   *slog.Logger
+	failures prometheus.Counter // Failed requests to peers.
 
-	own     atomic.Pointer[targetList] // This node's targets. Nil until they are known.
-	missing atomic.Pointer[keySets]    // See missingElsewhere. May be nil.
+	own    atomic.Pointer[targetList] // This node's targets. Nil until they are known.
+	result atomic.Pointer[comparison] // Nil before the first comparison.
+
+	// Only used by the goroutine of run.
+	peers   map[string]*peerTargets
+	lacking map[uint64]time.Time // Since when this node lacks each target that the majority has.
 }
 
-// targetList is an immutable list of the targets that a node has discovered.
+// comparison is an immutable result of comparing this node's targets with those of its peers.
+type comparison struct {
+	missing  keySets    // By peer, the targets of this node that the peer has not discovered.
+	declined keySets    // By peer, the targets that it cannot scrape.
+	unknown  []string   // The peers whose target lists cannot be fetched.
+	lists    [][]uint64 // The discovered targets of each participating peer.
+	lacking  int        // The number of targets that this node has lacked for lackingGrace.
+}
+
+// peersWith returns the number of participating peers that have discovered a target.
+func (c *comparison) peersWith(key uint64) (n int) {
+	for _, keys := range c.lists {
+		if hasKey(keys, key) {
+			n++
+		}
+	}
+	return n
+}
+
+// stillExists reports whether at least half of the participating nodes have discovered a target.
+// here is whether this node has. A tie counts, because a gap is worse than a late stale marker.
+func (c *comparison) stillExists(key uint64, here bool) bool {
+	n := c.peersWith(key)
+	if here {
+		n++
+	}
+	return 2*n >= len(c.lists)+1
+}
+
+// targetList is an immutable list of targets.
 type targetList struct {
 	keys []uint64 // Sorted results of targetKey.
 	hash string
 }
 
-// peerTargets is the last known discovery result of another node.
+func newTargetList(keys []uint64) *targetList {
+	hash := xxhash.New()
+	_ = binary.Write(hash, binary.LittleEndian, keys) // Writing to a hash cannot fail.
+	return &targetList{keys, fmt.Sprintf("%x", hash.Sum64())}
+}
+
+func hasKey(sorted []uint64, key uint64) bool {
+	_, found := slices.BinarySearch(sorted, key)
+	return found
+}
+
+// peerTargets is the last known state of another node's targets.
 type peerTargets struct {
 	targetList
-	missing map[uint64]time.Time // The targets that the peer lacks, and when their grace periods end.
-	failed  bool                 // Whether the last request to the peer failed.
+	missing      map[uint64]absence // The targets of this node that the peer lacks.
+	declined     map[uint64]bool    // Immutable.
+	declinedHash string
+	failingSince time.Time // Since when requests to the peer fail, or zero.
+}
+
+// absence describes a target that a peer lacks.
+type absence struct {
+	since time.Time
+	lost  bool // Whether the peer used to have the target.
 }
 
 // setOwn sets the sorted keys of the targets that this node has discovered.
-func (c *discoveryComparer) setOwn(keys []uint64) {
-	hash := xxhash.New()
-	_ = binary.Write(hash, binary.LittleEndian, keys) // Writing to a hash cannot fail.
-	c.own.Store(&targetList{keys, fmt.Sprintf("%x", hash.Sum64())})
-}
+func (c *discoveryComparer) setOwn(keys []uint64) { c.own.Store(newTargetList(keys)) }
 
 // ownHash returns the hash of this node's targets, or false if they are not known yet.
 func (c *discoveryComparer) ownHash() (string, bool) {
@@ -79,13 +129,12 @@ func (c *discoveryComparer) ownHash() (string, bool) {
 	return "", false
 }
 
-// missingElsewhere returns, for each peer, the targets that this node has discovered but the peer
-// has not.
-func (c *discoveryComparer) missingElsewhere() keySets {
-	if missing := c.missing.Load(); missing != nil {
-		return *missing
+// latest returns the result of the latest comparison.
+func (c *discoveryComparer) latest() *comparison {
+	if result := c.result.Load(); result != nil {
+		return result
 	}
-	return nil
+	return &comparison{}
 }
 
 // ServeHTTP serves the keys of this node's targets to a peer.
@@ -95,106 +144,173 @@ func (c *discoveryComparer) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// run keeps missingElsewhere up to date until ctx is done, and calls changed after each change.
+// run keeps the comparison up to date until ctx is done, and calls changed after each change that
+// affects the assignment.
 func (c *discoveryComparer) run(ctx context.Context, changed func()) {
-	peers := map[string]*peerTargets{}
 	for cluster.Sleep(ctx, compareInterval); ctx.Err() == nil; cluster.Sleep(ctx, compareInterval) {
-		if c.compare(ctx, peers, time.Now()) {
+		if c.compare(ctx, time.Now()) {
 			changed()
 		}
 	}
 }
 
-// compare fetches the targets of the peers whose hash has changed, and reports whether
-// missingElsewhere has changed. It remembers the targets of nodes that have left, because their
-// machines still have the same machine-local targets. See assignment.localOwner.
-func (c *discoveryComparer) compare(ctx context.Context, peers map[string]*peerTargets, now time.Time) bool {
+// compare fetches the lists whose hashes have changed, and reports whether the result affects the
+// assignment. It remembers the targets of nodes that have left, because their machines still have
+// the same machine-local targets. See assignment.localOwner.
+func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 	own := c.own.Load()
 	if own == nil {
 		return false
 	}
-	for _, m := range c.cluster.Members() {
-		peerHash, _ := targetsAttribute.Get(m).LastKnown() // A stale report counts too.
-		if m.ID == c.cluster.ID() || peerHash == "" {
+	next, differ := &comparison{missing: keySets{}, declined: keySets{}}, false
+	for _, m := range c.view.members(now) {
+		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.view.cluster.ID() || hash == "" {
 			continue
 		}
-		o := peers[m.ID]
-		if o == nil {
-			o = &peerTargets{}
-			peers[m.ID] = o
+		o := c.updatePeer(ctx, m, own, now)
+		if !o.failingSince.IsZero() && now.Sub(o.failingSince) >= discoveryGrace {
+			next.unknown = append(next.unknown, m.ID)
+			continue
 		}
-		next := o.keys
-		switch peerHash {
-		case own.hash:
-			next = own.keys
-		case o.hash:
-		default:
-			var err error
-			if next, err = c.fetch(ctx, m.ID); err != nil {
-				if !o.failed {
-					c.logger.Warn("Cannot fetch the discovered targets of another node, will retry", "other_node", m.ID, "err", err)
-				}
-				o.failed = true
-				continue
+		if len(o.declined) > 0 {
+			next.declined[m.ID] = o.declined
+		}
+		if scrapingAttribute.Get(m).Reported() {
+			next.lists, differ = append(next.lists, o.keys), differ || o.hash != own.hash
+		}
+	}
+	counts := map[string]int{}
+	for id, o := range c.peers {
+		for key, a := range o.missing {
+			age := now.Sub(a.since)
+			if age >= removalGrace || age >= discoveryGrace && (!a.lost || next.stillExists(key, true)) {
+				next.missing.add(id, key)
+				counts[id]++
 			}
 		}
-		o.missing = o.findMissing(own.keys, next, now)
-		o.keys, o.hash, o.failed = next, peerHash, false
 	}
-	missing, counts := keySets{}, map[string]int{}
-	for id, o := range peers {
-		for key, from := range o.missing {
-			if from.After(now) {
-				continue
-			}
-			missing.add(id, key)
-			counts[id]++
-		}
+	if differ {
+		next.lacking = c.countLacking(own, next, now)
+	} else {
+		c.lacking = nil
 	}
-	if maps.EqualFunc(missing, c.missingElsewhere(), maps.Equal) {
-		return false
+	before := c.latest()
+	c.result.Store(next)
+	if !maps.EqualFunc(next.missing, before.missing, maps.Equal) {
+		c.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it",
+			"missing", counts)
+		return true
 	}
-	c.missing.Store(&missing)
-	c.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it",
-		"missing", counts)
-	return true
+	return !reflect.DeepEqual(next.declined, before.declined) || !slices.Equal(next.unknown, before.unknown)
 }
 
-// findMissing returns the keys that are not in next, the peer's current targets. It maps each to
-// the end of its grace period.
-func (o *peerTargets) findMissing(keys, next []uint64, now time.Time) map[uint64]time.Time {
-	out := map[uint64]time.Time{}
+// updatePeer brings the lists of a peer up to date and returns them.
+func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, own *targetList, now time.Time) *peerTargets {
+	o := c.peers[m.ID]
+	if o == nil {
+		o = &peerTargets{}
+		c.peers[m.ID] = o
+	}
+	err := c.updateDiscovered(ctx, m, o, own, now)
+	if err == nil {
+		err = c.updateDeclined(ctx, m, o)
+	}
+	if err == nil {
+		o.failingSince = time.Time{}
+		return o
+	}
+	c.failures.Inc()
+	if o.failingSince.IsZero() {
+		o.failingSince = now
+		c.logger.Warn("Cannot fetch the discovered targets of another node, will retry", "other_node", m.ID, "err", err)
+	}
+	return o
+}
+
+func (c *discoveryComparer) updateDiscovered(ctx context.Context, m cluster.Member, o *peerTargets, own *targetList, now time.Time) (err error) {
+	hash, _ := targetsAttribute.Get(m).LastKnown()
+	if hash == own.hash {
+		o.targetList, o.missing = *own, nil
+		return nil
+	}
+	keys := o.keys
+	if hash != o.hash {
+		if keys, err = c.fetch(ctx, m.ID, targetsPath); err != nil {
+			return err
+		}
+	}
+	o.missing = o.findMissing(own.keys, keys, now)
+	o.targetList = targetList{keys, hash}
+	return nil
+}
+
+func (c *discoveryComparer) updateDeclined(ctx context.Context, m cluster.Member, o *peerTargets) (err error) {
+	state, _ := stateAttribute.Get(m).LastKnown()
+	if state.DeclinedHash == o.declinedHash {
+		return nil
+	}
+	var keys []uint64
+	if state.DeclinedHash != "" {
+		if keys, err = c.fetch(ctx, m.ID, declinedPath); err != nil {
+			return err
+		}
+	}
+	o.declined, o.declinedHash = make(map[uint64]bool, len(keys)), ""
 	for _, key := range keys {
-		if _, has := slices.BinarySearch(next, key); has {
+		o.declined[key] = true
+	}
+	if len(keys) > 0 {
+		o.declinedHash = newTargetList(keys).hash // The list may be newer than the attribute.
+	}
+	return nil
+}
+
+// findMissing returns the keys that are not in next, the peer's current targets.
+func (o *peerTargets) findMissing(keys, next []uint64, now time.Time) map[uint64]absence {
+	out := map[uint64]absence{}
+	for _, key := range keys {
+		if hasKey(next, key) {
 			continue
 		}
-		from, known := o.missing[key]
+		a, known := o.missing[key]
 		if !known {
-			from = now.Add(discoveryGrace)
-			if _, had := slices.BinarySearch(o.keys, key); had {
-				from = now.Add(removalGrace)
-			}
+			a = absence{since: now, lost: hasKey(o.keys, key)}
 		}
-		out[key] = from
+		out[key] = a
 	}
 	return out
 }
 
-// fetch returns the keys of the targets that node id has discovered.
-func (c *discoveryComparer) fetch(ctx context.Context, id string) ([]uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, compareInterval)
-	defer cancel()
-	resp, err := c.cluster.AskPeer(ctx, id, http.MethodGet, targetsPath, nil, nil)
+// countLacking returns the number of targets that a majority of the nodes has discovered, and that
+// this node has lacked for lackingGrace.
+func (c *discoveryComparer) countLacking(own *targetList, result *comparison, now time.Time) (n int) {
+	lacking := map[uint64]time.Time{}
+	for _, keys := range result.lists {
+		for _, key := range keys {
+			if _, counted := lacking[key]; counted || hasKey(own.keys, key) || 2*result.peersWith(key) <= len(result.lists)+1 {
+				continue
+			}
+			since, known := c.lacking[key]
+			if !known {
+				since = now
+			}
+			if lacking[key] = since; now.Sub(since) >= lackingGrace {
+				n++
+			}
+		}
+	}
+	c.lacking = lacking
+	return n
+}
+
+// fetch returns the keys that node id serves at path.
+func (c *discoveryComparer) fetch(ctx context.Context, id, path string) ([]uint64, error) {
+	b, err := c.view.get(ctx, id, path)
 	if err != nil {
 		return nil, err
 	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxTargetsBytes))
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode != http.StatusOK || len(b)%8 != 0 {
-		return nil, errors.New(resp.Status)
+	if len(b)%8 != 0 {
+		return nil, fmt.Errorf("truncated target list of %d bytes", len(b))
 	}
 	out := make([]uint64, len(b)/8)
 	_, err = binary.Decode(b, binary.LittleEndian, out)

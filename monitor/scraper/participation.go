@@ -13,7 +13,7 @@ import (
 )
 
 // scrapingAttribute is reported by the nodes that participate in scraping. Only its presence
-// matters. A stale report counts too, for as long as the node is in the member list.
+// matters. See memberView for how long a stale report counts.
 var scrapingAttribute = attribute.NewKey[bool]("scrape")
 
 const (
@@ -32,7 +32,11 @@ func (s *Scraper) runParticipation() {
 	defer s.participating.Store(false)
 	var p participation
 	for {
-		s.participating.Store(p.update(s.cluster.Ready(), time.Now()))
+		err := s.cluster.Ready()
+		if err != nil {
+			s.commits.reset()
+		}
+		s.participating.Store(p.update(err, time.Now()))
 		select {
 		case <-s.stopping:
 			return

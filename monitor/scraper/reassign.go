@@ -4,13 +4,24 @@
 package scraper
 
 import (
+	"cmp"
+	"maps"
 	"reflect"
+	"slices"
 	"time"
 )
 
 // memberPollInterval is how often the member list is read without a notification from gossip. The
 // list also depends on the Raft configuration, whose changes cause no notification.
 const memberPollInterval = 500 * time.Millisecond
+
+// maxLeaderless is how long a participating node keeps its assignment without seeing the leader in
+// the member list. A partitioned node stops participating earlier.
+const maxLeaderless = 20 * time.Second
+
+// firstDiscoveryTimeout is how long a node waits for its first discovery update before it reports
+// that it has no targets. Without any jobs, that update never comes.
+const firstDiscoveryTimeout = 10 * time.Second
 
 // runAssignment sends this node's targets to the scrape manager whenever the discovered targets or
 // the assignment change, until s.ctx is done. A new assignment takes effect immediately. Discovery
@@ -22,6 +33,7 @@ func (s *Scraper) runAssignment() {
 	tick := time.Tick(memberPollInterval)
 	var due <-chan time.Time // Fires when the next update is allowed. Nil if it is allowed now.
 	clock := newWallClock()
+	firstDiscovery := time.After(firstDiscoveryTimeout)
 	for {
 		if by := clock.jump(); by != 0 && c.sets != nil {
 			s.logger.Info("System clock jumped, restarting scrapes", "by", by)
@@ -49,6 +61,8 @@ func (s *Scraper) runAssignment() {
 			if discovered != nil { // Nil means that the channel was closed.
 				pending = DropOversizedLabels(discovered, s.logger)
 			}
+		case <-firstDiscovery:
+			s.comparer.setOwn(c.keys())
 		case <-due:
 			due = nil
 		case <-handingOver.expired:
@@ -59,6 +73,9 @@ func (s *Scraper) runAssignment() {
 			s.updateTargets(&c, current, handingOver)
 			pending, due = nil, time.After(s.discoveryInterval)
 		}
+		if s.retryPools.Swap(false) || s.lost.due(s.comparer.latest(), time.Now()) {
+			s.updateTargets(&c, current, handingOver)
+		}
 	}
 }
 
@@ -67,29 +84,44 @@ func (s *Scraper) runAssignment() {
 // A node takes its own participation from the member list, as its peers do, so it stops scraping
 // when they take over. A node that has just started or is partitioned does not see the leader in
 // that list. It keeps the previous members, because otherwise it would consider all other nodes
-// dead and scrape every target.
+// dead and scrape every target. If it still participates after maxLeaderless, it can commit, and
+// the previous members are too old to rely on.
 func (s *Scraper) currentAssignment(before *assignment) *assignment {
-	now := &assignment{self: s.cluster.ID(), missing: s.comparer.missingElsewhere()}
+	peers := s.comparer.latest()
+	now := &assignment{self: s.cluster.ID(), missing: peers.missing, declined: keySets{}}
+	maps.Copy(now.declined, peers.declined)
+	now.declined[now.self] = s.declined.Load().set
 	if machines, many := s.cluster.Machines(); many {
 		now.machines = machinesOf(machines)
 	}
 	leader, known := s.cluster.Leader()
-	seesLeader, participating := false, false
-	for _, m := range s.cluster.Members() {
+	canCommit := !s.commits.failing(time.Now())
+	seesLeader := false
+	for _, m := range s.view.members(time.Now()) {
 		seesLeader = seesLeader || known && m.ID == leader
-		if scrapingAttribute.Get(m).Reported() {
-			now.members = append(now.members, m.ID)
-			participating = participating || m.ID == now.self
+		state, isSuccessor := stateAttribute.Get(m).LastKnown()
+		// If this node cannot commit either, taking over would only add load.
+		unreliable := m.ID != now.self && (state.CannotCommit && canCommit || slices.Contains(peers.unknown, m.ID))
+		if !scrapingAttribute.Get(m).Reported() || unreliable {
+			continue
+		}
+		now.members = append(now.members, m.ID)
+		if isSuccessor {
+			now.successors = append(now.successors, m.ID)
 		}
 	}
-	if participating && !seesLeader {
-		now.members = before.members
+	if seesLeader || !slices.Contains(now.members, now.self) {
+		s.leaderlessSince = time.Time{}
+	} else if s.leaderlessSince = cmp.Or(s.leaderlessSince, time.Now()); time.Since(s.leaderlessSince) < maxLeaderless {
+		now.members, now.successors = before.members, before.successors
 	}
 	switch {
 	case s.mode != ShardLeader:
 		now.candidates = now.members
 	case s.leading.Load():
 		now.candidates = []string{now.self}
+	case known && leader != now.self:
+		now.candidates = []string{leader} // This node may have to scrape what the leader cannot.
 	}
 	return now
 }
@@ -114,6 +146,8 @@ func (s *Scraper) reassign(c *catalog, from, to *assignment, handingOver *handov
 func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *handover) {
 	s.comparer.setOwn(c.keys())
 	sets, targets := c.ownTargets(current, handingOver.targets)
+	s.retainLostTargets(c, sets, targets)
+	s.inventory.Store(newInventory(c, current))
 	s.targets.Set(float64(targets.count()))
 	s.active.Store(&activeJobs{c.configs, targets})
 	s.limiter.resetSizes()

@@ -9,6 +9,9 @@
 // assignment on its own from the gossiped member list, without consensus. Two nodes may therefore
 // scrape a target for a short time. The state machine then keeps only the first scrape in each
 // scrape slot, which is one interval of one target.
+//
+// A node does not own the targets that it has not discovered (compare.go) or that it declines
+// because only other nodes can scrape them (decline.go).
 package scraper
 
 import (
@@ -91,6 +94,8 @@ type Scraper struct {
 	discoveryInterval time.Duration // Minimum time between discovery updates.
 	discovery         *discovery.Manager
 	manager           *scrape.Manager
+	// Held during the calls that block the manager until scrapes in flight have finished.
+	managerBusy sync.Mutex
 	// Feeds the scrape manager. Holds only the latest update.
 	updates chan map[string][]*targetgroup.Group
 
@@ -101,7 +106,17 @@ type Scraper struct {
 	limiter    memoryLimiter
 	active     atomic.Pointer[activeJobs] // Set before the first scrape.
 
-	comparer *discoveryComparer
+	view      memberView
+	comparer  *discoveryComparer
+	inventory atomic.Pointer[inventory]       // Never nil.
+	declined  atomic.Pointer[declinedTargets] // Never nil.
+	prober    *prober
+	clients   probeClients
+	commits   commitTracker
+
+	// Only used by the goroutine of runAssignment.
+	lost            lostTargets
+	leaderlessSince time.Time // See currentAssignment.
 
 	makeUps     *makeUpScraper
 	targetLimit *targetLimiter
@@ -109,6 +124,9 @@ type Scraper struct {
 	targets prometheus.Gauge
 	moves   *prometheus.CounterVec
 	panics  prometheus.Counter
+
+	unscraped        prometheus.Gauge
+	coverageFailures prometheus.Counter
 
 	ctx           context.Context
 	cancel        context.CancelFunc
@@ -119,6 +137,7 @@ type Scraper struct {
 	wake          chan struct{} // Signals a change of leadership, configuration or peers' targets.
 	stopping      chan struct{} // Closed by Stop.
 	stopOnce      sync.Once
+	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
 	// Set by ApplyConfig, taken by runAssignment.
 	pendingConfigs atomic.Pointer[map[string]*config.ScrapeConfig]
 }
@@ -135,11 +154,8 @@ func New(o Options) (*Scraper, error) {
 	if s.discoveryInterval <= 0 {
 		s.discoveryInterval = 5 * time.Second
 	}
-	s.comparer = &discoveryComparer{cluster: o.Cluster, logger: o.Logger}
-	o.Cluster.HandlePeers(targetsPath, s.comparer)
-	publisher := attribute.PublisherFunc(o.Cluster.Tell)
-	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participating.Load() })
-	targetsAttribute.PublishOptional(publisher, s.comparer.ownHash)
+	s.clients.options = o.Scrape
+	s.connectPeers(promauto.With(o.Registerer))
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.discovery = discovery.NewManager(s.ctx, o.Logger.With("component", "discovery manager scrape"), o.Registerer, o.SDMetrics,
 		discovery.Name("scrape"), discovery.FeatureRegistry(o.Features), LimitDiscoveryResponses())
@@ -157,8 +173,8 @@ func New(o Options) (*Scraper, error) {
 	}
 	s.options = options
 	var err error
-	s.appendable.AppendableV2 = o.Appendable
 	s.appendable.observe, s.appendable.first = s.observe, &firstScrapes{}
+	s.appendable.AppendableV2 = trackedAppendable{o.Appendable, &s.commits}
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
@@ -196,6 +212,25 @@ func New(o Options) (*Scraper, error) {
 	return s, nil
 }
 
+// connectPeers creates the components that work with other nodes, and publishes their endpoints and
+// attributes.
+func (s *Scraper) connectPeers(metrics promauto.Factory) {
+	s.view.cluster = s.cluster
+	s.comparer = &discoveryComparer{view: &s.view, logger: s.logger, peers: map[string]*peerTargets{}}
+	s.inventory.Store(newInventory(&catalog{}, &assignment{}))
+	s.declined.Store(&declinedTargets{})
+	s.prober = newProber(s.inventory.Load, s.clients.request)
+	s.registerHealth(metrics)
+	s.cluster.HandlePeers(targetsPath, s.comparer)
+	s.cluster.HandlePeers(declinedPath, http.HandlerFunc(s.serveDeclined))
+	s.cluster.HandlePeers(probePath, s.prober)
+	s.cluster.HandlePeers(relayPath, &s.view)
+	publisher := attribute.PublisherFunc(s.cluster.Tell)
+	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participating.Load() })
+	targetsAttribute.PublishOptional(publisher, s.comparer.ownHash)
+	stateAttribute.Publish(publisher, s.state)
+}
+
 // Manager returns Prometheus's scrape manager, which lists the targets of this node.
 func (s *Scraper) Manager() *scrape.Manager { return s.manager }
 
@@ -217,8 +252,11 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 		s.Guard() // The scrape hook enforces the limits.
 	}
 	// Update the scrape manager first, because it must know a job before it receives its targets.
+	s.managerBusy.Lock()
 	err = s.manager.ApplyConfig(cfg)
+	s.managerBusy.Unlock()
 	s.pendingConfigs.Store(&configs)
+	s.clients.reset()
 	s.wakeUp()
 	return errors.Join(err, s.discovery.ApplyConfig(sdConfigs))
 }
@@ -231,6 +269,12 @@ func (s *Scraper) Start() {
 	s.running.Go(func() { s.limiter.run(s.ctx) })
 	s.running.Go(s.runParticipation)
 	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
+	s.running.Go(func() { s.view.run(s.ctx) })
+	s.running.Go(func() { s.prober.run(s.ctx) })
+	s.running.Go(s.runDecliner)
+	if s.source != nil {
+		s.running.Go(s.runCoverage)
+	}
 	if s.mode == ShardLeader {
 		s.cluster.WhileLeading(s.lead)
 	}

@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"cmp"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -30,6 +31,8 @@ type assignment struct {
 	candidates []string  // The members that may own non-local targets.
 	machines   []machine // Sorted by name. Empty if the cluster has only ever had one machine.
 	missing    keySets   // By node, the targets that it has not discovered.
+	declined   keySets   // By node, the targets that it cannot scrape.
+	successors []string  // The members that take over the targets that other nodes decline.
 }
 
 // machine is a host that runs one or more nodes.
@@ -74,7 +77,33 @@ func machinesOf(byNode map[string]string) []machine {
 
 // owner returns the node that scrapes a non-local target, or "" if there is none.
 func (s *assignment) owner(key uint64) string {
-	return rendezvousOwner(s.discoverers(s.candidates, key), key)
+	if len(s.candidates) == 0 {
+		return ""
+	}
+	return s.ableOwner(rendezvousOwner(s.discoverers(s.candidates, key), key), s.members, key)
+}
+
+// ableOwner returns first, unless that is empty or has declined the target. In that case it returns
+// one of nodes that can scrape the target. If there is none, first keeps the target and reports it
+// as down.
+func (s *assignment) ableOwner(first string, nodes []string, key uint64) string {
+	if first != "" && !s.declined[first][key] {
+		return first
+	}
+	able := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+		return s.missing[node][key] || s.declined[node][key] || !slices.Contains(s.successors, node)
+	})
+	return cmp.Or(rendezvousOwner(able, key), first)
+}
+
+// ownMachine returns the name of this node's machine, or "" if the cluster has only one machine.
+func (s *assignment) ownMachine() string {
+	for _, m := range s.machines {
+		if slices.Contains(m.nodes, s.self) {
+			return m.name
+		}
+	}
+	return ""
 }
 
 // localOwner returns the node that scrapes a local target, given the nodes on its machine. If none
@@ -83,7 +112,7 @@ func (s *assignment) owner(key uint64) string {
 func (s *assignment) localOwner(nodes []string, key uint64) (node string, down bool) {
 	participating := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(s.members, node) })
 	if len(participating) > 0 {
-		return rendezvousOwner(participating, key), false
+		return s.ableOwner(rendezvousOwner(participating, key), participating, key), false
 	}
 	return s.owner(key), true
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
@@ -189,7 +190,8 @@ func scraping(ids ...string) []cluster.Member {
 // To a partitioned node, all other nodes appear to be dead. It must not take over their targets.
 func TestPartitionedNodeKeepsItsTargets(t *testing.T) {
 	v := &fakeCluster{}
-	s := &Scraper{cluster: v, mode: ShardSpread, comparer: &discoveryComparer{cluster: v}}
+	s := &Scraper{cluster: v, mode: ShardSpread}
+	s.connectPeers(promauto.With(nil))
 	mine := &assignment{}
 	see := func(leader string, members []cluster.Member) []string {
 		v.leader, v.members = leader, members

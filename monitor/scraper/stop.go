@@ -44,7 +44,9 @@ func (s *Scraper) stop(ctx context.Context) error {
 		for job, targets := range s.manager.TargetsActive() {
 			s.manager.DisableEndOfRunStalenessMarkers(job, targets)
 		}
+		s.managerBusy.Lock()
 		s.manager.Stop()
+		s.managerBusy.Unlock()
 		s.running.Wait()
 	}()
 	select {

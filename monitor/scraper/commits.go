@@ -1,0 +1,80 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/storage"
+)
+
+const (
+	// commitFailureDelay is how long all commits must fail before peers take over.
+	commitFailureDelay = 5 * time.Second
+	// commitRecoveryDelay is how long commits must succeed before peers stop again.
+	commitRecoveryDelay = 30 * time.Second
+	// commitFailureExpiry clears the condition on a node that no longer has any targets.
+	commitFailureExpiry = 10 * time.Minute
+)
+
+// commitTracker detects that a node is ready but cannot commit its scrapes, as when the path to the
+// leader drops large packets. Its peers then stop counting on it. The node itself keeps scraping,
+// because a successful commit is the only proof of recovery. Safe for concurrent use.
+type commitTracker struct {
+	mu           sync.Mutex // Protects the fields below.
+	firstFailure time.Time  // The first failure since the last success, or zero.
+	lastFailure  time.Time
+	tripped      bool
+}
+
+// record takes the result of a commit.
+func (c *commitTracker) record(err error, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil {
+		c.firstFailure, c.tripped = time.Time{}, c.tripped && now.Sub(c.lastFailure) < commitRecoveryDelay
+		return
+	}
+	if c.firstFailure.IsZero() {
+		c.firstFailure = now
+	}
+	c.lastFailure, c.tripped = now, c.tripped || now.Sub(c.firstFailure) >= commitFailureDelay
+}
+
+// reset forgets all failures. Those of a node that is not ready say nothing about the node.
+func (c *commitTracker) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.firstFailure, c.tripped = time.Time{}, false
+}
+
+// failing reports whether this node cannot commit its scrapes.
+func (c *commitTracker) failing(now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tripped && now.Sub(c.lastFailure) < commitFailureExpiry
+}
+
+// trackedAppendable reports the result of every commit to a commitTracker.
+type trackedAppendable struct {
+	storage.AppendableV2
+	tracker *commitTracker
+}
+
+func (a trackedAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
+	return trackedAppender{a.AppendableV2.AppenderV2(ctx), a.tracker}
+}
+
+type trackedAppender struct {
+	storage.AppenderV2
+	tracker *commitTracker
+}
+
+func (a trackedAppender) Commit() error {
+	err := a.AppenderV2.Commit()
+	a.tracker.record(err, time.Now())
+	return err
+}

@@ -1,0 +1,64 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/deucaliondb/deucalion/internal/health"
+)
+
+// registerHealth registers the health checks and the metrics that show which targets this node or
+// the cluster fails to scrape.
+func (s *Scraper) registerHealth(metrics promauto.Factory) {
+	if registry, ok := s.cluster.(health.Registry); ok {
+		registry.AddHealthCheck(health.CannotScrape, s.scrapeHealth)
+		registry.AddHealthCheck(health.DiscoveryDiffers, s.discoveryHealth)
+	}
+	s.unscraped = metrics.NewGauge(prometheus.GaugeOpts{
+		Name: "deucalion_scrape_unscraped_targets",
+		Help: "Number of targets that this node has discovered and that have no recent up sample from any node.",
+	})
+	s.coverageFailures = metrics.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_scrape_coverage_check_failures_total",
+		Help: "Total number of failed attempts to update deucalion_scrape_unscraped_targets.",
+	})
+	metrics.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_scrape_declined_targets",
+		Help: "Number of targets that this node leaves to other nodes because it cannot scrape them.",
+	}, func() float64 { return float64(len(s.declined.Load().set)) })
+	s.comparer.failures = metrics.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_scrape_peer_request_failures_total",
+		Help: "Total number of failed requests to other nodes for their target lists or for probes.",
+	})
+	s.prober.probes = metrics.NewCounterVec(prometheus.CounterOpts{
+		Name: "deucalion_scrape_probes_total",
+		Help: "Total number of requests that this node sent to check whether it can scrape a target, without storing samples.",
+	}, []string{"result"})
+	s.prober.probes.WithLabelValues("success")
+	s.prober.probes.WithLabelValues("failure")
+}
+
+func (s *Scraper) scrapeHealth() health.Result {
+	switch declined := s.declined.Load(); {
+	case s.commits.failing(time.Now()):
+		return health.Degradedf("scrapes fail to commit; check the connection to the leader")
+	case len(declined.failedPools) > 0:
+		return health.Degradedf("scrape pools failed to start (%.200s); see the log of the node", strings.Join(declined.failedPools, ", "))
+	case declined.disputed > 0:
+		return health.Degradedf("cannot scrape %d targets that another node reaches; check credentials, DNS and firewall rules", declined.disputed)
+	}
+	return health.OK()
+}
+
+func (s *Scraper) discoveryHealth() health.Result {
+	if n := s.comparer.latest().lacking; n > 0 {
+		return health.Degradedf("service discovery lacks %d targets that most nodes have discovered", n)
+	}
+	return health.OK()
+}
