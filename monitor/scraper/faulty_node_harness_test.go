@@ -1,0 +1,337 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	common "github.com/prometheus/common/config"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/discovery"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/util/annotations"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+// grayInterval is the scrape interval in a grayCluster.
+const grayInterval = 15 * time.Second
+
+// response is how the targets answer a node.
+type response string
+
+const (
+	metricsPage  response = ""
+	unauthorized response = "unauthorized"
+	loginPage    response = "login page"
+	garbage      response = "garbage"
+	refused      response = "refused"
+	blackhole    response = "blackhole"
+)
+
+// grayCluster runs three Scrapers in simulated time, with fakes for Raft, storage and the targets.
+type grayCluster struct {
+	t       *testing.T
+	targets int
+	nodes   []*grayNode
+
+	mu       sync.Mutex // Protects the fields below, and the faults of the nodes.
+	cut      map[[2]string]bool
+	requests int
+	up       map[string][]upSample // By instance.
+}
+
+type upSample struct {
+	node   string
+	labels labels.Labels
+	at     time.Time
+	value  float64
+}
+
+// grayNode implements Cluster and the storage interfaces for one node.
+type grayNode struct {
+	*Scraper
+	c          *grayCluster
+	id         string
+	mux        http.ServeMux
+	attributes map[string]func() any
+
+	response   response
+	commitErr  error
+	oldVersion bool
+}
+
+// runGray runs test on a cluster whose nodes have each discovered the given number of targets.
+func runGray(t *testing.T, mode ShardMode, targets int, test func(*grayCluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &grayCluster{t: t, targets: targets, cut: map[[2]string]bool{}, up: map[string][]upSample{}}
+		for _, id := range []string{"n1", "n2", "n3"} {
+			n := &grayNode{c: c, id: id, attributes: map[string]func() any{}}
+			registry := prometheus.NewRegistry()
+			sd, err := discovery.CreateAndRegisterSDMetrics(registry)
+			require.NoError(t, err)
+			n.Scraper, err = New(Options{
+				Cluster: n, Appendable: n, Source: n, Mode: mode, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
+				Scrape: scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
+			})
+			require.NoError(t, err)
+			c.nodes = append(c.nodes, n)
+		}
+		defer func() {
+			for _, n := range c.nodes {
+				require.NoError(t, n.Stop(context.Background()))
+			}
+			time.Sleep(time.Minute) // Lets the connections close.
+		}()
+		for _, n := range c.nodes {
+			n.Start()
+			n.configure(targets, "")
+		}
+		test(c)
+	})
+}
+
+func (n *grayNode) configure(targets int, extra string) {
+	addresses := make([]string, targets)
+	for i := range addresses {
+		addresses[i] = fmt.Sprintf(`"t%d.test:80"`, i)
+	}
+	cfg, err := config.Load(fmt.Sprintf("scrape_configs: [{job_name: j, scrape_interval: %s, %s static_configs: [{targets: [%s]}]}]",
+		grayInterval, extra, strings.Join(addresses, ",")), slog.New(slog.DiscardHandler))
+	require.NoError(n.c.t, err)
+	require.NoError(n.c.t, n.ApplyConfig(cfg))
+}
+
+// locked runs fn while it holds the cluster's lock.
+func (c *grayCluster) locked(fn func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	fn()
+}
+
+func (c *grayCluster) respond(r response, nodes ...*grayNode) {
+	c.locked(func() {
+		for _, n := range nodes {
+			n.response = r
+		}
+	})
+}
+
+// observe lets d pass. It returns the up samples of that period, and the number of requests.
+func (c *grayCluster) observe(d time.Duration) (up map[string][]upSample, requests int) {
+	up = map[string][]upSample{}
+	before := map[string]int{}
+	c.locked(func() {
+		c.requests = 0
+		for instance, samples := range c.up {
+			before[instance] = len(samples)
+		}
+	})
+	time.Sleep(d)
+	c.locked(func() {
+		requests = c.requests
+		for instance, samples := range c.up {
+			if len(samples) > before[instance] {
+				up[instance] = slices.Clone(samples[before[instance]:])
+			}
+		}
+	})
+	return up, requests
+}
+
+// requireScraped checks that in the next intervals every target has up == want, without a gap or a
+// stale marker. It returns the nodes that scraped, and the requests per target and interval.
+func (c *grayCluster) requireScraped(intervals int, want float64) (nodes []string, load float64) {
+	c.t.Helper()
+	last := time.Now()
+	up, requests := c.observe(time.Duration(intervals) * grayInterval)
+	require.Len(c.t, up, c.targets)
+	for instance, samples := range up {
+		previous := last
+		for _, s := range samples {
+			require.Equal(c.t, want, s.value, "%s on %s", instance, s.node)
+			require.LessOrEqual(c.t, s.at.Sub(previous), grayInterval*3/2, instance)
+			previous, nodes = s.at, append(nodes, s.node)
+		}
+		require.LessOrEqual(c.t, time.Since(previous), grayInterval*3/2, instance)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes), float64(requests) / float64(intervals*c.targets)
+}
+
+// requireSteady checks that the given nodes scrape every target once per interval, with no other
+// requests.
+func (c *grayCluster) requireSteady(want ...string) {
+	c.t.Helper()
+	nodes, load := c.requireScraped(2, 1)
+	require.Equal(c.t, want, nodes)
+	require.InDelta(c.t, 1, load, 1e-9)
+}
+
+func (n *grayNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	var r response
+	n.c.locked(func() { r = n.response; n.c.requests++ })
+	if r == refused {
+		return nil, errors.New("connection refused")
+	}
+	client, server := net.Pipe()
+	go func() {
+		defer server.Close()
+		if _, err := http.ReadRequest(bufio.NewReader(server)); err != nil {
+			return
+		}
+		status, format, body := "200 OK", "text/plain; version=0.0.4", "answer 42\n"
+		switch r {
+		case blackhole:
+			_, _ = io.Copy(io.Discard, server)
+			return
+		case unauthorized:
+			status = "401 Unauthorized"
+		case loginPage:
+			format = "text/html"
+		case garbage:
+			body = "{{{\n"
+		}
+		fmt.Fprintf(server, "HTTP/1.1 %s\r\nConnection: close\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", status, format, len(body), body)
+	}()
+	return client, ctx.Err()
+}
+
+func (n *grayNode) ID() string                                 { return n.id }
+func (n *grayNode) Leader() (string, bool)                     { return "n1", true }
+func (n *grayNode) Ready() error                               { return nil }
+func (n *grayNode) MembersChanged() <-chan struct{}            { return nil }
+func (n *grayNode) Machines() (map[string]string, bool)        { return nil, false }
+func (n *grayNode) HandlePeers(pattern string, h http.Handler) { n.mux.Handle(pattern, h) }
+func (n *grayNode) Tell(name string, value func() any)         { n.attributes[name] = value }
+
+func (n *grayNode) WhileLeading(fn func(context.Context)) {
+	if n.id == "n1" {
+		go fn(n.ctx)
+	}
+}
+
+// Members reports a node behind a cut link as scraping all of its targets, whatever it does now.
+func (n *grayNode) Members() (members []cluster.Member) {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	for _, other := range n.c.nodes {
+		m := scraping(other.id)[0]
+		if m.Stale = n.c.cut[[2]string{n.id, other.id}]; !m.Stale {
+			clear(m.Told)
+			for name, get := range other.attributes {
+				if b, _ := json.Marshal(get()); string(b) != "null" && (!other.oldVersion || name != stateAttribute.Name()) {
+					m.Told[name] = b
+				}
+			}
+		}
+		members = append(members, m)
+	}
+	return members
+}
+
+func (n *grayNode) AskPeer(ctx context.Context, id, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
+	var cut bool
+	if n.c.locked(func() { cut = n.c.cut[[2]string{n.id, id}] }); cut {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	w := httptest.NewRecorder()
+	n.c.nodes[id[1]-'1'].mux.ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, uri, body))
+	return w.Result(), nil
+}
+
+func (n *grayNode) AppenderV2(context.Context) storage.AppenderV2 { return &upAppender{node: n} }
+
+// upAppender stores only the up samples.
+type upAppender struct {
+	node    *grayNode
+	samples []upSample
+}
+
+func (a *upAppender) Append(_ storage.SeriesRef, ls labels.Labels, _, t int64, v float64,
+	_ *histogram.Histogram, _ *histogram.FloatHistogram, _ storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	if ls.Get(model.MetricNameLabel) == "up" {
+		a.samples = append(a.samples, upSample{a.node.id, ls, time.UnixMilli(t), v})
+	}
+	return storage.SeriesRef(ls.Hash()), nil
+}
+
+func (a *upAppender) Rollback() error { return nil }
+
+func (a *upAppender) Commit() (err error) {
+	c := a.node.c
+	c.locked(func() {
+		if err = a.node.commitErr; err == nil {
+			for _, s := range a.samples {
+				c.up[s.labels.Get("instance")] = append(c.up[s.labels.Get("instance")], s)
+			}
+		}
+	})
+	return err
+}
+
+func (n *grayNode) Querier(_, _ int64) (storage.Querier, error) {
+	return &storage.MockQuerier{SelectMockFunction: func(bool, *storage.SelectHints, ...*labels.Matcher) storage.SeriesSet {
+		set := &listSet{}
+		n.c.locked(func() {
+			for _, samples := range n.c.up {
+				s := samples[len(samples)-1]
+				set.rest = append(set.rest, storage.NewListSeries(s.labels, []chunks.Sample{floatSample{t: s.at.UnixMilli(), f: s.value}}))
+			}
+		})
+		return set
+	}}, nil
+}
+
+type floatSample struct {
+	chunks.Sample
+	t int64
+	f float64
+}
+
+func (s floatSample) T() int64                 { return s.t }
+func (s floatSample) F() float64               { return s.f }
+func (s floatSample) Type() chunkenc.ValueType { return chunkenc.ValFloat }
+
+type listSet struct {
+	at   storage.Series
+	rest []storage.Series
+}
+
+func (s *listSet) At() storage.Series                { return s.at }
+func (s *listSet) Err() error                        { return nil }
+func (s *listSet) Warnings() annotations.Annotations { return nil }
+
+func (s *listSet) Next() bool {
+	if len(s.rest) == 0 {
+		return false
+	}
+	s.at, s.rest = s.rest[0], s.rest[1:]
+	return true
+}

@@ -1,0 +1,194 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"encoding/pem"
+	"fmt"
+	"math"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/stretchr/testify/require"
+)
+
+// Targets leave the nodes that cannot scrape them, stay away without periodic gaps, and return
+// without a gap after the repair.
+func TestTargetsLeaveFaultyNodes(t *testing.T) {
+	for _, test := range []struct {
+		response response
+		faulty   int
+		mode     ShardMode
+	}{
+		{unauthorized, 1, ShardSpread},
+		{loginPage, 1, ShardSpread},
+		{blackhole, 1, ShardSpread},
+		{refused, 2, ShardSpread},
+		{blackhole, 2, ShardSpread},
+		{unauthorized, 1, ShardLeader},
+	} {
+		t.Run(fmt.Sprint(test), func(t *testing.T) {
+			runGray(t, test.mode, 12, func(c *grayCluster) {
+				all := []string{"n1", "n2", "n3"}
+				owners := all
+				if test.mode == ShardLeader {
+					owners = all[:1]
+				}
+				time.Sleep(30 * time.Second)
+				c.requireSteady(owners...)
+				c.respond(test.response, c.nodes[:test.faulty]...)
+				time.Sleep(50 * time.Second)
+				nodes, load := c.requireScraped(12, 1)
+				require.Equal(c.t, all[test.faulty:], nodes)
+				require.Less(c.t, load, 1.5)
+				require.NotEmpty(c.t, c.nodes[0].scrapeHealth().Detail)
+				require.Empty(c.t, c.nodes[2].scrapeHealth().Detail)
+
+				c.respond(metricsPage, c.nodes...)
+				c.requireScraped(10, 1)
+				c.requireSteady(owners...)
+				require.Empty(c.t, c.nodes[0].scrapeHealth().Detail)
+			})
+		})
+	}
+}
+
+// The probe budget does not keep a node behind a firewall from shedding many targets.
+func TestManyTargetsLeaveQuickly(t *testing.T) {
+	runGray(t, ShardSpread, 1500, func(c *grayCluster) {
+		c.respond(blackhole, c.nodes[0])
+		time.Sleep(50 * time.Second)
+		nodes, _ := c.requireScraped(1, 1)
+		require.Equal(c.t, []string{"n2", "n3"}, nodes)
+	})
+}
+
+// A failure that all nodes have moves nothing, and causes few probes or none.
+func TestSharedFailureMovesNothing(t *testing.T) {
+	for r, maxLoad := range map[response]float64{refused: 1.3, garbage: 1} {
+		t.Run(string(r), func(t *testing.T) {
+			runGray(t, ShardSpread, 12, func(c *grayCluster) {
+				time.Sleep(30 * time.Second)
+				c.respond(r, c.nodes...)
+				c.requireScraped(10, 0)
+				_, load := c.requireScraped(16, 0)
+				require.LessOrEqual(c.t, load, maxLoad)
+				c.respond(metricsPage, c.nodes...)
+				c.requireScraped(2, 1)
+				for _, n := range c.nodes {
+					require.Zero(c.t, testutil.ToFloat64(n.moves.WithLabelValues("out")))
+					require.Zero(c.t, testutil.ToFloat64(n.unscraped))
+				}
+			})
+		})
+	}
+}
+
+// An older version does not take over declined targets, so none may be left to it.
+func TestDeclinedTargetsAvoidOldNodes(t *testing.T) {
+	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+		c.locked(func() { c.nodes[1].oldVersion = true })
+		time.Sleep(30 * time.Second)
+		share := testutil.ToFloat64(c.nodes[1].targets)
+		c.respond(unauthorized, c.nodes[0])
+		time.Sleep(30 * time.Second)
+		c.requireScraped(2, 1)
+		require.Equal(c.t, share, testutil.ToFloat64(c.nodes[1].targets))
+	})
+}
+
+func TestFailedScrapePool(t *testing.T) {
+	server := httptest.NewTLSServer(nil)
+	server.Close()
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	dir := t.TempDir()
+	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+		for _, n := range c.nodes {
+			n.configure(c.targets, fmt.Sprintf("tls_config: {ca_file: %q},", filepath.Join(dir, n.id)))
+		}
+		up, _ := c.observe(2 * time.Minute)
+		require.Empty(c.t, up, "Prometheus scrapes nothing either")
+		require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[0].unscraped))
+		require.Contains(c.t, c.nodes[0].scrapeHealth().Detail, "failed to start (j)")
+
+		var repaired []string
+		for _, n := range c.nodes {
+			require.NoError(c.t, os.WriteFile(filepath.Join(dir, n.id), ca, 0o600))
+			repaired = append(repaired, n.id)
+			time.Sleep(10 * time.Second)
+			c.requireSteady(repaired...)
+		}
+		require.Zero(c.t, testutil.ToFloat64(c.nodes[0].unscraped))
+	})
+}
+
+// Targets that one node's discovery loses have no gap and no stale markers. Once most nodes have
+// lost them, they go stale as in Prometheus.
+func TestLostDiscovery(t *testing.T) {
+	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+		time.Sleep(30 * time.Second)
+		c.nodes[0].configure(0, "")
+		c.requireScraped(8, 1)
+		c.requireSteady("n2", "n3")
+		require.Contains(c.t, c.nodes[0].discoveryHealth().Detail, "lacks 12 targets")
+		require.Empty(c.t, c.nodes[1].discoveryHealth().Detail)
+
+		c.nodes[0].configure(c.targets, "")
+		c.requireScraped(2, 1)
+		c.requireSteady("n1", "n2", "n3")
+
+		c.nodes[0].configure(0, "")
+		time.Sleep(3 * time.Second)
+		c.nodes[1].configure(0, "")
+		c.nodes[2].configure(0, "")
+		up, _ := c.observe(3 * grayInterval)
+		require.Len(c.t, up, c.targets)
+		for instance, samples := range up {
+			require.Equal(c.t, value.StaleNaN, math.Float64bits(samples[len(samples)-1].value), instance)
+		}
+	})
+}
+
+// Nodes that cannot reach each other learn from the third node who scrapes which targets.
+func TestCutLink(t *testing.T) {
+	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+		time.Sleep(30 * time.Second)
+		c.locked(func() { c.cut[[2]string{"n2", "n3"}], c.cut[[2]string{"n3", "n2"}] = true, true })
+		c.requireSteady("n1", "n2", "n3")
+		c.respond(unauthorized, c.nodes[2])
+		time.Sleep(30 * time.Second)
+		nodes, _ := c.requireScraped(2, 1)
+		require.Equal(c.t, []string{"n1", "n2"}, nodes)
+	})
+}
+
+// The last report of a node that nobody reaches does not keep its targets from moving.
+func TestStaleReportExpires(t *testing.T) {
+	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+		time.Sleep(30 * time.Second)
+		c.locked(func() { c.cut[[2]string{"n1", "n3"}], c.cut[[2]string{"n2", "n3"}] = true, true })
+		require.NoError(c.t, c.nodes[2].Stop(context.Background()))
+		time.Sleep(5 * time.Second)
+		c.requireSteady("n1", "n2")
+	})
+}
+
+func TestNodeCannotCommit(t *testing.T) {
+	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+		time.Sleep(30 * time.Second)
+		c.locked(func() { c.nodes[2].commitErr = context.DeadlineExceeded })
+		time.Sleep(2 * grayInterval)
+		nodes, _ := c.requireScraped(8, 1)
+		require.Equal(c.t, []string{"n1", "n2"}, nodes)
+		c.locked(func() { c.nodes[2].commitErr = nil })
+		c.requireScraped(4, 1)
+		c.requireSteady("n1", "n2", "n3")
+	})
+}
