@@ -14,6 +14,7 @@
 //	rate.go             InstallFastRate    faster rate() and increase()     TestFastRateMatchesEngine
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
 //	scrape_loop.go      ScrapeLoops        scrape ahead of schedule         TestScrapeLoops
+//	scrape_stale.go     SkipStaleMarkers   move a target without waiting    TestLostDiscovery
 //	scrape_offset.go    SetScrapeHostname  same scrape times on all nodes   TestSetScrapeHostname
 //
 // The comment on each entry point says why the patch exists, what it relies on in Prometheus, what

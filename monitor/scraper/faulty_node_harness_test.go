@@ -38,8 +38,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-// grayInterval is the scrape interval in a grayCluster.
-const grayInterval = 15 * time.Second
+// fakeInterval is the scrape interval in a fakeNodes.
+const fakeInterval = 15 * time.Second
 
 // response is how the targets answer a node.
 type response string
@@ -53,11 +53,11 @@ const (
 	blackhole    response = "blackhole"
 )
 
-// grayCluster runs three Scrapers in simulated time, with fakes for Raft, storage and the targets.
-type grayCluster struct {
+// fakeNodes runs three Scrapers in simulated time, with fakes for Raft, storage and the targets.
+type fakeNodes struct {
 	t       *testing.T
 	targets int
-	nodes   []*grayNode
+	nodes   []*fakeNode
 
 	mu       sync.Mutex // Protects the fields below, and the faults of the nodes.
 	cut      map[[2]string]bool
@@ -72,10 +72,10 @@ type upSample struct {
 	value  float64
 }
 
-// grayNode implements Cluster and the storage interfaces for one node.
-type grayNode struct {
+// fakeNode implements Cluster and the storage interfaces for one node.
+type fakeNode struct {
 	*Scraper
-	c          *grayCluster
+	c          *fakeNodes
 	id         string
 	mux        http.ServeMux
 	attributes map[string]func() any
@@ -85,12 +85,13 @@ type grayNode struct {
 	oldVersion bool
 }
 
-// runGray runs test on a cluster whose nodes have each discovered the given number of targets.
-func runGray(t *testing.T, mode ShardMode, targets int, test func(*grayCluster)) {
+// runFakeNodes runs test on a cluster whose nodes have each discovered the given number of targets. If
+// that is negative, they have no jobs.
+func runFakeNodes(t *testing.T, mode ShardMode, targets int, test func(*fakeNodes)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &grayCluster{t: t, targets: targets, cut: map[[2]string]bool{}, up: map[string][]upSample{}}
+		c := &fakeNodes{t: t, targets: targets, cut: map[[2]string]bool{}, up: map[string][]upSample{}}
 		for _, id := range []string{"n1", "n2", "n3"} {
-			n := &grayNode{c: c, id: id, attributes: map[string]func() any{}}
+			n := &fakeNode{c: c, id: id, attributes: map[string]func() any{}}
 			registry := prometheus.NewRegistry()
 			sd, err := discovery.CreateAndRegisterSDMetrics(registry)
 			require.NoError(t, err)
@@ -108,32 +109,43 @@ func runGray(t *testing.T, mode ShardMode, targets int, test func(*grayCluster))
 			time.Sleep(time.Minute) // Lets the connections close.
 		}()
 		for _, n := range c.nodes {
-			n.Start()
-			n.configure(targets, "")
+			if n.Start(); targets >= 0 {
+				n.configure(targets, "")
+			}
 		}
 		test(c)
 	})
 }
 
-func (n *grayNode) configure(targets int, extra string) {
+func (n *fakeNode) configure(targets int, extra string) {
+	require.NoError(n.c.t, n.ApplyConfig(n.config(targets, extra)))
+}
+
+// discover changes the result of service discovery without a reload.
+func (n *fakeNode) discover(targets int) {
+	sd := n.config(targets, "").ScrapeConfigs[0].ServiceDiscoveryConfigs
+	require.NoError(n.c.t, n.discovery.ApplyConfig(map[string]discovery.Configs{"j": sd}))
+}
+
+func (n *fakeNode) config(targets int, extra string) *config.Config {
 	addresses := make([]string, targets)
 	for i := range addresses {
 		addresses[i] = fmt.Sprintf(`"t%d.test:80"`, i)
 	}
 	cfg, err := config.Load(fmt.Sprintf("scrape_configs: [{job_name: j, scrape_interval: %s, %s static_configs: [{targets: [%s]}]}]",
-		grayInterval, extra, strings.Join(addresses, ",")), slog.New(slog.DiscardHandler))
+		fakeInterval, extra, strings.Join(addresses, ",")), slog.New(slog.DiscardHandler))
 	require.NoError(n.c.t, err)
-	require.NoError(n.c.t, n.ApplyConfig(cfg))
+	return cfg
 }
 
 // locked runs fn while it holds the cluster's lock.
-func (c *grayCluster) locked(fn func()) {
+func (c *fakeNodes) locked(fn func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fn()
 }
 
-func (c *grayCluster) respond(r response, nodes ...*grayNode) {
+func (c *fakeNodes) respond(r response, nodes ...*fakeNode) {
 	c.locked(func() {
 		for _, n := range nodes {
 			n.response = r
@@ -142,7 +154,7 @@ func (c *grayCluster) respond(r response, nodes ...*grayNode) {
 }
 
 // observe lets d pass. It returns the up samples of that period, and the number of requests.
-func (c *grayCluster) observe(d time.Duration) (up map[string][]upSample, requests int) {
+func (c *fakeNodes) observe(d time.Duration) (up map[string][]upSample, requests int) {
 	up = map[string][]upSample{}
 	before := map[string]int{}
 	c.locked(func() {
@@ -165,19 +177,19 @@ func (c *grayCluster) observe(d time.Duration) (up map[string][]upSample, reques
 
 // requireScraped checks that in the next intervals every target has up == want, without a gap or a
 // stale marker. It returns the nodes that scraped, and the requests per target and interval.
-func (c *grayCluster) requireScraped(intervals int, want float64) (nodes []string, load float64) {
+func (c *fakeNodes) requireScraped(intervals int, want float64) (nodes []string, load float64) {
 	c.t.Helper()
 	last := time.Now()
-	up, requests := c.observe(time.Duration(intervals) * grayInterval)
+	up, requests := c.observe(time.Duration(intervals) * fakeInterval)
 	require.Len(c.t, up, c.targets)
 	for instance, samples := range up {
 		previous := last
 		for _, s := range samples {
 			require.Equal(c.t, want, s.value, "%s on %s", instance, s.node)
-			require.LessOrEqual(c.t, s.at.Sub(previous), grayInterval*3/2, instance)
+			require.LessOrEqual(c.t, s.at.Sub(previous), fakeInterval*3/2, instance)
 			previous, nodes = s.at, append(nodes, s.node)
 		}
-		require.LessOrEqual(c.t, time.Since(previous), grayInterval*3/2, instance)
+		require.LessOrEqual(c.t, time.Since(previous), fakeInterval*3/2, instance)
 	}
 	slices.Sort(nodes)
 	return slices.Compact(nodes), float64(requests) / float64(intervals*c.targets)
@@ -185,14 +197,14 @@ func (c *grayCluster) requireScraped(intervals int, want float64) (nodes []strin
 
 // requireSteady checks that the given nodes scrape every target once per interval, with no other
 // requests.
-func (c *grayCluster) requireSteady(want ...string) {
+func (c *fakeNodes) requireSteady(want ...string) {
 	c.t.Helper()
 	nodes, load := c.requireScraped(2, 1)
 	require.Equal(c.t, want, nodes)
 	require.InDelta(c.t, 1, load, 1e-9)
 }
 
-func (n *grayNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	var r response
 	n.c.locked(func() { r = n.response; n.c.requests++ })
 	if r == refused {
@@ -221,22 +233,22 @@ func (n *grayNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return client, ctx.Err()
 }
 
-func (n *grayNode) ID() string                                 { return n.id }
-func (n *grayNode) Leader() (string, bool)                     { return "n1", true }
-func (n *grayNode) Ready() error                               { return nil }
-func (n *grayNode) MembersChanged() <-chan struct{}            { return nil }
-func (n *grayNode) Machines() (map[string]string, bool)        { return nil, false }
-func (n *grayNode) HandlePeers(pattern string, h http.Handler) { n.mux.Handle(pattern, h) }
-func (n *grayNode) Tell(name string, value func() any)         { n.attributes[name] = value }
+func (n *fakeNode) ID() string                                 { return n.id }
+func (n *fakeNode) Leader() (string, bool)                     { return "n1", true }
+func (n *fakeNode) Ready() error                               { return nil }
+func (n *fakeNode) MembersChanged() <-chan struct{}            { return nil }
+func (n *fakeNode) Machines() (map[string]string, bool)        { return nil, false }
+func (n *fakeNode) HandlePeers(pattern string, h http.Handler) { n.mux.Handle(pattern, h) }
+func (n *fakeNode) Tell(name string, value func() any)         { n.attributes[name] = value }
 
-func (n *grayNode) WhileLeading(fn func(context.Context)) {
+func (n *fakeNode) WhileLeading(fn func(context.Context)) {
 	if n.id == "n1" {
 		go fn(n.ctx)
 	}
 }
 
 // Members reports a node behind a cut link as scraping all of its targets, whatever it does now.
-func (n *grayNode) Members() (members []cluster.Member) {
+func (n *fakeNode) Members() (members []cluster.Member) {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	for _, other := range n.c.nodes {
@@ -254,7 +266,7 @@ func (n *grayNode) Members() (members []cluster.Member) {
 	return members
 }
 
-func (n *grayNode) AskPeer(ctx context.Context, id, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
+func (n *fakeNode) AskPeer(ctx context.Context, id, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
 	var cut bool
 	if n.c.locked(func() { cut = n.c.cut[[2]string{n.id, id}] }); cut {
 		<-ctx.Done()
@@ -265,11 +277,11 @@ func (n *grayNode) AskPeer(ctx context.Context, id, method, uri string, _ http.H
 	return w.Result(), nil
 }
 
-func (n *grayNode) AppenderV2(context.Context) storage.AppenderV2 { return &upAppender{node: n} }
+func (n *fakeNode) AppenderV2(context.Context) storage.AppenderV2 { return &upAppender{node: n} }
 
 // upAppender stores only the up samples.
 type upAppender struct {
-	node    *grayNode
+	node    *fakeNode
 	samples []upSample
 }
 
@@ -296,7 +308,7 @@ func (a *upAppender) Commit() (err error) {
 	return err
 }
 
-func (n *grayNode) Querier(_, _ int64) (storage.Querier, error) {
+func (n *fakeNode) Querier(_, _ int64) (storage.Querier, error) {
 	return &storage.MockQuerier{SelectMockFunction: func(bool, *storage.SelectHints, ...*labels.Matcher) storage.SeriesSet {
 		set := &listSet{}
 		n.c.locked(func() {

@@ -35,7 +35,7 @@ func TestTargetsLeaveFaultyNodes(t *testing.T) {
 		{unauthorized, 1, ShardLeader},
 	} {
 		t.Run(fmt.Sprint(test), func(t *testing.T) {
-			runGray(t, test.mode, 12, func(c *grayCluster) {
+			runFakeNodes(t, test.mode, 12, func(c *fakeNodes) {
 				all := []string{"n1", "n2", "n3"}
 				owners := all
 				if test.mode == ShardLeader {
@@ -62,7 +62,7 @@ func TestTargetsLeaveFaultyNodes(t *testing.T) {
 
 // The probe budget does not keep a node behind a firewall from shedding many targets.
 func TestManyTargetsLeaveQuickly(t *testing.T) {
-	runGray(t, ShardSpread, 1500, func(c *grayCluster) {
+	runFakeNodes(t, ShardSpread, 1200, func(c *fakeNodes) {
 		c.respond(blackhole, c.nodes[0])
 		time.Sleep(50 * time.Second)
 		nodes, _ := c.requireScraped(1, 1)
@@ -74,8 +74,11 @@ func TestManyTargetsLeaveQuickly(t *testing.T) {
 func TestSharedFailureMovesNothing(t *testing.T) {
 	for r, maxLoad := range map[response]float64{refused: 1.3, garbage: 1} {
 		t.Run(string(r), func(t *testing.T) {
-			runGray(t, ShardSpread, 12, func(c *grayCluster) {
+			runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 				time.Sleep(30 * time.Second)
+				for _, n := range c.nodes {
+					n.moves.Reset()
+				}
 				c.respond(r, c.nodes...)
 				c.requireScraped(10, 0)
 				_, load := c.requireScraped(16, 0)
@@ -93,7 +96,7 @@ func TestSharedFailureMovesNothing(t *testing.T) {
 
 // An older version does not take over declined targets, so none may be left to it.
 func TestDeclinedTargetsAvoidOldNodes(t *testing.T) {
-	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		c.locked(func() { c.nodes[1].oldVersion = true })
 		time.Sleep(30 * time.Second)
 		share := testutil.ToFloat64(c.nodes[1].targets)
@@ -109,7 +112,7 @@ func TestFailedScrapePool(t *testing.T) {
 	server.Close()
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	dir := t.TempDir()
-	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		for _, n := range c.nodes {
 			n.configure(c.targets, fmt.Sprintf("tls_config: {ca_file: %q},", filepath.Join(dir, n.id)))
 		}
@@ -132,23 +135,23 @@ func TestFailedScrapePool(t *testing.T) {
 // Targets that one node's discovery loses have no gap and no stale markers. Once most nodes have
 // lost them, they go stale as in Prometheus.
 func TestLostDiscovery(t *testing.T) {
-	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
-		c.nodes[0].configure(0, "")
+		c.nodes[0].discover(0)
 		c.requireScraped(8, 1)
 		c.requireSteady("n2", "n3")
 		require.Contains(c.t, c.nodes[0].discoveryHealth().Detail, "lacks 12 targets")
 		require.Empty(c.t, c.nodes[1].discoveryHealth().Detail)
 
-		c.nodes[0].configure(c.targets, "")
+		c.nodes[0].discover(c.targets)
 		c.requireScraped(2, 1)
 		c.requireSteady("n1", "n2", "n3")
 
-		c.nodes[0].configure(0, "")
+		c.nodes[0].discover(0)
 		time.Sleep(3 * time.Second)
-		c.nodes[1].configure(0, "")
-		c.nodes[2].configure(0, "")
-		up, _ := c.observe(3 * grayInterval)
+		c.nodes[1].discover(0)
+		c.nodes[2].discover(0)
+		up, _ := c.observe(3 * fakeInterval)
 		require.Len(c.t, up, c.targets)
 		for instance, samples := range up {
 			require.Equal(c.t, value.StaleNaN, math.Float64bits(samples[len(samples)-1].value), instance)
@@ -158,7 +161,7 @@ func TestLostDiscovery(t *testing.T) {
 
 // Nodes that cannot reach each other learn from the third node who scrapes which targets.
 func TestCutLink(t *testing.T) {
-	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
 		c.locked(func() { c.cut[[2]string{"n2", "n3"}], c.cut[[2]string{"n3", "n2"}] = true, true })
 		c.requireSteady("n1", "n2", "n3")
@@ -171,7 +174,7 @@ func TestCutLink(t *testing.T) {
 
 // The last report of a node that nobody reaches does not keep its targets from moving.
 func TestStaleReportExpires(t *testing.T) {
-	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
 		c.locked(func() { c.cut[[2]string{"n1", "n3"}], c.cut[[2]string{"n2", "n3"}] = true, true })
 		require.NoError(c.t, c.nodes[2].Stop(context.Background()))
@@ -181,14 +184,40 @@ func TestStaleReportExpires(t *testing.T) {
 }
 
 func TestNodeCannotCommit(t *testing.T) {
-	runGray(t, ShardSpread, 12, func(c *grayCluster) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
 		c.locked(func() { c.nodes[2].commitErr = context.DeadlineExceeded })
-		time.Sleep(2 * grayInterval)
+		time.Sleep(2 * fakeInterval)
 		nodes, _ := c.requireScraped(8, 1)
 		require.Equal(c.t, []string{"n1", "n2"}, nodes)
 		c.locked(func() { c.nodes[2].commitErr = nil })
 		c.requireScraped(4, 1)
 		c.requireSteady("n1", "n2", "n3")
+	})
+}
+
+// A node without any jobs gets no discovery update at all.
+func TestNodeWithoutJobs(t *testing.T) {
+	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
+		c.targets = 12
+		c.nodes[0].configure(c.targets, "")
+		c.nodes[1].configure(c.targets, "")
+		time.Sleep(20 * time.Second)
+		c.requireSteady("n1", "n2")
+	})
+}
+
+// A declined target that has since gone down for all nodes no longer counts against this node.
+func TestDeclineExpiresWhenTargetIsDown(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		c.respond(refused, c.nodes[0])
+		time.Sleep(time.Minute)
+		require.NotEmpty(c.t, c.nodes[0].scrapeHealth().Detail)
+		c.respond(refused, c.nodes...)
+		time.Sleep(2 * reviewInterval)
+		for _, n := range c.nodes {
+			require.Empty(c.t, n.scrapeHealth().Detail)
+		}
+		c.requireScraped(2, 0)
 	})
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // handoverOverlap is how long a node keeps scraping a target that has moved to another node. The
@@ -42,16 +44,16 @@ func (h *handover) add(movedOut keySets) {
 // written two intervals later and could hide samples of the new owner that arrive late.
 func (s *Scraper) finishHandover(h *handover, c *catalog, current *assignment) {
 	_, own := c.ownTargets(current, nil)
-	b := labels.NewBuilder(labels.EmptyLabels())
-	for job, targets := range s.manager.TargetsActive() {
-		var movedOut []*scrape.Target
-		for _, t := range targets {
-			if hash := targetHash(b, t); h.targets[job][hash] && !own[job][hash] {
-				movedOut = append(movedOut, t)
-			}
-		}
-		s.manager.DisableEndOfRunStalenessMarkers(job, movedOut)
-	}
+	s.disableStaleMarkers(func(job string, hash uint64) bool { return h.targets[job][hash] && !own[job][hash] })
 	*h = handover{}
 	s.updateTargets(c, current, h)
+}
+
+// disableStaleMarkers suppresses the stale markers of the targets that match when their scrapes stop.
+func (s *Scraper) disableStaleMarkers(match func(job string, hash uint64) bool) {
+	b := labels.NewBuilder(labels.EmptyLabels())
+	err := prompatch.SkipStaleMarkers(s.manager, func(job string, t *scrape.Target) bool { return match(job, targetHash(b, t)) })
+	if err != nil {
+		s.logger.Error("Cannot suppress the stale markers of targets that have moved", "err", err)
+	}
 }

@@ -135,8 +135,10 @@ func (s *Scraper) reassign(c *catalog, from, to *assignment, handingOver *handov
 	if c.sets == nil {
 		return
 	}
-	s.logger.Info("Scrape target assignment changed",
-		"members", to.members, "targets_in", movedIn, "targets_out", movedOut.count())
+	if movedIn > 0 || len(movedOut) > 0 || !slices.Equal(from.members, to.members) {
+		s.logger.Info("Scrape target assignment changed",
+			"members", to.members, "targets_in", movedIn, "targets_out", movedOut.count())
+	}
 	s.updateTargets(c, to, handingOver)
 }
 

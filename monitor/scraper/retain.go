@@ -10,8 +10,6 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/scrape"
 )
 
 // takeoverTime is how long the peers need to take over a target that this node's discovery has lost.
@@ -87,10 +85,5 @@ func (s *Scraper) retainLostTargets(c *catalog, sets targetSets, targets keySets
 	}
 	s.logger.Warn("Service discovery lost targets that other nodes still discover; they have taken over", "targets", passed.count())
 	s.moves.WithLabelValues("out").Add(float64(passed.count()))
-	b := labels.NewBuilder(labels.EmptyLabels())
-	for job, active := range s.manager.TargetsActive() {
-		s.manager.DisableEndOfRunStalenessMarkers(job, slices.DeleteFunc(active, func(t *scrape.Target) bool {
-			return !passed[job][targetHash(b, t)]
-		}))
-	}
+	s.disableStaleMarkers(func(job string, hash uint64) bool { return passed[job][hash] })
 }

@@ -193,7 +193,7 @@ func New(o Options) (*Scraper, error) {
 	})
 	s.moves = metrics.NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_scrape_shard_moves_total",
-		Help: "Total number of targets that moved to (in) or from (out) this node because the set of scraping nodes changed.",
+		Help: "Total number of targets that moved to (in) or from (out) this node because the set of scraping nodes changed or a node could not scrape them.",
 	}, []string{"direction"})
 	s.panics = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_panics_total",
