@@ -5,7 +5,6 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"time"
 
@@ -97,7 +96,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 		resp.Nodes = append(resp.Nodes, node)
 		warnings = append(warnings, decodeWarnings...)
 		for _, c := range health.DegradedField.Get(m).Or(nil) {
-			warnings = append(warnings, fmt.Sprintf("node %s is degraded (%s): %s", m.ID, c.Reason, c.Detail))
+			warnings = append(warnings, c.Warning(m.ID))
 		}
 	}
 	w.Header().Set(headerNode, a.id)

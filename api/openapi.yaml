@@ -125,6 +125,16 @@
                                               started: {type: string, description: Start time in RFC 3339 format.}
                                               err: {type: string, description: Error of the last attempt.}
                                           config_hash: {type: string, description: Hash of the configuration file and the files that it includes. It should be the same on all nodes.}
+                                          degraded:
+                                            type: array
+                                            description: Conditions that keep the node from doing part of its work. Absent if there are none.
+                                            items:
+                                              type: object
+                                              required: [reason, detail, since]
+                                              properties:
+                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, bucket_access, cannot_scrape, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
+                                                detail: {type: string, description: Description of the condition for operators.}
+                                                since: {type: string, description: Start time in RFC 3339 format.}
                                           digest:
                                             type: object
                                             description: Result of the latest consistency check.

@@ -14,6 +14,7 @@ import (
 func (n *Node) buildComponents() {
 	n.buildRequestPath()
 	n.buildLeaderRoles()
+	n.buildFitness()
 	n.buildMaintenance()
 }
 
@@ -67,6 +68,19 @@ func (n *Node) buildLeaderRoles() {
 	}
 }
 
+// buildFitness creates the components that move the leadership away from a degraded node.
+func (n *Node) buildFitness() {
+	n.fitness = &fitnessMonitor{
+		id: n.id, raft: n.raft, fsm: n.fsm, log: n.log, peers: n.peers, clock: n.clock, disk: n.disk,
+		settings: n.settingsPoller, conditions: n.conditions,
+		reachability: &reachability{raft: n.raft, network: n.network, peers: n.peers},
+	}
+	n.stepDown = &stepDown{
+		id: n.id, raft: n.raft, peers: n.peers, policy: &n.fitness.policy, transferrer: n.transferrer,
+		logger: n.logger,
+	}
+}
+
 // buildMaintenance creates the components that every node runs in the background.
 func (n *Node) buildMaintenance() {
 	n.bootstrapper = &bootstrapper{
@@ -97,7 +111,7 @@ func (n *Node) buildMaintenance() {
 	n.status = &statusReporter{
 		id: n.id, httpAddress: n.cfg.HTTPAddress, version: n.cfg.Version,
 		raft: n.raft, fsm: n.fsm, life: n.life, network: n.network, peers: n.peers, clock: n.clock,
-		disk: n.disk, recovery: n.recovery, attributes: &n.attributes,
+		disk: n.disk, recovery: n.recovery, attributes: &n.attributes, fitness: n.fitness,
 	}
 	n.repairer = &repairer{
 		id: n.id, dir: n.cfg.Dir, raft: n.raft, fsm: n.fsm, life: n.life, status: n.status, logger: n.logger,

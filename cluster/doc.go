@@ -42,6 +42,7 @@
 // Node, and this package does not import them. They register their hooks between Open and Start:
 //
 //   - Node.PublishAttribute and Node.AddStatusField publish information about the node.
+//   - Node.AddHealthCheck reports a degraded condition, which may make the node unfit to lead.
 //   - Node.AddLeaderTask and Node.WhileLeading run code on the leader.
 //   - Node.CheckEntries validates entries before they are proposed.
 //   - Node.Calls, Node.HandlePeers and Node.ServeFiles serve requests from other nodes.

@@ -81,6 +81,9 @@ func startNodeWith(t *sim, cfg cluster.Config, level uint32, so storage.Options,
 		// Simulated time would not advance under load if writes took none.
 		cfg.Hooks.BeforeWrite = func() { time.Sleep(500 * time.Microsecond) }
 	}
+	if t.hooks != nil {
+		t.hooks(cfg.NodeID, &cfg.Hooks)
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = testLogger(t, cfg.NodeID)
 	}

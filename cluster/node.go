@@ -78,6 +78,8 @@ type Node struct {
 	bootstrapper   *bootstrapper
 	snapshotter    *snapshotter
 	health         *healthMonitor
+	fitness        *fitnessMonitor
+	stepDown       *stepDown
 	status         *statusReporter
 	repairer       *repairer
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
@@ -22,6 +23,7 @@ type sim struct {
 	// See digest.Options.Interval. 0 disables scheduled checks.
 	digests   time.Duration
 	retention func(node string) (time.Duration, int64) // See retention.Limits. Nil means no limit.
+	hooks     func(node string, h *cluster.Hooks)      // If not nil, adjusts the hooks of each new node.
 }
 
 // simulate runs f in a synctest bubble, in which subtests are not allowed. Simulated time does not

@@ -171,12 +171,10 @@ func (n *Node) startGoroutines() {
 	n.Go(n.bootstrapper.run)
 	n.Go(n.rejoin)
 	n.Go(n.health.run)
-	n.Go(func(ctx context.Context) {
-		for ctx.Err() == nil {
-			n.conditions.Update()
-			Sleep(ctx, peers.PollInterval)
-		}
-	})
+	n.Go(n.fitness.run)
+	n.Go(n.fitness.reachability.run)
+	n.WhileLeading(n.fitness.remeasureWhileLeading)
+	n.Go(n.stepDown.run)
 	n.Go(n.trackFreshness)
 	n.Go(n.snapshotter.run)
 	n.Go(n.fileServer.Expire)

@@ -44,6 +44,7 @@ type statusReporter struct {
 	disk       *diskspace.Disk
 	recovery   *recovery.State
 	attributes *attributeRegistry
+	fitness    *fitnessMonitor
 }
 
 // report returns this node's response to a poll.
@@ -67,6 +68,7 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 		ClockOffset:  wall.Sub(trusted).Seconds(),
 		ClockOff:     clockOff,
 		Times:        s.clock.Times(),
+		Fitness:      s.fitness.report(),
 		Told:         s.attributes.encode(req.All),
 	}
 	if err := s.fsm.Corruption(); err != nil {

@@ -4,6 +4,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/fitness"
 )
 
 const (
@@ -27,9 +30,10 @@ const (
 	callTransfer = "transfer-leader"
 )
 
-// TransferLeadership moves the leadership to the voter id, or to the most up-to-date voter if id is
-// empty. It can be called on any node, and returns when this node knows the new leader. It succeeds
-// if id is already the leader. The default timeout is 10 s.
+// TransferLeadership moves the leadership to the voter id, or to the fittest voter if id is empty.
+// It can be called on any node, and returns when this node knows the new leader. It succeeds if id
+// is already the leader. A degraded node passes the leadership on again if a fitter voter exists.
+// The default timeout is 10 s.
 //
 // After ErrUnknownNode or ErrRejected, nothing was changed. After ErrTransfer, a transfer was
 // attempted and the cluster has a leader, possibly the same one. The other errors are ErrNoLeader,
@@ -109,8 +113,8 @@ func (t *transferrer) transferAsLeader(ctx context.Context, req adminRequest) (p
 	return t.id, err
 }
 
-// transferToBest transfers the leadership to the most up-to-date healthy voter. If there is none,
-// Raft chooses the target.
+// transferToBest transfers the leadership to the fittest voter. If none is able to lead, Raft
+// chooses the target.
 func (t *transferrer) transferToBest(ctx context.Context) error {
 	to, _ := t.successor(ctx, "")
 	return t.transferTo(ctx, to)
@@ -150,26 +154,43 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 	return nil
 }
 
-// successor returns the voter id if it is able to lead. If id is empty, it returns the voter with
-// the highest applied index among those that are able to lead. Raft's own choice would ignore full
-// disks, recovering nodes and wrong clocks.
-func (t *transferrer) successor(ctx context.Context, id string) (best raft.Server, err error) {
+// successor returns the voter id if it is able to lead. If id is empty, it returns the best voter
+// that is able to lead. Raft's own choice would ignore recovering and degraded nodes.
+func (t *transferrer) successor(ctx context.Context, id string) (raft.Server, error) {
 	servers := t.raft.servers()
 	reports := t.peers.Poll(ctx, t.raft.otherMembers()...)
 	if id != "" {
 		return t.checkSuccessor(id, servers, reports)
 	}
-	var applied uint64
-	for _, s := range servers {
-		r, ok := reports[string(s.ID)]
-		if ok && s.Suffrage == raft.Voter && r.CannotLeadReason() == "" && r.AppliedIndex >= applied {
-			best, applied = s, r.AppliedIndex
+	ranked := rankSuccessors(raftnet.Voters(servers), reports)
+	if len(ranked) == 0 {
+		return raft.Server{}, fmt.Errorf("%w: no other voter is alive and able to lead", ErrRejected)
+	}
+	return servers[slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == ranked[0] })], nil
+}
+
+// rankSuccessors returns the voters that have a report and are able to lead, best first. The chance
+// that the transfer succeeds counts most, then the fitness, and then the applied index.
+func rankSuccessors(voters []string, reports map[string]peers.Report) []string {
+	var ranked []string
+	var newest uint64
+	for _, id := range slices.Backward(voters) {
+		if r, ok := reports[id]; ok && r.CannotLeadReason() == "" {
+			ranked, newest = append(ranked, id), max(newest, r.AppliedIndex)
 		}
 	}
-	if best.ID == "" {
-		return best, fmt.Errorf("%w: no other voter is alive and able to lead", ErrRejected)
+	mayFail := func(r peers.Report) bool {
+		return r.AppliedIndex+maxVoterLag < newest || !r.Fitness.ReachesQuorum(len(voters))
 	}
-	return best, nil
+	slices.SortStableFunc(ranked, func(x, y string) int {
+		a, b := reports[x], reports[y]
+		return cmp.Or(
+			fitness.FalseFirst(mayFail(a), mayFail(b)),
+			fitness.Compare(a.Fitness, b.Fitness),
+			cmp.Compare(b.AppliedIndex, a.AppliedIndex),
+		)
+	})
+	return ranked
 }
 
 // checkSuccessor returns the server with the given ID, or an error that says why it cannot lead.

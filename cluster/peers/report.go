@@ -8,6 +8,7 @@ import (
 	"errors"
 
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/fitness"
 )
 
 // Values of Status.Role.
@@ -44,6 +45,9 @@ type Report struct {
 	ClockOff    bool    `json:"clock_off,omitempty"`
 
 	Times
+	// Fitness is not a node attribute, because it changes with every poll and would wake the callers
+	// of Table.Changed. It is only for use within this module.
+	Fitness fitness.Report `json:"fitness,omitzero"`
 	// Told holds the encoded node attributes and, if they were requested, the status fields. Read
 	// it through Attributes.
 	Told map[string]json.RawMessage `json:"told,omitempty"`
@@ -112,11 +116,11 @@ func (s *Status) UnmarshalJSON(b []byte) error {
 }
 
 // MarshalJSON encodes the attributes and status fields at the same level as the fixed fields, and
-// omits Times.
+// omits Times and Fitness.
 func (s Status) MarshalJSON() ([]byte, error) {
 	type plain Status
 	attributes := s.Told
-	s.Told, s.Times = nil, Times{}
+	s.Told, s.Times, s.Fitness = nil, Times{}, fitness.Report{}
 	b, err := json.Marshal(plain(s))
 	if err != nil || len(attributes) == 0 {
 		return b, err

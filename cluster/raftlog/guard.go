@@ -39,6 +39,7 @@ type guard struct {
 	bytes   atomic.Int64 // Payload bytes written, plus those read while replay is set.
 	entries atomic.Int64
 	replay  atomic.Bool
+	latency recentWrites
 
 	mu     sync.Mutex                  // Protects the fields below.
 	writes map[*inflightWrite]struct{} // Writes in flight.
@@ -136,7 +137,9 @@ func (g *guard) StoreLogs(ls []*raft.Log) error {
 		return err
 	}
 	fault.Point(fault.LogAfterSync)
-	g.options.Metrics.write.Observe(time.Since(start).Seconds())
+	took := time.Since(start)
+	g.latency.add(took)
+	g.options.Metrics.write.Observe(took.Seconds())
 	var n int64
 	for _, l := range ls {
 		n += int64(len(l.Data))

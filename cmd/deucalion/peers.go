@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/health"
 )
 
 var (
@@ -55,6 +56,11 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 	if detail := peers.QuorumOf(a.Nodes).Warning(); detail != "" {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
+	for _, n := range a.Nodes {
+		for _, c := range health.DegradedField.Get(n).Or(nil) {
+			fmt.Fprintf(w, "warning: %s\n", c.Warning(n.ID))
+		}
+	}
 	for _, detail := range cluster.SettingsWarnings(a.Nodes) {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
@@ -72,6 +78,11 @@ func peerNotes(n peers.Status) string {
 	add("disk ", n.Disk)
 	add("corruption: ", n.Damaged)
 	add("", n.Err)
+	var reasons []string
+	for _, c := range health.DegradedField.Get(n).Or(nil) {
+		reasons = append(reasons, string(c.Reason))
+	}
+	add("degraded: ", strings.Join(reasons, ", "))
 	if migration, ok := migrationAttr.Get(n).LastKnown(); ok {
 		notes = append(notes, fmt.Sprintf("migrating Prometheus data, %d of %d blocks", migration.Done, migration.Blocks))
 	}

@@ -97,9 +97,11 @@ func (l *leader) prepare(term context.Context) (c catalog.Catalog, ready bool, e
 		return c, false, ErrNoLabels
 	}
 	l.scope = catalog.ScopeOf(l.labels)
-	if l.store, err = l.open(); err != nil {
+	b, err := l.open()
+	if err != nil {
 		return c, false, err
 	}
+	l.store = observedBucket{b, &l.access}
 	if err := l.initialize(term); err != nil {
 		return c, false, err
 	}

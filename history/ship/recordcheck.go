@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/health"
 )
 
 // A leader with the wrong bucket, such as an unmounted directory, would upload blocks where no
@@ -20,7 +21,7 @@ import (
 // every node looks for the owner record in its own bucket and publishes the result. The leader only
 // writes blocks if a majority finds the record.
 
-// recordCheckInterval is how often a node looks for the owner record once it has found it.
+// recordCheckInterval is how often a follower looks for the owner record once it has found it.
 const recordCheckInterval = time.Minute
 
 // recordCheckAttr is published by every node that has a bucket.
@@ -47,32 +48,58 @@ func (s *shipper) setRecordCheck(x recordCheck) {
 // watchRecord periodically looks for the owner record in this node's bucket, until ctx is canceled.
 func (s *shipper) watchRecord(ctx context.Context) {
 	var token string
-	var next time.Time
+	var checked, warned time.Time
 	for ; ctx.Err() == nil; cluster.Sleep(ctx, pollInterval) {
 		c, err := s.catalog.Get()
-		if err != nil || c.Record == "" || c.RecordToken == token && time.Now().Before(next) {
+		if err != nil || c.RecordToken == token && time.Since(checked) < s.recordInterval(c) {
 			continue
 		}
-		token = c.RecordToken
-		found := false
-		b, err := s.open()
-		if err == nil {
-			found, err = findRecord(ctx, b, c)
-		}
-		if next = time.Now().Add(retryInterval); found {
-			next = time.Now().Add(recordCheckInterval)
+		token, checked = c.RecordToken, time.Now()
+		found, err := s.lookForRecord(ctx, c)
+		if c.Record == "" || ctx.Err() != nil {
+			continue
 		}
 		if err == nil {
-			if s.setRecordCheck(recordCheck{token, found}); !found {
-				s.metrics.failures.Inc()
-				s.opts.Logger.Warn("The cluster's owner record is missing in this node's bucket; check its --objstore.config-file and mounts",
-					"record", c.Record)
-			}
-		} else if ctx.Err() == nil {
-			s.metrics.failures.Inc()
+			s.setRecordCheck(recordCheck{token, found})
+		}
+		if err == nil && found || time.Since(warned) < retryInterval {
+			continue
+		}
+		warned = time.Now()
+		s.metrics.failures.Inc()
+		if err != nil {
 			s.opts.Logger.Warn("Cannot read the cluster's owner record in object storage, will retry", "err", err)
+		} else {
+			s.opts.Logger.Warn("The cluster's owner record is missing in this node's bucket; check its --objstore.config-file and mounts",
+				"record", c.Record)
 		}
 	}
+}
+
+// recordInterval returns the time between two searches for the owner record.
+func (s *shipper) recordInterval(c catalog.Catalog) time.Duration {
+	missing := c.Record != "" && !s.lastRecordCheck().Found
+	if missing || s.opts.Cluster.IsLeader() || s.checkAccess().State != health.Healthy || s.leaderLacksAccess() {
+		return accessInterval
+	}
+	return recordCheckInterval
+}
+
+// lookForRecord reports whether this node's bucket has the owner record. The request doubles as the
+// test of the read access, so it reads another object if the cluster has no record yet.
+func (s *shipper) lookForRecord(ctx context.Context, c catalog.Catalog) (found bool, err error) {
+	err = s.access.testRead(func() error {
+		b, err := s.open()
+		switch {
+		case err != nil:
+		case c.Record == "":
+			_, err = b.Exists(ctx, writeTestPrefix+s.opts.Cluster.ID())
+		default:
+			found, err = findRecord(ctx, b, c)
+		}
+		return err
+	})
+	return found, err
 }
 
 // voterRecordChecks returns the latest record check of each reachable voter that has a bucket, and

@@ -39,6 +39,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
@@ -87,6 +88,7 @@ type shipper struct {
 	opts    Options
 	catalog *catalog.Reader
 	metrics *metrics
+	access  accessState
 
 	mu        sync.Mutex      // Guards the fields below.
 	bucket    objstore.Bucket // Nil until the bucket has been opened.
@@ -106,7 +108,9 @@ func Start(o Options) error {
 	o.Cluster.SetBucketRetention(o.Retention)
 	statusField.Publish(o.Cluster, s.status)
 	recordCheckAttr.Publish(o.Cluster, s.lastRecordCheck)
+	o.Cluster.AddHealthCheck(health.BucketAccess, s.checkAccess)
 	o.Cluster.Go(s.watchRecord)
+	o.Cluster.Go(s.watchWrites)
 	o.Cluster.WhileLeading(s.lead)
 	return nil
 }

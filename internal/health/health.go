@@ -11,6 +11,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/attribute"
@@ -93,6 +94,11 @@ type Condition struct {
 	Reason Reason    `json:"reason"`
 	Detail string    `json:"detail"`
 	Since  time.Time `json:"since"`
+}
+
+// Warning describes the condition of the given node in one line.
+func (c Condition) Warning(node string) string {
+	return fmt.Sprintf("node %s is degraded (%s): %s", node, c.Reason, strings.ReplaceAll(c.Detail, "\n", " "))
 }
 
 // DegradedField lists the conditions of a node in the order of Reasons. It is not reported by a

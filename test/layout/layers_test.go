@@ -29,7 +29,7 @@ var tiers = []tier{
 		"internal/testkit/* internal/util/*",
 		"internal/attribute internal/kv internal/prompatch",
 		"internal/health internal/query/hints internal/query/samplecount internal/query/split internal/query/syntax",
-		"internal/query/admission",
+		"internal/fitness internal/query/admission",
 	}},
 	{0, []string{"ui"}},
 	{1, []string{"storage/plan storage/view", "storage/mem", "storage/blocks", "storage"}},

@@ -1,0 +1,134 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/fitness"
+	"github.com/deucaliondb/deucalion/internal/health"
+)
+
+// remeasureInterval is the interval between the empty entries that the leader of an idle cluster
+// commits while a node has slow log writes.
+const remeasureInterval = time.Second
+
+// fitnessMonitor runs this node's health checks and reports how fit the node is to lead. See
+// package fitness.
+type fitnessMonitor struct {
+	id           string // The ID of this node.
+	raft         *raftHandle
+	fsm          *fsm.FSM
+	log          *raftlog.Stores
+	peers        *peers.Table
+	clock        *peers.Clock
+	disk         *diskspace.Disk
+	settings     *settingsPoller
+	reachability *reachability
+	conditions   *health.Tracker
+
+	policy     fitness.Policy
+	wantsWrite atomic.Bool // See fitness.Report.WantsWrite.
+}
+
+// run adds the checks of this package, and runs all checks until ctx is done.
+func (m *fitnessMonitor) run(ctx context.Context) {
+	add := m.conditions.AddHealthCheck
+	add(health.DiskSpace, func() health.Result { return resultOf(m.disk.Err()) })
+	add(health.Clock, func() health.Result { return resultOf(m.clock.Err()) })
+	add(health.Unreachable, fitness.Debounce(func() health.Result { return fitness.Reachability(m.id, m.otherVoters()) }))
+	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
+	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
+	add(health.BucketAccess, m.checkBucketConfigured)
+	for ; ctx.Err() == nil; Sleep(ctx, peers.PollInterval) {
+		m.conditions.Update()
+		m.policy.Observe(m.conditions.Observations())
+	}
+}
+
+func resultOf(err error) health.Result {
+	if err != nil {
+		return health.Degradedf("%v", err)
+	}
+	return health.OK()
+}
+
+// report returns the fitness of this node for its response to a poll.
+func (m *fitnessMonitor) report() fitness.Report {
+	r := m.policy.Report()
+	r.CannotReach, r.Fsync, r.WantsWrite = m.reachability.unreachable(), m.latency(), m.wantsWrite.Load()
+	return r
+}
+
+// otherVoters returns the fitness of the other voters that have responded within the last second.
+func (m *fitnessMonitor) otherVoters() map[string]fitness.Report {
+	return fitnessOf(m.peers.Fresh(m.raft.otherVoters()))
+}
+
+func fitnessOf(reports map[string]peers.Report) map[string]fitness.Report {
+	out := make(map[string]fitness.Report, len(reports))
+	for id, r := range reports {
+		out[id] = r.Fitness
+	}
+	return out
+}
+
+func (m *fitnessMonitor) latency() (l fitness.Latency) {
+	l.Typical, l.Last, l.Age = m.log.WriteLatency()
+	return l
+}
+
+func (m *fitnessMonitor) checkFsync() health.Result {
+	result, wantsWrite := fitness.Fsync(m.latency(), m.otherVoters())
+	m.wantsWrite.Store(wantsWrite)
+	return result
+}
+
+// checkBucketConfigured fails on a node without a bucket if a majority of the voters has one. On a
+// node with a bucket, the uploader checks the access.
+func (m *fitnessMonitor) checkBucketConfigured() health.Result {
+	if !m.fsm.Settings().Bucket || m.settings.ownSettings().Bucket {
+		return health.Result{}
+	}
+	poll := m.settings.poll(m.settings.cachedReports())
+	withBucket := 0
+	for _, vote := range append(poll.Values, poll.Restarting...) {
+		if vote.Bucket {
+			withBucket++
+		}
+	}
+	if withBucket < peers.Majority(poll.Voters) {
+		return health.Result{}
+	}
+	return health.Degradedf("a majority of the voters uses object storage, but this node has none; set --objstore.config-file")
+}
+
+// remeasure commits an empty entry if the log is idle and a node needs another write to confirm or
+// clear a slow measurement. An entry, unlike a test file, measures the real write path, and does so
+// on all nodes at the same time.
+func (m *fitnessMonitor) remeasure(ctx context.Context) {
+	wanted := false
+	for _, r := range m.peers.Fresh(m.raft.memberIDs()) {
+		wanted = wanted || r.Fitness.WantsWrite
+	}
+	if !wanted || m.latency().Age < remeasureInterval/2 || m.disk.Level() != diskspace.OK {
+		return
+	}
+	// Raft only fails the entry if the leadership moves, and the next leader then takes over.
+	_ = m.raft.await(ctx, m.raft.get().Apply(entry.EncodeNoop(), remeasureInterval))
+}
+
+// remeasureWhileLeading calls remeasure periodically until the term is over.
+func (m *fitnessMonitor) remeasureWhileLeading(term context.Context) {
+	for ; term.Err() == nil; Sleep(term, remeasureInterval) {
+		m.remeasure(term)
+	}
+}

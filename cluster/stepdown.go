@@ -1,0 +1,98 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/fitness"
+	"github.com/deucaliondb/deucalion/internal/health"
+)
+
+const (
+	// minTenure is how long an unfit node leads before it steps down. It lets the other nodes, and
+	// an operator who has asked for the transfer, learn the outcome of the election.
+	minTenure = 2 * time.Second
+	// The delay after a failed transfer doubles between these bounds, because each attempt blocks
+	// writes for up to two election timeouts.
+	minStepDownRetry = time.Second
+	maxStepDownRetry = time.Minute
+)
+
+// stepDown transfers the leadership from an unfit leader to a fitter voter. It uses only
+// connections that this node opens, so it works while nobody can connect to the leader.
+//
+// A full disk and a wrong clock do not wait for it; see healthMonitor.stepDownIfUnhealthy.
+type stepDown struct {
+	id          string // The ID of this node.
+	raft        *raftHandle
+	peers       *peers.Table
+	policy      *fitness.Policy
+	transferrer *transferrer
+	logger      *slog.Logger
+}
+
+// run checks this node's fitness whenever it is the leader, until ctx is done. It does not use
+// WhileLeading, because an unfit leader may take long to start its term.
+func (s *stepDown) run(ctx context.Context) {
+	for ; ctx.Err() == nil; Sleep(ctx, peers.PollInterval) {
+		if term, ok := s.raft.leadingTerm(); ok {
+			s.watchTerm(ctx, term)
+		}
+	}
+}
+
+// watchTerm returns when this node no longer leads the term.
+func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
+	failures := make(map[string]int) // By successor.
+	elected := time.Now()
+	retry, notBefore := minStepDownRetry, elected.Add(minTenure)
+	for ; ctx.Err() == nil && s.raft.isLeader() && s.raft.term() == term; Sleep(ctx, peers.PollInterval) {
+		if time.Now().Before(notBefore) {
+			continue
+		}
+		to, reason := s.choose(elected, failures)
+		if to == "" {
+			continue
+		}
+		if err := s.transfer(ctx, to, reason); err != nil && ctx.Err() == nil && s.raft.isLeader() {
+			s.logger.Warn("Cannot transfer leadership away from this degraded node; will retry", "to", to, "reason", reason, "err", err)
+			failures[to]++
+			notBefore, retry = time.Now().Add(retry), min(2*retry, maxStepDownRetry)
+		}
+	}
+}
+
+// choose returns a voter that is strictly fitter than this node, or "" if there is none. It takes
+// the best of those to which the fewest transfers have failed.
+func (s *stepDown) choose(elected time.Time, failures map[string]int) (to string, reason health.Reason) {
+	if len(s.policy.Report().Unfit) == 0 {
+		return "", ""
+	}
+	voters := s.raft.voters()
+	reports := s.peers.Fresh(s.raft.otherVoters())
+	self := fitness.Leader{ID: s.id, Elected: elected, Voters: fitnessOf(reports)}
+	candidates := rankSuccessors(voters, reports)
+	slices.SortStableFunc(candidates, func(a, b string) int { return failures[a] - failures[b] })
+	for _, id := range candidates {
+		if reason, ok := s.policy.Fitter(self, id); ok && self.Voters[id].ReachesQuorum(len(voters)) {
+			return id, reason
+		}
+	}
+	return "", ""
+}
+
+func (s *stepDown) transfer(ctx context.Context, id string, reason health.Reason) error {
+	to, err := s.transferrer.checkSuccessor(id, s.raft.servers(), s.peers.Poll(ctx, id))
+	if err != nil {
+		return err
+	}
+	s.logger.Warn("Transferring leadership because this node is degraded", "to", id, "reason", reason)
+	s.policy.Transferring(reason, id)
+	return s.transferrer.transferTo(ctx, to)
+}
