@@ -134,7 +134,7 @@
                                               properties:
                                                 reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, bucket_access, cannot_scrape, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
                                                 detail: {type: string, description: Description of the condition for operators.}
-                                                since: {type: string, description: Start time in RFC 3339 format.}
+                                                since: {type: string, format: date-time, description: Start time in RFC 3339 format.}
                                           digest:
                                             type: object
                                             description: Result of the latest consistency check.
