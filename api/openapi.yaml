@@ -132,7 +132,7 @@
                                               type: object
                                               required: [reason, detail, since]
                                               properties:
-                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, bucket_access, cannot_scrape, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
+                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, bucket_access, remote_write_differs, cannot_scrape, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
                                                 detail: {type: string, description: Description of the condition for operators.}
                                                 since: {type: string, format: date-time, description: Start time in RFC 3339 format.}
                                           digest:

@@ -50,7 +50,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.BucketAccess, m.checkBucketConfigured)
 	for ; ctx.Err() == nil; Sleep(ctx, peers.PollInterval) {
 		m.conditions.Update()
-		m.policy.Observe(m.conditions.Observations())
+		m.policy.Observe(m.conditions.Observations(), m.otherVoters())
 	}
 }
 

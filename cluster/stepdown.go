@@ -88,11 +88,12 @@ func (s *stepDown) choose(elected time.Time, failures map[string]int) (to string
 }
 
 func (s *stepDown) transfer(ctx context.Context, id string, reason health.Reason) error {
-	to, err := s.transferrer.checkSuccessor(id, s.raft.servers(), s.peers.Poll(ctx, id))
+	reports := s.peers.Poll(ctx, id)
+	to, err := s.transferrer.checkSuccessor(id, s.raft.servers(), reports)
 	if err != nil {
 		return err
 	}
 	s.logger.Warn("Transferring leadership because this node is degraded", "to", id, "reason", reason)
-	s.policy.Transferring(reason, id)
+	s.policy.Transferring(reason, id, reports[id].Fitness)
 	return s.transferrer.transferTo(ctx, to)
 }

@@ -35,9 +35,13 @@ const (
 	minRulesPersistence = time.Second
 
 	// maxReload is how long a rolling reload may take. After that, a leader that still lacks the
-	// majority's rules is assumed to have been left out.
+	// majority's configuration is assumed to have been left out.
 	maxReload = time.Hour
 )
+
+// configReasons are the reasons that compare a node's configuration with the majority's. One
+// rolling reload can raise several of them.
+var configReasons = []health.Reason{health.RulesDiffer, health.RemoteWriteDiffers}
 
 // Policy holds a node's conditions and the history of its transfers. The zero value is ready to
 // use. Safe for concurrent use.
@@ -46,8 +50,9 @@ type Policy struct {
 	current map[health.Reason]health.Observation
 	history map[health.Reason]history
 
-	// The latest transfer because of health.RulesDiffer, and the rules that this node had then.
-	rulesSuccessor, rulesVersion string
+	reload       Reload
+	reloadConfig string // The configuration of this node when reload was set.
+	reloadReason health.Reason
 }
 
 // history is the past of one reason.
@@ -58,8 +63,9 @@ type history struct {
 	holdEnd     time.Time
 }
 
-// Observe takes the latest results of the node's health checks.
-func (p *Policy) Observe(latest map[health.Reason]health.Observation) {
+// Observe takes the latest results of the node's health checks, and the recent reports of the other
+// voters.
+func (p *Policy) Observe(latest map[health.Reason]health.Observation, voters map[string]Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, reason := range health.Ranked {
@@ -68,9 +74,18 @@ func (p *Policy) Observe(latest map[health.Reason]health.Observation) {
 		}
 	}
 	p.current = latest
-	if latest[health.RulesDiffer].Version != p.rulesVersion || time.Since(p.history[health.RulesDiffer].transferred) > maxReload {
-		p.rulesSuccessor = ""
+	finished := latest[p.reloadReason].State == health.Healthy && voters[p.reload.Successor].Config == p.reloadConfig
+	if finished || p.config() != p.reloadConfig || time.Since(p.history[p.reloadReason].transferred) > maxReload {
+		p.reload = Reload{}
 	}
+}
+
+// config returns the value of Report.Config.
+func (p *Policy) config() (versions string) {
+	for _, reason := range configReasons {
+		versions += p.current[reason].Version + "/"
+	}
+	return versions
 }
 
 // afterRecovery returns h updated for a condition that began at onset and has just ended.
@@ -78,7 +93,7 @@ func (h history) afterRecovery(reason health.Reason, onset time.Time) history {
 	now := time.Now()
 	h.unfitUntil = now.Add(recoveryTime)
 	causedTransfer := h.transferred.After(onset) && now.Sub(h.transferred) <= leaderOnlyWithin
-	if !causedTransfer || reason == health.RulesDiffer { // Leading does not change a node's rules.
+	if !causedTransfer || slices.Contains(configReasons, reason) { // Leading changes no configuration.
 		return h
 	}
 	if onset.Sub(h.holdEnd) > forgetAfter {
@@ -100,7 +115,7 @@ func (p *Policy) setHistory(reason health.Reason, h history) {
 func (p *Policy) Report() Report {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r := Report{Rules: p.current[health.RulesDiffer].Version, RulesSuccessor: p.rulesSuccessor}
+	r := Report{Config: p.config(), Reload: p.reload}
 	now := time.Now()
 	for _, reason := range health.Ranked {
 		switch state, h := p.current[reason].State, p.history[reason]; {
@@ -127,12 +142,7 @@ func (p *Policy) Fitter(l Leader, candidate string) (_ health.Reason, ok bool) {
 	defer p.mu.Unlock()
 	theirs := l.Voters[candidate]
 	for _, reason := range health.Ranked {
-		own := p.current[reason]
-		lasting := own.State == health.Degraded && time.Since(own.Since) >= Persistence
-		if own.State == health.Degraded && reason == health.RulesDiffer {
-			elected := own.Since.Sub(l.Elected) < electedWithin && time.Since(own.Since) >= minRulesPersistence
-			lasting = (lasting || elected) && !l.sameReload(own.Version, theirs.Rules)
-		}
+		lasting := p.callsForTransfer(l, reason)
 		switch {
 		case lasting && slices.Contains(theirs.Healthy, reason):
 			return reason, true
@@ -143,28 +153,41 @@ func (p *Policy) Fitter(l Leader, candidate string) (_ health.Reason, ok bool) {
 	return "", false
 }
 
-// sameReload reports whether a transfer from a leader with ownRules to a node with theirRules would
-// be the second one of a rolling reload. The first leader to be reloaded is in the minority and
-// transfers. Its successor then either gets the same rules while they are still in the minority, or
-// is left with the old rules when the majority changes.
-func (l Leader) sameReload(ownRules, theirRules string) bool {
+// callsForTransfer reports whether the leader has a condition for the reason that it should act on.
+func (p *Policy) callsForTransfer(l Leader, reason health.Reason) bool {
+	own := p.current[reason]
+	switch {
+	case own.State != health.Degraded, slices.Contains(configReasons, reason) && l.inheritedReload(p.config()):
+		return false
+	case reason == health.RulesDiffer && own.Since.Sub(l.Elected) < electedWithin:
+		return time.Since(own.Since) >= minRulesPersistence
+	}
+	return time.Since(own.Since) >= Persistence
+}
+
+// inheritedReload reports whether the leader, which has the given configuration, differs from the
+// majority because of the rolling reload that made it the leader. The first leader to be reloaded
+// is in the minority and transfers. Its successor then either gets the same configuration while
+// that is still in the minority, or is left with the old one when the majority changes.
+func (l Leader) inheritedReload(config string) bool {
 	for _, r := range l.Voters {
-		if r.RulesSuccessor == l.ID && (r.Rules == ownRules || r.Rules == theirRules) {
+		if r.Reload.Successor == l.ID && (config == r.Config || config == r.Reload.SuccessorConfig) {
 			return true
 		}
 	}
 	return false
 }
 
-// Transferring records that this node is about to transfer its leadership for the given reason. It
-// is called in advance because a transfer that times out may still succeed.
-func (p *Policy) Transferring(reason health.Reason, to string) {
+// Transferring records that this node is about to transfer its leadership for the given reason to
+// the voter id with the given report. It is called in advance because a transfer that times out may
+// still succeed.
+func (p *Policy) Transferring(reason health.Reason, id string, r Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := p.history[reason]
 	h.transferred = time.Now()
 	p.setHistory(reason, h)
-	if reason == health.RulesDiffer {
-		p.rulesSuccessor, p.rulesVersion = to, p.current[reason].Version
+	if slices.Contains(configReasons, reason) {
+		p.reload, p.reloadConfig, p.reloadReason = Reload{Successor: id, SuccessorConfig: r.Config}, p.config(), reason
 	}
 }

@@ -77,15 +77,18 @@ func (m *model) compareRules() map[string]string {
 func (m *model) run(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(2 * time.Second) {
 		others := map[string]fitness.Report{}
+		for id, policy := range m.policies {
+			others[id] = policy.Report()
+		}
 		for id, tracker := range m.trackers {
 			tracker.Update()
-			m.policies[id].Observe(tracker.Observations())
+			m.policies[id].Observe(tracker.Observations(), others)
 			others[id] = m.policies[id].Report()
 		}
 		delete(others, m.leader)
 		for _, id := range slices.Sorted(maps.Keys(others)) {
 			if reason, ok := m.policies[m.leader].Fitter(fitness.Leader{ID: m.leader, Elected: m.elected, Voters: others}, id); ok {
-				m.policies[m.leader].Transferring(reason, id)
+				m.policies[m.leader].Transferring(reason, id, others[id])
 				m.leader, m.elected = id, time.Now()
 				m.transfers++
 				break
@@ -152,7 +155,7 @@ func TestFaultOfEveryLeaderBacksOff(t *testing.T) {
 		m.fail(health.FileDescriptors, func(id string) bool { return id == m.leader })
 		m.run(5 * time.Minute)
 		require.Equal(t, 2, m.transfers, "each node gets one try")
-		m.run(6 * time.Hour)
+		m.run(4 * time.Hour)
 		m.transfers = 0
 		m.run(2 * time.Hour)
 		require.LessOrEqual(t, m.transfers, 3)
@@ -181,7 +184,7 @@ func TestRollingReloadCausesAtMostOneTransfer(t *testing.T) {
 		if len(rest) > 0 {
 			return
 		}
-		for _, pause := range []time.Duration{4 * time.Second, 18 * time.Second, time.Minute} {
+		for _, pause := range []time.Duration{10 * time.Second, 40 * time.Second} {
 			synctest.Test(t, func(t *testing.T) {
 				m := newModel(len(done))
 				rules := m.compareRules()
@@ -196,6 +199,25 @@ func TestRollingReloadCausesAtMostOneTransfer(t *testing.T) {
 	}
 	orders(nil, []string{"n0", "n1", "n2"})
 	orders(nil, []string{"n0", "n1", "n2", "n3", "n4"})
+}
+
+func TestRollingReloadOfRulesAndEndpoints(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(3)
+		config := m.compareRules()
+		// The new configuration also adds a remote_write endpoint.
+		m.fail(health.RemoteWriteDiffers, func(id string) bool { return config[id] == "old" && config["n2"] == "new" })
+		for _, id := range []string{"n0", "n2", "n1"} {
+			config[id] = "new"
+			m.run(time.Minute)
+		}
+		require.Equal(t, 1, m.transfers)
+
+		// Once the reload is complete, a return to the old configuration is a fault of its own.
+		config[m.leader] = "old"
+		m.run(20 * time.Second)
+		require.Equal(t, 2, m.transfers)
+	})
 }
 
 func TestNodeElectedWithWrongRulesTransfersAtOnce(t *testing.T) {

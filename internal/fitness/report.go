@@ -31,11 +31,16 @@ type Report struct {
 	// WantsWrite asks the leader for a log entry, so that an idle node can measure Fsync again.
 	WantsWrite bool `json:"wants_write,omitempty"`
 
-	// Rules is the health.Result.Version of the node's rules.
-	Rules string `json:"rules,omitempty"`
-	// RulesSuccessor is the node to which this one has recently transferred its leadership because
-	// of the rules that it still has.
-	RulesSuccessor string `json:"rules_successor,omitempty"`
+	// Config identifies the parts of the node's configuration that are compared with the majority's.
+	Config string `json:"config,omitempty"`
+	// Reload is set while a rolling reload that made this node transfer may still be in progress.
+	Reload Reload `json:"reload,omitzero"`
+}
+
+// Reload describes a transfer that a difference in configuration has caused.
+type Reload struct {
+	Successor       string `json:"successor"`
+	SuccessorConfig string `json:"successor_config"` // Its Report.Config at that time.
 }
 
 // Latency summarizes the durations of a node's latest log writes. It is zero before the first one.

@@ -67,8 +67,9 @@ type Result struct {
 	// Detail describes a degraded state to operators. It is sent to other nodes, so it must not
 	// contain secrets.
 	Detail string
-	// Version is only used with RulesDiffer. It identifies the rules that this node has loaded, so
-	// that the steps of one rolling reload can be told apart from separate faults.
+	// Version is only used with RulesDiffer and RemoteWriteDiffers, in every State. It identifies
+	// the configuration that this node has loaded, so that the steps of one rolling reload can be
+	// told apart from separate faults.
 	Version string
 }
 

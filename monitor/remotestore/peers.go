@@ -45,7 +45,13 @@ func (s *Shipper) joinCluster(c Cluster) {
 	endpointsAttribute.Publish(c, s.ownEndpoints)
 	c.HandlePeers(relayPath, http.HandlerFunc(s.serveRelay))
 	c.AddHealthCheck(health.CannotRemoteWrite, s.checkRoutes)
-	c.AddHealthCheck(health.RemoteWriteDiffers, s.checkEndpoints)
+	c.AddHealthCheck(health.RemoteWriteDiffers, func() health.Result {
+		result := s.checkEndpoints()
+		for _, e := range s.ownEndpoints() {
+			result.Version += e.ID
+		}
+		return result
+	})
 }
 
 // ownEndpoints returns the value of endpointsAttribute.
