@@ -14,6 +14,9 @@ import (
 const (
 	// commitFailureDelay is how long all commits must fail before peers take over.
 	commitFailureDelay = 5 * time.Second
+	// commitStallDelay is how long commits may wait without any success before peers take over. A
+	// commit that cannot reach the leader fails only after a much longer timeout.
+	commitStallDelay = 4 * time.Second
 	// commitRecoveryDelay is how long commits must succeed before peers stop again.
 	commitRecoveryDelay = 30 * time.Second
 	// commitFailureExpiry clears the condition on a node that no longer has any targets.
@@ -28,13 +31,25 @@ type commitTracker struct {
 	firstFailure time.Time  // The first failure since the last success, or zero.
 	lastFailure  time.Time
 	tripped      bool
+	pending      int       // The number of commits in flight.
+	lastProgress time.Time // When a commit last succeeded, or the first pending one started.
+}
+
+// begin records the start of a commit.
+func (c *commitTracker) begin(now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pending++; c.pending == 1 {
+		c.lastProgress = now
+	}
 }
 
 // record takes the result of a commit.
 func (c *commitTracker) record(err error, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err == nil {
+	if c.pending--; err == nil {
+		c.lastProgress = now
 		c.firstFailure, c.tripped = time.Time{}, c.tripped && now.Sub(c.lastFailure) < commitRecoveryDelay
 		return
 	}
@@ -58,6 +73,16 @@ func (c *commitTracker) failing(now time.Time) bool {
 	return c.tripped && now.Sub(c.lastFailure) < commitFailureExpiry
 }
 
+// unreliable reports whether this node's commits are failing or stalled.
+func (c *commitTracker) unreliable(now time.Time) bool {
+	if c.failing(now) {
+		return true
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.pending > 0 && now.Sub(c.lastProgress) >= commitStallDelay
+}
+
 // trackedAppendable reports the result of every commit to a commitTracker.
 type trackedAppendable struct {
 	storage.AppendableV2
@@ -73,8 +98,8 @@ type trackedAppender struct {
 	tracker *commitTracker
 }
 
-func (a trackedAppender) Commit() error {
-	err := a.AppenderV2.Commit()
-	a.tracker.record(err, time.Now())
-	return err
+func (a trackedAppender) Commit() (err error) {
+	a.tracker.begin(time.Now())
+	defer func() { a.tracker.record(err, time.Now()) }()
+	return a.AppenderV2.Commit()
 }

@@ -28,7 +28,7 @@ var stateAttribute = attribute.NewKey[scrapeState]("scrape_state")
 type scrapeState struct {
 	// DeclinedHash is the hash of the list at declinedPath. It is empty if the list is.
 	DeclinedHash string `json:"declined_hash,omitempty"`
-	// CannotCommit is true while the node's scrapes fail to commit. See commitTracker.
+	// CannotCommit is true while the node's commits fail or stall. See commitTracker.
 	CannotCommit bool `json:"cannot_commit,omitempty"`
 }
 
@@ -52,7 +52,7 @@ type declinedTargets struct {
 
 // state returns the value of stateAttribute.
 func (s *Scraper) state() scrapeState {
-	return scrapeState{DeclinedHash: s.declined.Load().hash, CannotCommit: s.commits.failing(time.Now())}
+	return scrapeState{DeclinedHash: s.declined.Load().hash, CannotCommit: s.commits.unreliable(time.Now())}
 }
 
 // serveDeclined serves declinedPath.

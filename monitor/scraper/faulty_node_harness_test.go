@@ -80,9 +80,10 @@ type fakeNode struct {
 	mux        http.ServeMux
 	attributes map[string]func() any
 
-	response   response
-	commitErr  error
-	oldVersion bool
+	response    response
+	commitErr   error
+	commitDelay time.Duration
+	oldVersion  bool
 }
 
 // runFakeNodes runs test on a cluster whose nodes have each discovered the given number of targets. If
@@ -298,6 +299,9 @@ func (a *upAppender) Rollback() error { return nil }
 
 func (a *upAppender) Commit() (err error) {
 	c := a.node.c
+	var delay time.Duration
+	c.locked(func() { delay = a.node.commitDelay })
+	time.Sleep(delay)
 	c.locked(func() {
 		if err = a.node.commitErr; err == nil {
 			for _, s := range a.samples {

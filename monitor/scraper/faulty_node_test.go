@@ -221,3 +221,13 @@ func TestDeclineExpiresWhenTargetIsDown(t *testing.T) {
 		c.requireScraped(2, 0)
 	})
 }
+
+// Peers take over from a node whose commits hang, without waiting for the commits to time out.
+func TestNodeWithStalledCommits(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 60, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		c.locked(func() { c.nodes[2].commitErr, c.nodes[2].commitDelay = context.DeadlineExceeded, 10*time.Second })
+		time.Sleep(9 * time.Second)
+		require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[0].targets)+testutil.ToFloat64(c.nodes[1].targets))
+	})
+}

@@ -95,7 +95,7 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 		now.machines = machinesOf(machines)
 	}
 	leader, known := s.cluster.Leader()
-	canCommit := !s.commits.failing(time.Now())
+	canCommit := s.cluster.Ready() == nil && !s.commits.unreliable(time.Now())
 	seesLeader := false
 	for _, m := range s.view.members(time.Now()) {
 		seesLeader = seesLeader || known && m.ID == leader

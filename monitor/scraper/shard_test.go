@@ -175,6 +175,7 @@ func (v *fakeCluster) HandlePeers(string, http.Handler)    {}
 func (v *fakeCluster) Tell(string, func() any)             {}
 func (v *fakeCluster) Machines() (map[string]string, bool) { return nil, false }
 
+func (v *fakeCluster) Ready() error              { return nil }
 func (v *fakeCluster) ID() string                { return "n1" }
 func (v *fakeCluster) Leader() (string, bool)    { return v.leader, v.leader != "" }
 func (v *fakeCluster) Members() []cluster.Member { return v.members }
