@@ -113,10 +113,12 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 		n.Guard()
 		c.nodes = append(c.nodes, n)
 	}
-	c.configure(yaml)
 	for _, n := range c.nodes {
 		n.Start()
 	}
+	// Let the nodes see each other first. Otherwise one of them may briefly scrape other targets.
+	time.Sleep(time.Second)
+	c.configure(yaml)
 	t.Cleanup(func() {
 		c.removeLatency()
 		var stopped sync.WaitGroup
@@ -126,7 +128,7 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 		stopped.Wait()
 		time.Sleep(time.Minute) // Let the connections close.
 	})
-	time.Sleep(time.Minute)
+	time.Sleep(time.Minute - time.Second)
 	return c
 }
 
