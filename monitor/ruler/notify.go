@@ -199,6 +199,8 @@ func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Re
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
 }
 
+// deliver sends b through the relay. It sends b only from this node if there is no relay, or if
+// several entries have the Alertmanager's URL, because a peer could not tell which one b is for.
 func (n *termNotifier) deliver(b batch) error {
 	switch own := len(n.discovery.endpointsOf(b.target())); {
 	case n.relay == nil:
@@ -208,7 +210,7 @@ func (n *termNotifier) deliver(b batch) error {
 		ctx, cancel := context.WithTimeout(n.ctx, minHedgeDelay)
 		defer cancel()
 		return n.relay.deliver(ctx, b)
-	case own <= 1: // See errAmbiguous.
+	case own <= 1:
 		return n.relay.deliver(n.ctx, b)
 	}
 	if err := confirmBeforeSend(n.ctx, n.confirmLeader); err != nil {

@@ -29,6 +29,9 @@ func discoveryKey(i int) string { return fmt.Sprintf("config-%d", i) }
 // with external labels only, and the peer that sends them applies its own relabeling.
 func withRelayEntry(c *config.Config) *config.Config {
 	relayed := config.DefaultAlertmanagerConfig
+	// On reload, the notifier passes queues on between entries with equal settings. No entry in a
+	// configuration file has this scheme, so none can inherit the queues of this one.
+	relayed.Scheme = relayScheme
 	entries := config.AlertmanagerConfigs{&relayed}
 	for _, am := range c.AlertingConfig.AlertmanagerConfigs {
 		own := *am

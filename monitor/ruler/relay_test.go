@@ -278,6 +278,19 @@ func TestAlertsReachTheAlertmanagersOfPeers(t *testing.T) {
 	}
 }
 
+// An entry without targets must not take over the queues for the Alertmanagers of peers.
+func TestReloadWithEmptyEntryDoesNotDuplicateAlerts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := alerting() + "alerting: {alertmanagers: [{static_configs: []}]}"
+		h := startRelay(t.Context(), t, leader, alerting("a"))
+		for range 30 { // The notifier matches its entries in random order.
+			h.reload(0, leader)
+			h.send("A")
+			require.Equal(t, []string{"n2>a"}, h.takeRequests())
+		}
+	})
+}
+
 func TestRelayIsRefused(t *testing.T) {
 	twoTenants := alerting("a") + "  - {static_configs: [{targets: [a]}], http_headers: {Tenant: {values: [other]}}}\n"
 	for name, c := range map[string]struct {
