@@ -162,6 +162,18 @@ func TestValues(t *testing.T) {
 	require.NotContains(t, string(rendered), "name: deucalion-nodes")
 }
 
+// TestKubernetesFlagInExtraArgs checks that extraArgs can set or clear --cluster.kubernetes. A node
+// does not start if a flag is repeated.
+func TestKubernetesFlagInExtraArgs(t *testing.T) {
+	for _, flag := range []string{"--cluster.kubernetes", "--no-cluster.kubernetes"} {
+		got := render(t, "metrics", map[string]any{"extraArgs": []any{flag}})
+		args := slices.DeleteFunc(containerOf(got["StatefulSet metrics"])["args"].([]any), func(arg any) bool {
+			return !strings.HasSuffix(arg.(string), "cluster.kubernetes")
+		})
+		require.Equal(t, []any{flag}, args)
+	}
+}
+
 // TestObjectStorage checks that the objstore value mounts the secret and sets external labels. A
 // node with object storage does not start without external labels.
 func TestObjectStorage(t *testing.T) {

@@ -53,7 +53,8 @@ spec:
         - --cluster.key-secret={{ .Values.keySecret | default .Release.Name }}
         - --cluster.bootstrap-expect={{ .Values.replicas }}
         - --cluster.peer={{ .Release.Name }}-nodes:9190
-        {{- if not (has "--cluster.kubernetes" (.Values.extraArgs | default list)) }}
+        {{- $extraArgs := .Values.extraArgs | default list }}
+        {{- if not (or (has "--cluster.kubernetes" $extraArgs) (has "--no-cluster.kubernetes" $extraArgs)) }}
         - --cluster.kubernetes # keeps the last pod in the Service, and follows a scale-down
         {{- end }}
         {{- with .Values.retention }}
