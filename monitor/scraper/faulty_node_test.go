@@ -229,5 +229,10 @@ func TestNodeWithStalledCommits(t *testing.T) {
 		c.locked(func() { c.nodes[2].commitErr, c.nodes[2].commitDelay = context.DeadlineExceeded, 10*time.Second })
 		time.Sleep(9 * time.Second)
 		require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[0].targets)+testutil.ToFloat64(c.nodes[1].targets))
+
+		// The scrape manager waits for commits under a mutex when it stops, and simulated time stands
+		// still while a goroutine waits for a mutex.
+		c.locked(func() { c.nodes[2].commitDelay = 0 })
+		time.Sleep(10 * time.Second)
 	})
 }
