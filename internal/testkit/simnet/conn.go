@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -27,6 +28,7 @@ type endpoint struct {
 	host        *Host
 	local, addr netip.AddrPort
 	peer        *endpoint
+	opened      Flow       // from the host that dialed to the host that accepted
 	cond        *sync.Cond // signaled when a blocked Read or Write may be able to proceed
 
 	inbox      []packet // packets sent by the peer and not yet read
@@ -83,6 +85,7 @@ func (e *endpoint) Read(p []byte) (int, error) {
 		case len(p) == 0:
 			return 0, nil
 		case n.cuts[e.peer.flow()]: // Wait until Cut restores the flow.
+		case slices.Contains(n.firewall, e.opened):
 		case len(e.inbox) > 0 && !now.Before(e.inbox[0].due):
 			return e.takeLocked(p), nil
 		case len(e.inbox) == 0 && e.peerClosed && !now.Before(e.lastDue):

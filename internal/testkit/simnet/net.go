@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package simnet is an in-memory network for tests. It simulates TCP connections between hosts,
-// with latency, partitions and killed processes.
+// with latency, partitions, firewalls and killed processes.
 //
 // It is designed for testing/synctest, where an hour of a cluster's simulated time takes seconds.
 // Simulated time does not advance while a goroutine waits for a mutex, so all long waits use
@@ -14,6 +14,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -29,7 +30,8 @@ type Net struct {
 	mu        sync.Mutex // protects the fields below and the state of all connections and listeners
 	rng       *rand.Rand
 	cuts      map[Flow]bool
-	reset     bool // Partitioned connections are reset instead of hanging.
+	reset     bool   // Partitioned connections are reset instead of hanging.
+	firewall  []Flow // Connections that are opened in these directions hang.
 	slow      map[Flow]time.Duration
 	listeners map[netip.AddrPort]*listener
 	endpoints map[*endpoint]struct{}
@@ -73,6 +75,17 @@ func (n *Net) Cut(reset bool, flows ...Flow) {
 		if reset && (n.cuts[e.flow()] || n.cuts[e.peer.flow()]) {
 			e.resetLocked()
 		}
+		e.cond.Broadcast()
+	}
+}
+
+// SetFirewall drops all packets of the connections that From opens or has opened to To, replacing
+// any earlier setting. Unlike with Cut, connections that To opens to From work in both directions.
+func (n *Net) SetFirewall(blocked ...Flow) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.firewall = blocked
+	for e := range n.endpoints {
 		e.cond.Broadcast()
 	}
 }
@@ -155,6 +168,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		there, back := Flow{h.name, to}, Flow{to, h.name}
 		latency := n.latencyLocked(there) + n.latencyLocked(back)
 		cut, reset, dead := n.cuts[there] || n.cuts[back], n.reset, h.dead
+		dropped := cut && !reset || slices.Contains(n.firewall, there)
 		n.mu.Unlock()
 		select { // The handshake takes a round trip.
 		case <-ctx.Done():
@@ -164,7 +178,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		switch {
 		case dead:
 			return fail(syscall.ENETDOWN)
-		case cut && !reset: // Like TCP, retransmit the SYN with exponential backoff.
+		case dropped: // Like TCP, retransmit the SYN with exponential backoff.
 			select {
 			case <-ctx.Done():
 			case <-time.After(backoff):
@@ -191,6 +205,7 @@ func (n *Net) connect(from *Host, l *listener) (net.Conn, error) {
 	here := netip.AddrPortFrom(from.ip, n.port)
 	a, b := newEndpoint(from, here, l.addr), newEndpoint(l.host, l.addr, here)
 	a.peer, b.peer = b, a
+	a.opened, b.opened = a.flow(), a.flow()
 	n.endpoints[a], n.endpoints[b] = struct{}{}, struct{}{}
 	l.waiting = append(l.waiting, b)
 	l.cond.Signal()

@@ -85,3 +85,39 @@ func TestCutsAndDeadlines(t *testing.T) {
 		require.ErrorIs(t, err, syscall.ECONNREFUSED)
 	})
 }
+
+func TestFirewall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New(1, time.Millisecond, 0)
+		a, b, ha, hb := pair(t, n)
+		n.SetFirewall(Flow{"a", "b"})
+		deliver := func(from, to net.Conn) error {
+			_, err := io.WriteString(from, "x")
+			require.NoError(t, err)
+			require.NoError(t, to.SetReadDeadline(time.Now().Add(time.Second)))
+			_, err = to.Read(make([]byte, 1))
+			return err
+		}
+		require.ErrorIs(t, deliver(a, b), os.ErrDeadlineExceeded)
+		require.ErrorIs(t, deliver(b, a), os.ErrDeadlineExceeded)
+
+		lb, err := hb.Listen("127.0.1.2:1")
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err = ha.Dial(ctx, lb.Addr().String())
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+
+		la, err := ha.Listen("127.0.1.1:1")
+		require.NoError(t, err)
+		out, err := hb.Dial(t.Context(), la.Addr().String())
+		require.NoError(t, err)
+		in, err := la.Accept()
+		require.NoError(t, err)
+		require.NoError(t, deliver(out, in))
+		require.NoError(t, deliver(in, out))
+
+		n.SetFirewall()
+		require.NoError(t, deliver(a, b))
+	})
+}
