@@ -88,18 +88,12 @@ func (m *monitoring) warnLocalAddresses(context.Context) {
 }
 
 // startRemoteWrite sends committed samples to the remote_write endpoints of the configuration file.
-// Samples that scrapes and rules write after it has stopped are sent by the next leader, which
-// resumes from the recorded log position.
 func (m *monitoring) startRemoteWrite(o remotestore.ShipperOptions) error {
-	o.Log, o.Cluster, o.FSM, o.Dir = m.repl.Cluster, m.repl.Cluster, m.repl.FSM, m.env.Dir
 	o.TypeAndUnitLabels = m.features.has("type-and-unit-labels")
-	o.Logger, o.Registerer = m.env.ComponentLogger("remote"), m.env.Registerer
-	sender, err := remotestore.NewShipper(o)
+	sender, err := node.StartRemoteWrite(m.env, m.repl, o)
 	if err != nil {
 		return err
 	}
 	m.reloader.subscribe("remote_storage", sender.ApplyConfig)
-	m.env.Shutdown.DeferBestEffort(node.RemoteWriteTimeout, sender.Stop, m.env.Logger,
-		"Aborted remote write during shutdown; the next leader sends the remaining samples")
 	return nil
 }

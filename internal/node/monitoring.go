@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/monitor/remotestore"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
@@ -55,4 +56,19 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 		return nil
 	})
 	return rules, nil
+}
+
+// StartRemoteWrite starts sending committed samples to remote-write endpoints, once a configuration
+// is applied. It sets the fields of o that refer to other components. Samples that are written
+// after it has stopped are sent by the next leader, which resumes from the recorded log position.
+func StartRemoteWrite(env Env, r *Replication, o remotestore.ShipperOptions) (*remotestore.Shipper, error) {
+	o.Log, o.Cluster, o.FSM, o.Dir = r.Cluster, r.Cluster, r.FSM, env.Dir
+	o.Logger, o.Registerer = env.ComponentLogger("remote"), env.Registerer
+	s, err := remotestore.NewShipper(o)
+	if err != nil {
+		return nil, err
+	}
+	env.Shutdown.DeferBestEffort(remoteWriteTimeout, s.Stop, env.Logger,
+		"Aborted remote write during shutdown; the next leader sends the remaining samples")
+	return s, nil
 }

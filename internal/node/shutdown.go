@@ -15,9 +15,9 @@ import (
 // Timeouts of the shutdown steps. Together they fit into the grace period of 90 seconds that the
 // files in deploy/ configure.
 const (
-	// RemoteWriteTimeout bounds the flush to remote-write endpoints. The next leader sends the
+	// remoteWriteTimeout bounds the flush to remote-write endpoints. The next leader sends the
 	// rest.
-	RemoteWriteTimeout = 8 * time.Second
+	remoteWriteTimeout = 8 * time.Second
 	// rulesTimeout is short because no node evaluates rules while the ruler stops. The next leader
 	// catches up on the missed evaluations.
 	rulesTimeout    = 3 * time.Second

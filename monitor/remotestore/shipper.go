@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"path/filepath"
 	"sync"
 	"time"
@@ -50,8 +51,10 @@ type ShipperOptions struct {
 	FlushDeadline time.Duration
 	// TypeAndUnitLabels enables the feature type-and-unit-labels.
 	TypeAndUnitLabels bool
-	Logger            *slog.Logger
-	Registerer        prometheus.Registerer
+	// Transport replaces the configured HTTP client of all endpoints in tests. Optional.
+	Transport  http.RoundTripper
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer
 }
 
 // Shipper sends committed samples to the configured remote-write endpoints while this node is the
@@ -105,6 +108,11 @@ func (s *Shipper) ApplyConfig(c *config.Config) error {
 	endpoints, err := newEndpoints(c)
 	if err != nil {
 		return err
+	}
+	if s.opts.Transport != nil {
+		for _, e := range endpoints {
+			e.client.Load().Client = &http.Client{Transport: s.opts.Transport}
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
