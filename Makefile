@@ -32,6 +32,7 @@ ESSENTIAL := ./test/kill ./test/admin
 APART     := ./test/crash
 # Simulated time accesses a variable of the Go runtime; see test/simulation/clock_test.go.
 SIMULATION := simulation,remove_all_sd -ldflags=-checklinkname=0
+SIMULATION_TESTS := ^(TestLives|TestOutages|TestGrayFailures|TestDisksGoBack|TestHistory|TestOwnership|TestBucket.*)$$
 # The property tests create thousands of small files that need no durability, so use tmpfs.
 UNITTMP := $(shell [ -w /dev/shm ] && echo /dev/shm || echo /tmp)
 
@@ -202,7 +203,7 @@ alerts: ## kill the leader every 20 s and count notifications in a real Alertman
 
 simulation: ## simulate a cluster for LIVES (4) runs of one hour with 250 faults each; DEUCALION_SIMULATION_SEED repeats a run
 	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./test/simulation \
-	  -run '$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,^(TestLives|TestOutages|TestDisksGoBack|TestHistory|TestOwnership|TestBucket.*)$$)'
+	  -run '$(if $(DEUCALION_SIMULATION_GRAY),^TestGrayFailures$$,$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,$(SIMULATION_TESTS)))'
 
 upgrade: ## do a rolling upgrade under load from the commit PREVIOUS (the latest release) to this tree
 	test/scripts/debian-haproxy.sh

@@ -17,6 +17,7 @@
 //   - TestLives injects partitions, crashes, power loss, and disk and clock faults.
 //   - TestOutages repeatedly loses quorum for minutes. Set DEUCALION_SIMULATION_OUTAGES=yes to
 //     reproduce one of its runs.
+//   - TestGrayFailures half breaks one node at a time; see below.
 //   - TestDisksGoBack rolls disks back to earlier states.
 //   - TestHistory simulates days with a local retention of hours and a failing object storage. It
 //     checks every query result against a model, even after all disks were rolled back by days.
@@ -31,16 +32,34 @@
 //   - No rule evaluation is missed and targets are scraped, except briefly after a quorum loss.
 //   - The cluster is healthy a few minutes after the last fault.
 //
+// # Gray failures
+//
+// A run of TestGrayFailures is a sequence of phases. In each, the leader, a follower or all nodes
+// have one fault for two minutes: wrong credentials, a firewall, empty discovery, other rules, slow
+// fsync, no access to the bucket, or a broken link. Four consecutive seeds cover all phases. A
+// regular expression selects phases by name:
+//
+//	make simulation DEUCALION_SIMULATION_GRAY='fsync on the leader|cut link'
+//
+// The cluster has 30 seconds to work around a fault. These invariants hold in each phase:
+//
+//   - From the next interval on, every target and rule has a sample at least every 1.5 intervals.
+//     After kill -9 and during a rolling reload, that holds without any time to recover.
+//   - Every alert is delivered and keeps its state, and remote write loses no sample.
+//   - Healthy nodes accept writes and reads, and the faulty node reports why it is degraded.
+//   - Leadership changes at most once, and only if the leader has the fault or the rules change.
+//   - A fault of all nodes moves no target. Without a fault, no request is sent twice.
+//
 // # Real and simulated parts
 //
 // Each node is built with the constructors of internal/node, in the same order as in package
 // server, and shuts down in the same order and with the same timeouts. That covers the data
 // directory lock, the state machine, Raft, imports, consistency checks, retention, series limits,
 // crash-loop protection, the appender, island mode (the degraded mode without quorum), migration,
-// long-term storage, scraping and rules.
+// long-term storage, scraping, rules and remote write.
 //
-// The network, the files of the Raft log, the free disk space, the wall clock and the object
-// storage are replaced, so that faults can be injected into them.
+// The network, the files of the Raft log, the free disk space, the wall clock, service discovery
+// and the object storage are replaced, so that faults can be injected into them.
 //
 // These parts of the server are left out:
 //
@@ -48,6 +67,5 @@
 //     Clients call the components directly.
 //   - Query admission and tracing, because they depend on the memory and the global variables of the
 //     process, which all simulated nodes share. Rules use a plain PromQL engine.
-//   - Flags, configuration reloads, remote write and remote read, because no run exercises them. A
-//     run applies one fixed configuration at startup.
+//   - Flags and remote read, because no run exercises them. A reload calls the components directly.
 package simulation

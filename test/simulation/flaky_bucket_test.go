@@ -105,11 +105,11 @@ func (c *flakyBucket) asOf(at time.Time) objstore.Bucket {
 	return out
 }
 
-// bucketClient is the connection of one process to a flakyBucket. Its requests fail once the
-// process has been killed.
+// bucketClient is the connection of one process to a flakyBucket. Its requests fail while denied
+// is set, for example because the process has been killed.
 type bucketClient struct {
 	*flakyBucket
-	killed *atomic.Bool
+	denied *atomic.Bool
 }
 
 // request simulates the latency of a request, and returns an error if the request should fail.
@@ -125,7 +125,7 @@ func (a bucketClient) request(ctx context.Context) error {
 		return ctx.Err()
 	case <-time.After(wait):
 	}
-	if hung || a.killed.Load() || a.random() < m.fail {
+	if hung || a.denied.Load() || a.random() < m.fail {
 		return errBucket
 	}
 	return nil

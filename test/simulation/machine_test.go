@@ -82,7 +82,7 @@ func (m *machine) stop() {
 // were not synced.
 func (m *machine) kill(powerLoss bool) {
 	p := m.running.Swap(nil)
-	p.killed.Store(true)
+	p.bucketDenied.Store(true)
 	if powerLoss {
 		m.disk.CutPower()
 	}

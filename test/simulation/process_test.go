@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 	commonconfig "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
@@ -36,6 +37,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/monitor/remotestore"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 	"github.com/deucaliondb/deucalion/storage"
@@ -73,7 +75,9 @@ type process struct {
 	shutdown node.Shutdown
 	registry *prometheus.Registry
 	fatal    atomic.Pointer[error]
-	killed   atomic.Bool
+
+	configUsers  []func(*config.Config) error // the components that apply a configuration, in order
+	bucketDenied atomic.Bool                  // whether all requests to the object storage fail
 
 	mu     sync.Mutex // protects closed
 	closed bool
@@ -105,7 +109,7 @@ func (p *process) start(logger *slog.Logger) error {
 
 	longTerm := node.LongTermOptions{CacheBytes: cacheBytes, FileLabels: p.externalLabels}
 	if p.bucket != nil {
-		longTerm.OpenBucket = func() (objstore.Bucket, error) { return bucketClient{p.bucket, &p.killed}, nil }
+		longTerm.OpenBucket = func() (objstore.Bucket, error) { return bucketClient{p.bucket, &p.bucketDenied}, nil }
 	}
 	if p.longTerm, err = node.OpenLongTerm(env, repl, longTerm); err != nil {
 		return err
@@ -114,6 +118,14 @@ func (p *process) start(logger *slog.Logger) error {
 		return err
 	}
 	if err := p.longTerm.StartUploads(env); err != nil {
+		return err
+	}
+	shipper, err := node.StartRemoteWrite(env, repl, remotestore.ShipperOptions{Transport: p.transport()})
+	if err != nil {
+		return err
+	}
+	p.configUsers = append(p.configUsers, shipper.ApplyConfig)
+	if err := p.loadConfig(); err != nil {
 		return err
 	}
 	activity.WatchStartup(env, p.cluster, func() {})
@@ -153,18 +165,13 @@ func (p *process) clusterConfig() cluster.Config {
 
 // startMonitoring starts scraping, rules and island mode on the simulated network.
 func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
-	conf, err := config.Load(p.m.w.config, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return err
-	}
 	sd, err := discovery.CreateAndRegisterSDMetrics(p.registry)
 	if err != nil {
 		return err
 	}
-	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return p.host.Dial(ctx, address) }
 	scrapes, err := node.StartScraper(env, repl, p.suspects, scraper.Options{
 		Appendable: delayedAppendable{repl.Island, int64(3 * p.incarnation % 10)}, SDMetrics: sd,
-		Scrape: scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(dial)}},
+		Scrape: scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(p.dial)}},
 	})
 	if err != nil {
 		return err
@@ -174,14 +181,41 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 	rules, err := node.StartRuler(env, repl, p.suspects, node.StartMigration(env, repl), ruler.Options{
 		Source: p.longTerm.Queryable, Parser: parse, SDMetrics: sd,
 		Engine:          promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: 5 * time.Minute, Parser: parse}),
-		OutageTolerance: time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: time.Minute,
-		QueueCapacity: 1000, MaxBatchSize: 100, Drain: true, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true},
+		OutageTolerance: time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: resendDelay,
+		QueueCapacity: 1000, MaxBatchSize: 100, Drain: true, Transport: p.transport(),
 	})
 	if err != nil {
 		return err
 	}
 	repl.EnableIsland(env)
-	return errors.Join(scrapes.ApplyConfig(conf), rules.ApplyConfig(conf, &url.URL{Scheme: "http", Host: "deucalion"}))
+	p.configUsers = append(p.configUsers, scrapes.ApplyConfig, func(c *config.Config) error {
+		return rules.ApplyConfig(c, &url.URL{Scheme: "http", Host: "deucalion"})
+	})
+	return nil
+}
+
+func (p *process) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	return p.host.Dial(ctx, address)
+}
+
+// transport returns an HTTP transport on the simulated network.
+func (p *process) transport() http.RoundTripper {
+	return &http.Transport{DialContext: p.dial, DisableKeepAlives: true}
+}
+
+// loadConfig applies the configuration of the machine, at startup or as a reload.
+func (p *process) loadConfig() error {
+	conf, err := config.Load(p.m.w.config, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	if edit := p.m.w.editConfig; edit != nil {
+		edit(p.m, conf)
+	}
+	for _, apply := range p.configUsers {
+		err = errors.Join(err, apply(conf))
+	}
+	return err
 }
 
 // drainUsers rejects new calls of machine.use and waits for the running ones.
@@ -203,18 +237,24 @@ func (p *process) enter() bool {
 
 // metric returns the sum of a counter or gauge over all of its series.
 func (p *process) metric(name string) (sum float64) {
+	for _, m := range p.series(name) {
+		sum += m.GetCounter().GetValue() + m.GetGauge().GetValue()
+	}
+	return sum
+}
+
+// series returns the series of one of the node's own metrics.
+func (p *process) series(name string) []*dto.Metric {
 	families, err := p.registry.Gather()
 	if err != nil {
 		p.m.w.Error(err)
 	}
 	for _, f := range families {
 		if f.GetName() == name {
-			for _, m := range f.GetMetric() {
-				sum += m.GetCounter().GetValue() + m.GetGauge().GetValue()
-			}
+			return f.GetMetric()
 		}
 	}
-	return sum
+	return nil
 }
 
 // delayedAppendable adds a few milliseconds to the timestamps of scrapes. Scrapes start slightly

@@ -23,6 +23,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
@@ -45,15 +46,17 @@ func TestMain(m *testing.M) {
 // faults.
 type world struct {
 	*testing.T
-	seed      uint64
-	net       *simnet.Net
-	dir       string
-	config    string // Prometheus configuration of all nodes
-	logger    *slog.Logger
-	machines  []*machine
-	killed    sync.WaitGroup    // killed processes that are still shutting down
-	nodeCount int               // number of node IDs assigned so far
-	leaders   map[uint64]string // leader of each term; owned by watchLeaders
+	seed   uint64
+	net    *simnet.Net
+	dir    string
+	config string // Prometheus configuration of all nodes
+	// editConfig, if not nil, changes config before the node of a machine applies it.
+	editConfig func(*machine, *config.Config)
+	logger     *slog.Logger
+	machines   []*machine
+	killed     sync.WaitGroup    // killed processes that are still shutting down
+	nodeCount  int               // number of node IDs assigned so far
+	leaders    map[uint64]string // leader of each term; owned by watchLeaders
 	// allDisksFull holds the times at which all disks were full. Rule results are lost then, as
 	// they are on a single Prometheus server.
 	allDisksFull []time.Time
@@ -208,6 +211,7 @@ func (w *world) writeConfig() {
 // stopAll heals the network and stops all nodes.
 func (w *world) stopAll() {
 	w.net.Cut(false)
+	w.net.SetFirewall()
 	w.net.SetLatency(nil)
 	for _, m := range w.machines {
 		if m.running.Load() != nil {
