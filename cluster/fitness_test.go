@@ -23,6 +23,16 @@ import (
 type grayFaults struct {
 	slowDisk sync.Map // The keys are node IDs.
 	blocked  sync.Map // The keys are addresses that accept no new connections.
+	dialed   sync.Map // Maps each connection to the address that was dialed.
+}
+
+// closeInbound closes the connections that other nodes have opened to the address.
+func (f *grayFaults) closeInbound(address string) {
+	for conn, to := range f.dialed.Range {
+		if to == address {
+			_ = conn.(net.Conn).Close()
+		}
+	}
 }
 
 // firewalled is a network whose existing connections survive a block.
@@ -35,7 +45,11 @@ func (f firewalled) Dial(ctx context.Context, address string) (net.Conn, error) 
 	if _, ok := f.faults.blocked.Load(address); ok {
 		return nil, syscall.ECONNREFUSED
 	}
-	return f.Network.Dial(ctx, address)
+	conn, err := f.Network.Dial(ctx, address)
+	if err == nil {
+		f.faults.dialed.Store(conn, address)
+	}
+	return conn, err
 }
 
 func startGrayCluster(t *sim) (f *grayFaults, leader *testNode, rest []*testNode) {
@@ -98,6 +112,23 @@ func TestLeaderThatAcceptsNoNewConnectionsStepsDown(t *testing.T) {
 		for i, n := range rest {
 			n.mustWrite(i)
 			require.Empty(t, n.degraded())
+		}
+	})
+}
+
+func TestUnreachableLeaderStepsDownOnce(t *testing.T) {
+	simulate(t, func(t *sim) {
+		faults, leader, rest := startGrayCluster(t)
+		term, _ := leader.LeadingTerm()
+		faults.blocked.Store(leader.Address(), true)
+		faults.closeInbound(leader.Address())
+		require.Eventually(t, func() bool { return !leader.IsLeader() }, 20*time.Second, 100*time.Millisecond)
+		time.Sleep(20 * time.Second) // The former leader keeps campaigning, which must not disturb.
+		for i, n := range rest {
+			require.NoError(t, n.Ready())
+			n.mustWrite(i)
+			now, _ := n.LeadingTerm()
+			require.Equal(t, term+1, now)
 		}
 	})
 }
