@@ -75,6 +75,16 @@ groups:
       summary: 'Node {{ $labels.instance }} is running but not ready.'
       description: 'The node does not serve queries. /-/ready and the log give the reason, such as no contact with a leader, a catch-up in progress or a stopped state machine.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
+  # DeucalionDiskLow and DeucalionClockOff cover the two excluded reasons.
+  - alert: DeucalionNodeDegraded
+    expr: deucalion_node_degraded{reason!~"disk_space|clock"} == 1
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} is degraded: {{ $labels.reason }}.'
+      description: 'The node is running, but cannot do part of its work. Other nodes take over that work if they can, so the cluster has less redundancy. /api/v1/cluster on this node and its log have the details.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedegraded
   - alert: DeucalionNodeStale
     expr: deucalion_cluster_staleness_seconds > 30
     for: 2m
@@ -117,6 +127,15 @@ groups:
       summary: 'The periodic task {{ $labels.duty }} keeps failing on leader {{ $labels.instance }}.'
       description: 'The effect depends on the task. retention: old data is not dropped and the disks fill up. settings: configuration changes do not take effect. membership: nodes are not added or promoted. digest: consistency checks do not run. The log of the leader has the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondutyfailing
+  - alert: DeucalionTargetsNotScraped
+    expr: max by (job) (deucalion_scrape_unscraped_targets) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'No node of cluster {{ $labels.job }} scrapes {{ $value }} of the discovered targets.'
+      description: 'These targets have no samples, not even up, so alerts on them cannot fire. The usual cause is a scrape pool that fails to start on every node, for example because of a missing ca_file. Check the logs of the nodes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliontargetsnotscraped
 
   - alert: DeucalionRulesNotEvaluated
     expr: sum by (job) (deucalion_rules_evaluating) == 0
@@ -135,6 +154,26 @@ groups:
       summary: 'Node {{ $labels.instance }} could not restore the rule state of the previous leader.'
       description: 'Pending alerts start over, and firing alerts may resolve and fire again. The log of the node lists the affected rules and the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionruletakeoverfailing
+  # Only the leader exports the notification counters, so sum over the nodes to keep the alert
+  # pending across a failover. The hold is longer than the range, so one dropped batch does not fire.
+  - alert: DeucalionNotificationsFailing
+    expr: sum by (job, alertmanager) (rate(prometheus_notifications_dropped_total[5m]) and on (job, instance) deucalion_raft_voters) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is dropping alerts for Alertmanager {{ $labels.alertmanager }}.'
+      description: 'No node can deliver to this Alertmanager, or its queue overflows. The log of the leader has the error. Check that the Alertmanager is running and accepts the credentials of the nodes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsfailing
+  - alert: DeucalionNotificationsNotDelivered
+    expr: sum by (job) (rate(prometheus_notifications_dropped_total[5m]) and on (job, instance) deucalion_raft_voters) > 0 unless sum by (job) (rate(prometheus_notifications_sent_total[5m]) and on (job, instance) deucalion_raft_voters) > 0
+    for: 6m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} cannot deliver alerts to any Alertmanager.'
+      description: 'Alerts are firing, but nobody is notified, because every node fails to send them. The log of the leader has the error. Check the Alertmanagers, the network and the alerting section of the configuration.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsnotdelivered
 
 - name: deucalion-integrity
   rules:
@@ -481,7 +520,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} have {{ $value }} different configurations.'
-      description: 'The rules in effect depend on which node is the leader. config_hash and external_labels in /api/v1/cluster show the configuration of each node. Give all nodes the same configuration, rule and scrape files and the same environment variables in external_labels, then reload them.'
+      description: 'The scrape settings of a target depend on which node scrapes it, and rules that only a minority has are normally not evaluated. config_hash and external_labels in /api/v1/cluster show the configuration of each node. Give all nodes the same configuration, rule and scrape files and the same environment variables in external_labels, then reload them.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   - alert: DeucalionSettingDiffers
     expr: deucalion_cluster_setting_differs == 1
@@ -521,3 +560,13 @@ groups:
       summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
       description: 'The endpoint fell further behind than the Raft log that is retained for it (--raft.unshipped-log-size). Check prometheus_remote_storage_* and the log of the leader to see why it is slow or rejects samples.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing
+  # A new leader can drop samples before its counter is first scraped. increase() misses those, so
+  # the second operand matches a counter that is new and already above zero.
+  - alert: DeucalionRemoteWriteDropping
+    expr: group by (job, remote_name) (increase(deucalion_remote_storage_dropped_samples_total[15m]) > 0 or (deucalion_remote_storage_dropped_samples_total > 0 unless last_over_time(deucalion_remote_storage_dropped_samples_total[5m] offset 15m)))
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has dropped samples for the remote-write endpoint {{ $labels.remote_name }}.'
+      description: 'The endpoint rejected the samples, and no other node could deliver them. They are not sent again. The log of the leader has the response. Check the credentials, the URL and the limits of the endpoint.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritedropping

@@ -630,3 +630,128 @@ tests:
         summary: Replica prometheus-0 has sent nothing to cluster d for 12m 0s.
         description: 'Another replica is still sending, so the series that both have continue without a gap, but they will stop if that replica fails too. Check that the silent replica is running, and check its log for remote_write errors. If it was decommissioned, this alert resolves by itself.'
         runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreplicasilent
+
+- name: gray failure alerts are silent when healthy, in a rolling restart and in a failover
+  interval: 1m
+  input_series:
+  - series: deucalion_raft_voters{job="healthy",instance="a"}
+    values: 3x20
+  - series: deucalion_node_degraded{job="healthy",instance="a",reason="slow_fsync"}
+    values: 0x20
+  - series: deucalion_scrape_unscraped_targets{job="healthy",instance="a"}
+    values: 0x20
+  - series: prometheus_notifications_dropped_total{job="healthy",instance="a",alertmanager="x"}
+    values: 0x20
+  - series: prometheus_notifications_sent_total{job="healthy",instance="a",alertmanager="x"}
+    values: 0+5x20
+  - series: deucalion_remote_storage_dropped_samples_total{job="healthy",instance="a",remote_name="r"}
+    values: 0x20
+  # The nodes restart with new rules, one after the other, and a leads again at the end.
+  - series: deucalion_raft_voters{job="restart",instance="a"}
+    values: 3x20
+  - series: deucalion_raft_voters{job="restart",instance="b"}
+    values: 3x20
+  - series: deucalion_node_degraded{job="restart",instance="a",reason="rules_differ"}
+    values: 0 0 stale 1 1 1 0x14
+  - series: deucalion_node_degraded{job="restart",instance="b",reason="rules_differ"}
+    values: 0x5 1 1 stale 0x11
+  - series: deucalion_scrape_unscraped_targets{job="restart",instance="a"}
+    values: 0 0 stale 0 0 0 4 0x13
+  - series: prometheus_notifications_dropped_total{job="restart",instance="a",alertmanager="x"}
+    values: 0 0 stale _x5 0x12
+  - series: prometheus_notifications_sent_total{job="restart",instance="a",alertmanager="x"}
+    values: 90 95 stale _x5 0+5x12
+  - series: deucalion_remote_storage_dropped_samples_total{job="restart",instance="a",remote_name="r"}
+    values: 0 0 stale _x5 0x12
+  - series: deucalion_remote_storage_dropped_samples_total{job="restart",instance="b",remote_name="r"}
+    values: _x2 0x5 stale
+  # The old leader drops one batch while it loses its quorum.
+  - series: deucalion_raft_voters{job="failover",instance="a"}
+    values: 3x20
+  - series: deucalion_raft_voters{job="failover",instance="b"}
+    values: 3x20
+  - series: prometheus_notifications_dropped_total{job="failover",instance="a",alertmanager="x"}
+    values: 0 0 3 stale
+  - series: prometheus_notifications_sent_total{job="failover",instance="a",alertmanager="x"}
+    values: 0 0 0 stale
+  - series: prometheus_notifications_dropped_total{job="failover",instance="b",alertmanager="x"}
+    values: _x3 0x17
+  - series: prometheus_notifications_sent_total{job="failover",instance="b",alertmanager="x"}
+    values: _x3 0x17
+  - series: deucalion_scrape_unscraped_targets{job="failover",instance="b"}
+    values: 0 0 9 9 0x16
+  - series: deucalion_remote_storage_dropped_samples_total{job="failover",instance="a",remote_name="r"}
+    values: 0 0 0 stale
+  - series: deucalion_remote_storage_dropped_samples_total{job="failover",instance="b",remote_name="r"}
+    values: _x3 0x17
+  # Another Prometheus server, which is not a Deucalion node.
+  - series: prometheus_notifications_dropped_total{job="other",instance="p",alertmanager="x"}
+    values: 0+5x20
+  promql_expr_test:
+  - expr: group by (alertname, job, reason, alertmanager, remote_name) (last_over_time(ALERTS{alertstate="firing",alertname=~"DeucalionNodeDegraded|DeucalionTargetsNotScraped|DeucalionNotifications.*|DeucalionRemoteWriteDropping"}[20m]))
+    eval_time: 20m
+    exp_samples: []
+
+- name: gray failure alerts fire
+  interval: 1m
+  input_series:
+  - series: deucalion_node_degraded{job="d",instance="a",reason="cannot_scrape"}
+    values: 0 1x20
+  - series: deucalion_node_degraded{job="d",instance="a",reason="slow_fsync"}
+    values: 0x21
+  - series: deucalion_node_degraded{job="d",instance="a",reason="clock"}
+    values: 1x21
+  - series: deucalion_scrape_unscraped_targets{job="d",instance="a"}
+    values: 0 7x20
+  - series: deucalion_scrape_unscraped_targets{job="d",instance="b"}
+    values: 0x21
+  # One of two Alertmanagers is down.
+  - series: deucalion_raft_voters{job="one",instance="a"}
+    values: 3x20
+  - series: prometheus_notifications_dropped_total{job="one",instance="a",alertmanager="x"}
+    values: 0+5x20
+  - series: prometheus_notifications_sent_total{job="one",instance="a",alertmanager="x"}
+    values: 0x20
+  - series: prometheus_notifications_dropped_total{job="one",instance="a",alertmanager="y"}
+    values: 0x20
+  - series: prometheus_notifications_sent_total{job="one",instance="a",alertmanager="y"}
+    values: 0+5x20
+  # The only Alertmanager is down, and the leader changes after 5 minutes.
+  - series: deucalion_raft_voters{job="all",instance="a"}
+    values: 3x20
+  - series: deucalion_raft_voters{job="all",instance="b"}
+    values: 3x20
+  - series: prometheus_notifications_dropped_total{job="all",instance="a",alertmanager="x"}
+    values: 0+5x5 stale
+  - series: prometheus_notifications_sent_total{job="all",instance="a",alertmanager="x"}
+    values: 0x5 stale
+  - series: prometheus_notifications_dropped_total{job="all",instance="b",alertmanager="x"}
+    values: _x6 5+5x14
+  - series: prometheus_notifications_sent_total{job="all",instance="b",alertmanager="x"}
+    values: _x6 0x14
+  # In job "early", a new leader drops samples before its first scrape, and none afterward.
+  - series: deucalion_remote_storage_dropped_samples_total{job="d",instance="a",remote_name="r"}
+    values: 0 0 60x20
+  - series: deucalion_remote_storage_dropped_samples_total{job="early",instance="b",remote_name="r"}
+    values: _x2 60x20
+  promql_expr_test:
+  - expr: group by (alertname, job, reason, alertmanager, remote_name) (last_over_time(ALERTS{alertstate="firing",alertname=~"DeucalionNodeDegraded|DeucalionTargetsNotScraped|DeucalionNotifications.*|DeucalionRemoteWriteDropping"}[20m]))
+    eval_time: 12m
+    exp_samples:
+    - {labels: '{alertname="DeucalionNodeDegraded",job="d",reason="cannot_scrape"}', value: 1}
+    - {labels: '{alertname="DeucalionTargetsNotScraped",job="d"}', value: 1}
+    - {labels: '{alertname="DeucalionNotificationsFailing",job="one",alertmanager="x"}', value: 1}
+    - {labels: '{alertname="DeucalionNotificationsFailing",job="all",alertmanager="x"}', value: 1}
+    - {labels: '{alertname="DeucalionNotificationsNotDelivered",job="all"}', value: 1}
+    - {labels: '{alertname="DeucalionRemoteWriteDropping",job="d",remote_name="r"}', value: 1}
+    - {labels: '{alertname="DeucalionRemoteWriteDropping",job="early",remote_name="r"}', value: 1}
+  alert_rule_test:
+  - {eval_time: 19m, alertname: DeucalionRemoteWriteDropping}
+  - eval_time: 12m
+    alertname: DeucalionNodeDegraded
+    exp_alerts:
+    - exp_labels: {job: d, instance: a, reason: cannot_scrape, severity: warning}
+      exp_annotations:
+        summary: 'Node a is degraded: cannot_scrape.'
+        description: 'The node is running, but cannot do part of its work. Other nodes take over that work if they can, so the cluster has less redundancy. /api/v1/cluster on this node and its log have the details.'
+        runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedegraded

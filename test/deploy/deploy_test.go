@@ -78,14 +78,16 @@ func TestAgainstNodes(t *testing.T) {
 	})
 }
 
-// optionalFeatureFlags returns flags that enable a remote-write endpoint, object storage and HA
-// deduplication, because some metrics exist only with those features.
+// optionalFeatureFlags returns flags that enable a remote-write endpoint, an Alertmanager, object
+// storage and HA deduplication, because some metrics exist only with those features.
 func optionalFeatureFlags(t *testing.T) []string {
 	t.Helper()
 	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
 	t.Cleanup(store.Close)
 	config, objects := filepath.Join(t.TempDir(), "prometheus.yml"), filepath.Join(t.TempDir(), "objstore.yml")
-	require.NoError(t, os.WriteFile(config, []byte("global: {external_labels: {cluster: a}}\nremote_write: [{url: '"+store.URL+"', name: store}]\n"), 0o644))
+	text := "global: {external_labels: {cluster: a}}\nremote_write: [{url: '" + store.URL + "', name: store}]\n" +
+		"alerting: {alertmanagers: [{static_configs: [{targets: ['" + store.Listener.Addr().String() + "']}]}]}\n"
+	require.NoError(t, os.WriteFile(config, []byte(text), 0o644))
 	require.NoError(t, os.WriteFile(objects, []byte("type: FILESYSTEM\nconfig: {directory: '"+t.TempDir()+"'}\n"), 0o644))
 	return []string{"--config.file=" + config, "--objstore.config-file=" + objects, "--web.remote-write-receiver.replica-label=replica"}
 }
