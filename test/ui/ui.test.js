@@ -328,6 +328,55 @@ test('a settings mismatch is reported for the affected node', async () => {
   await page.context().close();
 });
 
+test('a degraded node is shown with the reason, detail and duration', async () => {
+  const page = await open('cluster', { viewport: { width: 390, height: 800 } });
+  await page.getByText(/All 3 nodes are healthy/).waitFor();
+  const since = new Date(Date.now() - 2 * 36e5).toISOString();
+  const degraded = [
+    { reason: 'slow_fsync', detail: 'a write to the Raft log takes 1s', since },
+    { reason: 'cannot_notify', detail: `it sends alerts to http://${'a'.repeat(80)} through node n1`, since },
+  ];
+  await page.route('**/api/v1/cluster', async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    json.data.nodes.find((n) => n.id === 'n2').degraded = degraded;
+    await route.fulfill({ response, json });
+  });
+  await page.getByText('n2 is degraded: slow_fsync and cannot_notify.').waitFor();
+  assert.equal(await page.getByText(/healthy/).count(), 0);
+  const card = page.getByRole('article', { name: 'Node n2' });
+  for (const { reason, detail } of degraded) {
+    await card.getByText(`${reason} for 2h`).waitFor();
+    await card.getByText(detail).waitFor();
+  }
+  assert.equal(await page.getByRole('heading', { name: 'Degraded' }).count(), 1);
+  assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
+  await accessible(page, 'degraded');
+  await page.context().close();
+});
+
+test('a node without a quorum is not called up to date, and island mode is shown', async () => {
+  const page = await open('cluster');
+  await page.getByText(/All 3 nodes are healthy/).waitFor();
+  let island = {};
+  await page.route('**/api/v1/cluster', async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    Object.assign(json.data, { leader: '', reachable_voters: 1, failure_tolerance: 0 });
+    for (const n of json.data.nodes) Object.assign(n, n.id === 'n2' ? { role: 'follower', lag: 0, island } : { role: 'unreachable' });
+    await route.fulfill({ response, json });
+  });
+  const card = page.getByRole('article', { name: 'Node n2' });
+  await card.getByText('no quorum').waitFor();
+  assert.equal(await page.getByText('up to date').count(), 0);
+  assert.equal(await card.getByText('Island mode').count(), 0);
+  island = { since: new Date(Date.now() - 2 * 36e5).toISOString() };
+  await page.getByText('n2 is in island mode').waitFor();
+  await card.getByText('for 2h').waitFor();
+  await accessible(page, 'island');
+  await page.context().close();
+});
+
 test('the initial download is small, and 100 series of 1,000 points render quickly', async () => {
   const page = await open('about:blank');
   let bytes = 0;

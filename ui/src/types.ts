@@ -152,6 +152,10 @@ export interface ClusterNode {
   config_hash?: string;
   /** Cluster-wide settings whose value on this node differs from the value in effect. */
   settings_differences?: { setting: string; value: string; in_effect: string }[];
+  /** Faults that leave the node running but unable to do part of its work. */
+  degraded?: { reason: string; detail: string; since: string }[];
+  /** since is set only while the node is in island mode. */
+  island?: { since?: string };
   recovering?: string;
   disk?: string;
   clock_offset_seconds: number;

@@ -28,11 +28,14 @@ const maxLag = 5000;
 /** The remedy for a node whose local state cannot be trusted. */
 const rejoin = "Back up the node's data directory, empty it, and restart the node so that it rejoins.";
 
+/** Reports whether a majority of the voters is reachable. */
+export const hasQuorum = (c: Cluster) => c.reachable_voters > c.voters / 2;
+
 /** Returns the health of one node, which sets the color of its status dot. */
 export function nodeTone(n: ClusterNode): Tone {
-  if (n.role === 'unreachable' || n.err || n.damaged || n.disk === 'critical') return 'bad';
+  if (n.role === 'unreachable' || n.err || n.damaged || n.disk === 'critical' || n.island?.since) return 'bad';
   if (n.catch_up || n.recovering || n.disk || !n.voter || n.settings_differences?.length) return 'warn';
-  if (Math.abs(n.clock_offset_seconds) > 10 || n.lag > maxLag) return 'warn';
+  if (Math.abs(n.clock_offset_seconds) > 10 || n.lag > maxLag || n.degraded?.length) return 'warn';
   return 'ok';
 }
 
@@ -94,6 +97,24 @@ export function checkHealth(c: Cluster): Finding[] {
     if (Math.abs(n.clock_offset_seconds) > 10) {
       const offset = `${Math.abs(n.clock_offset_seconds).toFixed(0)}s ${n.clock_offset_seconds > 0 ? 'ahead of' : 'behind'}`;
       add('bad', `The clock of ${n.id} is ${offset} the other nodes.`, 'Synchronize the clock with NTP.');
+    }
+    if (n.island?.since) {
+      add(
+        'bad',
+        `${n.id} is in island mode: it scrapes and alerts on its own.`,
+        'It rejoins the cluster automatically when it reaches a quorum.',
+      );
+    }
+    // Disk space and the clock have their own findings above.
+    const reasons = (n.degraded ?? [])
+      .map((d) => ({ id: d.reason }))
+      .filter(({ id }) => !(id === 'disk_space' && n.disk) && !(id === 'clock' && Math.abs(n.clock_offset_seconds) > 10));
+    if (reasons.length) {
+      add(
+        'warn',
+        `${n.id} is degraded: ${names(reasons)}.`,
+        `Other nodes take over the affected work if they can. See the details for ${n.id} below.`,
+      );
     }
     if (n.settings_differences?.length) {
       const settings = n.settings_differences.map((d) => ({ id: d.setting }));

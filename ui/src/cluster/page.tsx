@@ -5,10 +5,11 @@ import { useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, Time, Loading, type Tone } from '../components';
-import type { ClusterNode, Role } from '../types';
+import type { Cluster, ClusterNode, Role } from '../types';
 import { ConfirmDialog, consistencyCheck, remove, snapshot, transfer, type Action } from './actions';
+import { DegradedConditions } from './degraded';
 import { SettingsDifferences } from './differences';
-import { checkHealth, nodeTone, type Finding } from './health';
+import { checkHealth, hasQuorum, nodeTone, type Finding } from './health';
 import { clusterStatus } from './status';
 import { Replicas } from './replicas';
 import { Timeline } from './timeline';
@@ -48,7 +49,7 @@ export default function ClusterPage() {
             node={n}
             commitIndex={commitIndex}
             isLocal={n.id === node}
-            all={data.nodes}
+            cluster={data}
             onAction={admin && data.leader ? setPending : undefined}
           />
         ))}
@@ -87,11 +88,12 @@ interface CardProps {
   node: ClusterNode;
   commitIndex: number; // Highest commit index of any node.
   isLocal: boolean; // Whether this node serves the page.
-  all: ClusterNode[];
+  cluster: Cluster;
   onAction?: (a: Action) => void; // Undefined if admin actions are unavailable.
 }
 
-function NodeCard({ node: n, commitIndex, isLocal, all, onAction }: CardProps) {
+function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProps) {
+  const all = cluster.nodes;
   const down = n.role === 'unreachable';
   const progress = n.catch_up?.fetch_bytes ? n.catch_up.fetched_bytes / n.catch_up.fetch_bytes : undefined;
   const level = down ? 0 : (progress ?? n.applied_index / commitIndex);
@@ -111,20 +113,23 @@ function NodeCard({ node: n, commitIndex, isLocal, all, onAction }: CardProps) {
         <p>
           <span>Applied index</span>
           <strong class="num">{down ? '–' : f.count(n.applied_index)}</strong>
-          <span>
-            {down
-              ? 'unknown'
-              : n.catch_up
-                ? `catching up${progress !== undefined ? `: ${(progress * 100).toFixed(0)}%` : ''}`
-                : n.lag > 0
-                  ? `${f.plural(n.lag, 'entry', 'entries')} behind`
-                  : 'up to date'}
-          </span>
+          <span>{replicationState(n, cluster, progress)}</span>
         </p>
       </div>
       <dl class="facts body">
         {down && n.err && <Field name="Error" value={n.err} tone="bad" />}
         {n.err && !down && <Field name="Error" value={n.err} tone="bad" />}
+        {!down && n.island?.since && (
+          <Field
+            name="Island mode"
+            value={
+              <>
+                for <Time at={n.island.since} ago />
+              </>
+            }
+            tone="bad"
+          />
+        )}
         {n.damaged && <Field name="Corruption" value={n.damaged} tone="bad" />}
         {n.recovering && <Field name="Recovering" value={n.recovering} tone="warn" />}
         {n.catch_up && (
@@ -165,6 +170,7 @@ function NodeCard({ node: n, commitIndex, isLocal, all, onAction }: CardProps) {
         />
         <Field name={n.http_address ? 'Address' : 'Raft address'} value={<span class="mono">{n.http_address || n.raft_address}</span>} />
       </dl>
+      <DegradedConditions node={n} />
       <SettingsDifferences node={n} />
       <footer class="row">
         {!isLocal && !down && n.http_address && (
@@ -188,6 +194,16 @@ function NodeCard({ node: n, commitIndex, isLocal, all, onAction }: CardProps) {
       </footer>
     </article>
   );
+}
+
+/** Describes how current the node's data is. progress is the completed fraction of a catch-up. */
+function replicationState(n: ClusterNode, cluster: Cluster, progress?: number): string {
+  if (n.role === 'unreachable') return 'unknown';
+  if (n.catch_up) return `catching up${progress !== undefined ? `: ${(progress * 100).toFixed(0)}%` : ''}`;
+  // Without a leader, the lag says nothing about entries that unreachable nodes have committed.
+  if (n.island?.since || !hasQuorum(cluster)) return 'no quorum';
+  if (!cluster.leader) return 'no leader';
+  return n.lag > 0 ? `${f.plural(n.lag, 'entry', 'entries')} behind` : 'up to date';
 }
 
 const clockOffset = (s: number) => (Math.abs(s) < 0.05 ? '< 50ms' : `${f.took(Math.abs(s))} ${s > 0 ? 'ahead' : 'behind'}`);
