@@ -4,6 +4,7 @@
 package deploy_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +47,7 @@ var hostDependentAlerts = []string{"DeucalionLogWriteSlow", "DeucalionDiskFullSo
 func TestAgainstNodes(t *testing.T) {
 	c := harness.New(t, optionalFeatureFlags(t)...)
 	harness.Leader(t, c)
+	waitForAlertmanager(t, c)
 	db := teststorage.New(t)
 	have := exposedMetrics{}
 	now := time.Now()
@@ -90,6 +92,20 @@ func optionalFeatureFlags(t *testing.T) []string {
 	require.NoError(t, os.WriteFile(config, []byte(text), 0o644))
 	require.NoError(t, os.WriteFile(objects, []byte("type: FILESYSTEM\nconfig: {directory: '"+t.TempDir()+"'}\n"), 0o644))
 	return []string{"--config.file=" + config, "--objstore.config-file=" + objects, "--web.remote-write-receiver.replica-label=replica"}
+}
+
+// waitForAlertmanager waits until the leader has discovered its Alertmanager, because the
+// notification counters do not exist before then.
+func waitForAlertmanager(t *testing.T, c *local.Cluster) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		return slices.ContainsFunc(c.Nodes, func(n *local.Server) bool {
+			cl := n.Client()
+			defer cl.Close()
+			resp, err := cl.Get(t.Context(), "/metrics", nil)
+			return err == nil && bytes.Contains(resp.Body, []byte("prometheus_notifications_dropped_total{"))
+		})
+	}, time.Minute, 200*time.Millisecond)
 }
 
 // load runs one round of writes, queries and admin requests, so that the nodes' metrics have data.
