@@ -90,7 +90,9 @@ func (h *healthMonitor) checkLeaderContact() {
 	leader := ""
 	if !h.raft.isLeader() && time.Since(h.raft.get().LastContact()) > leaderContactLost {
 		for _, r := range h.peers.Fresh(h.raft.voters()) {
-			leader = max(leader, r.Hears)
+			if r.Hears != h.id { // Peers still name a former leader just after it has stepped down.
+				leader = max(leader, r.Hears)
+			}
 		}
 	}
 	h.mu.Lock()

@@ -51,7 +51,8 @@ func (s *Scraper) scrapeHealth() health.Result {
 	case len(declined.failedPools) > 0:
 		return health.Degradedf("scrape pools failed to start (%.200s); see the log of the node", strings.Join(declined.failedPools, ", "))
 	case declined.disputed > 0:
-		return health.Degradedf("cannot scrape %d targets that another node reaches; check credentials, DNS and firewall rules", declined.disputed)
+		return health.Degradedf("cannot scrape %d targets that another node reaches; "+
+			"check credentials, certificates, proxy settings, DNS and firewall rules", declined.disputed)
 	}
 	return health.OK()
 }
