@@ -19,6 +19,9 @@ const (
 	commitStallDelay = 4 * time.Second
 	// commitRecoveryDelay is how long commits must succeed before peers stop again.
 	commitRecoveryDelay = 30 * time.Second
+	// sharedStallSkew is how far apart the nodes may report the start or the end of a stall that
+	// affects them all.
+	sharedStallSkew = 2 * time.Second
 	// commitFailureExpiry clears the condition on a node that no longer has any targets.
 	commitFailureExpiry = 10 * time.Minute
 )
@@ -75,12 +78,14 @@ func (c *commitTracker) failing(now time.Time) bool {
 
 // unreliable reports whether this node's commits are failing or stalled.
 func (c *commitTracker) unreliable(now time.Time) bool {
-	if c.failing(now) {
-		return true
-	}
+	return c.failing(now) || c.stalled(now, commitStallDelay)
+}
+
+// stalled reports whether commits have waited for d without any success.
+func (c *commitTracker) stalled(now time.Time, d time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.pending > 0 && now.Sub(c.lastProgress) >= commitStallDelay
+	return c.pending > 0 && now.Sub(c.lastProgress) >= d
 }
 
 // trackedAppendable reports the result of every commit to a commitTracker.

@@ -179,11 +179,16 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 			next.lists, differ = append(next.lists, o.keys), differ || o.hash != own.hash
 		}
 	}
-	counts := map[string]int{}
+	before, counts := c.latest(), map[string]int{}
 	for id, o := range c.peers {
 		for key, a := range o.missing {
-			age := now.Sub(a.since)
-			if age >= removalGrace || age >= discoveryGrace && (!a.lost || next.stillExists(key, true)) {
+			grace := discoveryGrace
+			if a.lost && !next.stillExists(key, true) {
+				grace = removalGrace
+			}
+			// A target must not move back to a peer that still lacks it. This node would hand it over
+			// without stale markers, and the peer would not write any either.
+			if before.missing[id][key] || now.Sub(a.since) >= grace {
 				next.missing.add(id, key)
 				counts[id]++
 			}
@@ -194,7 +199,6 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 	} else {
 		c.lacking = nil
 	}
-	before := c.latest()
 	c.result.Store(next)
 	if !maps.EqualFunc(next.missing, before.missing, maps.Equal) {
 		c.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it",

@@ -86,8 +86,8 @@ type fakeNode struct {
 	oldVersion  bool
 }
 
-// runFakeNodes runs test on a cluster whose nodes have each discovered the given number of targets. If
-// that is negative, they have no jobs.
+// runFakeNodes runs test on a cluster whose nodes have each discovered the given number of targets.
+// If that is negative, they have no jobs.
 func runFakeNodes(t *testing.T, mode ShardMode, targets int, test func(*fakeNodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &fakeNodes{t: t, targets: targets, cut: map[[2]string]bool{}, up: map[string][]upSample{}}
@@ -312,9 +312,13 @@ func (a *upAppender) Commit() (err error) {
 	return err
 }
 
+// Querier serves the latest up samples. Without scrape durations, there are no make-up scrapes.
 func (n *fakeNode) Querier(_, _ int64) (storage.Querier, error) {
-	return &storage.MockQuerier{SelectMockFunction: func(bool, *storage.SelectHints, ...*labels.Matcher) storage.SeriesSet {
+	return &storage.MockQuerier{SelectMockFunction: func(_ bool, _ *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
 		set := &listSet{}
+		if !matchers[0].Matches("up") {
+			return set
+		}
 		n.c.locked(func() {
 			for _, samples := range n.c.up {
 				s := samples[len(samples)-1]

@@ -159,6 +159,24 @@ func TestLostDiscovery(t *testing.T) {
 	})
 }
 
+// Removed targets go stale even if the nodes refresh their discovery so far apart that the targets
+// change owners in between.
+func TestStaggeredRemoval(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		for _, n := range c.nodes {
+			time.Sleep(40 * time.Second)
+			n.discover(0)
+		}
+		time.Sleep(3 * fakeInterval)
+		c.locked(func() {
+			require.Len(c.t, c.up, c.targets)
+			for instance, samples := range c.up {
+				require.Equal(c.t, value.StaleNaN, math.Float64bits(samples[len(samples)-1].value), instance)
+			}
+		})
+	})
+}
+
 // Nodes that cannot reach each other learn from the third node who scrapes which targets.
 func TestCutLink(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
@@ -234,5 +252,27 @@ func TestNodeWithStalledCommits(t *testing.T) {
 		// still while a goroutine waits for a mutex.
 		c.locked(func() { c.nodes[2].commitDelay = 0 })
 		time.Sleep(10 * time.Second)
+	})
+}
+
+// A stall of all nodes moves no targets, although it starts and ends at different times on each.
+func TestSharedStallMovesNothing(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 240, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		for _, n := range c.nodes {
+			n.moves.Reset()
+		}
+		for _, n := range c.nodes {
+			c.locked(func() { n.commitDelay = 8 * time.Second })
+			time.Sleep(500 * time.Millisecond)
+		}
+		time.Sleep(8 * time.Second)
+		for _, n := range c.nodes {
+			c.locked(func() { n.commitDelay = 0 })
+		}
+		time.Sleep(30 * time.Second)
+		for _, n := range c.nodes {
+			require.Zero(c.t, testutil.ToFloat64(n.moves.WithLabelValues("in")), n.id)
+		}
 	})
 }

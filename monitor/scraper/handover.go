@@ -49,7 +49,7 @@ func (s *Scraper) finishHandover(h *handover, c *catalog, current *assignment) {
 	s.updateTargets(c, current, h)
 }
 
-// disableStaleMarkers suppresses the stale markers of the targets that match when their scrapes stop.
+// disableStaleMarkers suppresses the end-of-run stale markers of the targets that match.
 func (s *Scraper) disableStaleMarkers(match func(job string, hash uint64) bool) {
 	b := labels.NewBuilder(labels.EmptyLabels())
 	err := prompatch.SkipStaleMarkers(s.manager, func(job string, t *scrape.Target) bool { return match(job, targetHash(b, t)) })

@@ -31,8 +31,8 @@ import (
 // that time, the new owner makes up for it with one scrape ahead of the target's schedule.
 //
 // A make-up scrape fills the scrape slot of the missed scrape, so it must start within half an
-// interval of the time at which that was due. A later one would duplicate the next scheduled scrape.
-// Within that limit, the state machine discards neither of them, whichever node scrapes next.
+// interval of the time at which that was due. A later one would duplicate the next scheduled
+// scrape. Within that limit, the state machine discards neither, whichever node scrapes next.
 
 const (
 	// commitDelay is the time that the previous owner gets to commit a scrape after it has finished.
@@ -79,15 +79,15 @@ func newMakeUpScraper(o Options, manager *scrape.Manager, first *firstScrapes) *
 }
 
 // makeUpForMoves starts the make-up scrapes for targets that this node has gained through a new
-// assignment or by starting. A target that discovery or a reload adds has not moved, and neither has
-// any target of a single-node cluster. It must be called by runAssignment with every set of targets
-// that is sent to the scrape manager.
+// assignment or by starting. A target that discovery or a reload adds has not moved, and neither
+// has any target of a single-node cluster. It must be called by runAssignment with every set of
+// targets that is sent to the scrape manager.
 func (s *Scraper) makeUpForMoves(current *assignment, targets keySets) {
 	m := s.makeUps
 	reassigned, before := current != m.assignment, m.targets
 	m.assignment, m.targets = current, targets
 	m.hasPeers = m.hasPeers || s.anyParticipant(false)
-	if !reassigned || !m.hasPeers {
+	if !reassigned || !m.hasPeers || m.source == nil {
 		return
 	}
 	moved := map[uint64]bool{}

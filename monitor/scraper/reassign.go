@@ -95,18 +95,18 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 		now.machines = machinesOf(machines)
 	}
 	leader, known := s.cluster.Leader()
-	canCommit := s.cluster.Ready() == nil && !s.commits.unreliable(time.Now())
+	canCommit := s.canCommit(time.Now())
 	seesLeader := false
 	for _, m := range s.view.members(time.Now()) {
 		seesLeader = seesLeader || known && m.ID == leader
-		state, isSuccessor := stateAttribute.Get(m).LastKnown()
+		state, reportsState := stateAttribute.Get(m).LastKnown()
 		// If this node cannot commit either, taking over would only add load.
 		unreliable := m.ID != now.self && (state.CannotCommit && canCommit || slices.Contains(peers.unknown, m.ID))
 		if !scrapingAttribute.Get(m).Reported() || unreliable {
 			continue
 		}
 		now.members = append(now.members, m.ID)
-		if isSuccessor {
+		if reportsState { // Older versions do not take over declined targets.
 			now.successors = append(now.successors, m.ID)
 		}
 	}
@@ -124,6 +124,15 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 		now.candidates = []string{leader} // This node may have to scrape what the leader cannot.
 	}
 	return now
+}
+
+// canCommit reports whether this node is fit to take over from peers that cannot commit. It turns
+// false earlier and true later than the node's own report, so that a shared stall moves no targets.
+func (s *Scraper) canCommit(now time.Time) bool {
+	if s.cluster.Ready() != nil || s.commits.failing(now) || s.commits.stalled(now, commitStallDelay-sharedStallSkew) {
+		s.lastCommitFault = now
+	}
+	return now.Sub(s.lastCommitFault) >= sharedStallSkew
 }
 
 // reassign switches from one assignment to another.

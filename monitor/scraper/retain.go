@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 )
 
-// takeoverTime is how long the peers need to take over a target that this node's discovery has lost.
+// takeoverTime is how long peers need to take over a target that this node's discovery has lost.
 const takeoverTime = discoveryGrace + 3*time.Second
 
 // lostTargets holds the targets that have disappeared from this node's discovery while it scraped

@@ -117,6 +117,7 @@ type Scraper struct {
 	// Only used by the goroutine of runAssignment.
 	lost            lostTargets
 	leaderlessSince time.Time // See currentAssignment.
+	lastCommitFault time.Time // See canCommit.
 
 	makeUps     *makeUpScraper
 	targetLimit *targetLimiter
