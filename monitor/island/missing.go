@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/common/model"
@@ -82,19 +83,33 @@ func (l missingSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
 	}
 }
 
-// interval estimates the scrape interval in milliseconds as the smallest distance between two
-// samples. It assumes two seconds for a series with a single sample.
+// interval estimates the scrape interval in milliseconds as the median distance between two
+// samples. The smallest distance would be too short after a make-up scrape, and the largest may
+// span an outage. It assumes two seconds if there are too few samples.
 func (l missingSeries) interval() int64 {
-	smallest, last := int64(math.MaxInt64), int64(math.MinInt64)
-	for it := l.Series.Iterator(nil); it.Next() != chunkenc.ValNone; last = it.AtT() {
-		if last != math.MinInt64 {
-			smallest = min(smallest, it.AtT()-last)
+	const enough = 3
+	gaps := gapsOf(l.Series)
+	if len(gaps) < enough {
+		if replicated := gapsOf(l.replicated); len(replicated) >= enough {
+			gaps = replicated
 		}
 	}
-	if smallest == math.MaxInt64 {
+	if len(gaps) == 0 {
 		return 2000
 	}
-	return smallest
+	slices.Sort(gaps)
+	return gaps[(len(gaps)-1)/2]
+}
+
+// gapsOf returns the distances between the samples of s.
+func gapsOf(s storage.Series) (gaps []int64) {
+	last := int64(math.MinInt64)
+	for it := s.Iterator(nil); it.Next() != chunkenc.ValNone; last = it.AtT() {
+		if last != math.MinInt64 {
+			gaps = append(gaps, it.AtT()-last)
+		}
+	}
+	return gaps
 }
 
 type missingIterator struct {

@@ -60,6 +60,24 @@ func TestMissing(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist, "a repeated backfill wrote a block")
 }
 
+// A make-up scrape is up to half an interval late, and fills the same slot as a scheduled scrape.
+func TestMissingWithMakeUpScrapes(t *testing.T) {
+	const begin = int64(1_700_000_000_000)
+	local, state := openTestStore(t), openTestStore(t)
+	write(t, local, "single", begin+60_000)
+	write(t, state, "single", begin, begin+15_000, begin+30_000, begin+45_000, begin+66_000, begin+75_000)
+	write(t, local, "late", begin+7_000, begin+15_000, begin+30_000, begin+45_000, begin+60_000)
+	write(t, state, "late", begin, begin+66_000)
+	write(t, local, "sparse", begin+300_000)
+	write(t, state, "sparse", begin, begin+600_000)
+	dir := t.TempDir()
+	_, err := local.writeMissing(t.Context(), state.db, filepath.Join(dir, ulid.Make().String()), begin-1, begin+time.Hour.Milliseconds())
+	require.NoError(t, err)
+	require.Equal(t, map[string][]int64{
+		"late": {begin + 15_000, begin + 30_000, begin + 45_000}, "sparse": {begin + 300_000},
+	}, timestampsByMetric(t, dir))
+}
+
 // timestampsByMetric returns the timestamps of all samples in the blocks in dir.
 func timestampsByMetric(t *testing.T, dir string) map[string][]int64 {
 	t.Helper()

@@ -4,8 +4,10 @@
 package island
 
 import (
+	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
@@ -28,4 +30,12 @@ func (i *Island) status() nodeStatus {
 		status.Store, status.Newest = true, s.newest()
 	}
 	return status
+}
+
+// BackfillPending reports whether this node or a reachable peer has scraped in island mode and has
+// not yet backfilled those samples.
+func (i *Island) BackfillPending() bool {
+	return i.store.Load() != nil || slices.ContainsFunc(i.opts.Cluster.Members(), func(m cluster.Member) bool {
+		return statusAttribute.Get(m).Value.Store
+	})
 }

@@ -55,6 +55,8 @@ type makeUpScraper struct {
 	logger  *slog.Logger
 	first   *firstScrapes
 
+	backfillPending func() bool // May be nil.
+
 	scrapes, failures prometheus.Counter
 
 	// The state at the last call of Scraper.makeUpForMoves.
@@ -66,7 +68,7 @@ type makeUpScraper struct {
 func newMakeUpScraper(o Options, manager *scrape.Manager, first *firstScrapes) *makeUpScraper {
 	metrics := promauto.With(o.Registerer)
 	return &makeUpScraper{
-		manager: manager, source: o.Source, logger: o.Logger, first: first,
+		manager: manager, source: o.Source, logger: o.Logger, first: first, backfillPending: o.BackfillPending,
 		scrapes: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_make_ups_total",
 			Help: "Total number of scrapes ahead of schedule, of targets that missed a scrape while they moved to this node.",
@@ -177,6 +179,9 @@ func (m *makeUpScraper) findMissed(ctx context.Context, moved map[uint64]bool) (
 func (m *makeUpScraper) makeUp(ctx context.Context, s missedScrape) error {
 	if missed, _, err := m.isMissed(ctx, s); !missed || ctx.Err() != nil || !time.Now().Before(s.slotEnd()) {
 		return err
+	}
+	if m.backfillPending != nil && m.backfillPending() {
+		return nil // Scrape slots do not apply to a backfill, so both scrapes could be stored.
 	}
 	release, ok := m.first.claim(s.loop.Target)
 	if !ok {

@@ -89,3 +89,15 @@ func TestNoMakeUpScrapeWithoutMissedScrape(t *testing.T) {
 		require.Zero(t, c.metric(makeUps))
 	})
 }
+
+// A scrape that seems to be missing may be in the local store of a node that was in island mode.
+func TestNoMakeUpScrapeBeforeBackfill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startFailoverCluster(t, 0, appConfig(20, ""))
+		c.backfillPending.Store(true)
+		c.crash(2, 6*time.Second)
+		time.Sleep(2 * appInterval)
+		require.Zero(t, c.metric(makeUps))
+		require.Greater(t, slices.Max(c.gaps()), appInterval*3/2)
+	})
+}

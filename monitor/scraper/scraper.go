@@ -67,6 +67,9 @@ type Options struct {
 	Appendable storage.AppendableV2
 	// Source queries the samples that were written to Appendable.
 	Source storage.Queryable
+	// BackfillPending reports whether some scrapes may be stored outside of Source for now, so that
+	// they only seem to have been missed. Optional.
+	BackfillPending func() bool
 	// Suspects quarantines targets that may have crashed other nodes. Optional.
 	Suspects *suspects.Quarantine
 	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread. It

@@ -11,6 +11,7 @@ package testseed
 var regressions = map[string][]uint64{
 	"TestOutages": {
 		4, // A restarted node with an empty state committed a scrape without its slot.
+		1, // A backfill added a scrape to a slot that a make-up scrape had filled.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
