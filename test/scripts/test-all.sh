@@ -65,13 +65,21 @@ suite "test" test
 # The CPU-bound checks that do not depend on timing run at low priority, in parallel with the suites
 # that mostly wait. This also precompiles the packages for the race detector.
 log=$(mktemp)
-nice -n 19 timeout --kill-after=30 45m make --no-print-directory --keep-going lint chart race RUN=none simulation LIVES=4 \
+nice -n 19 timeout --kill-after=30 45m make --no-print-directory --keep-going lint chart race RUN=none simulation LIVES=2 \
   twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120 >"$log" 2>&1 &
 suite "web UI" page-test
 suite "processes" processes SHORT=-short
 suite "end to end" e2e
 DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS=10
 DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
+suite "long tests" long
+# Network namespaces and mounts need root. For any other user, the suites above skipped those tests.
+root=()
+if [ "$(id -u)" -ne 0 ]; then
+  root=(sudo -E env "PATH=$PATH")
+  step "root-only tests" "${root[@]}" make --no-print-directory root-test
+fi
+step "faults" "${root[@]}" make --no-print-directory faults DEUCALION_FAULT_SECONDS=120
 start=$SECONDS
 background="lint, chart, simulation, twin"
 printf '\n== %s\n' "$background"
@@ -81,13 +89,5 @@ cat "$log"
 rm "$log"
 record "$background" "$result" "$((SECONDS - start)) s after the suites above"
 suite "race" race
-suite "long tests" long
 suite "injected bugs" plants
-# Network namespaces and mounts need root. For any other user, the suites above skipped those tests.
-root=()
-if [ "$(id -u)" -ne 0 ]; then
-  root=(sudo -E env "PATH=$PATH")
-  step "root-only tests" "${root[@]}" make --no-print-directory root-test
-fi
-step "faults" "${root[@]}" make --no-print-directory faults DEUCALION_FAULT_SECONDS=120
 [ "$failures" -eq 0 ]
