@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/refusals"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -28,10 +29,12 @@ type Options struct {
 	// Dir is the data directory. The FSM owns its subdirectories live/, which Open empties, and
 	// snapshots/, which holds user snapshots.
 	Dir string
-	// Storage configures the store. Open sets its Dir, Logger, Registerer and callbacks.
+	// Storage configures the store. Open sets its Dir, Logger, Registerer, Memory and callbacks.
 	Storage    storage.Options
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // If nil, no metrics are exported.
+	// Memory is the node's memory policy. Optional.
+	Memory *memory.Policy
 	// StartTimestamps keeps the start timestamps of samples that are written through this node.
 	// Start timestamps that are in the log are stored by every node, regardless of this option.
 	StartTimestamps bool
@@ -122,6 +125,7 @@ func Open(o Options, from string) (*FSM, error) {
 	}
 	so := o.Storage
 	so.Dir, so.Logger, so.Registerer = filepath.Join(o.Dir, "live"), o.Logger, o.Registerer
+	so.Memory = o.Memory
 	so.OnDamage, so.OnWriteError = f.health.markCorrupt, f.health.stopOnWriteError
 	so.Newer = func() bool { return f.Settings().MinVersion >= entry.LevelStartTimestamps }
 	if f.store, err = storage.Open(so); err != nil {
@@ -189,3 +193,6 @@ func newBackgroundGroup() *backgroundGroup {
 
 // run calls fn in a new goroutine, with a context that Close cancels.
 func (g *backgroundGroup) run(fn func(context.Context)) { g.wg.Go(func() { fn(g.ctx) }) }
+
+// Memory returns the memory policy of the node. It may be nil, which is a valid policy.
+func (f *FSM) Memory() *memory.Policy { return f.opts.Memory }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // start creates and starts the components. Each step registers its cleanup with env.Shutdown, so
@@ -19,7 +20,9 @@ import (
 // reloader receive a new configuration in the order in which they appear here.
 func (s *Server) start() (err error) {
 	cfg := &s.cfg
-	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Shutdown: &s.shutdown}
+	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
+	env.Shutdown.Defer(env.Memory.Close)
+	env.Memory.Register(env.Registerer)
 	prompatch.InstallFastRate() // This must precede the first query.
 
 	// Local state.

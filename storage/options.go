@@ -67,6 +67,9 @@ type Options struct {
 	// schedule.
 	Manual bool
 
+	// Memory is the node's memory policy. Optional.
+	Memory *memory.Policy
+
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 

@@ -15,6 +15,8 @@ import (
 	"log/slog"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // Env holds the dependencies that all components share.
@@ -23,6 +25,8 @@ type Env struct {
 	Dir        string
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+	// Memory is the node's memory policy. It may be nil.
+	Memory *memory.Policy
 	// Shutdown collects the steps that stop the components.
 	Shutdown *Shutdown
 }

@@ -31,7 +31,7 @@ func OpenState(env Env, opts storage.Options, startTimestamps bool) (*State, err
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	f, err := fsm.Open(fsm.Options{
-		Dir: env.Dir, Storage: opts, StartTimestamps: startTimestamps,
+		Dir: env.Dir, Storage: opts, StartTimestamps: startTimestamps, Memory: env.Memory,
 		Logger: env.ComponentLogger("fsm"), Registerer: env.Registerer,
 	}, "")
 	if err != nil {

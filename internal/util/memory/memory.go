@@ -1,9 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package memory reports the memory limit and the live heap size of this process. Components use
-// them to bound their memory, because a load that runs one node out of memory would fail over to
-// the next node and crash it too.
 package memory
 
 import (

@@ -1,0 +1,17 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package memory holds the memory policy of a node. Every node holds every series, and work fails
+// over, so a load that runs one node out of memory would crash the others too.
+//
+// Each Consumer reports the bytes that it holds to the node's Policy, and asks for its Allowance
+// before it grows. All shares of the memory limit are defined in this package. There are three
+// kinds of consumers:
+//
+//   - Retained data, such as series, cannot be freed on demand. It shares one pool whose size does
+//     not depend on the momentary load. When the pool is full, growth is rejected.
+//   - Samples can be flushed to disk, so they are never rejected.
+//   - Work in progress, such as a query, waits or fails when it exceeds its allowance.
+//
+// Samples and each kind of work have a guaranteed share, and may also use whatever is free.
+package memory

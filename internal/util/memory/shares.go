@@ -1,0 +1,37 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package memory
+
+// Fractions of the memory limit.
+const (
+	// heapShare is what the live heap may use. The rest is for garbage, stacks and the runtime.
+	// With less, the garbage collector would run continuously.
+	heapShare = 0.8
+	// criticalShare is the live heap at which work is aborted regardless of its allowance.
+	criticalShare = 0.9
+)
+
+// baseBytes is the live heap of an idle node.
+const baseBytes = 20 << 20
+
+// The fractions below apply to the usable memory, which is heapShare of the limit less the memory
+// that no consumer reports. retainedShare and the guaranteed shares add up to 1.
+const retainedShare = 0.68
+
+// share bounds the allowance of a consumer.
+type share struct{ guaranteed, max float64 }
+
+var shares = [numConsumers]share{
+	Series:      {max: retainedShare},
+	HATracker:   {max: retainedShare},
+	Metadata:    {max: 0.05},
+	Exemplars:   {max: 0.1},
+	ScrapeCache: {max: retainedShare / 2},
+
+	Samples: {guaranteed: 0.14, max: 0.3},
+
+	Requests: {guaranteed: 0.06, max: 1},
+	Scrapes:  {guaranteed: 0.06, max: 1},
+	Queries:  {guaranteed: 0.06, max: 1},
+}
