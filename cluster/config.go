@@ -164,7 +164,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.SnapshotAge = cmp.Or(c.SnapshotAge, 30*time.Minute)
 	c.TrailingLogBytes = cmp.Or(c.TrailingLogBytes, 64<<20)
 	c.UnshippedLogBytes = cmp.Or(c.UnshippedLogBytes, 1<<30)
-	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, memory.Share(1./16, 64<<20))
+	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, memory.MaxProposalBytes())
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, 10*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now

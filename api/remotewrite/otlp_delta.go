@@ -36,7 +36,7 @@ func newDeltaConverter() (consumer.Metrics, error) {
 	}
 	factory := deltatocumulativeprocessor.NewFactory()
 	config := factory.CreateDefaultConfig().(*deltatocumulativeprocessor.Config)
-	config.MaxStreams = int(memory.Share(1./4, int64(config.MaxStreams)) / streamBytes)
+	config.MaxStreams = int(min(int64(config.MaxStreams), memory.MaxDeltaStreamBytes()/streamBytes))
 	converter, err := factory.CreateMetrics(context.Background(), processor.Settings{
 		ID:                component.NewID(factory.Type()),
 		TelemetrySettings: component.TelemetrySettings{MeterProvider: noop.NewMeterProvider()},

@@ -23,24 +23,21 @@ const (
 	maxDepth = 50_000
 	// levelBytes is the approximate stack size that the query engine needs per nesting level.
 	levelBytes = 8 << 10
-	// maxRegexp caps the length of a regular expression regardless of the memory limit.
-	// Alternations of plain literals are exempt because they need little memory.
-	maxRegexp = 2 << 20
 	// regexpExpansion is the approximate number of bytes needed to compile one byte of a regular
-	// expression.
+	// expression. Alternations of plain literals need much less.
 	regexpExpansion = 512
 )
 
 // NewParser returns a parser that rejects expressions that nest too deeply or contain too long a
 // regular expression. The limits depend on the memory limit of the process.
 func NewParser(o parser.Options) parser.Parser {
-	return limitedParser{parser.NewParser(o), int(memory.Share(1./8, maxDepth*levelBytes) / levelBytes), MaxRegexpLength()}
+	return limitedParser{parser.NewParser(o), int(min(maxDepth, memory.MaxExpressionStackBytes()/levelBytes)), MaxRegexpLength()}
 }
 
 // MaxRegexpLength returns the maximum length in bytes of a regular expression, other than an
 // alternation of plain literals.
 func MaxRegexpLength() int {
-	return int(memory.Share(1./4, maxRegexp*regexpExpansion) / regexpExpansion)
+	return int(memory.MaxRegexpBytes() / regexpExpansion)
 }
 
 // CheckRegexp returns an error if compiling the regular expression would need too much memory.

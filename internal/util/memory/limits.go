@@ -1,0 +1,30 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package memory
+
+// This file holds the fixed limits: bounds on a single item, or on a structure whose size cannot be
+// measured. They depend only on the memory limit of the process, so the same input is always
+// accepted or always rejected. Unlike the shares in shares.go, they set no memory aside.
+
+// MaxExpressionStackBytes limits the stack that walking one PromQL expression may need.
+func MaxExpressionStackBytes() int64 { return partOfLimit(1./8, Unlimited) }
+
+// MaxRegexpBytes limits the memory for compiling one regular expression.
+func MaxRegexpBytes() int64 { return partOfLimit(1./4, 1<<30) }
+
+// MaxDeltaStreamBytes limits the state that converts OTLP delta samples to cumulative ones.
+func MaxDeltaStreamBytes() int64 { return partOfLimit(1./4, Unlimited) }
+
+// MaxProposalBytes limits the total size of the Raft proposals in flight. Each is in memory several
+// times: once encoded for each other node, and once decoded.
+func MaxProposalBytes() int64 { return partOfLimit(1./16, 64<<20) }
+
+// partOfLimit returns the fraction f of the memory limit, capped at maxBytes.
+func partOfLimit(f float64, maxBytes int64) int64 {
+	limit := Limit()
+	if limit == Unlimited {
+		return maxBytes
+	}
+	return min(maxBytes, fraction(limit, f))
+}
