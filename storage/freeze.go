@@ -52,6 +52,7 @@ func (s *Store) rotateMemtable(next *memtable) {
 	defer s.mu.Unlock()
 	s.frozen = append(s.frozen, m)
 	s.active = next
+	s.activeTable.Store(next.Table)
 	fault.Point(fault.FreezeSwapped)
 	s.metrics.freezes.Inc()
 	kick(s.kickFlush)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/mem"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -31,6 +32,9 @@ type storeState struct {
 	cutoff        atomic.Int64  // See Cutoff. Written with mu held.
 	gen           atomic.Uint64 // Last memtable generation or import rank that was assigned.
 	floatEncoding atomic.Uint32 // See SetFloatEncoding.
+
+	// activeTable is the table of the active memtable, for readers that must not take mu.
+	activeTable atomic.Pointer[mem.Table]
 
 	// These channels wake the background goroutines. See kick.
 	kickFlush, kickCompact, kickResolve, kickDedup, kickScrub chan struct{}

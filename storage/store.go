@@ -131,6 +131,7 @@ func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
 	s.mu.Lock()
 	mems := append(s.frozen, s.active)
 	s.frozen, s.active = c.mems[:len(c.mems)-1], active
+	s.activeTable.Store(active.Table)
 	s.resets++
 	s.replaceLocked(s.blocks, c.blocks)
 	for _, a := range s.preloaded {

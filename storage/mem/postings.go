@@ -40,26 +40,38 @@ type valuePostings struct {
 	list uint32 // One-based index into valueIndex.lists, or 0 if last is the only series.
 }
 
-// add indexes one label of a series. ref must be higher than those of all earlier series.
-func (p *postings) add(name, value string, ref uint32) {
+// add indexes one label of a series, and returns the number of bytes by which the postings grew.
+// ref must be higher than those of all earlier series.
+func (p *postings) add(name, value string, ref uint32) (grown int64) {
 	v := p.names[name]
 	if v == nil {
 		v = &valueIndex{}
 		p.names[name] = v
+		grown = labelNameBytes
 	}
+	before := v.bytes()
+	listGrowth := v.add(value, ref)
+	return grown + int64(v.bytes()-before+listGrowth)
+}
+
+// add adds a series to the postings of value, and returns the growth of the list's capacity.
+func (v *valueIndex) add(value string, ref uint32) int {
 	number, added := v.Add(value)
 	if added {
 		v.postings = append(v.postings, valuePostings{last: ref})
-		return
+		return 0
 	}
-	s := &v.postings[number]
+	s, before := &v.postings[number], 0
 	if s.list == 0 {
 		v.lists = append(v.lists, appendRef(nil, 0, s.last))
 		s.list = uint32(len(v.lists))
+	} else {
+		before = cap(v.lists[s.list-1])
 	}
 	list := &v.lists[s.list-1]
 	*list = appendRef(*list, s.last, ref)
 	s.last = ref
+	return cap(*list) - before
 }
 
 // everySeries is the label name and value under which all series are indexed. See
@@ -170,8 +182,12 @@ func (t *Table) index() *postings {
 		t.mu.RLock()
 		ls := t.at(storage.SeriesRef(p.added)).labels
 		t.mu.RUnlock()
-		ls.Range(func(l labels.Label) { p.add(l.Name, l.Value, uint32(p.added)) })
-		p.add(everySeries, everySeries, uint32(p.added))
+		grown, numLabels := p.add(everySeries, everySeries, uint32(p.added)), 0
+		ls.Range(func(l labels.Label) {
+			grown += p.add(l.Name, l.Value, uint32(p.added))
+			numLabels++
+		})
+		t.size.index.Add(grown - estimatePostings(numLabels))
 	}
 	return p
 }

@@ -33,6 +33,7 @@ const (
 type Table struct {
 	postings postings
 	order    atomic.Pointer[[]uint32] // Cached result of ranks.
+	size     indexSize
 
 	// These fields are only used by the writer.
 	pending      []pending
@@ -75,6 +76,7 @@ func (t *Table) Add(ls labels.Labels) storage.SeriesRef {
 		t.pages = append(t.pages, new([pageSize]series))
 	}
 	t.series++
+	t.size.addSeries(ls)
 	ref := storage.SeriesRef(t.series)
 	*t.at(ref) = series{labels: ls, run: run{maxt: math.MinInt64}}
 	return ref

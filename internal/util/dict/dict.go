@@ -5,7 +5,10 @@
 // because many labels have a distinct value for every series.
 package dict
 
-import "hash/maphash"
+import (
+	"hash/maphash"
+	"unsafe"
+)
 
 // Dict numbers strings from 0 in insertion order. The zero value is an empty Dict. Not safe for
 // concurrent use.
@@ -19,6 +22,9 @@ var seed = maphash.MakeSeed()
 // Strings returns the strings, indexed by number. The caller must not modify the slice, but may
 // read it while more strings are added.
 func (d *Dict) Strings() []string { return d.texts }
+
+// Bytes returns the memory held by d, excluding the content of the strings.
+func (d *Dict) Bytes() int { return cap(d.texts)*int(unsafe.Sizeof("")) + 4*cap(d.slots) }
 
 // Find returns the number of text, and whether it is in the dictionary.
 func (d *Dict) Find(text string) (number int, ok bool) {
