@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // nodeStatus is one element of "nodes" in /api/v1/cluster. openapi.yaml documents every field.
@@ -65,6 +66,7 @@ type nodeStatus struct {
 	LongTermStorage     *reported[ship.Status]                `json:"history,omitempty"`
 	Island              *reported[islandState]                `json:"island,omitempty"`
 	LastCrash           *reported[active.Crash]               `json:"last_end,omitempty"`
+	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
 	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
@@ -157,6 +159,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "history", &node.LongTermStorage)
 	decodeAttribute(d, "island", &node.Island)
 	decodeAttribute(d, "last_end", &node.LastCrash)
+	decodeAttribute(d, "memory", &node.Memory)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)
 	decodeAttribute(d, "rules_hash", &node.RulesHash)

@@ -243,6 +243,22 @@
                                                     name: {type: string, description: Query text or target URL. May be truncated.}
                                                     since: {type: string, format: date-time, description: Start time.}
                                                     first: {type: boolean, description: Whether the same operation had never completed before.}
+                                          memory:
+                                            type: object
+                                            description: How the node uses its memory.
+                                            required: [limit_bytes, consumers]
+                                            properties:
+                                              limit_bytes: {type: integer, description: 'GOMEMLIMIT, or 0 if there is no limit.'}
+                                              consumers:
+                                                type: array
+                                                description: The parts of the node that hold memory.
+                                                items:
+                                                  type: object
+                                                  required: [name, bytes]
+                                                  properties:
+                                                    name: {type: string, description: 'Name of the consumer, as in deucalion_memory_used_bytes.'}
+                                                    bytes: {type: integer, description: Memory that the consumer holds or has reserved.}
+                                                    allowance_bytes: {type: integer, description: 'Memory that the consumer may currently hold. Allowances overlap. Absent if unlimited, and for "other".'}
                                           remote_write:
                                             type: array
                                             description: The remote_write endpoints to which the node can send, also on behalf of the leader.

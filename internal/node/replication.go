@@ -15,9 +15,13 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/island"
 )
+
+var memoryField = attribute.NewField[memory.Report]("memory")
 
 // ReplicationOptions configure StartReplication.
 type ReplicationOptions struct {
@@ -91,6 +95,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	}
 	notUploaded := func() int64 { return ship.OldestNotUploaded(f, o.HasBucket) }
 	retention.Register(c, f, limits, notUploaded, env.ComponentLogger("retention"), reg)
+	memoryField.Publish(c, env.Memory.Report)
 	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)
 
 	if err := c.Start(); err != nil {

@@ -239,6 +239,17 @@ test('the target, service discovery, rule and metric pages show details', async 
   await page.context().close();
 });
 
+test('the TSDB status page shows the memory of each consumer on every node', async () => {
+  const page = await open('tsdb-status');
+  const cells = page.getByRole('region', { name: 'Memory' }).locator('tr', { hasText: 'Series' }).locator('td');
+  await cells.nth(3).waitFor();
+  const [name, ...nodes] = await cells.allInnerTexts();
+  assert.equal(name, 'Series');
+  assert.equal(nodes.length, 3);
+  for (const text of nodes) assert.match(text, /^[1-9][\d.,]*\s\w*B \(\d+%\)$/);
+  await page.context().close();
+});
+
 test('the long-term storage timeline shows local and uploaded ranges', async () => {
   const page = await open('tsdb-status');
   const lane = (name) => page.locator('.lane', { hasText: name });

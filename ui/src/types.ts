@@ -154,6 +154,8 @@ export interface ClusterNode {
   settings_differences?: { setting: string; value: string; in_effect: string }[];
   /** Faults that leave the node running but unable to do part of its work. */
   degraded?: { reason: string; detail: string; since: string }[];
+  /** limit_bytes is 0 if the node has no limit. */
+  memory?: { limit_bytes: number; consumers: { name: string; bytes: number; allowance_bytes?: number }[] };
   /** since is set only while the node is in island mode. */
   island?: { since?: string };
   recovering?: string;

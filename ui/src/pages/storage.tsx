@@ -10,6 +10,7 @@ import { queryFor } from '../query/panels';
 import { href } from '../router';
 import type { Block, Cluster, Count, TSDBStatus } from '../types';
 import { LongTermStorage } from './long-term-storage';
+import { Memory } from './memory';
 
 export default function StoragePage() {
   const [limit, setLimit] = useState(10);
@@ -45,6 +46,7 @@ export default function StoragePage() {
             <Figure name="Newest sample" value={s.headStats.maxTime > 0 ? <Time at={s.headStats.maxTime} /> : '–'} />
             <Figure name="Local blocks" value={f.count(blocks.data?.blocks?.length ?? 0)} />
           </dl>
+          {cluster && <Memory nodes={cluster.nodes} />}
           {cluster && <LongTermStorage nodes={cluster.nodes} />}
           <div class="grid">
             <Top
