@@ -21,7 +21,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/index"
 )
 
 const (
@@ -48,7 +47,7 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	// Segments are preallocated in full. For a small block, the default size would waste time and
 	// disk space that may not be available.
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)
-	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw *chunks.Writer, iw *index.Writer) error {
+	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
 		w := chunkWriter{cw, floats, f.metrics, m.Compaction.Level}
 		return tsdb.DefaultBlockPopulator{}.PopulateBlock(
 			ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, m, iw, w, tsdb.AllSortedPostings,
@@ -112,7 +111,7 @@ func (w chunkWriter) WriteChunks(cs ...chunks.Meta) (err error) {
 // is called twice and must return the same series each time, sorted by labels. The output depends
 // only on the samples. If there are none, no directory is left behind. Safe for concurrent use.
 func Write(ctx context.Context, dir string, m tsdb.BlockMeta, open func() storage.SeriesSet) (tsdb.BlockMeta, error) {
-	return create(ctx, dir, m, defaultSegment, func(m *tsdb.BlockMeta, cw *chunks.Writer, iw *index.Writer) error {
+	return create(ctx, dir, m, defaultSegment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
 		if err := writeSymbols(ctx, iw, open()); err != nil {
 			return err
 		}
@@ -124,7 +123,7 @@ func Write(ctx context.Context, dir string, m tsdb.BlockMeta, open func() storag
 // dir on error, or if the block has no samples.
 func create(
 	ctx context.Context, dir string, m tsdb.BlockMeta, segment int64,
-	fill func(*tsdb.BlockMeta, *chunks.Writer, *index.Writer) error,
+	fill func(*tsdb.BlockMeta, tsdb.ChunkWriter, tsdb.IndexWriter) error,
 ) (_ tsdb.BlockMeta, err error) {
 	defer func() {
 		if err != nil || m.Stats.NumSamples == 0 {
@@ -132,15 +131,19 @@ func create(
 		}
 	}()
 	m.Version = 1 // Set it in the returned meta too, because the uploader writes meta.json again.
-	chunkWriter, err := chunks.NewWriter(filepath.Join(dir, "chunks"), chunks.WithSegmentSize(segment))
+	chunkWriter, err := newSegmentWriter(filepath.Join(dir, "chunks"), segment)
 	if err != nil {
 		return m, err
 	}
-	indexWriter, err := index.NewWriter(ctx, filepath.Join(dir, "index"))
+	indexWriter, err := newIndexWriter(filepath.Join(dir, indexName))
 	if err != nil {
 		return m, errors.Join(err, chunkWriter.Close())
 	}
-	if err = errors.Join(fill(&m, chunkWriter, indexWriter), chunkWriter.Close(), indexWriter.Close()); err != nil {
+	err = errors.Join(fill(&m, chunkWriter, indexWriter), chunkWriter.Close())
+	if err == nil && m.Stats.NumSamples > 0 {
+		err = indexWriter.finish(ctx)
+	}
+	if err = errors.Join(err, indexWriter.Close()); err != nil {
 		return m, fmt.Errorf("write block: %w", err)
 	}
 	return m, WriteMeta(dir, m)
@@ -148,7 +151,7 @@ func create(
 
 // writeSymbols writes all label names and values to the symbol table, which must precede the series
 // in an index.
-func writeSymbols(ctx context.Context, w *index.Writer, set storage.SeriesSet) error {
+func writeSymbols(ctx context.Context, w tsdb.IndexWriter, set storage.SeriesSet) error {
 	symbols := map[string]struct{}{}
 	for set.Next() {
 		set.At().Labels().Range(func(l labels.Label) {
@@ -169,7 +172,7 @@ func writeSymbols(ctx context.Context, w *index.Writer, set storage.SeriesSet) e
 	return nil
 }
 
-func writeSeries(ctx context.Context, to *index.Writer, chunkWriter *chunks.Writer, set storage.ChunkSeriesSet, stats *tsdb.BlockStats) error {
+func writeSeries(ctx context.Context, to tsdb.IndexWriter, chunkWriter tsdb.ChunkWriter, set storage.ChunkSeriesSet, stats *tsdb.BlockStats) error {
 	var it chunks.Iterator
 	var cs []chunks.Meta
 	for ref := storage.SeriesRef(0); set.Next(); {
