@@ -81,36 +81,54 @@ const rankedShare = 32
 // SortedPostings implements tsdb.IndexReader. The label order of all series is cached, because
 // comparing the labels of many series would otherwise dominate each query.
 func (x indexReader) SortedPostings(p index.Postings) index.Postings {
-	refs, err := index.ExpandPostings(p)
-	if err != nil {
+	all, _ := x.Counts()
+	var refs []storage.SeriesRef
+	more := p.Next()
+	for ; more && len(refs) < all/rankedShare; more = p.Next() {
+		refs = append(refs, p.At())
+	}
+	if !more {
+		sets := x.labelSets()
+		slices.SortFunc(refs, func(a, b storage.SeriesRef) int { return labels.Compare(sets.at(int(a-1)), sets.at(int(b-1))) })
+	} else {
+		ranks := x.ranks()
+		byRank := make([]storage.SeriesRef, len(ranks))
+		for _, r := range refs {
+			byRank[ranks[r-1]] = r
+		}
+		for ; more; more = p.Next() {
+			byRank[ranks[p.At()-1]] = p.At()
+		}
+		refs = slices.DeleteFunc(byRank, func(r storage.SeriesRef) bool { return r == 0 })
+	}
+	if err := p.Err(); err != nil {
 		return index.ErrPostings(err)
 	}
-	if all, _ := x.Counts(); len(refs) < all/rankedShare {
-		ls := make(map[storage.SeriesRef]labels.Labels, len(refs))
-		x.mu.RLock()
-		for _, r := range refs {
-			ls[r] = x.at(r).labels
-		}
-		x.mu.RUnlock()
-		slices.SortFunc(refs, func(a, b storage.SeriesRef) int { return labels.Compare(ls[a], ls[b]) })
-		return index.NewListPostings(refs)
-	}
-	ranks := x.ranks()
-	byRank := make([]storage.SeriesRef, len(ranks))
-	for _, r := range refs {
-		byRank[ranks[r-1]] = r
-	}
-	return index.NewListPostings(slices.DeleteFunc(byRank, func(r storage.SeriesRef) bool { return r == 0 }))
+	return index.NewListPostings(refs)
 }
+
+// labelSets gives access to the labels of the first n series. It needs no lock, because pages never
+// move and the labels of a series do not change.
+type labelSets struct {
+	pages []*[pageSize]series
+	n     int
+}
+
+func (t *Table) labelSets() labelSets {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return labelSets{t.pages, t.series}
+}
+
+// at returns the labels of the series with the ref i+1.
+func (s labelSets) at(i int) labels.Labels { return s.pages[i>>pageBits][i&(pageSize-1)].labels }
 
 // Ordered returns the label sets of all series, sorted.
 func (t *Table) Ordered() []labels.Labels {
 	ranks := t.ranks()
-	all := make([]labels.Labels, len(ranks))
-	t.mu.RLock()
-	defer t.mu.RUnlock()
+	all, sets := make([]labels.Labels, len(ranks)), t.labelSets()
 	for i, r := range ranks {
-		all[r] = t.at(storage.SeriesRef(i + 1)).labels
+		all[r] = sets.at(i)
 	}
 	return all
 }
@@ -122,29 +140,23 @@ func (t *Table) ranks() []uint32 {
 	if o := t.order.Load(); o != nil {
 		old = *o
 	}
-	t.mu.RLock()
-	ls := make([]labels.Labels, t.series)
-	if len(ls) > len(old) {
-		for i := range ls {
-			ls[i] = t.at(storage.SeriesRef(i + 1)).labels
-		}
-	}
-	t.mu.RUnlock()
-	if len(ls) == len(old) {
+	sets := t.labelSets()
+	if sets.n == len(old) {
 		return old
 	}
-	sorted, fresh := make([]uint32, len(old)), make([]uint32, len(ls)-len(old))
+	compare := func(a, b uint32) int { return labels.Compare(sets.at(int(a)), sets.at(int(b))) }
+	sorted, fresh := make([]uint32, len(old)), make([]uint32, sets.n-len(old))
 	for i, r := range old {
 		sorted[r] = uint32(i)
 	}
 	for i := range fresh {
 		fresh[i] = uint32(len(old) + i)
 	}
-	slices.SortFunc(fresh, func(a, b uint32) int { return labels.Compare(ls[a], ls[b]) })
-	ranks := make([]uint32, len(ls))
+	slices.SortFunc(fresh, compare)
+	ranks := make([]uint32, sets.n)
 	for rank := range ranks {
 		next := &sorted
-		if len(sorted) == 0 || len(fresh) > 0 && labels.Compare(ls[fresh[0]], ls[sorted[0]]) < 0 {
+		if len(sorted) == 0 || len(fresh) > 0 && compare(fresh[0], sorted[0]) < 0 {
 			next = &fresh
 		}
 		ranks[(*next)[0]] = uint32(rank)

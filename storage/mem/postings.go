@@ -103,10 +103,12 @@ func (p *postings) labelValues(name string) []string {
 
 // symbols returns all label names and values, sorted and deduplicated.
 func (p *postings) symbols() []string {
-	texts := append(p.labelNames(), everySeries)
-	for _, name := range texts {
-		texts = append(texts, p.labelValues(name)...)
+	names := append(p.labelNames(), everySeries)
+	parts := [][]string{names}
+	for _, name := range names {
+		parts = append(parts, p.labelValues(name))
 	}
+	texts := slices.Concat(parts...)
 	slices.Sort(texts)
 	return slices.Compact(texts)
 }
