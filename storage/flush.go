@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -109,11 +110,18 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 		}
 	}
 	s.metrics.flushSeconds.Observe(time.Since(start).Seconds())
-	if len(flushed) > 0 { // Queries for recent data only read the newest block, so cache only its labels.
+	// Queries for recent data only read the newest block, so cache only its labels.
+	if len(flushed) > 0 && s.hasMemoryForLabelCache(m) {
 		if err := flushed[len(flushed)-1].CacheLabels(s.ctx, m.Ordered()); err != nil {
 			return nil, fmt.Errorf("flush memtable: %w", err)
 		}
 	}
 	m.blocks = flushed
 	return flushed, nil
+}
+
+// hasMemoryForLabelCache reports whether the labels of m may stay in memory after its flush. They
+// are shared with the series table, but only until the series are dropped from it.
+func (s *storeState) hasMemoryForLabelCache(m *memtable) bool {
+	return m.LabelBytes() < s.opts.Memory.Allowance(memory.Samples)/2
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // Folder manages the directory of a node's live blocks, with one subdirectory per block. It starts
@@ -30,6 +32,8 @@ type Folder struct {
 	// dirSeq makes directory names unique, because a block may be linked again while its previous
 	// copy still has readers.
 	dirSeq atomic.Uint64
+
+	labelCache atomic.Pointer[labelCache]
 
 	mu       sync.Mutex // mu guards the fields below.
 	closed   bool
@@ -80,6 +84,7 @@ func (b *Block) Unpin() {
 }
 
 func (b *Block) remove() {
+	b.folder.dropLabelCache(b.Dir())
 	var err error
 	if b.Ended != nil {
 		err = b.Ended()
@@ -136,7 +141,7 @@ func (f *Folder) open(dir string, x Files) (*Block, error) {
 		return nil, errors.Join(fmt.Errorf("open block %s: %w", dir, err), os.RemoveAll(dir))
 	}
 	x.MinTime, x.MaxTime = b.MinTime(), b.MaxTime() // Version 1 manifests do not record the time range.
-	out := &Block{Block: b, Files: x, folder: f, series: seriesTable{dir: dir}}
+	out := &Block{Block: b, Files: x, folder: f, series: seriesTable{dir: dir, maxBytes: memory.MaxSymbolOffsetsBytes()}}
 	out.Pin()
 	return out, nil
 }

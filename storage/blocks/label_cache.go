@@ -20,14 +20,16 @@ import (
 // labelCacheTTL is how long labels stay cached. The default query lookback is five minutes.
 const labelCacheTTL = 10 * time.Minute
 
-// labelCache maps series refs to label sets.
+// labelCache maps the series refs of one block to label sets. A Folder keeps only the newest one,
+// because a node that is short of memory flushes many times within labelCacheTTL.
 type labelCache struct {
+	dir    string   // Identifies the block.
 	refs   []uint32 // In ascending order.
 	labels []labels.Labels
 }
 
 // CacheLabels caches the label sets in inMemory that belong to series of the block, for
-// labelCacheTTL. inMemory must be sorted.
+// labelCacheTTL or until the next call for any block of the Folder. inMemory must be sorted.
 func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error {
 	r, err := b.Index()
 	if err != nil {
@@ -39,7 +41,8 @@ func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error
 	if err != nil {
 		return err
 	}
-	k := &labelCache{}
+	n := min(len(inMemory), int(b.Meta().Stats.NumSeries))
+	k := &labelCache{dir: b.Dir(), refs: make([]uint32, 0, n), labels: make([]labels.Labels, 0, n)}
 	var s labels.ScratchBuilder
 	var ls labels.Labels
 	for all.Next() {
@@ -54,10 +57,21 @@ func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error
 			k.refs, k.labels = append(k.refs, uint32(all.At())), append(k.labels, inMemory[0])
 		}
 	}
-	b.series.labelCache.Store(k)
-	time.AfterFunc(labelCacheTTL, func() { b.series.labelCache.Store(nil) })
+	f, dir := b.folder, b.Dir() // The timer must keep neither the block nor the cache in memory.
+	f.labelCache.Store(k)
+	time.AfterFunc(labelCacheTTL, func() { f.dropLabelCache(dir) })
 	return all.Err()
 }
+
+// cachedLabels returns the label cache of the block in dir, or nil if it has none.
+func (f *Folder) cachedLabels(dir string) *labelCache {
+	if k := f.labelCache.Load(); k != nil && k.dir == dir {
+		return k
+	}
+	return nil
+}
+
+func (f *Folder) dropLabelCache(dir string) { f.labelCache.CompareAndSwap(f.cachedLabels(dir), nil) }
 
 // Known returns the cached labels of a series, if there are any. at is a cursor for lookups in
 // ascending ref order: pass 0 first, and then the value that the previous call returned.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -25,15 +24,18 @@ import (
 
 // seriesTable decodes the series entries of a block's index. TSDB's own reader scans up to 31 other
 // symbols to look up one, which dominates the cost of reading a series' labels. seriesTable instead
-// stores the offset of every symbol, at a cost of four bytes each.
+// stores the offset of every symbol, at a cost of four bytes each. If that would exceed maxBytes,
+// it stores every second, fourth, ... offset, down to the density of TSDB's reader.
 type seriesTable struct {
 	dir        string
+	maxBytes   int64
 	once       sync.Once
 	file       *fileutil.MmapFile
 	data       byteSlice
-	symbols    []uint32 // Offset of each symbol in data.
+	numSymbols int
+	strideBits int
+	symbols    []uint32 // Offset in data of every (1<<strideBits)-th symbol.
 	err        error
-	labelCache atomic.Pointer[labelCache]
 }
 
 // byteSlice implements index.ByteSlice.
@@ -50,6 +52,8 @@ const (
 	// entrySize is the alignment of series entries. A series ref is the entry's offset divided by
 	// it.
 	entrySize = 16
+	// maxStrideBits matches TSDB's reader, which stores the offset of every 32nd symbol.
+	maxStrideBits = 5
 )
 
 func (e *seriesTable) open() error {
@@ -72,19 +76,28 @@ func (e *seriesTable) load() error {
 	}
 	d := encoding.NewDecbufAt(e.data, int(toc.Symbols), durable.Castagnoli)
 	end := int(toc.Symbols) + 4 + d.Len()
-	e.symbols = make([]uint32, d.Be32int())
-	for i := range e.symbols {
-		e.symbols[i] = uint32(end - d.Len())
+	e.numSymbols = d.Be32int()
+	for e.strideBits < maxStrideBits && 4*int64(e.numSymbols>>e.strideBits) > e.maxBytes {
+		e.strideBits++
+	}
+	e.symbols = make([]uint32, e.numSymbols>>e.strideBits+1)
+	for i := range e.numSymbols {
+		if i&(1<<e.strideBits-1) == 0 {
+			e.symbols[i>>e.strideBits] = uint32(end - d.Len())
+		}
 		d.UvarintBytes()
 	}
 	return d.Err()
 }
 
 func (e *seriesTable) symbol(_ context.Context, n uint32) (string, error) {
-	if int(n) >= len(e.symbols) {
+	if int(n) >= e.numSymbols {
 		return "", fmt.Errorf("unknown symbol %d", n)
 	}
-	d := encoding.Decbuf{B: e.data[e.symbols[n]:]}
+	d := encoding.Decbuf{B: e.data[e.symbols[n>>e.strideBits]:]}
+	for range n & (1<<e.strideBits - 1) {
+		d.UvarintBytes()
+	}
 	b := d.UvarintBytes()
 	// No copy is needed, because labels.ScratchBuilder makes one.
 	return unsafe.String(unsafe.SliceData(b), len(b)), d.Err()
@@ -109,7 +122,7 @@ func (b *Block) Index() (tsdb.IndexReader, error) {
 	} else if err != nil {
 		return nil, errors.Join(fmt.Errorf("index of block %s: %w", b.Dir(), err), x.Close())
 	}
-	return &indexReader{x, &b.series, index.Decoder{LookupSymbol: b.series.symbol}, b.series.labelCache.Load()}, nil
+	return &indexReader{x, &b.series, index.Decoder{LookupSymbol: b.series.symbol}, b.folder.cachedLabels(b.Dir())}, nil
 }
 
 type indexReader struct {

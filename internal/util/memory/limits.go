@@ -13,6 +13,10 @@ func MaxExpressionStackBytes() int64 { return partOfLimit(1./8, Unlimited) }
 // MaxRegexpBytes limits the memory for compiling one regular expression.
 func MaxRegexpBytes() int64 { return partOfLimit(1./4, 1<<30) }
 
+// MaxSymbolOffsetsBytes limits the table that speeds up reading the labels of one open block. A
+// node can have dozens of blocks.
+func MaxSymbolOffsetsBytes() int64 { return partOfLimit(1./1000, Unlimited) }
+
 // MaxDeltaStreamBytes limits the state that converts OTLP delta samples to cumulative ones.
 func MaxDeltaStreamBytes() int64 { return partOfLimit(1./4, Unlimited) }
 
