@@ -4,14 +4,11 @@
 package fsm
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -135,14 +132,7 @@ func (f *FSM) Restore(dir string) error {
 	if err != nil {
 		return err
 	}
-	var samples *storage.Content
-	var loadErr error
-	// Load the samples and the tables in parallel, because they take about equally long.
-	var reading sync.WaitGroup
-	reading.Go(func() { samples, loadErr = f.store.Load(filepath.Join(dir, snapshot.BlocksName), m.Blocks) })
-	t, st, err := f.readState(dir, m)
-	reading.Wait()
-	err = cmp.Or(loadErr, err)
+	t, st, samples, err := f.readSnapshot(dir, m)
 	if err == nil { // The level of a corrupt snapshot is meaningless.
 		if err = f.decoder.checkLevel(st.Header.Settings); err != nil {
 			f.health.stop(err)
@@ -200,21 +190,4 @@ func (f *FSM) restoreTables(st *snapshot.State) {
 	f.metadata.reset(h.MetadataSince, st.Metadata)
 	f.values.reset(st.Values)
 	f.minValidTime = f.lowestValidTime()
-}
-
-// readState reads everything from a snapshot except the samples.
-func (f *FSM) readState(dir string, m snapshot.Manifest) (*table.Table, *snapshot.State, error) {
-	t := table.New(f.sums, f.opts.hashClasses)
-	st, err := snapshot.ReadState(dir, t.Restore)
-	if err != nil {
-		return nil, nil, err
-	}
-	h := st.Header
-	t.NextID = h.NextID
-	if h.Index != m.Index || h.Term != m.Term {
-		return nil, nil, fmt.Errorf("%w: the manifest has index %d, but the state has index %d",
-			snapshot.ErrUnusable, m.Index, h.Index)
-	}
-	t.Senders.Reset(h.Replicas, h.LastReplica)
-	return t, st, errors.Join(t.ResetOwners(st.Owners), t.ResetPairs(st.Pairs))
 }

@@ -7,6 +7,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -20,7 +22,13 @@ type Content struct {
 // Load opens the blocks that Snapshot.Persist wrote to dir. The files are hard-linked, so dir must
 // be on the same file system as the store. On error, everything opened so far is released. Safe for
 // concurrent use.
-func (s *storeState) Load(dir string, from []blocks.Files) (_ *Content, err error) {
+func (s *storeState) Load(dir string, from []blocks.Files) (*Content, error) {
+	return s.LoadInterned(dir, from, nil)
+}
+
+// LoadInterned is like Load, but shares the label sets of memtables with the caller. See
+// mem.ReadInterned.
+func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(labels.Labels) labels.Labels) (_ *Content, err error) {
 	c := &Content{}
 	defer func() {
 		if err != nil {
@@ -38,7 +46,7 @@ func (s *storeState) Load(dir string, from []blocks.Files) (_ *Content, err erro
 		}
 		m := s.newMemtable()
 		m.pos = f.Pos
-		if m.Table, err = readMemFile(dir, f); err != nil {
+		if m.Table, err = readMemFile(dir, f, intern); err != nil {
 			return nil, err
 		}
 		c.mems = append(c.mems, m)

@@ -67,13 +67,13 @@ func writeMemFile(ctx context.Context, dst string, m *mem.Mark, f blocks.Files) 
 
 // readMemFile loads a memtable file completely into memory. The file has no internal checksums that
 // later reads could verify, so its checksum is verified once, before this call.
-func readMemFile(under string, f blocks.Files) (*mem.Table, error) {
+func readMemFile(under string, f blocks.Files, intern func(labels.Labels) labels.Labels) (*mem.Table, error) {
 	file, err := os.Open(filepath.Join(f.Dir(under), blocks.MemtableName))
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	t, err := mem.Read(file, f.Files[0].Size)
+	t, err := mem.ReadInterned(file, f.Files[0].Size, intern)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Dir(under), err)
 	}
@@ -96,7 +96,7 @@ func (m *memtable) restoreRefs(known SeriesResolver) {
 // deleteFromMemFile copies the memtable file f from src to dst, omitting the samples that dels
 // delete.
 func deleteFromMemFile(ctx context.Context, f blocks.Files, src, dst string, dels []Deletion) (blocks.Files, error) {
-	t, err := readMemFile(src, f)
+	t, err := readMemFile(src, f, nil)
 	if err != nil {
 		return blocks.Files{}, err
 	}

@@ -95,7 +95,11 @@ func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) ([]byte, error
 }
 
 // Read reads a memtable file of the given size in bytes and returns its Table.
-func Read(r io.Reader, size int64) (*Table, error) {
+func Read(r io.Reader, size int64) (*Table, error) { return ReadInterned(r, size, nil) }
+
+// ReadInterned is like Read, but replaces each label set with the equal one that intern returns, so
+// that label sets which the caller already has are never in memory twice. intern may be nil.
+func ReadInterned(r io.Reader, size int64, intern func(labels.Labels) labels.Labels) (*Table, error) {
 	t := New()
 	head := make([]byte, sectionHeaderSize)
 	if _, err := io.ReadFull(r, head[:1]); err != nil || head[0] != fileVersion {
@@ -117,18 +121,22 @@ func Read(r io.Reader, size int64) (*Table, error) {
 				return nil, fmt.Errorf("%w: %w", errFile, err)
 			}
 		}
-		if err := t.readSection(index, data); err != nil {
+		if err := t.readSection(index, data, intern); err != nil {
 			return nil, fmt.Errorf("%w: %w", errFile, err)
 		}
 	}
 	return t, nil
 }
 
-func (t *Table) readSection(index, data []byte) error {
+func (t *Table) readSection(index, data []byte, intern func(labels.Labels) labels.Labels) error {
 	d := encoding.Decbuf{B: index}
 	dec := record.NewDecoder(nil, nil)
 	for d.Len() > 0 && d.Err() == nil {
-		s := t.at(t.Add(dec.DecodeLabels(&d)))
+		ls := dec.DecodeLabels(&d)
+		if intern != nil {
+			ls = intern(ls)
+		}
+		s := t.at(t.Add(ls))
 		if full := t.readChunks(&d, &data); len(full) > 0 {
 			s.ensureExtra().full, s.maxt = full, full[len(full)-1].maxt
 		}

@@ -1,0 +1,74 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// readSnapshot loads the snapshot in dir without changing the state. The caller must close samples
+// if they are not nil, even after an error.
+//
+// The state file and the memtable file both contain the labels of the series. They take about
+// equally long to load, so they are loaded in parallel if there is memory for a second copy of the
+// labels. Otherwise the memtable is loaded last, and shares the labels of the series table.
+func (f *FSM) readSnapshot(dir string, m snapshot.Manifest) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
+	blocks := filepath.Join(dir, snapshot.BlocksName)
+	if m.State.Size > f.Memory().Allowance(memory.Samples)/4 {
+		if t, st, err = f.readState(dir, m); err == nil {
+			samples, err = f.store.LoadInterned(blocks, m.Blocks, func(ls labels.Labels) labels.Labels { return internLabels(t, ls) })
+		}
+		return t, st, samples, err
+	}
+	var loadErr error
+	var loading sync.WaitGroup
+	loading.Go(func() { samples, loadErr = f.store.Load(blocks, m.Blocks) })
+	t, st, err = f.readState(dir, m)
+	loading.Wait()
+	return t, st, samples, cmp.Or(loadErr, err)
+}
+
+// internLabels returns the table's own copy of ls, or ls if the table does not have that series.
+func internLabels(t *table.Table, ls labels.Labels) labels.Labels {
+	if t.N.Load() > 0 {
+		if s := t.ByLabels(ls); s != nil {
+			return s.Labels
+		}
+	}
+	return ls
+}
+
+// readState reads everything from a snapshot except the samples.
+func (f *FSM) readState(dir string, m snapshot.Manifest) (*table.Table, *snapshot.State, error) {
+	t := table.New(f.sums, f.opts.hashClasses)
+	// During a catch-up the old table stays in memory until the new one is complete. Most series
+	// are in both, so they share their labels.
+	old := f.table.Load()
+	st, err := snapshot.ReadState(dir, func(s snapshot.Series) {
+		s.Labels = internLabels(old, s.Labels)
+		t.Restore(s)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	h := st.Header
+	t.NextID = h.NextID
+	if h.Index != m.Index || h.Term != m.Term {
+		return nil, nil, fmt.Errorf("%w: the manifest has index %d, but the state has index %d",
+			snapshot.ErrUnusable, m.Index, h.Index)
+	}
+	t.Senders.Reset(h.Replicas, h.LastReplica)
+	return t, st, errors.Join(t.ResetOwners(st.Owners), t.ResetPairs(st.Pairs))
+}
