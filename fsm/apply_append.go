@@ -96,6 +96,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		f.metrics.rejected.WithLabelValues(x.Reason.String()).Inc()
 	}
 	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.dedup.deduplicated) + len(a.dedup.gapFills)))
+	f.store.SetLiveSeries(f.SeriesCount())
 	return f.store.MaybeFreeze()
 }
 

@@ -22,6 +22,13 @@
 // checksummed. For the same reason, a delete does not touch the disk. It stays in memory until a
 // snapshot writes it as tombstones or a compaction removes the samples.
 //
+// # Memory
+//
+// Memtables report their size to the node's memory policy (see budget.go). The active memtable is
+// frozen at half of the allowance, and the apply goroutine stalls if it is full again before the
+// flush has finished. A log of any length can therefore be applied in bounded memory. FlushBehind
+// warns of a stall, so that writers can be throttled before their samples are in the log.
+//
 // # Background work
 //
 // Only the apply goroutine changes the logical state. The store's own goroutines only change the

@@ -7,20 +7,25 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
-// MaybeFreeze freezes the active memtable if it is full. It stalls while too many memtables are
-// waiting to be flushed, and fails only if the store is closed. Must be called from the apply
-// goroutine after each commit.
+// maxPinnedStall limits a stall for memory that queries pin. Unlike a flush, a query may never end,
+// or may itself be waiting for the apply goroutine.
+const maxPinnedStall = 2 * time.Second
+
+// MaybeFreeze freezes the active memtable if it is full. It stalls while the memtables that are
+// waiting to be flushed are too many or use too much memory, and fails only if the store is closed.
+// Must be called from the apply goroutine after each commit.
 func (s *Store) MaybeFreeze() error {
-	full := s.active.Samples() >= s.opts.FreezeSamples
-	limit := maxFrozenTotal
-	if full {
-		limit = maxFrozen
-	}
+	full := s.measure()
 	s.mu.Lock()
-	behind := func() bool { return len(s.frozen) >= limit }
-	err := s.stallLocked("Write stall: memtables are filling up faster than they can be flushed", behind)
+	err := s.stallLocked("Write stall: memtables are filling up faster than they can be flushed", func() bool {
+		return s.mustWaitForFlushLocked(full)
+	})
+	if err == nil && full {
+		err = s.stallForQueriesLocked()
+	}
 	waiting := len(s.frozen)
 	s.mu.Unlock()
 	if err != nil {
@@ -32,6 +37,55 @@ func (s *Store) MaybeFreeze() error {
 		s.Freeze()
 	}
 	return nil
+}
+
+// mustWaitForFlushLocked reports whether no more samples may be added until a flush has finished.
+// While a single memtable is being flushed, the next one may always fill up, even if the fixed cost
+// of the series alone exceeds the allowance.
+func (s *storeState) mustWaitForFlushLocked(full bool) bool {
+	switch n := len(s.frozen); {
+	case n >= maxFrozenTotal, n >= maxFrozen && full:
+		return true
+	case n > 1, n == 1 && full:
+		return s.ledger.total() > s.opts.Memory.Allowance(memory.Samples)
+	}
+	return false
+}
+
+// pinnedTooMuchLocked reports whether flushed memtables alone use up the allowance.
+func (s *storeState) pinnedTooMuchLocked() bool {
+	return s.pinnedBytesLocked() > s.opts.Memory.Allowance(memory.Samples)
+}
+
+// stallForQueriesLocked gives queries and snapshots some time to release flushed memtables.
+func (s *Store) stallForQueriesLocked() error {
+	expired := false // Guarded by s.mu.
+	timer := time.AfterFunc(maxPinnedStall, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		expired = true
+		s.drained.Broadcast()
+	})
+	defer timer.Stop()
+	return s.stallLocked("Write stall: long-running queries or snapshots keep flushed memtables in memory", func() bool {
+		return !expired && s.pinnedTooMuchLocked()
+	})
+}
+
+// FlushBehind reports whether the apply goroutine is stalled for memory, or will be soon at the
+// current rate. Writers that can retry should then hold back, which leaves the rest of the active
+// memtable to those that cannot. Safe for concurrent use.
+func (s *storeState) FlushBehind() bool {
+	halfFull := s.pressure.bytes.Load() >= s.pressure.freezeBytes.Load()/2
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	switch n := len(s.frozen); {
+	case s.closed:
+		return false
+	case n > 1, n == 1 && halfFull:
+		return n >= maxFrozenTotal || s.ledger.total() > s.opts.Memory.Allowance(memory.Samples)/4*3
+	}
+	return halfFull && s.pinnedTooMuchLocked()
 }
 
 // Freeze makes the active memtable immutable and replaces it with an empty one. It does no I/O. An
@@ -50,6 +104,8 @@ func (s *Store) rotateMemtable(next *memtable) {
 	m.pos = s.pos
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	m.updateCharge(s.liveSeries, true)
+	s.pressure.bytes.Store(0)
 	s.frozen = append(s.frozen, m)
 	s.active = next
 	s.activeTable.Store(next.Table)
@@ -64,7 +120,9 @@ func (s *Store) stallLocked(msg string, behind func() bool) error {
 	if s.opts.Manual || !behind() {
 		return nil
 	}
-	s.opts.Logger.Warn(msg)
+	if s.stallLog.Allow(msg) {
+		s.opts.Logger.Warn(msg)
+	}
 	start := time.Now()
 	for behind() && !s.closed {
 		s.drained.Wait()

@@ -5,11 +5,14 @@ package storage
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/mem"
 )
 
 // Content is a set of loaded blocks and memtables, ready to be installed with Reset. The caller
@@ -27,7 +30,7 @@ func (s *storeState) Load(dir string, from []blocks.Files) (*Content, error) {
 }
 
 // LoadInterned is like Load, but shares the label sets of memtables with the caller. See
-// mem.ReadInterned.
+// mem.ReadOptions.Intern.
 func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(labels.Labels) labels.Labels) (_ *Content, err error) {
 	c := &Content{}
 	defer func() {
@@ -44,12 +47,9 @@ func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(l
 			c.blocks = append(c.blocks, b)
 			continue
 		}
-		m := s.newMemtable()
-		m.pos = f.Pos
-		if m.Table, err = readMemFile(dir, f, intern); err != nil {
+		if err := s.loadMemFile(c, dir, f, intern); err != nil {
 			return nil, err
 		}
-		c.mems = append(c.mems, m)
 	}
 	if len(c.mems) == 0 {
 		c.mems = append(c.mems, s.newMemtable())
@@ -57,8 +57,43 @@ func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(l
 	// A snapshot has several memtables only if it was assembled from the snapshots of two nodes.
 	// See LinkBlock.
 	slices.SortFunc(c.mems, func(a, b *memtable) int { return cmp.Compare(a.pos, b.pos) })
+	for i, m := range c.mems {
+		m.updateCharge(math.MaxInt64, i < len(c.mems)-1)
+	}
 	return c, nil
 }
 
-// Close releases the loaded blocks.
-func (c *Content) Close() { unpin(c.blocks...) }
+// loadMemFile adds the memtable file f to c. The file may have been written by a node with more
+// memory, so the series that do not fit are flushed to blocks while it is read.
+func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, intern func(labels.Labels) labels.Labels) error {
+	wrap := func(t *mem.Table) *memtable {
+		m := s.newMemtable()
+		m.Table, m.pos = t, f.Pos
+		return m
+	}
+	maxBytes := max(s.opts.Memory.MaxAllowance(memory.Samples)/3*2, minFreezeBytes)
+	spill := func(t *mem.Table) error {
+		m := wrap(t)
+		defer m.release()
+		m.updateCharge(math.MaxInt64, true)
+		flushed, err := s.flushMemtable(m)
+		for _, b := range flushed {
+			b.Pin()
+			c.blocks = append(c.blocks, newBlock(b, nil))
+		}
+		return s.reportWriteError(err)
+	}
+	t, err := readMemFile(dir, f, mem.ReadOptions{Intern: intern, MaxBytes: maxBytes, Spill: spill})
+	if err == nil {
+		c.mems = append(c.mems, wrap(t))
+	}
+	return err
+}
+
+// Close releases the loaded blocks and memtables.
+func (c *Content) Close() {
+	unpin(c.blocks...)
+	for _, m := range c.mems {
+		m.release()
+	}
+}

@@ -29,6 +29,9 @@ const (
 	// minFlushSamples applies instead.
 	flushSamplesPerSeries = 240
 	minFlushSamples       = 12 << 20
+
+	// rewriteBytes is how much of a memtable file is in memory while the file is rewritten.
+	rewriteBytes = 2 << 20
 )
 
 // SeriesResolver returns the caller's own copy of a label set and a pointer to the caller's Ref for
@@ -43,9 +46,9 @@ func (m *memtable) worthFlushing() bool {
 	return m.Samples() >= max(flushSamplesPerSeries*int64(series), minFlushSamples) || maxt-mint >= partition || len(m.deletes) > 0
 }
 
-// writeMemFile writes m to a memtable file, which holds the samples in their in-memory format, in a
-// new block directory under dst.
-func writeMemFile(ctx context.Context, dst string, m *mem.Mark, f blocks.Files) (blocks.Files, error) {
+// writeMemFile creates a memtable file, which holds samples in their in-memory format, in a new
+// block directory under dst. write produces its content.
+func writeMemFile(ctx context.Context, dst string, write func(context.Context, io.Writer) error, f blocks.Files) (blocks.Files, error) {
 	f.ULID = ulid.Make()
 	dir := f.Dir(dst)
 	if err := os.Mkdir(dir, 0o777); err != nil {
@@ -57,7 +60,7 @@ func writeMemFile(ctx context.Context, dst string, m *mem.Mark, f blocks.Files) 
 	}
 	defer file.Close()
 	sum := crc32.New(durable.Castagnoli)
-	if err := m.Write(ctx, io.MultiWriter(file, sum)); err != nil {
+	if err := write(ctx, io.MultiWriter(file, sum)); err != nil {
 		return f, err
 	}
 	size, err := file.Seek(0, io.SeekCurrent)
@@ -65,15 +68,15 @@ func writeMemFile(ctx context.Context, dst string, m *mem.Mark, f blocks.Files) 
 	return f, err
 }
 
-// readMemFile loads a memtable file completely into memory. The file has no internal checksums that
-// later reads could verify, so its checksum is verified once, before this call.
-func readMemFile(under string, f blocks.Files, intern func(labels.Labels) labels.Labels) (*mem.Table, error) {
+// readMemFile loads a memtable file. The file has no internal checksums that later reads could
+// verify, so its checksum is verified once, before this call.
+func readMemFile(under string, f blocks.Files, o mem.ReadOptions) (*mem.Table, error) {
 	file, err := os.Open(filepath.Join(f.Dir(under), blocks.MemtableName))
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	t, err := mem.ReadInterned(file, f.Files[0].Size, intern)
+	t, err := mem.ReadWithOptions(file, f.Files[0].Size, o)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Dir(under), err)
 	}
@@ -96,18 +99,36 @@ func (m *memtable) restoreRefs(known SeriesResolver) {
 // deleteFromMemFile copies the memtable file f from src to dst, omitting the samples that dels
 // delete.
 func deleteFromMemFile(ctx context.Context, f blocks.Files, src, dst string, dels []Deletion) (blocks.Files, error) {
-	t, err := readMemFile(src, f, nil)
-	if err != nil {
-		return blocks.Files{}, err
-	}
+	return writeMemFile(ctx, dst, func(ctx context.Context, w io.Writer) error {
+		write := (*mem.Mark).Write
+		copyPart := func(t *mem.Table) error {
+			kept, err := withoutDeleted(ctx, t, dels)
+			if err != nil {
+				return err
+			}
+			err = write(kept.Mark(), ctx, w)
+			write = (*mem.Mark).AppendTo
+			return err
+		}
+		last, err := readMemFile(src, f, mem.ReadOptions{MaxBytes: rewriteBytes, Spill: copyPart})
+		if err != nil {
+			return err
+		}
+		return copyPart(last)
+	}, f)
+}
+
+// withoutDeleted returns a copy of t without the samples that dels delete.
+func withoutDeleted(ctx context.Context, t *mem.Table, dels []Deletion) (*mem.Table, error) {
 	mint, maxt := t.Bounds()
 	x := tier{r: t.Reader(mint, maxt), mint: mint, maxt: maxt, deletes: dels, hasDeletes: true}
 	r, err := x.open()
 	if err != nil {
-		return blocks.Files{}, err
+		return nil, err
 	}
 	defer r.Close()
 	kept := mem.New()
+	kept.LimitAppenders(rewriteBytes)
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	set := x.source(r, mint, maxt).Select(ctx, mint, maxt, all)
 	var it chunkenc.Iterator
@@ -120,12 +141,10 @@ func deleteFromMemFile(ctx context.Context, f blocks.Files, src, dst string, del
 			}
 			kept.Append(ref, mem.Sample(SampleAt(it, vt)))
 		}
-		if err := it.Err(); err != nil {
-			return blocks.Files{}, err
+		// Commit each series, because uncommitted samples are not compressed.
+		if err := errors.Join(it.Err(), kept.Commit()); err != nil {
+			return nil, err
 		}
 	}
-	if err := errors.Join(set.Err(), kept.Commit()); err != nil {
-		return blocks.Files{}, err
-	}
-	return writeMemFile(ctx, dst, kept.Mark(), f)
+	return kept, set.Err()
 }

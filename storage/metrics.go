@@ -59,6 +59,11 @@ func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
 	gauge("frozen_memtables_limit", "Number of frozen memtables at which writes stall.", func(*storeState) float64 {
 		return maxFrozen
 	})
+	gauge("memtable_freeze_bytes", "Size at which the active memtable is frozen, without the fixed cost of its series.",
+		func(s *storeState) float64 { return float64(s.pressure.freezeBytes.Load()) })
+	gauge("pinned_memtable_bytes", "Memory of flushed memtables that queries or snapshots still use.", func(s *storeState) float64 {
+		return float64(s.pinnedBytesLocked())
+	})
 	gauge("blocks", "Number of blocks on disk.", func(s *storeState) float64 {
 		return float64(len(s.blocks))
 	})

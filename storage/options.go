@@ -19,11 +19,8 @@ const (
 	// partition is the maximum time span of a flushed block, in milliseconds.
 	partition = plan.Partition
 
-	// samplesShare is the fraction of memory that the samples of the active memtable may use on a
-	// small machine. sampleBytes is the estimated size of one sample in memory.
-	samplesShare, sampleBytes = 0.1, 4.0
-	// maxFrozen limits the memory held by full memtables that are waiting to be flushed. At the
-	// limit, MaybeFreeze stalls the apply goroutine.
+	// maxFrozen limits the number of full memtables that are waiting to be flushed. At the limit,
+	// MaybeFreeze stalls the apply goroutine. With a memory limit, it usually stalls earlier.
 	maxFrozen = 8
 	// maxFrozenTotal limits the number of frozen memtables of any size. Snapshots, imports and
 	// writes into a deleted range freeze memtables that are not full, without waiting for flushes.
@@ -35,9 +32,8 @@ type Options struct {
 	// Dir is the directory for the live blocks. Open deletes its contents.
 	Dir string
 
-	// FreezeSamples is the number of samples at which the active memtable is frozen. It bounds
-	// memory use, although a snapshot usually freezes the memtable earlier. The default is 128 Mi,
-	// or less on a machine with little memory.
+	// FreezeSamples is the number of samples at which the active memtable is frozen. The default
+	// is 128 Mi. A snapshot or the allowance of memory.Samples usually freezes it earlier.
 	FreezeSamples int64
 
 	// MaxBlockSpan limits the time span of a compacted block. The span is also limited to a tenth
@@ -80,7 +76,7 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	o.FreezeSamples = cmp.Or(o.FreezeSamples, memory.Share(samplesShare/sampleBytes, 128<<20))
+	o.FreezeSamples = cmp.Or(o.FreezeSamples, 128<<20)
 	o.MaxBlockSpan = cmp.Or(o.MaxBlockSpan, 31*24*time.Hour)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.OnWriteError == nil {

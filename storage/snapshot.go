@@ -163,7 +163,7 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, cle
 		}
 	}
 	if p.active != nil {
-		f, err := writeMemFile(ctx, dst, p.active.mark, p.active.files)
+		f, err := writeMemFile(ctx, dst, p.active.mark.Write, p.active.files)
 		if err != nil {
 			return nil, p.s.reportWriteError(err)
 		}

@@ -36,6 +36,9 @@ type storeState struct {
 	// activeTable is the table of the active memtable, for readers that must not take mu.
 	activeTable atomic.Pointer[mem.Table]
 
+	ledger   ledger
+	pressure pressure
+
 	// These channels wake the background goroutines. See kick.
 	kickFlush, kickCompact, kickResolve, kickDedup, kickScrub chan struct{}
 

@@ -6,6 +6,7 @@ package storage
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -34,6 +36,9 @@ type Store struct {
 
 	// pos is the current log position (see SetPosition). Only the apply goroutine uses it.
 	pos uint64
+	// liveSeries is set by SetLiveSeries. Only the apply goroutine uses it.
+	liveSeries int64
+	stallLog   liblog.Limiter
 	// lowDisk pauses compactions. See SetLowDisk.
 	lowDisk atomic.Bool
 	// compactMu serializes compactions and tombstone cleanups, because both replace blocks.
@@ -53,6 +58,7 @@ func Open(o Options) (*Store, error) {
 		kickScrub:   wakeUp(),
 		preloaded:   map[ulid.ULID]preloadedBlock{},
 	}
+	l.ledger.register(o.Memory)
 	l.drained.L = &l.mu
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.metrics = newMetrics(o.Registerer, l)
@@ -61,7 +67,7 @@ func Open(o Options) (*Store, error) {
 		l.cancel()
 		return nil, err
 	}
-	s := &Store{storeState: l}
+	s := &Store{storeState: l, liveSeries: math.MaxInt64}
 	c, err := s.Load("", nil)
 	if err != nil {
 		s.cancel()
@@ -144,6 +150,8 @@ func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
 	for _, m := range mems {
 		m.release()
 	}
+	s.liveSeries = math.MaxInt64
+	s.measure()
 	kick(s.kickFlush)
 	kick(s.kickCompact)
 }

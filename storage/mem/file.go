@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -44,14 +45,21 @@ var errFile = errors.New("invalid memtable file")
 // Write writes the snapshot to w as a memtable file. It holds the Table's lock for one section at a
 // time, so appends can continue. It may be called from any goroutine.
 func (m *Mark) Write(ctx context.Context, w io.Writer) error {
-	_, err := w.Write([]byte{fileVersion})
+	if _, err := w.Write([]byte{fileVersion}); err != nil {
+		return err
+	}
+	return m.AppendTo(ctx, w)
+}
+
+// AppendTo is like Write, but continues a file that another Mark has begun with other series.
+func (m *Mark) AppendTo(ctx context.Context, w io.Writer) (err error) {
 	var index encoding.Encbuf
 	var data []byte
 	for first := 0; first < m.series && err == nil; first += sectionSeries {
 		index.B, data = append(index.B[:0], make([]byte, sectionHeaderSize)...), data[:0]
 		m.t.mu.RLock()
-		for i := first; i < min(first+sectionSeries, m.series) && err == nil; i++ {
-			data, err = m.encode(i, &index, data)
+		for i := first; i < min(first+sectionSeries, m.series); i++ {
+			data = m.encode(i, &index, data)
 		}
 		m.t.mu.RUnlock()
 		binary.BigEndian.PutUint32(index.B, uint32(len(index.B)-sectionHeaderSize))
@@ -68,16 +76,16 @@ func (m *Mark) Write(ctx context.Context, w io.Writer) error {
 
 // encode appends the series with the zero-based index i, as of the Mark, to index and data. It
 // skips a series that had no samples.
-func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) ([]byte, error) {
+func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) []byte {
 	s := m.t.at(storage.SeriesRef(i + 1))
 	var buf [4]chunkPrefix
 	run := s.appendChunks(buf[:0])
 	if s.commit > m.commits {
 		run = m.t.marked[i>>pageBits][i&(pageSize-1)].truncate(run)
 	}
-	ooo, err := s.ooo.chunksAt(m.commits)
+	ooo := m.outOfOrderChunks(s.ooo)
 	if len(run)+len(ooo) == 0 {
-		return data, err
+		return data
 	}
 	record.EncodeLabels(index, s.labels)
 	for _, list := range [][]chunkPrefix{run, ooo} {
@@ -91,15 +99,25 @@ func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) ([]byte, error
 			setSamples(data[len(data)-len(c.data):], c.n)
 		}
 	}
-	return data, err
+	return data
+}
+
+// ReadOptions limit the memory that reading a memtable file needs.
+type ReadOptions struct {
+	// Intern, if set, replaces each label set with an equal one, so that label sets which the caller
+	// already has are never in memory twice.
+	Intern func(labels.Labels) labels.Labels
+	// Spill, if set, receives the Table whenever its samples exceed MaxBytes. Reading then continues
+	// with an empty Table. Each series is in exactly one Table.
+	Spill    func(*Table) error
+	MaxBytes int64
 }
 
 // Read reads a memtable file of the given size in bytes and returns its Table.
-func Read(r io.Reader, size int64) (*Table, error) { return ReadInterned(r, size, nil) }
+func Read(r io.Reader, size int64) (*Table, error) { return ReadWithOptions(r, size, ReadOptions{}) }
 
-// ReadInterned is like Read, but replaces each label set with the equal one that intern returns, so
-// that label sets which the caller already has are never in memory twice. intern may be nil.
-func ReadInterned(r io.Reader, size int64, intern func(labels.Labels) labels.Labels) (*Table, error) {
+// ReadWithOptions is like Read. It returns the last Table, which is not passed to o.Spill.
+func ReadWithOptions(r io.Reader, size int64, o ReadOptions) (*Table, error) {
 	t := New()
 	head := make([]byte, sectionHeaderSize)
 	if _, err := io.ReadFull(r, head[:1]); err != nil || head[0] != fileVersion {
@@ -107,6 +125,12 @@ func ReadInterned(r io.Reader, size int64, intern func(labels.Labels) labels.Lab
 	}
 	var index []byte
 	for size--; size > 0; {
+		if o.Spill != nil && t.usage.Samples() > o.MaxBytes {
+			if err := o.Spill(t); err != nil {
+				return nil, err
+			}
+			t = New()
+		}
 		if _, err := io.ReadFull(r, head); err != nil {
 			return nil, fmt.Errorf("%w: %w", errFile, err)
 		}
@@ -121,7 +145,7 @@ func ReadInterned(r io.Reader, size int64, intern func(labels.Labels) labels.Lab
 				return nil, fmt.Errorf("%w: %w", errFile, err)
 			}
 		}
-		if err := t.readSection(index, data, intern); err != nil {
+		if err := t.readSection(index, data, o.Intern); err != nil {
 			return nil, fmt.Errorf("%w: %w", errFile, err)
 		}
 	}
@@ -139,9 +163,15 @@ func (t *Table) readSection(index, data []byte, intern func(labels.Labels) label
 		s := t.at(t.Add(ls))
 		if full := t.readChunks(&d, &data); len(full) > 0 {
 			s.ensureExtra().full, s.maxt = full, full[len(full)-1].maxt
+			account := &t.usage.Floats
+			if !chunkenc.CompatibleValues(full[0].encoding, chunkenc.EncXOR) {
+				account = &t.usage.Histograms
+			}
+			*account += t.settle(&s.run, footprint{bytes: initialChunkBytes})
 		}
 		if ooo := t.readChunks(&d, &data); len(ooo) > 0 {
 			s.ooo = newOutOfOrder(ooo)
+			t.usage.OutOfOrder += int64(unsafe.Sizeof(*s.ooo)) + t.settle(&s.ooo.run, footprint{})
 		}
 	}
 	if len(data) > 0 {

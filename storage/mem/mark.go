@@ -3,8 +3,6 @@
 
 package mem
 
-import "slices"
-
 // Mark is a point-in-time snapshot of a Table. It must be released with Release.
 type Mark struct {
 	t       *Table
@@ -28,6 +26,7 @@ func (t *Table) Mark() *Mark {
 		return nil
 	}
 	t.marked, t.mark = make([]*[pageSize]markedState, len(t.pages)), t.commits
+	t.markedOOO = map[*outOfOrder][]chunkPrefix{}
 	return &Mark{t, t.commits, t.series}
 }
 
@@ -43,11 +42,23 @@ func (t *Table) saveForMark(ref uint32, state markedState) {
 	t.marked[page][i] = state
 }
 
+// saveOOOForMark saves the out-of-order chunks of a series for the current Mark, if there is one.
+// t.mu must be held.
+func (t *Table) saveOOOForMark(l *outOfOrder) {
+	if t.marked == nil {
+		return
+	}
+	// The open chunk needs no copy, because its buffer is only appended to or replaced.
+	if all := l.appendChunks(nil); len(all) > 0 {
+		t.markedOOO[l] = all
+	}
+}
+
 // Release releases the Mark. It must be called exactly once, from any goroutine.
 func (m *Mark) Release() {
 	m.t.mu.Lock()
 	defer m.t.mu.Unlock()
-	m.t.marked = nil
+	m.t.marked, m.t.markedOOO = nil, nil
 }
 
 // chunkPrefix is the first n samples of a chunk.
@@ -81,18 +92,13 @@ func (m markedState) truncate(all []chunkPrefix) []chunkPrefix {
 	return all
 }
 
-// chunksAt returns the out-of-order chunks as of the given commit number. l may be nil.
-func (l *outOfOrder) chunksAt(commits uint32) (out []chunkPrefix, err error) {
-	if l == nil {
-		return nil, nil
+// outOfOrderChunks returns the chunks that l had when the Mark was taken. l may be nil.
+func (m *Mark) outOfOrderChunks(l *outOfOrder) []chunkPrefix {
+	switch {
+	case l == nil:
+		return nil
+	case l.commit > m.commits:
+		return m.t.markedOOO[l]
 	}
-	have := l.oooSamples
-	if l.commit > commits {
-		have = l.marked
-	}
-	more, err := encode(have.samples)
-	for _, c := range slices.Concat(have.full, more) {
-		out = append(out, chunkPrefix{c, c.samples()})
-	}
-	return out, err
+	return l.appendChunks(nil)
 }

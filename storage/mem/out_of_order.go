@@ -4,69 +4,66 @@
 package mem
 
 import (
-	"cmp"
 	"math"
-	"slices"
+
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// maxRawOOO is the number of out-of-order samples that a series keeps unencoded. Beyond that they
-// are encoded into chunks, because raw samples use a lot of memory and make insertion slow.
-const maxRawOOO = 128
+// maxReencoded is the size up to which an open chunk is encoded again to insert a sample. Without
+// that, samples that arrive in reverse order would need one chunk each.
+const maxReencoded = 32
 
 // outOfOrder holds the samples that were older than the newest sample of their series on arrival.
+//
+// A backlog is usually in time order itself, so it is stored like in-order samples and is as
+// compact. The difference is that the run starts over when time goes backwards, so its chunks may
+// overlap, and maxt only applies to the open chunk.
 type outOfOrder struct {
-	oooSamples
-	commit uint32     // The last commit that changed the samples.
-	marked oooSamples // The samples as of the newest Mark, saved before the first later change.
+	run
+	commitMaxt int64 // The newest timestamp that run.commit has added.
 }
 
-type oooSamples struct {
-	// samples is in time order. It is only replaced or appended to, so readers can keep using their
-	// copy.
-	samples []Sample
-	// full holds samples that arrived earlier. Each chunk is in time order, but chunks may overlap.
-	full []chunk
-}
-
-func newOutOfOrder(full []chunk) *outOfOrder { return &outOfOrder{oooSamples: oooSamples{full: full}} }
-
-// add inserts x unless samples already has its timestamp, and returns the number of chunks that it
-// created. mark is the last commit included in the newest Mark.
-func (l *outOfOrder) add(x Sample, commit, mark uint32) (created int, err error) {
-	if l.commit <= mark {
-		l.marked = l.oooSamples
+func newOutOfOrder(full []chunk) *outOfOrder {
+	l := &outOfOrder{run: run{maxt: math.MinInt64}}
+	if len(full) > 0 {
+		l.ensureExtra().full = full
 	}
-	if len(l.samples) >= maxRawOOO && l.commit != commit {
-		full, err := encode(l.samples)
-		if err != nil {
-			return 0, err
+	return l
+}
+
+// add stores x unless the same commit has already added its timestamp, and returns the number of
+// chunks that it created.
+func (l *outOfOrder) add(x Sample, commit uint32) (created int, err error) {
+	if l.commit != commit || x.T > l.commitMaxt {
+		l.commit, l.commitMaxt = commit, x.T
+	} else if exists, err := l.has(x.T); exists || err != nil {
+		return 0, err
+	}
+	if x.T <= l.maxt {
+		if x.isPlainFloat() && l.bytes != nil && l.n < maxReencoded && partitionOf(l.maxt) <= x.T {
+			return 0, l.insertFloat(x.T, x.V)
 		}
-		l.full, l.samples = append(l.full, full...), nil
-		created = len(full)
+		l.close()
 	}
-	l.commit = commit
-	i, exists := slices.BinarySearchFunc(l.samples, x.T, byTime)
-	switch {
-	case exists:
-	case i == len(l.samples):
-		l.samples = append(l.samples, x)
-	default:
-		l.samples = slices.Concat(l.samples[:i], []Sample{x}, l.samples[i:])
-	}
-	return created, nil
+	return l.run.add(x)
 }
 
-// encode encodes samples, which must be in time order, into chunks.
-func encode(all []Sample) ([]chunk, error) {
-	r := run{maxt: math.MinInt64}
-	for _, x := range all {
-		// Copy, because a chunk appender may modify the histogram.
-		if _, err := r.add(x.copy()); err != nil {
-			return nil, err
+// insertFloat encodes the open float chunk again with an additional sample, which must not be newer
+// than the chunk's last.
+func (l *outOfOrder) insertFloat(t int64, v float64) error {
+	old, err := l.readableChunk(false).open()
+	if err != nil {
+		return err
+	}
+	l.bytes, l.n = allocBytes(cap(l.bytes)), 0
+	it, inserted := old.Iterator(nil), false
+	for it.Next() != chunkenc.ValNone {
+		at, value := it.At()
+		if !inserted && t < at {
+			l.addFloat(t, v)
 		}
+		inserted = t <= at
+		l.addFloat(at, value)
 	}
-	r.close()
-	return r.extraOrZero().full, nil
+	return it.Err()
 }
-
-func byTime(x Sample, t int64) int { return cmp.Compare(x.T, t) }

@@ -5,9 +5,7 @@ package mem
 
 import (
 	"math"
-	"slices"
 
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
@@ -110,30 +108,24 @@ func (x indexReader) add(c chunk, until int64, metas *[]chunks.Meta) error {
 // does nothing if there are no out-of-order samples in the reader's range.
 func (x indexReader) mergeOOO(l *outOfOrder, metas *[]chunks.Meta) error {
 	var all []chunks.Meta
-	for _, c := range l.full {
+	for _, c := range l.extraOrZero().full {
 		if err := x.add(c, c.maxt, &all); err != nil {
 			return err
 		}
 	}
-	m := &mergedChunk{}
-	i, _ := slices.BinarySearchFunc(l.samples, x.from, byTime)
-	j, found := slices.BinarySearchFunc(l.samples, x.to, byTime)
-	if found {
-		j++
-	}
-	if i < j {
-		m.parts = append(m.parts, samples(l.samples[i:j]))
-		all = append(all, chunks.Meta{MinTime: l.samples[i].T, MaxTime: l.samples[j-1].T})
+	if l.n > 0 && x.from <= l.maxt && l.mint() <= x.to {
+		if err := x.add(l.readableChunk(true), l.maxt, &all); err != nil {
+			return err
+		}
 	}
 	if len(all) == 0 {
 		return nil
 	}
+	m := &mergedChunk{}
 	out := chunks.Meta{Chunk: m, MinTime: math.MaxInt64, MaxTime: math.MinInt64}
 	for _, c := range append(all, *metas...) {
 		out.MinTime, out.MaxTime = min(out.MinTime, c.MinTime), max(out.MaxTime, c.MaxTime)
-		if c.Chunk != nil {
-			m.parts = append(m.parts, c.Chunk)
-		}
+		m.parts = append(m.parts, c.Chunk)
 	}
 	*metas = append((*metas)[:0], out)
 	return nil
@@ -182,31 +174,3 @@ func (m *mergedChunk) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	}
 	return storage.ChainSampleIteratorFromIterators(it, all)
 }
-
-// samples implements storage.Samples.
-type samples []Sample
-
-func (l samples) Iterator(chunkenc.Iterator) chunkenc.Iterator {
-	return storage.NewListSeriesIteratorWithCopy(l)
-}
-
-func (l samples) Get(i int) chunks.Sample { return sampleRef{&l[i]} }
-
-func (l samples) Len() int { return len(l) }
-
-// sampleRef implements chunks.Sample. It returns copies of histograms, because readers may modify
-// them.
-type sampleRef struct{ x *Sample }
-
-func (s sampleRef) T() int64                { return s.x.T }
-func (s sampleRef) ST() int64               { return s.x.ST }
-func (s sampleRef) F() float64              { return s.x.V }
-func (s sampleRef) H() *histogram.Histogram { return s.x.copy().H }
-func (s sampleRef) FH() *histogram.FloatHistogram {
-	if s.x.H != nil {
-		return s.x.H.ToFloat(nil)
-	}
-	return s.x.copy().FH
-}
-func (s sampleRef) Copy() chunks.Sample      { return s }
-func (s sampleRef) Type() chunkenc.ValueType { return s.x.kind() }

@@ -26,15 +26,8 @@ type Sample struct {
 	FH *histogram.FloatHistogram
 }
 
-func (x Sample) copy() Sample {
-	if x.H != nil {
-		x.H = x.H.Copy()
-	}
-	if x.FH != nil {
-		x.FH = x.FH.Copy()
-	}
-	return x
-}
+// isPlainFloat reports whether x is a float without a start timestamp.
+func (x Sample) isPlainFloat() bool { return x.H == nil && x.FH == nil && x.ST == 0 }
 
 func (x Sample) kind() chunkenc.ValueType {
 	switch {
@@ -57,25 +50,6 @@ type series struct {
 	run
 	labels labels.Labels
 	ooo    *outOfOrder // Nil if there are no out-of-order samples.
-}
-
-// add stores a sample and returns the number of chunks that it created. Two samples may have the
-// same timestamp only if they are in the same commit, in which case the first wins. mark is the
-// last commit included in the newest Mark.
-func (s *series) add(x Sample, commit, mark uint32) (int, error) {
-	if x.T > s.maxt {
-		s.beginCommit(commit)
-		return s.run.add(x)
-	}
-	if s.commit == commit && x.T > s.prevMaxt {
-		if exists, err := s.has(x.T); exists || err != nil {
-			return 0, err
-		}
-	}
-	if s.ooo == nil {
-		s.ooo = newOutOfOrder(nil)
-	}
-	return s.ooo.add(x, commit, mark)
 }
 
 // visibleMaxTime returns the newest in-order timestamp that is visible to a reader created after
@@ -141,8 +115,15 @@ func (r *run) mint() int64 {
 // except plain floats.
 type tsdbChunk struct {
 	chunkenc.Chunk
-	app  chunkenc.Appender
-	mint int64
+	app           chunkenc.Appender // Nil after dropAppender.
+	appenderBytes int               // Size of app, if it is a histogram appender.
+	mint          int64
+}
+
+// dropAppender frees all memory that can be recovered from the encoded samples.
+func (o *tsdbChunk) dropAppender() {
+	o.app, o.appenderBytes = nil, 0
+	o.Compact()
 }
 
 // accepts reports whether x can be appended to the chunk, which holds n samples. A chunk that
@@ -182,7 +163,7 @@ func setSamples(data []byte, n int) {
 // add appends a sample that is newer than all others, and returns the number of chunks that it
 // created. Chunks never cross a partition boundary, so a flush does not have to split them.
 func (r *run) add(x Sample) (created int, err error) {
-	if x.H != nil || x.FH != nil || x.ST != 0 || r.bytes == nil && r.tsdbChunkAccepts(x) {
+	if !x.isPlainFloat() || r.bytes == nil && r.tsdbChunkAccepts(x) {
 		return r.addToTSDBChunk(x)
 	}
 	if !r.acceptsFloat(partitionOf(x.T), x.T) {
@@ -221,13 +202,14 @@ func (r *run) addToTSDBChunk(x Sample) (created int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		app, err := c.Appender()
-		if err != nil {
-			return 0, err
-		}
-		r.ensureExtra().open = &tsdbChunk{c, app, x.T}
+		r.ensureExtra().open = &tsdbChunk{Chunk: c, mint: x.T}
 	}
 	o := r.extra.open
+	if o.app == nil {
+		if o.app, err = o.Appender(); err != nil {
+			return 0, err
+		}
+	}
 	var c chunkenc.Chunk // Set to a new chunk if the histogram does not fit the current one.
 	var recoded bool     // Whether c includes the earlier samples.
 	switch {
@@ -247,8 +229,10 @@ func (r *run) addToTSDBChunk(x Sample) (created int, err error) {
 			o.mint = x.T
 			created++
 		}
-		r.extra.open = &tsdbChunk{c, o.app, o.mint}
+		o.Chunk, r.extra.open = c, o
+		o.appenderBytes = 0
 	}
+	o.appenderBytes = max(o.appenderBytes, x.appenderBytes()) // A stale marker has no buckets.
 	r.n++
 	r.maxt = x.T
 	return created, nil
@@ -272,6 +256,9 @@ func (r *run) likelyBytes() int {
 func (r *run) close() {
 	if r.n > 0 {
 		m := r.ensureExtra()
+		if m.open != nil {
+			m.open.Compact()
+		}
 		m.full = append(m.full, r.readableChunk(false))
 		r.n, r.bytes, m.open = 0, nil, nil
 	}
@@ -300,16 +287,23 @@ func (r *run) current() chunk {
 	return chunk{chunkenc.EncXOR, r.bytes, r.mint(), r.maxt}
 }
 
-// has reports whether the run has a sample at t.
+// has reports whether the run has a sample at t. Its chunks may overlap.
 func (r *run) has(t int64) (bool, error) {
-	for _, c := range append(slices.Clip(r.extraOrZero().full), r.readableChunk(true)) {
-		if c.mint <= t && t <= c.maxt {
-			open, err := c.open()
-			if err != nil {
-				return false, err
-			}
-			it := open.Iterator(nil)
-			return it.Seek(t) != chunkenc.ValNone && it.AtT() == t, it.Err()
+	all := r.extraOrZero().full
+	if r.n > 0 {
+		all = append(slices.Clip(all), r.readableChunk(true))
+	}
+	for _, c := range all {
+		if t < c.mint || c.maxt < t {
+			continue
+		}
+		open, err := c.open()
+		if err != nil {
+			return false, err
+		}
+		it := open.Iterator(nil)
+		if found := it.Seek(t) != chunkenc.ValNone && it.AtT() == t; found || it.Err() != nil {
+			return found, it.Err()
 		}
 	}
 	return false, nil

@@ -15,9 +15,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -40,6 +42,9 @@ type Table struct {
 	others       []Sample // Pending samples that have a histogram or a start timestamp.
 	samples      int64
 	prefetchSink int64 // Keeps the compiler from optimizing prefetch away.
+	usage        Usage // Without Usage.Fixed.
+	// appenderBytes is the size of all histogram appenders. See LimitAppenders.
+	appenderBytes, maxAppenderBytes int64
 
 	// mu guards the fields below. Only the writer modifies them, so it may read them without the
 	// lock.
@@ -53,6 +58,8 @@ type Table struct {
 	// marked holds the saved series states for the newest Mark until it is released. Its pages are
 	// allocated on demand, because allocating them for a million series at once is slow.
 	marked []*[pageSize]markedState
+	// markedOOO holds the out-of-order chunks, as of the same Mark, of the series that have changed.
+	markedOOO map[*outOfOrder][]chunkPrefix
 }
 
 // pending is an uncommitted sample. It is small and pointer-free because there are many of them.
@@ -65,7 +72,7 @@ type pending struct {
 
 // New returns an empty Table.
 func New() *Table {
-	return &Table{postings: postings{names: map[string]*valueIndex{}}, mint: math.MaxInt64, maxt: math.MinInt64}
+	return &Table{postings: postings{names: map[string]*valueIndex{}}, mint: math.MaxInt64, maxt: math.MinInt64, maxAppenderBytes: math.MaxInt64}
 }
 
 // Add creates a series and returns its ref. The caller must not add the same series twice.
@@ -76,6 +83,7 @@ func (t *Table) Add(ls labels.Labels) storage.SeriesRef {
 		t.pages = append(t.pages, new([pageSize]series))
 	}
 	t.series++
+	t.usage.Labels += int64(ls.ByteSize())
 	t.size.addSeries(ls)
 	ref := storage.SeriesRef(t.series)
 	*t.at(ref) = series{labels: ls, run: run{maxt: math.MinInt64}}
@@ -98,7 +106,7 @@ func (t *Table) at(ref storage.SeriesRef) *series {
 // timestamp. The Table takes ownership of the sample's histogram.
 func (t *Table) Append(ref storage.SeriesRef, x Sample) {
 	t.AppendFloat(ref, x.T, x.V)
-	if x.H != nil || x.FH != nil || x.ST != 0 {
+	if !x.isPlainFloat() {
 		t.others = append(t.others, x)
 		t.pending[len(t.pending)-1].other = uint32(len(t.others))
 	}
@@ -117,6 +125,7 @@ func (t *Table) Commit() error {
 		t.commits++
 	}
 	var from, to int64 // Bounds of the current sample's partition.
+	grown := 0
 	for i := range t.pending {
 		if i%prefetchBatch == 0 {
 			t.prefetchSink += t.prefetch(t.pending[i:min(i+prefetchBatch, len(t.pending))])
@@ -133,22 +142,64 @@ func (t *Table) Commit() error {
 		}
 		if p.other == 0 && s.acceptsFloat(from, p.t) {
 			s.beginCommit(t.commits)
+			grown -= cap(s.bytes)
 			s.addFloat(p.t, p.v)
+			grown += cap(s.bytes)
 			continue
 		}
 		x := Sample{T: p.t, V: p.v}
 		if p.other > 0 {
 			x = t.others[p.other-1]
 		}
-		created, err := s.add(x, t.commits, t.mark)
+		created, err := t.add(s, x)
 		if err != nil {
 			return err
 		}
 		t.chunks += created
 	}
 	t.samples += int64(len(t.pending))
+	t.usage.Floats += int64(grown)
 	t.Rollback()
 	return nil
+}
+
+// add stores a sample and returns the number of chunks that it created. Two samples may have the
+// same timestamp only if they are in the same commit, in which case the first wins.
+func (t *Table) add(s *series, x Sample) (created int, err error) {
+	if x.T <= s.maxt {
+		return t.addOutOfOrder(s, x)
+	}
+	before := s.footprint()
+	if s.maxt == math.MinInt64 {
+		before.bytes += initialChunkBytes // Included in Usage.Fixed.
+	}
+	account := &t.usage.Floats
+	if o := s.extraOrZero().open; x.kind() != chunkenc.ValFloat || o != nil && o.Encoding() != chunkenc.EncXOR2 {
+		account = &t.usage.Histograms
+	}
+	s.beginCommit(t.commits)
+	created, err = s.run.add(x)
+	*account += t.settle(&s.run, before)
+	return created, err
+}
+
+func (t *Table) addOutOfOrder(s *series, x Sample) (created int, err error) {
+	if s.commit == t.commits && x.T > s.prevMaxt {
+		if exists, err := s.has(x.T); exists || err != nil {
+			return 0, err
+		}
+	}
+	if s.ooo == nil {
+		s.ooo = newOutOfOrder(nil)
+		t.usage.OutOfOrder += int64(unsafe.Sizeof(*s.ooo))
+	}
+	if s.ooo.commit <= t.mark {
+		t.saveOOOForMark(s.ooo)
+	}
+	before := s.ooo.footprint()
+	created, err = s.ooo.add(x, t.commits)
+	t.usage.OutOfOrder += t.settle(&s.ooo.run, before)
+	return created, err
 }
 
 // prefetch loads the memory that appending ps will touch into the CPU cache. The loads do not
@@ -196,22 +247,19 @@ func (t *Table) Partitions() []int64 {
 			seen[p] = struct{}{}
 		}
 	}
-	chunks := func(cs []chunk) {
-		for _, c := range cs { // A chunk never crosses a partition boundary.
+	chunks := func(r *run) {
+		for _, c := range r.extraOrZero().full { // A chunk never crosses a partition boundary.
 			record(c.mint)
+		}
+		if r.n > 0 {
+			record(r.maxt)
 		}
 	}
 	for i := range t.series {
 		s := t.at(storage.SeriesRef(i + 1))
-		chunks(s.extraOrZero().full)
-		if s.n > 0 {
-			record(s.maxt)
-		}
+		chunks(&s.run)
 		if s.ooo != nil {
-			chunks(s.ooo.full)
-			for _, x := range s.ooo.samples {
-				record(x.T)
-			}
+			chunks(&s.ooo.run)
 		}
 	}
 	return slices.Sorted(maps.Keys(seen))
