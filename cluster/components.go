@@ -30,6 +30,9 @@ func (n *Node) buildRequestPath() {
 	n.proposer = &proposer{
 		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, disk: n.disk, metrics: n.metrics,
 		inflight: flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
+		backpressure: &backpressure{
+			raft: n.raft, logger: n.logger, throttled: n.metrics.throttled, flushBehind: n.fsm.Storage().FlushBehind,
+		},
 	}
 	n.proposer.groups = flow.NewGroups(n.proposer.commitGroup)
 
@@ -72,7 +75,7 @@ func (n *Node) buildLeaderRoles() {
 func (n *Node) buildFitness() {
 	n.fitness = &fitnessMonitor{
 		id: n.id, raft: n.raft, fsm: n.fsm, log: n.log, peers: n.peers, clock: n.clock, disk: n.disk,
-		settings: n.settingsPoller, conditions: n.conditions,
+		settings: n.settingsPoller, conditions: n.conditions, backpressure: n.proposer.backpressure,
 		reachability: &reachability{raft: n.raft, network: n.network, peers: n.peers},
 	}
 	n.stepDown = &stepDown{

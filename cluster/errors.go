@@ -20,8 +20,8 @@ var (
 	// proposed entry may or may not have been committed. Entries are idempotent, so the caller may
 	// propose it again.
 	ErrNoLeader = errors.New("no leader")
-	// ErrOverloaded means that too many bytes are in flight. The entry was not proposed; retry
-	// later.
+	// ErrOverloaded means that too many bytes are in flight, or are waiting to be flushed. The entry
+	// was not proposed; retry later.
 	ErrOverloaded = flow.ErrOverloaded
 	// ErrDiskFull means that this node, the leader or a majority of the nodes is low on disk space.
 	// The entry was not proposed; retry later.

@@ -35,8 +35,9 @@ type fitnessMonitor struct {
 	reachability *reachability
 	conditions   *health.Tracker
 
-	policy     fitness.Policy
-	wantsWrite atomic.Bool // See fitness.Report.WantsWrite.
+	backpressure *backpressure
+	policy       fitness.Policy
+	wantsWrite   atomic.Bool // See fitness.Report.WantsWrite.
 }
 
 // run adds the checks of this package, and runs all checks until ctx is done.
@@ -51,7 +52,19 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	for ; ctx.Err() == nil; Sleep(ctx, peers.PollInterval) {
 		m.conditions.Update()
 		m.policy.Observe(m.conditions.Observations(), m.otherVoters())
+		m.backpressure.majorityBehind.Store(m.isMajorityFlushBehind())
 	}
+}
+
+// isMajorityFlushBehind reports whether the other voters whose flush is behind are a majority.
+func (m *fitnessMonitor) isMajorityFlushBehind() bool {
+	behind := 0
+	for _, r := range m.otherVoters() {
+		if r.FlushBehind {
+			behind++
+		}
+	}
+	return behind >= peers.Majority(len(m.raft.voters()))
 }
 
 func resultOf(err error) health.Result {
@@ -65,6 +78,7 @@ func resultOf(err error) health.Result {
 func (m *fitnessMonitor) report() fitness.Report {
 	r := m.policy.Report()
 	r.CannotReach, r.Fsync, r.WantsWrite = m.reachability.unreachable(), m.latency(), m.wantsWrite.Load()
+	r.FlushBehind = m.fsm.Storage().FlushBehind()
 	return r
 }
 

@@ -24,6 +24,7 @@ type metrics struct {
 	proposals        *prometheus.CounterVec
 	proposalRetries  prometheus.Counter
 	proposalDuration prometheus.Histogram
+	throttled        *prometheus.CounterVec
 	inflightBytes    prometheus.Gauge
 	forwarding       prometheus.Gauge
 
@@ -81,6 +82,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"Proposal attempts that were retried, for example after an election or a lost connection."),
 		proposalDuration: histogram("deucalion_cluster_proposal_duration_seconds",
 			"Latency of proposals on this node, from admission to response, including failed ones.", 0.0005, 2, 16),
+		throttled: counterVec("deucalion_cluster_throttled_proposals_total",
+			"Appends that this node rejected as the leader because flushing or applying was behind, by reason.",
+			"reason", throttledLeader, throttledMajority, throttledQueue),
 		inflightBytes: gauge("deucalion_cluster_proposal_inflight_bytes", "Size of the proposals in flight on this node."),
 		forwarding: gauge("deucalion_cluster_forwarding_proposals",
 			"Proposals that this node has forwarded to the leader and that are waiting for a response."),

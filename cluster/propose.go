@@ -55,9 +55,10 @@ type proposer struct {
 	disk    *diskspace.Disk
 	metrics *metrics
 
-	inflight *flow.Inflight
-	groups   *flow.Groups[*proposal]
-	checks   []func(ctx context.Context, entry []byte) error // Added by Node.CheckEntries.
+	backpressure *backpressure
+	inflight     *flow.Inflight
+	groups       *flow.Groups[*proposal]
+	checks       []func(ctx context.Context, entry []byte) error // Added by Node.CheckEntries.
 }
 
 func proposalResultLabel(err error) string {
@@ -159,6 +160,9 @@ func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, erro
 // again after every restart.
 func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
 	if err := p.checkDiskSpace(data); err != nil {
+		return fsm.Result{}, err
+	}
+	if err := p.backpressure.admit(ctx, data); err != nil {
 		return fsm.Result{}, err
 	}
 	if err := p.fsm.Check(data); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -57,21 +58,24 @@ func (n *Node) Start() (err error) {
 
 func (n *Node) startRaft() error {
 	transport := raftnet.New(raftnet.Config{
-		Door:      n.network.listener,
-		Advertise: n.Address(),
-		Address:   n.network.address,
-		Recovery:  n.recovery,
-		Disk:      n.disk,
-		Committed: n.raft.commitIndex,
-		View:      raftnet.View{Cluster: n.identity.clusterID, Term: n.raft.term, Servers: n.raft.servers},
-		Logger:    liblog.New(n.logger, "raft-net", snapshots.ErrFetching),
+		Door:        n.network.listener,
+		Advertise:   n.Address(),
+		Address:     n.network.address,
+		Recovery:    n.recovery,
+		Disk:        n.disk,
+		Committed:   n.raft.commitIndex,
+		CommitLimit: n.raft.commitLimit,
+		Log:         n.log.Log,
+		View:        raftnet.View{Cluster: n.identity.clusterID, Term: n.raft.term, Servers: n.raft.servers},
+		Logger:      liblog.New(n.logger, "raft-net", snapshots.ErrFetching),
 	})
 	n.raft.transport = transport
+	n.machine.Log = n.log.Log
 	rc := raftConfig(n.id, n.logger)
 	rc.CommitTimeout = n.cfg.Hooks.CommitTimeout
 	// NewRaft reads every entry that will be replayed. Their size counts toward the next snapshot.
 	n.log.CountReads(true)
-	r, err := raft.NewRaft(rc, n.machine, n.log.Log, n.log.Stable, n.snapshots, transport)
+	r, err := raft.NewRaft(rc, n.machine, raftlog.WithoutPayloads(n.log.Log), n.log.Stable, n.snapshots, transport)
 	n.log.CountReads(false)
 	if err != nil {
 		_ = transport.Close()

@@ -88,3 +88,6 @@ func (h *health) stopOnWriteError(err error) {
 		h.stop(err)
 	}
 }
+
+// Stop stops the FSM because the caller cannot supply the next entry. See Failed.
+func (f *FSM) Stop(err error) { f.health.stop(err) }

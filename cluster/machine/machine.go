@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
@@ -25,14 +26,19 @@ import (
 // participates in the cluster.
 var ErrFailed = errors.New("state machine has stopped")
 
-// replayBatch is the number of entries that Replay applies before releasing the lock to Raft.
-const replayBatch = 64
+// Replay reads and applies at most this many entries and bytes before releasing the lock to Raft.
+const (
+	replayBatch      = 64
+	replayBatchBytes = 1 << 20
+)
 
 // Machine adapts an fsm.FSM for Raft. It implements raft.BatchingFSM because only that interface
 // receives configuration entries. Without them, the applied index would stay behind the commit
 // index whenever the last entry is a configuration change.
 type Machine struct {
 	FSM *fsm.FSM
+	// Log has the payloads of the entries to apply, if Raft was given raftlog.WithoutPayloads.
+	Log raft.LogStore
 	// Persisting is the context for writing snapshots. Canceling it aborts a snapshot in progress.
 	Persisting context.Context
 	// Installs counts the snapshots installed from other nodes. Restored is called after each one
@@ -62,18 +68,18 @@ func (m *Machine) Replay(ctx context.Context, log raft.LogStore, to uint64) erro
 	return ctx.Err()
 }
 
-// replay applies the next replayBatch entries.
+// replay applies the next batch of entries.
 func (m *Machine) replay(log raft.LogStore, to uint64) (done bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	index, _ := m.FSM.Applied()
 	var batch []*raft.Log
-	for i := index + 1; i <= to && len(batch) < replayBatch; i++ {
+	for i, size := index+1, 0; i <= to && len(batch) < replayBatch && size < replayBatchBytes; i++ {
 		var l raft.Log
 		if err := log.GetLog(i, &l); err != nil {
 			return false, fmt.Errorf("log entry %d: %w", i, err)
 		}
-		batch = append(batch, &l)
+		batch, size = append(batch, &l), size+len(l.Data)
 	}
 	if len(batch) == 0 {
 		return true, nil
@@ -132,7 +138,7 @@ func (m *Machine) apply(ls []*raft.Log) []any {
 			break
 		}
 		if l.Type == raft.LogCommand {
-			out[i] = m.FSM.Apply(l.Index, l.Term, l.Data)
+			out[i] = m.applyCommand(l)
 		}
 	}
 	if m.FSM.Err() != nil {
@@ -147,6 +153,17 @@ func (m *Machine) apply(ls []*raft.Log) []any {
 	last := ls[len(ls)-1]
 	m.FSM.Publish(last.Index, last.Term)
 	return out
+}
+
+func (m *Machine) applyCommand(l *raft.Log) fsm.Result {
+	if m.Log == nil {
+		return m.FSM.Apply(l.Index, l.Term, l.Data)
+	}
+	data, err := raftlog.LoadPayload(m.Log, l)
+	if err != nil {
+		m.FSM.Stop(err)
+	}
+	return m.FSM.Apply(l.Index, l.Term, data)
 }
 
 // Snapshot implements raft.FSM.

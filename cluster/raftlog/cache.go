@@ -11,10 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const (
-	logCacheEntries = 128
-	logCacheBytes   = 8 << 20 // The size limit of one AppendEntries request.
-)
+const logCacheEntries = 128
 
 // logCache keeps the newest entries in memory for replication, which raises throughput by a third
 // and lowers CPU usage by a third. It replaces raft.LogCache, which limits only the number of

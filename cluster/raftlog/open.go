@@ -34,6 +34,8 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -137,7 +139,7 @@ func Open(o Options) (_ *Stores, err error) {
 	s.base = &checksumLog{LogStore: log, dir: filepath.Join(o.Dir, logName(o.Kind)), end: end}
 	s.guard = newGuard(s.base, o)
 	s.closers = append(s.closers, s.guard)
-	s.Log = newLogCache(s.guard, logCacheEntries, logCacheBytes)
+	s.Log = newLogCache(s.guard, logCacheEntries, int(memory.MaxLogCacheBytes()))
 	s.stable = guardedStable{s.guard, summed}
 	s.Stable = raftStable{s.stable}
 	return s, nil

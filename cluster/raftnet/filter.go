@@ -27,14 +27,15 @@ var (
 // filter sits between the transport and Raft. It intercepts RPCs from outside the cluster (see
 // View), and RPCs that a recovering node or a node with a full disk must not act on.
 type filter struct {
-	recovery *recovery.State
-	disk     *diskspace.Disk
-	view     View
-	in       <-chan raft.RPC
-	out      chan raft.RPC
-	stop     chan struct{}
-	once     sync.Once
-	wg       sync.WaitGroup
+	recovery    *recovery.State
+	disk        *diskspace.Disk
+	view        View
+	commitLimit func() uint64 // See Config.CommitLimit.
+	in          <-chan raft.RPC
+	out         chan raft.RPC
+	stop        chan struct{}
+	once        sync.Once
+	wg          sync.WaitGroup
 }
 
 func newFilter(in <-chan raft.RPC, r *recovery.State, d *diskspace.Disk, v View) *filter {
@@ -85,6 +86,9 @@ func (f *filter) handle(rpc raft.RPC) {
 }
 
 func (f *filter) forward(rpc raft.RPC) {
+	if c, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && c.LeaderCommitIndex > 0 && f.commitLimit != nil {
+		c.LeaderCommitIndex = min(c.LeaderCommitIndex, f.commitLimit())
+	}
 	select {
 	case f.out <- rpc:
 	case <-f.stop:

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
@@ -45,6 +46,7 @@ type Transport struct {
 	*raft.NetworkTransport // Provides all methods that are not overridden here.
 	filter                 *filter
 	*pacer
+	log raft.LogStore // See Config.Log.
 }
 
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
@@ -120,6 +122,13 @@ func (t Transport) AppendEntries(
 ) error {
 	size := 0
 	for i, e := range args.Entries {
+		if t.log != nil {
+			data, err := raftlog.LoadPayload(t.log, e)
+			if err != nil {
+				return err
+			}
+			e.Data = data
+		}
 		if size += len(e.Data); i > 0 && size > maxBatchBytes {
 			args.Entries = args.Entries[:i]
 			break
@@ -143,7 +152,11 @@ type Config struct {
 	Disk      *diskspace.Disk
 	View      View
 	Committed func() uint64 // Returns Raft's commit index.
-	Logger    hclog.Logger
+	// CommitLimit returns the highest commit index to pass on to Raft from the leader. Optional.
+	CommitLimit func() uint64
+	// Log has the payloads of the entries to send, if Raft was given raftlog.WithoutPayloads.
+	Log    raft.LogStore
+	Logger hclog.Logger
 }
 
 // New returns a Transport that delivers no RPCs until Start is called. Raft closes the Transport
@@ -162,11 +175,13 @@ func New(c Config) Transport {
 		// Shutdown hangs. A value of 1 disables pipelining.
 		//
 		// Cost: none on a LAN with a round-trip time below 0.1 ms, and up to a third of the
-		// throughput at 1 ms. The workaround can be removed when the issue is fixed.
+		// throughput at 1 ms. The workaround can be removed when the issue is fixed, but a pipeline
+		// must then load the payloads as AppendEntries does.
 		MaxRPCsInFlight: 1,
 		Timeout:         Timeout,
 	})}
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Disk, c.View)
+	t.filter.commitLimit, t.log = c.CommitLimit, c.Log
 	t.pacer = newPacer(c.Committed)
 	return t
 }

@@ -30,6 +30,8 @@ type Report struct {
 	Fsync Latency `json:"fsync,omitzero"`
 	// WantsWrite asks the leader for a log entry, so that an idle node can measure Fsync again.
 	WantsWrite bool `json:"wants_write,omitempty"`
+	// FlushBehind is set while the node receives samples faster than it can flush them.
+	FlushBehind bool `json:"flush_behind,omitempty"`
 
 	// Config identifies the parts of the node's configuration that are compared with the majority's.
 	Config string `json:"config,omitempty"`

@@ -24,6 +24,9 @@ func MaxDeltaStreamBytes() int64 { return partOfLimit(1./4, Unlimited) }
 // times: once encoded for each other node, and once decoded.
 func MaxProposalBytes() int64 { return partOfLimit(1./16, 64<<20) }
 
+// MaxLogCacheBytes limits the newest Raft log entries that are kept in memory for replication.
+func MaxLogCacheBytes() int64 { return partOfLimit(1./48, 8<<20) }
+
 // partOfLimit returns the fraction f of the memory limit, capped at maxBytes.
 func partOfLimit(f float64, maxBytes int64) int64 {
 	limit := Limit()

@@ -1,0 +1,124 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+const (
+	// flushWait is how long an external write waits for a flush before it is rejected. Most flushes
+	// are shorter, and a rejection wastes the work that was done for the request.
+	flushWait = 2 * time.Second
+	// backpressurePoll is how often a waiting write checks whether it may continue.
+	backpressurePoll = 20 * time.Millisecond
+
+	// maxQueuedBatches is the length at which Raft's queue for the FSM counts as full. When its 128
+	// slots are really full, Raft's main loop blocks and stops answering heartbeats, so a stalled FSM
+	// would cause elections. The rest is for the entries that are already on their way.
+	maxQueuedBatches = 64
+	// commitStepBatches limits the batches that one message from the leader adds to that queue.
+	commitStepBatches = 16
+)
+
+// Values of the label "reason" of metrics.throttled.
+const (
+	throttledLeader   = "leader_flush"
+	throttledMajority = "majority_flush"
+	throttledQueue    = "apply_queue"
+)
+
+// backpressure keeps samples out of the leader's log while the cluster cannot apply them.
+//
+// External writes are held back first, because their senders buffer and retry, whereas a lost
+// scrape or rule evaluation cannot be repeated. A minority of followers is never waited for. Such a
+// follower stalls on its own and lags.
+type backpressure struct {
+	raft      *raftHandle
+	logger    *slog.Logger
+	throttled *prometheus.CounterVec
+
+	flushBehind    func() bool // See storage.Store.FlushBehind.
+	majorityBehind atomic.Bool // Whether the same is true on a majority of the voters.
+	limiter        liblog.Limiter
+}
+
+// admit waits until the entry may be proposed. It returns ErrOverloaded if that takes too long.
+func (b *backpressure) admit(ctx context.Context, data []byte) error {
+	if entry.KindOf(data) != entry.KindAppend {
+		return nil
+	}
+	external := entry.IsExternalAppend(data)
+	if reason, _ := b.check(external); reason == "" {
+		return nil
+	}
+	timeout := defaultTimeout
+	if external {
+		timeout = flushWait
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		Sleep(ctx, backpressurePoll)
+		reason, text := b.check(external)
+		switch {
+		case reason == "":
+			return nil
+		case !b.raft.isLeader():
+			return errNotLeader
+		case ctx.Err() != nil:
+			b.throttled.WithLabelValues(reason).Inc()
+			if b.limiter.Allow(reason) {
+				b.logger.Warn("Rejecting writes until memory is freed; check the disk, or add memory", "reason", text)
+			}
+			return fmt.Errorf("%w: %s; retry later", ErrOverloaded, text)
+		}
+	}
+}
+
+// check returns why an append must wait, as a label value and as a text, or "" if it need not.
+func (b *backpressure) check(external bool) (reason, text string) {
+	switch {
+	case external && b.flushBehind():
+		return throttledLeader, "samples are arriving faster than the leader can flush them to disk"
+	case external && b.majorityBehind.Load():
+		return throttledMajority, "samples are arriving faster than a majority of the nodes can flush them to disk"
+	case b.raft.applyQueueFull():
+		return throttledQueue, "the leader is behind in applying its log"
+	}
+	return "", ""
+}
+
+// applyQueueFull reports whether Raft should be given no more committed entries for now.
+func (h *raftHandle) applyQueueFull() bool {
+	r := h.get()
+	// Stats is slow, so first rule out the common case. Every batch has at least one entry.
+	if applied, _ := h.fsm.Applied(); r.AppliedIndex() < applied+maxQueuedBatches {
+		return false
+	}
+	queued, _ := strconv.Atoi(r.Stats()["fsm_pending"])
+	return queued >= maxQueuedBatches
+}
+
+// commitLimit returns the highest commit index that this follower should learn of now. A follower
+// whose FSM is behind thus keeps storing entries and answering heartbeats, and applies the entries
+// later. It is always safe to know less about the commit index.
+func (h *raftHandle) commitLimit() uint64 {
+	r := h.get()
+	if h.applyQueueFull() {
+		return r.CommitIndex()
+	}
+	return max(r.CommitIndex(), r.AppliedIndex()) + commitStepBatches*flow.GroupEntries
+}

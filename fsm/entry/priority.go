@@ -1,0 +1,23 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package entry
+
+import "encoding/binary"
+
+// IsExternalAppend reports whether b is an append entry without WriteOptions. Remote write and OTLP
+// produce such entries, whereas scrapes have a slot and rules a term. It reads only the section
+// headers, and does not validate the entry.
+func IsExternalAppend(b []byte) bool {
+	if KindOf(b) != KindAppend || len(b) < headerSize+SumBytes {
+		return false
+	}
+	const sectionHeaderSize = 5
+	for p := b[headerSize : len(b)-SumBytes]; len(p) >= sectionHeaderSize; {
+		if tag := section(p[0]); tag == optionsSection || tag == slotSection {
+			return false
+		}
+		p = p[min(sectionHeaderSize+int(binary.LittleEndian.Uint32(p[1:])), len(p)):]
+	}
+	return true
+}
