@@ -71,10 +71,23 @@ func (o tierReader) lookup(ref storage.SeriesRef, ls labels.Labels, t int64) (Sa
 	return Sample{}, false, nil
 }
 
-// find returns the ref of the series with exactly these labels, or 0 if there is none. It only
-// intersects the postings of the three longest label values. Those tend to be selective, and each
-// further list costs more than it saves.
+// find returns the ref of the series with exactly these labels, or 0 if there is none.
 func (o tierReader) find(ls labels.Labels) (storage.SeriesRef, error) {
+	if x, ok := o.index.(seriesFinder); ok {
+		return x.Find(ls)
+	}
+	return o.findInPostings(ls)
+}
+
+// seriesFinder is implemented by the index readers of memtables, and of blocks in the current index
+// format.
+type seriesFinder interface {
+	Find(labels.Labels) (storage.SeriesRef, error)
+}
+
+// findInPostings is like find for any index. It only intersects the postings of the three longest
+// label values. Those tend to be selective, and each further list costs more than it saves.
+func (o tierReader) findInPostings(ls labels.Labels) (storage.SeriesRef, error) {
 	var all []labels.Label
 	ls.Range(func(l labels.Label) { all = append(all, l) })
 	slices.SortFunc(all, func(a, b labels.Label) int { return len(b.Value) - len(a.Value) })

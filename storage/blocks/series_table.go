@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -36,6 +37,7 @@ type seriesTable struct {
 	strideBits int
 	symbols    []uint32 // Offset in data of every (1<<strideBits)-th symbol.
 	err        error
+	list       atomic.Pointer[seriesList]
 }
 
 // byteSlice implements index.ByteSlice.

@@ -34,6 +34,7 @@ const (
 // Commit and Rollback. Any number of goroutines may read concurrently.
 type Table struct {
 	postings postings
+	byLabels labelIndex
 	order    atomic.Pointer[[]uint32] // Cached result of ranks.
 	size     indexSize
 
@@ -42,7 +43,7 @@ type Table struct {
 	others       []Sample // Pending samples that have a histogram or a start timestamp.
 	samples      int64
 	prefetchSink int64 // Keeps the compiler from optimizing prefetch away.
-	usage        Usage // Without Usage.Fixed.
+	usage        Usage // Only the samples.
 	// appenderBytes is the size of all histogram appenders. See LimitAppenders.
 	appenderBytes, maxAppenderBytes int64
 
@@ -83,7 +84,6 @@ func (t *Table) Add(ls labels.Labels) storage.SeriesRef {
 		t.pages = append(t.pages, new([pageSize]series))
 	}
 	t.series++
-	t.usage.Labels += int64(ls.ByteSize())
 	t.size.addSeries(ls)
 	ref := storage.SeriesRef(t.series)
 	*t.at(ref) = series{labels: ls, run: run{maxt: math.MinInt64}}

@@ -26,9 +26,6 @@ type Usage struct {
 // Samples returns the bytes that are held for samples of all kinds.
 func (u Usage) Samples() int64 { return u.Floats + u.Histograms + u.OutOfOrder }
 
-// postingsBytes is the typical size of the postings of a series.
-const postingsBytes = 64
-
 // Sizes of the private structs of package chunkenc, rounded up to the allocator's size classes.
 const (
 	tsdbChunkBytes         = 32
@@ -42,8 +39,9 @@ const (
 // Commit.
 func (t *Table) Usage() Usage {
 	u := t.usage
-	u.Fixed = int64(t.series)*(int64(unsafe.Sizeof(series{}))+initialChunkBytes+postingsBytes) +
+	u.Fixed = t.IndexBytes() + int64(t.series)*initialChunkBytes +
 		int64(cap(t.pending))*int64(unsafe.Sizeof(pending{})) + int64(cap(t.others))*int64(unsafe.Sizeof(Sample{}))
+	u.Labels = t.LabelBytes()
 	return u
 }
 

@@ -6,6 +6,7 @@
 package plan
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"math"
@@ -31,6 +32,8 @@ const (
 	// compacted. Memtables are frozen about every half hour, so a partition is compacted about once
 	// while it fills, and once more when it is complete.
 	maxHotBlocks = 4
+	// minDominantBytes is the size up to which a block is cheap enough to rewrite at any time.
+	minDominantBytes = 8 << 20
 	// levelFactor is the ratio between the window widths of consecutive levels: 2h, 6h, 18h and so
 	// on, as in Prometheus.
 	levelFactor = 3
@@ -64,11 +67,30 @@ func Next(blocks []Block, now int64, maxSpan time.Duration) []ulid.ULID {
 func planPartitions(blocks []Block, now int64) []ulid.ULID {
 	for start, group := range windows(blocks, Partition) {
 		cold := start+Partition+Partition/2 <= now
+		if !cold {
+			group = withoutDominant(group)
+		}
 		if len(group) >= maxHotBlocks || (cold && len(group) >= 2) {
 			return ids(group)
 		}
 	}
 	return nil
+}
+
+// withoutDominant removes each block that is larger than all smaller blocks together. A node that is
+// short of memory flushes hundreds of times per partition, and would otherwise rewrite the whole
+// partition after every few flushes. The number of blocks that are left out is logarithmic.
+func withoutDominant(group []Block) []Block {
+	slices.SortStableFunc(group, func(a, b Block) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	var rest int64
+	for _, b := range group {
+		rest += b.Bytes
+	}
+	for len(group) > 0 && group[0].Bytes > max(rest-group[0].Bytes, minDominantBytes) {
+		rest -= group[0].Bytes
+		group = group[1:]
+	}
+	return group
 }
 
 // planLevels selects the blocks of one complete window for compaction into a larger block. Small

@@ -43,6 +43,8 @@ func TestPlan(t *testing.T) {
 		{name: "one block", spans: []Block{block(0, 2, mib)}, now: 100},
 		{name: "hot partition with too few blocks", spans: []Block{block(0, 0.5, mib), block(0.5, 1, mib), block(1, 1.5, mib)}, now: 1.5},
 		{name: "hot partition with enough blocks", spans: []Block{block(0, 0.5, mib), block(0.5, 1, mib), block(1, 1.5, mib), block(1.5, 2, mib)}, now: 2, want: []int{0, 1, 2, 3}},
+		{name: "large block in a hot partition waits", spans: []Block{block(0, 1, 100*mib), block(1, 1.1, mib), block(1.1, 1.2, mib), block(1.2, 1.3, mib)}, now: 1.3},
+		{name: "small blocks in a hot partition go first", spans: []Block{block(0, 1, 100*mib), block(1, 1.1, mib), block(1.1, 1.2, mib), block(1.2, 1.3, mib), block(1.3, 1.4, mib)}, now: 1.4, want: []int{1, 2, 3, 4}},
 		{name: "recently completed partition is still hot", spans: []Block{block(0, 1, mib), block(1, 2, mib)}, now: 2.99},
 		{name: "cold partition", spans: []Block{block(0, 1, mib), block(1, 2, mib)}, now: 3, want: []int{0, 1}},
 		{name: "cold partition before hot", spans: []Block{block(0, 1, mib), block(1, 2, mib), block(4, 4.1, mib)}, now: 4.1, want: []int{0, 1}},
