@@ -83,7 +83,7 @@ func (s *storeState) FlushBehind() bool {
 	case s.closed:
 		return false
 	case n > 1, n == 1 && halfFull:
-		return n >= maxFrozenTotal || s.ledger.total() > s.opts.Memory.Allowance(memory.Samples)/4*3
+		return n >= maxFrozen || s.ledger.total() > s.opts.Memory.Allowance(memory.Samples)/4*3
 	}
 	return halfFull && s.pinnedTooMuchLocked()
 }

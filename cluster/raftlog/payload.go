@@ -17,7 +17,7 @@ import (
 // while the FSM waits for a flush.
 //
 // Cost: an entry that is no longer cached is read from disk twice. Test:
-// TestReplayKeepsPayloadsOnDisk.
+// TestPayloadsAreLoadedOnDemand.
 func WithoutPayloads(log LogStore) LogStore { return headerLog{log} }
 
 type headerLog struct{ LogStore }
