@@ -115,6 +115,7 @@ type (
 		OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
 		MaxExemplars        int64         `json:"max_exemplars"`
 		ReplicaLabels       []string      `json:"replica_labels,omitempty"`
+		ExemplarCapacity    int64         `json:"exemplar_capacity,omitzero"`
 	}
 
 	// remoteWriteEndpoint is a remote_write section of a node's configuration.

@@ -4,15 +4,19 @@
 package api
 
 import (
+	"bufio"
 	"cmp"
-	"maps"
+	"encoding/json"
+	"iter"
 	"net/http"
-	"slices"
 
 	"github.com/prometheus/prometheus/model/metadata"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
+
+// metadataSortBytes is the memory needed per record to sort the metadata.
+const metadataSortBytes = 4
 
 // metadata serves /api/v1/metadata. Prometheus reads the metadata from its scrape caches. Here it
 // comes from the replicated state, so that every node returns the metadata that any node has
@@ -24,42 +28,45 @@ func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 		respondError(w, badData(err))
 		return
 	}
-	all := a.cfg.FSM.MetricMetadata()
 	if metric := r.FormValue("metric"); metric != "" {
-		maps.DeleteFunc(all, func(family string, _ []metadata.Metadata) bool { return family != metric })
+		writeMetadata(w, limit, perMetric, func(yield func(string, []metadata.Metadata) bool) {
+			if list := a.cfg.FSM.FamilyMetadata(metric); len(list) > 0 {
+				yield(metric, list)
+			}
+		})
+		return
 	}
-	out := limitMetadata(all, limit, perMetric)
-	if err := admission.Reserve(r.Context(), metadataBytes(out)); err != nil {
+	if err := admission.Reserve(r.Context(), metadataSortBytes*int64(a.cfg.FSM.MetadataCount())); err != nil {
 		respondError(w, err)
 		return
 	}
-	respond(w, out)
+	writeMetadata(w, limit, perMetric, a.cfg.FSM.AllMetadata())
 }
 
-// metadataBytes estimates the memory needed for the metadata and its JSON encoding.
-func metadataBytes(all map[string][]metadata.Metadata) (n int64) {
-	for family, entries := range all {
-		n += 256 + 4*int64(len(family))
-		for _, e := range entries {
-			n += 256 + 4*int64(len(e.Help)+len(e.Unit))
-		}
-	}
-	return n
-}
-
-// limitMetadata returns the first limit metric families by name, with at most perMetric entries
-// each. There is no limit if limit < 0 or perMetric < 1, respectively.
-func limitMetadata(all map[string][]metadata.Metadata, limit, perMetric int) map[string][]metadata.Metadata {
-	out := make(map[string][]metadata.Metadata, len(all))
-	for _, family := range slices.Sorted(maps.Keys(all)) {
-		if limit >= 0 && len(out) >= limit {
+// writeMetadata streams the first limit families, with at most perMetric entries each. There is no
+// limit if limit < 0 or perMetric < 1, respectively.
+func writeMetadata(w http.ResponseWriter, limit, perMetric int, all iter.Seq2[string, []metadata.Metadata]) {
+	w.Header().Set("Content-Type", "application/json")
+	out := bufio.NewWriterSize(w, 32<<10)
+	buf, n := []byte(`{"status":"success","data":{`), 0
+	for family, list := range all {
+		if n == limit {
 			break
 		}
-		entries := all[family]
-		if perMetric > 0 && len(entries) > perMetric {
-			entries = entries[:perMetric]
+		if n++; n > 1 {
+			buf = append(buf, ',')
 		}
-		out[family] = entries
+		if perMetric > 0 {
+			list = list[:min(len(list), perMetric)]
+		}
+		key, _ := json.Marshal(family) // Encoding strings never fails.
+		value, _ := json.Marshal(list)
+		buf = append(append(append(buf, key...), ':'), value...)
+		if _, err := out.Write(buf); err != nil {
+			return // The client has disconnected.
+		}
+		buf = buf[:0]
 	}
-	return out
+	_, _ = out.Write(append(buf, "}}"...))
+	_ = out.Flush() // This fails only if the client has disconnected.
 }

@@ -290,6 +290,7 @@
                                               bucket_retention_ns: {type: integer, description: Retention time in object storage. 0 means no limit.}
                                               out_of_order_window_ns: {type: integer, description: Out-of-order time window.}
                                               max_exemplars: {type: integer, description: Maximum number of stored exemplars.}
+                                              exemplar_capacity: {type: integer, description: Number of exemplars that fit in the memory of the node. Absent if there is no memory limit.}
                                               replica_labels: {type: array, items: {type: string}, description: Labels that identify the replicas of an HA pair.}
                                           settings_differences:
                                             type: array

@@ -90,8 +90,16 @@ func (m replicatedMetadata) TargetsActive() map[string][]*scrape.Target {
 	return map[string][]*scrape.Target{"": {t}}
 }
 
+// maxSearchedMetadata is the number of metadata records above which the search gets only the
+// families that currently have series, because it copies them into a map.
+const maxSearchedMetadata = 20_000
+
 func (m replicatedMetadata) ListMetadata() (all []scrape.MetricMetadata) {
-	for family, entries := range m.fsm.MetricMetadata() {
+	isLarge := m.fsm.MetadataCount() > maxSearchedMetadata
+	for family, entries := range m.fsm.AllMetadata() {
+		if isLarge && !m.fsm.HasSeries(family) {
+			continue
+		}
 		for _, e := range entries {
 			all = append(all, scrape.MetricMetadata{MetricFamily: family, Type: e.Type, Help: e.Help, Unit: e.Unit})
 		}

@@ -72,6 +72,7 @@ func (s *settingsPoller) ownValues() agreement.Values {
 		Bucket: own.Bucket, BucketRetention: own.BucketRetention, MaxExemplars: own.MaxExemplars,
 		OutOfOrderWindow: own.OutOfOrderWindow.Truncate(time.Millisecond),
 		ReplicaLabels:    agreement.SplitNames(own.ReplicaLabels),
+		ExemplarCapacity: s.fsm.ExemplarCapacity(),
 	}
 	if s.retention != nil {
 		r := s.retention()

@@ -64,5 +64,6 @@ func (f *FSM) afterSeriesDropped(dropped int) {
 	// reach.
 	f.storedTo = max(f.storedTo, f.minValidTime-1)
 	f.store.ForgetRefs()
+	f.recountExemplarLabels()
 	f.metrics.seriesDropped.Add(float64(dropped))
 }

@@ -5,11 +5,9 @@ package fsm
 
 import (
 	"math"
-	"strings"
 
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/metadata"
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -115,14 +113,6 @@ func (b *Batch) Exemplar(e exemplar.Exemplar) {
 	}
 	s, ref := b.target()
 	s.Exemplars = append(s.Exemplars, record.RefExemplar{Ref: ref, T: e.Ts, V: e.Value, Labels: e.Labels})
-}
-
-// Metadata adds the metadata of a metric family, unless it is already stored or exceeds the limits.
-// It does not retain family.
-func (b *Batch) Metadata(family string, m metadata.Metadata) {
-	if family != "" && b.f.metadata.wants(family, m) {
-		b.entry.Metadata = append(b.entry.Metadata, entry.Metadata{Family: strings.Clone(family), Metadata: m})
-	}
 }
 
 // Reject counts a sample of the current series as rejected. It is for samples that the caller

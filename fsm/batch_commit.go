@@ -66,6 +66,8 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if b.SlotTaken() {
 		return Outcome{}, nil
 	}
+	proposed := b.limitMetadata()
+	defer proposed()
 	b.addStartSamples()
 	e := &b.entry
 	if b.mayAliasSeries() {

@@ -77,18 +77,19 @@ type FSM struct {
 
 	// Local state, which may differ between nodes.
 
-	applied       appliedIndex
-	health        *health
-	background    *backgroundGroup
-	tasks         *taskRunner
-	digests       *digestRunner
-	importFiles   ImportFiles
-	importResults jobTracker[storage.ImportStats]
-	limiter       seriesLimiter
-	cardinality   table.Cardinality
-	refusals      refusals.Log // Rejected samples of recent entries, for LogReader.
-	sums          *table.Sums  // Label hash function, shared by successive series tables.
-	batches       sync.Pool    // Holds *Batch.
+	applied         appliedIndex
+	health          *health
+	background      *backgroundGroup
+	tasks           *taskRunner
+	digests         *digestRunner
+	importFiles     ImportFiles
+	importResults   jobTracker[storage.ImportStats]
+	limiter         seriesLimiter
+	metadataLimiter metadataLimiter
+	cardinality     table.Cardinality
+	refusals        refusals.Log // Rejected samples of recent entries, for LogReader.
+	sums            *table.Sums  // Label hash function, shared by successive series tables.
+	batches         sync.Pool    // Holds *Batch.
 	// erasures counts the entries that have removed samples. If it is unchanged after a proposer
 	// has waited for an index, the samples that the proposer saw earlier still exist at that index.
 	erasures atomic.Uint64
@@ -137,7 +138,8 @@ func Open(o Options, from string) (*FSM, error) {
 	f.LimitSeries(SeriesLimit{})
 	f.restoreTables(&snapshot.State{
 		Header: snapshot.Header{MaxT: storage.NoTime, StoredTo: storage.NoTime, MetadataSince: storage.NoTime},
-	})
+	}, newStreamedTables())
+	f.trackTables()
 
 	f.metrics = newMetrics(o.Registerer)
 	f.background = newBackgroundGroup()
@@ -196,3 +198,9 @@ func (g *backgroundGroup) run(fn func(context.Context)) { g.wg.Go(func() { fn(g.
 
 // Memory returns the memory policy of the node. It may be nil, which is a valid policy.
 func (f *FSM) Memory() *memory.Policy { return f.opts.Memory }
+
+// trackTables reports the memory of the metadata and the exemplars to the policy.
+func (f *FSM) trackTables() {
+	f.Memory().Track(memory.Metadata, f.metadata.bytes.Load)
+	f.Memory().Track(memory.Exemplars, f.Ring.Bytes)
+}

@@ -4,6 +4,7 @@
 package fsm
 
 import (
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -14,54 +15,38 @@ import (
 	"github.com/prometheus/prometheus/model/metadata"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/fsm/internal/families"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-const (
-	// metadataTTL is the minimum time for which metadata is kept after it was written, in
-	// milliseconds of sample time. Metadata that clients keep sending is written once per period,
-	// and metadata that they stop sending expires within two periods.
-	metadataTTL = minHorizon
-	// maxMetadata limits the bytes of names, units and help texts that are written per period,
-	// which is enough for several hundred thousand metric families. Metadata beyond the limit is
-	// not written to the log.
-	maxMetadata = 64 << 20
-	// maxPerFamily limits the distinct metadata of one family. Targets may disagree, but more than
-	// a few variants indicate a source that generates them.
-	maxPerFamily = 8
-)
+// metadataTTL is the minimum time for which metadata is kept after it was written, in milliseconds
+// of sample time. Metadata that clients keep sending is written once per period, and metadata that
+// they stop sending expires within two periods.
+const metadataTTL = minHorizon
 
 // metadataMap holds the type, unit and help text of metric families, as derived from the log. It
 // keeps two generations: writes go to the young one, which replaces the old one once per
 // metadataTTL.
 type metadataMap struct {
-	// changes is incremented whenever the contents change.
-	changes atomic.Uint64
+	// changes is incremented whenever the contents change, and generation whenever the young
+	// generation is replaced.
+	changes, generation atomic.Uint64
+	// bytes is the memory of both generations, and youngBytes that of the young one.
+	bytes, youngBytes atomic.Int64
 
 	since int64 // Start of the young generation. Used only by the apply goroutine.
 
 	// mu protects the fields below.
-	mu    sync.RWMutex
-	known snapshot.Generations
-	bytes int // Size of known.Young.
+	mu         sync.RWMutex
+	old, young *families.Generation
 }
 
 // wants reports whether writing m to the log would add it to the young generation. It is safe for
 // concurrent use.
-func (x *metadataMap) wants(family string, m metadata.Metadata) bool {
+func (x *metadataMap) wants(m entry.Metadata) bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return x.wantsLocked(entry.Metadata{Family: family, Metadata: m})
-}
-
-func (x *metadataMap) wantsLocked(m entry.Metadata) bool {
-	known := x.known.Young[m.Family]
-	return len(known) < maxPerFamily && x.bytes+metadataSize(m) <= maxMetadata && !slices.Contains(known, m.Metadata)
-}
-
-func metadataSize(m entry.Metadata) int {
-	return len(m.Family) + len(m.Type) + len(m.Unit) + len(m.Help)
+	return x.young.Accepts(m)
 }
 
 // merge adds the metadata that is new and within the limits. It must be called from the apply
@@ -72,17 +57,17 @@ func (x *metadataMap) merge(ms []entry.Metadata) {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.mergeLocked(ms)
-}
-
-func (x *metadataMap) mergeLocked(ms []entry.Metadata) {
 	for _, m := range ms {
-		if x.wantsLocked(m) {
-			x.known.Young[m.Family] = append(slices.Clip(x.known.Young[m.Family]), m.Metadata)
-			x.bytes += metadataSize(m)
-			x.changes.Add(1)
+		if x.young.Add(m) {
+			x.changedLocked()
 		}
 	}
+}
+
+func (x *metadataMap) changedLocked() {
+	x.youngBytes.Store(x.young.Bytes())
+	x.bytes.Store(x.old.Bytes() + x.young.Bytes())
+	x.changes.Add(1)
 }
 
 // expire starts a new generation if metadataTTL has passed. now is the newest sample timestamp. It
@@ -91,39 +76,45 @@ func (x *metadataMap) expire(now int64) {
 	if x.since == storage.NoTime {
 		x.since = now
 	}
-	if now == storage.NoTime || now-x.since < metadataTTL {
-		return
+	if now != storage.NoTime && now-x.since >= metadataTTL {
+		x.reset(now, x.young, &families.Generation{})
 	}
-	x.since = now
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.known.Young, x.known.Old, x.bytes = snapshot.Families{}, x.known.Young, 0
-	x.changes.Add(1)
 }
 
-func (x *metadataMap) copy() snapshot.Generations {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	return snapshot.Generations{Old: maps.Clone(x.known.Old), Young: maps.Clone(x.known.Young)}
-}
-
-// reset atomically replaces the contents with those of a snapshot. It must be called from the apply
-// goroutine.
-func (x *metadataMap) reset(since int64, g snapshot.Generations) {
+// reset atomically replaces the contents. It must be called from the apply goroutine.
+func (x *metadataMap) reset(since int64, old, young *families.Generation) {
 	x.since = since
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.known.Young = snapshot.Families{}
-	for _, fs := range []snapshot.Families{g.Old, g.Young} {
-		x.known.Old, x.known.Young, x.bytes = x.known.Young, snapshot.Families{}, 0
-		x.mergeLocked(fs.List())
-	}
-	x.changes.Add(1)
+	x.old, x.young = old, young
+	x.generation.Add(1)
+	x.changedLocked()
 }
 
-// MetricMetadata returns the distinct metadata of each metric family. The caller owns the map, but
-// must not modify the slices.
-func (f *FSM) MetricMetadata() map[string][]metadata.Metadata { return f.metadata.copy().All() }
+func (x *metadataMap) view() families.View {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return families.NewView(x.old, x.young)
+}
+
+// MetricMetadata returns a copy of AllMetadata, which needs several times as much memory as the
+// stored metadata.
+func (f *FSM) MetricMetadata() map[string][]metadata.Metadata { return maps.Collect(f.AllMetadata()) }
+
+// AllMetadata returns the metric families in the order of their names, each with its distinct
+// metadata, newest last.
+func (f *FSM) AllMetadata() iter.Seq2[string, []metadata.Metadata] { return f.metadata.view().Sorted() }
+
+// MetadataCount returns the number of stored metadata records. A family may have several.
+func (f *FSM) MetadataCount() int { return f.metadata.view().Len() }
+
+// FamilyMetadata returns the distinct metadata of one metric family, newest last.
+func (f *FSM) FamilyMetadata(family string) []metadata.Metadata {
+	x := &f.metadata
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return families.Of(x.old, x.young, family)
+}
 
 // familySuffixes lists the suffixes that series add to the name of their metric family, and the
 // metric types that use each.
@@ -144,7 +135,7 @@ var familySuffixes = []struct {
 func (x *metadataMap) lookup(metric string) (metadata.Metadata, bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	if list := x.known.Of(metric); len(list) > 0 {
+	if list := families.Of(x.old, x.young, metric); len(list) > 0 {
 		return list[len(list)-1], true
 	}
 	for _, f := range familySuffixes {
@@ -152,7 +143,7 @@ func (x *metadataMap) lookup(metric string) (metadata.Metadata, bool) {
 		if !ok {
 			continue
 		}
-		for _, m := range slices.Backward(x.known.Of(family)) {
+		for _, m := range slices.Backward(families.Of(x.old, x.young, family)) {
 			if slices.Contains(f.types, m.Type) {
 				return m, true
 			}

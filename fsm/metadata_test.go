@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/internal/families"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -43,7 +44,7 @@ func TestMetadataExpires(t *testing.T) {
 		l.apply(t, entry.EncodeCutoff(base-1))
 	}
 	expire(0)
-	help := strings.Repeat("x", maxMetadata/1000)
+	help := strings.Repeat("x", families.MaxText/1000)
 	n := 0
 	for ; writeMetadata(t, f, l, 0, fmt.Sprint("family", n), help); n++ {
 	}
@@ -55,8 +56,8 @@ func TestMetadataExpires(t *testing.T) {
 	live := func(at int64) {
 		require.True(t, writeMetadata(t, f, l, at, "family0", help), "metadata must be written once per period")
 		require.False(t, writeMetadata(t, f, l, at, "family0", help))
-		for i := range 2 * maxPerFamily {
-			require.Equal(t, i < maxPerFamily, writeMetadata(t, f, l, at, "conflicting", fmt.Sprint(i)))
+		for i := range 2 * families.MaxPerFamily {
+			require.Equal(t, i < families.MaxPerFamily, writeMetadata(t, f, l, at, "conflicting", fmt.Sprint(i)))
 		}
 	}
 	expire(61)
@@ -66,12 +67,12 @@ func TestMetadataExpires(t *testing.T) {
 	expire(125)
 	for _, f := range []*FSM{f, newFSM(t, persist(t, f))} {
 		require.Len(t, f.MetricMetadata(), 3)
-		require.Len(t, f.MetricMetadata()["conflicting"], maxPerFamily)
+		require.Len(t, f.MetricMetadata()["conflicting"], families.MaxPerFamily)
 	}
 	live(126)
 	expire(190)
 	require.Len(t, f.MetricMetadata(), 2)
-	require.Equal(t, f.metadata.copy(), newFSM(t, persist(t, f)).metadata.copy())
+	require.Equal(t, f.metadata.view(), newFSM(t, persist(t, f)).metadata.view())
 }
 
 // A target exposes its newest exemplars at every scrape, but they are written to the log only once.
@@ -98,9 +99,6 @@ func TestExemplarsAreWrittenOnce(t *testing.T) {
 // An absurd MaxExemplars, such as a typo in one node's configuration, must not crash all nodes for
 // as long as the entry is in the log.
 func TestTooManyExemplars(t *testing.T) {
-	if testing.Short() {
-		t.Skip("allocates hundreds of megabytes")
-	}
 	f, l := newSingleNode(t)
 	for _, n := range []int64{1 << 40, math.MaxInt64} {
 		l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: n}))

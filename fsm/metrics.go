@@ -15,6 +15,7 @@ import (
 
 type metrics struct {
 	entries, rejected, imported, predecided *prometheus.CounterVec
+	metadataDropped                         *prometheus.CounterVec
 	samples, unknownIDs, seriesDropped      prometheus.Counter
 	deduplicated, replicaChanges            prometheus.Counter
 	snapshotHold, snapshotPersist           prometheus.Histogram
@@ -63,6 +64,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		Name: "deucalion_replica_changes_total",
 		Help: "Number of times that a series switched from one elected HA replica to another.",
 	})
+	m.metadataDropped = p.NewCounterVec(prometheus.CounterOpts{
+		Name: "deucalion_metadata_dropped_total",
+		Help: "Metric metadata that this node dropped before replication to stay within its share of memory, by reason.",
+	}, []string{"reason"})
+	for _, r := range []string{droppedNoSeries, droppedMemory} {
+		m.metadataDropped.WithLabelValues(r)
+	}
 	for _, r := range []Reason{TooOld, OutOfOrder, Duplicate, Invalid} {
 		m.rejected.WithLabelValues(r.String())
 	}

@@ -65,9 +65,9 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 			Terms:         f.Terms(),
 			StampedTo:     f.MaxLocalTimestamp(),
 		},
-		Exemplars: f.Ring.Copy(),
-		Metadata:  f.metadata.copy(),
-		Values:    f.values.copy(),
+		ExemplarSource: f.Ring.View(),
+		MetadataSource: f.metadata.view(),
+		Values:         f.values.copy(),
 	}
 	s.state.Header.Replicas, s.state.Header.LastReplica = t.Senders.List()
 	f.metrics.snapshotHold.Observe(time.Since(start).Seconds())
@@ -132,7 +132,8 @@ func (f *FSM) Restore(dir string) error {
 	if err != nil {
 		return err
 	}
-	t, st, samples, err := f.readSnapshot(dir, m)
+	streamed := newStreamedTables()
+	t, st, samples, err := f.readSnapshot(dir, m, streamed)
 	if err == nil { // The level of a corrupt snapshot is meaningless.
 		if err = f.decoder.checkLevel(st.Header.Settings); err != nil {
 			f.health.stop(err)
@@ -156,7 +157,7 @@ func (f *FSM) Restore(dir string) error {
 	if !plant.RestoreKeepsTables || f.table.Load().N.Load() == 0 {
 		f.table.Store(t)
 	}
-	f.restoreTables(st)
+	f.restoreTables(st, streamed)
 	f.refusals.Skip(h.Index)
 	cleanups := h.PendingCleans
 	if m.Clean {
@@ -172,8 +173,8 @@ func (f *FSM) Restore(dir string) error {
 	return nil
 }
 
-// restoreTables loads everything from st except the samples and the series table.
-func (f *FSM) restoreTables(st *snapshot.State) {
+// restoreTables loads everything except the samples and the series table.
+func (f *FSM) restoreTables(st *snapshot.State, streamed *streamedTables) {
 	h := st.Header
 	f.settings.Store(&h.Settings)
 	f.maxT.Store(h.MaxT)
@@ -186,8 +187,9 @@ func (f *FSM) restoreTables(st *snapshot.State) {
 	f.positions.reset(h.Shipped)
 	f.terms.reset(h.Sum, h.Terms)
 	f.stampedTo.Store(h.StampedTo)
-	f.Ring.Reset(h.Settings.MaxExemplars, st.Exemplars)
-	f.metadata.reset(h.MetadataSince, st.Metadata)
+	f.Ring.Restore(h.Settings.MaxExemplars, streamed.exemplars)
+	f.recountExemplarLabels()
+	f.metadata.reset(h.MetadataSince, streamed.oldMetadata, streamed.youngMetadata)
 	f.values.reset(st.Values)
 	f.minValidTime = f.lowestValidTime()
 }

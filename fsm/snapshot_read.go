@@ -12,6 +12,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
+	"github.com/deucaliondb/deucalion/fsm/internal/families"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
@@ -24,10 +27,12 @@ import (
 // The state file and the memtable file both contain the labels of the series. They take about
 // equally long to load, so they are loaded in parallel if there is memory for a second copy of the
 // labels. Otherwise the memtable is loaded last, and shares the labels of the series table.
-func (f *FSM) readSnapshot(dir string, m snapshot.Manifest) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
+func (f *FSM) readSnapshot(
+	dir string, m snapshot.Manifest, streamed *streamedTables,
+) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
 	blocks := filepath.Join(dir, snapshot.BlocksName)
 	if m.State.Size > f.Memory().Allowance(memory.Samples)/4 {
-		if t, st, err = f.readState(dir, m); err == nil {
+		if t, st, err = f.readState(dir, m, streamed); err == nil {
 			samples, err = f.store.LoadInterned(blocks, m.Blocks, func(ls labels.Labels) labels.Labels { return internLabels(t, ls) })
 		}
 		return t, st, samples, err
@@ -35,7 +40,7 @@ func (f *FSM) readSnapshot(dir string, m snapshot.Manifest) (t *table.Table, st 
 	var loadErr error
 	var loading sync.WaitGroup
 	loading.Go(func() { samples, loadErr = f.store.Load(blocks, m.Blocks) })
-	t, st, err = f.readState(dir, m)
+	t, st, err = f.readState(dir, m, streamed)
 	loading.Wait()
 	return t, st, samples, cmp.Or(loadErr, err)
 }
@@ -51,14 +56,21 @@ func internLabels(t *table.Table, ls labels.Labels) labels.Labels {
 }
 
 // readState reads everything from a snapshot except the samples.
-func (f *FSM) readState(dir string, m snapshot.Manifest) (*table.Table, *snapshot.State, error) {
+func (f *FSM) readState(dir string, m snapshot.Manifest, streamed *streamedTables) (*table.Table, *snapshot.State, error) {
 	t := table.New(f.sums, f.opts.hashClasses)
 	// During a catch-up the old table stays in memory until the new one is complete. Most series
 	// are in both, so they share their labels.
 	old := f.table.Load()
-	st, err := snapshot.ReadState(dir, func(s snapshot.Series) {
-		s.Labels = internLabels(old, s.Labels)
-		t.Restore(s)
+	st, err := snapshot.StreamState(dir, snapshot.Sinks{
+		Series: func(s snapshot.Series) {
+			s.Labels = internLabels(old, s.Labels)
+			t.Restore(s)
+		},
+		Exemplar: func(x snapshot.Exemplar) {
+			x.Series = internLabels(t, x.Series)
+			streamed.exemplars.Add(x)
+		},
+		Generation: streamed.nextGeneration,
 	})
 	if err != nil {
 		return nil, nil, err
@@ -71,4 +83,21 @@ func (f *FSM) readState(dir string, m snapshot.Manifest) (*table.Table, *snapsho
 	}
 	t.Senders.Reset(h.Replicas, h.LastReplica)
 	return t, st, errors.Join(t.ResetOwners(st.Owners), t.ResetPairs(st.Pairs))
+}
+
+// streamedTables receives the exemplars and metadata of a snapshot in their final form, so that a
+// restore needs no intermediate copy of them.
+type streamedTables struct {
+	exemplars                  *exemplars.Builder
+	oldMetadata, youngMetadata *families.Generation
+}
+
+func newStreamedTables() *streamedTables {
+	return &streamedTables{exemplars.NewBuilder(), &families.Generation{}, &families.Generation{}}
+}
+
+// nextGeneration starts a generation of metadata and returns the function that fills it.
+func (s *streamedTables) nextGeneration() func(entry.Metadata) {
+	s.oldMetadata, s.youngMetadata = s.youngMetadata, &families.Generation{}
+	return func(m entry.Metadata) { s.youngMetadata.Add(m) }
 }

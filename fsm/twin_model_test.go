@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/internal/families"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/storage"
@@ -436,7 +437,7 @@ func (m *twinModel) addExemplar(s int, r record.RefExemplar) {
 }
 
 func (m *twinModel) addMetadata(x entry.Metadata) {
-	if l := m.young[x.Family]; !slices.Contains(l, x.Metadata) && len(l) < maxPerFamily {
+	if l := m.young[x.Family]; !slices.Contains(l, x.Metadata) && len(l) < families.MaxPerFamily {
 		m.young[x.Family] = append(slices.Clone(l), x.Metadata)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
@@ -29,7 +30,7 @@ import (
 
 // defaultMaxExemplars is Prometheus's default for storage.exemplars.max_exemplars. Unlike
 // Prometheus, this server stores exemplars without a feature flag.
-const defaultMaxExemplars = 100_000
+const defaultMaxExemplars = fsm.DefaultMaxExemplars
 
 // noLevel is a placeholder default for runtime.log_level. It shows that the file does not set a
 // level.

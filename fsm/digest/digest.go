@@ -70,8 +70,9 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 			return "", err
 		}
 	}
-	h.u64(uint64(len(s.Exemplars)))
-	for _, x := range s.Exemplars {
+	exemplars := s.AllExemplars()
+	h.u64(uint64(exemplars.Len()))
+	for x := range exemplars.All() {
 		h.labels(x.Series)
 		h.labels(x.Labels)
 		h.i64(x.Ts)
@@ -80,16 +81,8 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 			return "", err
 		}
 	}
-	known := s.Metadata.All()
-	h.u64(uint64(len(known)))
-	for _, family := range entry.SortedKeys(known) {
-		h.str(family)
-		h.u64(uint64(len(known[family])))
-		for _, m := range known[family] {
-			h.str(string(m.Type))
-			h.str(m.Unit)
-			h.str(m.Help)
-		}
+	if err := h.metadata(ctx, s.AllMetadata(), p); err != nil {
+		return "", err
 	}
 	if len(c.Shipped) > 0 {
 		h.u64(uint64(len(c.Shipped)))
@@ -117,6 +110,27 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 		h.pairs(s)
 	}
 	return h.text(), nil
+}
+
+func (h *hasher) metadata(ctx context.Context, source snapshot.MetadataSource, p *Pacer) error {
+	families, count := source.Sorted(), uint64(0)
+	for range families {
+		count++
+	}
+	h.u64(count)
+	for family, list := range families {
+		h.str(family)
+		h.u64(uint64(len(list)))
+		for _, m := range list {
+			h.str(string(m.Type))
+			h.str(m.Unit)
+			h.str(m.Help)
+		}
+		if err := p.Step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Samples hashes the samples in the range x, series by series in label order. q must cover x.

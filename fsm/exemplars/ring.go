@@ -6,146 +6,187 @@
 package exemplars
 
 import (
-	"context"
-	"encoding/binary"
-	"errors"
-	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// maxRing caps the size of the ring regardless of the settings. TSDB allocates the whole ring up
-// front, at 64 bytes per exemplar. A settings entry with a size that does not fit in memory would
-// otherwise crash every node on every start.
+// maxRing caps the size of the ring regardless of the settings. It is part of the rules for
+// applying a log entry, so it must never change.
 const maxRing = 10_000_000
 
-// Ring wraps TSDB's circular exemplar storage with deterministic admission rules. IsNewest and
-// ExemplarQuerier are safe for concurrent use. All other methods must be called from the apply
-// goroutine.
+// Ring holds the newest exemplars, with deterministic admission rules. The methods that modify it
+// must be called from the apply goroutine. All others are safe for concurrent use.
 type Ring struct {
-	m *tsdb.ExemplarMetrics
+	appended, outOfOrder prometheus.Counter
+	bytes                atomic.Int64
 
-	ring atomic.Pointer[tsdb.CircularExemplarStorage]
-	size int64 // Capacity of ring.
-
-	// hashes and order mirror the content of the ring. order is circular, with the oldest exemplar
-	// at next. They are needed to detect duplicates, because TSDB only recognizes the newest
-	// exemplar of a series, while a client that retries a request resends all of them.
-	hashes map[uint64]struct{}
-	order  []snapshot.Exemplar
-	next   int
-	last   map[uint64]*lastExemplar // Keyed by the hash of the series.
-}
-
-// exemplarHash returns a hash of the fields that TSDB compares to identify an exemplar.
-func exemplarHash(ls labels.Labels, x exemplar.Exemplar) uint64 {
-	if x.Value == 0 {
-		x.Value = 0 // Normalize -0, which TSDB treats as equal to 0.
-	}
-	var b [32]byte
-	for i, v := range []uint64{hashOf(ls), hashOf(x.Labels), uint64(x.Ts), math.Float64bits(x.Value)} {
-		binary.LittleEndian.PutUint64(b[8*i:], v)
-	}
-	return xxhash.Sum64(b[:])
+	mu       sync.RWMutex // Protects the fields below. The apply goroutine reads them without it.
+	size     int          // Capacity.
+	contents contents
 }
 
 // New returns a Ring with a capacity of zero.
 func New(reg prometheus.Registerer) *Ring {
-	e := &Ring{m: tsdb.NewExemplarMetrics(reg)}
-	e.Reset(0, nil)
+	e := &Ring{contents: newContents()}
+	e.register(reg)
 	return e
 }
 
-// Reset replaces the ring with one of the given size that contains xs. Queries see either the old
-// or the new ring.
+// register registers the metrics of Prometheus's exemplar storage.
+func (e *Ring) register(reg prometheus.Registerer) {
+	const prefix = "prometheus_tsdb_exemplar_"
+	p := promauto.With(reg)
+	gauge := func(name, help string, value func() float64) {
+		p.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, func() float64 {
+			e.mu.RLock()
+			defer e.mu.RUnlock()
+			return value()
+		})
+	}
+	e.appended = p.NewCounter(prometheus.CounterOpts{Name: prefix + "exemplars_appended_total", Help: "Total number of appended exemplars."})
+	e.outOfOrder = p.NewCounter(prometheus.CounterOpts{
+		Name: prefix + "out_of_order_exemplars_total", Help: "Total number of out of order exemplar ingestion failed attempts.",
+	})
+	gauge("exemplars_in_storage", "Number of exemplars currently in circular storage.",
+		func() float64 { return float64(e.contents.len) })
+	gauge("series_with_exemplars_in_storage", "Number of series with exemplars currently in circular storage.",
+		func() float64 { return float64(len(e.contents.series)) })
+	gauge("max_exemplars", "Total number of exemplars the exemplar storage can store, resizeable.",
+		func() float64 { return float64(e.size) })
+	gauge("last_exemplars_timestamp_seconds", "The timestamp of the oldest exemplar stored in circular storage.", func() float64 {
+		if e.contents.len == 0 {
+			return 0
+		}
+		return float64(e.contents.at(0).ts) / 1000
+	})
+}
+
+// update calls change with the lock held.
+func (e *Ring) update(change func()) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	change()
+	e.bytes.Store(e.contents.bytes())
+}
+
+// Builder collects the exemplars of a snapshot for Ring.Restore.
+type Builder struct{ contents contents }
+
+// NewBuilder returns an empty Builder.
+func NewBuilder() *Builder { return &Builder{newContents()} }
+
+// Add appends an exemplar. Exemplars must be added oldest first.
+func (b *Builder) Add(x snapshot.Exemplar) {
+	h := hashOf(x.Series)
+	b.contents.push(x.Series, h, x.Exemplar, exemplarHash(h, x.Exemplar))
+}
+
+// Restore replaces the ring with one of the given size that contains the exemplars of b, and takes
+// ownership of b. Queries see either the old or the new ring.
+func (e *Ring) Restore(size int64, b *Builder) {
+	e.update(func() {
+		e.size, e.contents = int(min(size, maxRing)), b.contents
+		e.contents.shrink(e.size)
+	})
+}
+
+// Reset is like Restore for a list of exemplars.
 func (e *Ring) Reset(size int64, xs []snapshot.Exemplar) {
-	size = min(size, maxRing)
-	s, err := tsdb.NewCircularExemplarStorage(size, e.m, 0)
-	ring, ok := s.(*tsdb.CircularExemplarStorage)
-	if err != nil || !ok {
-		panic("tsdb.NewCircularExemplarStorage failed or returned an unexpected type; its behavior has changed upstream")
-	}
+	b := NewBuilder()
 	for _, x := range xs {
-		// The error is ignored for the same reason as in Add.
-		_ = ring.AddExemplar(x.Series, x.Exemplar)
+		b.Add(x)
 	}
-	e.ring.Store(ring)
-	e.size = size
-	e.rebuildIndex()
+	e.Restore(size, b)
 }
 
 // Resize changes the capacity, keeping the newest exemplars.
 func (e *Ring) Resize(size int64) {
-	if size = min(size, maxRing); size != e.size {
-		e.ring.Load().Resize(size)
-		e.size = size
-		e.rebuildIndex()
-	}
-}
-
-// rebuildIndex rebuilds hashes, order and last from the ring.
-func (e *Ring) rebuildIndex() {
-	e.hashes, e.order, e.next, e.last = map[uint64]struct{}{}, nil, 0, map[uint64]*lastExemplar{}
-	_ = e.ring.Load().IterateExemplars(func(ls labels.Labels, x exemplar.Exemplar) error {
-		e.track(exemplarHash(ls, x), snapshot.Exemplar{Series: ls, Exemplar: x})
-		return nil
+	e.update(func() {
+		e.size = int(min(size, maxRing))
+		e.contents.shrink(e.size)
 	})
-}
-
-// track records an exemplar with hash k that was added to the ring, and forgets the one that it
-// evicted.
-func (e *Ring) track(k uint64, x snapshot.Exemplar) {
-	e.hashes[k] = struct{}{}
-	e.trackLast(x)
-	if int64(len(e.order)) < e.size {
-		e.order = append(e.order, x)
-		return
-	}
-	old := e.order[e.next]
-	delete(e.hashes, exemplarHash(old.Series, old.Exemplar))
-	e.untrackLast(old)
-	e.order[e.next] = x
-	e.next = (e.next + 1) % len(e.order)
 }
 
 // Add stores an exemplar unless it is already present. It returns false if the exemplar is rejected
 // because it is out of order, its labels are invalid or too long, or the ring has no capacity.
 func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool {
-	k := exemplarHash(ls, x)
-	if _, exists := e.hashes[k]; exists {
+	seriesHash := hashOf(ls)
+	hash := exemplarHash(seriesHash, x)
+	if _, exists := e.contents.hashes[hash]; exists {
 		return true
 	}
-	if !e.accepts(ls, x) {
+	if e.size == 0 || !hasValidLabels(x) {
 		return false
 	}
-	// If TSDB's rules become stricter, queries miss the exemplar, but the replicated state must
-	// still include it.
-	_ = e.ring.Load().AddExemplar(ls, x)
-	e.track(k, snapshot.Exemplar{Series: ls, Exemplar: x})
+	if s := e.contents.series[seriesHash]; s != nil && !isInOrder(s.newest, x) {
+		e.outOfOrder.Inc()
+		return false
+	}
+	e.update(func() {
+		e.contents.push(ls, seriesHash, x, hash)
+		e.contents.trim(e.size)
+	})
+	e.appended.Inc()
 	return true
 }
 
 // IsNewest reports whether x is already the newest exemplar of its series. Proposers use it to skip
 // duplicates. They leave all other rejections to the state machine, so that the client is informed.
 func (e *Ring) IsNewest(ls labels.Labels, x exemplar.Exemplar) bool {
-	return errors.Is(e.ring.Load().ValidateExemplar(ls, x), storage.ErrDuplicateExemplar)
+	h := hashOf(ls)
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	s := e.contents.series[h]
+	return s != nil && s.newest.exemplar().Equals(x) && labels.Equal(s.newest.series.labels, ls)
+}
+
+// View returns the current exemplars without copying them.
+func (e *Ring) View() View {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	return e.contents.view()
 }
 
 // Copy returns all exemplars, oldest first, which is an order in which Reset accepts them.
-func (e *Ring) Copy() []snapshot.Exemplar {
-	return slices.Concat(e.order[e.next:], e.order[:e.next])
+func (e *Ring) Copy() []snapshot.Exemplar { return slices.Collect(e.View().All()) }
+
+// Bytes returns the memory that the ring holds.
+func (e *Ring) Bytes() int64 { return e.bytes.Load() }
+
+// RecountLabels adds the labels of the series that have left the series table to Bytes. Until then,
+// the ring shares them with the table.
+func (e *Ring) RecountLabels(inTable func(labels.Labels) bool) {
+	var bytes int64
+	for _, s := range e.contents.series {
+		if !s.ownsLabels && !inTable(s.labels) {
+			s.ownsLabels = true
+			bytes += sizeOf(s.labels)
+		}
+	}
+	e.update(func() { e.contents.labelBytes += bytes })
 }
 
-// ExemplarQuerier implements storage.ExemplarQueryable.
-func (e *Ring) ExemplarQuerier(ctx context.Context) (storage.ExemplarQuerier, error) {
-	return e.ring.Load().ExemplarQuerier(ctx)
+const (
+	// A ring with fewer than minMeasured exemplars is assumed to need typicalBytes for each, which
+	// is the size of an exemplar with a trace ID.
+	minMeasured  = 2 * pageSlots
+	typicalBytes = 110
+)
+
+// BytesPerExemplar returns the average memory of an exemplar.
+func (e *Ring) BytesPerExemplar() int64 {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	if e.contents.len < minMeasured {
+		return typicalBytes
+	}
+	return e.contents.bytes() / int64(e.contents.len)
 }

@@ -9,8 +9,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
-
-	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
 // The set of exemplars that the state machine accepts must never change, because during a rolling
@@ -20,46 +18,25 @@ import (
 // maxExemplarRunes limits the total length of an exemplar's label names and values.
 const maxExemplarRunes = 128
 
-// lastExemplar is the newest exemplar of a series in the ring.
-type lastExemplar struct {
-	exemplar.Exemplar
-	count int // Number of exemplars of the series in the ring.
-}
-
-func (e *Ring) trackLast(x snapshot.Exemplar) {
-	h := hashOf(x.Series)
-	if e.last[h] == nil {
-		e.last[h] = &lastExemplar{}
-	}
-	e.last[h].Exemplar = x.Exemplar // x is the newest, because older exemplars are rejected.
-	e.last[h].count++
-}
-
-func (e *Ring) untrackLast(x snapshot.Exemplar) {
-	h := hashOf(x.Series)
-	if e.last[h].count--; e.last[h].count == 0 {
-		delete(e.last, h)
-	}
-}
-
-// accepts reports whether an exemplar that is not in the ring yet may be stored.
-func (e *Ring) accepts(ls labels.Labels, x exemplar.Exemplar) bool {
-	if _, twice := x.Labels.HasDuplicateLabelNames(); twice || e.size == 0 {
+// hasValidLabels reports whether the labels of x may be stored.
+func hasValidLabels(x exemplar.Exemplar) bool {
+	if _, twice := x.Labels.HasDuplicateLabelNames(); twice {
 		return false
 	}
 	runes := 0
 	x.Labels.Range(func(l labels.Label) { runes += utf8.RuneCountInString(l.Name) + utf8.RuneCountInString(l.Value) })
-	if runes > maxExemplarRunes {
-		return false
-	}
-	last := e.last[hashOf(ls)]
+	return runes <= maxExemplarRunes
+}
+
+// isInOrder reports whether x may follow the newest exemplar of its series.
+func isInOrder(newest *slot, x exemplar.Exemplar) bool {
 	switch {
-	case last == nil, x.Ts > last.Ts:
+	case x.Ts > newest.ts:
 		return true
-	case x.Ts < last.Ts, x.Value < last.Value:
+	case x.Ts < newest.ts, x.Value < newest.value:
 		return false
 	}
-	return x.Value != last.Value || hashOf(x.Labels) >= hashOf(last.Labels)
+	return x.Value != newest.value || hashOf(x.Labels) >= hashOf(newest.labels)
 }
 
 // hashOf is labels.Labels.Hash as of Prometheus 3.16. It hashes each name and value prefixed with

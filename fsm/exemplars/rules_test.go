@@ -4,6 +4,7 @@
 package exemplars
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -12,6 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 )
 
@@ -21,6 +24,8 @@ func TestExemplarValidationIsFrozen(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	e := New(prometheus.NewRegistry())
 	e.Reset(20, nil)
+	stock, err := tsdb.NewCircularExemplarStorage(20, tsdb.NewExemplarMetrics(nil), 0)
+	require.NoError(t, err)
 	accepted, rejected := 0, 0
 	for i := range 20_000 {
 		ls := labels.FromStrings("__name__", fmt.Sprint("m", rng.IntN(8)))
@@ -31,15 +36,19 @@ func TestExemplarValidationIsFrozen(t *testing.T) {
 		case 1:
 			x.Labels = labels.EmptyLabels()
 		}
-		if _, exists := e.hashes[exemplarHash(ls, x)]; exists {
+		if _, exists := e.contents.hashes[exemplarHash(hashOf(ls), x)]; exists {
 			continue
 		}
-		want := e.ring.Load().ValidateExemplar(ls, x) == nil
+		want := stock.AddExemplar(ls, x) == nil
 		require.Equal(t, want, e.Add(ls, x), "%s %+v", ls, x)
 		if want {
 			accepted++
 		} else {
 			rejected++
+		}
+		require.Equal(t, errors.Is(stock.ValidateExemplar(ls, x), storage.ErrDuplicateExemplar), e.IsNewest(ls, x))
+		if i%100 == 0 {
+			require.Equal(t, selectSome(t, stock, x.Ts), selectSome(t, e, x.Ts))
 		}
 	}
 	require.Greater(t, accepted, 1000)
@@ -48,4 +57,14 @@ func TestExemplarValidationIsFrozen(t *testing.T) {
 		ls := labels.FromStrings("__name__", "m", "x", s)
 		require.Equal(t, ls.Hash(), hashOf(ls), len(s))
 	}
+}
+
+func selectSome(t *testing.T, from storage.ExemplarQueryable, at int64) []exemplar.QueryResult {
+	q, err := from.ExemplarQuerier(t.Context())
+	require.NoError(t, err)
+	found, err := q.Select(at-1, at,
+		[]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "__name__", "m[0-4]"), labels.MustNewMatcher(labels.MatchNotEqual, "__name__", "m1")},
+		[]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", "m7")})
+	require.NoError(t, err)
+	return found
 }

@@ -4,6 +4,7 @@
 package snapshot
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/metadata"
@@ -40,6 +41,23 @@ func (g Generations) All() Families {
 		}
 	}
 	return out
+}
+
+// Lists implements MetadataSource.
+func (g Generations) Lists() (old, young iter.Seq[entry.Metadata]) {
+	return slices.Values(g.Old.List()), slices.Values(g.Young.List())
+}
+
+// Sorted implements MetadataSource.
+func (g Generations) Sorted() iter.Seq2[string, []metadata.Metadata] {
+	all := g.All()
+	return func(yield func(string, []metadata.Metadata) bool) {
+		for _, family := range entry.SortedKeys(all) {
+			if !yield(family, all[family]) {
+				return
+			}
+		}
+	}
 }
 
 // List returns all metadata as a flat list. The order of the families is unspecified.

@@ -43,6 +43,10 @@ type State struct {
 	Owners    []Owner
 	Values    map[string][]byte // The replicated key-value store.
 	Pairs     []Pair            // Sorted by ID.
+
+	// If set, these take the place of Exemplars and Metadata.
+	ExemplarSource ExemplarSource
+	MetadataSource MetadataSource
 }
 
 // Version returns the oldest format version that s can be written as.

@@ -64,9 +64,16 @@ func (w *stateWriter) put(tag section, f func([]byte) []byte) {
 	}
 	w.buf = f(append(w.buf[:0], byte(tag), 0, 0, 0, 0))
 	binary.LittleEndian.PutUint32(w.buf[1:], uint32(len(w.buf)-5))
-	w.crc = crc32.Update(w.crc, durable.Castagnoli, w.buf)
-	w.n += int64(len(w.buf))
-	_, w.err = w.w.Write(w.buf)
+	w.write(w.buf)
+}
+
+func (w *stateWriter) write(b []byte) {
+	if w.err != nil {
+		return
+	}
+	w.crc = crc32.Update(w.crc, durable.Castagnoli, b)
+	w.n += int64(len(b))
+	_, w.err = w.w.Write(b)
 }
 
 // Write creates the state file in dir, syncs it, and returns its size and checksum.
@@ -87,14 +94,10 @@ func (s *State) Write(dir string) (blocks.File, error) {
 		w.put(stateSeries, func(b []byte) []byte { return putSeries(b, rest[:n]) })
 		rest = rest[n:]
 	}
-	for rest := s.Exemplars; len(rest) > 0; {
-		n := min(stateBatch, len(rest))
-		w.put(stateExemplars, func(b []byte) []byte { return putExemplars(b, rest[:n]) })
-		rest = rest[n:]
-	}
-	for _, fs := range []Families{s.Metadata.Old, s.Metadata.Young} {
-		w.put(stateMetadata, func(b []byte) []byte { return entry.EncodeMetadata(fs.List(), b) })
-	}
+	w.putAllExemplars(s.AllExemplars())
+	old, young := s.AllMetadata().Lists()
+	w.putMetadata(old)
+	w.putMetadata(young)
 	for _, x := range s.Owners {
 		w.put(stateOwner, x.encode)
 	}
@@ -130,6 +133,18 @@ func putSeries(b []byte, ss []Series) []byte {
 	return e.B
 }
 
+func (w *stateWriter) putAllExemplars(source ExemplarSource) {
+	var batch []Exemplar
+	left := source.Len()
+	for x := range source.All() {
+		batch = append(batch, x)
+		if left--; left == 0 || len(batch) == stateBatch {
+			w.put(stateExemplars, func(b []byte) []byte { return putExemplars(b, batch) })
+			batch = batch[:0]
+		}
+	}
+}
+
 func putExemplars(b []byte, xs []Exemplar) []byte {
 	var enc record.Encoder
 	var series []record.RefSeries
@@ -147,6 +162,11 @@ func putExemplars(b []byte, xs []Exemplar) []byte {
 // ReadState reads the state file in dir. The caller must have verified its checksum. Because there
 // are many series, they are passed to add one at a time and not stored in the returned State.
 func ReadState(dir string, add func(Series)) (*State, error) {
+	return StreamState(dir, Sinks{Series: add})
+}
+
+// StreamState is like ReadState, but can also pass on the exemplars and the metadata.
+func StreamState(dir string, to Sinks) (*State, error) {
 	name := filepath.Join(dir, StateName)
 	f, err := os.Open(name)
 	if err != nil {
@@ -155,11 +175,14 @@ func ReadState(dir string, add func(Series)) (*State, error) {
 	defer f.Close()
 	r := bufio.NewReaderSize(f, 1<<20)
 	s := &State{Values: map[string][]byte{}}
+	to = to.withDefaults(s)
 	var buf []byte
 	for {
 		var tag section
-		if tag, buf, err = readSection(r, buf, math.MaxUint32); err == nil && tag != stateEnd {
-			err = s.section(tag, buf, add)
+		if next, _ := r.Peek(1); len(next) == 1 && section(next[0]) == stateMetadata {
+			err = readMetadata(r, to.Generation())
+		} else if tag, buf, err = readSection(r, buf, math.MaxUint32); err == nil && tag != stateEnd {
+			err = s.section(tag, buf, to)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%w: %s: %w", ErrUnusable, name, err)
@@ -183,7 +206,7 @@ func readHeader(name string) (Header, error) {
 	}
 	s := &State{}
 	if err == nil {
-		err = s.section(tag, b, nil)
+		err = s.section(tag, b, Sinks{})
 	}
 	if err != nil {
 		return Header{}, fmt.Errorf("%w: %s: %w", ErrUnusable, name, err)
@@ -193,35 +216,32 @@ func readHeader(name string) (Header, error) {
 
 // readSection reads a section of at most limit bytes, reusing buf if it is large enough.
 func readSection(r io.Reader, buf []byte, limit uint32) (section, []byte, error) {
-	var head [5]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+	tag, n, err := readSectionHead(r)
+	if err != nil {
 		return 0, buf, err
 	}
-	n := binary.LittleEndian.Uint32(head[1:])
 	if n > limit {
 		return 0, buf, fmt.Errorf("section of %d bytes exceeds the size limit", n)
 	}
 	buf = slices.Grow(buf[:0], int(n))[:n]
-	_, err := io.ReadFull(r, buf)
-	return section(head[0]), buf, err
+	_, err = io.ReadFull(r, buf)
+	return tag, buf, err
 }
 
-func (s *State) section(tag section, p []byte, add func(Series)) error {
+func readSectionHead(r io.Reader) (tag section, size uint32, err error) {
+	var head [5]byte
+	_, err = io.ReadFull(r, head[:])
+	return section(head[0]), binary.LittleEndian.Uint32(head[1:]), err
+}
+
+func (s *State) section(tag section, p []byte, to Sinks) error {
 	switch tag {
 	case stateHeader:
 		return json.Unmarshal(p, &s.Header)
 	case stateSeries:
-		return readSeries(p, add)
+		return readSeries(p, to.Series)
 	case stateExemplars:
-		return s.readExemplars(p)
-	case stateMetadata:
-		ms, err := entry.DecodeMetadata(p, nil)
-		young := Families{}
-		for _, m := range ms {
-			young[m.Family] = append(young[m.Family], m.Metadata)
-		}
-		s.Metadata = Generations{Old: s.Metadata.Young, Young: young}
-		return err
+		return readExemplars(p, to.Exemplar)
 	case statePairs:
 		return s.readPairs(p)
 	case stateOwner:
@@ -244,7 +264,7 @@ func readSeries(p []byte, add func(Series)) error {
 	return entry.Done(&d)
 }
 
-func (s *State) readExemplars(p []byte) error {
+func readExemplars(p []byte, add func(Exemplar)) error {
 	d := encoding.Decbuf{B: p}
 	n := d.Uvarint()
 	if d.Err() != nil || n > d.Len() {
@@ -263,7 +283,7 @@ func (s *State) readExemplars(p []byte) error {
 		if uint64(x.Ref) >= uint64(len(series)) {
 			return entry.ErrSection
 		}
-		s.Exemplars = append(s.Exemplars, Exemplar{series[x.Ref].Labels, exemplar.Exemplar{
+		add(Exemplar{series[x.Ref].Labels, exemplar.Exemplar{
 			Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true,
 		}})
 	}

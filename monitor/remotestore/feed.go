@@ -246,14 +246,26 @@ func (f *feed) sendMetadata(ctx context.Context) {
 	}
 	interval := time.Duration(c.MetadataConfig.SendInterval)
 	for cluster.Sleep(ctx, interval); ctx.Err() == nil; cluster.Sleep(ctx, interval) {
-		var all []scrape.MetricMetadata
-		for family, list := range f.shipper.opts.FSM.MetricMetadata() {
-			for _, m := range list {
-				all = append(all, scrape.MetricMetadata{
-					MetricFamily: family, Type: cmp.Or(m.Type, model.MetricTypeUnknown), Help: m.Help, Unit: m.Unit,
-				})
+		f.sendMetadataOnce(context.WithValue(ctx, metadataKey{}, true))
+	}
+}
+
+// sendMetadataOnce sends all metadata, and holds only one request's worth of it at a time.
+func (f *feed) sendMetadataOnce(ctx context.Context) {
+	var batch []scrape.MetricMetadata
+	for family, list := range f.shipper.opts.FSM.AllMetadata() {
+		for _, m := range list {
+			batch = append(batch, scrape.MetricMetadata{
+				MetricFamily: family, Type: cmp.Or(m.Type, model.MetricTypeUnknown), Help: m.Help, Unit: m.Unit,
+			})
+			if len(batch) == f.endpoint.config.MetadataConfig.MaxSamplesPerSend {
+				f.queue.manager.AppendWatcherMetadata(ctx, batch)
+				batch = batch[:0]
 			}
 		}
-		f.queue.manager.AppendWatcherMetadata(context.WithValue(ctx, metadataKey{}, true), all)
+		if ctx.Err() != nil {
+			return
+		}
 	}
+	f.queue.manager.AppendWatcherMetadata(ctx, batch)
 }

@@ -36,7 +36,7 @@ var tiers = []tier{
 	{2, []string{
 		"fsm/entry fsm/pairs fsm/refusals",
 		"fsm/snapshot",
-		"fsm/digest fsm/exemplars fsm/table",
+		"fsm/digest fsm/exemplars fsm/internal/* fsm/table",
 		"fsm",
 	}},
 	{3, []string{

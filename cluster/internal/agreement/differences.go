@@ -66,7 +66,9 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 		}
 	}
 	compare(nameWindow, model.Duration(node.OutOfOrderWindow).String(), model.Duration(current.OutOfOrderWindow).String())
-	compare(nameExemplars, strconv.FormatInt(node.MaxExemplars, 10), strconv.FormatInt(current.MaxExemplars, 10))
+	if node.MaxExemplars != current.MaxExemplars {
+		compare(nameExemplars, strconv.FormatInt(node.MaxExemplars, 10), p.formatExemplars(current.MaxExemplars))
+	}
 	if current.MinVersion >= entry.LevelHADedup {
 		compare(nameReplicaLabels, formatNames(node.ReplicaLabels), formatNames(SplitNames(current.ReplicaLabels)))
 	}
@@ -74,6 +76,15 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 		compare(nameExternalLabels, nodeLabels.String(), current.ExternalLabels.String())
 	}
 	return out
+}
+
+// formatExemplars formats the size of the exemplar ring, and says if memory has lowered it.
+func (p Poll) formatExemplars(size int64) string {
+	text := strconv.FormatInt(size, 10)
+	if size == p.maxExemplars(size, false) && size < elect(p, size, false, func(v Values) int64 { return v.MaxExemplars }) {
+		text += " (limited by the memory of the smallest node)"
+	}
+	return text
 }
 
 func formatAge(d time.Duration) string {

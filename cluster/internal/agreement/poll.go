@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -31,6 +32,8 @@ type Values struct {
 	OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
 	MaxExemplars        int64         `json:"max_exemplars"`
 	ReplicaLabels       []string      `json:"replica_labels,omitempty"`
+	// ExemplarCapacity is the number of exemplars that fit in the node's memory. 0 means no limit.
+	ExemplarCapacity int64 `json:"exemplar_capacity,omitzero"`
 }
 
 // Poll is one node's view of the voters' configuration.
@@ -66,7 +69,7 @@ func (p Poll) Decide(current entry.Settings, level uint32) entry.Settings {
 	next, isNew := current, current.ClusterID == ""
 	next.MinVersion = level
 	next.OutOfOrderWindow = elect(p, current.OutOfOrderWindow, isNew, func(v Values) time.Duration { return v.OutOfOrderWindow })
-	next.MaxExemplars = elect(p, current.MaxExemplars, isNew, func(v Values) int64 { return v.MaxExemplars })
+	next.MaxExemplars = p.maxExemplars(current.MaxExemplars, isNew)
 	next.ExternalLabels = p.externalLabels(current.ExternalLabels, isNew)
 	// Older nodes drop the fields that they do not know, so their digests would differ.
 	if level >= entry.LevelHADedup {
@@ -77,6 +80,31 @@ func (p Poll) Decide(current entry.Settings, level uint32) entry.Settings {
 		next.BucketRetention = p.bucketRetention(current.BucketRetention)
 	}
 	return next
+}
+
+// maxExemplars returns the configured size of the exemplar ring, lowered to the capacity of the
+// smallest voter, because every node holds every exemplar.
+func (p Poll) maxExemplars(current int64, isNew bool) int64 {
+	configured := elect(p, current, isNew, func(v Values) int64 { return v.MaxExemplars })
+	capacity := p.exemplarCapacity()
+	if capacity == math.MaxInt64 {
+		return configured
+	}
+	// The ring stays as it is if a voter's capacity is unknown, or if it would gain so little that
+	// it might have to shrink again at once. The default size needs no such caution.
+	if len(p.Values) < p.Voters || capacity < configured && capacity-current < current/4 {
+		capacity = min(capacity, max(current, fsm.DefaultMaxExemplars))
+	}
+	return min(configured, capacity)
+}
+
+// exemplarCapacity returns the lowest capacity among the voters, or math.MaxInt64 if there is none.
+func (p Poll) exemplarCapacity() int64 {
+	lowest := int64(math.MaxInt64)
+	for _, v := range slices.Concat(p.Values, p.Restarting) {
+		lowest = min(lowest, cmp.Or(v.ExemplarCapacity, lowest))
+	}
+	return lowest
 }
 
 // replicaLabels compares the names as sets. It keeps a voter's order instead of sorting, because

@@ -164,3 +164,26 @@ func TestExternalLabels(t *testing.T) {
 	require.Equal(t, label("b"), p.Decide(entry.Settings{}, entry.Level).ExternalLabels,
 		"a new cluster does not wait for an absent voter")
 }
+
+func TestMaxExemplarsFitTheSmallestVoter(t *testing.T) {
+	const huge = 5_000_000
+	for name, c := range map[string]struct {
+		capacities    []int64
+		current, want int64
+	}{
+		"no memory limit":        {[]int64{0, 0, 0}, 10, huge},
+		"enough memory":          {[]int64{huge, huge, 0}, huge - 1, huge},
+		"one small node":         {[]int64{huge, 300_000, 0}, huge, 300_000},
+		"a voter is down":        {[]int64{huge, huge}, 300_000, 300_000},
+		"shrink without a voter": {[]int64{huge, 200_000}, 300_000, 200_000},
+		"a little more memory":   {[]int64{huge, huge, 320_000}, 300_000, 300_000},
+		"much more memory":       {[]int64{huge, huge, 600_000}, 300_000, 600_000},
+		"back to the default":    {[]int64{huge, 100_000}, 90_000, 100_000},
+	} {
+		p := Poll{Voters: 3}
+		for _, capacity := range c.capacities {
+			p.Values = append(p.Values, Values{MaxExemplars: huge, ExemplarCapacity: capacity})
+		}
+		require.Equal(t, c.want, p.maxExemplars(c.current, false), name)
+	}
+}

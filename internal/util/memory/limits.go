@@ -35,3 +35,11 @@ func partOfLimit(f float64, maxBytes int64) int64 {
 	}
 	return min(maxBytes, fraction(limit, f))
 }
+
+// MetadataReserve returns the bytes of metadata that a proposer may add per generation beyond the
+// allowance, for sources other than the one that has used it up. limit is the memory limit.
+func MetadataReserve(limit int64) int64 { return limit / 200 }
+
+// ExemplarReserve returns the bytes that an exemplar ring of up to the default size may hold even if
+// its allowance is lower. limit is the memory limit.
+func ExemplarReserve(limit int64) int64 { return limit / 12 }

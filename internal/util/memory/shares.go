@@ -25,8 +25,8 @@ type share struct{ guaranteed, max float64 }
 var shares = [numConsumers]share{
 	Series:      {max: retainedShare},
 	HATracker:   {max: retainedShare},
-	Metadata:    {max: 0.05},
-	Exemplars:   {max: 0.1},
+	Metadata:    {max: 0.12},
+	Exemplars:   {max: 0.5},
 	ScrapeCache: {max: retainedShare / 2},
 
 	Samples: {guaranteed: 0.14, max: 0.3},
