@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/util/httputil"
+
+	"github.com/deucaliondb/deucalion/cluster/suspects"
 )
 
 // AdminOptions configures the admin API, which modifies the data or the cluster.
@@ -19,6 +21,8 @@ type AdminOptions struct {
 	Enable  bool
 	Imports Importer
 	Digests ConsistencyChecker
+	// Quarantine is nil if the node has no crash-loop protection.
+	Quarantine *suspects.Quarantine
 	// Bucket is nil if the node has no object storage.
 	Bucket BucketAdmin
 	// ChangesFull reports whether too many deletes are waiting to be applied to object storage, in
@@ -56,6 +60,8 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT", "/admin/cluster/digest", a.serve(a.digest))
 	handle("POST PUT", "/admin/cluster/transfer_leader", a.serve(a.transferLeader))
 	handle("POST PUT", "/admin/cluster/remove_peer", a.serve(a.removePeer))
+	handle("GET", "/admin/cluster/quarantine", a.serve(a.listQuarantine))
+	handle("POST PUT", "/admin/cluster/quarantine/lift", a.serve(a.liftQuarantine))
 }
 
 // guard rejects requests unless the admin API is enabled and the node is ready. It also parses the

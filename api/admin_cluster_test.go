@@ -94,3 +94,16 @@ func TestMembershipEndpoints(t *testing.T) {
 		}
 	}
 }
+
+func TestQuarantineEndpoints(t *testing.T) {
+	const list, lift = "/api/v1/admin/cluster/quarantine", "/api/v1/admin/cluster/quarantine/lift"
+	off := newInstance(t, func(c *api.Config) { c.Admin.Enable = false })
+	require.Contains(t, off.get(list).text, "admin APIs disabled")
+	require.Contains(t, off.do(http.MethodPost, lift+"?all=true", "").text, "admin APIs disabled")
+
+	i := newInstance(t, nil)
+	require.JSONEq(t, `{"status":"success","data":{"work":[]}}`, i.get(list).text)
+	for params, code := range map[string]int{"": 400, "?id=0a&all=true": 400, "?id=0a&id=0b": 400, "?id=0a": 404, "?all=true": 200} {
+		require.Equal(t, code, i.do(http.MethodPost, lift+params, "").code, params)
+	}
+}

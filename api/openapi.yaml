@@ -162,10 +162,12 @@
                                               type: object
                                               required: [kind, name, nodes, until]
                                               properties:
+                                                id: {type: string, description: Identifies the operation for /admin/cluster/quarantine/lift.}
                                                 kind: {type: string, description: 'One of scrape, rule, read and write.'}
                                                 name: {type: string, description: 'Identifies the operation, for example by query text or target URL.'}
                                                 nodes: {type: array, items: {type: string}, description: Nodes that crashed while running it.}
                                                 until: {type: string, format: date-time, description: When one node may try it again.}
+                                                only_on: {type: array, items: {type: string}, description: Nodes that reject it. Absent if all nodes do.}
                                           history:
                                             type: object
                                             description: State of long-term storage.
@@ -413,6 +415,27 @@
                 "404": {description: No member has this ID.}
                 "409": {description: The request is unsafe in the current state of the cluster. Nothing was changed.}
                 "503": {description: There is no leader.}
+    /admin/cluster/quarantine:
+        get:
+            tags: [cluster]
+            summary: List the quarantined scrapes, rules, reads and writes
+            operationId: listQuarantine
+            responses:
+                "200": {description: data.work lists the quarantined operations in the form of held_back in /cluster.}
+    /admin/cluster/quarantine/lift:
+        post:
+            tags: [cluster]
+            summary: Lift a quarantine on all nodes
+            description: Needs no quorum. Provide either id or all.
+            operationId: liftQuarantine
+            parameters:
+                - {name: id, in: query, required: false, schema: {type: string}, description: ID of the quarantined operation.}
+                - {name: all, in: query, required: false, schema: {type: boolean}, description: Lift every quarantine.}
+            responses:
+                "200": {description: data.work lists the operations that may run again. Every node has persisted the lift.}
+                "400": {description: Neither or both of id and all were provided.}
+                "404": {description: No quarantined operation has this ID.}
+                "503": {description: 'The nodes named in the error have not confirmed the lift. It is in effect on the others, and an unreachable node follows when it reconnects.'}
     /admin/cluster/digest:
         post:
             tags: [cluster]

@@ -91,7 +91,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 		c.Status.PassProbe = probeOverride(pods, repl.Cluster, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
 	}
 
-	c.Admin.Imports, c.Admin.Digests = repl.Imports, repl.Digests
+	c.Admin.Imports, c.Admin.Digests, c.Admin.Quarantine = repl.Imports, repl.Digests, s.quarantine
 	c.Admin.ChangesFull = func() bool {
 		return (s.longTerm.HasBucket() || repl.FSM.Settings().Bucket) && repl.FSM.ChangesFull()
 	}

@@ -4,12 +4,7 @@
 package suspects
 
 import (
-	"cmp"
-	"encoding/json"
-	"errors"
 	"maps"
-	"math"
-	"os"
 	"runtime/metrics"
 	"slices"
 	"time"
@@ -19,13 +14,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/internal/util/active"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 const (
-	// crashesFile stores this node's own crashes. Peers report theirs.
-	crashesFile = "ends.json"
 	// Limits on the number of remembered crashes, on the work items per crash, and on the length of
 	// a work item's name.
 	maxCrashes    = 16
@@ -35,12 +27,6 @@ const (
 
 // crashesLocked returns all known crashes.
 func (q *Quarantine) crashesLocked() []Crash { return slices.Collect(maps.Values(q.crashes)) }
-
-func (q *Quarantine) digest() uint64 {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.digestLocked()
-}
 
 // digestLocked returns a hash that is equal on nodes that know of the same crashes.
 func (q *Quarantine) digestLocked() (sum uint64) {
@@ -52,10 +38,37 @@ func (q *Quarantine) digestLocked() (sum uint64) {
 	return sum
 }
 
-// addLocked records a crash. A node's own report of a crash replaces an inferred one.
+// changedLocked must be called after q.crashes has changed.
+func (q *Quarantine) changedLocked() {
+	q.marks = noMarks
+	for run, e := range q.crashes {
+		h := xxhash.Sum64String(run) | 1
+		if e.Witnessed {
+			q.marks += h
+		}
+		for _, id := range e.Cleared {
+			q.marks += h * id
+		}
+	}
+	q.scheduleAnnounce()
+	select {
+	case q.saveNeeded <- struct{}{}:
+	default:
+	}
+}
+
+// addLocked records a crash, or merges it with the known record of the same crash. A node's own
+// report of a crash replaces an inferred one.
 func (q *Quarantine) addLocked(e Crash) {
 	old, have := q.crashes[e.Run]
-	if e.Run == "" || e.Run == q.opts.File.Run() || have && (!old.Guessed || e.Guessed) {
+	if have && (!old.Guessed || e.Guessed) {
+		if old.merge(&e) {
+			q.crashes[e.Run] = old
+			q.changedLocked()
+		}
+		return
+	}
+	if e.Run == "" || e.Run == q.opts.File.Run() {
 		return
 	}
 	for _, p := range q.peers {
@@ -70,9 +83,17 @@ func (q *Quarantine) addLocked(e Crash) {
 	if have {
 		// The inferred time is accurate, whereas the report has a resolution of one second.
 		e.when = old.when
+		e.merge(&old)
 	}
 	if now.Sub(e.when) > maxQuarantine+crashWindow {
 		return
+	}
+	// An inferred crash lacks the work that was not announced, so that work may have succeeded here
+	// before this report arrived.
+	for _, w := range e.Doing {
+		if s, ok := q.successes[w.ID]; ok && e.precedes(q.started.Add(s.began)) {
+			e.clear(w.ID)
+		}
 	}
 	q.crashes[e.Run] = e
 	if e.when.After(q.lastCrash) {
@@ -80,13 +101,36 @@ func (q *Quarantine) addLocked(e Crash) {
 	}
 	if len(q.crashes) > maxCrashes {
 		oldest := slices.MinFunc(q.crashesLocked(), func(a, b Crash) int { return a.when.Compare(b.when) })
-		delete(q.crashes, oldest.Run)
+		if delete(q.crashes, oldest.Run); oldest.Run == e.Run {
+			return
+		}
 	}
-	clear(q.knownSafe) // Work that has been safe so far may now be the cause.
+	q.epoch++ // Work that has been safe so far may now be the cause.
 	if !have {
 		q.opts.Logger.Warn("A node has crashed", "node", e.Node, "at", e.At, "in_flight", workNames(e.Doing))
 	}
-	q.scheduleAnnounce()
+	q.changedLocked()
+}
+
+// recordSuccess records that work has finished without crashing this node, which clears it of all
+// crashes before it began.
+func (q *Quarantine) recordSuccess(id uint64, kind Kind, s success) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if kind != Write { // A write is not repeated after it has succeeded.
+		if len(q.successes) >= maxSuccesses {
+			clear(q.successes)
+		}
+		if s.began >= q.successes[id].began {
+			q.successes[id] = s
+		}
+	}
+	for run, e := range q.crashes {
+		if e.work(id) != nil && e.precedes(q.started.Add(s.began)) && e.clear(id) {
+			q.crashes[run] = e
+			q.changedLocked()
+		}
+	}
 }
 
 // workNames returns the names of the first ten work items, for logging.
@@ -98,50 +142,9 @@ func workNames(works []active.Work) []string {
 	return out
 }
 
-// loadCrashes reads this node's earlier crashes from the file, and appends the crash of the
-// previous run, if any.
-func (q *Quarantine) loadCrashes(name string) {
-	var crashes []Crash
-	b, err := os.ReadFile(name)
-	if err == nil {
-		err = json.Unmarshal(b, &crashes)
-	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		q.opts.Logger.Warn("Failed to read this node's crash history", "file", name, "err", err)
-	}
-	if last := q.opts.Last; last != nil {
-		q.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "in_flight", workNames(last.Doing),
-			"memory_used", last.UsedBytes, "memory_limit", last.LimitBytes)
-		e := Crash{Node: q.id, End: *last}
-		slices.SortStableFunc(e.Doing, func(a, b active.Work) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
-		e.Doing = e.Doing[:min(len(e.Doing), maxWorkItems)]
-		crashes = append(crashes, e)
-		crashes = crashes[max(0, len(crashes)-maxCrashes):]
-		b, err := json.Marshal(crashes)
-		if err == nil {
-			err = durable.ReplaceFile(name, b)
-		}
-		if err != nil {
-			q.opts.Logger.Warn("Failed to write this node's crash history", "file", name, "err", err)
-		}
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, e := range crashes {
-		q.addLocked(e)
-	}
-}
-
-func btoi(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
-}
-
 // memoryUsage returns the memory usage of the process and its limit, which is 0 if there is none.
-func memoryUsage() (bytes, limit int64) {
-	if limit = memory.Limit(); limit == math.MaxInt64 {
+func memoryUsage(p *memory.Policy) (bytes, limit int64) {
+	if limit = p.Limit(); limit == memory.Unlimited {
 		limit = 0
 	}
 	m := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
@@ -152,9 +155,9 @@ func memoryUsage() (bytes, limit int64) {
 func newMetric(reg prometheus.Registerer) *prometheus.CounterVec {
 	v := promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_work_held_back_total",
-		Help: "Total number of scrapes, rules, reads and writes that were not started because they are quarantined: two nodes crashed while running the same work.",
+		Help: "Total number of scrapes, rules, reads and writes that were not started because they are quarantined: nodes crashed repeatedly while running the same work.",
 	}, []string{"kind"})
-	for _, k := range []Kind{Scrape, Rule, Read, Write} {
+	for _, k := range kinds {
 		v.WithLabelValues(string(k))
 	}
 	return v
@@ -167,8 +170,39 @@ type Crash struct {
 	// Guessed is true if a peer inferred the crash and the node has not reported it yet. Doing then
 	// lists only the work that the node had announced, and may be incomplete.
 	Guessed bool `json:"guessed,omitempty"`
+	// Witnessed is true if another node saw the crash and kept running, which rules out a power cut.
+	Witnessed bool `json:"witnessed,omitempty"`
+	// Cleared lists the IDs of the work that this crash is no evidence against, because the work has
+	// succeeded since or an operator has lifted its quarantine. It is never modified in place.
+	Cleared []uint64 `json:"cleared,omitempty"`
 
-	when time.Time // Time of the crash on the local monotonic clock.
+	when  time.Time // Time of the crash on the local monotonic clock.
+	exact bool      // This node saw the crash. Otherwise when may be that of the last heartbeat.
+}
+
+// precedes reports whether the crash certainly happened before t.
+func (e *Crash) precedes(t time.Time) bool {
+	return t.After(e.when) && (e.exact || t.Sub(e.when) > heartbeatInterval)
+}
+
+func (e *Crash) isCleared(id uint64) bool { return slices.Contains(e.Cleared, id) }
+
+// clear adds IDs to e.Cleared, and reports whether any was new.
+func (e *Crash) clear(ids ...uint64) (changed bool) {
+	for _, id := range ids {
+		if !e.isCleared(id) {
+			e.Cleared, changed = append(slices.Clip(e.Cleared), id), true
+		}
+	}
+	return changed
+}
+
+// merge adds the marks of another record of the same crash, and reports whether e changed. Marks are
+// never removed, so all nodes converge regardless of the order of messages.
+func (e *Crash) merge(other *Crash) (changed bool) {
+	changed = other.Witnessed && !e.Witnessed
+	e.Witnessed, e.exact = e.Witnessed || other.Witnessed, e.exact || other.exact
+	return e.clear(other.Cleared...) || changed
 }
 
 // work returns the work with the given ID, or nil if it was not running at the time of the crash.

@@ -9,86 +9,129 @@ import (
 	"time"
 )
 
-// QuarantinedWork describes quarantined work.
-type QuarantinedWork struct {
-	Kind  string    `json:"kind"`
-	Name  string    `json:"name"`
-	Nodes []string  `json:"nodes"` // Nodes that crashed while running it.
-	Until time.Time `json:"until"` // When one node may try it again.
-}
-
-// quarantined returns the work that is currently quarantined, or nil if there is none.
-func (q *Quarantine) quarantined(now time.Time) (out []QuarantinedWork) {
-	q.mu.Lock()
-	crashes := q.crashesLocked()
-	q.mu.Unlock()
-	seen := map[uint64]bool{}
-	for _, e := range crashes {
-		for _, w := range e.Doing {
-			if seen[w.ID] {
-				continue
-			}
-			seen[w.ID] = true
-			if v := judge(slices.Clone(crashes), w.ID); len(v.nodes) > 1 && now.Before(v.until) {
-				out = append(out, QuarantinedWork{w.Kind, w.Name, v.nodes, v.until.UTC()})
-			}
-		}
-	}
-	return out
-}
-
 const (
 	// crashWindow is the longest time between two crashes that are attributed to one cause. It is
 	// also the length of the first quarantine.
 	crashWindow = 10 * time.Minute
 	// maxQuarantine limits the length of the quarantine, which doubles with each further crash.
 	maxQuarantine = 4 * time.Hour
+	// loopCrashes is the number of crashes of one node after which that node alone stops running the
+	// work. This ends a crash loop if no other node gets to try the work, as in a single-node
+	// cluster.
+	loopCrashes = 3
+	// powerCutWindow is the largest difference between the reported times of simultaneous crashes.
+	// It allows for heartbeatInterval and clock skew.
+	powerCutWindow = 5 * time.Second
 )
 
 // verdict is the result of checking one work item against the known crashes.
 type verdict struct {
-	nodes []string // Nodes that crashed while running it, in order. It takes two for a quarantine.
+	nodes []string // Nodes that crashed while running it, in order.
+	// until is the end of the quarantine on all nodes. It is zero unless two different nodes crashed.
 	until time.Time
+	// localUntil holds the end of the quarantine on each node that was in a crash loop.
+	localUntil map[string]time.Time
 }
 
-// judge looks for a sequence of crashes during the work with the given ID. If the work had already
-// succeeded on a node that crashed, earlier crashes are not attributed to it. Otherwise a
-// frequently evaluated rule would be blamed whenever a leader is killed.
-func judge(crashes []Crash, id uint64) verdict {
+// untilOn returns the end of the quarantine on a node, or zero if the work was never quarantined
+// there.
+func (v verdict) untilOn(node string) time.Time { return later(v.until, v.localUntil[node]) }
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// judge decides where and for how long the work with the given ID is quarantined.
+func judge(crashes []Crash, id uint64) (v verdict) {
 	slices.SortFunc(crashes, func(a, b Crash) int { return cmp.Or(a.when.Compare(b.when), cmp.Compare(a.Run, b.Run)) })
-	var sequence []*Crash
-	isFirst := false
+	var first *Crash // The first crash that was not part of a power cut.
+	var last time.Time
+	strikes, byNode := 0, map[string]int{}
+	for _, e := range withUnannouncedWrite(crashSequence(crashes, id), crashes, id) {
+		others := powerCut(crashes, e)
+		// Work that was running on several of the nodes may have crashed them all at once.
+		if len(others) > 0 && !slices.ContainsFunc(others, func(o *Crash) bool { return o.work(id) != nil }) {
+			continue
+		}
+		v.nodes = append(v.nodes, e.Node)
+		if byNode[e.Node]++; byNode[e.Node] >= loopCrashes {
+			if v.localUntil == nil {
+				v.localUntil = map[string]time.Time{}
+			}
+			v.localUntil[e.Node] = e.when.Add(quarantineDuration(byNode[e.Node] - loopCrashes + 2))
+		}
+		switch {
+		case len(others) > 0:
+			continue
+		case first == nil:
+			first, strikes = e, 1
+		case strikes > 1 || e.Node != first.Node:
+			strikes++
+		}
+		last = later(last, e.when)
+	}
+	if strikes > 1 {
+		v.until = last.Add(quarantineDuration(strikes))
+	}
+	return v
+}
+
+// crashSequence returns the latest crashes during the work with the given ID between which it never
+// succeeded. Otherwise a frequently evaluated rule would be blamed whenever a leader is killed.
+// crashes must be sorted by time.
+func crashSequence(crashes []Crash, id uint64) (sequence []*Crash) {
 	for i := range crashes {
 		e := &crashes[i]
 		w := e.work(id)
 		if w == nil {
 			continue
 		}
-		if isFirst = w.First; !isFirst || len(sequence) > 0 &&
+		if e.isCleared(id) {
+			sequence = nil
+			continue
+		}
+		if !w.First || len(sequence) > 0 &&
 			e.when.Sub(sequence[len(sequence)-1].when) > quarantineDuration(len(sequence))+crashWindow {
-			sequence = sequence[:0]
+			sequence = nil
 		}
 		sequence = append(sequence, e)
 	}
-	// The first write that crashes a node is never announced, so a node that is still down may have
-	// been running the same write.
-	if len(sequence) == 1 && isFirst && sequence[0].work(id).Kind == string(Write) {
-		for i := range crashes {
-			if e := &crashes[i]; e.Guessed && e.Node != sequence[0].Node && e.work(id) == nil &&
-				e.when.Sub(sequence[0].when).Abs() <= crashWindow {
-				sequence = append(sequence, e)
-				break
-			}
+	return sequence
+}
+
+// withUnannouncedWrite adds a node that is still down to a single crash during a write. The first
+// write that crashes a node is never announced, so that node may have been running the same write.
+func withUnannouncedWrite(sequence []*Crash, crashes []Crash, id uint64) []*Crash {
+	if len(sequence) != 1 {
+		return sequence
+	}
+	only := sequence[0]
+	if w := only.work(id); !w.First || w.Kind != string(Write) {
+		return sequence
+	}
+	for i := range crashes {
+		if e := &crashes[i]; e.Guessed && e.Node != only.Node && e.work(id) == nil && e.when.Sub(only.when).Abs() <= crashWindow {
+			return append(sequence, e)
 		}
 	}
-	var v verdict
-	for _, e := range sequence {
-		v.nodes = append(v.nodes, e.Node)
-		if until := e.when.Add(quarantineDuration(len(sequence))); until.After(v.until) {
-			v.until = until
+	return sequence
+}
+
+// powerCut returns the crashes of other nodes at the same moment as e, if no node survived that
+// moment.
+func powerCut(crashes []Crash, e *Crash) (others []*Crash) {
+	if e.Witnessed {
+		return nil
+	}
+	for i := range crashes {
+		if o := &crashes[i]; o.Node != e.Node && o.when.Sub(e.when).Abs() <= powerCutWindow {
+			others = append(others, o)
 		}
 	}
-	return v
+	return others
 }
 
 // quarantineDuration returns the length of the quarantine after the given number of crashes.

@@ -43,6 +43,8 @@ const (
 
 	maxMessage     = 16 << 20
 	shutdownNotice = "orderly"
+	// noMarks is message.Marks if no crash is marked.
+	noMarks = 1
 )
 
 // peer is the known state of another node.
@@ -55,6 +57,7 @@ type peer struct {
 	doing     []active.Work
 	seq       uint64 // Sequence number of the message that reported doing.
 	digest    uint64 // Hash of the crashes that the peer knows of.
+	marks     uint64 // The peer's last message.Marks.
 }
 
 // message announces the new work that a node is running. Requests and responses have the same form.
@@ -68,6 +71,8 @@ type message struct {
 	// Ends if the hashes differ.
 	Sum  uint64  `json:"sum,string"`
 	Ends []Crash `json:"ends,omitempty"`
+	// Marks is like Sum, for Crash.Witnessed and Crash.Cleared. It is 0 from older versions.
+	Marks uint64 `json:"marks,string,omitempty"`
 	// Busy lists the announced work that the requesting node must wait for.
 	Busy []uint64 `json:"busy,omitempty"`
 }
@@ -75,6 +80,7 @@ type message struct {
 // Start begins monitoring the peers in the background until Stop is called.
 func (q *Quarantine) Start() {
 	q.running.Go(q.heartbeatLoop)
+	q.running.Go(q.saveLoop)
 	q.running.Go(func() {
 		for tick := time.Tick(time.Second); ; {
 			changed := q.opts.Cluster.MembersChanged()
@@ -114,7 +120,7 @@ func (q *Quarantine) Stop() error {
 
 func (q *Quarantine) heartbeatLoop() {
 	for ; q.ctx.Err() == nil; cluster.Sleep(q.ctx, heartbeatInterval) {
-		q.opts.File.Beat(memoryUsage())
+		q.opts.File.Beat(memoryUsage(q.opts.Memory))
 	}
 }
 
@@ -220,7 +226,7 @@ func (q *Quarantine) announce(ctx context.Context) {
 // exchange sends this node's announcement to one peer and processes the response.
 func (q *Quarantine) exchange(ctx context.Context, id string, p *peer) {
 	start := time.Now()
-	request, _ := json.Marshal(q.message(false)) // Never fails.
+	request, _ := json.Marshal(q.message(nil)) // Never fails.
 	var response message
 	var stopping, late bool
 	var err error
@@ -276,24 +282,30 @@ func (q *Quarantine) serveWork(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q.handleMessage(&request)
-	response := q.message(request.Sum != q.digest())
+	response := q.message(&request)
 	response.Busy = q.busy(&request)
 	_ = json.NewEncoder(w).Encode(response) // On failure, the peer retries.
 }
 
-// message returns this node's current announcement.
-func (q *Quarantine) message(withCrashes bool) message {
+// message returns this node's current announcement. If it responds to a request, it includes the
+// crashes unless the peer has the same ones.
+func (q *Quarantine) message(request *message) message {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.seq++
-	m := message{Node: q.id, Run: q.opts.File.Run(), Turn: q.seq, Sum: q.digestLocked()}
+	m := message{Node: q.id, Run: q.opts.File.Run(), Turn: q.seq, Sum: q.digestLocked(), Marks: q.marks}
 	for _, t := range q.trials {
 		m.Doing = append(m.Doing, t.Work)
 	}
-	if withCrashes {
+	if request != nil && q.differsLocked(request) {
 		m.Ends = q.crashesLocked()
 	}
 	return m
+}
+
+// differsLocked reports whether the sender of m knows of other crashes or marks than this node.
+func (q *Quarantine) differsLocked(m *message) bool {
+	return m.Sum != q.digestLocked() || m.Marks != 0 && m.Marks != q.marks
 }
 
 // busy returns the work in a peer's announcement that this node is already trying. If neither node
@@ -318,11 +330,11 @@ func (q *Quarantine) handleMessage(m *message) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if p := q.peerLocked(m.Node); p != nil { // The peer may learn of this node first.
-		if m.Sum != p.digest && m.Sum != q.digestLocked() {
+		if (m.Sum != p.digest || m.Marks != p.marks) && q.differsLocked(m) {
 			q.scheduleAnnounce() // The responses will include the missing crashes.
 		}
 		if m.Run != p.run || m.Turn > p.seq {
-			p.run, p.seq, p.doing, p.digest = m.Run, m.Turn, m.Doing, m.Sum
+			p.run, p.seq, p.doing, p.digest, p.marks = m.Run, m.Turn, m.Doing, m.Sum, m.Marks
 		}
 		p.alive = true
 	}
@@ -333,8 +345,10 @@ func (q *Quarantine) handleMessage(m *message) {
 	}
 	if e, ok := q.crashes[m.Run]; ok && e.Guessed { // The node is alive and was only partitioned.
 		delete(q.crashes, m.Run)
+		q.changedLocked()
 	}
 	for _, e := range m.Ends {
+		e.Witnessed = e.Witnessed || e.Guessed && m.Marks == 0 // Older versions do not set it.
 		q.addLocked(e)
 	}
 }
@@ -349,7 +363,10 @@ func (q *Quarantine) markDown(id string, p *peer, orderly bool) {
 	}
 	p.alive = false
 	if !orderly {
-		q.addLocked(Crash{Node: id, Guessed: true, End: active.Crash{Run: p.run, At: time.Now().UTC(), Doing: p.doing}})
+		q.addLocked(Crash{
+			Node: id, End: active.Crash{Run: p.run, At: time.Now().UTC(), Doing: p.doing},
+			Guessed: true, Witnessed: true, exact: true,
+		})
 	}
 	p.doing = nil
 }

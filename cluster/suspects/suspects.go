@@ -5,8 +5,11 @@
 // (a "query of death") from crashing every node in turn.
 //
 // Each node records its running work in a file that survives a crash, and the nodes exchange the
-// work that was running when one of them crashed. Work that was running during two crashes is
-// quarantined. After the quarantine, only one node tries it.
+// work that was running when one of them crashed. Work is quarantined on all nodes if it was
+// running during the crashes of two different nodes, and did not succeed on any node in between. A
+// crash of all nodes at one moment is a power cut, and does not count. A node that crashes three
+// times in a row during the same work quarantines it only for itself. After the quarantine, only one
+// node tries the work.
 //
 // A load balancer retries a query on the next node within a millisecond, long before the first node
 // has restarted. A node therefore announces new work, meaning work that has not succeeded there
@@ -20,18 +23,20 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // Kind is a kind of work.
@@ -45,16 +50,21 @@ const (
 	Write  Kind = "write" // Every write is different, so all writes are new work.
 )
 
+var kinds = []Kind{Scrape, Rule, Read, Write}
+
+// isValid is false for the other activities that a crash report lists, such as startup.
+func (k Kind) isValid() bool { return slices.Contains(kinds, k) }
+
 const (
 	// peerAttemptWait is how long new work waits while another node is trying the same work.
 	peerAttemptWait = time.Second
 	// pollInterval is the delay between checks of whether the other node has finished.
 	pollInterval = 20 * time.Millisecond
-	// maxKnownSafe limits the number of work items that are remembered as successful.
-	maxKnownSafe = 100_000
+	// maxSuccesses limits the number of work items that are remembered as successful.
+	maxSuccesses = 100_000
 )
 
-// ErrQuarantined is returned for quarantined work, which may have crashed two nodes.
+// ErrQuarantined is returned for quarantined work, which may have crashed nodes.
 var ErrQuarantined = errors.New("request quarantined")
 
 // Status fields with this node's last crash and the currently quarantined work.
@@ -87,6 +97,7 @@ type Options struct {
 	Last       *active.Crash
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+	Memory     *memory.Policy // Optional.
 }
 
 // Quarantine tracks running work and crashes, and quarantines work that may crash nodes. A nil
@@ -100,15 +111,28 @@ type Quarantine struct {
 	cancel         context.CancelFunc
 	running        sync.WaitGroup
 	announceNeeded chan struct{} // Signaled when the peers need a new announcement.
+	started        time.Time
 
-	mu        sync.Mutex // Protects the fields below.
-	knownSafe map[uint64]struct{}
-	trials    map[uint64]*trial // New work in progress on this node.
+	saveNeeded   chan struct{} // Signaled when the crashes have changed.
+	saveMu       sync.Mutex    // Serializes saveCrashes.
+	saveFailures prometheus.Counter
+
+	mu        sync.Mutex         // Protects the fields below.
+	successes map[uint64]success // The latest success of each work item on this node.
+	epoch     uint64             // Incremented by each crash and each report of one.
+	marks     uint64             // See message.Marks.
+	trials    map[uint64]*trial  // New work in progress on this node.
 	peers     map[string]*peer
 	seq       uint64           // Sequence number of the last message.
 	crashes   map[string]Crash // Known crashes by run ID.
 	// lastCrash is the time of the most recent known crash.
 	lastCrash time.Time
+}
+
+// success describes a run of some work that did not crash this node.
+type success struct {
+	began time.Duration // Relative to Quarantine.started.
+	epoch uint64        // The work is new again once Quarantine.epoch has moved on.
 }
 
 // trial is new work: work that has not succeeded on this node since the last crash of any node.
@@ -125,16 +149,22 @@ type trial struct {
 func New(o Options) *Quarantine {
 	s := &Quarantine{
 		opts: o, id: o.Cluster.ID(), rejected: newMetric(o.Registerer), announceNeeded: make(chan struct{}, 1),
-		knownSafe: map[uint64]struct{}{}, trials: map[uint64]*trial{}, peers: map[string]*peer{}, crashes: map[string]Crash{},
+		successes: map[uint64]success{}, trials: map[uint64]*trial{}, peers: map[string]*peer{}, crashes: map[string]Crash{},
+		started: time.Now(), saveNeeded: make(chan struct{}, 1), marks: noMarks,
 	}
+	s.saveFailures = promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_crash_history_write_failures_total",
+		Help: "Total number of failures to write the crash history, on which quarantines and their lifts are based.",
+	})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.announcer = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.announce(ctx); return 0, nil })
-	s.loadCrashes(filepath.Join(o.Dir, crashesFile))
+	s.loadCrashes()
 	o.Cluster.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
 	o.Cluster.HandlePeers(alivePath, http.HandlerFunc(s.serveAlive))
+	o.Cluster.HandlePeers(liftPath, http.HandlerFunc(s.serveLift))
 	status := attribute.FieldPublisherFunc(o.Cluster.Show)
 	lastCrashField.Publish(status, func() *active.Crash { return o.Last })
-	quarantinedField.Publish(status, func() []QuarantinedWork { return s.quarantined(time.Now()) })
+	quarantinedField.Publish(status, s.List)
 	return s
 }
 
@@ -147,7 +177,8 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 	}
 	id := active.ID(string(kind), name)
 	q.mu.Lock()
-	_, known := q.knownSafe[id]
+	last, ok := q.successes[id]
+	known, epoch := ok && last.epoch == q.epoch, q.epoch
 	// All writes are new work, so they are announced only after a recent crash.
 	skipAnnounce := kind == Write && time.Since(q.lastCrash) > crashWindow
 	q.mu.Unlock()
@@ -158,12 +189,16 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 			return nil, err
 		}
 	}
+	run := success{began: time.Since(q.started), epoch: epoch}
 	slot := q.opts.File.Begin(id, string(kind), name, !known)
 	plant.CrashOn(string(kind), name)
 	return func() {
 		q.opts.File.End(slot)
+		if !skipAnnounce {
+			q.recordSuccess(id, kind, run)
+		}
 		if isTrial {
-			q.finishTrial(id, kind != Write)
+			q.finishTrial(id)
 		}
 	}, nil
 }
@@ -196,7 +231,7 @@ func (q *Quarantine) beginTrial(ctx context.Context, w active.Work) error {
 	}
 	err := q.checkQuarantine(w, alone) // Check again, because other nodes may have crashed in the meantime.
 	if err != nil {
-		q.finishTrial(w.ID, false)
+		q.finishTrial(w.ID)
 	}
 	return err
 }
@@ -229,8 +264,8 @@ func (q *Quarantine) awaitTurn(ctx context.Context, t *trial) (alone bool) {
 	}
 }
 
-// finishTrial removes one caller from a trial. If the work succeeded, it is no longer new.
-func (q *Quarantine) finishTrial(id uint64, succeeded bool) {
+// finishTrial removes one caller from a trial.
+func (q *Quarantine) finishTrial(id uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	t := q.trials[id]
@@ -240,12 +275,6 @@ func (q *Quarantine) finishTrial(id uint64, succeeded bool) {
 	if t.callers--; t.callers == 0 {
 		delete(q.trials, id)
 		q.scheduleAnnounce()
-	}
-	if succeeded {
-		if len(q.knownSafe) >= maxKnownSafe {
-			clear(q.knownSafe)
-		}
-		q.knownSafe[id] = struct{}{}
 	}
 }
 
@@ -264,16 +293,17 @@ func (q *Quarantine) checkQuarantine(w active.Work, alone bool) error {
 	v := judge(q.crashesLocked(), w.ID)
 	q.mu.Unlock()
 	var reason string
-	switch {
-	case len(v.nodes) < 2:
+	switch until := v.untilOn(q.id); {
+	case until.IsZero():
 		return nil
-	case time.Now().Before(v.until):
-		reason = "one node will retry it after " + v.until.UTC().Format(time.RFC3339)
+	case time.Now().Before(until):
+		reason = "one node will retry it after " + until.UTC().Format(time.RFC3339)
 	case !alone:
 		reason = "another node is trying it"
 	default:
 		return nil
 	}
 	q.rejected.WithLabelValues(w.Kind).Inc()
-	return fmt.Errorf("%w: it was running when node %s crashed; %s", ErrQuarantined, strings.Join(v.nodes, " and then node "), reason)
+	return fmt.Errorf("%w: it was running when node %s crashed; %s; to allow it now, run: deucalion quarantine lift --id=%s",
+		ErrQuarantined, strings.Join(v.nodes, " and then node "), reason, formatID(w.ID))
 }

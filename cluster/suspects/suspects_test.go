@@ -108,7 +108,13 @@ func (w *testCluster) start(id string) *testNode {
 		n.dir = old.dir
 	}
 	w.mu.Unlock()
-	n.exited, n.crash = context.WithCancel(w.t.Context())
+	var exit context.CancelFunc
+	n.exited, exit = context.WithCancel(w.t.Context())
+	n.crash = func() {
+		exit()
+		// Stop writing files, but only once the shutdown notice can no longer be delivered.
+		time.AfterFunc(time.Millisecond, n.cancel)
+	}
 	file, last, err := active.Open(filepath.Join(n.dir, "work.active"))
 	require.NoError(w.t, err)
 	n.file = file
@@ -164,7 +170,7 @@ func TestQueryOfDeathSparesThirdNode(t *testing.T) {
 			require.ErrorContains(t, n.try("bad", true), "and then node")
 			require.NoError(t, n.try("good", false))
 		}
-		require.Len(t, c.quarantined(time.Now()), 1)
+		require.Len(t, c.List(), 1)
 
 		// After the quarantine, one node tries the query while the others wait.
 		time.Sleep(crashWindow)

@@ -34,6 +34,7 @@ func commands() []command {
 		{"import", "import Prometheus or Thanos blocks", runImport},
 		{"keygen", "generate a cluster key", runKeygen},
 		{"peers", "list the nodes", runPeers},
+		{"quarantine", "list or lift the quarantine of work that may have crashed nodes", runQuarantine},
 		{"recover", "force a new single-node cluster after a permanent loss of quorum", runRecover},
 		{"remove-peer", "remove a node", runRemovePeer},
 		{"restore", "fill a new cluster from a backup or from object storage", runRestore},

@@ -71,6 +71,9 @@ func TestMembershipCommands(t *testing.T) {
 		"remove":            {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1","n3"]}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "node n2 removed at log index 77; voters now: n1, n3\nBoth voters", exitOK},
 		"remove live":       {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1"],"running":true}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "voters now: n1\nNode n2 is still running", exitOK},
 		"remove rejected":   {[]string{"remove-peer", "--id=n2"}, 409, `{"error":"node n2 is alive"}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "409 Conflict: node n2 is alive", exitFailed},
+		"quarantine ls":     {[]string{"quarantine", "ls"}, 200, `{"data":{"work":[{"id":"0a","kind":"read","name":"up","nodes":["n1","n2"]}]}}`, "GET /p/api/v1/admin/cluster/quarantine ", "0a  read  n1,n2    all", exitOK},
+		"lift":              {[]string{"quarantine", "lift", "--id=0a"}, 200, `{"data":{"work":[{"id":"0a","kind":"read","name":"up"}]}}`, "POST /p/api/v1/admin/cluster/quarantine/lift 0a", `lifted 0a: read "up"`, exitOK},
+		"lift without ID":   {[]string{"quarantine", "lift"}, 200, ``, "", "either --id or --all", exitUsage},
 		"remove without ID": {[]string{"remove-peer"}, 200, ``, "", "--id", exitUsage},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -64,7 +64,7 @@ func (a *Activity) Close() error { return a.file.Close() }
 func StartQuarantine(env Env, c *cluster.Node, a *Activity) *suspects.Quarantine {
 	q := suspects.New(suspects.Options{
 		Cluster: c, Dir: env.Dir, File: a.file, Last: a.lastCrash,
-		Logger: env.ComponentLogger("suspects"), Registerer: env.Registerer,
+		Logger: env.ComponentLogger("suspects"), Registerer: env.Registerer, Memory: env.Memory,
 	})
 	q.Start()
 	env.Shutdown.Defer(q.Stop)

@@ -1,0 +1,44 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/deucaliondb/deucalion/cluster/suspects"
+)
+
+// QuarantineList is the response of the admin calls that list and lift quarantines.
+type QuarantineList struct {
+	Work []suspects.QuarantinedWork `json:"work"`
+}
+
+func quarantineResult(work []suspects.QuarantinedWork) adminResult {
+	return adminResult{data: QuarantineList{append([]suspects.QuarantinedWork{}, work...)}}
+}
+
+// listQuarantine returns the quarantined work of the cluster.
+func (a admin) listQuarantine(http.ResponseWriter, *http.Request) (adminResult, error) {
+	return quarantineResult(a.cfg.Admin.Quarantine.List()), nil
+}
+
+// liftQuarantine lifts the quarantine of the work in the id parameter, or of all work if the all
+// parameter is true. It returns that work.
+func (a admin) liftQuarantine(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	id := r.FormValue("id")
+	if all := r.FormValue("all") == "true"; all == (id != "") || len(r.Form["id"]) > 1 {
+		return adminResult{}, badData(errors.New("provide either one id parameter or all=true"))
+	}
+	a.logger.Info("Received request to lift a quarantine", "id", id, "client", r.RemoteAddr)
+	lifted, err := a.cfg.Admin.Quarantine.Lift(r.Context(), id)
+	switch {
+	case errors.Is(err, suspects.ErrNotQuarantined):
+		return adminResult{}, apiError{error: fmt.Errorf(`%w; "deucalion quarantine ls" lists the IDs`, err), code: http.StatusNotFound}
+	case err != nil: // No Retry-After, because this node no longer lists the work.
+		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable}
+	}
+	return quarantineResult(lifted), nil
+}
