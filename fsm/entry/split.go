@@ -18,6 +18,22 @@ const (
 	MaxSeries  = 1 << 10
 )
 
+// bucketsPerSample is the number of histogram buckets that count as one more sample toward
+// MaxSamples. Every node decodes a whole entry at once, at eight bytes per bucket.
+const bucketsPerSample = 16
+
+// eachHistogram calls f with the series and the number of buckets of each histogram.
+func (s *Samples) eachHistogram(f func(ref chunks.HeadSeriesRef, buckets int)) {
+	for list := range s.Histograms {
+		for _, x := range s.Histograms[list] {
+			f(x.Ref, len(x.H.PositiveBuckets)+len(x.H.NegativeBuckets))
+		}
+		for _, x := range s.FloatHistograms[list] {
+			f(x.Ref, len(x.FH.PositiveBuckets)+len(x.FH.NegativeBuckets))
+		}
+	}
+}
+
 // Relabel returns an Append in which the known series of e are fresh series, identified by labels
 // instead of IDs. names must contain every series ID in e.
 func (e *Append) Relabel(names map[uint64]labels.Labels) *Append {
@@ -60,6 +76,9 @@ func (s *Samples) addAll(other *Samples, ref func(chunks.HeadSeriesRef) chunks.H
 // together. It returns nil if e is empty.
 func (e *Append) Split() []*Append {
 	size := e.Len() + e.exemplars()
+	addBuckets := func(_ chunks.HeadSeriesRef, buckets int) { size += buckets / bucketsPerSample }
+	e.Known.eachHistogram(addBuckets)
+	e.Fresh.eachHistogram(addBuckets)
 	switch {
 	case size+len(e.Metadata)+len(e.Claim.Values) == 0:
 		return nil
@@ -96,6 +115,7 @@ func (s *Samples) split() []*Samples {
 	for _, x := range s.Exemplars {
 		count[x.Ref]++
 	}
+	s.eachHistogram(func(ref chunks.HeadSeriesRef, buckets int) { count[ref] += buckets / bucketsPerSample })
 	partOf := make(map[chunks.HeadSeriesRef]*Samples, len(count))
 	var parts []*Samples
 	size, series := 0, 0
