@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/prometheus/config"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -64,8 +63,7 @@ type Config struct {
 	MaxBodyBytes int
 	// MaxInFlightBytes limits the memory of all requests that are being read, decoded or committed.
 	// Further requests get 503, and a request that exceeds the limit by itself gets 413. The
-	// default is 16 times MaxBodyBytes, or less on a node with little memory. The effective limit
-	// is lowered while other components need the memory; see memoryLimiter.
+	// default is 16 times MaxBodyBytes. The memory policy of the FSM may set a lower limit.
 	MaxInFlightBytes int64
 	// MaxLabelBytes limits the encoded size of one series' label names and values. The default is
 	// storage.MaxLabelBytes.
@@ -82,18 +80,16 @@ const commitTimeout = 10 * time.Second
 type Handler struct {
 	cfg      Config
 	metrics  *metrics
-	limiter  memoryLimiter
+	limiter  *memoryLimiter
 	requests sync.Pool // pool of *request
 }
 
 // New returns a Handler and registers its metrics with cfg.Registerer.
 func New(cfg Config) *Handler {
 	cfg.MaxBodyBytes = cmp.Or(cfg.MaxBodyBytes, 32<<20)
-	cfg.MaxInFlightBytes = cmp.Or(cfg.MaxInFlightBytes, memory.Share(maxFraction, 16*int64(cfg.MaxBodyBytes)))
+	cfg.MaxInFlightBytes = cmp.Or(cfg.MaxInFlightBytes, 16*int64(cfg.MaxBodyBytes))
 	cfg.MaxLabelBytes = cmp.Or(cfg.MaxLabelBytes, storage.MaxLabelBytes)
-	h := &Handler{cfg: cfg, metrics: newMetrics(cfg.Registerer)}
-	h.limiter.maxBytes = cfg.MaxInFlightBytes
-	h.limiter.limit.Store(h.limiter.maxBytes)
+	h := &Handler{cfg: cfg, metrics: newMetrics(cfg.Registerer), limiter: newMemoryLimiter(cfg.FSM.Memory(), cfg.MaxInFlightBytes)}
 	h.requests.New = func() any {
 		req := &request{decoder: decoder{typeAndUnit: cfg.TypeAndUnitLabels, zeroSamples: cfg.ZeroSamples}}
 		req.decoder.reserve = func(n int) error { return h.reserve(req, n) }

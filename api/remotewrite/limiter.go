@@ -4,66 +4,55 @@
 package remotewrite
 
 import (
-	"runtime"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 const (
-	// maxFraction is the fraction of the memory limit that requests may use, alone or together.
-	maxFraction = 0.6
-	// heapFraction is the fraction that requests and the rest of the live heap may use together.
-	// minFraction is available to requests regardless of the rest.
-	heapFraction, minFraction = 0.7, 0.1
-	// A request is large if it reserves more than largeFraction of the maximum. Once half of the
-	// limit is in use, only one large request may grow. Otherwise several could fill the limit
-	// while partly decoded, and none would finish.
-	largeFraction = 1. / 32
-	// gcInterval is the minimum time between the garbage collections that are forced when a
-	// reservation fails. The runtime would wait until the heap has doubled, and until then the
-	// garbage of earlier requests would lock out new ones.
-	gcInterval = time.Second
+	// A request is large if it reserves more than 1/largeDivisor of the limit. Once half of the limit
+	// is in use, only one large request may grow. Otherwise several could fill the limit while partly
+	// decoded, and none would finish. That request may also use the burst allowance, because the
+	// sender drops the samples of a request that is too large.
+	largeDivisor = 16
+	// refreshBytes is the growth of a request after which the limit is read from the policy again.
+	refreshBytes = 256 << 10
 )
 
-// memoryLimiter limits the memory of the requests in flight. The limit shrinks when other data,
-// such as a large number of series, uses the node's memory.
+// memoryLimiter keeps the requests in flight within the allowance of memory.Requests.
 type memoryLimiter struct {
+	policy   *memory.Policy
 	maxBytes int64        // upper bound for limit
 	reserved atomic.Int64 // bytes reserved by all requests
-	limit    atomic.Int64 // current limit for reserved
+	limit    atomic.Int64 // limit for reserved, as of the last refresh
 
 	large atomic.Pointer[request] // the large request that may use the second half, or nil
-
-	mu           sync.Mutex // protects the fields below
-	collections  uint64     // GC count at the last refresh
-	lastReserved int64      // value of reserved at the last refresh
-	lastForcedGC time.Time
 }
 
-// refresh recomputes the limit if a garbage collection has run since the last call.
-func (r *memoryLimiter) refresh() {
-	limit := memory.Limit()
-	live, collections := memory.Live()
-	reserved := r.reserved.Load()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if collections != r.collections {
-		r.collections = collections
-		// The collection may have run when requests used less memory than now.
-		others := live - min(reserved, r.lastReserved)
-		r.limit.Store(min(r.maxBytes, max(int64(float64(limit)*heapFraction)-others, int64(float64(limit)*minFraction))))
-	}
-	r.lastReserved = reserved
+func newMemoryLimiter(policy *memory.Policy, maxBytes int64) *memoryLimiter {
+	r := &memoryLimiter{policy: policy, maxBytes: maxBytes}
+	policy.Track(memory.Requests, r.reserved.Load)
+	return r
+}
+
+// maxPerRequest returns the bytes that a request could reserve on an otherwise idle node.
+func (r *memoryLimiter) maxPerRequest() int64 {
+	return min(r.maxBytes, r.policy.MaxBurstAllowance(memory.Requests))
 }
 
 // tryReserve reserves n more bytes for req if they are available, and reports whether it did.
 func (r *memoryLimiter) tryReserve(req *request, n int64) bool {
+	if req.reserved == 0 || req.reserved/refreshBytes != (req.reserved+n)/refreshBytes {
+		r.limit.Store(min(r.maxBytes, r.policy.Allowance(memory.Requests)))
+	}
 	reserved, limit := r.reserved.Add(n), r.limit.Load()
-	isLarge := req.reserved+n > int64(float64(r.maxBytes)*largeFraction)
-	if reserved > limit || reserved > limit/2 && isLarge && r.large.Load() != req && !r.large.CompareAndSwap(nil, req) {
+	isLarge := req.reserved+n > limit/largeDivisor
+	fits := reserved <= limit
+	if reserved > limit/2 && isLarge {
+		fits = (fits || reserved <= min(r.maxBytes, r.policy.BurstAllowance(memory.Requests))) &&
+			(r.large.Load() == req || r.large.CompareAndSwap(nil, req))
+	}
+	if !fits {
 		r.reserved.Add(-n)
 		return false
 	}
@@ -78,20 +67,4 @@ func (r *memoryLimiter) release(req *request, n int64) {
 	if req.reserved == 0 {
 		r.large.CompareAndSwap(req, nil)
 	}
-}
-
-// tryCollect forces a garbage collection and refreshes the limit, at most once per gcInterval. It
-// reports whether it did.
-func (r *memoryLimiter) tryCollect() bool {
-	r.mu.Lock()
-	stale := time.Since(r.lastForcedGC) > gcInterval
-	if stale {
-		r.lastForcedGC = time.Now()
-	}
-	r.mu.Unlock()
-	if stale {
-		runtime.GC()
-		r.refresh()
-	}
-	return stale
 }

@@ -5,23 +5,17 @@ package remotewrite
 
 import (
 	"math"
-	"runtime"
-	"runtime/debug"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-)
 
-func newLimiter(maxBytes int64) *memoryLimiter {
-	r := &memoryLimiter{maxBytes: maxBytes}
-	r.limit.Store(maxBytes)
-	return r
-}
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+)
 
 // Only one of several large requests may keep growing, so that it can finish. Small requests are
 // admitted alongside it.
 func TestOneLargeRequestCanFinish(t *testing.T) {
-	r := newLimiter(1000)
+	r := newMemoryLimiter(nil, 1000)
 	var first, second, small request
 	require.True(t, r.tryReserve(&first, 200))
 	require.True(t, r.tryReserve(&second, 200))
@@ -36,23 +30,26 @@ func TestOneLargeRequestCanFinish(t *testing.T) {
 	require.True(t, r.tryReserve(&second, 600))
 }
 
-// The limit shrinks as the rest of the heap grows, but never to zero.
-func TestLimitFollowsHeapSize(t *testing.T) {
-	const limit = 200 << 20
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
-	r := newLimiter(math.MaxInt64)
-	runtime.GC()
-	r.refresh()
-	free := r.limit.Load()
-	require.Less(t, free, int64(limit))
-	series := make([]byte, 50<<20)
-	runtime.GC()
-	r.refresh()
-	require.InDelta(t, free-50<<20, r.limit.Load(), 5<<20)
-	more := make([]byte, 150<<20)
-	require.True(t, r.tryCollect())
-	require.EqualValues(t, limit/10, r.limit.Load())
-	require.False(t, r.tryCollect(), "collections must be rate-limited")
-	runtime.KeepAlive(series)
-	runtime.KeepAlive(more)
+// fixedHeap is a memory.Heap with the given limit and nothing in it.
+type fixedHeap int64
+
+func (h fixedHeap) Limit() int64        { return int64(h) }
+func (fixedHeap) Live() (int64, uint64) { return 0, 1 }
+func (fixedHeap) Collect()              {}
+
+// A request is too large only if it would not fit even after the node's other work has finished.
+func TestLimitFollowsPolicy(t *testing.T) {
+	policy := memory.NewWithHeap(fixedHeap(200 << 20))
+	h := &Handler{limiter: newMemoryLimiter(policy, math.MaxInt64)}
+	series, queries := policy.Allowance(memory.Series), int64(30<<20)
+	policy.Track(memory.Series, func() int64 { return series })
+	policy.Track(memory.Queries, func() int64 { return queries })
+
+	var small, large request
+	require.NoError(t, h.reserve(&small, 1<<18))
+	require.ErrorIs(t, h.reserve(&large, 30<<20), ErrBusy)
+	require.ErrorIs(t, h.reserve(&large, 60<<20), ErrTooLarge)
+	queries = 0
+	require.NoError(t, h.reserve(&large, 30<<20))
+	require.EqualValues(t, 30<<20+1<<18, policy.Used(memory.Requests))
 }

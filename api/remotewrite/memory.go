@@ -30,19 +30,13 @@ var (
 // reserved.
 func (h *Handler) reserve(req *request, n int) error {
 	more := int64(n)
-	if req.reserved == 0 {
-		h.limiter.refresh()
-	}
-	switch {
-	case more == 0, h.limiter.tryReserve(req, more):
+	if more == 0 || h.limiter.tryReserve(req, more) {
 		return nil
-	case req.reserved+more > h.limiter.maxBytes: // A retry would fail again.
-		return fmt.Errorf("%w: it needs more than %d bytes of memory", ErrTooLarge, h.limiter.maxBytes)
-	case h.limiter.tryCollect() && h.limiter.tryReserve(req, more):
-		return nil
-	default:
-		return ErrBusy
 	}
+	if limit := h.limiter.maxPerRequest(); req.reserved+more > limit { // A retry would fail again.
+		return fmt.Errorf("%w: it needs more than %d bytes of memory", ErrTooLarge, limit)
+	}
+	return ErrBusy
 }
 
 // charge accounts for n bytes of memory. Call it before allocating them.
