@@ -21,7 +21,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-// newLimitedInstance returns an instance with the given memory limit and 200 series.
+// newLimitedInstance returns an instance with the given memory limit and 200 series. Reads get an
+// eighth of a limit this low.
 func newLimitedInstance(t *testing.T, limit int64) *instance {
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, c.FSM, prometheus.NewRegistry(), limit)
@@ -39,7 +40,7 @@ func newLimitedInstance(t *testing.T, limit int64) *instance {
 // A read that cannot fit in memory must get a 4xx status, so that load balancers do not retry it on
 // the next node.
 func TestOversizedReadsAreRejected(t *testing.T) {
-	i := newLimitedInstance(t, 12<<10)
+	i := newLimitedInstance(t, 72<<10)
 	now := time.Now().Unix()
 	const reason = "query needs at least "
 	for _, target := range []string{
@@ -72,7 +73,7 @@ func TestOversizedReadsAreRejected(t *testing.T) {
 
 // Queries that each fit in memory must all succeed, by waiting for each other.
 func TestReadsQueueForMemory(t *testing.T) {
-	i := newLimitedInstance(t, 1<<20)
+	i := newLimitedInstance(t, 6<<20)
 	codes := make(chan int)
 	for n := range 50 {
 		go func() { codes <- i.get(fmt.Sprintf("/api/v1/query?query=m/m%%2B%d", n)).code }()

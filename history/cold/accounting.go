@@ -22,9 +22,10 @@ const (
 // the samples is accounted for by the consumer of the set.
 type accountedSet struct {
 	storage.SeriesSet
-	ctx                        context.Context
-	bytesPerSeries, unreserved int64
-	err                        error
+	ctx        context.Context
+	blocks     int64 // number of blocks that the set reads from
+	unreserved int64
+	err        error
 }
 
 // Next implements storage.SeriesSet.
@@ -32,7 +33,11 @@ func (c *accountedSet) Next() bool {
 	if c.err != nil || !c.SeriesSet.Next() {
 		return false
 	}
-	if c.unreserved += c.bytesPerSeries; c.unreserved >= reserveBatchBytes {
+	blocks := c.blocks
+	if s, ok := c.At().(interface{ NumSources() int }); ok { // A short-lived series is in few blocks.
+		blocks = int64(s.NumSources())
+	}
+	if c.unreserved += bytesPerSeriesAndBlock * blocks; c.unreserved >= reserveBatchBytes {
 		c.err = admission.Reserve(c.ctx, c.unreserved)
 		c.unreserved = 0
 	}

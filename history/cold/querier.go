@@ -180,7 +180,7 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 	if len(replicas) > 0 {
 		set = joinSets(selectReplicas(ctx, replicas, mint, maxt, note, ms), set, view.Overlay)
 	}
-	return warnSet{&accountedSet{SeriesSet: set, ctx: ctx, bytesPerSeries: bytesPerSeriesAndBlock * opened}, warnings}
+	return warnSet{&accountedSet{SeriesSet: set, ctx: ctx, blocks: opened}, warnings}
 }
 
 // LabelValues implements storage.Querier.

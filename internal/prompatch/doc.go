@@ -10,6 +10,7 @@
 //	active_alerts.go    ActiveAlerts       restore alerts after a failover  TestActiveAlerts
 //	config_defaults.go  ConfigDefaults     let flags set config defaults    TestConfigDefaults
 //	expression.go       ReplaceExpression  evaluate a query in parallel     TestReplaceExpression
+//	point_slices.go     InstallPointSlices  less memory for sparse series   TestGrowPointSlices
 //	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
 //	rate.go             InstallFastRate    faster rate() and increase()     TestFastRateMatchesEngine
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
@@ -21,7 +22,7 @@
 // happens if that changes, which tests guard it, and which upstream change would make it
 // unnecessary.
 //
-// Importing this package changes nothing. The two patches that affect the whole process take effect
+// Importing this package changes nothing. The patches that affect the whole process take effect
 // when their Install function is called. These functions are idempotent, so several servers or
 // tests can share a process. The other patches affect only the object or the call that they are
 // applied to.

@@ -26,6 +26,22 @@ type series struct {
 // Labels implements storage.Series.
 func (s *series) Labels() labels.Labels { return s.labels }
 
+// NumSources returns the number of sources that have samples of the series.
+func (s *series) NumSources() int { return len(s.parts) }
+
+// ExtraBytes returns the memory that the series holds beyond that of a series with one chunk. It
+// leaves out remote sources, which reserve their own memory.
+func (s *series) ExtraBytes() int {
+	const partBytes, metaBytes = 80, 40
+	n := -partBytes - metaBytes
+	for i := range s.parts {
+		if p := &s.parts[i]; p.source.Ahead == nil {
+			n += partBytes + metaBytes*len(p.chunks)
+		}
+	}
+	return max(n, 0)
+}
+
 // Iterator implements storage.Series.
 func (s *series) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	i := s.iterator(it, s.trim.mint)

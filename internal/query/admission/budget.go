@@ -7,15 +7,18 @@
 // does not fit waits for others to finish, and a read that would not fit even alone is rejected.
 // Without this, a load balancer would retry an oversized query on each node in turn and run them
 // all out of memory.
+//
+// The size of the budget is the burst allowance of memory.Queries. A PromQL query is charged
+// according to a model of the engine's allocations (model.go), applied to the series that it has
+// selected. If that charge is high, the query is evaluated in a way that needs less (plan.go).
 package admission
 
 import (
 	"cmp"
 	"context"
 	"log/slog"
-	"math"
-	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,10 +37,8 @@ type Options struct {
 	Track func(ctx context.Context, text string) (end func(), err error)
 	// Series returns the number of stored series.
 	Series func() int64
-	// Limit, Live and Collect replace memory.Limit, memory.Live and runtime.GC in tests. Optional.
-	Limit   func() int64
-	Live    func() (bytes int64, collections uint64)
-	Collect func()
+	// Memory is the node's memory policy. Optional.
+	Memory *memory.Policy
 }
 
 // Budget is the memory shared by all reads. Safe for concurrent use.
@@ -45,16 +46,18 @@ type Budget struct {
 	opts    Options
 	metrics *budgetMetrics
 
+	// The atomics are written with mu held, and read by the memory policy.
+	reserved atomic.Int64 // bytes reserved by all reads
+	wanted   atomic.Int64 // bytes that the first waiter needs other consumers to free
+
 	mu          sync.Mutex // protects the fields below and the mutable fields of each Read
-	heap        heapEstimate
-	reserved    int64 // bytes reserved by all reads
 	lastSeq     uint64
 	reads       map[*Read]struct{} // running reads
 	queue       []*waiter          // waiters for memory, sorted by compareWaiters
 	turn        *Read              // the read that may reserve incrementally, or nil
 	turnQueue   []*waiter          // waiters for the turn
-	blockedAtGC uint64             // GC count when all reads became blocked; 0 while one can progress
 	abortedAtGC uint64             // GC count when abortLargest last aborted a read
+	garbage     garbage
 
 	stop    chan struct{}
 	stopped sync.WaitGroup
@@ -79,14 +82,9 @@ type Read struct {
 
 // New returns a Budget and starts a goroutine that monitors the heap. The caller must call Close.
 func New(o Options) *Budget {
-	if o.Limit == nil {
-		o.Limit = memory.Limit
-	}
-	if o.Live == nil {
-		o.Live, o.Collect = memory.Live, runtime.GC
-	}
 	b := &Budget{opts: o, reads: map[*Read]struct{}{}, stop: make(chan struct{})}
 	b.metrics = newMetrics(b, o.Registerer)
+	o.Memory.Track(memory.Queries, func() int64 { return b.reserved.Load() + b.wanted.Load() })
 	b.stopped.Go(b.watch)
 	return b
 }
@@ -143,13 +141,8 @@ func (r *Read) End() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.passTurn(r)
-	if r.reserved >= significantBytes {
-		b.refreshHeap()
-	}
-	b.reserved -= r.reserved
-	r.reserved = 0
 	delete(b.reads, r)
-	b.grant()
+	b.release(r, r.reserved)
 }
 
 // Err returns the reason why the read was rejected or aborted, or nil if it was not.
@@ -160,31 +153,24 @@ func (r *Read) Err() error {
 }
 
 const (
-	// liveFraction is the fraction of the memory limit that the live heap may use. The rest is left
-	// for garbage, because otherwise the garbage collector would run continuously.
-	liveFraction = 0.75
-	// abortFraction is the fraction of the memory limit at which the live heap causes reads to be
-	// aborted, regardless of their reservations.
-	abortFraction = 0.9
 	// 1/headroomDivisor of the budget is kept for rule queries and small reads.
 	headroomDivisor = 8
 	// A read is small if it reserves at most 1/smallDivisor of the budget.
 	smallDivisor = 256
+	// A read is large if it reserves more than 1/largeDivisor of the budget.
+	largeDivisor = 16
 )
 
-// capacity returns the bytes that all reads together may reserve. b.mu must be held.
-func (b *Budget) capacity() int64 {
-	limit := b.opts.Limit()
-	if limit == math.MaxInt64 {
-		return limit
+// capacity returns the bytes that all reads together may currently reserve.
+func (b *Budget) capacity() int64 { return b.opts.Memory.BurstAllowance(memory.Queries) }
+
+// maxCapacity returns the capacity once the node has finished its other work.
+func (b *Budget) maxCapacity() int64 { return b.opts.Memory.MaxBurstAllowance(memory.Queries) }
+
+// limit returns the part of capacity that r may use, unless it is small.
+func (r *Read) limit(capacity int64) int64 {
+	if r.rule {
+		return capacity
 	}
-	return max(0, int64(float64(limit)*liveFraction)-b.heap.base)
-}
-
-// maxPerRead returns the bytes that a single read may currently reserve. b.mu must be held.
-func (b *Budget) maxPerRead() int64 { return b.capacity() / headroomDivisor * (headroomDivisor - 1) }
-
-// hardLimit returns the bytes that a single read could reserve if the heap were otherwise empty.
-func (b *Budget) hardLimit() int64 {
-	return int64(float64(b.opts.Limit())*liveFraction) / headroomDivisor * (headroomDivisor - 1)
+	return capacity - capacity/headroomDivisor
 }

@@ -5,12 +5,15 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/query/split"
 )
 
@@ -20,6 +23,8 @@ type Engine struct {
 	*split.Engine
 	budget *Budget
 	slots  chan struct{} // semaphore that limits the number of concurrent user queries
+	// defaultStep returns the step of a subquery that has none.
+	defaultStep func(rangeMillis int64) int64
 }
 
 // NewEngine returns an engine that reserves its memory from b. maxConcurrent is the number of
@@ -30,7 +35,8 @@ func (b *Budget) NewEngine(o promql.EngineOpts, maxConcurrent int) *Engine {
 	for range cap(slots) {
 		slots <- struct{}{}
 	}
-	return &Engine{split.New(o), b, slots}
+	prompatch.InstallPointSlices()
+	return &Engine{split.New(o), b, slots, o.NoStepSubqueryIntervalFn}
 }
 
 // NewInstantQuery implements promql.QueryEngine.
@@ -64,7 +70,7 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 	if r == nil {
 		ctx, r = q.engine.budget.Begin(ctx, KindRule, q.String())
 		defer r.End()
-		return r.evaluate(ctx, q.Query)
+		return q.evaluate(ctx, r)
 	}
 	if err := r.wait(ctx, q.engine.slots, time.Now()); err != nil {
 		return &promql.Result{Err: err}
@@ -74,7 +80,7 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 		p.Most = runtime.GOMAXPROCS(0) / (cap(q.engine.slots) - len(q.engine.slots))
 	}
 	before := r.reservedBytes()
-	result := r.evaluate(ctx, q.Query)
+	result := q.evaluate(ctx, r)
 	resultBytes := before
 	if result.Err == nil {
 		resultBytes += valueBytes(result.Value) + JSONBytes(result.Value)
@@ -85,12 +91,23 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 	return result
 }
 
-func (r *Read) evaluate(ctx context.Context, q promql.Query) *promql.Result {
-	r.plan = planOf(q.Statement())
-	defer func() { r.plan = nil }()
-	result := q.Exec(ctx)
-	if err := r.Err(); err != nil && result.Err != nil {
-		result.Err = err // The engine reports only that the query was canceled.
+// evaluate runs the query and charges it to r.
+func (q *query) evaluate(ctx context.Context, r *Read) *promql.Result {
+	statement := q.Statement().(*parser.EvalStmt)
+	p := newPlan(r, statement, q.engine.defaultStep)
+	rangeQuery, ok := q.Query.(*split.Query)
+	if !ok {
+		return p.exec(ctx, q.Query.Exec)
 	}
-	return result
+	p.workers, p.canBatch = float64(rangeQuery.Workers(ctx)), rangeQuery.CanBatch()
+	before := r.reservedBytes()
+	if result := p.exec(ctx, rangeQuery.Exec); !errors.Is(result.Err, errNeedsBatches) {
+		return result
+	}
+	if err := r.resize(ctx, before); err != nil {
+		return &promql.Result{Err: err}
+	}
+	p = newPlan(r, statement, q.engine.defaultStep)
+	p.batched = true
+	return p.exec(ctx, func(ctx context.Context) *promql.Result { return rangeQuery.ExecInBatches(ctx, p) })
 }

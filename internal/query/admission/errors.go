@@ -23,7 +23,7 @@ type Error struct {
 // Reasons for rejecting or aborting a read.
 const (
 	reasonTooLarge    = "too_large" // The read would not fit even if it ran alone.
-	reasonBusy        = "busy"      // The read waited too long for memory reserved by others.
+	reasonBusy        = "busy"      // The read waited too long for memory that other work holds.
 	reasonMemory      = "memory"    // The process is about to run out of memory.
 	reasonQuarantined = "suspect"   // The same read may have crashed other nodes.
 	reasonUnavailable = "away"      // Data that the read needs is temporarily unavailable.
@@ -84,11 +84,16 @@ func tooLargeError(need, have int64) *Error {
 }
 
 func (b *Budget) busyError(waited time.Duration) *Error {
-	return &Error{reasonBusy, fmt.Sprintf("waited %s for memory that other queries are using: retry later, or give the nodes more memory",
+	return &Error{reasonBusy, fmt.Sprintf("waited %s for memory that other queries or ingestion are using: retry later, or give the nodes more memory",
 		waited.Round(time.Millisecond))}
 }
 
-func (b *Budget) outOfMemoryError() *Error {
+// overloadError is like outOfMemoryError, for a read that may fit once other work has finished.
+func overloadError() *Error {
+	return &Error{reasonBusy, "this node is about to run out of memory and aborted its largest query: retry later, or give the nodes more memory"}
+}
+
+func outOfMemoryError() *Error {
 	return &Error{reasonMemory, "this node is about to run out of memory and aborted its largest query: " + advice}
 }
 

@@ -15,9 +15,6 @@ type Footprint struct {
 	// Series, Label and Sample are the bytes retained per series, per byte of labels and per
 	// sample. Sample is 0 if the caller retains no samples.
 	Series, Label, Sample int64
-	// steps is the number of points that a PromQL query computes per series, and point is the bytes
-	// retained per point.
-	steps, point int64
 }
 
 // Memory estimates for the endpoints of package api.
@@ -33,7 +30,7 @@ var (
 	RemoteReadFootprint = Footprint{Series: 512, Label: 8, Sample: 72}
 	// StoreAPIFootprint is the estimate for the Thanos Store API, which sorts the series before
 	// sending them.
-	StoreAPIFootprint = Footprint{Series: selectedSeriesBytes, Label: 2}
+	StoreAPIFootprint = Footprint{Series: 640, Label: 2}
 )
 
 // meter reserves memory for the series that a read selects. It reserves in batches: pending is the
@@ -42,26 +39,22 @@ type meter struct {
 	Footprint
 	ctx               context.Context
 	read              *Read
-	seen              int64 // number of series so far
 	pending, reserved int64
-	points            int64 // estimated bytes of the points computed per series
 	it                chunkenc.Iterator
 }
 
 const (
 	minBatchBytes = 64 << 10 // smallest batch of bytes to reserve
-	inspectEvery  = 100      // Every nth series is checked for histograms.
 	floatBytes    = 16       // size of a float sample: timestamp and value
 )
 
 // add accounts for one series. If the caller retains samples, add counts them, which is cheap
 // compared with sending them.
 func (m *meter) add(s storage.Labels) error {
-	m.seen++
-	if m.Sample > 0 || m.steps > 0 && m.seen%inspectEvery == 0 {
-		m.inspect(s)
+	if series, ok := s.(storage.Series); ok && m.Sample > 0 {
+		m.addSamples(series)
 	}
-	return m.charge(m.Series + m.Label*int64(s.Labels().ByteSize()) + m.points)
+	return m.charge(m.Series + m.Label*int64(s.Labels().ByteSize()))
 }
 
 // charge adds bytes to the pending estimate, and reserves it once it fills a batch.
@@ -73,20 +66,10 @@ func (m *meter) charge(bytes int64) error {
 	return m.flush()
 }
 
-// inspect adds the samples of s to the pending estimate if the caller retains samples. Otherwise it
-// uses the first sample to estimate the point size of this and the following series.
-func (m *meter) inspect(s storage.Labels) {
-	series, ok := s.(storage.Series)
-	if !ok {
-		return
-	}
-	m.it = series.Iterator(m.it)
-	t := m.it.Next()
-	if m.Sample == 0 {
-		m.points = m.steps * m.point * sampleBytes(m.it, t) / floatBytes
-		return
-	}
-	for ; t != chunkenc.ValNone; t = m.it.Next() {
+// addSamples adds the samples of s to the pending estimate.
+func (m *meter) addSamples(s storage.Series) {
+	m.it = s.Iterator(m.it)
+	for t := m.it.Next(); t != chunkenc.ValNone; t = m.it.Next() {
 		m.pending += m.Sample * sampleBytes(m.it, t) / floatBytes
 	}
 }

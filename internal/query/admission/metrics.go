@@ -24,9 +24,9 @@ func newMetrics(b *Budget, reg prometheus.Registerer) *budgetMetrics {
 	}
 	gauge("deucalion_reads_memory_bytes",
 		"Estimated memory reserved by running queries and other reads.",
-		func() int64 { return b.reserved })
+		b.reserved.Load)
 	gauge("deucalion_reads_memory_limit_bytes",
-		"Memory available to queries and other reads. Derived from GOMEMLIMIT and the memory used by stored series.",
+		"Memory available to queries and other reads. Derived from GOMEMLIMIT and the memory that the other consumers use.",
 		b.capacity)
 	gauge("deucalion_reads_waiting",
 		"Number of reads waiting for memory that other reads have reserved.",

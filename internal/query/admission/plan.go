@@ -4,74 +4,75 @@
 package admission
 
 import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// plan holds the properties of a PromQL expression that determine its memory use. The engine keeps
-// one point per step for each selected series, even if the series are aggregated later.
+// plan reserves the memory for one evaluation of a PromQL query. The engine calls Select for all
+// selectors before it evaluates anything. At the last call, the plan loads the series and reserves
+// the predicted peak, so the query waits only once and before it has allocated much.
+//
+// Most queries are charged a cheap upper bound, with a point at every step of every series. If that
+// bound is large, the plan measures the selected data and chooses how to evaluate the query:
+//
+//   - If most steps have no point, point slices grow on demand instead of being preallocated.
+//   - If the query still needs much of the budget, its steps are evaluated in batches.
 type plan struct {
-	steps             int64 // number of steps in the result
-	selectors         int   // number of selectors
-	subquery          bool  // A subquery may give selectors more steps than the result has.
-	copiesPoints      bool  // A function or operator allocates a second copy of the points.
-	raw               bool  // The result contains raw samples.
-	unaggregated      bool  // The result contains every series of some selector.
-	needsOlderSamples bool  // A selector needs more than the latest sample at each step.
+	model
+	read      *Read
+	statement parser.EvalStmt // a copy, because splitting replaces the expression
+	grid      grid
+	// cancel stops the evaluation before it starts. Failing the series sets is not enough, because
+	// the engine may evaluate other nodes before the first selector.
+	cancel context.CancelFunc
+
+	ordered           []*selection // in the order of the engine's calls to Select
+	selected          int          // number of those calls so far
+	needsOlderSamples bool         // A selector needs more than the latest sample at each step.
+
+	canBatch, batched bool
+	batchSteps        int64
+	workingBytes      int64 // the read's reservation without the results of batches
+
+	restoreSlices func() // undoes prompatch.GrowPointSlices; may be nil
+	err           error  // why the evaluation was canceled
 }
 
-// Estimates of the PromQL engine's memory use, in bytes.
-const (
-	// Per selected series, with its iterator and its result.
-	selectedSeriesBytes = 640
-	// Per output series of a function or operator, which indexes its results by labels.
-	derivedSeriesBytes = 256
-	// Per point: floatBytes plus the overhead of size classes and slice growth.
-	pointBytes = 18
-)
+// errNeedsBatches cancels an evaluation that should be repeated in batches.
+var errNeedsBatches = errors.New("query is restarted to evaluate it with less memory")
 
-func planOf(s parser.Statement) *plan {
-	p := &plan{steps: 1}
-	e, ok := s.(*parser.EvalStmt)
-	if !ok {
-		return p
+func newPlan(r *Read, s *parser.EvalStmt, defaultStep func(int64) int64) *plan {
+	p := &plan{
+		model: model{selections: map[*parser.VectorSelector]*selection{}, defaultStep: defaultStep, workers: 1},
+		read:  r, statement: *s, grid: grid{1, float64(s.Interval.Milliseconds())},
 	}
-	if e.Interval > 0 {
-		p.steps += int64(e.End.Sub(e.Start) / e.Interval)
+	if s.Interval > 0 {
+		p.grid.steps += float64(s.End.Sub(s.Start) / s.Interval)
 	}
-	parser.Inspect(e.Expr, func(n parser.Node, path []parser.Node) error {
-		if v, ok := n.(*parser.VectorSelector); ok {
-			p.selectors++
-			// If histogram buckets are skipped, the previous sample is needed to detect counter
-			// resets.
-			p.needsOlderSamples = p.needsOlderSamples || v.Smoothed || v.Anchored || v.SkipHistogramBuckets
-			p.walkUp(path)
+	parser.Inspect(s.Expr, func(n parser.Node, path []parser.Node) error {
+		v, ok := n.(*parser.VectorSelector)
+		if !ok {
+			return nil
 		}
+		// If histogram buckets are skipped, the previous sample is needed to detect counter resets.
+		p.needsOlderSamples = p.needsOlderSamples || v.Smoothed || v.Anchored || v.SkipHistogramBuckets
+		x := &selection{selector: v}
+		if len(path) > 0 {
+			call, ok := path[len(path)-1].(*parser.Call)
+			x.unused = ok && call.Func.Name == "info" && call.Args[0] != n
+		}
+		p.selections[v], p.ordered = x, append(p.ordered, x)
 		return nil
 	})
 	return p
-}
-
-// walkUp updates p from the ancestors of a selector, up to the first aggregation.
-func (p *plan) walkUp(path []parser.Node) {
-	ranged := false // The next function consumes the samples one series at a time and retains none.
-	for i := len(path) - 1; i >= 0; i-- {
-		switch path[i].(type) {
-		case *parser.MatrixSelector:
-			ranged = true
-		case *parser.SubqueryExpr:
-			p.subquery, ranged = true, true
-		case *parser.Call:
-			p.copiesPoints = p.copiesPoints || !ranged
-			ranged = false
-		case *parser.BinaryExpr:
-			p.copiesPoints = true
-		case *parser.AggregateExpr:
-			return
-		}
-	}
-	p.unaggregated = true
-	p.raw = p.raw || ranged
 }
 
 // latestOnly reports whether the selector needs only the latest sample of each series.
@@ -79,26 +80,160 @@ func (p *plan) latestOnly(h *storage.SelectHints) bool {
 	return p != nil && !p.needsOlderSamples && h != nil && h.Step == 0 && h.Range == 0
 }
 
-// estimate returns the memory that the query retains for the series of a selector.
-func (p *plan) estimate(hints *storage.SelectHints) Footprint {
-	k := Footprint{Series: selectedSeriesBytes, Label: 1, steps: p.steps, point: pointBytes}
-	if p.subquery && hints != nil && hints.Step > 0 {
-		k.steps = max(k.steps, (hints.End-hints.Start-hints.Range)/hints.Step+1)
+// exec runs the evaluation that the plan is for.
+func (p *plan) exec(ctx context.Context, run func(context.Context) *promql.Result) *promql.Result {
+	ctx, p.cancel = context.WithCancel(ctx)
+	p.read.plan = p
+	defer func() {
+		p.read.plan = nil
+		p.cancel()
+		if p.restoreSlices != nil {
+			p.restoreSlices()
+		}
+		for _, s := range p.ordered {
+			s.series = nil // The engine's syntax tree refers to s for as long as the query exists.
+		}
+	}()
+	if len(p.ordered) == 0 {
+		p.admit(ctx)
 	}
-	// Bytes per point in addition to the point itself. The copy and the JSON text are not added up,
-	// because intermediate points are freed before the response is encoded.
-	var more int64
-	if p.copiesPoints {
-		k.Series += derivedSeriesBytes
-		more = pointBytes
+	result := run(ctx)
+	if result.Err == nil {
+		return result
 	}
-	if p.unaggregated {
-		k.Label += jsonLabelBytes
-		more = jsonPointBytes
+	// The engine reports only that the query was canceled.
+	if err := p.read.Err(); err != nil {
+		result.Err = err
+	} else if _, rejected := errors.AsType[*Error](p.err); rejected || errors.Is(p.err, errNeedsBatches) {
+		result.Err = p.err
 	}
-	k.point += more
-	if p.raw {
-		k.Sample, k.steps = k.point, 0
-	}
-	return k
+	return result
 }
+
+// add registers the result of a call to Select, and returns the series set for the engine.
+func (p *plan) add(ctx context.Context, h *storage.SelectHints, set storage.SeriesSet) storage.SeriesSet {
+	if p.selected == len(p.ordered) { // The function info selects series during the evaluation.
+		perSeries := selectedSeriesBytes + operandSeriesBytes + int64(min(p.grid.steps, maxPreallocated))*floatBytes
+		return &meteredSet[storage.Series]{SeriesSet: set, meter: meter{Footprint: Footprint{Series: perSeries, Label: 2}, ctx: ctx, read: p.read}}
+	}
+	s := p.ordered[p.selected]
+	s.SeriesSet, s.hints = set, *h
+	if p.selected++; p.selected == len(p.ordered) {
+		p.admit(ctx)
+	}
+	return s
+}
+
+// admit reserves the memory for the evaluation, or cancels it.
+func (p *plan) admit(ctx context.Context) {
+	defer p.read.releaseTurn()
+	if p.err = p.reserve(ctx); p.err == nil {
+		return
+	}
+	for _, s := range p.ordered {
+		s.series, s.err = nil, p.err
+	}
+	if ctx.Err() == nil { // Otherwise the engine must still see a timeout as such.
+		p.cancel()
+	}
+}
+
+func (p *plan) reserve(ctx context.Context) error {
+	r := p.read
+	m := meter{ctx: ctx, read: r}
+	for _, s := range p.ordered {
+		if err := s.load(&m); err != nil {
+			return err
+		}
+	}
+	capacity := r.budget.capacity()
+	available := float64(r.limit(capacity) - r.reservedBytes() - m.pending)
+	result, isLarge := p.upperBound(ctx, float64(capacity/largeDivisor))
+	peak := result.peak
+	if isLarge || p.batched {
+		result = p.measure(ctx)
+		switch peak = result.peak; {
+		case p.batched:
+			peak = p.chooseBatchSteps(available / 4)
+		case p.canBatch && peak > available/2:
+			return errNeedsBatches
+		}
+		if p.growing {
+			p.restoreSlices = prompatch.GrowPointSlices()
+		}
+	}
+	p.workingBytes = r.reservedBytes() + m.pending + toBytes(peak)
+	if !r.rule {
+		// Reserve for the response now, because a read that waits while it holds memory can
+		// deadlock. The real size may be much lower, so this must not cause a rejection.
+		peak = max(peak, min(responseBytes(result), available))
+	}
+	m.pending += toBytes(peak)
+	return m.flush()
+}
+
+// upperBound returns the result of the query if every series has a point at every step, and reports
+// whether its peak exceeds threshold. It reads samples only if histograms could change the answer.
+func (p *plan) upperBound(ctx context.Context, threshold float64) (result matrix, exceeds bool) {
+	const maxHistogramExpansion = 256 // size of a wide histogram relative to a float sample
+	if result = p.predict(); result.peak <= threshold && result.peak*maxHistogramExpansion > threshold {
+		for _, s := range p.ordered {
+			s.probe(ctx)
+		}
+		result = p.predict()
+	}
+	return result, result.peak > threshold
+}
+
+// measure fits the model to the selected data, and returns the result of the query.
+func (p *plan) measure(ctx context.Context) matrix {
+	for _, s := range p.ordered {
+		s.measure(ctx, max(p.statement.LookbackDelta, time.Millisecond))
+	}
+	p.groupCounts = map[parser.Expr]float64{}
+	withPreallocation := p.predict()
+	p.growing = true
+	// Growing slices costs CPU time, so it must save a good part of the memory.
+	if result := p.predict(); result.peak < withPreallocation.peak*3/4 {
+		return result
+	}
+	p.growing = false
+	return withPreallocation
+}
+
+// predict applies the model to the whole query.
+func (p *plan) predict() matrix {
+	result := p.eval(p.statement.Expr, p.grid)
+	if p.workers > 1 { // The results of the subranges are concatenated, and then copied once more.
+		result.peak = max(result.peak, 3*result.bytes)
+	}
+	return result
+}
+
+// chooseBatchSteps sets the number of steps per batch so that a batch needs at most target bytes,
+// unless smaller batches would save little. It returns the peak of one batch.
+func (p *plan) chooseBatchSteps(target float64) (peak float64) {
+	g := grid{1, p.grid.intervalMillis}
+	target = max(target, 1.25*p.eval(p.statement.Expr, g).peak)
+	for g.steps = p.grid.steps; ; g.steps = math.Ceil(g.steps / 2) {
+		if peak = p.eval(p.statement.Expr, g).peak; peak <= target || g.steps == 1 {
+			p.batchSteps = int64(g.steps)
+			return peak
+		}
+	}
+}
+
+// BatchSteps implements split.Batcher.
+func (p *plan) BatchSteps() int64 { return p.batchSteps }
+
+// Retain implements split.Batcher.
+func (p *plan) Retain(ctx context.Context, result promql.Matrix) error {
+	// The engine copies the result once it is complete.
+	if more := p.workingBytes + 2*valueBytes(result) - p.read.reservedBytes(); more > 0 {
+		p.err = p.read.reserve(ctx, more)
+	}
+	return p.err
+}
+
+// toBytes converts a prediction to a number that can be added to a reservation without overflow.
+func toBytes(x float64) int64 { return int64(min(x, 1<<60)) }

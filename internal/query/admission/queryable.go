@@ -31,7 +31,7 @@ func (q *queryable) Querier(mint, maxt int64) (storage.Querier, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &querier{labelQuerier: labelQuerier{inner, q}, series: inner}, nil
+	return &querier{labelQuerier{inner, q}, inner}, nil
 }
 
 func (q *queryable) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
@@ -44,8 +44,7 @@ func (q *queryable) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error)
 
 type querier struct {
 	labelQuerier
-	series  storage.Querier
-	waiting []*prefetchedSet // series sets of a PromQL query that have not been iterated yet
+	series storage.Querier
 }
 
 func (q *querier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
@@ -58,17 +57,10 @@ func (q *querier) Select(ctx context.Context, sorted bool, h *storage.SelectHint
 		selectCtx = hints.WithLatestOnly(ctx)
 	}
 	set := q.series.Select(selectCtx, sorted, h, ms...)
-	m := meter{Footprint: q.parent.perSeries, ctx: ctx, read: r}
 	if r.plan != nil {
-		m.Footprint = r.plan.estimate(h)
-		m.points = m.steps * m.point
+		return r.plan.add(ctx, h, set)
 	}
-	if r.plan == nil || r.plan.selectors == 1 {
-		return &meteredSet[storage.Series]{SeriesSet: set, meter: m}
-	}
-	g := &prefetchedSet{SeriesSet: set, querier: q, meter: m, next: -1}
-	q.waiting = append(q.waiting, g)
-	return g
+	return &meteredSet[storage.Series]{SeriesSet: set, meter: meter{Footprint: q.parent.perSeries, ctx: ctx, read: r}}
 }
 
 type chunkQuerier struct {
@@ -120,56 +112,6 @@ func (s *meteredSet[S]) Next() bool {
 func (s *meteredSet[S]) At() S { return s.current }
 
 func (s *meteredSet[S]) Err() error {
-	if s.err != nil {
-		return s.err
-	}
-	return s.SeriesSet.Err()
-}
-
-// prefetchedSet is a series set of a PromQL query with several selectors. Before the query receives
-// its first series, the series of all selectors are loaded and memory is reserved for them and for
-// the points computed from them. The query therefore waits only once, before it has allocated much.
-type prefetchedSet struct {
-	storage.SeriesSet
-	querier *querier
-	meter   meter
-	series  []storage.Series
-	next    int
-	err     error
-}
-
-func (q *querier) prefetch() {
-	sets := q.waiting
-	q.waiting = nil
-	var err error
-	for _, s := range sets {
-		for err == nil && s.SeriesSet.Next() {
-			s.series = append(s.series, s.SeriesSet.At())
-			err = s.meter.add(s.series[len(s.series)-1])
-		}
-		if err == nil {
-			err = s.meter.flush()
-		}
-	}
-	for _, s := range sets {
-		s.meter.read.releaseTurn()
-		if s.err = err; err != nil {
-			s.series = nil
-		}
-	}
-}
-
-func (s *prefetchedSet) Next() bool {
-	if len(s.querier.waiting) > 0 {
-		s.querier.prefetch()
-	}
-	s.next++
-	return s.next < len(s.series)
-}
-
-func (s *prefetchedSet) At() storage.Series { return s.series[s.next] }
-
-func (s *prefetchedSet) Err() error {
 	if s.err != nil {
 		return s.err
 	}

@@ -32,7 +32,7 @@ type reader struct {
 
 func (r *reader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
-	if r.pending += r.factor * int64(n); r.pending >= significantBytes {
+	if r.pending += r.factor * int64(n); r.pending >= minBatchBytes {
 		if reserveErr := Reserve(r.ctx, r.pending); reserveErr != nil {
 			return n, reserveErr
 		}

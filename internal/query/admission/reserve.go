@@ -14,25 +14,30 @@ import (
 type waiter struct {
 	*Read
 	bytes int64
-	done  chan struct{} // closed when the waiter leaves the queue
+	// starvedSince is when the waiter was found not to fit even without other reads, or zero.
+	starvedSince time.Time
+	done         chan struct{} // closed when the waiter leaves the queue
 }
 
 // reserve adds bytes to the read's reservation, and blocks until the budget has that much
 // available. Call it before allocating the memory.
 func (r *Read) reserve(ctx context.Context, bytes int64) error {
+	if err := r.acquire(ctx, bytes); err != nil {
+		return err
+	}
+	r.freeGarbage()
+	return nil
+}
+
+// acquire implements reserve.
+func (r *Read) acquire(ctx context.Context, bytes int64) error {
 	b := r.budget
 	b.mu.Lock()
-	if bytes >= significantBytes {
-		b.refreshHeap()
-	}
-	if r.err == nil && r.reserved+bytes > b.hardLimit() {
-		r.abort(tooLargeError(r.reserved+bytes, b.maxPerRead()))
-	}
-	if r.err != nil || b.tryReserve(r, bytes, len(b.queue) > 0) {
+	if r.err != nil || b.tryReserve(r, bytes, len(b.queue) > 0) || r.abortIfTooLarge(bytes) {
 		defer b.mu.Unlock()
 		return r.err
 	}
-	c := &waiter{r, bytes, make(chan struct{})}
+	c := &waiter{Read: r, bytes: bytes, done: make(chan struct{})}
 	i, _ := slices.BinarySearchFunc(b.queue, c, compareWaiters)
 	b.queue = slices.Insert(b.queue, i, c)
 	r.waiting = true
@@ -49,6 +54,17 @@ func (r *Read) reserve(ctx context.Context, bytes int64) error {
 		b.grant() // This waiter may have blocked others.
 	}
 	return cmp.Or(r.err, err)
+}
+
+// abortIfTooLarge aborts the read if it could not reserve bytes more even on an otherwise idle
+// node, and reports whether it did. The budget's mutex must be held.
+func (r *Read) abortIfTooLarge(bytes int64) bool {
+	limit := r.limit(r.budget.maxCapacity())
+	if bytes <= limit-r.reserved {
+		return false
+	}
+	r.abort(tooLargeError(r.reserved+bytes, limit))
+	return true
 }
 
 // wait blocks until it can receive from done. It returns an error if ctx is done first, or once
@@ -71,7 +87,7 @@ func (r *Read) wait(ctx context.Context, done <-chan struct{}, since time.Time) 
 func (r *Read) reserveIncrement(ctx context.Context, bytes int64) error {
 	b := r.budget
 	b.mu.Lock()
-	small := b.isSmall(r, bytes)
+	small := r.isSmall(bytes, b.capacity())
 	b.mu.Unlock()
 	if !small {
 		if err := r.acquireTurn(ctx); err != nil {
@@ -87,18 +103,21 @@ func (r *Read) resize(ctx context.Context, bytes int64) error {
 	b.mu.Lock()
 	more := bytes - r.reserved
 	if more <= 0 {
-		if -more >= significantBytes {
-			b.refreshHeap()
-		}
-		b.reserved += more
-		r.reserved = bytes
-		b.grant()
+		b.release(r, -more)
 	}
 	b.mu.Unlock()
 	if more <= 0 {
 		return nil
 	}
 	return r.reserve(ctx, more)
+}
+
+// release returns bytes of r's reservation to the budget. b.mu must be held.
+func (b *Budget) release(r *Read, bytes int64) {
+	r.reserved -= bytes
+	b.reserved.Add(-bytes)
+	b.addGarbage(bytes)
+	b.grant()
 }
 
 func (r *Read) reservedBytes() int64 {
@@ -120,9 +139,9 @@ func compareWaiters(x, y *waiter) int {
 }
 
 // isSmall reports whether r may bypass the queue when it reserves bytes more. Rule queries always
-// may. b.mu must be held.
-func (b *Budget) isSmall(r *Read, bytes int64) bool {
-	return r.rule || r.reserved+bytes <= b.capacity()/smallDivisor
+// may. The budget's mutex must be held.
+func (r *Read) isSmall(bytes, capacity int64) bool {
+	return r.rule || r.reserved+bytes <= capacity/smallDivisor
 }
 
 // tryReserve reserves bytes for r if they are available, and reports whether it did. behind
@@ -130,16 +149,16 @@ func (b *Budget) isSmall(r *Read, bytes int64) bool {
 // because otherwise a large read at the head of the queue could starve. b.mu must be held.
 func (b *Budget) tryReserve(r *Read, bytes int64, behind bool) bool {
 	limit := b.capacity()
-	if !b.isSmall(r, bytes) {
+	if !r.isSmall(bytes, limit) {
 		if behind {
 			return false
 		}
-		limit = b.maxPerRead()
+		limit = r.limit(limit)
 	}
-	if bytes > limit-b.reserved {
+	if bytes > limit-b.reserved.Load() {
 		return false
 	}
-	b.reserved += bytes
+	b.reserved.Add(bytes)
 	r.reserved += bytes
 	return true
 }
@@ -160,6 +179,9 @@ func (b *Budget) grant() {
 func (b *Budget) dequeue(c *waiter) {
 	b.queue = slices.DeleteFunc(b.queue, func(x *waiter) bool { return x == c })
 	c.waiting = false
+	if !c.starvedSince.IsZero() {
+		b.wanted.Store(0)
+	}
 	close(c.done)
 }
 

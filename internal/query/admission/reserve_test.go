@@ -16,34 +16,37 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 const mib = 1 << 20
 
 // fakeHeap lets a test set the live heap size and count garbage collections.
 type fakeHeap struct {
+	limit       int64
 	collections atomic.Uint64
 	live        atomic.Int64
 }
+
+func (h *fakeHeap) Limit() int64 { return h.limit }
 
 func (h *fakeHeap) Live() (int64, uint64) { return h.live.Load(), h.collections.Load() }
 
 func (h *fakeHeap) Collect() { h.collections.Add(1) }
 
 // newBudget returns a budget of 800 MiB, of which a single read may reserve 700 MiB.
-func newBudget(t *testing.T) (*Budget, *fakeHeap) {
-	h := &fakeHeap{}
-	h.live.Store(100 * mib)
+func newBudget(t *testing.T) (*Budget, *fakeHeap) { return newBudgetOf(t, 800*mib) }
+
+func newBudgetOf(t *testing.T, capacity int64) (*Budget, *fakeHeap) {
+	h := &fakeHeap{limit: (capacity + 20*mib) / 4 * 5}
 	h.collections.Store(1)
 	b := New(Options{
 		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		Series: func() int64 { return 0 }, Limit: func() int64 { return 1200 * mib }, Live: h.Live, Collect: h.Collect,
+		Series: func() int64 { return 0 }, Memory: memory.NewWithHeap(h),
 	})
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.refreshHeap()
-	require.EqualValues(t, 800*mib, b.capacity())
+	require.Equal(t, capacity, b.capacity())
 	return b, h
 }
 
@@ -83,36 +86,70 @@ func TestReadsWaitForEachOther(t *testing.T) {
 		require.NoError(t, <-behind)
 		second.End()
 		third.End()
-		require.Zero(t, b.reserved)
+		require.Zero(t, b.reserved.Load())
 	})
 }
 
 func TestOversizedReadIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, h := newBudget(t)
+		b, _ := newBudget(t)
 		ctx, r := b.Begin(t.Context(), "query", "")
 		defer r.End()
 		err := r.reserve(ctx, 750*mib)
 		require.ErrorContains(t, err, "needs at least 750MiB of memory, but this node has only 700MiB for queries")
 		require.Equal(t, 422, r.Refusal().Status())
-		require.GreaterOrEqual(t, h.collections.Load(), uint64(3), "garbage must be collected first, because the read might fit afterward")
 		require.Error(t, ctx.Err())
 	})
 }
 
-// A read that does not fit at first is admitted once a garbage collection shrinks the heap.
-func TestGarbageCollectionAdmitsRead(t *testing.T) {
+// A read that does not fit beside a backlog of samples makes the storage flush, and waits for that.
+func TestReadWaitsForFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, h := newBudget(t)
-		h.live.Store(900 * mib)
-		h.Collect()
+		b, _ := newBudget(t)
+		policy := b.opts.Memory
+		var samples atomic.Int64
+		samples.Store(240 * mib)
+		policy.Track(memory.Samples, samples.Load)
+
 		ctx, r := b.Begin(t.Context(), "query", "")
+		require.ErrorContains(t, r.reserve(ctx, 600*mib), "retry later")
+		require.Equal(t, 503, r.Refusal().Status())
+		r.End()
+		require.Zero(t, policy.Used(memory.Queries))
+
+		ctx, r = b.Begin(t.Context(), "query", "")
 		defer r.End()
-		result := reserveAsync(ctx, r, 500*mib)
-		require.Empty(t, result)
-		h.live.Store(100 * mib)
+		result := reserveAsync(ctx, r, 600*mib)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		require.Less(t, policy.Allowance(memory.Samples), samples.Load())
+		_, rule := begin(t, b, KindRule, 100*mib)
+		rule.End()
+		samples.Store(0)
 		require.NoError(t, <-result)
+		require.EqualValues(t, 600*mib, policy.Used(memory.Queries))
 	})
+}
+
+func TestReadsAtSeriesLimit(t *testing.T) {
+	b, _ := newBudget(t)
+	series := b.opts.Memory.Allowance(memory.Series)
+	b.opts.Memory.Track(memory.Series, func() int64 { return series })
+	_, query := begin(t, b, "query", series/3)
+	defer query.End()
+	_, rule := begin(t, b, KindRule, series/10)
+	rule.End()
+}
+
+// The memory of a finished read is collected before another read needs it, and only then.
+func TestGarbageIsCollectedBeforeReuse(t *testing.T) {
+	b, h := newBudget(t)
+	for _, step := range []struct{ bytes, collections int64 }{{300 * mib, 0}, {300 * mib, 0}, {mib, 0}, {300 * mib, 2}, {300 * mib, 0}} {
+		before := h.collections.Load()
+		_, r := begin(t, b, "query", step.bytes)
+		r.End()
+		require.EqualValues(t, step.collections, h.collections.Load()-before)
+	}
 }
 
 // If two reads each wait for memory that the other has reserved, the newer one is aborted and the
@@ -148,7 +185,7 @@ func TestWaitIsCanceledOrTimesOut(t *testing.T) {
 		began := time.Now()
 		require.ErrorContains(t, second.reserve(ctx, 200*mib), "waited 1m0s")
 		require.Equal(t, time.Minute, time.Since(began))
-		require.EqualValues(t, 600*mib, b.reserved)
+		require.EqualValues(t, 600*mib, b.reserved.Load())
 	})
 }
 
@@ -160,7 +197,7 @@ func TestLargestReadIsAbortedWhenHeapIsFull(t *testing.T) {
 		ctx2, large := begin(t, b, "query", 20*mib)
 		defer small.End()
 		defer large.End()
-		h.live.Store(1100 * mib)
+		h.live.Store(1000 * mib)
 		h.Collect()
 		<-ctx2.Done()
 		require.ErrorContains(t, large.Err(), "largest query")
@@ -208,7 +245,7 @@ func manyReads(t *testing.T, random *rand.Rand) {
 			r.releaseTurn()
 			time.Sleep(duration)
 			b.mu.Lock()
-			require.LessOrEqual(t, b.reserved, b.capacity())
+			require.LessOrEqual(t, b.reserved.Load(), b.capacity())
 			b.mu.Unlock()
 			if r.resize(ctx, r.reservedBytes()+last) == nil {
 				succeeded.Add(1)
@@ -217,7 +254,7 @@ func manyReads(t *testing.T, random *rand.Rand) {
 	}
 	all.Wait()
 	require.Greater(t, succeeded.Load(), int32(50))
-	require.Zero(t, b.reserved)
+	require.Zero(t, b.reserved.Load())
 	require.Empty(t, b.queue)
 	require.Empty(t, b.turnQueue)
 	require.Nil(t, b.turn)

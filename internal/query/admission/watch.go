@@ -5,11 +5,18 @@ package admission
 
 import "time"
 
-// watchInterval is how often the heap is checked while reads are running.
-const watchInterval = 50 * time.Millisecond
+const (
+	// watchInterval is how often the heap and the allowance are checked while reads are running.
+	watchInterval = 50 * time.Millisecond
+	// maxStarvation limits the wait for memory that is held by anything other than reads, because
+	// the waiter blocks the queue and that memory may never be freed.
+	maxStarvation = 10 * time.Second
+	// minCulpritAge is the time that a small read needs to fill the heap.
+	minCulpritAge = 2 * watchInterval
+)
 
-// watch admits waiting reads when the garbage collector has freed memory, and aborts reads that can
-// never be admitted. It runs until Close is called.
+// watch admits waiting reads when the allowance has grown, and aborts reads that cannot be
+// admitted. It runs until Close is called.
 func (b *Budget) watch() {
 	t := time.NewTicker(watchInterval)
 	defer t.Stop()
@@ -18,42 +25,46 @@ func (b *Budget) watch() {
 		case <-b.stop:
 			return
 		case <-t.C:
-		}
-		if b.check() {
-			b.opts.Collect()
+			b.check()
 		}
 	}
 }
 
-// check runs one iteration of watch. It reports whether a garbage collection is needed to decide if
-// the waiting reads can be admitted.
-func (b *Budget) check() (collect bool) {
+// check runs one iteration of watch.
+func (b *Budget) check() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.reads) == 0 {
-		return false
+		return
 	}
-	b.refreshHeap()
 	b.grant()
 	b.abortLargest()
-	if len(b.queue) == 0 || b.canProgress() {
-		b.blockedAtGC = 0
-		return false
+	b.wanted.Store(0)
+	if len(b.queue) == 0 {
+		return
 	}
-	if b.blockedAtGC == 0 {
-		b.blockedAtGC = b.heap.collections
+	switch first := b.queue[0]; {
+	case first.err != nil, first.abortIfTooLarge(first.bytes):
+	case first.reserved+first.bytes > first.limit(b.capacity()):
+		b.awaitOtherConsumers(first)
+	case !b.canProgress():
+		b.breakDeadlock(first.Read)
 	}
-	if b.heap.collections < b.blockedAtGC+poolDrainCycles {
-		return true
-	}
-	b.blockedAtGC = 0
-	b.breakDeadlock()
-	return false
 }
 
-// poolDrainCycles is the number of garbage collections after which the PromQL engine's pools have
-// released the buffers of finished queries.
-const poolDrainCycles = 2
+// awaitOtherConsumers handles a waiter that would not fit even if it were the only read. Reporting
+// its demand lowers the allowance of the other consumers, which makes the storage flush. b.mu must
+// be held.
+func (b *Budget) awaitOtherConsumers(c *waiter) {
+	if c.starvedSince.IsZero() {
+		c.starvedSince = time.Now()
+	}
+	if time.Since(c.starvedSince) >= maxStarvation {
+		c.abort(b.busyError(time.Since(c.began)))
+		return
+	}
+	b.wanted.Store(c.bytes)
+}
 
 // canProgress reports whether some read has reserved memory and is not waiting, and so will
 // eventually release that memory. b.mu must be held.
@@ -66,41 +77,46 @@ func (b *Budget) canProgress() bool {
 	return false
 }
 
-// breakDeadlock aborts a read when all reads with a reservation are blocked. If other reads hold
-// the memory that the first waiter needs, it aborts the newest of them. Otherwise it aborts the
-// first waiter. b.mu must be held.
-func (b *Budget) breakDeadlock() {
-	first := b.queue[0]
-	others := b.reserved - first.reserved
-	if others <= b.capacity()/headroomDivisor { // The others hold too little to matter.
-		first.abort(tooLargeError(first.reserved+first.bytes, b.maxPerRead()-others))
-		return
-	}
+// breakDeadlock aborts the newest read that holds memory for which first is waiting. It is called
+// when all reads with a reservation are blocked. b.mu must be held.
+func (b *Budget) breakDeadlock(first *Read) {
 	var newest *Read
 	for r := range b.reads {
-		if r != first.Read && r.reserved > 0 && (newest == nil || r.seq > newest.seq) {
+		if r != first && r.reserved > 0 && (newest == nil || r.seq > newest.seq) {
 			newest = r
 		}
 	}
-	newest.abort(b.busyError(time.Since(newest.began)))
+	if newest != nil && newest.err == nil {
+		newest.abort(b.busyError(time.Since(newest.began)))
+	}
 }
 
 // abortLargest aborts the largest read if the live heap is close to the memory limit, which means
-// that the reservations are too low. It aborts at most one read per garbage collection, because
-// only the next collection shows the effect. b.mu must be held.
+// that some reservation is too low. It aborts at most one read per garbage collection, because only
+// the next collection shows the effect. b.mu must be held.
 func (b *Budget) abortLargest() {
-	if float64(b.heap.live) < float64(b.opts.Limit())*abortFraction || b.abortedAtGC == b.heap.collections {
+	critical, collections := b.opts.Memory.Critical()
+	if !critical || b.abortedAtGC == collections {
 		return
 	}
+	capacity := b.capacity()
 	var largest *Read
 	for r := range b.reads {
-		if r.err == nil && (largest == nil || r.reserved > largest.reserved || r.reserved == largest.reserved && r.seq > largest.seq) {
+		if r.err != nil || r.reserved <= capacity/smallDivisor && time.Since(r.began) < minCulpritAge {
+			continue
+		}
+		if largest == nil || r.reserved > largest.reserved || r.reserved == largest.reserved && r.seq > largest.seq {
 			largest = r
 		}
 	}
-	if largest != nil {
-		largest.abort(b.outOfMemoryError())
-		b.abortedAtGC = b.heap.collections
+	if largest == nil {
+		return
+	}
+	b.abortedAtGC = collections
+	if others := b.reserved.Load() - largest.reserved; capacity-others < b.maxCapacity()/2 {
+		largest.abort(overloadError())
+	} else {
+		largest.abort(outOfMemoryError())
 	}
 }
 
@@ -122,38 +138,4 @@ func truncate(s string) string {
 		return s
 	}
 	return s[:maxLoggedText] + "..."
-}
-
-// heapEstimate estimates base, the size of the live heap excluding reads.
-type heapEstimate struct {
-	live        int64
-	collections uint64
-	idle        int64 // lowest live heap since the last collection without reservations
-	base        int64
-}
-
-// observe updates the estimate from a garbage collection during which reads had reserved the given
-// bytes. The reads may not have allocated that memory yet, so live-reserved can be too low. The
-// estimate is therefore at least the idle heap size, and at most live.
-func (m *heapEstimate) observe(live int64, collections uint64, reserved int64) {
-	if collections == m.collections {
-		return
-	}
-	m.live, m.collections = live, collections
-	if reserved == 0 {
-		m.idle = live
-	}
-	m.idle = min(m.idle, live)
-	m.base = max(m.idle, live-reserved)
-}
-
-// significantBytes is the smallest change in reservations that justifies calling refreshHeap, which
-// takes about as long as a small query.
-const significantBytes = 1 << 20
-
-// refreshHeap updates the heap estimate from the last garbage collection. It must be called before
-// b.reserved changes by significantBytes or more. b.mu must be held.
-func (b *Budget) refreshHeap() {
-	live, collections := b.opts.Live()
-	b.heap.observe(live, collections, b.reserved)
 }

@@ -12,6 +12,9 @@
 // If a subrange fails, if the subranges together exceed the sample limit, or if a warning depends
 // on the order of evaluation, the second engine evaluates the query again without splitting. So the
 // outcome is always that of the unsplit query.
+//
+// A query that needs much memory can instead evaluate its subranges one after the other; see
+// Query.ExecInBatches.
 package split
 
 import (

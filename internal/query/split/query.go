@@ -5,7 +5,6 @@ package split
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -27,13 +26,26 @@ type Query struct {
 	data           storage.Queryable
 	newWorkerQuery func(storage.Queryable) (promql.Query, error) // Creates the same query on Engine.worker.
 	perStep        bool
-	noSplit        bool // Whether the query must not be split, as when its peak samples are reported.
+	noSplit        bool    // Whether the query must not be split, as when its peak samples are reported.
+	batcher        Batcher // Set by ExecInBatches.
 }
 
 // Exec implements promql.Query.
 func (q *Query) Exec(ctx context.Context) *promql.Result {
-	q.noSplit = q.perStep || q.engine.disabled || q.engine.logged.Load() || ctx.Value(noSplitKey{}) != nil
+	q.noSplit = q.mustNotSplit(ctx)
 	return q.Query.Exec(ctx)
+}
+
+// Workers returns the number of subranges that Exec would evaluate in parallel.
+func (q *Query) Workers(ctx context.Context) int {
+	if q.mustNotSplit(ctx) {
+		return 1
+	}
+	return max(1, len(q.subranges(q.Statement().(*parser.EvalStmt))))
+}
+
+func (q *Query) mustNotSplit(ctx context.Context) bool {
+	return q.perStep || q.engine.disabled || q.engine.logged.Load() || ctx.Value(noSplitKey{}) != nil
 }
 
 // Querier implements storage.Queryable. The engine calls it just before it evaluates the query,
@@ -45,7 +57,7 @@ func (q *Query) Querier(mint, maxt int64) (storage.Querier, error) {
 	}
 	s := q.Statement().(*parser.EvalStmt)
 	ranges := q.subranges(s)
-	if len(ranges) < 2 {
+	if len(ranges) < 2 && q.batcher == nil {
 		return data, nil
 	}
 	selections := q.selections()
@@ -53,7 +65,7 @@ func (q *Query) Querier(mint, maxt int64) (storage.Querier, error) {
 		return data, nil
 	}
 	return &resultQuerier{
-		Querier: data, query: q, fullRange: timeRange{s.Start, s.End},
+		Querier: data, query: q, fullRange: timeRange{s.Start, s.End}, step: s.Interval,
 		replaced: prompatch.ReplaceExpression(q.Query), subranges: ranges, selections: selections,
 	}, nil
 }
@@ -85,30 +97,30 @@ type selection struct {
 	matchers []*labels.Matcher
 }
 
-var errDryRun = errors.New("dry run finished")
-
 // selections returns the Select calls that the engine makes for the full range, by doing a dry run.
-// It returns nil if the query fails before it reads any series.
+// It returns nil if the query fails before it selects any series.
 func (q *Query) selections() []selection {
-	p := &dryRunQuerier{Querier: storage.NoopQuerier()}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	p := &dryRunQuerier{Querier: storage.NoopQuerier(), cancel: cancel}
 	dryRun, err := q.newWorkerQuery(storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return p, nil }))
 	if err != nil {
 		return nil
 	}
 	defer dryRun.Close()
-	if err := dryRun.Exec(context.Background()).Err; !errors.Is(err, errDryRun) {
-		return nil
-	}
+	dryRun.Exec(ctx) // The result is always an error.
 	return p.selections
 }
 
-// dryRunQuerier records the calls to Select, and fails the query when it reads a series.
+// dryRunQuerier records the calls to Select, and cancels the query before it evaluates anything.
 type dryRunQuerier struct {
 	storage.Querier
 	selections []selection
+	cancel     context.CancelFunc
 }
 
 func (p *dryRunQuerier) Select(_ context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	p.selections = append(p.selections, selection{h, ms})
-	return storage.ErrSeriesSet(errDryRun)
+	p.cancel()
+	return storage.EmptySeriesSet()
 }

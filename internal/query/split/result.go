@@ -7,7 +7,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
@@ -26,6 +28,7 @@ type resultQuerier struct {
 	query           *Query
 	replaced        *prompatch.ReplacedExpression
 	fullRange       timeRange
+	step            time.Duration
 	subranges       []timeRange
 	selections      []selection
 
@@ -88,19 +91,16 @@ func (s resultSet) Err() error { return s.err }
 // Warnings implements storage.SeriesSet.
 func (s resultSet) Warnings() annotations.Annotations { return s.warnings }
 
-// evaluate computes the result, and falls back to the unsplit query where the two could differ.
+// evaluate computes the result.
 func (a *resultQuerier) evaluate() {
 	if a.err = a.selectSeries(); a.err != nil {
 		return
 	}
-	if !a.allShared() {
-		a.subranges = []timeRange{a.fullRange}
+	run := a.runParallel
+	if a.query.batcher != nil {
+		run = a.runBatches
 	}
-	values, err := a.run(a.subranges...)
-	needsRetry := err != nil || a.samples.PeakSamples > a.query.engine.maxSamples || hasOrderDependentWarning(a.warnings)
-	if needsRetry && len(a.subranges) > 1 && a.ctx.Err() == nil {
-		values, err = a.run(a.fullRange)
-	}
+	values, err := run()
 	if err != nil {
 		a.series = []storage.Series{errorSeries{err}}
 		return
@@ -109,6 +109,20 @@ func (a *resultQuerier) evaluate() {
 	for i, s := range values {
 		a.series[i] = promql.NewStorageSeries(s)
 	}
+}
+
+// runParallel evaluates the subranges, and falls back to the unsplit query where the two could
+// differ.
+func (a *resultQuerier) runParallel() (promql.Matrix, error) {
+	if !a.allShared() {
+		a.subranges = []timeRange{a.fullRange}
+	}
+	values, err := a.run(a.subranges...)
+	needsRetry := err != nil || a.samples.PeakSamples > a.query.engine.maxSamples || hasOrderDependentWarning(a.warnings)
+	if needsRetry && len(a.subranges) > 1 && a.ctx.Err() == nil {
+		return a.run(a.fullRange)
+	}
+	return values, err
 }
 
 // hasOrderDependentWarning reports whether ws has a warning whose text includes a number that
@@ -182,6 +196,10 @@ func (a *resultQuerier) run(ranges ...timeRange) (promql.Matrix, error) {
 			return nil, err
 		}
 		a.warnings.Merge(r.Warnings)
+		values = slices.Clone(values)
+		for k, s := range values { // The spare capacity of a slice may belong to another series.
+			values[k].Floats, values[k].Histograms = slices.Clip(s.Floats), slices.Clip(s.Histograms)
+		}
 		all = concat(all, values)
 	}
 	return all, nil
@@ -210,9 +228,8 @@ func concat(a, b promql.Matrix) promql.Matrix {
 			out, b = append(out, b[0]), b[1:]
 		default:
 			s := a[0]
-			// Cap the slice, because its spare capacity may belong to another series.
-			s.Floats = append(s.Floats[:len(s.Floats):len(s.Floats)], b[0].Floats...)
-			s.Histograms = append(s.Histograms[:len(s.Histograms):len(s.Histograms)], b[0].Histograms...)
+			s.Floats = append(s.Floats, b[0].Floats...)
+			s.Histograms = append(s.Histograms, b[0].Histograms...)
 			out, a, b = append(out, s), a[1:], b[1:]
 		}
 	}

@@ -35,6 +35,27 @@ func splittable(e parser.Expr, maxRange time.Duration) bool {
 	}), e, nil) == nil && selects
 }
 
+// batchable is like splittable, but also accepts expressions for which splitting repeats work.
+func batchable(e parser.Expr) bool {
+	var selects, hasSubquery, hasFixedTime bool
+	independent := parser.Walk(visitor(func(n parser.Node) bool {
+		switch n := n.(type) {
+		case *parser.VectorSelector:
+			selects, hasFixedTime = true, hasFixedTime || n.Timestamp != nil
+			return !n.Anchored && !n.Smoothed
+		case *parser.SubqueryExpr:
+			hasSubquery, hasFixedTime = true, hasFixedTime || n.Timestamp != nil
+		case *parser.Call:
+			return n.Func.Name != "info"
+		case *parser.AggregateExpr:
+			return isConstant(n.Param)
+		}
+		return true
+	}), e, nil) == nil
+	// In a subquery, the engine derives the offset for the @ modifier from the first step.
+	return independent && selects && (!hasSubquery || !hasFixedTime)
+}
+
 func isConstant(e parser.Expr) bool {
 	switch e.(type) {
 	case nil, *parser.NumberLiteral, *parser.StringLiteral:

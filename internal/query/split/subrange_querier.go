@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// Shared is a series that several goroutines can read concurrently. A query is split only if all of
-// its series implement it.
+// Shared is a series that several goroutines can read concurrently. A query runs in parallel only if
+// all of its series implement it.
 type Shared interface {
 	storage.Series
 	// From returns a view of the series without the samples before t.
@@ -69,10 +69,10 @@ func (s *listSeriesSet) Next() bool {
 
 // At implements storage.SeriesSet.
 func (s *listSeriesSet) At() storage.Series {
-	if s.first {
-		return s.series[s.at]
+	if shared, ok := s.series[s.at].(Shared); ok && !s.first {
+		return shared.From(s.from)
 	}
-	return s.series[s.at].(Shared).From(s.from)
+	return s.series[s.at]
 }
 
 // Err implements storage.SeriesSet.
