@@ -113,7 +113,8 @@ func senders(f *fsm.FSM) []Sender {
 
 func seriesUse(f *fsm.FSM) SeriesUse {
 	limit := f.SeriesLimit()
-	use := SeriesUse{Used: f.SeriesCount(), Limit: limit.Series, LimitedBy: limit.Node, Short: limit.Short, Top: f.TopMetrics()}
+	use := SeriesUse{Used: f.SeriesCount(), Short: limit.Short, Top: f.TopMetrics()}
+	use.Limit, use.LimitedBy = limit.Effective()
 	if use.Top == nil {
 		use.Top = []table.MetricSeries{}
 	}

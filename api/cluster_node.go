@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/attribute"
@@ -72,6 +73,7 @@ type nodeStatus struct {
 	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
 	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
 	ScrapeState         *reported[scrapeState]                `json:"scrape_state,omitempty"`
+	SeriesOffenders     *reported[[]fsm.Offender]             `json:"series_offenders,omitempty"`
 	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
 	SettingsDifferences *reported[[]settingDifference]        `json:"settings_differences,omitempty"`
 	SizeCutoff          *reported[int64]                      `json:"size_cutoff,omitempty"`

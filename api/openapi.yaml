@@ -110,6 +110,16 @@
                                               series: {type: integer, description: Maximum number of series. Absent if unlimited.}
                                               label_bytes: {type: integer, description: Maximum total size of all labels. Absent if unlimited.}
                                               short: {type: boolean, description: Whether the node is low on memory.}
+                                              bytes: {type: integer, description: 'Maximum size of all series, counted as their labels plus 500 bytes each. If present, series and label_bytes are estimates.'}
+                                              max_series: {type: integer, description: 'The value of --storage.max-series, if it is a number and bytes is present.'}
+                                          series_offenders:
+                                            type: array
+                                            description: The jobs and metrics whose new series the node has rejected in the last 30 seconds. An item without fields stands for too many new jobs or metric names.
+                                            items:
+                                              type: object
+                                              properties:
+                                                job: {type: string, description: Absent if the series are of any job or of none.}
+                                                metric: {type: string, description: Absent if the series are of many metrics.}
                                           catch_up:
                                             type: object
                                             description: Progress of a running snapshot catch-up.

@@ -41,6 +41,8 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 		f.applyCutoff(int64(x))
 	case entry.GuardedCutoff:
 		f.applyGuardedCutoff(x)
+	case entry.Forget:
+		f.applyForget(x)
 	case entry.LowerCutoff:
 		err = f.lowerCutoff(index, int64(x))
 	case entry.ClockBack:

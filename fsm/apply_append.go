@@ -30,8 +30,9 @@ type appendOp struct {
 	known  []*table.Series // Series of the samples in entry.Append.Known, by position.
 	fresh  []freshSeries
 
-	sender pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
-	dedup  dedupResult
+	sender      pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
+	dedup       dedupResult
+	forgottenTo int64 // See FSM.forgottenTo. Only set if there is a sender.
 }
 
 // freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its
@@ -185,6 +186,11 @@ func (a *appendOp) applySample(u pendingSample) error {
 	if !u.x.Valid() || s == nil && u.fresh.invalid {
 		a.reject(u, Invalid)
 		return nil
+	}
+	if a.sender.Replica != 0 && u.x.T <= a.forgottenTo {
+		if out, err := a.deduplicateForgotten(u, s); out || err != nil {
+			return err
+		}
 	}
 	if s != nil && a.sender.Replica != 0 {
 		if out, err := a.deduplicate(u, s); out || err != nil {

@@ -39,6 +39,7 @@ func (a *appendOp) registerSender(e *entry.Append) {
 		}
 	}
 	a.sender = a.f.table.Load().Senders.Observe(e.Replica, newest)
+	a.forgottenTo = a.f.forgottenTo()
 }
 
 // deduplicate reports whether a replica's sample is dropped because the other replica's sample
@@ -48,6 +49,25 @@ func (a *appendOp) deduplicate(u pendingSample, s *table.Series) (bool, error) {
 	before, last := p.Holder, s.LastT().Load()
 	down := u.x.H == nil && u.x.FH == nil && u.x.V == 0 && s.Labels.Get(model.MetricNameLabel) == "up"
 	return a.applyVerdict(u, s, before, last, p.Next(u.x, down, a.sender, last))
+}
+
+// deduplicateForgotten reports whether a replica's sample is dropped because the other replica had
+// covered the same scrape before the series was forgotten. s is nil if the series has not returned.
+func (a *appendOp) deduplicateForgotten(u pendingSample, s *table.Series) (bool, error) {
+	var ls labels.Labels
+	switch {
+	case u.x.T < a.f.minValidTime, s != nil && u.x.T <= s.LastT().Load():
+		return false, nil
+	case s != nil:
+		ls = s.Labels
+	default:
+		ls = u.fresh.labels
+	}
+	covered, err := a.f.coveredByStored(ls, u.x.T)
+	if covered {
+		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)
+	}
+	return covered, err
 }
 
 // applyVerdict carries out the deduplication verdict v for a sample and reports whether the sample

@@ -10,8 +10,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// The memtable is frozen once deletes have dropped more than 1/freezeAfterDropDivisor of the
-// series.
+// The memtable is frozen once more than 1/freezeAfterDropDivisor of the series have been deleted or
+// forgotten.
 const freezeAfterDropDivisor = 8
 
 // Erasures returns the number of entries since Open that have removed samples, mainly deletes.
@@ -46,14 +46,18 @@ func (f *FSM) dropEmptiedSeries(d storage.Deletion) {
 	t := f.table.Load()
 	n := t.Drop(func(ls labels.Labels, lastT int64) bool { return lastT <= d.Maxt && d.Matches(ls) })
 	f.afterSeriesDropped(n)
-	if f.droppedSinceFreeze += int64(n); f.droppedSinceFreeze > t.N.Load()/freezeAfterDropDivisor {
+	f.freezeAfterDrop(n)
+}
+
+func (f *FSM) freezeAfterDrop(dropped int) {
+	if f.droppedSinceFreeze += int64(dropped); f.droppedSinceFreeze > f.SeriesCount()/freezeAfterDropDivisor {
 		f.droppedSinceFreeze = 0
-		f.store.Freeze() // Flushing the memtable frees the memory of the deleted samples.
+		f.store.Freeze() // Flushing the memtable frees the memory of the dropped series.
 	}
 }
 
-// afterSeriesDropped updates the state after series without samples at or above minValidTime were
-// dropped from the series table.
+// afterSeriesDropped updates the state after series were dropped from the series table. If they may
+// have samples at or above minValidTime, the caller must raise storedTo further.
 func (f *FSM) afterSeriesDropped(dropped int) {
 	if dropped == 0 {
 		return

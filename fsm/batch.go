@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -25,18 +26,22 @@ type Batch struct {
 	f     *FSM
 	entry entry.Append
 
-	predictor  int           // Index into table.Series.After that predicts the next series.
-	cur        *table.Series // The current series, or nil if it is not in the local table.
-	curLabels  labels.Labels // Labels of the current series if cur is nil.
-	curHash    uint64        // Hash of curLabels.
-	curFresh   int           // Index of curLabels in entry.Series, or -1.
-	reserved   bool          // The current series may exceed the limit; see UseSeriesReserve.
-	curInvalid bool          // The labels of the current series cannot be stored.
+	predictor  int             // Index into table.Series.After that predicts the next series.
+	cur        *table.Series   // The current series, or nil if it is not in the local table.
+	curLabels  labels.Labels   // Labels of the current series if cur is nil.
+	curHash    uint64          // Hash of curLabels.
+	curFresh   int             // Index of curLabels in entry.Series, or -1.
+	reserved   bool            // The current series may exceed the limit; see UseSeriesReserve.
+	curCause   fairshare.Cause // Why the series limit has rejected the current series, if it has.
+	curInvalid bool            // The labels of the current series cannot be stored.
 
-	known      []*table.Series  // Series that the entry refers to by ID.
-	symbols    []uint64         // Hashes of the strings added by Symbol.
-	fresh      map[uint64][]int // Indexes in entry.Series by label hash.
-	freshBytes int64            // Size of the labels in entry.Series.
+	known   []*table.Series  // Series that the entry refers to by ID.
+	symbols []uint64         // Hashes of the strings added by Symbol.
+	fresh   map[uint64][]int // Indexes in entry.Series by label hash.
+
+	reservation *reservation // Room for entry.Series, or nil.
+	rejection   limitRejection
+	offender    *Offender // The offender that was last recorded, or nil.
 
 	localVerdicts   []localVerdict
 	keepStarts      bool   // Start timestamps are stored.
@@ -56,8 +61,8 @@ func (f *FSM) NewBatch() *Batch {
 
 // Release returns the batch to a pool. The batch must not be used afterwards.
 func (b *Batch) Release() {
-	if n := len(b.entry.Series); n > 0 {
-		b.f.limiter.pending.releaseAt(pendingRelease{b.out.Index, int64(n), b.freshBytes})
+	if b.reservation != nil {
+		b.f.limiter.pending.releaseAt(b.reservation, b.out.Index)
 	}
 	b.entry.Reset()
 	clear(b.known)

@@ -98,7 +98,7 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 		}
 		work = again
 	}
-	out := b.outcome(b.f.seriesLimitAdvice)
+	out := b.outcome(b.seriesLimitAdvice)
 	if b.behind {
 		return out, ErrBehind
 	}

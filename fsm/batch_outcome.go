@@ -29,8 +29,8 @@ type Outcome struct {
 	// RefusedExemplars counts the exemplars that were not stored because the series has a newer
 	// one, the series is unknown, or Settings.MaxExemplars is zero.
 	RefusedExemplars int
-	// Advice is set if samples were rejected as TooManySeries. It names the fastest-growing metric
-	// and suggests a remedy.
+	// Advice is set if samples were rejected as TooManySeries. It names the offender and suggests a
+	// remedy.
 	Advice string
 }
 

@@ -45,6 +45,9 @@ func (b *Batch) precheck(x storage.Sample) bool {
 		if !b.overLimit() {
 			return false
 		}
+		if !x.IsStale() { // A stale marker would not have created the series anyway.
+			b.recordRejection()
+		}
 		b.decideLocally(x, TooManySeries)
 		return true
 	case x.T > b.cur.LastT().Load():

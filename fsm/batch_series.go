@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -30,7 +31,7 @@ func (b *Batch) Series(ls labels.Labels) {
 		return
 	}
 	b.cur, b.curLabels, b.curInvalid = nil, ls, !storage.Storable(ls)
-	b.curFresh, b.reserved = b.findFresh(b.curHash, ls), false
+	b.curFresh, b.reserved, b.curCause = b.findFresh(b.curHash, ls), false, fairshare.None
 }
 
 // SeriesByKey selects the series with the given key (see table.AppendKey), and reports whether it
@@ -88,11 +89,6 @@ func (b *Batch) Labels() labels.Labels {
 	return b.curLabels
 }
 
-// UseSeriesReserve allows the current series to be created even if the series limit has been
-// reached, up to a small reserve. It is meant for the few series that report on the monitoring
-// itself, such as up and ALERTS.
-func (b *Batch) UseSeriesReserve() { b.reserved = true }
-
 // findFresh returns the index of ls in entry.Series, or -1.
 func (b *Batch) findFresh(hash uint64, ls labels.Labels) int {
 	for _, i := range b.fresh[hash] {
@@ -115,9 +111,7 @@ func (b *Batch) addFresh(hash uint64, ls labels.Labels) int {
 		b.fresh = map[uint64][]int{}
 	}
 	b.fresh[hash] = append(b.fresh[hash], i)
-	size := int64(ls.ByteSize())
-	b.freshBytes += size
-	b.f.limiter.pending.add(1, size)
+	b.f.limiter.pending.add(b.reserve(), sizeOf(ls))
 	return i
 }
 
@@ -151,10 +145,4 @@ func (b *Batch) target() (*entry.Samples, chunks.HeadSeriesRef) {
 		b.curFresh = b.addFresh(b.curHash, b.curLabels)
 	}
 	return &b.entry.Fresh, chunks.HeadSeriesRef(b.curFresh)
-}
-
-// overLimit reports whether the current series is new and would exceed the series limit.
-func (b *Batch) overLimit() bool {
-	return b.cur == nil && b.curFresh < 0 &&
-		b.f.limiter.isFull(&b.f.table, b.f.applied.index.Load(), int64(b.curLabels.ByteSize()), b.reserved)
 }

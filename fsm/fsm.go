@@ -96,7 +96,7 @@ type FSM struct {
 
 	// Used only by the apply goroutine.
 
-	droppedSinceFreeze int64           // Series dropped by deletes since one last froze the memtable.
+	droppedSinceFreeze int64           // Series deleted or forgotten since that last froze the memtable.
 	decodeBuf          entry.Append    // Reused by Apply.
 	resolveBuf         []*table.Series // Reused by resolve.
 }
@@ -136,6 +136,7 @@ func Open(o Options, from string) (*FSM, error) {
 	f.Ring = exemplars.New(o.Registerer)
 	f.table.Store(table.New(f.sums, o.hashClasses))
 	f.LimitSeries(SeriesLimit{})
+	f.trackSeriesMemory()
 	f.restoreTables(&snapshot.State{
 		Header: snapshot.Header{MaxT: storage.NoTime, StoredTo: storage.NoTime, MetadataSince: storage.NoTime},
 	}, newStreamedTables())

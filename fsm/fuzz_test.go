@@ -156,6 +156,11 @@ func FuzzGuardedCutoff(f *testing.F) {
 	fuzzKind(f, entry.KindGuardedCutoff, entry.EncodeGuardedCutoff, func(*testing.T, entry.GuardedCutoff) {})
 }
 
+func FuzzForget(f *testing.F) {
+	addSeeds(f, "forget", payloadOf)
+	fuzzKind(f, entry.KindForget, entry.EncodeForget, func(*testing.T, entry.Forget) {})
+}
+
 func FuzzShipped(f *testing.F) {
 	addSeeds(f, "shipped", payloadOf)
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})    // 2^64-1 names.

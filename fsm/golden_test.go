@@ -219,6 +219,8 @@ func TestGoldenOtherKinds(t *testing.T) {
 	}
 	require.EqualValues(t, base, goldenKind[entry.ClockBack](t, "clock-back", entry.KindClockBack, entry.EncodeClockBack(base)))
 	require.EqualValues(t, base, goldenKind[entry.LowerCutoff](t, "lower-cutoff", entry.KindLowerCutoff, entry.EncodeLowerCutoff(base)))
+	forget := entry.Forget{Before: base, Job: "shop", Metric: "requests_total"}
+	require.Equal(t, forget, goldenKind[entry.Forget](t, "forget", entry.KindForget, entry.EncodeForget(forget)))
 	guarded := entry.GuardedCutoff{To: base, Seen: 300}
 	require.Equal(t, guarded, goldenKind[entry.GuardedCutoff](t, "guarded-cutoff", entry.KindGuardedCutoff,
 		entry.EncodeGuardedCutoff(guarded)))

@@ -4,135 +4,195 @@
 package fsm
 
 import (
-	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 )
 
-// SeriesLimit determines when a Batch rejects new series. Samples of existing series are not
-// affected. Only the proposer enforces the limit, and Apply never does, so nodes need not agree on
-// it.
+// SeriesLimit determines when a Batch rejects the new series of tenants that exceed their fair
+// share. Other tenants may use a reserve above the limit; see package fairshare. Samples of
+// existing series are not affected. Only the proposer enforces the limit, and Apply never does, so
+// nodes need not agree on it.
 type SeriesLimit struct {
 	// Series limits the number of series, and LabelBytes the total size of their labels. 0 means no
 	// limit.
 	Series, LabelBytes int64
 	// Node and LabelNode are the nodes whose capacities set Series and LabelBytes, respectively.
 	Node, LabelNode string
-	// Short is the ID of a node that is currently low on memory, or empty. While it is set, new
-	// series are rejected.
+	// Short is the ID of a node that is currently low on memory, or empty. While it is set, only
+	// rule output and reserved series are created.
 	Short string
+
+	// Bytes limits the size of all series, as computed by NominalBytes. 0 means no limit.
+	Bytes int64
+	// BytesNode is the node whose memory sets Bytes.
+	BytesNode string
+	// BytesSeries is the estimated number of series at which Bytes is reached. It is not enforced.
+	BytesSeries int64
+}
+
+// SeriesReserve is the fraction by which tenants within their fair share may exceed a SeriesLimit.
+const SeriesReserve = fairshare.Reserve
+
+// Effective returns the number of series at which the limit is expected to be reached, or 0 if
+// there is no limit, and the node that sets it.
+func (l SeriesLimit) Effective() (series int64, node string) {
+	if l.BytesSeries > 0 && (l.Series == 0 || l.BytesSeries < l.Series) {
+		return l.BytesSeries, l.BytesNode
+	}
+	return l.Series, l.Node
+}
+
+// seriesSize is the size of a set of series.
+type seriesSize struct{ series, labelBytes int64 }
+
+func sizeOf(ls labels.Labels) seriesSize { return seriesSize{1, int64(ls.ByteSize())} }
+
+func (s seriesSize) plus(x seriesSize) seriesSize {
+	return seriesSize{s.series + x.series, s.labelBytes + x.labelBytes}
+}
+
+// dimension is one of the three limits in a SeriesLimit.
+type dimension int
+
+const (
+	bySeries dimension = iota
+	byLabelBytes
+	byBytes
+	numDimensions
+)
+
+// fraction returns s as a fraction of one limit, or 0 if that limit is not set.
+func (l *SeriesLimit) fraction(d dimension, s seriesSize) float64 {
+	used, limit := s.series, l.Series
+	switch d {
+	case byLabelBytes:
+		used, limit = s.labelBytes, l.LabelBytes
+	case byBytes:
+		used, limit = NominalBytes(s.series, s.labelBytes), l.Bytes
+	}
+	if limit == 0 {
+		return 0
+	}
+	return float64(used) / float64(limit)
+}
+
+// level returns s as a fraction of the limit that it is closest to, and that limit.
+func (l *SeriesLimit) level(s seriesSize) (level float64, closest dimension) {
+	for d := range numDimensions {
+		if x := l.fraction(d, s); x > level {
+			level, closest = x, d
+		}
+	}
+	return level, closest
+}
+
+// seriesLimiter enforces the SeriesLimit for the batches of this node. It is safe for concurrent
+// use.
+type seriesLimiter struct {
+	limit      atomic.Pointer[SeriesLimit]
+	pending    pendingSeries
+	offenders  offenderLog
+	shareBytes atomic.Int64 // Heap memory of shares.
+
+	mu     sync.Mutex // Protects shares. Only taken close to the limit.
+	shares shareTracker
 }
 
 // LimitSeries sets the series limit that this node enforces.
-func (f *FSM) LimitSeries(l SeriesLimit) { f.limiter.limit.Store(&l) }
+func (f *FSM) LimitSeries(l SeriesLimit) {
+	f.limiter.limit.Store(&l)
+	f.releasePending()
+	if level, _ := l.level(f.tableSize().plus(f.limiter.pending.size())); level <= fairshare.ChargedFrom {
+		f.withShares(func(s *shareTracker) { s.free() })
+	}
+}
 
 // SeriesLimit returns the series limit in effect.
 func (f *FSM) SeriesLimit() SeriesLimit { return *f.limiter.limit.Load() }
+
+// SeriesLevel returns the size of the series table as a fraction of the series limit, or 0 if there
+// is no limit.
+func (f *FSM) SeriesLevel() float64 {
+	level, _ := f.limiter.limit.Load().level(f.tableSize())
+	return level
+}
 
 // ExceedsSeriesLimit reports whether the series limit forbids creating the series ls in a separate
 // local store, such as that of island mode, that already has the given number of series. A series
 // that exists in the replicated state is always allowed.
 func (f *FSM) ExceedsSeriesLimit(series int64, ls labels.Labels) bool {
 	l := f.limiter.limit.Load()
-	return (l.Short != "" || l.Series > 0 && series >= l.Series) && f.table.Load().ByLabels(ls) == nil
+	limit, _ := l.Effective()
+	return (l.Short != "" || limit > 0 && series >= limit) && f.table.Load().ByLabels(ls) == nil
 }
 
-// seriesLimitAdvice explains why new series are rejected and what to do about it. The text is a
-// single line, because remote-write senders log only the first line of a response.
-func (f *FSM) seriesLimitAdvice() string {
-	l, t := f.SeriesLimit(), f.table.Load()
-	var b strings.Builder
-	b.WriteString("too many series, new series are rejected")
-	if g := f.cardinality.Growth(t); g.Metric != "" {
-		fmt.Fprintf(&b, ": metric %s is growing", g.Metric)
-		if g.Label != "" {
-			fmt.Fprintf(&b, " because of label %s", g.Label)
-		}
-		b.WriteString("; drop it at the source and delete the series")
-	}
-	switch {
-	case l.Short != "":
-		fmt.Fprintf(&b, ", or give node %s more memory, because it is running low", l.Short)
-	case l.Series > 0 && t.N.Load()+f.limiter.pending.series.Load() >= l.Series:
-		fmt.Fprintf(&b, ", or raise the limit of %d, which is set by --storage.max-series or the memory of node %s", l.Series, l.Node)
-	default:
-		fmt.Fprintf(&b, ", or give node %s more memory, because it can hold only %d MB of labels", l.LabelNode, l.LabelBytes>>20)
-	}
-	return b.String()
-}
-
-// seriesLimiter enforces the SeriesLimit for the batches of this node. It is safe for concurrent
-// use.
-type seriesLimiter struct {
-	limit   atomic.Pointer[SeriesLimit]
-	pending pendingSeries
-}
-
-// Series marked with Batch.UseSeriesReserve may exceed the limit by 1/reserveDivisor.
-const reserveDivisor = 16
-
-// isFull reports whether a new series with size bytes of labels would exceed the limit. applied is
-// the log index up to which the series table is current.
-func (s *seriesLimiter) isFull(current *atomic.Pointer[table.Table], applied uint64, size int64, reserved bool) bool {
-	s.pending.releaseApplied(applied)
-	l, t := s.limit.Load(), current.Load()
-	n, bytes := t.N.Load()+s.pending.series.Load(), t.Bytes.Load()+s.pending.bytes.Load()+size
-	if reserved {
-		return l.Series > 0 && n >= l.Series+l.Series/reserveDivisor ||
-			l.LabelBytes > 0 && bytes > l.LabelBytes+l.LabelBytes/reserveDivisor
-	}
-	return l.Short != "" || l.Series > 0 && n >= l.Series || l.LabelBytes > 0 && bytes > l.LabelBytes
-}
-
-// pendingSeries counts the new series of batches that are not in this node's series table yet.
-// Without it, many concurrent batches could exceed the limit together.
-type pendingSeries struct {
-	series, bytes atomic.Int64
-	hasReleases   atomic.Bool // Whether releases is non-empty.
-
-	mu       sync.Mutex // Protects releases.
-	releases []pendingRelease
-}
-
-// pendingRelease describes series that stop being pending once the entry at index is applied.
-type pendingRelease struct {
-	index         uint64
-	series, bytes int64
-}
-
-func (p *pendingSeries) add(series, bytes int64) {
-	p.series.Add(series)
-	p.bytes.Add(bytes)
-}
-
-// releaseAt schedules a batch's series to be released when this node applies the entry at x.index,
-// which may be long after the entry is committed.
-func (p *pendingSeries) releaseAt(x pendingRelease) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.releases = append(p.releases, x)
-	p.hasReleases.Store(true)
-}
-
-// releaseApplied releases the series of all entries up to the applied index.
-func (p *pendingSeries) releaseApplied(applied uint64) {
-	if !p.hasReleases.Load() {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.releases = slices.DeleteFunc(p.releases, func(x pendingRelease) bool {
-		if x.index > applied {
-			return false
-		}
-		p.add(-x.series, -x.bytes)
+// ExceedsFairShare reports whether a job is losing new series to the series limit, or would lose
+// its next ones.
+func (f *FSM) ExceedsFairShare(job string) (exceeds bool) {
+	if f.limiter.offenders.hasJob(job) {
 		return true
+	}
+	level := f.SeriesLevel()
+	if level < 1 {
+		return false
+	}
+	f.withShares(func(s *shareTracker) {
+		t := f.table.Load()
+		s.update(t, f.limiter.limit.Load(), f.tableSize())
+		exceeds = s.ledger.Exceeds(uint64(t.TenantOf(labels.FromStrings(model.JobLabel, job))), fairshare.Ordinary.Ceiling()-level)
 	})
-	p.hasReleases.Store(len(p.releases) > 0)
+	return exceeds
+}
+
+func (f *FSM) tableSize() seriesSize { return seriesSize{f.SeriesCount(), f.LabelBytes()} }
+
+func (f *FSM) withShares(fn func(*shareTracker)) {
+	f.limiter.mu.Lock()
+	defer f.limiter.mu.Unlock()
+	fn(&f.limiter.shares)
+	f.limiter.shareBytes.Store(f.limiter.shares.memoryBytes())
+}
+
+// releasePending stops counting the series of batches that this node has applied or abandoned.
+func (f *FSM) releasePending() {
+	for _, r := range f.limiter.pending.releaseApplied(f.applied.index.Load()) {
+		f.withShares(func(s *shareTracker) { s.release(r) })
+	}
+}
+
+// admitSeries decides whether a batch may create the series ls. Close to the limit, it charges an
+// admitted series to r.
+func (f *FSM) admitSeries(ls labels.Labels, class fairshare.Class, r *reservation) (cause fairshare.Cause) {
+	f.releasePending()
+	l, applied := f.limiter.limit.Load(), f.tableSize()
+	if l.Short != "" && class == fairshare.Ordinary {
+		return fairshare.Exhausted
+	}
+	before := applied.plus(f.limiter.pending.size())
+	after := before.plus(sizeOf(ls))
+	level, _ := l.level(after)
+	if level <= fairshare.ChargedFrom {
+		return fairshare.None
+	}
+	// Pending series may take only half of the room. They count twice while they are being applied,
+	// and may never be committed, which must not cost other tenants their series.
+	beforeLevel, _ := l.level(before)
+	appliedLevel, _ := l.level(applied)
+	room := max(class.Ceiling()-beforeLevel, (class.Ceiling()-max(appliedLevel, 1))/2)
+	f.withShares(func(s *shareTracker) {
+		s.update(f.table.Load(), l, after)
+		c := s.charge(ls)
+		if level > 1 {
+			cause = s.ledger.Check(c, class, room)
+		}
+		if cause == fairshare.None {
+			s.reserve(r, c)
+		}
+	})
+	return cause
 }

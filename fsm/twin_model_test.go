@@ -35,17 +35,18 @@ const (
 
 // twinModel is a simple, map-based reference implementation of the state machine.
 type twinModel struct {
-	lastT      map[int]int64
-	table      map[int]*modelSeries
-	nextID     uint64
-	storedTo   int64          // See FSM.storedTo.
-	ids        map[int]uint64 // The proposer's view of the series IDs, which may include dropped ones.
-	maxT       int64
-	cutoff     int64
-	expiredTo  int64  // The highest cutoff that was later lowered.
-	lastImport uint64 // Log index of the latest import.
-	settings   entry.Settings
-	exemplars  []modelExemplar // Oldest first.
+	lastT       map[int]int64
+	table       map[int]*modelSeries
+	nextID      uint64
+	storedTo    int64          // See FSM.storedTo.
+	ids         map[int]uint64 // The proposer's view of the series IDs, which may include dropped ones.
+	maxT        int64
+	cutoff      int64
+	expiredTo   int64  // The highest cutoff that was later lowered.
+	forgottenTo int64  // See FSM.forgottenTo.
+	lastImport  uint64 // Log index of the latest import.
+	settings    entry.Settings
+	exemplars   []modelExemplar // Oldest first.
 	// Metadata written since youngSince, and in the period before.
 	young, old map[string][]metadata.Metadata
 	youngSince int64
@@ -90,6 +91,7 @@ func newModel() *twinModel {
 		young: map[string][]metadata.Metadata{}, old: map[string][]metadata.Metadata{}, youngSince: storage.NoTime,
 		shipped: map[string]uint64{}, values: map[string][]byte{}, imported: map[[2]int64]bool{},
 	}
+	m.forgottenTo = storage.NoTime
 	m.senders.Reset(nil, 0)
 	return m
 }
@@ -198,6 +200,9 @@ func (m *twinModel) minValidTime() int64 {
 
 // deduplicate reports whether a sample from an HA replica is dropped. See package pairs.
 func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by pairs.Sender) bool {
+	if m.coveredByStored(s, x.T) {
+		return true
+	}
 	row := m.table[s]
 	if row == nil {
 		return false
@@ -386,6 +391,9 @@ func (m *twinModel) clockBack(t int64) {
 		m.events["clocks set back"]++
 	}
 	m.maxT = min(m.maxT, t)
+	if m.forgottenTo > t {
+		m.setForgottenTo(t)
+	}
 	for s := range m.lastT {
 		if m.lastT[s] = min(m.lastT[s], t); m.table[s] == nil {
 			delete(m.lastT, s) // The series was dropped, and starts as a new one.

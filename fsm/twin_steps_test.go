@@ -43,6 +43,8 @@ func (w *twin) step() {
 		w.apply(entry.EncodeClockBack(t), nil, false)
 	case k < 23:
 		w.stepLowerCutoff()
+	case k >= 98 && w.model.settings.MinVersion >= entry.LevelForget:
+		w.stepForget()
 	case k < 28 && w.previous != nil:
 		w.stepAppend(slices.Clone(w.previous)) // A client retries its previous request.
 	default:

@@ -104,6 +104,7 @@ var rareEvents = []string{
 var rarestEvents = []string{
 	"stale marker for an unknown series",
 	"series dropped by a delete",
+	"series forgotten",
 	"exemplar of a dropped series",
 	"missed deletes applied to own blocks",
 	"window widened after a drop",

@@ -3,6 +3,7 @@
 
 // Package capacity sets the cluster-wide series limit to the capacity of the smallest node. Every
 // node holds every series, so a load that runs one node out of memory would crash the others too.
+// It also frees capacity, by having the cluster forget inactive series.
 package capacity
 
 import (
@@ -25,139 +26,155 @@ import (
 var (
 	// capacityAttr is the node attribute with a node's current capacity.
 	capacityAttr = attribute.NewKey[NodeCapacity]("capacity")
-	// storedCapacity holds the last known capacity of each member, so that a member that is down
-	// still counts, even on nodes that started after it went down.
+	// storedCapacity holds the capacities that a leader of an older release has stored.
 	storedCapacity = kv.BindJSONMap[NodeCapacity](kv.NodeCapacity)
 )
 
 const (
 	updateInterval  = 250 * time.Millisecond
-	persistInterval = 5 * time.Second
+	cleanupInterval = 5 * time.Second
+	// downGrace is how long a member that is down still limits the cluster. It covers a restart.
+	downGrace = 30 * time.Second
 )
 
-// NodeCapacity is the series capacity of one node.
-type NodeCapacity struct {
-	Series     int64 `json:"series,omitempty"`      // Maximum number of series. 0 means no limit.
-	LabelBytes int64 `json:"label_bytes,omitempty"` // Maximum size of all labels. 0 means no limit.
-	Short      bool  `json:"short,omitempty"`       // The node is currently low on memory.
-}
-
-// node is the part of *cluster.Node that the limiter uses.
+// node is the part of *cluster.Node that this package uses.
 type node interface {
 	kv.Writer
 	ID() string
 	Reports() map[string]peers.Report
 	Machines() (machines map[string]string, many bool)
+	Newest() (sure, never time.Time)
+	ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
 }
 
 // limiter keeps the FSM's series limit in line with the members' capacities.
 type limiter struct {
-	cluster   node
-	fsm       *fsm.FSM
-	maxSeries int64 // The value of --storage.max-series.
-	heap      heapMonitor
+	cluster node
+	fsm     *fsm.FSM
+	local   localCapacity
+	members map[string]memberCapacity // Only used by update.
+}
+
+// memberCapacity is the capacity that a member has last reported.
+type memberCapacity struct {
+	NodeCapacity
+	at time.Time
+}
+
+func newLimiter(n node, f *fsm.FSM, maxSeries int64) *limiter {
+	return &limiter{cluster: n, fsm: f, local: localCapacity{fsm: f, maxSeries: maxSeries}, members: map[string]memberCapacity{}}
 }
 
 // Register makes this node reject new series once any member is at capacity. series is this node's
-// --storage.max-series, or Auto to derive it from the memory limit. Keep must be called before
+// --storage.max-series, or Auto to derive it from the memory limit. Register must be called before
 // n.Start. The returned function must be called after n.Start, and keeps the limit up to date as
 // the members change.
 func Register(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Registerer) (follow func()) {
-	lim := &limiter{cluster: n, fsm: f, maxSeries: series}
-	f.LimitSeries(lim.limit())
+	lim := newLimiter(n, f, series)
+	lim.update()
+	lim.registerMetrics(reg)
+	capacityAttr.Publish(n, lim.local.get)
+	offendersAttr.PublishOptional(n, func() ([]fsm.Offender, bool) {
+		offenders := f.Offenders()
+		return offenders, len(offenders) > 0
+	})
+	n.AddLeaderTask(cluster.LeaderTask{Name: "capacity", Every: cleanupInterval, Do: lim.deleteStored})
+	n.AddLeaderTask(cluster.LeaderTask{Name: "forget_series", Every: forgetInterval, Do: newForgetter(n, f).run})
+	return func() { n.Go(lim.run) }
+}
+
+func (lim *limiter) registerMetrics(reg prometheus.Registerer) {
 	gauge := func(name, help string, value func() float64) {
 		promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
 	gauge("deucalion_series_limit",
-		"Number of series at which new series are rejected: the capacity of the smallest node in the cluster. +Inf if there is no limit.",
-		func() float64 { return orInf(f.SeriesLimit().Series) })
-	gauge("deucalion_series_label_bytes", "Total size of the labels of all series, in bytes.",
-		func() float64 { return float64(f.LabelBytes()) })
-	gauge("deucalion_series_label_bytes_limit",
-		"Total label size in bytes at which new series are rejected. +Inf if there is no limit.",
-		func() float64 { return orInf(f.SeriesLimit().LabelBytes) })
-	gauge("deucalion_series_memory_short", "1 while this node is so low on memory that the cluster rejects new series.",
+		"Number of series at which jobs above their fair share lose new series: the capacity of the smallest node. +Inf if there is no limit.",
 		func() float64 {
-			if lim.heap.underPressure.Load() {
+			series, _ := lim.fsm.SeriesLimit().Effective()
+			return orInf(series)
+		})
+	gauge("deucalion_series_label_bytes", "Total size of the labels of all series, in bytes.",
+		func() float64 { return float64(lim.fsm.LabelBytes()) })
+	gauge("deucalion_series_label_bytes_limit",
+		"Total label size in bytes at which the current number of series would reach the series limit. +Inf if there is no limit.",
+		func() float64 {
+			l := lim.fsm.SeriesLimit()
+			if l.Bytes == 0 {
+				return orInf(l.LabelBytes)
+			}
+			return min(orInf(l.LabelBytes), float64(max(1, l.Bytes-fsm.NominalBytes(lim.fsm.SeriesCount(), 0))))
+		})
+	gauge("deucalion_series_memory_short", "1 while this node is so low on memory that the cluster rejects the new series of all jobs.",
+		func() float64 {
+			if lim.local.get().Short {
 				return 1
 			}
 			return 0
 		})
-	capacityAttr.Publish(n, lim.local)
-	n.AddLeaderTask(cluster.LeaderTask{Name: "capacity", Every: persistInterval, Do: lim.persist})
-	return func() { n.Go(lim.run) }
-}
-
-func (lim *limiter) local() NodeCapacity {
-	o := localCapacity(lim.maxSeries)
-	o.Short = lim.heap.underPressure.Load()
-	return o
 }
 
 // run updates the series limit until ctx is done.
 func (lim *limiter) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		lim.heap.sample(time.Now())
-		lim.fsm.LimitSeries(lim.limit())
+		lim.update()
 		cluster.Sleep(ctx, updateInterval)
 	}
 }
 
-// limit returns the lowest capacity among the members.
-func (lim *limiter) limit() (l fsm.SeriesLimit) {
-	reports := lim.cluster.Reports()
-	members, _ := lim.cluster.Machines()
-	members[lim.cluster.ID()] = ""
-	for _, id := range slices.Sorted(maps.Keys(members)) {
-		o := lim.capacityOf(id, reports)
-		if o.Series > 0 && (l.Series == 0 || o.Series < l.Series) {
-			l.Series, l.Node = o.Series, id
-		}
-		if o.LabelBytes > 0 && (l.LabelBytes == 0 || o.LabelBytes < l.LabelBytes) {
-			l.LabelBytes, l.LabelNode = o.LabelBytes, id
-		}
-		if o.Short {
-			l.Short = id
-		}
-	}
-	return l
-}
-
-// capacityOf returns a member's current capacity if it has reported one recently, and otherwise its
-// last stored capacity.
-func (lim *limiter) capacityOf(id string, reports map[string]peers.Report) NodeCapacity {
-	if id == lim.cluster.ID() {
-		return lim.local()
-	}
-	if r := attribute.Lookup(capacityAttr, reports, id); r.State == attribute.Present {
-		return r.Value
-	}
-	// A missing or undecodable value is the zero NodeCapacity, which imposes no limit.
-	stored, _, _ := storedCapacity.Get(lim.fsm, id)
-	return stored
-}
-
-// persist is the leader task that stores the capacity of every member in the replicated key-value
-// store and deletes the values of former members.
-func (lim *limiter) persist(ctx context.Context) error {
-	members, _ := lim.cluster.Machines()
-	var changes kv.Changes
-	store := func(id string, o NodeCapacity) {
-		o.Short = false // Memory pressure is transient.
-		storedCapacity.Set(&changes, id, o)
-	}
-	store(lim.cluster.ID(), lim.local())
+// update sets the series limit to the lowest capacity among the members that are up. A member that
+// returns after more than downGrace limits the cluster again, even if the series have outgrown it
+// in the meantime, because any further series would endanger it more.
+func (lim *limiter) update() {
+	now := time.Now()
 	for id, report := range lim.cluster.Reports() {
 		if r := capacityAttr.Get(report); r.State == attribute.Present {
-			store(id, r.Value)
+			lim.members[id] = memberCapacity{r.Value, now}
 		}
 	}
+	machines, _ := lim.cluster.Machines()
+	maps.DeleteFunc(lim.members, func(id string, m memberCapacity) bool {
+		_, member := machines[id]
+		return !member || now.Sub(m.at) > downGrace
+	})
+	lim.local.update()
+	lim.members[lim.cluster.ID()] = memberCapacity{lim.local.get(), now}
+
+	var l fsm.SeriesLimit
+	for _, id := range slices.Sorted(maps.Keys(lim.members)) {
+		m := lim.members[id]
+		m.Short = m.Short && m.at.Equal(now) // Memory pressure does not outlast a restart.
+		m.lower(&l, id)
+	}
+	lim.fsm.LimitSeries(l)
+}
+
+// lower lowers l to the capacity c of node id.
+func (c NodeCapacity) lower(l *fsm.SeriesLimit, id string) {
+	below := func(capacity, limit int64) bool { return capacity > 0 && (limit == 0 || capacity < limit) }
+	if below(c.Bytes, l.Bytes) {
+		l.Bytes, l.BytesNode, l.BytesSeries = c.Bytes, id, c.Series
+	}
+	if c.Bytes > 0 {
+		c.Series, c.LabelBytes = c.MaxSeries, 0
+	}
+	if below(c.Series, l.Series) {
+		l.Series, l.Node = c.Series, id
+	}
+	if below(c.LabelBytes, l.LabelBytes) {
+		l.LabelBytes, l.LabelNode = c.LabelBytes, id
+	}
+	if c.Short {
+		l.Short = id
+	}
+}
+
+// deleteStored is the leader task that deletes the capacities that older releases have stored.
+// Followers of those releases would otherwise keep applying them to members that are down.
+func (lim *limiter) deleteStored(ctx context.Context) error {
+	var changes kv.Changes
 	for _, id := range storedCapacity.IDs(lim.fsm) {
-		if _, member := members[id]; !member {
-			storedCapacity.Delete(&changes, id)
-		}
+		storedCapacity.Delete(&changes, id)
 	}
-	changes.DropUnchanged(lim.fsm)
 	return lim.cluster.Put(ctx, kv.Unfenced, changes)
 }
 

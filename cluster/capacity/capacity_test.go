@@ -6,31 +6,63 @@ package capacity
 import (
 	"context"
 	"encoding/json"
-	"math"
-	"runtime/debug"
+	"fmt"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
 // fakeNode simulates a cluster on top of a single FSM.
 type fakeNode struct {
-	f        *fsm.FSM
-	index    uint64
-	nodes    map[string]string
-	reported map[string]NodeCapacity
+	f         *fsm.FSM
+	index     uint64
+	nodes     map[string]string
+	reported  map[string]NodeCapacity
+	offenders []fsm.Offender // Reported by all other nodes.
 }
 
-func (c *fakeNode) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
+// fixedHeap is an empty heap with the given limit.
+type fixedHeap int64
+
+func (h fixedHeap) Limit() int64        { return int64(h) }
+func (fixedHeap) Live() (int64, uint64) { return 0, 0 }
+func (fixedHeap) Collect()              {}
+
+func newFakeNode(t *testing.T, memoryLimit int64) *fakeNode {
+	f, err := fsm.Open(fsm.Options{
+		Dir: t.TempDir(), Storage: storage.Options{Manual: true}, Memory: memory.NewWithHeap(fixedHeap(memoryLimit)),
+	}, "")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, f.Close()) })
+	c := &fakeNode{f: f, nodes: map[string]string{"n1": "", "n2": "", "n3": ""}}
+	c.apply(entry.EncodeSettings(entry.Settings{MinVersion: entry.Level, OutOfOrderWindow: 24 * time.Hour}))
+	return c
+}
+
+func (c *fakeNode) apply(entry []byte) fsm.Result {
 	c.index++
 	r := c.f.Apply(c.index, 1, entry)
 	c.f.Publish(c.index, 1)
-	return r, nil
+	return r
+}
+
+func (c *fakeNode) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
+	return c.apply(entry), nil
+}
+
+func (c *fakeNode) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
+	return c.Propose(ctx, entry)
 }
 
 func (c *fakeNode) Put(ctx context.Context, term uint64, changes kv.Changes) error {
@@ -40,60 +72,152 @@ func (c *fakeNode) Put(ctx context.Context, term uint64, changes kv.Changes) err
 func (c *fakeNode) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
 func (*fakeNode) ID() string                                  { return "n1" }
 func (c *fakeNode) Machines() (map[string]string, bool)       { return c.nodes, true }
+func (*fakeNode) Newest() (sure, never time.Time)             { return time.Now(), time.Now() }
 
 func (c *fakeNode) Reports() map[string]peers.Report {
 	out := map[string]peers.Report{}
 	for id, o := range c.reported {
-		b, _ := json.Marshal(o)
-		out[id] = peers.Report{Told: map[string]json.RawMessage{capacityAttr.Name(): b}}
+		capacity, _ := json.Marshal(o)
+		offenders, _ := json.Marshal(c.offenders)
+		out[id] = peers.Report{Told: map[string]json.RawMessage{capacityAttr.Name(): capacity, offendersAttr.Name(): offenders}}
 	}
 	return out
 }
 
-// The smallest node limits the cluster until it is removed, even while it is down and even on nodes
-// that started after it went down.
-func TestSmallestNodeCounts(t *testing.T) {
-	f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, "")
-	require.NoError(t, err)
-	defer f.Close()
-	c := &fakeNode{
-		f: f, nodes: map[string]string{"n1": "", "n2": "", "n3": ""},
-		reported: map[string]NodeCapacity{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}},
+// write writes a current sample to n series of a job, and returns the number of accepted ones.
+func (c *fakeNode) write(t *testing.T, job string, n int) int {
+	b := c.f.NewBatch()
+	defer b.Release()
+	for i := range n {
+		b.Series(labels.FromStrings("__name__", "requests_total", "job", job, "path", fmt.Sprint(i)))
+		b.Add(storage.Sample{T: time.Now().UnixMilli(), V: 1})
 	}
-	lim := &limiter{cluster: c, fsm: f, maxSeries: 90}
-	require.NoError(t, lim.persist(t.Context()))
-	l := lim.limit()
-	require.EqualValues(t, 70, l.Series)
-	require.Equal(t, "n2", l.Node)
-	require.Equal(t, "n3", l.Short)
-	written := c.index
-	require.NoError(t, lim.persist(t.Context()))
-	require.Equal(t, written, c.index, "unchanged capacities must not be written again")
+	out, err := b.Commit(t.Context(), c)
+	require.NoError(t, err)
+	return out.Floats
+}
 
-	c.reported = nil
-	lim = &limiter{cluster: c, fsm: f, maxSeries: 90}
-	l = lim.limit()
-	require.EqualValues(t, 70, l.Series)
-	require.EqualValues(t, 9, l.LabelBytes)
-	require.Empty(t, l.Short, "memory pressure must not be persisted")
-	c.reported = map[string]NodeCapacity{"n2": {Series: 100}}
-	require.EqualValues(t, 80, lim.limit().Series, "n2 was given more memory")
+// The smallest node limits the cluster, unless it has been down for a while or was removed.
+func TestSmallestNodeCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeNode(t, memory.Unlimited)
+		lim := newLimiter(c, c.f, 90)
+		limitWith := func(reported map[string]NodeCapacity) fsm.SeriesLimit {
+			time.Sleep(updateInterval)
+			c.reported = reported
+			lim.update()
+			return c.f.SeriesLimit()
+		}
+		all := map[string]NodeCapacity{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}}
+		want := fsm.SeriesLimit{Series: 70, Node: "n2", LabelBytes: 9, LabelNode: "n2", Short: "n3"}
+		require.Equal(t, want, limitWith(all))
+		want.Short = ""
+		require.Equal(t, want, limitWith(nil), "a restart must not lift the limit")
+		time.Sleep(downGrace)
+		require.Equal(t, fsm.SeriesLimit{Series: 90, Node: "n1"}, limitWith(nil))
+		require.EqualValues(t, 70, limitWith(all).Series, "n2 is back")
+		delete(c.nodes, "n2")
+		require.EqualValues(t, 80, limitWith(nil).Series)
 
-	delete(c.nodes, "n3")
-	require.NoError(t, lim.persist(t.Context()))
-	require.EqualValues(t, 90, lim.limit().Series)
-	require.False(t, storedCapacity.Key("n3").Exists(f))
+		l := limitWith(map[string]NodeCapacity{"n3": {Series: 10, LabelBytes: 10, Bytes: 6000}})
+		require.Equal(t, fsm.SeriesLimit{Series: 90, Node: "n1", Bytes: 6000, BytesNode: "n3", BytesSeries: 10}, l,
+			"estimates must not be enforced")
+
+		var changes kv.Changes
+		storedCapacity.Set(&changes, "n3", all["n3"])
+		require.NoError(t, c.Put(t.Context(), kv.Unfenced, changes))
+		require.NoError(t, lim.deleteStored(t.Context()))
+		require.Empty(t, storedCapacity.IDs(c.f))
+		written := c.index
+		require.NoError(t, lim.deleteStored(t.Context()))
+		require.Equal(t, written, c.index)
+	})
 }
 
 func TestLocalCapacity(t *testing.T) {
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
-	debug.SetMemoryLimit(math.MaxInt64)
-	require.Equal(t, NodeCapacity{}, localCapacity(Auto))
-	require.Equal(t, NodeCapacity{Series: 7}, localCapacity(7))
-	debug.SetMemoryLimit(225 << 20)
-	small := localCapacity(Auto)
-	require.Equal(t, small.LabelBytes, localCapacity(7).LabelBytes, "the label limit does not depend on the series limit")
-	require.Equal(t, NodeCapacity{}, localCapacity(0))
-	debug.SetMemoryLimit(1800 << 20)
-	require.Greater(t, localCapacity(Auto).Series, 8*small.Series)
+	capacity := func(memoryLimit, maxSeries int64) NodeCapacity {
+		local := localCapacity{fsm: newFakeNode(t, memoryLimit).f, maxSeries: maxSeries}
+		local.update()
+		return local.get()
+	}
+	require.Equal(t, NodeCapacity{}, capacity(memory.Unlimited, Auto))
+	require.Equal(t, NodeCapacity{Series: 7}, capacity(memory.Unlimited, 7))
+	require.Equal(t, NodeCapacity{}, capacity(270<<20, 0))
+	small, capped := capacity(270<<20, Auto), capacity(270<<20, 7)
+	require.Greater(t, small.Series, int64(150_000), "Prometheus holds that many in 300 MB")
+	require.Greater(t, small.Bytes, fsm.NominalBytes(80_000, 80_000*610), "or that many of cAdvisor")
+	require.Equal(t, NodeCapacity{Series: 7, MaxSeries: 7, Bytes: small.Bytes, LabelBytes: small.LabelBytes}, capped)
+	require.Greater(t, capacity(8*270<<20, Auto).Series, 8*small.Series)
+}
+
+// When another consumer grows while an offender holds the limit, other jobs keep their reserve.
+func TestReserveSurvivesOtherConsumers(t *testing.T) {
+	c := newFakeNode(t, 36<<20)
+	var cache atomic.Int64
+	c.f.Memory().Track(memory.ScrapeCache, cache.Load)
+	lim := newLimiter(c, c.f, Auto)
+	for range 3 {
+		lim.update()
+		require.Less(t, c.write(t, "noisy", 15_000), 15_000)
+	}
+	cache.Store(c.f.Memory().Allowance(memory.Series) / 8)
+	lim.update()
+	require.Equal(t, 200, c.write(t, "shop", 200))
+
+	cache.Store(3 * cache.Load())
+	lim.update()
+	require.True(t, lim.local.get().Short)
+	require.Zero(t, c.write(t, "new", 1))
+}
+
+func TestIdleSeriesAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeNode(t, memory.Unlimited)
+		fg := newForgetter(c, c.f)
+		after := func(d time.Duration) int64 {
+			time.Sleep(d)
+			c.write(t, "active", 1)
+			require.NoError(t, fg.run(t.Context()))
+			return c.f.SeriesCount()
+		}
+		c.write(t, "ended", 10)
+		require.EqualValues(t, 11, after(maxIdle))
+		require.EqualValues(t, 1, after(forgetStep))
+
+		c.apply(entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{"remote": c.index}}))
+		c.write(t, "unsent", 10)
+		require.EqualValues(t, 11, after(2*maxIdle), "remote write still needs the series")
+		c.apply(entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{"remote": c.index}}))
+		require.EqualValues(t, 1, after(time.Second))
+	})
+}
+
+// The room of an offender is free within a minute after it has stopped, but not while any node is
+// still rejecting it.
+func TestStoppedOffenderIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeNode(t, memory.Unlimited)
+		c.f.LimitSeries(fsm.SeriesLimit{Series: 1000})
+		fg := newForgetter(c, c.f)
+		after := func(d time.Duration) int64 {
+			for range d / forgetInterval {
+				require.NoError(t, fg.run(t.Context()))
+				time.Sleep(forgetInterval)
+			}
+			return c.f.SeriesCount()
+		}
+		c.write(t, "infrequent", 100)
+		require.Equal(t, 900, c.write(t, "noisy", 2000))
+		c.reported, c.offenders = map[string]NodeCapacity{"n2": {}}, c.f.Offenders()
+		require.EqualValues(t, 1000, after(time.Minute))
+		c.offenders = nil
+		require.EqualValues(t, 100, after(time.Second))
+
+		require.Equal(t, 900, c.write(t, "noisy", 2000))
+		require.EqualValues(t, 1000, after(reclaimBackoff/2), "an offender must not get a new limit with every burst")
+		require.EqualValues(t, 100, after(reclaimBackoff/2+time.Second))
+
+		require.Equal(t, 900, c.write(t, "other", 2000))
+		require.EqualValues(t, 100, after(40*time.Second))
+	})
 }

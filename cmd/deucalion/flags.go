@@ -131,7 +131,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		Default("1d").SetValue((*model.Duration)(&o.server.Storage.Options.ScrubInterval))
 	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node reports not ready, transfers leadership and rejects samples until space is available. Below half of it, the node also stops accepting Raft log entries. The default is capped at a tenth of the file system. 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
 		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.MinFree))
-	app.Flag("storage.max-series", "Maximum number of series that this node can hold. The lowest limit of all nodes applies: once it is reached, the cluster rejects new series but accepts samples for existing ones. \"auto\" derives the limit from the node's memory limit (GOMEMLIMIT). 0 means no limit.").
+	app.Flag("storage.max-series", "Maximum number of series that this node can hold. The lowest limit of all running nodes applies: once it is reached, jobs above their fair share lose new series, and other jobs and rules use a reserve of up to 25% above it. The memory limit (GOMEMLIMIT) also limits the series, and is the only limit with \"auto\". 0 disables both limits.").
 		Default("auto").SetValue((*maxSeries)(&o.server.Storage.MaxSeries))
 	app.Flag("objstore.config-file", "Path to a YAML file in the Thanos format that configures object storage for long-term storage of blocks. Supported types: S3, AZURE, FILESYSTEM. Must be set on all nodes.").
 		PlaceHolder("<file-path>").StringVar(&o.server.LongTerm.ConfigFile)

@@ -29,6 +29,7 @@ const (
 	KindCompatibleSnapshot Kind = 12 // A UserSnapshot with Common set.
 	KindLowerCutoff        Kind = 13
 	KindGuardedCutoff      Kind = 14
+	KindForget             Kind = 15
 )
 
 // kinds holds, for each known kind, its name (used as a metric label value), the level that
@@ -60,6 +61,7 @@ var kinds = [...]struct {
 	KindGuardedCutoff: {"guarded_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any {
 		return GuardedCutoff{d.Varint64(), d.Uvarint64()}
 	})},
+	KindForget: {"forget", LevelForget, untyped(decodeForget)},
 }
 
 // untyped adapts a typed decoder to the signature in kinds.

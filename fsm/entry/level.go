@@ -7,7 +7,11 @@ package entry
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 9
+const Level = 10
+
+// LevelForget is the first level at which idle series are dropped regardless of the out-of-order
+// window. See Forget.
+const LevelForget = 10
 
 // LevelOwnership is the first level at which the bucket catalog records the owner of each block,
 // Settings carries the values that a majority of the voters agrees on, and the retention cutoff

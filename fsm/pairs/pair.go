@@ -311,3 +311,20 @@ func FillsGap(t, every, before, after int64) bool {
 	}
 	return t != after && !near(before, t, 1) && !near(t, after, 1) && !near(before, after, 3)
 }
+
+// IsCovered reports whether a sample at t is redundant in a series whose scrape interval is not
+// known. previous and before are the timestamps of the two stored samples before t, and after and
+// next those of the two from t on. Missing ones have the same values as for FillsGap.
+func IsCovered(t, previous, before, after, next int64) bool {
+	if after == math.MaxInt64 {
+		return false
+	}
+	every := int64(math.MaxInt64)
+	if previous != storage.NoTime {
+		every = before - previous
+	}
+	if next != math.MaxInt64 {
+		every = min(every, next-after)
+	}
+	return every != math.MaxInt64 && !FillsGap(t, every, before, after)
+}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -22,6 +23,8 @@ const statsTTL = 30 * time.Second
 // series, so the counts are updated incrementally, and Count can be called ahead of requests. The
 // zero value is ready to use. Safe for concurrent use, except for Rank.
 type Cardinality struct {
+	numValues atomic.Int64
+
 	// mu guards the fields below. It is held while counting.
 	mu     sync.Mutex
 	seen   map[uint64]*Rows // The rows that counts reflects, by page number.
@@ -71,11 +74,14 @@ func (c *Cardinality) count(now map[uint64]*Rows) {
 		}
 	}
 	c.seen = now
+	values := 0
 	for name, x := range c.counts {
 		if x.compact(); x.used == 0 {
 			delete(c.counts, name)
 		}
+		values += x.used
 	}
+	c.numValues.Store(int64(values))
 }
 
 func (c *Cardinality) replace(old, now *Rows) {
@@ -198,7 +204,7 @@ func (c *Cardinality) TopMetrics(t *Table) []MetricSeries {
 		return wanting > 0
 	})
 	for _, x := range ranked.stats {
-		c.largest = append(c.largest, MetricSeries{x.Name, int(x.Count), mostVariedLabel(samples[x.Name])})
+		c.largest = append(c.largest, MetricSeries{x.Name, int(x.Count), MostVariedLabel(samples[x.Name])})
 	}
 	return c.largest
 }
@@ -221,7 +227,7 @@ func (c *Cardinality) Growth(t *Table) MetricSeries {
 	c.grownAt, c.grown = time.Now(), MetricSeries{}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		if all := byName[name]; len(all) > c.grown.Series {
-			c.grown = MetricSeries{name, len(all), mostVariedLabel(all)}
+			c.grown = MetricSeries{name, len(all), MostVariedLabel(all)}
 		}
 	}
 	return c.grown
@@ -238,9 +244,9 @@ func eachNewestFirst(all map[uint64]*Rows, fn func(*Series) bool) {
 	}
 }
 
-// mostVariedLabel returns the name of the label with the most distinct values, or "" if none has
+// MostVariedLabel returns the name of the label with the most distinct values, or "" if none has
 // more than one.
-func mostVariedLabel(all []labels.Labels) string {
+func MostVariedLabel(all []labels.Labels) string {
 	values := map[string]map[string]struct{}{}
 	for _, ls := range all {
 		ls.Range(func(l labels.Label) {

@@ -37,6 +37,7 @@ func (t *Table) SetOwner(s *Series, o *Owner) {
 	defer t.mu.Unlock()
 	if old != nil {
 		delete(old.series, s)
+		t.size.owned.Add(-1)
 		if len(old.series) == 0 {
 			delete(t.owners, old.name)
 		}
@@ -47,6 +48,7 @@ func (t *Table) SetOwner(s *Series, o *Owner) {
 	}
 	if r.owners[slot(s.ID)] = o; o != nil {
 		o.series[s] = struct{}{}
+		t.size.owned.Add(1)
 		t.owners[o.name] = o
 	}
 }

@@ -27,6 +27,7 @@ type Page struct {
 	refs  [pageSize]storage.Ref // Only used by the apply goroutine.
 	sums  [pageSize]uint64      // Immutable once set. See Sums.
 	used  int
+	size  *size // That of the table.
 
 	// Table.mu guards rows and shared. Only the apply goroutine writes rows, so it may read them
 	// without the lock.

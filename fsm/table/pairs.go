@@ -22,6 +22,7 @@ func (s *Series) Pair(make bool) *pairs.Pair {
 		return nil
 	case p.pairs == nil:
 		p.pairs = new([pageSize]pairs.Pair)
+		p.size.pairPages.Add(1)
 	}
 	return p.Pair(s.ID)
 }

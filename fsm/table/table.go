@@ -58,26 +58,31 @@ type Table struct {
 	Bytes atomic.Int64 // Total size of all label sets.
 	// Senders tracks the HA replicas.
 	Senders    pairs.Senders
+	size       size
+	drops      atomic.Uint64
 	spareTimes atomic.Pointer[[][pageSize]int64] // A reusable timestamp buffer. See Copy.Release.
 
 	// mu guards the fields below. Only the apply goroutine writes them, so it may read pages
 	// without the lock.
 	mu sync.RWMutex
 	// Keyed by id >> pageBits. IDs are never reused, so empty pages are deleted.
-	pages  map[uint64]*Page
-	byHash hashIndex
-	owners map[string]*Owner
+	pages   map[uint64]*Page
+	byHash  hashIndex
+	owners  map[string]*Owner
+	tenants map[TenantID]tenant
+	lastID  uint64 // The highest ID that was inserted.
 }
 
 // New returns an empty table. classes must be 0, except in tests that force hash collisions by
 // limiting the number of distinct hashes.
 func New(sums *Sums, classes uint64) *Table {
 	t := &Table{
-		sums:   sums,
-		pages:  map[uint64]*Page{},
-		NextID: 1,
-		byHash: hashIndex{classes: classes, buckets: []*Series{nil}},
-		owners: map[string]*Owner{},
+		sums:    sums,
+		pages:   map[uint64]*Page{},
+		NextID:  1,
+		byHash:  hashIndex{classes: classes, buckets: []*Series{nil}},
+		owners:  map[string]*Owner{},
+		tenants: map[TenantID]tenant{},
 	}
 	t.Senders.Reset(nil, 0)
 	return t
@@ -157,11 +162,12 @@ func (t *Table) Add(ls labels.Labels) *Series {
 func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	var buf [512]byte
 	key := keyOf(buf[:0], ls)
-	keySum, sum := maphash.Bytes(t.sums.Seed, key), t.sums.ofLabels(ls)
+	keySum, sum, tenant := maphash.Bytes(t.sums.Seed, key), t.sums.ofLabels(ls), t.TenantOf(ls)
 	t.mu.Lock()
 	p := t.pages[id>>pageBits]
 	if p == nil {
-		p = &Page{number: id >> pageBits, rows: &Rows{}}
+		p = &Page{number: id >> pageBits, rows: &Rows{}, size: &t.size}
+		t.size.pages.Add(1)
 		t.pages[id>>pageBits] = p
 	}
 	i := id & (pageSize - 1)
@@ -169,7 +175,10 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	p.mutableRows().series[i], p.sums[i] = s, sum
 	p.used++
 	t.byHash.add(s)
+	t.countTenant(tenant, s, 1)
+	t.lastID = max(t.lastID, id)
 	t.mu.Unlock()
+	t.size.labels.Add(int64(ls.Len()))
 	t.N.Add(1)
 	t.Bytes.Add(int64(ls.ByteSize()))
 	return s
@@ -211,15 +220,26 @@ func (t *Table) Drop(gone func(ls labels.Labels, lastT int64) bool) (dropped int
 			t.mu.Lock()
 			delete(t.pages, k)
 			t.mu.Unlock()
+			t.size.pages.Add(-1)
+			if p.pairs != nil {
+				t.size.pairPages.Add(-1)
+			}
 		}
 	}
 	t.N.Add(int64(-dropped))
+	if dropped > 0 {
+		t.drops.Add(1)
+	}
 	return dropped
 }
+
+// Drops returns the number of calls to Drop that have removed series. Safe for concurrent use.
+func (t *Table) Drops() uint64 { return t.drops.Load() }
 
 func (t *Table) unlink(s *Series) {
 	s.Dropped.Store(true)
 	t.Bytes.Add(-int64(s.Labels.ByteSize()))
+	t.size.labels.Add(-int64(s.Labels.Len()))
 	s.After[0].Store(nil)
 	s.After[1].Store(nil)
 	t.SetOwner(s, nil)
@@ -231,4 +251,5 @@ func (t *Table) unlink(s *Series) {
 	defer t.mu.Unlock()
 	s.page.mutableRows().series[slot(s.ID)] = nil
 	t.byHash.remove(s)
+	t.countTenant(t.TenantOf(s.Labels), s, -1)
 }

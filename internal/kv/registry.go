@@ -25,6 +25,9 @@ var (
 	// LastImport is the log index of the most recent import.
 	LastImport = newKey("import/last", uvarint)
 
+	// ForgottenTo is the newest timestamp of any series that an entry.Forget has dropped.
+	ForgottenTo = newKey("series/forgotten", decimal)
+
 	// HistoryChanges holds the deletes and imports that long-term storage has yet to process. The
 	// ID is the HexID of the log index, and the value is the payload of a delete entry.
 	// history/ship deletes each key after processing it.
@@ -42,8 +45,8 @@ var (
 
 // Keys owned by cluster/capacity and cluster/retention.
 var (
-	// NodeCapacity holds the last known series capacity of each member, by node ID, so that a node
-	// still counts toward the series limit while it is down.
+	// NodeCapacity holds the last known series capacity of each member, by node ID. Only leaders of
+	// older releases write it.
 	NodeCapacity = newJSONMap("capacity/")
 
 	// RetentionStall records why the retention cutoff cannot advance. It is absent otherwise.

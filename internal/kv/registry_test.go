@@ -30,6 +30,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
 	LastImport.Set(&c, 300)
+	ForgottenTo.Set(&c, 1_700_000_000_000)
 	HistoryPastComplete.Set(&c, Marker{})
 	HistoryUploading.Set(&c, "id", -7)
 	HistorySuspects.Set(&c, "id", Marker{})
@@ -63,6 +64,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"rules/alerts/00000000000000ff":   raw,
 		"rules/group/id":                  asJSON,
 		"scrape/00000000000000ff":         raw,
+		"series/forgotten":                []byte("1700000000000"),
 		"ship/barrier":                    nil,
 		"ship/until":                      []byte("2000"),
 	}, got)

@@ -1,0 +1,88 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package capacity
+
+import (
+	"sync/atomic"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+)
+
+// Auto is the series limit that derives a node's capacity from its memory limit.
+const Auto = -1
+
+const (
+	// A published value follows its estimate only if they differ by more than 1/steadyDivisor.
+	steadyDivisor = 50
+	// The estimate of the number of series starts from priorSeries series with typical labels.
+	priorSeries, typicalLabelBytes = 1000, 100
+)
+
+// NodeCapacity is the series capacity of one node.
+type NodeCapacity struct {
+	// Series is the maximum number of series, and LabelBytes the maximum size of their labels. 0
+	// means no limit. If Bytes is set, they are estimates that only older releases enforce.
+	Series     int64 `json:"series,omitempty"`
+	LabelBytes int64 `json:"label_bytes,omitempty"`
+	// Short is set while the node has no memory for the new series of any job.
+	Short bool `json:"short,omitempty"`
+	// Bytes is the maximum size of all series, as computed by fsm.NominalBytes. It is 0 if memory
+	// does not limit the series, and in reports from older releases.
+	Bytes int64 `json:"bytes,omitempty"`
+	// MaxSeries is the value of --storage.max-series, if that is a number and Bytes is set.
+	MaxSeries int64 `json:"max_series,omitempty"`
+}
+
+// localCapacity derives the capacity of this node from its memory policy.
+type localCapacity struct {
+	fsm       *fsm.FSM
+	maxSeries int64 // The value of --storage.max-series.
+	current   atomic.Pointer[NodeCapacity]
+}
+
+func (c *localCapacity) get() NodeCapacity {
+	if current := c.current.Load(); current != nil {
+		return *current
+	}
+	return NodeCapacity{}
+}
+
+// update recomputes the capacity. It must not be called concurrently.
+func (c *localCapacity) update() {
+	c.fsm.Memory().Refresh()
+	maxSeries, allowance := max(c.maxSeries, 0), c.fsm.Memory().Allowance(memory.Series)
+	if c.maxSeries == 0 || allowance == memory.Unlimited {
+		c.current.Store(&NodeCapacity{Series: maxSeries})
+		return
+	}
+	old, series, labelBytes := c.get(), c.fsm.SeriesCount(), c.fsm.LabelBytes()
+	used, fits := fsm.NominalBytes(series, labelBytes), c.fsm.SeriesCapacity(allowance)
+	// The reserve lies above the limit and must fit too. But when other consumers grow, the limit
+	// does not follow them below the existing series right away, because that would take the reserve
+	// from the jobs that it is meant for.
+	bytes := steady(old.Bytes, max(int64(float64(fits)/(1+fsm.SeriesReserve)), min(old.Bytes, used, fits)))
+
+	perSeries := fsm.NominalBytes(1, (labelBytes+priorSeries*typicalLabelBytes)/(series+priorSeries))
+	next := NodeCapacity{
+		Series:     steady(old.Series, bytes/perSeries),
+		LabelBytes: steady(old.LabelBytes, bytes-fsm.NominalBytes(series, 0)),
+		Short:      float64(used) >= float64(bytes)*(1+fsm.SeriesReserve),
+		Bytes:      bytes,
+		MaxSeries:  maxSeries,
+	}
+	if maxSeries > 0 {
+		next.Series = min(next.Series, maxSeries)
+	}
+	c.current.Store(&next)
+}
+
+// steady returns old if estimate is close to it, and otherwise estimate. The result is positive,
+// because 0 would mean no limit.
+func steady(old, estimate int64) int64 {
+	if old > 0 && max(estimate-old, old-estimate) <= old/steadyDivisor {
+		return old
+	}
+	return max(estimate, 1)
+}

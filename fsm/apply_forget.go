@@ -1,0 +1,92 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// applyForget drops idle series, even though samples for them may still be admitted.
+func (f *FSM) applyForget(x entry.Forget) {
+	t, newest := f.table.Load(), storage.NoTime
+	recent := horizon(f.maxT.Load(), storage.NoTime, 0)
+	n := t.Drop(func(ls labels.Labels, lastT int64) bool {
+		// The owner of a recent series has yet to mark it as stale.
+		if !x.Matches(ls, lastT) || lastT >= recent && t.ByLabels(ls).Owner() != nil {
+			return false
+		}
+		newest = max(newest, lastT)
+		return true
+	})
+	if n == 0 {
+		return
+	}
+	// Active series are newer than this, so their samples still need no lookup.
+	f.storedTo = max(f.storedTo, newest)
+	f.setForgottenTo(max(f.forgottenTo(), newest))
+	f.afterSeriesDropped(n)
+	f.freezeAfterDrop(n)
+}
+
+// forgottenTo returns the newest timestamp of any forgotten series, or storage.NoTime.
+func (f *FSM) forgottenTo() int64 {
+	if t, ok, _ := kv.ForgottenTo.Get(f); ok {
+		return t
+	}
+	return storage.NoTime
+}
+
+func (f *FSM) setForgottenTo(t int64) {
+	var changes kv.Changes
+	kv.ForgottenTo.Set(&changes, t)
+	f.values.apply(changes)
+}
+
+// HasIdleSeries reports whether the newest sample of any series is older than before, in
+// milliseconds.
+func (f *FSM) HasIdleSeries(before int64) bool { return f.table.Load().HasIdle(before) }
+
+// SeriesLevelAfter estimates the SeriesLevel after x is applied. It reads the whole series table.
+func (f *FSM) SeriesLevelAfter(x entry.Forget) float64 {
+	var left seriesSize
+	for s := range f.table.Load().Newest(0) {
+		if !x.Matches(s.Labels, s.LastT().Load()) {
+			left = left.plus(sizeOf(s.Labels))
+		}
+	}
+	level, _ := f.limiter.limit.Load().level(left)
+	return level
+}
+
+// neighborReach is how far coveredByStored looks for stored samples, in milliseconds. It is one and
+// a half of the longest usual scrape interval.
+const neighborReach = int64(7*time.Minute+30*time.Second) / int64(time.Millisecond)
+
+// coveredByStored reports whether the stored samples of a series make a replica's sample at t
+// redundant. It deduplicates the backlog of an HA replica for a forgotten series, whose
+// deduplication state is gone, and infers the scrape interval from the neighboring samples.
+func (f *FSM) coveredByStored(ls labels.Labels, t int64) (bool, error) {
+	before, after, err := f.store.Around(ls, t, neighborReach)
+	if err != nil || after > t+neighborReach {
+		return false, err
+	}
+	_, next, err := f.store.Around(ls, after+1, neighborReach)
+	if err != nil {
+		return false, err
+	}
+	previous := storage.NoTime
+	if before != storage.NoTime {
+		if previous, _, err = f.store.Around(ls, before, neighborReach); err != nil {
+			return false, err
+		}
+	}
+	return pairs.IsCovered(t, previous, before, after, next), nil
+}

@@ -1,0 +1,161 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
+	"github.com/deucaliondb/deucalion/fsm/table"
+)
+
+// limitRejection describes the first series of a batch that exceeded the series limit.
+type limitRejection struct {
+	labels labels.Labels
+	cause  fairshare.Cause
+	level  seriesSize // Includes the pending series.
+}
+
+// seriesLimitError is an ErrTooManySeries with a more specific text.
+type seriesLimitError string
+
+func (e seriesLimitError) Error() string { return string(e) }
+func (seriesLimitError) Unwrap() error   { return ErrTooManySeries }
+
+// UseSeriesReserve gives the current series the highest priority at the series limit. It is meant
+// for the few series that report on a scrape, such as up. Rule output, which is recognized by its
+// owner (see entry.WriteOptions), has a reserve of its own.
+func (b *Batch) UseSeriesReserve() { b.reserved = true }
+
+// SeriesLimitError returns nil if the series limit has rejected no sample of the batch so far.
+// Otherwise it returns an ErrTooManySeries that names the offender and a remedy.
+func (b *Batch) SeriesLimitError() error {
+	if b.rejection.cause == fairshare.None {
+		return nil
+	}
+	return seriesLimitError(b.seriesLimitAdvice())
+}
+
+// overLimit reports whether the current series is new and may not be created. If it returns false
+// for a new series, the caller must add the series to the entry.
+func (b *Batch) overLimit() bool {
+	if b.cur != nil || b.curFresh >= 0 {
+		return false
+	}
+	if b.curCause == fairshare.None {
+		class := fairshare.Ordinary
+		if b.entry.Claim.Owner != "" {
+			class = fairshare.RuleOutput
+		} else if b.reserved {
+			class = fairshare.Report
+		}
+		b.curCause = b.f.admitSeries(b.curLabels, class, b.reserve())
+	}
+	return b.curCause != fairshare.None
+}
+
+func (b *Batch) reserve() *reservation {
+	if b.reservation == nil {
+		b.reservation = &reservation{}
+	}
+	return b.reservation
+}
+
+// recordRejection records that the current series has lost a sample to the series limit.
+func (b *Batch) recordRejection() {
+	if b.rejection.cause == fairshare.None {
+		b.rejection = limitRejection{b.curLabels, b.curCause, b.f.tableSize().plus(b.f.limiter.pending.size())}
+	}
+	if o := offenderOf(b.curLabels, b.curCause); b.curCause != fairshare.Exhausted && (b.offender == nil || *b.offender != o) {
+		b.offender = new(o)
+		b.f.limiter.offenders.add(o)
+	}
+}
+
+// seriesLimitAdvice explains why new series are rejected and what to do about it. The text is a
+// single line, because remote-write senders log only the first line of a response.
+func (b *Batch) seriesLimitAdvice() string {
+	var text strings.Builder
+	text.WriteString("too many series, new series are rejected")
+	if blame := b.blame(); blame != "" {
+		fmt.Fprintf(&text, ": %s; drop it at the source and delete the series", blame)
+	}
+	l := b.f.SeriesLimit()
+	switch _, closest := l.level(b.rejection.level); {
+	case l.Short != "":
+		fmt.Fprintf(&text, ", or give node %s more memory, because it is running low", l.Short)
+	case closest == bySeries:
+		fmt.Fprintf(&text, ", or raise the limit of %d, which is set by --storage.max-series or the memory of node %s", l.Series, l.Node)
+	case closest == byBytes:
+		fmt.Fprintf(&text, ", or give node %s more memory, because it can hold only about %d series", l.BytesNode, l.BytesSeries)
+	default:
+		fmt.Fprintf(&text, ", or give node %s more memory, because it can hold only %d MB of labels", l.LabelNode, l.LabelBytes>>20)
+	}
+	return text.String()
+}
+
+// blame names the offender of the first rejection. It returns "" if there is none.
+func (b *Batch) blame() string {
+	ls := b.rejection.labels
+	job, metric := ls.Get(model.JobLabel), fairshare.MetricOf(ls)
+	growing := func(metric, label string) string {
+		if label == "" {
+			return fmt.Sprintf("metric %.200s is growing", metric)
+		}
+		return fmt.Sprintf("metric %.200s is growing because of label %.200s", metric, label)
+	}
+	switch cause := b.rejection.cause; {
+	case cause == fairshare.Exhausted:
+		if g := b.f.cardinality.Growth(b.f.table.Load()); g.Metric != "" {
+			return growing(g.Metric, g.Label)
+		}
+		return ""
+	case cause == fairshare.Rule:
+		return fmt.Sprintf("rule %.200s exceeds its fair share", metric)
+	case cause == fairshare.ManyJobs:
+		return fmt.Sprintf("metric %.200s is growing in too many jobs, such as %.200q", metric, job)
+	case cause == fairshare.ManyTenants && job != "":
+		return fmt.Sprintf("label job has too many new values, such as %.200q", job)
+	case cause == fairshare.ManyTenants:
+		return fmt.Sprintf("too many metrics without a job label are growing, such as %.200s", metric)
+	case job == "":
+		return growing(metric, b.growingLabel())
+	case cause == fairshare.Tenant:
+		return fmt.Sprintf("job %.200q exceeds its fair share with many metrics, such as %.200s", job, metric)
+	default:
+		return fmt.Sprintf("job %.200q exceeds its fair share: %s", job, growing(metric, b.growingLabel()))
+	}
+}
+
+// growingLabel returns the label with the most values among recent series that have the job and
+// metric of the first rejection. Those of a failing scrape are only in the batch, never in the table.
+func (b *Batch) growingLabel() string {
+	const maxScanned, maxSampled = 2000, 100
+	rejected := b.rejection.labels
+	job, metric := rejected.Get(model.JobLabel), fairshare.MetricOf(rejected)
+	sample, scanned := []labels.Labels{rejected}, 0
+	add := func(ls labels.Labels) (more bool) {
+		if fairshare.MetricOf(ls) == metric && ls.Get(model.JobLabel) == job {
+			sample = append(sample, ls)
+		}
+		scanned++
+		return scanned < maxScanned && len(sample) < maxSampled
+	}
+	for _, s := range slices.Backward(b.entry.Series) {
+		if !add(s.Labels) {
+			break
+		}
+	}
+	for s := range b.f.table.Load().Newest(0) {
+		if !add(s.Labels) {
+			break
+		}
+	}
+	return table.MostVariedLabel(sample)
+}

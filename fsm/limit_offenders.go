@@ -1,0 +1,92 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
+)
+
+// Offender describes series that exceed their fair share of the series limit. An empty field
+// matches any value, so the zero Offender stands for an explosion of the job label or metric name.
+type Offender struct {
+	Job    string `json:"job,omitempty"`
+	Metric string `json:"metric,omitempty"`
+}
+
+// offenderOf returns the offender that is to blame for the rejection of ls.
+func offenderOf(ls labels.Labels, cause fairshare.Cause) Offender {
+	o := Offender{Job: ls.Get(model.JobLabel), Metric: ls.Get(model.MetricNameLabel)}
+	switch {
+	case cause == fairshare.ManyTenants:
+		return Offender{}
+	case cause == fairshare.Rule, cause == fairshare.ManyJobs:
+		o.Job = ""
+	case cause == fairshare.Tenant && o.Job != "":
+		o.Metric = ""
+	}
+	return o
+}
+
+// Overlaps reports whether a series can belong to both offenders.
+func (o Offender) Overlaps(x Offender) bool {
+	compatible := func(a, b string) bool { return a == "" || b == "" || a == b }
+	return compatible(o.Job, x.Job) && compatible(o.Metric, x.Metric)
+}
+
+const (
+	// OffenderTTL is how long an offender is remembered after its last rejected series.
+	OffenderTTL = 30 * time.Second
+	// maxOffenders and maxOffenderBytes bound the list of offenders, which nodes send to each other.
+	maxOffenders     = 16
+	maxOffenderBytes = 512
+)
+
+// Offenders returns the offenders whose series this node has rejected within OffenderTTL, sorted.
+func (f *FSM) Offenders() []Offender { return f.limiter.offenders.list() }
+
+// offenderLog holds the time of the last rejection of each recent offender. Safe for concurrent use.
+type offenderLog struct {
+	mu   sync.Mutex
+	last map[Offender]time.Time
+}
+
+func (l *offenderLog) add(o Offender) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.expire()
+	if _, known := l.last[o]; !known && len(l.last) >= maxOffenders || len(o.Job)+len(o.Metric) > maxOffenderBytes {
+		return
+	}
+	if l.last == nil {
+		l.last = map[Offender]time.Time{}
+	}
+	l.last[Offender{strings.Clone(o.Job), strings.Clone(o.Metric)}] = time.Now()
+}
+
+func (l *offenderLog) expire() {
+	maps.DeleteFunc(l.last, func(_ Offender, at time.Time) bool { return time.Since(at) >= OffenderTTL })
+}
+
+func (l *offenderLog) list() []Offender {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.expire()
+	return slices.SortedFunc(maps.Keys(l.last), func(a, b Offender) int {
+		return cmp.Or(cmp.Compare(a.Job, b.Job), cmp.Compare(a.Metric, b.Metric))
+	})
+}
+
+func (l *offenderLog) hasJob(job string) bool {
+	return job != "" && slices.ContainsFunc(l.list(), func(o Offender) bool { return o.Job == job })
+}

@@ -1,0 +1,48 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package table
+
+import (
+	"sync/atomic"
+	"unsafe"
+
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+)
+
+// Heap sizes of the parts of a table.
+const (
+	seriesBytes = int64(unsafe.Sizeof(Series{})) + 10 // Includes its bucket in the hashIndex.
+	// pageBytes includes the timestamp buffer that is kept for snapshots.
+	pageBytes  = int64(unsafe.Sizeof(Page{})+unsafe.Sizeof(Rows{})) + 8*pageSize
+	pairsBytes = int64(unsafe.Sizeof([pageSize]pairs.Pair{}))
+	// ownedBytes covers a series in Owner.series and in Rows.owners.
+	ownedBytes  = 32
+	tenantBytes = 40
+	// valueBytes covers a distinct label value in a Cardinality.
+	valueBytes = 32
+)
+
+// size counts the parts of a table, so that its memory can be computed without a lock.
+type size struct{ pages, pairPages, labels, owned, tenants atomic.Int64 }
+
+// MemoryBytes returns the heap memory of the table, including the label sets but not the HA
+// deduplication state. It does not lock t.
+func (t *Table) MemoryBytes() int64 {
+	labelSets := t.Bytes.Load()
+	labelSets += labelSets / 16 // The allocator rounds up to a size class.
+	return labelSets + t.N.Load()*seriesBytes + t.size.pages.Load()*pageBytes +
+		t.size.owned.Load()*ownedBytes + t.size.tenants.Load()*tenantBytes
+}
+
+// PairBytes returns the heap memory of the HA deduplication state. It does not lock t.
+func (t *Table) PairBytes() int64 { return t.size.pairPages.Load() * pairsBytes }
+
+// NumLabels returns the number of labels of all series. It does not lock t.
+func (t *Table) NumLabels() int64 { return t.size.labels.Load() }
+
+// NumValues returns the number of distinct label pairs as of the last update. It does not lock c.
+func (c *Cardinality) NumValues() int64 { return c.numValues.Load() }
+
+// MemoryBytes returns the heap memory of the counts. It does not lock c.
+func (c *Cardinality) MemoryBytes() int64 { return c.NumValues() * valueBytes }
