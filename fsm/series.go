@@ -16,6 +16,15 @@ import (
 // SeriesCount returns the number of series in the replicated series table.
 func (f *FSM) SeriesCount() int64 { return f.table.Load().N.Load() }
 
+// StoredLabels returns the series table's copy of ls, if the table has that series. Callers that
+// keep the labels save memory by sharing the copy.
+func (f *FSM) StoredLabels(ls labels.Labels) (labels.Labels, bool) {
+	if s := f.table.Load().ByLabels(ls); s != nil {
+		return s.Labels, true
+	}
+	return labels.EmptyLabels(), false
+}
+
 // LabelBytes returns the total size of the labels of all series.
 func (f *FSM) LabelBytes() int64 { return f.table.Load().Bytes.Load() }
 

@@ -26,6 +26,7 @@ func StartScraper(env Env, r *Replication, quarantine *suspects.Quarantine, o sc
 		o.Appendable = r.Island
 	}
 	o.Cluster, o.Source, o.Suspects = r.Island.ScraperView(), r.Island.Source(), quarantine
+	o.Memory, o.StoredLabels = env.Memory, r.FSM.StoredLabels
 	o.BackfillPending = r.Island.BackfillPending
 	o.Logger, o.Registerer = env.Logger, env.Registerer
 	s, err := scraper.New(o)

@@ -14,6 +14,7 @@
 //	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
 //	rate.go             InstallFastRate    faster rate() and increase()     TestFastRateMatchesEngine
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
+//	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize
 //	scrape_loop.go      ScrapeLoops        scrape ahead of schedule         TestScrapeLoops
 //	scrape_stale.go     SkipStaleMarkers   move a target without waiting    TestLostDiscovery
 //	scrape_offset.go    SetScrapeHostname  same scrape times on all nodes   TestSetScrapeHostname

@@ -11,7 +11,6 @@ import (
 
 	"github.com/prometheus/prometheus/scrape"
 	"go.opentelemetry.io/otel"
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/embedded"
 	"go.opentelemetry.io/otel/trace/noop"
@@ -19,12 +18,10 @@ import (
 
 // Names that package scrape uses in its traces. They are not part of its API.
 const (
-	scrapeSpanName    = "scrape" // The parent of the other spans.
-	requestSpanName   = "scrapeRequest"
-	readSpanName      = "scrapeRead"
-	parseSpanName     = "scrapeAppend"
-	commitSpanName    = "scrapeCommit"
-	bodySizeAttribute = "bytes" // An attribute of the parent span.
+	scrapeSpanName  = "scrape" // The parent of the other spans.
+	requestSpanName = "scrapeRequest"
+	reportSpanName  = "scrapeReport"
+	commitSpanName  = "scrapeCommit"
 )
 
 // ScrapeObserver follows the steps of a single scrape. Its methods are called on the scrape's
@@ -33,12 +30,8 @@ type ScrapeObserver interface {
 	// BeforeRequest is called before the HTTP request is sent. It returns the context to use for
 	// the request. Canceling that context fails the scrape.
 	BeforeRequest(ctx context.Context) context.Context
-	// BeforeRead is called before the response body is read.
-	BeforeRead()
-	// BeforeParse is called before the response body is parsed and appended.
-	BeforeParse()
-	// AfterParse is called with the uncompressed size of the response body.
-	AfterParse(bodyBytes int64)
+	// AfterParse is called when the body has been parsed, before the report metrics are appended.
+	AfterParse()
 	// BeforeCommit is called before the appender is committed.
 	BeforeCommit()
 	// Panicked is called if the scrape panicked. The panic has been recovered, and the scrape loop
@@ -68,12 +61,12 @@ var (
 // each scrape is a span that is ended by a deferred call, and a deferred call can recover a panic.
 // The child spans mark the steps at which the scraper limits memory use and checks the quarantine.
 //
-// Relies on: the span and attribute names above; the scrape span's End being deferred directly and
+// Relies on: the span names above; the scrape span's End being deferred directly and
 // before anything else; and each scrape creating its appender after it starts that span and before
 // it sends the request. A scrape that panics still commits, which appender.Panicking detects.
 //
-// If that changes: scraping continues, but silently loses panic recovery, the memory limit for
-// large responses, or crash-loop protection. Only the tests detect this.
+// If that changes: scraping continues, but silently loses panic recovery, the memory limits of
+// scrapes, or crash-loop protection. Only the tests detect this.
 //
 // Tests: TestScrapeHook, and TestScrapePanicIsRecovered in monitor/scraper.
 //
@@ -158,26 +151,12 @@ func (s *scrapeSpan) beforeStep(ctx context.Context, name string) context.Contex
 	switch name {
 	case requestSpanName:
 		return (*o).BeforeRequest(ctx)
-	case readSpanName:
-		(*o).BeforeRead()
-	case parseSpanName:
-		(*o).BeforeParse()
+	case reportSpanName:
+		(*o).AfterParse()
 	case commitSpanName:
 		(*o).BeforeCommit()
 	}
 	return ctx
-}
-
-// SetAttributes implements trace.Span.
-func (s *scrapeSpan) SetAttributes(attributes ...attribute.KeyValue) {
-	if o := s.observer.Load(); o != nil {
-		for _, a := range attributes {
-			if a.Key == bodySizeAttribute {
-				(*o).AfterParse(a.Value.AsInt64())
-			}
-		}
-	}
-	s.Span.SetAttributes(attributes...)
 }
 
 // End implements trace.Span. It recovers a panic of the scrape if the scrape has an observer.

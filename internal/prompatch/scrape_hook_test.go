@@ -38,9 +38,9 @@ func TestScrapeHook(t *testing.T) {
 		cancel bool
 		want   string
 	}{
-		{body: "good 1\n", want: "request, read, parse, 7 bytes, commit"},
-		{body: "panics 1\n", want: "request, read, parse, commit, panic: injected"},
-		{body: "canceled 1\n", cancel: true, want: "request, parse, 0 bytes, commit"},
+		{body: "good 1\n", want: "request, parsed, commit"},
+		{body: "panics 1\n", want: "request, parsed, commit, panic: injected"},
+		{body: "canceled 1\n", cancel: true, want: "request, parsed, commit"},
 	}
 	var appendables []*observingAppendable
 	for _, test := range tests {
@@ -151,9 +151,7 @@ func (r *stepRecorder) BeforeRequest(ctx context.Context) context.Context {
 	return ctx
 }
 
-func (r *stepRecorder) BeforeRead()                   { r.add("read") }
-func (r *stepRecorder) BeforeParse()                  { r.add("parse") }
-func (r *stepRecorder) AfterParse(bodyBytes int64)    { r.add(fmt.Sprint(bodyBytes, " bytes")) }
+func (r *stepRecorder) AfterParse()                   { r.add("parsed") }
 func (r *stepRecorder) BeforeCommit()                 { r.add("commit") }
 func (r *stepRecorder) Panicked(reason any, _ []byte) { r.add(fmt.Sprint("panic: ", reason)) }
 

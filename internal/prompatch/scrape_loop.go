@@ -27,7 +27,9 @@ type ScrapeLoop struct {
 	Target   *scrape.Target
 	Interval time.Duration
 
-	loop reflect.Value // A scrape.scrapeLoop.
+	loop        reflect.Value // A scrape.scrapeLoop.
+	appenderCtx context.Context
+	stopped     <-chan struct{}
 }
 
 // ScrapeLoops returns the scrape loops of m, which can scrape their targets ahead of schedule. It
@@ -62,14 +64,22 @@ func appendLoops(loops []ScrapeLoop, pool reflect.Value) []ScrapeLoop {
 	defer lockField(pool, "targetMtx")()
 	targets := exposeField(pool, "activeTargets").Interface().(map[uint64]*scrape.Target)
 	for hash, pointer := range exposeField(pool, "loops").Seq2() {
-		loop := pointer.Elem().Elem()
-		if loop.Type().Name() != "scrapeLoop" {
-			panic("a scrape loop has the type " + loop.Type().String())
-		}
-		interval := exposeField(loop, "interval").Interface().(time.Duration)
-		loops = append(loops, ScrapeLoop{Target: targets[hash.Uint()], Interval: interval, loop: loop})
+		loops = append(loops, newScrapeLoop(targets[hash.Uint()], pointer))
 	}
 	return loops
+}
+
+// newScrapeLoop wraps an element of a scrape pool's map of loops.
+func newScrapeLoop(t *scrape.Target, element reflect.Value) ScrapeLoop {
+	loop := element.Elem().Elem()
+	if loop.Type().Name() != "scrapeLoop" {
+		panic("a scrape loop has the type " + loop.Type().String())
+	}
+	return ScrapeLoop{
+		Target: t, Interval: exposeField(loop, "interval").Interface().(time.Duration), loop: loop,
+		appenderCtx: exposeField(loop, "appenderCtx").Interface().(context.Context),
+		stopped:     exposeField(loop, "stopped").Interface().(chan struct{}),
+	}
 }
 
 // NextScrape returns the next time at which the target is scheduled to be scraped.

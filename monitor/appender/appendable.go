@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
 // Options configures an Appendable.
@@ -49,8 +50,9 @@ type Clock interface {
 //
 // An Appendable is safe for concurrent use, but its appenders are not.
 type Appendable struct {
-	opts     Options
-	rejected *prometheus.CounterVec
+	opts       Options
+	rejected   *prometheus.CounterVec
+	logLimiter liblog.Limiter
 }
 
 // New returns an Appendable and registers its metrics with o.Registerer.

@@ -47,7 +47,7 @@ func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, 
 	if b.batch == nil {
 		return 0, errClosed
 	}
-	if b.fromScrape && isReportMetric(o.MetricFamilyName) {
+	if b.fromScrape && IsReportMetric(o.MetricFamilyName) {
 		// Use the report's timestamp, because a target may set its own on other samples.
 		b.batch.SetScrapeTime(t)
 	}
@@ -64,16 +64,16 @@ func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, 
 		}
 	}
 	// Prometheus exposes no metadata for report metrics.
-	if o.MetricFamilyName != "" && o.Metadata != (metadata.Metadata{}) && !isReportMetric(o.MetricFamilyName) {
+	if o.MetricFamilyName != "" && o.Metadata != (metadata.Metadata{}) && !IsReportMetric(o.MetricFamilyName) {
 		b.batch.Metadata(o.MetricFamilyName, o.Metadata)
 	}
 	return ref, nil
 }
 
-// isReportMetric reports whether name is one of the metrics that Prometheus adds to every scrape,
+// IsReportMetric reports whether name is one of the metrics that Prometheus adds to every scrape,
 // such as up or scrape_duration_seconds. Internally their names end in the byte 0xff, which no
 // valid name contains.
-func isReportMetric(name string) bool { return strings.HasSuffix(name, "\xff") }
+func IsReportMetric(name string) bool { return strings.HasSuffix(name, "\xff") }
 
 // add adds a sample to the batch and returns a reference for its series. The scrape loop tracks
 // staleness by reference, so the reference must be stable and nonzero. It has no other meaning,
@@ -94,7 +94,7 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 		return 0, storage.ErrOutOfBounds
 	}
 	b.batch.Series(ls)
-	if isReportMetric(o.MetricFamilyName) || b.fromRule && strings.HasPrefix(ls.Get(model.MetricNameLabel), "ALERTS") {
+	if IsReportMetric(o.MetricFamilyName) {
 		b.batch.UseSeriesReserve()
 	}
 	// At an equal timestamp, the outcome depends on the value.
@@ -120,7 +120,7 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 	case r == fsm.Accepted, b.slotTaken(x.T):
 		return RefOf(ref, ls), nil
 	case r == fsm.TooManySeries:
-		return 0, b.seriesLimitError()
+		return 0, b.seriesLimitError(x, o)
 	default:
 		b.returned[r]++
 		return 0, storageError(r)
@@ -154,18 +154,26 @@ func (b *appender) slotTaken(t int64) bool {
 
 // seriesLimitError returns the error for a new series that exceeds the series limit.
 //
-// For a scrape it returns nil, because no error makes the scrape loop skip a single sample and give
-// the right reason. Commit logs the rejection instead. The series gets no reference, so the scrape
-// loop will not write a stale marker for it.
+// The error fails a scrape as a whole, as sample_limit does. Report metrics and stale markers are
+// skipped instead, because they are all that a failed scrape stores.
 //
 // For a rule it returns an error, so that the rule is marked unhealthy. It does so only once,
 // because further errors would flood the log.
-func (b *appender) seriesLimitError() error {
-	if !b.fromRule || b.limitReported {
+func (b *appender) seriesLimitError(x own.Sample, o storage.AppendV2Options) error {
+	switch {
+	case b.fromScrape && !IsReportMetric(o.MetricFamilyName) && !value.IsStaleNaN(x.V):
+		err := b.batch.SeriesLimitError()
+		b.appendable.CountRejected(fsm.TooManySeries, 1) // The scrape will be rolled back.
+		if b.appendable.logLimiter.Allow("limit") {
+			b.appendable.opts.Logger.Warn("Scrape failed because of the series limit", "err", err)
+		}
+		return err
+	case b.fromRule && !b.limitReported:
+		b.limitReported = true
+		return b.batch.SeriesLimitError()
+	default:
 		return nil
 	}
-	b.limitReported = true
-	return fsm.ErrTooManySeries
 }
 
 // RefOf returns the reference to hand out for the series ls: ref itself if it is nonzero, and

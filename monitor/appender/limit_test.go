@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
-// At the series limit, a scrape keeps its existing series and logs the dropped ones once. A rule
+// At the series limit, a plain write keeps its existing series and logs the dropped ones once. A rule
 // gets an error, which marks it unhealthy.
 func TestAppenderSeriesLimit(t *testing.T) {
 	log := testnode.NewSolo(t)

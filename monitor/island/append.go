@@ -8,11 +8,13 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	own "github.com/deucaliondb/deucalion/storage"
 )
 
 // storeKey is the context key for the local store. It is set for rules that run in island mode.
@@ -28,7 +30,7 @@ type ruleAppendable struct{ *Island }
 func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	// The store stays open until rules have stopped. See leave.
 	if s, ok := ctx.Value(storeKey{}).(*store); ok {
-		return &ruleAppender{s.db.AppenderV2(ctx), s, appender.ClaimOf(ctx).Values}
+		return &ruleAppender{AppenderV2: s.db.AppenderV2(ctx), island: r.Island, store: s, values: appender.ClaimOf(ctx).Values}
 	}
 	return r.opts.Appendable.AppenderV2(ctx)
 }
@@ -58,19 +60,29 @@ func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 // ruleAppender writes a rule's samples and state to the local store.
 type ruleAppender struct {
 	storage.AppenderV2
-	store  *store
-	values map[string][]byte
+	island        *Island
+	store         *store
+	values        map[string][]byte
+	limitReported bool // Whether Append has returned errStoreFull.
 }
 
 // Append implements storage.AppenderV2. It enforces the same label size limit as the replicated
-// state.
+// state. Like appender.Appendable, it reports only the first series that does not fit.
 func (a *ruleAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	if err := appender.CheckSize(ls); err != nil {
 		return 0, err
 	}
-	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
+	if headRef(a.AppenderV2, ls) != 0 || a.island.admits(a.store, ls, essentialSeries) {
+		return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
+	}
+	a.island.countRejected()
+	if a.limitReported {
+		return 0, nil
+	}
+	a.limitReported = true
+	return 0, errStoreFull
 }
 
 func (a *ruleAppender) Commit() error {
@@ -81,6 +93,19 @@ func (a *ruleAppender) Commit() error {
 	return err
 }
 
+// headRef returns the reference of ls in the tsdb.DB of app, or 0 if the series is new.
+func headRef(app storage.AppenderV2, ls labels.Labels) storage.SeriesRef {
+	ref, _ := app.(storage.GetRef).GetRef(ls, ls.Hash())
+	return ref
+}
+
+func (i *Island) countRejected() {
+	i.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
+	if i.logLimiter.Allow("full") {
+		i.logger.Warn("Series limit reached in island mode, rejected new series", "err", errStoreFull)
+	}
+}
+
 // scrapeAppender writes a scrape to the local store. It returns the same series references as
 // appender.Appendable instead of those of the tsdb.DB. The scrape loop caches references beyond the
 // end of island mode, and in the next local store they would identify other series.
@@ -88,47 +113,75 @@ type scrapeAppender struct {
 	storage.AppenderV2
 	island  *Island
 	store   *store
-	dropped int // Samples dropped because of the series limit.
+	samples int
+	// The samples of new series wait for Commit, because a tsdb.DB keeps the series of an appender
+	// that is rolled back.
+	pending []pendingSample
 }
 
-// exceedsLimit reports whether ls is a new series that would exceed the series limit.
-func (a *scrapeAppender) exceedsLimit(ls labels.Labels) bool {
-	if !a.island.opts.FSM.ExceedsSeriesLimit(int64(a.store.db.Head().NumSeries()), ls) {
-		return false
-	}
-	ref, _ := a.AppenderV2.(storage.GetRef).GetRef(ls, ls.Hash())
-	return ref == 0
+type pendingSample struct {
+	labels labels.Labels
+	own.Sample
 }
 
+// Append implements storage.AppenderV2. Like appender.Appendable, it fails the scrape at the first
+// series that does not fit.
 func (a *scrapeAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	if err := appender.CheckSize(ls); err != nil {
 		return 0, err
 	}
-	if a.exceedsLimit(ls) {
-		a.dropped++
-		return 0, nil // Skip the sample without failing the scrape, like appender.Appendable.
+	a.samples++
+	if local := headRef(a.AppenderV2, ls); local != 0 {
+		if _, err := a.AppenderV2.Append(local, ls, st, t, v, h, fh, o); err != nil {
+			return 0, err
+		}
+		return appender.RefOf(ref, ls), nil
 	}
-	if _, err := a.AppenderV2.Append(0, ls, st, t, v, h, fh, o); err != nil {
-		return 0, err
+	class := largeTargetSeries
+	if appender.IsReportMetric(o.MetricFamilyName) {
+		class = essentialSeries
+	} else if a.samples <= smallTargetSamples && !value.IsStaleNaN(v) {
+		class = smallTargetSeries
 	}
+	if !a.island.admits(a.store, ls, class) {
+		a.island.countRejected()
+		if class == essentialSeries || value.IsStaleNaN(v) {
+			return 0, nil // An error would also discard the other report metrics.
+		}
+		return 0, errStoreFull
+	}
+	a.pending = append(a.pending, pendingSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}})
+	a.island.pendingSeries.Add(1)
+	a.island.pendingBytes.Add(seriesBytes(ls))
 	return appender.RefOf(ref, ls), nil
 }
 
 func (a *scrapeAppender) Commit() error {
-	defer a.store.release()
 	if appender.Panicking() {
-		return a.AppenderV2.Rollback()
+		return a.Rollback()
 	}
-	if a.dropped > 0 {
-		a.island.opts.Appendable.CountRejected(fsm.TooManySeries, a.dropped)
-		a.island.logger.Warn("Series limit reached in island mode, dropped new series from a scrape", "num_dropped", a.dropped)
+	defer a.store.release()
+	for _, x := range a.pending {
+		_, err := a.AppenderV2.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})
+		a.releasePending(x)
+		if err != nil && a.island.logLimiter.Allow("append") {
+			a.island.logger.Warn("Dropped the first sample of a series in island mode", "series", x.labels, "err", err)
+		}
 	}
 	return a.AppenderV2.Commit()
 }
 
 func (a *scrapeAppender) Rollback() error {
 	defer a.store.release()
+	for _, x := range a.pending {
+		a.releasePending(x)
+	}
 	return a.AppenderV2.Rollback()
+}
+
+func (a *scrapeAppender) releasePending(x pendingSample) {
+	a.island.pendingSeries.Add(-1)
+	a.island.pendingBytes.Add(-seriesBytes(x.labels))
 }

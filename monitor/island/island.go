@@ -35,6 +35,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
@@ -83,6 +84,9 @@ type Island struct {
 
 	active atomic.Pointer[episode] // Nil unless the node is in island mode.
 
+	// The new series of the scrapes in progress.
+	pendingSeries, pendingBytes atomic.Int64
+
 	settled      atomic.Uint64         // The latest term in which recovery was complete.
 	recordMu     sync.Mutex            // Serializes updates of the outage record.
 	backfillMu   sync.Mutex            // Held during a backfill. Acquired before mu.
@@ -122,6 +126,7 @@ func New(o Options) *Island {
 		}
 		return 0
 	})
+	o.FSM.Memory().Track(memory.Series, i.memoryBytes)
 	i.ctx, i.stop = context.WithCancel(context.Background())
 	o.Cluster.HandlePeers(peerPath, i)
 	statusAttribute.Publish(o.Cluster, i.status)

@@ -31,6 +31,7 @@ const retention = 60 * 24 * time.Hour
 type store struct {
 	dir   string
 	db    *tsdb.DB
+	meter headMeter
 	users sync.WaitGroup // Tracks open appenders and queriers.
 
 	mu         sync.Mutex // Protects the fields below.
@@ -51,6 +52,9 @@ func openStore(dir string, startTimestamps bool, logger *slog.Logger) (*store, e
 	}
 	o := tsdb.DefaultOptions()
 	o.RetentionDuration = retention.Milliseconds()
+	o.SeriesLifecycleCallback = &s.meter
+	// The defaults take 7 MB, which a small node cannot spare.
+	o.StripeSize, o.HeadChunksWriteBufferSize = 1024, 256<<10
 	o.NoLockfile = true // The data directory is already locked.
 	if startTimestamps {
 		o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true

@@ -30,7 +30,7 @@ func (t *term) checkAlertSizes(ctx context.Context, rule alertingRule, result pr
 			err = fmt.Errorf("labels or annotations of alert %q cannot be built: %v", rule.Name(), cause)
 		}
 	}()
-	cfg, total, maxTotal := t.config.Load(), 0, int(memory.Share(1./16, cluster.MaxEntryBytes))
+	cfg, total, maxTotal := t.config.Load(), 0, int(min(memory.MaxAlertBytes(), cluster.MaxEntryBytes))
 	if rule.size.fits(result, cfg.conf.GlobalConfig.ExternalLabels, maxTotal) {
 		return nil
 	}

@@ -22,7 +22,7 @@ import (
 // finished.
 type scrapeAppendable struct {
 	storage.AppendableV2
-	observe func(*scrape.Target) // Called at the start of each scrape.
+	observe func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
 	first   *firstScrapes
 	ctx     context.Context
 	runID   uint64 // A random ID that differs between nodes and between restarts.
@@ -31,7 +31,9 @@ type scrapeAppendable struct {
 func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if t, ok := scrape.TargetFromContext(ctx); ok {
 		a.first.await(ctx, t)
-		a.observe(t)
+		if loop := a.observe(ctx, t); loop != nil {
+			return meteredAppender{a.forTarget(t), loop}
+		}
 		return a.forTarget(t)
 	}
 	return a.AppendableV2.AppenderV2(a.ctx)

@@ -5,17 +5,10 @@ package scraper
 
 import (
 	"bytes"
-	"compress/gzip"
-	"context"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"strings"
-	"time"
 	"unicode/utf8"
 
-	common "github.com/prometheus/common/config"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -50,18 +43,15 @@ func (s *Scraper) jobOf(t *scrape.Target) *config.ScrapeConfig {
 }
 
 // explainPanic returns the error for a scrape that panicked. The panic does not identify the metric
-// that caused it, so explainPanic fetches the target again and repeats the parsing.
-func (s *Scraper) explainPanic(t *scrape.Target, reason any) error {
+// that caused it, so explainPanic repeats the parsing.
+func (s *Scraper) explainPanic(a *attempt, reason any) error {
 	generic := fmt.Errorf("the scrape panicked: %v", reason)
-	job := s.jobOf(t)
+	job := s.jobOf(a.target)
 	if job == nil {
 		return generic
 	}
-	body, kind, err := s.fetch(t, job)
-	if err != nil {
-		return generic
-	}
-	metric, panicked := s.replay(t, job, body, kind)
+	body, kind := a.loop.response()
+	metric, panicked := s.replay(a.target, job, body, kind)
 	switch {
 	case panicked == nil:
 		return generic
@@ -70,47 +60,6 @@ func (s *Scraper) explainPanic(t *scrape.Target, reason any) error {
 	default:
 		return fmt.Errorf("the scrape panicked (metric: %.50s): %v", metric, panicked)
 	}
-}
-
-// fetch requests a target's metrics in the same way as a scrape.
-func (s *Scraper) fetch(t *scrape.Target, job *config.ScrapeConfig) (body []byte, contentType string, err error) {
-	timeout, err := model.ParseDuration(t.GetValue(model.ScrapeTimeoutLabel))
-	if err != nil {
-		return nil, "", err
-	}
-	ctx, cancel := context.WithTimeout(s.ctx, time.Duration(timeout))
-	defer cancel()
-	var options []common.HTTPClientOption
-	if socket := t.GetValue(scrape.UnixSocketLabel); socket != "" {
-		options = append(options, common.WithDialContextFunc(func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", socket)
-		}))
-	}
-	client, err := common.NewClientFromConfig(job.HTTPClientConfig, job.JobName, append(options, s.options.HTTPClientOptions...)...)
-	if err != nil {
-		return nil, "", err
-	}
-	defer client.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, t.URL().String(), http.NoBody)
-	if err != nil {
-		return nil, "", err
-	}
-	req.Header.Set("Accept", acceptHeader(job))
-	req.Header.Set("Accept-Encoding", "gzip")
-	req.Header.Set("User-Agent", scrape.UserAgent)
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, "", err
-	}
-	defer resp.Body.Close()
-	var from io.Reader = resp.Body
-	if resp.Header.Get("Content-Encoding") == "gzip" {
-		if from, err = gzip.NewReader(resp.Body); err != nil {
-			return nil, "", err
-		}
-	}
-	body, err = io.ReadAll(io.LimitReader(from, int64(job.BodySizeLimit)))
-	return body, resp.Header.Get("Content-Type"), err
 }
 
 // acceptHeader returns the Accept header that Prometheus sends for a job.

@@ -14,7 +14,7 @@ import (
 )
 
 // Guard protects the node from the targets that s scrapes: a panic fails only the scrape that
-// caused it, large responses are subject to memory limits, and quarantined targets are not
+// caused it, scrapes are subject to the memory policy, and quarantined targets are not
 // requested.
 //
 // Guard wraps the global OpenTelemetry tracer provider, which still receives all spans. Call it
@@ -24,38 +24,46 @@ func (s *Scraper) Guard() {
 	prompatch.InstallScrapeHook()
 }
 
-// observe attaches an attempt to the running scrape of t, if Guard has been called.
-func (s *Scraper) observe(t *scrape.Target) {
-	if s.guarded.Load() {
-		prompatch.ObserveScrape(t, &attempt{
-			scraper: s, target: t, lastScrape: t.LastScrape(), lastErr: t.LastError(), start: time.Now(),
-			limitErr: s.targetLimit.check(t),
-		})
+// observe attaches an attempt to the running scrape of t, if Guard has been called. ctx is the
+// context of the scrape's appender. It returns the scrape's loop, or nil if that is not metered.
+func (s *Scraper) observe(ctx context.Context, t *scrape.Target) *meteredLoop {
+	if !s.guarded.Load() {
+		return nil
 	}
+	loop := s.memory.loopOf(ctx, t)
+	if loop != nil && loop.scrapeLoop.Finished() && ctx.Value(makeUpKey{}) == nil {
+		return nil // The appender is for the final stale markers.
+	}
+	prompatch.ObserveScrape(t, &attempt{
+		scraper: s, target: t, loop: loop, lastScrape: t.LastScrape(), lastErr: t.LastError(), start: time.Now(),
+		limitErr: s.targetLimit.check(t),
+	})
+	return loop
 }
 
 // attempt is a single scrape of a target. It implements prompatch.ScrapeObserver.
 type attempt struct {
 	scraper    *Scraper
 	target     *scrape.Target
-	lastScrape time.Time // Time of the previous scrape by this node, or zero.
-	lastErr    error     // Error of the previous scrape.
+	loop       *meteredLoop // May be nil.
+	lastScrape time.Time    // Time of the previous scrape by this node, or zero.
+	lastErr    error        // Error of the previous scrape.
 	start      time.Time
 	limitErr   error // Set if the job exceeds its target_limit.
 
-	mayBeLarge bool   // Whether the response is subject to the memory limiter.
-	hasPermit  bool   // Whether the scrape holds one of the memory limiter's permits.
-	done       func() // Ends the tracking for crash-loop protection. May be nil.
+	done func() // Ends the tracking for crash-loop protection. May be nil.
 }
 
-// BeforeRequest registers the scrape with the memory limiter and with crash-loop protection. If the
+// BeforeRequest starts to meter the scrape, and registers it with crash-loop protection. If the
 // target is quarantined or its job exceeds target_limit, it returns a canceled context, so that the
 // request fails with the reason.
 func (a *attempt) BeforeRequest(ctx context.Context) context.Context {
 	if a.limitErr != nil {
 		return canceledContext(ctx, a.limitErr)
 	}
-	ctx = a.scraper.limiter.register(ctx, a)
+	if a.loop != nil {
+		a.loop.startScrape()
+	}
 	var err error
 	if a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, a.target.URL().Redacted()); err != nil {
 		return canceledContext(ctx, err)
@@ -69,11 +77,12 @@ func canceledContext(ctx context.Context, cause error) context.Context {
 	return ctx
 }
 
-func (a *attempt) BeforeRead() { a.scraper.limiter.acquire(a) }
-
-func (a *attempt) BeforeParse() { a.scraper.limiter.finishReading(a) }
-
-func (a *attempt) AfterParse(bodyBytes int64) { a.scraper.limiter.recordSize(a, bodyBytes) }
+// AfterParse exempts the report metrics from the memory limits, so that up is always stored.
+func (a *attempt) AfterParse() {
+	if a.loop != nil && a.loop.running != nil {
+		a.loop.running.finishParsing()
+	}
+}
 
 // BeforeCommit ends the tracking for crash-loop protection, because the response can no longer
 // crash this node. Commits are slow while nodes are crashing, so a scrape that is only waiting for
@@ -88,8 +97,9 @@ func (a *attempt) BeforeCommit() {
 func (a *attempt) Panicked(reason any, stack []byte) { a.scraper.handlePanic(a, reason, stack) }
 
 func (a *attempt) Done() {
-	a.scraper.limiter.finishReading(a) // In case the scrape did not get as far as parsing.
-	a.scraper.limiter.release(a)
+	if a.loop != nil {
+		a.loop.finishScrape()
+	}
 	a.stopTracking()
 }
 

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
 // page holds two responses of a target: a good one, and a bad one that makes Prometheus panic.
@@ -131,7 +132,7 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 // An endless response from a target or from service discovery causes an error, and the node keeps
 // running.
 func TestEndlessResponses(t *testing.T) {
-	// The size limits are derived from this.
+	// The limit for service discovery is derived from this.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20))
 	var sdBytes atomic.Int64
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -155,9 +156,9 @@ global: {scrape_interval: 1s, scrape_timeout: 1s}
 scrape_configs:
 - {job_name: endless, body_size_limit: 1GB, static_configs: [{targets: ['%s']}]}
 - {job_name: found, http_sd_configs: [{url: '%s/sd', refresh_interval: 1h}]}
-`, s.Listener.Addr(), s.URL))
+`, s.Listener.Addr(), s.URL), func(o *scraper.Options) { o.Memory = testnode.MemoryPolicy(24 << 20) })
 	n.awaitHealth(t, 1, func(string) bool { return false })
-	require.EqualError(t, n.Manager().TargetsActive()["endless"][0].LastError(), "body size limit exceeded")
+	require.ErrorContains(t, n.Manager().TargetsActive()["endless"][0].LastError(), "not enough memory for this scrape")
 	require.Eventually(t, func() bool { return sdBytes.Load() > 0 }, testnode.Timeout, 10*time.Millisecond)
 	require.Eventually(t, func() bool { return n.metric(t, "prometheus_sd_http_failures_total") > 0 }, testnode.Timeout, 10*time.Millisecond)
 }

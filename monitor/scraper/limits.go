@@ -23,26 +23,20 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// limitBodySize returns a copy of cfg in which all jobs are inlined and have a body_size_limit that
-// fits this node's memory. A job may set a lower limit.
-func (s *Scraper) limitBodySize(cfg *config.Config) (*config.Config, error) {
+// withBodySizeLimits returns a copy of cfg in which all jobs are inlined and have a body_size_limit.
+// The memory policy normally stops a response much earlier, but it does not apply to probes or to a
+// node without a memory limit.
+func withBodySizeLimits(cfg *config.Config) (*config.Config, error) {
 	jobs, err := cfg.GetScrapeConfigs()
 	if err != nil {
 		return nil, err
 	}
-	// A series takes about 150 bytes in a response and twelve times that in storage, so a target at
-	// this limit would fill half of the node's memory.
-	limit := units.Base2Bytes(memory.Share(1./24, 1<<30))
 	out := *cfg // Copy it, because the API shows the user's original.
 	out.ScrapeConfigs, out.ScrapeConfigFiles = make([]*config.ScrapeConfig, len(jobs)), nil
 	for i, job := range jobs {
 		own := *job
-		if own.BodySizeLimit > limit {
-			s.logger.Warn("body_size_limit is too high for this node's memory, using a lower limit",
-				"job", job.JobName, "set", own.BodySizeLimit, "used", limit)
-		}
-		if own.BodySizeLimit <= 0 || own.BodySizeLimit > limit {
-			own.BodySizeLimit = limit
+		if own.BodySizeLimit <= 0 {
+			own.BodySizeLimit = units.Base2Bytes(memory.DefaultScrapeBodyBytes())
 		}
 		out.ScrapeConfigs[i] = &own
 	}
@@ -54,7 +48,7 @@ func (s *Scraper) limitBodySize(cfg *config.Config) (*config.Config, error) {
 // memory and all nodes query the same server, so one response could crash them all. It disables
 // HTTP/2, which would hide where a response begins.
 func LimitDiscoveryResponses() func(*discovery.Manager) {
-	limit := memory.Share(1./32, 256<<20)
+	limit := memory.MaxDiscoveryResponseBytes()
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
 		if err != nil {

@@ -54,6 +54,7 @@ type makeUpScraper struct {
 	source  storage.Queryable
 	logger  *slog.Logger
 	first   *firstScrapes
+	memory  *scrapeMemory
 
 	backfillPending func() bool // May be nil.
 
@@ -65,10 +66,10 @@ type makeUpScraper struct {
 	hasPeers   bool // Whether another node has ever participated.
 }
 
-func newMakeUpScraper(o Options, manager *scrape.Manager, first *firstScrapes) *makeUpScraper {
+func newMakeUpScraper(o Options, manager *scrape.Manager, first *firstScrapes, memory *scrapeMemory) *makeUpScraper {
 	metrics := promauto.With(o.Registerer)
 	return &makeUpScraper{
-		manager: manager, source: o.Source, logger: o.Logger, first: first, backfillPending: o.BackfillPending,
+		manager: manager, source: o.Source, logger: o.Logger, first: first, memory: memory, backfillPending: o.BackfillPending,
 		scrapes: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_make_ups_total",
 			Help: "Total number of scrapes ahead of schedule, of targets that missed a scrape while they moved to this node.",
@@ -189,7 +190,7 @@ func (m *makeUpScraper) makeUp(ctx context.Context, s missedScrape) error {
 	}
 	defer release()
 	// A shutdown must not cancel the request, because the target would be reported as down.
-	if err := s.loop.Scrape(context.WithValue(context.WithoutCancel(ctx), makeUpKey{}, true)); err != nil {
+	if err := s.loop.Scrape(context.WithValue(context.WithoutCancel(ctx), makeUpKey{}, m.memory.meter(s.loop))); err != nil {
 		return err
 	}
 	m.scrapes.Inc()
@@ -234,7 +235,8 @@ func (m *makeUpScraper) lastScrape(ctx context.Context, t *scrape.Target, since 
 	return at, 0, set.Err()
 }
 
-// makeUpKey is the context key that marks a make-up scrape.
+// makeUpKey is the context key that marks a make-up scrape. Its value is the *meteredLoop, which
+// may be nil.
 type makeUpKey struct{}
 
 // firstScrapes keeps the make-up scrape of a target from overlapping with a scheduled one, because

@@ -23,7 +23,7 @@ import (
 // appender.Panicking.
 func (s *Scraper) handlePanic(a *attempt, reason any, stack []byte) {
 	s.panics.Inc()
-	err := s.explainPanic(a.target, reason)
+	err := s.explainPanic(a, reason)
 	at, took := a.target.LastScrape(), time.Since(a.start)
 	a.target.Report(at, took, err)
 	if a.lastErr == nil || a.lastErr.Error() != err.Error() { // Do not log the same error repeatedly.

@@ -161,7 +161,6 @@ func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *ha
 	s.inventory.Store(newInventory(c, current))
 	s.targets.Set(float64(targets.count()))
 	s.active.Store(&activeJobs{c.configs, targets})
-	s.limiter.resetSizes()
 	s.targetLimit.update(c, targets)
 	s.makeUpForMoves(current, targets)
 	select {

@@ -32,6 +32,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/features"
@@ -41,6 +42,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // managerReloadInterval is how long the scrape manager may delay a new assignment of targets. The
@@ -67,6 +69,11 @@ type Options struct {
 	Appendable storage.AppendableV2
 	// Source queries the samples that were written to Appendable.
 	Source storage.Queryable
+	// StoredLabels returns the storage's copy of a label set, if it has the series. The scrape caches
+	// then share that copy. Optional.
+	StoredLabels func(labels.Labels) (labels.Labels, bool)
+	// Memory limits the memory of scrapes and scrape caches once Guard has been called. Optional.
+	Memory *memory.Policy
 	// BackfillPending reports whether some scrapes may be stored outside of Source for now, so that
 	// they only seem to have been missed. Optional.
 	BackfillPending func() bool
@@ -106,7 +113,7 @@ type Scraper struct {
 	appendable scrapeAppendable
 	source     storage.Queryable
 	guarded    atomic.Bool
-	limiter    memoryLimiter
+	memory     *scrapeMemory
 	active     atomic.Pointer[activeJobs] // Set before the first scrape.
 
 	view      memberView
@@ -151,9 +158,9 @@ func New(o Options) (*Scraper, error) {
 	s := &Scraper{
 		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
-		source:            o.Source,
-		updates:           make(chan map[string][]*targetgroup.Group, 1),
-		wake:              make(chan struct{}, 1), stopping: make(chan struct{}),
+		source:            o.Source, memory: newScrapeMemory(o),
+		updates: make(chan map[string][]*targetgroup.Group, 1),
+		wake:    make(chan struct{}, 1), stopping: make(chan struct{}),
 	}
 	if s.discoveryInterval <= 0 {
 		s.discoveryInterval = 5 * time.Second
@@ -186,7 +193,8 @@ func New(o Options) (*Scraper, error) {
 	if err != nil {
 		return nil, fmt.Errorf("scrape manager: %w", err)
 	}
-	s.makeUps = newMakeUpScraper(o, s.manager, s.appendable.first)
+	s.memory.finder.Manager = s.manager
+	s.makeUps = newMakeUpScraper(o, s.manager, s.appendable.first, s.memory)
 	if s.targetLimit, err = newTargetLimiter(o.Registerer); err != nil {
 		return nil, err
 	}
@@ -202,14 +210,6 @@ func New(o Options) (*Scraper, error) {
 	s.panics = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_panics_total",
 		Help: "Total number of scrapes that failed with a panic, for example because a label was larger than 16 MiB.",
-	})
-	s.limiter = memoryLimiter{
-		logger: o.Logger, permits: make(chan struct{}, maxLargeScrapes),
-		reading: map[*attempt]context.CancelCauseFunc{}, large: map[*scrape.Target]bool{},
-	}
-	s.limiter.aborted = metrics.NewCounter(prometheus.CounterOpts{
-		Name: "deucalion_scrape_given_up_total",
-		Help: "Total number of scrapes that were aborted while reading the response because this node was low on memory.",
 	})
 	s.moves.WithLabelValues("in")
 	s.moves.WithLabelValues("out")
@@ -241,7 +241,7 @@ func (s *Scraper) Manager() *scrape.Manager { return s.manager }
 // ApplyConfig applies a new configuration. It waits for the scrapes that it stops, each of which
 // may take up to its scrape timeout.
 func (s *Scraper) ApplyConfig(cfg *config.Config) error {
-	cfg, err := s.limitBodySize(cfg)
+	cfg, err := withBodySizeLimits(cfg)
 	if err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 	}
 	// Update the scrape manager first, because it must know a job before it receives its targets.
 	s.managerBusy.Lock()
-	err = s.manager.ApplyConfig(cfg)
+	err = errors.Join(s.memory.finder.Refresh(), s.manager.ApplyConfig(cfg))
 	s.managerBusy.Unlock()
 	s.pendingConfigs.Store(&configs)
 	s.clients.reset()
@@ -270,7 +270,6 @@ func (s *Scraper) Start() {
 	s.running.Go(func() { _ = s.discovery.Run() }) // Run only returns the context's error.
 	s.running.Go(func() { _ = s.manager.Run(s.updates) })
 	s.running.Go(s.runAssignment)
-	s.running.Go(func() { s.limiter.run(s.ctx) })
 	s.running.Go(s.runParticipation)
 	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
 	s.running.Go(func() { s.view.run(s.ctx) })

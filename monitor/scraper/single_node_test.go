@@ -60,24 +60,33 @@ func (a *singleNode) Members() []cluster.Member {
 }
 
 // startSingleNode starts a guarded Scraper with the given configuration.
-func startSingleNode(t *testing.T, yaml string) *singleNode {
+func startSingleNode(t *testing.T, yaml string, modify ...func(*scraper.Options)) *singleNode {
 	t.Helper()
 	a := &singleNode{Solo: testnode.NewSolo(t), registry: prometheus.NewRegistry(), attributes: map[string]func() any{}}
 	sd, err := discovery.CreateAndRegisterSDMetrics(a.registry)
 	require.NoError(t, err)
-	a.Scraper, err = scraper.New(scraper.Options{
-		Cluster: a, Source: a.FSM, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
+	o := scraper.Options{
+		Cluster: a, Source: a.FSM, StoredLabels: a.FSM.StoredLabels, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
 		Appendable: panickingAppendable{appender.New(appender.Options{FSM: a.FSM, Proposer: a, Registerer: a.registry})},
 		Scrape:     scrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond)},
-	})
+	}
+	for _, m := range modify {
+		m(&o)
+	}
+	a.Scraper, err = scraper.New(o)
 	require.NoError(t, err)
 	a.Guard()
-	cfg, err := config.Load(yaml, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	require.NoError(t, a.ApplyConfig(cfg))
+	a.configure(t, yaml)
 	a.Start()
 	t.Cleanup(func() { _ = a.Stop(context.Background()) })
 	return a
+}
+
+func (a *singleNode) configure(t *testing.T, yaml string) {
+	t.Helper()
+	cfg, err := config.Load(yaml, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	require.NoError(t, a.ApplyConfig(cfg))
 }
 
 // awaitHealth waits until there are n targets, and each is up or down as the function up says for

@@ -27,6 +27,21 @@ func MaxProposalBytes() int64 { return partOfLimit(1./16, 64<<20) }
 // MaxLogCacheBytes limits the newest Raft log entries that are kept in memory for replication.
 func MaxLogCacheBytes() int64 { return partOfLimit(1./48, 8<<20) }
 
+// DefaultScrapeBodyBytes is the body_size_limit of a job that sets none.
+func DefaultScrapeBodyBytes() int64 {
+	if limit := Limit(); limit != Unlimited {
+		return limit
+	}
+	return 1 << 30
+}
+
+// MaxDiscoveryResponseBytes limits one response of service discovery, which is decoded as a whole
+// into targets that are several times larger.
+func MaxDiscoveryResponseBytes() int64 { return partOfLimit(1./32, 256<<20) }
+
+// MaxAlertBytes limits the labels and annotations of all alerts of one rule.
+func MaxAlertBytes() int64 { return partOfLimit(1./16, Unlimited) }
+
 // partOfLimit returns the fraction f of the memory limit, capped at maxBytes.
 func partOfLimit(f float64, maxBytes int64) int64 {
 	limit := Limit()

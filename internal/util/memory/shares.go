@@ -35,3 +35,10 @@ var shares = [numConsumers]share{
 	Scrapes:  {guaranteed: 0.06, max: 1},
 	Queries:  {guaranteed: 0.06, max: 1},
 }
+
+// Fractions of the pool for retained data.
+const (
+	overdraftShare   = 0.25 // See Policy.OverdraftAllowance.
+	discardableShare = 0.2  // See Policy.DiscardableAllowance.
+	discardThreshold = 0.6  // Discardable data is kept only while the pool is less full than this.
+)

@@ -1,0 +1,77 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"strconv"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	own "github.com/deucaliondb/deucalion/storage"
+)
+
+// activeIsland returns a node in island mode whose consumers may use the given bytes.
+func activeIsland(t *testing.T, usable int64) *Island {
+	f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: own.Options{Manual: true}, Memory: testnode.MemoryPolicy(usable)}, "")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, f.Close()) })
+	i := &Island{logger: slog.New(slog.DiscardHandler), opts: Options{FSM: f, Appendable: appender.New(appender.Options{FSM: f})}}
+	f.Memory().Track(memory.Series, i.memoryBytes)
+	i.store.Store(openTestStore(t))
+	i.active.Store(&episode{store: i.store.Load()})
+	return i
+}
+
+// appendSeries appends one sample to each of n series, and commits unless that fails.
+func appendSeries(app storage.AppenderV2, job string, n int, at int64) error {
+	for id := range n {
+		ls := labels.FromStrings("__name__", "requests_"+strconv.Itoa(id%100), "job", job, "instance", "10.0.0.1:8080",
+			"code", "200", "method", "GET", "handler", "/api/v1/orders/"+strconv.Itoa(id/100))
+		if _, err := app.Append(0, ls, 0, at, float64(at*int64(id)), nil, nil, storage.AOptions{}); err != nil {
+			_ = app.Rollback()
+			return err
+		}
+	}
+	return app.Commit()
+}
+
+// Large targets fail first, and leave nothing behind. Rules still work when no target fits.
+func TestLocalStoreStaysWithinMemory(t *testing.T) {
+	i := activeIsland(t, 8<<20)
+	scrape := func(job string, n int, at int64) error { return appendSeries(i.AppenderV2(t.Context()), job, n, at) }
+	require.NoError(t, scrape("old", 3000, 1))
+	used := i.memoryBytes()
+	require.ErrorIs(t, scrape("noisy", 20_000, 1), fsm.ErrTooManySeries)
+	require.Equal(t, used, i.memoryBytes())
+
+	for job := 0; scrape(strconv.Itoa(job), 100, 1) == nil; job++ {
+		require.Less(t, i.memoryBytes(), int64(8<<20))
+	}
+	require.Greater(t, i.memoryBytes(), i.opts.FSM.Memory().Allowance(memory.Series))
+	require.NoError(t, scrape("old", 3000, 2))
+	ctx := context.WithValue(t.Context(), storeKey{}, i.store.Load())
+	require.NoError(t, appendSeries(i.ForRules().AppenderV2(ctx), "rule", 100, 2))
+	require.ErrorIs(t, appendSeries(i.ForRules().AppenderV2(ctx), "large rule", 5000, 2), fsm.ErrTooManySeries)
+}
+
+func TestLocalStoreSize(t *testing.T) {
+	i := activeIsland(t, 1<<30)
+	before := testnode.LiveHeap()
+	for at := range int64(20) {
+		require.NoError(t, appendSeries(i.AppenderV2(t.Context()), "a", 5000, at*15_000))
+	}
+	grown := testnode.LiveHeap() - before
+	require.InEpsilon(t, grown, i.memoryBytes(), 0.25)
+	runtime.KeepAlive(i)
+}

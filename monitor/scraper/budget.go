@@ -1,0 +1,227 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/alecthomas/units"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+)
+
+const (
+	// smallScrapeBytes is the memory up to which a scrape counts as small. Most need less.
+	smallScrapeBytes = 1 << 20
+	// A scrape waits this long for others to finish before it aborts a larger one.
+	smallScrapePatience = 50 * time.Millisecond
+	largeScrapePatience = time.Second
+	// budgetPollInterval is how often a waiting scrape checks whether other consumers have freed
+	// memory.
+	budgetPollInterval = 50 * time.Millisecond
+)
+
+// errLowMemory is wrapped by the error of every scrape that fails for lack of memory.
+var errLowMemory = errors.New("not enough memory for this scrape")
+
+func lowMemoryError(format string, args ...any) error {
+	return fmt.Errorf("%w: %s; make the target expose fewer series, or give the nodes more memory",
+		errLowMemory, fmt.Sprintf(format, args...))
+}
+
+// formatBytes rounds n to its largest unit.
+func formatBytes(n int64) string { return units.Base2Bytes(n).Floor().String() }
+
+// scrapeBudget divides the allowance of memory.Scrapes among the running scrapes. A scrape that does
+// not fit waits. If that does not help, it aborts the largest scrape, which also resolves a deadlock
+// among scrapes that each hold a part of what they need. Safe for concurrent use.
+type scrapeBudget struct {
+	policy *memory.Policy
+	used   atomic.Int64 // Changed only while mu is held.
+
+	mu       sync.Mutex // Protects the fields below, and those of all reservations.
+	holders  map[*reservation]struct{}
+	growing  int           // The number of holders that wait for more.
+	aborting int           // The number of holders that have been aborted.
+	released chan struct{} // Closed when memory is released. Nil if no scrape has waited since.
+	critical uint64        // The garbage collection after which a scrape was last aborted.
+}
+
+func newScrapeBudget(policy *memory.Policy) *scrapeBudget {
+	b := &scrapeBudget{policy: policy, holders: map[*reservation]struct{}{}}
+	policy.Track(memory.Scrapes, b.used.Load)
+	return b
+}
+
+// reservation is the memory of one scrape. Its methods must be called on the scrape's goroutine.
+type reservation struct {
+	budget   *scrapeBudget
+	deadline time.Time     // When waiting for memory ends.
+	waited   time.Duration // The total time spent waiting.
+
+	held   int64
+	wanted int64              // The size that the scrape is waiting for, or 0.
+	cancel context.CancelFunc // Interrupts the read of the response. Nil at other times.
+	err    error              // Set if the scrape has been aborted.
+}
+
+func (r *reservation) size() int64 { return max(r.held, r.wanted) }
+
+// growTo ensures that the reservation holds at least size bytes.
+func (r *reservation) growTo(size int64) error {
+	if size <= r.held {
+		return nil
+	}
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	patience := smallScrapePatience
+	if size > smallScrapeBytes {
+		patience = largeScrapePatience
+		b.checkCritical()
+	}
+	for start := time.Now(); r.err == nil; {
+		if b.fits(r, size) {
+			b.resize(r, size)
+			return nil
+		}
+		if most := b.maxScrapeBytes(); size > most {
+			return lowMemoryError("it needs at least %s, and this node has %s for one scrape", formatBytes(size), formatBytes(most))
+		}
+		if !time.Now().Before(r.deadline) {
+			return lowMemoryError("it needs %s, which did not become free within the scrape timeout", formatBytes(size))
+		}
+		if time.Since(start) >= patience {
+			b.abortLargerThan(r, size)
+		}
+		b.wait(r, size)
+	}
+	return r.err
+}
+
+// maxScrapeBytes returns the size that a single scrape can reach when no other work is running.
+func (b *scrapeBudget) maxScrapeBytes() int64 {
+	allowance := b.policy.MaxAllowance(memory.Scrapes)
+	return allowance - headroom(allowance, allowance)
+}
+
+// headroom returns the part of the allowance that a scrape of the given size must leave free, so
+// that smaller scrapes do not have to wait.
+func headroom(size, allowance int64) int64 { return 4 * min(size, allowance/32) }
+
+func (b *scrapeBudget) fits(r *reservation, size int64) bool {
+	if r.held == 0 && size > smallScrapeBytes && b.growing > 0 {
+		return false // The scrapes that have started must finish first.
+	}
+	allowance := b.policy.Allowance(memory.Scrapes)
+	return b.used.Load()-r.held+size <= allowance-headroom(size, allowance)
+}
+
+// wait unlocks b.mu until r may fit or has been aborted.
+func (b *scrapeBudget) wait(r *reservation, size int64) {
+	if b.released == nil {
+		b.released = make(chan struct{})
+	}
+	released, start := b.released, time.Now()
+	if r.wanted = size; r.held > 0 {
+		b.growing++
+		defer func() { b.growing-- }()
+	}
+	b.mu.Unlock()
+	select {
+	case <-released:
+	case <-time.After(min(budgetPollInterval, time.Until(r.deadline))):
+	}
+	b.mu.Lock()
+	r.wanted = 0
+	r.waited += time.Since(start)
+}
+
+// largest returns the largest scrape that is reading or waiting, or nil. The others are about to
+// release their memory anyway. While an aborted scrape still holds memory, it returns nil.
+func (b *scrapeBudget) largest(except *reservation) (largest *reservation) {
+	if b.aborting > 0 {
+		return nil
+	}
+	for r := range b.holders {
+		if r != except && (r.cancel != nil || r.wanted > 0) && (largest == nil || r.size() > largest.size()) {
+			largest = r
+		}
+	}
+	return largest
+}
+
+// abortLargerThan aborts the largest scrape in favor of r, which needs size bytes. A scrape that is
+// making progress must be much larger, because otherwise targets of one job would abort each other.
+func (b *scrapeBudget) abortLargerThan(r *reservation, size int64) {
+	if victim := b.largest(r); victim != nil && (victim.size() > 2*size || victim.wanted >= size && r.held > 0) {
+		b.abort(victim)
+	}
+}
+
+// checkCritical aborts the largest scrape if the heap is almost full and that would help.
+func (b *scrapeBudget) checkCritical() {
+	if critical, collections := b.policy.Critical(); critical && collections != b.critical {
+		if victim := b.largest(nil); victim != nil && victim.held > b.policy.Limit()/32 {
+			b.critical = collections
+			b.abort(victim)
+		}
+	}
+}
+
+func (b *scrapeBudget) abort(r *reservation) {
+	r.err = lowMemoryError("it was aborted at %s as the largest scrape on a node that is low on memory", formatBytes(r.size()))
+	b.aborting++
+	if r.cancel != nil {
+		r.cancel()
+	}
+	b.notify()
+}
+
+func (b *scrapeBudget) notify() {
+	if b.released != nil {
+		close(b.released)
+		b.released = nil
+	}
+}
+
+func (b *scrapeBudget) resize(r *reservation, size int64) {
+	switch {
+	case r.held == 0:
+		b.holders[r] = struct{}{}
+	case size == 0:
+		delete(b.holders, r)
+		if r.err != nil {
+			b.aborting--
+		}
+	}
+	if size < r.held {
+		b.notify()
+	}
+	b.used.Add(size - r.held)
+	r.held = size
+}
+
+// shrinkTo releases all but size bytes. After shrinkTo(0), the reservation cannot be used again.
+func (r *reservation) shrinkTo(size int64) {
+	if size < r.held {
+		r.budget.mu.Lock()
+		defer r.budget.mu.Unlock()
+		r.budget.resize(r, size)
+	}
+}
+
+// setReading sets the function that interrupts the read of the response, or nil after the read. It
+// returns an error if the scrape has been aborted.
+func (r *reservation) setReading(cancel context.CancelFunc) error {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	r.cancel = cancel
+	return r.err
+}

@@ -1,0 +1,100 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+)
+
+const testScrapeTimeout = 10 * time.Second
+
+// withBudget runs test with a budget, the most that one scrape can get, and a function that starts a
+// scrape of the given size.
+func withBudget(t *testing.T, test func(b *scrapeBudget, most int64, start func(int64) *reservation)) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newScrapeBudget(testnode.MemoryPolicy(100 << 20))
+		test(b, b.maxScrapeBytes(), func(size int64) *reservation {
+			r := &reservation{budget: b, deadline: time.Now().Add(testScrapeTimeout)}
+			require.NoError(t, r.growTo(size))
+			return r
+		})
+	})
+}
+
+// While a large scrape holds all that it can, small ones do not wait, and the next large one does.
+func TestLargeScrapesTakeTurns(t *testing.T) {
+	withBudget(t, func(_ *scrapeBudget, most int64, start func(int64) *reservation) {
+		began := time.Now()
+		first := start(most)
+		require.NoError(t, first.setReading(func() { t.Error("aborted a scrape of similar size") }))
+		for range 20 {
+			start(200 << 10)
+		}
+		require.ErrorIs(t, first.growTo(most+1), errLowMemory)
+		require.Zero(t, time.Since(began))
+
+		time.AfterFunc(3*time.Second, func() { first.shrinkTo(0) })
+		start(most * 2 / 3)
+		require.Equal(t, 3*time.Second, time.Since(began))
+	})
+}
+
+// A large response that arrives slowly cannot starve other targets.
+func TestSlowLargeScrapeIsAborted(t *testing.T) {
+	withBudget(t, func(_ *scrapeBudget, most int64, start func(int64) *reservation) {
+		began, slow := time.Now(), start(most)
+		ctx, cancel := context.WithCancel(context.Background())
+		require.NoError(t, slow.setReading(cancel))
+		context.AfterFunc(ctx, func() { slow.shrinkTo(0) })
+		start(most / 4)
+		require.Equal(t, largeScrapePatience, time.Since(began))
+		require.ErrorContains(t, slow.setReading(nil), "aborted")
+	})
+}
+
+// If all scrapes wait for each other, only the largest fails.
+func TestLargestScrapeResolvesDeadlock(t *testing.T) {
+	withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
+		began, failed := time.Now(), make(chan int, 3)
+		for i, r := range []*reservation{start(most * 3 / 10), start(most * 4 / 10), start(most * 3 / 10)} {
+			go func() {
+				defer r.shrinkTo(0)
+				if r.growTo(r.held+most/5) == nil {
+					i = 0
+				}
+				failed <- i
+			}()
+		}
+		require.ElementsMatch(t, []int{0, 1, 0}, []int{<-failed, <-failed, <-failed})
+		require.Less(t, time.Since(began), 2*largeScrapePatience)
+		synctest.Wait()
+		require.Zero(t, b.used.Load())
+	})
+}
+
+// A scrape waits for other consumers, but not beyond its timeout.
+func TestScrapeWaitsForQueries(t *testing.T) {
+	withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
+		var queries atomic.Int64
+		b.policy.Track(memory.Queries, queries.Load)
+		queries.Store(most)
+		began := time.Now()
+		err := start(1000).growTo(most / 2)
+		require.ErrorIs(t, err, errLowMemory)
+		require.False(t, mayDependOnNode(err))
+		require.Equal(t, testScrapeTimeout, time.Since(began))
+
+		time.AfterFunc(time.Second, func() { queries.Store(0) })
+		start(most / 2)
+	})
+}

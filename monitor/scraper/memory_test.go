@@ -1,0 +1,290 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
+)
+
+// meteredNode scrapes only on request. Each job has one target, whose response the test sets.
+type meteredNode struct {
+	*singleNode
+	t        *testing.T
+	policy   *memory.Policy
+	handlers sync.Map // From job to http.HandlerFunc.
+}
+
+// startMeteredNode starts a node whose consumers may use the given bytes. jobs maps the name of each
+// job to additional settings.
+func startMeteredNode(t *testing.T, usable int64, jobs map[string]string, modify ...func(*scraper.Options)) *meteredNode {
+	n := &meteredNode{t: t, policy: testnode.MemoryPolicy(usable)}
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", text)
+		h, _ := n.handlers.Load(r.URL.Path[1:])
+		h.(http.HandlerFunc)(w, r)
+	}))
+	t.Cleanup(s.Close)
+	yaml := "global: {scrape_interval: 1m, scrape_timeout: 1m}\nscrape_configs:\n"
+	for job, settings := range jobs {
+		yaml += fmt.Sprintf("- {job_name: %s, metrics_path: /%[1]s, static_configs: [{targets: ['%s']}], %s}\n", job, s.Listener.Addr(), settings)
+	}
+	n.singleNode = startSingleNode(t, yaml, append(modify, func(o *scraper.Options) {
+		o.Memory, o.Scrape.InitialScrapeOffset, o.Scrape.EnableZstdScrape = n.policy, time.Hour, true
+	})...)
+	require.Eventually(t, func() bool {
+		loops, err := prompatch.ScrapeLoops(n.Manager())
+		return err == nil && len(loops) == len(jobs)
+	}, testnode.Timeout, 10*time.Millisecond)
+	return n
+}
+
+func (n *meteredNode) scrapeWith(job string, h http.HandlerFunc) error {
+	n.handlers.Store(job, h)
+	defer n.handlers.Delete(job)
+	err := n.ScrapeNow(n.t.Context(), job)
+	require.Zero(n.t, n.policy.Used(memory.Scrapes), "a finished scrape holds no memory")
+	return err
+}
+
+func (n *meteredNode) scrape(job string, body []byte) error {
+	return n.scrapeWith(job, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+		_, _ = w.Write(body)
+	})
+}
+
+// exposition returns n lines, in which each %[1]d of format is the number of the line.
+func exposition(format string, n int) (body []byte) {
+	for i := range n {
+		body = fmt.Appendf(body, format+"\n", i)
+	}
+	return body
+}
+
+const (
+	requestSeries = `requests_total{handler="/api/v1/customers/%[1]d/orders",method="GET",code="200"} 1`
+	dropRequests  = `metric_relabel_configs: [{source_labels: [__name__], regex: "requests.*", action: drop}]`
+)
+
+// A target that exceeds the series limit is down, with the reason, until it is fixed. It leaves
+// neither series nor cache entries behind, and does not affect other jobs.
+func TestScrapeAtSeriesLimit(t *testing.T) {
+	n := startMeteredNode(t, 64<<20, map[string]string{"noisy": "", "quiet": ""})
+	n.FSM.LimitSeries(fsm.SeriesLimit{Series: 1000, Node: "n1"})
+	good := []byte("early 1\nlate 1\n")
+	require.NoError(t, n.scrape("noisy", good))
+	series := n.FSM.SeriesCount()
+
+	for range 2 {
+		err := n.scrape("noisy", fmt.Appendf(nil, "early 1\n%slate 1\n", exposition(requestSeries, 5000)))
+		require.ErrorIs(t, err, fsm.ErrTooManySeries)
+		require.False(t, scraper.MayDependOnNode(err))
+		require.Equal(t, series, n.FSM.SeriesCount())
+		require.Zero(t, n.policy.Used(memory.ScrapeCache))
+	}
+	require.NoError(t, n.scrape("quiet", good))
+	require.NoError(t, n.scrape("noisy", good))
+	require.Equal(t, "1 0 0 1 ", n.values(t, "up", "noisy"))
+	require.Equal(t, "1 stale 1 ", n.values(t, "early", "noisy"))
+	require.Equal(t, "1 stale 1 ", n.values(t, "late", "noisy"))
+	require.Empty(t, n.values(t, "requests_total", "noisy"))
+}
+
+// Dropped series and their metadata are cached only while memory is plentiful. Stale markers do not
+// depend on that.
+func TestDroppedSeriesYieldMemory(t *testing.T) {
+	n := startMeteredNode(t, 16<<20, map[string]string{"a": dropRequests})
+	dropped := exposition("# HELP requests_%[1]d Requests.\nrequests_%[1]d 1", 4000)
+	require.NoError(t, n.scrape("a", append(dropped, "kept 1\ngone 1\n"...)))
+	require.Greater(t, n.policy.Used(memory.ScrapeCache), int64(len(dropped)))
+
+	n.policy.Track(memory.Series, func() int64 { return 10 << 20 })
+	for range 2 {
+		require.NoError(t, n.scrape("a", append(dropped, "kept 1\n"...)))
+		require.Less(t, n.policy.Used(memory.ScrapeCache), int64(10_000))
+	}
+	require.Equal(t, "1 1 1 ", n.values(t, "kept", "a"))
+	require.Equal(t, "1 stale ", n.values(t, "gone", "a"))
+}
+
+// Relabeling can map any number of cache entries to one series, so the series limit does not bound
+// the cache.
+func TestScrapeCacheIsBounded(t *testing.T) {
+	n := startMeteredNode(t, 64<<20, map[string]string{"large": "metric_relabel_configs: [{regex: handler, action: labeldrop}]", "small": ""})
+	n.policy.Track(memory.Series, n.policy.Limit)
+	require.NoError(t, n.scrape("small", exposition(requestSeries, 50)))
+	require.ErrorContains(t, n.scrape("large", exposition(requestSeries, 5000)), "scrape caches of this node are full")
+	require.NoError(t, n.scrape("small", exposition(requestSeries, 60)))
+}
+
+// A response is scraped if it fits into memory and body_size_limit, however it is encoded.
+func TestLargeResponses(t *testing.T) {
+	encoders := map[string]func(io.Writer) io.WriteCloser{
+		"identity": func(w io.Writer) io.WriteCloser { return nopCloser{w} },
+		"gzip": func(w io.Writer) io.WriteCloser {
+			z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed)
+			return z
+		},
+		"zstd": func(w io.Writer) io.WriteCloser {
+			z, _ := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<16))
+			return z
+		},
+	}
+	jobs := map[string]string{"limited": "body_size_limit: 1MB"}
+	for encoding := range encoders {
+		jobs[encoding] = "body_size_limit: 50MB, " + dropRequests
+	}
+	n := startMeteredNode(t, 8<<20, jobs)
+	line := `requests{text="` + strings.Repeat("x", 1000) + "\"} 1\n"
+	fits, tooLarge := []byte(strings.Repeat(line, 2000)+"kept 1\n"), bytes.Repeat([]byte(line), 8000)
+	for encoding, encoder := range encoders {
+		scrape := func(body []byte) error {
+			return n.scrapeWith(encoding, func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Encoding", encoding)
+				z := encoder(w)
+				_, _ = z.Write(body)
+				_ = z.Close()
+			})
+		}
+		require.NoError(t, scrape(fits), encoding)
+		err := scrape(tooLarge)
+		require.ErrorContains(t, err, "not enough memory for this scrape", encoding)
+		require.False(t, scraper.MayDependOnNode(err))
+		require.NoError(t, scrape([]byte("kept 1\n")), encoding)
+		require.Equal(t, "1 stale 1 ", n.values(t, "kept", encoding))
+	}
+	require.EqualValues(t, len(encoders), n.metric(t, "deucalion_scrape_given_up_total"))
+	require.ErrorContains(t, n.scrape("identity", tooLarge), "not enough memory for this scrape")
+	require.EqualError(t, n.scrape("limited", fits), "body size limit exceeded")
+	require.ErrorIs(t, n.scrapeWith("identity", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "100")
+		_, _ = io.WriteString(w, "kept 1\n")
+	}), io.ErrUnexpectedEOF)
+}
+
+type nopCloser struct{ io.Writer }
+
+func (nopCloser) Close() error { return nil }
+
+// The reported size of a scrape cache matches the heap that it occupies, and follows the target when
+// that shrinks.
+func TestScrapeCacheSize(t *testing.T) {
+	for name, format := range map[string]string{
+		"stored":   `http_` + requestSeries,
+		"dropped":  requestSeries,
+		"metadata": "# HELP requests_%[1]d The number of requests that were served.\n# TYPE requests_%[1]d counter",
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := startMeteredNode(t, 1<<30, map[string]string{"a": dropRequests}, func(o *scraper.Options) {
+				o.Appendable = testnode.DiscardingAppendable{}
+				o.StoredLabels = func(ls labels.Labels) (labels.Labels, bool) { return ls, false }
+			})
+			small := []byte("a 1\n")
+			require.NoError(t, n.scrape("a", small))
+			body := exposition(format, 20_000)
+			before := testnode.LiveHeap()
+			for range 2 {
+				require.NoError(t, n.scrape("a", body))
+			}
+			grown := testnode.LiveHeap() - before
+			require.InEpsilon(t, grown, n.policy.Used(memory.ScrapeCache), 0.2)
+
+			for range 12 { // Prometheus keeps metadata for ten scrapes.
+				require.NoError(t, n.scrape("a", small))
+			}
+			require.Less(t, n.policy.Used(memory.ScrapeCache), grown/100)
+			require.Less(t, testnode.LiveHeap()-before, grown/5)
+			runtime.KeepAlive(body)
+		})
+	}
+}
+
+// The memory that a scrape reserves matches the heap that it holds when it commits.
+func TestScrapeSize(t *testing.T) {
+	var atCommit func()
+	n := startMeteredNode(t, 1<<30, map[string]string{"a": ""}, func(o *scraper.Options) {
+		o.Appendable = commitObserver{o.Appendable, func() { atCommit() }}
+	})
+	body := exposition(requestSeries, 20_000)
+	atCommit = func() {}
+	for range 2 {
+		require.NoError(t, n.scrape("a", body))
+	}
+	var grown, reserved int64
+	before := testnode.LiveHeap()
+	atCommit = func() { grown, reserved = testnode.LiveHeap()-before, n.policy.Used(memory.Scrapes) }
+	require.NoError(t, n.scrape("a", body))
+	require.InEpsilon(t, grown, reserved, 0.25)
+}
+
+// commitObserver calls a function before each commit.
+type commitObserver struct {
+	storage.AppendableV2
+	observe func()
+}
+
+func (c commitObserver) AppenderV2(ctx context.Context) storage.AppenderV2 {
+	return observedAppender{c.AppendableV2.AppenderV2(ctx), c.observe}
+}
+
+type observedAppender struct {
+	storage.AppenderV2
+	observe func()
+}
+
+func (a observedAppender) Commit() error {
+	a.observe()
+	return a.AppenderV2.Commit()
+}
+
+// Scheduled scrapes are metered across a reload, and a removed target's cache stops counting.
+func TestScrapeCacheFollowsTarget(t *testing.T) {
+	body := exposition(requestSeries, 1000)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", text)
+		_, _ = w.Write(body)
+	}))
+	defer s.Close()
+	job := func(settings string) string {
+		return fmt.Sprintf("scrape_configs: [{job_name: a, scrape_interval: 200ms, static_configs: [{targets: ['%s']}], %s}]", s.Listener.Addr(), settings)
+	}
+	policy := testnode.MemoryPolicy(64 << 20)
+	n := startSingleNode(t, job(""), func(o *scraper.Options) { o.Memory = policy })
+	await := func(from, to int64) {
+		t.Helper()
+		require.Eventually(t, func() bool {
+			runtime.GC()
+			used := policy.Used(memory.ScrapeCache)
+			return from <= used && used <= to
+		}, testnode.Timeout, 50*time.Millisecond)
+	}
+	await(200_000, 300_000)
+	n.configure(t, job(dropRequests))
+	await(100_000, 180_000)
+	n.configure(t, "")
+	await(0, 0)
+}

@@ -1,0 +1,177 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+)
+
+// This file reads responses on behalf of Prometheus's scrape loop, so that their memory is reserved
+// before it is allocated. The loop receives the finished buffer, and copies the body onto itself.
+
+const (
+	// A response of unknown size is read in parts whose size grows within these bounds.
+	minPartBytes = 16 << 10
+	maxPartBytes = 1 << 20
+	// maxZstdWindowBytes is the same limit as in Prometheus.
+	maxZstdWindowBytes = 8 << 20
+)
+
+var gzipReaders, zstdReaders sync.Pool
+
+// roundTrip sends a request, and replaces the body of a successful response with its decompressed
+// content. Errors appear in the body, where the loop would have met them.
+func (m *meteredScrape) roundTrip(next http.RoundTripper, req *http.Request) (*http.Response, error) {
+	ctx, cancel := context.WithCancel(req.Context())
+	m.cancelRequest = append(m.cancelRequest, cancel)
+	resp, err := next.RoundTrip(req.WithContext(ctx))
+	if err != nil || resp.StatusCode != http.StatusOK {
+		return resp, err
+	}
+	encoding := resp.Header.Get("Content-Encoding")
+	if encoding == "zstd" && !strings.Contains(req.Header.Get("Accept-Encoding"), "zstd") {
+		return resp, nil // The loop rejects it.
+	}
+	defer resp.Body.Close()
+	m.reservation.deadline, _ = ctx.Deadline()
+	timeLeft := time.Until(m.reservation.deadline)
+
+	_ = m.reservation.setReading(cancel) // A scrape that holds nothing cannot have been aborted.
+	err = m.decompress(resp, encoding)
+	if aborted := m.reservation.setReading(nil); aborted != nil {
+		err = aborted
+	} else if errors.Is(err, context.DeadlineExceeded) && m.reservation.waited > timeLeft/10 {
+		// As a timeout, this would move the target to another node.
+		err = lowMemoryError("it timed out after waiting for other scrapes to free memory")
+	}
+	m.contentType = resp.Header.Get("Content-Type")
+	if err == nil {
+		err = m.chargeMetadata()
+	}
+
+	read := *resp
+	read.Header.Del("Content-Encoding")
+	if err != nil {
+		m.failRead(err)
+		read.Body = io.NopCloser(failingReader{err})
+	} else {
+		read.Body = io.NopCloser(bytes.NewReader(m.body.bytes))
+	}
+	return &read, nil
+}
+
+type failingReader struct{ err error }
+
+func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
+
+// decompress reads the content of resp into m.body.
+func (m *meteredScrape) decompress(resp *http.Response, encoding string) (err error) {
+	switch encoding {
+	case "gzip":
+		r, ok := gzipReaders.Get().(*gzip.Reader)
+		if !ok {
+			r = new(gzip.Reader)
+		}
+		defer gzipReaders.Put(r)
+		if err := r.Reset(resp.Body); err != nil {
+			return err
+		}
+		return m.read(r, -1)
+	case "zstd":
+		r, ok := zstdReaders.Get().(*zstd.Decoder)
+		if !ok {
+			if r, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxZstdWindowBytes)); err != nil {
+				return err
+			}
+		}
+		defer zstdReaders.Put(r)
+		defer r.Reset(nil) // Drops the reference to the response.
+		if err := r.Reset(resp.Body); err != nil {
+			return err
+		}
+		return m.read(r, -1)
+	default:
+		return m.read(resp.Body, resp.ContentLength)
+	}
+}
+
+// read reads r into m.body. size is the length of r, or -1 if that is unknown. It stops at
+// body_size_limit, and leaves it to the loop to report that.
+func (m *meteredScrape) read(r io.Reader, size int64) error {
+	l := m.loop
+	r = io.LimitReader(r, l.bodySizeLimit)
+	most := l.memory.budget.maxScrapeBytes()
+	if size < 0 {
+		size = min(l.lastBodyBytes+l.lastBodyBytes/32, most/2+most/4)
+	}
+	capacity := bufferCapacity(min(size, l.bodySizeLimit, maxBodyBytes) + bytes.MinRead)
+	// Scrapes that reserve everything at once can queue up without blocking each other.
+	if err := m.reservation.growTo(max(capacity, min(capacity+l.lastParseBytes, most))); err != nil {
+		return err
+	}
+
+	var parts []*buffer
+	defer func() {
+		for _, part := range parts {
+			l.memory.buffers.put(part)
+		}
+	}()
+	for total, allocated := int64(0), int64(0); ; {
+		part := l.memory.buffers.get(capacity)
+		parts, allocated = append(parts, part), allocated+capacity
+		err := part.fill(r)
+		total += int64(len(part.bytes))
+		switch {
+		case err == nil:
+		case err != io.EOF:
+			return err
+		case len(parts) == 1 && total+bytes.MinRead <= capacity:
+			m.setBody(part)
+			parts = nil
+			return nil
+		default:
+			return m.join(parts, total, allocated)
+		}
+		capacity = bufferCapacity(min(max(total/2, minPartBytes), maxPartBytes))
+		// The parts will have to be joined. Reserving for that too stops an endless response early.
+		if err := m.reservation.growTo(allocated + capacity + total); err != nil {
+			return err
+		}
+	}
+}
+
+// fill reads from r until the buffer is full or r returns an error. Unlike with io.ReadFull, the end
+// of a response is distinct from a truncated response.
+func (b *buffer) fill(r io.Reader) (err error) {
+	for err == nil && len(b.bytes) < cap(b.bytes) {
+		var n int
+		n, err = r.Read(b.bytes[len(b.bytes):cap(b.bytes)])
+		b.bytes = b.bytes[:len(b.bytes)+n]
+	}
+	return err
+}
+
+// join sets m.body to the concatenation of parts, which hold total bytes and occupy allocated bytes.
+func (m *meteredScrape) join(parts []*buffer, total, allocated int64) error {
+	capacity := bufferCapacity(total + bytes.MinRead)
+	if err := m.reservation.growTo(allocated + capacity); err != nil {
+		return err
+	}
+	body := m.loop.memory.buffers.get(capacity)
+	for _, part := range parts {
+		body.bytes = append(body.bytes, part.bytes...)
+	}
+	m.setBody(body)
+	return nil
+}
