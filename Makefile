@@ -58,7 +58,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes race fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs recovery twin image image-root release release-test upgrade chart root-test page-test clean
+.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes race fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs memory recovery twin image image-root release release-test upgrade chart root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -196,6 +196,9 @@ sidebyside: ## compare a cluster with stock Prometheus on the same configuration
 
 pairs: ## test HA deduplication with two Prometheus servers under faults for DEUCALION_PAIRS_TIME (5m); DEUCALION_PAIRS_SEED repeats a run, DEUCALION_PAIRS_SERIES measures the cost
 	DEUCALION_PAIRS_TIME=$(DEUCALION_PAIRS_TIME) $(GO) test -timeout 0 -count 1 -v ./test/pairs
+
+memory: ## compare one node with stock Prometheus under memory caps of DEUCALION_MEMORY_CAPS (200,600,2048) MiB; see test/memory for options
+	$(GO) test -timeout 0 -count 1 -v ./test/memory
 
 alerts: ## kill the leader every 20 s and count notifications in a real Alertmanager, for DEUCALION_ALERTS_SECONDS (300)
 	test/scripts/debian-prometheus.sh

@@ -106,6 +106,15 @@ func Leader(t *testing.T, c *local.Cluster) *local.Server {
 // finishes.
 func Stock(t *testing.T, o local.StockOptions) *local.Stock {
 	t.Helper()
+	s := PrepareStock(t, o)
+	require.NoError(t, s.Start())
+	WaitReady(t, s.Server)
+	return s
+}
+
+// PrepareStock is like Stock, but does not start the server.
+func PrepareStock(t *testing.T, o local.StockOptions) *local.Stock {
+	t.Helper()
 	if o.Dir == "" {
 		o.Dir = filepath.Join(t.TempDir(), "stock")
 	}
@@ -117,8 +126,6 @@ func Stock(t *testing.T, o local.StockOptions) *local.Stock {
 		}
 		inspectLog(t, s.Server)
 	})
-	require.NoError(t, s.Start())
-	WaitReady(t, s.Server)
 	return s
 }
 

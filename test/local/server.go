@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -41,6 +42,12 @@ type Server struct {
 
 // Client returns a new client for the server's API.
 func (s *Server) Client() *client.Client { return client.New("http://" + s.Addr) }
+
+// Wrap prepends command to the server's command line. The command must replace itself with the
+// server by exec. Call Wrap before the first start.
+func (s *Server) Wrap(command ...string) {
+	s.bin, s.args = command[0], slices.Concat(command[1:], []string{s.bin}, s.args)
+}
 
 // Start starts the server without waiting for it to become ready. The NAME=value pairs in env apply
 // to this run only. If the server is already running, the error wraps ErrRunning.
