@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/metadata"
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -43,6 +44,10 @@ type Batch struct {
 	rejection   limitRejection
 	offender    *Offender // The offender that was last recorded, or nil.
 
+	// The arguments of the last call of Metadata.
+	lastFamily   []byte
+	lastMetadata metadata.Metadata
+
 	localVerdicts   []localVerdict
 	keepStarts      bool   // Start timestamps are stored.
 	erasuresAtStart uint64 // Value of FSM.erasures when the batch was created.
@@ -72,7 +77,7 @@ func (b *Batch) Release() {
 	clear(b.repeats)
 	f := b.f
 	*b = Batch{
-		entry: b.entry, known: b.known[:0], symbols: b.symbols[:0], fresh: b.fresh,
+		entry: b.entry, known: b.known[:0], symbols: b.symbols[:0], lastFamily: b.lastFamily[:0], fresh: b.fresh,
 		localVerdicts: b.localVerdicts[:0], tally: tally{synthetic: b.synthetic[:0], repeats: b.repeats[:0]},
 	}
 	f.batches.Put(b)

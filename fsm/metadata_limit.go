@@ -87,10 +87,12 @@ func (l *metadataLimiter) shouldLog() bool {
 // metadata that does not fit in memory, which does not affect any samples. Metadata does not retain
 // family.
 func (b *Batch) Metadata(family string, m metadata.Metadata) {
-	x := entry.Metadata{Family: family, Metadata: m}
-	if n := len(b.entry.Metadata); n > 0 && b.entry.Metadata[n-1] == x {
-		return // A scrape repeats the metadata for each series of the family.
+	// A scrape repeats the metadata for each series of the family.
+	if string(b.lastFamily) == family && b.lastMetadata == m {
+		return
 	}
+	b.lastFamily, b.lastMetadata = append(b.lastFamily[:0], family...), m
+	x := entry.Metadata{Family: family, Metadata: m}
 	if family != "" && b.f.metadata.wants(x) {
 		x.Family = strings.Clone(family)
 		b.entry.Metadata = append(b.entry.Metadata, x)
@@ -140,10 +142,16 @@ func (b *Batch) limitMetadata() (done func()) {
 	return func() { l.pending.Add(-pending) }
 }
 
-// metadataAllowance returns the allowance and the reserve for metadata.
+// metadataAllowance returns the allowance and the reserve for metadata. Every node holds all
+// metadata, so they are also bounded by the series limit, which reflects the smallest node.
 func (f *FSM) metadataAllowance() (allowance, reserve int64) {
 	p := f.Memory()
-	return p.Allowance(memory.Metadata), memory.MetadataReserve(p.Limit())
+	allowance, reserve = p.Allowance(memory.Metadata), memory.MetadataReserve(p.Limit())
+	if seriesBytes := f.SeriesLimit().Bytes; seriesBytes > 0 {
+		maxAllowance, maxReserve := memory.MetadataBesideSeries(seriesBytes)
+		return min(allowance, maxAllowance), min(reserve, maxReserve)
+	}
+	return allowance, reserve
 }
 
 // jobsByMetric returns the job of each metric name in the batch.

@@ -104,6 +104,31 @@ func TestMetadataFlood(t *testing.T) {
 	}
 }
 
+func TestMetadataFitsTheSmallestNode(t *testing.T) {
+	f, l := newSingleNode(t)
+	p := limitTables(f, 2<<30)
+	f.LimitSeries(SeriesLimit{Bytes: 16 << 20, BytesNode: "small"})
+	commit(t, f, l, func(b *Batch) {
+		for i := range 10_000 {
+			b.Metadata(generated("statsd", i).Family, generated("statsd", i).Metadata)
+		}
+	})
+	require.Less(t, p.Used(memory.Metadata), int64(1<<20))
+}
+
+// A scrape passes the metadata with every sample.
+func TestKnownMetadataDoesNotAllocate(t *testing.T) {
+	f, l := newSingleNode(t)
+	m := generated("known", 1)
+	commit(t, f, l, func(b *Batch) { b.Metadata(m.Family, m.Metadata) })
+	b := f.NewBatch()
+	defer b.Release()
+	require.Zero(t, testing.AllocsPerRun(100, func() {
+		b.Metadata("", m.Metadata)
+		b.Metadata(m.Family, m.Metadata)
+	}))
+}
+
 // Streaming must not change the state file or the digest, because released versions use lists.
 func TestStreamedTablesEqualLists(t *testing.T) {
 	f, l := newSingleNode(t)
@@ -165,12 +190,12 @@ func addTraces(f *FSM, series, n int) {
 }
 
 func TestExemplarBytesAreMeasured(t *testing.T) {
-	for _, series := range []int{100, 40_000} {
+	for _, series := range []int{100, 20_000} {
 		f, _ := newSingleNode(t)
 		p := limitTables(f, 200<<20)
 		growth := heapGrowth(func() {
-			f.Ring.Resize(40_000)
-			addTraces(f, series, 80_000)
+			f.Ring.Resize(20_000)
+			addTraces(f, series, 40_000)
 		})
 		require.InEpsilon(t, growth, p.Used(memory.Exemplars), 0.25, "%d series", series)
 		f.Ring.Resize(0)

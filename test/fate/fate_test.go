@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -169,6 +170,20 @@ func TestQueryOfDeath(t *testing.T) {
 	_, err := s.query(t.Context(), "deadly_query")
 	require.ErrorContains(t, err, "request quarantined")
 	s.awaitQuarantine("read", "deadly_query", "vector(1)")
+
+	// The error ends with the command that lifts the quarantine.
+	_, command, found := strings.Cut(err.Error(), "run: deucalion ")
+	require.True(t, found, err)
+	run := func(n *local.Server, args ...string) string {
+		out, err := exec.CommandContext(t.Context(), os.Getenv("DEUCALION_BIN"), append(args, "--url=http://"+n.Addr)...).CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return string(out)
+	}
+	require.Contains(t, run(s.Nodes[0], "quarantine", "ls"), "deadly_query")
+	require.Contains(t, run(s.Nodes[1], strings.Fields(command)...), "deadly_query")
+	for _, n := range s.Nodes {
+		require.Equal(t, "nothing is quarantined\n", run(n, "quarantine", "ls"))
+	}
 }
 
 func TestTargetOfDeath(t *testing.T) {

@@ -55,6 +55,12 @@ func partOfLimit(f float64, maxBytes int64) int64 {
 // allowance, for sources other than the one that has used it up. limit is the memory limit.
 func MetadataReserve(limit int64) int64 { return limit / 200 }
 
+// MetadataBesideSeries estimates the metadata allowance and reserve of another node from the bytes
+// of series that it can hold.
+func MetadataBesideSeries(seriesBytes int64) (allowance, reserve int64) {
+	return seriesBytes / 4, seriesBytes / 64
+}
+
 // ExemplarReserve returns the bytes that an exemplar ring of up to the default size may hold even if
 // its allowance is lower. limit is the memory limit.
 func ExemplarReserve(limit int64) int64 { return limit / 12 }
