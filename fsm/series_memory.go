@@ -24,10 +24,10 @@ func (f *FSM) trackSeriesMemory() {
 func (f *FSM) seriesMemory() int64 {
 	t := f.table.Load()
 	n := t.N.Load()
-	memtable := n*memtableSeriesBytes + t.NumLabels()*memtableLabelBytes + f.cardinality.NumValues()*memtableValueBytes
+	memtable := n*memtableSeriesBytes + t.NumLabels()*memtableLabelBytes + f.cardinality.NumValues(t)*memtableValueBytes
 	// The number of distinct values lags by a few seconds, which the memtable's own count does not.
 	memtable = max(memtable, f.store.IndexBytes()+n*memtableChunkBytes)
-	return t.MemoryBytes() + f.cardinality.MemoryBytes() + memtable + f.limiter.shareBytes.Load()
+	return t.MemoryBytes() + f.cardinality.MemoryBytes(t) + memtable + f.limiter.shareBytes.Load()
 }
 
 // nominalSeriesBytes is the typical memory of a series apart from its labels.

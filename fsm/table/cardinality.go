@@ -23,12 +23,13 @@ const statsTTL = 30 * time.Second
 // series, so the counts are updated incrementally, and Count can be called ahead of requests. The
 // zero value is ready to use. Safe for concurrent use, except for Rank.
 type Cardinality struct {
-	numValues atomic.Int64
+	numSeries, numValues atomic.Int64 // As of the last update.
 
 	// mu guards the fields below. It is held while counting.
 	mu     sync.Mutex
 	seen   map[uint64]*Rows // The rows that counts reflects, by page number.
 	counts map[string]*valueCounts
+	series int
 	label  string
 	limit  int
 	at     time.Time
@@ -82,6 +83,7 @@ func (c *Cardinality) count(now map[uint64]*Rows) {
 		values += x.used
 	}
 	c.numValues.Store(int64(values))
+	c.numSeries.Store(int64(c.series))
 }
 
 func (c *Cardinality) replace(old, now *Rows) {
@@ -100,6 +102,7 @@ func (c *Cardinality) add(s *Series, n int) {
 	if s == nil {
 		return
 	}
+	c.series += n
 	s.Labels.Range(func(l labels.Label) {
 		v := c.counts[l.Name]
 		if v == nil {

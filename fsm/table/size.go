@@ -41,8 +41,15 @@ func (t *Table) PairBytes() int64 { return t.size.pairPages.Load() * pairsBytes 
 // NumLabels returns the number of labels of all series. It does not lock t.
 func (t *Table) NumLabels() int64 { return t.size.labels.Load() }
 
-// NumValues returns the number of distinct label pairs as of the last update. It does not lock c.
-func (c *Cardinality) NumValues() int64 { return c.numValues.Load() }
+// NumValues estimates the number of distinct label pairs in t. It is the number at the last update,
+// reduced in proportion if series have been dropped since. It does not lock c or t.
+func (c *Cardinality) NumValues(t *Table) int64 {
+	values, counted := c.numValues.Load(), c.numSeries.Load()
+	if n := t.N.Load(); n < counted {
+		return values * n / counted
+	}
+	return values
+}
 
-// MemoryBytes returns the heap memory of the counts. It does not lock c.
-func (c *Cardinality) MemoryBytes() int64 { return c.NumValues() * valueBytes }
+// MemoryBytes returns the heap memory that the counts for t take. It does not lock c or t.
+func (c *Cardinality) MemoryBytes(t *Table) int64 { return c.NumValues(t) * valueBytes }
