@@ -4,6 +4,7 @@
 package upgrade_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,9 +12,11 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/harness"
 	"github.com/deucaliondb/deucalion/test/local"
 )
@@ -41,11 +44,13 @@ func TestMakeFixture(t *testing.T) {
 	start(t, s)
 	awaitLevel(t, s)
 	importBlock(t, s, "old", -30*60)
+	writeOne(t, s, "ended", base)
 	writeSamples(t, s, 0, 180)
 	writeHAPair(t, s, 120, 180)
 	deleteSamples(t, s, "counter", 30, 60)
 	most.await(t, "counter", 36)
 	early.await(t, "counter", 36)
+	awaitForgotten(t, s)
 	awaitPositionsPersisted(t, s, most, early)
 	require.NoError(t, s.Stop()) // A clean shutdown takes a snapshot.
 	early.startRejecting()
@@ -74,6 +79,31 @@ func TestMakeFixture(t *testing.T) {
 	// A node deletes this directory at startup anyway.
 	require.NoError(t, os.RemoveAll(filepath.Join(s.Dir, "live")))
 	require.NoError(t, os.CopyFS(filepath.Join(out, "data"), os.DirFS(s.Dir)))
+}
+
+func writeOne(t *testing.T, s *local.Server, metric string, at int64) {
+	t.Helper()
+	send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
+		{Labels: client.Labels("__name__", metric), Samples: []prompb.Sample{{Timestamp: at, Value: 1}}},
+	}})
+}
+
+// awaitForgotten waits until s has forgotten an idle series. It keeps writing, because the
+// remote-write positions, which the leader waits for, only advance with samples.
+func awaitForgotten(t *testing.T, s *local.Server) {
+	t.Helper()
+	c := s.Client()
+	defer c.Close()
+	at := base + 2*hour + hour/2
+	harness.Await(t, deadline, "a forget entry", func(ctx context.Context) error {
+		at++
+		writeOne(t, s, "ticks", at)
+		resp, err := c.Get(ctx, "/metrics", nil)
+		if err == nil && !bytes.Contains(resp.Body, []byte(`deucalion_fsm_entries_applied_total{kind="forget"}`)) {
+			err = errNotYet
+		}
+		return err
+	})
 }
 
 // awaitLevel waits until s has reached the highest log format level that this version supports.
