@@ -286,7 +286,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
-      description: 'At the limit, new series are rejected, while existing series still accept samples. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
+      description: 'At the limit, the job that has grown loses its new series. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   - alert: DeucalionNewSeriesRefused
     expr: sum by (job) (increase(deucalion_remote_write_refused_samples_total{reason="too_many_series"}[5m]) or increase(deucalion_appender_refused_samples_total{reason="too_many_series"}[5m])) > 0
@@ -294,8 +294,26 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting new series.'
-      description: 'The cluster has reached the series limit of its smallest node, or a node is low on memory (deucalion_series_memory_short). New targets and pods are missing, and alerts on them do not fire. The remedies are the same as for DeucalionSeriesNearLimit.'
+      description: 'The cluster has reached the series limit of its smallest node. The job that has grown loses its new series, and its scrapes fail; series_offenders in /api/v1/cluster names it. If deucalion_series_memory_short is 1, all jobs are affected. The remedies are the same as for DeucalionSeriesNearLimit.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
+  - alert: DeucalionScrapesOutOfMemory
+    expr: increase(deucalion_scrape_given_up_total[5m]) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Scrapes on {{ $labels.instance }} are failing for lack of memory.'
+      description: 'The Targets page shows which targets are affected, and why. Make them expose fewer series, split them, or add memory.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionscrapesoutofmemory
+  - alert: DeucalionWritesThrottled
+    expr: sum by (job, reason) (increase(deucalion_cluster_throttled_proposals_total[5m])) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is throttling remote write ({{ $labels.reason }}).'
+      description: 'Samples arrive faster than they are flushed, so senders get status 503 and fall behind. This is expected while a sender delivers a backlog. Otherwise add memory or use faster disks.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesthrottled
   - alert: DeucalionReadsRefused
     expr: sum by (job, reason) (increase(deucalion_reads_ended_total{reason=~"too_large|busy|memory"}[10m])) > 10
     for: 10m
@@ -310,8 +328,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when two nodes crashed.'
-      description: 'held_back in /api/v1/cluster and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes.'
+      summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when nodes crashed.'
+      description: '"deucalion quarantine ls" and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionworkheldback
 
 - name: deucalion-storage

@@ -576,6 +576,14 @@ tests:
     values: 0+2x40
   - series: deucalion_reads_ended_total{job="d",instance="a",reason="away"}
     values: 0+2x40
+  - series: deucalion_scrape_given_up_total{job="d",instance="a"}
+    values: 0+1x40
+  - series: deucalion_scrape_given_up_total{job="once",instance="b"}
+    values: 0x5 1x35
+  - series: deucalion_cluster_throttled_proposals_total{job="d",instance="a",reason="leader_flush"}
+    values: 0+5x40
+  - series: deucalion_cluster_throttled_proposals_total{job="backlog",instance="b",reason="leader_flush"}
+    values: 0x15 5+5x5 30x20
   - series: deucalion_work_held_back_total{job="d",instance="a",kind="scrape"}
     values: 0x20 1x20
   promql_expr_test:
@@ -589,6 +597,8 @@ tests:
     - {labels: '{alertname="DeucalionSeriesNearLimit",job="d"}', value: 1}
     - {labels: '{alertname="DeucalionSeriesNearLimit",job="long"}', value: 1}
     - {labels: '{alertname="DeucalionNewSeriesRefused",job="d"}', value: 1}
+    - {labels: '{alertname="DeucalionScrapesOutOfMemory",job="d"}', value: 1}
+    - {labels: '{alertname="DeucalionWritesThrottled",job="d"}', value: 1}
     - {labels: '{alertname="DeucalionReadsRefused",job="d"}', value: 1}
     - {labels: '{alertname="DeucalionWorkHeldBack",job="d"}', value: 1}
 
