@@ -202,3 +202,25 @@ func TestLongSubqueriesAreRejectedBeforeTheyAllocate(t *testing.T) {
 		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(mib), text)
 	}
 }
+
+// skippingQuerier answers the selector "skipped" without asking the underlying querier.
+type skippingQuerier struct{ storage.Querier }
+
+func (q skippingQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	if ms[0].Value == "skipped" {
+		return storage.EmptySeriesSet()
+	}
+	return q.Querier.Select(ctx, sorted, h, ms...)
+}
+
+func TestSelectorThatBypassesBudget(t *testing.T) {
+	b, _ := newBudget(t)
+	charged := b.Charge(newTestData(t), Footprint{})
+	data := storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
+		q, err := charged.Querier(mint, maxt)
+		return skippingQuerier{q}, err
+	})
+	m, err := runQuery(t.Context(), t, b.NewEngine(engineOptions(), 4), data, `skipped or native`, false).Matrix()
+	require.NoError(t, err)
+	require.Len(t, m, 5)
+}

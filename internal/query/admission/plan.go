@@ -36,7 +36,8 @@ type plan struct {
 
 	ordered           []*selection // in the order of the engine's calls to Select
 	selected          int          // number of those calls so far
-	needsOlderSamples bool         // A selector needs more than the latest sample at each step.
+	admitted          bool
+	needsOlderSamples bool // A selector needs more than the latest sample at each step.
 
 	canBatch, batched bool
 	batchSteps        int64
@@ -64,7 +65,7 @@ func newPlan(r *Read, s *parser.EvalStmt, defaultStep func(int64) int64) *plan {
 		}
 		// If histogram buckets are skipped, the previous sample is needed to detect counter resets.
 		p.needsOlderSamples = p.needsOlderSamples || v.Smoothed || v.Anchored || v.SkipHistogramBuckets
-		x := &selection{selector: v}
+		x := &selection{SeriesSet: storage.EmptySeriesSet(), selector: v}
 		if len(path) > 0 {
 			call, ok := path[len(path)-1].(*parser.Call)
 			x.unused = ok && call.Func.Name == "info" && call.Args[0] != n
@@ -112,20 +113,25 @@ func (p *plan) exec(ctx context.Context, run func(context.Context) *promql.Resul
 
 // add registers the result of a call to Select, and returns the series set for the engine.
 func (p *plan) add(ctx context.Context, h *storage.SelectHints, set storage.SeriesSet) storage.SeriesSet {
-	if p.selected == len(p.ordered) { // The function info selects series during the evaluation.
+	if p.admitted { // The function info selects series during the evaluation.
 		perSeries := selectedSeriesBytes + operandSeriesBytes + int64(min(p.grid.steps, maxPreallocated))*floatBytes
 		return &meteredSet[storage.Series]{SeriesSet: set, meter: meter{Footprint: Footprint{Series: perSeries, Label: 2}, ctx: ctx, read: p.read}}
 	}
 	s := p.ordered[p.selected]
 	s.SeriesSet, s.hints = set, *h
+	s.admit = func() { p.admit(ctx) }
 	if p.selected++; p.selected == len(p.ordered) {
 		p.admit(ctx)
 	}
 	return s
 }
 
-// admit reserves the memory for the evaluation, or cancels it.
+// admit reserves the memory for the evaluation, or cancels it. Only the first call has an effect.
 func (p *plan) admit(ctx context.Context) {
+	if p.admitted {
+		return
+	}
+	p.admitted = true
 	defer p.read.releaseTurn()
 	if p.err = p.reserve(ctx); p.err == nil {
 		return

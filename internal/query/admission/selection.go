@@ -23,6 +23,9 @@ type selection struct {
 	hints    storage.SelectHints
 	// unused is set for the second argument of info, which the engine selects but never reads.
 	unused bool
+	// admit loads the series of all selectors, unless that has happened. It has not if a querier
+	// between the engine and the budget has answered some selector by itself.
+	admit func()
 
 	series     []storage.Series
 	labelBytes int64 // total of all series
@@ -68,6 +71,9 @@ func (s *selection) load(m *meter) error {
 
 // Next implements storage.SeriesSet.
 func (s *selection) Next() bool {
+	if s.next == 0 {
+		s.admit()
+	}
 	s.next++
 	return s.next <= len(s.series)
 }
