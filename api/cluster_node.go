@@ -53,6 +53,7 @@ type nodeStatus struct {
 
 	// Node attributes and status fields. Each is nil unless the member reports it.
 	Migration           *reported[adopt.Progress]             `json:"adopting,omitempty"`
+	AlertRelabelingHash *reported[string]                     `json:"alert_relabeling_hash,omitempty"`
 	Alertmanagers       *reported[[]string]                   `json:"alertmanagers,omitempty"`
 	BlocksBytes         *reported[int64]                      `json:"blocks_bytes,omitempty"`
 	Bucket              *reported[bucketCheck]                `json:"bucket,omitempty"`
@@ -105,6 +106,7 @@ type (
 	scrapeState struct {
 		DeclinedHash string `json:"declined_hash,omitempty"`
 		CannotCommit bool   `json:"cannot_commit,omitempty"`
+		JobsHash     string `json:"jobs_hash,omitempty"`
 	}
 
 	// nodeSettings holds a node's configured values for the cluster-wide settings.
@@ -122,9 +124,10 @@ type (
 
 	// remoteWriteEndpoint is a remote_write section of a node's configuration.
 	remoteWriteEndpoint struct {
-		ID       string        `json:"id"`
-		Position string        `json:"position"`
-		Timeout  time.Duration `json:"timeout_ns"`
+		ID         string        `json:"id"`
+		Position   string        `json:"position"`
+		Timeout    time.Duration `json:"timeout_ns"`
+		Relabeling string        `json:"relabeling,omitempty"`
 	}
 
 	// settingDifference is a setting whose value on a node is not the one in effect.
@@ -148,6 +151,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 		Corruption: s.Damaged, Err: s.Err, ClockOffset: s.ClockOffset, ClockOff: s.ClockOff,
 	}
 	decodeAttribute(d, "adopting", &node.Migration)
+	decodeAttribute(d, "alert_relabeling_hash", &node.AlertRelabelingHash)
 	decodeAttribute(d, "alertmanagers", &node.Alertmanagers)
 	decodeAttribute(d, "blocks_bytes", &node.BlocksBytes)
 	decodeAttribute(d, "bucket", &node.Bucket)

@@ -94,6 +94,7 @@
                                               refused: {type: integer, description: Processed blocks that could not be imported. The log gives the reason.}
                                               samples: {type: integer, description: Samples imported so far.}
                                               newest: {type: boolean, description: Whether the most recent hours have been imported. They are imported first.}
+                                          alert_relabeling_hash: {type: string, description: Hash of the alert_relabel_configs of the node. Absent if it has no Alertmanagers.}
                                           alertmanagers: {type: array, items: {type: string}, description: URLs of the Alertmanagers that the node has discovered.}
                                           blocks_bytes: {type: integer, description: Size of the local blocks.}
                                           bucket:
@@ -142,7 +143,7 @@
                                               type: object
                                               required: [reason, detail, since]
                                               properties:
-                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, bucket_access, remote_write_differs, cannot_scrape, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
+                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
                                                 detail: {type: string, description: Description of the condition for operators.}
                                                 since: {type: string, format: date-time, description: Start time in RFC 3339 format.}
                                           digest:
@@ -281,15 +282,17 @@
                                                 id: {type: string, description: Hash that is equal on all nodes that have the endpoint.}
                                                 position: {type: string, description: Hash of the key under which the node records the position of the endpoint.}
                                                 timeout_ns: {type: integer, description: The remote_timeout of the endpoint.}
+                                                relabeling: {type: string, description: Hash of the write_relabel_configs of the endpoint.}
                                           repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
                                           rules_hash: {type: string, description: Hash of the rules that the node has loaded. It should be the same on all nodes.}
                                           scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
                                           scrape_state:
                                             type: object
-                                            description: The scrapes that the node leaves to other nodes. Empty on a healthy node.
+                                            description: The scrape jobs of the node, and the scrapes that it leaves to other nodes.
                                             properties:
-                                              declined_hash: {type: string, description: Hash of the targets that the node cannot scrape.}
+                                              declined_hash: {type: string, description: Hash of the targets and jobs that the node leaves to other nodes.}
                                               cannot_commit: {type: boolean, description: Set while the scrapes of the node fail to commit.}
+                                              jobs_hash: {type: string, description: Hash of the settings that determine which samples the scrape jobs of the node store.}
                                           settings:
                                             type: object
                                             description: Values of the cluster-wide settings as this node is configured.

@@ -35,17 +35,18 @@ const (
 
 // Reasons that are only reported, because the affected work moves to other nodes by itself.
 const (
-	CannotScrape      Reason = "cannot_scrape"
-	DiscoveryDiffers  Reason = "discovery_differs"
-	CannotNotify      Reason = "cannot_notify"
-	CannotRemoteWrite Reason = "cannot_remote_write"
+	CannotScrape        Reason = "cannot_scrape"
+	ScrapeConfigDiffers Reason = "scrape_config_differs"
+	DiscoveryDiffers    Reason = "discovery_differs"
+	CannotNotify        Reason = "cannot_notify"
+	CannotRemoteWrite   Reason = "cannot_remote_write"
 )
 
 var (
 	// Ranked lists the reasons that make a node unfit to lead, most severe first.
 	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, BucketAccess, RemoteWriteDiffers}
 	// Reasons lists all reasons.
-	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, DiscoveryDiffers, CannotNotify, CannotRemoteWrite})
+	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify, CannotRemoteWrite})
 )
 
 // State is the outcome of a Check.

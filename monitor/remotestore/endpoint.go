@@ -16,19 +16,23 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/drift"
 )
 
 // endpoint is one remote_write section of the configuration file.
 type endpoint struct {
-	key      string // Identifies the endpoint's position in the Raft log. Survives most edits.
-	id       string // Identifies the endpoint across nodes. See endpointIDs.
-	name     string // Used in metrics and logs, as in Prometheus.
-	hash     string // Hash of the section. A change requires a new queue.
-	config   *config.RemoteWriteConfig
-	external labels.Labels
-	client   atomic.Pointer[remote.Client] // A reload may replace it to change secrets.
+	key        string // Identifies the endpoint's position in the Raft log. Survives most edits.
+	id         string // Identifies the endpoint across nodes. See endpointIDs.
+	name       string // Used in metrics and logs, as in Prometheus.
+	hash       string // Hash of the section. A change requires a new queue.
+	relabeling string // Hash of write_relabel_configs.
+	config     *config.RemoteWriteConfig
+	external   labels.Labels
+	client     atomic.Pointer[remote.Client] // A reload may replace it to change secrets.
 	// bareClient has no credentials and no custom headers. It builds the requests for relays.
 	bareClient *remote.Client
+	// failing is whether requests failed when this node last sent any. It outlasts the leadership.
+	failing atomic.Bool
 }
 
 // newEndpoints validates the remote_write sections and creates a client for each.
@@ -47,6 +51,7 @@ func newEndpoints(c *config.Config) ([]*endpoint, error) {
 		section := *rw
 		moveCredentials(&section.URL, &section.HTTPClientConfig)
 		r := &endpoint{id: ids[i], hash: hash, config: &section, external: c.GlobalConfig.ExternalLabels}
+		r.relabeling = drift.HashRelabeling(rw.WriteRelabelConfigs)
 		r.name, r.key = rw.Name, "name:"+rw.Name
 		if rw.Name == "" {
 			url := rw.URL.Redacted()

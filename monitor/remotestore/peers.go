@@ -31,9 +31,10 @@ type Cluster interface {
 // endpointInfo describes one of a node's endpoints to its peers. It holds hashes, because URLs may
 // contain secrets.
 type endpointInfo struct {
-	ID       string        `json:"id"`       // See endpoint.id.
-	Position string        `json:"position"` // Hash of endpoint.key.
-	Timeout  time.Duration `json:"timeout_ns"`
+	ID         string        `json:"id"`       // See endpoint.id.
+	Position   string        `json:"position"` // Hash of endpoint.key.
+	Timeout    time.Duration `json:"timeout_ns"`
+	Relabeling string        `json:"relabeling,omitempty"` // See endpoint.relabeling.
 }
 
 // endpointsAttribute lists the endpoints of a node. It is not reported until the node has loaded
@@ -48,7 +49,7 @@ func (s *Shipper) joinCluster(c Cluster) {
 	c.AddHealthCheck(health.RemoteWriteDiffers, func() health.Result {
 		result := s.checkEndpoints()
 		for _, e := range s.ownEndpoints() {
-			result.Version += e.ID
+			result.Version += e.ID + e.Relabeling
 		}
 		return result
 	})
@@ -64,7 +65,9 @@ func (s *Shipper) ownEndpoints() []endpointInfo {
 func describe(endpoints []*endpoint) []endpointInfo {
 	infos := []endpointInfo{} // Not nil, so that having no endpoints is reported too.
 	for _, e := range endpoints {
-		infos = append(infos, endpointInfo{ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout)})
+		infos = append(infos, endpointInfo{
+			ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout), Relabeling: e.relabeling,
+		})
 	}
 	return infos
 }
@@ -153,17 +156,26 @@ func (s *Shipper) checkRoutes() (result health.Result) {
 	return result
 }
 
-// checkEndpoints is the health check for endpoints that a majority has and this node lacks. They
-// receive nothing while this node is the leader.
+// checkEndpoints is the health check for endpoints that a majority has and this node lacks or
+// relabels differently. They receive nothing, or the wrong series, while this node is the leader.
 func (s *Shipper) checkEndpoints() health.Result {
+	for _, e := range s.currentEndpoints() {
+		if s.relabelingOutvoted(e) {
+			return health.Degradedf("its write_relabel_configs for the remote-write endpoint %s differ from those of the majority; "+
+				"check this node's configuration file and reload it", e.name)
+		}
+	}
 	c, own := s.takeCensus(), s.ownEndpoints()
 	if own == nil || len(c.known) < c.majority {
 		return health.Result{}
 	}
 	for _, e := range s.currentEndpoints() {
+		if st, sending := s.routerStatus(e.key); sending {
+			e.failing.Store(st.failing)
+		}
 		// A working endpoint that the majority lacks is taken for the replacement of the missing
 		// one. Otherwise a rolling change of a URL would move the leadership at every step.
-		if st, _ := s.routerStatus(e.key); !c.majorityHas(e.id) && !st.failing {
+		if !c.majorityHas(e.id) && !e.failing.Load() {
 			return health.OK()
 		}
 	}

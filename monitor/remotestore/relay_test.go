@@ -185,6 +185,8 @@ func TestNodeThatLacksEndpoint(t *testing.T) {
 				s.routers.Store(e.key, r)
 			}
 			require.Equal(t, tc.health, s.checkEndpoints().State)
+			s.routers.Clear()
+			require.Equal(t, tc.health, s.checkEndpoints().State, "after the loss of the leadership")
 			synctest.Test(t, func(t *testing.T) {
 				term := &shipTerm{Shipper: s, orphans: map[string]time.Time{}}
 				require.Empty(t, term.expiredPositions(positions))
@@ -193,6 +195,25 @@ func TestNodeThatLacksEndpoint(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWriteRelabelingDiffers(t *testing.T) {
+	const plain, drops = "{url: 'http://store/', bearer_token: a}", "{url: 'http://store/', write_relabel_configs: [{action: drop}]}"
+	s, others := follower(t, drops), map[string]*Shipper{"a": follower(t, plain)}
+	s.opts.Cluster = fakeCluster{t, others}
+	require.Empty(t, s.checkEndpoints().Detail, "there is no majority")
+
+	others["b"] = follower(t, "{url: 'http://store/', bearer_token: b}")
+	require.Contains(t, s.checkEndpoints().Detail, "write_relabel_configs")
+	term, running := &shipTerm{Shipper: s}, &feed{endpoint: others["a"].endpoints[0]}
+	require.True(t, term.awaitsMajority(s.endpoints[0], running), "a reloaded leader keeps its feed")
+
+	others["b"] = nil
+	require.Contains(t, s.checkEndpoints().Detail, "write_relabel_configs", "a failed voter still counts")
+
+	others["b"] = follower(t, drops)
+	require.Equal(t, health.Healthy, s.checkEndpoints().State)
+	require.False(t, term.awaitsMajority(s.endpoints[0], running))
 }
 
 func TestPositionSurvivesSecretInURL(t *testing.T) {

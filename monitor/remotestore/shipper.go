@@ -65,8 +65,9 @@ type Shipper struct {
 	metrics *shipMetrics
 	dir     string // Parent directory of the empty WAL.
 
-	relayBudget relayBudget
-	routers     sync.Map // The *router of each running feed, by endpoint key.
+	relayBudget  relayBudget
+	relabelVotes relabelVotes
+	routers      sync.Map // The *router of each running feed, by endpoint key.
 
 	mu        sync.Mutex // Protects the fields below.
 	endpoints []*endpoint

@@ -34,6 +34,7 @@ type shipTerm struct {
 	*Shipper
 	cancel  context.CancelFunc
 	done    chan struct{}
+	began   time.Time
 	feeds   map[string]*feed     // By endpoint key.
 	orphans map[string]time.Time // When each position without an endpoint was first noticed.
 }
@@ -46,7 +47,10 @@ func (s *Shipper) startTerm(ctx context.Context) (*shipTerm, context.Context) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	s.term = &shipTerm{Shipper: s, cancel: cancel, done: make(chan struct{}), feeds: map[string]*feed{}, orphans: map[string]time.Time{}}
+	s.term = &shipTerm{
+		Shipper: s, cancel: cancel, done: make(chan struct{}), began: time.Now(),
+		feeds: map[string]*feed{}, orphans: map[string]time.Time{},
+	}
 	return s.term, ctx
 }
 
@@ -82,6 +86,9 @@ func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 		old := t.feeds[r.key]
 		if old != nil && old.endpoint.sameQueue(r) {
 			old.endpoint.client.Store(r.client.Load())
+			continue
+		}
+		if t.awaitsMajority(r, old) {
 			continue
 		}
 		f := &feed{shipper: t.Shipper, endpoint: r}

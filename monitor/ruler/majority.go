@@ -35,19 +35,23 @@ func (r *Ruler) awaitMajority(ctx context.Context) {
 	}
 	logged := false
 	for start := time.Now(); ctx.Err() == nil; cluster.Sleep(ctx, recountInterval) {
-		switch votes, waited := r.votes.count(), time.Since(start); {
+		votes, section := r.votes.count(), "rule_files"
+		if relabeling := r.relabelVotes.count(); relabeling.outvoted() {
+			votes, section = relabeling, "alert_relabel_configs"
+		}
+		switch waited := time.Since(start); {
 		case !votes.outvoted():
 			if votes.majority() != "" || waited >= voteWait {
 				return
 			}
 		case waited >= transferWait:
 			r.logger.Warn("Evaluating rules that differ from the majority's because no other node has taken over",
-				"hash", votes.own, "majority", votes.majority())
+				"section", section, "hash", votes.own, "majority", votes.majority())
 			return
 		case !logged:
 			logged = true
 			r.logger.Warn("Delaying rule evaluation for a leadership transfer because this node's rules differ from the majority's",
-				"hash", votes.own, "majority", votes.majority())
+				"section", section, "hash", votes.own, "majority", votes.majority())
 		}
 	}
 }

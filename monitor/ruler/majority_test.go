@@ -55,7 +55,7 @@ func votesOf(hashes string) (*ruleVotes, *fakeCluster) {
 			c.nodes[i].setRulesHash(string(hash))
 		}
 	}
-	return &ruleVotes{peers: c.nodes[0], own: hashes[:1]}, c
+	return &ruleVotes{peers: c.nodes[0], attr: rulesAttr, own: hashes[:1]}, c
 }
 
 func TestRulesDifferOnlyFromAMajority(t *testing.T) {
@@ -65,6 +65,40 @@ func TestRulesDifferOnlyFromAMajority(t *testing.T) {
 	} {
 		votes, _ := votesOf(hashes)
 		require.Equal(t, want, votes.count().health().State, hashes)
+	}
+}
+
+func TestAlertRelabelingDiffers(t *testing.T) {
+	const (
+		plain  = "alertmanagers: [{static_configs: [{targets: [a]}]}]"
+		other  = "alertmanagers: [{static_configs: [{targets: [b]}], authorization: {credentials: b}}]"
+		global = "alert_relabel_configs: [{action: drop}], " + plain
+		entry  = "alertmanagers: [{alert_relabel_configs: [{action: drop, regex: '(.*)'}]}]"
+		third  = "alert_relabel_configs: [{action: keep}], " + plain
+	)
+	for sections, differs := range map[[3]string]bool{
+		{global, plain, other}: true, {entry, plain, plain}: true, {plain, global, entry}: true,
+		{other, plain, plain}: false, {global, plain, third}: false, {global, plain, ""}: false, {"", global, global}: false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newFakeCluster("1", "2", "3")
+			var rulers []*Ruler
+			for i, section := range sections {
+				conf, err := config.Load("alerting: {"+section+"}", slog.New(slog.DiscardHandler))
+				require.NoError(t, err)
+				r := &Ruler{logger: slog.New(slog.DiscardHandler)}
+				r.votes.publish(c.nodes[i], rulesAttr)
+				r.votes.setOwnHash("a")
+				r.relabelVotes.publish(c.nodes[i], alertRelabelingAttr)
+				r.relabelVotes.setOwnHash(hashAlertRelabeling(conf.AlertingConfig))
+				rulers = append(rulers, r)
+			}
+			require.Equal(t, differs, strings.Contains(rulers[0].checkRules().Detail, "alert_relabel_configs"), sections)
+			require.Equal(t, health.Healthy, rulers[1].checkRules().State, sections)
+			start := time.Now()
+			rulers[0].awaitMajority(t.Context())
+			require.Equal(t, differs, time.Since(start) == transferWait, sections)
+		})
 	}
 }
 
@@ -95,7 +129,7 @@ func TestNewLeaderWaitsIfOutvoted(t *testing.T) {
 	for hashes, want := range map[string]time.Duration{"a": 0, "aab": 0, "abc": voteWait, "abb": transferWait} {
 		synctest.Test(t, func(t *testing.T) {
 			votes, _ := votesOf(hashes)
-			r := &Ruler{logger: slog.New(slog.DiscardHandler), votes: ruleVotes{peers: votes.peers, own: votes.own}}
+			r := &Ruler{logger: slog.New(slog.DiscardHandler), votes: ruleVotes{peers: votes.peers, attr: rulesAttr, own: votes.own}}
 			start := time.Now()
 			r.awaitMajority(WithoutQuorum(t.Context()))
 			require.Zero(t, time.Since(start), "island mode")
@@ -115,7 +149,8 @@ const (
 func newMajorityHarness(t *testing.T) (*failoverHarness, *fakeCluster) {
 	s, c := newFailoverHarness(t, pendingRule+otherRule), newFakeCluster("n1", "n2", "n3")
 	s.leader.stop()
-	s.ruler.opts.Peers, s.ruler.votes.peers = c.nodes[0], c.nodes[0]
+	s.ruler.opts.Peers = c.nodes[0]
+	s.ruler.votes.publish(c.nodes[0], rulesAttr)
 	s.ruler.votes.setOwnHash(s.config.hash)
 	for _, n := range c.nodes[1:] {
 		n.setRulesHash(s.config.hash)

@@ -16,6 +16,8 @@ import (
 var (
 	// rulesAttr is the hash of the rules that a node has loaded. See ruleSet.
 	rulesAttr = attribute.NewKey[string]("rules_hash")
+	// alertRelabelingAttr is the result of hashAlertRelabeling.
+	alertRelabelingAttr = attribute.NewKey[string]("alert_relabeling_hash")
 	// alertmanagersAttr lists the URLs of the Alertmanagers to which a node can relay alerts.
 	alertmanagersAttr = attribute.NewKey[[]string]("alertmanagers")
 )
@@ -36,12 +38,10 @@ type Peers interface {
 
 // joinPeers publishes this node's rules, Alertmanagers and health, and serves relay requests.
 func (r *Ruler) joinPeers(p Peers) {
-	rulesAttr.PublishOptional(p, func() (string, bool) {
-		hash := r.votes.ownHash()
-		return hash, hash != ""
-	})
+	r.votes.publish(p, rulesAttr)
+	r.relabelVotes.publish(p, alertRelabelingAttr)
 	alertmanagersAttr.Publish(p, r.discovery.relayURLs)
-	p.AddHealthCheck(health.RulesDiffer, func() health.Result { return r.votes.count().health() })
+	p.AddHealthCheck(health.RulesDiffer, r.checkRules)
 	p.AddHealthCheck(health.CannotNotify, func() health.Result {
 		if t := r.current.Load(); t != nil && t.notifier.relay != nil {
 			return t.notifier.relay.health()

@@ -6,12 +6,15 @@ package ruler
 import (
 	"sync"
 
+	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
 )
 
-// ruleVotes tracks which rules the voters have loaded. Safe for concurrent use.
+// ruleVotes tracks which rules, or which alert relabeling rules, the voters have loaded. Safe for
+// concurrent use.
 type ruleVotes struct {
-	peers Peers // If nil, this node is the only voter.
+	peers Peers                 // If nil, this node is the only voter.
+	attr  attribute.Key[string] // The attribute that holds the hash.
 
 	mu  sync.Mutex // Protects the fields below.
 	own string     // Empty until this node has loaded its rules.
@@ -41,6 +44,15 @@ func (v *ruleVotes) ownHash() string {
 	return v.own
 }
 
+// publish makes this node's hash known to its peers.
+func (v *ruleVotes) publish(p Peers, attr attribute.Key[string]) {
+	v.peers, v.attr = p, attr
+	attr.PublishOptional(p, func() (string, bool) {
+		hash := v.ownHash()
+		return hash, hash != ""
+	})
+}
+
 // count counts the votes. A voter that has not loaded its rules yet, or that runs a version without
 // the attribute, abstains.
 func (v *ruleVotes) count() tally { return v.countWith(v.ownHash()) }
@@ -56,7 +68,7 @@ func (v *ruleVotes) countWith(own string) tally {
 	if v.peers != nil {
 		self, voters = v.peers.ID(), v.peers.Voters()
 		for _, m := range v.peers.Members() {
-			if hash, ok := rulesAttr.Get(m).LastKnown(); ok || !m.Stale {
+			if hash, ok := v.attr.Get(m).LastKnown(); ok || !m.Stale {
 				live[m.ID] = vote{hash, m.Stale}
 			}
 		}
@@ -130,6 +142,5 @@ func (t tally) health() health.Result {
 	case t.own != "" && majority == t.own:
 		result = health.OK()
 	}
-	result.Version = t.own
 	return result
 }

@@ -90,11 +90,12 @@ type Options struct {
 // Ruler evaluates rules and sends alerts while this node is the leader. It creates a new rule
 // manager and notifier for each term. Safe for concurrent use.
 type Ruler struct {
-	opts      Options
-	logger    *slog.Logger
-	metrics   *rulerMetrics
-	discovery *alertmanagerDiscovery
-	votes     ruleVotes
+	opts         Options
+	logger       *slog.Logger
+	metrics      *rulerMetrics
+	discovery    *alertmanagerDiscovery
+	votes        ruleVotes
+	relabelVotes ruleVotes // For alert_relabel_configs.
 
 	applyMu sync.Mutex    // Held while a configuration is applied. Protects config.
 	config  *loadedConfig // Nil before the first ApplyConfig.
@@ -119,7 +120,7 @@ func New(o Options) (*Ruler, error) {
 	if r.discovery, err = startAlertmanagerDiscovery(o); err != nil {
 		return nil, err
 	}
-	if r.votes.peers = o.Peers; o.Peers != nil {
+	if o.Peers != nil {
 		r.joinPeers(o.Peers)
 	}
 	o.Cluster.WhileLeading(r.lead)
@@ -157,6 +158,7 @@ func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 	}
 	r.config = loaded
 	r.votes.setOwnHash(loaded.hash)
+	r.relabelVotes.setOwnHash(hashAlertRelabeling(c.AlertingConfig))
 	return nil
 }
 

@@ -150,13 +150,14 @@ type assignedTarget struct {
 // target once per machine.
 func (c *catalog) assign(s *assignment, at jobGroup, yield func(assignedTarget)) {
 	b := labels.NewBuilder(labels.EmptyLabels())
+	s = s.forJob(at.job)
 	for i, id := range c.identities[at] {
 		own := at.group.Targets[i]
 		if id.panics {
 			continue
 		}
 		if !id.local || len(s.machines) == 0 {
-			yield(assignedTarget{own, id.hash, s.self != "" && s.owner(id.key) == s.self, true})
+			yield(assignedTarget{own, id.hash, s.self != "" && !s.superseded[id.key] && s.owner(id.key) == s.self, true})
 			continue
 		}
 		for _, m := range s.machines {

@@ -30,6 +30,8 @@ type scrapeState struct {
 	DeclinedHash string `json:"declined_hash,omitempty"`
 	// CannotCommit is true while the node's commits fail or stall. See commitTracker.
 	CannotCommit bool `json:"cannot_commit,omitempty"`
+	// JobsHash is the hash of the list at jobsPath. It is empty before the first configuration.
+	JobsHash string `json:"jobs_hash,omitempty"`
 }
 
 const (
@@ -45,14 +47,20 @@ const (
 // declinedTargets is the immutable set of targets that this node leaves to other nodes.
 type declinedTargets struct {
 	targetList
-	set         map[uint64]bool
-	disputed    int      // The number of targets that were declined after second opinions.
-	failedPools []string // The jobs whose scrape pools failed to start, sorted.
+	set         map[uint64]bool // Also holds the jobKey of each outvoted job.
+	disputed    int             // The number of targets that were declined after second opinions.
+	failedPools []string        // The jobs whose scrape pools failed to start, sorted.
+	cause       string          // The job and the error of one failed pool, or else of one disputed target.
+
+	outvotedJobs []string        // See jobComparer.outvotedJobs.
+	superseded   map[uint64]bool // See jobComparer.superseded.
 }
 
 // state returns the value of stateAttribute.
 func (s *Scraper) state() scrapeState {
-	return scrapeState{DeclinedHash: s.declined.Load().hash, CannotCommit: s.commits.unreliable(time.Now())}
+	return scrapeState{
+		DeclinedHash: s.declined.Load().hash, CannotCommit: s.commits.unreliable(time.Now()), JobsHash: s.jobs.Load().hash,
+	}
 }
 
 // serveDeclined serves declinedPath.
@@ -75,6 +83,7 @@ func (s *Scraper) runDecliner() {
 		scraper: s, failingPeers: map[string]bool{},
 		opinions: secondOpinions{probe: s.prober.check, disputes: map[uint64]*dispute{}},
 	}
+	jobs := jobComparer{scraper: s, peers: map[string]*peerJobs{}}
 	missingPools := map[string]*missingPool{}
 	for cluster.Sleep(s.ctx, declineInterval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, declineInterval) {
 		if !s.managerBusy.TryLock() {
@@ -87,7 +96,15 @@ func (s *Scraper) runDecliner() {
 		d.opinions.advance(d.failedScrapes(inv, active), peers, time.Now())
 		d.askPeers(s.ctx, peers)
 		d.followPeers(time.Now())
-		d.publish(inv, failedPools)
+		next, members := &declinedTargets{failedPools: failedPools}, s.view.members(time.Now())
+		next.outvotedJobs = jobs.outvotedJobs(s.ctx, members)
+		next.superseded = jobs.superseded(s.ctx, members, inv, next.outvotedJobs)
+		if len(failedPools) > 0 {
+			next.cause = describeFailure(failedPools[0], missingPools[failedPools[0]].err)
+		} else {
+			next.cause = d.disputeCause(inv)
+		}
+		d.publish(inv, next)
 	}
 }
 
@@ -118,7 +135,7 @@ func (d *decliner) failedScrapes(inv *inventory, active map[string][]*scrape.Tar
 			}
 			keys[t] = key
 			if _, ok := inv.movable()[key]; ok {
-				out[key] = failedScrape{start: t.LastScrape(), duration: t.LastScrapeDuration()}
+				out[key] = failedScrape{start: t.LastScrape(), duration: t.LastScrapeDuration(), err: t.LastError()}
 			}
 		}
 	}
@@ -185,19 +202,37 @@ func (d *decliner) followPeers(now time.Time) {
 	d.peerDeclined = declined
 }
 
-// publish updates s.declined if it has changed.
-func (d *decliner) publish(inv *inventory, failedPools []string) {
-	next := &declinedTargets{set: d.opinions.declined(), failedPools: failedPools}
+// disputeCause describes the failure of one declined target, preferably one with a known error. It
+// returns "" if there is none.
+func (d *decliner) disputeCause(inv *inventory) (cause string) {
+	for _, key := range slices.Sorted(maps.Keys(d.opinions.declined())) {
+		if t, ok := inv.movable()[key]; ok {
+			err := d.opinions.disputes[key].err
+			if cause = describeFailure(t.job.JobName, err); err != nil {
+				break
+			}
+		}
+	}
+	return cause
+}
+
+// publish adds the keys to next, and updates s.declined if it has changed.
+func (d *decliner) publish(inv *inventory, next *declinedTargets) {
+	next.set = d.opinions.declined()
 	next.disputed = len(next.set)
-	if len(failedPools) > 0 {
+	for _, job := range next.outvotedJobs {
+		next.set[jobKey(job)] = true
+	}
+	if len(next.failedPools) > 0 {
 		for t := range inv.all {
-			if slices.Contains(failedPools, t.job.JobName) {
+			if slices.Contains(next.failedPools, t.job.JobName) {
 				next.set[t.key] = true
 			}
 		}
 	}
 	before := d.scraper.declined.Load()
-	if maps.Equal(next.set, before.set) && next.disputed == before.disputed && slices.Equal(next.failedPools, before.failedPools) {
+	if maps.Equal(next.set, before.set) && next.disputed == before.disputed && slices.Equal(next.failedPools, before.failedPools) &&
+		next.cause == before.cause && maps.Equal(next.superseded, before.superseded) {
 		return
 	}
 	if len(next.set) > 0 {

@@ -28,6 +28,7 @@ import (
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -84,6 +85,7 @@ type fakeNode struct {
 	commitErr   error
 	commitDelay time.Duration
 	oldVersion  bool
+	reloaded    bool // Whether a reload has changed the job.
 }
 
 // runFakeNodes runs test on a cluster whose nodes have each discovered the given number of targets.
@@ -236,6 +238,7 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 
 func (n *fakeNode) ID() string                                 { return n.id }
 func (n *fakeNode) Leader() (string, bool)                     { return "n1", true }
+func (n *fakeNode) Voters() []string                           { return []string{"n1", "n2", "n3"} }
 func (n *fakeNode) Ready() error                               { return nil }
 func (n *fakeNode) MembersChanged() <-chan struct{}            { return nil }
 func (n *fakeNode) Machines() (map[string]string, bool)        { return nil, false }
@@ -305,7 +308,13 @@ func (a *upAppender) Commit() (err error) {
 	c.locked(func() {
 		if err = a.node.commitErr; err == nil {
 			for _, s := range a.samples {
-				c.up[s.labels.Get("instance")] = append(c.up[s.labels.Get("instance")], s)
+				stored := c.up[s.labels.Get("instance")]
+				// A loop that a reload has stopped writes a stale marker, which storage rejects if it is
+				// out of order.
+				if a.node.reloaded && value.IsStaleNaN(s.value) && len(stored) > 0 && s.at.Before(stored[len(stored)-1].at) {
+					continue
+				}
+				c.up[s.labels.Get("instance")] = append(stored, s)
 			}
 		}
 	})

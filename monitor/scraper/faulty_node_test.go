@@ -48,7 +48,8 @@ func TestTargetsLeaveFaultyNodes(t *testing.T) {
 				nodes, load := c.requireScraped(12, 1)
 				require.Equal(c.t, all[test.faulty:], nodes)
 				require.Less(c.t, load, 1.5)
-				require.NotEmpty(c.t, c.nodes[0].scrapeHealth().Detail)
+				require.Contains(c.t, c.nodes[0].scrapeHealth().Detail, `job "j": `)
+				require.NotContains(c.t, c.nodes[0].scrapeHealth().Detail, "http://")
 				require.Empty(c.t, c.nodes[2].scrapeHealth().Detail)
 
 				c.respond(metricsPage, c.nodes...)
@@ -120,6 +121,7 @@ func TestFailedScrapePool(t *testing.T) {
 		require.Empty(c.t, up, "Prometheus scrapes nothing either")
 		require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[0].unscraped))
 		require.Contains(c.t, c.nodes[0].scrapeHealth().Detail, "failed to start (j)")
+		require.Contains(c.t, c.nodes[0].scrapeHealth().Detail, "no such file")
 
 		var repaired []string
 		for _, n := range c.nodes {

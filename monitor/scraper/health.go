@@ -4,6 +4,9 @@
 package scraper
 
 import (
+	"errors"
+	"fmt"
+	"net/url"
 	"strings"
 	"time"
 
@@ -18,6 +21,7 @@ import (
 func (s *Scraper) registerHealth(metrics promauto.Factory) {
 	if registry, ok := s.cluster.(health.Registry); ok {
 		registry.AddHealthCheck(health.CannotScrape, s.scrapeHealth)
+		registry.AddHealthCheck(health.ScrapeConfigDiffers, s.configHealth)
 		registry.AddHealthCheck(health.DiscoveryDiffers, s.discoveryHealth)
 	}
 	s.unscraped = metrics.NewGauge(prometheus.GaugeOpts{
@@ -31,7 +35,10 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_declined_targets",
 		Help: "Number of targets that this node leaves to other nodes because it cannot scrape them.",
-	}, func() float64 { return float64(len(s.declined.Load().set)) })
+	}, func() float64 {
+		declined := s.declined.Load()
+		return float64(len(declined.set) - len(declined.outvotedJobs))
+	})
 	s.comparer.failures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_peer_request_failures_total",
 		Help: "Total number of failed requests to other nodes for their target lists or for probes.",
@@ -49,10 +56,32 @@ func (s *Scraper) scrapeHealth() health.Result {
 	case s.commits.failing(time.Now()):
 		return health.Degradedf("scrapes fail to commit; check the connection to the leader")
 	case len(declined.failedPools) > 0:
-		return health.Degradedf("scrape pools failed to start (%.200s); see the log of the node", strings.Join(declined.failedPools, ", "))
+		return health.Degradedf("scrape pools failed to start (%.200s), such as %s; see the log of the node",
+			strings.Join(declined.failedPools, ", "), declined.cause)
 	case declined.disputed > 0:
-		return health.Degradedf("cannot scrape %d targets that another node reaches; "+
-			"check credentials, certificates, proxy settings, DNS and firewall rules", declined.disputed)
+		return health.Degradedf("cannot scrape %d targets that another node reaches, such as one of %s; "+
+			"check credentials, certificates, proxy settings, DNS and firewall rules", declined.disputed, declined.cause)
+	}
+	return health.OK()
+}
+
+// describeFailure describes an error of a job for a health detail. err may be nil. It omits the URL
+// of a request, because other nodes see the detail, and URL parameters may hold secrets.
+func describeFailure(job string, err error) string {
+	var request *url.Error
+	if errors.As(err, &request) {
+		err = request.Err
+	}
+	if err == nil {
+		return fmt.Sprintf("job %.100q", job)
+	}
+	return fmt.Sprintf("job %.100q: %.200s", job, err)
+}
+
+func (s *Scraper) configHealth() health.Result {
+	if jobs := s.declined.Load().outvotedJobs; len(jobs) > 0 {
+		return health.Degradedf("the URL, interval, relabeling or limits of its scrape jobs (%.200s) differ from those of the majority, "+
+			"so it leaves their targets to other nodes; check its configuration file and reload it", strings.Join(jobs, ", "))
 	}
 	return health.OK()
 }

@@ -24,6 +24,7 @@ type missingPool struct {
 	since   time.Time
 	checked time.Time
 	failed  bool
+	err     error // The result of the last attempt to create the job's HTTP client.
 }
 
 // checkPools returns the sorted jobs whose scrape pools have failed to start, and updates missing.
@@ -53,7 +54,7 @@ func (s *Scraper) checkPools(missing map[string]*missingPool, inv *inventory, ac
 				s.logger.Warn("Scrape pool failed to start, leaving its targets to other nodes until it does", "job", job, "err", err)
 				p.failed = true
 			}
-			p.checked = now
+			p.checked, p.err = now, err
 		}
 		if p.failed {
 			failed = append(failed, job)

@@ -90,7 +90,8 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 	peers := s.comparer.latest()
 	now := &assignment{self: s.cluster.ID(), missing: peers.missing, declined: keySets{}}
 	maps.Copy(now.declined, peers.declined)
-	now.declined[now.self] = s.declined.Load().set
+	own := s.declined.Load()
+	now.declined[now.self], now.superseded = own.set, own.superseded
 	if machines, many := s.cluster.Machines(); many {
 		now.machines = machinesOf(machines)
 	}

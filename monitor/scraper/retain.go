@@ -75,6 +75,12 @@ func (l *lostTargets) update(c *catalog, keys []uint64, scraped keySets, peers *
 
 // retainLostTargets adds the lost targets that this node still scrapes to sets and targets.
 func (s *Scraper) retainLostTargets(c *catalog, sets targetSets, targets keySets) {
+	for i, t := range s.lost.targets {
+		// The peers take over a declined job at once, and this node may be using the wrong URL.
+		if s.declined.Load().set[jobKey(t.job)] {
+			s.lost.targets[i].until = time.Now()
+		}
+	}
 	passed := s.lost.update(c, s.comparer.own.Load().keys, targets, s.comparer.latest(), time.Now())
 	for _, t := range s.lost.targets {
 		sets[t.job] = append(sets[t.job], t.group)

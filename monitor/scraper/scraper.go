@@ -11,7 +11,8 @@
 // scrape slot, which is one interval of one target.
 //
 // A node does not own the targets that it has not discovered (compare.go) or that it declines
-// because only other nodes can scrape them (decline.go).
+// because only other nodes can scrape them (decline.go) or because its configuration of their job
+// differs from the majority's (compare_jobs.go).
 package scraper
 
 import (
@@ -120,6 +121,7 @@ type Scraper struct {
 	comparer  *discoveryComparer
 	inventory atomic.Pointer[inventory]       // Never nil.
 	declined  atomic.Pointer[declinedTargets] // Never nil.
+	jobs      atomic.Pointer[jobList]         // Never nil.
 	prober    *prober
 	clients   probeClients
 	commits   commitTracker
@@ -223,10 +225,13 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.comparer = &discoveryComparer{view: &s.view, logger: s.logger, peers: map[string]*peerTargets{}}
 	s.inventory.Store(newInventory(&catalog{}, &assignment{}))
 	s.declined.Store(&declinedTargets{})
+	s.jobs.Store(&jobList{})
 	s.prober = newProber(s.inventory.Load, s.clients.request)
 	s.registerHealth(metrics)
 	s.cluster.HandlePeers(targetsPath, s.comparer)
 	s.cluster.HandlePeers(declinedPath, http.HandlerFunc(s.serveDeclined))
+	s.cluster.HandlePeers(jobsPath, http.HandlerFunc(s.serveJobs))
+	s.cluster.HandlePeers(seriesPath, http.HandlerFunc(s.serveSeries))
 	s.cluster.HandlePeers(probePath, s.prober)
 	s.cluster.HandlePeers(relayPath, &s.view)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
@@ -260,6 +265,7 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 	err = errors.Join(s.memory.finder.Refresh(), s.manager.ApplyConfig(cfg))
 	s.managerBusy.Unlock()
 	s.pendingConfigs.Store(&configs)
+	s.jobs.Store(newJobList(configs))
 	s.clients.reset()
 	s.wakeUp()
 	return errors.Join(err, s.discovery.ApplyConfig(sdConfigs))

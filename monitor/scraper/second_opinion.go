@@ -75,11 +75,13 @@ func mayDependOnNode(err error) bool {
 type failedScrape struct {
 	start    time.Time
 	duration time.Duration
+	err      error
 }
 
 // dispute is the state of a target that this node has failed to scrape.
 type dispute struct {
 	touched time.Time // When the target was last failing or declined.
+	err     error     // Of the latest failed scrape. Nil if only a probe has failed.
 
 	roundStart    time.Time       // Zero if no round is running.
 	answered      map[string]bool // The peers that could not reach the target in this round.
@@ -117,6 +119,9 @@ func (o *secondOpinions) advance(failing map[uint64]failedScrape, peers []string
 	faulty := len(o.declined()) >= massFailure
 	for key, d := range o.disputes {
 		failure, isFailing := failing[key]
+		if isFailing {
+			d.err = failure.err
+		}
 		if d.inRound() && (d.allAnswered(peers) || now.Sub(d.roundStart) > roundTimeout) {
 			d.agree(now)
 		}
@@ -266,7 +271,7 @@ func (d *dispute) disagree(now time.Time) {
 
 func (d *dispute) decline(now time.Time) {
 	hold := doubled(d.hold, maxHold)
-	*d = dispute{touched: now, declined: true, flakes: d.flakes, hold: hold, nextProbe: now.Add(hold)}
+	*d = dispute{touched: now, err: d.err, declined: true, flakes: d.flakes, hold: hold, nextProbe: now.Add(hold)}
 	d.endRound(now, reviewInterval)
 }
 

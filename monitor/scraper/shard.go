@@ -33,6 +33,9 @@ type assignment struct {
 	missing    keySets   // By node, the targets that it has not discovered.
 	declined   keySets   // By node, the targets that it cannot scrape.
 	successors []string  // The members that take over the targets that other nodes decline.
+	// superseded holds the targets that this node never owns. See jobComparer.superseded.
+	superseded map[uint64]bool
+	job        uint64 // The jobKey of the targets that are being assigned. See forJob.
 }
 
 // machine is a host that runs one or more nodes.
@@ -75,6 +78,13 @@ func machinesOf(byNode map[string]string) []machine {
 	return out
 }
 
+// forJob returns the assignment for the targets of one job, which a node may decline as a whole.
+func (s *assignment) forJob(job string) *assignment {
+	out := *s
+	out.job = jobKey(job)
+	return &out
+}
+
 // owner returns the node that scrapes a non-local target, or "" if there is none.
 func (s *assignment) owner(key uint64) string {
 	if len(s.candidates) == 0 {
@@ -83,17 +93,18 @@ func (s *assignment) owner(key uint64) string {
 	return s.ableOwner(rendezvousOwner(s.discoverers(s.candidates, key), key), s.members, key)
 }
 
-// ableOwner returns first, unless that is empty or has declined the target. In that case it returns
-// one of nodes that can scrape the target. If there is none, first keeps the target and reports it
-// as down.
+// ableOwner returns first, unless that is empty or has declined the target or its job. In that case
+// it returns one of nodes that can scrape the target, preferably one that has not declined the job.
+// If there is none, first keeps the target and reports it as down.
 func (s *assignment) ableOwner(first string, nodes []string, key uint64) string {
-	if first != "" && !s.declined[first][key] {
+	if first != "" && !s.declined[first][key] && !s.declined[first][s.job] {
 		return first
 	}
 	able := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
 		return s.missing[node][key] || s.declined[node][key] || !slices.Contains(s.successors, node)
 	})
-	return cmp.Or(rendezvousOwner(able, key), first)
+	willing := slices.DeleteFunc(slices.Clone(able), func(node string) bool { return s.declined[node][s.job] })
+	return cmp.Or(rendezvousOwner(willing, key), rendezvousOwner(able, key), first)
 }
 
 // ownMachine returns the name of this node's machine, or "" if the cluster has only one machine.
