@@ -12,11 +12,13 @@
 // The cap is a cgroup limit. Without permission to create a cgroup, the suite sets GOMEMLIMIT and
 // kills a server whose anonymous memory exceeds the cap.
 //
+// With -short, the suite omits the slowest loads and does not restart the node.
+//
 // These environment variables configure a run:
 //
 //	DEUCALION_MEMORY_CAPS       caps in MiB; default "200,600,2048", or "200" with -short
 //	DEUCALION_MEMORY_LEVELS     load sizes in percent of what Prometheus can just serve; default
-//	                            "85,250", or "50,250" with -short
+//	                            "85,200", or "50,200" with -short
 //	DEUCALION_MEMORY_PROFILES   directory for heap profiles of the node near its peak
 //	DEUCALION_MEMORY_NO_CGROUP  1 uses GOMEMLIMIT even where a cgroup is available
 //	DEUCALION_MEMORY_CALIBRATE  1 enables TestCalibrate

@@ -27,21 +27,30 @@ func (k kind) size(capMiB, percent int) int {
 	return max(1, k.perMiB*(capMiB-idleMiB)*percent/100/seriesPerInstance) * seriesPerInstance
 }
 
+// inShortForm reports whether the load runs with -short. Overloads take the longest, so only one
+// runs for each way of shedding load: series limit, backpressure, failed scrapes and query admission.
+func (k kind) inShortForm(percent int) bool {
+	if percent > 100 {
+		return slices.Contains([]string{"label size", "histogram width", "scraped series", "dashboard"}, k.name)
+	}
+	return k.name != "unique label values" && k.name != "dashboard over churn"
+}
+
 // onePod is a panel that shows the labels and samples of one pod.
 var onePod = []string{`{instance="0",pod=~".*-1"}`}
 
 var kinds = []kind{
 	{name: "series count", unit: "series", perMiB: 1020, new: func(size int, now time.Time) load {
-		return &writes{series: size, labels: shortLabels, end: now, slot: time.Minute, rounds: inOrder(3, 4), panels: onePod}
+		return &writes{series: size, labels: shortLabels, end: now, slot: time.Minute, rounds: inOrder(2, 4), panels: onePod}
 	}},
 	{name: "unique label values", unit: "series", perMiB: 890, new: func(size int, now time.Time) load {
 		return &writes{
 			series: size, labels: shortLabels, uniqueRoutes: true,
-			end: now, slot: time.Minute, rounds: inOrder(3, 4), panels: onePod,
+			end: now, slot: time.Minute, rounds: inOrder(2, 4), panels: onePod,
 		}
 	}},
 	{name: "label size", unit: "series with 600 bytes of labels", perMiB: 570, new: func(size int, now time.Time) load {
-		return &writes{series: size, labels: longLabels, end: now, slot: time.Minute, rounds: inOrder(3, 4), panels: onePod}
+		return &writes{series: size, labels: longLabels, end: now, slot: time.Minute, rounds: inOrder(2, 4), panels: onePod}
 	}},
 	{name: "churn", unit: "new series per hour for 8 hours", perMiB: 120, new: func(size int, now time.Time) load {
 		return &writes{

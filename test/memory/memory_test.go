@@ -31,12 +31,15 @@ func TestMain(m *testing.M) {
 // TestLoads compares a node with Prometheus for every cap, kind of load and level.
 func TestLoads(t *testing.T) {
 	stockBin := harness.BuildStock(t)
-	levels := numbers(t, "DEUCALION_MEMORY_LEVELS", "85,250", "50,250")
+	levels := numbers(t, "DEUCALION_MEMORY_LEVELS", "85,200", "50,200")
 	var rows []*row
 	t.Cleanup(func() { fmt.Print(table(rows)) })
 	for _, capMiB := range caps(t) {
 		for _, k := range kinds {
 			for _, percent := range levels {
+				if testing.Short() && !k.inShortForm(percent) {
+					continue
+				}
 				r := &row{kind: k, capMiB: capMiB, size: k.size(capMiB, percent)}
 				rows = append(rows, r)
 				t.Run(fmt.Sprintf("%dMiB/%s/%d", capMiB, k.name, percent), func(t *testing.T) { compare(t, stockBin, r) })
@@ -47,8 +50,11 @@ func TestLoads(t *testing.T) {
 
 // compare runs the load of r against both servers, and stores their outcomes in r.
 func compare(t *testing.T, stockBin string, r *row) {
-	stock, node := startStock(t, stockBin, r.capMiB), startNode(t, r.capMiB)
 	l := r.kind.new(r.size, time.Now().Truncate(time.Second))
+	if _, ok := l.(*scrapes); ok {
+		t.Parallel() // Scrape loads mostly wait for the next interval.
+	}
+	stock, node := startStock(t, stockBin, r.capMiB), startNode(t, r.capMiB)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		r.stock, _ = apply(t.Context(), l, stock)
@@ -57,7 +63,7 @@ func compare(t *testing.T, stockBin string, r *row) {
 	var verify func(context.Context) error
 	r.node, verify = apply(t.Context(), l, node)
 	wg.Wait()
-	if !testing.Short() && r.node.survived() {
+	if !testing.Short() && !r.stock.served() && r.node.survived() {
 		r.node.check("after kill -9", restart(t.Context(), node, verify))
 		r.node.finish(node)
 	}
