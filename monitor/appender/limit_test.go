@@ -20,8 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
-// At the series limit, a plain write keeps its existing series and logs the dropped ones once. A rule
-// gets an error, which marks it unhealthy.
+// At the series limit, a plain write keeps its existing series and logs the dropped ones once. A
+// rule gets an error, which marks it unhealthy.
 func TestAppenderSeriesLimit(t *testing.T) {
 	log := testnode.NewSolo(t)
 	registry := prometheus.NewRegistry()
@@ -43,9 +43,9 @@ func TestAppenderSeriesLimit(t *testing.T) {
 	log.FSM.LimitSeries(fsm.SeriesLimit{Series: 2, Node: "n1"})
 
 	refs, errs := write(t.Context(), scraped, "1", "2", "3", "4")
-	require.Equal(t, make([]error, 4), errs, "an error would fail the scrape or be logged with the wrong reason")
+	require.Equal(t, make([]error, 4), errs, "only a scrape or a rule gets an error")
 	require.NotZero(t, refs[1])
-	require.Zero(t, refs[2], "with a reference, the scrape loop would write a stale marker later")
+	require.Zero(t, refs[2])
 	require.EqualValues(t, 2, log.FSM.SeriesCount())
 	require.Equal(t, 1, strings.Count(lines.String(), "\n"), lines.String())
 	require.Contains(t, lines.String(), "metric m is growing because of label id")
@@ -53,5 +53,7 @@ func TestAppenderSeriesLimit(t *testing.T) {
 
 	rule := WithClaim(t.Context(), entry.WriteOptions{Owner: "group"})
 	_, errs = write(rule, promstorage.AppendV2Options{RejectOutOfOrder: true}, "1", "3", "4")
-	require.Equal(t, []error{nil, fsm.ErrTooManySeries, nil}, errs)
+	require.NoError(t, errs[0])
+	require.ErrorIs(t, errs[1], fsm.ErrTooManySeries)
+	require.NoError(t, errs[2])
 }

@@ -102,6 +102,7 @@ func TestScrapeAtSeriesLimit(t *testing.T) {
 	for range 2 {
 		err := n.scrape("noisy", fmt.Appendf(nil, "early 1\n%slate 1\n", exposition(requestSeries, 5000)))
 		require.ErrorIs(t, err, fsm.ErrTooManySeries)
+		require.ErrorContains(t, err, `job "noisy"`)
 		require.False(t, scraper.MayDependOnNode(err))
 		require.Equal(t, series, n.FSM.SeriesCount())
 		require.Zero(t, n.policy.Used(memory.ScrapeCache))
