@@ -177,8 +177,11 @@ func TestLargeResponses(t *testing.T) {
 		require.False(t, scraper.MayDependOnNode(err))
 		require.NoError(t, scrape([]byte("kept 1\n")), encoding)
 		require.Equal(t, "1 stale 1 ", n.values(t, "kept", encoding))
+
+		require.Error(t, scrape(tooLarge[:4000*len(line)]), encoding)
+		require.NoError(t, scrape(tooLarge[:4000*len(line)]), "%s: it fits once its size is known", encoding)
 	}
-	require.EqualValues(t, len(encoders), n.metric(t, "deucalion_scrape_given_up_total"))
+	require.EqualValues(t, 2*len(encoders), n.metric(t, "deucalion_scrape_given_up_total"))
 	require.ErrorContains(t, n.scrape("identity", tooLarge), "not enough memory for this scrape")
 	require.EqualError(t, n.scrape("limited", fits), "body size limit exceeded")
 	require.ErrorIs(t, n.scrapeWith("identity", func(w http.ResponseWriter, _ *http.Request) {

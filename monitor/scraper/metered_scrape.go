@@ -37,8 +37,9 @@ type meteredScrape struct {
 	reservation   reservation
 	cancelRequest []context.CancelFunc // One for each redirect.
 
-	body        *buffer // Nil unless the response has been read.
-	contentType string
+	body           *buffer // Nil unless the response has been read.
+	contentType    string
+	discardedBytes int64 // The size of a response that only fits if its size is known in advance.
 
 	parsing    bool  // Whether the samples that are appended come from the body.
 	parseBytes int64 // The memory in addition to the body.
@@ -64,8 +65,8 @@ func (m *meteredScrape) failRead(err error) {
 
 func (m *meteredScrape) recordFailure(err error) {
 	if errors.Is(err, errLowMemory) {
-		// The target may have shrunk by the next scrape, which must not wait for the old size.
-		m.loop.lastBodyBytes, m.loop.lastParseBytes = 0, 0
+		// The target may have shrunk by the next scrape, which must not wait for an outdated size.
+		m.loop.lastBodyBytes, m.loop.lastParseBytes = m.discardedBytes, 0
 		m.loop.memory.reportFailure(m.loop.scrapeLoop.Target, err)
 	}
 }

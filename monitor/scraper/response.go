@@ -113,7 +113,7 @@ func (m *meteredScrape) read(r io.Reader, size int64) error {
 	r = io.LimitReader(r, l.bodySizeLimit)
 	most := l.memory.budget.maxScrapeBytes()
 	if size < 0 {
-		size = min(l.lastBodyBytes+l.lastBodyBytes/32, most/2+most/4)
+		size = min(l.lastBodyBytes+l.lastBodyBytes/32, most-most/8)
 	}
 	capacity := bufferCapacity(min(size, l.bodySizeLimit, maxBodyBytes) + bytes.MinRead)
 	// Scrapes that reserve everything at once can queue up without blocking each other.
@@ -141,13 +141,27 @@ func (m *meteredScrape) read(r io.Reader, size int64) error {
 			parts = nil
 			return nil
 		default:
-			return m.join(parts, total, allocated)
+			if err = m.join(parts, total, allocated); err != nil {
+				m.discardedBytes = total
+			}
+			return err
 		}
 		capacity = bufferCapacity(min(max(total/2, minPartBytes), maxPartBytes))
 		// The parts will have to be joined. Reserving for that too stops an endless response early.
 		if err := m.reservation.growTo(allocated + capacity + total); err != nil {
+			if allocated+capacity+total > most {
+				m.measureRest(r, total, most)
+			}
 			return err
 		}
+	}
+}
+
+// measureRest discards the rest of a response that is too large to be joined. If the response has at
+// most the given size, the next scrape can read it in one piece, which needs half the memory.
+func (m *meteredScrape) measureRest(r io.Reader, total, most int64) {
+	if n, err := io.CopyN(io.Discard, r, most-total); err == io.EOF {
+		m.discardedBytes = total + n
 	}
 }
 
