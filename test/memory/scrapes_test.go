@@ -101,6 +101,9 @@ func (l *scrapes) observe(ctx context.Context, s *server, o *outcome) (succeeded
 					strings.Contains(t.LastError, context.DeadlineExceeded.Error()) {
 					continue
 				}
+				if t.LastError == "" && !isCommitted(ctx, s.api, t) {
+					continue
+				}
 				lastScrape[instance] = t.LastScrape
 				counts[instance]++
 				remaining--
@@ -136,6 +139,16 @@ func activeTargets(ctx context.Context, api *client.Client) ([]target, error) {
 	}
 	err := api.Data(ctx, "/api/v1/targets", nil, &data)
 	return data.ActiveTargets, err
+}
+
+// isCommitted reports whether the last scrape of a healthy target is stored. Both servers update a
+// target's health before the commit, which may still be running or may time out.
+func isCommitted(ctx context.Context, api *client.Client, t target) bool {
+	const alignment = 0.1 // Seconds. The server may move a timestamp onto the scrape schedule.
+	query := fmt.Sprintf(`timestamp(up{instance=%q}) >= %s - %v and up == 1`,
+		t.Labels["instance"], client.Seconds(t.LastScrape.UnixMilli()), alignment)
+	result, err := api.Query(ctx, query, time.Now().UnixMilli())
+	return err == nil && len(result.Series) > 0
 }
 
 // verify checks that every scrape with up == 1 has stored all of its samples.
