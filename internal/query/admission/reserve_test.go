@@ -135,9 +135,9 @@ func TestReadsAtSeriesLimit(t *testing.T) {
 	b, _ := newBudget(t)
 	series := b.opts.Memory.Allowance(memory.Series)
 	b.opts.Memory.Track(memory.Series, func() int64 { return series })
-	_, query := begin(t, b, "query", series/3)
+	_, query := begin(t, b, "query", series/5)
 	defer query.End()
-	_, rule := begin(t, b, KindRule, series/10)
+	_, rule := begin(t, b, KindRule, series/12)
 	rule.End()
 }
 

@@ -4,23 +4,13 @@
 package memory
 
 import (
-	"math"
 	"runtime/debug"
 	"runtime/metrics"
 )
 
-// Limit returns GOMEMLIMIT in bytes, or math.MaxInt64 if there is no limit. With --auto-gomemlimit,
+// Limit returns GOMEMLIMIT in bytes, or Unlimited if there is no limit. With --auto-gomemlimit,
 // the limit is derived from the container's memory limit.
 func Limit() int64 { return debug.SetMemoryLimit(-1) }
-
-// Share returns the given fraction of Limit, capped at maxBytes.
-func Share(fraction float64, maxBytes int64) int64 {
-	limit := Limit()
-	if limit == math.MaxInt64 {
-		return maxBytes
-	}
-	return min(maxBytes, int64(float64(limit)*fraction))
-}
 
 // Live returns the live heap size found by the last garbage collection, and the number of
 // collections so far. It takes a few microseconds.

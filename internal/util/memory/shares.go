@@ -7,17 +7,18 @@ package memory
 const (
 	// heapShare is what the live heap may use. The rest is for garbage, stacks and the runtime.
 	// With less, the garbage collector would run continuously.
-	heapShare = 0.8
+	heapShare = 0.83
 	// criticalShare is the live heap at which work is aborted regardless of its allowance.
 	criticalShare = 0.9
 )
 
 // baseBytes is the live heap of an idle node.
-const baseBytes = 20 << 20
+const baseBytes = 16 << 20
 
 // The fractions below apply to the usable memory, which is heapShare of the limit less the memory
-// that no consumer reports. retainedShare and the guaranteed shares add up to 1.
-const retainedShare = 0.68
+// that no consumer reports. retainedShare and the guaranteed shares add up to 1. retainedShare is
+// as high as it takes to hold as many series as Prometheus; check a change with "make memory".
+const retainedShare = 0.77
 
 // share bounds the allowance of a consumer.
 type share struct{ guaranteed, max float64 }
@@ -29,16 +30,16 @@ var shares = [numConsumers]share{
 	Exemplars:   {max: 0.5},
 	ScrapeCache: {max: retainedShare / 2},
 
-	Samples: {guaranteed: 0.14, max: 0.3},
+	Samples: {guaranteed: 0.11, max: 0.3},
 
-	Requests: {guaranteed: 0.06, max: 1},
-	Scrapes:  {guaranteed: 0.06, max: 1},
-	Queries:  {guaranteed: 0.06, max: 1},
+	Requests: {guaranteed: 0.04, max: 1},
+	Scrapes:  {guaranteed: 0.04, max: 1},
+	Queries:  {guaranteed: 0.04, max: 1},
 }
 
 // Fractions of the pool for retained data.
 const (
-	overdraftShare   = 0.25 // See Policy.OverdraftAllowance.
+	overdraftShare   = 0.15 // See Policy.OverdraftAllowance.
 	discardableShare = 0.2  // See Policy.DiscardableAllowance.
 	discardThreshold = 0.6  // Discardable data is kept only while the pool is less full than this.
 )
