@@ -44,6 +44,9 @@ func (f *FSM) SeriesCapacity(bytes int64) int64 {
 	// The fixed costs of a nearly empty table say nothing about further series, so some series of
 	// nominal cost are mixed in.
 	const prior = 10_000 * nominalSeriesBytes
-	nominal := NominalBytes(f.SeriesCount(), f.LabelBytes())
-	return int64(float64(bytes) * float64(nominal+prior) / float64(f.seriesMemory()+prior))
+	n := f.SeriesCount()
+	// During a flush, a series is in two memtables, which cannot be refused. The guaranteed share of
+	// the samples covers half of that, and the rest needs headroom here.
+	actual := f.seriesMemory() + n*memtableSeriesBytes/2
+	return int64(float64(bytes) * float64(NominalBytes(n, f.LabelBytes())+prior) / float64(actual+prior))
 }

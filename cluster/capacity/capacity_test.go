@@ -152,7 +152,7 @@ func TestLocalCapacity(t *testing.T) {
 
 // When another consumer grows while an offender holds the limit, other jobs keep their reserve.
 func TestReserveSurvivesOtherConsumers(t *testing.T) {
-	c := newFakeNode(t, 36<<20)
+	c := newFakeNode(t, memory.LimitFor(8<<20))
 	var cache atomic.Int64
 	c.f.Memory().Track(memory.ScrapeCache, cache.Load)
 	lim := newLimiter(c, c.f, Auto)

@@ -39,7 +39,7 @@ func (h *fakeHeap) Collect() { h.collections.Add(1) }
 func newBudget(t *testing.T) (*Budget, *fakeHeap) { return newBudgetOf(t, 800*mib) }
 
 func newBudgetOf(t *testing.T, capacity int64) (*Budget, *fakeHeap) {
-	h := &fakeHeap{limit: (capacity + 20*mib) / 4 * 5}
+	h := &fakeHeap{limit: memory.LimitFor(capacity)}
 	h.collections.Store(1)
 	b := New(Options{
 		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),

@@ -43,3 +43,9 @@ const (
 	discardableShare = 0.2  // See Policy.DiscardableAllowance.
 	discardThreshold = 0.6  // Discardable data is kept only while the pool is less full than this.
 )
+
+// LimitFor returns the memory limit at which the consumers of an idle node may hold the given bytes
+// together. It keeps the tests of consumers independent of the constants above.
+func LimitFor(usable int64) int64 {
+	return int64(float64(usable+baseBytes)/heapShare) + 1
+}

@@ -17,8 +17,7 @@ import (
 // MemoryPolicy returns a policy for an otherwise idle node whose consumers may use about the given
 // bytes together.
 func MemoryPolicy(usable int64) *memory.Policy {
-	const idleBytes = 20 << 20
-	return memory.NewWithHeap(emptyHeap{limit: (usable + idleBytes) * 5 / 4})
+	return memory.NewWithHeap(emptyHeap{limit: memory.LimitFor(usable)})
 }
 
 type emptyHeap struct{ limit int64 }
