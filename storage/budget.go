@@ -50,7 +50,7 @@ func (l *ledger) total() int64 { return l[0].Load() + l[1].Load() + l[2].Load() 
 func (m *memtable) setCharge(c charge) {
 	for i := range c {
 		if d := c[i] - m.charge[i]; d != 0 {
-			m.ledger[i].Add(d)
+			m.store.ledger[i].Add(d)
 		}
 	}
 	m.charge = c

@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"math"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
@@ -151,4 +154,24 @@ func TestLoadOversizedMemtable(t *testing.T) {
 	_, found, err := small.Lookup(nil, series("deleted"), base)
 	require.NoError(t, err)
 	require.False(t, found)
+}
+
+// A write that is stalled on a flushed memtable resumes as soon as the last query releases it.
+func TestStallEndsWithLastQuery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const queryTime = maxPinnedStall / 10
+		x := openStore(t, Options{Memory: smallPolicy()})
+		defer x.Close()
+		x.addMany(0, 30_000, func() Sample { return Sample{T: base, V: 1} })
+		q, err := x.Querier(math.MinInt64, math.MaxInt64)
+		require.NoError(t, err)
+		x.Freeze()
+		synctest.Wait()
+		require.Zero(t, x.frozenCount())
+
+		start := time.Now()
+		time.AfterFunc(queryTime, func() { assert.NoError(t, q.Close()) })
+		x.addMany(0, 2000, func() Sample { return bulkySample(base + 1000) })
+		require.Equal(t, queryTime, time.Since(start))
+	})
 }

@@ -72,6 +72,14 @@ func (s *Store) stallForQueriesLocked() error {
 	})
 }
 
+// wakeStalled makes a stalled apply goroutine check its condition again. It takes s.mu, because the
+// wake-up would otherwise be lost between that check and the wait.
+func (s *storeState) wakeStalled() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.drained.Broadcast()
+}
+
 // FlushBehind reports whether the apply goroutine is stalled for memory, or will be soon at the
 // current rate. Writers that can retry should then hold back, which leaves the rest of the active
 // memtable to those that cannot. Safe for concurrent use.

@@ -46,15 +46,16 @@ type memtable struct {
 	// is flushed. The memtable holds one pin on each block.
 	blocks []*blocks.Block
 
-	// charge is the memtable's part of ledger. It does not change between the freeze and the release.
+	// charge is the memtable's part of store.ledger. It does not change between the freeze and the
+	// release.
 	charge charge
-	ledger *ledger
+	store  *storeState
 
 	refs atomic.Int64 // refs is the reference count. It starts at 1, for the store's own reference.
 }
 
 func (s *storeState) newMemtable() *memtable {
-	m := &memtable{Table: mem.New(), ledger: &s.ledger, gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64}
+	m := &memtable{Table: mem.New(), store: s, gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64}
 	m.LimitAppenders(s.pressure.freezeBytes.Load() / appenderDivisor)
 	m.refs.Store(1)
 	return m
@@ -83,12 +84,13 @@ func (s *Store) prepareLoop() {
 func (m *memtable) acquire() { m.refs.Add(1) }
 
 // release drops a reference. Dropping the last one unpins the flushed blocks and returns the
-// charge. It is a no-op on a nil memtable.
+// charge, and must not be done with storeState.mu held. It is a no-op on a nil memtable.
 func (m *memtable) release() {
 	if m == nil || m.refs.Add(-1) != 0 {
 		return
 	}
 	m.setCharge(charge{})
+	m.store.wakeStalled()
 	m.flushMu.Lock()
 	defer m.flushMu.Unlock()
 	for _, b := range m.blocks {

@@ -53,8 +53,8 @@ type storeState struct {
 	// if no compaction is running.
 	compactionDeletes *[]Deletion
 	preloaded         map[ulid.ULID]preloadedBlock // Blocks opened for upcoming imports.
-	// drained is signaled when a frozen memtable is removed or deletes are resolved. Its locker is
-	// mu.
+	// drained is signaled when a frozen memtable is removed, a memtable is released or deletes are
+	// resolved. Its locker is mu.
 	drained sync.Cond
 	closed  bool
 }
