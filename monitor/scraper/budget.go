@@ -43,19 +43,22 @@ func formatBytes(n int64) string { return units.Base2Bytes(n).Floor().String() }
 // among scrapes that each hold a part of what they need. Safe for concurrent use.
 type scrapeBudget struct {
 	policy *memory.Policy
-	used   atomic.Int64 // Changed only while mu is held.
+	// The atomics are changed only while mu is held.
+	used   atomic.Int64
+	demand atomic.Int64 // The largest value in starved.
 
 	mu       sync.Mutex // Protects the fields below, and those of all reservations.
 	holders  map[*reservation]struct{}
-	growing  int           // The number of holders that wait for more.
-	aborting int           // The number of holders that have been aborted.
-	released chan struct{} // Closed when memory is released. Nil if no scrape has waited since.
-	critical uint64        // The garbage collection after which a scrape was last aborted.
+	starved  map[*reservation]int64 // The allowance that each waiter needs other consumers to free.
+	growing  int                    // The number of holders that wait for more.
+	aborting int                    // The number of holders that have been aborted.
+	released chan struct{}          // Closed when memory is released. Nil if no scrape has waited since.
+	critical uint64                 // The garbage collection after which a scrape was last aborted.
 }
 
 func newScrapeBudget(policy *memory.Policy) *scrapeBudget {
-	b := &scrapeBudget{policy: policy, holders: map[*reservation]struct{}{}}
-	policy.Track(memory.Scrapes, b.used.Load)
+	b := &scrapeBudget{policy: policy, holders: map[*reservation]struct{}{}, starved: map[*reservation]int64{}}
+	policy.Track(memory.Scrapes, func() int64 { return max(b.used.Load(), b.demand.Load()) })
 	return b
 }
 
@@ -74,25 +77,31 @@ type reservation struct {
 func (r *reservation) size() int64 { return max(r.held, r.wanted) }
 
 // growTo ensures that the reservation holds at least size bytes.
-func (r *reservation) growTo(size int64) error {
-	if size <= r.held {
+func (r *reservation) growTo(size int64) error { return r.growToward(size, size) }
+
+// growToward is like growTo(least), but also reserves as much of predicted as a single scrape can
+// get at the moment. A prediction that is too high must not fail the scrape.
+func (r *reservation) growToward(least, predicted int64) error {
+	if least <= r.held {
 		return nil
 	}
 	b := r.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	patience := smallScrapePatience
-	if size > smallScrapeBytes {
+	if predicted > smallScrapeBytes {
 		patience = largeScrapePatience
 		b.checkCritical()
 	}
 	for start := time.Now(); r.err == nil; {
-		if b.fits(r, size) {
+		allowance := b.policy.Allowance(memory.Scrapes)
+		size := max(least, min(predicted, allowance-headroom(allowance, allowance)))
+		if b.fits(r, size, allowance) {
 			b.resize(r, size)
 			return nil
 		}
-		if most := b.maxScrapeBytes(); size > most {
-			return lowMemoryError("it needs at least %s, and this node has %s for one scrape", formatBytes(size), formatBytes(most))
+		if most := b.maxScrapeBytes(); least > most {
+			return lowMemoryError("it needs at least %s, and this node has %s for one scrape", formatBytes(least), formatBytes(most))
 		}
 		if !time.Now().Before(r.deadline) {
 			return lowMemoryError("it needs %s, which did not become free within the scrape timeout", formatBytes(size))
@@ -100,7 +109,7 @@ func (r *reservation) growTo(size int64) error {
 		if time.Since(start) >= patience {
 			b.abortLargerThan(r, size)
 		}
-		b.wait(r, size)
+		b.wait(r, size, allowance)
 	}
 	return r.err
 }
@@ -115,16 +124,24 @@ func (b *scrapeBudget) maxScrapeBytes() int64 {
 // that smaller scrapes do not have to wait.
 func headroom(size, allowance int64) int64 { return 4 * min(size, allowance/32) }
 
-func (b *scrapeBudget) fits(r *reservation, size int64) bool {
+func (b *scrapeBudget) fits(r *reservation, size, allowance int64) bool {
 	if r.held == 0 && size > smallScrapeBytes && b.growing > 0 {
 		return false // The scrapes that have started must finish first.
 	}
-	allowance := b.policy.Allowance(memory.Scrapes)
 	return b.used.Load()-r.held+size <= allowance-headroom(size, allowance)
 }
 
 // wait unlocks b.mu until r may fit or has been aborted.
-func (b *scrapeBudget) wait(r *reservation, size int64) {
+func (b *scrapeBudget) wait(r *reservation, size, allowance int64) {
+	if size > allowance-headroom(size, allowance) {
+		// Samples may use all free memory. Reporting the demand makes the storage flush them. It leaves
+		// out the memory of running queries, because claiming that too would hold up rules.
+		most := b.policy.MaxAllowance(memory.Scrapes)
+		b.starved[r] = min(size+headroom(size, most), most-b.policy.Used(memory.Queries))
+		b.updateDemand()
+		defer b.updateDemand()
+		defer delete(b.starved, r)
+	}
 	if b.released == nil {
 		b.released = make(chan struct{})
 	}
@@ -141,6 +158,14 @@ func (b *scrapeBudget) wait(r *reservation, size int64) {
 	b.mu.Lock()
 	r.wanted = 0
 	r.waited += time.Since(start)
+}
+
+func (b *scrapeBudget) updateDemand() {
+	var demand int64
+	for _, bytes := range b.starved {
+		demand = max(demand, bytes)
+	}
+	b.demand.Store(demand)
 }
 
 // largest returns the largest scrape that is reading or waiting, or nil. The others are about to

@@ -98,3 +98,21 @@ func TestScrapeWaitsForQueries(t *testing.T) {
 		start(most / 2)
 	})
 }
+
+// Unflushed samples do not lock out a large target. The scrape does without its prediction, and asks
+// for a flush if it really needs more.
+func TestScrapeBesideUnflushedSamples(t *testing.T) {
+	withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
+		var samples atomic.Int64
+		b.policy.Track(memory.Samples, samples.Load)
+		samples.Store(b.policy.Allowance(memory.Samples))
+		began, r := time.Now(), start(0)
+		require.NoError(t, r.growToward(most/2, 2*most))
+		require.Zero(t, time.Since(began))
+
+		time.AfterFunc(time.Second+time.Millisecond, func() { samples.Store(b.policy.Allowance(memory.Samples)) })
+		require.NoError(t, r.growTo(most-most/50))
+		r.shrinkTo(0)
+		require.Zero(t, b.policy.Used(memory.Scrapes))
+	})
+}

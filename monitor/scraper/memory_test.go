@@ -292,3 +292,11 @@ func TestScrapeCacheFollowsTarget(t *testing.T) {
 	n.configure(t, "")
 	await(0, 0)
 }
+
+// As in Prometheus, a body without a gzip header is an error, even if it is empty.
+func TestEmptyGzipResponse(t *testing.T) {
+	n := startMeteredNode(t, 8<<20, map[string]string{"a": ""})
+	require.EqualError(t, n.scrapeWith("a", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Encoding", "gzip")
+	}), "EOF")
+}

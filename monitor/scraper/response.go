@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -85,7 +86,8 @@ func (m *meteredScrape) decompress(resp *http.Response, encoding string) (err er
 		}
 		defer gzipReaders.Put(r)
 		if err := r.Reset(resp.Body); err != nil {
-			return err
+			// An empty body yields io.EOF. Unwrapped, the loop would take that for a complete response.
+			return fmt.Errorf("%w", err)
 		}
 		return m.read(r, -1)
 	case "zstd":
@@ -117,7 +119,7 @@ func (m *meteredScrape) read(r io.Reader, size int64) error {
 	}
 	capacity := bufferCapacity(min(size, l.bodySizeLimit, maxBodyBytes) + bytes.MinRead)
 	// Scrapes that reserve everything at once can queue up without blocking each other.
-	if err := m.reservation.growTo(max(capacity, min(capacity+l.lastParseBytes, most))); err != nil {
+	if err := m.reservation.growToward(capacity, capacity+l.lastParseBytes); err != nil {
 		return err
 	}
 
