@@ -85,7 +85,7 @@ func sampleBytes(it chunkenc.Iterator, t chunkenc.ValueType) int64 {
 
 // flush reserves the pending bytes.
 func (m *meter) flush() error {
-	if err := m.read.reserveIncrement(m.ctx, m.pending); err != nil {
+	if err := m.read.reserveIncrement(m.ctx, claim{bytes: m.pending}); err != nil {
 		return err
 	}
 	m.reserved += m.pending

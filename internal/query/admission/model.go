@@ -191,13 +191,13 @@ func (m *model) binary(e *parser.BinaryExpr, g grid) matrix {
 }
 
 func (m *model) call(e *parser.Call, g grid) matrix {
+	if i := slices.IndexFunc(e.Args, func(arg parser.Expr) bool { return arg.Type() == parser.ValueTypeMatrix }); i >= 0 {
+		return m.rangeFunction(e, i, g)
+	}
 	args := make([]matrix, 0, len(e.Args))
 	in := matrix{series: 1, points: g.steps} // The argument that determines the result's series.
 	var vector parser.Expr
 	for i, arg := range e.Args {
-		if arg.Type() == parser.ValueTypeMatrix {
-			return m.rangeFunction(e, i, g)
-		}
 		args = append(args, m.eval(arg, g))
 		if arg.Type() == parser.ValueTypeVector && vector == nil {
 			in, vector = args[i], arg

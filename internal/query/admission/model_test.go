@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -201,6 +202,25 @@ func TestLongSubqueriesAreRejectedBeforeTheyAllocate(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(mib), text)
 	}
+}
+
+// The prediction cannot be canceled, so its time must not double with each level of nesting.
+func TestDeeplyNestedRangeFunctions(t *testing.T) {
+	b, _ := newBudget(t)
+	text := strings.Repeat("quantile_over_time(scalar(", 64) + "missing" + strings.Repeat("), missing[1m])", 64)
+	require.NoError(t, runQuery(t.Context(), t, b.NewEngine(engineOptions(), 4), b.Charge(&testData{onClose: func() {}}, Footprint{}), text, false).Err)
+}
+
+// The response of a filter is usually far smaller than predicted, so the query must not insist on
+// memory for it that ingestion has taken since.
+func TestPredictedResponseIsOptional(t *testing.T) {
+	data := newTestData(t)
+	b, _ := newBudgetOf(t, 8*mib)
+	var series atomic.Int64
+	b.opts.Memory.Track(memory.Series, func() int64 { return series.Add(8) })
+	ctx, r := b.Begin(t.Context(), "query", "")
+	defer r.End()
+	require.NoError(t, runQuery(ctx, t, b.NewEngine(engineOptions(), 4), b.Charge(data, Footprint{}), `dense_total > 1439`, false).Err)
 }
 
 // skippingQuerier answers the selector "skipped" without asking the underlying querier.

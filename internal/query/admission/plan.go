@@ -169,13 +169,13 @@ func (p *plan) reserve(ctx context.Context) error {
 		}
 	}
 	p.workingBytes = r.reservedBytes() + m.pending + toBytes(peak)
+	var optional int64
 	if !r.rule {
 		// Reserve for the response now, because a read that waits while it holds memory can
 		// deadlock. The real size may be much lower, so this must not cause a rejection.
-		peak = max(peak, min(responseBytes(result), available))
+		optional = toBytes(max(0, responseBytes(result)-peak))
 	}
-	m.pending += toBytes(peak)
-	return m.flush()
+	return r.reserveIncrement(ctx, claim{m.pending + toBytes(peak), optional})
 }
 
 // upperBound returns the result of the query if every series has a point at every step, and reports

@@ -13,31 +13,43 @@ import (
 // waiter is a read that is queued for memory or for the turn (see acquireTurn).
 type waiter struct {
 	*Read
-	bytes int64
+	claim
 	// starvedSince is when the waiter was found not to fit even without other reads, or zero.
 	starvedSince time.Time
 	done         chan struct{} // closed when the waiter leaves the queue
 }
 
+// claim is an amount of memory that a read asks for.
+type claim struct {
+	bytes int64
+	// optional is reserved in addition, as far as it would fit if there were no other reads. The
+	// capacity changes all the time, so that is decided only when the claim is granted.
+	optional int64
+}
+
 // reserve adds bytes to the read's reservation, and blocks until the budget has that much
 // available. Call it before allocating the memory.
 func (r *Read) reserve(ctx context.Context, bytes int64) error {
-	if err := r.acquire(ctx, bytes); err != nil {
+	return r.reserveClaim(ctx, claim{bytes: bytes})
+}
+
+func (r *Read) reserveClaim(ctx context.Context, x claim) error {
+	if err := r.acquire(ctx, x); err != nil {
 		return err
 	}
 	r.freeGarbage()
 	return nil
 }
 
-// acquire implements reserve.
-func (r *Read) acquire(ctx context.Context, bytes int64) error {
+// acquire implements reserveClaim.
+func (r *Read) acquire(ctx context.Context, x claim) error {
 	b := r.budget
 	b.mu.Lock()
-	if r.err != nil || b.tryReserve(r, bytes, len(b.queue) > 0) || r.abortIfTooLarge(bytes) {
+	if r.err != nil || b.tryReserve(r, x, len(b.queue) > 0) || r.abortIfTooLarge(x.bytes) {
 		defer b.mu.Unlock()
 		return r.err
 	}
-	c := &waiter{Read: r, bytes: bytes, done: make(chan struct{})}
+	c := &waiter{Read: r, claim: x, done: make(chan struct{})}
 	i, _ := slices.BinarySearchFunc(b.queue, c, compareWaiters)
 	b.queue = slices.Insert(b.queue, i, c)
 	r.waiting = true
@@ -84,17 +96,17 @@ func (r *Read) wait(ctx context.Context, done <-chan struct{}, since time.Time) 
 
 // reserveIncrement is like reserve, for a read that will reserve more later. Unless the read is
 // small, it first acquires the turn.
-func (r *Read) reserveIncrement(ctx context.Context, bytes int64) error {
+func (r *Read) reserveIncrement(ctx context.Context, x claim) error {
 	b := r.budget
 	b.mu.Lock()
-	small := r.isSmall(bytes, b.capacity())
+	small := r.isSmall(x.bytes+x.optional, b.capacity())
 	b.mu.Unlock()
 	if !small {
 		if err := r.acquireTurn(ctx); err != nil {
 			return err
 		}
 	}
-	return r.reserve(ctx, bytes)
+	return r.reserveClaim(ctx, x)
 }
 
 // resize grows or shrinks the read's reservation to bytes.
@@ -144,11 +156,12 @@ func (r *Read) isSmall(bytes, capacity int64) bool {
 	return r.rule || r.reserved+bytes <= capacity/smallDivisor
 }
 
-// tryReserve reserves bytes for r if they are available, and reports whether it did. behind
+// tryReserve reserves x for r if that much is available, and reports whether it did. behind
 // indicates that another read is ahead of r in the queue. In that case only a small read succeeds,
 // because otherwise a large read at the head of the queue could starve. b.mu must be held.
-func (b *Budget) tryReserve(r *Read, bytes int64, behind bool) bool {
+func (b *Budget) tryReserve(r *Read, x claim, behind bool) bool {
 	limit := b.capacity()
+	bytes := max(x.bytes, min(x.bytes+x.optional, r.limit(limit)-r.reserved))
 	if !r.isSmall(bytes, limit) {
 		if behind {
 			return false
@@ -167,7 +180,7 @@ func (b *Budget) tryReserve(r *Read, bytes int64, behind bool) bool {
 func (b *Budget) grant() {
 	behind := false
 	for _, c := range slices.Clone(b.queue) {
-		if b.tryReserve(c.Read, c.bytes, behind) {
+		if b.tryReserve(c.Read, c.claim, behind) {
 			b.dequeue(c)
 		} else {
 			behind = true
