@@ -36,20 +36,23 @@ func (q *Query) CanBatch() bool {
 // There is no fallback to the unsplit query, which would need too much memory. So the peak samples
 // can be higher than those of the unsplit query, and numbers in warnings can differ.
 func (q *Query) ExecInBatches(ctx context.Context, b Batcher) *promql.Result {
-	q.batcher = b
+	q.batcher, q.hasSubquery = b, hasSubquery(q.Statement().(*parser.EvalStmt).Expr)
 	return q.Query.Exec(ctx)
 }
 
 // runBatches evaluates the full range in batches and concatenates their results.
 func (a *resultQuerier) runBatches() (all promql.Matrix, err error) {
 	b := a.query.batcher
+	// The sum of the peaks stands in for the peak of the unsplit query. It can be many times too high
+	// if each batch repeats most of a subquery, so then the limit applies to each batch.
+	limitSum := !a.query.hasSubquery
 	step, steps := a.step.Milliseconds(), b.BatchSteps()
 	for start, end := a.fullRange.start.UnixMilli(), a.fullRange.end.UnixMilli(); start <= end; start += steps * step {
 		values, err := a.runBatch(timeRange{time.UnixMilli(start), time.UnixMilli(min(end, start+(steps-1)*step))})
 		if err != nil {
 			return nil, err
 		}
-		if a.samples.PeakSamples > a.query.engine.maxSamples {
+		if limitSum && a.samples.PeakSamples > a.query.engine.maxSamples {
 			return nil, promql.ErrTooManySamples("query execution")
 		}
 		all = concat(all, values)

@@ -62,3 +62,17 @@ func TestBatchesMatchUnsplit(t *testing.T) {
 	o.MaxSamples = 6000
 	require.Contains(t, run(t, batchingEngine{New(o), 100}, data, `sum(gauge)`, begin, begin.Add(24*time.Hour), time.Minute, 0).err, "too many samples")
 }
+
+// Each batch evaluates most of a long subquery again, which must not add up to the sample limit.
+func TestBatchedSubqueryWithinSampleLimit(t *testing.T) {
+	data := randomData(t, rand.New(rand.NewPCG(7, 8)))
+	o := options()
+	o.MaxSamples = 2000
+	e, start := New(o), begin.Add(12*time.Hour)
+	const text = `max_over_time(vector(time())[10h:1m]) + scalar(count(gauge))`
+	unsplit := run(t, e.Engine, data, text, start, start.Add(20*time.Minute), time.Minute, 0)
+	require.Empty(t, unsplit.err)
+	batched := run(t, batchingEngine{e, 2}, data, text, start, start.Add(20*time.Minute), time.Minute, 0)
+	batched.samples = unsplit.samples
+	requireSameOutcome(t, unsplit, batched, text)
+}

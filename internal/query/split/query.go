@@ -28,6 +28,7 @@ type Query struct {
 	perStep        bool
 	noSplit        bool    // Whether the query must not be split, as when its peak samples are reported.
 	batcher        Batcher // Set by ExecInBatches.
+	hasSubquery    bool    // Set by ExecInBatches.
 }
 
 // Exec implements promql.Query.

@@ -37,14 +37,14 @@ func splittable(e parser.Expr, maxRange time.Duration) bool {
 
 // batchable is like splittable, but also accepts expressions for which splitting repeats work.
 func batchable(e parser.Expr) bool {
-	var selects, hasSubquery, hasFixedTime bool
+	var selects, hasFixedTime bool
 	independent := parser.Walk(visitor(func(n parser.Node) bool {
 		switch n := n.(type) {
 		case *parser.VectorSelector:
 			selects, hasFixedTime = true, hasFixedTime || n.Timestamp != nil
 			return !n.Anchored && !n.Smoothed
 		case *parser.SubqueryExpr:
-			hasSubquery, hasFixedTime = true, hasFixedTime || n.Timestamp != nil
+			hasFixedTime = hasFixedTime || n.Timestamp != nil
 		case *parser.Call:
 			return n.Func.Name != "info"
 		case *parser.AggregateExpr:
@@ -53,7 +53,14 @@ func batchable(e parser.Expr) bool {
 		return true
 	}), e, nil) == nil
 	// In a subquery, the engine derives the offset for the @ modifier from the first step.
-	return independent && selects && (!hasSubquery || !hasFixedTime)
+	return independent && selects && (!hasFixedTime || !hasSubquery(e))
+}
+
+func hasSubquery(e parser.Expr) bool {
+	return parser.Walk(visitor(func(n parser.Node) bool {
+		_, found := n.(*parser.SubqueryExpr)
+		return !found
+	}), e, nil) != nil
 }
 
 func isConstant(e parser.Expr) bool {
