@@ -172,6 +172,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "rules_hash", &node.RulesHash)
 	decodeAttribute(d, "scrape", &node.Scraping)
 	decodeAttribute(d, "scrape_state", &node.ScrapeState)
+	decodeAttribute(d, "series_offenders", &node.SeriesOffenders)
 	decodeAttribute(d, "settings", &node.Settings)
 	decodeAttribute(d, "settings_differences", &node.SettingsDifferences)
 	decodeAttribute(d, "size_cutoff", &node.SizeCutoff)

@@ -38,7 +38,7 @@ type Store struct {
 	pos uint64
 	// liveSeries is set by SetLiveSeries. Only the apply goroutine uses it.
 	liveSeries int64
-	stallLog   liblog.Limiter
+	stallLog   *liblog.Limiter
 	// lowDisk pauses compactions. See SetLowDisk.
 	lowDisk atomic.Bool
 	// compactMu serializes compactions and tombstone cleanups, because both replace blocks.
@@ -67,7 +67,7 @@ func Open(o Options) (*Store, error) {
 		l.cancel()
 		return nil, err
 	}
-	s := &Store{storeState: l, liveSeries: math.MaxInt64}
+	s := &Store{storeState: l, liveSeries: math.MaxInt64, stallLog: &liblog.Limiter{}}
 	c, err := s.Load("", nil)
 	if err != nil {
 		s.cancel()

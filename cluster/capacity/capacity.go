@@ -136,7 +136,8 @@ func (lim *limiter) update() {
 		_, member := machines[id]
 		return !member || now.Sub(m.at) > downGrace
 	})
-	lim.local.update()
+	delete(machines, lim.cluster.ID())
+	lim.local.update(len(machines) == 0)
 	lim.members[lim.cluster.ID()] = memberCapacity{lim.local.get(), now}
 
 	var l fsm.SeriesLimit

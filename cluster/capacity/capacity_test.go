@@ -137,7 +137,7 @@ func TestSmallestNodeCounts(t *testing.T) {
 func TestLocalCapacity(t *testing.T) {
 	capacity := func(memoryLimit, maxSeries int64) NodeCapacity {
 		local := localCapacity{fsm: newFakeNode(t, memoryLimit).f, maxSeries: maxSeries}
-		local.update()
+		local.update(false)
 		return local.get()
 	}
 	require.Equal(t, NodeCapacity{}, capacity(memory.Unlimited, Auto))
@@ -150,21 +150,31 @@ func TestLocalCapacity(t *testing.T) {
 	require.Greater(t, capacity(8*270<<20, Auto).Series, 8*small.Series)
 }
 
+// A single node never takes over targets, so it needs no room for further scrape caches.
+func TestSingleNodeHoldsMoreScrapedSeries(t *testing.T) {
+	local := localCapacity{fsm: newFakeNode(t, 180<<20).f, maxSeries: Auto}
+	empty := local.allowance(false)
+	require.Equal(t, empty, local.allowance(true))
+	local.fsm.Memory().Track(memory.ScrapeCache, func() int64 { return empty / 2 })
+	require.Greater(t, local.allowance(true), local.allowance(false)+empty/10)
+	require.Less(t, local.allowance(true), empty)
+}
+
 // When another consumer grows while an offender holds the limit, other jobs keep their reserve.
 func TestReserveSurvivesOtherConsumers(t *testing.T) {
 	c := newFakeNode(t, memory.LimitFor(8<<20))
-	var cache atomic.Int64
-	c.f.Memory().Track(memory.ScrapeCache, cache.Load)
+	var exemplars atomic.Int64
+	c.f.Memory().Track(memory.Exemplars, exemplars.Load)
 	lim := newLimiter(c, c.f, Auto)
 	for range 3 {
 		lim.update()
 		require.Less(t, c.write(t, "noisy", 15_000), 15_000)
 	}
-	cache.Store(c.f.Memory().Allowance(memory.Series) / 8)
+	exemplars.Store(c.f.Memory().Allowance(memory.Series) / 8)
 	lim.update()
 	require.Equal(t, 200, c.write(t, "shop", 200))
 
-	cache.Store(3 * cache.Load())
+	exemplars.Store(3 * exemplars.Load())
 	lim.update()
 	require.True(t, lim.local.get().Short)
 	require.Zero(t, c.write(t, "new", 1))

@@ -49,10 +49,23 @@ func (c *localCapacity) get() NodeCapacity {
 	return NodeCapacity{}
 }
 
-// update recomputes the capacity. It must not be called concurrently.
-func (c *localCapacity) update() {
+// allowance returns the memory for series. A node with peers keeps the overdraft for the targets
+// that it may have to take over. A single node already scrapes all of them, so its scrape caches
+// may use the overdraft.
+func (c *localCapacity) allowance(single bool) int64 {
+	p := c.fsm.Memory()
+	allowance := p.Allowance(memory.Series)
+	if !single || allowance == memory.Unlimited {
+		return allowance
+	}
+	return min(allowance+p.Used(memory.ScrapeCache), p.OverdraftAllowance(memory.Series))
+}
+
+// update recomputes the capacity. single is true if the cluster has no other member. It must not be
+// called concurrently.
+func (c *localCapacity) update(single bool) {
 	c.fsm.Memory().Refresh()
-	maxSeries, allowance := max(c.maxSeries, 0), c.fsm.Memory().Allowance(memory.Series)
+	maxSeries, allowance := max(c.maxSeries, 0), c.allowance(single)
 	if c.maxSeries == 0 || allowance == memory.Unlimited {
 		c.current.Store(&NodeCapacity{Series: maxSeries})
 		return

@@ -30,15 +30,15 @@ type cacheFields struct {
 }
 
 type cacheEntry struct {
-	ref      storage.SeriesRef
-	lastIter uint64
-	lset     labels.Labels
-	st       unsafe.Pointer
+	_    storage.SeriesRef // ref
+	_    uint64            // lastIter
+	lset labels.Labels
+	_    unsafe.Pointer // st
 }
 
 type metaEntry struct {
 	metadata.Metadata
-	lastIter, lastIterChange uint64
+	_, _ uint64 // lastIter, lastIterChange
 }
 
 // Heap sizes of the parts of a scrape cache.
@@ -75,7 +75,7 @@ func newScrapeCache(pointer reflect.Value) *ScrapeCache {
 }
 
 // sameLayout reports whether a value of type actual can be used as a mirror. An unsafe.Pointer in
-// mirror matches any pointer.
+// mirror matches any pointer, and a blank field matches any name.
 func sameLayout(actual, mirror reflect.Type) bool {
 	switch kind := mirror.Kind(); {
 	case actual == mirror:
@@ -92,7 +92,7 @@ func sameLayout(actual, mirror reflect.Type) bool {
 		return false
 	}
 	for i := range mirror.NumField() {
-		if a, m := actual.Field(i), mirror.Field(i); a.Name != m.Name || !sameLayout(a.Type, m.Type) {
+		if a, m := actual.Field(i), mirror.Field(i); a.Name != m.Name && m.Name != "_" || !sameLayout(a.Type, m.Type) {
 			return false
 		}
 	}

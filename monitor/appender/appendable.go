@@ -52,7 +52,7 @@ type Clock interface {
 type Appendable struct {
 	opts       Options
 	rejected   *prometheus.CounterVec
-	logLimiter liblog.Limiter
+	logLimiter *liblog.Limiter
 }
 
 // New returns an Appendable and registers its metrics with o.Registerer.
@@ -63,7 +63,7 @@ func New(o Options) *Appendable {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	a := &Appendable{opts: o, rejected: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
+	a := &Appendable{opts: o, logLimiter: &liblog.Limiter{}, rejected: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_appender_refused_samples_total",
 		Help: "Total number of samples from scrapes and rules that were rejected, by reason.",
 	}, []string{"reason"})}

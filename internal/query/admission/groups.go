@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
@@ -17,7 +16,7 @@ type labelFilter func(name string) bool
 // groupingOf returns the labels that an aggregation groups by.
 func groupingOf(e *parser.AggregateExpr) labelFilter {
 	return func(name string) bool {
-		return slices.Contains(e.Grouping, name) != e.Without && (!e.Without || name != labels.MetricName)
+		return slices.Contains(e.Grouping, name) != e.Without && (!e.Without || name != "__name__")
 	}
 }
 
