@@ -111,6 +111,32 @@ func TestFixedCostAboveAllowance(t *testing.T) {
 	require.Len(t, x.frozen, 2, "series that the caller has dropped must be flushed")
 }
 
+// At the series limit, the next memtable does not fill up with all series while one is being flushed.
+func TestStallAtSeriesLimit(t *testing.T) {
+	const numSeries = 30_000
+	p := smallPolicy()
+	x := openStore(t, Options{Manual: true, Memory: p})
+	mustWait := func() bool {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		return x.mustWaitForFlushLocked(false)
+	}
+	for r := range int64(2) {
+		x.Freeze()
+		x.addMany(0, numSeries, func() Sample { return Sample{T: base + r*1000, V: 1} })
+	}
+	require.False(t, mustWait())
+
+	seriesBytes := p.Allowance(memory.Series)
+	p.Track(memory.Series, func() int64 { return seriesBytes })
+	require.True(t, mustWait())
+	require.True(t, x.FlushBehind())
+	_, err := x.FlushOne()
+	require.NoError(t, err)
+	require.False(t, mustWait())
+	require.False(t, x.FlushBehind())
+}
+
 // Writers are warned before the active memtable is full. A flushed memtable counts until its last
 // query ends.
 func TestFlushBehindAndPinnedMemtables(t *testing.T) {

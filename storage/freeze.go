@@ -40,16 +40,23 @@ func (s *Store) MaybeFreeze() error {
 }
 
 // mustWaitForFlushLocked reports whether no more samples may be added until a flush has finished.
-// While a single memtable is being flushed, the next one may always fill up, even if the fixed cost
-// of the series alone exceeds the allowance.
+// While a single memtable is being flushed, the next one may fill up unless memory is short.
 func (s *storeState) mustWaitForFlushLocked(full bool) bool {
 	switch n := len(s.frozen); {
-	case n >= maxFrozenTotal, n >= maxFrozen && full:
+	case n >= maxFrozenTotal, n >= maxFrozen && full, n > 0 && s.indexRoom() < 0:
 		return true
 	case n > 1, n == 1 && full:
 		return s.ledger.total() > s.opts.Memory.Allowance(memory.Samples)
 	}
 	return false
+}
+
+// indexRoom returns the bytes by which the index of the active memtable may still grow during a
+// flush. It only runs out near the series limit, where two complete memtables, the working memory
+// of the flush and a concurrent snapshot or compaction would not fit together. The index is already
+// charged to memory.Series, so counting it again leaves the room for that work.
+func (s *storeState) indexRoom() int64 {
+	return s.opts.Memory.MaxBurstAllowance(memory.Samples) - s.ledger.total() - s.activeTable.Load().IndexBytes()
 }
 
 // pinnedTooMuchLocked reports whether flushed memtables alone use up the allowance.
@@ -90,6 +97,8 @@ func (s *storeState) FlushBehind() bool {
 	switch n := len(s.frozen); {
 	case s.closed:
 		return false
+	case n > 0 && s.indexRoom() < s.activeTable.Load().IndexBytes()/4:
+		return true
 	case n > 1, n == 1 && halfFull:
 		return n >= maxFrozen || s.ledger.total() > s.opts.Memory.Allowance(memory.Samples)/4*3
 	}

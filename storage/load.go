@@ -71,7 +71,9 @@ func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, intern 
 		m.Table, m.pos = t, f.Pos
 		return m
 	}
-	maxBytes := max(s.opts.Memory.MaxAllowance(memory.Samples)/3*2, minFreezeBytes)
+	// During a catch-up, the current memtables stay in memory too.
+	allowance := s.opts.Memory.MaxAllowance(memory.Samples)
+	maxBytes := max(min(allowance/3*2, s.indexRoom()/2), allowance/8, minFreezeBytes)
 	spill := func(t *mem.Table) error {
 		m := wrap(t)
 		defer m.release()

@@ -6,6 +6,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"os"
 	"runtime"
@@ -56,6 +57,17 @@ func (p *processOptions) apply(logger *slog.Logger) {
 	if err != nil {
 		logger.Warn("GOMEMLIMIT was not set automatically", "err", err)
 	}
+}
+
+// minMemoryLimit is far too little for a node, so a lower limit is a mistake, such as a missing unit.
+const minMemoryLimit = 16 << 20
+
+// checkMemoryLimit rejects a limit with which the node would stop new series in the whole cluster.
+func checkMemoryLimit(limit int64) error {
+	if limit < minMemoryLimit {
+		return fmt.Errorf("the memory limit of %d bytes is too low; GOMEMLIMIT needs a unit, as in GOMEMLIMIT=2GiB", limit)
+	}
+	return nil
 }
 
 // applyRuntime applies the runtime section of the configuration file. --log.level applies unless

@@ -17,6 +17,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/server"
 )
 
@@ -72,6 +73,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return exitUsage
 	}
 	opts.process.apply(logger)
+	if err := checkMemoryLimit(memory.Limit()); err != nil {
+		logger.Error("Invalid memory limit", "err", err)
+		return exitUsage
+	}
 	if err := opts.applyRuntime(srv.RuntimeConfig()); err != nil {
 		logger.Error("Error applying the runtime section of the config", "err", err)
 		return exitUsage

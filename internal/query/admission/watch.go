@@ -113,7 +113,9 @@ func (b *Budget) abortLargest() {
 		return
 	}
 	b.abortedAtGC = collections
-	if others := b.reserved.Load() - largest.reserved; capacity-others < b.maxCapacity()/2 {
+	// Narrowing the query would not help if it is small or if other work holds most of the memory.
+	others := b.reserved.Load() - largest.reserved
+	if largest.reserved <= capacity/smallDivisor || capacity-others < b.maxCapacity()/2 {
 		largest.abort(overloadError())
 	} else {
 		largest.abort(outOfMemoryError())
