@@ -250,6 +250,19 @@ test('the TSDB status page shows the memory of each consumer on every node', asy
   await page.context().close();
 });
 
+test('the TSDB status page works before the first sample', async () => {
+  const page = await open('tsdb-status');
+  await page.route('**/api/v1/status/tsdb?*', async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    Object.assign(json.data.headStats, { numSeries: 0, minTime: 2 ** 63, maxTime: -(2 ** 63) });
+    await route.fulfill({ response, json });
+  });
+  await page.reload();
+  assert.equal(await page.locator('.figures div', { hasText: 'Oldest sample' }).locator('dd').innerText(), '–');
+  await page.context().close();
+});
+
 test('the long-term storage timeline shows local and uploaded ranges', async () => {
   const page = await open('tsdb-status');
   const lane = (name) => page.locator('.lane', { hasText: name });

@@ -41,7 +41,7 @@ func (p *Policy) Report() (r Report) {
 		r.Consumers = append(r.Consumers, x)
 	}
 	if p != nil {
-		r.Consumers = append(r.Consumers, ConsumerReport{Name: other, Bytes: p.heap.untracked.Load()})
+		r.Consumers = append(r.Consumers, ConsumerReport{Name: other, Bytes: max(baseBytes, p.heap.untracked.Load())})
 	}
 	return r
 }

@@ -21,7 +21,9 @@ export default function StoragePage() {
   const s = status.data;
   const series = s?.headStats.numSeries || 1;
   const oldestUploaded = cluster?.nodes.find((n) => n.history)?.history?.ranges[0]?.from ?? Infinity;
-  const oldest = Math.min(s?.headStats.minTime || Infinity, oldestUploaded);
+  // Like Prometheus, an empty node reports the largest integer as minTime and the smallest as maxTime.
+  const oldestLocal = s && s.headStats.minTime <= s.headStats.maxTime ? s.headStats.minTime : Infinity;
+  const oldest = Math.min(oldestLocal || Infinity, oldestUploaded);
   return (
     <>
       <div class="head">
