@@ -29,7 +29,7 @@ SHORTENED := awk 'FNR == 1 {all = 0} /^.*go:build !remove_all_sd/ {all = 1} /^fu
 PARALLEL := -parallel 8
 # The process-level tests that are part of "make test", and those that have their own target.
 ESSENTIAL := ./test/kill ./test/admin
-APART     := ./test/crash
+APART     := ./test/crash ./test/memory
 # Simulated time accesses a variable of the Go runtime; see test/simulation/clock_test.go.
 SIMULATION := simulation,remove_all_sd -ldflags=-checklinkname=0
 SIMULATION_TESTS := ^(TestLives|TestOutages|TestGrayFailures|TestDisksGoBack|TestHistory|TestOwnership|TestBucket.*)$$
@@ -111,7 +111,7 @@ check: format ## check formatting and run the unit tests; 3 minutes on two cores
 test: check ## run "check" and the essential process-level tests; under 10 minutes on two cores
 	$(GO) test -short -timeout 10m -p 1 -count 1 $(ESSENTIAL) # The test cache cannot see changes to the binary.
 
-test-all: ## install dependencies and run all suites; about 45 minutes on two cores
+test-all: ## install dependencies and run all suites; about 50 minutes on two cores
 	test/scripts/test-all.sh
 
 # Each suite runs in its own make process, so that the others still run after one has failed.
@@ -197,8 +197,8 @@ sidebyside: ## compare a cluster with stock Prometheus on the same configuration
 pairs: ## test HA deduplication with two Prometheus servers under faults for DEUCALION_PAIRS_TIME (5m); DEUCALION_PAIRS_SEED repeats a run, DEUCALION_PAIRS_SERIES measures the cost
 	DEUCALION_PAIRS_TIME=$(DEUCALION_PAIRS_TIME) $(GO) test -timeout 0 -count 1 -v ./test/pairs
 
-memory: ## compare one node with stock Prometheus under memory caps of DEUCALION_MEMORY_CAPS (200,600,2048) MiB; see test/memory for options
-	$(GO) test -timeout 0 -count 1 -v ./test/memory
+memory: ## compare one node with stock Prometheus under memory caps of DEUCALION_MEMORY_CAPS (200,600,2048) MiB; SHORT=-short shortens it; see test/memory for options
+	$(GO) test $(SHORT) -timeout 0 -count 1 -v ./test/memory
 
 alerts: ## kill the leader every 20 s and count notifications in a real Alertmanager, for DEUCALION_ALERTS_SECONDS (300)
 	test/scripts/debian-prometheus.sh

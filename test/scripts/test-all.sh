@@ -50,6 +50,16 @@ step() {
 # suite NAME TARGET [VARIABLE=VALUE...]
 suite() { step "$1" make --no-print-directory "${@:2}"; }
 
+# collect NAME PID LOG: waits for a background job, prints its output and records its result.
+collect() {
+  local start=$SECONDS result=0
+  printf '\n== %s\n' "$1"
+  wait "$2" || result=$?
+  cat "$3"
+  rm "$3"
+  record "$1" "$result" "$((SECONDS - start)) s after the suites above"
+}
+
 step "debian's prometheus" test/scripts/debian-prometheus.sh
 step "debian's haproxy" test/scripts/debian-haproxy.sh
 step "debian's network tools" test/scripts/debian-netns.sh
@@ -67,9 +77,14 @@ suite "test" test
 log=$(mktemp)
 nice -n 19 timeout --kill-after=30 45m make --no-print-directory --keep-going lint chart race RUN=none simulation LIVES=2 \
   twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120 >"$log" 2>&1 &
+checks=$!
 suite "web UI" page-test
+# These two suites need no fixed ports or network namespaces, so they can run beside the others.
+beside_log=$(mktemp)
+timeout --kill-after=30 45m make --no-print-directory --keep-going e2e memory SHORT=-short >"$beside_log" 2>&1 &
+beside=$!
 suite "processes" processes SHORT=-short
-suite "end to end" e2e
+collect "end to end, memory" "$beside" "$beside_log"
 DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS=10
 DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
 suite "long tests" long
@@ -80,14 +95,7 @@ if [ "$(id -u)" -ne 0 ]; then
   step "root-only tests" "${root[@]}" make --no-print-directory root-test
 fi
 step "faults" "${root[@]}" make --no-print-directory faults DEUCALION_FAULT_SECONDS=120
-start=$SECONDS
-background="lint, chart, simulation, twin"
-printf '\n== %s\n' "$background"
-result=0
-wait $! || result=$?
-cat "$log"
-rm "$log"
-record "$background" "$result" "$((SECONDS - start)) s after the suites above"
+collect "lint, chart, simulation, twin" "$checks" "$log"
 suite "race" race
 suite "injected bugs" plants
 [ "$failures" -eq 0 ]
