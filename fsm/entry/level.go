@@ -7,7 +7,11 @@ package entry
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 10
+const Level = 11
+
+// LevelFamilies is the first level at which HA deduplication elects one replica per metric family
+// instead of per series.
+const LevelFamilies = 11
 
 // LevelForget is the first level at which idle series are dropped regardless of the out-of-order
 // window. See Forget.
