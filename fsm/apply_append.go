@@ -32,7 +32,9 @@ type appendOp struct {
 
 	sender      pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
 	dedup       dedupResult
-	forgottenTo int64 // See FSM.forgottenTo. Only set if there is a sender.
+	families    bool        // Whether HA deduplication elects per family. See entry.LevelFamilies.
+	page        *table.Page // The page that storeRelease has used last.
+	forgottenTo int64       // See FSM.forgottenTo. Only set if there is a sender.
 }
 
 // freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its
@@ -66,15 +68,47 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		f.metrics.unknownIDs.Inc()
 		return nil
 	}
-	a.app = f.store.Appender()
+	if err := a.storeSamples(e, plain); err != nil {
+		return err
+	}
+	a.applyExemplars(e)
+	f.metadata.merge(e.Metadata)
+	f.values.put(e.Claim.Values)
+	takeSlot(&f.values, e.Claim.Slot)
+	f.trackLocalTimestamps(e)
+	if e.Replica != "" {
+		a.recordStandby(e.Replica)
+	}
+	r.dedup = a.dedup
+	f.metrics.deduplicated.Add(float64(len(a.dedup.deduplicated) - a.dedup.deferred))
+	for _, x := range r.Refused {
+		f.metrics.rejected.WithLabelValues(x.Reason.String()).Inc()
+	}
+	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.dedup.deduplicated) + len(a.dedup.gapFills)))
+	f.store.SetLiveSeries(f.SeriesCount())
+	return f.store.MaybeFreeze()
+}
+
+// storeSamples applies and commits the samples of the entry. plain is e.OnlyKnownFloats().
+func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
+	a.app = a.f.store.Appender()
 	if e.Replica != "" {
 		a.registerSender(e)
 	}
-	var err error
+	a.families = a.f.settings.Load().MinVersion >= entry.LevelFamilies
+	elections, maxT := &a.f.table.Load().Elections, a.f.maxT.Load()
+	electing := e.Replica != "" || !elections.IsEmpty()
+	if electing {
+		elections.Lock()
+		defer elections.Unlock()
+	}
 	if plain {
 		err = a.applyFloats(e.Known.Floats)
 	} else {
 		err = a.applySamples(e)
+	}
+	if err == nil && electing && a.families {
+		err = a.sweepElections(maxT)
 	}
 	if err != nil {
 		a.app.Rollback()
@@ -83,22 +117,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	if err := a.app.Commit(); err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
-	a.applyExemplars(e)
-	f.metadata.merge(e.Metadata)
-	f.values.put(e.Claim.Values)
-	takeSlot(&f.values, e.Claim.Slot)
-	f.trackLocalTimestamps(e)
-	if e.Replica != "" {
-		f.table.Load().Senders.SetStandby(e.Replica, 2*len(a.dedup.deduplicated) > int(a.pos))
-	}
-	r.dedup = a.dedup
-	f.metrics.deduplicated.Add(float64(len(a.dedup.deduplicated)))
-	for _, x := range r.Refused {
-		f.metrics.rejected.WithLabelValues(x.Reason.String()).Inc()
-	}
-	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.dedup.deduplicated) + len(a.dedup.gapFills)))
-	f.store.SetLiveSeries(f.SeriesCount())
-	return f.store.MaybeFreeze()
+	return nil
 }
 
 // resolve returns the series of each sample in s, by position. ok is false if a series ID is no
@@ -191,6 +210,9 @@ func (a *appendOp) applySample(u pendingSample) error {
 		if out, err := a.deduplicateForgotten(u, s); out || err != nil {
 			return err
 		}
+	}
+	if a.sender.Replica != 0 && a.families {
+		return a.elect(u, s)
 	}
 	if s != nil && a.sender.Replica != 0 {
 		if out, err := a.deduplicate(u, s); out || err != nil {

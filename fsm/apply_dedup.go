@@ -19,9 +19,11 @@ import (
 // dedupResult describes what HA deduplication did with an append entry. The sender is not informed
 // of it, but LogReader needs it.
 type dedupResult struct {
-	deduplicated []uint32 // Positions of the dropped samples, in ascending order.
-	// gapFills are earlier standby samples that were stored to fill gaps.
+	deduplicated []uint32 // Positions of the samples that were dropped or held, in ascending order.
+	// gapFills are samples that were held earlier and have now been stored.
 	gapFills []refusals.ExtraSample
+	deferred int // Number of held samples that are from the elected replica, and so are no copies.
+	junior   int // Number of samples whose series a replica with a lower number also sends.
 }
 
 // Replicas returns the known HA replicas. It omits those that have sent only exemplars so far.
@@ -42,8 +44,19 @@ func (a *appendOp) registerSender(e *entry.Append) {
 	a.forgottenTo = a.f.forgottenTo()
 }
 
-// deduplicate reports whether a replica's sample is dropped because the other replica's sample
-// covers the same scrape. It may also store an earlier standby sample to fill a gap.
+// recordStandby updates the hint with which proposers tell the two replicas of a pair apart. With
+// sticky elections, each of them is elected for some of the series.
+func (a *appendOp) recordStandby(replica string) {
+	n := len(a.dedup.deduplicated)
+	if a.families {
+		n = a.dedup.junior
+	}
+	a.f.table.Load().Senders.SetStandby(replica, 2*n > int(a.pos))
+}
+
+// deduplicate applies the rule of package pairs, below entry.LevelFamilies. It reports whether a
+// replica's sample is dropped because the other replica's sample covers the same scrape. It may also
+// store an earlier standby sample to fill a gap.
 func (a *appendOp) deduplicate(u pendingSample, s *table.Series) (bool, error) {
 	p := s.Pair(true)
 	before, last := p.Holder, s.LastT().Load()
@@ -104,6 +117,10 @@ func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.R
 
 // updatePair updates the deduplication state of a series after x was stored as its newest sample.
 func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by pairs.Replica) {
+	if a.families && by != 0 {
+		return // The election has released the sample.
+	}
+	a.f.table.Load().Leave(s)
 	p := s.Pair(by != 0)
 	if p == nil || by == 0 && p.Last == 0 {
 		return
@@ -120,6 +137,10 @@ func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by
 // dropStandbySamples discards the standby samples that a delete covers, so that they cannot be
 // stored later to fill a gap.
 func (f *FSM) dropStandbySamples(d storage.Deletion) {
+	elections := &f.table.Load().Elections
+	elections.Lock()
+	elections.Delete(d)
+	elections.Unlock()
 	f.table.Load().ChangePairs(func(ls labels.Labels, p *pairs.Pair) bool {
 		return p.Spare.By != 0 && d.Mint <= p.Spare.T && p.Spare.T <= d.Maxt && d.Matches(ls)
 	}, func(p *pairs.Pair) { p.Spare = pairs.StandbySample{} })

@@ -37,7 +37,11 @@ func hasAllSeries(t *table.Table, xs []record.RefSample) bool {
 func (a *appendOp) applyFloats(xs []record.RefSample) error {
 	t := a.f.table.Load()
 	usual := a.tryFloat
-	if a.sender.Replica != 0 {
+	switch {
+	case a.sender.Replica == 0:
+	case a.families:
+		usual = a.tryElectedFloat
+	default:
 		usual = a.tryReplicaFloat
 	}
 	var p *table.Page
@@ -64,7 +68,7 @@ func (a *appendOp) applyFloats(xs []record.RefSample) error {
 // tryFloat stores a sample if it qualifies for the fast path. Otherwise it has no effect and
 // returns false.
 func (a *appendOp) tryFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
-	if !a.isSimpleAppend(p, id, x) || p.Paired(id) || !a.app.Float(*p.Ref(id), x.T, x.V) {
+	if !a.isSimpleAppend(p, id, x) || p.Paired(id) || p.Member(id) != nil || !a.app.Float(*p.Ref(id), x.T, x.V) {
 		return false, nil
 	}
 	p.LastT(id).Store(x.T)
@@ -79,8 +83,9 @@ func (a *appendOp) isSimpleAppend(p *table.Page, id uint64, x *record.RefSample)
 		x.ST == 0 && !value.IsStaleNaN(x.V) && p.Kind(id) == table.Float && p.Owner(id) == a.owner
 }
 
-// tryReplicaFloat is like tryFloat for a sample from an HA replica. Zero values take the slow path,
-// because only the metric name shows whether a zero means that the target is down.
+// tryReplicaFloat is like tryFloat for a sample from an HA replica, below entry.LevelFamilies. Zero
+// values take the slow path, because only the metric name shows whether a zero means that the
+// target is down.
 func (a *appendOp) tryReplicaFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
 	if x.V == 0 || !p.Paired(id) || !a.isSimpleAppend(p, id, x) {
 		return false, nil

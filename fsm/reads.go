@@ -29,7 +29,11 @@ func (f *FSM) Storage() *storage.Store { return f.store }
 
 // Querier implements Prometheus's storage.Queryable over the replicated state.
 func (f *FSM) Querier(mint, maxt int64) (promstorage.Querier, error) {
-	return f.store.Querier(mint, maxt)
+	q, err := f.store.Querier(mint, maxt)
+	if elections := &f.table.Load().Elections; err == nil && !elections.IsEmpty() {
+		return standbyQuerier{q, elections, max(mint, f.Cutoff()), maxt}, nil
+	}
+	return q, err
 }
 
 // ChunkQuerier implements Prometheus's storage.ChunkQueryable over the replicated state.

@@ -23,6 +23,9 @@ func (f *FSM) applySettings(s entry.Settings) error {
 	if f.Settings().MinVersion < entry.LevelOwnership && s.MinVersion >= entry.LevelOwnership {
 		f.savePastDeletes()
 	}
+	if f.Settings().MinVersion < entry.LevelFamilies && s.MinVersion >= entry.LevelFamilies {
+		f.table.Load().ConvertPairs(f.maxT.Load())
+	}
 	f.settings.Store(&s)
 	f.Ring.Resize(s.MaxExemplars)
 	f.minValidTime = f.lowestValidTime()

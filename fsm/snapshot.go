@@ -31,9 +31,8 @@ type Snapshot struct {
 	state   snapshot.State // Excludes the series table; see fullState.
 }
 
-// Snapshot captures the state as of the last published entry. It takes only milliseconds, because
-// it references blocks and memtables and copies the tables in memory. It must be called from the
-// apply goroutine.
+// Snapshot captures the state as of the last published entry. It is quick, because it references
+// blocks and memtables and copies the tables in memory. It must be called from the apply goroutine.
 func (f *FSM) Snapshot() (*Snapshot, error) {
 	if err := f.Err(); err != nil {
 		return nil, err
@@ -68,6 +67,7 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 		ExemplarSource: f.Ring.View(),
 		MetadataSource: f.metadata.view(),
 		Values:         f.values.copy(),
+		Elections:      t.Elections.Encode(),
 	}
 	s.state.Header.Replicas, s.state.Header.LastReplica = t.Senders.List()
 	f.metrics.snapshotHold.Observe(time.Since(start).Seconds())

@@ -82,7 +82,7 @@ func (f *FSM) readState(dir string, m snapshot.Manifest, streamed *streamedTable
 			snapshot.ErrUnusable, m.Index, h.Index)
 	}
 	t.Senders.Reset(h.Replicas, h.LastReplica)
-	return t, st, errors.Join(t.ResetOwners(st.Owners), t.ResetPairs(st.Pairs))
+	return t, st, errors.Join(t.ResetOwners(st.Owners), t.ResetPairs(st.Pairs), t.ResetElections(st.Elections))
 }
 
 // streamedTables receives the exemplars and metadata of a snapshot in their final form, so that a

@@ -106,8 +106,11 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 			h.str(string(s.Values[key]))
 		}
 	}
-	if len(s.Pairs) > 0 {
+	if len(s.Pairs) > 0 || len(s.Elections) > 0 {
 		h.pairs(s)
+	}
+	for _, batch := range s.Elections {
+		h.str(string(batch))
 	}
 	return h.text(), nil
 }

@@ -26,7 +26,8 @@ const (
 	//   - 2: the time range and log position of each block, and recent deletes in the header.
 	//   - 3: memtable files for the newest samples (see package storage/mem).
 	//   - 4: HA deduplication state. A snapshot without any is written as version 3.
-	Version = 4
+	//   - 5: HA deduplication state per metric family. A snapshot without any has an older version.
+	Version = 5
 
 	// ManifestName, StateName and BlocksName are the entries of a snapshot directory.
 	ManifestName = "manifest.json"
@@ -43,6 +44,7 @@ type State struct {
 	Owners    []Owner
 	Values    map[string][]byte // The replicated key-value store.
 	Pairs     []Pair            // Sorted by ID.
+	Elections [][]byte          // Replaces Pairs from entry.LevelFamilies on. See package election.
 
 	// If set, these take the place of Exemplars and Metadata.
 	ExemplarSource ExemplarSource
@@ -51,10 +53,13 @@ type State struct {
 
 // Version returns the oldest format version that s can be written as.
 func (s *State) Version() uint32 {
-	if len(s.Pairs) == 0 {
-		return 3
+	switch {
+	case len(s.Elections) > 0:
+		return 5
+	case len(s.Pairs) > 0:
+		return 4
 	}
-	return Version
+	return 3
 }
 
 // Header holds the parts of the replicated state that are stored as JSON: everything except the

@@ -45,6 +45,8 @@ const (
 	stateOwner    section = 6 // One Owner. Follows all series.
 	stateValues   section = 7 // One key-value pair. See entry.EncodeValues.
 	statePairs    section = 8 // A batch of pairs. Follows all series. See putPairs.
+	// One element of State.Elections. Follows all series.
+	stateElections section = 9
 )
 
 // stateBatch is the maximum number of series, exemplars or pairs in one section.
@@ -108,6 +110,9 @@ func (s *State) Write(dir string) (blocks.File, error) {
 		n := min(stateBatch, len(rest))
 		w.put(statePairs, func(b []byte) []byte { return putPairs(b, rest[:n]) })
 		rest = rest[n:]
+	}
+	for _, batch := range s.Elections {
+		w.put(stateElections, func(b []byte) []byte { return append(b, batch...) })
 	}
 	w.put(stateEnd, func(b []byte) []byte { return b })
 	if w.err == nil {
@@ -244,6 +249,9 @@ func (s *State) section(tag section, p []byte, to Sinks) error {
 		return readExemplars(p, to.Exemplar)
 	case statePairs:
 		return s.readPairs(p)
+	case stateElections:
+		s.Elections = append(s.Elections, slices.Clone(p))
+		return nil
 	case stateOwner:
 		return s.readOwner(p)
 	case stateValues:

@@ -6,6 +6,7 @@ package table
 import (
 	"sync/atomic"
 
+	"github.com/deucaliondb/deucalion/fsm/internal/election"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -38,6 +39,9 @@ type Page struct {
 	// goroutine uses it.
 	pairs       *[pageSize]pairs.Pair
 	pairsShared bool // A Copy refers to pairs, so it must be copied before a write.
+
+	// members replaces pairs from entry.LevelFamilies on. Only the apply goroutine uses it.
+	members *[pageSize]*election.Member
 }
 
 // Rows holds the fields of a page's series that rarely change. It is copy-on-write, so a snapshot

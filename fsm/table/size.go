@@ -24,7 +24,7 @@ const (
 )
 
 // size counts the parts of a table, so that its memory can be computed without a lock.
-type size struct{ pages, pairPages, labels, owned, tenants atomic.Int64 }
+type size struct{ pages, pairPages, memberPages, labels, owned, tenants atomic.Int64 }
 
 // MemoryBytes returns the heap memory of the table, including the label sets but not the HA
 // deduplication state. It does not lock t.
@@ -36,7 +36,9 @@ func (t *Table) MemoryBytes() int64 {
 }
 
 // PairBytes returns the heap memory of the HA deduplication state. It does not lock t.
-func (t *Table) PairBytes() int64 { return t.size.pairPages.Load() * pairsBytes }
+func (t *Table) PairBytes() int64 {
+	return t.size.pairPages.Load()*pairsBytes + t.size.memberPages.Load()*8*pageSize + t.Elections.MemoryBytes()
+}
 
 // NumLabels returns the number of labels of all series. It does not lock t.
 func (t *Table) NumLabels() int64 { return t.size.labels.Load() }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/fsm/internal/election"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/storage"
@@ -57,7 +58,10 @@ type Table struct {
 	N     atomic.Int64
 	Bytes atomic.Int64 // Total size of all label sets.
 	// Senders tracks the HA replicas.
-	Senders    pairs.Senders
+	Senders pairs.Senders
+	// Elections is the HA deduplication state from entry.LevelFamilies on.
+	Elections election.Tracker
+
 	size       size
 	drops      atomic.Uint64
 	spareTimes atomic.Pointer[[][pageSize]int64] // A reusable timestamp buffer. See Copy.Release.
@@ -202,11 +206,17 @@ func (t *Table) LowerTimes(at int64) {
 		}
 	}
 	t.ChangePairs(func(labels.Labels, *pairs.Pair) bool { return true }, func(p *pairs.Pair) { p.LowerTimes(at) })
+	t.Elections.Lock()
+	defer t.Elections.Unlock()
+	t.Elections.LowerTimes(at)
 }
 
 // Drop removes the series for which gone returns true, given their labels and newest timestamp, and
 // returns their number. Must be called from the apply goroutine.
 func (t *Table) Drop(gone func(ls labels.Labels, lastT int64) bool) (dropped int) {
+	t.Elections.Lock()
+	defer t.Elections.Unlock()
+	defer t.Elections.Compact()
 	for k, p := range t.pages {
 		for i, s := range p.rows.series {
 			if s == nil || !gone(s.Labels, p.lastT[i].Load()) {
@@ -223,6 +233,9 @@ func (t *Table) Drop(gone func(ls labels.Labels, lastT int64) bool) (dropped int
 			t.size.pages.Add(-1)
 			if p.pairs != nil {
 				t.size.pairPages.Add(-1)
+			}
+			if p.members != nil {
+				t.size.memberPages.Add(-1)
 			}
 		}
 	}
@@ -243,6 +256,7 @@ func (t *Table) unlink(s *Series) {
 	s.After[0].Store(nil)
 	s.After[1].Store(nil)
 	t.SetOwner(s, nil)
+	t.Leave(s)
 	if p := s.Pair(false); p != nil {
 		t.Senders.MoveSeries(p.Holder, 0)
 		*p = pairs.Pair{}

@@ -36,7 +36,8 @@ var tiers = []tier{
 	{2, []string{
 		"fsm/entry fsm/pairs fsm/refusals",
 		"fsm/snapshot",
-		"fsm/digest fsm/exemplars fsm/internal/* fsm/table",
+		"fsm/internal/*",
+		"fsm/digest fsm/exemplars fsm/table",
 		"fsm",
 	}},
 	{3, []string{

@@ -1,0 +1,232 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"math"
+
+	"github.com/prometheus/prometheus/tsdb/record"
+
+	"github.com/deucaliondb/deucalion/fsm/internal/election"
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+	"github.com/deucaliondb/deucalion/fsm/refusals"
+	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// This file carries out the decisions of package election, from entry.LevelFamilies on. Its
+// functions run with the lock of the tracker held.
+
+// elect deduplicates a valid sample from an HA replica. s is nil for a new series.
+func (a *appendOp) elect(u pendingSample, s *table.Series) error {
+	t := a.f.table.Load()
+	var m *election.Member
+	switch {
+	case u.x.T < a.f.minValidTime && (s == nil || u.x.T > s.LastT().Load()):
+		return a.admit(u, s) // Reject it now, while the sender can still be told.
+	case s != nil:
+		m = t.Join(s)
+	default:
+		if m = t.Elections.Find(u.fresh.labels); m == nil {
+			if u.x.IsStale() {
+				return a.admit(u, s)
+			}
+			m = t.Elections.Join(u.fresh.labels, 0, storage.NoTime)
+		}
+	}
+	verdict, released := a.observe(m, u.x)
+	return a.carryOut(u, m, verdict, released)
+}
+
+func (a *appendOp) observe(m *election.Member, x storage.Sample) (election.Verdict, []election.Release) {
+	if m.HasSenior(a.sender.Replica) {
+		a.dedup.junior++
+	}
+	return a.f.table.Load().Elections.Observe(m, x, a.sender.Replica, a.f.maxT.Load())
+}
+
+// tryElectedFloat is like tryFloat for a sample from an HA replica.
+func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
+	m := p.Member(id)
+	if m == nil || !a.isSimpleAppend(p, id, x) {
+		return false, nil
+	}
+	u := pendingSample{pos: a.pos, x: storage.Sample{T: x.T, V: x.V}}
+	verdict, released := a.observe(m, u.x)
+	return true, a.carryOut(u, m, verdict, released)
+}
+
+// carryOut stores the released samples, and applies the verdict to u unless it is one of them.
+func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict election.Verdict, released []election.Release) error {
+	done := false
+	for i := range released {
+		r := &released[i]
+		reason, stored, err := a.storeRelease(r)
+		switch {
+		case err != nil:
+			return err
+		case r.Member == m && r.T == u.x.T && r.From == a.sender.Replica:
+			if done = true; reason != Accepted {
+				a.reject(u, reason)
+			}
+		case stored:
+			a.recordExtra(r)
+		}
+	}
+	var err error
+	switch {
+	case done:
+		return nil
+	case verdict == election.Deferred:
+		a.dedup.deferred++
+	case verdict == election.Standby, m.ID == 0:
+	case verdict == election.Admit:
+		return a.admit(u, a.f.table.Load().ByID(m.ID))
+	default:
+		done, err = a.storeLate(u, a.f.table.Load().ByID(m.ID), verdict)
+	}
+	if !done {
+		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)
+	}
+	return err
+}
+
+func (a *appendOp) recordExtra(r *election.Release) {
+	if r.Member.ID != 0 {
+		a.dedup.gapFills = append(a.dedup.gapFills, refusals.ExtraSample{Series: r.Member.ID, Sample: r.Sample})
+	}
+}
+
+// storeRelease stores a released sample, and creates its series if necessary.
+func (a *appendOp) storeRelease(r *election.Release) (_ Reason, stored bool, err error) {
+	t, m := a.f.table.Load(), r.Member
+	if m.ID == 0 {
+		return a.storeFirstRelease(r)
+	}
+	if r.Before != r.After {
+		t.Senders.MoveSeries(r.Before, r.After)
+		if r.Before != 0 && r.After != 0 {
+			a.f.metrics.replicaChanges.Inc()
+		}
+	}
+	if !a.page.Has(m.ID) {
+		a.page = t.Page(m.ID)
+	}
+	p, x := a.page, record.RefSample{ST: r.ST, T: r.T, V: r.V}
+	if r.H == nil && r.FH == nil && a.isSimpleAppend(p, m.ID, &x) && a.app.Float(*p.Ref(m.ID), x.T, x.V) {
+		p.LastT(m.ID).Store(x.T)
+		a.advanceMaxTime(x.T)
+		return Accepted, true, nil
+	}
+	s := p.Series(m.ID)
+	lastT := s.LastT().Load()
+	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, r.Sample)
+	if effect {
+		a.storeSample(s, lastT, r.Sample, r.From)
+	}
+	return reason, effect, err
+}
+
+// storeFirstRelease is storeRelease for a member that has no series yet.
+func (a *appendOp) storeFirstRelease(r *election.Release) (_ Reason, stored bool, err error) {
+	t, m := a.f.table.Load(), r.Member
+	// A stale marker must not create a series, and a series that another writer has created
+	// meanwhile is left to that writer.
+	if r.IsStale() || t.ByLabels(m.Labels) != nil {
+		return Accepted, false, nil
+	}
+	reason, effect, err := a.f.admit(nil, m.Labels, storage.NoTime, r.Sample)
+	if effect {
+		s := t.Add(m.Labels)
+		t.Attach(s, m)
+		t.Senders.MoveSeries(0, r.After)
+		a.storeSample(s, storage.NoTime, r.Sample, r.From)
+	}
+	return reason, effect, err
+}
+
+// storeLate applies the verdict Backfill or FillGap. It reports whether the sample was stored or
+// rejected, and not deduplicated.
+func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.Verdict) (bool, error) {
+	lastT := s.LastT().Load()
+	if u.x.T > lastT {
+		return false, nil // It is held, and stored if no other replica has the series.
+	}
+	if verdict == election.FillGap {
+		fills, err := a.fillsGap(s, u.x)
+		if !fills || err != nil {
+			return false, err
+		}
+	}
+	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, u.x)
+	switch {
+	case effect, reason == OutOfOrder && verdict == election.Backfill:
+		a.storeSample(s, lastT, u.x, a.sender.Replica)
+	case reason == OutOfOrder, reason == TooOld:
+		a.reject(u, reason)
+	default:
+		return false, err
+	}
+	return true, nil
+}
+
+// fillsGap reports whether an out-of-order sample from a standby lies in a gap of the stored series.
+func (a *appendOp) fillsGap(s *table.Series, x storage.Sample) (bool, error) {
+	every := s.Member().Interval()
+	before, after, err := a.f.store.Around(s.Labels, x.T, every*3/2)
+	hasBefore, hasAfter := before != storage.NoTime, after != math.MaxInt64
+	// Without a window the sample can only be rejected, which a sample next to a stored one does not
+	// deserve: replicas never start or end a series at the same moment.
+	window := a.f.Settings().OutOfOrderWindow > 0
+	switch {
+	case err != nil:
+		return false, err
+	case x.IsStale():
+		return window && hasBefore && !hasAfter, nil
+	case !window:
+		return !hasBefore && !hasAfter, nil
+	case !pairs.FillsGap(x.T, every, before, after):
+		return false, nil
+	case !s.Member().IsMonotone() || x.H != nil || x.FH != nil:
+		return true, nil
+	}
+	// A counter must not go back because the replicas read it at different times. A fall to less
+	// than half is a reset.
+	for _, t := range []int64{before, after} {
+		if t == storage.NoTime || t == math.MaxInt64 {
+			continue
+		}
+		neighbor, _, err := a.f.store.Lookup(s.Ref(), s.Labels, t)
+		earlier, later := neighbor.V, x.V
+		if t == after {
+			earlier, later = later, earlier
+		}
+		if err != nil || later < earlier && later >= earlier/2 {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// sweepElections stores the samples that idle families still hold, if the entry has advanced the
+// newest timestamp far enough from maxTBefore.
+func (a *appendOp) sweepElections(maxTBefore int64) error {
+	clock := a.f.maxT.Load()
+	if !election.IsSweepDue(maxTBefore, clock) {
+		return nil
+	}
+	a.owner = nil // The samples are not those of the entry.
+	return a.f.table.Load().Elections.Sweep(clock, func(released []election.Release) error {
+		for i := range released {
+			_, stored, err := a.storeRelease(&released[i])
+			if err != nil {
+				return err
+			}
+			if stored {
+				a.recordExtra(&released[i])
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,273 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"unsafe"
+
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// Durations are in milliseconds.
+const (
+	// lookback is the default lookback of PromQL, and so the longest useful scrape interval. It is
+	// assumed while the interval of a family is not known.
+	lookback = 5 * 60_000
+	// queueDelay is how long a healthy sender may take to deliver a sample. It is twice the default
+	// batch_send_deadline of Prometheus.
+	queueDelay = 10_000
+	// holdDelay is how long, beyond one interval, a sample waits for the rest of its family.
+	holdDelay = 2 * 60_000
+	// forgetDelay is how long, beyond its patience, a family remembers a silent replica.
+	forgetDelay = 10 * 60_000
+	// jitter is the tolerance for the timestamps of regular scrapes.
+	jitter = 10
+)
+
+// These limits bound the memory and the work per sample.
+const (
+	maxHeld     = 8    // Held samples per series and replica.
+	maxReplicas = 8    // Replicas per family.
+	maxTerms    = 8    // Past terms per family.
+	maxMembers  = 1024 // Series per family. Further ones are families of their own.
+)
+
+// family is the election state of a metric family.
+type family struct {
+	members  []*Member
+	replicas []replica // Always includes the elected replica.
+	terms    *[]term   // Past terms, oldest first. Nil if there are none.
+	to       int64     // Timestamp of the newest stored scrape, or storage.NoTime.
+	cut      int64     // The term of the elected replica covers the timestamps after this one.
+	since    int64     // Timestamp since which the stored scrapes have no gap.
+	elected  pairs.Replica
+	every    uint32 // Scrape interval, or 0 if it is not known yet.
+	touched  uint32 // The sweep period in which the latest sample arrived.
+	idle     uint8  // Number of sweeps since then, up to 2, or settled.
+	flags
+}
+
+type flags struct {
+	down    bool // The newest stored scrape has lost the target, or there is none.
+	aligned bool // The replicas use the same timestamps, as they do for rules.
+	guarded bool // No scrape has been stored since the election changed.
+	keyed   bool // Further series may join the family.
+}
+
+// replica is what a family knows about one of its senders.
+type replica struct {
+	newest   int64 // Timestamp of its newest sample.
+	id       pairs.Replica
+	distance uint32 // Time between its two newest scrapes, or 0.
+	// lag is how far the family had advanced beyond newest when that sample arrived. It tells a
+	// replica that is behind but still delivering from one that is silent.
+	lag      uint32
+	quality  quality // The best quality among its samples at newest.
+	overlaps bool    // It was sending while another replica's samples were stored.
+}
+
+// term is the time range (from, to] in which a replica's scrapes were stored. Queues of that
+// replica may still deliver parts of them.
+type term struct {
+	from, to int64
+	by       pairs.Replica
+}
+
+func newFamily() *family {
+	return &family{to: storage.NoTime, cut: storage.NoTime, since: storage.NoTime, flags: flags{down: true}}
+}
+
+func (f *family) interval() int64 { return cmp.Or(int64(f.every), lookback) }
+
+// patience returns how long a replica may be silent before it is considered dead.
+func (f *family) patience() int64 { return f.interval()*3/2 + queueDelay }
+
+// newest returns the newest timestamp that any replica has sent.
+func (f *family) newest() int64 {
+	t := f.to
+	for i := range f.replicas {
+		t = max(t, f.replicas[i].newest)
+	}
+	return t
+}
+
+func (f *family) replica(id pairs.Replica) *replica {
+	for i := range f.replicas {
+		if f.replicas[i].id == id {
+			return &f.replicas[i]
+		}
+	}
+	return nil
+}
+
+// heard estimates the time at which the replica's newest sample arrived.
+func (r *replica) heard() int64 { return r.newest + int64(r.lag) }
+
+func (f *family) isAlive(r *replica, now int64) bool { return now < r.heard()+f.patience() }
+
+// hear records the arrival of a sample. clock is the newest timestamp in the whole state.
+func (f *family) hear(h *heldSample, clock int64, e *effects) {
+	newest := f.newest()
+	r := f.replica(h.by)
+	if r == nil {
+		r = f.addReplica(h.by, e)
+	}
+	if h.by != f.elected && h.t <= f.to {
+		r.overlaps = true
+	}
+	if h.t < r.newest {
+		return
+	}
+	if h.t == r.newest {
+		r.quality = max(r.quality, h.quality)
+		return
+	}
+	// The other replicas show how late the sample is, but only up to their newest scrape. The clock
+	// is more exact, but would count the lag that all replicas have in common.
+	heard := newest + int64(f.every)
+	if r.newest != storage.NoTime {
+		distance := h.t - r.newest
+		heard = max(heard, r.heard()+distance)
+		if !h.stale && (r.quality > lost || h.quality == lost) {
+			f.learnInterval(r, clamp32(distance))
+		}
+	}
+	heard = max(h.t, newest, min(heard, clock))
+	r.newest, r.quality, r.lag = h.t, h.quality, clamp32(heard-h.t)
+	if !h.stale && len(f.replicas) > 1 {
+		f.compareTimestamps(r)
+	}
+}
+
+// learnInterval updates the interval from the distance between two scrapes of a replica. The median
+// ignores a single outlier, which comes from a missed scrape or from a restart at another offset.
+func (f *family) learnInterval(r *replica, distance uint32) {
+	a, b := cmp.Or(f.every, distance), cmp.Or(r.distance, f.every, distance)
+	f.every, r.distance = max(min(a, b), min(max(a, b), distance)), distance
+}
+
+// compareTimestamps updates aligned after r has sent a new scrape.
+func (f *family) compareTimestamps(r *replica) {
+	for i := range f.replicas {
+		other := &f.replicas[i]
+		switch d := r.newest - other.newest; {
+		case other == r:
+		case d == 0:
+			f.aligned = true
+			return
+		// A replica that restarts or lags keeps the times at which it evaluates rules.
+		case f.every > 0 && d%int64(f.every) != 0 && r.distance == f.every && other.distance == f.every:
+			f.aligned = false
+		}
+	}
+}
+
+func clamp32(ms int64) uint32 { return uint32(min(ms, math.MaxUint32)) }
+
+const (
+	replicaBytes = int64(unsafe.Sizeof(replica{}))
+	termBytes    = int64(unsafe.Sizeof(term{}))
+)
+
+func (f *family) addReplica(id pairs.Replica, e *effects) *replica {
+	if len(f.replicas) == maxReplicas {
+		f.evictOldest(e)
+	}
+	f.replicas = append(f.replicas, replica{id: id, newest: storage.NoTime})
+	e.bytes += replicaBytes
+	f.elected = cmp.Or(f.elected, id)
+	return &f.replicas[len(f.replicas)-1]
+}
+
+// evictOldest makes room for another replica. So many names come from a sender whose name keeps
+// changing, so the samples of the evicted name are stored and not discarded.
+func (f *family) evictOldest(e *effects) {
+	oldest := func() pairs.Replica {
+		return slices.MinFunc(f.replicas, func(a, b replica) int { return cmp.Compare(a.newest, b.newest) }).id
+	}
+	id := oldest()
+	for s := f.nextScrape(f.replica(id)); s.found; s = f.nextScrape(f.replica(id)) {
+		f.commit(s, false, e)
+	}
+	f.removeReplica(id, e)
+	if f.elected == id {
+		f.elect(oldest(), f.to, e)
+	}
+}
+
+func (f *family) removeReplica(id pairs.Replica, e *effects) {
+	f.replicas = slices.DeleteFunc(f.replicas, func(r replica) bool { return r.id == id })
+	e.bytes -= replicaBytes
+	for _, m := range f.members {
+		m.discard(id, math.MaxInt64, e)
+	}
+}
+
+// elect starts the term of a replica, which covers the timestamps after cut.
+func (f *family) elect(id pairs.Replica, cut int64, e *effects) {
+	if f.to > f.cut {
+		f.setTerms(append(f.pastTerms(), term{f.cut, f.to, f.elected}), e)
+	}
+	f.elected, f.cut, f.guarded = id, cut, f.replica(id).overlaps
+}
+
+func (f *family) pastTerms() []term {
+	if f.terms == nil {
+		return nil
+	}
+	return *f.terms
+}
+
+func (f *family) setTerms(terms []term, e *effects) {
+	terms = terms[max(0, len(terms)-maxTerms):]
+	e.bytes += int64(len(terms)-len(f.pastTerms())) * termBytes
+	if f.terms = nil; len(terms) > 0 {
+		f.terms = new(slices.Clone(terms))
+	}
+}
+
+// ownerAt returns the replica whose term includes t, or 0 if there is none.
+func (f *family) ownerAt(t int64) pairs.Replica {
+	if t > f.cut {
+		return f.elected
+	}
+	for _, x := range f.pastTerms() {
+		if x.from < t && t <= x.to {
+			return x.by
+		}
+	}
+	return 0
+}
+
+// clone returns a copy that shares no mutable state with f.
+func (f *family) clone() *family {
+	c := *f
+	c.replicas, c.members = slices.Clone(f.replicas), make([]*Member, len(f.members))
+	c.terms = new(slices.Clone(f.pastTerms()))
+	members := make([]Member, len(f.members))
+	for i, m := range f.members {
+		members[i] = *m
+		members[i].family, members[i].held = &c, slices.Clone(m.held)
+		c.members[i] = &members[i]
+		for j, h := range m.held {
+			members[i].held[j].full = cloneSample(h.full)
+		}
+	}
+	return &c
+}
+
+// cloneSample copies the histogram of x too, because storing a histogram may modify it.
+func cloneSample(x *storage.Sample) *storage.Sample {
+	switch {
+	case x != nil && x.H != nil:
+		return &storage.Sample{ST: x.ST, T: x.T, H: x.H.Copy()}
+	case x != nil && x.FH != nil:
+		return &storage.Sample{ST: x.ST, T: x.T, FH: x.FH.Copy()}
+	}
+	return x
+}

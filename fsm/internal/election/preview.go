@@ -1,0 +1,115 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/internal/util/metricfamily"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// A standby takes over only when a later sample proves that the elected replica has stopped. A query
+// for the present cannot wait for that, so it is shown the samples that the takeover would store.
+
+// Selector describes a PromQL selector. Times are in milliseconds.
+type Selector struct {
+	Matchers   []*labels.Matcher
+	Start, End int64 // The closed range that the query reads.
+	Range      int64 // The duration of a range selector, or 0 for an instant selector.
+}
+
+// Tail is the continuation of a stored series.
+type Tail struct {
+	Labels  labels.Labels
+	Samples []storage.Sample
+}
+
+// due returns the age of the newest stored scrape from which the selector is shown held samples.
+// That is one and a half intervals, or less if the selector would otherwise find too few samples.
+func (s *Selector) due(f *family) int64 {
+	every := f.interval()
+	if s.Range > 0 {
+		return min(every*3/2, max(s.Range-every, every))
+	}
+	return min(every*3/2, lookback-1, max(s.End-s.Start, every))
+}
+
+func (s *Selector) matches(m *Member) bool {
+	for _, x := range s.Matchers {
+		if !x.Matches(m.Labels.Get(x.Name)) {
+			return false
+		}
+	}
+	return true
+}
+
+// mayMatchName reports whether the selector may match a family with the given base name.
+func (s *Selector) mayMatchName(base string) bool {
+	matches := func(name string) bool {
+		return !slices.ContainsFunc(s.Matchers, func(x *labels.Matcher) bool {
+			return x.Name == model.MetricNameLabel && !x.Matches(name)
+		})
+	}
+	return matches(base) || slices.ContainsFunc(metricfamily.Suffixes[:], func(suffix string) bool { return matches(base + suffix) })
+}
+
+// Preview returns the held samples that continue the selected series, for families whose stored
+// scrapes are overdue at the end of the selector. The result is sorted by labels. It takes the read
+// lock.
+func (t *Tracker) Preview(s Selector) []Tail {
+	var out []Tail
+	var e effects
+	for _, f := range t.overdueFamilies(&s) {
+		e.released = e.released[:0]
+		now := max(s.End, f.newest())
+		f.advance(&moment{now: now, takeover: s.due(f), giveUp: f.interval()/2 + queueDelay, preview: true}, &e)
+		slices.SortStableFunc(e.released, func(a, b Release) int { return labels.Compare(a.Member.Labels, b.Member.Labels) })
+		var last *Member
+		for _, r := range e.released {
+			if r.T < s.Start || r.T > s.End || !s.matches(r.Member) {
+				continue
+			}
+			if r.Member != last {
+				out, last = append(out, Tail{Labels: r.Member.Labels}), r.Member
+			}
+			out[len(out)-1].Samples = append(out[len(out)-1].Samples, r.Sample)
+		}
+	}
+	slices.SortFunc(out, func(a, b Tail) int { return labels.Compare(a.Labels, b.Labels) })
+	return out
+}
+
+// overdueFamilies returns copies of the selected families that are overdue and undecided.
+func (t *Tracker) overdueFamilies(s *Selector) (out []*family) {
+	t.RLock()
+	defer t.RUnlock()
+	add := func(all []*family) {
+		for _, f := range all {
+			if f.idle != settled && s.End >= f.to+s.due(f) && f.isUndecided() && slices.ContainsFunc(f.members, s.matches) {
+				out = append(out, f.clone())
+			}
+		}
+	}
+	for _, x := range s.Matchers {
+		if x.Name == model.MetricNameLabel && x.Type == labels.MatchEqual {
+			add(t.byName[metricfamily.BaseName(x.Value)])
+			return out
+		}
+	}
+	for name, all := range t.byName {
+		if s.mayMatchName(name) {
+			add(all)
+		}
+	}
+	return out
+}
+
+// isUndecided reports whether a replica has sent something that the stored scrapes do not reflect.
+func (f *family) isUndecided() bool {
+	return slices.ContainsFunc(f.replicas, func(r replica) bool { return r.newest > f.to || r.quality == lost && !f.down })
+}

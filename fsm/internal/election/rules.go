@@ -1,0 +1,238 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// moment holds the circumstances under which a family decides about its held samples.
+type moment struct {
+	now int64
+	// takeover is the age of the stored scrapes at which a standby takes over.
+	takeover int64
+	// giveUp is the age at which a scrape is stored although it is incomplete or leaves a gap.
+	giveUp int64
+	// preview is true if the result is only shown to a query, which cannot wait.
+	preview bool
+	// member has just received a sample from sender, and may now hold too many. It can be nil.
+	member *Member
+	sender pairs.Replica
+}
+
+func (f *family) momentAt(now int64) moment {
+	return moment{now: now, takeover: f.patience(), giveUp: f.interval() + holdDelay}
+}
+
+// observe processes a sample of a member.
+func (f *family) observe(m *Member, h heldSample, clock int64, e *effects) Verdict {
+	f.hear(&h, clock, e)
+	verdict := Standby
+	switch {
+	case h.by == m.guest && h.by != f.elected && h.t > m.lastT:
+		m.store(h, e)
+	case h.t <= max(f.to, m.lastT) || h.by == f.elected && h.t <= f.cut:
+		verdict = f.observeLate(m, h, e)
+	default:
+		m.hold(h, e)
+	}
+	at := f.momentAt(f.newest())
+	at.member, at.sender = m, h.by
+	f.advance(&at, e)
+	if m.count(h.by, storage.NoTime) > maxHeld {
+		f.adopt(m, f.to, e)
+	}
+	if m.count(h.by, storage.NoTime) > maxHeld {
+		m.discard(h.by, m.first(h.by, storage.NoTime).t, e)
+	}
+	if verdict == Standby && h.by == f.elected && h.t > max(f.to, f.cut) {
+		return Deferred
+	}
+	return verdict
+}
+
+// observeLate processes a sample for a time that the family has already decided.
+func (f *family) observeLate(m *Member, h heldSample, e *effects) Verdict {
+	if f.ownerAt(h.t) == h.by {
+		switch {
+		case h.t > m.lastT: // It came through a slower queue than the rest of its scrape.
+			m.store(h, e)
+			m.trust, m.guest = min(m.trust+1, 1), 0
+			f.down = f.down && (h.quality == lost || h.t < f.to)
+			return Standby
+		case h.by != f.elected:
+			return Backfill
+		case m.guest == 0:
+			return Admit
+		}
+	}
+	m.hold(h, e)
+	if h.t >= f.since {
+		return Standby
+	}
+	return FillGap
+}
+
+// advance stores all scrapes that can be decided.
+func (f *family) advance(at *moment, e *effects) {
+	for {
+		s, giveUp := f.choose(at)
+		if !s.found {
+			return
+		}
+		f.commit(s, giveUp, e)
+	}
+}
+
+// choose returns the scrape to store next, if any, and whether waiting for the rest of it has
+// failed. The first rule that matches applies.
+func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
+	full := at.member != nil && at.member.count(at.sender, f.floor(f.replica(at.sender))) > maxHeld
+	overdue := full || at.now >= f.to+at.takeover
+	alone := !f.hasPartner(at.now)
+	if !overdue && !alone && !f.down && f.awaits(f.elected, f.to+1) {
+		return scrape{}, false // The usual case, decided without looking at every member.
+	}
+
+	// 1. A complete scrape of the elected replica, unless another replica may have a better one.
+	own := f.nextScrape(f.replica(f.elected))
+	outranked := own.found && f.isOutranked(own, at.now)
+	usable := own.found && !outranked && !f.awaitsFiller(own, at)
+	if usable && own.complete {
+		return own, false
+	}
+
+	// 2. A complete scrape of a standby that has a reason to take over.
+	var best, partial scrape
+	for i := range f.replicas {
+		r := &f.replicas[i]
+		if r.id == f.elected {
+			continue
+		}
+		switch s := f.nextScrape(r); {
+		case !s.found || f.isOutranked(s, at.now):
+		case !s.complete:
+			partial = better(partial, s)
+		case overdue, f.down && s.quality > lost, own.complete && f.improvesOn(r, s, own):
+			best = better(best, s)
+		}
+	}
+	expired := func(s scrape) bool { return s.found && (full || at.now >= s.t+at.giveUp) }
+	switch {
+	case best.found:
+		return best, false
+	// 3. Any scrape of a sender without a partner, because nothing could replace it.
+	case usable && alone:
+		return own, false
+	// 4. Any scrape that has waited too long.
+	case own.found && !outranked && (expired(own) || expired(partial)):
+		return own, true
+	case overdue && expired(partial):
+		return partial, true
+	// 5. The end of the family, if the elected replica died before it could confirm it.
+	case overdue && !own.found && !partial.found:
+		return f.unconfirmedEnd(at.now), false
+	}
+	return scrape{}, false
+}
+
+// better returns the scrape with the higher quality, or else the older one.
+func better(a, b scrape) scrape {
+	if !a.found || b.quality > a.quality || b.quality == a.quality && b.t < a.t {
+		return b
+	}
+	return a
+}
+
+func (f *family) hasPartner(now int64) bool {
+	for i := range f.replicas {
+		if r := &f.replicas[i]; r.id != f.elected && f.isAlive(r, now) {
+			return true
+		}
+	}
+	return false
+}
+
+// qualityAt returns the quality of a replica's first scrape from t on. If that has not arrived, it
+// is assumed to equal the replica's newest one, as long as the replica is alive.
+func (f *family) qualityAt(r *replica, t, now int64) quality {
+	switch {
+	case r.newest >= t:
+		return f.scrapeAfter(r.id, t-1).quality
+	case f.isAlive(r, now):
+		return r.quality
+	}
+	return lost
+}
+
+// isOutranked reports whether another replica has, or is expected to have, a better scrape than s.
+func (f *family) isOutranked(s scrape, now int64) bool {
+	for i := range f.replicas {
+		if r := &f.replicas[i]; s.quality < sound && r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
+			return true
+		}
+	}
+	return false
+}
+
+// fillsGap reports whether s lies in a gap that own would leave.
+func (f *family) fillsGap(s, own scrape) bool {
+	return s.found && f.every > 0 && !f.down && f.leavesGap(own) && s.t <= f.fillerLimit(own) && s.quality >= own.quality
+}
+
+func (f *family) fillerLimit(own scrape) int64 {
+	if f.aligned {
+		return own.t - 1
+	}
+	return own.t - int64(f.every)/2
+}
+
+// awaitsFiller reports whether own leaves a gap that a standby has filled or may yet fill. The gap
+// usually means that the elected replica has restarted.
+func (f *family) awaitsFiller(own scrape, at *moment) bool {
+	if f.every == 0 || f.down || !f.leavesGap(own) {
+		return false
+	}
+	for i := range f.replicas {
+		r := &f.replicas[i]
+		if r.id == f.elected {
+			continue
+		}
+		mayDeliver := !at.preview && f.isAlive(r, at.now)
+		if s := f.nextScrape(r); f.fillsGap(s, own) && (s.complete || mayDeliver) ||
+			mayDeliver && !s.found && r.quality >= own.quality && r.newest < own.t {
+			return true
+		}
+	}
+	return false
+}
+
+// improvesOn reports whether the standby r, whose next scrape is s, is known to have better data
+// than the elected replica's scrape own.
+func (f *family) improvesOn(r *replica, s, own scrape) bool {
+	return f.fillsGap(s, own) || r.newest >= own.t && f.scrapeAfter(r.id, own.t-1).quality > own.quality
+}
+
+// unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a
+// standby had marked all series as stale before the last stored scrape.
+func (f *family) unconfirmedEnd(now int64) scrape {
+	if f.isAlive(f.replica(f.elected), now) {
+		return scrape{}
+	}
+	// The markers come just before the next scrape is due, in case it arrives after all.
+	t := max(f.to+max(int64(f.every)*9/10, 1), f.cut+1)
+	for i := range f.replicas {
+		r, ended, open := &f.replicas[i], false, false
+		for _, m := range f.members {
+			if m.by != 0 && m.guest == 0 && m.lastT < t {
+				ended, open = ended || m.endedBy(r.id), open || !m.endedBy(r.id)
+			}
+		}
+		if s := (scrape{t: t, by: r.id, found: true, complete: true}); ended && !open && !f.isOutranked(s, now) {
+			return s
+		}
+	}
+	return scrape{}
+}

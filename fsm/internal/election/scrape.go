@@ -1,0 +1,178 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/value"
+
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+)
+
+// scrape describes the held samples that one replica has for a family at one timestamp.
+type scrape struct {
+	t        int64
+	by       pairs.Replica
+	quality  quality
+	found    bool
+	complete bool // No further sample of the scrape is expected.
+}
+
+// floor returns the timestamp after which the scrapes of a replica can still be stored.
+func (f *family) floor(r *replica) int64 {
+	switch {
+	case r.id == f.elected:
+		return max(f.to, f.cut)
+	case r.overlaps && !f.aligned && !f.down:
+		// A scrape right after the stored one is a copy of it, and would distort irate.
+		return f.to + max(int64(f.every)/2-1, 0)
+	}
+	return f.to
+}
+
+func (f *family) nextScrape(r *replica) scrape { return f.scrapeAfter(r.id, f.floor(r)) }
+
+// scrapeAfter returns the oldest scrape of a replica after t.
+func (f *family) scrapeAfter(by pairs.Replica, t int64) scrape {
+	s := scrape{by: by}
+	for _, m := range f.members {
+		h := m.first(by, t)
+		// A standby's marker for a series that has already ended changes nothing.
+		if h != nil && h.stale && m.by == 0 && by != f.elected {
+			h = m.first(by, h.t)
+		}
+		switch {
+		case h == nil:
+		case !s.found || h.t < s.t:
+			s.found, s.t, s.quality = true, h.t, h.quality
+		case h.t == s.t:
+			s.quality = max(s.quality, h.quality)
+		}
+	}
+	s.complete = s.found && !f.awaits(by, s.t)
+	return s
+}
+
+// awaits reports whether a replica has yet to deliver an expected series up to t. A sender keeps
+// the samples of each series in order, so a later sample shows that none is missing.
+func (f *family) awaits(by pairs.Replica, t int64) bool {
+	// Samples tend to arrive in the order of the members, so the search ends sooner from the back.
+	for _, m := range slices.Backward(f.members) {
+		if !f.expects(m) || m.guest == by {
+			continue
+		}
+		if h := m.newest(by); (h == nil || h.t < t && !h.stale) && !f.isSuperseded(m, by, t) {
+			return true
+		}
+	}
+	return false
+}
+
+func (f *family) expects(m *Member) bool {
+	return m.by != 0 && m.trust > 0 && m.lastT+lookback >= f.to
+}
+
+// isSuperseded reports whether a replica sends, from t on, another series in place of m.
+func (f *family) isSuperseded(m *Member, by pairs.Replica, t int64) bool {
+	if m.by == by {
+		return false // The replica will end the series itself.
+	}
+	return slices.ContainsFunc(f.members, func(other *Member) bool {
+		if other == m || other.role != m.role {
+			return false
+		}
+		h := other.first(by, t-1)
+		return h != nil && !h.stale
+	})
+}
+
+// commit stores a scrape, and elects its replica. If giveUp is true, the family stops waiting for
+// the series that the scrape lacks.
+func (f *family) commit(s scrape, giveUp bool, e *effects) {
+	if s.by != f.elected {
+		f.elect(s.by, s.t-1, e)
+	}
+	if f.guarded && f.goesBack(s) {
+		f.cut = s.t
+		return
+	}
+	for _, m := range f.members {
+		f.commitMember(m, s, giveUp, e)
+	}
+	if f.down && s.quality > lost || f.every > 0 && f.leavesGap(s) {
+		f.since = s.t
+	}
+	f.to, f.down, f.guarded = s.t, s.quality == lost, false
+	for _, m := range f.members {
+		m.discard(s.by, s.t, e)
+		// A marker ends only its own series.
+		f.down = f.down && (m.by == 0 || m.kind == upKind || !f.expects(m))
+		if m.lastT < s.t && len(m.held) > 0 {
+			f.adopt(m, s.t-f.interval()-holdDelay, e)
+		}
+	}
+	for i := range f.replicas {
+		f.replicas[i].overlaps = f.replicas[i].overlaps || len(f.replicas) > 1 && f.replicas[i].newest <= s.t
+	}
+}
+
+func (f *family) commitMember(m *Member, s scrape, giveUp bool, e *effects) {
+	if m.guest == s.by {
+		m.guest = 0
+	}
+	if m.lastT >= s.t {
+		return
+	}
+	switch h := m.first(s.by, s.t-1); {
+	case h != nil && h.t == s.t:
+		m.store(*h, e)
+		m.trust, m.guest = min(m.trust+1, 1), 0
+	case m.by == 0:
+	case h != nil:
+		m.trust = outOfStep
+	case m.guest == 0 && m.endedBy(s.by), f.isSuperseded(m, s.by, s.t):
+		// The replica ended the series before it was elected, or never had it.
+		m.store(heldSample{t: s.t, v: math.Float64frombits(value.StaleNaN), by: s.by, stale: true}, e)
+	case giveUp:
+		m.trust = min(m.trust, 0)
+	}
+}
+
+// leavesGap reports whether at least one scrape is missing between the stored ones and s.
+func (f *family) leavesGap(s scrape) bool { return s.t > f.to+f.interval()*3/2+jitter }
+
+// goesBack reports whether a counter in s is below its stored value, because the previous replica
+// read it later than its timestamp says. Values are never adjusted, so the scrape is skipped. Two
+// replicas can also disagree permanently, so skipping ends after a few intervals.
+func (f *family) goesBack(s scrape) bool {
+	if s.t > f.to+max(4*int64(f.every), 60_000)+jitter {
+		return false
+	}
+	return slices.ContainsFunc(f.members, func(m *Member) bool {
+		h := m.first(s.by, s.t-1)
+		return h != nil && h.t == s.t && m.goesBack(h)
+	})
+}
+
+// adopt stores a series that only a standby sends, if it has a held sample up to the given time.
+// The series then counts as expected, so that a standby with all series of the family takes over.
+func (f *family) adopt(m *Member, upTo int64, e *effects) {
+	i := slices.IndexFunc(m.held, func(h heldSample) bool {
+		return h.by != f.elected && !h.stale && m.lastT < h.t && h.t <= upTo
+	})
+	if i < 0 || m.isSentBy(f.elected) || f.expects(m) && m.guest == 0 || slices.ContainsFunc(f.members, func(other *Member) bool {
+		return other != m && other.role == m.role && (other.by != 0 || other.lastT >= m.held[i].t)
+	}) {
+		return
+	}
+	m.guest, m.trust = m.held[i].by, 1
+	for _, h := range m.held {
+		if h.by == m.guest && h.t > m.lastT {
+			m.store(h, e)
+		}
+	}
+	m.discard(m.guest, m.lastT, e)
+}

@@ -1,0 +1,263 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+	"github.com/deucaliondb/deucalion/internal/util/metricfamily"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// Tracker holds the elections of all families. The zero value is empty.
+//
+// Only the apply goroutine modifies it, and must hold the write lock while it does. It keeps the
+// lock until it has stored the released samples, so that a query finds them in one of the two
+// places.
+type Tracker struct {
+	sync.RWMutex
+
+	families []*family            // In order of creation, which makes sweeps deterministic.
+	byKey    map[uint64]*family   // The families that can have several members.
+	byName   map[string][]*family // By metricfamily.BaseName.
+	emptied  bool                 // Whether families and byName include families without members.
+	members  atomic.Int64
+	bytes    atomic.Int64
+	effects  effects
+}
+
+// effects collects the results of the decisions of a family.
+type effects struct {
+	released []Release
+	bytes    int64 // Change in heap memory.
+}
+
+// Release is a sample that the caller must store as the newest one of its series.
+type Release struct {
+	Member *Member
+	storage.Sample
+	From pairs.Replica // The replica that sent it.
+	// Before and After are the values of Member.Holder around the sample.
+	Before, After pairs.Replica
+}
+
+// Verdict says what to do with an observed sample that is not among the released ones.
+type Verdict uint8
+
+const (
+	// Standby means that the sample is a copy. It may still be released if its replica takes over.
+	Standby Verdict = iota
+	// Deferred means that the sample is from the elected replica and will normally be released.
+	Deferred
+	// Admit means that the sample is a retry or out of order, and the normal rules apply.
+	Admit
+	// Backfill means that the sample is the rest of a stored scrape. Only the change of replica has
+	// made it out of order, so it must be stored even without an out-of-order window.
+	Backfill
+	// FillGap means that the sample is a copy unless the stored series has a gap around it.
+	FillGap
+)
+
+// The heap memory of a family and of a member, including their entries in the indexes.
+const (
+	familyBytes = int64(unsafe.Sizeof(family{})) + 24
+	memberBytes = int64(unsafe.Sizeof(Member{})) + 20
+	keyBytes    = 32
+)
+
+// IsEmpty reports whether t has no members. It needs no lock.
+func (t *Tracker) IsEmpty() bool { return t.members.Load() == 0 }
+
+// MemoryBytes returns the heap memory of t. It needs no lock.
+func (t *Tracker) MemoryBytes() int64 { return t.bytes.Load() }
+
+// begin returns the effects of a new operation, which must end with finish.
+func (t *Tracker) begin() *effects {
+	clear(t.effects.released)
+	t.effects.released = t.effects.released[:0]
+	return &t.effects
+}
+
+func (t *Tracker) finish() []Release {
+	if t.effects.bytes != 0 {
+		t.bytes.Add(t.effects.bytes)
+		t.effects.bytes = 0
+	}
+	return t.effects.released
+}
+
+// Find returns the member for a series that is not in the series table, or nil.
+func (t *Tracker) Find(ls labels.Labels) *Member {
+	if key, grouped := metricfamily.Key(ls); grouped && t.byKey[key] != nil {
+		for _, m := range t.byKey[key].members {
+			if m.ID == 0 && labels.Equal(m.Labels, ls) {
+				return m
+			}
+		}
+	}
+	return nil
+}
+
+// Join adds a series that has no member yet. id is its ID in the series table or 0, and lastT the
+// timestamp of its newest sample.
+func (t *Tracker) Join(ls labels.Labels, id uint64, lastT int64) *Member {
+	key, grouped := metricfamily.Key(ls)
+	f := t.byKey[key]
+	if !grouped || f == nil || len(f.members) == maxMembers {
+		keyed := grouped && f == nil
+		f = newFamily()
+		f.keyed = keyed
+		t.addFamily(f, ls)
+	}
+	m := newMember(ls, id, lastT)
+	t.addMember(f, m)
+	return m
+}
+
+// addFamily adds a family to which the series ls belongs.
+func (t *Tracker) addFamily(f *family, ls labels.Labels) {
+	if t.byKey == nil {
+		t.byKey, t.byName = map[uint64]*family{}, map[string][]*family{}
+	}
+	name := metricfamily.BaseName(ls.Get(model.MetricNameLabel))
+	t.families, t.byName[name] = append(t.families, f), append(t.byName[name], f)
+	t.bytes.Add(familyBytes)
+	if f.keyed {
+		key, _ := metricfamily.Key(ls)
+		t.byKey[key] = f
+		t.bytes.Add(keyBytes)
+	}
+}
+
+func (t *Tracker) addMember(f *family, m *Member) {
+	m.family, m.role = f, uint32(metricfamily.Role(m.Labels))
+	f.members = append(f.members, m)
+	t.members.Add(1)
+	t.bytes.Add(memberBytes)
+}
+
+// Observe processes a sample that a replica has sent. clock is the newest timestamp in the whole
+// state. The released samples may include x and those of other members, and are valid until the
+// next call.
+func (t *Tracker) Observe(m *Member, x storage.Sample, by pairs.Replica, clock int64) (Verdict, []Release) {
+	f := m.family
+	f.touched, f.idle = period(clock), 0
+	verdict := f.observe(m, m.describe(x, by), clock, t.begin())
+	return verdict, t.finish()
+}
+
+// Interval returns the scrape interval of the series in milliseconds, or a guess.
+func (m *Member) Interval() int64 { return m.family.interval() }
+
+// HasSenior reports whether a replica with a lower number than by also sends the series. This tells
+// the replicas of a pair apart in the same way for all series.
+func (m *Member) HasSenior(by pairs.Replica) bool {
+	for i := range m.family.replicas {
+		if m.family.replicas[i].id < by {
+			return true
+		}
+	}
+	return false
+}
+
+// Inherit adds the state that a series had under the rule of package pairs to its new member.
+func (t *Tracker) Inherit(m *Member, p *pairs.Pair, clock int64) {
+	f, e := m.family, t.begin()
+	defer t.finish()
+	holder := cmp.Or(p.Holder, p.Newest, p.Last)
+	known := func(id pairs.Replica) bool { return f.replica(id) != nil || len(f.replicas) < maxReplicas }
+	if f.elected == 0 || m.lastT < f.cut {
+		f.cut = m.lastT
+	}
+	if m.by, m.trust = p.Holder, 1; known(holder) && m.lastT != storage.NoTime {
+		h := heldSample{t: m.lastT, by: holder, quality: sound}
+		if p.Holder == 0 {
+			h.quality, h.stale = lost, true
+		}
+		f.hear(&h, clock, e)
+	}
+	if p.Spare.By != 0 && known(p.Spare.By) {
+		h := m.describe(p.Spare.Sample, p.Spare.By)
+		f.hear(&h, clock, e)
+		m.hold(h, e)
+		f.replica(h.by).overlaps = true
+	}
+	f.to, f.since = max(f.to, m.lastT), max(f.since, min(p.Since, m.lastT))
+	f.every, f.down, f.touched = cmp.Or(p.Every, f.every), f.down && p.Holder == 0, period(clock)
+}
+
+// Remove forgets a series and its held samples.
+func (t *Tracker) Remove(m *Member) {
+	f, e := m.family, &t.effects
+	m.discardIf(func(*heldSample) bool { return true }, e)
+	e.bytes -= memberBytes + int64(cap(m.held))*heldBytes
+	f.members = slices.DeleteFunc(f.members, func(x *Member) bool { return x == m })
+	t.members.Add(-1)
+	if len(f.members) == 0 { // Compact removes the family from the lists.
+		f.setTerms(nil, e)
+		e.bytes -= familyBytes + int64(len(f.replicas))*replicaBytes
+		if f.keyed {
+			key, _ := metricfamily.Key(m.Labels)
+			delete(t.byKey, key)
+			e.bytes -= keyBytes
+		}
+		t.emptied = true
+	}
+	t.finish()
+}
+
+// Compact frees the families whose members have all been removed.
+func (t *Tracker) Compact() {
+	if !t.emptied {
+		return
+	}
+	isEmpty := func(f *family) bool { return len(f.members) == 0 }
+	t.families, t.emptied = slices.DeleteFunc(t.families, isEmpty), false
+	for name, all := range t.byName {
+		if t.byName[name] = slices.DeleteFunc(all, isEmpty); len(t.byName[name]) == 0 {
+			delete(t.byName, name)
+		}
+	}
+}
+
+// Delete discards the held samples that a delete covers, so that they cannot be stored later.
+func (t *Tracker) Delete(d storage.Deletion) {
+	covered := func(h *heldSample) bool { return d.Mint <= h.t && h.t <= d.Maxt }
+	for _, f := range t.families {
+		for _, m := range f.members {
+			if slices.ContainsFunc(m.held, func(h heldSample) bool { return covered(&h) }) && d.Matches(m.Labels) {
+				m.discardIf(covered, &t.effects)
+			}
+		}
+	}
+	t.finish()
+}
+
+// LowerTimes clamps all timestamps to at, after the clocks were set back. It discards the held
+// samples that are newer.
+func (t *Tracker) LowerTimes(at int64) {
+	for _, f := range t.families {
+		f.to, f.cut, f.since, f.touched = min(f.to, at), min(f.cut, at), min(f.since, at), period(at)
+		f.setTerms(nil, &t.effects)
+		for i := range f.replicas {
+			f.replicas[i].newest, f.replicas[i].lag = min(f.replicas[i].newest, at), 0
+		}
+		for _, m := range f.members {
+			if m.lastT > at {
+				m.lastT, m.lastV = at, math.NaN()
+			}
+			m.discardIf(func(h *heldSample) bool { return h.t > at }, &t.effects)
+		}
+	}
+	t.finish()
+}

@@ -1,0 +1,132 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"context"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	promstorage "github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/deucaliondb/deucalion/fsm/internal/election"
+	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/view"
+)
+
+// standbyQuerier continues the series of an overdue HA replica with the samples that deduplication
+// still holds, so that queries and alerts see no gap during a failover.
+type standbyQuerier struct {
+	promstorage.Querier
+	elections  *election.Tracker
+	mint, maxt int64
+}
+
+// Select implements storage.Querier. Only PromQL selectors, which have hints, see held samples.
+func (q standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage.SelectHints, ms ...*labels.Matcher) promstorage.SeriesSet {
+	var tails []election.Tail
+	if h != nil && h.Func != "series" && h.Limit == 0 {
+		// Held samples are read first, so that one that is being stored is found twice and not never.
+		tails = q.elections.Preview(election.Selector{
+			Matchers: ms, Start: max(h.Start, q.mint), End: min(h.End, q.maxt), Range: h.Range,
+		})
+	}
+	stored := q.Querier.Select(ctx, sorted, h, ms...)
+	if len(tails) == 0 {
+		return stored
+	}
+	return &continuedSet{SeriesSet: stored, tails: tails}
+}
+
+// continuedSet merges a sorted set of stored series with their sorted tails.
+type continuedSet struct {
+	promstorage.SeriesSet
+	tails   []election.Tail
+	next    promstorage.Series // The stored series that has been read but not returned, or nil.
+	current promstorage.Series
+	drained bool // Whether the stored series are exhausted.
+}
+
+// Next implements storage.SeriesSet.
+func (s *continuedSet) Next() bool {
+	if s.next == nil && !s.drained {
+		if s.drained = !s.SeriesSet.Next(); !s.drained {
+			s.next = s.SeriesSet.At()
+		}
+	}
+	order := 0
+	switch {
+	case s.drained && (len(s.tails) == 0 || s.Err() != nil):
+		return false
+	case s.drained:
+		order = 1
+	case len(s.tails) == 0:
+		order = -1
+	default:
+		order = labels.Compare(s.next.Labels(), s.tails[0].Labels)
+	}
+	if order < 0 {
+		s.current, s.next = s.next, nil
+		return true
+	}
+	s.current, s.tails = tailSeries(s.tails[0]), s.tails[1:]
+	if order == 0 {
+		s.current, s.next = view.Overlay(s.next, s.current), nil
+	}
+	return true
+}
+
+// At implements storage.SeriesSet.
+func (s *continuedSet) At() promstorage.Series { return s.current }
+
+func tailSeries(t election.Tail) promstorage.Series {
+	samples := make([]chunks.Sample, len(t.Samples))
+	for i, x := range t.Samples {
+		samples[i] = tailSample{x}
+	}
+	return promstorage.NewListSeries(t.Labels, samples)
+}
+
+// tailSample implements chunks.Sample. Its histograms are copies without a counter reset hint,
+// because the sender's hint refers to a sample that may not be stored.
+type tailSample struct{ x storage.Sample }
+
+func (s tailSample) T() int64            { return s.x.T }
+func (s tailSample) ST() int64           { return s.x.ST }
+func (s tailSample) F() float64          { return s.x.V }
+func (s tailSample) Copy() chunks.Sample { return s }
+
+func (s tailSample) H() *histogram.Histogram {
+	h := s.x.H.Copy()
+	h.CounterResetHint = withoutResetHint(h.CounterResetHint)
+	return h
+}
+
+func (s tailSample) FH() *histogram.FloatHistogram {
+	if s.x.H != nil {
+		return s.H().ToFloat(nil)
+	}
+	h := s.x.FH.Copy()
+	h.CounterResetHint = withoutResetHint(h.CounterResetHint)
+	return h
+}
+
+func (s tailSample) Type() chunkenc.ValueType {
+	switch {
+	case s.x.H != nil:
+		return chunkenc.ValHistogram
+	case s.x.FH != nil:
+		return chunkenc.ValFloatHistogram
+	}
+	return chunkenc.ValFloat
+}
+
+func withoutResetHint(hint histogram.CounterResetHint) histogram.CounterResetHint {
+	if hint == histogram.GaugeType {
+		return hint
+	}
+	return histogram.UnknownCounterReset
+}
