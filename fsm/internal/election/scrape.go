@@ -27,8 +27,9 @@ func (f *family) floor(r *replica) int64 {
 	case r.id == f.elected:
 		return max(f.to, f.cut)
 	case r.overlaps && !f.aligned && !f.down:
-		// A scrape right after the stored one is a copy of it, and would distort irate.
-		return f.to + max(int64(f.every)/2-1, 0)
+		// A scrape right after the stored one is a copy of it, and would distort irate. It is kept
+		// if the gap until the next one would come close to the lookback.
+		return f.to + max(min(int64(f.every), lookback-int64(f.every))/2-1, 0)
 	}
 	return f.to
 }
