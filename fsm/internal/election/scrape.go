@@ -21,17 +21,15 @@ type scrape struct {
 	complete bool // No further sample of the scrape is expected.
 }
 
-// floor returns the timestamp after which the scrapes of a replica can still be stored.
+// floor returns the timestamp after which the scrapes of a replica can still be stored. It is
+// never below cut, so every call of commit makes progress, even if it skips the scrape.
 func (f *family) floor(r *replica) int64 {
-	switch {
-	case r.id == f.elected:
-		return max(f.to, f.cut)
-	case r.overlaps && !f.aligned && !f.down:
+	if r.id != f.elected && r.overlaps && !f.aligned && !f.down {
 		// A scrape right after the stored one is a copy of it, and would distort irate. It is kept
 		// if the gap until the next one would come close to the lookback.
-		return f.to + max(min(int64(f.every), lookback-int64(f.every))/2-1, 0)
+		return max(f.to+max(min(int64(f.every), lookback-int64(f.every))/2-1, 0), f.cut)
 	}
-	return f.to
+	return max(f.to, f.cut)
 }
 
 func (f *family) nextScrape(r *replica) scrape { return f.scrapeAfter(r.id, f.floor(r)) }
