@@ -73,10 +73,11 @@ func loggedTimes(t *testing.T, f *FSM, entries [][]byte) string {
 	return strings.Join(out, " ")
 }
 
-// A standby sample survives a snapshot, is removed by a delete, and is sent to remote-write
-// endpoints once it is stored.
+// Below entry.LevelFamilies, a standby sample survives a snapshot, is removed by a delete, and
+// is sent to remote-write endpoints once it is stored.
 func TestReplicas(t *testing.T) {
-	f, l := newDedupFSM(t, 0)
+	f, l := newSingleNode(t)
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelFamilies - 1, ReplicaLabels: "replica"}))
 	out := sendAs(t, f, l, name("x"), "a0 b10 a15 b25 a30 b40")
 	require.Equal(t, 1, out.Floats, "a deduplicated sample counts as accepted")
 	require.Equal(t, "0 15 30", timesOf(t, f))
@@ -99,7 +100,7 @@ func TestReplicas(t *testing.T) {
 	require.Equal(t, digestOf(t, f), digestOf(t, g))
 
 	require.Equal(t, "0 15 30 40 55", loggedTimes(t, f, l.entries))
-	require.Equal(t, "0 15 30 40 40 55", loggedTimes(t, g, l.entries),
+	require.Equal(t, "0 15 30 40 55", loggedTimes(t, g, l.entries),
 		"g was restored from a snapshot, so it looks up the earlier samples in storage")
 
 	ld := &raftLog{leader: deleted, entries: before}

@@ -4,6 +4,8 @@
 package fsm
 
 import (
+	"cmp"
+
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/metadata"
@@ -48,6 +50,9 @@ type LogReader struct {
 	pos          uint32
 	rejected     []refusals.Run // Remaining runs of rejected positions in the entry.
 	checkStorage bool           // The rejections are unknown, so samples are looked up in storage.
+	lookupRun    uint64         // Counts the changes from known to unknown rejections.
+	wasKnown     bool           // Whether the rejections of the previous append were known.
+	err          error
 
 	known           map[uint64]*announcedSeries
 	syntheticRefs   uint64 // Number of synthetic refs assigned so far.
@@ -64,11 +69,13 @@ type announcedSeries struct {
 	labels          labels.Labels
 	metadataVersion uint64
 	meta            metadata.Metadata
+	lookedUpTo      int64  // Timestamp of the newest sample that was found in storage.
+	lookupRun       uint64 // Value of LogReader.lookupRun at that time.
 }
 
 // NewLogReader returns a LogReader that has not returned any series yet.
 func (f *FSM) NewLogReader() *LogReader {
-	return &LogReader{f: f, known: map[uint64]*announcedSeries{}}
+	return &LogReader{f: f, known: map[uint64]*announcedSeries{}, wasKnown: true}
 }
 
 // Read returns the data that an applied entry added. Entries must be passed in log order, and
@@ -86,16 +93,15 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 	}
 	v, known := r.f.refusals.Of(index)
 	r.checkStorage = !known && r.entry.Replica != ""
+	if r.wasKnown && !known {
+		r.lookupRun++
+	}
+	r.wasKnown, r.err = known, nil
 	if v.None {
 		r.out.Refused = r.entry.Len()
 		return &r.out, nil
 	}
-	// Gap fills come first, because they are older than the entry's own samples of their series.
-	for _, x := range v.Also {
-		if id, ok := r.byID(chunks.HeadSeriesRef(x.Series)); ok {
-			r.out.Add(chunks.HeadSeriesRef(id), x.Sample)
-		}
-	}
+	r.addExtras(v.Also)
 	r.pos, r.rejected, r.metadataVersion = 0, v.Refused, r.f.metadata.changes.Load()
 	r.addAccepted(&r.entry.Known, r.byID)
 	fresh := make([]uint64, len(r.entry.Series)) // Refs, assigned on first use.
@@ -105,6 +111,12 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 		}
 		return fresh[ref], true
 	})
+	if len(v.Also) > 0 {
+		r.sortByTime()
+	}
+	if r.err != nil {
+		r.f.logger.Warn("Failed to look up held samples of an HA replica for remote write", "index", index, "err", r.err)
+	}
 	return &r.out, nil
 }
 
@@ -137,9 +149,12 @@ func (r *LogReader) addAccepted(s *entry.Samples, find func(chunks.HeadSeriesRef
 		if !r.nextAccepted() || !resolve(&ref) {
 			continue
 		}
-		if r.checkStorage && !r.isStored(ref, x) {
-			r.out.Refused++
-			continue
+		if r.checkStorage {
+			if !r.isStored(ref, x) {
+				r.out.Refused++
+				continue
+			}
+			r.err = cmp.Or(r.addMissed(ref, x.T), r.err)
 		}
 		r.out.Add(ref, x)
 	}
@@ -191,7 +206,7 @@ func (r *LogReader) announce(id uint64, s *table.Series, ls labels.Labels) {
 	ref := chunks.HeadSeriesRef(id)
 	x := r.known[id]
 	if x == nil {
-		x = &announcedSeries{s: s, labels: ls}
+		x = &announcedSeries{s: s, labels: ls, lookedUpTo: storage.NoTime}
 		r.known[id] = x
 		r.out.Series = append(r.out.Series, record.RefSeries{Ref: ref, Labels: ls})
 	}

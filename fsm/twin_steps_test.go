@@ -117,7 +117,7 @@ func (w *twin) stepLowerCutoff() {
 func (w *twin) stepSettings() {
 	level := w.model.settings.MinVersion
 	if w.chance(20) {
-		level = entry.Level // As if the last node had been upgraded.
+		level = twinLevel // As if the last node had been upgraded.
 	}
 	w.settings(entry.Settings{
 		MinVersion:       level,

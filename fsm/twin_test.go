@@ -32,6 +32,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
+// twinLevel is the newest log format level that the model implements. The next one only changes HA
+// deduplication, which TestElectionIsDeterministic covers.
+const twinLevel = entry.LevelFamilies - 1
+
 // TestTwin is a model-based test. It applies the same random log to a simple model and to several
 // state machines, which freeze, flush, compact, clean up tombstones, crash, restart and install
 // each other's snapshots at different times. Some are queried concurrently. The results of all
@@ -243,7 +247,7 @@ func between[N int | int64 | uint64](w *twin, from, to N) N {
 func oneOf[V any](w *twin, all []V) V { return all[w.rng.IntN(len(all))] }
 
 func (w *twin) run(entries int) {
-	w.settings(entry.Settings{MaxExemplars: 50, ClusterID: "twin", MinVersion: oneOf(w, []uint32{0, entry.Level})})
+	w.settings(entry.Settings{MaxExemplars: 50, ClusterID: "twin", MinVersion: oneOf(w, []uint32{0, twinLevel})})
 	for i := range entries {
 		w.step()
 		for _, r := range w.replicas {

@@ -14,15 +14,18 @@ import (
 )
 
 // ExtraSample is a sample that was stored while applying an entry, but is not part of that entry.
-// It is a standby sample from an earlier entry that fills a gap. See package pairs.
+// HA deduplication has held it since an earlier entry.
 type ExtraSample struct {
 	Series uint64 // Series ID.
 	storage.Sample
 }
 
-// maxRefusals limits the total number of runs and extra samples in a Log. That is 8 MiB of runs,
-// plus as much again in overhead if every entry has only one.
-const maxRefusals = 1 << 20
+// maxRefusals limits the total number of runs in a Log. That is 8 MiB, plus as much again in
+// overhead if every entry has only one. An extra sample takes the memory of extraSize runs.
+const (
+	maxRefusals = 1 << 20
+	extraSize   = 6
+)
 
 // Log holds the Refusals of the most recent append entries. The apply goroutine writes it. Safe for
 // concurrent use.
@@ -49,7 +52,7 @@ func (v Refusals) size() int {
 	if v.None {
 		return 1
 	}
-	return len(v.Refused) + len(v.Also)
+	return len(v.Refused) + extraSize*len(v.Also)
 }
 
 // Add records the outcome of the entry at index. none means that the whole entry was rejected, also

@@ -1,0 +1,331 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+	promstorage "github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// scriptSeries are the series that a script can name.
+var scriptSeries = map[string]labels.Labels{
+	"x":       labels.FromStrings("__name__", "x"),
+	"total":   labels.FromStrings("__name__", "x_total"),
+	"up":      labels.FromStrings("__name__", "up"),
+	"rule":    labels.FromStrings("__name__", "job:x:increase1h"),
+	"low":     labels.FromStrings("__name__", "d_bucket", "le", "1"),
+	"low3":    labels.FromStrings("__name__", "d_bucket", "le", "1.0"),
+	"mid":     labels.FromStrings("__name__", "d_bucket", "le", "5"),
+	"inf":     labels.FromStrings("__name__", "d_bucket", "le", "+Inf"),
+	"sum":     labels.FromStrings("__name__", "d_sum"),
+	"pending": labels.FromStrings("__name__", "ALERTS", "alertstate", "pending"),
+	"firing":  labels.FromStrings("__name__", "ALERTS", "alertstate", "firing"),
+}
+
+// play writes one entry for each word of script. "a30:low,inf=5" is a scrape of two series by
+// replica a at second 30. The value defaults to the time, and "s" is a stale marker. The replica "-"
+// is a writer without a replica label. It returns the number of rejected samples.
+func play(t *testing.T, f *FSM, l *raftLog, script string) (rejected int) {
+	t.Helper()
+	for word := range strings.FieldsSeq(script) {
+		when, rest, _ := strings.Cut(word[1:], ":")
+		names, text, hasValue := strings.Cut(rest, "=")
+		var at, v float64
+		_, err := fmt.Sscan(when, &at)
+		require.NoError(t, err)
+		switch {
+		case !hasValue:
+			v = at
+		case text == "s":
+			v = math.Float64frombits(value.StaleNaN)
+		default:
+			_, err = fmt.Sscan(text, &v)
+			require.NoError(t, err)
+		}
+		n := 0
+		out := commit(t, f, l, func(b *Batch) {
+			b.SetReplica(strings.Trim(word[:1], "-"))
+			for name := range strings.SplitSeq(names, ",") {
+				b.Series(scriptSeries[name])
+				b.Add(storage.Sample{T: base + int64(at*1000), V: v})
+				n++
+			}
+		})
+		rejected += n - out.Floats
+	}
+	return rejected
+}
+
+// seen formats the samples of a script series in the notation of play. With a time, it includes the
+// held samples that a PromQL query at that second would see.
+func seen(t *testing.T, f *FSM, name string, at int64) string {
+	t.Helper()
+	q, err := f.Querier(0, math.MaxInt64)
+	require.NoError(t, err)
+	defer q.Close()
+	var hints *promstorage.SelectHints
+	if at > 0 {
+		hints = &promstorage.SelectHints{Start: base - 3600_000, End: base + at*1000}
+	}
+	var ms []*labels.Matcher
+	scriptSeries[name].Range(func(l labels.Label) { ms = append(ms, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value)) })
+	var out []string
+	set := q.Select(t.Context(), true, hints, ms...)
+	for set.Next() {
+		for it := set.At().Iterator(nil); it.Next() != chunkenc.ValNone; {
+			ms, v := it.At()
+			switch second := float64(ms-base) / 1000; {
+			case value.IsStaleNaN(v):
+				out = append(out, fmt.Sprint(second, "=s"))
+			case v == second:
+				out = append(out, fmt.Sprint(second))
+			default:
+				out = append(out, fmt.Sprint(second, "=", v))
+			}
+		}
+	}
+	require.NoError(t, set.Err())
+	return strings.Join(out, " ")
+}
+
+// steady returns the script of replicas a and b scraping at offsets 0 and 8 from one second up to
+// another.
+func steady(from, to int, a, b string) (script string) {
+	for at := from; at <= to; at += 15 {
+		if a != "" {
+			script += fmt.Sprintf(" a%d:%s", at, a)
+		}
+		if b != "" {
+			script += fmt.Sprintf(" b%d:%s", at+8, b)
+		}
+	}
+	return script + " "
+}
+
+func TestElection(t *testing.T) {
+	const histogram = "low,inf"
+	// Another writer advances the clock, which drives the sweeps.
+	const timePasses = " -100:x -130:x -160:x -190:x -220:x -400:x -430:x"
+	for name, c := range map[string]struct {
+		script string
+		want   map[string]string
+	}{
+		"no failback": {
+			steady(0, 30, "x", "x") + steady(45, 75, "", "x") + steady(90, 105, "x", "x"),
+			map[string]string{"x": "0 15 30 38 53 68 83 98 113"},
+		},
+		"a missed scrape is filled": {
+			steady(0, 30, "x", "x") + "b53:x a60:x b68:x",
+			map[string]string{"x": "0 15 30 38 53 68"},
+		},
+		"a crash leaves no partial histogram": {
+			steady(0, 30, histogram, histogram) + "a45:low" + steady(45, 60, "", histogram),
+			map[string]string{"low": "0 15 30 38 53 68", "inf": "0 15 30 38 53 68"},
+		},
+		"a slow queue delays the whole scrape": {
+			steady(0, 30, histogram, histogram) + "a45:low b53:low,inf a45:inf",
+			map[string]string{"low": "0 15 30 45", "inf": "0 15 30 45"},
+		},
+		"a lone sender is not held": {
+			steady(0, 15, histogram, "") + "a30:low a45:low a30:inf",
+			map[string]string{"low": "0 15 30 45", "inf": "0 15 30"},
+		},
+		"a late queue completes its scrapes after a takeover": {
+			steady(0, 15, histogram, "") + "a30:low a45:low" + steady(60, 75, "", histogram) + "a30:inf a45:inf",
+			map[string]string{"low": "0 15 30 45 68 83", "inf": "0 15 30 45 68 83"},
+		},
+		"a counter does not go back": {
+			steady(0, 15, "total", "total") + "a30:total=39" + steady(30, 60, "", "total"),
+			map[string]string{"total": "0 15 30=39 53 68"},
+		},
+		"a reset at the takeover is kept": {
+			steady(0, 30, "total", "") + "b23:total b38:total=1 b53:total=2 b68:total=3",
+			map[string]string{"total": "0 15 30 38=1 53=2 68=3"},
+		},
+		"up follows a lagging replica": {
+			steady(0, 15, "up=1", "up=1") + "a30:up=0 a45:up=0 a60:up=0 b38:up=1 a75:up=0 b53:up=1",
+			map[string]string{"up": "0=1 15=1 23=1 38=1 53=1"},
+		},
+		"up is 0 once both agree": {
+			steady(0, 15, "up=1", "up=1") + "a30:up=0 b38:up=0 a45:up=0",
+			map[string]string{"up": "0=1 15=1 30=0 45=0"},
+		},
+		"the survivor's marker": {
+			steady(0, 30, "total", "total") + "b53:total=s" + timePasses,
+			map[string]string{"total": "0 15 30 38 53=s"},
+		},
+		"the survivor's marker precedes the last sample": {
+			steady(0, 15, "total", "total") + "b38:total=s a30:total a45:total" + timePasses,
+			map[string]string{"total": "0 15 30 45 58.5=s"},
+		},
+		"a restart without a gap": {
+			"a0:rule=100 b0:rule=100 a60:rule=100 b60:rule=100 a120:rule=3 b120:rule=100 a180:rule=6 b180:rule=100",
+			map[string]string{"rule": "0=100 60=100 120=100 180=100"},
+		},
+		"a recorded value that falls on both": {
+			"a0:rule=100 b0:rule=100 a60:rule=3 b60:rule=4 a120:rule=3",
+			map[string]string{"rule": "0=100 60=3 120=3"},
+		},
+		"firing outranks pending": {
+			"a0:pending=1 b0:firing=1 a30:pending=1 b30:firing=1 a60:pending=1 b60:firing=1",
+			map[string]string{"pending": "0=1 30=s", "firing": "30=1 60=1"},
+		},
+		"two spellings of a bound": {
+			steady(0, 30, histogram, "low3,inf") + steady(45, 60, "", "low3,inf"),
+			map[string]string{"low": "0 15 30 38=s", "low3": "38 53 68", "inf": "0 15 30 38 53 68"},
+		},
+		"a series that only the standby sends": {
+			steady(0, 135, histogram, "low,inf,sum"),
+			map[string]string{"sum": "8 23 38 53 68 83 98 113 128 143"},
+		},
+		"a new name for every sample": {
+			"a0:total b60:total c120:total d180:total e240:total f300:total g360:total h420:total i480:total j540:total" +
+				" -600:x -700:x -1200:x -1300:x -1800:x",
+			map[string]string{"total": "0 60 120 180 240 300 360 420 480 540"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, l := newDedupFSM(t, 0)
+			require.Zero(t, play(t, f, l, c.script), "rejected samples")
+			for series, want := range c.want {
+				require.Equal(t, want, seen(t, f, series, 0), series)
+			}
+		})
+	}
+}
+
+func TestQueriesSeeHeldSamples(t *testing.T) {
+	f, l := newDedupFSM(t, 0)
+	play(t, f, l, steady(0, 30, "low,inf", "low,inf")+"a45:low b53:low,inf")
+	require.Equal(t, "0 15 30", seen(t, f, "low", 50), "the elected replica is not overdue yet")
+	require.Equal(t, "0 15 30 38 53", seen(t, f, "low", 55))
+	require.Equal(t, "0 15 30 38 53", seen(t, f, "inf", 55))
+	require.Equal(t, "0 15 30", seen(t, f, "low", 0), "a query stores nothing")
+}
+
+func TestLevelChangeKeepsStandbySamples(t *testing.T) {
+	f, l := newSingleNode(t)
+	settings := entry.Settings{MinVersion: entry.LevelFamilies - 1, ReplicaLabels: "replica"}
+	l.apply(t, entry.EncodeSettings(settings))
+	play(t, f, l, steady(0, 30, "low,inf", "low,inf"))
+	settings.MinVersion = entry.LevelFamilies
+	l.apply(t, entry.EncodeSettings(settings))
+	require.Equal(t, int64(2), f.Replicas()[0].Held)
+	require.Zero(t, play(t, f, l, steady(45, 60, "", "low,inf")))
+	require.Equal(t, "0 15 30 38 53 68", seen(t, f, "low", 0))
+	require.Equal(t, "0 15 30 38 53 68", seen(t, f, "inf", 0))
+}
+
+// A node that has restored a snapshot does not know which entry stored a held sample.
+func TestLogReaderFindsHeldSamples(t *testing.T) {
+	f, l := newDedupFSM(t, 0)
+	play(t, f, l, steady(0, 15, "low,inf", "low,inf")+"a30:low")
+	read := len(l.entries)
+	play(t, f, l, "a30:inf a45:low a45:inf")
+	r := newFSM(t, persist(t, f)).NewLogReader()
+	got := map[uint64][]int64{}
+	for i := read; i < len(l.entries); i++ {
+		added, err := r.Read(uint64(i+1), l.entries[i])
+		require.NoError(t, err)
+		for _, x := range added.Floats {
+			got[uint64(x.Ref)] = append(got[uint64(x.Ref)], (x.T-base)/1000)
+		}
+	}
+	require.Equal(t, map[uint64][]int64{1: {30, 45}, 2: {15, 30, 45}}, got)
+}
+
+// TestElectionIsDeterministic applies disorderly logs, which no real sender would produce, to a
+// state machine and to one that keeps being restored from its own snapshots.
+func TestElectionIsDeterministic(t *testing.T) {
+	for _, seed := range testseed.List(t, "DEUCALION_ELECTION_SEED", envInt("DEUCALION_ELECTION_RUNS", 3)) {
+		rnd := rand.New(rand.NewPCG(seed, 0))
+		f, l := newSingleNode(t)
+		g := newFSM(t, "")
+		settings := entry.Settings{MinVersion: entry.LevelFamilies - 1, ReplicaLabels: "replica"}
+		l.apply(t, entry.EncodeSettings(settings))
+		now := base
+		for step := range 3000 {
+			now += rnd.Int64N(4000)
+			switch k := rnd.IntN(1000); {
+			case step == 200, step > 200 && k < 3:
+				settings.MinVersion, settings.OutOfOrderWindow = entry.Level, time.Duration(rnd.IntN(2))*time.Hour
+				l.apply(t, entry.EncodeSettings(settings))
+			case k < 6:
+				l.apply(t, entry.EncodeDelete(entry.Delete{Selectors: [][]*labels.Matcher{{everything}}, Mint: now - 20_000, Maxt: now}))
+			case k < 9:
+				l.apply(t, entry.EncodeForget(entry.Forget{Before: now - rnd.Int64N(60_000)}))
+			case k < 10:
+				now -= 600_000
+				l.apply(t, entry.EncodeClockBack(now))
+			case k < 13:
+				now += rnd.Int64N(900_000)
+			case k < 15:
+				l.catchUp(g)
+				require.NoError(t, g.Restore(persist(t, g)))
+			default:
+				commit(t, f, l, func(b *Batch) { drawReplicaSamples(rnd, b, now) })
+			}
+		}
+		l.catchUp(g)
+		require.Equal(t, digestOf(t, f), digestOf(t, g), "seed %d", seed)
+		require.Equal(t, f.Replicas(), g.Replicas(), "seed %d", seed)
+
+		// Nothing may remain once the series are gone.
+		l.apply(t, entry.EncodeForget(entry.Forget{Before: now + 3600_000}))
+		for i := range int64(5) {
+			now += 1800_000
+			commit(t, f, l, func(b *Batch) {
+				b.Series(name("clock"))
+				b.Add(storage.Sample{T: now + i, V: 1})
+			})
+			l.apply(t, entry.EncodeForget(entry.Forget{Before: now + 3600_000}))
+		}
+		require.Zero(t, f.table.Load().PairBytes(), "seed %d", seed)
+		for _, r := range f.Replicas() {
+			require.Zero(t, r.Held, "seed %d", seed)
+		}
+	}
+}
+
+func drawReplicaSamples(rnd *rand.Rand, b *Batch, now int64) {
+	replica := string(rune('a' + rnd.IntN(2)))
+	switch k := rnd.IntN(100); {
+	case k < 1:
+		replica = ""
+	case k < 8:
+		replica = string(rune('a' + rnd.IntN(12)))
+	}
+	b.SetReplica(replica)
+	at := now/15_000*15_000 - 15_000*rnd.Int64N(2)*rnd.Int64N(2)*rnd.Int64N(12) + 7000*rnd.Int64N(2)
+	for _, name := range entry.SortedKeys(scriptSeries) {
+		x := storage.Sample{T: at, V: float64(rnd.IntN(4))}
+		switch k := rnd.IntN(20); {
+		case k < 10:
+			continue
+		case k == 10:
+			x.V = math.Float64frombits(value.StaleNaN)
+		case k == 11:
+			x.H = &histogram.Histogram{Count: uint64(x.V), ZeroCount: uint64(x.V)}
+		case k == 12:
+			x.ST = base
+		}
+		b.Series(scriptSeries[name])
+		b.Add(x)
+	}
+}
