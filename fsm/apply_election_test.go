@@ -159,7 +159,7 @@ func TestElection(t *testing.T) {
 			map[string]string{"total": "0 15 30 38=1 53=2 68=3"},
 		},
 		"up follows a lagging replica": {
-			steady(0, 15, "up=1", "up=1") + "a30:up=0 a45:up=0 a60:up=0 b38:up=1 a75:up=0 b53:up=1",
+			steady(0, 15, "up=1", "up=1") + "a30:up=0 a45:up=0 b38:up=1 a60:up=0 a75:up=0 b53:up=1",
 			map[string]string{"up": "0=1 15=1 23=1 38=1 53=1"},
 		},
 		"up is 0 once both agree": {
@@ -219,17 +219,27 @@ func TestQueriesSeeHeldSamples(t *testing.T) {
 	require.Equal(t, "0 15 30", seen(t, f, "low", 0), "a query stores nothing")
 }
 
-func TestLevelChangeKeepsStandbySamples(t *testing.T) {
-	f, l := newSingleNode(t)
-	settings := entry.Settings{MinVersion: entry.LevelFamilies - 1, ReplicaLabels: "replica"}
-	l.apply(t, entry.EncodeSettings(settings))
-	play(t, f, l, steady(0, 30, "low,inf", "low,inf"))
-	settings.MinVersion = entry.LevelFamilies
-	l.apply(t, entry.EncodeSettings(settings))
-	require.Equal(t, int64(2), f.Replicas()[0].Held)
-	require.Zero(t, play(t, f, l, steady(45, 60, "", "low,inf")))
-	require.Equal(t, "0 15 30 38 53 68", seen(t, f, "low", 0))
-	require.Equal(t, "0 15 30 38 53 68", seen(t, f, "inf", 0))
+func TestElectionAfterLevelChange(t *testing.T) {
+	const both = "low,inf"
+	for name, c := range map[string]struct{ before, after, want string }{
+		"before a failover": {steady(0, 30, both, both), steady(45, 60, "", both), "0 15 30 38 53 68"},
+		"during a failover": {steady(0, 30, both, both) + "b53:inf", "b53:low b68:low,inf", "0 15 30 38 53 68"},
+		"during a scrape":   {steady(0, 15, both, both) + "a30:low", "a30:inf b38:low,inf a45:low,inf", "0 15 30 45"},
+		"the first scrape":  {"a0:low b8:low", "a0:inf b8:inf" + steady(15, 30, both, both), "0 15 30"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, l := newSingleNode(t)
+			settings := entry.Settings{MinVersion: entry.LevelFamilies - 1, ReplicaLabels: "replica"}
+			l.apply(t, entry.EncodeSettings(settings))
+			play(t, f, l, c.before)
+			settings.MinVersion = entry.LevelFamilies
+			l.apply(t, entry.EncodeSettings(settings))
+			require.Zero(t, play(t, f, l, c.after))
+			require.Equal(t, c.want, seen(t, f, "low", 0))
+			require.Equal(t, c.want, seen(t, f, "inf", 0))
+			require.Equal(t, int64(2), f.Replicas()[0].Held+f.Replicas()[1].Held)
+		})
+	}
 }
 
 // A node that has restored a snapshot does not know which entry stored a held sample.

@@ -29,6 +29,9 @@ func (f *family) momentAt(now int64) moment {
 // observe processes a sample of a member.
 func (f *family) observe(m *Member, h heldSample, clock int64, e *effects) Verdict {
 	f.hear(&h, clock, e)
+	if m.lastT < f.to {
+		f.storeOwed(m, h.t, e)
+	}
 	verdict := Standby
 	switch {
 	case h.by == m.guest && h.by != f.elected && h.t > m.lastT:

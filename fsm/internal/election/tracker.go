@@ -4,7 +4,6 @@
 package election
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -168,32 +167,6 @@ func (m *Member) HasSenior(by pairs.Replica) bool {
 		}
 	}
 	return false
-}
-
-// Inherit adds the state that a series had under the rule of package pairs to its new member.
-func (t *Tracker) Inherit(m *Member, p *pairs.Pair, clock int64) {
-	f, e := m.family, t.begin()
-	defer t.finish()
-	holder := cmp.Or(p.Holder, p.Newest, p.Last)
-	known := func(id pairs.Replica) bool { return f.replica(id) != nil || len(f.replicas) < maxReplicas }
-	if f.elected == 0 || m.lastT < f.cut {
-		f.cut = m.lastT
-	}
-	if m.by, m.trust = p.Holder, 1; known(holder) && m.lastT != storage.NoTime {
-		h := heldSample{t: m.lastT, by: holder, quality: sound}
-		if p.Holder == 0 {
-			h.quality, h.stale = lost, true
-		}
-		f.hear(&h, clock, e)
-	}
-	if p.Spare.By != 0 && known(p.Spare.By) {
-		h := m.describe(p.Spare.Sample, p.Spare.By)
-		f.hear(&h, clock, e)
-		m.hold(h, e)
-		f.replica(h.by).overlaps = true
-	}
-	f.to, f.since = max(f.to, m.lastT), max(f.since, min(p.Since, m.lastT))
-	f.every, f.down, f.touched = cmp.Or(p.Every, f.every), f.down && p.Holder == 0, period(clock)
 }
 
 // Remove forgets a series and its held samples.

@@ -1,0 +1,58 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"cmp"
+
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// Inherit adds the state that a series had under the rule of package pairs to its new member.
+//
+// The level may change in the middle of a scrape or of a failover, so the members of a family can
+// disagree. The replica of the most advanced member is elected, with a term that begins early
+// enough for the other members to catch up.
+func (t *Tracker) Inherit(m *Member, p *pairs.Pair, clock int64) {
+	f, e := m.family, t.begin()
+	defer t.finish()
+	fits := func(id pairs.Replica) bool { return f.replica(id) != nil || len(f.replicas) < maxReplicas }
+	holder, first := cmp.Or(p.Holder, p.Newest, p.Last), f.elected == 0
+	m.by, m.trust = p.Holder, 1
+	if fits(holder) {
+		h := heldSample{t: m.lastT, by: holder, quality: sound}
+		if p.Holder == 0 {
+			h.quality, h.stale = lost, true
+		}
+		f.hear(&h, clock, e)
+		if m.lastT > f.to {
+			f.elected = holder
+		}
+	}
+	if p.Spare.By != 0 && fits(p.Spare.By) {
+		h := m.describe(p.Spare.Sample, p.Spare.By)
+		f.hear(&h, clock, e)
+		f.replica(h.by).overlaps = true
+		// The old rule also uses a spare to remember the time of a stored sample, without a value.
+		if h.t > m.lastT {
+			m.hold(h, e)
+		}
+	}
+	if m.lastT != storage.NoTime && (first || p.Holder != 0 && m.lastT <= f.cut) {
+		f.cut = m.lastT - 1
+	}
+	f.to, f.since = max(f.to, m.lastT), max(f.since, min(p.Since, m.lastT))
+	f.every, f.down, f.touched = cmp.Or(p.Every, f.every), f.down && p.Holder == 0, period(clock)
+}
+
+// storeOwed stores the held samples of m before t that belong to scrapes which are already stored.
+// Only inherited state has such samples.
+func (f *family) storeOwed(m *Member, t int64, e *effects) {
+	for _, h := range m.held {
+		if m.lastT < h.t && h.t < t && h.t <= f.to && f.ownerAt(h.t) == h.by {
+			m.store(h, e)
+		}
+	}
+}
