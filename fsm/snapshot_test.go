@@ -4,6 +4,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -338,10 +339,10 @@ func TestSnapshotManySeries(t *testing.T) {
 // described by testdata/snapshot-pairs.txt. For a new version, -update adds a directory; the
 // existing ones must not change.
 const (
-	snapshotDirs  = "testdata/snapshot-v%d"
-	snapshotText  = "testdata/snapshot.txt"
-	snapshotPairs = "testdata/snapshot-pairs.txt"
-	firstPairs    = 4
+	snapshotDirs     = "testdata/snapshot-v%d"
+	snapshotText     = "testdata/snapshot.txt"
+	snapshotPairs    = "testdata/snapshot-pairs.txt"
+	snapshotFamilies = "testdata/snapshot-families.txt"
 )
 
 // formatFSM returns a state machine with every type of sample and table, and two blocks, one of
@@ -411,14 +412,21 @@ func TestSnapshotFormats(t *testing.T) {
 	f, _ := formatFSM(t)
 	paired, l := formatFSM(t)
 	sendAs(t, paired, l, name("paired"), "a1300 b1305 a1315 b1320") // Replica b is the standby.
+	elected, l := formatFSM(t)
+	settings := elected.Settings()
+	settings.MinVersion = entry.LevelFamilies
+	l.apply(t, entry.EncodeSettings(settings))
+	// A failover, a partial scrape, and a series that only the standby sends.
+	play(t, elected, l, steady(1200, 1230, "low,inf,total", "low,inf,total")+steady(1245, 1260, "", "low,inf,total")+
+		"a1275:low,inf,sum b1283:low a1275:total=s")
 	if *update {
 		dir := fmt.Sprintf(snapshotDirs, snapshot.Version)
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-			require.NoError(t, os.CopyFS(dir, os.DirFS(persist(t, paired))))
+			require.NoError(t, os.CopyFS(dir, os.DirFS(persist(t, elected))))
 		}
 	}
 	texts := map[string]string{}
-	for file, f := range map[string]*FSM{snapshotText: f, snapshotPairs: paired} {
+	for file, f := range map[string]*FSM{snapshotText: f, snapshotPairs: paired, snapshotFamilies: elected} {
 		now := stateText(t, f) // Freezes the memtable.
 		if *update {
 			require.NoError(t, os.WriteFile(file, []byte(now), 0o666))
@@ -430,10 +438,7 @@ func TestSnapshotFormats(t *testing.T) {
 	}
 	for v := 1; v <= snapshot.Version; v++ {
 		t.Run(fmt.Sprint("version ", v), func(t *testing.T) {
-			want := texts[snapshotText]
-			if v >= firstPairs {
-				want = texts[snapshotPairs]
-			}
+			want := texts[cmp.Or(map[int]string{4: snapshotPairs, 5: snapshotFamilies}[v], snapshotText)]
 			dir := t.TempDir() // Copy the snapshot, because hard links cannot cross file systems.
 			require.NoError(t, os.CopyFS(dir, os.DirFS(fmt.Sprintf(snapshotDirs, v))))
 			m, err := snapshot.ReadManifest(dir)

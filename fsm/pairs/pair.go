@@ -1,8 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pairs implements HA deduplication. It builds one series from the samples of several
-// senders that observe the same target, usually the replicas of a Prometheus HA pair.
+// Package pairs tracks the senders that observe the same targets, usually the replicas of a
+// Prometheus HA pair. It also implements HA deduplication for the log format levels 8 to 10, which
+// must not change because old entries are replayed with it. Later levels use package
+// fsm/internal/election.
 //
 // Replicas scrape at different offsets, so for each series only the samples of one of them, the
 // elected replica, are stored. The newest sample of another replica is kept aside as the standby

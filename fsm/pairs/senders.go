@@ -27,8 +27,8 @@ type Senders struct {
 	byName   map[string]*ReplicaInfo
 	byNumber map[Replica]*ReplicaInfo
 	last     Replica // The last number assigned. Numbers are never reused.
-	// standBy is true for replicas whose latest samples were mostly deduplicated. It is a hint for
-	// proposers, and not part of the replicated state.
+	// standBy is true for one replica of each pair. It is a hint for proposers, and not part of the
+	// replicated state.
 	standBy map[string]bool
 }
 
@@ -63,7 +63,7 @@ func (s *Senders) Observe(name string, newest int64) Sender {
 	}}
 }
 
-// SetStandby records whether the latest samples of the named replica were mostly deduplicated.
+// SetStandby records whether the named replica is the second one of its pair.
 func (s *Senders) SetStandby(name string, leftOut bool) {
 	if s.IsStandby(name) == leftOut {
 		return
