@@ -15,6 +15,11 @@ func WithLatestOnly(ctx context.Context) context.Context {
 	return context.WithValue(ctx, newestKey{}, true)
 }
 
+// WithoutLatestOnly undoes WithLatestOnly.
+func WithoutLatestOnly(ctx context.Context) context.Context {
+	return context.WithValue(ctx, newestKey{}, nil)
+}
+
 // LatestOnly reports whether ctx is derived from WithLatestOnly.
 func LatestOnly(ctx context.Context) bool { return ctx.Value(newestKey{}) != nil }
 
