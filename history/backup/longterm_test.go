@@ -182,7 +182,7 @@ func TestRestoreDeduplicatesPairs(t *testing.T) {
 	s.upload(0, samples{"m": {2, 4, 6, 14, 16}, "gone": {2}}, nil, "replica", "A")
 	s.upload(0, samples{"m": {3, 5, 7, 9, 11, 13, 15}, "only_b": {3}}, nil, "replica", "B")
 	s.record("a", 1, 300, deleted("gone", 90))
-	want := samples{"m": {2, 4, 6, 9, 11, 14, 16}, "only_b": {3}}
+	want := samples{"m": {2, 4, 6, 9, 11, 13, 14, 16}, "only_b": {3}}
 	s.requireRestored(want, Restore{})
 	s.requireRestored(samples{"m": {2, 4, 6, 14, 16}}, Restore{Labels: labels.FromStrings("cluster", "eu", "replica", "A")})
 

@@ -121,17 +121,13 @@ func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) 
 // any samples.
 func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt int64) (found bool, err error) {
 	mint := parts[0].mint
-	var qs []storage.Querier // In order of precedence.
+	var qs rankedQuerier
 	var open []io.Closer
 	defer func() {
 		for _, c := range slices.Backward(open) {
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	if m.store != nil {
-		q := m.store.Querier(m.pairs, mint, maxt, true)
-		qs, open = append(qs, q), append(open, q)
-	}
 	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b blockRange) int {
 		return cmp.Compare(a.rank(), b.rank())
 	}) {
@@ -147,17 +143,32 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 		if err != nil {
 			return false, err
 		}
-		qs, open = append(qs, q), append(open, q)
+		qs.parts, open = append(qs.parts, q), append(open, q)
+	}
+	if m.store != nil {
+		stored := rankedQuerier{storage.NoopQuerier(), slices.Clone(qs.parts)}
+		q := m.store.ReplicaQuerier(m.pairs, storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return stored, nil }), mint, maxt)
+		qs.parts, open = append(qs.parts, q), append(open, q)
 	}
 	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: parts[0].block.ULID, MinTime: mint, MaxTime: maxt + 1},
 		func() storage.SeriesSet {
-			var sets []storage.SeriesSet
-			for i, q := range qs {
-				sets = append(sets, rankedSet{q.Select(ctx, true, nil, everySeries), i})
-			}
-			return view.NonEmpty(view.WithoutStartTimestamps(storage.NewMergeSeriesSet(sets, 0, overlayByRank)), 0)
+			return view.NonEmpty(view.WithoutStartTimestamps(qs.Select(ctx, true, nil, everySeries)), 0)
 		})
 	return meta.Stats.NumSamples > 0, err
+}
+
+// rankedQuerier merges the series of queriers. At equal timestamps, the earlier querier wins.
+type rankedQuerier struct {
+	storage.Querier // Handles all calls except Select.
+	parts           []storage.Querier
+}
+
+func (q rankedQuerier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	var sets []storage.SeriesSet
+	for i, part := range q.parts {
+		sets = append(sets, rankedSet{part.Select(ctx, true, h, ms...), i})
+	}
+	return storage.NewMergeSeriesSet(sets, 0, overlayByRank)
 }
 
 // rankedSet tags its series with a rank, because Prometheus passes them to the merge function in

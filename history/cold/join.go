@@ -18,11 +18,6 @@ func join(first, second storage.Querier, combine combineFunc) storage.Querier {
 	return storage.NewMergeQuerier([]storage.Querier{tagQuerier{first, true}, tagQuerier{second, false}}, nil, combine.merge)
 }
 
-// joinSets is join for sorted series sets.
-func joinSets(first, second storage.SeriesSet, combine combineFunc) storage.SeriesSet {
-	return storage.NewMergeSeriesSet([]storage.SeriesSet{tagSet{first, true}, tagSet{second, false}}, 0, combine.merge)
-}
-
 type combineFunc func(first, second storage.Series) storage.Series
 
 func (f combineFunc) merge(both ...storage.Series) storage.Series {

@@ -32,6 +32,8 @@ type queryPlan struct {
 	// disjoint reports that the blocks are only read before Catalog.Kept, where local storage
 	// starts.
 	disjoint bool
+	// dedup reports that the blocks of HA replicas must be deduplicated. They are then not in blocks.
+	dedup    bool
 	warnings []string
 }
 
@@ -50,20 +52,20 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 			return p, errors.New(p.warnings[0])
 		}
 	}
+	if from, to := replicaRange(c.Blocks, p.mint, p.maxt); from <= to {
+		p.dedup = needsDedup(c.Blocks, from, to, s.localStart(c))
+	}
 	for _, b := range c.Blocks {
-		// The blocks of an HA pair are read a little beyond the range, see selectReplicas.
-		near := b.Replica != "" && b.Overlaps(widen(p.mint, p.maxt))
-		if !near && !b.Overlaps(p.mint, p.maxt) || b.Mirrored() && max(b.MinTime, p.mint) >= c.Kept {
+		if p.dedup && isReplica(b) || !b.Overlaps(p.mint, p.maxt) || b.Mirrored() && max(b.MinTime, p.mint) >= c.Kept {
 			continue
 		}
 		p.blocks = append(p.blocks, b)
 		p.disjoint = p.disjoint && (b.Mirrored() || b.MaxTime <= c.Kept)
 	}
 	switch {
-	case s.Disabled != "" && len(p.blocks) > 0:
-		p.blocks, p.warnings = nil, append(p.warnings, s.Disabled)
-	case p.disjoint && len(p.blocks) > 0:
-		p.maxt = min(p.maxt, c.Kept-1)
+	case s.Disabled != "" && (len(p.blocks) > 0 || p.dedup):
+		p.blocks, p.dedup, p.warnings = nil, false, append(p.warnings, s.Disabled)
+	case p.disjoint:
 	case slices.ContainsFunc(p.blocks, func(b catalog.Block) bool { return b.Imported && b.MaxTime > c.Cutoff }):
 		p.imports = slices.DeleteFunc(slices.Clone(p.blocks), func(b catalog.Block) bool { return !b.Imported })
 		p.blocks = slices.DeleteFunc(p.blocks, func(b catalog.Block) bool { return b.Imported })
@@ -71,27 +73,37 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 	return p, nil
 }
 
+// localStart returns the time before which local storage has no samples.
+func (s *Samples) localStart(c catalog.Catalog) int64 {
+	if s.Oldest == nil {
+		return c.Kept
+	}
+	return max(c.Kept, s.Oldest())
+}
+
 // execute returns a querier for local storage and the blocks of a plan.
 func (s *Samples) execute(p queryPlan, q storage.Querier) storage.Querier {
-	remote := func(blocks []catalog.Block) storage.Querier {
-		local := p.catalog.Kept
-		if s.Oldest != nil {
-			local = max(local, s.Oldest())
-		}
+	remote := func(blocks []catalog.Block, maxt int64) *querier {
 		return &querier{
-			store: s.Store, catalog: p.catalog, blocks: blocks, mint: p.mint, maxt: p.maxt, exact: s.Exact,
-			partial: !s.Exact && p.mint >= local, partialLabels: !s.Exact && p.mint < unbounded,
+			store: s.Store, catalog: p.catalog, blocks: blocks, mint: p.mint, maxt: maxt, exact: s.Exact,
+			partial: s.partial || !s.Exact && p.mint >= s.localStart(p.catalog), partialLabels: !s.Exact && p.mint < unbounded,
 		}
 	}
-	switch {
+	switch kept := p.catalog.Kept; {
 	case len(p.blocks) == 0:
 	case p.disjoint:
-		q = join(remote(p.blocks), q, func(old, local storage.Series) storage.Series { return sequence{old, local, p.catalog.Kept} })
+		q = join(remote(p.blocks, min(p.maxt, kept-1)), q, func(old, local storage.Series) storage.Series { return sequence{old, local, kept} })
 	default:
-		q = join(remote(p.blocks), q, view.Overlay)
+		q = join(remote(p.blocks, p.maxt), q, view.Overlay)
 	}
 	if len(p.imports) > 0 {
-		q = join(q, remote(p.imports), view.Overlay)
+		q = join(q, remote(p.imports, p.maxt), view.Overlay)
+	}
+	if p.dedup {
+		blocks := remote(nil, p.maxt)
+		stored := s.only(func(b catalog.Block) bool { return !isReplica(b) })
+		stored.partial = blocks.partial
+		q = join(q, newReplicaQuerier(blocks, stored), view.Overlay)
 	}
 	if len(p.warnings) == 0 {
 		return q

@@ -34,9 +34,14 @@ const (
 var errNoStore = errors.New("the cluster keeps history in object storage, but this node has no --objstore.config-file")
 
 // Querier returns a querier for the blocks of c in the closed range [mint, maxt]. For exact, see
-// view.Querier.
+// view.Querier. The blocks of HA replicas are deduplicated.
 func (s *Store) Querier(c catalog.Catalog, mint, maxt int64, exact bool) storage.Querier {
-	return &querier{store: s, catalog: c, blocks: c.Blocks, mint: mint, maxt: maxt, exact: exact}
+	if !needsDedup(c.Blocks, mint, maxt, math.MaxInt64) {
+		return &querier{store: s, catalog: c, blocks: c.Blocks, mint: mint, maxt: maxt, exact: exact}
+	}
+	rest := withoutReplicas(c)
+	stored := storage.QueryableFunc(func(from, to int64) (storage.Querier, error) { return s.Querier(rest, from, to, exact), nil })
+	return join(s.Querier(rest, mint, maxt, exact), s.ReplicaQuerier(c, stored, mint, maxt), view.Overlay)
 }
 
 type querier struct {
@@ -50,8 +55,6 @@ type querier struct {
 	partial, partialLabels bool
 	// internal leaves errors unwrapped, for callers other than the HTTP API.
 	internal bool
-	// keepReplicas turns off the deduplication of HA pairs.
-	keepReplicas bool
 
 	mu   sync.Mutex // guards open
 	open []*reader
@@ -143,13 +146,20 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 	if mint > maxt {
 		return storage.EmptySeriesSet()
 	}
-	from, to := widen(mint, maxt)
-	pair := !q.keepReplicas && hasReplicas(q.blocks, from, to)
-	if !pair {
-		from, to = mint, maxt
+	sources, warnings, err := q.sources(ctx, mint, maxt, partial, ms)
+	if err != nil {
+		return storage.ErrSeriesSet(err)
 	}
-	sources := make([]*view.Source, len(q.blocks)) // in the same order on all nodes
-	warnings, err := q.each(ctx, from, to, partial, func(i int, r *reader, s *view.Source) (err error) {
+	sources = slices.DeleteFunc(sources, func(s *view.Source) bool { return s == nil })
+	all := &view.Querier{Sources: sources, MinTime: mint, MaxTime: maxt, Exact: q.exact, Note: func(err error) error { return q.fail(ctx, err) }}
+	return warnSet{&accountedSet{SeriesSet: all.Select(ctx, true, hints, ms...), ctx: ctx, blocks: int64(len(sources))}, warnings}
+}
+
+// sources returns a source for each of q.blocks, so that their order is the same on all nodes. The
+// source is nil if the block is outside the closed range or is left out.
+func (q *querier) sources(ctx context.Context, mint, maxt int64, partial bool, ms []*labels.Matcher) ([]*view.Source, annotations.Annotations, error) {
+	sources := make([]*view.Source, len(q.blocks))
+	warnings, err := q.each(ctx, mint, maxt, partial, func(i int, r *reader, s *view.Source) (err error) {
 		if partial { // An error while iterating would come too late for a warning.
 			err = r.prefetch(s, ms)
 		}
@@ -158,29 +168,7 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 		}
 		return err
 	})
-	if err != nil {
-		return storage.ErrSeriesSet(err)
-	}
-	note := func(err error) error { return q.fail(ctx, err) }
-	all := &view.Querier{MinTime: mint, MaxTime: maxt, Exact: q.exact, Note: note}
-	replicas := map[string][]*view.Source{}
-	opened := int64(0)
-	for i, s := range sources {
-		if s == nil {
-			continue
-		}
-		opened++
-		if name := q.blocks[i].Replica; pair && name != "" {
-			replicas[name] = append(replicas[name], s)
-		} else {
-			all.Sources = append(all.Sources, s)
-		}
-	}
-	set := all.Select(ctx, true, hints, ms...)
-	if len(replicas) > 0 {
-		set = joinSets(selectReplicas(ctx, replicas, mint, maxt, note, ms), set, view.Overlay)
-	}
-	return warnSet{&accountedSet{SeriesSet: set, ctx: ctx, blocks: opened}, warnings}
+	return sources, warnings, err
 }
 
 // LabelValues implements storage.Querier.

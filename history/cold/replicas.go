@@ -4,160 +4,141 @@
 package cold
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/query/replicas"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// The two servers of an HA pair have their own counters and scrape times, so interleaving their
-// samples would look like a counter reset at every step. Each series therefore comes from the first
-// replica by name, and the next replica only fills its gaps.
+// The blocks of HA replicas are deduplicated when they are read, so no sample is lost if a replica
+// label turns out to be wrong. All samples without a replica label are returned, and count as the
+// first replica. The other replicas follow in the order of their names.
 
-// dedupWindow is the maximum distance, in milliseconds, at which neighboring samples affect whether
-// a sample is chosen. Replicas are read that far beyond the query's range, so that the result does
-// not depend on the range.
-const dedupWindow = 10 * 60 * 1000
+func isReplica(b catalog.Block) bool { return b.Replica != "" }
 
-func widen(mint, maxt int64) (from, to int64) {
-	return max(mint, math.MinInt64+dedupWindow) - dedupWindow, min(maxt, math.MaxInt64-dedupWindow) + dedupWindow
+// withoutReplicas returns c without the blocks of HA replicas.
+func withoutReplicas(c catalog.Catalog) catalog.Catalog {
+	c.Blocks = slices.DeleteFunc(slices.Clone(c.Blocks), isReplica)
+	return c
 }
 
-// hasReplicas reports whether more than one replica has blocks in the closed range.
-func hasReplicas(blocks []catalog.Block, mint, maxt int64) bool {
-	first := ""
+// replicaRange returns the part of a closed range to which the blocks of replicas can contribute.
+// If there is none, from is greater than to.
+func replicaRange(blocks []catalog.Block, mint, maxt int64) (from, to int64) {
+	from, to = math.MaxInt64, math.MinInt64
 	for _, b := range blocks {
-		if b.Replica == "" || !b.Overlaps(mint, maxt) {
-			continue
-		}
-		if first != "" && first != b.Replica {
-			return true
-		}
-		first = b.Replica
-	}
-	return false
-}
-
-// selectReplicas returns the deduplicated series of the sources of each replica.
-func selectReplicas(ctx context.Context, replicas map[string][]*view.Source, mint, maxt int64, note func(error) error, ms []*labels.Matcher) (set storage.SeriesSet) {
-	from, to := widen(mint, maxt)
-	for _, name := range slices.Sorted(maps.Keys(replicas)) {
-		q := &view.Querier{Sources: replicas[name], MinTime: from, MaxTime: to, Exact: true, Note: note}
-		if next := q.Select(ctx, true, nil, ms...); set == nil {
-			set = next
-		} else {
-			set = joinSets(set, next, func(primary, standby storage.Series) storage.Series {
-				return view.Overlay(primary, gapSeries{standby, primary})
-			})
+		if end := b.MaxTime + replicas.Lookback; isReplica(b) && b.MinTime <= maxt && mint < end {
+			from, to = min(from, b.MinTime), max(to, end-1)
 		}
 	}
-	return view.NonEmpty(clipSet{set, mint, maxt}, 0)
+	return max(from, mint), min(to, maxt)
 }
 
-// gapSeries has the samples of a standby that lie in gaps of the primary: those for which the
-// primary has no sample between the standby's previous and next one.
-type gapSeries struct {
-	storage.Series
-	primary storage.Series
-}
-
-func (s gapSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
-	i := &gapIterator{Iterator: s.Series.Iterator(nil), ahead: s.Series.Iterator(nil), primary: s.primary.Iterator(nil), previous: math.MinInt64}
-	i.more = i.ahead.Next() != chunkenc.ValNone
-	return i
-}
-
-type gapIterator struct {
-	chunkenc.Iterator
-	ahead    chunkenc.Iterator // the standby's next sample, if more is true
-	more     bool
-	primary  chunkenc.Iterator
-	previous int64 // the time of the standby's previous sample
-	current  chunkenc.ValueType
-	drained  bool // the primary has no more samples
-}
-
-func (i *gapIterator) Next() chunkenc.ValueType {
-	for i.current = i.Iterator.Next(); i.current != chunkenc.ValNone; i.current = i.Iterator.Next() {
-		t := i.AtT()
-		before, after := int64(0), int64(0) // 0: no neighbor within reach
-		if i.previous >= t-dedupWindow {
-			before = t - i.previous
-		}
-		if i.more = i.more && i.ahead.Next() != chunkenc.ValNone; i.more && i.ahead.AtT() <= t+dedupWindow {
-			after = i.ahead.AtT() - t
-		}
-		i.previous = t
-		// At either end of a run of samples, the one known distance stands for both.
-		from, to := t-cmp.Or(before, after, dedupWindow), t+cmp.Or(after, before, dedupWindow)
-		i.drained = i.drained || i.primary.Seek(from+1) == chunkenc.ValNone
-		if i.drained || i.primary.AtT() >= to {
-			break
+// needsDedup reports whether a replica competes with another source in the closed range. Local
+// storage has no samples before localStart.
+func needsDedup(blocks []catalog.Block, mint, maxt, localStart int64) bool {
+	if mint, maxt = replicaRange(blocks, mint, maxt); mint > maxt {
+		return false
+	}
+	from, to := replicas.Widen(mint, maxt)
+	names := map[string]bool{}
+	for _, b := range blocks {
+		if b.Overlaps(from, to) {
+			names[b.Replica] = true
 		}
 	}
-	return i.current
+	return len(names) > 1 || to >= localStart
 }
 
-func (i *gapIterator) Seek(t int64) chunkenc.ValueType {
-	for i.current == chunkenc.ValNone || i.AtT() < t {
-		if i.Next() == chunkenc.ValNone {
-			break
+// ReplicaQuerier returns an exact querier for the closed range [mint, maxt] of the blocks that HA
+// replicas wrote. It deduplicates them, and returns only the samples that fill gaps in stored.
+func (s *Store) ReplicaQuerier(c catalog.Catalog, stored storage.Queryable, mint, maxt int64) storage.Querier {
+	return newReplicaQuerier(&querier{store: s, catalog: c, mint: mint, maxt: maxt, exact: true}, stored)
+}
+
+// newReplicaQuerier makes q read the replicas' blocks in its catalog.
+func newReplicaQuerier(q *querier, stored storage.Queryable) storage.Querier {
+	q.blocks = slices.DeleteFunc(slices.Clone(q.catalog.Blocks), func(b catalog.Block) bool { return !isReplica(b) })
+	return &replicaQuerier{querier: q, stored: stored}
+}
+
+// replicaQuerier deduplicates the samples of its blocks. Label and series calls cover all replicas.
+type replicaQuerier struct {
+	*querier
+	stored storage.Queryable
+	opened []storage.Querier // Queriers of stored. Guarded by querier.mu.
+}
+
+// Close implements storage.Querier.
+func (q *replicaQuerier) Close() (err error) {
+	for _, x := range q.opened {
+		err = errors.Join(err, x.Close())
+	}
+	q.opened = nil
+	return errors.Join(err, q.querier.Close())
+}
+
+// Select implements storage.Querier.
+func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	mint, maxt := q.mint, q.maxt
+	if h != nil {
+		if h.Func == "series" {
+			return q.querier.Select(ctx, sorted, h, ms...)
+		}
+		mint, maxt = max(mint, h.Start), min(maxt, h.End)
+	}
+	if mint, maxt = replicaRange(q.blocks, mint, maxt); mint > maxt {
+		return storage.EmptySeriesSet()
+	}
+	from, to := replicas.Widen(mint, maxt)
+	sources, warnings, err := q.sources(ctx, from, to, q.partial, replicas.FamilyMatchers(ms))
+	if err != nil {
+		return storage.ErrSeriesSet(err)
+	}
+	byName, opened := map[string][]*view.Source{}, int64(0)
+	for i, s := range sources {
+		if name := q.blocks[i].Replica; s != nil {
+			byName[name], opened = append(byName[name], s), opened+1
 		}
 	}
-	return i.current
-}
-
-func (i *gapIterator) Err() error {
-	return errors.Join(i.Iterator.Err(), i.ahead.Err(), i.primary.Err())
-}
-
-// clipSet limits series to a closed range.
-type clipSet struct {
-	storage.SeriesSet
-	mint, maxt int64
-}
-
-func (s clipSet) At() storage.Series { return clipSeries{s.SeriesSet.At(), s.mint, s.maxt} }
-
-type clipSeries struct {
-	storage.Series
-	mint, maxt int64
-}
-
-func (s clipSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
-	return &clipIterator{Iterator: s.Series.Iterator(nil), mint: s.mint, maxt: s.maxt}
-}
-
-type clipIterator struct {
-	chunkenc.Iterator
-	mint, maxt int64
-	started    bool
-}
-
-func (i *clipIterator) Next() chunkenc.ValueType {
-	if !i.started {
-		return i.Seek(i.mint)
+	if opened == 0 {
+		return warnSet{storage.EmptySeriesSet(), warnings}
 	}
-	return i.clip(i.Iterator.Next())
-}
-
-func (i *clipIterator) Seek(t int64) chunkenc.ValueType {
-	i.started = true
-	return i.clip(i.Iterator.Seek(max(t, i.mint)))
-}
-
-func (i *clipIterator) clip(vt chunkenc.ValueType) chunkenc.ValueType {
-	if vt == chunkenc.ValNone || i.AtT() > i.maxt {
-		return chunkenc.ValNone
+	stored, err := q.stored.Querier(from, to)
+	if err != nil {
+		return storage.ErrSeriesSet(err)
 	}
-	return vt
+	q.mu.Lock()
+	q.opened = append(q.opened, stored)
+	q.mu.Unlock()
+	merge := &replicas.Merge{Stored: replicas.SelectorOf(stored), MinTime: mint, MaxTime: maxt, Reserve: batchedReserve(ctx)}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		one := &view.Querier{Sources: byName[name], MinTime: from, MaxTime: to, Exact: true, Note: func(err error) error { return q.fail(ctx, err) }}
+		merge.Replicas = append(merge.Replicas, func(ctx context.Context, ms ...*labels.Matcher) storage.SeriesSet {
+			return &accountedSet{SeriesSet: one.Select(ctx, true, nil, ms...), ctx: ctx, blocks: int64(len(one.Sources))}
+		})
+	}
+	return warnSet{view.NonEmpty(merge.Select(hints.WithoutLatestOnly(ctx), ms...), 0), warnings}
+}
+
+// batchedReserve returns a function that reserves memory from the budget of the query in ctx.
+func batchedReserve(ctx context.Context) func(bytes int64) error {
+	var unreserved atomic.Int64
+	return func(bytes int64) error {
+		if unreserved.Add(bytes) < reserveBatchBytes {
+			return nil
+		}
+		return admission.Reserve(ctx, unreserved.Swap(0))
+	}
 }

@@ -6,6 +6,7 @@ package cold
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -40,6 +41,27 @@ type Samples struct {
 	// Warnings returns the reasons why a query for the closed range may lack samples. It may be
 	// nil.
 	Warnings func(c catalog.Catalog, mint, maxt int64) []string
+
+	// partial replaces the error for an unreadable block by a warning, whatever the time range.
+	partial bool
+}
+
+// Owned returns a queryable for the samples that only this cluster can remove: local storage, and
+// the intact blocks that it wrote.
+func (s *Samples) Owned() storage.Queryable {
+	return s.only(func(b catalog.Block) bool { return b.Owner == catalog.Own && b.Readable() })
+}
+
+// only returns a copy of s that reads only some blocks, and does not warn of the others.
+func (s *Samples) only(keep func(catalog.Block) bool) *Samples {
+	part := *s
+	part.Warnings = nil
+	part.Catalog = func() (catalog.Catalog, error) {
+		c, err := s.Catalog()
+		c.Blocks = slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool { return !keep(b) })
+		return c, err
+	}
+	return &part
 }
 
 // Run periodically removes unneeded cache files of the Store until ctx is canceled.
@@ -73,7 +95,7 @@ func (s *Samples) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 		return nil, err
 	}
 	p, err := s.plan(mint, maxt)
-	if err == nil && len(p.blocks)+len(p.imports)+len(p.warnings) == 0 {
+	if err == nil && !p.dedup && len(p.blocks)+len(p.imports)+len(p.warnings) == 0 {
 		return local, nil
 	}
 	if err = errors.Join(err, local.Close()); err != nil {

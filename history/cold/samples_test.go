@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -61,17 +62,23 @@ type localStorage struct {
 }
 
 func (l localStorage) Querier(mint, maxt int64) (storage.Querier, error) {
+	within := slices.DeleteFunc(slices.Clone(l.f.local), func(s chunks.Sample) bool { return s.T() < mint || s.T() > maxt })
 	return &storage.MockQuerier{SelectMockFunction: func(bool, *storage.SelectHints, ...*labels.Matcher) storage.SeriesSet {
-		return clipSet{&listSet{list: []storage.Series{storage.NewListSeries(counter, l.f.local)}, at: -1}, mint, maxt}
+		return &listSet{list: []storage.Series{storage.NewListSeries(counter, within)}, at: -1}
 	}}, nil
 }
 
 // add uploads a block with the series "counter" and adds it to the catalog with the attributes of
 // b.
 func (f *fixture) add(b catalog.Block, samples []chunks.Sample) {
+	f.upload(b, samples[0].T(), samples[len(samples)-1].T()+1, storage.NewListSeries(counter, samples))
+}
+
+// upload is like add for any series in [mint, maxt).
+func (f *fixture) upload(b catalog.Block, mint, maxt int64, series ...storage.Series) {
 	dir := filepath.Join(f.t.TempDir(), "block")
-	m, err := blocks.Write(f.t.Context(), dir, tsdb.BlockMeta{MinTime: samples[0].T(), MaxTime: samples[len(samples)-1].T() + 1}, func() storage.SeriesSet {
-		return &listSet{list: []storage.Series{storage.NewListSeries(counter, samples)}, at: -1}
+	m, err := blocks.Write(f.t.Context(), dir, tsdb.BlockMeta{MinTime: mint, MaxTime: maxt}, func() storage.SeriesSet {
+		return &listSet{list: series, at: -1}
 	})
 	require.NoError(f.t, err)
 	put, err := bucket.Upload(f.t.Context(), f.bucket, dir, bucket.Meta{BlockMeta: m}, m.MaxTime)
@@ -137,14 +144,20 @@ func TestPairIsDeduplicated(t *testing.T) {
 	f.add(catalog.Block{Owner: catalog.Foreign, Replica: "a"}, run(3300, 6000, 1))
 	for begin := int64(0); begin < 9000; begin += 331 {
 		for _, length := range []int64{1, 20, 400, 9000} {
-			f.requireSamples(begin, begin+length, run(0, 3000, 1), run(3007, 3285, 2), run(3300, 6000, 1), run(6007, 9000, 2))
+			f.requireSamples(begin, begin+length, run(0, 3000, 1), run(3007, 3300, 2), run(3300, 6000, 1), run(6007, 9000, 2))
 		}
 	}
 }
 
 func TestBucketDown(t *testing.T) {
+	for _, replica := range []string{"", "a"} {
+		testBucketDown(t, replica)
+	}
+}
+
+func testBucketDown(t *testing.T, replica string) {
 	f := newFixture(t, 3000, run(3000, 6000, 1))
-	f.add(catalog.Block{Owner: catalog.Foreign}, run(7, 4000, 2))
+	f.add(catalog.Block{Owner: catalog.Foreign, Replica: replica}, run(7, 4000, 2))
 	f.bucket.fail.Store(100)
 	for _, store := range []*Store{f.samples.Store, nil} {
 		f.samples.Store, f.samples.Exact = store, false

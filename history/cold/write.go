@@ -57,7 +57,7 @@ var everySeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabe
 // one. It ignores deletes.
 func (s *Store) Contains(ctx context.Context, c catalog.Catalog, b catalog.Block) (bool, error) {
 	count := func(of []catalog.Block) (n int, err error) {
-		q := &querier{store: s, blocks: of, mint: b.MinTime, maxt: b.MaxTime - 1, exact: true, internal: true, keepReplicas: true}
+		q := &querier{store: s, blocks: of, mint: b.MinTime, maxt: b.MaxTime - 1, exact: true, internal: true}
 		set := q.Select(ctx, true, nil, everySeries)
 		var it chunkenc.Iterator
 		for err == nil && set.Next() {

@@ -13,11 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/query/replicas"
 )
-
-// commonReplicaLabels are the label names that Thanos users commonly use to distinguish the
-// replicas of an HA pair.
-var commonReplicaLabels = []string{"replica", "prometheus_replica", "__replica__"}
 
 // originOf returns the current position in the cluster's log.
 func originOf(f *fsm.FSM) bucket.Origin {
@@ -64,7 +61,7 @@ type identity struct {
 func identityOf(o Options, c catalog.Catalog, external labels.Labels) identity {
 	id := identity{
 		clusters: c.Clusters, labels: external, scope: catalog.ScopeOf(external),
-		replica: slices.Concat(commonReplicaLabels, o.FSM.Settings().ReplicaLabelNames()),
+		replica: slices.Concat(replicas.CommonLabels, o.FSM.Settings().ReplicaLabelNames()),
 		shared:  func(origin *bucket.Origin) (uint64, bool) { return sharedIndex(o.FSM, origin) },
 	}
 	// A label that is in this node's configuration file but not in effect differs between the
