@@ -32,7 +32,11 @@ type Importer interface {
 // index. Existing samples take precedence over imported ones. After it returns, every live node
 // serves the new samples.
 func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminResult, err error) {
-	ctx, cancel := context.WithTimeout(r.Context(), importTimeout)
+	dedup, err := imports.ParseDedup(r.URL.Query().Get("dedup"))
+	if err != nil {
+		return res, badData(err)
+	}
+	ctx, cancel := context.WithTimeout(imports.WithDedup(r.Context(), dedup), importTimeout)
 	defer cancel()
 	report, err := a.cfg.Admin.Imports.Import(ctx, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
 	if report != nil {

@@ -94,6 +94,7 @@
                                               refused: {type: integer, description: Processed blocks that could not be imported. The log gives the reason.}
                                               samples: {type: integer, description: Samples imported so far.}
                                               newest: {type: boolean, description: Whether the most recent hours have been imported. They are imported first.}
+                                              standby: {type: boolean, description: 'Whether the directory is from the second server of an HA pair, and only fills gaps.'}
                                           alert_relabeling_hash: {type: string, description: Hash of the alert_relabel_configs of the node. Absent if it has no Alertmanagers.}
                                           alertmanagers: {type: array, items: {type: string}, description: URLs of the Alertmanagers that the node has discovered.}
                                           blocks_bytes: {type: integer, description: Size of the local blocks.}
@@ -508,12 +509,14 @@
             summary: Import TSDB blocks
             description: Backfills the blocks in a tar archive. Existing samples take precedence. All live nodes have the blocks when the request returns.
             operationId: importBlocks
+            parameters:
+                - {name: dedup, in: query, required: false, schema: {type: string, enum: [auto, always, never], default: auto}, description: 'Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples. auto requires proof of that.'}
             requestBody:
                 required: true
                 content:
                     application/x-tar: {schema: {type: string, format: binary}}
             responses:
-                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks."}
+                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.deduplicated counts the samples that were left out in favor of another HA replica."}
                 "400": {description: The archive or one of its blocks is invalid. Nothing was imported.}
                 "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
     /admin/tsdb/partitions:

@@ -32,6 +32,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	promstorage "github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/identity"
@@ -61,6 +62,9 @@ type Report struct {
 	// Duplicates is the number of samples that were ignored because their series already had a
 	// sample at that timestamp.
 	Duplicates int64 `json:"duplicates"`
+	// Deduplicated is the number of samples that were left out because the cluster already has
+	// another HA replica's samples of that time. See Dedup.
+	Deduplicated uint64 `json:"deduplicated,omitempty"`
 	// Warnings describe data that was not imported.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -81,6 +85,8 @@ type Importer struct {
 	cluster   *cluster.Node
 	fsm       *fsm.FSM
 	uploadOld func(ctx context.Context, dir string, before int64) error // See SetBackfillUploader.
+	stored    promstorage.Queryable                                     // See SetStored.
+	claimed   atomic.Bool                                               // See acquireTurn.
 	// Held while this node runs an import.
 	runMu     sync.Mutex
 	runningID atomic.Value // ID of that import, or "".
@@ -98,7 +104,7 @@ type Importer struct {
 func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg prometheus.Registerer) (*Importer, error) {
 	metrics := promauto.With(reg)
 	m := &Importer{
-		store: newStore(dataDir, logger), cluster: n, fsm: f,
+		store: newStore(dataDir, logger), cluster: n, fsm: f, stored: f.ExactQueryable(),
 		fetched: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_raft_import_fetched_bytes_total", Help: "Total bytes of imported blocks fetched from other nodes.",
 		}),
@@ -118,6 +124,7 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 	n.ServeFiles(filesKind, m.files())
 	n.CheckEntries(m.checkEntry)
 	wire.HandleLongPoll(n.Calls(), callFetch, m.handleFetch)
+	wire.HandleJSON(n.Calls(), callTurn, m.handleTurn)
 	n.Go(m.cleanupLoop)
 	return m, err
 }
@@ -132,20 +139,24 @@ func (m *Importer) touch(id string) {
 // Import reads blocks from a tar archive, distributes them to all live members, and adds their
 // samples at a single log index. Existing samples win over imported ones. It can be called on any
 // node and returns once all live members serve the samples. If ctx carries a fencing term (see
-// cluster.TermOf), the import has no effect after that term.
+// cluster.TermOf), the import has no effect after that term. The samples of a second HA replica are
+// deduplicated with DedupAuto, unless ctx says otherwise; see WithDedup.
 //
 // It can fail with ErrRejected, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull,
 // cluster.ErrClockOff, or any error of Propose. After the entry is committed, errors of AwaitAll
 // are returned together with the report.
 func (m *Importer) Import(ctx context.Context, tarball io.Reader) (*Report, error) {
-	return m.run(ctx, source{stage: func(ctx context.Context, dir string) (int, error) { return m.unpack(ctx, dir, tarball) }})
+	stage := func(ctx context.Context, dir string) (int, error) { return m.unpack(ctx, dir, tarball) }
+	return m.run(ctx, source{stage: stage, dedup: dedupOf(ctx, DedupAuto)})
 }
 
 // ImportBlocks is like Import, for blocks that a server on this machine has written. It follows
 // symbolic links, and hard-links the files where possible and copies them otherwise. The originals
-// are not modified.
+// are not modified. The default for WithDedup is DedupNever.
 func (m *Importer) ImportBlocks(ctx context.Context, dirs ...string) (*Report, error) {
-	return m.run(ctx, m.localBlocks(dirs))
+	from := m.localBlocks(dirs)
+	from.dedup = dedupOf(ctx, DedupNever)
+	return m.run(ctx, from)
 }
 
 func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
@@ -159,12 +170,13 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	x := entry.Import{ID: identity.Random(8), Term: cluster.TermOf(ctx)}
 	m.runningID.Store(x.ID)
 	defer m.runningID.Store("")
+	defer m.claimed.Store(false)
 	before, err := m.backfillBoundary(ctx)
 	if err != nil {
 		return nil, err
 	}
 	report, installs, err := m.prepareBlocks(ctx, &x, from, before)
-	if err == nil && len(x.Blocks) == 0 { // All blocks are older than the cutoff.
+	if err == nil && len(x.Blocks) == 0 { // All blocks are older than the cutoff, or redundant.
 		if report.Index, err = m.catchUp(ctx); err == nil {
 			_, err = m.cluster.AwaitAll(ctx, report.Index, "")
 		}
@@ -196,7 +208,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	}
 	err = errors.Join(err, m.reportExpired(ctx, report, installs))
 	if st, err := m.fsm.ImportOutcome(ctx, x.ID); err == nil {
-		report.Duplicates = st.Refused
+		report.Duplicates += st.Refused
 	}
 	return report, err
 }

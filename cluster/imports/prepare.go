@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/query/replicas"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -26,6 +28,7 @@ import (
 type source struct {
 	stage   func(ctx context.Context, dir string) (n int, err error)
 	trusted bool // See storage.PrepareImport.
+	dedup   Dedup
 }
 
 // prepareBlocks validates and prepares the blocks from a source. It uploads samples older than
@@ -41,75 +44,145 @@ func (m *Importer) prepareBlocks(
 		}
 	}()
 	n, err := from.stage(ctx, uploadDir)
+	if err == nil && from.dedup != DedupNever {
+		err = m.acquireTurn(ctx, x.ID)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
 	if err := os.Mkdir(m.path(x.ID), 0o755); err != nil {
 		return nil, nil, err
 	}
-	safeUntil, maxTime := m.cluster.Newest()
-	r = &Report{}
-	skip := func(format string, args ...any) {
-		r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
-		m.logger.Warn("Skipping a block of an import", "id", x.ID, "reason", r.Warnings[len(r.Warnings)-1])
-	}
-	for i := range n {
-		src := filepath.Join(uploadDir, strconv.Itoa(i))
-		foreign := readThanos(src)
-		if foreign.Thanos.Downsample.Resolution > 0 {
-			skip("block %s is skipped: it was downsampled by Thanos; import the raw blocks instead", foreign.ULID)
-			continue
-		}
-		p, err := m.prepare(ctx, src, m.path(x.ID), maxTime, from.trusted)
-		if errors.Is(err, storage.ErrImport) {
-			return nil, nil, fmt.Errorf("%w: %w", ErrRejected, err)
-		}
-		if err != nil {
+	job := &preparation{Importer: m, entry: x, from: from, before: before, uploadDir: uploadDir, report: &Report{}}
+	job.safeUntil, job.maxTime = m.cluster.Newest()
+	for _, b := range m.stagedBlocks(uploadDir, n) {
+		if err := job.add(ctx, b); err != nil {
 			return nil, nil, err
 		}
-		if p.MaxTime-1 > safeUntil.UnixMilli() {
-			return nil, nil, fmt.Errorf("%w, and block %s is in the future according to one of the clocks: retry later or on another node",
-				cluster.ErrClockOff, p.ULID)
-		}
-		cutoff := m.fsm.Cutoff()
-		dir := filepath.Join(m.path(x.ID), p.ULID.String())
-		// Preparing the blocks so far may have taken hours.
-		before = max(before, cutoff+backfillMargin.Milliseconds())
-		if err := m.checkBucket(foreign.ULID, p.MinTime, cutoff); err != nil {
-			return nil, nil, fmt.Errorf("%w: %w", ErrRejected, err)
-		}
-		if m.uploadOld != nil && p.MinTime < before {
-			if err := m.uploadOld(ctx, dir, before); err != nil {
-				return nil, nil, err
-			}
-		}
-		if p.MaxTime > cutoff {
-			x.Blocks = append(x.Blocks, p.Files)
-			installs = append(installs, installedBlock{name: foreign.ULID, dir: dir, report: len(r.Blocks), cutoff: cutoff})
-		} else if err := os.RemoveAll(dir); err != nil {
-			return nil, nil, err
-		} else if m.uploadOld == nil {
-			skip("block %s is skipped: it ends before the retention cutoff at %s; %s",
-				foreign.ULID, formatTime(cutoff), raiseRetention)
-			r.Expired += p.Samples
-			continue
-		}
-		r.Samples += p.Samples
-		r.Blocks = append(r.Blocks, Block{p.ULID.String(), p.MinTime, p.MaxTime, p.Series, p.Samples})
-		if ls := foreign.labels(m.fsm.Settings().ExternalLabels); !ls.IsEmpty() {
-			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the Thanos external labels %s are not added to its series",
-				foreign.ULID, ls))
-			m.logger.Warn("Thanos external labels are not added to the series of an imported block",
-				"id", x.ID, "block", foreign.ULID, "labels", ls)
-		}
 	}
+	r = job.report
 	if len(r.Blocks) == 0 {
 		return nil, nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))
 	}
+	job.reportDedup()
 	if len(x.Blocks) == 0 {
-		return r, installs, os.RemoveAll(m.path(x.ID))
+		return r, job.installs, os.RemoveAll(m.path(x.ID))
 	}
-	return r, installs, m.finish(*x)
+	return r, job.installs, m.finish(*x)
+}
+
+// stagedBlock is a block as the source provided it.
+type stagedBlock struct {
+	thanosMeta
+	dir     string
+	replica string // The replica labels in its Thanos metadata, if it has any.
+}
+
+// stagedBlocks returns the n blocks in dir. The blocks of each HA replica stay together, so that
+// the same replica takes precedence at all times.
+func (m *Importer) stagedBlocks(dir string, n int) []stagedBlock {
+	names := slices.Concat(replicas.CommonLabels, m.fsm.Settings().ReplicaLabelNames())
+	all := make([]stagedBlock, n)
+	for i := range all {
+		b := &all[i]
+		b.dir = filepath.Join(dir, strconv.Itoa(i))
+		b.thanosMeta = readThanos(b.dir)
+		if ls := labels.FromMap(b.Thanos.Labels).MatchLabels(true, names...); !ls.IsEmpty() {
+			b.replica = ls.String()
+		}
+	}
+	slices.SortStableFunc(all, func(a, b stagedBlock) int { return strings.Compare(a.replica, b.replica) })
+	return all
+}
+
+// preparation is the state of prepareBlocks.
+type preparation struct {
+	*Importer
+	entry              *entry.Import
+	from               source
+	uploadDir          string
+	before             int64
+	safeUntil, maxTime time.Time // See cluster.Node.Newest.
+
+	report   *Report
+	installs []installedBlock
+	dedupState
+}
+
+func (j *preparation) skip(format string, args ...any) {
+	reason := fmt.Sprintf(format, args...)
+	j.report.Warnings = append(j.report.Warnings, reason)
+	j.logger.Warn("Skipping a block of an import", "id", j.entry.ID, "reason", reason)
+}
+
+// add prepares one block and adds it to the import.
+func (j *preparation) add(ctx context.Context, b stagedBlock) error {
+	if b.Thanos.Downsample.Resolution > 0 {
+		j.skip("block %s is skipped: it was downsampled by Thanos; import the raw blocks instead", b.ULID)
+		return nil
+	}
+	parent, r := j.path(j.entry.ID), j.report
+	whole, err := j.prepare(ctx, b.dir, parent, j.maxTime, j.from.trusted)
+	if errors.Is(err, storage.ErrImport) {
+		return fmt.Errorf("%w: %w", ErrRejected, err)
+	}
+	if err != nil {
+		return err
+	}
+	if whole.MaxTime-1 > j.safeUntil.UnixMilli() {
+		return fmt.Errorf("%w, and block %s is in the future according to one of the clocks: retry later or on another node",
+			cluster.ErrClockOff, whole.ULID)
+	}
+	cutoff := j.fsm.Cutoff()
+	if err := j.checkBucket(b.ULID, whole.MinTime, cutoff); err != nil {
+		return fmt.Errorf("%w: %w", ErrRejected, err)
+	}
+	if whole.MaxTime <= cutoff && j.uploadOld == nil {
+		j.skip("block %s is skipped: it ends before the retention cutoff at %s; %s", b.ULID, formatTime(cutoff), raiseRetention)
+		r.Expired += whole.Samples
+		return os.RemoveAll(whole.Dir(parent))
+	}
+	p, err := j.deduplicate(ctx, b, whole)
+	if err != nil {
+		return fmt.Errorf("compare block %s with the stored samples: %w", b.ULID, err)
+	}
+	if p.Samples > 0 {
+		if err := j.place(ctx, b.ULID, p); err != nil {
+			return err
+		}
+	}
+	r.Samples += whole.Samples
+	r.Blocks = append(r.Blocks, Block{p.ULID.String(), whole.MinTime, whole.MaxTime, whole.Series, whole.Samples})
+	if ls := b.labels(j.fsm.Settings().ExternalLabels); !ls.IsEmpty() {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the Thanos external labels %s are not added to its series", b.ULID, ls))
+		j.logger.Warn("Thanos external labels are not added to the series of an imported block",
+			"id", j.entry.ID, "block", b.ULID, "labels", ls)
+	}
+	return nil
+}
+
+// place uploads the old samples of a prepared block, and adds the block to the entry if the nodes
+// keep any of its samples.
+func (j *preparation) place(ctx context.Context, name string, p storage.Prepared) error {
+	cutoff, dir := j.fsm.Cutoff(), p.Dir(j.path(j.entry.ID))
+	// Preparing the blocks so far may have taken hours.
+	j.before = max(j.before, cutoff+backfillMargin.Milliseconds())
+	if j.uploadOld != nil && p.MinTime < j.before {
+		if err := j.uploadOld(ctx, dir, j.before); err != nil {
+			return err
+		}
+		if j.from.dedup != DedupNever { // The next block is compared with the uploaded samples.
+			if _, err := j.catchUp(ctx); err != nil {
+				return err
+			}
+		}
+		if p.MaxTime <= cutoff {
+			return os.RemoveAll(dir)
+		}
+	}
+	j.entry.Blocks = append(j.entry.Blocks, p.Files)
+	j.installs = append(j.installs, installedBlock{name: name, dir: dir, report: len(j.report.Blocks), cutoff: cutoff})
+	return nil
 }
 
 // prepare prepares one block. TSDB panics on some corrupt files, so prepare converts panics to

@@ -13,6 +13,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/client"
 )
@@ -21,6 +22,8 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	app := kingpin.New("deucalion import", "Import TSDB blocks into a cluster, such as those written by promtool tsdb create-blocks-from or Thanos, or the data directory of a stopped Prometheus. "+
 		"Existing samples are not overwritten. The server must run with --web.enable-admin-api.")
 	base := nodeURLFlag(app)
+	dedup := app.Flag("dedup", "Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples: auto (if the data proves it), always or never.").
+		Default(string(imports.DedupAuto)).Enum(string(imports.DedupAuto), string(imports.DedupAlways), string(imports.DedupNever))
 	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a stopped Prometheus, including its write-ahead log.").Required().ExistingDir()
 	return runCommand(ctx, app, args, stdout, stderr, "importing blocks", func(ctx context.Context) error {
 		var set importSet
@@ -29,7 +32,7 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			return err
 		}
 		m := newProgressMeter(stderr, "sent", set.dirs...)
-		report, err := client.SendBlocks(ctx, *base, set.dirs, func(n int64) {
+		report, err := client.Import(ctx, *base, set.dirs, imports.Dedup(*dedup), func(n int64) {
 			m.add(n)
 			if m.done == m.total {
 				fmt.Fprintln(stderr, "verifying the blocks and replicating them to all nodes")

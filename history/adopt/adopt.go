@@ -4,7 +4,7 @@
 // Package adopt migrates a Prometheus data directory. A node that starts on such a directory
 // imports its samples into the cluster: first the write-ahead log, then the blocks, newest first.
 // The write-ahead log and each block are called sources. Several nodes may each migrate a directory
-// of their own.
+// of their own. If those are from an HA pair, the samples are deduplicated; see replicas.go.
 //
 // The old files are only read, so Prometheus can be started on them again. After importing a
 // source, the node compares it with the cluster. It logs that the files can be deleted only if
@@ -79,6 +79,9 @@ type Progress struct {
 	Samples uint64 `json:"samples"`
 	// Newest reports that the most recent samples, which are imported first, are in the cluster.
 	Newest bool `json:"newest"`
+	// Standby reports that the cluster has the samples of another HA replica, so that this directory
+	// only fills their gaps.
+	Standby bool `json:"standby,omitempty"`
 }
 
 // Migrator migrates the Prometheus data in the data directory of a node.
@@ -219,7 +222,14 @@ func (mg *Migrator) pending(d Directory) []string {
 func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string) {
 	p := Progress{Blocks: len(names), Newest: names[0] != walName || mg.state.Sources[walName] != nil}
 	for _, name := range names {
-		mg.publish(p)
+		changed := p.Standby != mg.state.standby()
+		p.Standby = mg.state.standby()
+		if mg.publish(p); changed {
+			cluster.Sleep(ctx, watchInterval) // The nodes learn each other's progress by polling.
+		}
+		if p.Standby && name != walName {
+			mg.awaitPrimary(ctx)
+		}
 		samples, err := mg.migrate(ctx, name, d.head)
 		if ctx.Err() != nil {
 			return

@@ -85,6 +85,10 @@ func (mg *Migrator) reportOutcome(d Directory) {
 			"sources", strings.Join(expired, ", "),
 			"remedy", "raise "+flag+" on all nodes; the samples are then imported automatically")
 	}
+	if n := mg.state.deduplicated(); n > 0 {
+		mg.logger.Warn("The cluster has another HA replica's samples of the same time, so the Prometheus data only filled their gaps",
+			"dir", mg.opts.Dir, "left_out", n, "remedy", "if the servers were not replicas, run deucalion import --dedup=never on the directory")
+	}
 	if o.failed == 0 && o.expired == 0 {
 		mg.logger.Info("Migration from Prometheus is complete. The old files are only needed to roll back to Prometheus; delete them when you like",
 			"dir", mg.opts.Dir, "files", append([]string{"01*"}, headParts...))

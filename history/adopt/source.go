@@ -111,7 +111,7 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 	report := &imports.Report{}
 	if len(dirs) > 0 {
 		var err error
-		if report, err = mg.opts.Imports.ImportBlocks(ctx, dirs...); err != nil {
+		if report, err = mg.opts.Imports.ImportBlocks(imports.WithDedup(ctx, mg.state.dedupFor(s.name, *r)), dirs...); err != nil {
 			if mg.opts.FSM.Cutoff() > newest && !mg.hasBucket(retention) {
 				// The samples expired during the import, so the retry skips them.
 				return mg.importGap(ctx, s, r)
@@ -122,8 +122,10 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRejected, got, want)
 		}
 		mg.logger.Info("Imported Prometheus samples",
-			"source", s.name, "samples", report.Samples, "duplicates", report.Duplicates, "expired", report.Expired)
+			"source", s.name, "samples", report.Samples, "duplicates", report.Duplicates, "deduplicated", report.Deduplicated,
+			"expired", report.Expired)
 	}
+	r.Deduplicated += report.Deduplicated
 	r.From = min(r.From, from)
 	return report.Samples, nil
 }
@@ -152,9 +154,9 @@ func (mg *Migrator) trim(ctx context.Context, dir string, from, to int64) (view 
 // are missing. It skips the samples that the previous record, if any, has verified. It also skips
 // samples older than the cutoff: they are not on the nodes, and the import verifies their upload.
 func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *record) (problem, err error) {
-	to := r.MaxTime
+	to, deduplicated := r.MaxTime, r.Deduplicated
 	if previous != nil && previous.Verified {
-		to = min(to, previous.From-1)
+		to, deduplicated = min(to, previous.From-1), deduplicated-previous.Deduplicated
 	}
 	from, missing := max(r.From, r.MinTime), uint64(0)
 	if from > to {
@@ -176,8 +178,8 @@ func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *re
 		missing += n
 	}
 	switch {
-	case missing > 0:
-		return fmt.Errorf("%d of its %w", missing, errMissing), nil
+	case missing > deduplicated:
+		return fmt.Errorf("%d of its %w", missing-deduplicated, errMissing), nil
 	case previous != nil && !previous.Verified && mg.hasBucket(retention) && max(previous.From, r.MinTime) < retention.Cutoff:
 		return errUnverified, nil
 	}

@@ -45,6 +45,8 @@ type record struct {
 	From int64 `json:"from"`
 	// Verified reports whether all of its samples since From were found in the cluster.
 	Verified bool `json:"verified,omitempty"`
+	// Deduplicated is the number of its samples that were left out in favor of another HA replica.
+	Deduplicated uint64 `json:"deduplicated,omitempty"`
 }
 
 // hasGap reports whether the source has samples since horizon that have not been imported.

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -246,7 +247,7 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 		advance(remaining)
 		return nil
 	}
-	report, err := client.SendBlocks(ctx, r.To, dirs, advance)
+	report, err := client.Import(ctx, r.To, dirs, imports.DedupNever, advance)
 	if err != nil {
 		return err
 	}

@@ -94,6 +94,14 @@ func (p Progress) Write(b []byte) (int, error) {
 
 // SendBlocks imports the blocks in dirs into the cluster, and reports the uploaded bytes to sent.
 func SendBlocks(ctx context.Context, base *url.URL, dirs []string, sent Progress) (*imports.Report, error) {
+	return Import(ctx, base, dirs, imports.DedupAuto, sent)
+}
+
+// Import is like SendBlocks, with a choice of deduplication.
+func Import(ctx context.Context, base *url.URL, dirs []string, dedup imports.Dedup, sent Progress) (*imports.Report, error) {
+	if dedup != imports.DedupAuto {
+		base = withQuery(base, url.Values{"dedup": {string(dedup)}})
+	}
 	out, in := io.Pipe()
 	packed := make(chan struct{})
 	go func() {

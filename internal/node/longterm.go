@@ -70,6 +70,7 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	env.Shutdown.Go(exact.Run)
 	backfill := &ship.Backfiller{Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Cluster, Labels: l.externalLabels, Dir: r.bucketCache.Dir}
 	r.Imports.SetBackfillUploader(backfill.Put)
+	r.Imports.SetStored(exact.Owned())
 	if o.CacheBytes == 0 {
 		l.Exact = r.FSM.ExactQueryable()
 		queryable.Disabled = "samples in object storage are left out of this result because this node runs with --objstore.cache-size=0"

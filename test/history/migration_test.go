@@ -4,12 +4,15 @@
 package history_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -95,33 +98,51 @@ func TestMigrationAfterPrometheusCrash(t *testing.T) {
 }
 
 // The two replicas of an HA pair and a new machine form a cluster. All three nodes must have the
-// samples of both replicas, even if a node is killed during the migration.
+// series of both replicas, and a series that both scraped only once.
 func TestMigrationOfHAPair(t *testing.T) {
-	c := harness.Prepare(t, local.ClusterOptions{})
-	want := client.Data{}
-	writePrometheusDir(t, c.Nodes[0].Dir, 3, "first", want)
-	writePrometheusDir(t, c.Nodes[1].Dir, 33, "second", want)
-	harness.Start(t, c)
-	harness.Await(t, time.Minute, "the migration to start", func(ctx context.Context) error {
-		metrics, err := c.Nodes[0].Client().Metrics(ctx)
-		if err == nil && metrics.Sum("deucalion_fsm_samples_imported_total") == 0 {
-			err = fmt.Errorf("no samples have been imported")
-		}
-		return err
-	})
-	require.NoError(t, c.Nodes[1].Kill())
-	harness.Start(t, c)
-	for _, n := range c.Nodes {
-		cl := n.Client().At(client.Linearizable)
-		defer cl.Close()
-		harness.Await(t, time.Minute, "the samples of both replicas to be migrated", func(ctx context.Context) error {
-			have, err := cl.ReadAll(ctx)
-			if err == nil {
-				if diff := client.Diff(sorted(want), have, 5); len(diff) > 0 {
-					err = fmt.Errorf("%s: %s", n.Name, strings.Join(diff, "\n"))
-				}
+	for _, kill := range []bool{false, true} {
+		t.Run(fmt.Sprint("kill=", kill), func(t *testing.T) {
+			c := harness.Prepare(t, local.ClusterOptions{})
+			first, second := client.Data{}, client.Data{}
+			writePrometheusDir(t, c.Nodes[0].Dir, 3, "first", first)
+			writePrometheusDir(t, c.Nodes[1].Dir, 23, "second", second)
+			harness.Start(t, c)
+			if kill {
+				harness.Await(t, time.Minute, "the migration to start", func(ctx context.Context) error {
+					metrics, err := c.Nodes[0].Client().Metrics(ctx)
+					if err == nil && metrics.Sum("deucalion_fsm_samples_imported_total") == 0 {
+						err = fmt.Errorf("no samples have been imported")
+					}
+					return err
+				})
+				require.NoError(t, c.Nodes[1].Kill())
+				harness.Start(t, c)
 			}
-			return err
+			for _, n := range c.Nodes[:2] {
+				harness.Await(t, time.Minute, "the migration to complete", func(context.Context) error {
+					log, err := os.ReadFile(n.Log)
+					if err == nil && !bytes.Contains(log, []byte("Migration from Prometheus is complete")) {
+						err = fmt.Errorf("%s is still migrating", n.Name)
+					}
+					return err
+				})
+			}
+			const both = `{__name__="both"}`
+			for _, n := range c.Nodes {
+				have := harness.ReadAll(t, n)
+				require.Equal(t, first[`{__name__="first"}`], have[`{__name__="first"}`])
+				require.Equal(t, second[`{__name__="second"}`], have[`{__name__="second"}`])
+				// The pair's directories may end in different minutes.
+				require.InDelta(t, len(first[both]), len(have[both]), 2)
+				require.Subset(t, slices.Concat(first[both], second[both]), have[both])
+				switches := 0
+				for i := 1; i < len(have[both]); i++ {
+					if have[both][i].T-have[both][i-1].T != time.Minute.Milliseconds() {
+						switches++
+					}
+				}
+				require.True(t, kill || switches <= 1, "the replicas alternate %d times", switches)
+			}
 		})
 	}
 }

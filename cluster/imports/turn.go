@@ -1,0 +1,78 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package imports
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+)
+
+const (
+	callTurn = "import-turn"
+	// turnCallTimeout limits one callTurn.
+	turnCallTimeout = 3 * time.Second
+	// turnBackoff is the mean pause between two attempts to acquire the turn.
+	turnBackoff = 250 * time.Millisecond
+	// maxTurnWait is how long an import waits for the imports of other nodes.
+	maxTurnWait = time.Hour
+)
+
+// acquireTurn waits until no other node runs an import that deduplicates, and then applies all
+// committed entries. Two such imports at once would not see each other's samples. The turn ends
+// with the import.
+//
+// A node sets its claim before it reads those of the others, so at most one of two nodes finds no
+// other claim. A node that does not respond is ignored: the worst outcome is that the samples of
+// two replicas are both kept.
+func (m *Importer) acquireTurn(ctx context.Context, id string) error {
+	start := time.Now()
+	for attempt := 0; ; attempt++ {
+		m.claimed.Store(true)
+		other := m.otherClaim(ctx)
+		if other == "" {
+			_, err := m.catchUp(ctx)
+			return err
+		}
+		m.claimed.Store(false)
+		if time.Since(start) > maxTurnWait {
+			return fmt.Errorf("%w or on node %s", ErrBusy, other)
+		}
+		if attempt == 0 {
+			m.logger.Info("Waiting for the import on another node to finish", "id", id, "node", other)
+		}
+		// The import ID is random, so two nodes that collide pause for different times.
+		jitter := crc32.ChecksumIEEE(fmt.Append(nil, attempt, id))
+		if cluster.Sleep(ctx, turnBackoff/2+time.Duration(jitter)%turnBackoff); ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// otherClaim returns the ID of another node that claims the turn, or "".
+func (m *Importer) otherClaim(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, turnCallTimeout)
+	defer cancel()
+	ids := m.cluster.Servers()
+	claims := make([]bool, len(ids))
+	var wg sync.WaitGroup
+	for i, id := range ids {
+		if id != m.cluster.ID() && m.cluster.Alive(id) {
+			wg.Go(func() { claims[i], _ = wire.CallJSON[bool](ctx, m.cluster.Calls(), id, callTurn, struct{}{}) })
+		}
+	}
+	wg.Wait()
+	if i := slices.Index(claims, true); i >= 0 {
+		return ids[i]
+	}
+	return ""
+}
+
+func (m *Importer) handleTurn(context.Context, struct{}) (bool, error) { return m.claimed.Load(), nil }
