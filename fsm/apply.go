@@ -70,6 +70,7 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	for i, x := range r.Refused {
 		positions[i] = x.Pos
 	}
-	f.refusals.Add(index, r.Unknown || r.Late || r.Taken, r.dedup.gapFills, positions, r.dedup.deduplicated)
+	f.refusals.Add(index, r.Unknown || r.Late || r.Taken, nil, positions, r.dedup.deduplicated)
+	f.releases.add(index, &r.dedup)
 	return r
 }

@@ -34,6 +34,7 @@ type appendOp struct {
 	dedup       dedupResult
 	families    bool        // Whether HA deduplication elects per family. See entry.LevelFamilies.
 	page        *table.Page // The page that storeRelease has used last.
+	tookOver    bool        // Whether a series has changed its replica or ended.
 	forgottenTo int64       // See FSM.forgottenTo. Only set if there is a sender.
 }
 
@@ -84,7 +85,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	for _, x := range r.Refused {
 		f.metrics.rejected.WithLabelValues(x.Reason.String()).Inc()
 	}
-	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.dedup.deduplicated) + len(a.dedup.gapFills)))
+	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.dedup.deduplicated) + a.dedup.released))
 	f.store.SetLiveSeries(f.SeriesCount())
 	return f.store.MaybeFreeze()
 }
@@ -116,6 +117,9 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 	}
 	if err := a.app.Commit(); err != nil {
 		return fmt.Errorf("commit: %w", err)
+	}
+	if a.tookOver {
+		a.f.takeovers.Add(1)
 	}
 	return nil
 }

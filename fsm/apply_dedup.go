@@ -20,8 +20,10 @@ import (
 // of it, but LogReader needs it.
 type dedupResult struct {
 	deduplicated []uint32 // Positions of the samples that were dropped or held, in ascending order.
-	// gapFills are samples that were held earlier and have now been stored.
-	gapFills []refusals.ExtraSample
+	// released counts the samples that were held earlier and have now been stored. extras lists them
+	// if a LogReader needs them.
+	released int
+	extras   []refusals.ExtraSample
 	deferred int // Number of held samples that are from the elected replica, and so are no copies.
 	junior   int // Number of samples whose series a replica with a lower number also sends.
 }
@@ -42,6 +44,13 @@ func (a *appendOp) registerSender(e *entry.Append) {
 	}
 	a.sender = a.f.table.Load().Senders.Observe(e.Replica, newest)
 	a.forgottenTo = a.f.forgottenTo()
+}
+
+// recordExtra records that a sample from an earlier entry was stored.
+func (a *appendOp) recordExtra(id uint64, x storage.Sample) {
+	if a.dedup.released++; a.f.releases.wanted.Load() {
+		a.dedup.extras = append(a.dedup.extras, refusals.ExtraSample{Series: id, Sample: x})
+	}
 }
 
 // recordStandby updates the hint with which proposers tell the two replicas of a pair apart. With
@@ -99,7 +108,7 @@ func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.R
 		}
 		if effect {
 			a.storeSample(s, last, b.Sample, b.By)
-			a.dedup.gapFills = append(a.dedup.gapFills, refusals.ExtraSample{Series: s.ID, Sample: b.Sample})
+			a.recordExtra(s.ID, b.Sample)
 		}
 	}
 	if v.Hole > 0 {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/fsm/refusals"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -71,7 +70,7 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 				a.reject(u, reason)
 			}
 		case stored:
-			a.recordExtra(r)
+			a.recordExtra(r.Member.ID, r.Sample)
 		}
 	}
 	var err error
@@ -92,12 +91,6 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 	return err
 }
 
-func (a *appendOp) recordExtra(r *election.Release) {
-	if r.Member.ID != 0 {
-		a.dedup.gapFills = append(a.dedup.gapFills, refusals.ExtraSample{Series: r.Member.ID, Sample: r.Sample})
-	}
-}
-
 // storeRelease stores a released sample, and creates its series if necessary.
 func (a *appendOp) storeRelease(r *election.Release) (_ Reason, stored bool, err error) {
 	t, m := a.f.table.Load(), r.Member
@@ -106,6 +99,7 @@ func (a *appendOp) storeRelease(r *election.Release) (_ Reason, stored bool, err
 	}
 	if r.Before != r.After {
 		t.Senders.MoveSeries(r.Before, r.After)
+		a.tookOver = a.tookOver || r.Before != 0
 		if r.Before != 0 && r.After != 0 {
 			a.f.metrics.replicaChanges.Inc()
 		}
@@ -162,7 +156,8 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, u.x)
 	switch {
 	case effect, reason == OutOfOrder && verdict == election.Backfill:
-		a.storeSample(s, lastT, u.x, a.sender.Replica)
+		// The sample is also held, and the memtable may modify a histogram that it is given.
+		a.storeSample(s, lastT, election.Clone(u.x), a.sender.Replica)
 	case reason == OutOfOrder, reason == TooOld:
 		a.reject(u, reason)
 	default:
@@ -224,7 +219,7 @@ func (a *appendOp) sweepElections(maxTBefore int64) error {
 				return err
 			}
 			if stored {
-				a.recordExtra(&released[i])
+				a.recordExtra(released[i].Member.ID, released[i].Sample)
 			}
 		}
 		return nil

@@ -217,6 +217,14 @@ func TestQueriesSeeHeldSamples(t *testing.T) {
 	require.Equal(t, "0 15 30 38 53", seen(t, f, "low", 55))
 	require.Equal(t, "0 15 30 38 53", seen(t, f, "inf", 55))
 	require.Equal(t, "0 15 30", seen(t, f, "low", 0), "a query stores nothing")
+
+	q, err := f.Querier(base, base+70_000)
+	require.NoError(t, err)
+	defer q.Close()
+	play(t, f, l, "b68:low,inf")
+	set := q.Select(t.Context(), true, &promstorage.SelectHints{Start: base + 35_000, End: base + 70_000}, everything)
+	require.True(t, set.Next(), "a query that began before the takeover must see the samples that it stored")
+	require.Equal(t, chunkenc.ValFloat, set.At().Iterator(nil).Next())
 }
 
 func TestElectionAfterLevelChange(t *testing.T) {
@@ -225,6 +233,7 @@ func TestElectionAfterLevelChange(t *testing.T) {
 		"before a failover": {steady(0, 30, both, both), steady(45, 60, "", both), "0 15 30 38 53 68"},
 		"during a failover": {steady(0, 30, both, both) + "b53:inf", "b53:low b68:low,inf", "0 15 30 38 53 68"},
 		"during a scrape":   {steady(0, 15, both, both) + "a30:low", "a30:inf b38:low,inf a45:low,inf", "0 15 30 45"},
+		"a lone sender":     {"a0:low a15:low", "a0:inf a15:inf", "0 15"},
 		"the first scrape":  {"a0:low b8:low", "a0:inf b8:inf" + steady(15, 30, both, both), "0 15 30"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -237,7 +246,11 @@ func TestElectionAfterLevelChange(t *testing.T) {
 			require.Zero(t, play(t, f, l, c.after))
 			require.Equal(t, c.want, seen(t, f, "low", 0))
 			require.Equal(t, c.want, seen(t, f, "inf", 0))
-			require.Equal(t, int64(2), f.Replicas()[0].Held+f.Replicas()[1].Held)
+			held := int64(0)
+			for _, r := range f.Replicas() {
+				held += r.Held
+			}
+			require.Equal(t, int64(2), held)
 		})
 	}
 }

@@ -87,9 +87,11 @@ type FSM struct {
 	limiter         seriesLimiter
 	metadataLimiter metadataLimiter
 	cardinality     table.Cardinality
-	refusals        refusals.Log // Rejected samples of recent entries, for LogReader.
-	sums            *table.Sums  // Label hash function, shared by successive series tables.
-	batches         sync.Pool    // Holds *Batch.
+	refusals        refusals.Log  // Rejected samples of recent entries, for LogReader.
+	releases        releaseLog    // Held samples that recent entries have stored, for LogReader.
+	takeovers       atomic.Uint64 // Counts the committed entries in which an HA replica took over.
+	sums            *table.Sums   // Label hash function, shared by successive series tables.
+	batches         sync.Pool     // Holds *Batch.
 	// erasures counts the entries that have removed samples. If it is unchanged after a proposer
 	// has waited for an index, the samples that the proposer saw earlier still exist at that index.
 	erasures atomic.Uint64

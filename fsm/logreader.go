@@ -44,15 +44,16 @@ const firstSyntheticRef = uint64(1) << 62
 // samples are treated as accepted. The exception is entries from HA replicas, about half of whose
 // samples are deduplicated; for those, the reader looks up each sample in storage.
 type LogReader struct {
-	f            *FSM
-	entry        entry.Append
-	out          Added
-	pos          uint32
-	rejected     []refusals.Run // Remaining runs of rejected positions in the entry.
-	checkStorage bool           // The rejections are unknown, so samples are looked up in storage.
-	lookupRun    uint64         // Counts the changes from known to unknown rejections.
-	wasKnown     bool           // Whether the rejections of the previous append were known.
-	err          error
+	f               *FSM
+	entry           entry.Append
+	out             Added
+	pos             uint32
+	rejected        []refusals.Run // Remaining runs of rejected positions in the entry.
+	checkStorage    bool           // The outcome is unknown, so samples are looked up in storage.
+	rejectionsKnown bool           // Whether rejected is valid.
+	lookupRun       uint64         // Counts the changes from known to unknown outcomes.
+	wasKnown        bool           // Whether the outcome of the previous append was known.
+	err             error
 
 	known           map[uint64]*announcedSeries
 	syntheticRefs   uint64 // Number of synthetic refs assigned so far.
@@ -69,12 +70,17 @@ type announcedSeries struct {
 	labels          labels.Labels
 	metadataVersion uint64
 	meta            metadata.Metadata
-	lookedUpTo      int64  // Timestamp of the newest sample that was found in storage.
-	lookupRun       uint64 // Value of LogReader.lookupRun at that time.
+
+	// The remaining fields concern only samples from HA replicas.
+
+	newest    int64  // Timestamp of the newest sample that was returned, or storage.NoTime.
+	step      int64  // Time between that sample and the one before it, or 0.
+	lookupRun uint64 // Value of LogReader.lookupRun when a sample was last found in storage.
 }
 
 // NewLogReader returns a LogReader that has not returned any series yet.
 func (f *FSM) NewLogReader() *LogReader {
+	f.releases.wanted.Store(true)
 	return &LogReader{f: f, known: map[uint64]*announcedSeries{}, wasKnown: true}
 }
 
@@ -92,6 +98,8 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 		return nil, err
 	}
 	v, known := r.f.refusals.Of(index)
+	released, releasesKnown := r.f.releases.Of(index)
+	r.rejectionsKnown, known = known, known && releasesKnown
 	r.checkStorage = !known && r.entry.Replica != ""
 	if r.wasKnown && !known {
 		r.lookupRun++
@@ -101,7 +109,7 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 		r.out.Refused = r.entry.Len()
 		return &r.out, nil
 	}
-	r.addExtras(v.Also)
+	r.addExtras(released.Also)
 	r.pos, r.rejected, r.metadataVersion = 0, v.Refused, r.f.metadata.changes.Load()
 	r.addAccepted(&r.entry.Known, r.byID)
 	fresh := make([]uint64, len(r.entry.Series)) // Refs, assigned on first use.
@@ -111,7 +119,7 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 		}
 		return fresh[ref], true
 	})
-	if len(v.Also) > 0 {
+	if len(released.Also) > 0 {
 		r.sortByTime()
 	}
 	if r.err != nil {
@@ -128,7 +136,6 @@ func (r *LogReader) nextAccepted() bool {
 		if r.rejected[0].End == r.pos {
 			r.rejected = r.rejected[1:]
 		}
-		r.out.Refused++
 		return false
 	}
 	return true
@@ -146,17 +153,23 @@ func (r *LogReader) addAccepted(s *entry.Samples, find func(chunks.HeadSeriesRef
 		return true
 	}
 	for ref, x := range s.All() {
-		if !r.nextAccepted() || !resolve(&ref) {
-			continue
-		}
-		if r.checkStorage {
-			if !r.isStored(ref, x) {
+		accepted := r.nextAccepted()
+		switch {
+		case !accepted && !r.checkStorage:
+			r.out.Refused++
+		case !resolve(&ref):
+		case r.checkStorage && !(accepted && r.rejectionsKnown):
+			if !r.addIfStored(ref, x, !accepted) {
 				r.out.Refused++
-				continue
 			}
-			r.err = cmp.Or(r.addMissed(ref, x.T), r.err)
+		case r.entry.Replica != "":
+			if r.checkStorage {
+				r.err = cmp.Or(r.addMissed(ref, x.T), r.err)
+			}
+			r.addFromReplica(ref, x)
+		default:
+			r.out.Add(ref, x)
 		}
-		r.out.Add(ref, x)
 	}
 	for _, x := range s.Exemplars {
 		if resolve(&x.Ref) {
@@ -206,7 +219,7 @@ func (r *LogReader) announce(id uint64, s *table.Series, ls labels.Labels) {
 	ref := chunks.HeadSeriesRef(id)
 	x := r.known[id]
 	if x == nil {
-		x = &announcedSeries{s: s, labels: ls, lookedUpTo: storage.NoTime}
+		x = &announcedSeries{s: s, labels: ls, newest: storage.NoTime}
 		r.known[id] = x
 		r.out.Series = append(r.out.Series, record.RefSeries{Ref: ref, Labels: ls})
 	}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -24,42 +25,86 @@ import (
 // when it reads the earlier one. This file keeps a change between the two ways from repeating or
 // losing a sample.
 
+// releaseLog records the held samples that recent entries have stored. Most samples of a pair's
+// histograms are among them, so they are recorded only on a node that has read its log.
+type releaseLog struct {
+	refusals.Log
+	wanted atomic.Bool
+}
+
+func (l *releaseLog) add(index uint64, d *dedupResult) {
+	if len(d.extras) < d.released {
+		l.Skip(index)
+		return
+	}
+	l.Add(index, false, slices.Clone(d.extras))
+}
+
 // addExtras adds the held samples that were stored with the current entry.
 func (r *LogReader) addExtras(extras []refusals.ExtraSample) {
 	for _, x := range extras {
-		if id, ok := r.byID(chunks.HeadSeriesRef(x.Series)); ok && x.T > r.known[id].lookedUpTo {
-			r.out.Add(chunks.HeadSeriesRef(id), x.Sample)
+		if id, ok := r.byID(chunks.HeadSeriesRef(x.Series)); ok && x.T > r.known[id].newest {
+			r.addFromReplica(chunks.HeadSeriesRef(id), x.Sample)
 		}
 	}
 }
 
+// addFromReplica adds a sample of a series that HA replicas send.
+func (r *LogReader) addFromReplica(ref chunks.HeadSeriesRef, x storage.Sample) {
+	r.out.Add(ref, x)
+	if s := r.known[uint64(ref)]; x.T > s.newest {
+		if s.newest != storage.NoTime {
+			s.step = x.T - s.newest
+		}
+		s.newest = x.T
+	}
+}
+
+// addIfStored adds a sample whose outcome is not known, if it is in storage. wasSkipped says that its
+// own entry did not store it, so it can only have been stored later, as the newest of its series.
+func (r *LogReader) addIfStored(ref chunks.HeadSeriesRef, x storage.Sample, wasSkipped bool) bool {
+	newest := r.known[uint64(ref)].newest
+	if x.T == newest || wasSkipped && x.T < newest || !r.isStored(ref, x) {
+		return false
+	}
+	r.err = cmp.Or(r.addMissed(ref, x.T), r.err)
+	r.addFromReplica(ref, x)
+	return true
+}
+
 // addMissed is called before a sample at t is added that was found in storage. If it is the first
-// such sample of its series, the one before it may have been held in an entry that was already read,
-// and stored with one whose outcome is unknown. That sample is then added too. At worst it repeats
-// the newest sample that the receiver has, which is harmless.
+// such sample of its series, earlier ones may have been held in entries that were already read, and
+// stored with entries whose outcome is unknown. Those samples are then added too.
 func (r *LogReader) addMissed(ref chunks.HeadSeriesRef, t int64) error {
-	x := r.known[uint64(ref)]
-	first := x.lookupRun != r.lookupRun
-	x.lookupRun, x.lookedUpTo = r.lookupRun, max(x.lookedUpTo, t)
-	if !first {
+	s := r.known[uint64(ref)]
+	if s.lookupRun == r.lookupRun {
 		return nil
 	}
-	// Other series are held only around a failover, which does not justify a query for each.
-	if _, grouped := metricfamily.Key(x.labels); !grouped {
+	s.lookupRun = r.lookupRun
+	fresh := s.newest == storage.NoTime
+	if fresh {
+		// Other series are held only around a failover, which does not justify a query for each.
+		if _, grouped := metricfamily.Key(s.labels); !grouped {
+			return nil
+		}
+	} else if t-s.newest <= s.step*5/4 {
 		return nil
 	}
-	previous, found, err := r.f.sampleBefore(x.labels, t)
-	if found {
-		r.out.Add(ref, previous)
+	missed, err := r.f.samplesOf(s.labels, max(s.newest+1, t-2*neighborReach), t-1)
+	if fresh { // At worst this repeats the newest sample that the receiver has, which is harmless.
+		missed = missed[max(len(missed)-1, 0):]
+	}
+	for _, x := range missed {
+		r.addFromReplica(ref, x)
 	}
 	return err
 }
 
-// sampleBefore returns the newest stored sample of a series within neighborReach before t.
-func (f *FSM) sampleBefore(ls labels.Labels, t int64) (x storage.Sample, found bool, err error) {
-	q, err := f.store.ExactQuerier(t-neighborReach, t-1)
+// samplesOf returns the stored samples of a series in the closed range [mint, maxt].
+func (f *FSM) samplesOf(ls labels.Labels, mint, maxt int64) (out []storage.Sample, err error) {
+	q, err := f.store.ExactQuerier(mint, maxt)
 	if err != nil {
-		return x, false, err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, q.Close()) }()
 	var ms []*labels.Matcher
@@ -71,11 +116,11 @@ func (f *FSM) sampleBefore(ls labels.Labels, t int64) (x storage.Sample, found b
 		}
 		it := set.At().Iterator(nil)
 		for vt := it.Next(); vt != chunkenc.ValNone; vt = it.Next() {
-			x, found = storage.SampleAt(it, vt), true
+			out = append(out, storage.SampleAt(it, vt))
 		}
-		return x, found, it.Err()
+		return out, it.Err()
 	}
-	return x, false, set.Err()
+	return nil, set.Err()
 }
 
 // sortByTime orders the result by time, because an entry can release a held sample that is newer

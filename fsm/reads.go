@@ -29,9 +29,10 @@ func (f *FSM) Storage() *storage.Store { return f.store }
 
 // Querier implements Prometheus's storage.Queryable over the replicated state.
 func (f *FSM) Querier(mint, maxt int64) (promstorage.Querier, error) {
+	takeovers := f.takeovers.Load()
 	q, err := f.store.Querier(mint, maxt)
-	if elections := &f.table.Load().Elections; err == nil && !elections.IsEmpty() {
-		return standbyQuerier{q, elections, max(mint, f.Cutoff()), maxt}, nil
+	if err == nil && !f.table.Load().Elections.IsEmpty() {
+		return &standbyQuerier{Querier: q, f: f, mint: max(mint, f.Cutoff()), maxt: maxt, latest: q, takeovers: takeovers}, nil
 	}
 	return q, err
 }

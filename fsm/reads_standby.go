@@ -5,6 +5,8 @@ package fsm
 
 import (
 	"context"
+	"errors"
+	"sync"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -21,24 +23,61 @@ import (
 // still holds, so that queries and alerts see no gap during a failover.
 type standbyQuerier struct {
 	promstorage.Querier
-	elections  *election.Tracker
+	f          *FSM
 	mint, maxt int64
+
+	mu        sync.Mutex // Guards the fields below.
+	latest    promstorage.Querier
+	takeovers uint64                // Value of FSM.takeovers when latest was opened.
+	reopened  []promstorage.Querier // The values of latest other than the embedded Querier.
 }
 
-// Select implements storage.Querier. Only PromQL selectors, which have hints, see held samples.
-func (q standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage.SelectHints, ms ...*labels.Matcher) promstorage.SeriesSet {
-	var tails []election.Tail
-	if h != nil && h.Func != "series" && h.Limit == 0 {
-		// Held samples are read first, so that one that is being stored is found twice and not never.
-		tails = q.elections.Preview(election.Selector{
-			Matchers: ms, Start: max(h.Start, q.mint), End: min(h.End, q.maxt), Range: h.Range,
-		})
+// Select implements storage.Querier. Only selectors with hints, which are those of PromQL and
+// federation, see held samples.
+func (q *standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage.SelectHints, ms ...*labels.Matcher) promstorage.SeriesSet {
+	if h == nil || h.Func == "series" || h.Limit != 0 {
+		return q.Querier.Select(ctx, sorted, h, ms...)
 	}
-	stored := q.Querier.Select(ctx, sorted, h, ms...)
+	tails, err := q.f.table.Load().Elections.Preview(ctx, election.Selector{
+		Matchers: ms, Start: max(h.Start, q.mint), End: min(h.End, q.maxt), Range: h.Range,
+	})
+	if err != nil {
+		return promstorage.ErrSeriesSet(err)
+	}
+	from, err := q.sinceLastTakeover()
+	if err != nil {
+		return promstorage.ErrSeriesSet(err)
+	}
+	stored := from.Select(ctx, sorted, h, ms...)
 	if len(tails) == 0 {
 		return stored
 	}
 	return &continuedSet{SeriesSet: stored, tails: tails}
+}
+
+// sinceLastTakeover returns a querier that sees the samples of all takeovers so far. A querier sees
+// only what was committed when it was opened, so it would miss the samples that have left the
+// tracker since.
+func (q *standbyQuerier) sinceLastTakeover() (promstorage.Querier, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if n := q.f.takeovers.Load(); n != q.takeovers {
+		latest, err := q.f.store.Querier(q.mint, q.maxt)
+		if err != nil {
+			return nil, err
+		}
+		q.latest, q.takeovers, q.reopened = latest, n, append(q.reopened, latest)
+	}
+	return q.latest, nil
+}
+
+// Close implements storage.Querier.
+func (q *standbyQuerier) Close() error {
+	err := q.Querier.Close()
+	for _, x := range q.reopened {
+		err = errors.Join(err, x.Close())
+	}
+	return err
 }
 
 // continuedSet merges a sorted set of stored series with their sorted tails.

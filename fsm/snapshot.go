@@ -159,6 +159,7 @@ func (f *FSM) Restore(dir string) error {
 	}
 	f.restoreTables(st, streamed)
 	f.refusals.Skip(h.Index)
+	f.releases.Skip(h.Index)
 	cleanups := h.PendingCleans
 	if m.Clean {
 		cleanups = append(cleanups, fmt.Sprint("catch-up-", h.Index))

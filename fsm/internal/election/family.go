@@ -255,19 +255,10 @@ func (f *family) clone() *family {
 		members[i].family, members[i].held = &c, slices.Clone(m.held)
 		c.members[i] = &members[i]
 		for j, h := range m.held {
-			members[i].held[j].full = cloneSample(h.full)
+			if h.full != nil { // Storing a histogram may modify it.
+				members[i].held[j].full = new(Clone(*h.full))
+			}
 		}
 	}
 	return &c
-}
-
-// cloneSample copies the histogram of x too, because storing a histogram may modify it.
-func cloneSample(x *storage.Sample) *storage.Sample {
-	switch {
-	case x != nil && x.H != nil:
-		return &storage.Sample{ST: x.ST, T: x.T, H: x.H.Copy()}
-	case x != nil && x.FH != nil:
-		return &storage.Sample{ST: x.ST, T: x.T, FH: x.FH.Copy()}
-	}
-	return x
 }

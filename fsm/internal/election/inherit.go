@@ -40,7 +40,11 @@ func (t *Tracker) Inherit(m *Member, p *pairs.Pair, clock int64) {
 			m.hold(h, e)
 		}
 	}
-	if m.lastT != storage.NoTime && (first || p.Holder != 0 && m.lastT <= f.cut) {
+	switch {
+	case m.lastT == storage.NoTime:
+	case p.Spare.By == 0 && p.Last == holder && (first || p.Alone < f.cut):
+		f.cut = min(p.Alone, m.lastT-1) // A lone sender keeps its right to send out of order.
+	case first || p.Holder != 0 && m.lastT <= f.cut:
 		f.cut = m.lastT - 1
 	}
 	f.to, f.since = max(f.to, m.lastT), max(f.since, min(p.Since, m.lastT))
@@ -50,9 +54,11 @@ func (t *Tracker) Inherit(m *Member, p *pairs.Pair, clock int64) {
 // storeOwed stores the held samples of m before t that belong to scrapes which are already stored.
 // Only inherited state has such samples.
 func (f *family) storeOwed(m *Member, t int64, e *effects) {
-	for _, h := range m.held {
-		if m.lastT < h.t && h.t < t && h.t <= f.to && f.ownerAt(h.t) == h.by {
-			m.store(h, e)
+	m.discardIf(func(h *heldSample) bool {
+		owed := m.lastT < h.t && h.t < t && h.t <= f.to && f.ownerAt(h.t) == h.by
+		if owed {
+			m.store(*h, e)
 		}
-	}
+		return owed
+	}, e)
 }

@@ -4,6 +4,8 @@
 package election
 
 import (
+	"context"
+	"iter"
 	"slices"
 
 	"github.com/prometheus/common/model"
@@ -61,10 +63,10 @@ func (s *Selector) mayMatchName(base string) bool {
 // Preview returns the held samples that continue the selected series, for families whose stored
 // scrapes are overdue at the end of the selector. The result is sorted by labels. It takes the read
 // lock.
-func (t *Tracker) Preview(s Selector) []Tail {
+func (t *Tracker) Preview(ctx context.Context, s Selector) ([]Tail, error) {
 	var out []Tail
 	var e effects
-	for _, f := range t.overdueFamilies(&s) {
+	for f := range t.overdueFamilies(ctx, &s) {
 		e.released = e.released[:0]
 		now := max(s.End, f.newest())
 		f.advance(&moment{now: now, takeover: s.due(f), giveUp: f.interval()/2 + queueDelay, preview: true}, &e)
@@ -81,29 +83,48 @@ func (t *Tracker) Preview(s Selector) []Tail {
 		}
 	}
 	slices.SortFunc(out, func(a, b Tail) int { return labels.Compare(a.Labels, b.Labels) })
-	return out
+	return out, ctx.Err()
 }
 
-// overdueFamilies returns copies of the selected families that are overdue and undecided.
-func (t *Tracker) overdueFamilies(s *Selector) (out []*family) {
-	t.RLock()
-	defer t.RUnlock()
-	add := func(all []*family) {
-		for _, f := range all {
-			if f.idle != settled && s.End >= f.to+s.due(f) && f.isUndecided() && slices.ContainsFunc(f.members, s.matches) {
-				out = append(out, f.clone())
+// scanBatch is the number of families that a query examines before it lets Apply have the lock.
+const scanBatch = 512
+
+// overdueFamilies yields copies of the selected families that are overdue and undecided. It ends
+// early if ctx is canceled.
+func (t *Tracker) overdueFamilies(ctx context.Context, s *Selector) iter.Seq[*family] {
+	return func(yield func(*family) bool) {
+		var copies []*family
+		for _, all := range t.candidates(s) {
+			for batch := range slices.Chunk(all, scanBatch) {
+				copies = copies[:0]
+				t.RLock()
+				for _, f := range batch {
+					if f.idle != settled && s.End >= f.to+s.due(f) && f.isUndecided() && slices.ContainsFunc(f.members, s.matches) {
+						copies = append(copies, f.clone())
+					}
+				}
+				t.RUnlock()
+				if ctx.Err() != nil || slices.ContainsFunc(copies, func(f *family) bool { return !yield(f) }) {
+					return
+				}
 			}
 		}
 	}
+}
+
+// candidates returns the lists of the families whose names the selector may match. The lists may be
+// read without the lock, because their elements are never overwritten.
+func (t *Tracker) candidates(s *Selector) (out [][]*family) {
+	t.RLock()
+	defer t.RUnlock()
 	for _, x := range s.Matchers {
 		if x.Name == model.MetricNameLabel && x.Type == labels.MatchEqual {
-			add(t.byName[metricfamily.BaseName(x.Value)])
-			return out
+			return [][]*family{t.byName[metricfamily.BaseName(x.Value)]}
 		}
 	}
 	for name, all := range t.byName {
 		if s.mayMatchName(name) {
-			add(all)
+			out = append(out, all)
 		}
 	}
 	return out

@@ -197,7 +197,11 @@ func (t *Tracker) Compact() {
 	isEmpty := func(f *family) bool { return len(f.members) == 0 }
 	t.families, t.emptied = slices.DeleteFunc(t.families, isEmpty), false
 	for name, all := range t.byName {
-		if t.byName[name] = slices.DeleteFunc(all, isEmpty); len(t.byName[name]) == 0 {
+		if !slices.ContainsFunc(all, isEmpty) {
+			continue
+		}
+		// Queries may be reading the old list.
+		if t.byName[name] = slices.DeleteFunc(slices.Clone(all), isEmpty); len(t.byName[name]) == 0 {
 			delete(t.byName, name)
 		}
 	}
