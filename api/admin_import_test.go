@@ -34,6 +34,8 @@ func TestImportEndpoint(t *testing.T) {
 		require.JSONEq(t, `{"status":"success","data":{"index":7,"blocks":null,"samples":6,"duplicates":1}}`, a.text)
 		require.Equal(t, "7", a.header.Get("X-Deucalion-Index"))
 	}
+	require.Equal(t, 200, i.do(http.MethodPost, path+"?dedup=never", "blocks").code)
+	require.Contains(t, i.do(http.MethodPost, path+"?dedup=yes", "blocks").text, "use auto, always or never")
 	for name, tc := range map[string]struct {
 		state state
 		code  int

@@ -23,6 +23,8 @@ const (
 	isolation      = 5 * minute
 	// maxSlopeRatio is the largest burst of one counter that is plausible right at a switch.
 	maxSlopeRatio = 20
+	// maxInitialValue allows for the events that an otherwise idle counter sees during a startup.
+	maxInitialValue = 10
 )
 
 // guardCounters returns the part of a gap's fill in which no counter goes back at either edge.
@@ -126,9 +128,12 @@ func skipDistance(own, standby []point, interval int64, counter bool) (distance 
 		standby, next = standby[reset:], next-reset
 	}
 	first, then := standby[0], standby[next]
+	// Without an overlap, as at the edge of an imported block, the step is the only evidence.
+	overlap := first.t <= base.t
+	if first.t > 0 && restarts(base, last, standby) {
+		return 0, false
+	}
 	if then.t > 0 && last.t-base.t >= 2*interval {
-		// Without an overlap, as at the edge of an imported block, the step is weaker evidence.
-		overlap := first.t <= base.t
 		if then.v < base.v || overlap && first.v > last.v || !overlap && leaps(base, last, standby[next:]) {
 			return max(isolation, guardIntervals*interval), overlap
 		}
@@ -142,10 +147,21 @@ func skipDistance(own, standby []point, interval int64, counter bool) (distance 
 	return distance, false
 }
 
+// slope returns the increase per millisecond from a to b.
+func slope(a, b point) float64 { return (b.v - a.v) / float64(max(1, b.t-a.t)) }
+
+// restarts reports whether the step from last to the later points is a drop to a value that the
+// counter can have reached since a restart. rate handles such a drop correctly.
+func restarts(base, last point, later []point) bool {
+	// Mirrored values are negative, so the lower magnitude is the value after the drop either way.
+	low, high := min(math.Abs(last.v), math.Abs(later[0].v)), max(math.Abs(last.v), math.Abs(later[0].v))
+	rate := max(slope(base, last), slope(later[0], later[len(later)-1]))
+	return later[0].v < last.v && low < high/2 && low <= maxInitialValue+2*rate*float64(later[0].t-base.t)
+}
+
 // leaps reports whether the step from last to the later points is far steeper than the increase on
 // either side.
 func leaps(base, last point, later []point) bool {
-	slope := func(a, b point) float64 { return (b.v - a.v) / float64(max(1, b.t-a.t)) }
 	before, after := slope(base, last), slope(later[0], later[len(later)-1])
 	step := (later[0].v - last.v) / float64(later[0].t-base.t)
 	return before > 0 && after > 0 && step > maxSlopeRatio*max(before, after)

@@ -4,7 +4,9 @@
 package replicas
 
 import (
+	"cmp"
 	"slices"
+	"sync"
 )
 
 // election chooses the scrapes of a group of series in one window and its margins.
@@ -16,12 +18,12 @@ type election struct {
 	spare, offered []scrape // Buffers that are kept for reuse.
 }
 
+var elections = sync.Pool{New: func() any { return &election{} }}
+
 // run sets e.elected.
 func (e *election) run(group []*candidate) {
 	e.group, e.elected = group, e.elected[:0]
-	if e.timelines == nil {
-		e.timelines = make([][]scrape, len(group[0].tracks))
-	}
+	e.timelines = slices.Grow(e.timelines[:0], len(group[0].tracks))[:len(group[0].tracks)]
 	present, last := 0, 0
 	for r := range e.timelines {
 		if e.timelines[r] = timeline(e.timelines[r], group, r); len(e.timelines[r]) > 0 {
@@ -98,6 +100,10 @@ type gap struct{ before, after *scrape }
 
 // appendFill appends those scrapes of a standby that replace scrapes which are missing in the gap.
 func (g gap) appendFill(out, offered []scrape) []scrape {
+	// A lone scrape, as at the edge of an imported block, has no interval of its own.
+	if edge := cmp.Or(g.before, g.after); edge != nil && len(offered) == 1 && offered[0].interval == maxInterval {
+		offered[0].interval = edge.interval
+	}
 	if g.before != nil && g.after != nil && 2*(g.after.t-g.before.t) <= 3*offered[0].interval {
 		return out
 	}

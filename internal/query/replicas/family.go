@@ -6,6 +6,7 @@ package replicas
 import (
 	"context"
 	"encoding/binary"
+	"iter"
 	"math"
 	"slices"
 	"strconv"
@@ -78,7 +79,7 @@ type candidate struct {
 	counter, up, pending bool
 }
 
-func newCandidate(m *member, from int64) *candidate {
+func newCandidate(m *member) *candidate {
 	name := m.labels.Get(model.MetricNameLabel)
 	c := &candidate{
 		member: m, tracks: make([]*track, len(m.copies)), role: metricfamily.Role(m.labels), kind: name,
@@ -89,7 +90,7 @@ func newCandidate(m *member, from int64) *candidate {
 	}
 	for r, s := range m.copies {
 		if s != nil {
-			c.tracks[r] = &track{cursor: newCursor(s, from)}
+			c.tracks[r] = newTrack(s)
 		}
 	}
 	return c
@@ -112,23 +113,25 @@ func (f *family) electWindows() error {
 	start, last := windowOf(mint), windowOf(maxt)
 	all := make([]*candidate, len(f.members))
 	for i, m := range f.members {
-		all[i] = newCandidate(m, start-marginBefore)
+		all[i] = newCandidate(m)
 	}
-	var e election
-	for ; start <= last; start += window {
-		start = max(start, windowOf(nextSample(all, start-Lookback)))
-		for _, c := range all {
-			for _, k := range c.tracks {
-				if k == nil {
-					continue
-				}
-				if err := k.load(start-marginBefore, start+window+marginAfter); err != nil {
-					return err
-				}
+	e := elections.Get().(*election)
+	defer func() {
+		e.group = nil
+		elections.Put(e)
+		for k := range tracksOf(all) {
+			k.release()
+		}
+	}()
+	for start <= last {
+		for k := range tracksOf(all) {
+			if err := k.load(start-marginBefore, start+window+marginAfter); err != nil {
+				return err
 			}
 		}
-		if start > last {
-			break
+		if next := windowOf(nextSample(all, start-Lookback)); next > start {
+			start = next
+			continue
 		}
 		spans := 0
 		for _, group := range groups(all) {
@@ -141,8 +144,21 @@ func (f *family) electWindows() error {
 		if f.ctx.Err() != nil {
 			return context.Cause(f.ctx)
 		}
+		start += window
 	}
 	return nil
+}
+
+func tracksOf(all []*candidate) iter.Seq[*track] {
+	return func(yield func(*track) bool) {
+		for _, c := range all {
+			for _, k := range c.tracks {
+				if k != nil && !yield(k) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // nextSample returns a lower bound for the time of the first sample at or after t that is not

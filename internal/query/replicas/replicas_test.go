@@ -211,6 +211,16 @@ func TestElection(t *testing.T) {
 			b:    data{series(total, run(307, 1500, 9e6, 1))},
 			want: data{series(total, run(0, 300, 1e6, 1), run(592, 1200, 9e6, 1), run(1500, 1800, 1e6, 1))},
 		},
+		"the target restarts at the edges of a block": {
+			stored: data{series(total, run(0, 300, 1e6, 1), run(900, 1200, -895, 1))},
+			a:      data{series(total, run(300, 900, -295, 1))},
+			want:   data{series(total, run(0, 300, 1e6, 1), run(300, 900, -295, 1), run(900, 1200, -895, 1))},
+		},
+		"a block has only the first sample of a series": {
+			stored: data{series(gauge, run(300, 600, 1, 0))},
+			a:      data{series(gauge, run(285, 300, 1, 0))},
+			want:   data{series(gauge, run(285, 600, 1, 0))},
+		},
 		"a pending alert yields to a firing one": {
 			a:    data{series(firing, run(300, 600, 1, 0)), series(pending, run(0, 300, 1, 0), staleAt(300))},
 			b:    data{series(firing, run(157, 600, 1, 0)), series(pending, run(7, 60, 1, 0), staleAt(67))},

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/value"
@@ -68,7 +69,8 @@ func isCounterName(name string) bool {
 
 // track holds the samples that one replica has of one series, in a window and its margins.
 type track struct {
-	cursor
+	series storage.Series
+	cursor // Opened by the first load, so that the chunks of a series are read in one go.
 	points []point
 	// lastCumulative is the time of the latest loaded histogram that is not a gauge.
 	lastCumulative int64
@@ -76,11 +78,26 @@ type track struct {
 	histograms bool
 }
 
+var tracks = sync.Pool{New: func() any { return &track{} }}
+
+func newTrack(s storage.Series) *track {
+	k := tracks.Get().(*track)
+	k.series = s
+	return k
+}
+
+func (k *track) release() {
+	*k = track{points: k.points[:0]}
+	tracks.Put(k)
+}
+
 // load slides the track forward to the range [from, to).
 func (k *track) load(from, to int64) error {
 	k.points = slices.Delete(k.points, 0, k.search(from))
 	k.histograms = k.histograms && k.lastCumulative >= from
-	if k.valid && k.head.t < from {
+	if k.it == nil {
+		k.cursor = newCursor(k.series, from)
+	} else if k.valid && k.head.t < from {
 		k.read(k.it.Seek(from))
 	}
 	for ; k.valid && k.head.t < to; k.next() {
