@@ -36,6 +36,7 @@ type appendOp struct {
 	page        *table.Page // The page that storeRelease has used last.
 	tookOver    bool        // Whether a series has changed its replica or ended.
 	forgottenTo int64       // See FSM.forgottenTo. Only set if there is a sender.
+	sentTo      int64       // The newest timestamp that any replica has sent.
 }
 
 // freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its

@@ -43,7 +43,7 @@ func (a *appendOp) registerSender(e *entry.Append) {
 		}
 	}
 	a.sender = a.f.table.Load().Senders.Observe(e.Replica, newest)
-	a.forgottenTo = a.f.forgottenTo()
+	a.forgottenTo, a.sentTo = a.f.forgottenTo(), a.f.table.Load().Senders.Newest()
 }
 
 // recordExtra records that a sample from an earlier entry was stored.

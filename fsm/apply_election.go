@@ -42,7 +42,7 @@ func (a *appendOp) observe(m *election.Member, x storage.Sample) (election.Verdi
 	if m.HasSenior(a.sender.Replica) {
 		a.dedup.junior++
 	}
-	return a.f.table.Load().Elections.Observe(m, x, a.sender.Replica, a.f.maxT.Load())
+	return a.f.table.Load().Elections.Observe(m, x, a.sender.Replica, a.f.maxT.Load(), a.sentTo)
 }
 
 // tryElectedFloat is like tryFloat for a sample from an HA replica.

@@ -147,8 +147,8 @@ func TestElection(t *testing.T) {
 			map[string]string{"low": "0 15 30 45", "inf": "0 15 30"},
 		},
 		"a late queue completes its scrapes after a takeover": {
-			steady(0, 15, histogram, "") + "a30:low a45:low" + steady(60, 75, "", histogram) + "a30:inf a45:inf",
-			map[string]string{"low": "0 15 30 45 68 83", "inf": "0 15 30 45 68 83"},
+			steady(0, 15, histogram, "") + "a30:low a45:low" + steady(60, 105, "", histogram) + "a30:inf a45:inf",
+			map[string]string{"low": "0 15 30 45 68 83 98 113", "inf": "0 15 30 45 68 83 98 113"},
 		},
 		"a counter does not go back": {
 			steady(0, 15, "total", "total") + "a30:total=39" + steady(30, 60, "", "total"),

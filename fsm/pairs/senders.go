@@ -63,6 +63,16 @@ func (s *Senders) Observe(name string, newest int64) Sender {
 	}}
 }
 
+// Newest returns the newest timestamp that any replica has sent, and at least 0.
+func (s *Senders) Newest() (t int64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, k := range s.byName {
+		t = max(t, k.Newest)
+	}
+	return t
+}
+
 // SetStandby records whether the named replica is the second one of its pair.
 func (s *Senders) SetStandby(name string, leftOut bool) {
 	if s.IsStandby(name) == leftOut {

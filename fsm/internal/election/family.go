@@ -157,11 +157,11 @@ func (f *family) compareTimestamps(r *replica) {
 		other := &f.replicas[i]
 		switch d := r.newest - other.newest; {
 		case other == r:
-		case d == 0:
+		// A replica that restarts or lags keeps the times at which it evaluates rules.
+		case d == 0, f.every > 0 && d%int64(f.every) == 0:
 			f.aligned = true
 			return
-		// A replica that restarts or lags keeps the times at which it evaluates rules.
-		case f.every > 0 && d%int64(f.every) != 0 && r.distance == f.every && other.distance == f.every:
+		case f.every > 0 && r.distance == f.every && other.distance == f.every:
 			f.aligned = false
 		}
 	}
@@ -213,7 +213,13 @@ func (f *family) elect(id pairs.Replica, cut int64, e *effects) {
 	if f.to > f.cut {
 		f.setTerms(append(f.pastTerms(), term{f.cut, f.to, f.elected}), e)
 	}
-	f.elected, f.cut, f.guarded = id, cut, f.replica(id).overlaps
+	// Like any standby, the outgoing replica keeps its newest sample as proof that it sends a series.
+	for _, m := range f.members {
+		if m.by == f.elected && m.newest(m.by) == nil && f.replica(m.by) != nil {
+			m.hold(heldSample{t: m.lastT, v: m.lastV, by: m.by, quality: sound}, e)
+		}
+	}
+	f.elected, f.cut, f.guarded = id, cut, true
 }
 
 func (f *family) pastTerms() []term {

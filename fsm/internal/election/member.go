@@ -148,10 +148,16 @@ func (m *Member) describe(x storage.Sample, by pairs.Replica) heldSample {
 		h.quality = lost
 	// Recorded values are only compared if the replicas evaluate at the same times. Otherwise the
 	// preference for the higher one would bias a noisy series.
-	case m.kind == pendingKind, m.kind == recordedKind && m.family.aligned && m.lastV > 0 && h.v < m.lastV/2:
+	case m.kind == pendingKind, m.kind == recordedKind && m.family.aligned && m.collapses(h.v):
 		h.quality = doubtful
 	}
 	return h
+}
+
+// collapses reports whether v is too far below the stored value to be explained by the offset between
+// two replicas. A sum of counters falls by only a fraction when a replica loses one target.
+func (m *Member) collapses(v float64) bool {
+	return m.lastV > 0 && (v < m.lastV/2 || m.IsMonotone() && v < m.lastV*0.99)
 }
 
 // first returns the oldest held sample of a replica after t, or nil.
@@ -194,6 +200,11 @@ func (m *Member) endedBy(by pairs.Replica) bool {
 func (m *Member) isSentBy(by pairs.Replica) bool {
 	h := m.newest(by)
 	return h != nil && !h.stale || h == nil && m.by == by
+}
+
+// isSentByOther reports whether a replica other than by has sent the series since the given time.
+func (m *Member) isSentByOther(by pairs.Replica, since int64) bool {
+	return slices.ContainsFunc(m.held, func(h heldSample) bool { return h.by != by && !h.stale && h.t >= since })
 }
 
 const heldBytes = int64(unsafe.Sizeof(heldSample{}))
@@ -252,6 +263,7 @@ func (m *Member) store(h heldSample, e *effects) {
 	if !h.stale {
 		m.steady = min(m.steady+1, steadySamples)
 		switch {
+		case h.v < m.lastV/2 && m.IsMonotone(): // A counter reset.
 		case h.v < m.lastV:
 			m.steady, m.rises = 0, 0
 		case h.v > m.lastV:

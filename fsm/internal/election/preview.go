@@ -35,10 +35,16 @@ type Tail struct {
 // That is one and a half intervals, or less if the selector would otherwise find too few samples.
 func (s *Selector) due(f *family) int64 {
 	every := f.interval()
-	if s.Range > 0 {
-		return min(every*3/2, max(s.Range-every, every))
+	due := every * 3 / 2
+	// A standby's rules may have incomplete data, so the usual lag of the elected replica is no
+	// reason to show their results.
+	if f.aligned {
+		due = f.takeoverAge()
 	}
-	return min(every*3/2, lookback-1, max(s.End-s.Start, every))
+	if s.Range > 0 {
+		return min(due, max(s.Range-every, every))
+	}
+	return min(due, lookback-1, max(s.End-s.Start, every))
 }
 
 func (s *Selector) matches(m *Member) bool {
@@ -69,7 +75,7 @@ func (t *Tracker) Preview(ctx context.Context, s Selector) ([]Tail, error) {
 	for f := range t.overdueFamilies(ctx, &s) {
 		e.released = e.released[:0]
 		now := max(s.End, f.newest())
-		f.advance(&moment{now: now, takeover: s.due(f), giveUp: f.interval()/2 + queueDelay, preview: true}, &e)
+		f.advance(&moment{now: now, takeover: s.due(f), preview: true}, &e)
 		slices.SortStableFunc(e.released, func(a, b Release) int { return labels.Compare(a.Member.Labels, b.Member.Labels) })
 		var last *Member
 		for _, r := range e.released {

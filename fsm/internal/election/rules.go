@@ -4,6 +4,8 @@
 package election
 
 import (
+	"slices"
+
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -23,7 +25,16 @@ type moment struct {
 }
 
 func (f *family) momentAt(now int64) moment {
-	return moment{now: now, takeover: f.patience(), giveUp: f.interval() + holdDelay}
+	return moment{now: now, takeover: f.takeoverAge(), giveUp: f.interval() + holdDelay}
+}
+
+// takeoverAge returns the age of the stored scrapes at which the elected replica has stopped. A
+// replica that keeps delivering with a lag stays elected, because its data is as good as any.
+func (f *family) takeoverAge() int64 {
+	if r := f.replica(f.elected); r != nil {
+		return f.patience() + int64(r.lag)
+	}
+	return f.patience()
 }
 
 // observe processes a sample of a member.
@@ -31,6 +42,9 @@ func (f *family) observe(m *Member, h heldSample, clock int64, e *effects) Verdi
 	f.hear(&h, clock, e)
 	if m.lastT < f.to {
 		f.storeOwed(m, h.t, e)
+	}
+	if h.by == f.elected && !h.stale {
+		m.guest = 0 // The series was only late, and must come from the same replica as the others.
 	}
 	verdict := Standby
 	switch {
@@ -65,9 +79,9 @@ func (f *family) observeLate(m *Member, h heldSample, e *effects) Verdict {
 			m.trust, m.guest = min(m.trust+1, 1), 0
 			f.down = f.down && (h.quality == lost || h.t < f.to)
 			return Standby
-		case h.by != f.elected:
+		case h.t <= f.cut: // A past term, even if its replica has been elected again.
 			return Backfill
-		case m.guest == 0:
+		case m.guest == 0 && (m.by == 0 || m.by == h.by):
 			return Admit
 		}
 	}
@@ -94,7 +108,8 @@ func (f *family) advance(at *moment, e *effects) {
 func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 	full := at.member != nil && at.member.count(at.sender, f.floor(f.replica(at.sender))) > maxHeld
 	overdue := full || at.now >= f.to+at.takeover
-	alone := !f.hasPartner(at.now)
+	// Silence of all replicas does not show that the partner is dead.
+	alone := !f.hasPartner(f.newest()) || !at.preview && !f.hasPartner(at.now)
 	if !overdue && !alone && !f.down && f.awaits(f.elected, f.to+1) {
 		return scrape{}, false // The usual case, decided without looking at every member.
 	}
@@ -102,7 +117,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 	// 1. A complete scrape of the elected replica, unless another replica may have a better one.
 	own := f.nextScrape(f.replica(f.elected))
 	outranked := own.found && f.isOutranked(own, at.now)
-	usable := own.found && !outranked && !f.awaitsFiller(own, at)
+	usable := own.found && !outranked && !f.awaitsFiller(own, at) && !f.awaitsIntact(own, at)
 	if usable && own.complete {
 		return own, false
 	}
@@ -118,11 +133,12 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 		case !s.found || f.isOutranked(s, at.now):
 		case !s.complete:
 			partial = better(partial, s)
-		case overdue, f.down && s.quality > lost, own.complete && f.improvesOn(r, s, own):
+		case overdue && (full || !f.isEarly(s, at)), f.down && s.quality > lost, own.complete && f.improvesOn(r, s, own):
 			best = better(best, s)
 		}
 	}
-	expired := func(s scrape) bool { return s.found && (full || at.now >= s.t+at.giveUp) }
+	// A query is not shown part of a scrape, because that gives wrong results.
+	expired := func(s scrape) bool { return s.found && !at.preview && (full || at.now >= s.t+at.giveUp) }
 	switch {
 	case best.found:
 		return best, false
@@ -139,6 +155,22 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 		return f.unconfirmedEnd(at.now), false
 	}
 	return scrape{}, false
+}
+
+// isEarly reports whether a standby must wait before it takes over with s, which leaves a gap. The
+// standby has just returned, and while it was away nothing showed how far the others lag.
+func (f *family) isEarly(s scrape, at *moment) bool {
+	// A query cannot wait, except that old results of rules are better than those after a restart.
+	mayWait := !at.preview || f.aligned && at.now < f.to+lookback-1
+	return mayWait && f.every > 0 && f.leavesGap(s) && at.now < s.t+f.patience()
+}
+
+// awaitsIntact reports whether own is torn, and a standby has or may yet have a scrape that is not.
+func (f *family) awaitsIntact(own scrape, at *moment) bool {
+	return own.torn && slices.ContainsFunc(f.replicas, func(r replica) bool {
+		s := f.nextScrape(&r)
+		return r.id != f.elected && !s.torn && (s.complete && s.quality >= own.quality || !s.complete && f.isAlive(&r, at.now))
+	})
 }
 
 // better returns the scrape with the higher quality, or else the older one.
@@ -215,7 +247,8 @@ func (f *family) awaitsFiller(own scrape, at *moment) bool {
 // improvesOn reports whether the standby r, whose next scrape is s, is known to have better data
 // than the elected replica's scrape own.
 func (f *family) improvesOn(r *replica, s, own scrape) bool {
-	return f.fillsGap(s, own) || r.newest >= own.t && f.scrapeAfter(r.id, own.t-1).quality > own.quality
+	return own.torn && !s.torn && s.quality >= own.quality || f.fillsGap(s, own) ||
+		r.newest >= own.t && f.scrapeAfter(r.id, own.t-1).quality > own.quality
 }
 
 // unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/deucaliondb/deucalion/fsm/pairs"
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 // scrape describes the held samples that one replica has for a family at one timestamp.
@@ -19,6 +20,7 @@ type scrape struct {
 	quality  quality
 	found    bool
 	complete bool // No further sample of the scrape is expected.
+	torn     bool // A series has skipped the scrape, usually because a crash lost its queue.
 }
 
 // floor returns the timestamp after which the scrapes of a replica can still be stored. It is
@@ -52,7 +54,16 @@ func (f *family) scrapeAfter(by pairs.Replica, t int64) scrape {
 		}
 	}
 	s.complete = s.found && !f.awaits(by, s.t)
+	s.torn = s.complete && len(f.members) > 1 && f.isTorn(s)
 	return s
+}
+
+// isTorn reports whether the next sample of an expected series is a whole interval after s.
+func (f *family) isTorn(s scrape) bool {
+	return slices.ContainsFunc(f.members, func(m *Member) bool {
+		h := m.first(s.by, s.t-1)
+		return h != nil && h.t >= s.t+f.interval()-jitter && m.lastT < s.t && f.expects(m)
+	})
 }
 
 // awaits reports whether a replica has yet to deliver an expected series up to t. A sender keeps
@@ -63,7 +74,11 @@ func (f *family) awaits(by pairs.Replica, t int64) bool {
 		if !f.expects(m) || m.guest == by {
 			continue
 		}
-		if h := m.newest(by); (h == nil || h.t < t && !h.stale) && !f.isSuperseded(m, by, t) {
+		// A marker that the stored series has long outlived means that the replica had lost the
+		// target, so the series will return with the rest of the family.
+		h := m.newest(by)
+		delivered := h != nil && (h.t >= t || h.stale && m.lastT < h.t+f.patience())
+		if !delivered && !f.isSuperseded(m, by, t) {
 			return true
 		}
 	}
@@ -101,12 +116,20 @@ func (f *family) commit(s scrape, giveUp bool, e *effects) {
 	for _, m := range f.members {
 		f.commitMember(m, s, giveUp, e)
 	}
-	if f.down && s.quality > lost || f.every > 0 && f.leavesGap(s) {
+	// Late samples fill a gap series by series. A short gap is better than the part of a scrape that
+	// would result if the other series have already arrived and been dropped.
+	if f.down && s.quality > lost || f.every > 0 && f.leavesGap(s) && (len(f.members) == 1 || s.t > f.to+f.patience()) {
 		f.since = s.t
 	}
 	f.to, f.down, f.guarded = s.t, s.quality == lost, false
 	for _, m := range f.members {
-		m.discard(s.by, s.t, e)
+		// The newest sample of a series that the scrape lacks shows that the replica sends it, so
+		// that it is not adopted from a standby while its queue catches up.
+		if h := m.newest(s.by); h != nil && m.lastT < s.t && m.by != 0 {
+			m.discard(s.by, min(s.t, h.t-1), e)
+		} else {
+			m.discard(s.by, s.t, e)
+		}
 		// A marker ends only its own series.
 		f.down = f.down && (m.by == 0 || m.kind == upKind || !f.expects(m))
 		if m.lastT < s.t && len(m.held) > 0 {
@@ -114,7 +137,9 @@ func (f *family) commit(s scrape, giveUp bool, e *effects) {
 		}
 	}
 	for i := range f.replicas {
-		f.replicas[i].overlaps = f.replicas[i].overlaps || len(f.replicas) > 1 && f.replicas[i].newest <= s.t
+		if r := &f.replicas[i]; !r.overlaps && len(f.replicas) > 1 {
+			r.overlaps = r.newest <= s.t || r.id != s.by && f.scrapeAfter(r.id, storage.NoTime).t <= s.t
+		}
 	}
 }
 
@@ -130,11 +155,14 @@ func (f *family) commitMember(m *Member, s scrape, giveUp bool, e *effects) {
 		m.store(*h, e)
 		m.trust, m.guest = min(m.trust+1, 1), 0
 	case m.by == 0:
-	case h != nil:
-		m.trust = outOfStep
-	case m.guest == 0 && m.endedBy(s.by), f.isSuperseded(m, s.by, s.t):
+	case h == nil && m.guest == 0 && m.endedBy(s.by), f.isSuperseded(m, s.by, s.t):
 		// The replica ended the series before it was elected, or never had it.
 		m.store(heldSample{t: s.t, v: math.Float64frombits(value.StaleNaN), by: s.by, stale: true}, e)
+	case h != nil:
+		m.trust = outOfStep
+	case m.trust >= 0 && m.isSentBy(s.by) && m.isSentByOther(s.by, s.t-f.patience()):
+		// Only this replica's queue is stuck. Waiting for the series lets a standby take over.
+		m.trust = 1
 	case giveUp:
 		m.trust = min(m.trust, 0)
 	}
@@ -150,9 +178,13 @@ func (f *family) goesBack(s scrape) bool {
 	if s.t > f.to+max(4*int64(f.every), 60_000)+jitter {
 		return false
 	}
+	// Skipping must not thin a lone sender that has changed its name, or make a series vanish from
+	// queries. It then takes a certain counter, and a fall that is too small for a reset.
+	strict := !f.replica(s.by).overlaps || s.t+int64(f.every) > f.to+lookback
 	return slices.ContainsFunc(f.members, func(m *Member) bool {
 		h := m.first(s.by, s.t-1)
-		return h != nil && h.t == s.t && m.goesBack(h)
+		return h != nil && h.t == s.t && m.goesBack(h) &&
+			(!strict || (m.kind == counterKind || h.isCounterHistogram()) && h.v > m.lastV/2)
 	})
 }
 

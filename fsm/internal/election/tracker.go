@@ -146,12 +146,12 @@ func (t *Tracker) addMember(f *family, m *Member) {
 }
 
 // Observe processes a sample that a replica has sent. clock is the newest timestamp in the whole
-// state. The released samples may include x and those of other members, and are valid until the
-// next call.
-func (t *Tracker) Observe(m *Member, x storage.Sample, by pairs.Replica, clock int64) (Verdict, []Release) {
+// state. sentTo also counts the samples of standbys, and so shows the lag of the elected replica.
+// The released samples may include x and those of other members, and are valid until the next call.
+func (t *Tracker) Observe(m *Member, x storage.Sample, by pairs.Replica, clock, sentTo int64) (Verdict, []Release) {
 	f := m.family
 	f.touched, f.idle = period(clock), 0
-	verdict := f.observe(m, m.describe(x, by), clock, t.begin())
+	verdict := f.observe(m, m.describe(x, by), max(clock, sentTo), t.begin())
 	return verdict, t.finish()
 }
 
