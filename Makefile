@@ -38,6 +38,7 @@ UNITTMP := $(shell [ -w /dev/shm ] && echo /dev/shm || echo /tmp)
 
 DEUCALION_FAILOVERS      ?= 20
 DEUCALION_ALERTS_SECONDS ?= 300
+DEUCALION_HA_RUNS        ?= 200
 DEUCALION_TWIN_RUNS      ?= 100
 DEUCALION_TWIN_ENTRIES   ?= 200
 DEUCALION_CRASH_ROUNDS   ?= 100
@@ -58,7 +59,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes race fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs memory recovery twin image image-root release release-test upgrade chart root-test page-test clean
+.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes race fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs memory recovery dedup-model twin image image-root release release-test upgrade chart root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -222,6 +223,9 @@ plants: ## enable each injected bug and check that a test detects it
 
 recovery: ## kill nodes at random moments while they bootstrap a cluster
 	TMPDIR=$(UNITTMP) $(GO) test -tags remove_all_sd -timeout 25m -count 1 -v -run '^TestRecoveryFormingUnderKills$$' ./cluster
+
+dedup-model: ## run the model test of HA deduplication with DEUCALION_HA_RUNS (200) seeds; DEUCALION_HA_SEED repeats one
+	TMPDIR=$(UNITTMP) DEUCALION_HA_RUNS=$(DEUCALION_HA_RUNS) $(GO) test -tags remove_all_sd -timeout 60m -count 1 ./fsm/internal/hamodel
 
 twin: ## run the full state machine tests, with DEUCALION_TWIN_RUNS (100) random logs for the model-based test
 	TMPDIR=$(UNITTMP) DEUCALION_TWIN_RUNS=$(DEUCALION_TWIN_RUNS) DEUCALION_TWIN_ENTRIES=$(DEUCALION_TWIN_ENTRIES) $(GO) test -timeout 120m -count 1 -v ./fsm

@@ -1,0 +1,15 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package hamodel is the model test of HA deduplication. It contains only tests.
+//
+// A seed determines a scenario: targets, two or three Prometheus replicas that scrape them and
+// evaluate rules, and faults that always leave one replica healthy. The replicas write to a state
+// machine through sharded queues, in simulated time. PromQL results, both during the run and
+// afterwards, must match those of a reference replica that never fails.
+//
+//	DEUCALION_HA_SEED=7 go test -v ./fsm/internal/hamodel    # repeat one seed
+//	DEUCALION_HA_RUNS=500 go test ./fsm/internal/hamodel     # run more seeds
+//
+// All times are milliseconds since the start of the run.
+package hamodel

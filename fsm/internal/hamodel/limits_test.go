@@ -1,0 +1,183 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package hamodel
+
+import (
+	"slices"
+
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// This file lists the known limits of deduplication: the situations in which results are not
+// compared.
+
+// excluded reports whether the result for an instance at time t is subject to a limit. window is the
+// result of oracle.window.
+func (s *oracle) excluded(c check, instance string, window span, t int64, live bool) bool {
+	inputs := span{window.from - c.width, window.to}
+	switch {
+	case s.faultDuringOutage(inputs), s.lagExceedsHold(s.intervalOf(c), inputs):
+		return true
+	case c.metrics == "session_info" && s.lostWhileNew(inputs):
+		return true
+	case c.family != "" && s.bornIncomplete(instance, inputs):
+		return true
+	case c.family != "" && live:
+		return s.partners.alone(familyID{c.family, instance}, window.from) || s.catchingUp(span{t, t}) || s.born(instance, window) || s.rulesOnOldData(c, instance, inputs)
+	}
+	return s.rulesOnOldData(c, instance, inputs) || s.rulesOnPartialData(c, instance, inputs)
+}
+
+func (s *scenario) anyFault(matches func(fault) bool) bool {
+	return slices.ContainsFunc(s.faults, matches)
+}
+
+// backlog returns the time from the start of an outage or hang until the slowest shard has caught up.
+func (s *scenario) backlog(f fault) span {
+	return span{f.from - 40*second, f.to + (f.to-f.from)/2 + minute}
+}
+
+// catchingUp reports whether the queues have a backlog from an outage in w. A shard can then be
+// further ahead than the cluster can hold samples, so it stores parts of scrapes and adds the rest
+// later.
+func (s *scenario) catchingUp(w span) bool {
+	return s.anyFault(func(f fault) bool { return f.kind == outage && s.backlog(f).overlaps(w) })
+}
+
+// faultDuringOutage reports whether a replica failed while its samples in w were part of a backlog.
+// If that replica is the first to catch up, it cannot be told from one whose partners have died, so
+// its gaps and its up == 0 are stored.
+func (s *scenario) faultDuringOutage(w span) bool {
+	return s.anyFault(func(o fault) bool {
+		return o.kind == outage && s.backlog(o).overlaps(w) &&
+			s.anyFault(func(f fault) bool { return f.kind != outage && f.overlaps(s.backlog(o)) })
+	})
+}
+
+// lagExceedsHold reports whether a replica fails in w while the healthy one lags by more scrapes than
+// the cluster can hold. The samples of the failing replica must then be stored before the healthy
+// one can contradict them.
+func (s *scenario) lagExceedsHold(interval int64, w span) bool {
+	const maxHeld = 8
+	return s.anyFault(func(f fault) bool {
+		return f.kind != outage && f.overlaps(span{w.from - s.alertFor(), w.to + 40*second}) &&
+			s.queues[s.healthyAt(f.from)].usualLag() > maxHeld*interval
+	})
+}
+
+// partners tracks which replicas deliver each family. A replica without a partner is not held back,
+// so a live query sees the shards of a scrape arrive one by one, as it would in Prometheus.
+type partners map[familyID]*deliveries
+
+type familyID struct{ name, instance string }
+
+type deliveries struct {
+	newest  map[string]int64 // The newest timestamp by the name of the replica.
+	aloneAt int64            // The latest time at which a replica without a partner delivered.
+}
+
+func (p partners) record(s *scenario, q request) {
+	for _, x := range q.points {
+		if p[x.family] == nil {
+			p[x.family] = &deliveries{newest: map[string]int64{}}
+		}
+		d, interval, alone := p[x.family], s.interval, true
+		if x.family.name == "ALERTS" {
+			interval = s.ruleInterval
+		}
+		d.newest[q.name] = max(d.newest[q.name], x.T)
+		for name, t := range d.newest {
+			alone = alone && (name == q.name || t+interval*3/2+queueDelay <= d.newest[q.name])
+		}
+		if alone {
+			d.aloneAt = q.at
+		}
+	}
+}
+
+// alone reports whether a replica without a partner has delivered part of a family since from.
+func (p partners) alone(id familyID, from int64) bool { return p[id] == nil || p[id].aloneAt >= from }
+
+// births returns the times at which the series of a target start or resume.
+func (s *scenario) births(instance string) []int64 {
+	for _, g := range s.targets {
+		if g.name == instance && g.down.to > g.down.from {
+			return []int64{g.life.from, g.down.to}
+		} else if g.name == instance {
+			return []int64{g.life.from}
+		}
+	}
+	return nil
+}
+
+// born reports whether the families of a target start in w. Nothing says how many series the first
+// scrape of a family has, so they are stored as they arrive.
+func (s *scenario) born(instance string, w span) bool {
+	return slices.ContainsFunc(s.births(instance), w.contains)
+}
+
+// bornIncomplete reports whether a replica delivered only part of the first scrape of a family,
+// because a shard was blocked or it crashed. The missing series look like series that only a standby has,
+// which are taken from that standby after a grace period.
+func (s *scenario) bornIncomplete(instance string, w span) bool {
+	return slices.ContainsFunc(s.births(instance), func(t int64) bool {
+		first := span{t, t + s.interval + s.slow + 40*second}
+		return w.overlaps(span{t, t + 3*s.interval + 3*minute}) && s.anyFault(func(f fault) bool {
+			return (f.kind == hang || f.kind == outage) && f.overlaps(first) || f.stops() && first.contains(f.from)
+		})
+	})
+}
+
+// lostWhileNew reports whether a replica lost a target in w before the healthy one had delivered a
+// new series of that target. No partner is known for the series yet, so its stale marker is stored.
+func (s *scenario) lostWhileNew(w span) bool {
+	return s.anyFault(func(f fault) bool {
+		lag := s.queues[s.healthyAt(f.from)].usualLag() + s.interval + s.slow
+		return f.kind == unreachable && w.overlaps(span{f.from, f.from + lag}) &&
+			s.targets[f.object].session(f.from-lag) != s.targets[f.object].session(f.from+s.interval)
+	})
+}
+
+// firingDelay returns how late an alert may start to fire around time t. A replica that has
+// restarted keeps it pending for longer, and only yields once the firing series of another arrives.
+func (s *scenario) firingDelay(t int64) int64 {
+	if s.anyFault(func(f fault) bool { return f.stops() && span{f.to, f.to + s.alertFor() + 3*s.unit}.contains(t) }) {
+		return s.queues[s.healthyAt(t)].usualLag()
+	}
+	return 0
+}
+
+// rulesOnOldData reports whether a replica has restarted and evaluates rules on its scrapes from
+// before the restart, although the alert or the target has ended meanwhile. No other replica sends
+// the resulting series, so nothing contradicts them.
+func (s *scenario) rulesOnOldData(c check, instance string, w span) bool {
+	return c.rule && s.anyFault(func(f fault) bool {
+		blind := span{f.from - s.interval - s.slow, f.to + s.interval + s.slow}
+		return f.stops() && f.kind != wipe && w.overlaps(span{max(f.from, f.to-minute), blind.to}) && slices.ContainsFunc(s.targets, func(g *target) bool {
+			return g.name == instance && (g.down.overlaps(blind) || c.metrics == "ALERTS" && g.resolves(blind))
+		})
+	})
+}
+
+// rulesOnPartialData reports whether the range of a recording rule lacks scrapes on one replica,
+// because it was down or could not reach the target. Its results then drift away gradually, and
+// nothing in the recorded series says which replica is right.
+func (s *scenario) rulesOnPartialData(c check, instance string, w span) bool {
+	return c.recordedWidth > 0 && s.anyFault(func(f fault) bool {
+		missed := f.kind == crash || f.kind == rename || f.kind == unreachable && s.targets[f.object].name == instance
+		return missed && f.to < never && w.overlaps(span{f.from, f.to + c.recordedWidth})
+	})
+}
+
+// mayBeOutOfOrder reports whether a sample may be stored after a newer one of its series: to fill a
+// gap within the out-of-order window, or to complete a scrape that a backlog has torn apart.
+func (s *scenario) mayBeOutOfOrder(t int64) bool { return s.window > 0 || s.catchingUp(span{t, t}) }
+
+// mayBeRejected reports whether a sample may be rejected as out of order. Without a window, that is
+// the fate of a late sample that precedes the start of the stored series, or lies in a gap.
+func (s *scenario) mayBeRejected(instance string, t int64, stored []storage.Sample) bool {
+	i, _ := find(stored, storage.Sample{T: t})
+	return s.window == 0 && (i == 0 || stored[i-1].IsStale() || s.catchingUp(span{t, t}) ||
+		s.lagExceedsHold(min(s.interval, s.ruleInterval), span{t, t}) || s.bornIncomplete(instance, span{t, t}))
+}
