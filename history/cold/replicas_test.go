@@ -73,3 +73,16 @@ func TestNeedsDedup(t *testing.T) {
 	require.True(t, needsDedup(blocks, 0, 2*day, 9*day))
 	require.True(t, needsDedup(blocks, 0, day, day))
 }
+
+// An import must not rely on samples that another program may delete, or that are lost.
+func TestOwned(t *testing.T) {
+	f := newFixture(t, 3000, run(3000, 3300, 1))
+	f.add(catalog.Block{Owner: catalog.Own, Imported: true}, run(0, 300, 2))
+	f.add(catalog.Block{Owner: catalog.Foreign}, run(300, 600, 3))
+	f.add(catalog.Block{Owner: catalog.Foreign, Replica: "a"}, run(600, 900, 4))
+	f.add(catalog.Block{Owner: catalog.Own, Health: catalog.Corrupt}, run(900, 1200, 5))
+	got := hatest.Read(t, f.samples.Owned(), 0, hatest.Hour)
+	require.Len(t, got, 1)
+	require.Len(t, got[0].Samples, 40)
+	require.Empty(t, got.Between(300*hatest.Second, 3000*hatest.Second-1))
+}
