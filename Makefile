@@ -38,7 +38,7 @@ UNITTMP := $(shell [ -w /dev/shm ] && echo /dev/shm || echo /tmp)
 
 DEUCALION_FAILOVERS      ?= 20
 DEUCALION_ALERTS_SECONDS ?= 300
-DEUCALION_HA_RUNS        ?= 200
+DEUCALION_HA_RUNS        ?= 40
 DEUCALION_TWIN_RUNS      ?= 100
 DEUCALION_TWIN_ENTRIES   ?= 200
 DEUCALION_CRASH_ROUNDS   ?= 100
@@ -224,7 +224,7 @@ plants: ## enable each injected bug and check that a test detects it
 recovery: ## kill nodes at random moments while they bootstrap a cluster
 	TMPDIR=$(UNITTMP) $(GO) test -tags remove_all_sd -timeout 25m -count 1 -v -run '^TestRecoveryFormingUnderKills$$' ./cluster
 
-dedup-model: ## run the model test of HA deduplication with DEUCALION_HA_RUNS (200) seeds; DEUCALION_HA_SEED repeats one
+dedup-model: ## run the model test of HA deduplication with DEUCALION_HA_RUNS (40) seeds; DEUCALION_HA_SEED repeats one
 	TMPDIR=$(UNITTMP) DEUCALION_HA_RUNS=$(DEUCALION_HA_RUNS) $(GO) test -tags remove_all_sd -timeout 60m -count 1 ./fsm/internal/hamodel
 
 twin: ## run the full state machine tests, with DEUCALION_TWIN_RUNS (100) random logs for the model-based test

@@ -195,7 +195,10 @@ func (f *family) hasPartner(now int64) bool {
 func (f *family) qualityAt(r *replica, t, now int64) quality {
 	switch {
 	case r.newest >= t:
-		return f.scrapeAfter(r.id, t-1).quality
+		// A much later scrape says nothing about t, because the target may have been down meanwhile.
+		if s := f.scrapeAfter(r.id, t-1); s.t <= t+f.interval()*3/2+jitter {
+			return s.quality
+		}
 	case f.isAlive(r, now):
 		return r.quality
 	}
@@ -248,7 +251,7 @@ func (f *family) awaitsFiller(own scrape, at *moment) bool {
 // than the elected replica's scrape own.
 func (f *family) improvesOn(r *replica, s, own scrape) bool {
 	return own.torn && !s.torn && s.quality >= own.quality || f.fillsGap(s, own) ||
-		r.newest >= own.t && f.scrapeAfter(r.id, own.t-1).quality > own.quality
+		r.newest >= own.t && f.qualityAt(r, own.t, own.t) > own.quality
 }
 
 // unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a

@@ -77,12 +77,20 @@ func (f *family) awaits(by pairs.Replica, t int64) bool {
 		// A marker that the stored series has long outlived means that the replica had lost the
 		// target, so the series will return with the rest of the family.
 		h := m.newest(by)
-		delivered := h != nil && (h.t >= t || h.stale && m.lastT < h.t+f.patience())
+		delivered := h != nil && (h.t >= t || h.stale && m.lastT < h.t+f.patience() && !f.resumes(by, t))
 		if !delivered && !f.isSuperseded(m, by, t) {
 			return true
 		}
 	}
 	return false
+}
+
+// resumes reports whether a replica's scrape at t may be its first one after stale markers.
+func (f *family) resumes(by pairs.Replica, t int64) bool {
+	return slices.ContainsFunc(f.members, func(m *Member) bool {
+		h := m.first(by, t-1)
+		return h != nil && h.fell
+	})
 }
 
 func (f *family) expects(m *Member) bool {
@@ -91,8 +99,9 @@ func (f *family) expects(m *Member) bool {
 
 // isSuperseded reports whether a replica sends, from t on, another series in place of m.
 func (f *family) isSuperseded(m *Member, by pairs.Replica, t int64) bool {
-	if m.by == by {
-		return false // The replica will end the series itself.
+	// The replica will end its own series, unless it has restarted and forgotten a firing alert.
+	if m.by == by && (m.kind == pendingKind || t <= m.lastT+f.interval()*3/2+jitter) {
+		return false
 	}
 	return slices.ContainsFunc(f.members, func(other *Member) bool {
 		if other == m || other.role != m.role {
@@ -178,13 +187,17 @@ func (f *family) goesBack(s scrape) bool {
 	if s.t > f.to+max(4*int64(f.every), 60_000)+jitter {
 		return false
 	}
-	// Skipping must not thin a lone sender that has changed its name, or make a series vanish from
-	// queries. It then takes a certain counter, and a fall that is too small for a reset.
-	strict := !f.replica(s.by).overlaps || s.t+int64(f.every) > f.to+lookback
+	// Skipping must not thin a lone sender that has changed its name, or make a gauge vanish from
+	// queries. It then takes a certain counter, and a fall that is too small for a reset. Any series
+	// may vanish for a tiny fall, because a false reset of a large sum is worse.
+	lone, vanishes := !f.replica(s.by).overlaps, s.t+int64(f.every) > f.to+lookback
 	return slices.ContainsFunc(f.members, func(m *Member) bool {
 		h := m.first(s.by, s.t-1)
-		return h != nil && h.t == s.t && m.goesBack(h) &&
-			(!strict || (m.kind == counterKind || h.isCounterHistogram()) && h.v > m.lastV/2)
+		if h == nil || h.t != s.t || !m.goesBack(h) {
+			return false
+		}
+		certain := (m.kind == counterKind || h.isCounterHistogram()) && h.v > m.lastV/2
+		return certain || !lone && (!vanishes || h.v > m.lastV*0.999)
 	})
 }
 

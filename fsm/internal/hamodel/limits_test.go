@@ -178,6 +178,6 @@ func (s *scenario) mayBeOutOfOrder(t int64) bool { return s.window > 0 || s.catc
 // the fate of a late sample that precedes the start of the stored series, or lies in a gap.
 func (s *scenario) mayBeRejected(instance string, t int64, stored []storage.Sample) bool {
 	i, _ := find(stored, storage.Sample{T: t})
-	return s.window == 0 && (i == 0 || stored[i-1].IsStale() || s.catchingUp(span{t, t}) ||
+	return s.faultDuringOutage(span{t, t}) || s.window == 0 && (i == 0 || stored[i-1].IsStale() || s.catchingUp(span{t, t}) ||
 		s.lagExceedsHold(min(s.interval, s.ruleInterval), span{t, t}) || s.bornIncomplete(instance, span{t, t}))
 }

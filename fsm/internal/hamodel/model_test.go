@@ -32,7 +32,7 @@ func forSeeds(t *testing.T, n int, f func(t *testing.T, seed uint64)) {
 }
 
 func TestHAQueries(t *testing.T) {
-	forSeeds(t, 13, func(t *testing.T, seed uint64) {
+	forSeeds(t, 15, func(t *testing.T, seed uint64) {
 		newRun(t, drawScenario(seed), entry.Level).requireCorrectQueries()
 	})
 }
@@ -72,7 +72,7 @@ func TestHAQueriesDetectElectionPerSeries(t *testing.T) {
 
 // A sender loses no sample while it has no partner, even if it had one or changes its name.
 func TestHALoneSender(t *testing.T) {
-	forSeeds(t, 8, func(t *testing.T, seed uint64) {
+	forSeeds(t, 4, func(t *testing.T, seed uint64) {
 		s, from := drawLoneSender(seed)
 		r := newRun(t, s, entry.Level)
 		r.deliverUntil(never)

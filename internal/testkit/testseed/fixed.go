@@ -14,17 +14,20 @@ var regressions = map[string][]uint64{
 		1, // A backfill added a scrape to a slot that a make-up scrape had filled.
 	},
 	"TestHAQueries": {
-		1,  // Queries saw the rules of a standby with an empty disk.
-		6,  // After an outage, the late series of a histogram came from a standby.
-		9,  // A standby that had lost a target ended series that the elected replica still sent.
-		14, // A restarted replica took over from one that lagged, and left a gap.
-		17, // A counter went back at a takeover by a new replica.
-		24, // A series that was late at first stayed with a standby permanently.
-		33, // A crash lost part of a scrape, and later samples made it look complete.
-		54, // Rules were not recognized as such if one replica lagged.
-		63, // Queries saw part of a scrape.
-		67, // An alert was both pending and firing after a takeover.
-		82, // A replica that was elected again could not complete its earlier scrapes.
+		1,   // Queries saw the rules of a standby with an empty disk.
+		6,   // After an outage, the late series of a histogram came from a standby.
+		9,   // A standby that had lost a target ended series that the elected replica still sent.
+		14,  // A restarted replica took over from one that lagged, and left a gap.
+		17,  // A counter went back at a takeover by a new replica.
+		24,  // A series that was late at first stayed with a standby permanently.
+		33,  // A crash lost part of a scrape, and later samples made it look complete.
+		54,  // Rules were not recognized as such if one replica lagged.
+		63,  // Queries saw part of a scrape.
+		67,  // An alert was both pending and firing after a takeover.
+		82,  // A replica that was elected again could not complete its earlier scrapes.
+		134, // A standby's first scrape after stale markers looked complete too early.
+		157, // A recorded counter went back at a long interval.
+		182, // A stale marker yielded to a much later scrape.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
