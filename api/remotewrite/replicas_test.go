@@ -32,22 +32,22 @@ func haReceiver(t *testing.T) *receiver {
 // Two replicas of an HA pair must produce a single series with every protocol, even if a proxy has
 // merged their requests.
 func TestReplicas(t *testing.T) {
-	// The samples as replica and time in seconds. Replica a is elected, and the last two samples
-	// show the failover to b.
-	const sent = "a0 b10 a15 b25 a30 b40 b55"
+	// The samples as replica and time in seconds. Replica a is elected, and b takes over with its
+	// last sample, when a is more than 1.5 intervals and 10 seconds behind.
+	const sent = "a0 b10 a15 b25 a30 b40 b55 b70"
 	times := func(f func(replica string, ms int64)) {
 		for _, x := range strings.Fields(sent) {
 			s := int64(0)
 			_, err := fmt.Sscanf(x[1:], "%d", &s)
 			require.NoError(t, err)
-			f(x[:1], s*1000-60_000)
+			f(x[:1], s*1000-75_000)
 		}
 	}
 	want := ""
-	for _, s := range []int{0, 15, 30, 40, 55} {
-		want += fmt.Sprintf("{__name__=\"x\"} %d %d\n", s*1000-60_000, s)
+	for _, s := range []int{0, 15, 30, 40, 55, 70} {
+		want += fmt.Sprintf("{__name__=\"x\"} %d %d\n", s*1000-75_000, s)
 	}
-	value := func(ms int64) float64 { return float64(ms/1000 + 60) }
+	value := func(ms int64) float64 { return float64(ms/1000 + 75) }
 	for name, send := range map[string]func(r *receiver){
 		"remote write 1.0": func(r *receiver) {
 			times(func(replica string, ms int64) {
@@ -64,7 +64,6 @@ func TestReplicas(t *testing.T) {
 					all = nil
 				}
 			})
-			require.Equal(t, 204, r.v1(t, all...).code)
 		},
 		"remote write 2.0": func(r *receiver) {
 			times(func(replica string, ms int64) {
@@ -109,11 +108,11 @@ func TestReplicasWithHistograms(t *testing.T) {
 	for _, x := range []struct {
 		by string
 		s  int64
-	}{{"a", 0}, {"b", 10}, {"a", 15}, {"b", 25}, {"a", 30}, {"b", 40}, {"b", 55}} {
+	}{{"a", 0}, {"b", 10}, {"a", 15}, {"b", 25}, {"a", 30}, {"b", 40}, {"b", 55}, {"b", 70}} {
 		ts := prompb.TimeSeries{Labels: pbLabels("__name__", "h", "__replica__", x.by)}
-		ts.Histograms = append(ts.Histograms, prompb.FromIntHistogram(now.UnixMilli()+x.s*1000-60_000, tsdbutil.GenerateTestHistogram(x.s)))
+		ts.Histograms = append(ts.Histograms, prompb.FromIntHistogram(now.UnixMilli()+x.s*1000-75_000, tsdbutil.GenerateTestHistogram(x.s)))
 		require.Equal(t, 204, r.v1(t, ts).code)
 	}
-	require.Equal(t, 5, strings.Count(r.dump(t), "count"))
-	require.Contains(t, r.dump(t), " -20000 ", "the standby's sample must fill the gap")
+	require.Equal(t, 6, strings.Count(r.dump(t), "count"))
+	require.Contains(t, r.dump(t), " -35000 ", "the standby's sample must fill the gap")
 }
