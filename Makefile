@@ -46,6 +46,7 @@ LIVES                    ?= 4
 DEUCALION_FAULT_SECONDS  ?= 1800
 DEUCALION_SIDEBYSIDE_TIME ?= 10m
 DEUCALION_PAIRS_TIME     ?= 5m
+DEUCALION_PAIRS_INTERVAL ?= 2s
 FUZZTIME                 ?= 10s
 BENCH_FLAGS              ?=
 # The released commits, oldest first. "make compatibility" compares this tree with each of them, and
@@ -196,7 +197,7 @@ sidebyside: ## compare a cluster with stock Prometheus on the same configuration
 	DEUCALION_SIDEBYSIDE_TIME=$(DEUCALION_SIDEBYSIDE_TIME) $(GO) test -timeout 60m -count 1 -v ./test/sidebyside
 
 pairs: ## test HA deduplication with two Prometheus servers under faults for DEUCALION_PAIRS_TIME (5m); DEUCALION_PAIRS_SEED repeats a run, DEUCALION_PAIRS_SERIES measures the cost
-	DEUCALION_PAIRS_TIME=$(DEUCALION_PAIRS_TIME) $(GO) test -timeout 0 -count 1 -v ./test/pairs
+	DEUCALION_PAIRS_TIME=$(DEUCALION_PAIRS_TIME) DEUCALION_PAIRS_INTERVAL=$(DEUCALION_PAIRS_INTERVAL) $(GO) test -timeout 0 -count 1 -v ./test/pairs
 
 memory: ## compare one node with stock Prometheus under memory caps of DEUCALION_MEMORY_CAPS (200,600,2048) MiB; SHORT=-short shortens it; see test/memory for options
 	$(GO) test $(SHORT) -timeout 0 -count 1 -v ./test/memory

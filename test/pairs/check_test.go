@@ -4,124 +4,188 @@
 package pairs_test
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
-	"time"
 
 	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/deucaliondb/deucalion/test/client"
 )
 
-// slack is the tolerated scrape jitter in milliseconds.
-const slack = 100
-
-// stored splits a series into its regular samples and the timestamps of its stale markers.
-func stored(samples []client.Sample) (out []sent, staleTimes []int64) {
-	for _, s := range samples {
-		v := math.Float64frombits(s.Bits)
-		if value.IsStaleNaN(v) || strings.Contains(strings.ToLower(s.Hist), "sum:nan") {
-			staleTimes = append(staleTimes, s.T)
-		} else {
-			out = append(out, sent{t: s.T, v: v})
+// decode converts stored samples. Each counts as accepted at its own timestamp.
+func decode(data client.Data) map[string][]sent {
+	out := map[string][]sent{}
+	for key, samples := range data {
+		for _, s := range samples {
+			x := sent{t: s.T, accepted: s.T, v: math.Float64frombits(s.Bits)}
+			x.stale = value.IsStaleNaN(x.v) || strings.Contains(strings.ToLower(s.Hist), "sum:nan")
+			out[key] = append(out[key], x)
 		}
 	}
-	return out, staleTimes
+	return out
 }
 
-// check returns a finding for each duplicate sample, each wrong value, and each gap that a
-// delivered sample could have filled.
-func (f *farm) check(t *testing.T, data client.Data, arrived map[string][]sent) (found []string) {
-	t.Helper()
-	every := interval.Milliseconds()
-	for key, sent := range arrived {
-		own, staleTimes := stored(data[key])
-		report := func(i int, problem string) {
-			found = append(found, fmt.Sprintf("%s: %s\n%s", key, problem, f.around(own, sent, own[i].t-3*every, own[i].t+5*every)))
-		}
-		for i := range own {
-			if at := own[i].t - f.began.UnixMilli(); strings.Contains(key, "pair_ms_total") && (own[i].v < float64(at-slack) || own[i].v > float64(at+every)) {
-				report(i, fmt.Sprintf("%v at %d", own[i].v, at))
+// during returns the samples in s.
+func during(all []sent, s span) []sent {
+	from, _ := slices.BinarySearchFunc(all, s.from, sent.compareTime)
+	to, _ := slices.BinarySearchFunc(all, s.to+1, sent.compareTime)
+	return all[from:max(from, to)]
+}
+
+var counterName = regexp.MustCompile(`^pair_.*_(total|bucket|sum|count)$`)
+
+// checkSamples returns a finding for each stored sample in s that no replica sent, that duplicates
+// the other replica's, or that makes a counter go back, and for each gap that a replica could have
+// filled. Duplicates and gaps only count while a replica scraped and delivered on time.
+func (f *farm) checkSamples(stored, arrived map[string][]sent, c *conditions, s span) (found []string) {
+	for _, key := range slices.Sorted(maps.Keys(stored)) {
+		n, counter := targetOf(key), counterName.MatchString(metricOf(key))
+		family := familyMember.ReplaceAllString(key, "")
+		var last sent // the previous sample that is not a stale marker
+		ended := false
+		for _, x := range during(stored[key], s) {
+			note := func(problem string) {
+				near := span{max(last.t, x.t-10*every) - 2*every, x.t + 2*every}
+				found = append(found, fmt.Sprintf("%s at %d: %s\n  sent:%s\n  stored:%s",
+					key, x.t-f.began.UnixMilli(), problem, f.format(during(arrived[key], near)), f.format(during(stored[key], near))))
 			}
-			if i+1 == len(own) {
-				continue
-			}
-			from, to := own[i].t, own[i+1].t
-			if 2*(to-from) < every-2*slack {
-				report(i, "duplicate sample")
-			}
-			gapStart := from
-			for _, end := range staleTimes {
-				// The series was marked stale in time.
-				if end > from && 2*(end-from) <= 3*every+2*slack {
-					gapStart = end
+			for _, y := range during(arrived[key], span{x.t, x.t}) {
+				if x.stale == y.stale && (x.stale || x.v == y.v) {
+					x.by += y.by
 				}
 			}
-			if 2*(to-from) > 3*every+2*slack && fills(sent, gapStart, to) {
-				report(i, fmt.Sprintf("gap of %d ms", to-from))
+			switch {
+			case x.stale: // The cluster adds a marker if the replica that should send it has died.
+			case x.by == "":
+				note("no replica sent this sample")
+			case last.by == "":
+			case counter && x.v < last.v:
+				note("the counter goes back")
+			case ended:
+			case x.v != 0 && last.v == 0 && metricOf(key) == "up": // A success may follow a failure at once.
+			case !strings.ContainsAny(x.by, last.by) && 2*(x.t-last.t) < every*8/10 && c.onSchedule(n, x.t) && !c.undecidable(family, last.t):
+				note("duplicate sample")
+			case n != ruleGroup && x.t-last.t > maxGap(c, n, span{last.t, x.t}) && c.fills(n, arrived[key], span{last.t, x.t}):
+				note(fmt.Sprintf("gap of %d ms", x.t-last.t))
+			}
+			if ended = x.stale; !ended {
+				last = x
 			}
 		}
 	}
-	slices.Sort(found)
+	for key, all := range arrived {
+		n := targetOf(key)
+		if all = during(all, s); len(stored[key]) == 0 && len(all) > 0 && n != ruleGroup && c.fills(n, all, s) {
+			found = append(found, key+": the series is missing")
+		}
+	}
 	return found
 }
 
-// partialScrapes returns the number of scrapes that are only partly stored.
-func partialScrapes(data client.Data) (n int) {
-	target := regexp.MustCompile(`n="\d+"`)
-	times := map[string]map[int64]int{}
-	series := map[string]int{}
-	for key, samples := range data {
-		k := target.FindString(key)
-		if series[k]++; times[k] == nil {
-			times[k] = map[int64]int{}
-		}
-		own, _ := stored(samples)
-		for _, x := range own {
-			times[k][x.t]++
-		}
-	}
-	for k, all := range times {
-		for _, have := range all {
-			if have < series[k] && have > 5 { // A failed scrape has five series.
-				n++
+// maxGap returns the longest acceptable distance between two stored samples: half an interval, the
+// distance between two scrapes of the next replica, and the delay for which a counter may go back.
+func maxGap(c *conditions, n int, s span) int64 {
+	return 2*every + int64(c.delay([]int{n}, s)*float64(every))
+}
+
+// fills reports whether a replica that scraped regularly delivered a sample well inside the gap.
+func (c *conditions) fills(n int, arrived []sent, gap span) bool {
+	return slices.ContainsFunc(during(arrived, span{gap.from + every, gap.to - every}), func(x sent) bool {
+		return !x.stale && c.replicas[x.by[0]-'a'][n].regular(around(x.t, 1, 1))
+	})
+}
+
+// onSchedule reports whether no replica scraped target n twice within 0.8 intervals shortly before
+// t. Prometheus does that after a stall, and the cluster then has to assume a shorter interval.
+func (c *conditions) onSchedule(n int, t int64) bool {
+	for _, r := range c.replicas {
+		recent := r[n].during(around(t, 4, 1))
+		for i := 1; i < len(recent); i++ {
+			if recent[i].t-recent[i-1].t < every*8/10 {
+				return false
 			}
 		}
 	}
-	return n
+	return true
 }
 
-// fills reports whether a delivered sample lies in the gap between from and to.
-func fills(all []sent, from, to int64) bool {
-	half := interval.Milliseconds() / 2
-	return slices.ContainsFunc(all, func(x sent) bool { return !x.stale && x.t-from >= half && to-x.t >= half })
+var familyMember = regexp.MustCompile(`_(bucket|sum|count)\b|,(le|quantile)="[^"]*"`)
+
+// firstScrapes returns, for each family, the timestamps of the samples that arrived before all of
+// its series had. The cluster cannot know that those scrapes are incomplete.
+func firstScrapes(arrived map[string][]sent) map[string]span {
+	known := map[string]int64{}
+	for key, all := range arrived {
+		family := familyMember.ReplaceAllString(key, "")
+		first := slices.MinFunc(all, func(a, b sent) int { return cmp.Compare(a.accepted, b.accepted) })
+		known[family] = max(known[family], first.accepted)
+	}
+	out := map[string]span{}
+	for key, all := range arrived {
+		family := familyMember.ReplaceAllString(key, "")
+		for _, x := range during(all, span{0, min(known[family], never-1)}) {
+			// A request without a response may have been applied at any time.
+			if s, ok := out[family]; x.accepted <= known[family] || x.accepted == never {
+				if !ok {
+					s = span{x.t, x.t}
+				}
+				out[family] = span{min(s.from, x.t), max(s.to, x.t)}
+			}
+		}
+	}
+	return out
 }
 
-// around formats the delivered and the stored samples between from and to, with timestamps in
-// milliseconds since the start.
-func (f *farm) around(own, all []sent, from, to int64) string {
+// undecidable reports whether the cluster had to store a scrape of a family without knowing all its
+// series, or without a timely alternative.
+func (c *conditions) undecidable(family string, t int64) bool {
+	return t <= c.incomplete[family].to || !c.covered(targetOf(family), around(t, 1, 1))
+}
+
+// partialScrapes returns a finding for each time in s at which only some series of a histogram or
+// summary have a sample, unless excused is true for the family and time. The findings count from origin.
+func partialScrapes(stored map[string][]sent, excused func(string, int64) bool, s span, origin int64) (found []string) {
+	members, samples := map[string]int{}, map[string]map[int64]int{}
+	for key, all := range stored {
+		family := familyMember.ReplaceAllString(key, "")
+		if members[family]++; samples[family] == nil {
+			samples[family] = map[int64]int{}
+		}
+		for _, x := range during(all, s) {
+			if !x.stale {
+				samples[family][x.t]++
+			}
+		}
+	}
+	for _, family := range slices.Sorted(maps.Keys(members)) {
+		for _, t := range slices.Sorted(maps.Keys(samples[family])) {
+			if n := samples[family][t]; n < members[family] && !excused(family, t) {
+				found = append(found, fmt.Sprintf("%s at %d: %d of %d series", family, t-origin, n, members[family]))
+			}
+		}
+	}
+	return found
+}
+
+// format lists samples as the sender and the milliseconds since the start, followed by "!" for a
+// stale marker, and by the delivery latency.
+func (f *farm) format(samples []sent) string {
 	var b strings.Builder
-	b.WriteString("  arrived:")
-	for _, x := range all {
-		if x.t >= from && x.t <= to {
-			fmt.Fprintf(&b, " %s%d", x.by, x.t-f.began.UnixMilli())
-			if x.stale {
-				b.WriteByte('!')
-			}
+	for _, x := range samples {
+		fmt.Fprintf(&b, " %s%d", x.by, x.t-f.began.UnixMilli())
+		if x.stale {
+			b.WriteByte('!')
 		}
-	}
-	b.WriteString("\n  stored:")
-	for _, x := range own {
-		if x.t >= from && x.t <= to {
-			fmt.Fprintf(&b, " %d", x.t-f.began.UnixMilli())
+		if x.accepted == never {
+			b.WriteString("(unconfirmed)")
+		} else if x.by != "" {
+			fmt.Fprintf(&b, "(+%d)", x.accepted-x.t)
 		}
 	}
 	return b.String()
 }
-
-// seconds formats d as a PromQL range.
-func seconds(d time.Duration) string { return fmt.Sprintf("[%ds]", int(d.Seconds())) }

@@ -4,15 +4,18 @@
 package pairs_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/bench"
@@ -26,39 +29,56 @@ const samplesPerRequest = 2000
 
 // load is the series of one sender, which writes one sample per series in each round.
 type load struct {
-	to     *client.Client
-	v2     bool
-	series []prompb.TimeSeries
+	to       *client.Client
+	v2       bool
+	requests [][]prompb.TimeSeries
 }
 
-// newLoad returns a load of n series with the given "set" label and, unless by is empty, "replica"
-// label. The series are grouped by target, 100 each, or shuffled if shards is set, as from a sender
-// with many shards.
-func newLoad(to *client.Client, set, by string, n int, v2, shards bool, rng *rand.Rand) *load {
+// targetSeries returns the names and extra labels of the 100 series of a target: 48 counters, and 4
+// classic histograms of 13 series.
+func targetSeries() (all [][]string) {
+	for i := range 48 {
+		all = append(all, []string{"__name__", fmt.Sprintf("cost_metric_%d_total", i), "code", strconv.Itoa(i % 7)})
+	}
+	for i := range 4 {
+		name := fmt.Sprintf("cost_duration_%d_seconds", i)
+		for _, le := range strings.Fields("0.005 0.01 0.025 0.05 0.1 0.25 0.5 1.0 2.5 10.0 +Inf") {
+			all = append(all, []string{"__name__", name + "_bucket", "le", le})
+		}
+		all = append(all, []string{"__name__", name + "_sum"}, []string{"__name__", name + "_count"})
+	}
+	return all
+}
+
+// newLoad returns a load of n series with, unless by is empty, the given "replica" label. As in
+// Prometheus, each series belongs to a random shard, and each shard sends in scrape order.
+func newLoad(to *client.Client, by string, n int, v2 bool, shards int, rng *rand.Rand) *load {
 	l := &load{to: to, v2: v2}
-	for _, target := range rng.Perm(n / 100) {
-		for i := range 100 {
-			ls := client.Labels("__name__", fmt.Sprintf("cost_metric_%d_total", i), "code", strconv.Itoa(i%7),
-				"instance", fmt.Sprintf("host-%04d:9100", target),
-				"job", "node", "region", "north-1", "set", set, "zone", fmt.Sprint("zone-", target%3))
-			if by != "" {
-				ls = append(ls[:5:5], prompb.Label{Name: "replica", Value: by}, ls[5], ls[6])
+	queues, series := make([][]prompb.TimeSeries, shards), targetSeries()
+	for _, target := range rng.Perm(n / len(series)) {
+		common := []string{"instance", fmt.Sprintf("host-%04d:9100", target), "job", "node", "region", "north-1", "zone", fmt.Sprint("zone-", target%3)}
+		if by != "" {
+			common = append(common, "replica", by)
+		}
+		for _, own := range series {
+			ls := client.Labels(slices.Concat(own, common)...)
+			slices.SortFunc(ls, func(a, b prompb.Label) int { return strings.Compare(a.Name, b.Name) })
+			q := &queues[rng.IntN(shards)]
+			if *q = append(*q, prompb.TimeSeries{Labels: ls, Samples: make([]prompb.Sample, 1)}); len(*q) == samplesPerRequest {
+				l.requests, *q = append(l.requests, *q), nil
 			}
-			l.series = append(l.series, prompb.TimeSeries{Labels: ls, Samples: make([]prompb.Sample, 1)})
 		}
 	}
-	if shards {
-		rng.Shuffle(n, func(i, j int) { l.series[i], l.series[j] = l.series[j], l.series[i] })
-	}
+	l.requests = append(l.requests, slices.DeleteFunc(queues, func(q []prompb.TimeSeries) bool { return len(q) == 0 })...)
 	return l
 }
 
 func (l *load) round(t *testing.T, at time.Time) {
 	t.Helper()
-	for i := range l.series {
-		l.series[i].Samples[0] = prompb.Sample{Timestamp: at.UnixMilli(), Value: float64(at.Unix() * int64(i%100))}
-	}
-	for part := range slices.Chunk(l.series, samplesPerRequest) {
+	for _, part := range l.requests {
+		for i := range part {
+			part[i].Samples[0] = prompb.Sample{Timestamp: at.UnixMilli(), Value: float64(at.Unix() * int64(i%100))}
+		}
 		if l.v2 {
 			require.NoError(t, l.to.WriteStarts(t.Context(), part, func(string, int64) int64 { return 0 }))
 		} else {
@@ -104,55 +124,76 @@ func TestCost(t *testing.T) {
 		t.Skip("DEUCALION_PAIRS_SERIES is not set")
 	}
 	for _, v2 := range []bool{false, true} {
-		for _, shards := range []bool{false, true} {
+		for _, shards := range []int{1, 8} {
 			t.Run(fmt.Sprintf("remote write 2.0 %v, shards %v", v2, shards), func(t *testing.T) { cost(t, n, v2, shards) })
 		}
 	}
 }
 
-func cost(t *testing.T, n int, v2, shards bool) {
-	c := start(t, "")
-	nodes := harness.Clients(t, c.Nodes)
-	rng := rand.New(rand.NewPCG(1, 2))
-	one := newLoad(nodes[0], "one", "", n, v2, shards, rng)
-	a, b := newLoad(nodes[0], "pair", "a", n, v2, shards, rng), newLoad(nodes[0], "pair", "b", n, v2, shards, rng)
-	base, at := time.Now().Add(-10*time.Minute), 0
-	when := func(late time.Duration) time.Time { return base.Add(time.Duration(at)*15*time.Second + late) }
+// meter measures the cost of some senders on a cluster of their own.
+type meter struct {
+	*local.Cluster
+	senders []*load
+	empty   float64 // heap size before the first write
+	cpu     time.Duration
+	elapsed time.Duration
+}
 
-	empty := heap(t, c)
-	for ; at < 3; at++ {
-		one.round(t, when(0))
+func newMeter(t *testing.T, n int, v2 bool, shards int, replicas ...string) *meter {
+	m := &meter{Cluster: start(t, "")}
+	// Both clusters receive the writes on the leader, because forwarding has its own cost.
+	leader := harness.Clients(t, []*local.Server{harness.Leader(t, m.Cluster)})[0]
+	for i, by := range replicas {
+		m.senders = append(m.senders, newLoad(leader, by, n, v2, shards, rand.New(rand.NewPCG(1, uint64(i)))))
 	}
-	single := heap(t, c)
-	for at = 0; at < 3; at++ {
-		a.round(t, when(0))
-		b.round(t, when(6*time.Second))
-	}
-	both := heap(t, c)
+	m.empty = heap(t, m.Cluster)
+	return m
+}
 
-	// Subtract the CPU usage of idle nodes, which dominates on a slow machine.
-	const pause = 5 * time.Second
-	from := cpuTime(t, c)
-	time.Sleep(pause)
-	idle := float64(cpuTime(t, c)-from) / float64(pause)
-	measure := func(do func()) time.Duration {
-		from, began := cpuTime(t, c), time.Now()
-		do()
-		return cpuTime(t, c) - from - time.Duration(idle*float64(time.Since(began)))
+// round writes one scrape of each sender, 6 seconds apart.
+func (m *meter) round(t *testing.T, at time.Time) {
+	from, began := cpuTime(t, m.Cluster), time.Now()
+	for i, l := range m.senders {
+		l.round(t, at.Add(time.Duration(i)*6*time.Second))
 	}
-	var ones, pairs []time.Duration
-	for ; at < 13; at++ {
-		ones = append(ones, measure(func() { one.round(t, when(0)) }))
-		pairs = append(pairs, measure(func() {
-			a.round(t, when(0))
-			b.round(t, when(6*time.Second))
-		}))
+	harness.Await(t, time.Minute, "all nodes to apply the round", func(ctx context.Context) error {
+		for _, n := range harness.Clients(t, m.Nodes) {
+			if _, err := n.At(client.Linearizable).Query(ctx, "nothing", at.UnixMilli()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	m.cpu, m.elapsed = m.cpu+cpuTime(t, m.Cluster)-from, m.elapsed+time.Since(began)
+}
+
+func cost(t *testing.T, n int, v2 bool, shards int) {
+	// The warm-up creates the series and establishes the elections.
+	const warmUp, rounds = 4, 16
+	one, pair := newMeter(t, n, v2, shards, ""), newMeter(t, n, v2, shards, "a", "b")
+	base := time.Now().Add(-10 * time.Minute)
+	run := func(from, to int) {
+		for i := from; i < to; i++ { // Alternate, so that both see the same machine load.
+			at := base.Add(time.Duration(i) * 15 * time.Second)
+			one.round(t, at)
+			pair.round(t, at)
+		}
 	}
-	slices.Sort(ones)
-	slices.Sort(pairs)
-	per := func(all []time.Duration) time.Duration { return all[len(all)/2] / time.Duration(n) }
-	t.Logf("idle nodes use %.3f CPUs", idle)
-	t.Logf("CPU time of all nodes per series and round: single sender %s, HA pair %s (%.2fx); memory per series: %.0f and %.0f bytes",
-		per(ones), per(pairs), float64(per(pairs))/float64(per(ones)), (single-empty)/float64(n), (both-single)/float64(n))
-	require.Less(t, per(pairs), 2*per(ones))
+	run(0, warmUp)
+	one.cpu, one.elapsed, pair.cpu, pair.elapsed = 0, 0, 0, 0
+	before, began := cpuTime(t, one.Cluster)+cpuTime(t, pair.Cluster), time.Now()
+	run(warmUp, warmUp+rounds)
+	total, elapsed := cpuTime(t, one.Cluster)+cpuTime(t, pair.Cluster)-before, time.Since(began)
+	memory := func(m *meter) float64 { return (heap(t, m.Cluster) - m.empty) / float64(n) }
+	oneBytes, pairBytes := memory(one), memory(pair)
+
+	// Subtract the CPU usage of idle nodes, which dominates on a slow machine. It depends on the
+	// machine's load, so it is measured on each cluster while the other one works.
+	idle := float64(total-one.cpu-pair.cpu) / float64(2*elapsed-one.elapsed-pair.elapsed)
+	cpu := func(m *meter) float64 { return (float64(m.cpu) - idle*float64(m.elapsed)) / float64(n*rounds) }
+	t.Logf("idle nodes use %.3f CPUs; without subtracting that, the CPU ratio is %.2f", idle, float64(pair.cpu)/float64(one.cpu))
+	t.Logf("CPU time of all nodes per series and round: single sender %.0f ns, HA pair %.0f ns (%.2fx)", cpu(one), cpu(pair), cpu(pair)/cpu(one))
+	t.Logf("heap per series and node: single sender %.0f bytes, HA pair %.0f bytes (%.2fx)", oneBytes, pairBytes, pairBytes/oneBytes)
+	assert.Less(t, cpu(pair), 2*cpu(one), "CPU")
+	assert.Less(t, pairBytes, 2*oneBytes, "memory")
 }

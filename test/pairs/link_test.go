@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"cmp"
 	"io"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -29,27 +30,35 @@ import (
 )
 
 // link is a proxy between a sender and the nodes. Like a simple load balancer, it uses one node
-// until that node fails. It records the requests that the nodes accept.
+// until that node fails. It records the requests that it forwards.
 type link struct {
 	*httptest.Server
 	sender        string
 	nodes         []*local.Server
-	at            atomic.Int64 // index of the current node
-	dropRequests  atomic.Bool  // drops requests
-	dropResponses atomic.Bool  // drops responses
+	at            atomic.Int64                  // index of the current node
+	dropRequests  atomic.Bool                   // drops requests
+	dropResponses atomic.Bool                   // drops responses
+	lag           atomic.Int64                  // delays each request by this time.Duration
+	hang          atomic.Pointer[chan struct{}] // delays the next request until the channel is closed
 	http          http.Client
 
-	mu       sync.Mutex        // protects the fields below
-	accepted []acceptedRequest // requests not yet decoded into arrived
-	arrived  map[string][]sent
-	rejected []string // 4xx responses, which a sender does not retry
+	arrived map[string][]sent // only used by the test's goroutine
+
+	mu       sync.Mutex // protects the fields below
+	requests []request  // not yet decoded into arrived
+	rejected []string   // 4xx responses, which a sender does not retry
 }
 
-// acceptedRequest is a request for which a node returned 2xx.
-type acceptedRequest struct {
-	index uint64 // Raft log index
-	v2    bool
-	body  []byte // compressed
+// never is the time of acceptance of a request without a 2xx response. The cluster may still have
+// stored its samples.
+const never = math.MaxInt64
+
+// request is a forwarded write request.
+type request struct {
+	accepted int64  // time of the 2xx response in milliseconds, or never
+	index    uint64 // Raft log index, or 0
+	v2       bool
+	body     []byte // compressed
 }
 
 func startLink(t *testing.T, sender string, nodes []*local.Server, at int) *link {
@@ -70,6 +79,20 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil || l.dropRequests.Load() {
 		panic(http.ErrAbortHandler)
 	}
+	if release := l.hang.Swap(nil); release != nil {
+		select {
+		case <-*release:
+		case <-r.Context().Done():
+			return
+		}
+	}
+	time.Sleep(time.Duration(l.lag.Load()))
+	record := request{never, 0, strings.Contains(r.Header.Get("Content-Type"), "v2"), body}
+	defer func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.requests = append(l.requests, record)
+	}()
 	at := l.at.Load()
 	req, err := http.NewRequestWithContext(r.Context(), r.Method, "http://"+l.nodes[int(at)%len(l.nodes)].Addr+r.URL.Path, bytes.NewReader(body))
 	if err != nil {
@@ -86,10 +109,8 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	text, _ := io.ReadAll(resp.Body)
 	switch resp.StatusCode / 100 {
 	case 2:
-		index, _ := strconv.ParseUint(resp.Header.Get("X-Deucalion-Index"), 10, 64)
-		l.mu.Lock()
-		l.accepted = append(l.accepted, acceptedRequest{index, strings.Contains(r.Header.Get("Content-Type"), "v2"), body})
-		l.mu.Unlock()
+		record.accepted = time.Now().UnixMilli()
+		record.index, _ = strconv.ParseUint(resp.Header.Get("X-Deucalion-Index"), 10, 64)
 	case 4:
 		l.mu.Lock()
 		l.rejected = append(l.rejected, resp.Status+" "+string(text))
@@ -107,32 +128,41 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(text)
 }
 
-// sent is a sample that a node has accepted.
+// sent is a sample that a sender has sent.
 type sent struct {
-	by    string
-	index uint64 // Raft log index
-	t     int64
-	v     float64 // 0 for a histogram
-	stale bool
+	by       string
+	accepted int64  // time of the first 2xx response, or never
+	index    uint64 // Raft log index of that request
+	t        int64
+	v        float64 // 0 for a native histogram
+	stale    bool
 }
 
-// samples returns the delivered samples by series, without the replica label.
+func (s sent) compareTime(t int64) int { return cmp.Compare(s.t, t) }
+
+// samples returns the forwarded samples by series, in time order and without the replica label.
 func (l *link) samples(t *testing.T) map[string][]sent {
 	t.Helper()
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, x := range l.accepted {
+	requests := l.requests
+	l.requests = nil
+	l.mu.Unlock()
+	for _, x := range requests {
 		x.each(t, func(ls []prompb.Label, s sent) {
 			key := client.Key(slices.DeleteFunc(slices.Clone(ls), func(x prompb.Label) bool { return x.Name == "replica" }))
-			s.by, s.index = l.sender, x.index
-			l.arrived[key] = append(l.arrived[key], s)
+			s.by, s.accepted, s.index = l.sender, x.accepted, x.index
+			all := l.arrived[key]
+			if i, retry := slices.BinarySearchFunc(all, s.t, sent.compareTime); !retry {
+				l.arrived[key] = slices.Insert(all, i, s)
+			} else if s.accepted < all[i].accepted {
+				all[i] = s
+			}
 		})
 	}
-	l.accepted = nil
 	return l.arrived
 }
 
-// arrivals merges the samples delivered over the links, in Raft log order.
+// arrivals merges the samples forwarded by the links, in time order.
 func arrivals(t *testing.T, links ...*link) map[string][]sent {
 	t.Helper()
 	out := map[string][]sent{}
@@ -142,13 +172,13 @@ func arrivals(t *testing.T, links ...*link) map[string][]sent {
 		}
 	}
 	for _, samples := range out {
-		slices.SortStableFunc(samples, func(a, b sent) int { return cmp.Compare(a.index, b.index) })
+		slices.SortStableFunc(samples, func(a, b sent) int { return a.compareTime(b.t) })
 	}
 	return out
 }
 
 // each calls f for each sample in the request.
-func (x acceptedRequest) each(t *testing.T, f func([]prompb.Label, sent)) {
+func (x request) each(t *testing.T, f func([]prompb.Label, sent)) {
 	t.Helper()
 	raw, err := snappy.Decode(nil, x.body)
 	require.NoError(t, err)

@@ -4,15 +4,17 @@
 package pairs_test
 
 import (
+	"context"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 	"github.com/deucaliondb/deucalion/test/harness"
 	"github.com/deucaliondb/deucalion/test/local"
@@ -23,18 +25,11 @@ func start(t *testing.T, config string) *local.Cluster {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "deucalion.yml")
 	require.NoError(t, os.WriteFile(file, []byte("storage: {tsdb: {out_of_order_time_window: 10m}}\n"+config), 0o644))
-	return harness.New(t, "--config.file="+file, "--web.remote-write-receiver.replica-label=replica")
-}
-
-func length(t *testing.T) time.Duration {
-	t.Helper()
-	text := os.Getenv("DEUCALION_PAIRS_TIME")
-	if text == "" {
-		return 25 * time.Second
+	c := harness.New(t, "--config.file="+file, replicaLabelFlag+"=replica")
+	for _, node := range harness.Clients(t, c.Nodes) {
+		awaitLevel(t, node, entry.LevelHADedup)
 	}
-	d, err := time.ParseDuration(text)
-	require.NoError(t, err, "DEUCALION_PAIRS_TIME")
-	return d
+	return c
 }
 
 func TestPair(t *testing.T) { testseed.Run(t, "DEUCALION_PAIRS_SEED", pairUnderFaults) }
@@ -44,60 +39,69 @@ func pairUnderFaults(t *testing.T, seed uint64) {
 	for i, protocol := range []string{"1.0", "2.0"} {
 		t.Run(protocol, func(t *testing.T) {
 			t.Parallel() // The subtests mostly sleep.
-			c, f := start(t, ""), startFarm(t)
-			reference := f.startSender(t, bin, "undisturbed", nil, "")
-			a := f.startSender(t, bin, "a", startLink(t, "a", c.Nodes, 0), protocol)
-			b := f.startSender(t, bin, "b", startLink(t, "b", c.Nodes, 1), protocol)
-			time.Sleep(5 * interval)
-
-			from, end := time.Now(), time.Now().Add(length(t))
-			failed := make(chan error, 1)
-			go func() { failed <- failNodes(t, rand.New(rand.NewPCG(seed, uint64(i))), end, c) }()
-			n := f.failSenders(t, rand.New(rand.NewPCG(seed, uint64(10+i))), end, a, b)
-			require.NoError(t, <-failed)
-			time.Sleep(3 * interval)
-			to := time.Now()
-			time.Sleep(3 * interval) // Let standby samples be stored and the queues drain.
-			logf(t, "stopping the senders")
-			a.finish(t)
-			b.finish(t)
-			logf(t, "all samples delivered")
-
-			harness.Same(t, c)
-			arrived := arrivals(t, a.link, b.link)
-			data := harness.ReadAll(t, c.Nodes[0])
-			found := f.check(t, data, arrived)
-			logf(t, "%d sender faults, %d series, %d samples stored, %d findings", n, len(data), data.Len(), len(found))
-			require.Empty(t, found[:min(len(found), 5)])
-			require.Empty(t, a.link.rejected)
-			require.Empty(t, b.link.rejected)
-			for key := range data {
-				require.NotContains(t, key, "replica=")
-			}
-			t.Logf("%d scrapes are only partly stored", partialScrapes(data))
-
-			window := seconds(to.Sub(from))
-			for _, q := range []struct {
-				expr  string
-				delta float64
-			}{
-				{"resets(pair_ms_total#)", 0},
-				{"resets(pair_native#)", 0},
-				{"count_over_time(pair_ms_total#)", 2 + float64(n)/2},
-				{"count_over_time(pair_native#)", 2 + float64(n)/2},
-				{"increase(pair_ms_total#)", 2 * float64(interval.Milliseconds())},
-				{"histogram_count(increase(pair_native#))", 2 * float64(interval.Milliseconds())},
-				{"histogram_quantile(0.5, increase(pair_classic_bucket#))", 0.1},
-				{"avg_over_time(up#)", 0.1},
-			} {
-				expr := strings.ReplaceAll(q.expr, "#", window)
-				want := query(t, reference.Server, expr, to)
-				require.Len(t, want, targets, expr)
-				for _, node := range c.Nodes {
-					got := query(t, node, expr, to)
-					require.InDeltaMapValues(t, want, got, q.delta, "%s on %s", expr, node.Name)
-				}
-			}
+			runPair(t, bin, protocol, func(stream int) *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(10*stream+i))) })
 		})
+	}
+}
+
+func runPair(t *testing.T, bin, protocol string, rng func(stream int) *rand.Rand) {
+	c, f := start(t, ""), startFarm(t, rng(2))
+	reference := f.startSender(t, bin, "reference", nil, "")
+	a := f.startSender(t, bin, "a", startLink(t, "a", c.Nodes, 0), protocol)
+	b := f.startSender(t, bin, "b", startLink(t, "b", c.Nodes, 1), protocol)
+	harness.WaitReady(t, reference.Server)
+	a.awaitDelivery(t, f.began)
+	b.awaitDelivery(t, f.began)
+	// The cluster cannot know the series of a family before it has seen a whole scrape.
+	time.Sleep(4 * interval)
+	from, end := time.Now(), time.Now().Add(length)
+
+	var live map[string][]answer
+	var background sync.WaitGroup
+	t.Cleanup(background.Wait)
+	watching, stopWatching := context.WithCancel(t.Context())
+	defer stopWatching()
+	background.Go(func() { live = watch(watching, c.Nodes) })
+	failed := make(chan error, 1)
+	background.Go(func() { failed <- f.failNodes(t, rng(0), end, c) })
+	n := f.failSenders(t, rng(1), end, openings[protocol], [2]*sender{a, b})
+	require.NoError(t, <-failed)
+
+	run := span{from.UnixMilli() / every * every, time.Now().UnixMilli() / every * every}
+	for _, s := range []*sender{a, b} {
+		s.awaitDelivery(t, time.UnixMilli(run.to+(ahead+ruleSkew)*every))
+	}
+	stopWatching()
+	background.Wait()
+	for _, s := range []*sender{a, b} {
+		require.NoError(t, s.Kill())
+		s.link.Close() // This waits for the requests in flight.
+		report(t, "rejected writes of "+s.Name, s.link.rejected)
+	}
+	f.logf(t, "all samples delivered")
+	harness.Same(t, c)
+
+	referenceClient := reference.Client()
+	defer referenceClient.Close()
+	undisturbed, err := referenceClient.ReadAll(t.Context())
+	require.NoError(t, err)
+	arrived := arrivals(t, a.link, b.link)
+	achieved := &conditions{
+		incomplete: firstScrapes(arrived),
+		reference:  f.timeline(decode(undisturbed)),
+		replicas:   [2]timeline{f.timeline(a.link.samples(t)), f.timeline(b.link.samples(t))},
+		restarts:   [2][]span{a.restarts, b.restarts},
+	}
+	data := harness.ReadAll(t, c.Nodes[0])
+	f.logf(t, "%d sender faults, %d series, %d samples stored, %d on the reference", n, len(data), data.Len(), undisturbed.Len())
+	for key := range data {
+		require.NotContains(t, key, "replica=")
+	}
+	stored := decode(data)
+	report(t, "stored samples", f.checkSamples(stored, arrived, achieved, run))
+	report(t, "partial scrapes", partialScrapes(stored, achieved.undecidable, run, f.began.UnixMilli()))
+	f.compare(t, achieved, referenceClient, c.Nodes, live, run)
+	if t.Failed() {
+		f.dump(t, arrived, stored)
 	}
 }

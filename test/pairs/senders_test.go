@@ -15,103 +15,94 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/harness"
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// interval is the scrape interval. All other durations are scaled to it from their usual values for
-// an interval of 15 seconds.
-const interval = time.Second
+// The scrape timeout is 0.9 intervals. queries_test.go depends on that.
+const global = `global: {scrape_interval: %[1]s, evaluation_interval: %[1]s, scrape_timeout: %s, external_labels: {%s}}
+rule_files: [rules.yml]
+scrape_configs:
+- job_name: pair
+  scrape_native_histograms: true
+  static_configs:
+`
 
-// The scrape timeout prevents a scrape from being so slow that it returns the next scrape's values.
-const global = "global: {scrape_interval: 1s, scrape_timeout: 500ms, external_labels: {replica: %s}}\n"
-
+// The shards and small batches spread each scrape over several requests, as in a large Prometheus.
 const remoteWrite = `remote_write:
 - url: %s/api/v1/write
   protobuf_message: %s
   send_native_histograms: true
-  queue_config: {batch_send_deadline: 300ms, min_backoff: 30ms, max_backoff: 300ms}
+  queue_config: {min_shards: 3, max_shards: 3, max_samples_per_send: 30, batch_send_deadline: %s, min_backoff: 30ms, max_backoff: 300ms}
 `
 
 // protocols maps remote-write versions to their protobuf message names.
 var protocols = map[string]string{"1.0": "prometheus.WriteRequest", "2.0": "io.prometheus.write.v2.Request"}
 
-const scrapes = `scrape_configs:
-- job_name: pair
-  scrape_native_histograms: true
-  file_sd_configs: [{files: [targets.json], refresh_interval: 1s}]
+// ruleTargets are the targets that the rules read. No fault makes them fail, because the cluster
+// cannot know which of two plausible rule results is based on complete data.
+var ruleTargets = []int{1, 3}
+
+// ruleRange is how far the rules look back, in intervals.
+const ruleRange = 8
+
+const rules = `groups:
+- name: pair
+  rules:
+  - {record: 'pair:clock', expr: 'vector(time())'}
+  - {record: 'pair:ms:increase', expr: 'increase(pair_ms_total{n=~"1|3"}[%s])'}
+  - {record: 'pair:requests:sum', expr: 'sum(pair_requests_total{n=~"1|3"})'}
+  - {alert: Always, expr: 'pair_ms_total{n=~"1|3"}', for: %[2]s}
+  - {alert: Busy, expr: 'pair_busy{n=~"1|3"} == 1', for: %[2]s}
 `
 
 // sender is a Prometheus that scrapes the farm.
 type sender struct {
 	*local.Stock
-	link *link // nil if the sender does not use remote write
-
-	targets string // path of the file_sd target list
+	link     *link  // nil if the sender does not use remote write
+	restarts []span // from each kill or stop until the sender is ready again
 }
 
 // startSender starts a Prometheus whose replica label is by. It writes through l unless l is nil.
+// It does not wait until the server is ready.
 func (f *farm) startSender(t *testing.T, bin, by string, l *link, protocol string) *sender {
 	t.Helper()
-	config := fmt.Sprintf(global, by) + scrapes
+	var label, write string
 	if l != nil {
-		config += fmt.Sprintf(remoteWrite, l.URL, protocols[protocol])
+		label, write = "replica: "+by, fmt.Sprintf(remoteWrite, l.URL, protocols[protocol], intervals(0.4))
+	}
+	config := fmt.Sprintf(global, intervals(1), intervals(0.9), label)
+	for n := range targets {
+		config += fmt.Sprintf("  - {targets: [%q], labels: {__metrics_path__: /%s/%d, 'n': '%[3]d'}}\n", f.Listener.Addr(), by, n)
 	}
 	dir := filepath.Join(t.TempDir(), by)
 	require.NoError(t, os.Mkdir(dir, 0o755))
-	s := &sender{link: l, targets: filepath.Join(dir, "targets.json")}
-	var list []string
-	for i := range targets {
-		list = append(list, fmt.Sprintf(`{"targets": [%q], "labels": {"__metrics_path__": "/%s/%d", "n": "%d"}}`, f.Listener.Addr(), by, i, i))
-	}
-	s.scrape(t, list...)
-	s.Stock = harness.Stock(t, local.StockOptions{Bin: bin, Dir: dir, Config: config})
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "rules.yml"), fmt.Appendf(nil, rules, intervals(ruleRange), intervals(5)), 0o644))
+	s := &sender{link: l, Stock: harness.PrepareStock(t, local.StockOptions{
+		Bin: bin, Dir: dir, Config: config + write, Flags: []string{"--scrape.discovery-reload-interval=200ms"},
+	})}
+	s.Name = by
+	require.NoError(t, s.Start())
 	return s
-}
-
-// scrape replaces the sender's targets.
-func (s *sender) scrape(t *testing.T, list ...string) {
-	t.Helper()
-	next := s.targets + ".next"
-	require.NoError(t, os.WriteFile(next, []byte("["+strings.Join(list, ",")+"]"), 0o644))
-	require.NoError(t, os.Rename(next, s.targets))
 }
 
 var errNotYet = errors.New("not yet")
 
-// finish removes all targets and waits until a stale marker has been delivered for every series,
-// which implies that all samples have been delivered.
-func (s *sender) finish(t *testing.T) {
+// awaitDelivery waits until the sender has delivered all samples up to the given time. Each shard
+// sends in order, so it is enough to see a later sample of every permanent series.
+func (s *sender) awaitDelivery(t *testing.T, until time.Time) {
 	t.Helper()
-	s.scrape(t)
-	harness.Await(t, time.Minute, "the last samples of "+s.link.sender, func(context.Context) error {
-		n := 0
-		for _, samples := range s.link.samples(t) {
-			if !samples[len(samples)-1].stale {
-				n++
-			}
+	harness.Await(t, 3*time.Minute, "the samples of "+s.Name, func(context.Context) error {
+		all := s.link.samples(t)
+		if len(all) < targets*reportSeries {
+			return fmt.Errorf("%w: only %d series", errNotYet, len(all))
 		}
-		if n > 0 {
-			return fmt.Errorf("%w: %d series are not stale", errNotYet, n)
+		for key, samples := range all {
+			last := samples[len(samples)-1]
+			if !strings.Contains(key, "pod=") && !strings.Contains(key, "ALERTS") && (last.t < until.UnixMilli() || last.accepted == never) {
+				return fmt.Errorf("%w: %s", errNotYet, key)
+			}
 		}
 		return nil
 	})
-}
-
-// query returns the values of an instant query by label set.
-func query(t *testing.T, n *local.Server, expr string, at time.Time) map[string]float64 {
-	t.Helper()
-	c := n.Client()
-	defer c.Close()
-	res, err := c.At(client.Linearizable).Query(t.Context(), expr, at.UnixMilli())
-	require.NoError(t, err)
-	out := map[string]float64{}
-	for _, s := range res.Series {
-		v := 0.0
-		_, err := fmt.Sscan(s.Points[0].Value, &v)
-		require.NoError(t, err)
-		out[s.Labels] = v
-	}
-	return out
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/client"
@@ -28,16 +29,16 @@ import (
 var cases = []struct{ series, sent, stored string }{
 	{"both_live", "a0 b6 a15 b21 a30 b36", "0 15 30"},
 	{"a_dies", "a0 b6 a15 b21 a30 b36 b51 b66", "0 15 30 51 66"},
-	{"a_dies_and_b_is_later", "a0 b10 a15 b25 a30 b40 b55", "0 15 30 40 55"},
-	{"a_returns", "a0 b6 a15 b21 a30 b36 b51 b66 b81 a90 b96 a105 b111 a120", "0 15 30 51 66 81 96 105 120"},
+	{"a_dies_and_b_is_later", "a0 b10 a15 b25 a30 b40 b55 b70", "0 15 30 40 55 70"},
+	{"a_returns", "a0 b6 a15 b21 a30 b36 b51 b66 b81 a90 b96 a105 b111 a120", "0 15 30 51 66 81 96 111"},
 	{"a_loses_the_target", "a0 b6 a15 b21 a30! b36", "0 15 36"},
-	{"target_is_gone", "a0 b6 a15 b21 a30! b36!", "0 15 36!"},
+	{"target_is_gone", "a0 b6 a15 b21 a30! b36!", "0 15 30!"},
 	{"a_has_a_backlog", "a0 b6 a15 b21 b36 b51 b66 a30 a45 a60", "0 15 36 51 66"},
 	{"b_was_restarted", "a0 b6 a15 b21 b36 b51 b111 b126 a30 a45 a60 a75 a90 a105", "0 15 36 51 60 75 90 111 126"},
-	{"rules", "a0 b0 a15 b15 a30 b30 b45 b60", "0 15 30 45 60"},
+	{"rules", "a0 b0 a15 b15 a30 b30 b45 b60 b75", "0 15 30 45 60 75"},
 	{"retries", "a0 b6 a15 a15 b21 b6 a30 b21 b36", "0 15 30"},
-	{"up", "a0 b6 a15- b21 a30- b36", "0 21 36"},
-	{"deleted", "a0 b10 a15 b25 a30 b40 DELETE b55", "0 15 30 55"},
+	{"up", "a0 b6 a15 b21 a30- b36 a45- b51", "0 15 36 51"},
+	{"deleted", "a0 b10 a15 b25 a30 b40 DELETE b55 b70", "0 15 30 55 70"},
 }
 
 // sample parses a sample in the notation of cases. Its time is relative to base.
@@ -140,8 +141,11 @@ func TestTable(t *testing.T) {
 	for _, n := range c.Nodes {
 		data := harness.ReadAll(t, n)
 		for _, x := range cases {
-			require.Equal(t, x.stored, times(data[fmt.Sprintf(`{__name__=%q}`, x.series)], base), "%s on %s: %s", x.series, n.Name, x.sent)
+			assert.Equal(t, x.stored, times(data[fmt.Sprintf(`{__name__=%q}`, x.series)], base), "%s on %s: %s", x.series, n.Name, x.sent)
 		}
+	}
+	if t.Failed() {
+		return
 	}
 	harness.Await(t, time.Minute, "the same samples at the remote-write endpoint", func(ctx context.Context) error {
 		data, err := sinkClient.ReadAll(ctx)

@@ -17,7 +17,7 @@ test/scripts/checkout.sh "$ref" "$dir/src"
 go -C "$dir/src" build -buildvcs=false -trimpath -tags remove_all_sd -o "$DEUCALION_PREVIOUS_BIN" ./cmd/deucalion
 go build -buildvcs=false -trimpath -tags remove_all_sd -o "$DEUCALION_BIN" ./cmd/deucalion
 
-tests='TestRollingUpgrade|TestUpgrade|TestHistoryOfEarlierVersion|TestMigrationOfEarlierVersion'
+tests='TestRollingUpgrade|TestUpgrade|TestUpgradeWithHistograms|TestHistoryOfEarlierVersion|TestMigrationOfEarlierVersion'
 go test -tags remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($tests)\$" ./test/compose ./test/pairs ./test/history | tee "$dir/out"
 for name in ${tests//|/ }; do
   if ! grep -q -- "^--- PASS: $name " "$dir/out"; then
