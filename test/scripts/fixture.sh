@@ -6,7 +6,7 @@
 #
 # test/upgrade/testdata/VERSION.tar.gz is the data directory of one node after a kill -9, with a
 # snapshot and a log tail. VERSION.json holds the query results from before the kill. The data covers
-# writes, deletes, imports and remote-write positions.
+# writes, deletes, imports, remote-write positions and held samples of HA replicas.
 #
 # Run it once on the commit of each release, and for each new log format level. It never overwrites
 # an existing recording.

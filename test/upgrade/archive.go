@@ -33,6 +33,9 @@ type Results struct {
 	// Unshipped is the name of a metric that no remote-write endpoint has received yet. It is empty
 	// if the node had no endpoints.
 	Unshipped string `json:"unshipped,omitempty"`
+	// Held is true if the node held samples of HA replicas that it had not stored yet. It is set from
+	// log format level 11 on.
+	Held bool `json:"held,omitempty"`
 }
 
 // Releases returns the paths of the archives in the testdata directory without their suffix, oldest

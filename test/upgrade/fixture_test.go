@@ -31,6 +31,8 @@ const (
 // writes the data directory and the expected results to the directory that it names.
 const fixtureEnv = "DEUCALION_FIXTURE"
 
+const replicaLabelFlag = "--web.remote-write-receiver.replica-label=prometheus_replica"
+
 // TestMakeFixture records the data directory of a release. Only test/scripts/fixture.sh runs it.
 func TestMakeFixture(t *testing.T) {
 	out := os.Getenv(fixtureEnv)
@@ -38,9 +40,7 @@ func TestMakeFixture(t *testing.T) {
 		t.Skip("only for test/scripts/fixture.sh")
 	}
 	most, early, config := newEndpoints(t)
-	s := prepareNodeWithFlags(t, []string{
-		"--enable-feature=st-storage", "--web.remote-write-receiver.replica-label=prometheus_replica",
-	}, config)
+	s := prepareNodeWithFlags(t, []string{"--enable-feature=st-storage", replicaLabelFlag}, config)
 	start(t, s)
 	awaitLevel(t, s)
 	importBlock(t, s, "old", -30*60)
@@ -52,6 +52,7 @@ func TestMakeFixture(t *testing.T) {
 	early.await(t, "counter", 36)
 	awaitForgotten(t, s)
 	awaitPositionsPersisted(t, s, most, early)
+	heldInSnapshot.write(t, s)
 	require.NoError(t, s.Stop()) // A clean shutdown takes a snapshot.
 	early.startRejecting()
 	start(t, s)
@@ -64,14 +65,17 @@ func TestMakeFixture(t *testing.T) {
 	awaitPositionsPersisted(t, s, most)
 	most.startRejecting()
 	writeUnsent(t, s)
+	heldInSnapshot.requireStored(t, s, 2, 3)
+	heldInLog.write(t, s)
 	a := queryResults(t, s)
-	a.Unshipped = unsentMetric
+	a.Unshipped, a.Held = unsentMetric, true
 	require.NoError(t, s.Kill())
 	require.Zero(t, most.samples(unsentMetric)+early.samples(unsentMetric))
 	require.NotContains(t, a.Data, `{__name__="gone"}`)
 	require.Greater(t, a.Data.Len(), 250)
 	require.Len(t, a.Starts, 4)
-	require.Len(t, a.Data[`{__name__="paired"}`], 24)
+	// Replica b takes over at the restart, and its held sample is stored too.
+	require.Len(t, a.Data[`{__name__="paired"}`], 25)
 	require.Contains(t, string(a.Senders), `"name":"b"`)
 	b, err := json.MarshalIndent(a, "", " ")
 	require.NoError(t, err)

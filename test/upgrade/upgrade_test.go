@@ -23,7 +23,11 @@ func TestUpgrade(t *testing.T) {
 			if want.Unshipped == "" {
 				config = ""
 			}
-			s := prepareNode(t, config)
+			var flags []string
+			if want.Held {
+				flags = []string{replicaLabelFlag}
+			}
+			s := prepareNodeWithFlags(t, flags, config)
 			unpack(t, release, s.Dir)
 			start(t, s)
 			requireSameResults(t, want, queryResults(t, s))
@@ -46,6 +50,10 @@ func TestUpgrade(t *testing.T) {
 			delete(got.Data, `{__name__="more"}`)
 			got.Digest = want.Digest
 			requireSameResults(t, want, got)
+			if want.Held { // The held samples have survived, and fill the gap when the standby takes over.
+				send(t, s, &prompb.WriteRequest{Timeseries: heldInLog.scrape("b", 4)})
+				heldInLog.requireStored(t, s, 2, 3, 4)
+			}
 		})
 	}
 }
