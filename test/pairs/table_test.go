@@ -28,8 +28,8 @@ import (
 // 0.
 var cases = []struct{ series, sent, stored string }{
 	{"both_live", "a0 b6 a15 b21 a30 b36", "0 15 30"},
-	{"a_dies", "a0 b6 a15 b21 a30 b36 b51 b66", "0 15 30 51 66"},
-	{"a_dies_and_b_is_later", "a0 b10 a15 b25 a30 b40 b55 b70", "0 15 30 40 55 70"},
+	{"a_dies", "a0 b6 a15 b21 a30 b36 b51 b66 b81", "0 15 30 51 66 81"},
+	{"a_dies_and_b_is_later", "a0 b10 a15 b25 a30 b40 b55 b70 b85", "0 15 30 40 55 70 85"},
 	{"a_returns", "a0 b6 a15 b21 a30 b36 b51 b66 b81 a90 b96 a105 b111 a120", "0 15 30 51 66 81 96 111"},
 	{"a_loses_the_target", "a0 b6 a15 b21 a30! b36", "0 15 36"},
 	{"target_is_gone", "a0 b6 a15 b21 a30! b36!", "0 15 30!"},
@@ -38,7 +38,7 @@ var cases = []struct{ series, sent, stored string }{
 	{"rules", "a0 b0 a15 b15 a30 b30 b45 b60 b75", "0 15 30 45 60 75"},
 	{"retries", "a0 b6 a15 a15 b21 b6 a30 b21 b36", "0 15 30"},
 	{"up", "a0 b6 a15 b21 a30- b36 a45- b51", "0 15 36 51"},
-	{"deleted", "a0 b10 a15 b25 a30 b40 DELETE b55 b70", "0 15 30 55 70"},
+	{"deleted", "a0 b10 a15 b25 a30 b40 DELETE b55 b70 b85", "0 15 30 55 70 85"},
 }
 
 // sample parses a sample in the notation of cases. Its time is relative to base.
