@@ -38,7 +38,7 @@ var cases = []struct{ series, sent, stored string }{
 	{"rules", "a0 b0 a15 b15 a30 b30 b45 b60 b75", "0 15 30 45 60 75"},
 	{"retries", "a0 b6 a15 a15 b21 b6 a30 b21 b36", "0 15 30"},
 	{"up", "a0 b6 a15 b21 a30- b36 a45- b51", "0 15 36 51"},
-	{"deleted", "a0 b10 a15 b25 a30 b40 DELETE b55 b70 b85", "0 15 30 55 70 85"},
+	{"deleted", "a0 b10 a15 b25 a30 b40 DELETE b55 b70 b85 b100", "0 15 30 55 70 85 100"},
 }
 
 // sample parses a sample in the notation of cases. Its time is relative to base.
