@@ -99,9 +99,8 @@ func (f *family) expects(m *Member) bool {
 
 // isSuperseded reports whether a replica sends, from t on, another series in place of m.
 func (f *family) isSuperseded(m *Member, by pairs.Replica, t int64) bool {
-	// The replica will end its own series, unless it has restarted and forgotten a firing alert.
-	if m.by == by && (m.kind == pendingKind || t <= m.lastT+f.interval()*3/2+jitter) {
-		return false
+	if m.by == by {
+		return false // The replica will end the series itself.
 	}
 	return slices.ContainsFunc(f.members, func(other *Member) bool {
 		if other == m || other.role != m.role {

@@ -172,7 +172,11 @@ func (s *scenario) rulesOnPartialData(c check, instance string, w span) bool {
 
 // mayBeOutOfOrder reports whether a sample may be stored after a newer one of its series: to fill a
 // gap within the out-of-order window, or to complete a scrape that a backlog has torn apart.
-func (s *scenario) mayBeOutOfOrder(t int64) bool { return s.window > 0 || s.catchingUp(span{t, t}) }
+func (s *scenario) mayBeOutOfOrder(t int64) bool {
+	return s.window > 0 || s.anyFault(func(f fault) bool {
+		return (f.kind == outage || f.kind == hang) && s.backlog(f).contains(t)
+	})
+}
 
 // mayBeRejected reports whether a sample may be rejected as out of order. Without a window, that is
 // the fate of a late sample that precedes the start of the stored series, or lies in a gap.

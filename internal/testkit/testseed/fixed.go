@@ -13,6 +13,9 @@ var regressions = map[string][]uint64{
 		4, // A restarted node with an empty state committed a scrape without its slot.
 		1, // A backfill added a scrape to a slot that a make-up scrape had filled.
 	},
+	"TestHALoneSender": {
+		27, // A firing alert in a hanging shard was ended by a later pending one.
+	},
 	"TestHAQueries": {
 		1,   // Queries saw the rules of a standby with an empty disk.
 		6,   // After an outage, the late series of a histogram came from a standby.
