@@ -5,6 +5,7 @@ package fsm
 
 import (
 	"math"
+	"runtime"
 
 	"github.com/prometheus/prometheus/tsdb/record"
 
@@ -45,15 +46,35 @@ func (a *appendOp) observe(m *election.Member, x storage.Sample) (election.Verdi
 	return a.f.table.Load().Elections.Observe(m, x, a.sender.Replica, a.f.maxT.Load(), a.sentTo)
 }
 
+// prefetchBatch is the number of samples whose deduplication state fits into the first-level cache.
+const prefetchBatch = 64
+
+// prefetchMembers loads the deduplication state for at most prefetchBatch samples into the cache.
+func (a *appendOp) prefetchMembers(xs []record.RefSample) {
+	var members [prefetchBatch]*election.Member
+	for i := range xs {
+		id := uint64(xs[i].Ref)
+		if !a.page.Has(id) {
+			a.page = a.f.table.Load().Page(id)
+		}
+		members[i] = a.page.Member(id)
+	}
+	runtime.KeepAlive(election.Prefetch(members[:]))
+}
+
 // tryElectedFloat is like tryFloat for a sample from an HA replica.
 func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
 	m := p.Member(id)
 	if m == nil || !a.isSimpleAppend(p, id, x) {
 		return false, nil
 	}
-	u := pendingSample{pos: a.pos, x: storage.Sample{T: x.T, V: x.V}}
-	verdict, released := a.observe(m, u.x)
-	return true, a.carryOut(u, m, verdict, released)
+	sample := storage.Sample{T: x.T, V: x.V}
+	verdict, released := a.observe(m, sample)
+	if verdict == election.Standby && len(released) == 0 {
+		a.dedup.deduplicated = append(a.dedup.deduplicated, a.pos)
+		return true, nil
+	}
+	return true, a.carryOut(pendingSample{pos: a.pos, x: sample}, m, verdict, released)
 }
 
 // carryOut stores the released samples, and applies the verdict to u unless it is one of them.
@@ -80,8 +101,9 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 	case verdict == election.Deferred:
 		a.dedup.deferred++
 	case verdict == election.Standby, m.ID == 0:
-	case verdict == election.Admit:
+	case verdict == election.Admit && !a.meetsMarker(m, u.x):
 		return a.admit(u, a.f.table.Load().ByID(m.ID))
+	case verdict == election.Admit:
 	default:
 		done, err = a.storeLate(u, a.f.table.Load().ByID(m.ID), verdict)
 	}
@@ -89,6 +111,13 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)
 	}
 	return err
+}
+
+// meetsMarker reports whether a stale marker is stored at the time of x. The election writes such
+// markers itself, so a conflict with one is not the fault of the sender.
+func (a *appendOp) meetsMarker(m *election.Member, x storage.Sample) bool {
+	old, found, err := a.f.store.Lookup(nil, m.Labels, x.T)
+	return err == nil && found && old.IsStale()
 }
 
 // storeRelease stores a released sample, and creates its series if necessary.
@@ -183,7 +212,7 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample) (bool, error) {
 		return !hasBefore && !hasAfter, nil
 	case !pairs.FillsGap(x.T, every, before, after):
 		return false, nil
-	case !s.Member().IsMonotone() || x.H != nil || x.FH != nil:
+	case !s.Member().MayBeCounter() || x.H != nil || x.FH != nil:
 		return true, nil
 	}
 	// A counter must not go back because the replicas read it at different times. A fall to less

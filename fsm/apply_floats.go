@@ -46,6 +46,9 @@ func (a *appendOp) applyFloats(xs []record.RefSample) error {
 	}
 	var p *table.Page
 	for i := range xs {
+		if i%prefetchBatch == 0 && a.families && a.sender.Replica != 0 {
+			a.prefetchMembers(xs[i:min(i+prefetchBatch, len(xs))])
+		}
 		x := &xs[i]
 		id := uint64(x.Ref)
 		if !p.Has(id) {

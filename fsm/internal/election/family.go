@@ -48,6 +48,7 @@ type family struct {
 	elected  pairs.Replica
 	every    uint32 // Scrape interval, or 0 if it is not known yet.
 	touched  uint32 // The sweep period in which the latest sample arrived.
+	awaited  uint16 // Where awaits begins. It affects no result, and is not in snapshots.
 	idle     uint8  // Number of sweeps since then, up to 2, or settled.
 	flags
 }

@@ -36,7 +36,8 @@ func (t *Tracker) Inherit(m *Member, p *pairs.Pair, clock int64) {
 		f.hear(&h, clock, e)
 		f.replica(h.by).overlaps = true
 		// The old rule also uses a spare to remember the time of a stored sample, without a value.
-		if h.t > m.lastT {
+		// A spare is a copy unless the old rule would use it to fill a gap.
+		if h.t > m.lastT && (h.stale || 2*(h.t-m.lastT) >= int64(p.Every) || p.Spare.By == holder) {
 			m.hold(h, e)
 		}
 	}

@@ -280,6 +280,12 @@ func (m *Member) IsMonotone() bool {
 	return m.kind == counterKind || m.rises == steadyRises && m.steady == steadySamples
 }
 
+// MayBeCounter is like IsMonotone, but also trusts a young series of a histogram or summary that
+// has not fallen yet.
+func (m *Member) MayBeCounter() bool {
+	return m.IsMonotone() || m.steady == steadySamples && len(m.family.members) > 1
+}
+
 // goesBack reports whether storing h would look like a counter reset that its replica has not seen.
 func (m *Member) goesBack(h *heldSample) bool {
 	if h.stale || !(h.v < m.lastV) || !m.IsMonotone() && !h.isCounterHistogram() {

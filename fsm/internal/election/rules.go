@@ -40,6 +40,11 @@ func (f *family) takeoverAge() int64 {
 // observe processes a sample of a member.
 func (f *family) observe(m *Member, h heldSample, clock int64, e *effects) Verdict {
 	f.hear(&h, clock, e)
+	return f.observeHeard(m, h, e)
+}
+
+// observeHeard is the rest of observe after hear.
+func (f *family) observeHeard(m *Member, h heldSample, e *effects) Verdict {
 	if m.lastT < f.to {
 		f.storeOwed(m, h.t, e)
 	}
@@ -58,11 +63,10 @@ func (f *family) observe(m *Member, h heldSample, clock int64, e *effects) Verdi
 	at := f.momentAt(f.newest())
 	at.member, at.sender = m, h.by
 	f.advance(&at, e)
-	if m.count(h.by, storage.NoTime) > maxHeld {
-		f.adopt(m, f.to, e)
-	}
-	if m.count(h.by, storage.NoTime) > maxHeld {
-		m.discard(h.by, m.first(h.by, storage.NoTime).t, e)
+	if len(m.held) > maxHeld && m.count(h.by, storage.NoTime) > maxHeld {
+		if f.adopt(m, f.to, e); m.count(h.by, storage.NoTime) > maxHeld {
+			m.discard(h.by, m.first(h.by, storage.NoTime).t, e)
+		}
 	}
 	if verdict == Standby && h.by == f.elected && h.t > max(f.to, f.cut) {
 		return Deferred
@@ -106,12 +110,12 @@ func (f *family) advance(at *moment, e *effects) {
 // choose returns the scrape to store next, if any, and whether waiting for the rest of it has
 // failed. The first rule that matches applies.
 func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
-	full := at.member != nil && at.member.count(at.sender, f.floor(f.replica(at.sender))) > maxHeld
+	full := at.member != nil && len(at.member.held) > maxHeld && at.member.count(at.sender, f.floor(f.replica(at.sender))) > maxHeld
 	overdue := full || at.now >= f.to+at.takeover
 	// Silence of all replicas does not show that the partner is dead.
 	alone := !f.hasPartner(f.newest()) || !at.preview && !f.hasPartner(at.now)
-	if !overdue && !alone && !f.down && f.awaits(f.elected, f.to+1) {
-		return scrape{}, false // The usual case, decided without looking at every member.
+	if !overdue && !f.down && (f.replica(f.elected).newest <= f.to || !alone && f.awaits(f.elected, f.to+1)) {
+		return scrape{}, false // The usual cases, decided without looking at every member.
 	}
 
 	// 1. A complete scrape of the elected replica, unless another replica may have a better one.

@@ -69,8 +69,14 @@ func (f *family) isTorn(s scrape) bool {
 // awaits reports whether a replica has yet to deliver an expected series up to t. A sender keeps
 // the samples of each series in order, so a later sample shows that none is missing.
 func (f *family) awaits(by pairs.Replica, t int64) bool {
-	// Samples tend to arrive in the order of the members, so the search ends sooner from the back.
-	for _, m := range slices.Backward(f.members) {
+	// Samples tend to arrive in the order of the members, so the search goes backward. It begins with
+	// the member that was missing last time, which keeps the work per scrape linear.
+	i := min(int(f.awaited), len(f.members)-1) + 1
+	for range f.members {
+		if i--; i < 0 {
+			i = len(f.members) - 1
+		}
+		m := f.members[i]
 		if !f.expects(m) || m.guest == by {
 			continue
 		}
@@ -79,9 +85,11 @@ func (f *family) awaits(by pairs.Replica, t int64) bool {
 		h := m.newest(by)
 		delivered := h != nil && (h.t >= t || h.stale && m.lastT < h.t+f.patience() && !f.resumes(by, t))
 		if !delivered && !f.isSuperseded(m, by, t) {
+			f.awaited = uint16(i)
 			return true
 		}
 	}
+	f.awaited = maxMembers
 	return false
 }
 

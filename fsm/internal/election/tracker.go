@@ -33,6 +33,8 @@ type Tracker struct {
 	members  atomic.Int64
 	bytes    atomic.Int64
 	effects  effects
+
+	noFastPath bool // Only set in tests.
 }
 
 // effects collects the results of the decisions of a family.
@@ -82,7 +84,6 @@ func (t *Tracker) MemoryBytes() int64 { return t.bytes.Load() }
 
 // begin returns the effects of a new operation, which must end with finish.
 func (t *Tracker) begin() *effects {
-	clear(t.effects.released)
 	t.effects.released = t.effects.released[:0]
 	return &t.effects
 }
@@ -151,7 +152,14 @@ func (t *Tracker) addMember(f *family, m *Member) {
 func (t *Tracker) Observe(m *Member, x storage.Sample, by pairs.Replica, clock, sentTo int64) (Verdict, []Release) {
 	f := m.family
 	f.touched, f.idle = period(clock), 0
-	verdict := f.observe(m, m.describe(x, by), max(clock, sentTo), t.begin())
+	h, e := m.describe(x, by), t.begin()
+	verdict, ok := Standby, false
+	if !t.noFastPath {
+		verdict, ok = f.observeSteady(m, &h, max(clock, sentTo), e)
+	}
+	if !ok {
+		verdict = f.observe(m, h, max(clock, sentTo), e)
+	}
 	return verdict, t.finish()
 }
 
