@@ -65,10 +65,10 @@ func (a *appendOp) prefetchMembers(xs []record.RefSample) {
 // tryElectedFloat is like tryFloat for a sample from an HA replica.
 func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
 	m := p.Member(id)
-	if m == nil || !a.isSimpleAppend(p, id, x) {
+	if m == nil || x.T < a.f.minValidTime || x.T <= a.forgottenTo || !storage.ValidTime(x.T) {
 		return false, nil
 	}
-	sample := storage.Sample{T: x.T, V: x.V}
+	sample := storage.Sample{ST: x.ST, T: x.T, V: x.V}
 	verdict, released := a.observe(m, sample)
 	if verdict == election.Standby && len(released) == 0 {
 		a.dedup.deduplicated = append(a.dedup.deduplicated, a.pos)

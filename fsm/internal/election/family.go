@@ -85,8 +85,12 @@ func newFamily() *family {
 
 func (f *family) interval() int64 { return cmp.Or(int64(f.every), lookback) }
 
-// patience returns how long a replica may be silent before it is considered dead.
-func (f *family) patience() int64 { return f.interval()*3/2 + queueDelay }
+// patience returns how long a replica may be silent before it is considered dead. At very short
+// intervals, that must be decided before the other replica's held samples overflow.
+func (f *family) patience() int64 {
+	every := f.interval()
+	return min(every*3/2+queueDelay, max(every, 1000)*(maxHeld-1))
+}
 
 // newest returns the newest timestamp that any replica has sent.
 func (f *family) newest() int64 {
