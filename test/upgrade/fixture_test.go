@@ -66,6 +66,10 @@ func TestMakeFixture(t *testing.T) {
 	most.startRejecting()
 	writeUnsent(t, s)
 	heldInSnapshot.requireStored(t, s, 2, 3)
+	// Keep the series active. A node forgets idle series at a time that a test cannot predict, which
+	// changes the series counts of the replicas.
+	send(t, s, &prompb.WriteRequest{Timeseries: heldInSnapshot.scrape("b", 60)})
+	heldInSnapshot.requireStored(t, s, 2, 3, 60)
 	heldInLog.write(t, s)
 	a := queryResults(t, s)
 	a.Unshipped, a.Held = unsentMetric, true
