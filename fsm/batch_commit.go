@@ -132,6 +132,9 @@ func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (
 	if len(work) == 1 || len(b.entry.Series) > 0 {
 		for i := 0; i < len(work) && err == nil; i++ {
 			results[i], err = p.Propose(ctx, work[i].Encode())
+			if err == nil && len(work) > 1 {
+				b.releaseCommitted(len(work[i].Series), results[i].Index)
+			}
 		}
 		return results, err
 	}

@@ -67,6 +67,26 @@ func (b *Batch) reserve() *reservation {
 	return b.reservation
 }
 
+// releaseCommitted gives up the room of the next n new series once this node has applied the entry
+// at index, which creates them. If that waited for the end of the batch, the series of a large batch
+// would count twice for most of its commit: in the table, and as pending.
+func (b *Batch) releaseCommitted(n int, index uint64) {
+	if b.reservation == nil {
+		return
+	}
+	pending := b.entry.Series[len(b.entry.Series)-int(b.reservation.size.series):]
+	var size seriesSize
+	for _, s := range pending[:min(n, len(pending))] {
+		size = size.plus(sizeOf(s.Labels))
+	}
+	if size.series == 0 {
+		return
+	}
+	var part *reservation
+	b.f.withShares(func(s *shareTracker) { part = s.cut(b.reservation, size) })
+	b.f.limiter.pending.releaseAt(part, index)
+}
+
 // recordRejection records that the current series has lost a sample to the series limit.
 func (b *Batch) recordRejection() {
 	if b.rejection.cause == fairshare.None {

@@ -179,8 +179,8 @@ func (f *FSM) admitSeries(ls labels.Labels, class fairshare.Class, r *reservatio
 	if level <= fairshare.ChargedFrom {
 		return fairshare.None
 	}
-	// Pending series may take only half of the room. They count twice while they are being applied,
-	// and may never be committed, which must not cost other tenants their series.
+	// Pending series may take only half of the room. They may never be committed, or be pending in
+	// several batches, which must not cost other tenants their series.
 	beforeLevel, _ := l.level(before)
 	appliedLevel, _ := l.level(applied)
 	room := max(class.Ceiling()-beforeLevel, (class.Ceiling()-max(appliedLevel, 1))/2)

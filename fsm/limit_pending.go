@@ -15,14 +15,23 @@ import (
 type reservation struct {
 	size    seriesSize
 	charges []fairshare.Charge // Only for the series that were admitted close to the limit.
-	index   uint64             // Log index of the batch, or 0 if it was not committed.
+	index   uint64             // Log index of the series, or 0 if it was not committed.
+}
+
+// cut moves the oldest series of r, which have the given size, to a new reservation.
+func (r *reservation) cut(size seriesSize) *reservation {
+	r.size = r.size.plus(seriesSize{-size.series, -size.labelBytes})
+	n := max(0, len(r.charges)-int(r.size.series)) // The charges belong to the newest series.
+	part := &reservation{size: size, charges: r.charges[:n:n]}
+	r.charges = r.charges[n:]
+	return part
 }
 
 // pendingSeries counts the new series of batches that are not in this node's series table yet.
 // Without it, many concurrent batches could exceed the limit together.
 type pendingSeries struct {
 	series, labelBytes atomic.Int64
-	hasReleases        atomic.Bool // Whether releases is non-empty.
+	firstRelease       atomic.Uint64 // One more than the lowest index in releases, or 0 if it is empty.
 
 	mu       sync.Mutex // Protects releases.
 	releases []*reservation
@@ -43,13 +52,20 @@ func (p *pendingSeries) releaseAt(r *reservation, index uint64) {
 	defer p.mu.Unlock()
 	r.index = index
 	p.releases = append(p.releases, r)
-	p.hasReleases.Store(true)
+	p.schedule(r)
+}
+
+// schedule makes releaseApplied look at r once its entry is applied. p.mu must be held.
+func (p *pendingSeries) schedule(r *reservation) {
+	if first := p.firstRelease.Load(); first == 0 || r.index+1 < first {
+		p.firstRelease.Store(r.index + 1)
+	}
 }
 
 // releaseApplied releases the reservations of all entries up to the applied index, and returns
 // those that have charges.
 func (p *pendingSeries) releaseApplied(applied uint64) (charged []*reservation) {
-	if !p.hasReleases.Load() {
+	if first := p.firstRelease.Load(); first == 0 || first > applied+1 {
 		return nil
 	}
 	p.mu.Lock()
@@ -65,6 +81,9 @@ func (p *pendingSeries) releaseApplied(applied uint64) (charged []*reservation) 
 		}
 		return true
 	})
-	p.hasReleases.Store(len(p.releases) > 0)
+	p.firstRelease.Store(0)
+	for _, r := range p.releases {
+		p.schedule(r)
+	}
 	return charged
 }

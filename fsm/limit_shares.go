@@ -97,6 +97,18 @@ func (s *shareTracker) reserve(r *reservation, c fairshare.Charge) {
 	s.ledger.Add(c)
 }
 
+// cut is r.cut for a reservation that may have charges.
+func (s *shareTracker) cut(r *reservation, size seriesSize) *reservation {
+	part := r.cut(size)
+	if len(part.charges) > 0 {
+		s.pending[part] = struct{}{}
+	}
+	if len(r.charges) == 0 {
+		delete(s.pending, r)
+	}
+	return part
+}
+
 func (s *shareTracker) release(r *reservation) {
 	delete(s.pending, r)
 	if s.ledger == nil {

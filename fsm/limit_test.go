@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -108,6 +109,36 @@ func TestSeriesLimitCountsUnappliedSeries(t *testing.T) {
 	require.Equal(t, map[Reason]int{TooManySeries: 1}, put(t, behind, l, requestSeries(3), base, 1).Refused)
 	behind.LimitSeries(SeriesLimit{Series: 3})
 	require.Empty(t, put(t, behind, l, requestSeries(3), base, 1).Refused, "applied series must not be counted twice")
+}
+
+// The series of a large batch do not count twice while its entries are being committed.
+func TestSeriesLimitDuringLargeCommit(t *testing.T) {
+	const large, small = 10 * entry.MaxSeries, 10
+	f, l := newSingleNode(t)
+	f.LimitSeries(SeriesLimit{Series: large + small})
+	entries := 0
+	l.beforeApply = func(int, []byte) {
+		entries++
+		b := f.NewBatch()
+		defer b.Release()
+		for i := range small + 1 {
+			require.NoError(t, b.SeriesLimitError(), "series %d before entry %d", i, entries)
+			b.Series(requestSeries(large + i))
+			b.Add(storage.Sample{T: base, V: 1})
+		}
+		require.ErrorIs(t, b.SeriesLimitError(), ErrTooManySeries, "the remaining entries must still count")
+	}
+	out := commit(t, f, l, func(b *Batch) {
+		for i := range large {
+			b.Series(requestSeries(i))
+			b.Add(storage.Sample{T: base, V: 1})
+		}
+	})
+	require.Equal(t, large, out.Floats)
+	require.Equal(t, 10, entries)
+	f.releasePending()
+	require.Zero(t, f.limiter.pending.size())
+	require.Empty(t, f.limiter.shares.pending)
 }
 
 // A node that is behind the log does not reject series that the cluster already has.
