@@ -116,3 +116,19 @@ func TestStalledLeader(t *testing.T) {
 		require.Equal(t, term, leader.CurrentTerm())
 	})
 }
+
+// A proposal that times out on a stalled leader does not claim that there is no leader.
+func TestTimeoutOnStalledLeader(t *testing.T) {
+	simulate(t, func(t *sim) {
+		leader, _ := startSmallCluster(t)
+		leader.breakFlushes()
+		var err error
+		for i := 0; err == nil; i++ {
+			require.Less(t, i, 1000)
+			err = leader.scrape(i)
+		}
+		require.ErrorIs(t, err, cluster.ErrNoLeader)
+		require.ErrorContains(t, err, "timed out waiting for the leader")
+		require.NotContains(t, err.Error(), "no leader")
+	})
+}

@@ -46,6 +46,9 @@ func retry[T any](
 			return result, attempts, err
 		}
 		if ctx.Err() != nil {
+			if attempts == 1 && leaderCtx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
+				return result, attempts, slowLeaderError{err}
+			}
 			return result, attempts, fmt.Errorf("%w: %w (last attempt: %w)", ErrNoLeader, context.Cause(ctx), err)
 		}
 		select {
@@ -55,6 +58,16 @@ func retry[T any](
 		}
 	}
 }
+
+// slowLeaderError is a timeout during which the leader did not change. Callers handle it like any
+// other ErrNoLeader, but that text would send an operator looking for a lost quorum.
+type slowLeaderError struct{ err error }
+
+func (e slowLeaderError) Error() string {
+	return "timed out waiting for the leader, which may be overloaded or unreachable: " + e.err.Error()
+}
+
+func (e slowLeaderError) Unwrap() []error { return []error{ErrNoLeader, e.err} }
 
 // isPermanent reports whether retry should return err instead of trying again. ErrStopped and
 // ErrFSMFailed are transient if they come from another node, which will not stay the leader for

@@ -44,6 +44,9 @@ type Batch struct {
 	rejection   limitRejection
 	offender    *Offender // The offender that was last recorded, or nil.
 
+	// The first series for which UseSeriesReserve was called, with its ID if it is in the local table.
+	report record.RefSeries
+
 	// The arguments of the last call of Metadata.
 	lastFamily   []byte
 	lastMetadata metadata.Metadata

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/record"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -73,36 +74,64 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if b.mayAliasSeries() {
 		e = e.Relabel(b.labelsByID())
 	}
-	work := b.split(e)
-	for round := 0; len(work) > 0; round++ {
-		if round == maxEncodeRounds {
-			return Outcome{}, errUnknownIDs
-		}
-		results, err := b.propose(ctx, p, work)
-		if err != nil {
-			return Outcome{}, err
-		}
-		var again []*entry.Append
-		for i, r := range results {
-			if err := r.appendError(); err != nil {
-				return Outcome{}, err
-			}
-			switch {
-			case r.Taken:
-				return Outcome{Index: r.Index}, nil
-			case r.Unknown:
-				again = append(again, b.split(work[i].Relabel(b.labelsByID()))...)
-			default:
-				b.collect(work[i], r)
-			}
-		}
-		work = again
+	if r, err := b.commitEntries(ctx, p, b.split(e), 0); err != nil || r.Taken {
+		return Outcome{Index: r.Index}, err
 	}
 	out := b.outcome(b.seriesLimitAdvice)
 	if b.behind {
 		return out, ErrBehind
 	}
 	return out, nil
+}
+
+// commitEntries commits work and collects the results. It stops at an entry whose scrape slot is
+// taken, and returns that result. round is the number of times that the samples were proposed before.
+func (b *Batch) commitEntries(ctx context.Context, p Proposer, work []*entry.Append, round int) (taken Result, err error) {
+	if len(work) == 0 {
+		return Result{}, nil
+	}
+	if round == maxEncodeRounds {
+		return Result{}, errUnknownIDs
+	}
+	// The sample of up goes last, so that it never vouches for a scrape that is only partly stored.
+	if i := b.reportEntry(work); i >= 0 {
+		report := []*entry.Append{work[i]}
+		if taken, err = b.commitEntries(ctx, p, slices.Delete(work, i, i+1), round); err != nil || taken.Taken {
+			return taken, err
+		}
+		work = report
+	}
+	results, err := b.propose(ctx, p, work)
+	if err != nil {
+		return Result{}, err
+	}
+	var again []*entry.Append
+	for i, r := range results {
+		if err := r.appendError(); err != nil {
+			return Result{}, err
+		}
+		switch {
+		case r.Taken:
+			return r, nil
+		case r.Unknown:
+			again = append(again, b.split(work[i].Relabel(b.labelsByID()))...)
+		default:
+			b.collect(work[i], r)
+		}
+	}
+	return b.commitEntries(ctx, p, again, round+1)
+}
+
+// reportEntry returns the index of the entry that has the first series that reports on the scrape.
+// It returns -1 if there is no such entry, or no other one.
+func (b *Batch) reportEntry(work []*entry.Append) int {
+	if len(work) == 1 || b.report.Labels.IsEmpty() {
+		return -1
+	}
+	return slices.IndexFunc(work, func(e *entry.Append) bool {
+		return slices.ContainsFunc(e.Known.Floats, func(x record.RefSample) bool { return x.Ref == b.report.Ref }) ||
+			slices.ContainsFunc(e.Series, func(s record.RefSeries) bool { return labels.Equal(s.Labels, b.report.Labels) })
+	})
 }
 
 // checkLevelKnown rejects a scrape on a restarted node that has not applied any log entry yet. Such

@@ -30,7 +30,7 @@ type Options struct {
 	// ZeroSamples ingests start timestamps as samples with the value zero, like Prometheus's
 	// feature created-timestamp-zero-ingestion.
 	ZeroSamples bool
-	// Timeout limits the duration of each commit. The default is 10 seconds.
+	// Timeout limits how long a commit waits for each of its log entries. The default is 10 seconds.
 	Timeout    time.Duration
 	Logger     *slog.Logger // If nil, nothing is logged.
 	Registerer prometheus.Registerer
@@ -96,6 +96,22 @@ func (a *Appendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 // CountRejected adds n to the number of samples that were rejected for reason r.
 func (a *Appendable) CountRejected(r fsm.Reason, n int) {
 	a.rejected.WithLabelValues(r.String()).Add(float64(n))
+}
+
+// timeoutProposer applies the timeout to each call. A scrape of many new series needs hundreds of
+// entries in sequence, and must not fail while it is making progress.
+type timeoutProposer struct{ *Appendable }
+
+func (p timeoutProposer) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout)
+	defer cancel()
+	return p.opts.Proposer.Propose(ctx, entry)
+}
+
+func (p timeoutProposer) ReadIndex(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout)
+	defer cancel()
+	return p.opts.Proposer.ReadIndex(ctx)
 }
 
 var _ kv.Writer = (*Appendable)(nil)

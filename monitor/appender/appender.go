@@ -207,9 +207,7 @@ func (b *appender) Commit() error {
 	if Panicking() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(b.ctx, b.appendable.opts.Timeout)
-	defer cancel()
-	out, err := b.batch.Commit(ctx, b.appendable.opts.Proposer)
+	out, err := b.batch.Commit(b.ctx, timeoutProposer{b.appendable})
 	if errors.Is(err, fsm.ErrBehind) {
 		b.appendable.opts.Logger.Warn("Skipped new series because this node is lagging; they will be added by the next scrape or evaluation",
 			"err", err)
