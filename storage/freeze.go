@@ -19,6 +19,10 @@ const maxPinnedStall = 2 * time.Second
 // Must be called from the apply goroutine after each commit.
 func (s *Store) MaybeFreeze() error {
 	full := s.measure()
+	if s.freezeRequested.Load() {
+		s.freezeRequested.Store(false)
+		full = true
+	}
 	s.mu.Lock()
 	err := s.stallLocked("Write stall: memtables are filling up faster than they can be flushed", func() bool {
 		return s.mustWaitForFlushLocked(full)
@@ -37,6 +41,17 @@ func (s *Store) MaybeFreeze() error {
 		s.Freeze()
 	}
 	return nil
+}
+
+// RequestFreeze makes the next MaybeFreeze treat the active memtable as full, and reports whether it
+// did. It does nothing if most of the memory for samples is in other memtables, because those are
+// about to be freed or cannot be. Safe for concurrent use.
+func (s *Store) RequestFreeze() bool {
+	if s.pressure.bytes.Load() <= s.ledger.total()/2 {
+		return false
+	}
+	s.freezeRequested.Store(true)
+	return true
 }
 
 // mustWaitForFlushLocked reports whether no more samples may be added until a flush has finished.

@@ -116,7 +116,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	req := h.requests.Get().(*request)
-	defer h.release(req)
+	defer h.release(r.Context(), req)
 	v2 := msg == remoteapi.WriteV2MessageType
 	respond := textResponder(v2)
 	body, err := h.read(req, r)
@@ -153,7 +153,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // release frees the request's memory reservation and returns its buffers to the pool.
-func (h *Handler) release(req *request) {
+func (h *Handler) release(ctx context.Context, req *request) {
+	if req.needsFlush {
+		req.needsFlush = false
+		defer h.flush(ctx)
+	}
 	req.reset()
 	h.limiter.release(req, req.reserved)
 	h.requests.Put(req)

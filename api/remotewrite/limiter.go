@@ -17,6 +17,9 @@ const (
 	largeDivisor = 16
 	// refreshBytes is the growth of a request after which the limit is read from the policy again.
 	refreshBytes = 256 << 10
+	// Samples are flushed for a request only if they hold more than 1/flushDivisor of the memory that
+	// it could get. Otherwise each retry of a request that never fits would write a tiny block.
+	flushDivisor = 32
 )
 
 // memoryLimiter keeps the requests in flight within the allowance of memory.Requests.
@@ -35,9 +38,15 @@ func newMemoryLimiter(policy *memory.Policy, maxBytes int64) *memoryLimiter {
 	return r
 }
 
-// maxPerRequest returns the bytes that a request could reserve on an otherwise idle node.
-func (r *memoryLimiter) maxPerRequest() int64 {
-	return min(r.maxBytes, r.policy.MaxBurstAllowance(memory.Requests))
+// maxPerRequest returns the bytes that a request could reserve on an otherwise idle node, and the
+// bytes from which it needs the memory that samples hold.
+func (r *memoryLimiter) maxPerRequest() (most, needsFlush int64) {
+	most = r.policy.MaxBurstAllowance(memory.Requests)
+	samples := r.policy.Used(memory.Samples) + r.policy.Used(memory.OutOfOrder) + r.policy.Used(memory.Histograms)
+	if slack := most / flushDivisor; samples > slack {
+		return min(r.maxBytes, most), max(most-samples, r.policy.BurstAllowance(memory.Requests)) - slack
+	}
+	return min(r.maxBytes, most-samples), memory.Unlimited
 }
 
 // tryReserve reserves n more bytes for req if they are available, and reports whether it did.

@@ -4,8 +4,11 @@
 package remotewrite
 
 import (
+	"context"
 	"fmt"
 	"io"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // Memory estimates for decoding. Even a two-byte message becomes structs in the decoder, the batch
@@ -33,10 +36,26 @@ func (h *Handler) reserve(req *request, n int) error {
 	if more == 0 || h.limiter.tryReserve(req, more) {
 		return nil
 	}
-	if limit := h.limiter.maxPerRequest(); req.reserved+more > limit { // A retry would fail again.
+	limit, needsFlush := h.limiter.maxPerRequest()
+	if req.reserved+more > limit { // A retry would fail again.
 		return fmt.Errorf("%w: it needs more than %d bytes of memory", ErrTooLarge, limit)
 	}
+	req.needsFlush = req.reserved+more > needsFlush
 	return ErrBusy
+}
+
+// flush starts a flush, so that the retry of a request can use the memory of the samples. A memtable
+// is only frozen after an append, which may never come if this sender is the only one, so flush
+// proposes an empty one.
+func (h *Handler) flush(ctx context.Context) {
+	if !h.cfg.FSM.Storage().RequestFreeze() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	if _, err := h.cfg.Proposer.Propose(ctx, new(entry.Append).Encode()); err != nil {
+		h.cfg.Logger.Debug("Cannot start a flush for a large request; its retry will try again", "err", err)
+	}
 }
 
 // charge accounts for n bytes of memory. Call it before allocating them.

@@ -63,7 +63,7 @@ func (o *otlpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	req := o.requests.Get().(*request)
-	defer o.release(req)
+	defer o.release(r.Context(), req)
 	md, err := o.readOTLP(req, r, enc)
 	if err != nil {
 		o.fail(w, enc.respondError, http.StatusBadRequest, err)

@@ -25,6 +25,7 @@ type request struct {
 	compressed bytes.Buffer
 	decoded    []byte
 	reserved   int64  // bytes reserved from Handler.limiter
+	needsFlush bool   // the request was rejected because samples hold the memory that it needs
 	done       func() // returned by Options.Track; may be nil
 	decoder    decoder
 }

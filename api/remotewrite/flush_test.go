@@ -1,0 +1,72 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package remotewrite
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// directLog applies each entry immediately.
+type directLog struct {
+	f     *fsm.FSM
+	index uint64
+}
+
+func (l *directLog) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
+	if err := l.f.Check(entry); err != nil {
+		return fsm.Result{}, err
+	}
+	l.index++
+	defer l.f.Publish(l.index, 1)
+	return l.f.Apply(l.index, 1, entry), nil
+}
+
+func (l *directLog) ReadIndex(context.Context) (uint64, error) { return l.index, nil }
+
+// A request that needs the memory of the samples fits when it is retried, even if nothing else is
+// written in the meantime.
+func TestLargeRequestStartsFlush(t *testing.T) {
+	policy := memory.NewWithHeap(fixedHeap(memory.LimitFor(20 << 20)))
+	f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Memory: policy}, "")
+	require.NoError(t, err)
+	defer func() { require.NoError(t, f.Close()) }()
+	log := &directLog{f: f}
+	h := New(Config{FSM: f, Proposer: log})
+	write := func(from, to int64) {
+		b := f.NewBatch()
+		defer b.Release()
+		for i := range 100 {
+			b.Series(labels.FromStrings("__name__", "m", "i", strconv.Itoa(i)))
+			for ts := from; ts < to; ts++ {
+				b.Add(storage.Sample{T: ts, V: 1 / float64(ts)})
+			}
+		}
+		_, err := b.Commit(t.Context(), log)
+		require.NoError(t, err)
+	}
+	try := func(bytes int64) error {
+		req := h.requests.Get().(*request)
+		defer h.release(t.Context(), req)
+		return h.reserve(req, int(bytes))
+	}
+	write(1, 1500)
+	size := policy.MaxBurstAllowance(memory.Requests) - policy.Used(memory.Samples)/4
+	require.ErrorIs(t, try(size), ErrBusy)
+	require.Eventually(t, func() bool { return !errors.Is(try(size), ErrBusy) }, 10*time.Second, 10*time.Millisecond)
+	require.NoError(t, try(size))
+
+	write(1500, 1510)
+	require.ErrorIs(t, try(policy.MaxBurstAllowance(memory.Requests)), ErrTooLarge, "a few samples are not worth a block")
+}
