@@ -69,6 +69,10 @@ func runCommand(ctx context.Context, app *kingpin.Application, args []string, st
 		return exitUsage
 	}
 	if err := work(ctx); err != nil {
+		// The server's response is that of Prometheus, which does not name the flag.
+		if strings.Contains(err.Error(), "admin APIs disabled") {
+			err = fmt.Errorf("%w; start the server with --web.enable-admin-api", err)
+		}
 		fmt.Fprintf(stderr, "Error %s: %s\n", action, err)
 		return exitFailed
 	}

@@ -73,6 +73,7 @@ func TestMembershipCommands(t *testing.T) {
 		"remove rejected":   {[]string{"remove-peer", "--id=n2"}, 409, `{"error":"node n2 is alive"}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "409 Conflict: node n2 is alive", exitFailed},
 		"quarantine ls":     {[]string{"quarantine", "ls"}, 200, `{"data":{"work":[{"id":"0a","kind":"read","name":"up","nodes":["n1","n2"]}]}}`, "GET /p/api/v1/admin/cluster/quarantine ", "0a  read  n1,n2    all", exitOK},
 		"lift":              {[]string{"quarantine", "lift", "--id=0a"}, 200, `{"data":{"work":[{"id":"0a","kind":"read","name":"up"}]}}`, "POST /p/api/v1/admin/cluster/quarantine/lift 0a", `lifted 0a: read "up"`, exitOK},
+		"no admin API":      {[]string{"quarantine", "ls"}, 500, `{"error":"admin APIs disabled"}`, "GET /p/api/v1/admin/cluster/quarantine ", "start the server with --web.enable-admin-api", exitFailed},
 		"lift without ID":   {[]string{"quarantine", "lift"}, 200, ``, "", "either --id or --all", exitUsage},
 		"remove without ID": {[]string{"remove-peer"}, 200, ``, "", "--id", exitUsage},
 	} {
