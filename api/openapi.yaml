@@ -115,12 +115,13 @@
                                               max_series: {type: integer, description: 'The value of --storage.max-series, if it is a number and bytes is present.'}
                                           series_offenders:
                                             type: array
-                                            description: The jobs and metrics whose new series the node has rejected in the last 30 seconds. An item without fields stands for too many new jobs or metric names.
+                                            description: The jobs and metrics whose new series the node has rejected in the last 30 seconds.
                                             items:
                                               type: object
                                               properties:
                                                 job: {type: string, description: Absent if the series are of any job or of none.}
                                                 metric: {type: string, description: Absent if the series are of many metrics.}
+                                                label: {type: string, description: 'Present only without job and metric. The label that has too many new values, job or __name__.'}
                                           catch_up:
                                             type: object
                                             description: Progress of a running snapshot catch-up.

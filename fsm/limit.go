@@ -6,6 +6,7 @@ package fsm
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -37,6 +38,9 @@ type SeriesLimit struct {
 
 // SeriesReserve is the fraction by which tenants within their fair share may exceed a SeriesLimit.
 const SeriesReserve = fairshare.Reserve
+
+// exhaustedLogInterval is how often a node repeats the warning that all new series are rejected.
+const exhaustedLogInterval = time.Minute
 
 // Effective returns the number of series at which the limit is expected to be reached, or 0 if
 // there is no limit, and the node that sets it.
@@ -98,6 +102,7 @@ type seriesLimiter struct {
 	pending    pendingSeries
 	offenders  offenderLog
 	shareBytes atomic.Int64 // Heap memory of shares.
+	warnedAt   atomic.Int64 // When logExhausted last logged, in Unix nanoseconds.
 
 	mu     sync.Mutex // Protects shares. Only taken close to the limit.
 	shares shareTracker
@@ -109,6 +114,23 @@ func (f *FSM) LimitSeries(l SeriesLimit) {
 	f.releasePending()
 	if level, _ := l.level(f.tableSize().plus(f.limiter.pending.size())); level <= fairshare.ChargedFrom {
 		f.withShares(func(s *shareTracker) { s.free() })
+	}
+	f.logExhausted(&l)
+}
+
+// logExhausted warns while l leaves no room for the new series of any job. That happens without any
+// offender when a node returns that the series have outgrown.
+func (f *FSM) logExhausted(l *SeriesLimit) {
+	node := l.Short
+	if level, closest := l.level(f.tableSize()); node == "" && level >= fairshare.Ordinary.Ceiling() {
+		node = [numDimensions]string{bySeries: l.Node, byLabelBytes: l.LabelNode, byBytes: l.BytesNode}[closest]
+	}
+	now, last := time.Now().UnixNano(), f.limiter.warnedAt.Load()
+	if node != "" && time.Duration(now-last) >= exhaustedLogInterval && f.limiter.warnedAt.CompareAndSwap(last, now) {
+		limit, _ := l.Effective()
+		f.logger.Warn("Rejecting the new series of all jobs because the series exceed the capacity of a node; "+
+			"give that node more memory, raise its --storage.max-series, or stop it",
+			"limiting_node", node, "series", f.SeriesCount(), "limit", limit)
 	}
 }
 

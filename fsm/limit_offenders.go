@@ -18,18 +18,23 @@ import (
 )
 
 // Offender describes series that exceed their fair share of the series limit. An empty field
-// matches any value, so the zero Offender stands for an explosion of the job label or metric name.
+// matches any value.
 type Offender struct {
 	Job    string `json:"job,omitempty"`
 	Metric string `json:"metric,omitempty"`
+	// Label is set if neither a job nor a metric is to blame. It is the label with too many new
+	// values: job or __name__.
+	Label string `json:"label,omitempty"`
 }
 
 // offenderOf returns the offender that is to blame for the rejection of ls.
 func offenderOf(ls labels.Labels, cause fairshare.Cause) Offender {
 	o := Offender{Job: ls.Get(model.JobLabel), Metric: ls.Get(model.MetricNameLabel)}
 	switch {
+	case cause == fairshare.ManyTenants && o.Job != "":
+		return Offender{Label: model.JobLabel}
 	case cause == fairshare.ManyTenants:
-		return Offender{}
+		return Offender{Label: model.MetricNameLabel}
 	case cause == fairshare.Rule, cause == fairshare.ManyJobs:
 		o.Job = ""
 	case cause == fairshare.Tenant && o.Job != "":
@@ -71,7 +76,7 @@ func (l *offenderLog) add(o Offender) {
 	if l.last == nil {
 		l.last = map[Offender]time.Time{}
 	}
-	l.last[Offender{strings.Clone(o.Job), strings.Clone(o.Metric)}] = time.Now()
+	l.last[Offender{strings.Clone(o.Job), strings.Clone(o.Metric), o.Label}] = time.Now()
 }
 
 func (l *offenderLog) expire() {
@@ -83,7 +88,7 @@ func (l *offenderLog) list() []Offender {
 	defer l.mu.Unlock()
 	l.expire()
 	return slices.SortedFunc(maps.Keys(l.last), func(a, b Offender) int {
-		return cmp.Or(cmp.Compare(a.Job, b.Job), cmp.Compare(a.Metric, b.Metric))
+		return cmp.Or(cmp.Compare(a.Job, b.Job), cmp.Compare(a.Metric, b.Metric), cmp.Compare(a.Label, b.Label))
 	})
 }
 

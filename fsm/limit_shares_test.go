@@ -57,6 +57,7 @@ func TestOffenderPays(t *testing.T) {
 		load
 		rule  bool
 		blame string
+		label string
 	}{
 		"label": {
 			load:  loadOf("__name__", "requests", "job", "noisy", "user", "#"),
@@ -66,9 +67,9 @@ func TestOffenderPays(t *testing.T) {
 		"label without job":   {load: loadOf("__name__", "debug", "user", "#"), blame: "metric debug is growing because of label user"},
 		"long label":          {load: loadOf("__name__", "debug", "job", "noisy", "sql", "#"+strings.Repeat("x", 2000)), blame: "label sql"},
 		"metric name":         {load: loadOf("__name__", "m#", "job", "noisy"), blame: `job "noisy" exceeds its fair share with many metrics`},
-		"name without job":    {load: loadOf("__name__", "m#"), blame: "too many metrics without a job label"},
+		"name without job":    {load: loadOf("__name__", "m#"), blame: "too many metrics without a job label", label: "__name__"},
 		"job label":           {load: loadOf("__name__", "requests", "job", "j#"), blame: "metric requests is growing in too many jobs"},
-		"job label and name":  {load: loadOf("__name__", "m#", "job", "j#"), blame: "label job has too many new values"},
+		"job label and name":  {load: loadOf("__name__", "m#", "job", "j#"), blame: "label job has too many new values", label: "job"},
 		"label in many jobs": {load: func(i int) labels.Labels {
 			return labels.FromStrings("__name__", "debug", "job", fmt.Sprint(i%200), "user", fmt.Sprint(i))
 		}, blame: "metric debug is growing in too many jobs"},
@@ -94,6 +95,8 @@ func TestOffenderPays(t *testing.T) {
 			require.Contains(t, advice, test.blame)
 			require.InDelta(t, 1.03, f.SeriesLevel(), 0.04)
 			require.Len(t, f.Offenders(), 1)
+			require.NotZero(t, f.Offenders()[0])
+			require.Equal(t, test.label, f.Offenders()[0].Label)
 
 			fits(loadOf("__name__", "requests", "job", "shop", "pod", "new-#"), 30)
 			fits(loadOf("__name__", "temperature", "room", "new-#"), 30)

@@ -5,6 +5,7 @@ package fsm
 
 import (
 	"fmt"
+	"log/slog"
 	"math"
 	"strings"
 	"testing"
@@ -69,6 +70,20 @@ func TestSeriesLimit(t *testing.T) {
 	f.LimitSeries(SeriesLimit{LabelBytes: f.LabelBytes() + 1000})
 	require.Empty(t, put(t, f, l, requestSeries(22), base, 1).Refused)
 	require.NotEmpty(t, put(t, f, l, name(strings.Repeat("x", 1000)), base, 1).Refused, "a single large series can exceed the label limit")
+}
+
+func TestOutgrownNodeIsLogged(t *testing.T) {
+	f, l := newSingleNode(t)
+	loadOf("__name__", "m", "pod", "#").send(t, f, l, 100)
+	var log strings.Builder
+	f.logger = slog.New(slog.NewTextHandler(&log, nil))
+	f.LimitSeries(SeriesLimit{Series: 100, Node: "n1"})
+	require.Empty(t, log.String(), "other jobs still have the reserve")
+	for range 2 {
+		f.LimitSeries(SeriesLimit{Series: 100, Node: "n1", Bytes: NominalBytes(50, 0), BytesNode: "n3", BytesSeries: 50})
+	}
+	require.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
+	require.Contains(t, log.String(), "limiting_node=n3 series=100 limit=50")
 }
 
 // Concurrent batches cannot exceed the limit together, and a batch that is not committed releases
