@@ -59,6 +59,11 @@ type Batch struct {
 	tally
 }
 
+// maxPooledSeries is the number of new series for which a released batch keeps its buffers. A target
+// needs them only for its first scrape, and no consumer reports the memory of the pool, so larger
+// ones would lower the series limit just when many targets are starting.
+const maxPooledSeries = 2 * entry.MaxSeries
+
 // NewBatch returns an empty batch.
 func (f *FSM) NewBatch() *Batch {
 	b := f.batches.Get().(*Batch)
@@ -71,6 +76,9 @@ func (f *FSM) NewBatch() *Batch {
 func (b *Batch) Release() {
 	if b.reservation != nil {
 		b.f.limiter.pending.releaseAt(b.reservation, b.out.Index)
+	}
+	if len(b.entry.Series) > maxPooledSeries {
+		b.entry.Series, b.entry.Fresh, b.fresh = nil, entry.Samples{}, nil
 	}
 	b.entry.Reset()
 	clear(b.known)

@@ -227,3 +227,16 @@ func TestBatchConcurrent(t *testing.T) {
 	require.Equal(t, (writers+1)*rounds*2, strings.Count(dump(t, f), "=")-writers-1)
 	require.Len(t, f.MetricMetadata(), writers)
 }
+
+// The pool does not keep the buffers of a first scrape, which no consumer would report.
+func TestReleaseDropsBuffersOfManyNewSeries(t *testing.T) {
+	f, _ := newSingleNode(t)
+	b := f.NewBatch()
+	for i := range maxPooledSeries + 1 {
+		b.Series(requestSeries(i))
+		b.Add(storage.Sample{T: base, V: 1})
+	}
+	b.Release()
+	require.Nil(t, b.fresh)
+	require.Zero(t, cap(b.entry.Series)+cap(b.entry.Fresh.Floats))
+}
