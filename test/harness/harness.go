@@ -9,9 +9,7 @@ package harness
 
 import (
 	"context"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -23,33 +21,6 @@ import (
 
 // readyTimeout limits every wait for a server to become ready.
 const readyTimeout = 60 * time.Second
-
-// Main builds the binary with the given build tags, runs the package's tests and exits. Call it
-// from TestMain. It passes the binary's path to New in DEUCALION_BIN.
-func Main(m *testing.M, tags ...string) {
-	os.Exit(run(m, tags))
-}
-
-func run(m *testing.M, tags []string) int {
-	dir, err := os.MkdirTemp("", "deucalion-bin-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
-	defer cancel()
-	bin, err := local.Build(ctx, dir, "", tags...)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	if err := os.Setenv("DEUCALION_BIN", bin); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return m.Run()
-}
 
 // New starts a three-node cluster with the given flags and waits until all nodes are ready. The
 // cluster is shut down when the test finishes.
@@ -127,25 +98,6 @@ func PrepareStock(t *testing.T, o local.StockOptions) *local.Stock {
 		inspectLog(t, s.Server)
 	})
 	return s
-}
-
-// BuildStock returns the path of a stock Prometheus binary of the release that Deucalion is based
-// on. It builds one, which may take minutes, unless DEUCALION_STOCK_BIN is set. The calling test
-// must be in a direct subdirectory of test/.
-func BuildStock(t *testing.T) string {
-	t.Helper()
-	if bin := os.Getenv("DEUCALION_STOCK_BIN"); bin != "" {
-		return bin
-	}
-	bin := filepath.Join(t.TempDir(), "prometheus")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-tags", "remove_all_sd", "-o", bin,
-		// Prometheus sends this version in its User-Agent header.
-		"-ldflags=-X github.com/prometheus/common/version.Version=3.16.0",
-		"github.com/prometheus/prometheus/cmd/prometheus")
-	cmd.Dir = filepath.Join("..", "stock")
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return bin
 }
 
 // WaitReady waits until s is ready.

@@ -10,12 +10,14 @@ ref=$1
 cd "$(dirname "$0")/../.."
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-export DEUCALION_PREVIOUS_BIN=$dir/previous DEUCALION_BIN=$dir/current
+export DEUCALION_PREVIOUS_BIN=$dir/previous
+# The test packages share one build of this tree.
+export DEUCALION_BUILD_DIR=${DEUCALION_BUILD_DIR:-$dir/bin}
+unset DEUCALION_BIN
 
 test/scripts/checkout.sh "$ref" "$dir/src"
 # With -trimpath the build cache ignores the directory, so only changed packages are compiled.
 go -C "$dir/src" build -buildvcs=false -trimpath -tags remove_all_sd -o "$DEUCALION_PREVIOUS_BIN" ./cmd/deucalion
-go build -buildvcs=false -trimpath -tags remove_all_sd -o "$DEUCALION_BIN" ./cmd/deucalion
 
 tests='TestRollingUpgrade|TestUpgrade|TestHistoryOfEarlierVersion|TestMigrationOfEarlierVersion'
 go test -tags remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($tests)\$" ./test/compose ./test/pairs ./test/history | tee "$dir/out"
