@@ -19,8 +19,8 @@ INFO     := github.com/prometheus/common/version
 LDFLAGS  := -s -w -X $(INFO).Version=$(VERSION) -X $(INFO).Revision=$(REVISION) -X $(INFO).Branch=$(BRANCH) \
             -X $(INFO).BuildUser=$(shell id -un)@$(shell uname -n) -X $(INFO).BuildDate=$(DATE)
 
-# The unit test packages. The packages below test/ start real processes, and run one at a time
-# because they are sensitive to timing.
+# The unit test packages. The packages below test/ start real processes, and at most two of them
+# run at a time because they are sensitive to timing.
 UNIT := $(GO) list ./... | grep -v /deucalion/test/
 # Prints the tests that "make test" shortens, or omits because they need all service discoveries.
 SHORTENED := awk 'FNR == 1 {all = 0} /^.*go:build !remove_all_sd/ {all = 1} /^func Test/ {sub(/\(.*/, "", $$2); name = $$2} \
@@ -30,6 +30,13 @@ PARALLEL := -parallel 8
 # The process-level tests that are part of "make test", and those that have their own target.
 ESSENTIAL := ./test/kill ./test/admin
 APART     := ./test/crash ./test/memory
+# These count scrapes at intervals of a few seconds or less, so they must not run beside a suite that
+# compiles or generates load. They need little CPU time themselves.
+SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs ./test/starts
+# The packages of "make race-core". It omits cluster, fsm and storage, whose tests are the slowest,
+# because "make crash" and "make kill" run their code with the race detector in real nodes.
+RACE_CORE := ./api/... ./monitor/... ./internal/query/admission ./history/cold ./history/pages ./storage/mem ./storage/blocks \
+             $(addprefix ./cluster/,flow gossip machine raftlog suspects wire)
 # Simulated time accesses a variable of the Go runtime; see test/simulation/clock_test.go.
 SIMULATION := simulation,remove_all_sd -ldflags=-checklinkname=0
 SIMULATION_TESTS := ^(TestLives|TestOutages|TestGrayFailures|TestDisksGoBack|TestHistory|TestOwnership|TestBucket.*)$$
@@ -58,7 +65,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes race fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs memory recovery twin image image-root release release-test upgrade chart root-test page-test clean
+.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes precompile race race-core fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -111,7 +118,7 @@ check: format ## check formatting and run the unit tests; 3 minutes on two cores
 test: check ## run "check" and the essential process-level tests; under 10 minutes on two cores
 	$(GO) test -short -timeout 10m -p 1 -count 1 $(ESSENTIAL) # The test cache cannot see changes to the binary.
 
-test-all: ## install dependencies and run all suites; about 50 minutes on two cores
+test-all: ## install dependencies and run the checks for every change; 30 minutes on two cores, 50 with an empty build cache; FULL=1 adds the nightly checks
 	test/scripts/test-all.sh
 
 # Each suite runs in its own make process, so that the others still run after one has failed.
@@ -132,8 +139,10 @@ compatibility: ## check that the released Go API, flags, routes, metrics, alerts
 long: ## run the full versions of the tests that "make test" shortens, except those of "make twin"
 	TMPDIR=$(UNITTMP) $(GO) test -timeout 25m $(PARALLEL) -run "^($$($(SHORTENED) | paste -sd '|'))$$" ./cluster ./cluster/raftlog ./cmd/deucalion ./server
 
-processes: ## run the process-level tests that "make test" omits; SHORT=-short shortens them
-	$(GO) test $(SHORT) -timeout 25m -p 1 -count 1 $$($(GO) list ./test/... | grep -v -e /test/layout -e /test/docs $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART)))
+processes: ## run the process-level tests that "make test" omits; SHORT=-short shortens them; ALSO adds packages
+	$(GO) test $(SHORT) $(if $(filter %/e2e,$(ALSO)),-tags e2e) -timeout 25m -p 2 -count 1 $(ALSO) \
+	  $$($(GO) list ./test/... | grep -v -e /test/layout -e /test/docs $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART) $(SENSITIVE)))
+	$(GO) test $(SHORT) -timeout 25m -p 2 -count 1 $(SENSITIVE)
 
 root-test: ## run the tests that need root
 	GO=$(GO) test/scripts/root.sh
@@ -142,21 +151,30 @@ page-test: build ## test the web UI in a browser against a test cluster; install
 	test/scripts/debian-install.sh chromium
 	cd test/ui && npm ci --no-audit --no-fund && npm test
 
+# The flags match those of test/harness, so that the tests find the packages in the build cache.
+precompile: ## compile stock Prometheus, and the server for the race detector, ahead of the tests that need them
+	cd test/stock && $(GO) build -tags remove_all_sd -o /dev/null github.com/prometheus/prometheus/cmd/prometheus
+	CGO_ENABLED=1 $(GO) build -race -tags remove_all_sd -o /dev/null ./cmd/deucalion
+
 # Most snapshot catch-up tests are skipped, because they are slow under the race detector and cover
 # the same code paths.
-race: ## run the short unit tests with the race detector; RUN selects tests
+race: ## run the short unit tests with the race detector; RUN selects tests, PACKAGES packages
 	CGO_ENABLED=1 TMPDIR=$(UNITTMP) $(GO) test -race -short -tags remove_all_sd -timeout 35m -parallel 3 -run '$(RUN)' \
-	  -skip '^(TestCatchUp[FNRSW]|TestImportTidied)' $$($(UNIT))
+	  -skip '^(TestCatchUp[FNRSW]|TestImportTidied)' $(or $(PACKAGES),$$($(UNIT)))
+
+race-core: ## run "race" on a selection of concurrent packages
+	$(MAKE) --no-print-directory race PACKAGES='$(RACE_CORE)'
 
 fuzz: ## run every fuzz test for FUZZTIME (10s); "make check" only runs their corpus
 	TMPDIR=$(UNITTMP) test/scripts/fuzz.sh $(FUZZTIME)
 
 # stdmethods is off because it requires every Seek method to match io.Seeker, which Prometheus's
 # chunkenc.Iterator does not.
-lint: format ## run go vet, staticcheck and gofumpt
-	$(GO) vet -stdmethods=false -tags e2e,simulation ./...
-	$(GO) vet -stdmethods=false -tags faults,plants,simulation ./...
-	$(GO) tool -modfile=test/tools/go.mod staticcheck -tags e2e,simulation ./...
+# The tags faults and plants select files only in internal/testkit.
+lint: format ## run go vet, staticcheck and gofumpt; LINT_TAGS=remove_all_sd saves analyzing the service discoveries
+	$(GO) vet -stdmethods=false -tags e2e,simulation$(LINT_TAGS:%=,%) ./...
+	$(GO) vet -stdmethods=false -tags faults,plants ./internal/testkit/...
+	$(GO) tool -modfile=test/tools/go.mod staticcheck -tags e2e,simulation$(LINT_TAGS:%=,%) ./...
 
 format:
 	@out=$$($(GO) tool -modfile=test/tools/go.mod gofumpt -l -d .); if [ -n "$$out" ]; then printf '%s\n' "$$out"; exit 1; fi
@@ -213,9 +231,11 @@ upgrade: ## do a rolling upgrade under load from the commit PREVIOUS (the latest
 	test/scripts/debian-prometheus.sh
 	test/scripts/upgrade.sh $(PREVIOUS)
 
-chart: ## check the Helm chart against deploy/kubernetes, the Compose file, and the Prometheus Operator guide
-	cd test/manifests && $(GO) vet ./... && $(GO) test -count 1 ./...
-	cd test/operator && $(GO) vet ./... && $(GO) test -count 1 ./...
+chart: ## check the Helm chart against deploy/kubernetes, and the Compose file
+	cd test/manifests && $(GO) vet ./... && $(GO) test -vet=off -count 1 ./...
+
+operator: ## check the Prometheus Operator guide against the Operator's own code
+	cd test/operator && $(GO) vet ./... && $(GO) test -vet=off -count 1 ./...
 
 plants: ## enable each injected bug and check that a test detects it
 	test/scripts/plants.sh

@@ -1,4 +1,5 @@
 # Every change must pass .ci/run before it is merged. The script installs its own dependencies.
+# The most expensive checks run only in nightly.yml; CONTRIBUTING.md lists them.
 name: ci
 on:
   push: {branches: [main]}

@@ -2,20 +2,49 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs all checks on a Debian machine with Go, installs their dependencies, and prints a summary. It
-# stops at the first failure unless DEUCALION_KEEP_GOING is set.
+# Runs the checks that every change must pass on a Debian machine with Go, installs their
+# dependencies, and prints a summary. FULL=1 adds the checks that otherwise run only nightly; see
+# CONTRIBUTING.md. It stops at the first failure unless DEUCALION_KEEP_GOING is set.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# Every suite uses the seeds of internal/testkit/testseed/fixed.go, so that a failure is caused by the change
-# under test. Fuzz tests run their corpus only, as part of "make test". See "make explore".
+# Every suite uses the seeds of internal/testkit/testseed/fixed.go, so that a failure is caused by
+# the change under test. Fuzz tests run only their corpus, in "make test". See "make explore".
 unset DEUCALION_EXPLORE
 
+if [ "${FULL:-}" = 1 ]; then
+  static=(lint chart operator)
+  lives=4
+  failovers=10
+  race=race
+else
+  static=(lint chart LINT_TAGS=remove_all_sd)
+  lives=1
+  failovers=5
+  race=race-core
+fi
+
+work=$(mktemp -d)
+# The test packages share their server binaries, instead of linking them again.
+export DEUCALION_BUILD_DIR=$work/bin
+# "make lint" runs go vet. "go test" would analyze all dependencies again for each build variant.
+export GOFLAGS="${GOFLAGS:-} -vet=off"
+
+# limit is the deadline of a step, and of the wait for a background job.
+limit=45m
+make=(make --no-print-directory)
+# "${timed[@]}" FILE COMMAND... runs a command and writes its wall, user and system seconds to FILE.
+# shellcheck disable=SC2016
+timed=(bash -c 'TIMEFORMAT="%0R %0U %0S"; { time "${@:2}" 2>&3 3>&-; } 3>&2 2>"$1"' timed)
+
+declare -A pids
 summary=()
 failures=0
 finish() {
   code=$?
   jobs -p | xargs -r kill 2>/dev/null || true
+  wait
+  rm -rf "$work" || true
   echo
   echo "== summary ($((SECONDS / 60)) min $((SECONDS % 60)) s)"
   printf '%s\n' "${summary[@]}"
@@ -27,37 +56,47 @@ finish() {
 }
 trap finish EXIT
 
-# record NAME CODE TIME: adds a result to the summary.
+# record NAME CODE [NOTE]: adds a result to the summary.
 record() {
-  if [ "$2" -eq 0 ]; then
-    summary+=("$(printf '%-32s ok     %s' "$1" "$3")")
-    return
+  local verdict=ok times=timeout wall user system
+  [ "$2" -eq 0 ] || verdict=FAILED
+  # A command that timed out leaves no times.
+  if read -r wall user system < <(grep -Ex '[0-9 ]+' "$work/$1.time"); then
+    times=$(printf '%4d s, %4d s of CPU' "$wall" $((user + system)))
   fi
-  summary+=("$(printf '%-32s FAILED %s' "$1" "$3")")
+  summary+=("$(printf '%-32s %-6s %s%s' "$1" "$verdict" "$times" "${3:-}")")
+  [ "$2" -ne 0 ] || return 0
   failures=$((failures + 1))
   [ -n "${DEUCALION_KEEP_GOING:-}" ] || exit "$2"
 }
 
-# step NAME COMMAND...: runs a command with a deadline of 45 minutes.
+# step NAME COMMAND...: runs a command with a deadline.
 step() {
-  local name=$1 start=$SECONDS result=0
-  shift
-  printf '\n== %s: %s\n' "$name" "$*"
-  timeout --kill-after=30 45m "$@" || result=$?
-  record "$name" "$result" "$((SECONDS - start)) s"
+  local result=0
+  printf '\n== %s: %s\n' "$1" "${*:2}"
+  timeout --kill-after=30 "$limit" "${timed[@]}" "$work/$1.time" "${@:2}" || result=$?
+  record "$1" "$result"
 }
 
 # suite NAME TARGET [VARIABLE=VALUE...]
-suite() { step "$1" make --no-print-directory "${@:2}"; }
+suite() { step "$1" "${make[@]}" "${@:2}"; }
 
-# collect NAME PID LOG: waits for a background job, prints its output and records its result.
+# start NAME TARGET...: runs make in the background at the lowest priority. The job has no deadline
+# until collect waits for it, because it may get no CPU time before that. Here timeout only passes
+# signals on to all processes of the job.
+start() {
+  nice -n 19 timeout --kill-after=30 0 "${timed[@]}" "$work/$1.time" "${make[@]}" --keep-going "${@:2}" >"$work/$1.log" 2>&1 &
+  pids[$1]=$!
+}
+
+# collect NAME: waits for a background job, prints its output and records its result.
 collect() {
-  local start=$SECONDS result=0
+  local pid=${pids[$1]} begin=$SECONDS result=0
   printf '\n== %s\n' "$1"
-  wait "$2" || result=$?
-  cat "$3"
-  rm "$3"
-  record "$1" "$result" "$((SECONDS - start)) s after the suites above"
+  timeout "$limit" tail --pid="$pid" --follow /dev/null || kill "$pid" || true
+  wait "$pid" || result=$?
+  cat "$work/$1.log"
+  record "$1" "$result" " in the background; waited $((SECONDS - begin)) s for it"
 }
 
 step "debian's prometheus" test/scripts/debian-prometheus.sh
@@ -68,34 +107,33 @@ export DEUCALION_MINIO
 step "modules" go mod download
 suite "tidy modules" tidy
 suite "build" build
+
+# The CPU-bound checks that do not depend on timing run at low priority, on the CPU time that the
+# other suites leave while they wait. The first job begins with the packages that later steps need.
+start "precompile, lint, chart" precompile "${static[@]}"
+start "simulation, twin" simulation LIVES="$lives" twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120
+
 suite "compatibility" compatibility
 suite "upgrade" upgrade
 suite "debian package" release-test
 suite "test" test
-# The CPU-bound checks that do not depend on timing run at low priority, in parallel with the suites
-# that mostly wait. This also precompiles the packages for the race detector.
-log=$(mktemp)
-nice -n 19 timeout --kill-after=30 45m make --no-print-directory --keep-going lint chart race RUN=none simulation LIVES=2 \
-  twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120 >"$log" 2>&1 &
-checks=$!
 suite "web UI" page-test
-# These two suites need no fixed ports or network namespaces, so they can run beside the others.
-beside_log=$(mktemp)
-timeout --kill-after=30 45m make --no-print-directory --keep-going e2e memory SHORT=-short >"$beside_log" 2>&1 &
-beside=$!
-suite "processes" processes SHORT=-short
-collect "end to end, memory" "$beside" "$beside_log"
-DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS=10
-DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
+# The memory suite comes first, so that it runs beside test/e2e and test/alerts, which mostly wait.
+suite "processes" processes SHORT=-short ALSO="./test/memory ./test/e2e"
 suite "long tests" long
 # Network namespaces and mounts need root. For any other user, the suites above skipped those tests.
 root=()
 if [ "$(id -u)" -ne 0 ]; then
-  root=(sudo -E env "PATH=$PATH")
-  step "root-only tests" "${root[@]}" make --no-print-directory root-test
+  root=(sudo -E env --unset=DEUCALION_BUILD_DIR "PATH=$PATH")
+  step "root-only tests" "${root[@]}" "${make[@]}" root-test
 fi
-step "faults" "${root[@]}" make --no-print-directory faults DEUCALION_FAULT_SECONDS=120
-collect "lint, chart, simulation, twin" "$checks" "$log"
-suite "race" race
-suite "injected bugs" plants
+step "faults" "${root[@]}" "${make[@]}" faults DEUCALION_FAULT_SECONDS=120
+DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS="$failovers"
+DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
+suite "unit tests with race detector" "$race"
+collect "precompile, lint, chart"
+collect "simulation, twin"
+if [ "${FULL:-}" = 1 ]; then
+  suite "injected bugs" plants
+fi
 [ "$failures" -eq 0 ]
