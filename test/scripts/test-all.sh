@@ -110,8 +110,9 @@ suite "build" build
 
 # The CPU-bound checks that do not depend on timing run at low priority, on the CPU time that the
 # other suites leave while they wait. The first job begins with the packages that later steps need.
+# The tests in these jobs must have no deadlines in real time.
 start "precompile, lint, chart" precompile "${static[@]}"
-start "simulation, twin" simulation LIVES="$lives" twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120
+start "simulation" simulation LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
 
 suite "compatibility" compatibility
 suite "upgrade" upgrade
@@ -121,6 +122,7 @@ suite "web UI" page-test
 # The memory suite comes first, so that it runs beside test/e2e and test/alerts, which mostly wait.
 suite "processes" processes SHORT=-short ALSO="./test/memory ./test/e2e"
 suite "long tests" long
+suite "twin" twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120
 # Network namespaces and mounts need root. For any other user, the suites above skipped those tests.
 root=()
 if [ "$(id -u)" -ne 0 ]; then
@@ -132,7 +134,7 @@ DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS="
 DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
 suite "unit tests with race detector" "$race"
 collect "precompile, lint, chart"
-collect "simulation, twin"
+collect "simulation"
 if [ "${FULL:-}" = 1 ]; then
   suite "injected bugs" plants
 fi

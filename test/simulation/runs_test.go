@@ -7,6 +7,7 @@ package simulation_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -31,6 +32,7 @@ const (
 	envFaults  = "DEUCALION_SIMULATION_FAULTS"  // a number of faults, or a list of fault indexes
 	envOutages = "DEUCALION_SIMULATION_OUTAGES" // if not empty, the faults are quorum losses
 	envRuns    = "DEUCALION_SIMULATION_LIVES"   // the number of runs
+	envTimeout = "DEUCALION_SIMULATION_TIMEOUT" // the limit on the real time of a run; 0 disables it
 
 	faultsPerRun = 250 // about an hour of simulated time
 	outageFaults = 10  // about half an hour of simulated time
@@ -139,7 +141,8 @@ func runSubprocess(ctx context.Context, seed uint64, faults []int) (ok bool, out
 	if len(faults) == 1 {
 		text += "," + text // A single number would be read as a count.
 	}
-	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run", "^TestLife$", "-test.v", "-test.timeout", "15m")
+	timeout := cmp.Or(os.Getenv(envTimeout), "15m")
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run", "^TestLife$", "-test.v", "-test.timeout", timeout)
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", fmt.Sprintf("%s=%d", envSeed, seed), envFaults+"="+text)
 	var b bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &b, &b
