@@ -13,12 +13,10 @@ cd "$(dirname "$0")/../.."
 unset DEUCALION_EXPLORE
 
 if [ "${FULL:-}" = 1 ]; then
-  static=(lint chart operator)
   lives=4
   failovers=10
   race=race
 else
-  static=(lint chart LINT_TAGS=remove_all_sd)
   lives=1
   failovers=5
   race=race-core
@@ -111,7 +109,7 @@ suite "build" build
 # The CPU-bound checks that do not depend on timing run at low priority, on the CPU time that the
 # other suites leave while they wait. The first job begins with the packages that later steps need.
 # The tests in these jobs must have no deadlines in real time.
-start "precompile, lint, chart" precompile "${static[@]}"
+start "precompile, lint, chart" precompile lint chart operator
 start "simulation" simulation LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
 
 suite "compatibility" compatibility
