@@ -5,11 +5,14 @@ package fsm
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 	"github.com/deucaliondb/deucalion/fsm/table"
@@ -31,7 +34,17 @@ func (seriesLimitError) Unwrap() error   { return ErrTooManySeries }
 // UseSeriesReserve gives the current series the highest priority at the series limit. It is meant
 // for the few series that report on a scrape, such as up. Rule output, which is recognized by its
 // owner (see entry.WriteOptions), has a reserve of its own.
-func (b *Batch) UseSeriesReserve() { b.reserved = true }
+//
+// The first such series of a batch is stored only if all other samples are committed.
+func (b *Batch) UseSeriesReserve() {
+	b.reserved = true
+	if b.report.Labels.IsEmpty() {
+		b.report = record.RefSeries{Ref: math.MaxUint64, Labels: b.Labels()}
+		if b.cur != nil {
+			b.report.Ref = chunks.HeadSeriesRef(b.cur.ID)
+		}
+	}
+}
 
 // SeriesLimitError returns nil if the series limit has rejected no sample of the batch so far.
 // Otherwise it returns an ErrTooManySeries that names the offender and a remedy.
@@ -65,6 +78,26 @@ func (b *Batch) reserve() *reservation {
 		b.reservation = &reservation{}
 	}
 	return b.reservation
+}
+
+// releaseCommitted gives up the room of the next n new series once this node has applied the entry
+// at index, which creates them. If that waited for the end of the batch, the series of a large batch
+// would count twice for most of its commit: in the table, and as pending.
+func (b *Batch) releaseCommitted(n int, index uint64) {
+	if b.reservation == nil {
+		return
+	}
+	pending := b.entry.Series[len(b.entry.Series)-int(b.reservation.size.series):]
+	var size seriesSize
+	for _, s := range pending[:min(n, len(pending))] {
+		size = size.plus(sizeOf(s.Labels))
+	}
+	if size.series == 0 {
+		return
+	}
+	var part *reservation
+	b.f.withShares(func(s *shareTracker) { part = s.cut(b.reservation, size) })
+	b.f.limiter.pending.releaseAt(part, index)
 }
 
 // recordRejection records that the current series has lost a sample to the series limit.
