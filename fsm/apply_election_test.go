@@ -162,6 +162,43 @@ func TestElection(t *testing.T) {
 			steady(0, 15, "up=1", "up=1") + "a30:up=0 a45:up=0 b38:up=1 a60:up=0 a75:up=0 b53:up=1",
 			map[string]string{"up": "0=1 15=1 23=1 38=1 53=1"},
 		},
+		"a missed scrape is filled while up is 0": {
+			steady(0, 30, "up=0", "up=0") + "b53:up=0 a60:up=0 b68:up=0",
+			map[string]string{"up": "0 15=0 30=0 38=0 53=0 68=0"},
+		},
+		"a reset before the last stored sample is kept": {
+			steady(0, 15, "total=100", "total=100") + "b29:total=1 a30:total=100 b44:total=2 b59:total=3 b74:total=4",
+			map[string]string{"total": "0=100 15=100 30=100 44=2 59=3 74=4"},
+		},
+		"a marker fills a long gap": {
+			steady(0, 15, "x", "x") + "a30:x b38:x=s a120:x",
+			map[string]string{"x": "0 15 30 38=s 120"},
+		},
+		"an old marker does not end a series": {
+			steady(0, 15, "total", "total") + "b38:total=s" + steady(30, 90, "total", "") + "-130:x -160:x -190:x -220:x",
+			map[string]string{"total": "0 15 30 45 60 75 90"},
+		},
+		"a partial scrape waits for the markers of a removed target": {
+			"a0:low,inf b90:low,inf a180:low,inf b270:low,inf a360:low,inf b450:low -600:x -700:x -780:x a540:low,inf=s" +
+				" b630:low=s -1200:x -1300:x -1800:x",
+			map[string]string{"low": "0 180 360 540=s", "inf": "0 180 360 540=s"},
+		},
+		"a slow queue resumes a family that has ended": {
+			"a0:firing=1 b0:firing=1 a15:firing=s b15:firing=s b60:firing=1 b30:pending=1 b45:pending=1 b60:pending=s",
+			map[string]string{"pending": "30=1 45=1 60=s", "firing": "0=1 15=s 60=1"},
+		},
+		"the firing state arrives after the end of the pending one": {
+			"a0:pending=1 b0:pending=1 a15:pending=s b15:pending=s b15:firing=1 b30:firing=1",
+			map[string]string{"pending": "0=1 15=s", "firing": "15=1 30=1"},
+		},
+		"the end of the pending state does not confirm the end of an alert": {
+			"a0:pending=1 b0:pending=1 a15:pending=s a15:firing=1 a30:firing=s b15:pending=s b15:firing=1 b30:firing=1",
+			map[string]string{"firing": "15=1 30=1"},
+		},
+		"a restart does not make a lagging standby look dead": {
+			"a0:firing=1 b0:firing=1 a15:firing=1 b15:firing=1 a60:pending=1 b30:firing=1 b45:firing=1 b60:firing=1",
+			map[string]string{"pending": "", "firing": "0=1 15=1 30=1 45=1 60=1"},
+		},
 		"up is 0 once both agree": {
 			steady(0, 15, "up=1", "up=1") + "a30:up=0 b38:up=0 a45:up=0",
 			map[string]string{"up": "0=1 15=1 30=0 45=0"},

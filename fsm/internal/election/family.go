@@ -101,6 +101,12 @@ func (f *family) newest() int64 {
 	return t
 }
 
+// hasEnded reports whether nothing continues the stored scrapes. Unlike other series, up continues
+// while the target is lost.
+func (f *family) hasEnded() bool {
+	return f.down && (f.members[0].kind != upKind || f.members[0].by == 0)
+}
+
 func (f *family) replica(id pairs.Replica) *replica {
 	for i := range f.replicas {
 		if f.replicas[i].id == id {
@@ -121,6 +127,9 @@ func (f *family) hear(h *heldSample, clock int64, e *effects) {
 	r := f.replica(h.by)
 	if r == nil {
 		r = f.addReplica(h.by, e)
+		if h.t+forgetDelay < f.to {
+			f.presumeComplete(h, e)
+		}
 	}
 	if h.by != f.elected && h.t <= f.to {
 		r.overlaps = true
@@ -131,6 +140,9 @@ func (f *family) hear(h *heldSample, clock int64, e *effects) {
 	if h.t == r.newest {
 		r.quality = max(r.quality, h.quality)
 		return
+	}
+	if h.by == f.elected && r.quality > lost && f.every > 0 && h.t > newest+f.interval()*3/2+jitter {
+		f.excuseSilence(newest, h.t-f.interval())
 	}
 	// The other replicas show how late the sample is, but only up to their newest scrape. The clock
 	// is more exact, but would count the lag that all replicas have in common.
@@ -146,6 +158,26 @@ func (f *family) hear(h *heldSample, clock int64, e *effects) {
 	r.newest, r.quality, r.lag = h.t, h.quality, clamp32(heard-h.t)
 	if !h.stale && len(f.replicas) > 1 {
 		f.compareTimestamps(r)
+	}
+}
+
+// presumeComplete assumes that the replica of h sends all series. Its backlog is so long that the
+// family may have forgotten it, and the series in its slower queues must not be adopted from others.
+func (f *family) presumeComplete(h *heldSample, e *effects) {
+	for _, m := range f.members {
+		if m.by != 0 && m.guest == 0 && len(f.members) > 1 {
+			m.hold(heldSample{t: min(h.t-1, m.lastT), v: math.NaN(), by: h.by, quality: sound}, e)
+		}
+	}
+}
+
+// excuseSilence does not count the time between from and to against the standbys. The elected
+// replica has skipped it, so nothing showed how far they lag.
+func (f *family) excuseSilence(from, to int64) {
+	for i := range f.replicas {
+		if r := &f.replicas[i]; r.id != f.elected && f.isAlive(r, from) {
+			r.lag = max(r.lag, clamp32(to-r.newest))
+		}
 	}
 }
 

@@ -287,8 +287,9 @@ func (m *Member) MayBeCounter() bool {
 }
 
 // goesBack reports whether storing h would look like a counter reset that its replica has not seen.
+// A fall to less than half is a true reset, which the offset between two replicas cannot explain.
 func (m *Member) goesBack(h *heldSample) bool {
-	if h.stale || !(h.v < m.lastV) || !m.IsMonotone() && !h.isCounterHistogram() {
+	if h.stale || !(h.v < m.lastV) || h.v <= m.lastV/2 || !m.IsMonotone() && !h.isCounterHistogram() {
 		return false
 	}
 	return !slices.ContainsFunc(m.held, func(x heldSample) bool { return x.by == h.by && x.t <= h.t && x.fell })

@@ -88,6 +88,12 @@ func (f *family) observeLate(m *Member, h heldSample, e *effects) Verdict {
 		case m.guest == 0 && (m.by == 0 || m.by == h.by):
 			return Admit
 		}
+	} else if f.hasEnded() && h.t == f.to && h.t > m.lastT && m.by == 0 && h.quality == sound {
+		// The markers have ended other series, as when an alert starts to fire.
+		f.elect(h.by, max(f.to, f.cut), e)
+		m.store(h, e)
+		m.trust, f.down = min(m.trust+1, 1), false
+		return Standby
 	}
 	m.hold(h, e)
 	if h.t >= f.since {
@@ -155,7 +161,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 	case overdue && expired(partial):
 		return partial, true
 	// 5. The end of the family, if the elected replica died before it could confirm it.
-	case overdue && !own.found && !partial.found:
+	case overdue && own.quality == lost && partial.quality == lost: // Also if there are none.
 		return f.unconfirmedEnd(at.now), false
 	}
 	return scrape{}, false
@@ -203,10 +209,20 @@ func (f *family) qualityAt(r *replica, t, now int64) quality {
 		if s := f.scrapeAfter(r.id, t-1); s.t <= t+f.interval()*3/2+jitter {
 			return s.quality
 		}
-	case f.isAlive(r, now):
+	case !f.isAlive(r, now):
+	case r.quality == lost && f.mayFire(r.id):
+		return doubtful
+	default:
 		return r.quality
 	}
 	return lost
+}
+
+// mayFire reports whether a replica has ended the pending state of an alert, and has yet to deliver
+// the firing state that another replica has.
+func (f *family) mayFire(by pairs.Replica) bool {
+	return slices.ContainsFunc(f.members, func(m *Member) bool { return m.kind == pendingKind && m.endedBy(by) }) &&
+		slices.ContainsFunc(f.members, func(m *Member) bool { return m.kind != pendingKind && m.by != 0 && !f.hasJustEnded(m, by) })
 }
 
 // isOutranked reports whether another replica has, or is expected to have, a better scrape than s.
@@ -219,9 +235,11 @@ func (f *family) isOutranked(s scrape, now int64) bool {
 	return false
 }
 
-// fillsGap reports whether s lies in a gap that own would leave.
+// fillsGap reports whether s lies in a gap that own would leave. A worse scrape only counts
+// if own is too much later to contradict it.
 func (f *family) fillsGap(s, own scrape) bool {
-	return s.found && f.every > 0 && !f.down && f.leavesGap(own) && s.t <= f.fillerLimit(own) && s.quality >= own.quality
+	return s.found && f.every > 0 && !f.hasEnded() && f.leavesGap(own) && s.t <= f.fillerLimit(own) &&
+		(s.quality >= own.quality || s.quality == lost && own.t > s.t+f.patience())
 }
 
 func (f *family) fillerLimit(own scrape) int64 {
@@ -234,7 +252,7 @@ func (f *family) fillerLimit(own scrape) int64 {
 // awaitsFiller reports whether own leaves a gap that a standby has filled or may yet fill. The gap
 // usually means that the elected replica has restarted.
 func (f *family) awaitsFiller(own scrape, at *moment) bool {
-	if f.every == 0 || f.down || !f.leavesGap(own) {
+	if f.every == 0 || f.hasEnded() || !f.leavesGap(own) {
 		return false
 	}
 	for i := range f.replicas {
@@ -259,7 +277,7 @@ func (f *family) improvesOn(r *replica, s, own scrape) bool {
 }
 
 // unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a
-// standby had marked all series as stale before the last stored scrape.
+// standby had marked all series as stale shortly before the last stored scrape.
 func (f *family) unconfirmedEnd(now int64) scrape {
 	if f.isAlive(f.replica(f.elected), now) {
 		return scrape{}
@@ -270,7 +288,8 @@ func (f *family) unconfirmedEnd(now int64) scrape {
 		r, ended, open := &f.replicas[i], false, false
 		for _, m := range f.members {
 			if m.by != 0 && m.guest == 0 && m.lastT < t {
-				ended, open = ended || m.endedBy(r.id), open || !m.endedBy(r.id)
+				marked := f.hasJustEnded(m, r.id)
+				ended, open = ended || marked, open || !marked
 			}
 		}
 		if s := (scrape{t: t, by: r.id, found: true, complete: true}); ended && !open && !f.isOutranked(s, now) {

@@ -26,7 +26,7 @@ type scrape struct {
 // floor returns the timestamp after which the scrapes of a replica can still be stored. It is
 // never below cut, so every call of commit makes progress, even if it skips the scrape.
 func (f *family) floor(r *replica) int64 {
-	if r.id != f.elected && r.overlaps && !f.aligned && !f.down {
+	if r.id != f.elected && r.overlaps && !f.aligned && !f.hasEnded() {
 		// A scrape right after the stored one is a copy of it, and would distort irate. It is kept
 		// if the gap until the next one would come close to the lookback.
 		return max(f.to+max(min(int64(f.every), lookback-int64(f.every))/2-1, 0), f.cut)
@@ -80,10 +80,8 @@ func (f *family) awaits(by pairs.Replica, t int64) bool {
 		if !f.expects(m) || m.guest == by {
 			continue
 		}
-		// A marker that the stored series has long outlived means that the replica had lost the
-		// target, so the series will return with the rest of the family.
 		h := m.newest(by)
-		delivered := h != nil && (h.t >= t || h.stale && m.lastT < h.t+f.patience() && !f.resumes(by, t))
+		delivered := h != nil && (h.t >= t || f.hasJustEnded(m, by) && !f.resumes(by, t))
 		if !delivered && !f.isSuperseded(m, by, t) {
 			f.awaited = uint16(i)
 			return true
@@ -91,6 +89,13 @@ func (f *family) awaits(by pairs.Replica, t int64) bool {
 	}
 	f.awaited = maxMembers
 	return false
+}
+
+// hasJustEnded reports whether the last word of a replica on m is a recent stale marker. A marker that
+// the stored series has long outlived only means that the replica had lost the target.
+func (f *family) hasJustEnded(m *Member, by pairs.Replica) bool {
+	h := m.newest(by)
+	return h != nil && h.stale && m.lastT < h.t+f.patience()
 }
 
 // resumes reports whether a replica's scrape at t may be its first one after stale markers.
@@ -123,7 +128,11 @@ func (f *family) isSuperseded(m *Member, by pairs.Replica, t int64) bool {
 // the series that the scrape lacks.
 func (f *family) commit(s scrape, giveUp bool, e *effects) {
 	if s.by != f.elected {
-		f.elect(s.by, s.t-1, e)
+		cut := s.t - 1
+		if f.down { // No series is awaited, so a slower queue may still deliver earlier scrapes.
+			cut = max(f.to, f.cut)
+		}
+		f.elect(s.by, cut, e)
 	}
 	if f.guarded && f.goesBack(s) {
 		f.cut = s.t
@@ -136,6 +145,9 @@ func (f *family) commit(s scrape, giveUp bool, e *effects) {
 	// would result if the other series have already arrived and been dropped.
 	if f.down && s.quality > lost || f.every > 0 && f.leavesGap(s) && (len(f.members) == 1 || s.t > f.to+f.patience()) {
 		f.since = s.t
+		if f.down && len(f.members) > 1 { // Copies of s would reach only the series that have resumed.
+			f.since -= int64(f.every)
+		}
 	}
 	f.to, f.down, f.guarded = s.t, s.quality == lost, false
 	for _, m := range f.members {
@@ -195,15 +207,15 @@ func (f *family) goesBack(s scrape) bool {
 		return false
 	}
 	// Skipping must not thin a lone sender that has changed its name, or make a gauge vanish from
-	// queries. It then takes a certain counter, and a fall that is too small for a reset. Any series
-	// may vanish for a tiny fall, because a false reset of a large sum is worse.
+	// queries. It then takes a certain counter. Any series may vanish for a tiny fall, because a
+	// false reset of a large sum is worse.
 	lone, vanishes := !f.replica(s.by).overlaps, s.t+int64(f.every) > f.to+lookback
 	return slices.ContainsFunc(f.members, func(m *Member) bool {
 		h := m.first(s.by, s.t-1)
 		if h == nil || h.t != s.t || !m.goesBack(h) {
 			return false
 		}
-		certain := (m.kind == counterKind || h.isCounterHistogram()) && h.v > m.lastV/2
+		certain := m.kind == counterKind || h.isCounterHistogram()
 		return certain || !lone && (!vanishes || h.v > m.lastV*0.999)
 	})
 }

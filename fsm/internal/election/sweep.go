@@ -55,6 +55,7 @@ func (f *family) sweep(now uint32, e *effects) {
 	f.idle = min(f.idle+1, 2)
 	if silence := int64(int32(now-f.touched)-1) * sweepPeriod; f.idle == 2 && silence >= f.patience() {
 		at := f.momentAt(f.newest() + silence)
+		at.giveUp += f.interval() // Prometheus delays the stale markers of a removed target.
 		f.advance(&at, e)
 		if silence >= at.giveUp+f.patience() {
 			for _, m := range f.members {

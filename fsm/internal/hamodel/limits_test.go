@@ -19,7 +19,7 @@ func (s *oracle) excluded(c check, instance string, window span, t int64, live b
 	switch {
 	case s.faultDuringOutage(inputs), s.lagExceedsHold(s.intervalOf(c), inputs):
 		return true
-	case c.metrics == "session_info" && s.lostWhileNew(inputs):
+	case c.metrics == "session_info" && (s.lostWhileNew(inputs) || s.startsLate(instance, t)):
 		return true
 	case c.family != "" && s.bornIncomplete(instance, inputs):
 		return true
@@ -123,8 +123,13 @@ func (s *scenario) born(instance string, w span) bool {
 func (s *scenario) bornIncomplete(instance string, w span) bool {
 	return slices.ContainsFunc(s.births(instance), func(t int64) bool {
 		first := span{t, t + s.interval + s.slow + 40*second}
-		return w.overlaps(span{t, t + 3*s.interval + 3*minute}) && s.anyFault(func(f fault) bool {
-			return (f.kind == hang || f.kind == outage) && f.overlaps(first) || f.stops() && first.contains(f.from)
+		return s.anyFault(func(f fault) bool {
+			known := t
+			if f.kind == outage { // The first scrape only arrives afterwards, with a backlog behind it.
+				known = max(t, f.to)
+			}
+			return w.overlaps(span{t, known + 3*s.interval + 3*minute}) &&
+				((f.kind == hang || f.kind == outage) && f.overlaps(first) || f.stops() && first.contains(f.from))
 		})
 	})
 }
@@ -136,6 +141,18 @@ func (s *scenario) lostWhileNew(w span) bool {
 		lag := s.queues[s.healthyAt(f.from)].usualLag() + s.interval + s.slow
 		return f.kind == unreachable && w.overlaps(span{f.from, f.from + lag}) &&
 			s.targets[f.object].session(f.from-lag) != s.targets[f.object].session(f.from+s.interval)
+	})
+}
+
+// startsLate reports whether a series that began while a replica was down may be missing at time t,
+// before the first scrape of that replica. If that scrape overtakes the earlier ones of the healthy
+// replica, nothing announces them, and they cannot be stored without an out-of-order window.
+func (s *scenario) startsLate(instance string, t int64) bool {
+	return s.window == 0 && s.anyFault(func(f fault) bool {
+		lag := s.queues[s.healthyAt(f.from)].usualLag() + s.interval + s.slow
+		return f.stops() && span{f.to - lag, f.to + s.interval}.contains(t) && slices.ContainsFunc(s.targets, func(g *target) bool {
+			return g.name == instance && g.session(f.to-lag) != g.session(t+s.slow)
+		})
 	})
 }
 

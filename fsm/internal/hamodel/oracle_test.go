@@ -108,11 +108,23 @@ func (o *oracle) expect(c check, name string, t, lag int64) (b bounds, must, may
 		w.to += o.interval
 	}
 	b, must, may = o.envelope(want.points, w)
+	if c.name == "firing" && !may && o.mayFireBriefly(name, w) {
+		return bounds{1, 1}, false, true
+	}
 	if may && c.widen != nil {
 		b = c.widen(b, situation{lag, changed})
 	}
 	// Whether a range around a downtime contains enough samples depends on the offset.
 	return b, must && !changed, may
+}
+
+// mayFireBriefly reports whether the condition of an alert holds for about its "for" duration after a
+// downtime of the target, and ends in w. Whether it fires at all then depends on the offset.
+func (o *oracle) mayFireBriefly(name string, w span) bool {
+	return slices.ContainsFunc(o.targets, func(g *target) bool {
+		return g.series("ALERTS", "alertstate", "firing").text == name && g.down.to > g.down.from &&
+			w.contains(g.down.to+o.alertFor()) && g.overloaded(g.down.to) && g.resolves(w)
+	})
 }
 
 // changed reports whether a target started, restarted or ended in w.

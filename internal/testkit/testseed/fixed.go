@@ -31,6 +31,7 @@ var regressions = map[string][]uint64{
 		134, // A standby's first scrape after stale markers looked complete too early.
 		157, // A recorded counter went back at a long interval.
 		182, // A stale marker yielded to a much later scrape.
+		213, // A replica was forgotten during an outage, so its late series came from a standby.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
