@@ -138,6 +138,11 @@ func TestElection(t *testing.T) {
 			steady(0, 30, histogram, histogram) + "a45:low" + steady(45, 60, "", histogram),
 			map[string]string{"low": "0 15 30 38 53 68", "inf": "0 15 30 38 53 68"},
 		},
+		"an intact standby is preferred to a torn one": {
+			"a0:low,inf b8:low,inf c9:low,inf a15:low,inf b23:low,inf c24:low,inf" +
+				" a30:low,inf b38:low c39:low,inf c54:low,inf b53:low,inf c69:low,inf",
+			map[string]string{"low": "0 15 30 39 54 69", "inf": "0 15 30 39 54 69"},
+		},
 		"a slow queue delays the whole scrape": {
 			steady(0, 30, histogram, histogram) + "a45:low b53:low,inf a45:inf",
 			map[string]string{"low": "0 15 30 45", "inf": "0 15 30 45"},
@@ -262,6 +267,13 @@ func TestQueriesSeeHeldSamples(t *testing.T) {
 	set := q.Select(t.Context(), true, &promstorage.SelectHints{Start: base + 35_000, End: base + 70_000}, everything)
 	require.True(t, set.Next(), "a query that began before the takeover must see the samples that it stored")
 	require.Equal(t, chunkenc.ValFloat, set.At().Iterator(nil).Next())
+}
+
+func TestQueriesSeeNoHeldSamplesOfRestartedReplica(t *testing.T) {
+	f, l := newDedupFSM(t, 0)
+	play(t, f, l, "a0:rule=100 b0:rule=100 a15:rule=100 b15:rule=100 b30:rule=3")
+	require.Equal(t, "0=100 15=100", seen(t, f, "rule", 55), "both replicas may be lagging")
+	require.Equal(t, "0=100 15=100 30=3", seen(t, f, "rule", 90))
 }
 
 func TestElectionAfterLevelChange(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/internal/util/metricfamily"
@@ -194,6 +195,17 @@ func (m *Member) count(by pairs.Replica, t int64) (n int) {
 func (m *Member) endedBy(by pairs.Replica) bool {
 	h := m.newest(by)
 	return h != nil && h.stale
+}
+
+// marker returns a stale marker at t on behalf of a replica. It has the type of that replica's own
+// marker, because the log returns the floats of an entry before its histograms.
+func (m *Member) marker(by pairs.Replica, t int64) heldSample {
+	x := storage.Sample{V: math.Float64frombits(value.StaleNaN)}
+	if m.endedBy(by) {
+		x = Clone(m.newest(by).sample())
+	}
+	x.T, x.ST = t, 0
+	return m.describe(x, by)
 }
 
 // isSentBy reports whether a replica has sent the series and has not ended it.

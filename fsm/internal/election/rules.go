@@ -126,7 +126,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 
 	// 1. A complete scrape of the elected replica, unless another replica may have a better one.
 	own := f.nextScrape(f.replica(f.elected))
-	outranked := own.found && f.isOutranked(own, at.now)
+	outranked := own.found && f.isOutranked(own, at)
 	usable := own.found && !outranked && !f.awaitsFiller(own, at) && !f.awaitsIntact(own, at)
 	if usable && own.complete {
 		return own, false
@@ -140,7 +140,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 			continue
 		}
 		switch s := f.nextScrape(r); {
-		case !s.found || f.isOutranked(s, at.now):
+		case !s.found || f.isOutranked(s, at):
 		case !s.complete:
 			partial = better(partial, s)
 		case overdue && (full || !f.isEarly(s, at)), f.down && s.quality > lost, own.complete && f.improvesOn(r, s, own):
@@ -162,7 +162,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 		return partial, true
 	// 5. The end of the family, if the elected replica died before it could confirm it.
 	case overdue && own.quality == lost && partial.quality == lost: // Also if there are none.
-		return f.unconfirmedEnd(at.now), false
+		return f.unconfirmedEnd(at), false
 	}
 	return scrape{}, false
 }
@@ -183,9 +183,9 @@ func (f *family) awaitsIntact(own scrape, at *moment) bool {
 	})
 }
 
-// better returns the scrape with the higher quality, or else the older one.
+// better returns the scrape with the higher quality, or else the intact one, or else the older one.
 func better(a, b scrape) scrape {
-	if !a.found || b.quality > a.quality || b.quality == a.quality && b.t < a.t {
+	if !a.found || b.quality > a.quality || b.quality == a.quality && (a.torn && !b.torn || a.torn == b.torn && b.t < a.t) {
 		return b
 	}
 	return a
@@ -226,7 +226,13 @@ func (f *family) mayFire(by pairs.Replica) bool {
 }
 
 // isOutranked reports whether another replica has, or is expected to have, a better scrape than s.
-func (f *family) isOutranked(s scrape, now int64) bool {
+func (f *family) isOutranked(s scrape, at *moment) bool {
+	now := at.now
+	// The time of a query is ahead by the lag that all replicas have in common, which must not make
+	// the healthy ones look dead. Old results are better than those after a restart.
+	if at.preview && s.quality == doubtful && now < f.to+lookback-1 {
+		now = max(f.newest(), now-f.patience())
+	}
 	for i := range f.replicas {
 		if r := &f.replicas[i]; s.quality < sound && r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
 			return true
@@ -278,8 +284,8 @@ func (f *family) improvesOn(r *replica, s, own scrape) bool {
 
 // unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a
 // standby had marked all series as stale shortly before the last stored scrape.
-func (f *family) unconfirmedEnd(now int64) scrape {
-	if f.isAlive(f.replica(f.elected), now) {
+func (f *family) unconfirmedEnd(at *moment) scrape {
+	if f.isAlive(f.replica(f.elected), at.now) {
 		return scrape{}
 	}
 	// The markers come just before the next scrape is due, in case it arrives after all.
@@ -292,7 +298,7 @@ func (f *family) unconfirmedEnd(now int64) scrape {
 				ended, open = ended || marked, open || !marked
 			}
 		}
-		if s := (scrape{t: t, by: r.id, found: true, complete: true}); ended && !open && !f.isOutranked(s, now) {
+		if s := (scrape{t: t, by: r.id, found: true, complete: true}); ended && !open && !f.isOutranked(s, at) {
 			return s
 		}
 	}

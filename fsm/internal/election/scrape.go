@@ -4,10 +4,7 @@
 package election
 
 import (
-	"math"
 	"slices"
-
-	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/storage"
@@ -185,7 +182,7 @@ func (f *family) commitMember(m *Member, s scrape, giveUp bool, e *effects) {
 	case m.by == 0:
 	case h == nil && m.guest == 0 && m.endedBy(s.by), f.isSuperseded(m, s.by, s.t):
 		// The replica ended the series before it was elected, or never had it.
-		m.store(heldSample{t: s.t, v: math.Float64frombits(value.StaleNaN), by: s.by, stale: true}, e)
+		m.store(m.marker(s.by, s.t), e)
 	case h != nil:
 		m.trust = outOfStep
 	case m.trust >= 0 && m.isSentBy(s.by) && m.isSentByOther(s.by, s.t-f.patience()):

@@ -88,9 +88,13 @@ func resetsError(b bounds, at situation) bounds {
 }
 
 // countError returns the tolerance of count_over_time. A failover shifts the scrapes, which adds or
-// removes one sample, and a range may contain two failovers.
+// removes one sample, and a range may contain two failovers. A slow scrape can shorten a downtime by
+// another sample.
 func countError(interval int64) func(bounds, situation) bounds {
 	return func(b bounds, at situation) bounds {
+		if at.changed {
+			b.hi++
+		}
 		return bounds{b.lo - 2 - math.Ceil(float64(at.lag)/float64(interval)), b.hi + 2}
 	}
 }
