@@ -183,6 +183,14 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 		}
 	}
 	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, u.x)
+	if verdict == election.Backfill && (effect || reason == OutOfOrder) {
+		// The series may have been taken from a standby while this queue was stuck.
+		every := s.Member().Interval()
+		before, after, err := a.f.store.Around(s.Labels, u.x.T, every)
+		if err != nil || before != storage.NoTime && after != math.MaxInt64 && after-before <= every+every/10 {
+			return false, err
+		}
+	}
 	switch {
 	case effect, reason == OutOfOrder && verdict == election.Backfill:
 		// The sample is also held, and the memtable may modify a histogram that it is given.

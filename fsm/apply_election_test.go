@@ -155,6 +155,10 @@ func TestElection(t *testing.T) {
 			steady(0, 15, histogram, "") + "a30:low a45:low" + steady(60, 105, "", histogram) + "a30:inf a45:inf",
 			map[string]string{"low": "0 15 30 45 68 83 98 113", "inf": "0 15 30 45 68 83 98 113"},
 		},
+		"a late queue does not double an adopted series": {
+			steady(0, 165, "low", histogram) + steady(180, 210, "", histogram) + "a15:inf a30:inf",
+			map[string]string{"inf": "8 23 38 53 68 83 98 113 128 143 158 173 188 203 218"},
+		},
 		"a counter does not go back": {
 			steady(0, 15, "total", "total") + "a30:total=39" + steady(30, 60, "", "total"),
 			map[string]string{"total": "0 15 30=39 53 68"},
