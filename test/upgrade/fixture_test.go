@@ -44,8 +44,10 @@ func TestMakeFixture(t *testing.T) {
 	start(t, s)
 	awaitLevel(t, s)
 	importBlock(t, s, "old", -30*60)
-	writeOne(t, s, "ended", base)
-	writeSamples(t, s, 0, 180)
+	writeSamples(t, s, 0, 105)
+	// Idle for an hour by the end of these writes, but too new for a retention cutoff to drop it first.
+	writeOne(t, s, "ended", base+105*60_000)
+	writeSamples(t, s, 105, 180)
 	writeHAPair(t, s, 120, 180)
 	deleteSamples(t, s, "counter", 30, 60)
 	most.await(t, "counter", 36)
@@ -68,8 +70,10 @@ func TestMakeFixture(t *testing.T) {
 	heldInSnapshot.requireStored(t, s, 2, 3)
 	// Keep the series active. A node forgets idle series at a time that a test cannot predict, which
 	// changes the series counts of the replicas.
-	send(t, s, &prompb.WriteRequest{Timeseries: heldInSnapshot.scrape("b", 60)})
-	heldInSnapshot.requireStored(t, s, 2, 3, 60)
+	for scrape := int64(56); scrape <= 60; scrape++ {
+		send(t, s, &prompb.WriteRequest{Timeseries: heldInSnapshot.scrape("b", scrape)})
+	}
+	heldInSnapshot.requireStored(t, s, 2, 3, 56, 57, 58, 59, 60)
 	heldInLog.write(t, s)
 	a := queryResults(t, s)
 	a.Unshipped, a.Held = unsentMetric, true
