@@ -6,6 +6,7 @@ package admission
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -46,10 +47,16 @@ const selectedSeriesBytes = 176
 // sized is a series that knows the bytes that it holds in addition to selectedSeriesBytes.
 type sized interface{ ExtraBytes() int }
 
+// seriesPerCheck is how many series load reads before it checks for cancellation again.
+const seriesPerCheck = 64
+
 // load reads the series and charges them to m. A storage error is left for the engine to find.
 func (s *selection) load(m *meter) error {
 	for !s.unused && s.SeriesSet.Next() {
 		series := s.SeriesSet.At()
+		if n := len(s.series); n == cap(s.series) {
+			s.series = slices.Grow(s.series, n) // Doubling leaves far less garbage than append does.
+		}
 		s.series = append(s.series, series)
 		bytes := series.Labels().ByteSize()
 		s.labelBytes += int64(bytes)
@@ -59,8 +66,8 @@ func (s *selection) load(m *meter) error {
 		if err := m.charge(selectedSeriesBytes + int64(bytes)); err != nil {
 			return err
 		}
-		if err := m.ctx.Err(); err != nil {
-			return err
+		if len(s.series)%seriesPerCheck == 0 && m.ctx.Err() != nil {
+			return m.ctx.Err()
 		}
 	}
 	s.points = math.Inf(1)
