@@ -106,7 +106,10 @@ func (r *reservation) growToward(least, predicted int64) error {
 		if !time.Now().Before(r.deadline) {
 			return lowMemoryError("it needs %s, which did not become free within the scrape timeout", formatBytes(size))
 		}
-		if time.Since(start) >= patience {
+		// Scrapes that are committing free their memory without an abort, so a large scrape waits for
+		// them as long as that leaves it half of its time.
+		waited := time.Since(start)
+		if waited >= patience && (predicted <= smallScrapeBytes || waited >= time.Until(r.deadline) || b.finishingBytes(r) < size) {
 			b.abortLargerThan(r, size)
 		}
 		b.wait(r, size, allowance)
@@ -180,6 +183,16 @@ func (b *scrapeBudget) largest(except *reservation) (largest *reservation) {
 		}
 	}
 	return largest
+}
+
+// finishingBytes returns the memory of the scrapes that are neither reading nor waiting.
+func (b *scrapeBudget) finishingBytes(except *reservation) (bytes int64) {
+	for r := range b.holders {
+		if r != except && r.cancel == nil && r.wanted == 0 {
+			bytes += r.held
+		}
+	}
+	return bytes
 }
 
 // abortLargerThan aborts the largest scrape in favor of r, which needs size bytes. A scrape that is

@@ -62,6 +62,17 @@ func TestSlowLargeScrapeIsAborted(t *testing.T) {
 	})
 }
 
+// No scrape is aborted for memory that a slow commit is about to free.
+func TestScrapeWaitsForSlowCommit(t *testing.T) {
+	withBudget(t, func(_ *scrapeBudget, most int64, start func(int64) *reservation) {
+		began, committing, reading := time.Now(), start(most/2), start(most/2)
+		require.NoError(t, reading.setReading(func() { t.Error("aborted a scrape") }))
+		time.AfterFunc(3*time.Second, func() { committing.shrinkTo(0) })
+		start(most / 5)
+		require.Equal(t, 3*time.Second, time.Since(began))
+	})
+}
+
 // If all scrapes wait for each other, only the largest fails.
 func TestLargestScrapeResolvesDeadlock(t *testing.T) {
 	withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
