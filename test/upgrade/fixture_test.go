@@ -44,10 +44,10 @@ func TestMakeFixture(t *testing.T) {
 	start(t, s)
 	awaitLevel(t, s)
 	importBlock(t, s, "old", -30*60)
-	writeSamples(t, s, 0, 105)
+	writeSamples(t, s, 0, 100)
 	// Idle for an hour by the end of these writes, but too new for a retention cutoff to drop it first.
-	writeOne(t, s, "ended", base+105*60_000)
-	writeSamples(t, s, 105, 180)
+	writeOne(t, s, "ended", base+100*60_000)
+	writeSamples(t, s, 100, 180)
 	writeHAPair(t, s, 120, 180)
 	deleteSamples(t, s, "counter", 30, 60)
 	most.await(t, "counter", 36)
