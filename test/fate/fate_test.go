@@ -14,9 +14,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,8 +32,10 @@ const restartAfter = time.Second
 // supervised is a cluster whose nodes are restarted whenever they exit.
 type supervised struct {
 	*local.Cluster
-	t       *testing.T
-	crashes atomic.Int32
+	t *testing.T
+
+	mu      sync.Mutex
+	crashes []string // The node of each crash.
 }
 
 func supervise(t *testing.T, deadly string, flags ...string) *supervised {
@@ -74,7 +76,9 @@ func (s *supervised) awaitExit(ctx context.Context, n *local.Server) bool {
 		return false
 	}
 	s.t.Logf("%s exited", n.Name)
-	s.crashes.Add(1)
+	s.mu.Lock()
+	s.crashes = append(s.crashes, n.Name)
+	s.mu.Unlock()
 	select {
 	case <-ctx.Done():
 		return false
@@ -121,7 +125,7 @@ func get(ctx context.Context, n *local.Server, path string, into any) error {
 }
 
 // awaitQuarantine waits until all nodes are reachable and report the named work as quarantined, and
-// the query good returns 1. It then checks that there were at most two crashes.
+// the query good returns 1. It then checks that at most two nodes have crashed.
 func (s *supervised) awaitQuarantine(kind, name, good string) {
 	harness.Await(s.t, 60*time.Second, "the cluster to quarantine "+name, func(ctx context.Context) error {
 		for _, n := range s.Nodes {
@@ -152,7 +156,12 @@ func (s *supervised) awaitQuarantine(kind, name, good string) {
 	for _, n := range s.Nodes {
 		harness.WaitReady(s.t, n) // A node reports its status before it is ready.
 	}
-	require.LessOrEqual(s.t, s.crashes.Load(), int32(2))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	require.LessOrEqual(s.t, len(slices.Compact(slices.Sorted(slices.Values(s.crashes)))), 2, "crashes: %v", s.crashes)
+	// The first node may restart before its work has moved, and is no second witness. It stops running
+	// the work after three crashes.
+	require.LessOrEqual(s.t, len(s.crashes), 3+1, "crashes: %v", s.crashes)
 }
 
 func configure(t *testing.T, text string) string {
