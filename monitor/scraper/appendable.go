@@ -31,6 +31,11 @@ type scrapeAppendable struct {
 func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if t, ok := scrape.TargetFromContext(ctx); ok {
 		a.first.await(ctx, t)
+		if ctx.Value(makeUpKey{}) != nil {
+			// Slots only separate different scrapers. A node that regains a target may make up for a
+			// scrape of its own that it has not applied yet, so each make-up counts as another scraper.
+			a.runID ^= uint64(time.Now().UnixNano())
+		}
 		if loop := a.observe(ctx, t); loop != nil {
 			return meteredAppender{a.forTarget(t), loop}
 		}
