@@ -130,6 +130,10 @@ func TestElection(t *testing.T) {
 			steady(0, 30, "x", "x") + steady(45, 75, "", "x") + steady(90, 105, "x", "x"),
 			map[string]string{"x": "0 15 30 38 53 68 83 98 113"},
 		},
+		"a late start of the same scrape is a copy": {
+			"a0:x b0:x a15:x b15:x a30:x b30.002:x b45:x b60:x b75:x",
+			map[string]string{"x": "0 15 30 45 60 75"},
+		},
 		"a missed scrape is filled": {
 			steady(0, 30, "x", "x") + "b53:x a60:x b68:x",
 			map[string]string{"x": "0 15 30 38 53 68"},

@@ -23,10 +23,14 @@ type scrape struct {
 // floor returns the timestamp after which the scrapes of a replica can still be stored. It is
 // never below cut, so every call of commit makes progress, even if it skips the scrape.
 func (f *family) floor(r *replica) int64 {
-	if r.id != f.elected && r.overlaps && !f.aligned && !f.hasEnded() {
+	if r.id != f.elected && r.overlaps && !f.hasEnded() {
 		// A scrape right after the stored one is a copy of it, and would distort irate. It is kept
 		// if the gap until the next one would come close to the lookback.
-		return max(f.to+max(min(int64(f.every), lookback-int64(f.every))/2-1, 0), f.cut)
+		near := max(min(int64(f.every), lookback-int64(f.every))/2-1, 0)
+		if f.aligned { // Samples at irregular times are no copies, but a scrape may start a little late.
+			near = min(near, 1000)
+		}
+		return max(f.to+near, f.cut)
 	}
 	return max(f.to, f.cut)
 }

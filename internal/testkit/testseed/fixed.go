@@ -9,6 +9,9 @@ package testseed
 // A seed that ever failed is added here, in the commit that fixes the bug, and is never removed.
 // It stays even if the bug was in the test.
 var regressions = map[string][]uint64{
+	"TestLives": {
+		1, // A node made up for a scrape of its own that it had not applied yet.
+	},
 	"TestOutages": {
 		4, // A restarted node with an empty state committed a scrape without its slot.
 		1, // A backfill added a scrape to a slot that a make-up scrape had filled.
