@@ -35,9 +35,10 @@ APART     := ./test/crash ./test/memory
 SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs ./test/starts
 # The packages of "make race-core". It omits cluster, fsm and storage, whose tests are the slowest,
 # because "make crash" and "make kill" run their code with the race detector in real nodes.
-# It also omits cluster/suspects, whose synctest timers can crash the race detector of Go 1.26.
-RACE_CORE := ./api/... ./monitor/... ./internal/query/admission ./history/cold ./history/pages ./storage/mem ./storage/blocks \
-             $(addprefix ./cluster/,flow gossip machine raftlog wire)
+# It also omits the packages whose tests use testing/synctest, in which the race detector of Go 1.26
+# sometimes crashes with SIGSEGV.
+RACE_CORE := ./api/remotewrite ./api/federate ./monitor/island ./history/cold ./history/pages ./storage/mem ./storage/blocks \
+             $(addprefix ./cluster/,gossip machine raftlog wire)
 # Simulated time accesses a variable of the Go runtime; see test/simulation/clock_test.go.
 SIMULATION := simulation,remove_all_sd -ldflags=-checklinkname=0
 SIMULATION_TESTS := ^(TestLives|TestOutages|TestGrayFailures|TestDisksGoBack|TestHistory|TestOwnership|TestBucket.*)$$
