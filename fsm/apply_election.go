@@ -24,7 +24,7 @@ func (a *appendOp) elect(u pendingSample, s *table.Series) error {
 	var m *election.Member
 	switch {
 	case u.x.T < a.f.minValidTime && (s == nil || u.x.T > s.LastT().Load()):
-		return a.admit(u, s) // Reject it now, while the sender can still be told.
+		return a.admit(u, s) // Reject it now, so that the response reports it.
 	case s != nil:
 		m = t.Join(s)
 	default:

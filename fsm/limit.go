@@ -118,7 +118,7 @@ func (f *FSM) LimitSeries(l SeriesLimit) {
 	f.logExhausted(&l)
 }
 
-// logExhausted warns while l leaves no room for the new series of any job. That happens without any
+// logExhausted warns while l rejects the new series of every job. That happens without any
 // offender when a node returns that the series have outgrown.
 func (f *FSM) logExhausted(l *SeriesLimit) {
 	node := l.Short

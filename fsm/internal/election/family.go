@@ -65,8 +65,8 @@ type replica struct {
 	newest   int64 // Timestamp of its newest sample.
 	id       pairs.Replica
 	distance uint32 // Time between its two newest scrapes, or 0.
-	// lag is how far the family had advanced beyond newest when that sample arrived. It tells a
-	// replica that is behind but still delivering from one that is silent.
+	// lag is how far the family had advanced beyond newest when that sample arrived. It
+	// distinguishes a replica that lags but still delivers from one that is silent.
 	lag      uint32
 	quality  quality // The best quality among its samples at newest.
 	overlaps bool    // It was sending while another replica's samples were stored.

@@ -166,8 +166,8 @@ func (t *Tracker) Observe(m *Member, x storage.Sample, by pairs.Replica, clock, 
 // Interval returns the scrape interval of the series in milliseconds, or a guess.
 func (m *Member) Interval() int64 { return m.family.interval() }
 
-// HasSenior reports whether a replica with a lower number than by also sends the series. This tells
-// the replicas of a pair apart in the same way for all series.
+// HasSenior reports whether a replica with a lower number than by also sends the series. This
+// distinguishes the replicas of a pair in the same way for all series.
 func (m *Member) HasSenior(by pairs.Replica) bool {
 	for i := range m.family.replicas {
 		if m.family.replicas[i].id < by {
