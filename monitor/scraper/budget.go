@@ -25,6 +25,9 @@ const (
 	// budgetPollInterval is how often a waiting scrape checks whether other consumers have freed
 	// memory.
 	budgetPollInterval = 50 * time.Millisecond
+	// parseTimeouts is how many scrape timeouts a response that has been read may wait for the memory
+	// of its samples. As in Prometheus, a busy server then skips scrapes instead of failing them.
+	parseTimeouts = 3
 )
 
 // errLowMemory is wrapped by the error of every scrape that fails for lack of memory.
@@ -39,8 +42,9 @@ func lowMemoryError(format string, args ...any) error {
 func formatBytes(n int64) string { return units.Base2Bytes(n).Floor().String() }
 
 // scrapeBudget divides the allowance of memory.Scrapes among the running scrapes. A scrape that does
-// not fit waits. If that does not help, it aborts the largest scrape, which also resolves a deadlock
-// among scrapes that each hold a part of what they need. Safe for concurrent use.
+// not fit waits. If that does not help, it borrows the idle shares of other consumers, and as a last
+// resort it aborts the largest scrape. Either resolves a deadlock among scrapes that each hold a part
+// of what they need. Safe for concurrent use.
 type scrapeBudget struct {
 	policy *memory.Policy
 	// The atomics are changed only while mu is held.
@@ -54,6 +58,10 @@ type scrapeBudget struct {
 	aborting int                    // The number of holders that have been aborted.
 	released chan struct{}          // Closed when memory is released. Nil if no scrape has waited since.
 	critical uint64                 // The garbage collection after which a scrape was last aborted.
+	// borrower is the scrape that exceeds the allowance, or nil. There is only one, so that it can
+	// finish. The bytes that it has borrowed do not count against other scrapes.
+	borrower *reservation
+	borrowed int64
 }
 
 func newScrapeBudget(policy *memory.Policy) *scrapeBudget {
@@ -103,13 +111,22 @@ func (r *reservation) growToward(least, predicted int64) error {
 		if most := b.maxScrapeBytes(); least > most {
 			return lowMemoryError("it needs at least %s, and this node has %s for one scrape", formatBytes(least), formatBytes(most))
 		}
+		waited := time.Since(start)
+		if (b.borrower == r || waited >= patience) && b.borrow(r, size) {
+			return nil
+		}
+		// A response must be read within the scrape timeout, whereas its samples can wait.
+		late := waited >= time.Until(r.deadline)
+		if late && b.hasRoom(r, least, allowance) {
+			b.resize(r, least)
+			return nil
+		}
 		if !time.Now().Before(r.deadline) {
-			return lowMemoryError("it needs %s, which did not become free within the scrape timeout", formatBytes(size))
+			return lowMemoryError("it needs %s, which did not become free in time", formatBytes(size))
 		}
 		// Scrapes that are committing free their memory without an abort, so a large scrape waits for
 		// them as long as that leaves it half of its time.
-		waited := time.Since(start)
-		if waited >= patience && (predicted <= smallScrapeBytes || waited >= time.Until(r.deadline) || b.finishingBytes(r) < size) {
+		if waited >= patience && (predicted <= smallScrapeBytes || late || b.finishingBytes(r) < size) {
 			b.abortLargerThan(r, size)
 		}
 		b.wait(r, size, allowance)
@@ -131,7 +148,24 @@ func (b *scrapeBudget) fits(r *reservation, size, allowance int64) bool {
 	if r.held == 0 && size > smallScrapeBytes && b.growing > 0 {
 		return false // The scrapes that have started must finish first.
 	}
-	return b.used.Load()-r.held+size <= allowance-headroom(size, allowance)
+	return b.hasRoom(r, size, allowance)
+}
+
+func (b *scrapeBudget) hasRoom(r *reservation, size, allowance int64) bool {
+	return b.used.Load()-b.borrowed-r.held+size <= allowance-headroom(size, allowance)
+}
+
+// borrow grows a large scrape to size beyond the allowance, and reports whether that was possible.
+func (b *scrapeBudget) borrow(r *reservation, size int64) bool {
+	if size <= smallScrapeBytes || b.borrower != r && (b.borrower != nil || r.held == 0 && b.growing > 0) {
+		return false
+	}
+	if b.used.Load()-r.held+size > b.policy.BurstAllowance(memory.Scrapes) {
+		return false
+	}
+	b.borrower, b.borrowed = r, b.borrowed+size-r.held
+	b.resize(r, size)
+	return true
 }
 
 // wait unlocks b.mu until r may fit or has been aborted.
@@ -241,6 +275,11 @@ func (b *scrapeBudget) resize(r *reservation, size int64) {
 	}
 	if size < r.held {
 		b.notify()
+		if b.borrower == r {
+			if b.borrowed = max(b.borrowed-(r.held-size), 0); b.borrowed == 0 {
+				b.borrower = nil
+			}
+		}
 	}
 	b.used.Add(size - r.held)
 	r.held = size

@@ -31,6 +31,16 @@ func withBudget(t *testing.T, test func(b *scrapeBudget, most int64, start func(
 	})
 }
 
+// useIdleShares lets the other consumers use their guaranteed shares, so that none can be borrowed.
+func useIdleShares(b *scrapeBudget) {
+	b.demand.Store(b.policy.Limit()) // Reduces their allowances to those shares.
+	defer b.demand.Store(0)
+	for _, c := range []memory.Consumer{memory.Samples, memory.Requests, memory.Queries} {
+		share := b.policy.Allowance(c)
+		b.policy.Track(c, func() int64 { return share })
+	}
+}
+
 // While a large scrape holds all that it can, small ones do not wait, and the next large one does.
 func TestLargeScrapesTakeTurns(t *testing.T) {
 	withBudget(t, func(_ *scrapeBudget, most int64, start func(int64) *reservation) {
@@ -51,7 +61,8 @@ func TestLargeScrapesTakeTurns(t *testing.T) {
 
 // A large response that arrives slowly cannot starve other targets.
 func TestSlowLargeScrapeIsAborted(t *testing.T) {
-	withBudget(t, func(_ *scrapeBudget, most int64, start func(int64) *reservation) {
+	withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
+		useIdleShares(b)
 		began, slow := time.Now(), start(most)
 		ctx, cancel := context.WithCancel(context.Background())
 		require.NoError(t, slow.setReading(cancel))
@@ -64,7 +75,8 @@ func TestSlowLargeScrapeIsAborted(t *testing.T) {
 
 // No scrape is aborted for memory that a slow commit is about to free.
 func TestScrapeWaitsForSlowCommit(t *testing.T) {
-	withBudget(t, func(_ *scrapeBudget, most int64, start func(int64) *reservation) {
+	withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
+		useIdleShares(b)
 		began, committing, reading := time.Now(), start(most/2), start(most/2)
 		require.NoError(t, reading.setReading(func() { t.Error("aborted a scrape") }))
 		time.AfterFunc(3*time.Second, func() { committing.shrinkTo(0) })
@@ -73,23 +85,43 @@ func TestScrapeWaitsForSlowCommit(t *testing.T) {
 	})
 }
 
-// If all scrapes wait for each other, only the largest fails.
-func TestLargestScrapeResolvesDeadlock(t *testing.T) {
-	withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
-		began, failed := time.Now(), make(chan int, 3)
-		for i, r := range []*reservation{start(most * 3 / 10), start(most * 4 / 10), start(most * 3 / 10)} {
-			go func() {
-				defer r.shrinkTo(0)
-				if r.growTo(r.held+most/5) == nil {
-					i = 0
-				}
-				failed <- i
-			}()
-		}
-		require.ElementsMatch(t, []int{0, 1, 0}, []int{<-failed, <-failed, <-failed})
-		require.Less(t, time.Since(began), 2*largeScrapePatience)
-		synctest.Wait()
-		require.Zero(t, b.used.Load())
+// If all scrapes wait for each other, one of them borrows idle memory. If there is none, only the
+// largest fails.
+func TestDeadlockOfScrapes(t *testing.T) {
+	for _, idle := range []bool{true, false} {
+		withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
+			want := []int{0, 0, 0}
+			if !idle {
+				want[1] = 1
+				useIdleShares(b)
+			}
+			began, failed := time.Now(), make(chan int, 3)
+			for i, r := range []*reservation{start(most * 3 / 10), start(most * 4 / 10), start(most * 3 / 10)} {
+				go func() {
+					defer r.shrinkTo(0)
+					if r.growTo(r.held+most*3/10) == nil {
+						i = 0
+					}
+					failed <- i
+				}()
+			}
+			require.ElementsMatch(t, want, []int{<-failed, <-failed, <-failed})
+			require.Less(t, time.Since(began), 2*largeScrapePatience)
+			synctest.Wait()
+			require.Zero(t, b.used.Load())
+			require.Nil(t, b.borrower)
+		})
+	}
+}
+
+// A scrape whose timeout is near reads its response, although its samples do not fit yet.
+func TestLateScrapeDoesWithoutPrediction(t *testing.T) {
+	withBudget(t, func(_ *scrapeBudget, most int64, start func(int64) *reservation) {
+		start(most * 8 / 10)
+		began, r := time.Now(), start(0)
+		require.NoError(t, r.growToward(most/10, most*8/10))
+		require.Equal(t, testScrapeTimeout/2, time.Since(began))
+		require.Equal(t, most/10, r.held)
 	})
 }
 

@@ -58,6 +58,7 @@ func (m *meteredScrape) roundTrip(next http.RoundTripper, req *http.Request) (*h
 	}
 	m.contentType = resp.Header.Get("Content-Type")
 	if err == nil {
+		m.reservation.deadline = time.Now().Add(parseTimeouts * timeLeft)
 		err = m.chargeMetadata()
 	}
 
