@@ -23,7 +23,7 @@ import (
 const patience = time.Minute
 
 // reasonPattern matches the errors that tell an operator that the load was too large.
-var reasonPattern = regexp.MustCompile(`(?i)memory|limit|too (many|large)`)
+var reasonPattern = regexp.MustCompile(`(?i)memory|limit|too (many|large)|query timed out`)
 
 // A load is work of a fixed size that can be run against several servers at once.
 type load interface {

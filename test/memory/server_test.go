@@ -63,6 +63,7 @@ func startNode(t *testing.T, capMiB int) *server {
 
 func startCapped(t *testing.T, process *local.Server, bin, configFile string, capMiB int) *server {
 	s := &server{Server: process, api: process.Client(), configFile: configFile, capMiB: capMiB}
+	s.api.HTTP.Timeout += patience // The server's own query timeout, which gives a reason, comes first.
 	require.NoError(t, os.WriteFile(configFile, []byte(baseConfig), 0o644))
 	if hasCgroups() {
 		g, err := newCgroup(capMiB)
