@@ -37,6 +37,8 @@ type appendOp struct {
 	tookOver    bool        // Whether a series has changed its replica or ended.
 	forgottenTo int64       // See FSM.forgottenTo. Only set if there is a sender.
 	sentTo      int64       // The newest timestamp that any replica has sent.
+
+	releasedFrom map[uint64]int64 // By series ID; see isReleased.
 }
 
 // freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its

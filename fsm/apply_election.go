@@ -92,6 +92,12 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 			}
 		case stored:
 			a.recordExtra(r.Member.ID, r.Sample)
+			if (r.From != a.sender.Replica || r.After == 0) && !a.isReleased(r.Member.ID, r.T) {
+				if a.releasedFrom == nil {
+					a.releasedFrom = map[uint64]int64{}
+				}
+				a.releasedFrom[r.Member.ID] = r.T
+			}
 		}
 	}
 	var err error
@@ -100,7 +106,7 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 		return nil
 	case verdict == election.Deferred:
 		a.dedup.deferred++
-	case verdict == election.Standby, m.ID == 0:
+	case verdict == election.Standby, m.ID == 0, a.isReleased(m.ID, u.x.T):
 	case verdict == election.Admit && !a.meetsMarker(m, u.x):
 		return a.admit(u, a.f.table.Load().ByID(m.ID))
 	case verdict == election.Admit:
@@ -111,6 +117,13 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)
 	}
 	return err
+}
+
+// isReleased reports whether this entry has stored a marker or another replica's sample from t or
+// earlier in the series. Storage cannot show that, because the entry is not committed yet.
+func (a *appendOp) isReleased(id uint64, t int64) bool {
+	from, ok := a.releasedFrom[id]
+	return ok && from <= t
 }
 
 // meetsMarker reports whether a stale marker is stored at the time of x. The election writes such
@@ -176,8 +189,10 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 	if u.x.T > lastT {
 		return false, nil // It is held, and stored if no other replica has the series.
 	}
+	m := s.Member()
+	overtaken := verdict == election.Backfill || m.IsRecent(u.x.T)
 	if verdict == election.FillGap {
-		fills, err := a.fillsGap(s, u.x)
+		fills, err := a.fillsGap(s, u.x, overtaken || a.f.Settings().OutOfOrderWindow > 0)
 		if !fills || err != nil {
 			return false, err
 		}
@@ -185,14 +200,15 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, u.x)
 	if verdict == election.Backfill && (effect || reason == OutOfOrder) {
 		// The series may have been taken from a standby while this queue was stuck.
-		every := s.Member().Interval()
+		every := m.Interval()
 		before, after, err := a.f.store.Around(s.Labels, u.x.T, every)
-		if err != nil || before != storage.NoTime && after != math.MaxInt64 && after-before <= every+every/10 {
+		if err != nil || before != storage.NoTime && after != math.MaxInt64 && after-before <= every+every/10 &&
+			(m.IsInTermOf(a.sender.Replica, before) || m.IsInTermOf(a.sender.Replica, after)) {
 			return false, err
 		}
 	}
 	switch {
-	case effect, reason == OutOfOrder && verdict == election.Backfill:
+	case effect, reason == OutOfOrder && overtaken:
 		// The sample is also held, and the memtable may modify a histogram that it is given.
 		a.storeSample(s, lastT, election.Clone(u.x), a.sender.Replica)
 	case reason == OutOfOrder, reason == TooOld:
@@ -204,23 +220,29 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 }
 
 // fillsGap reports whether an out-of-order sample from a standby lies in a gap of the stored series.
-func (a *appendOp) fillsGap(s *table.Series, x storage.Sample) (bool, error) {
+// storable says whether the sample may be stored out of order.
+func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (bool, error) {
 	every := s.Member().Interval()
 	before, after, err := a.f.store.Around(s.Labels, x.T, every*3/2)
 	hasBefore, hasAfter := before != storage.NoTime, after != math.MaxInt64
-	// Without a window the sample can only be rejected, which a sample next to a stored one does not
-	// deserve: replicas never start or end a series at the same moment.
-	window := a.f.Settings().OutOfOrderWindow > 0
 	switch {
 	case err != nil:
 		return false, err
 	case x.IsStale():
-		return window && hasBefore && !hasAfter, nil
-	case !window:
+		return storable && hasBefore && !hasAfter, nil
+	case !storable:
+		// The sample can only be rejected, which a sample next to a stored one does not deserve:
+		// replicas never start or end a series at the same moment.
 		return !hasBefore && !hasAfter, nil
 	case !pairs.FillsGap(x.T, every, before, after):
 		return false, nil
-	case !s.Member().MayBeCounter() || x.H != nil || x.FH != nil:
+	}
+	for rival := range s.Member().Rivals() {
+		if before, after, err := a.f.store.Around(rival.Labels, x.T, every/2); err != nil || before != storage.NoTime || after != math.MaxInt64 {
+			return false, err
+		}
+	}
+	if !s.Member().MayBeCounter() || x.H != nil || x.FH != nil {
 		return true, nil
 	}
 	// A counter must not go back because the replicas read it at different times. A fall to less

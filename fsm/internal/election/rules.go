@@ -228,10 +228,8 @@ func (f *family) mayFire(by pairs.Replica) bool {
 // isOutranked reports whether another replica has, or is expected to have, a better scrape than s.
 func (f *family) isOutranked(s scrape, at *moment) bool {
 	now := at.now
-	// The time of a query is ahead by the lag that all replicas have in common, which must not make
-	// the healthy ones look dead. Old results are better than those after a restart.
-	if at.preview && s.quality == doubtful && now < f.to+lookback-1 {
-		now = max(f.newest(), now-f.patience())
+	if s.quality == doubtful { // Old results are better than those after a restart.
+		now = f.lenientNow(at)
 	}
 	for i := range f.replicas {
 		if r := &f.replicas[i]; s.quality < sound && r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
@@ -239,6 +237,16 @@ func (f *family) isOutranked(s scrape, at *moment) bool {
 		}
 	}
 	return false
+}
+
+// lenientNow returns the time against which a replica is judged dead if that removes good data from
+// a result. The time of a query is ahead by the lag that all replicas have in common, which must not
+// make the healthy ones look dead.
+func (f *family) lenientNow(at *moment) int64 {
+	if at.preview && at.now < f.to+lookback-1 {
+		return max(f.newest(), at.now-f.patience())
+	}
+	return at.now
 }
 
 // fillsGap reports whether s lies in a gap that own would leave. A worse scrape only counts
@@ -285,7 +293,7 @@ func (f *family) improvesOn(r *replica, s, own scrape) bool {
 // unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a
 // standby had marked all series as stale shortly before the last stored scrape.
 func (f *family) unconfirmedEnd(at *moment) scrape {
-	if f.isAlive(f.replica(f.elected), at.now) {
+	if f.isAlive(f.replica(f.elected), f.lenientNow(at)) {
 		return scrape{}
 	}
 	// The markers come just before the next scrape is due, in case it arrives after all.

@@ -107,8 +107,10 @@ func (f *family) resumes(by pairs.Replica, t int64) bool {
 	})
 }
 
+// expects reports whether a complete scrape includes m. That holds as long as any replica sends the
+// series, however long the elected replica's queue has been stuck.
 func (f *family) expects(m *Member) bool {
-	return m.by != 0 && m.trust > 0 && m.lastT+lookback >= f.to
+	return m.by != 0 && m.trust > 0 && (m.lastT+lookback >= f.to || m.isSentByOther(f.elected, f.to-lookback))
 }
 
 // isSuperseded reports whether a replica sends, from t on, another series in place of m.

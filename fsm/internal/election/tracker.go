@@ -4,6 +4,7 @@
 package election
 
 import (
+	"iter"
 	"math"
 	"slices"
 	"sync"
@@ -165,6 +166,25 @@ func (t *Tracker) Observe(m *Member, x storage.Sample, by pairs.Replica, clock, 
 
 // Interval returns the scrape interval of the series in milliseconds, or a guess.
 func (m *Member) Interval() int64 { return m.family.interval() }
+
+// IsInTermOf reports whether a replica was elected for the timestamp t.
+func (m *Member) IsInTermOf(by pairs.Replica, t int64) bool { return m.family.ownerAt(t) == by }
+
+// Rivals yields the series that must not have samples at the same time as m: the other state of an
+// alert, and other spellings of a bound.
+func (m *Member) Rivals() iter.Seq[*Member] {
+	return func(yield func(*Member) bool) {
+		for _, other := range m.family.members {
+			if other != m && other.role == m.role && !yield(other) {
+				return
+			}
+		}
+	}
+}
+
+// IsRecent reports whether a sample at t can be late because of the ordinary lag of a queue. It is
+// then out of order only because another replica has overtaken its sender.
+func (m *Member) IsRecent(t int64) bool { return t+m.family.interval()+holdDelay >= m.family.to }
 
 // HasSenior reports whether a replica with a lower number than by also sends the series. This
 // distinguishes the replicas of a pair in the same way for all series.

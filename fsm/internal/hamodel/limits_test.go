@@ -19,7 +19,9 @@ func (s *oracle) excluded(c check, instance string, window span, t int64, live b
 	switch {
 	case s.faultDuringOutage(inputs), s.lagExceedsHold(s.intervalOf(c), inputs):
 		return true
-	case c.metrics == "session_info" && (s.lostWhileNew(inputs) || s.startsLate(instance, t)):
+	case c.metrics == "session_info" && s.lostWhileNew(inputs):
+		return true
+	case s.recoversUnseen(instance, inputs):
 		return true
 	case c.family != "" && s.bornIncomplete(instance, inputs):
 		return true
@@ -144,15 +146,16 @@ func (s *scenario) lostWhileNew(w span) bool {
 	})
 }
 
-// startsLate reports whether a series that began while a replica was down may be missing at time t,
-// before the first scrape of that replica. If that scrape overtakes the earlier ones of the healthy
-// replica, nothing announces them, and they cannot be stored without an out-of-order window.
-func (s *scenario) startsLate(instance string, t int64) bool {
-	return s.window == 0 && s.anyFault(func(f fault) bool {
-		lag := s.queues[s.healthyAt(f.from)].usualLag() + s.interval + s.slow
-		return f.stops() && span{f.to - lag, f.to + s.interval}.contains(t) && slices.ContainsFunc(s.targets, func(g *target) bool {
-			return g.name == instance && g.session(f.to-lag) != g.session(t+s.slow)
-		})
+// recoversUnseen reports whether a target recovers in w while a replica cannot reach it. All replicas
+// agreed that it was down, so that replica's up == 0 is stored until the healthy one contradicts it.
+func (s *scenario) recoversUnseen(instance string, w span) bool {
+	return s.anyFault(func(f fault) bool {
+		if f.kind != unreachable {
+			return false
+		}
+		g := s.targets[f.object]
+		lag := s.queues[s.healthyAt(f.from)].usualLag()
+		return g.name == instance && f.contains(g.down.to) && w.overlaps(span{g.down.to, g.down.to + lag})
 	})
 }
 
@@ -188,11 +191,19 @@ func (s *scenario) rulesOnPartialData(c check, instance string, w span) bool {
 }
 
 // mayBeOutOfOrder reports whether a sample may be stored after a newer one of its series: to fill a
-// gap within the out-of-order window, or to complete a scrape that a backlog has torn apart.
-func (s *scenario) mayBeOutOfOrder(t int64) bool {
-	return s.window > 0 || s.anyFault(func(f fault) bool {
-		return (f.kind == outage || f.kind == hang) && s.backlog(f).contains(t)
-	})
+// gap, or to complete a scrape that a backlog has torn apart.
+func (s *scenario) mayBeOutOfOrder(t int64, stored []storage.Sample) bool {
+	return s.window > 0 || s.precedesStart(t, stored) || s.anyFault(func(f fault) bool { return s.backlog(f).contains(t) })
+}
+
+// precedesStart reports whether a sample at t is close to the start of the stored series, where a
+// replica with less lag may have overtaken it.
+func (s *scenario) precedesStart(t int64, stored []storage.Sample) bool {
+	i, _ := find(stored, storage.Sample{T: t})
+	for i > 0 && !stored[i-1].IsStale() {
+		i--
+	}
+	return slices.ContainsFunc(s.queues, func(q queueConfig) bool { return t <= stored[i].T+q.usualLag()+s.interval })
 }
 
 // mayBeRejected reports whether a sample may be rejected as out of order. Without a window, that is

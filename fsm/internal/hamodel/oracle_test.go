@@ -87,7 +87,7 @@ func search(points []promql.FPoint, t int64) int {
 }
 
 // expect returns the correct values of a series at time t, and whether it must or may be present.
-func (o *oracle) expect(c check, name string, t, lag int64) (b bounds, must, may bool) {
+func (o *oracle) expect(c check, name, instance string, t, lag int64) (b bounds, must, may bool) {
 	w := o.window(c, t, lag)
 	if c.sumOf != "" {
 		for _, part := range o.expected[c.name] {
@@ -108,8 +108,12 @@ func (o *oracle) expect(c check, name string, t, lag int64) (b bounds, must, may
 		w.to += o.interval
 	}
 	b, must, may = o.envelope(want.points, w)
-	if c.name == "firing" && !may && o.mayFireBriefly(name, w) {
-		return bounds{1, 1}, false, true
+	if c.metrics == "ALERTS" && !may {
+		duration := int64(0)
+		if c.name == "firing" {
+			duration = o.alertFor()
+		}
+		return bounds{1, 1}, false, o.mayAlertBriefly(instance, duration, w)
 	}
 	if may && c.widen != nil {
 		b = c.widen(b, situation{lag, changed})
@@ -118,12 +122,25 @@ func (o *oracle) expect(c check, name string, t, lag int64) (b bounds, must, may
 	return b, must && !changed, may
 }
 
-// mayFireBriefly reports whether the condition of an alert holds for about its "for" duration after a
-// downtime of the target, and ends in w. Whether it fires at all then depends on the offset.
-func (o *oracle) mayFireBriefly(name string, w span) bool {
-	return slices.ContainsFunc(o.targets, func(g *target) bool {
-		return g.series("ALERTS", "alertstate", "firing").text == name && g.down.to > g.down.from &&
-			w.contains(g.down.to+o.alertFor()) && g.overloaded(g.down.to) && g.resolves(w)
+// mayAlertBriefly reports whether the condition of an alert ends in w, after it has held for about
+// the given duration or longer. Whether a replica sees that much of it depends on the offset.
+func (o *oracle) mayAlertBriefly(instance string, duration int64, w span) bool {
+	return slices.ContainsFunc(o.targets[:stableTargets], func(g *target) bool {
+		if g.name != instance {
+			return false
+		}
+		held := int64(0)
+		for t := w.from - duration; t < w.to; t += second / 2 {
+			switch {
+			case g.overloaded(t) && !g.down.contains(t):
+				held += second / 2
+			case held > 0 && t >= w.from && held >= duration-o.interval-o.slow-o.ruleInterval:
+				return true
+			default:
+				held = 0
+			}
+		}
+		return false
 	})
 }
 
@@ -148,7 +165,7 @@ func (o *oracle) compare(c check, got result, t, lag int64, live bool) {
 		if o.excluded(c, f.instance, o.window(c, t, lag), t, live) {
 			continue
 		}
-		b, must, may := o.expect(c, name, t, lag)
+		b, must, may := o.expect(c, name, f.instance, t, lag)
 		// Nothing announces the firing series, so it may arrive after the end of the pending one.
 		if must = must && !(live && c.family == "ALERTS"); must {
 			o.compared++

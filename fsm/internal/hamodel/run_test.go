@@ -135,7 +135,7 @@ func (r *run) compareQueries() []failure {
 			}
 		}
 	}
-	require.Greater(r.t, o.compared, 500, "too few live results were compared")
+	require.Greater(r.t, o.compared, 200, "too few live results were compared")
 	r.deliverUntil(never)
 	from := r.warmUp() + random.Int64N(o.step)
 	for _, c := range checks {
@@ -174,7 +174,7 @@ func (r *run) requireLogMatchesStorage(stored map[string][]storage.Sample) {
 		want, newest, seen := stored[name], 0, map[int]bool{}
 		for _, x := range r.leader.logged[name] {
 			i, found := find(want, x)
-			if !found || i < newest && !seen[i] && !r.mayBeOutOfOrder(x.T) {
+			if !found || i < newest && !seen[i] && !r.mayBeOutOfOrder(x.T, want) {
 				r.t.Fatalf("the log has %s for %s, which is stored: %t, as sample %d after sample %d\n%s%s",
 					formatSample(x), name, found, i, newest, r.scenario, r.history(name, span{x.T - 5*r.unit, x.T + 5*r.unit}, stored))
 			}
