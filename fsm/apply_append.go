@@ -33,7 +33,7 @@ type appendOp struct {
 	sender      pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
 	dedup       dedupResult
 	families    bool        // Whether HA deduplication elects per family. See entry.LevelFamilies.
-	page        *table.Page // The page that storeRelease has used last.
+	page        *table.Page // The page that storeNewest has used last.
 	tookOver    bool        // Whether a series has changed its replica or ended.
 	forgottenTo int64       // See FSM.forgottenTo. Only set if there is a sender.
 	sentTo      int64       // The newest timestamp that any replica has sent.

@@ -51,21 +51,29 @@ const prefetchBatch = 64
 
 // prefetchMembers loads the deduplication state for at most prefetchBatch samples into the cache.
 func (a *appendOp) prefetchMembers(xs []record.RefSample) {
-	var members [prefetchBatch]*election.Member
+	var slots [prefetchBatch]*election.Slot
 	for i := range xs {
 		id := uint64(xs[i].Ref)
 		if !a.page.Has(id) {
 			a.page = a.f.table.Load().Page(id)
 		}
-		members[i] = a.page.Member(id)
+		slots[i] = a.page.Slot(id)
 	}
-	runtime.KeepAlive(election.Prefetch(members[:]))
+	runtime.KeepAlive(election.Prefetch(slots[:]))
 }
 
 // tryElectedFloat is like tryFloat for a sample from an HA replica.
 func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
+	if x.T < a.f.minValidTime || x.T <= a.forgottenTo || !storage.ValidTime(x.T) {
+		return false, nil
+	}
+	if slot := p.Slot(id); x.ST == 0 {
+		if step := slot.Observe(x.T, x.V, a.sender.Replica, a.f.maxT.Load(), a.sentTo); step != election.Unsteady {
+			return true, a.carryOutStep(slot, step, x.T)
+		}
+	}
 	m := p.Member(id)
-	if m == nil || x.T < a.f.minValidTime || x.T <= a.forgottenTo || !storage.ValidTime(x.T) {
+	if m == nil {
 		return false, nil
 	}
 	sample := storage.Sample{ST: x.ST, T: x.T, V: x.V}
@@ -75,6 +83,37 @@ func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample
 		return true, nil
 	}
 	return true, a.carryOut(pendingSample{pos: a.pos, x: sample}, m, verdict, released)
+}
+
+// carryOutStep is carryOut for the fast path, which has processed a sample at t.
+func (a *appendOp) carryOutStep(own *election.Slot, step election.Step, t int64) error {
+	by := a.sender.Replica
+	if own.HasSenior(by) {
+		a.dedup.junior++
+	}
+	if step != election.Completed {
+		if step == election.HeldDeferred {
+			a.dedup.deferred++
+		}
+		a.dedup.deduplicated = append(a.dedup.deduplicated, a.pos)
+		return nil
+	}
+	for slot := own; ; {
+		id, v, next := slot.Release()
+		x := storage.Sample{T: t, V: v}
+		reason, stored, err := a.storeNewest(id, &x, by)
+		switch {
+		case err != nil:
+			return err
+		case slot == own && reason != Accepted:
+			a.reject(pendingSample{pos: a.pos}, reason)
+		case slot != own && stored:
+			a.recordExtra(id, x)
+		}
+		if slot = next; slot == own {
+			return nil
+		}
+	}
 }
 
 // carryOut stores the released samples, and applies the verdict to u unless it is one of them.
@@ -146,20 +185,25 @@ func (a *appendOp) storeRelease(r *election.Release) (_ Reason, stored bool, err
 			a.f.metrics.replicaChanges.Inc()
 		}
 	}
-	if !a.page.Has(m.ID) {
-		a.page = t.Page(m.ID)
+	return a.storeNewest(m.ID, &r.Sample, r.From)
+}
+
+// storeNewest stores a released sample of an existing series.
+func (a *appendOp) storeNewest(id uint64, x *storage.Sample, from pairs.Replica) (_ Reason, stored bool, err error) {
+	if !a.page.Has(id) {
+		a.page = a.f.table.Load().Page(id)
 	}
-	p, x := a.page, record.RefSample{ST: r.ST, T: r.T, V: r.V}
-	if r.H == nil && r.FH == nil && a.isSimpleAppend(p, m.ID, &x) && a.app.Float(*p.Ref(m.ID), x.T, x.V) {
-		p.LastT(m.ID).Store(x.T)
+	p := a.page
+	if x.H == nil && x.FH == nil && a.isSimpleAppend(p, id, &record.RefSample{ST: x.ST, T: x.T, V: x.V}) && a.app.Float(*p.Ref(id), x.T, x.V) {
+		p.LastT(id).Store(x.T)
 		a.advanceMaxTime(x.T)
 		return Accepted, true, nil
 	}
-	s := p.Series(m.ID)
+	s := p.Series(id)
 	lastT := s.LastT().Load()
-	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, r.Sample)
+	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, *x)
 	if effect {
-		a.storeSample(s, lastT, r.Sample, r.From)
+		a.storeSample(s, lastT, *x, from)
 	}
 	return reason, effect, err
 }

@@ -17,12 +17,26 @@ import (
 // This file links the series to Table.Elections. All functions must be called from the apply
 // goroutine, which must hold the lock of the tracker unless a function says otherwise.
 
+// memberPage is the HA deduplication state of the series in a Page.
+type memberPage struct {
+	slots [pageSize]election.Slot
+	all   [pageSize]*election.Member
+}
+
 // Member returns the HA deduplication state of a series, or nil if it has none. It needs no lock.
 func (p *Page) Member(id uint64) *election.Member {
 	if p.members == nil {
 		return nil
 	}
-	return p.members[slot(id)]
+	return p.members.all[slot(id)]
+}
+
+// Slot returns the state of a series for the fast path of HA deduplication, or nil.
+func (p *Page) Slot(id uint64) *election.Slot {
+	if p.members == nil {
+		return nil
+	}
+	return &p.members.slots[slot(id)]
 }
 
 // Member is like Page.Member.
@@ -45,10 +59,11 @@ func (t *Table) Join(s *Series) *election.Member {
 // Attach makes m the HA deduplication state of s.
 func (t *Table) Attach(s *Series, m *election.Member) {
 	if s.page.members == nil {
-		s.page.members = new([pageSize]*election.Member)
+		s.page.members = new(memberPage)
 		t.size.memberPages.Add(1)
 	}
-	m.ID, s.page.members[slot(s.ID)] = s.ID, m
+	m.Attach(s.ID, s.page.Slot(s.ID))
+	s.page.members.all[slot(s.ID)] = m
 }
 
 // Leave discards the HA deduplication state of s, if it has any.
@@ -56,7 +71,7 @@ func (t *Table) Leave(s *Series) {
 	if m := s.Member(); m != nil {
 		t.Senders.MoveSeries(m.Holder(), 0)
 		t.Elections.Remove(m)
-		s.page.members[slot(s.ID)] = nil
+		s.page.members.all[slot(s.ID)] = nil
 	}
 }
 

@@ -6,7 +6,6 @@ package table
 import (
 	"sync/atomic"
 
-	"github.com/deucaliondb/deucalion/fsm/internal/election"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -41,7 +40,7 @@ type Page struct {
 	pairsShared bool // A Copy refers to pairs, so it must be copied before a write.
 
 	// members replaces pairs from entry.LevelFamilies on. Only the apply goroutine uses it.
-	members *[pageSize]*election.Member
+	members *memberPage
 }
 
 // Rows holds the fields of a page's series that rarely change. It is copy-on-write, so a snapshot

@@ -14,8 +14,9 @@ import (
 const (
 	seriesBytes = int64(unsafe.Sizeof(Series{})) + 10 // Includes its bucket in the hashIndex.
 	// pageBytes includes the timestamp buffer that is kept for snapshots.
-	pageBytes  = int64(unsafe.Sizeof(Page{})+unsafe.Sizeof(Rows{})) + 8*pageSize
-	pairsBytes = int64(unsafe.Sizeof([pageSize]pairs.Pair{}))
+	pageBytes    = int64(unsafe.Sizeof(Page{})+unsafe.Sizeof(Rows{})) + 8*pageSize
+	pairsBytes   = int64(unsafe.Sizeof([pageSize]pairs.Pair{}))
+	membersBytes = int64(unsafe.Sizeof(memberPage{}))
 	// ownedBytes covers a series in Owner.series and in Rows.owners.
 	ownedBytes  = 32
 	tenantBytes = 40
@@ -37,7 +38,7 @@ func (t *Table) MemoryBytes() int64 {
 
 // PairBytes returns the heap memory of the HA deduplication state. It does not lock t.
 func (t *Table) PairBytes() int64 {
-	return t.size.pairPages.Load()*pairsBytes + t.size.memberPages.Load()*8*pageSize + t.Elections.MemoryBytes()
+	return t.size.pairPages.Load()*pairsBytes + t.size.memberPages.Load()*membersBytes + t.Elections.MemoryBytes()
 }
 
 // NumLabels returns the number of labels of all series. It does not lock t.

@@ -30,6 +30,7 @@ type encoder struct {
 	encoding.Encbuf
 	full entry.Append
 	refs chunks.HeadSeriesRef
+	view familyView
 }
 
 // Encode returns the state of t. It must be called from the apply goroutine, and needs no lock.
@@ -47,7 +48,7 @@ func (t *Tracker) Encode() (batches [][]byte) {
 			continue
 		}
 		e.PutByte(1)
-		e.putFamily(f)
+		e.putFamily(e.view.ofFamily(f.family))
 		if e.Len() >= batchBytes {
 			flush()
 		}
@@ -91,20 +92,20 @@ func (e *encoder) putFamily(f *family) {
 	}
 	e.PutUvarint(len(f.members))
 	for _, m := range f.members {
-		e.putMember(m)
+		e.putMember(e.view.ofMember(m), f.to)
 	}
 }
 
-func (e *encoder) putMember(m *Member) {
+func (e *encoder) putMember(m *Member, to int64) {
 	if e.PutUvarint64(m.ID); m.ID == 0 {
 		record.EncodeLabels(&e.Encbuf, m.Labels)
 	}
-	e.PutVarint64(m.lastT - m.family.to)
+	e.PutVarint64(m.lastT - to)
 	e.PutBEFloat64(m.lastV)
 	e.putAll(uint32(m.by), uint32(m.guest), uint32(m.trust-outOfStep), uint32(m.steady), uint32(m.rises))
 	e.PutUvarint(len(m.held))
 	for _, h := range m.held {
-		e.PutVarint64(h.t - m.family.to)
+		e.PutVarint64(h.t - to)
 		e.PutBEFloat64(h.v)
 		e.putAll(uint32(h.by), uint32(h.quality), bits(h.stale, h.fell, h.full != nil))
 		if h.full != nil {
@@ -166,17 +167,16 @@ func (d *decoder) length() int {
 }
 
 func (d *decoder) family() {
-	f := &family{to: d.Varint64()}
+	f := &family{pace: new(pace), to: d.Varint64()}
 	f.cut, f.since = f.to+d.Varint64(), f.to+d.Varint64()
 	f.elected, f.every, f.touched, f.idle = d.replicaID(), d.Uvarint32(), d.Uvarint32(), uint8(d.Uvarint32())
 	b := d.Uvarint32()
 	f.flags = flags{down: b&1 != 0, aligned: b&2 != 0, guarded: b&4 != 0, keyed: b&8 != 0}
 	f.replicas = make([]replica, d.length())
 	for i := range f.replicas {
-		f.replicas[i] = replica{
-			newest: f.to + d.Varint64(), id: d.replicaID(), distance: d.Uvarint32(), lag: d.Uvarint32(),
-			quality: quality(d.Uvarint32()), overlaps: d.Uvarint32() != 0,
-		}
+		r := &f.replicas[i]
+		r.newest, r.id, r.distance, r.lag = f.to+d.Varint64(), d.replicaID(), d.Uvarint32(), d.Uvarint32()
+		r.quality, r.overlaps = quality(d.Uvarint32()), d.Uvarint32() != 0
 	}
 	d.t.effects.bytes += int64(len(f.replicas)) * replicaBytes
 	terms := make([]term, d.length())

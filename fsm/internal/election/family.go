@@ -41,6 +41,7 @@ const (
 type family struct {
 	members  []*Member
 	replicas []replica // Always includes the elected replica.
+	pace     *pace     // Only used while the family is steady.
 	terms    *[]term   // Past terms, oldest first. Nil if there are none.
 	to       int64     // Timestamp of the newest stored scrape, or storage.NoTime.
 	cut      int64     // The term of the elected replica covers the timestamps after this one.
@@ -58,16 +59,14 @@ type flags struct {
 	aligned bool // The replicas use the same timestamps, as they do for rules.
 	guarded bool // No scrape has been stored since the election changed.
 	keyed   bool // Further series may join the family.
+	// The order and the flags of the replicas while the family is steady.
+	standbyFirst, electedOverlaps bool
 }
 
 // replica is what a family knows about one of its senders.
 type replica struct {
-	newest   int64 // Timestamp of its newest sample.
+	cadence
 	id       pairs.Replica
-	distance uint32 // Time between its two newest scrapes, or 0.
-	// lag is how far the family had advanced beyond newest when that sample arrived. It
-	// distinguishes a replica that lags but still delivers from one that is silent.
-	lag      uint32
 	quality  quality // The best quality among its samples at newest.
 	overlaps bool    // It was sending while another replica's samples were stored.
 }
@@ -80,17 +79,12 @@ type term struct {
 }
 
 func newFamily() *family {
-	return &family{to: storage.NoTime, cut: storage.NoTime, since: storage.NoTime, flags: flags{down: true}}
+	return &family{pace: new(pace), to: storage.NoTime, cut: storage.NoTime, since: storage.NoTime, flags: flags{down: true}}
 }
 
 func (f *family) interval() int64 { return cmp.Or(int64(f.every), lookback) }
 
-// patience returns how long a replica may be silent before it is considered dead. At very short
-// intervals, that must be decided before the other replica's held samples overflow.
-func (f *family) patience() int64 {
-	every := f.interval()
-	return min(every*3/2+queueDelay, max(every, 1000)*(maxHeld-1))
-}
+func (f *family) patience() int64 { return patienceFor(f.interval()) }
 
 // newest returns the newest timestamp that any replica has sent.
 func (f *family) newest() int64 {
@@ -116,9 +110,6 @@ func (f *family) replica(id pairs.Replica) *replica {
 	return nil
 }
 
-// heard estimates the time at which the replica's newest sample arrived.
-func (r *replica) heard() int64 { return r.newest + int64(r.lag) }
-
 func (f *family) isAlive(r *replica, now int64) bool { return now < r.heard()+f.patience() }
 
 // hear records the arrival of a sample. clock is the newest timestamp in the whole state.
@@ -141,21 +132,15 @@ func (f *family) hear(h *heldSample, clock int64, e *effects) {
 		r.quality = max(r.quality, h.quality)
 		return
 	}
-	if h.by == f.elected && r.quality > lost && f.every > 0 && h.t > newest+f.interval()*3/2+jitter {
+	if h.by == f.elected && r.quality > lost && f.every > 0 && isGap(newest, h.t, f.interval()) {
 		f.excuseSilence(newest, h.t-f.interval())
 	}
-	// The other replicas show how late the sample is, but only up to their newest scrape. The clock
-	// is more exact, but would count the lag that all replicas have in common.
-	heard := newest + int64(f.every)
-	if r.newest != storage.NoTime {
-		distance := h.t - r.newest
-		heard = max(heard, r.heard()+distance)
-		if !h.stale && (r.quality > lost || h.quality == lost) {
-			f.learnInterval(r, clamp32(distance))
-		}
+	previous := r.newest
+	r.advance(h.t, newest, clock, f.every)
+	if previous != storage.NoTime && !h.stale && (r.quality > lost || h.quality == lost) {
+		f.every = r.learnInterval(f.every, clamp32(h.t-previous))
 	}
-	heard = max(h.t, newest, min(heard, clock))
-	r.newest, r.quality, r.lag = h.t, h.quality, clamp32(heard-h.t)
+	r.quality = h.quality
 	if !h.stale && len(f.replicas) > 1 {
 		f.compareTimestamps(r)
 	}
@@ -181,30 +166,17 @@ func (f *family) excuseSilence(from, to int64) {
 	}
 }
 
-// learnInterval updates the interval from the distance between two scrapes of a replica. The median
-// ignores a single outlier, which comes from a missed scrape or from a restart at another offset.
-func (f *family) learnInterval(r *replica, distance uint32) {
-	a, b := cmp.Or(f.every, distance), cmp.Or(r.distance, f.every, distance)
-	f.every, r.distance = max(min(a, b), min(max(a, b), distance)), distance
-}
-
 // compareTimestamps updates aligned after r has sent a new scrape.
 func (f *family) compareTimestamps(r *replica) {
 	for i := range f.replicas {
-		other := &f.replicas[i]
-		switch d := r.newest - other.newest; {
-		case other == r:
-		// A replica that restarts or lags keeps the times at which it evaluates rules.
-		case d == 0, f.every > 0 && d%int64(f.every) == 0:
-			f.aligned = true
-			return
-		case f.every > 0 && r.distance == f.every && other.distance == f.every:
-			f.aligned = false
+		if other := &f.replicas[i]; other != r {
+			var proven bool
+			if f.aligned, proven = r.isAligned(&other.cadence, f.every, f.aligned); proven {
+				return
+			}
 		}
 	}
 }
-
-func clamp32(ms int64) uint32 { return uint32(min(ms, math.MaxUint32)) }
 
 const (
 	replicaBytes = int64(unsafe.Sizeof(replica{}))
@@ -215,7 +187,7 @@ func (f *family) addReplica(id pairs.Replica, e *effects) *replica {
 	if len(f.replicas) == maxReplicas {
 		f.evictOldest(e)
 	}
-	f.replicas = append(f.replicas, replica{id: id, newest: storage.NoTime})
+	f.replicas = append(f.replicas, replica{id: id, cadence: cadence{newest: storage.NoTime}})
 	e.bytes += replicaBytes
 	f.elected = cmp.Or(f.elected, id)
 	return &f.replicas[len(f.replicas)-1]
@@ -287,15 +259,22 @@ func (f *family) ownerAt(t int64) pairs.Replica {
 	return 0
 }
 
-// clone returns a copy that shares no mutable state with f.
+// clone returns a copy in the general form that shares no mutable state with f.
 func (f *family) clone() *family {
 	c := *f
 	c.replicas, c.members = slices.Clone(f.replicas), make([]*Member, len(f.members))
 	c.terms = new(slices.Clone(f.pastTerms()))
+	if f.isSteady() {
+		c.load(nil)
+	}
+	c.pace = nil
 	members := make([]Member, len(f.members))
 	for i, m := range f.members {
 		members[i] = *m
 		members[i].family, members[i].held = &c, slices.Clone(m.held)
+		if f.isSteady() {
+			members[i].load(nil)
+		}
 		c.members[i] = &members[i]
 		for j, h := range m.held {
 			if h.full != nil { // Storing a histogram may modify it.

@@ -6,16 +6,13 @@ package election
 import (
 	"math"
 	"slices"
-	"strings"
 	"unsafe"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/internal/util/metricfamily"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -26,6 +23,7 @@ type Member struct {
 	ID uint64
 
 	family *family
+	slot   *Slot   // Nil while ID is 0.
 	lastT  int64   // Timestamp of the newest stored sample, or storage.NoTime.
 	lastV  float64 // Newest stored value other than a stale marker, or NaN if it is not known.
 	// held lists the undecided samples, in order of time for each replica. The newest sample of a
@@ -37,47 +35,20 @@ type Member struct {
 	guest pairs.Replica
 	role  uint32 // See metricfamily.Role.
 	// trust is positive if a scrape of the family is expected to include the series.
-	trust  int8
-	steady uint8 // Number of stored samples since the value last fell, up to steadySamples.
-	rises  uint8 // Number of increases since the value last fell, up to steadyRises.
-	kind   kind
+	trust int8
+	trend
 }
 
-// kind is what the labels of a series say about its values.
-type kind uint8
-
-const (
-	plainKind    kind = iota
-	upKind            // 0 means that the replica cannot reach the target.
-	pendingKind       // An alert that does not fire yet.
-	recordedKind      // The result of a recording rule, by the naming convention.
-	counterKind
-)
-
-const (
-	// A series that is not named like a counter is considered monotone after steadyRises increases,
-	// unless it has fallen within the last steadySamples samples.
-	steadySamples = 20
-	steadyRises   = 3
-	// outOfStep is the trust in a series that a scrape has skipped. Recording rules in different
-	// groups can write series of one family at different times, and must not wait for each other.
-	outOfStep = -3
-)
+// outOfStep is the trust in a series that a scrape has skipped. Recording rules in different groups
+// can write series of one family at different times, and must not wait for each other.
+const outOfStep = -3
 
 func newMember(ls labels.Labels, id uint64, lastT int64) *Member {
-	m := &Member{Labels: ls, ID: id, lastT: lastT, lastV: math.NaN(), steady: steadySamples}
-	switch name := ls.Get(model.MetricNameLabel); {
-	case name == "up":
-		m.kind = upKind
-	case ls.Get(metricfamily.AlertStateLabel) == "pending":
-		m.kind = pendingKind
-	case strings.Contains(name, ":"):
-		m.kind = recordedKind
-	case strings.HasSuffix(name, "_total"), strings.HasSuffix(name, "_bucket"):
-		m.kind = counterKind
-	}
-	return m
+	return &Member{Labels: ls, ID: id, lastT: lastT, lastV: math.NaN(), trend: newTrend(ls)}
 }
+
+// Attach links m to its series in the series table. slot must be unused.
+func (m *Member) Attach(id uint64, slot *Slot) { m.ID, m.slot = id, slot }
 
 // Holder returns the replica that sent the newest stored sample, or 0 if the series has ended.
 func (m *Member) Holder() pairs.Replica { return m.by }
@@ -134,7 +105,7 @@ func (h *heldSample) extraBytes() int64 {
 
 // describe converts a sample of the series and rates it.
 func (m *Member) describe(x storage.Sample, by pairs.Replica) heldSample {
-	h := heldSample{t: x.T, v: x.V, by: by, quality: sound, stale: x.IsStale()}
+	h := heldSample{t: x.T, v: x.V, by: by, quality: lost, stale: x.IsStale()}
 	if x.H != nil || x.FH != nil || x.ST != 0 {
 		h.full = new(x)
 	}
@@ -144,21 +115,10 @@ func (m *Member) describe(x storage.Sample, by pairs.Replica) heldSample {
 	case x.FH != nil:
 		h.v = x.FH.Count
 	}
-	switch {
-	case h.stale, m.kind == upKind && h.v == 0:
-		h.quality = lost
-	// Recorded values are only compared if the replicas evaluate at the same times. Otherwise the
-	// preference for the higher one would bias a noisy series.
-	case m.kind == pendingKind, m.kind == recordedKind && m.family.aligned && m.collapses(h.v):
-		h.quality = doubtful
+	if !h.stale {
+		h.quality = m.rate(m.lastV, h.v, m.family.aligned)
 	}
 	return h
-}
-
-// collapses reports whether v is too far below the stored value to be explained by the offset between
-// two replicas. A sum of counters falls by only a fraction when a replica loses one target.
-func (m *Member) collapses(v float64) bool {
-	return m.lastV > 0 && (v < m.lastV/2 || m.IsMonotone() && v < m.lastV*0.99)
 }
 
 // first returns the oldest held sample of a replica after t, or nil.
@@ -273,35 +233,23 @@ func (m *Member) store(h heldSample, e *effects) {
 	r := Release{Member: m, Sample: h.sample(), Before: m.by}
 	m.lastT, m.by = h.t, 0
 	if !h.stale {
-		m.steady = min(m.steady+1, steadySamples)
-		switch {
-		case h.v < m.lastV/2 && m.IsMonotone(): // A counter reset.
-		case h.v < m.lastV:
-			m.steady, m.rises = 0, 0
-		case h.v > m.lastV:
-			m.rises = min(m.rises+1, steadyRises)
-		}
+		m.follow(m.lastV, h.v)
 		m.lastV, m.by = h.v, h.by
 	}
 	r.From, r.After = h.by, m.by
 	e.released = append(e.released, r)
 }
 
-// IsMonotone reports whether the series looks like a counter.
-func (m *Member) IsMonotone() bool {
-	return m.kind == counterKind || m.rises == steadyRises && m.steady == steadySamples
-}
-
-// MayBeCounter is like IsMonotone, but also trusts a young series of a histogram or summary that
+// MayBeCounter is like isMonotone, but also trusts a young series of a histogram or summary that
 // has not fallen yet.
 func (m *Member) MayBeCounter() bool {
-	return m.IsMonotone() || m.steady == steadySamples && len(m.family.members) > 1
+	return m.isMonotone() || m.steady == steadySamples && len(m.family.members) > 1
 }
 
 // goesBack reports whether storing h would look like a counter reset that its replica has not seen.
 // A fall to less than half is a true reset, which the offset between two replicas cannot explain.
 func (m *Member) goesBack(h *heldSample) bool {
-	if h.stale || !(h.v < m.lastV) || h.v <= m.lastV/2 || !m.IsMonotone() && !h.isCounterHistogram() {
+	if h.stale || !(h.v < m.lastV) || h.v <= m.lastV/2 || !m.isMonotone() && !h.isCounterHistogram() {
 		return false
 	}
 	return !slices.ContainsFunc(m.held, func(x heldSample) bool { return x.by == h.by && x.t <= h.t && x.fell })

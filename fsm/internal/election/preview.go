@@ -100,12 +100,13 @@ const scanBatch = 512
 func (t *Tracker) overdueFamilies(ctx context.Context, s *Selector) iter.Seq[*family] {
 	return func(yield func(*family) bool) {
 		var copies []*family
+		var view familyView
 		for _, all := range t.candidates(s) {
 			for batch := range slices.Chunk(all, scanBatch) {
 				copies = copies[:0]
 				t.RLock()
 				for _, f := range batch {
-					if f.idle != settled && s.End >= f.to+s.due(f) && f.isUndecided() && slices.ContainsFunc(f.members, s.matches) {
+					if v := view.ofFamily(f); v.idle != settled && s.End >= v.to+s.due(v) && v.isUndecided() && slices.ContainsFunc(f.members, s.matches) {
 						copies = append(copies, f.clone())
 					}
 				}

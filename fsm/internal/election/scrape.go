@@ -200,7 +200,7 @@ func (f *family) commitMember(m *Member, s scrape, giveUp bool, e *effects) {
 }
 
 // leavesGap reports whether at least one scrape is missing between the stored ones and s.
-func (f *family) leavesGap(s scrape) bool { return s.t > f.to+f.interval()*3/2+jitter }
+func (f *family) leavesGap(s scrape) bool { return isGap(f.to, s.t, f.interval()) }
 
 // goesBack reports whether a counter in s is below its stored value, because the previous replica
 // read it later than its timestamp says. Values are never adjusted, so the scrape is skipped. Two

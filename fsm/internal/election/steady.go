@@ -3,73 +3,139 @@
 
 package election
 
-// This file is the fast path for nearly all samples: the next regular one of a healthy family. It
-// has the same effect as observe, which TestSteadyPath checks.
+import (
+	"github.com/prometheus/prometheus/model/value"
 
-// observeSteady processes h if it qualifies for the fast path. Otherwise it has no effect and
-// returns false.
-func (f *family) observeSteady(m *Member, h *heldSample, clock int64, e *effects) (_ Verdict, ok bool) {
-	if h.quality != sound || f.down || f.guarded || f.cut > f.to || m.lastT != f.to || m.guest != 0 || h.t <= f.to {
-		return 0, false
-	}
-	elected := f.replica(f.elected)
-	if elected.newest > f.to || f.newest() > f.to+f.interval()*3/2 || h.t > f.to+f.interval()*3/2 {
-		return 0, false // The elected replica has held samples, or may be overdue.
-	}
-	if h.by != f.elected {
-		if len(m.held) != 1 || m.held[0].by != h.by || m.held[0].t > f.to || m.held[0].full != nil || h.full != nil {
-			return 0, false
-		}
-		if f.hear(h, clock, e); f.isOverdue() {
-			return f.observeHeard(m, *h, e), true
-		}
-		h.fell = m.held[0].stale || h.v < m.held[0].v
-		m.held[0] = *h
-		return Standby, true
-	}
-	if len(f.members) > 1 || m.newest(h.by) != nil || !f.allOverlap() {
-		return 0, false
-	}
-	// The sample may change the interval.
-	if f.hear(h, clock, e); f.every > 0 && f.leavesGap(scrape{t: h.t}) {
-		return f.observeHeard(m, *h, e), true
-	}
-	m.store(*h, e)
-	f.to, m.trust = h.t, min(m.trust+1, 1)
-	return Standby, true
+	"github.com/deucaliondb/deucalion/fsm/pairs"
+)
+
+// This file is the fast path for nearly all samples: the next regular float of a steady family. It
+// has the same effect as Tracker.Observe, which TestSteadyPath checks. The time of either is mostly
+// spent on cache misses, so a steady family keeps all that changes in two cache lines: a Slot for
+// each series, and a pace. steady_switch.go converts between the two forms.
+
+// Slot is the state of a series of a steady family. The caller keeps the slots in an array by series
+// ID. The zero value is unused.
+type Slot struct {
+	pace  *pace // Nil unless the family is steady.
+	next  *Slot // The slots of a family form a ring.
+	id    uint64
+	lastV float64
+	// The held samples: the newest one of the standby, and the elected replica's if hasOwn is true.
+	standbyT       int64
+	standbyV, ownV float64
+	trend
+	hasOwn, ownFirst, standbyFell bool
 }
 
-func (f *family) isOverdue() bool { return f.newest() >= f.to+f.takeoverAge() }
-
-// allOverlap reports whether a commit would leave replica.overlaps unchanged.
-func (f *family) allOverlap() bool {
-	for i := range f.replicas {
-		if !f.replicas[i].overlaps {
-			return len(f.replicas) == 1
-		}
-	}
-	return true
+// pace is the state of a steady family. The fields correspond to those of family.
+type pace struct {
+	to                   int64
+	elected, standby     cadence
+	electedID, standbyID pairs.Replica // standbyID is 0 if there is only one replica.
+	every, touched       uint32
+	size                 uint16 // Number of members, or 0 while the family is not steady.
+	arrived              uint16 // Number of members that have the elected replica's next scrape.
+	idle                 uint8
+	aligned, hasTerms    bool
 }
 
-// Prefetch reads the state of the members that are about to get a sample, and returns a meaningless
-// number. A sample needs a chain of cache misses, but those of different members can overlap.
-func Prefetch(members []*Member) (sum int64) {
-	for _, m := range members {
-		if m != nil {
-			sum += m.lastT + int64(m.kind)
-		}
+// Step is what the fast path has done with a sample.
+type Step uint8
+
+const (
+	// Unsteady means that nothing was done. The caller must use Tracker.Observe.
+	Unsteady Step = iota
+	// HeldStandby and HeldDeferred are the verdicts Standby and Deferred without releases.
+	HeldStandby
+	HeldDeferred
+	// Completed means that the sample has completed a scrape. The caller must call Release for the
+	// slots of the whole family, and store the values.
+	Completed
+)
+
+// Observe is like Tracker.Observe for a float without a start timestamp. s may be nil.
+func (s *Slot) Observe(t int64, v float64, by pairs.Replica, clock, sentTo int64) Step {
+	if s == nil || s.pace == nil || value.IsStaleNaN(v) || s.rate(s.lastV, v, s.pace.aligned) != sound {
+		return Unsteady
 	}
-	for _, m := range members {
-		if m != nil {
-			sum += m.family.to + int64(m.family.idle) + int64(len(m.family.members))
-			if len(m.held) > 0 {
-				sum += m.held[0].t
+	p, step := *s.pace, HeldStandby // A copy, because the sample may still turn out to be irregular.
+	switch by {
+	case p.standbyID:
+		if t <= s.standbyT || s.standbyT > p.to {
+			return Unsteady
+		}
+		p.hear(&p.standby, &p.elected, t, max(clock, sentTo))
+	case p.electedID:
+		if s.hasOwn || t <= p.to || p.arrived > 0 && t != p.elected.newest || p.leavesGap(t) {
+			return Unsteady
+		}
+		p.hear(&p.elected, &p.standby, t, max(clock, sentTo))
+		step = HeldDeferred
+		if p.arrived++; p.arrived == p.size {
+			if p.leavesGap(t) { // The interval may have changed.
+				return Unsteady
 			}
+			p.to, p.arrived, step = t, 0, Completed
+		}
+	default:
+		return Unsteady
+	}
+	now, patience := p.newest(), patienceFor(int64(p.every))
+	if now >= p.to+patience+int64(p.elected.lag) || p.arrived > 0 && now >= p.standby.heard()+patience {
+		return Unsteady // One of the replicas seems to have stopped.
+	}
+	p.touched, p.idle = period(clock), 0
+	*s.pace = p
+	if step == HeldStandby {
+		s.standbyT, s.standbyV, s.standbyFell, s.ownFirst = t, v, v < s.standbyV, s.hasOwn
+	} else {
+		s.ownV, s.hasOwn, s.ownFirst = v, true, false
+	}
+	return step
+}
+
+// Release returns the series ID and the value to store after the step Completed, and the next slot
+// of the family. That is the first slot again once all have been released.
+func (s *Slot) Release() (id uint64, v float64, next *Slot) {
+	s.follow(s.lastV, s.ownV)
+	s.lastV, s.hasOwn = s.ownV, false
+	return s.id, s.ownV, s.next
+}
+
+// HasSenior is like Member.HasSenior. The family must be steady.
+func (s *Slot) HasSenior(by pairs.Replica) bool {
+	return s.pace.electedID < by || s.pace.standbyID != 0 && s.pace.standbyID < by
+}
+
+func (p *pace) newest() int64 { return max(p.elected.newest, p.standby.newest) }
+
+func (p *pace) leavesGap(t int64) bool { return isGap(p.to, t, int64(p.every)) }
+
+// hear is family.hear for a sample from the replica r.
+func (p *pace) hear(r, other *cadence, t, clock int64) {
+	if t <= r.newest {
+		return
+	}
+	distance := clamp32(t - r.newest)
+	r.advance(t, p.newest(), clock, p.every)
+	p.every = r.learnInterval(p.every, distance)
+	if p.standbyID != 0 {
+		p.aligned, _ = r.isAligned(other, p.every, p.aligned)
+	}
+}
+
+// Prefetch reads the state of the slots that are about to get a sample, and returns a meaningless
+// number. A sample needs a chain of cache misses, but those of different series can overlap.
+func Prefetch(slots []*Slot) (sum int64) {
+	for _, s := range slots {
+		if s != nil {
+			sum += s.standbyT
 		}
 	}
-	for _, m := range members {
-		if m != nil && len(m.family.replicas) > 0 {
-			sum += m.family.replicas[0].newest
+	for _, s := range slots {
+		if s != nil && s.pace != nil {
+			sum += s.pace.to
 		}
 	}
 	return sum

@@ -31,11 +31,13 @@ func IsSweepDue(before, after int64) bool { return period(before) != period(afte
 // Sweep lets the idle families decide, and forgets obsolete state. It passes the released samples of
 // each family to store, and stops at the first error.
 func (t *Tracker) Sweep(clock int64, store func([]Release) error) error {
-	for _, f := range t.families {
-		if f.idle == settled || len(f.members) == 0 {
+	for _, l := range t.families {
+		f := l.family
+		if l.pace.size > 0 && l.sweepSteady(period(clock), &t.effects) || f.idle == settled || len(f.members) == 0 {
 			continue
 		}
-		f.sweep(period(clock), t.begin())
+		f.leaveSteady(t.begin())
+		f.sweep(period(clock), &t.effects)
 		if released := t.finish(); len(released) > 0 {
 			if err := store(released); err != nil {
 				return err
@@ -45,15 +47,42 @@ func (t *Tracker) Sweep(clock int64, store func([]Release) error) error {
 			t.removeUnstored(f)
 		}
 	}
+	t.finish()
 	t.Compact()
 	return nil
 }
 
+// sweepSteady sweeps a steady family and returns true, unless that requires the general form.
+func (l listed) sweepSteady(now uint32, e *effects) bool {
+	p := l.pace
+	patience := patienceFor(int64(p.every))
+	if p.idle > 0 && silenceSince(p.touched, now) >= patience || p.standbyID != 0 && p.standby.isForgotten(p.to, patience) {
+		return false
+	}
+	if p.idle = min(p.idle+1, 2); p.hasTerms {
+		l.expireTerm(p.to, e)
+		p.hasTerms = l.terms != nil
+	}
+	return true
+}
+
+// silenceSince returns the time between two sweep periods, both of which count only in part.
+func silenceSince(touched, now uint32) int64 { return int64(int32(now-touched)-1) * sweepPeriod }
+
+// isForgotten reports whether a standby has been silent for too long, given the newest stored scrape.
+func (c *cadence) isForgotten(to, patience int64) bool { return c.heard()+patience+forgetDelay < to }
+
+func (f *family) expireTerm(to int64, e *effects) {
+	if terms := f.pastTerms(); len(terms) > 0 && terms[0].to+termLifetime < to {
+		f.setTerms(terms[1:], e)
+	}
+}
+
 func (f *family) sweep(now uint32, e *effects) {
 	// After an outage of the cluster, the clock jumps before the senders have resumed. A family is
-	// therefore idle only from the second sweep on. The first and the last period count in part.
+	// therefore idle only from the second sweep on.
 	f.idle = min(f.idle+1, 2)
-	if silence := int64(int32(now-f.touched)-1) * sweepPeriod; f.idle == 2 && silence >= f.patience() {
+	if silence := silenceSince(f.touched, now); f.idle == 2 && silence >= f.patience() {
 		at := f.momentAt(f.newest() + silence)
 		at.giveUp += f.interval() // Prometheus delays the stale markers of a removed target.
 		f.advance(&at, e)
@@ -65,13 +94,11 @@ func (f *family) sweep(now uint32, e *effects) {
 		}
 	}
 	for i := len(f.replicas) - 1; i >= 0; i-- {
-		if r := &f.replicas[i]; r.id != f.elected && r.heard()+f.patience()+forgetDelay < f.to {
+		if r := &f.replicas[i]; r.id != f.elected && r.isForgotten(f.to, f.patience()) {
 			f.removeReplica(r.id, e)
 		}
 	}
-	if terms := f.pastTerms(); len(terms) > 0 && terms[0].to+termLifetime < f.to {
-		f.setTerms(terms[1:], e)
-	}
+	f.expireTerm(f.to, e)
 }
 
 // removeUnstored removes the members that have no stored sample and are no longer being sent.

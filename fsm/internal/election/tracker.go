@@ -27,15 +27,20 @@ import (
 type Tracker struct {
 	sync.RWMutex
 
-	families []*family            // In order of creation, which makes sweeps deterministic.
+	families []listed             // In order of creation, which makes sweeps deterministic.
 	byKey    map[uint64]*family   // The families that can have several members.
 	byName   map[string][]*family // By metricfamily.BaseName.
 	emptied  bool                 // Whether families and byName include families without members.
 	members  atomic.Int64
 	bytes    atomic.Int64
 	effects  effects
+}
 
-	noFastPath bool // Only set in tests.
+// listed is a family in Tracker.families. It repeats the pace, because that is all that a sweep
+// reads of a steady family.
+type listed struct {
+	*family
+	pace *pace
 }
 
 // effects collects the results of the decisions of a family.
@@ -72,8 +77,8 @@ const (
 
 // The heap memory of a family and of a member, including their entries in the indexes.
 const (
-	familyBytes = int64(unsafe.Sizeof(family{})) + 24
-	memberBytes = int64(unsafe.Sizeof(Member{})) + 20
+	familyBytes = int64(unsafe.Sizeof(family{})+unsafe.Sizeof(pace{})) + 32
+	memberBytes = int64(unsafe.Sizeof(Member{})) + 12
 	keyBytes    = 32
 )
 
@@ -120,6 +125,8 @@ func (t *Tracker) Join(ls labels.Labels, id uint64, lastT int64) *Member {
 		f.keyed = keyed
 		t.addFamily(f, ls)
 	}
+	f.leaveSteady(&t.effects)
+	t.finish()
 	m := newMember(ls, id, lastT)
 	t.addMember(f, m)
 	return m
@@ -131,7 +138,7 @@ func (t *Tracker) addFamily(f *family, ls labels.Labels) {
 		t.byKey, t.byName = map[uint64]*family{}, map[string][]*family{}
 	}
 	name := metricfamily.BaseName(ls.Get(model.MetricNameLabel))
-	t.families, t.byName[name] = append(t.families, f), append(t.byName[name], f)
+	t.families, t.byName[name] = append(t.families, listed{f, f.pace}), append(t.byName[name], f)
 	t.bytes.Add(familyBytes)
 	if f.keyed {
 		key, _ := metricfamily.Key(ls)
@@ -151,18 +158,19 @@ func (t *Tracker) addMember(f *family, m *Member) {
 // state. sentTo also counts the samples of standbys, and so shows the lag of the elected replica.
 // The released samples may include x and those of other members, and are valid until the next call.
 func (t *Tracker) Observe(m *Member, x storage.Sample, by pairs.Replica, clock, sentTo int64) (Verdict, []Release) {
-	f := m.family
+	f, e := m.family, t.begin()
+	f.leaveSteady(e)
 	f.touched, f.idle = period(clock), 0
-	h, e := m.describe(x, by), t.begin()
-	verdict, ok := Standby, false
-	if !t.noFastPath {
-		verdict, ok = f.observeSteady(m, &h, max(clock, sentTo), e)
-	}
-	if !ok {
-		verdict = f.observe(m, h, max(clock, sentTo), e)
+	h, before := m.describe(x, by), f.to
+	verdict := f.observe(m, h, max(clock, sentTo), e)
+	// Checking only once per scrape keeps the work linear in the size of the family.
+	if f.to != before && h.full == nil && f.qualifies() {
+		f.enterSteady(e)
 	}
 	return verdict, t.finish()
 }
+
+// The next methods describe m as of the last call of Observe for its family.
 
 // Interval returns the scrape interval of the series in milliseconds, or a guess.
 func (m *Member) Interval() int64 { return m.family.interval() }
@@ -189,6 +197,9 @@ func (m *Member) IsRecent(t int64) bool { return t+m.family.interval()+holdDelay
 // HasSenior reports whether a replica with a lower number than by also sends the series. This
 // distinguishes the replicas of a pair in the same way for all series.
 func (m *Member) HasSenior(by pairs.Replica) bool {
+	if m.family.isSteady() {
+		return m.slot.HasSenior(by)
+	}
 	for i := range m.family.replicas {
 		if m.family.replicas[i].id < by {
 			return true
@@ -200,6 +211,7 @@ func (m *Member) HasSenior(by pairs.Replica) bool {
 // Remove forgets a series and its held samples.
 func (t *Tracker) Remove(m *Member) {
 	f, e := m.family, &t.effects
+	f.leaveSteady(e)
 	m.discardIf(func(*heldSample) bool { return true }, e)
 	e.bytes -= memberBytes + int64(cap(m.held))*heldBytes
 	f.members = slices.DeleteFunc(f.members, func(x *Member) bool { return x == m })
@@ -223,7 +235,7 @@ func (t *Tracker) Compact() {
 		return
 	}
 	isEmpty := func(f *family) bool { return len(f.members) == 0 }
-	t.families, t.emptied = slices.DeleteFunc(t.families, isEmpty), false
+	t.families, t.emptied = slices.DeleteFunc(t.families, func(f listed) bool { return isEmpty(f.family) }), false
 	for name, all := range t.byName {
 		if !slices.ContainsFunc(all, isEmpty) {
 			continue
@@ -238,9 +250,11 @@ func (t *Tracker) Compact() {
 // Delete discards the held samples that a delete covers, so that they cannot be stored later.
 func (t *Tracker) Delete(d storage.Deletion) {
 	covered := func(h *heldSample) bool { return d.Mint <= h.t && h.t <= d.Maxt }
+	var view familyView
 	for _, f := range t.families {
 		for _, m := range f.members {
-			if slices.ContainsFunc(m.held, func(h heldSample) bool { return covered(&h) }) && d.Matches(m.Labels) {
+			if slices.ContainsFunc(view.ofMember(m).held, func(h heldSample) bool { return covered(&h) }) && d.Matches(m.Labels) {
+				f.leaveSteady(&t.effects)
 				m.discardIf(covered, &t.effects)
 			}
 		}
@@ -252,6 +266,7 @@ func (t *Tracker) Delete(d storage.Deletion) {
 // samples that are newer.
 func (t *Tracker) LowerTimes(at int64) {
 	for _, f := range t.families {
+		f.leaveSteady(&t.effects)
 		f.to, f.cut, f.since, f.touched = min(f.to, at), min(f.cut, at), min(f.since, at), period(at)
 		f.setTerms(nil, &t.effects)
 		for i := range f.replicas {
