@@ -38,7 +38,9 @@ type appendOp struct {
 	forgottenTo int64       // See FSM.forgottenTo. Only set if there is a sender.
 	sentTo      int64       // The newest timestamp that any replica has sent.
 
-	releasedFrom map[uint64]int64 // By series ID; see isReleased.
+	// These timestamps, by series ID, describe samples that storage shows only after the commit.
+	releasedFrom map[uint64]int64 // See isReleased.
+	filledTo     map[uint64]int64 // The latest sample that was stored out of order.
 }
 
 // freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its

@@ -132,10 +132,7 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 		case stored:
 			a.recordExtra(r.Member.ID, r.Sample)
 			if (r.From != a.sender.Replica || r.After == 0) && !a.isReleased(r.Member.ID, r.T) {
-				if a.releasedFrom == nil {
-					a.releasedFrom = map[uint64]int64{}
-				}
-				a.releasedFrom[r.Member.ID] = r.T
+				setLazily(&a.releasedFrom, r.Member.ID, r.T)
 			}
 		}
 	}
@@ -158,8 +155,16 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 	return err
 }
 
+// setLazily sets an element of a map that most entries do not need.
+func setLazily(m *map[uint64]int64, id uint64, t int64) {
+	if *m == nil {
+		*m = map[uint64]int64{}
+	}
+	(*m)[id] = t
+}
+
 // isReleased reports whether this entry has stored a marker or another replica's sample from t or
-// earlier in the series. Storage cannot show that, because the entry is not committed yet.
+// earlier in the series.
 func (a *appendOp) isReleased(id uint64, t int64) bool {
 	from, ok := a.releasedFrom[id]
 	return ok && from <= t
@@ -234,7 +239,7 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 		return false, nil // It is held, and stored if no other replica has the series.
 	}
 	m := s.Member()
-	overtaken := verdict == election.Backfill || m.IsRecent(u.x.T)
+	overtaken := verdict == election.Backfill || m.IsOvertaken(u.x.T)
 	if verdict == election.FillGap {
 		fills, err := a.fillsGap(s, u.x, overtaken || a.f.Settings().OutOfOrderWindow > 0)
 		if !fills || err != nil {
@@ -255,6 +260,9 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 	case effect, reason == OutOfOrder && overtaken:
 		// The sample is also held, and the memtable may modify a histogram that it is given.
 		a.storeSample(s, lastT, election.Clone(u.x), a.sender.Replica)
+		if !u.x.IsStale() {
+			setLazily(&a.filledTo, s.ID, u.x.T)
+		}
 	case reason == OutOfOrder, reason == TooOld:
 		a.reject(u, reason)
 	default:
@@ -268,6 +276,9 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (bool, error) {
 	every := s.Member().Interval()
 	before, after, err := a.f.store.Around(s.Labels, x.T, every*3/2)
+	if t, ok := a.filledTo[s.ID]; ok && t < x.T && t >= x.T-every*3/2 {
+		before = max(before, t)
+	}
 	hasBefore, hasAfter := before != storage.NoTime, after != math.MaxInt64
 	switch {
 	case err != nil:

@@ -141,7 +141,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 		}
 		switch s := f.nextScrape(r); {
 		case !s.found || f.isOutranked(s, at):
-		case !s.complete:
+		case !s.complete, f.awaitsIntact(s, at):
 			partial = better(partial, s)
 		case overdue && (full || !f.isEarly(s, at)), f.down && s.quality > lost, own.complete && f.improvesOn(r, s, own):
 			best = better(best, s)
@@ -175,11 +175,12 @@ func (f *family) isEarly(s scrape, at *moment) bool {
 	return mayWait && f.every > 0 && f.leavesGap(s) && at.now < s.t+f.patience()
 }
 
-// awaitsIntact reports whether own is torn, and a standby has or may yet have a scrape that is not.
-func (f *family) awaitsIntact(own scrape, at *moment) bool {
-	return own.torn && slices.ContainsFunc(f.replicas, func(r replica) bool {
+// awaitsIntact reports whether x is torn, and another replica has or may yet have a scrape that is
+// not.
+func (f *family) awaitsIntact(x scrape, at *moment) bool {
+	return x.torn && slices.ContainsFunc(f.replicas, func(r replica) bool {
 		s := f.nextScrape(&r)
-		return r.id != f.elected && !s.torn && (s.complete && s.quality >= own.quality || !s.complete && f.isAlive(&r, at.now))
+		return r.id != x.by && !s.torn && (s.complete && s.quality >= x.quality || !s.complete && f.isAlive(&r, at.now))
 	})
 }
 
@@ -227,12 +228,12 @@ func (f *family) mayFire(by pairs.Replica) bool {
 
 // isOutranked reports whether another replica has, or is expected to have, a better scrape than s.
 func (f *family) isOutranked(s scrape, at *moment) bool {
-	now := at.now
-	if s.quality == doubtful { // Old results are better than those after a restart.
-		now = f.lenientNow(at)
-	}
-	for i := range f.replicas {
-		if r := &f.replicas[i]; s.quality < sound && r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
+	for i := 0; i < len(f.replicas) && s.quality < sound; i++ {
+		r, now := &f.replicas[i], at.now
+		if r.quality == sound {
+			now = f.lenientNow(at)
+		}
+		if r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
 			return true
 		}
 	}

@@ -190,9 +190,13 @@ func (m *Member) Rivals() iter.Seq[*Member] {
 	}
 }
 
-// IsRecent reports whether a sample at t can be late because of the ordinary lag of a queue. It is
-// then out of order only because another replica has overtaken its sender.
-func (m *Member) IsRecent(t int64) bool { return t+m.family.interval()+holdDelay >= m.family.to }
+// IsOvertaken reports whether a sample at t may fill a gap without an out-of-order window. It must be
+// so recent that the ordinary lag of a queue explains it. Gaps are filled series by series, which
+// could tear a histogram apart, and the results of rules may come from a replica that lacks data.
+func (m *Member) IsOvertaken(t int64) bool {
+	f := m.family
+	return !f.keyed && len(f.members) == 1 && m.kind != recordedKind && t+f.interval()+holdDelay >= f.to
+}
 
 // HasSenior reports whether a replica with a lower number than by also sends the series. This
 // distinguishes the replicas of a pair in the same way for all series.

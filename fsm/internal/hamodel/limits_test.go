@@ -21,7 +21,7 @@ func (s *oracle) excluded(c check, instance string, window span, t int64, live b
 		return true
 	case c.metrics == "session_info" && s.lostWhileNew(inputs):
 		return true
-	case s.recoversUnseen(instance, inputs):
+	case s.recoversUnseen(instance, inputs), (c.family != "" || c.rule) && s.startsLate(c, instance, inputs):
 		return true
 	case c.family != "" && s.bornIncomplete(instance, inputs):
 		return true
@@ -144,6 +144,39 @@ func (s *scenario) lostWhileNew(w span) bool {
 		return f.kind == unreachable && w.overlaps(span{f.from, f.from + lag}) &&
 			s.targets[f.object].session(f.from-lag) != s.targets[f.object].session(f.from+s.interval)
 	})
+}
+
+// startsLate reports whether a family starts in w, or an alert changes its state, just before a
+// replica returns or while the queues have a backlog. If another replica then overtakes the first
+// scrapes of the healthy one, they cannot be stored without an out-of-order window.
+func (s *scenario) startsLate(c check, instance string, w span) bool {
+	return s.window == 0 && s.anyFault(func(f fault) bool {
+		lag := s.queues[s.healthyAt(f.from)].usualLag() + s.interval + s.slow
+		overtaken := span{f.to - lag, f.to + s.interval}
+		if f.kind == outage {
+			overtaken = s.backlog(f)
+		} else if !f.stops() || f.to >= never {
+			return false
+		}
+		return overtaken.overlaps(w) && (s.born(instance, overtaken) || c.metrics == "ALERTS" && s.alertChanges(instance, overtaken))
+	})
+}
+
+// alertChanges reports whether the alert of a target becomes pending or firing in w.
+func (s *scenario) alertChanges(instance string, w span) bool {
+	return slices.ContainsFunc(s.targets, func(g *target) bool {
+		return g.name == instance && g.overloaded(w.to) && g.resolves(span{w.from - s.alertFor() - s.unit, w.to})
+	})
+}
+
+// endDelay returns how much longer than usual a live query may show a series that has ended. If a
+// replica has stopped, the query waits for it once more before it trusts the markers of another.
+func (s *scenario) endDelay(t int64) int64 {
+	patience := max(s.interval, s.ruleInterval)*3/2 + queueDelay
+	if s.anyFault(func(f fault) bool { return (f.stops() || f.kind == hang) && f.overlaps(span{t - 3*patience, t}) }) {
+		return patience
+	}
+	return 0
 }
 
 // recoversUnseen reports whether a target recovers in w while a replica cannot reach it. All replicas

@@ -166,6 +166,12 @@ func (o *oracle) compare(c check, got result, t, lag int64, live bool) {
 			continue
 		}
 		b, must, may := o.expect(c, name, f.instance, t, lag)
+		if live && (!may || c.sumOf != "") {
+			b, _, may = o.expect(c, name, f.instance, t, lag+o.endDelay(t))
+		}
+		if live && c.name == "absent" { // It starts when another series ends.
+			_, must, _ = o.expect(c, name, f.instance, t, lag+o.endDelay(t))
+		}
 		// Nothing announces the firing series, so it may arrive after the end of the pending one.
 		if must = must && !(live && c.family == "ALERTS"); must {
 			o.compared++

@@ -35,6 +35,15 @@ var regressions = map[string][]uint64{
 		157, // A recorded counter went back at a long interval.
 		182, // A stale marker yielded to a much later scrape.
 		213, // A replica was forgotten during an outage, so its late series came from a standby.
+		437, // A late series did not complete a scrape that was a term of its own.
+		454, // A returning replica overtook the first samples of new series.
+		469, // A series in a stuck queue was no longer awaited after the lookback.
+		481, // A gap was filled with the other state of an alert.
+		489, // A sample was stored at the time of a marker from the same entry.
+		510, // A query ended a series because both replicas lagged.
+		670, // A query showed up == 0 because the healthy replica lagged.
+		680, // A filled gap lacked the stale marker from the same entry.
+		713, // Filling a gap without an out-of-order window tore a histogram apart.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
