@@ -6,6 +6,7 @@ package entry
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
@@ -30,7 +31,9 @@ func (a seriesTime) compare(b seriesTime) int {
 // others. The argument again is true if the dropped sample has the same value as the kept one.
 func (s *Samples) Normalise(dropped func(ref chunks.HeadSeriesRef, x storage.Sample, again bool)) {
 	if !inOrder(s.Floats) {
-		s.sortFloats(dropped)
+		if sortByRef(s.Floats); !inOrder(s.Floats) {
+			s.sortFloats(dropped)
+		}
 	}
 	if s.Len() == len(s.Floats) {
 		return
@@ -74,6 +77,40 @@ func inOrder(xs []record.RefSample) bool {
 		}
 	}
 	return true
+}
+
+// sortBuffers holds the scratch space of sortByRef.
+var sortBuffers = sync.Pool{New: func() any { return new([]record.RefSample) }}
+
+// sortByRef sorts xs by series with a stable radix sort. A sender that did not create the series, or
+// has resharded since, sends them in another order, and a comparison sort would take as long as
+// decoding its request.
+func sortByRef(xs []record.RefSample) {
+	const digitBits = 8
+	var differing chunks.HeadSeriesRef
+	for i := range xs {
+		differing |= xs[i].Ref ^ xs[0].Ref
+	}
+	buf := sortBuffers.Get().(*[]record.RefSample)
+	defer sortBuffers.Put(buf)
+	*buf = slices.Grow((*buf)[:0], len(xs))
+	from, to := xs, (*buf)[:len(xs)]
+	for shift := 0; differing>>shift != 0; shift += digitBits {
+		var starts [1<<digitBits + 1]int
+		for i := range from {
+			starts[int(uint8(from[i].Ref>>shift))+1]++
+		}
+		for d := range 1 << digitBits {
+			starts[d+1] += starts[d]
+		}
+		for i := range from {
+			d := uint8(from[i].Ref >> shift)
+			to[starts[d]] = from[i]
+			starts[d]++
+		}
+		from, to = to, from
+	}
+	copy(xs, from)
 }
 
 func (s *Samples) sortFloats(dropped func(ref chunks.HeadSeriesRef, x storage.Sample, again bool)) {

@@ -139,7 +139,7 @@ type meter struct {
 	elapsed time.Duration
 }
 
-func newMeter(t *testing.T, n int, v2 bool, shards int, replicas ...string) *meter {
+func newMeter(t *testing.T, firstRound time.Time, n int, v2 bool, shards int, replicas ...string) *meter {
 	m := &meter{Cluster: start(t, "")}
 	// Both clusters receive the writes on the leader, because forwarding has its own cost.
 	leader := harness.Clients(t, []*local.Server{harness.Leader(t, m.Cluster)})[0]
@@ -147,6 +147,9 @@ func newMeter(t *testing.T, n int, v2 bool, shards int, replicas ...string) *met
 		m.senders = append(m.senders, newLoad(leader, by, n, v2, shards, rand.New(rand.NewPCG(1, uint64(i)))))
 	}
 	m.empty = heap(t, m.Cluster)
+	// Prometheus starts with one shard. Otherwise the series would be created in the order of the
+	// first sender's shards, which gives that sender a locality that ends with its first resharding.
+	newLoad(leader, replicas[0], n, v2, 1, rand.New(rand.NewPCG(1, 0))).round(t, firstRound.Add(-15*time.Second))
 	return m
 }
 
@@ -168,10 +171,10 @@ func (m *meter) round(t *testing.T, at time.Time) {
 }
 
 func cost(t *testing.T, n int, v2 bool, shards int) {
-	// The warm-up creates the series and establishes the elections.
-	const warmUp, rounds = 4, 16
-	one, pair := newMeter(t, n, v2, shards, ""), newMeter(t, n, v2, shards, "a", "b")
-	base := time.Now().Add(-10 * time.Minute)
+	// The warm-up establishes the elections.
+	const warmUp, rounds = 4, 24
+	base := time.Now().Add(-15 * time.Minute)
+	one, pair := newMeter(t, base, n, v2, shards, ""), newMeter(t, base, n, v2, shards, "a", "b")
 	run := func(from, to int) {
 		for i := from; i < to; i++ { // Alternate, so that both see the same machine load.
 			at := base.Add(time.Duration(i) * 15 * time.Second)
