@@ -152,7 +152,11 @@ func (b *scrapeBudget) fits(r *reservation, size, allowance int64) bool {
 }
 
 func (b *scrapeBudget) hasRoom(r *reservation, size, allowance int64) bool {
-	return b.used.Load()-b.borrowed-r.held+size <= allowance-headroom(size, allowance)
+	total := b.used.Load() - r.held + size
+	if b.borrowed > 0 && size > smallScrapeBytes && total > b.policy.BurstAllowance(memory.Scrapes) {
+		return false
+	}
+	return total-b.borrowed <= allowance-headroom(size, allowance)
 }
 
 // borrow grows a large scrape to size beyond the allowance, and reports whether that was possible.
@@ -163,7 +167,10 @@ func (b *scrapeBudget) borrow(r *reservation, size int64) bool {
 	if b.used.Load()-r.held+size > b.policy.BurstAllowance(memory.Scrapes) {
 		return false
 	}
-	b.borrower, b.borrowed = r, b.borrowed+size-r.held
+	// Only the part that does not fit is borrowed.
+	allowance := b.policy.Allowance(memory.Scrapes)
+	excess := b.used.Load() - b.borrowed - r.held + size - allowance + headroom(size, allowance)
+	b.borrower, b.borrowed = r, b.borrowed+max(1, min(excess, size-r.held))
 	b.resize(r, size)
 	return true
 }

@@ -114,6 +114,17 @@ func TestDeadlockOfScrapes(t *testing.T) {
 	}
 }
 
+// Borrowed memory does not make room for further large scrapes.
+func TestBorrowingIsBounded(t *testing.T) {
+	withBudget(t, func(b *scrapeBudget, most int64, start func(int64) *reservation) {
+		start(most / 4)
+		start(most * 9 / 10)
+		require.NotNil(t, b.borrower)
+		require.ErrorIs(t, start(0).growTo(most/2), errLowMemory)
+		require.LessOrEqual(t, b.used.Load(), b.policy.BurstAllowance(memory.Scrapes))
+	})
+}
+
 // A scrape whose timeout is near reads its response, although its samples do not fit yet.
 func TestLateScrapeDoesWithoutPrediction(t *testing.T) {
 	withBudget(t, func(_ *scrapeBudget, most int64, start func(int64) *reservation) {

@@ -36,6 +36,7 @@ var gzipReaders, zstdReaders sync.Pool
 func (m *meteredScrape) roundTrip(next http.RoundTripper, req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(req.Context())
 	m.cancelRequest = append(m.cancelRequest, cancel)
+	start := time.Now()
 	resp, err := next.RoundTrip(req.WithContext(ctx))
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return resp, err
@@ -58,7 +59,7 @@ func (m *meteredScrape) roundTrip(next http.RoundTripper, req *http.Request) (*h
 	}
 	m.contentType = resp.Header.Get("Content-Type")
 	if err == nil {
-		m.reservation.deadline = time.Now().Add(parseTimeouts * timeLeft)
+		m.reservation.deadline = time.Now().Add(parseTimeouts * m.reservation.deadline.Sub(start))
 		err = m.chargeMetadata()
 	}
 

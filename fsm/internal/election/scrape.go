@@ -63,7 +63,7 @@ func (f *family) scrapeAfter(by pairs.Replica, t int64) scrape {
 func (f *family) isTorn(s scrape) bool {
 	return slices.ContainsFunc(f.members, func(m *Member) bool {
 		h := m.first(s.by, s.t-1)
-		return h != nil && h.t >= s.t+f.interval()-jitter && m.lastT < s.t && f.expects(m)
+		return h != nil && h.t >= s.t+max(f.interval()-jitter, 1) && m.lastT < s.t && f.expects(m)
 	})
 }
 

@@ -9,8 +9,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// This file converts a family to and from its steady form (see steady.go). The form affects no
-// result and is not in snapshots, so it may differ between nodes.
+// This file converts a family to and from its steady form (see steady.go). The form is not in
+// snapshots and may differ between nodes, so it must affect nothing but the order in which the
+// series of one scrape are released.
 //
 // While a family is steady, its replicas and the held samples of its members are nil, and the
 // fields that pace and Slot also have are outdated.

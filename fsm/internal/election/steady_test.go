@@ -103,6 +103,9 @@ type arrival struct {
 // drawArrivals returns mostly regular scrapes of up to three replicas, in order of arrival.
 func drawArrivals(rnd *rand.Rand) (all []arrival) {
 	every, replicas := 1000*(1+rnd.Int64N(60)), []int64{1, 2, 2, 2, 2, 3}[rnd.IntN(6)]
+	if rnd.IntN(10) == 0 {
+		every = 2 + rnd.Int64N(2*jitter)
+	}
 	offset, delay, rarity := rnd.Int64N(3)*rnd.Int64N(every/2), 1+rnd.Int64N(every)/(1+rnd.Int64N(8)), 20+rnd.IntN(600)
 	lag, silentUntil := [3]int64{0, rnd.Int64N(2) * rnd.Int64N(2*every)}, [3]int64{}
 	for now, n := int64(1e9), 0; n < 300; now, n = now+every, n+1 {
