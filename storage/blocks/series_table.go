@@ -4,13 +4,11 @@
 package blocks
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -92,19 +90,6 @@ func (e *seriesTable) load() error {
 	return d.Err()
 }
 
-func (e *seriesTable) symbol(_ context.Context, n uint32) (string, error) {
-	if int(n) >= e.numSymbols {
-		return "", fmt.Errorf("unknown symbol %d", n)
-	}
-	d := encoding.Decbuf{B: e.data[e.symbols[n>>e.strideBits]:]}
-	for range n & (1<<e.strideBits - 1) {
-		d.UvarintBytes()
-	}
-	b := d.UvarintBytes()
-	// No copy is needed, because labels.ScratchBuilder makes one.
-	return unsafe.String(unsafe.SliceData(b), len(b)), d.Err()
-}
-
 func (e *seriesTable) close() error {
 	e.once.Do(func() {}) // Prevent a later load. There are no readers left.
 	if e.file == nil {
@@ -124,13 +109,12 @@ func (b *Block) Index() (tsdb.IndexReader, error) {
 	} else if err != nil {
 		return nil, errors.Join(fmt.Errorf("index of block %s: %w", b.Dir(), err), x.Close())
 	}
-	return &indexReader{x, &b.series, index.Decoder{LookupSymbol: b.series.symbol}, b.folder.cachedLabels(b.Dir())}, nil
+	return &indexReader{x, &b.series, b.folder.cachedLabels(b.Dir())}, nil
 }
 
 type indexReader struct {
 	tsdb.IndexReader
 	*seriesTable
-	decoder index.Decoder
 	cache   *labelCache // May be nil.
 }
 
@@ -139,7 +123,7 @@ func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, me
 	d := encoding.NewDecbufUvarintAt(x.data, int(ref)*entrySize, durable.Castagnoli)
 	err := d.Err()
 	if err == nil {
-		err = x.decoder.Series(d.Get(), b, metas)
+		err = x.decodeSeries(d.Get(), b, metas)
 	}
 	if err != nil {
 		return fmt.Errorf("series %d of block %s: %w", ref, x.dir, err)
