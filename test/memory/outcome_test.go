@@ -22,8 +22,9 @@ import (
 // patience is how long a client retries, and how long a node may take to recover from a load.
 const patience = time.Minute
 
-// reasonPattern matches the errors that tell an operator that the load was too large.
-var reasonPattern = regexp.MustCompile(`(?i)memory|limit|too (many|large)|query timed out`)
+// reasonPattern matches the errors that tell an operator that the load was too large. The last two are
+// the PromQL engine's errors for --query.timeout.
+var reasonPattern = regexp.MustCompile(`(?i)memory|limit|too (many|large)|query timed out|expanding series: context deadline`)
 
 // A load is work of a fixed size that can be run against several servers at once.
 type load interface {

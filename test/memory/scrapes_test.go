@@ -89,7 +89,8 @@ func (l *scrapes) observe(ctx context.Context, s *server, o *outcome) (succeeded
 	succeeded = map[string]bool{}
 	lastScrape, counts := map[string]time.Time{}, map[string]int{}
 	for remaining := l.targets * scrapesPerTarget; remaining > 0; {
-		err := retry(ctx, func(ctx context.Context) error {
+		// The next scrape may start in one interval, and may take another.
+		err := retryFor(ctx, patience+2*l.interval, func(ctx context.Context) error {
 			targets, err := activeTargets(ctx, s.api)
 			if err != nil {
 				return err

@@ -195,8 +195,12 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // retry calls f until it succeeds, and returns its last conclusive error once patience has run out.
 // It pauses for longer than local.Poll, because the server may be overloaded.
-func retry(ctx context.Context, f func(context.Context) error) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func retry(ctx context.Context, f func(context.Context) error) error {
+	return retryFor(ctx, patience, f)
+}
+
+func retryFor(ctx context.Context, d time.Duration, f func(context.Context) error) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	for {
 		if last := f(ctx); last == nil || err == nil || ctx.Err() == nil {
