@@ -33,7 +33,7 @@ type Folder struct {
 	// copy still has readers.
 	dirSeq atomic.Uint64
 
-	labelCache atomic.Pointer[labelCache]
+	labelCaches labelCaches
 
 	mu       sync.Mutex // mu guards the fields below.
 	closed   bool
@@ -84,7 +84,7 @@ func (b *Block) Unpin() {
 }
 
 func (b *Block) remove() {
-	b.folder.dropLabelCache(b.Dir())
+	b.folder.labelCaches.drop(b.Dir())
 	var err error
 	if b.Ended != nil {
 		err = b.Ended()

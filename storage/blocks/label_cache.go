@@ -6,6 +6,7 @@ package blocks
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -20,8 +21,11 @@ import (
 // labelCacheTTL is how long labels stay cached. The default query lookback is five minutes.
 const labelCacheTTL = 10 * time.Minute
 
-// labelCache maps the series refs of one block to label sets. A Folder keeps only the newest one,
-// because a node that is short of memory flushes many times within labelCacheTTL.
+// maxOlderCachedSeries limits the caches other than the newest, because a node that is short of
+// memory flushes many times within labelCacheTTL. A cached series takes 20 bytes.
+const maxOlderCachedSeries = 100_000
+
+// labelCache maps the series refs of one block to label sets.
 type labelCache struct {
 	dir    string   // Identifies the block.
 	refs   []uint32 // In ascending order.
@@ -29,7 +33,7 @@ type labelCache struct {
 }
 
 // CacheLabels caches the label sets in inMemory that belong to series of the block, for
-// labelCacheTTL or until the next call for any block of the Folder. inMemory must be sorted.
+// labelCacheTTL or until newer caches displace them. inMemory must be sorted.
 func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error {
 	r, err := b.Index()
 	if err != nil {
@@ -58,20 +62,46 @@ func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error
 		}
 	}
 	f, dir := b.folder, b.Dir() // The timer must keep neither the block nor the cache in memory.
-	f.labelCache.Store(k)
-	time.AfterFunc(labelCacheTTL, func() { f.dropLabelCache(dir) })
+	f.labelCaches.add(k)
+	time.AfterFunc(labelCacheTTL, func() { f.labelCaches.drop(dir) })
 	return all.Err()
 }
 
-// cachedLabels returns the label cache of the block in dir, or nil if it has none.
-func (f *Folder) cachedLabels(dir string) *labelCache {
-	if k := f.labelCache.Load(); k != nil && k.dir == dir {
-		return k
+// labelCaches holds the caches of a Folder. Safe for concurrent use.
+type labelCaches struct {
+	mu  sync.RWMutex
+	all []*labelCache // Newest first.
+}
+
+func (c *labelCaches) add(k *labelCache) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	kept, series := []*labelCache{k}, 0
+	for _, older := range c.all {
+		if series += len(older.refs); series <= maxOlderCachedSeries {
+			kept = append(kept, older)
+		}
+	}
+	c.all = kept
+}
+
+// get returns the cache of the block in dir, or nil if it has none.
+func (c *labelCaches) get(dir string) *labelCache {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, k := range c.all {
+		if k.dir == dir {
+			return k
+		}
 	}
 	return nil
 }
 
-func (f *Folder) dropLabelCache(dir string) { f.labelCache.CompareAndSwap(f.cachedLabels(dir), nil) }
+func (c *labelCaches) drop(dir string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.all = slices.DeleteFunc(c.all, func(k *labelCache) bool { return k.dir == dir })
+}
 
 // Known returns the cached labels of a series, if there are any. at is a cursor for lookups in
 // ascending ref order: pass 0 first, and then the value that the previous call returned.

@@ -27,10 +27,6 @@ func (r *varints) uvarint() uint64 {
 		r.at++
 		return uint64(r.b[r.at-1])
 	}
-	return r.long()
-}
-
-func (r *varints) long() uint64 {
 	v, n := binary.Uvarint(r.b[min(r.at, len(r.b)):])
 	if r.at += n; n <= 0 {
 		r.at = len(r.b) + 1
@@ -83,6 +79,9 @@ func (e *seriesTable) decodeSeries(entry []byte, b *labels.ScratchBuilder, metas
 // The result is not copied, because labels.ScratchBuilder does that.
 func (e *seriesTable) symbol(n int) string {
 	r := varints{b: e.data, at: int(e.symbols[n>>e.strideBits])}
+	if size := int(r.b[r.at]); size < 0x80 && e.strideBits == 0 {
+		return unsafe.String(unsafe.SliceData(r.b[r.at+1:]), size)
+	}
 	size := int(r.uvarint())
 	for range n & (1<<e.strideBits - 1) {
 		r.at += size

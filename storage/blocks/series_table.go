@@ -109,13 +109,13 @@ func (b *Block) Index() (tsdb.IndexReader, error) {
 	} else if err != nil {
 		return nil, errors.Join(fmt.Errorf("index of block %s: %w", b.Dir(), err), x.Close())
 	}
-	return &indexReader{x, &b.series, b.folder.cachedLabels(b.Dir())}, nil
+	return &indexReader{x, &b.series, b.folder.labelCaches.get(b.Dir())}, nil
 }
 
 type indexReader struct {
 	tsdb.IndexReader
 	*seriesTable
-	cache   *labelCache // May be nil.
+	cache *labelCache // May be nil.
 }
 
 // Series implements tsdb.IndexReader.

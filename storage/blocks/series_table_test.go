@@ -60,16 +60,20 @@ func TestSparseSymbolOffsets(t *testing.T) {
 }
 
 // Label caches do not accumulate when flushes follow each other quickly.
-func TestOnlyNewestBlockCachesLabels(t *testing.T) {
+func TestLabelCachesAreBounded(t *testing.T) {
 	series, _ := randomSeries(10)
 	bs := makeBlocks(t, 2, series)
 	for _, b := range bs {
 		require.NoError(t, b.CacheLabels(t.Context(), series))
 	}
-	f := bs[0].folder
-	require.Nil(t, f.cachedLabels(bs[0].Dir()))
-	f.dropLabelCache(bs[0].Dir())
-	require.Equal(t, series, f.cachedLabels(bs[1].Dir()).labels)
-	f.dropLabelCache(bs[1].Dir())
-	require.Nil(t, f.labelCache.Load())
+	caches := &bs[0].folder.labelCaches
+	require.Equal(t, series, caches.get(bs[0].Dir()).labels)
+	caches.drop(bs[0].Dir())
+	require.Nil(t, caches.get(bs[0].Dir()))
+	require.Equal(t, series, caches.get(bs[1].Dir()).labels)
+
+	for _, dir := range []string{"large", "newest"} {
+		caches.add(&labelCache{dir: dir, refs: make([]uint32, maxOlderCachedSeries+1)})
+	}
+	require.Equal(t, []*labelCache{caches.get("newest")}, caches.all)
 }
