@@ -59,7 +59,7 @@ func (e *election) guardEdge(edge *scrape, fill []scrape, direction int64) (skip
 			continue
 		}
 		standby := mirror(e.counterpart(c, fill[0]), edge.t, direction, -(guardIntervals+2)*interval, isolation+guardIntervals*interval)
-		d, differs := skipDistance(own, standby, interval, c.isCounter())
+		d, differs := skipDistance(own, standby, interval, c.isCounter(), c.recorded)
 		distance, unrelated = max(distance, d), unrelated || differs
 	}
 	for skip < len(fill) && (nearest(skip).t-edge.t)*direction <= distance {
@@ -102,7 +102,11 @@ func mirror(k *track, origin, direction, from, to int64) (out []point) {
 // skipDistance compares one series around a switch at time 0, from the samples in own to those in
 // standby. It returns the time until which the standby must be skipped, and whether the two are
 // unrelated counters.
-func skipDistance(own, standby []point, interval int64, counter bool) (distance int64, unrelated bool) {
+//
+// The result of a recording rule is never taken for an unrelated counter, unless it is named like
+// one. It rises steadily while the range of the rule fills up after a restart, so a large step only
+// means that one replica lacks data.
+func skipDistance(own, standby []point, interval int64, counter, recorded bool) (distance int64, unrelated bool) {
 	own = own[max(0, len(own)-maxEvidence):]
 	rising := own[lastDrop(own):]
 	last := own[len(own)-1]
@@ -130,10 +134,11 @@ func skipDistance(own, standby []point, interval int64, counter bool) (distance 
 	first, then := standby[0], standby[next]
 	// Without an overlap, as at the edge of an imported block, the step is the only evidence.
 	overlap := first.t <= base.t
-	if first.t > 0 && restarts(base, last, standby) {
+	warmingUp := recorded && !counter
+	if first.t > 0 && restarts(base, last, standby) || warmingUp && differsByHalf(last.v, then.v) {
 		return 0, false
 	}
-	if then.t > 0 && last.t-base.t >= 2*interval {
+	if !warmingUp && then.t > 0 && last.t-base.t >= 2*interval {
 		if then.v < base.v || overlap && first.v > last.v || !overlap && leaps(base, last, standby[next:]) {
 			return max(isolation, guardIntervals*interval), overlap
 		}
@@ -145,6 +150,10 @@ func skipDistance(own, standby []point, interval int64, counter bool) (distance 
 		distance = max(0, standby[i].t)
 	}
 	return distance, false
+}
+
+func differsByHalf(a, b float64) bool {
+	return min(math.Abs(a), math.Abs(b)) < max(math.Abs(a), math.Abs(b))/2
 }
 
 // slope returns the increase per millisecond from a to b.

@@ -10,6 +10,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/prometheus/common/model"
@@ -75,15 +76,16 @@ type candidate struct {
 	tracks []*track // By replica. Nil if the replica does not have the series.
 	role   uint64   // See metricfamily.Role.
 	// kind is equal for all buckets of a histogram, and for both states of an alert.
-	kind                 string
-	counter, up, pending bool
+	kind                           string
+	counter, recorded, up, pending bool
 }
 
 func newCandidate(m *member) *candidate {
 	name := m.labels.Get(model.MetricNameLabel)
 	c := &candidate{
 		member: m, tracks: make([]*track, len(m.copies)), role: metricfamily.Role(m.labels), kind: name,
-		counter: isCounterName(name), up: name == "up", pending: m.labels.Get(metricfamily.AlertStateLabel) == "pending",
+		counter: isCounterName(name), recorded: strings.Contains(name, ":"),
+		up: name == "up", pending: m.labels.Get(metricfamily.AlertStateLabel) == "pending",
 	}
 	if q, err := strconv.ParseFloat(m.labels.Get(model.QuantileLabel), 64); err == nil {
 		c.kind += "\xff" + strconv.FormatFloat(q, 'g', -1, 64)

@@ -157,6 +157,7 @@ func named(name string, ls ...string) labels.Labels {
 
 func TestElection(t *testing.T) {
 	gauge, total, up := named("gauge"), named("x_total"), named("up")
+	recorded := named("job:x:increase1h")
 	pending, firing := named("ALERTS", "alertstate", "pending"), named("ALERTS", "alertstate", "firing")
 	le1, le10, count := named("h_bucket", "le", "1"), named("h_bucket", "le", "1.0"), named("h_count")
 	type data = hatest.Data
@@ -210,6 +211,16 @@ func TestElection(t *testing.T) {
 			a:    data{series(total, run(0, 300, 1e6, 1), run(1500, 1800, 1e6, 1))},
 			b:    data{series(total, run(307, 1500, 9e6, 1))},
 			want: data{series(total, run(0, 300, 1e6, 1), run(592, 1200, 9e6, 1), run(1500, 1800, 1e6, 1))},
+		},
+		"a rule warms up after a restart with an empty disk": {
+			stored: data{series(recorded, run(300, 600, -299, 1))},
+			a:      data{series(recorded, run(0, 600, 1000, 1))},
+			want:   data{series(recorded, run(0, 300, 1000, 1), run(300, 600, -299, 1))},
+		},
+		"a rule that warms up fills a short gap": {
+			stored: data{series(recorded, run(0, 300, 1000, 1), run(600, 900, 1000, 1))},
+			a:      data{series(recorded, run(0, 900, 1, 0.1))},
+			want:   data{series(recorded, run(0, 300, 1000, 1), run(300, 600, 1, 0.1), run(600, 900, 1000, 1))},
 		},
 		"the target restarts at the edges of a block": {
 			stored: data{series(total, run(0, 300, 1e6, 1), run(900, 1200, -895, 1))},
