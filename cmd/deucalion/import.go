@@ -48,6 +48,9 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), b.Series, b.Samples)
 		}
 		fmt.Fprintf(stdout, "imported at log index %d: %d samples, of which %d were already stored\n", report.Index, report.Samples, report.Duplicates)
+		if report.Deduplicated > 0 {
+			fmt.Fprintf(stdout, "left out %d of those samples as copies from a second HA replica\n", report.Deduplicated)
+		}
 		if report.Expired > 0 {
 			fmt.Fprintf(stdout, "skipped %d samples that are older than the retention\n", report.Expired)
 		}
