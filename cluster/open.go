@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -147,7 +148,8 @@ func (n *Node) listen() error {
 		Credentials: credentials,
 		Refused: func(from net.Addr, err error) {
 			n.metrics.rejectedConns.Inc()
-			if limiter.Allow("rejected") {
+			// Port checks close without a handshake, and must not crowd out certificate errors.
+			if limiter.Allow(fmt.Sprint("rejected, closed early: ", errors.Is(err, io.EOF))) {
 				n.logger.Warn("Rejected a connection to the cluster port", "from", from, "err", err)
 			}
 		},

@@ -33,6 +33,8 @@ type Credentials struct {
 type tlsConfigs struct {
 	server *tls.Config
 	client func(host string) *tls.Config // Returns the config for dialing host.
+	// fromKey is set if the certificates are derived from a cluster key.
+	fromKey bool
 }
 
 // newCredentials returns an error if the initial credentials are invalid.

@@ -5,11 +5,9 @@ package wire
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"time"
 )
 
@@ -19,13 +17,15 @@ func (tr *Transport) serverHandshake(c *conn) (*protocolListener, error) {
 	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
-	config := withTLSDefaults(tr.config.Credentials.current().server.Clone())
+	configs := tr.config.Credentials.current()
+	config := withTLSDefaults(configs.server.Clone())
 	for _, p := range protocols {
 		config.NextProtos = append(config.NextProtos, string(p))
 	}
-	session := tls.Server(c.Conn, config)
+	raw := &handshakeConn{Conn: c.Conn}
+	session := tls.Server(raw, config)
 	if err := session.Handshake(); err != nil {
-		return nil, err
+		return nil, raw.fail(err, configs, causeClientUsage)
 	}
 	c.Conn = session
 	listener := tr.listeners[Protocol(session.ConnectionState().NegotiatedProtocol)]
@@ -52,34 +52,22 @@ func (tr *Transport) serverHandshake(c *conn) (*protocolListener, error) {
 // clientHandshake is the dialer's counterpart of serverHandshake.
 func clientHandshake(c *tls.Conn, id string) error {
 	if err := c.Handshake(); err != nil {
-		return explainTLSError(err)
+		return err
 	}
-	if err := writeString(c, id); err != nil {
-		return explainTLSError(err)
-	}
+	// In TLS 1.3 the server checks the client's certificate after Handshake has returned. If it has
+	// closed the connection already, the write fails, but its alert can still be read.
+	writeErr := writeString(c, id)
 	reason, err := readString(c)
+	if writeErr != nil && !isAlert(err) {
+		return writeErr
+	}
 	if err != nil {
-		return explainTLSError(err)
+		return err
 	}
 	if reason != "" {
 		return fmt.Errorf("%w: %s", ErrRefused, reason)
 	}
 	return nil
-}
-
-// explainTLSError adds the likely cause to a TLS error.
-func explainTLSError(err error) error {
-	var unknown *tls.CertificateVerificationError // Returned with operator-provided certificates.
-	var other x509.UnknownAuthorityError          // Returned with a cluster key.
-	var alert tls.AlertError
-	var remote *net.OpError
-	switch {
-	case errors.As(err, &unknown), errors.As(err, &other):
-		return fmt.Errorf("the peer uses another key or certificate authority than this node: %w", err)
-	case errors.As(err, &alert), errors.As(err, &remote) && remote.Op == "remote error":
-		return fmt.Errorf("%w: the peer does not trust the key or certificate of this node: %w", ErrRefused, err)
-	}
-	return err
 }
 
 // writeString writes s, truncated to 255 bytes, with a one-byte length prefix.

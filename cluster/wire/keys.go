@@ -60,12 +60,13 @@ func InsecureCredentials(id string) (*Credentials, error) {
 }
 
 // parseKeys parses a key file. It accepts UTF-16 and byte order marks because Windows tools write
-// such files.
+// such files. Lines may end in LF, CRLF or CR.
 func parseKeys(b []byte) (keys [][]byte, err error) {
 	if b, _, err = transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b); err != nil {
 		return nil, err
 	}
-	for i, line := range strings.Split(string(b), "\n") {
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(b))
+	for i, line := range strings.Split(text, "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
@@ -103,6 +104,7 @@ func configsFromKeys(keys [][]byte, id string) (tlsConfigs, error) {
 		}
 	}
 	return tlsConfigs{
+		fromKey: true,
 		server: &tls.Config{
 			Certificates: []tls.Certificate{own}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: accepted,
 		},
@@ -113,11 +115,7 @@ func configsFromKeys(keys [][]byte, id string) (tlsConfigs, error) {
 				// succeed. VerifyConnection checks the certificate chain instead.
 				InsecureSkipVerify: true,
 				VerifyConnection: func(s tls.ConnectionState) error {
-					_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{
-						Roots:     accepted,
-						KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-					})
-					return err
+					return verificationError(s, verifyChain(s.PeerCertificates[:1], accepted, x509.ExtKeyUsageServerAuth))
 				},
 			}
 		},
@@ -132,6 +130,13 @@ var (
 	notAfter = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
+const derivedCAName = "deucalion cluster"
+
+// isDerived reports whether c claims to be derived from a cluster key. It does not verify c.
+func isDerived(c *x509.Certificate) bool {
+	return c.Issuer.CommonName == derivedCAName && c.NotAfter.Equal(notAfter)
+}
+
 // deriveCA derives a certificate authority from a cluster key. All nodes with the same key derive
 // the same authority.
 func deriveCA(key []byte) (*x509.Certificate, ed25519.PrivateKey, error) {
@@ -141,7 +146,7 @@ func deriveCA(key []byte) (*x509.Certificate, ed25519.PrivateKey, error) {
 	}
 	private := ed25519.NewKeyFromSeed(seed)
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "deucalion cluster"},
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: derivedCAName},
 		NotBefore: notBefore, NotAfter: notAfter,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}

@@ -4,7 +4,9 @@
 package wire
 
 import (
+	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -23,8 +25,8 @@ type tlsFiles struct {
 
 // TLSFileCredentials returns credentials that use the operator's own certificates, configured by a
 // file in the format of Alertmanager's --cluster.tls-config. An authenticated peer has full access,
-// so the file must require client certificates. Use client_allowed_sans to restrict which are
-// accepted.
+// so the file must require client certificates. Use client_allowed_sans to restrict which
+// certificates are accepted, from clients and from servers.
 func TLSFileCredentials(file string) (*Credentials, error) {
 	var f *tlsFiles // The latest read. Each tlsConfigs keeps the copy it was built from.
 	return newCredentials(func() ([]byte, error) {
@@ -75,11 +77,45 @@ func (f *tlsFiles) configs() (tlsConfigs, error) {
 	if client.InsecureSkipVerify {
 		return tlsConfigs{}, errors.New("tls_client_config must not set insecure_skip_verify: this node would send its data to unauthenticated servers")
 	}
+	v := nodeVerifier{
+		serverCAs: client.RootCAs, clientCAs: server.ClientCAs, serverName: client.ServerName, allowed: f.Server.ClientAllowedSans,
+	}
+	asServer, asClient, err := pinCertificates(server, client)
+	if err != nil {
+		return tlsConfigs{}, err
+	}
+	if len(asClient.Certificate) > 0 && !bytes.Equal(asServer.Certificate[0], asClient.Certificate[0]) {
+		leaf, err := x509.ParseCertificate(asServer.Certificate[0])
+		if err != nil {
+			return tlsConfigs{}, fmt.Errorf("tls_server_config: %w", err)
+		}
+		v.serversUnlisted = v.checkAllowed(leaf) != nil
+	}
+	server.VerifyPeerCertificate, server.VerifyConnection = nil, v.verifyClient
 	return tlsConfigs{server: server, client: func(host string) *tls.Config {
 		c := client.Clone()
 		if c.ServerName == "" {
 			c.ServerName = host
 		}
+		c.InsecureSkipVerify = true // verifyServer replaces the verification of crypto/tls.
+		c.VerifyConnection = func(s tls.ConnectionState) error { return v.verifyServer(s, host) }
 		return c
 	}}, nil
+}
+
+// pinCertificates loads the certificates of both configs once. Otherwise the configs would read the
+// files in every handshake, and fail while a renewal has replaced the certificate but not the key.
+func pinCertificates(server, client *tls.Config) (asServer, asClient *tls.Certificate, err error) {
+	if asServer, err = server.GetCertificate(&tls.ClientHelloInfo{}); err != nil {
+		return nil, nil, fmt.Errorf("tls_server_config: %w", err)
+	}
+	asClient = &tls.Certificate{}
+	if client.GetClientCertificate != nil {
+		if asClient, err = client.GetClientCertificate(nil); err != nil {
+			return nil, nil, fmt.Errorf("tls_client_config: %w", err)
+		}
+	}
+	server.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return asServer, nil }
+	client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return asClient, nil }
+	return asServer, asClient, nil
 }

@@ -178,10 +178,13 @@ func (tr *Transport) Dial(ctx context.Context, p Protocol, id, address string) (
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	config := withTLSDefaults(tr.config.Credentials.current().client(host))
+	configs := tr.config.Credentials.current()
+	config := withTLSDefaults(configs.client(host))
 	config.NextProtos = []string{string(p)}
-	session := tls.Client(raw, config)
+	below := &handshakeConn{Conn: raw}
+	session := tls.Client(below, config)
 	if err := clientHandshake(session, id); err != nil {
+		err = below.fail(err, configs, causeServerUsage)
 		_ = raw.Close()
 		if ctx.Err() != nil {
 			err = ctx.Err()

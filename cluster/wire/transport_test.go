@@ -17,6 +17,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -228,7 +229,11 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 			before := rejected.count()
 			outsider, _ := open(t, "n2", c, TCP{})
 			_, err := roundTrip(t, outsider, Raft, "n1", address, "hello")
-			require.ErrorContains(t, err, " key ", "the error must point to the key")
+			if name == "an expired certificate" {
+				require.ErrorContains(t, err, "the certificate of this node or of its CA has expired")
+			} else {
+				require.ErrorContains(t, err, "another key or certificate authority")
+			}
 			require.Eventually(t, func() bool { return rejected.count() > before }, 10*time.Second, time.Millisecond)
 		})
 	}
@@ -325,6 +330,9 @@ func TestKeyFiles(t *testing.T) {
 	want, err := parseKeys([]byte(text))
 	require.NoError(t, err)
 	require.Len(t, want, 2)
+	withCR, err := parseKeys([]byte("# comment\r" + strings.ReplaceAll(text, "\n", "\r")))
+	require.NoError(t, err)
+	require.Equal(t, want, withCR)
 	for _, e := range []encoding.Encoding{unicode.UTF8BOM, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), unicode.UTF16(unicode.BigEndian, unicode.UseBOM)} {
 		saved, err := e.NewEncoder().String(text)
 		require.NoError(t, err)
