@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -77,8 +76,7 @@ func (r *Restore) write(ctx context.Context, w *prompb.WriteRequest) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
-		return fmt.Errorf("%s: %s", resp.Status, text)
+		return client.ResponseError(resp)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func withQuery(base *url.URL, params url.Values) *url.URL {
 	return &at
 }
 
-// Do sends a request to the server at base.
+// Do sends a request to the server at base. See WithHTTPClient for credentials and TLS.
 func Do(ctx context.Context, base *url.URL, method, path string, header map[string]string, body io.Reader) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, base.JoinPath(path).String(), body)
 	if err != nil {
@@ -55,7 +55,7 @@ func Do(ctx context.Context, base *url.URL, method, path string, header map[stri
 	for name, value := range header {
 		req.Header.Set(name, value)
 	}
-	return http.DefaultClient.Do(req)
+	return httpClient(ctx).Do(req)
 }
 
 // decodeData returns the "data" field of a response from Do. For an unsuccessful response it
@@ -65,6 +65,9 @@ func decodeData[T any](resp *http.Response, err error) (*T, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode/100 != 2 {
+		return nil, ResponseError(resp)
+	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		return nil, err
@@ -73,12 +76,8 @@ func decodeData[T any](resp *http.Response, err error) (*T, error) {
 		Error string `json:"error"`
 		Data  *T     `json:"data"`
 	}
-	from := resp.Request.URL.Redacted()
-	if err := json.Unmarshal(text, &body); err != nil {
-		return nil, fmt.Errorf("%s returned %s: %q", from, resp.Status, text[:min(len(text), 200)])
-	}
-	if body.Error != "" || body.Data == nil {
-		return nil, fmt.Errorf("%s returned %s: %s", from, resp.Status, body.Error)
+	if err := json.Unmarshal(text, &body); err != nil || body.Error != "" || body.Data == nil {
+		return nil, statusError(resp, text)
 	}
 	return body.Data, nil
 }

@@ -1,0 +1,62 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+)
+
+// maxErrorBytes limits how much of an error response is read.
+const maxErrorBytes = 1 << 20
+
+type httpClientKey struct{}
+
+// WithHTTPClient returns a context that makes the functions of this package send their requests
+// with c instead of http.DefaultClient. This also applies to backups and restores that run with the
+// context, but not to their requests to object storage.
+func WithHTTPClient(ctx context.Context, c *http.Client) context.Context {
+	return context.WithValue(ctx, httpClientKey{}, c)
+}
+
+func httpClient(ctx context.Context) *http.Client {
+	if c, ok := ctx.Value(httpClientKey{}).(*http.Client); ok {
+		return c
+	}
+	return http.DefaultClient
+}
+
+// StatusError is an unsuccessful or unexpected response.
+type StatusError struct {
+	URL     string // without the password
+	Code    int
+	Status  string // such as "403 Forbidden"
+	Message string // the server's error text, or else the start of the body
+}
+
+func (e *StatusError) Error() string {
+	return strings.TrimSuffix(fmt.Sprintf("%s returned %s: %s", e.URL, e.Status, e.Message), ": ")
+}
+
+// ResponseError reads the body of an unsuccessful response and returns a *StatusError.
+func ResponseError(resp *http.Response) error {
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBytes)) // The status matters more than a read error.
+	return statusError(resp, text)
+}
+
+func statusError(resp *http.Response, text []byte) error {
+	var body struct {
+		Error string `json:"error"`
+	}
+	if json.Unmarshal(text, &body) != nil || body.Error == "" {
+		// The body may be an HTML page of a proxy, or binary.
+		quoted := fmt.Sprintf("%q", strings.Join(strings.Fields(string(text[:min(len(text), 1000)])), " "))
+		body.Error = strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
+	}
+	return &StatusError{URL: resp.Request.URL.Redacted(), Code: resp.StatusCode, Status: resp.Status, Message: body.Error}
+}
