@@ -18,24 +18,14 @@ import (
 	"github.com/deucaliondb/deucalion/history/backup"
 )
 
-func runBackup(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	if len(args) > 0 {
-		switch args[0] {
-		case "list", "ls":
-			return runBackupList(ctx, args[1:], stdout, stderr)
-		case "verify":
-			return runBackupVerify(ctx, args[1:], stdout, stderr)
-		case "delete":
-			return runBackupDelete(ctx, args[1:], stdout, stderr)
-		}
-	}
+func backupCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion backup", "Back up all data on the nodes of a cluster. Blocks of earlier backups are verified, and reused or repaired. "+
 		"The server must run with --web.enable-admin-api. See also \"deucalion backup list\", \"deucalion backup verify\" and \"deucalion backup delete\".")
 	to := app.Flag("to", "Destination. "+locationHelp).Required().String()
 	keep := app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup. 0 keeps all.").Default("0").Int()
 	tempDir := tempDirFlag(app)
-	base := nodeURLFlag(app)
-	return runCommand(ctx, app, args, stdout, stderr, "making a backup", func(ctx context.Context) error {
+	node := addNodeFlags(app)
+	return job{app: app, node: node, action: "making a backup", work: func(ctx context.Context) error {
 		if *keep < 0 {
 			return errors.New("--keep must not be negative; 0 keeps all backups")
 		}
@@ -48,7 +38,7 @@ func runBackup(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			return err
 		}
 		repo := backup.NewRepository(b, temp, commandLogger(stderr))
-		made, err := repo.Take(ctx, *base)
+		made, err := repo.Take(ctx, node.URL)
 		if err != nil {
 			return err
 		}
@@ -64,7 +54,7 @@ func runBackup(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			return fmt.Errorf("the backup is complete, but removing old backups failed: %w", err)
 		}
 		return nil
-	})
+	}}
 }
 
 func backupSize(b *backup.Backup) string {
@@ -78,11 +68,12 @@ func clusterSelectorFlags(app *kingpin.Application) func() backup.Selector {
 	return func() backup.Selector { return backup.Selector{ClusterID: *id, Labels: labels.FromMap(*external)} }
 }
 
-func runBackupList(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func backupListCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion backup list", "List backups, oldest first.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	selector := clusterSelectorFlags(app)
-	return runCommand(ctx, app, args, stdout, stderr, "listing backups", func(ctx context.Context) error {
+	asJSON := outputFlag(app)
+	return job{app: app, action: "listing backups", work: func(ctx context.Context) error {
 		b, err := openSource(*from)
 		if err != nil {
 			return err
@@ -91,36 +82,50 @@ func runBackupList(ctx context.Context, args []string, stdout, stderr io.Writer)
 		if err != nil {
 			return err
 		}
+		matching := slices.DeleteFunc(slices.Clone(l.Backups), func(b *backup.Backup) bool { return !selector().Matches(b) })
+		unreadable := slices.Sorted(maps.Keys(l.Unreadable))
+		for _, name := range unreadable {
+			fmt.Fprintf(stderr, "warning: %s\n", l.Unreadable[name])
+		}
+		if len(matching) == 0 {
+			fmt.Fprintf(stderr, "None of the %d backups at this location matches. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
+		}
+		if asJSON() {
+			return printJSON(stdout, backupsJSON(matching, l.Unreadable))
+		}
 		w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "NAME\tCLUSTER\tLABELS\tFROM\tTO\tBLOCKS\tSIZE")
-		for _, b := range l.Backups {
-			if !selector().Matches(b) {
-				continue
-			}
-			start, end := "-", "-"
-			if n := len(b.Blocks); n > 0 {
-				start, end = formatTime(b.Blocks[0].MinTime), formatTime(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli()))
+		for _, b := range matching {
+			start, end, ok := backupRange(b)
+			if !ok {
+				start, end = "-", "-"
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), formatBytes(b.Bytes()))
 		}
-		for _, name := range slices.Sorted(maps.Keys(l.Unreadable)) {
+		for _, name := range unreadable {
 			fmt.Fprintf(w, "%s\tunreadable\t-\t-\t-\t-\t-\n", name)
-			fmt.Fprintf(stderr, "warning: %s\n", l.Unreadable[name])
-		}
-		if !slices.ContainsFunc(l.Backups, selector().Matches) {
-			fmt.Fprintf(stderr, "None of the %d backups at this location matches. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
 		}
 		return w.Flush()
-	})
+	}}
 }
 
-func runBackupVerify(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+// backupRange returns the time range of a backup, or false if it has no blocks.
+func backupRange(b *backup.Backup) (from, to string, ok bool) {
+	n := len(b.Blocks)
+	if n == 0 {
+		return "", "", false
+	}
+	return formatTime(b.Blocks[0].MinTime), formatTime(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli())), true
+}
+
+func backupVerifyCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion backup verify", "Read a backup and compare it with its checksums.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	name := app.Flag("backup", "Name of the backup. Default: the newest backup of each cluster.").String()
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
-	return runCommand(ctx, app, args, stdout, stderr, "checking the backup", func(ctx context.Context) error {
+	asJSON := outputFlag(app)
+	return job{app: app, action: "checking the backup", work: func(ctx context.Context) error {
 		b, err := openSource(*from)
 		if err != nil {
 			return err
@@ -132,22 +137,26 @@ func runBackupVerify(ctx context.Context, args []string, stdout, stderr io.Write
 		repo, s := backup.NewRepository(b, temp, commandLogger(stderr)), selector()
 		s.Name = *name
 		selected, err := repo.Select(ctx, s)
+		var rows []backupJSON
 		for _, b := range selected {
-			if failure := repo.Verify(ctx, b, progress(stderr, "checked")); failure != nil {
-				err = errors.Join(err, failure)
-				continue
+			failure := repo.Verify(ctx, b, progress(stderr, "checked"))
+			err, rows = errors.Join(err, failure), append(rows, newBackupJSON(b, failure))
+			if failure == nil && !asJSON() {
+				fmt.Fprintf(stdout, "backup %s is good: %s, cluster %s %s\n", b.Name(), backupSize(b), b.ClusterID, labels.FromMap(b.Labels))
 			}
-			fmt.Fprintf(stdout, "backup %s is good: %s, cluster %s %s\n", b.Name(), backupSize(b), b.ClusterID, labels.FromMap(b.Labels))
+		}
+		if asJSON() && len(rows) > 0 {
+			return errors.Join(err, printJSON(stdout, rows))
 		}
 		return err
-	})
+	}}
 }
 
-func runBackupDelete(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func backupDeleteCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion backup delete", "Delete one backup of any cluster, and the blocks that no other backup needs.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	name := app.Flag("backup", "Name of the backup.").Required().String()
-	return runCommand(ctx, app, args, stdout, stderr, "deleting the backup", func(ctx context.Context) error {
+	return job{app: app, action: "deleting the backup", work: func(ctx context.Context) error {
 		b, err := openSource(*from)
 		if err != nil {
 			return err
@@ -157,5 +166,5 @@ func runBackupDelete(ctx context.Context, args []string, stdout, stderr io.Write
 			fmt.Fprintf(stdout, "deleted backup %s\n", deleted)
 		}
 		return err
-	})
+	}}
 }

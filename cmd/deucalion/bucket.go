@@ -21,54 +21,26 @@ import (
 	"github.com/deucaliondb/deucalion/history/ship"
 )
 
-const bucketUsage = `usage: deucalion bucket <command> [<flags>]
-
-Inspect and manage the blocks in a cluster's object storage. The server must run with --web.enable-admin-api.
-
-Commands (each has its own --help):
-  ls      list each block with its owner, time range and state
-  verify  check blocks against their checksums
-  adopt   let the cluster rewrite and delete blocks that it did not write
-  forget  drop a lost block from the catalog, so that queries succeed without it
-`
-
-func runBucket(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	if len(args) > 0 {
-		switch args[0] {
-		case "ls", "list":
-			return runBucketList(ctx, args[1:], stdout, stderr)
-		case "verify":
-			return runBucketVerify(ctx, args[1:], stdout, stderr)
-		case "adopt":
-			return runBucketAdopt(ctx, args[1:], os.Stdin, stdout, stderr)
-		case "forget":
-			return runBucketForget(ctx, args[1:], stdout, stderr)
-		case "-h", "--help":
-			fmt.Fprint(stdout, bucketUsage)
-			return exitOK
-		}
-		fmt.Fprintf(stderr, "Error: unknown command %q\n", args[0])
-	}
-	fmt.Fprint(stderr, bucketUsage)
-	return exitUsage
-}
-
-func runBucketList(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func bucketListCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion bucket ls", "List the blocks in the cluster's object storage. The server must run with --web.enable-admin-api.")
-	base := nodeURLFlag(app)
-	return runCommand(ctx, app, args, stdout, stderr, "listing the bucket", func(ctx context.Context) error {
-		all, err := client.Get[ship.Inventory](ctx, *base, "api/v1/admin/bucket/blocks", nil)
+	node := addNodeFlags(app)
+	asJSON := outputFlag(app)
+	return job{app: app, node: node, action: "listing the bucket", work: func(ctx context.Context) error {
+		all, err := client.Get[ship.Inventory](ctx, node.URL, "api/v1/admin/bucket/blocks", nil)
 		if err != nil {
 			return err
+		}
+		printWarnings(stderr, all.Warnings)
+		if asJSON() {
+			return printJSON(stdout, blocksJSON(all.Blocks))
 		}
 		t := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(t, blockHeader+"\tOWNER\tSTATE")
 		for _, b := range all.Blocks {
 			fmt.Fprintf(t, "%s\t%s\t%s\n", blockColumns(b), b.Owner, strings.Join(strings.Fields(b.State), " "))
 		}
-		printWarnings(stderr, all.Warnings)
 		return t.Flush()
-	})
+	}}
 }
 
 const blockHeader = "BLOCK\tFROM\tTO\tSIZE\tLABELS"
@@ -93,14 +65,15 @@ func printWarnings(w io.Writer, warnings []string) {
 	}
 }
 
-func runBucketVerify(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func bucketVerifyCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion bucket verify", "Have a node read the blocks in the cluster's long-term storage and compare them with their checksums. "+
 		"Exits with 0 only if all are intact. The server must run with --web.enable-admin-api.")
-	base := nodeURLFlag(app)
+	node := addNodeFlags(app)
 	blocks := app.Flag("block", "ULID of a block to verify. Repeatable. Default: all blocks in the cluster's long-term storage.").Strings()
-	return runCommand(ctx, app, args, stdout, stderr, "verifying the bucket", func(ctx context.Context) error {
+	asJSON := outputFlag(app)
+	return job{app: app, node: node, action: "verifying the bucket", work: func(ctx context.Context) error {
 		if len(*blocks) == 0 {
-			all, err := client.Get[ship.Inventory](ctx, *base, "api/v1/admin/bucket/blocks", nil)
+			all, err := client.Get[ship.Inventory](ctx, node.URL, "api/v1/admin/bucket/blocks", nil)
 			if err != nil {
 				return err
 			}
@@ -111,60 +84,78 @@ func runBucketVerify(ctx context.Context, args []string, stdout, stderr io.Write
 			}
 			printWarnings(stderr, all.Warnings)
 		}
-		failed := 0
-		for _, id := range *blocks {
-			v, err := client.PostForm[ship.VerifyResult](ctx, *base, "api/v1/admin/bucket/verify", url.Values{"block": {id}})
-			switch {
-			case ctx.Err() != nil:
-				return ctx.Err()
-			case err != nil:
-				failed++
-				fmt.Fprintf(stdout, "%s  NOT VERIFIED: %s\n", id, err)
-			case v.Fault != "":
-				failed++
-				fmt.Fprintf(stdout, "%s  FAILED: %s\n", id, v.Fault)
-			default:
-				fmt.Fprintf(stdout, "%s  ok\n", id)
-			}
+		if !asJSON() {
+			_, err := verifyBlocks(ctx, node.URL, *blocks, stdout)
+			return err
 		}
-		if failed > 0 {
-			return fmt.Errorf("%d of %d blocks did not pass", failed, len(*blocks))
+		checks, err := verifyBlocks(ctx, node.URL, *blocks, stderr)
+		if checks == nil {
+			return err
 		}
-		fmt.Fprintf(stdout, "Verified %s.\n", countBlocks(len(*blocks)))
-		return nil
-	})
+		return errors.Join(err, printJSON(stdout, checks))
+	}}
 }
 
-func runBucketForget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+// verifyBlocks prints the result for each block as it arrives. It returns nil results if it could
+// not attempt all blocks.
+func verifyBlocks(ctx context.Context, node *url.URL, ids []string, w io.Writer) ([]blockCheckJSON, error) {
+	checks, failed := []blockCheckJSON{}, 0
+	var cause error // the last failed request, for which the caller may know a remedy
+	for _, id := range ids {
+		v, err := client.PostForm[ship.VerifyResult](ctx, node, "api/v1/admin/bucket/verify", url.Values{"block": {id}})
+		switch {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case err != nil:
+			failed, cause = failed+1, err
+			checks = append(checks, blockCheckJSON{id, "not_verified", err.Error()})
+			fmt.Fprintf(w, "%s  NOT VERIFIED: %s\n", id, err)
+		case v.Fault != "":
+			failed++
+			checks = append(checks, blockCheckJSON{id, "failed", v.Fault})
+			fmt.Fprintf(w, "%s  FAILED: %s\n", id, v.Fault)
+		default:
+			checks = append(checks, blockCheckJSON{id, "ok", ""})
+			fmt.Fprintf(w, "%s  ok\n", id)
+		}
+	}
+	if failed > 0 {
+		return checks, errors.Join(fmt.Errorf("%d of %d blocks did not pass", failed, len(ids)), cause)
+	}
+	fmt.Fprintf(w, "Verified %s.\n", countBlocks(len(ids)))
+	return checks, nil
+}
+
+func bucketForgetCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion bucket forget", "Drop a block whose objects are missing in the bucket from the catalog, so that queries of its range succeed without it. "+
 		"It deletes nothing. The server must run with --web.enable-admin-api.")
-	base := nodeURLFlag(app)
+	node := addNodeFlags(app)
 	block := app.Flag("block", "ULID of the block.").Required().String()
-	return runCommand(ctx, app, args, stdout, stderr, "forgetting the block", func(ctx context.Context) error {
-		b, err := client.PostForm[ship.BlockInfo](ctx, *base, "api/v1/admin/bucket/forget", url.Values{"block": {*block}})
+	return job{app: app, node: node, action: "forgetting the block", work: func(ctx context.Context) error {
+		b, err := client.PostForm[ship.BlockInfo](ctx, node.URL, "api/v1/admin/bucket/forget", url.Values{"block": {*block}})
 		if err == nil {
 			fmt.Fprintf(stdout, "Queries from %s to %s no longer need block %s.\n", formatTime(b.MinTime), formatTime(b.MaxTime), b.ULID)
 		}
 		return err
-	})
+	}}
 }
 
-func runBucketAdopt(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+func bucketAdoptCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion bucket adopt", "Let the cluster rewrite and delete blocks that it did not write, so that its deletes and --objstore.retention remove their samples. "+
 		"It shows its plan and asks first. Adoption cannot be undone. The server must run with --web.enable-admin-api.")
-	base := nodeURLFlag(app)
+	node := addNodeFlags(app)
 	yes := app.Flag("yes", "Do not ask for confirmation.").Bool()
 	dryRun := app.Flag("dry-run", "Show the plan and exit.").Bool()
 	blocks := app.Flag("block", "ULID of a block to adopt. Repeatable. Default: all read-only blocks in the cluster's long-term storage.").Strings()
 	var matching bool
 	match := app.Flag("match", `Adopt the blocks whose external labels match this selector, for example {cluster="old-name"}.`).IsSetByUser(&matching).String()
 	discard := app.Flag("discard-deletes", "Discard the deletes inherited from earlier clusters with the same labels, instead of confirming them.").Bool()
-	return runCommand(ctx, app, args, stdout, stderr, "adopting blocks", func(ctx context.Context) error {
+	return job{app: app, node: node, action: "adopting blocks", work: func(ctx context.Context) error {
 		form := url.Values{"block": *blocks, "discard_deletes": {strconv.FormatBool(*discard)}, "dry_run": {"true"}}
 		if matching {
 			form.Set("match", *match)
 		}
-		plan, err := client.PostForm[ship.AdoptPlan](ctx, *base, "api/v1/admin/bucket/adopt", form)
+		plan, err := client.PostForm[ship.AdoptPlan](ctx, node.URL, "api/v1/admin/bucket/adopt", form)
 		if err != nil {
 			return err
 		}
@@ -176,17 +167,17 @@ func runBucketAdopt(ctx context.Context, args []string, stdin io.Reader, stdout,
 			return err
 		}
 		if !*yes {
-			if err := confirmAdoption(ctx, stdin, stdout); err != nil {
+			if err := confirmAdoption(ctx, os.Stdin, stdout); err != nil {
 				return err
 			}
 			form.Set("plan", plan.ID) // The operator has agreed to this plan only.
 		}
 		form.Del("dry_run")
-		if plan, err = client.PostForm[ship.AdoptPlan](ctx, *base, "api/v1/admin/bucket/adopt", form); err == nil {
+		if plan, err = client.PostForm[ship.AdoptPlan](ctx, node.URL, "api/v1/admin/bucket/adopt", form); err == nil {
 			fmt.Fprintf(stdout, "Adopted %s.\n", countBlocks(len(plan.Blocks)))
 		}
 		return err
-	})
+	}}
 }
 
 func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {

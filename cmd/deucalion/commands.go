@@ -7,93 +7,128 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
-	"net/url"
 	"os"
 	"os/signal"
-	"strings"
+	"slices"
 	"syscall"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
-// command is a subcommand, selected by the first argument. Each has its own kingpin application, so
-// that the server's flags do not appear in its help.
+// command is a node in the tree of subcommands. Each has its own kingpin application, so that the
+// server's flags do not appear in its help.
 type command struct {
 	name, help string
-	run        func(ctx context.Context, args []string, stdout, stderr io.Writer) int
+	// define declares the flags. It is nil for the root and for a mere group of subcommands.
+	define      func(stdout, stderr io.Writer) job
+	subcommands []command
 }
 
-func commands() []command {
-	return []command{
-		{"backup", "back up to a directory or object storage; list, verify or delete backups", runBackup},
-		{"bucket", "list, verify or adopt the blocks in object storage", runBucket},
-		{"digest", "compare the data of all nodes", runDigest},
-		{"healthcheck", "check whether a node is ready", runHealthcheck},
-		{"import", "import Prometheus or Thanos blocks", runImport},
-		{"keygen", "generate a cluster key", runKeygen},
-		{"peers", "list the nodes", runPeers},
-		{"quarantine", "list or lift the quarantine of work that may have crashed nodes", runQuarantine},
-		{"recover", "force a new single-node cluster after a permanent loss of quorum", runRecover},
-		{"remove-peer", "remove a node", runRemovePeer},
-		{"restore", "fill a new cluster from a backup or from object storage", runRestore},
-		{"transfer-leader", "transfer leadership to another node", runTransferLeader},
+// job is a command whose flags are declared but not yet parsed.
+type job struct {
+	app    *kingpin.Application
+	node   *nodeFlags // nil if the command calls no server
+	action string     // completes the error message, as in "Error listing the nodes"
+	work   func(context.Context) error
+	// exitCode replaces the usual exit code, if it is not nil.
+	exitCode func(usual int) int
+}
+
+func commands() command {
+	return command{subcommands: []command{
+		{"backup", "back up to a directory or object storage; list, verify or delete backups", backupCommand, []command{
+			{"list", "list the backups", backupListCommand, nil},
+			{"verify", "check a backup against its checksums", backupVerifyCommand, nil},
+			{"delete", "delete a backup", backupDeleteCommand, nil},
+		}},
+		{"bucket", "list, verify or adopt the blocks in object storage", nil, []command{
+			{"ls", "list each block with its owner, time range and state", bucketListCommand, nil},
+			{"verify", "check blocks against their checksums", bucketVerifyCommand, nil},
+			{"adopt", "let the cluster rewrite and delete blocks that it did not write", bucketAdoptCommand, nil},
+			{"forget", "drop a lost block from the catalog, so that queries succeed without it", bucketForgetCommand, nil},
+		}},
+		{"completion", "print a completion script for bash, zsh or fish", completionCommand, nil},
+		{"digest", "compare the data of all nodes", digestCommand, nil},
+		{"healthcheck", "check whether a node is ready", healthcheckCommand, nil},
+		{"help", "show the help of a command", helpCommand, nil},
+		{"import", "import Prometheus or Thanos blocks", importCommand, nil},
+		{"keygen", "generate a cluster key", keygenCommand, nil},
+		{"peers", "list the nodes", peersCommand, nil},
+		{"quarantine", "list or lift the quarantine of work that may have crashed nodes", nil, []command{
+			{"ls", "list the quarantined scrapes, rules, queries and writes", quarantineListCommand, nil},
+			{"lift", "let quarantined work run again on all nodes", quarantineLiftCommand, nil},
+		}},
+		{"recover", "force a new single-node cluster after a permanent loss of quorum", recoverCommand, nil},
+		{"remove-peer", "remove a node", removePeerCommand, nil},
+		{"restore", "fill a new cluster from a backup or from object storage", restoreCommand, nil},
+		{"transfer-leader", "transfer leadership to another node", transferLeaderCommand, nil},
+		{"version", "show the version", versionCommand, nil},
+	}}
+}
+
+// findCommand returns the command that the leading arguments name, and the remaining arguments. It
+// returns the root, whose name is empty, if they name none.
+func findCommand(args []string) (c command, rest []string) {
+	aliases := map[string]string{"ls": "list", "list": "ls"}
+	for c = commands(); len(args) > 0; args = args[1:] {
+		i := slices.IndexFunc(c.subcommands, func(sub command) bool { return sub.name == args[0] || sub.name == aliases[args[0]] })
+		if i < 0 {
+			break
+		}
+		c = c.subcommands[i]
 	}
+	return c, args
 }
 
-func commandsHelp() string {
-	var b strings.Builder
-	b.WriteString("Without a command, deucalion runs the server. Commands (each has its own --help):")
-	for _, c := range commands() {
-		fmt.Fprintf(&b, "\n  deucalion %-17s %s", c.name, c.help)
+// run parses args, runs the command and returns the exit code.
+func (c command) run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	if c.define == nil {
+		if len(args) > 0 && slices.Contains([]string{"-h", "--help", "help"}, args[0]) {
+			c.printGroupHelp(stdout)
+			return exitOK
+		}
+		if len(args) > 0 {
+			fmt.Fprintf(stderr, "Error: %s\n", c.unknownCommand(args[0]))
+		}
+		c.printGroupHelp(stderr)
+		return exitUsage
 	}
-	return b.String()
-}
-
-// runCommand parses args with app, calls work and returns the exit code. SIGINT and SIGTERM cancel
-// the context of work. action completes the error message, as in "Error listing the nodes".
-func runCommand(ctx context.Context, app *kingpin.Application, args []string, stdout, stderr io.Writer, action string, work func(context.Context) error) int {
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	defer stop()
+	j := c.define(stdout, stderr)
 	var exit *int
-	app.UsageWriter(stdout).ErrorWriter(stderr)
-	app.HelpFlag.Short('h')
-	app.Terminate(func(c int) { exit = &c })
-	_, err := app.Parse(args)
+	j.app.UsageWriter(stdout).ErrorWriter(stderr)
+	j.app.HelpFlag.Short('h')
+	j.app.Terminate(func(code int) { exit = &code })
+	_, err := j.app.Parse(args)
 	if exit != nil { // After --help, kingpin keeps parsing and may report missing arguments.
 		return *exit
 	}
 	if err != nil {
+		err = c.usageError(err, args)
+	} else if j.node != nil {
+		err = j.node.parse()
+	}
+	code := exitOK
+	if err != nil {
 		fmt.Fprintf(stderr, "Error parsing command line arguments: %s\n", err)
-		return exitUsage
+		code = exitUsage
+	} else if err := j.run(ctx); err != nil {
+		fmt.Fprintf(stderr, "Error %s: %s\n", j.action, redact.Error(err))
+		code = exitFailed
 	}
-	if err := work(ctx); err != nil {
-		// The server's response is that of Prometheus, which does not name the flag.
-		if strings.Contains(err.Error(), "admin APIs disabled") {
-			err = fmt.Errorf("%w; start the server with --web.enable-admin-api", err)
-		}
-		fmt.Fprintf(stderr, "Error %s: %s\n", action, err)
-		return exitFailed
+	if j.exitCode != nil {
+		return j.exitCode(code)
 	}
-	return exitOK
+	return code
 }
 
-// nodeURLFlag adds the --url flag to a command that calls the API of a node.
-func nodeURLFlag(app *kingpin.Application) **url.URL {
-	return app.Flag("url", "URL of any node of the cluster.").Default("http://localhost:9090").URL()
-}
-
-// formatBytes returns a size in the largest binary unit that fits.
-func formatBytes(n int64) string {
-	size, units := float64(n)/1024, []string{"KiB", "MiB", "GiB", "TiB"}
-	for ; size >= 1024 && len(units) > 1; size /= 1024 {
-		units = units[1:]
+// run calls work with a context that SIGINT and SIGTERM cancel.
+func (j job) run(ctx context.Context) error {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if j.node == nil {
+		return j.work(ctx)
 	}
-	return fmt.Sprintf("%.1f %s", size, units[0])
+	return j.node.call(ctx, j.work)
 }
-
-// formatTime formats a timestamp in milliseconds as RFC 3339.
-func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
-
-func commandLogger(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, nil)) }

@@ -23,19 +23,25 @@ const (
 	exitTrouble   = 2
 )
 
-func runDigest(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func digestCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion digest", "Check the consistency of a cluster by comparing hashes of each node's data at the same log index. The server must run with --web.enable-admin-api. "+
 		"Exits with 0 if the data is equal, 1 if nodes differ, and 2 if they could not be compared.")
-	base := nodeURLFlag(app)
+	node := addNodeFlags(app)
 	start := app.Flag("start", "Start of the time range to compare (RFC 3339 or Unix seconds). Default: the oldest sample.").String()
 	end := app.Flag("end", "End of the time range to compare (RFC 3339 or Unix seconds). Default: the newest sample.").String()
 	code := exitOK
-	failed := runCommand(ctx, app, args, stdout, stderr, "comparing the data", func(ctx context.Context) error {
-		report, err := client.PostForm[digest.Report](ctx, *base, "api/v1/admin/cluster/digest", url.Values{"start": {*start}, "end": {*end}})
+	asJSON := outputFlag(app)
+	exitCode := func(usual int) int {
+		if usual != exitOK {
+			return exitTrouble
+		}
+		return code
+	}
+	return job{app: app, node: node, action: "comparing the data", exitCode: exitCode, work: func(ctx context.Context) error {
+		report, err := client.PostForm[digest.Report](ctx, node.URL, "api/v1/admin/cluster/digest", url.Values{"start": {*start}, "end": {*end}})
 		if err != nil {
 			return err
 		}
-		printDigest(stdout, report)
 		switch report.Result {
 		case digest.Equal:
 		case digest.Mismatch:
@@ -43,12 +49,12 @@ func runDigest(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		default:
 			code = exitTrouble
 		}
+		if asJSON() {
+			return printJSON(stdout, newDigestJSON(report))
+		}
+		printDigest(stdout, report)
 		return nil
-	})
-	if failed != exitOK {
-		return exitTrouble
-	}
-	return code
+	}}
 }
 
 func printDigest(w io.Writer, r *digest.Report) {

@@ -18,21 +18,21 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func importCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion import", "Import TSDB blocks into a cluster, such as those written by promtool tsdb create-blocks-from or Thanos, or the data directory of a stopped Prometheus. "+
 		"Existing samples are not overwritten. The server must run with --web.enable-admin-api.")
-	base := nodeURLFlag(app)
+	node := addNodeFlags(app)
 	dedup := app.Flag("dedup", "Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples: auto (if the data proves it), always or never.").
 		Default(string(imports.DedupAuto)).Enum(string(imports.DedupAuto), string(imports.DedupAlways), string(imports.DedupNever))
 	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a stopped Prometheus, including its write-ahead log.").Required().ExistingDir()
-	return runCommand(ctx, app, args, stdout, stderr, "importing blocks", func(ctx context.Context) error {
+	return job{app: app, node: node, action: "importing blocks", work: func(ctx context.Context) error {
 		var set importSet
 		defer func() { _ = os.RemoveAll(set.tempDir) }()
 		if err := set.collect(ctx, *dir, stderr); err != nil {
 			return err
 		}
 		m := newProgressMeter(stderr, "sent", set.dirs...)
-		report, err := client.Import(ctx, *base, set.dirs, imports.Dedup(*dedup), func(n int64) {
+		report, err := client.Import(ctx, node.URL, set.dirs, imports.Dedup(*dedup), func(n int64) {
 			m.add(n)
 			if m.done == m.total {
 				fmt.Fprintln(stderr, "verifying the blocks and replicating them to all nodes")
@@ -58,7 +58,7 @@ func runImport(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			return fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.unreadable...))
 		}
 		return nil
-	})
+	}}
 }
 
 // importSet holds the blocks that the import command sends.

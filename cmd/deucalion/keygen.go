@@ -15,10 +15,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-func runKeygen(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func keygenCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion keygen", "Generate a key for --cluster.key-file. All nodes of a cluster share the same key.")
 	file := app.Arg("file", "File to write the key to, with mode 0600. An existing file is not overwritten. Default: standard output.").String()
-	return runCommand(ctx, app, args, stdout, stderr, "writing the key", func(context.Context) error {
+	return job{app: app, action: "writing the key", work: func(context.Context) error {
 		if *file == "" {
 			fmt.Fprintln(stdout, wire.NewKey())
 			return nil
@@ -37,5 +37,5 @@ func runKeygen(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			err = errors.Join(err, os.Remove(*file))
 		}
 		return err
-	})
+	}}
 }

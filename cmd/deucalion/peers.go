@@ -29,16 +29,23 @@ var (
 	catchUpField  = attribute.NewField[snapshots.Progress]("catch_up")
 )
 
-func runPeers(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func peersCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion peers", "List the nodes of a cluster as seen by one of them. This also works without a leader.")
-	base := nodeURLFlag(app)
-	return runCommand(ctx, app, args, stdout, stderr, "listing the nodes", func(ctx context.Context) error {
-		result, err := client.Get[api.ClusterStatus](ctx, *base, "api/v1/cluster", nil)
-		if err == nil {
-			printPeers(stdout, result)
+	node := addNodeFlags(app)
+	asJSON := outputFlag(app)
+	return job{app: app, node: node, action: "listing the nodes", work: func(ctx context.Context) error {
+		result, err := client.Get[api.ClusterStatus](ctx, node.URL, "api/v1/cluster", nil)
+		if err != nil {
+			return err
 		}
-		return err
-	})
+		if asJSON() {
+			printClusterWarnings(stderr, result)
+			return printJSON(stdout, peersJSON(result))
+		}
+		printPeers(stdout, result)
+		printClusterWarnings(stdout, result)
+		return nil
+	}}
 }
 
 func printPeers(w io.Writer, a *api.ClusterStatus) {
@@ -53,6 +60,9 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 	}
 	_ = t.Flush() // A failed write to stdout cannot be reported.
 	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(a.Leader, "unknown"), cmp.Or(a.ClusterID, "unknown"))
+}
+
+func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 	if detail := peers.QuorumOf(a.Nodes).Warning(); detail != "" {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
@@ -92,33 +102,33 @@ func peerNotes(n peers.Status) string {
 	return strings.ReplaceAll(strings.Join(notes, "; "), "\n", " ")
 }
 
-func runTransferLeader(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func transferLeaderCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion transfer-leader", "Transfer leadership to another node. The server must run with --web.enable-admin-api.")
 	id := app.Flag("id", "ID of the new leader, which must be a live voter that has caught up. Default: the best candidate.").String()
-	base := nodeURLFlag(app)
-	return runCommand(ctx, app, args, stdout, stderr, "transferring leadership", func(ctx context.Context) error {
+	node := addNodeFlags(app)
+	return job{app: app, node: node, action: "transferring leadership", work: func(ctx context.Context) error {
 		result, err := client.PostForm[struct {
 			Leader string `json:"leader"`
-		}](ctx, *base, "api/v1/admin/cluster/transfer_leader", url.Values{"id": {*id}})
+		}](ctx, node.URL, "api/v1/admin/cluster/transfer_leader", url.Values{"id": {*id}})
 		if err == nil {
 			fmt.Fprintf(stdout, "node %s is now the leader\n", result.Leader)
 		}
 		return err
-	})
+	}}
 }
 
-func runRemovePeer(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func removePeerCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion remove-peer", "Remove a live or dead node from the cluster, so that it no longer counts toward the quorum. To shrink a cluster, first remove the node and then stop it. "+
 		"A removed node joins again when it is restarted. The server must run with --web.enable-admin-api.")
 	id := app.Flag("id", "ID of the node to remove, as shown by \"deucalion peers\".").Required().String()
-	base := nodeURLFlag(app)
-	return runCommand(ctx, app, args, stdout, stderr, "removing the node", func(ctx context.Context) error {
-		result, err := client.PostForm[cluster.Removal](ctx, *base, "api/v1/admin/cluster/remove_peer", url.Values{"id": {*id}})
+	node := addNodeFlags(app)
+	return job{app: app, node: node, action: "removing the node", work: func(ctx context.Context) error {
+		result, err := client.PostForm[cluster.Removal](ctx, node.URL, "api/v1/admin/cluster/remove_peer", url.Values{"id": {*id}})
 		if err == nil {
 			printRemoval(stdout, *id, result)
 		}
 		return err
-	})
+	}}
 }
 
 func printRemoval(w io.Writer, id string, r *cluster.Removal) {

@@ -20,40 +20,17 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-const quarantineUsage = `usage: deucalion quarantine <command> [<flags>]
-
-Inspect and lift the quarantine of scrapes, rules, queries and writes that were running when nodes crashed.
-The server must run with --web.enable-admin-api.
-
-Commands (each has its own --help):
-  ls    list the quarantined work
-  lift  let quarantined work run again on all nodes
-`
-
-func runQuarantine(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	if len(args) > 0 {
-		switch args[0] {
-		case "ls", "list":
-			return runQuarantineList(ctx, args[1:], stdout, stderr)
-		case "lift":
-			return runQuarantineLift(ctx, args[1:], stdout, stderr)
-		case "-h", "--help":
-			fmt.Fprint(stdout, quarantineUsage)
-			return exitOK
-		}
-		fmt.Fprintf(stderr, "Error: unknown command %q\n", args[0])
-	}
-	fmt.Fprint(stderr, quarantineUsage)
-	return exitUsage
-}
-
-func runQuarantineList(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func quarantineListCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion quarantine ls", "List the quarantined work of a cluster. The server must run with --web.enable-admin-api.")
-	base := nodeURLFlag(app)
-	return runCommand(ctx, app, args, stdout, stderr, "listing the quarantined work", func(ctx context.Context) error {
-		list, err := client.Get[api.QuarantineList](ctx, *base, "api/v1/admin/cluster/quarantine", nil)
+	node := addNodeFlags(app)
+	asJSON := outputFlag(app)
+	return job{app: app, node: node, action: "listing the quarantined work", work: func(ctx context.Context) error {
+		list, err := client.Get[api.QuarantineList](ctx, node.URL, "api/v1/admin/cluster/quarantine", nil)
 		if err != nil {
 			return err
+		}
+		if asJSON() {
+			return printJSON(stdout, quarantinesJSON(list))
 		}
 		if len(list.Work) == 0 {
 			fmt.Fprintln(stdout, "nothing is quarantined")
@@ -66,23 +43,23 @@ func runQuarantineList(ctx context.Context, args []string, stdout, stderr io.Wri
 				cmp.Or(strings.Join(w.OnlyOn, ","), "all"), formatTime(w.Until.UnixMilli()), w.Name)
 		}
 		return t.Flush()
-	})
+	}}
 }
 
-func runQuarantineLift(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func quarantineLiftCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion quarantine lift", "Let quarantined work run again on all nodes. If it did cause the crashes, it can crash two more nodes. "+
 		"The server must run with --web.enable-admin-api.")
 	id := app.Flag("id", "ID of the work, as shown by \"deucalion quarantine ls\".").String()
 	all := app.Flag("all", "Lift every quarantine.").Bool()
-	base := nodeURLFlag(app)
+	node := addNodeFlags(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		if *all == (*id != "") {
 			return errors.New("provide either --id or --all")
 		}
 		return nil
 	})
-	return runCommand(ctx, app, args, stdout, stderr, "lifting the quarantine", func(ctx context.Context) error {
-		lifted, err := client.PostForm[api.QuarantineList](ctx, *base, "api/v1/admin/cluster/quarantine/lift",
+	return job{app: app, node: node, action: "lifting the quarantine", work: func(ctx context.Context) error {
+		lifted, err := client.PostForm[api.QuarantineList](ctx, node.URL, "api/v1/admin/cluster/quarantine/lift",
 			url.Values{"id": {*id}, "all": {strconv.FormatBool(*all)}})
 		if err != nil {
 			return err
@@ -94,5 +71,5 @@ func runQuarantineLift(ctx context.Context, args []string, stdout, stderr io.Wri
 			fmt.Fprintf(stdout, "lifted %s: %s %q\n", w.ID, w.Kind, w.Name)
 		}
 		return nil
-	})
+	}}
 }

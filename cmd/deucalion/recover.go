@@ -33,7 +33,7 @@ type recoverOptions struct {
 	yes, force  bool
 }
 
-func runRecover(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func recoverCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion recover", "Force a new single-node cluster from the data directory of a stopped node, after a permanent loss of quorum. "+
 		"The command shows the state of each directory and asks before it changes anything. Pass all surviving directories, with the one to recover first; the command fails if another has a newer log. "+
 		"Afterwards, start the recovered node as usual, and start the other nodes with empty data directories so that they join it.")
@@ -42,9 +42,9 @@ func runRecover(ctx context.Context, args []string, stdout, stderr io.Writer) in
 	app.Flag("force", "Recover this node even if another has a newer log. The newer entries are lost.").BoolVar(&r.force)
 	app.Flag("expect-index", "Fail if the node's last log index is lower than this. Use the highest index that you have seen on any node. 0 disables the check.").Uint64Var(&r.expectIndex)
 	app.Arg("dir", "Data directory (--storage.tsdb.path) of the node to recover, followed by those of the other surviving nodes.").Required().ExistingDirsVar(&r.dirs)
-	return runCommand(ctx, app, args, stdout, stderr, "recovering the node", func(ctx context.Context) error {
+	return job{app: app, action: "recovering the node", work: func(ctx context.Context) error {
 		return r.run(ctx, os.Stdin, stdout, stderr)
-	})
+	}}
 }
 
 func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr io.Writer) error {

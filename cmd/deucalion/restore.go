@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/backup"
 )
 
-func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func restoreCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion restore", "Fill a new cluster from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to the same bucket. "+
 		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
 	r := &backup.Restore{Logger: commandLogger(stderr), Progress: progress(stderr, "restored")}
@@ -25,8 +25,8 @@ func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) in
 	until := app.Flag("until", "Skip samples after this time (RFC 3339).").String()
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
-	base := nodeURLFlag(app)
-	return runCommand(ctx, app, args, stdout, stderr, "restoring", func(ctx context.Context) (err error) {
+	node := addNodeFlags(app)
+	return job{app: app, node: node, action: "restoring", work: func(ctx context.Context) (err error) {
 		if *until != "" {
 			if r.Until, err = time.Parse(time.RFC3339, *until); err != nil {
 				return fmt.Errorf("--until: %q is not a time such as 2026-12-24T18:00:00Z", *until)
@@ -38,12 +38,12 @@ func runRestore(ctx context.Context, args []string, stdout, stderr io.Writer) in
 		if r.TempDir, err = tempDir(); err != nil {
 			return err
 		}
-		r.To, r.Labels, r.ClusterID = *base, selector().Labels, selector().ClusterID
+		r.To, r.Labels, r.ClusterID = node.URL, selector().Labels, selector().ClusterID
 		if err = r.Run(ctx); err == nil {
 			fmt.Fprintln(stdout, "Restore complete: the restored samples on every node match the source.")
 		}
 		return err
-	})
+	}}
 }
 
 func printRestorePlan(w io.Writer, p backup.Plan) {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"strings"
 
 	"github.com/prometheus/common/promslog"
 	"github.com/prometheus/common/version"
@@ -39,14 +40,25 @@ const (
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	// Release builds set the version with -ldflags.
 	version.Version = cmp.Or(version.Version, devVersion)
-	for _, c := range commands() {
-		if len(args) > 0 && args[0] == c.name {
-			return c.run(ctx, args[1:], stdout, stderr)
+	if len(args) > 0 {
+		switch args[0] {
+		case completeFlag:
+			printCompletions(stdout, args[1:])
+			return exitOK
+		case "--completion-script-bash", "--completion-script-zsh": // as in promtool
+			args = []string{"completion", strings.TrimPrefix(args[0], "--completion-script-")}
 		}
 	}
+	if c, rest := findCommand(args); c.name != "" {
+		return c.run(ctx, rest, stdout, stderr)
+	}
+	return runServer(ctx, args, stdout, stderr)
+}
+
+func runServer(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	opts, code, err := parseFlags(args, stdout, stderr)
 	if err != nil {
-		fmt.Fprintf(stderr, "Error parsing command line arguments: %s\n", err)
+		fmt.Fprintf(stderr, "Error parsing command line arguments: %s\n", commands().usageError(err, args))
 		return exitUsage
 	}
 	if code != nil { // --help or --version

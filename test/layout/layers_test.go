@@ -67,7 +67,7 @@ var tiers = []tier{
 	{5, []string{"api/adminpb api/federate api/internal/* api/remotewrite api/storepb", "api"}},
 	// internal/node is outside server/ because the simulation imports it.
 	{6, []string{"internal/node server/internal/*", "server"}},
-	{7, []string{"cmd/*"}},
+	{7, []string{"cmd/deucalion/internal/*", "cmd/*"}},
 }
 
 // locate returns the tier and the layer of a package, or nil if it is not listed.

@@ -1,0 +1,93 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package connect
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"syscall"
+
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+// Explain adds the likely cause and its remedy to an error from a request to the server. It returns
+// other errors unchanged.
+func (s *Server) Explain(err error) error {
+	var (
+		status  *client.StatusError
+		request *url.Error
+		remedy  string
+	)
+	switch {
+	case errors.As(err, &status):
+		remedy = s.statusRemedy(status)
+	// A command may also call object storage, to which these remedies do not apply.
+	case errors.As(err, &request) && strings.HasPrefix(request.URL, s.URL.Scheme+"://"+s.URL.Host):
+		remedy = s.connectionRemedy(request)
+	}
+	if remedy == "" {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, remedy)
+}
+
+func (s *Server) statusRemedy(e *client.StatusError) string {
+	switch {
+	case e.Code == http.StatusUnauthorized && s.hasLogin():
+		return "the server rejected the credentials: check the user name and password, or the token"
+	case e.Code == http.StatusUnauthorized:
+		return "the server requires credentials: set basic_auth in --http.config.file"
+	case e.Code == http.StatusForbidden:
+		return "use a user or client certificate that has the required role (--http.config.file), or grant the role on the server"
+	case e.Code == http.StatusBadRequest && strings.Contains(e.Message, "HTTP request") && strings.Contains(e.Message, "HTTPS"):
+		return "the server uses TLS: start --url with https://"
+	case e.Code == http.StatusNotFound && strings.Contains(e.Message, "page not found"):
+		return "check that --url is the address of a Deucalion node, including its --web.route-prefix"
+	case strings.Contains(e.Message, "admin APIs disabled"):
+		// The response is that of Prometheus, which does not name the flag.
+		return "start the server with --web.enable-admin-api"
+	}
+	return ""
+}
+
+func (s *Server) connectionRemedy(err *url.Error) string {
+	var (
+		network *net.OpError
+		nested  *url.Error
+	)
+	switch {
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return ""
+	case errors.As(err.Err, &nested):
+		return "check the oauth2 section of --http.config.file, which has its own tls_config"
+	case errors.As(err, &network) && network.Op == "proxyconnect":
+		return "check proxy_url in --http.config.file, or the proxy environment variables"
+	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, new(tls.RecordHeaderError)):
+		return "the server does not use TLS: start --url with http://"
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return "set tls_config.ca_file in --http.config.file to the CA that issued the server's certificate"
+	case errors.As(err, new(x509.HostnameError)):
+		return "use a name from the server's certificate in --url, or set tls_config.server_name in --http.config.file"
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "check that the node is running, and that --url has its HTTP port"
+	case s.responded.Load():
+		return ""
+	case s.certificateRequested.Load() && s.hasCertificate():
+		return "the server rejected the client certificate: check that it has not expired, allows client authentication, " +
+			"and was issued by a CA in the server's client_ca_file"
+	case s.certificateRequested.Load():
+		return "the server requires a client certificate: set tls_config.cert_file and key_file in --http.config.file"
+	case s.URL.Scheme == "http" && (network == nil || network.Op != "dial") && s.cfg.OAuth2 == nil:
+		// A TLS server may close the connection before its error response can be read.
+		return "if the server uses TLS, start --url with https://"
+	}
+	return ""
+}

@@ -1,0 +1,88 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const notShown = "not shown, because it may contain a password"
+
+var (
+	unknownFlag  = regexp.MustCompile(`(?s)^unknown (long|short) flag '(.*)'$`)
+	flagName     = regexp.MustCompile(`^--?[a-zA-Z][a-zA-Z0-9._-]*$`)
+	quotedValues = regexp.MustCompile(`(?s)['"].*['"]`)
+	urlOrLogin   = regexp.MustCompile(`@|://`)
+)
+
+// usageError rewrites an error from kingpin, which quotes the offending argument. That argument may
+// be a URL whose flag was forgotten, or a piece of a password that the shell split at a space.
+func (c command) usageError(err error, args []string) error {
+	message := err.Error()
+	if stray, ok := strings.CutPrefix(message, "unexpected "); ok {
+		return c.strayArgument(stray, args)
+	}
+	if m := unknownFlag.FindStringSubmatch(message); m != nil {
+		if !flagName.MatchString(m[2]) || withinPassword(m[2], args) {
+			return fmt.Errorf("unknown %s flag (%s)", m[1], notShown)
+		}
+		return err
+	}
+	switch {
+	case strings.Contains(message, "arguments file"):
+		return errors.New("an argument that starts with @ must name a readable file of arguments")
+	case !urlOrLogin.MatchString(message):
+		return err
+	}
+	if message = quotedValues.ReplaceAllString(message, "("+notShown+")"); urlOrLogin.MatchString(message) {
+		message = "invalid value (" + notShown + ")"
+	}
+	return errors.New(message)
+}
+
+// withinPassword reports whether the argument that starts with prefix lies between the start of a
+// URL and a later @.
+func withinPassword(prefix string, args []string) bool {
+	i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, prefix) })
+	if i < 0 {
+		return false
+	}
+	name, _, _ := strings.Cut(args[i], "=")
+	return strings.Contains(strings.Join(args[:i], " "), ":") && strings.Contains(name+strings.Join(args[i+1:], " "), "@")
+}
+
+func (c command) strayArgument(stray string, args []string) error {
+	for i, arg := range args {
+		name, value, hasValue := strings.Cut(arg, "=")
+		switch {
+		case i == 0 && arg == stray && len(c.subcommands) > 0:
+			return c.unknownCommand(arg)
+		case arg == stray && slices.ContainsFunc(c.subcommands, func(sub command) bool { return sub.name == arg }):
+			return fmt.Errorf("the command %q must come before all flags", arg)
+		case arg == stray:
+			return fmt.Errorf("unexpected argument at position %d (%s); write flags as --name=value, and quote values with spaces", i+1, notShown)
+		case hasValue && value == stray && flagName.MatchString(name):
+			return fmt.Errorf("%s takes no value; use --%[2]s or --no-%[2]s", name, strings.TrimPrefix(strings.TrimLeft(name, "-"), "no-"))
+		}
+	}
+	return fmt.Errorf("unexpected argument (%s)", notShown)
+}
+
+// unknownCommand returns the error for a word that is not a subcommand of c.
+func (c command) unknownCommand(word string) error {
+	var similar []string
+	for _, sub := range c.subcommands {
+		if len(word) >= 3 && strings.HasPrefix(sub.name, strings.ToLower(word[:3])) {
+			similar = append(similar, fmt.Sprintf("%q", sub.name))
+		}
+	}
+	if len(similar) > 0 {
+		return fmt.Errorf("unknown command; did you mean %s?", strings.Join(similar, " or "))
+	}
+	return fmt.Errorf("unknown command; %q lists the commands", strings.TrimSpace("deucalion help "+c.name))
+}
