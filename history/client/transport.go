@@ -40,7 +40,10 @@ type StatusError struct {
 }
 
 func (e *StatusError) Error() string {
-	return strings.TrimSuffix(fmt.Sprintf("%s returned %s: %s", e.URL, e.Status, e.Message), ": ")
+	if e.Message == "" || e.Message == http.StatusText(e.Code) {
+		return fmt.Sprintf("%s returned %s", e.URL, e.Status)
+	}
+	return fmt.Sprintf("%s returned %s: %s", e.URL, e.Status, strings.TrimSuffix(e.Message, "."))
 }
 
 // ResponseError reads the body of an unsuccessful response and returns a *StatusError.

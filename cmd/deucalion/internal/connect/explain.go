@@ -40,7 +40,11 @@ func (s *Server) Explain(err error) error {
 }
 
 func (s *Server) statusRemedy(e *client.StatusError) string {
-	switch {
+	switch basic := s.cfg.BasicAuth; {
+	case e.Code == http.StatusUnauthorized && basic != nil && basic.Username == "" && basic.UsernameFile == "":
+		return "the user name is empty: set basic_auth.username in --http.config.file"
+	case e.Code == http.StatusUnauthorized && basic != nil && basic.Password == "" && basic.PasswordFile == "":
+		return "the password is empty: set basic_auth.password_file in --http.config.file"
 	case e.Code == http.StatusUnauthorized && s.hasLogin():
 		return "the server rejected the credentials: check the user name and password, or the token"
 	case e.Code == http.StatusUnauthorized:

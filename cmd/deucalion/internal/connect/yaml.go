@@ -23,7 +23,7 @@ var (
 	safeError = regexp.MustCompile(`^(yaml: (line \d+: )?[a-zA-Z0-9 %-]+('[^a-zA-Z0-9]'( or '.')?|<[a-z -]+>)?$|` +
 		`at most one of |exactly one of |authorization |oauth2 |valid signature |if proxy_|if no_proxy |setting header )`)
 	keyError  = regexp.MustCompile(`(?s)^(line \d+): field (.*) (not found|already set) in type \S+$`)
-	typeError = regexp.MustCompile(`(?s)^(line \d+): cannot unmarshal .* into (\S+)$`)
+	typeError = regexp.MustCompile(`(?s)^(line \d+): cannot unmarshal (\S+) (?:.* )?into (\S+)$`)
 	plainKey  = regexp.MustCompile(`^[a-zA-Z][\w.-]*$`)
 	// swallowedSecret matches a secret that YAML takes for a tag, an anchor or a comment.
 	swallowedSecret = regexp.MustCompile(`(?m)^[^#\n]*\b(password|credentials|bearer_token|client_secret): +[!&#][^\s!]\S* *$`)
@@ -127,13 +127,13 @@ func describeFieldError(message, text string) string {
 		return line + ": unknown key; put a space after each colon, and " + quoteAdvice
 	}
 	if m := typeError.FindStringSubmatch(message); m != nil {
-		switch line, want := m[1], m[2]; {
+		switch line, got, want := m[1], m[2], m[3]; {
 		case want == "bool":
 			return line + ": expected true or false"
-		case want == "string", want == "config.Secret":
-			return line + ": expected a string; " + quoteAdvice
 		case strings.HasPrefix(want, "[]"):
 			return line + ": expected a list"
+		case got == "!!seq", got == "!!map":
+			return line + ": a list or mapping is not allowed here; " + quoteAdvice
 		default:
 			return line + `: expected a mapping of the form "key: value"`
 		}

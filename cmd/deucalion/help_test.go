@@ -1,0 +1,76 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestHelpAndVersionCommands(t *testing.T) {
+	overview, _, code := runCLI(t, "help")
+	require.Zero(t, code)
+	eachCommand(commands(), nil, func(path []string, _ command) {
+		require.Contains(t, overview, "deucalion "+path[0])
+		want, _, code := runCLI(t, append(slices.Clone(path), "--help")...)
+		require.Zero(t, code)
+		require.Contains(t, want, "usage: deucalion "+strings.Join(path, " "))
+		got, _, code := runCLI(t, append([]string{"help"}, path...)...)
+		require.Zero(t, code)
+		require.Equal(t, want, got)
+	})
+	want, _, _ := runCLI(t, "--version")
+	got, _, code := runCLI(t, "version")
+	require.Zero(t, code)
+	require.Equal(t, want, got)
+}
+
+func TestCommandsReference(t *testing.T) {
+	page, err := os.ReadFile("../../docs/reference/commands.md")
+	require.NoError(t, err)
+	eachCommand(commands(), nil, func(path []string, c command) {
+		require.Contains(t, string(page), "deucalion "+strings.Join(path, " "))
+		if c.define == nil {
+			return
+		}
+		for _, f := range c.define(io.Discard, io.Discard).app.Model().Flags {
+			require.True(t, f.Hidden || strings.Contains(string(page), "`--"+f.Name), "%s --%s is not documented", path, f.Name)
+		}
+	})
+}
+
+func TestCompletion(t *testing.T) {
+	for line, want := range map[string]string{
+		"re":                                   "recover remove-peer restore",
+		"backup ":                              "list verify delete",
+		"backup --t":                           "--to --temp-dir",
+		"backup --to ":                         "",
+		"backup ls --f":                        "--from",
+		"bucket ":                              "ls verify adopt forget",
+		"help bucket a":                        "adopt",
+		"completion ":                          "bash fish zsh",
+		"peers ":                               "",
+		"peers --url = localhost : 9090 --ht":  "--http.config.file",
+		"peers -o ":                            "text json",
+		"peers --output=j":                     "--output=json",
+		"peers --output =":                     "text json",
+		"peers --output = j":                   "json",
+		"--web.enable-admin-api --cluster.key": "--cluster.key-file --cluster.key-secret",
+		"--vers":                               "--version",
+	} {
+		stdout, stderr, code := runCLI(t, append([]string{completeFlag}, strings.Split(line, " ")...)...)
+		require.Zero(t, code, stderr)
+		require.Equal(t, strings.Fields(want), strings.Fields(stdout), line)
+	}
+	for _, args := range [][]string{{"completion", "bash"}, {"completion", "zsh"}, {"completion", "fish"}, {"--completion-script-bash"}} {
+		stdout, _, code := runCLI(t, args...)
+		require.Zero(t, code)
+		require.Contains(t, stdout, completeFlag)
+	}
+}
