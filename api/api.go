@@ -110,6 +110,7 @@ type Config struct {
 	Write     remotewrite.Options
 	Admin     AdminOptions
 	Lifecycle LifecycleOptions
+	Access    AccessOptions
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -128,12 +129,15 @@ type API struct {
 	exports    *promgate.Gate // limits concurrent block exports, which use disk space
 	metrics    *metrics
 	prometheus *v1.API
+	paths      []string // the patterns of all routes, which tests compare with the table of roles
 }
 
 // New returns the handler for all HTTP requests, including gRPC calls over HTTP/2. It registers
 // metrics and the handlers for requests from other nodes. It starts no goroutines, except as
 // described for remotewrite.Handler.OTLP.
-func New(cfg Config) (http.Handler, error) {
+func New(cfg Config) (http.Handler, error) { return newAPI(cfg).handler() }
+
+func newAPI(cfg Config) *API {
 	a := &API{
 		cfg:       cfg,
 		id:        cfg.Cluster.ID(),
@@ -146,14 +150,18 @@ func New(cfg Config) (http.Handler, error) {
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
 	a.prometheus.InstallCodec(preallocatingCodec{})
+	return a
+}
+
+func (a *API) handler() (http.Handler, error) {
 	routes, err := a.routes()
 	if err != nil {
 		return nil, err
 	}
 	local := route.New()
 	a.prometheus.Register(local)
-	cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
-	return a.recoverPanics(a.withTracing(a.rejectCrossOrigin(a.parseForms(a.withGRPC(a.newGRPC(), routes))))), nil
+	a.cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
+	return a.recoverPanics(a.authorize(a.withTracing(a.rejectCrossOrigin(a.parseForms(a.withGRPC(a.newGRPC(), routes)))))), nil
 }
 
 // SiteOptions configures the URLs of the server and which web origins may access it.

@@ -71,6 +71,7 @@ type nodeStatus struct {
 	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
+	RolesHash           *reported[string]                     `json:"roles_hash,omitempty"`
 	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
 	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
 	ScrapeState         *reported[scrapeState]                `json:"scrape_state,omitempty"`
@@ -169,6 +170,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "memory", &node.Memory)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)
+	decodeAttribute(d, "roles_hash", &node.RolesHash)
 	decodeAttribute(d, "rules_hash", &node.RulesHash)
 	decodeAttribute(d, "scrape", &node.Scraping)
 	decodeAttribute(d, "scrape_state", &node.ScrapeState)

@@ -12,7 +12,7 @@ import (
 
 // debugRoutes registers the profiling endpoints. It strips the route prefix, because net/http/pprof
 // inspects the path.
-func (a *API) debugRoutes(mux *http.ServeMux, prefix string) {
+func (a *API) debugRoutes(mux router, prefix string) {
 	handle := func(path string, h http.Handler) {
 		for _, method := range []string{"GET ", "POST "} {
 			mux.Handle(method+prefix+"/debug/"+path, http.StripPrefix(prefix, h))

@@ -64,12 +64,16 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 		s.ServeHTTP(w, r)
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+		if isGRPC(r) {
 			calls(w, r)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+func isGRPC(r *http.Request) bool {
+	return r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
 }
 
 // Register the compressor that Thanos Query uses with --grpc-compression=snappy. gRPC's compressor

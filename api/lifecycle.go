@@ -23,7 +23,7 @@ type LifecycleOptions struct {
 type lifecycle struct{ *API }
 
 // routes registers /-/reload and /-/quit. They respond with 403 unless they are enabled.
-func (a lifecycle) routes(mux *http.ServeMux, prefix string) {
+func (a lifecycle) routes(mux router, prefix string) {
 	for name, h := range map[string]http.HandlerFunc{"/-/reload": a.reload, "/-/quit": a.quit()} {
 		if !a.cfg.Lifecycle.Enable {
 			h = func(w http.ResponseWriter, _ *http.Request) {

@@ -18,6 +18,8 @@ type metrics struct {
 	requests *prometheus.CounterVec
 	duration *prometheus.HistogramVec
 	size     *prometheus.HistogramVec
+
+	unauthenticated, forbidden prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer, c Cluster) *metrics {
@@ -41,6 +43,11 @@ func newMetrics(reg prometheus.Registerer, c Cluster) *metrics {
 			Buckets: prometheus.ExponentialBuckets(100, 10, 8),
 		}, []string{"handler"}),
 	}
+	denied := f.NewCounterVec(prometheus.CounterOpts{
+		Name: "deucalion_web_requests_denied_total",
+		Help: "Total number of HTTP and gRPC requests denied because of a missing or wrong password (reason unauthenticated) or a missing role (reason forbidden).",
+	}, []string{"reason"})
+	m.unauthenticated, m.forbidden = denied.WithLabelValues("unauthenticated"), denied.WithLabelValues("forbidden")
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "prometheus_ready",
 		Help: "Whether this node is ready to receive requests.",

@@ -286,6 +286,7 @@
                                                 timeout_ns: {type: integer, description: The remote_timeout of the endpoint.}
                                                 relabeling: {type: string, description: Hash of the write_relabel_configs of the endpoint.}
                                           repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
+                                          roles_hash: {type: string, description: Hash of the roles that the node enforces. Absent without --web.roles.file. It should be the same on all nodes.}
                                           rules_hash: {type: string, description: Hash of the rules that the node has loaded. It should be the same on all nodes.}
                                           scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
                                           scrape_state:

@@ -40,7 +40,7 @@ var pagePaths = [...]string{
 // pages serves the web UI and the console templates.
 type pages struct{ *API }
 
-func (a pages) routes(mux *http.ServeMux, prefix string) {
+func (a pages) routes(mux router, prefix string) {
 	handle := func(path, name string, h http.HandlerFunc) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, h))
 	}

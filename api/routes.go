@@ -26,12 +26,27 @@ var readRoutes = []string{
 	"/search/metric_names", "/search/label_names", "/search/label_values", "/query_cost", "/query_range_cost",
 }
 
+// router registers handlers and records their paths, which http.ServeMux cannot list.
+type router struct {
+	mux   *http.ServeMux
+	base  string // the part of the path that is stripped before mux sees a request
+	paths *[]string
+}
+
+func (a *API) newRouter(base string) router { return router{http.NewServeMux(), base, &a.paths} }
+
+// Handle registers h for a pattern of http.ServeMux. The path also needs a role in package access.
+func (r router) Handle(pattern string, h http.Handler) {
+	*r.paths = append(*r.paths, r.base+pattern[strings.Index(pattern, "/"):])
+	r.mux.Handle(pattern, h)
+}
+
 // routes returns the router for all HTTP endpoints. A pattern with a method is more specific than
 // the catch-all pattern of Prometheus's router. This package's handlers therefore serve their own
 // methods, and Prometheus's router serves the rest (405, or 204 with CORS headers for OPTIONS).
 func (a *API) routes() (http.Handler, error) {
 	prefix := a.cfg.Site.prefix()
-	mux := http.NewServeMux()
+	mux := a.newRouter("")
 	a.rootRoutes(mux, prefix)
 	a.dataRoutes(mux, prefix)
 	pages{a}.routes(mux, prefix)
@@ -42,6 +57,7 @@ func (a *API) routes() (http.Handler, error) {
 	})
 
 	stock := route.New().WithInstrumentation(func(name string, h http.HandlerFunc) http.HandlerFunc {
+		a.paths = append(a.paths, prefix+"/api/v1"+name)
 		if slices.Contains(readRoutes, name) {
 			h = a.read("/api/v1"+name, h)
 		}
@@ -58,15 +74,15 @@ func (a *API) routes() (http.Handler, error) {
 	})
 	a.prometheus.Register(stock)
 
-	v1 := http.NewServeMux()
-	v1.Handle("/", stock)
-	mux.Handle(prefix+"/api/v1/", exposeHeaders(withPath(http.StripPrefix(prefix+"/api/v1", v1))))
-	return handleOptions(mux), a.ownRoutes(v1)
+	v1 := a.newRouter(prefix + "/api/v1")
+	v1.mux.Handle("/", stock)
+	mux.mux.Handle(prefix+"/api/v1/", exposeHeaders(withPath(http.StripPrefix(prefix+"/api/v1", v1.mux))))
+	return handleOptions(mux.mux), a.ownRoutes(v1)
 }
 
 // ownRoutes registers the /api/v1 endpoints that Prometheus lacks or that need a cluster-aware
 // implementation.
-func (a *API) ownRoutes(mux *http.ServeMux) error {
+func (a *API) ownRoutes(mux router) error {
 	handle := func(methods, path string, h http.HandlerFunc) {
 		h = a.metrics.instrument("/api/v1"+path, h)
 		for method := range strings.SplitSeq(methods, " ") {
@@ -87,7 +103,7 @@ func (a *API) ownRoutes(mux *http.ServeMux) error {
 }
 
 // rootRoutes registers the version, health, readiness and metrics endpoints.
-func (a *API) rootRoutes(mux *http.ServeMux, prefix string) {
+func (a *API) rootRoutes(mux router, prefix string) {
 	handle := func(path string, h http.HandlerFunc) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(path, h))
 	}
@@ -99,7 +115,7 @@ func (a *API) rootRoutes(mux *http.ServeMux, prefix string) {
 }
 
 // dataRoutes registers the endpoints outside /api/v1 that read stored data.
-func (a *API) dataRoutes(mux *http.ServeMux, prefix string) {
+func (a *API) dataRoutes(mux router, prefix string) {
 	handle := func(path, name string, h http.Handler) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
@@ -129,8 +145,11 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 		Logger:        a.logger.With("component", "remote write"),
 		Registerer:    a.cfg.Registerer,
 	})
-	handle("POST", "/write", a.whenReady(write.ServeHTTP))
-	if !a.cfg.Write.EnableOTLP { // Prometheus's handler responds with instructions for enabling it.
+	// For a disabled receiver, Prometheus's handler responds with instructions for enabling it.
+	if !a.cfg.Write.DisableRemoteWrite {
+		handle("POST", "/write", a.whenReady(write.ServeHTTP))
+	}
+	if !a.cfg.Write.EnableOTLP {
 		return nil
 	}
 	otlp, err := write.OTLP()

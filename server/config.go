@@ -68,6 +68,8 @@ type WebConfig struct {
 	ListenAddresses []string
 	// ConfigFile is the path of the exporter-toolkit file for TLS and basic authentication, or "".
 	ConfigFile string
+	// RolesFile is the path of the file that assigns roles to callers. "" disables roles.
+	RolesFile string
 	// ExternalURL is the URL under which users reach the node. If it is empty, it is derived from
 	// the host name and the first listen address.
 	ExternalURL string

@@ -5,6 +5,7 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -82,10 +83,16 @@ func watchLastPod(env node.Env, pods *statefulset.Set, repl *node.Replication, a
 // askQuorum returns a function that asks another pod whether it has a quorum. It asks on both
 // ports, because a network policy may block only the cluster port. readyPath is the path of the
 // readiness check, which reports the true state to all clients but the kubelet.
-func askQuorum(calls *wire.RPC, httpAddr, clusterAddr, readyPath string) statefulset.AskQuorum {
+func askQuorum(calls *wire.RPC, httpAddr, clusterAddr, readyPath string, useTLS bool) statefulset.AskQuorum {
 	_, httpPort, _ := net.SplitHostPort(httpAddr)
 	_, clusterPort, _ := net.SplitHostPort(clusterAddr)
-	transport := &http.Transport{DisableKeepAlives: true}
+	// Like the kubelet, the check sends no credentials and does not verify the certificate, which is
+	// not issued for the pod's address.
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	scheme := "http://"
+	if useTLS {
+		scheme = "https://"
+	}
 	return func(ctx context.Context, ip string) (bool, error) {
 		pollCtx, cancel := context.WithTimeout(ctx, peers.StaleAfter) // Leaves time for the other port.
 		defer cancel()
@@ -93,7 +100,7 @@ func askQuorum(calls *wire.RPC, httpAddr, clusterAddr, readyPath string) statefu
 		if pollErr == nil {
 			return report.Hears != "", nil
 		}
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(ip, httpPort)+readyPath, http.NoBody)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+net.JoinHostPort(ip, httpPort)+readyPath, http.NoBody)
 		if err != nil {
 			return false, err
 		}
@@ -103,7 +110,7 @@ func askQuorum(calls *wire.RPC, httpAddr, clusterAddr, readyPath string) statefu
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusServiceUnavailable {
-			return false, fmt.Errorf("readiness check: %s", resp.Status) // It requires TLS or a password.
+			return false, fmt.Errorf("readiness check: %s", resp.Status) // It requires a password.
 		}
 		return resp.StatusCode == http.StatusOK, nil
 	}

@@ -39,6 +39,8 @@ type reloader struct {
 	clusterLabels func(own labels.Labels) labels.Labels
 	// applySettings submits this node's values for the cluster-wide settings to the leader.
 	applySettings func(context.Context) error
+	// reloadRoles reloads the roles file.
+	reloadRoles func() error
 
 	watching sync.WaitGroup // tracks the goroutine of startWatching
 
@@ -68,6 +70,7 @@ func newReloader(loader configLoader, initial *configuration, n *notifications.N
 	}
 	r := &reloader{
 		loader: loader, notifications: n, logger: logger,
+		reloadRoles:     func() error { return nil },
 		lastSuccessful:  gauge("prometheus_config_last_reload_successful", "Whether the last configuration reload attempt was successful."),
 		lastSuccessTime: gauge("prometheus_config_last_reload_success_timestamp_seconds", "Timestamp of the last successful configuration reload."),
 		hashInfo: f.NewGaugeVec(prometheus.GaugeOpts{
@@ -114,7 +117,13 @@ func (r *reloader) applyInitial() error {
 // reload loads and applies the configuration file. If loading fails, the old configuration stays in
 // effect. If a subscriber rejects the new configuration, only that subscriber keeps the old one, as
 // in Prometheus. If reload returns nil, the new configuration is fully in effect.
+//
+// The roles file is reloaded independently, so that an error in one file does not block the other.
 func (r *reloader) reload() error {
+	return errors.Join(r.reloadRoles(), r.reloadConfig())
+}
+
+func (r *reloader) reloadConfig() error {
 	r.mu.Lock()
 	err := r.reloadLocked()
 	r.mu.Unlock()
@@ -223,6 +232,6 @@ func (r *reloader) reloadIfChanged() {
 	r.mu.Unlock()
 	if changed {
 		r.logger.Info("Configuration file change detected, reloading the configuration")
-		_ = r.reload() // reload logs the error.
+		_ = r.reloadConfig() // reloadConfig logs the error.
 	}
 }

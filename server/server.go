@@ -48,6 +48,7 @@ type Server struct {
 	features      features.Collector           // served at /api/v1/features
 	notifications *notifications.Notifications // served at /api/v1/notifications
 	reloader      *reloader
+	roles         *rolesFile
 
 	// The components, in the order in which start creates them.
 	activity    *node.Activity
@@ -83,9 +84,13 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.roles, err = openRolesFile(cfg.Web, s.logger, cfg.Registry); err != nil {
+		return nil, err
+	}
 	registerProcessMetrics(cfg.Registry)
 	s.notifications = notifications.NewNotifications(cfg.Web.MaxNotificationSubscribers, cfg.Registry)
 	s.reloader = newReloader(loader, initial, s.notifications, s.logger, cfg.Registry)
+	s.reloader.reloadRoles = s.roles.reload
 	return s, nil
 }
 

@@ -53,6 +53,7 @@ func (s *Server) start() (err error) {
 		return err
 	}
 	s.reloader.setCluster(s.replication.Cluster)
+	s.roles.start(env, s.replication.Cluster)
 	s.quarantine = node.StartQuarantine(env, s.replication.Cluster, s.activity)
 
 	// Query path.

@@ -86,7 +86,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Status.Island = repl.Island.Notice
 	readyPath := path.Join("/", cmp.Or(c.Site.RoutePrefix, c.Site.ExternalURL.Path), "-/ready")
 	c.Status.LastPod = watchLastPod(env, pods, repl,
-		askQuorum(repl.Cluster.Calls(), s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath))
+		askQuorum(repl.Cluster.Calls(), s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()))
 	if pods != nil {
 		c.Status.PassProbe = probeOverride(pods, repl.Cluster, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
 	}
@@ -97,6 +97,9 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	}
 	if s.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
 		c.Admin.Bucket = s.longTerm.Admin
+	}
+	if s.roles.path != "" {
+		c.Access.Policy = s.roles.policy.Load
 	}
 	c.Lifecycle.Reload = s.reloader.reload
 	c.Lifecycle.Quit = func() { close(s.quit) }

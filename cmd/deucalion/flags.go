@@ -38,9 +38,10 @@ type options struct {
 	access  clusterAccess
 	ignored ignoredFlags
 
-	featureList     []string
-	logSegmentBytes units.Base2Bytes
-	log             promslog.Config
+	featureList         []string
+	remoteWriteReceiver bool
+	logSegmentBytes     units.Base2Bytes
+	log                 promslog.Config
 	// logLevel is the value of --log.level. The level in log also follows the configuration file.
 	logLevel string
 
@@ -64,6 +65,7 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 		return nil, nil, err
 	}
 	o.logLevel = o.log.Level.String()
+	o.server.Web.API.Write.DisableRemoteWrite = !o.remoteWriteReceiver
 	o.server.File.Optional = !o.configFileSet
 	o.server.Cluster.ScaleMinFree = !o.minFreeSet
 	o.server.Cluster.KeySecret = o.access.keySecret
@@ -111,8 +113,8 @@ func (o *options) webFlags(app *kingpin.Application) {
 		Default(".*").StringVar(&o.server.Web.CORSOrigin)
 	app.Flag("web.enable-admin-api", "Enable API endpoints for admin control actions.").
 		Default("false").BoolVar(&o.server.Web.API.Admin.Enable)
-	app.Flag("web.enable-remote-write-receiver", "Accepted for compatibility. The remote write receiver is always enabled.").
-		Default("true").Bool()
+	app.Flag("web.enable-remote-write-receiver", "Enable API endpoint accepting remote write requests. Unlike in Prometheus, it is enabled by default; --no-web.enable-remote-write-receiver disables it.").
+		Default("true").BoolVar(&o.remoteWriteReceiver)
 	all := remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	app.Flag("web.remote-write-receiver.accepted-protobuf-messages", fmt.Sprintf("List of the remote write protobuf messages to accept when receiving the remote writes. Supported values: %v", all.String())).
 		Default(all.Strings()...).SetValue(&messageTypes{&o.server.Web.API.Write.Accept})
@@ -206,6 +208,10 @@ func (o *options) tuningFlags(app *kingpin.Application) {
 func (o *options) webHandlerFlags(app *kingpin.Application) {
 	app.Flag("web.config.file", "[EXPERIMENTAL] Path to configuration file that can enable TLS or authentication.").
 		Default("").StringVar(&o.server.Web.ConfigFile)
+	app.Flag("web.roles.file", "Path to a YAML file that assigns the roles read, write, backup and admin to users and client certificates. Requests that it does not allow are denied. Changes are applied without a restart. Must be the same on all nodes.").
+		PlaceHolder("<file-path>").StringVar(&o.server.Web.RolesFile)
+	app.Flag("web.public-health-checks", "Serve /-/healthy and /-/ready without a password, for load balancers and Kubernetes probes.").
+		Default("false").BoolVar(&o.server.Web.API.Access.PublicHealthChecks)
 	app.Flag("web.max-notifications-subscribers", "Limits the maximum number of subscribers that can concurrently receive live notifications. If the limit is reached, new subscription requests will be denied until existing connections close.").
 		Default("16").IntVar(&o.server.Web.MaxNotificationSubscribers)
 	app.Flag("web.route-prefix", "Prefix for the internal routes of web endpoints. Defaults to path of --web.external-url.").

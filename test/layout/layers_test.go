@@ -27,7 +27,7 @@ type tier struct {
 var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
-		"internal/attribute internal/drift internal/kv internal/prompatch",
+		"internal/access internal/attribute internal/drift internal/kv internal/prompatch",
 		"internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/split internal/query/syntax",
 		"internal/fitness internal/query/admission",
 	}},

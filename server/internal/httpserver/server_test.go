@@ -12,6 +12,6 @@ import (
 )
 
 func TestMissingWebConfig(t *testing.T) {
-	_, err := readWebConfig(filepath.Join(t.TempDir(), "absent.yml"))
+	_, err := openWebConfig(filepath.Join(t.TempDir(), "absent.yml"))
 	require.ErrorIs(t, err, os.ErrNotExist)
 }

@@ -1,0 +1,161 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/prometheus/util/httputil"
+	"google.golang.org/grpc/codes"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/access"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+)
+
+// maxLoggedText limits each value that a client can put into the log.
+const maxLoggedText = 1024
+
+// AccessOptions configures authorization. The caller of a request is taken from its context.
+type AccessOptions struct {
+	// Policy returns the current roles, which must not be nil. If Policy itself is nil, every caller
+	// that passes authentication may use all endpoints.
+	Policy func() *access.Policy
+	// PublicHealthChecks serves /-/healthy and /-/ready without a password.
+	PublicHealthChecks bool
+}
+
+// authorize enforces passwords and roles, and logs admin calls. It must be the first handler to see
+// a request, so that nothing reads the body of a denied one. Requests that are then forwarded to
+// other nodes use the cluster port, and are not authorized again.
+func (a *API) authorize(next http.Handler) http.Handler {
+	prefix := a.cfg.Site.prefix()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		rule, listed := ruleFor(r, prefix)
+		caller := access.CallerFrom(r.Context())
+		code := a.cfg.Access.decide(caller, rule, listed)
+		if rule.Audit {
+			a.logAdminCall(r, caller, code)
+		}
+		switch code {
+		case http.StatusOK:
+			next.ServeHTTP(w, r)
+		case http.StatusNotFound:
+			http.NotFound(w, r)
+		case http.StatusUnauthorized:
+			a.metrics.unauthenticated.Inc()
+			w.Header().Set("WWW-Authenticate", "Basic")
+			http.Error(w, http.StatusText(code), code)
+		default:
+			a.metrics.forbidden.Inc()
+			a.forbid(w, r, fmt.Errorf("permission denied: %s does not have the role %s in --web.roles.file of node %s",
+				caller, strings.Join(rule.Roles.Names(), " or "), a.id))
+		}
+	})
+}
+
+func ruleFor(r *http.Request, prefix string) (_ access.Rule, listed bool) {
+	if isGRPC(r) {
+		return access.ForMethod(r.URL.Path)
+	}
+	path, ok := strings.CutPrefix(r.URL.Path, prefix)
+	switch {
+	case r.URL.Path == "/" || r.URL.Path == prefix: // Both redirect to the web UI.
+		path = "/"
+	case !ok:
+		path = ""
+	}
+	return access.ForPath(path)
+}
+
+// decide returns 200 if caller may use an endpoint, and otherwise the status of the response.
+func (o *AccessOptions) decide(caller access.Caller, rule access.Rule, listed bool) int {
+	missing := caller.Password == access.PasswordMissing
+	switch {
+	case rule.HealthCheck && o.PublicHealthChecks:
+		return http.StatusOK
+	case caller.Password == access.PasswordWrong, missing && o.Policy == nil:
+		return http.StatusUnauthorized
+	case o.Policy == nil:
+		return http.StatusOK
+	}
+	roles, byCertificate := o.Policy().Roles(caller)
+	switch {
+	case roles.Allow(rule.Roles), rule.HealthCheck && (!missing || roles != 0 || byCertificate):
+		return http.StatusOK
+	case !listed && roles.Allow(access.Read):
+		// Clients probe for optional endpoints, and would report 403 as a failure.
+		return http.StatusNotFound
+	case missing && !byCertificate: // The challenge makes a browser ask for the password.
+		return http.StatusUnauthorized
+	}
+	return http.StatusForbidden
+}
+
+// forbiddenPage replaces the web UI for a caller that may not load it.
+const forbiddenPage = `<!DOCTYPE html>
+<html lang="en"><meta charset="utf-8"><title>Permission denied</title>
+<h1>Permission denied</h1><p>%s.</p><p>Sign in as another user, or ask an administrator for the role.</p></html>
+`
+
+// forbid sends err in the format that the client expects.
+func (a *API) forbid(w http.ResponseWriter, r *http.Request, err error) {
+	switch {
+	case isGRPC(r): // A response without a body carries the gRPC status in its header.
+		w.Header().Set("Content-Type", "application/grpc")
+		w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.PermissionDenied)))
+		w.Header().Set("Grpc-Message", url.PathEscape(err.Error()))
+	case r.Method == http.MethodGet && strings.HasPrefix(r.Header.Get("Accept"), "text/html"):
+		w.Header().Set("Content-Type", "text/html; charset=utf-8")
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprintf(w, forbiddenPage, html.EscapeString(err.Error()))
+	default:
+		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
+		respondError(w, apiError{error: err, code: http.StatusForbidden})
+	}
+}
+
+// logAdminCall logs a call before it runs, so that the line exists even if the call takes hours or
+// crashes the node.
+func (a *API) logAdminCall(r *http.Request, caller access.Caller, code int) {
+	clip := func(s string) string { return s[:min(len(s), maxLoggedText)] }
+	attrs := []any{"caller", caller.String(), "method", clip(r.Method), "path", r.URL.Path, "client", r.RemoteAddr}
+	if r.URL.RawQuery != "" {
+		attrs = append(attrs, "query", clip(r.URL.RawQuery))
+	}
+	// The nearest proxy adds the last value. A client can forge the others.
+	if proxied := r.Header.Values("X-Forwarded-For"); len(proxied) > 0 {
+		attrs = append(attrs, "forwarded_for", clip(proxied[len(proxied)-1]))
+	}
+	if code == http.StatusOK {
+		a.logger.Info("Admin call received", attrs...)
+	} else {
+		a.logger.Warn("Admin call denied", append(attrs, "status", code)...)
+	}
+}
+
+// rolesHashField is published by package server on the nodes that have a roles file.
+var rolesHashField = attribute.NewField[string]("roles_hash")
+
+// rolesWarning returns a warning if the reachable members enforce different roles, and otherwise "".
+func rolesWarning(members []peers.Status) string {
+	var each []string
+	distinct := map[string]bool{}
+	for _, m := range members {
+		if m.Role != peers.RoleUnreachable {
+			hash := rolesHashField.Get(m).Or("no roles")
+			distinct[hash] = true
+			each = append(each, m.ID+": "+hash)
+		}
+	}
+	if len(distinct) < 2 {
+		return ""
+	}
+	return fmt.Sprintf("the nodes enforce different roles (%s); give all nodes the same --web.roles.file", strings.Join(each, ", "))
+}

@@ -1,0 +1,169 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package access
+
+import (
+	"iter"
+	"maps"
+	"strings"
+)
+
+// Rule describes who may call an endpoint.
+type Rule struct {
+	// Roles lists the accepted roles besides Admin. Any one of them is sufficient.
+	Roles Roles
+	// HealthCheck marks an endpoint that needs no role.
+	HealthCheck bool
+	// Audit marks an endpoint whose calls are logged.
+	Audit bool
+}
+
+var (
+	health       = Rule{HealthCheck: true}
+	read         = Rule{Roles: Read}
+	readOrBackup = Rule{Roles: Read | Backup}
+	write        = Rule{Roles: Write}
+	backup       = Rule{Roles: Backup, Audit: true}
+	admin        = Rule{Roles: Admin, Audit: true}
+	// Profiles can expose the command line. They are not logged, because profilers poll them.
+	profiling = Rule{Roles: Admin}
+)
+
+// routes has the rule of every HTTP path, without the route prefix, for all HTTP methods. A *
+// stands for any text. TestEveryRouteHasARole compares the table with the routers.
+var routes = map[string]Rule{
+	"/-/healthy": health,
+	"/-/ready":   health,
+	"/-/quit":    admin,
+	"/-/reload":  admin,
+	"/debug/*":   profiling,
+	"/federate":  read,
+	"/metrics":   read,
+	"/version":   read,
+
+	"/":                       read,
+	"/alertmanager-discovery": read,
+	"/alerts":                 read,
+	"/assets/*":               read,
+	"/cluster":                read,
+	"/config":                 read,
+	"/consoles/*":             read,
+	"/explore":                read,
+	"/flags":                  read,
+	"/graph":                  read,
+	"/query":                  read,
+	"/rules":                  read,
+	"/service-discovery":      read,
+	"/status":                 read,
+	"/targets":                read,
+	"/tsdb-status":            read,
+	"/user/*":                 read,
+
+	"/api/v1/alertmanagers":         read,
+	"/api/v1/alerts":                read,
+	"/api/v1/cluster":               read,
+	"/api/v1/features":              read,
+	"/api/v1/format_query":          read,
+	"/api/v1/label/*/values":        read,
+	"/api/v1/labels":                read,
+	"/api/v1/metadata":              readOrBackup,
+	"/api/v1/notifications":         read,
+	"/api/v1/notifications/live":    read,
+	"/api/v1/openapi.yaml":          read,
+	"/api/v1/parse_query":           read,
+	"/api/v1/query":                 read,
+	"/api/v1/query_cost":            read,
+	"/api/v1/query_exemplars":       readOrBackup,
+	"/api/v1/query_range":           read,
+	"/api/v1/query_range_cost":      read,
+	"/api/v1/read":                  read,
+	"/api/v1/rules":                 read,
+	"/api/v1/scrape_pools":          read,
+	"/api/v1/scrape_pools/config":   read,
+	"/api/v1/search/label_names":    read,
+	"/api/v1/search/label_values":   read,
+	"/api/v1/search/metric_names":   read,
+	"/api/v1/series":                read,
+	"/api/v1/status/buildinfo":      read,
+	"/api/v1/status/config":         read,
+	"/api/v1/status/flags":          read,
+	"/api/v1/status/runtimeinfo":    read,
+	"/api/v1/status/self_metrics":   read,
+	"/api/v1/status/tsdb":           read,
+	"/api/v1/status/tsdb/blocks":    read,
+	"/api/v1/status/walreplay":      read,
+	"/api/v1/targets":               read,
+	"/api/v1/targets/metadata":      read,
+	"/api/v1/targets/relabel_steps": read,
+
+	"/api/v1/otlp/v1/metrics": write,
+	"/api/v1/write":           write,
+
+	"/api/v1/admin/tsdb/export":     backup,
+	"/api/v1/admin/tsdb/partitions": backup,
+
+	"/api/v1/admin/bucket/adopt":            admin,
+	"/api/v1/admin/bucket/blocks":           admin,
+	"/api/v1/admin/bucket/forget":           admin,
+	"/api/v1/admin/bucket/verify":           admin,
+	"/api/v1/admin/cluster/digest":          admin,
+	"/api/v1/admin/cluster/quarantine":      admin,
+	"/api/v1/admin/cluster/quarantine/lift": admin,
+	"/api/v1/admin/cluster/remove_peer":     admin,
+	"/api/v1/admin/cluster/transfer_leader": admin,
+	"/api/v1/admin/tsdb/clean_tombstones":   admin,
+	"/api/v1/admin/tsdb/delete_series":      admin,
+	"/api/v1/admin/tsdb/import":             admin,
+	"/api/v1/admin/tsdb/snapshot":           admin, // Snapshots can fill the disks of all nodes.
+	"/api/v2/admin/tsdb/clean_tombstones":   admin,
+	"/api/v2/admin/tsdb/delete_series":      admin,
+	"/api/v2/admin/tsdb/snapshot":           admin,
+}
+
+// methods has the rule of every gRPC method.
+var methods = map[string]Rule{
+	"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      read,
+	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": read,
+
+	"/thanos.Store/LabelNames":  read,
+	"/thanos.Store/LabelValues": read,
+	"/thanos.Store/Series":      read,
+	"/thanos.info.Info/Info":    read,
+
+	"/prometheus.Admin/DeleteSeries":        admin,
+	"/prometheus.Admin/TSDBCleanTombstones": admin,
+	"/prometheus.Admin/TSDBSnapshot":        admin,
+}
+
+// Routes returns the paths in the table, in which a * stands for any text.
+func Routes() iter.Seq[string] { return maps.Keys(routes) }
+
+// Methods returns the full names of the gRPC methods in the table.
+func Methods() iter.Seq[string] { return maps.Keys(methods) }
+
+// ForPath returns the rule of a decoded path without the route prefix. If the table does not list
+// the path, the rule accepts only Admin.
+//
+// A path such as /user/../-/quit gets the rule of /user/*. That is safe, because the routers
+// redirect a path that is not clean instead of serving it.
+func ForPath(path string) (_ Rule, listed bool) {
+	if rule, ok := routes[path]; ok {
+		return rule, true
+	}
+	for pattern, rule := range routes {
+		before, after, ok := strings.Cut(pattern, "*")
+		if ok && strings.HasPrefix(path, before) && strings.HasSuffix(path[len(before):], after) {
+			return rule, true
+		}
+	}
+	return Rule{Roles: Admin}, false
+}
+
+// ForMethod is like ForPath, for the full name of a gRPC method.
+func ForMethod(name string) (_ Rule, listed bool) {
+	if rule, ok := methods[name]; ok {
+		return rule, true
+	}
+	return Rule{Roles: Admin}, false
+}

@@ -1,0 +1,148 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/deucaliondb/deucalion/internal/access"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/server/internal/httpserver"
+)
+
+// rolesPollInterval is the time between checks of the roles file for changes.
+const rolesPollInterval = time.Second
+
+var rolesHashField = attribute.NewField[string]("roles_hash")
+
+// rolesFile holds the policy from --web.roles.file. A file that cannot be loaded leaves the previous
+// policy in effect. Safe for concurrent use.
+type rolesFile struct {
+	path      string // "" if roles are not enforced
+	webConfig string // path of the file that defines the users and the client CA
+	logger    *slog.Logger
+
+	policy         atomic.Pointer[access.Policy] // nil only if path is ""
+	lastSuccessful prometheus.Gauge
+	hashInfo       *prometheus.GaugeVec
+
+	mu     sync.Mutex // protects the fields below, and serializes reloads
+	loaded fileState  // the state at the last reload, successful or not
+	polled fileState  // the state at the last poll
+}
+
+// fileState is the result of reading a file, in comparable form.
+type fileState struct{ text, err string }
+
+// openRolesFile loads the roles file, if cfg names one.
+func openRolesFile(cfg WebConfig, logger *slog.Logger, reg prometheus.Registerer) (*rolesFile, error) {
+	f := &rolesFile{
+		path: cfg.RolesFile, webConfig: cfg.ConfigFile, logger: logger,
+		lastSuccessful: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
+			Name: "deucalion_web_roles_last_reload_successful",
+			Help: "Whether the last attempt to load --web.roles.file was successful. If not, the previous roles stay in effect.",
+		}),
+		hashInfo: promauto.With(reg).NewGaugeVec(prometheus.GaugeOpts{
+			Name: "deucalion_web_roles_hash_info",
+			Help: "Hash of the roles in effect, or none without --web.roles.file. It should be the same on all nodes.",
+		}, []string{"hash"}),
+	}
+	if f.path == "" {
+		f.lastSuccessful.Set(1)
+		f.hashInfo.WithLabelValues("none").Set(1)
+		return f, nil
+	}
+	return f, f.apply(f.read())
+}
+
+func (f *rolesFile) read() fileState {
+	text, err := os.ReadFile(f.path)
+	if err != nil {
+		return fileState{err: err.Error()}
+	}
+	return fileState{text: string(text)}
+}
+
+// apply makes state the policy in effect, if it is valid.
+func (f *rolesFile) apply(state fileState) error {
+	f.loaded = state
+	if state.err != "" {
+		return fmt.Errorf("--web.roles.file: %s", state.err)
+	}
+	policy, err := access.ParsePolicy([]byte(state.text))
+	if err != nil {
+		return fmt.Errorf("--web.roles.file=%s: %w", f.path, err)
+	}
+	f.policy.Store(policy)
+	f.lastSuccessful.Set(1)
+	f.hashInfo.Reset()
+	f.hashInfo.WithLabelValues(policy.Hash()).Set(1)
+	f.logger.Info("Loaded the roles file", "file", f.path, "hash", policy.Hash())
+	// This is no error, because the two files cannot be changed at the same instant.
+	for _, problem := range httpserver.UnusableEntries(f.webConfig, policy) {
+		f.logger.Warn("An entry of the roles file has no effect", "reason", problem)
+	}
+	return nil
+}
+
+// reload loads the file now.
+func (f *rolesFile) reload() error {
+	if f.path == "" {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.reloadLocked(f.read())
+}
+
+func (f *rolesFile) reloadLocked(state fileState) error {
+	err := f.apply(state)
+	if err != nil {
+		f.lastSuccessful.Set(0)
+		f.logger.Error("Failed to reload the roles file; the previous roles stay in effect", "err", err)
+	}
+	return err
+}
+
+// poll reloads the file if it has changed and is the same as at the previous poll. The first half
+// of a file that is being written can be valid, and would lock out the callers in the second half.
+func (f *rolesFile) poll() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	state := f.read()
+	if state != f.loaded && state == f.polled {
+		_ = f.reloadLocked(state) // reloadLocked logs the error.
+	}
+	f.polled = state
+}
+
+// start publishes the hash of the roles, and follows changes of the file until shutdown.
+func (f *rolesFile) start(env node.Env, status attribute.FieldPublisher) {
+	if f.path != "" {
+		rolesHashField.Publish(status, func() string { return f.policy.Load().Hash() })
+		env.Shutdown.Go(f.watch)
+	}
+}
+
+// watch polls the file until ctx is done.
+func (f *rolesFile) watch(ctx context.Context) {
+	for tick := time.Tick(rolesPollInterval); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+			f.poll()
+		}
+	}
+}
