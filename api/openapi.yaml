@@ -5,6 +5,7 @@
             description: Returns the leader, the quorum and the state of every member. It also works without a leader.
             operationId: cluster
             responses:
+                "403": {description: Roles are configured and the caller lacks the role read.}
                 "200":
                     description: The cluster status as the responding node sees it.
                     content:
@@ -415,6 +416,7 @@
             parameters:
                 - {name: id, in: query, required: false, schema: {type: string}, description: ID of the next leader. Defaults to the most up-to-date healthy voter.}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: The leadership was transferred. data names the new leader.}
                 "404": {description: No member has this ID.}
                 "409": {description: The request is unsafe in the current state of the cluster. Nothing was changed.}
@@ -427,6 +429,7 @@
             parameters:
                 - {name: id, in: query, required: true, schema: {type: string}, description: ID of the node to remove.}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: The removal is committed.}
                 "404": {description: No member has this ID.}
                 "409": {description: The request is unsafe in the current state of the cluster. Nothing was changed.}
@@ -437,6 +440,7 @@
             summary: List the quarantined scrapes, rules, reads and writes
             operationId: listQuarantine
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: data.work lists the quarantined operations in the form of held_back in /cluster.}
     /admin/cluster/quarantine/lift:
         post:
@@ -448,6 +452,7 @@
                 - {name: id, in: query, required: false, schema: {type: string}, description: ID of the quarantined operation.}
                 - {name: all, in: query, required: false, schema: {type: boolean}, description: Lift every quarantine.}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: data.work lists the operations that may run again. Every node has persisted the lift.}
                 "400": {description: Neither or both of id and all were provided.}
                 "404": {description: No quarantined operation has this ID.}
@@ -461,6 +466,7 @@
                 - {name: start, in: query, required: false, schema: {type: string}, description: 'Start of the time range, as an RFC 3339 or Unix timestamp. Repeat start and end to check several ranges.'}
                 - {name: end, in: query, required: false, schema: {type: string}, description: End of the time range.}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data has the digest that each node computed at the same log index, and whether the digests are equal.'}
     /admin/bucket/blocks:
         get:
@@ -468,6 +474,7 @@
             summary: List the blocks in object storage
             operationId: bucketBlocks
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data lists the owner, time range, labels and state of each block.'}
                 "400": {description: Object storage is not configured on this node.}
     /admin/bucket/adopt:
@@ -483,6 +490,7 @@
                 - {name: dry_run, in: query, required: false, schema: {type: boolean}, description: Return the plan and change nothing.}
                 - {name: plan, in: query, required: false, schema: {type: string}, description: The plan ID from a dry run. The call fails if the plan has changed since.}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: data describes the adoption plan.}
                 "400": {description: 'A block cannot be adopted, or the plan has changed. Nothing was adopted.'}
     /admin/bucket/forget:
@@ -493,6 +501,7 @@
             parameters:
                 - {name: block, in: query, required: true, schema: {type: string}, description: ULID of the block.}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: data describes the block. Queries for its time range now succeed without it.}
                 "400": {description: The block is unknown or still exists.}
     /admin/bucket/verify:
@@ -503,6 +512,7 @@
             parameters:
                 - {name: block, in: query, required: true, schema: {type: string}, description: ULID of the block.}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data.fault describes the corruption, and is absent for an intact block.'}
                 "503": {description: The block could not be read. Retry later.}
     /admin/tsdb/import:
@@ -518,6 +528,7 @@
                 content:
                     application/x-tar: {schema: {type: string, format: binary}}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.deduplicated counts the samples that were left out in favor of another HA replica."}
                 "400": {description: The archive or one of its blocks is invalid. Nothing was imported.}
                 "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
@@ -530,6 +541,7 @@
             parameters:
                 - {name: since, in: query, required: false, schema: {type: integer}, description: A log index. Partitions that have changed after it are marked.}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role backup.}
                 "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made.'}
     /admin/tsdb/export:
         get:
@@ -541,5 +553,6 @@
                 - {name: start, in: query, required: true, schema: {type: string}, description: Start of the time range.}
                 - {name: end, in: query, required: true, schema: {type: string}, description: 'End of the time range, exclusive.'}
             responses:
+                "403": {description: Roles are configured and the caller lacks the role backup.}
                 "200": {description: A tar archive of the block., content: {application/x-tar: {schema: {type: string, format: binary}}}}
                 "204": {description: The time range has no samples.}

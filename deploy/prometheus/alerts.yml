@@ -558,6 +558,24 @@ groups:
       summary: 'The last configuration reload failed on {{ $labels.instance }}.'
       description: 'The log of the node has the error. The previous configuration stays in effect. Fix the file, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
+  - alert: DeucalionRolesDiffer
+    expr: count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The nodes of cluster {{ $labels.job }} enforce different roles.'
+      description: 'The permissions of a client depend on the node that it reaches, and a node without a roles file allows everything. roles_hash in /api/v1/cluster shows the roles of each node. Give all nodes the same --web.roles.file.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesdiffer
+  - alert: DeucalionRolesReloadFailed
+    expr: deucalion_web_roles_last_reload_successful == 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: '{{ $labels.instance }} cannot load its roles file.'
+      description: 'The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart. The log of the node has the error. Fix the file named by --web.roles.file.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesreloadfailed
   - alert: DeucalionImportWaiting
     expr: deucalion_raft_import_waiting == 1
     for: 5m

@@ -542,6 +542,28 @@ tests:
     exp_samples:
     - {labels: '{alertname="DeucalionRemoteWriteLosing"}', value: 1}
 
+- name: a node without roles and an invalid roles file fire, equal roles do not
+  interval: 1m
+  input_series:
+  - series: deucalion_web_roles_hash_info{job="d",instance="a",hash="x"}
+    values: 1x30
+  - series: deucalion_web_roles_hash_info{job="d",instance="b",hash="none"}
+    values: 1x30
+  - series: deucalion_web_roles_hash_info{job="same",instance="c",hash="x"}
+    values: 1x30
+  - series: deucalion_web_roles_hash_info{job="same",instance="d",hash="x"}
+    values: 1x30
+  - series: deucalion_web_roles_last_reload_successful{job="d",instance="a"}
+    values: 0x30
+  - series: deucalion_web_roles_last_reload_successful{job="same",instance="c"}
+    values: 1x30
+  promql_expr_test:
+  - expr: count by (alertname, job) (ALERTS{alertstate="firing",alertname=~"DeucalionRoles.+"})
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{alertname="DeucalionRolesDiffer",job="d"}', value: 1}
+    - {labels: '{alertname="DeucalionRolesReloadFailed",job="d"}', value: 1}
+
 - name: a differing setting fires, a rolling change does not
   interval: 1m
   input_series:

@@ -100,4 +100,6 @@ async function attempt<T>(path: string, params: Params, o: CallOptions): Promise
 }
 
 export const isAbort = (e: unknown) => e instanceof DOMException && e.name === 'AbortError';
+/** Reports whether a request failed because of a missing password or role. */
+export const isDenied = (e: unknown) => e instanceof APIError && (e.status === 401 || e.status === 403);
 export const message = (e: unknown) => (e instanceof Error ? e.message : String(e));

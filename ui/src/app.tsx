@@ -4,7 +4,7 @@
 import { Component, type ComponentChildren, type ComponentType } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import icon from './icon.svg';
-import { message } from './api';
+import { isDenied, message } from './api';
 import { peerURLs, clusterStatus, useClusterPolling } from './cluster/status';
 import { checkHealth, nodeTone } from './cluster/health';
 import * as f from './format';
@@ -121,8 +121,9 @@ function Consoles() {
 function ClusterIndicator() {
   const { data, error } = clusterStatus.use();
   if (!data && !error) return null;
-  const worst = error ? { tone: 'bad', text: 'This node is unreachable.' } : checkHealth(data!)[0];
-  const text = error ? 'Disconnected' : data!.leader ? `Leader: ${data!.leader}` : 'No leader';
+  const [label, failure] = isDenied(error) ? ['Access denied', message(error)] : ['Disconnected', 'This node is unreachable.'];
+  const worst = error ? { tone: 'bad', text: failure } : checkHealth(data!)[0];
+  const text = error ? label : data!.leader ? `Leader: ${data!.leader}` : 'No leader';
   return (
     <a class={`cluster-indicator ${worst.tone}`} href={href('cluster')} title={worst.text}>
       <span class="sr">Cluster: </span>
@@ -138,6 +139,13 @@ function ClusterIndicator() {
 function ConnectionError() {
   const p = clusterStatus.use();
   if (!p.error) return null;
+  if (isDenied(p.error)) {
+    return (
+      <Notice tone="bad" title="Access denied.">
+        {message(p.error)}
+      </Notice>
+    );
+  }
   const others = peerURLs(p);
   return (
     <Notice tone="bad" title={`${p.node || 'This node'} is unreachable.`}>

@@ -150,6 +150,8 @@ export interface ClusterNode {
   blocks_bytes: number;
   level: number;
   config_hash?: string;
+  /** Absent if the node enforces no roles. */
+  roles_hash?: string;
   /** Cluster-wide settings whose value on this node differs from the value in effect. */
   settings_differences?: { setting: string; value: string; in_effect: string }[];
   /** Faults that leave the node running but unable to do part of its work. */

@@ -191,6 +191,14 @@ export function checkHealth(c: Cluster): Finding[] {
   if (new Set(alive.map((n) => n.config_hash).filter(Boolean)).size > 1) {
     add('warn', 'The configuration differs between nodes.', 'Deploy the same configuration files to all nodes and reload them.');
   }
+  if (new Set(alive.map((n) => n.roles_hash)).size > 1) {
+    const open = alive.filter((n) => !n.roles_hash);
+    add(
+      'warn',
+      open.length ? `Roles are not enforced on ${names(open)}.` : 'The roles differ between nodes.',
+      'Give all nodes the same --web.roles.file.',
+    );
+  }
   if (new Set(alive.map((n) => n.version)).size > 1) {
     add('info', 'The nodes run different versions.', 'Finish the rolling upgrade, one node at a time.');
   }
