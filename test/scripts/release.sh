@@ -56,9 +56,10 @@ if [ -d /run/systemd/system ]; then
 else
   # Without systemd, run the unit's command in a new network namespace, where the port is free.
   start=$(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/deucalion.service)
+  environment=$(sed -n 's/^Environment=//p' /usr/lib/systemd/system/deucalion.service)
   "${sudo[@]}" unshare --net bash -c "
     ip link set lo up
-    setpriv --reuid=deucalion --regid=deucalion --init-groups sh -c '. /etc/default/deucalion; exec $start' 2>$out/log &
+    setpriv --reuid=deucalion --regid=deucalion --init-groups sh -c '$environment; . /etc/default/deucalion; exec $start' 2>$out/log &
     node=\$!
     ($ask) || { result=1; tail -n 50 $out/log; }
     kill \$node
