@@ -23,7 +23,7 @@
 # haproxy".
 #
 # Everything runs on one machine, so this setup demonstrates the cluster but is not highly
-# available.
+# available. compose.secure.yaml adds TLS, passwords and roles.
 
 x-node: &node
   image: deucalion:${DEUCALION_VERSION:-latest}
@@ -61,7 +61,7 @@ services:
     - --config.file=/etc/prometheus/prometheus.yml
     - --storage.tsdb.path=/data
     - --web.enable-lifecycle
-    - --web.external-url=http://localhost:9090/
+    - --web.external-url=${DEUCALION_URL:-http://localhost:9090/}
     - --node.id=node1
     - --cluster.listen-address=${DEUCALION_CLUSTER_NET:-172.30.90}.11:9190
     - --cluster.advertise-address=${DEUCALION_CLUSTER_NET:-172.30.90}.11:9190
@@ -84,7 +84,7 @@ services:
     - --config.file=/etc/prometheus/prometheus.yml
     - --storage.tsdb.path=/data
     - --web.enable-lifecycle
-    - --web.external-url=http://localhost:9090/
+    - --web.external-url=${DEUCALION_URL:-http://localhost:9090/}
     - --node.id=node2
     - --cluster.listen-address=${DEUCALION_CLUSTER_NET:-172.30.90}.12:9190
     - --cluster.advertise-address=${DEUCALION_CLUSTER_NET:-172.30.90}.12:9190
@@ -107,7 +107,7 @@ services:
     - --config.file=/etc/prometheus/prometheus.yml
     - --storage.tsdb.path=/data
     - --web.enable-lifecycle
-    - --web.external-url=http://localhost:9090/
+    - --web.external-url=${DEUCALION_URL:-http://localhost:9090/}
     - --node.id=node3
     - --cluster.listen-address=${DEUCALION_CLUSTER_NET:-172.30.90}.13:9190
     - --cluster.advertise-address=${DEUCALION_CLUSTER_NET:-172.30.90}.13:9190

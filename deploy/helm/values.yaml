@@ -28,6 +28,22 @@ objstore: ""
 # creates the Secret and the nodes generate the key.
 keySecret: ""
 
+# TLS, passwords and roles on the HTTP port. See docs/how-to/kubernetes.md.
+web:
+  # Name of an existing Secret whose web.yml entry is passed to --web.config.file. The probes are
+  # exempt from its passwords.
+  configSecret: ""
+  # Name of an existing Secret with tls.crt, tls.key and ca.crt, as cert-manager creates it. It is
+  # mounted at /etc/tls, where web.yml must refer to it. Probes and scrapes then use HTTPS.
+  tlsSecret: ""
+  # A DNS name in that certificate, which scrapes verify. Defaults to the name of the release.
+  serverName: ""
+  # Name of an existing Secret with the username and password for scraping the nodes. The user needs
+  # the role read.
+  scrapeSecret: ""
+  # The contents of the roles file. If empty, roles are not enforced.
+  roles: ""
+
 # Additional flags for every node.
 extraArgs: []
 

@@ -42,6 +42,14 @@ func startBalancer(t *testing.T, nodes []*local.Server) *balancer {
 // startBalancerWith is like startBalancer, but uses the given configuration file.
 func startBalancerWith(t *testing.T, file string, nodes []*local.Server) *balancer {
 	t.Helper()
+	b := launchBalancer(t, file, nodes)
+	harness.WaitReady(t, b.Server)
+	return b
+}
+
+// launchBalancer starts HAProxy with additional environment variables, and does not wait for it.
+func launchBalancer(t *testing.T, file string, nodes []*local.Server, env ...string) *balancer {
+	t.Helper()
 	bin, err := exec.LookPath("haproxy")
 	if err != nil {
 		t.Skip("haproxy is not installed; run test/scripts/debian-haproxy.sh")
@@ -55,7 +63,7 @@ func startBalancerWith(t *testing.T, file string, nodes []*local.Server) *balanc
 		return []string{"-db", "-f", file}
 	})
 	require.NoError(t, err)
-	env := []string{"DEUCALION_LISTEN=" + b.Addr, "DEUCALION_MONITORING=" + b.monitoring}
+	env = append(env, "DEUCALION_LISTEN="+b.Addr, "DEUCALION_MONITORING="+b.monitoring)
 	for i, n := range nodes {
 		env = append(env, fmt.Sprintf("DEUCALION_NODE%d=%s", i+1, n.Addr))
 	}
@@ -74,7 +82,6 @@ func startBalancerWith(t *testing.T, file string, nodes []*local.Server) *balanc
 		}
 	})
 	require.NoError(t, b.Start(env...))
-	harness.WaitReady(t, b.Server)
 	return b
 }
 

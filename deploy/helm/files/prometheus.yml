@@ -8,6 +8,14 @@ rule_files: [rules.yml]
 scrape_configs:
 # Scrape all nodes under one job, as the dashboard and the alerting rules expect.
 - job_name: deucalion
+  {{- $web := include "deucalion.web" . | fromYaml }}
+  {{- if $web.tlsSecret }}
+  scheme: https
+  tls_config: {ca_file: /etc/tls/ca.crt, server_name: {{ $web.serverName }}}
+  {{- end }}
+  {{- if $web.scrapeSecret }}
+  basic_auth: {username_file: /etc/scrape/username, password_file: /etc/scrape/password}
+  {{- end }}
   kubernetes_sd_configs:
   - role: pod
     namespaces: {own_namespace: true}

@@ -13,3 +13,7 @@ data:
     {{- .Values.config | default (tpl (.Files.Get "files/prometheus.yml") .) | nindent 4 }}
   rules.yml: |
     {{- .Values.rules | default (.Files.Get "files/rules.yml") | nindent 4 }}
+  {{- with (include "deucalion.web" . | fromYaml).roles }}
+  roles.yml: |
+    {{- if kindIs "string" . }}{{ . | nindent 4 }}{{ else }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- end }}

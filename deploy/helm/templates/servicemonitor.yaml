@@ -12,5 +12,18 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}}
   endpoints:
-  - {port: http, interval: {{ .Values.serviceMonitor.interval }}}
+  - port: http
+    interval: {{ .Values.serviceMonitor.interval }}
+    {{- $web := include "deucalion.web" . | fromYaml }}
+    {{- with $web.tlsSecret }}
+    scheme: https
+    tlsConfig:
+      ca: {secret: {name: {{ . }}, key: ca.crt}}
+      serverName: {{ $web.serverName }}
+    {{- end }}
+    {{- with $web.scrapeSecret }}
+    basicAuth:
+      username: {name: {{ . }}, key: username}
+      password: {name: {{ . }}, key: password}
+    {{- end }}
 {{- end }}

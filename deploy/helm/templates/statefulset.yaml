@@ -1,6 +1,11 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
+{{- $web := include "deucalion.web" . | fromYaml }}
+{{- if and $web.tlsSecret (not $web.configSecret) }}
+{{- fail "web.tlsSecret needs web.configSecret, whose web.yml enables TLS" }}
+{{- end }}
+{{- $scheme := ternary ", scheme: HTTPS" "" (not (empty $web.tlsSecret)) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -63,6 +68,15 @@ spec:
         {{- if .Values.objstore }}
         - --objstore.config-file=/etc/objstore/objstore.yml
         {{- end }}
+        {{- if $web.configSecret }}
+        - --web.config.file=/etc/web/web.yml
+        {{- if not (has "--web.public-health-checks" $extraArgs) }}
+        - --web.public-health-checks
+        {{- end }}
+        {{- end }}
+        {{- if $web.roles }}
+        - --web.roles.file=/etc/deucalion/roles.yml
+        {{- end }}
         {{- range .Values.extraArgs }}
         - {{ . | quote }}
         {{- end }}
@@ -82,18 +96,18 @@ spec:
         # corruption, this reads all data, and an interrupted start begins from scratch. One hour is
         # enough for 180 GB at 50 MB/s; allow more time for more data.
         startupProbe:
-          httpGet: {path: /-/healthy, port: http}
+          httpGet: {path: /-/healthy, port: http{{ $scheme }}}
           periodSeconds: 5
           failureThreshold: 720
         # Liveness must not use /-/ready: a restart would not help a node that has no leader, for
         # example.
         livenessProbe:
-          httpGet: {path: /-/healthy, port: http}
+          httpGet: {path: /-/healthy, port: http{{ $scheme }}}
           periodSeconds: 10
           timeoutSeconds: 5
           failureThreshold: 6
         readinessProbe:
-          httpGet: {path: /-/ready, port: http}
+          httpGet: {path: /-/ready, port: http{{ $scheme }}}
           periodSeconds: 1
           timeoutSeconds: 1
           failureThreshold: 2
@@ -108,11 +122,32 @@ spec:
         {{- if .Values.objstore }}
         - {name: objstore, mountPath: /etc/objstore, readOnly: true}
         {{- end }}
+        {{- if $web.configSecret }}
+        - {name: web, mountPath: /etc/web, readOnly: true}
+        {{- end }}
+        {{- if $web.tlsSecret }}
+        - {name: tls, mountPath: /etc/tls, readOnly: true}
+        {{- end }}
+        {{- if $web.scrapeSecret }}
+        - {name: scrape, mountPath: /etc/scrape, readOnly: true}
+        {{- end }}
       volumes:
       - name: config
         configMap: {name: {{ .Release.Name }}}
       {{- with .Values.objstore }}
       - name: objstore
+        secret: {secretName: {{ . }}}
+      {{- end }}
+      {{- with $web.configSecret }}
+      - name: web
+        secret: {secretName: {{ . }}}
+      {{- end }}
+      {{- with $web.tlsSecret }}
+      - name: tls
+        secret: {secretName: {{ . }}}
+      {{- end }}
+      {{- with $web.scrapeSecret }}
+      - name: scrape
         secret: {secretName: {{ . }}}
       {{- end }}
   volumeClaimTemplates:
