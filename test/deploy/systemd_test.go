@@ -46,7 +46,10 @@ func TestFlagsExist(t *testing.T) {
 	for _, m := range flag.FindAllStringSubmatch(string(out), -1) {
 		have[m[1]] = true
 	}
-	for _, file := range []string{unitFile, defaultsFile, kubernetesDir + "/statefulset.yaml", "../../deploy/docker/Dockerfile", "../../docs/how-to/high-availability.md"} {
+	for _, file := range []string{
+		unitFile, defaultsFile, kubernetesDir + "/statefulset.yaml", kubernetesDir + "-secure/statefulset-patch.yaml",
+		"../../deploy/docker/Dockerfile", "../../deploy/compose/compose.secure.yaml", "../../docs/how-to/high-availability.md",
+	} {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		found := flag.FindAllStringSubmatch(string(text), -1)
