@@ -31,10 +31,10 @@ func TestOpen(t *testing.T) {
 		"type: AZURE\nconfig: {storage_account: a, storage_account_key: Zm9v}":     "no container specified",
 		"type: FILESYSTEM\nconfig: {directory: $(PLACE)/y}":                        "",
 		"type: FILESYSTEM\nconfig: {directory: $(NO_PLACE)}":                       "$(NO_PLACE): environment variable is not set",
-		"type: GCS":           `unsupported object storage type "GCS"`,
+		"type: SWIFT":         `unsupported object storage type "SWIFT"`,
 		"type: FILESYSTEM":    "missing directory",
-		"type: S3\nbucket: b": "field bucket not found",
-		"type: S3\nconfig: {bucket: b, endpoint: e, nope: 1}": "field nope not found",
+		"type: S3\nbucket: b": `"bucket" is at the top level, but belongs under config`,
+		"type: S3\nconfig: {bucket: b, endpoint: e, nope: 1}": `unknown key "nope" under config`,
 	} {
 		_, err := Open([]byte(text))
 		if want == "" {

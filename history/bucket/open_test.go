@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -34,26 +33,6 @@ func openMockS3(t *testing.T, server *httptest.Server, more string) objstore.Buc
 	b, _ := openLogged(t, "type: S3\nprefix: eu\nconfig: {bucket: metrics, endpoint: %q, region: r, insecure: true, access_key: key, secret_key: secret, max_retries: 1, %s}",
 		server.Listener.Addr(), more)
 	return b
-}
-
-// A configuration with a mistake keeps its directory, and the log names the mistake.
-func TestOpenWarnsOfIneffectiveSettings(t *testing.T) {
-	t.Setenv("PLACE", "expanded")
-	for _, c := range []struct{ config, object, warning string }{
-		{"config: {directory: %s}\nprefix: /p/", "p/x", ""},
-		{"config: {directory: '%s/$(PLACE)'}", "expanded/x", ""},
-		{"config: {directory: %s, prefix: p}", "x", "setting=config.prefix"},
-		{"config: {directory: %s, drectory: p}", "x", "setting=config.drectory"},
-		{"config: {directory: '%s/${PLACE}'}", "${PLACE}/x", "setting=config.directory"},
-		{"config: {directory: %s}\nprefix: ${PLACE:-p}", "${PLACE:-p}/x", "setting=prefix"},
-	} {
-		dir := t.TempDir()
-		b, log := openLogged(t, "type: FILESYSTEM\n"+c.config, dir)
-		require.NoError(t, b.Upload(t.Context(), "x", strings.NewReader("")))
-		require.FileExists(t, filepath.Join(dir, c.object))
-		require.Contains(t, log, c.warning)
-		require.Equal(t, c.warning == "", log == "", log)
-	}
 }
 
 func TestProviderErrors(t *testing.T) {

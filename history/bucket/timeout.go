@@ -80,3 +80,6 @@ func (e cancelOnClose) Close() error {
 	defer e.cancel()
 	return e.ReadCloser.Close()
 }
+
+// ObjectSize implements objstore.ObjectSizer.
+func (e cancelOnClose) ObjectSize() (int64, error) { return objstore.TryToGetSize(e.ReadCloser) }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -40,30 +39,18 @@ func NewFilesystem(directory, prefix string) (*Filesystem, error) {
 	return &Filesystem{directory: directory, root: filepath.Join(directory, prefix)}, nil
 }
 
-// NewFilesystemFromConfig is NewFilesystem for the "config" section of a Thanos configuration.
-// Unknown settings cause a warning. They have always been ignored, so honoring them would move an
-// existing bucket, and rejecting them would stop a node that works.
-func NewFilesystemFromConfig(config []byte, prefix string, logger *slog.Logger) (*Filesystem, error) {
-	var c struct {
-		Directory string         `yaml:"directory"`
-		Unknown   map[string]any `yaml:",inline"`
-	}
+// FilesystemConfig is the "config" section of a Thanos configuration of type FILESYSTEM.
+type FilesystemConfig struct {
+	Directory string `yaml:"directory"`
+}
+
+// NewFilesystemFromConfig is NewFilesystem for a FilesystemConfig in YAML.
+func NewFilesystemFromConfig(config []byte, prefix string) (*Filesystem, error) {
+	var c FilesystemConfig
 	if err := yaml.Unmarshal(config, &c); err != nil {
 		return nil, err
 	}
-	b, err := NewFilesystem(c.Directory, prefix)
-	if err != nil {
-		return nil, err
-	}
-	for name := range c.Unknown {
-		remedy := "remove the setting"
-		if name == "prefix" {
-			remedy = "remove the setting, or move the existing objects into the subdirectory and put prefix at the top level, next to type"
-		}
-		logger.Warn("Ignoring an unknown setting in the FILESYSTEM object storage configuration",
-			"setting", "config."+name, "directory_in_use", b.root, "remedy", remedy)
-	}
-	return b, nil
+	return NewFilesystem(c.Directory, prefix)
 }
 
 // Provider implements objstore.Bucket.

@@ -1,0 +1,72 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package bucket
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestConfigErrorsNameTheKeyAndNoSecret(t *testing.T) {
+	const secret = "hush42"
+	for text, want := range map[string]string{
+		"type: S3\nsecret_key: hush42":                                 `"secret_key" is at the top level, but belongs under config`,
+		"type: GCS\nservice_account: hush42":                           `"service_account" is at the top level, but belongs under config`,
+		"type: AZURE\nconfig: {prefix: hush42}":                        `"prefix" is under config, but belongs at the top level`,
+		"type: FILESYSTEM\nconfig: {directory: /x, prefix: p}":         "belongs at the top level; earlier releases ignored it",
+		"type: FILESYSTEM\nconfig: {drectory: /x}":                     `unknown key "drectory" under config; type FILESYSTEM accepts these keys there: directory`,
+		"type: S3\nconfig: {ca_file: x}":                               "belongs under config.http_config.tls_config",
+		"type: GCS\nconfig: {http_config: {bucket: b}}":                `"bucket" is under config.http_config, but belongs under config`,
+		"type: GCS\nconfig: {secret_key: hush42}":                      `unknown key "secret_key" under config`,
+		"config: {type: S3}":                                           `"type" is missing at the top level`,
+		"type: S3\nconfig: {secret_key:hush42}":                        `"secret_key" under config must be followed by a colon and a space`,
+		"type: S3\nconfig: {secret_key: a,hush42}":                     "unknown key without a value under config",
+		"type: S3\nconfig: {insecure: hush42}":                         "config.insecure must be a valid bool",
+		"type: S3\nconfig: {http_config: {idle_conn_timeout: hush42}}": "idle_conn_timeout must be a valid duration",
+		"type: GCS\nconfig: {service_account: {key: hush42}}":          "config.service_account must be a valid string",
+		"type: S3\nconfig: hush42":                                     "config must be a mapping",
+		"type: S3\nconfig:\n  secret_key: *hush42":                     "quote values",
+		"type: S3\nconfig:\n  secret_key: @hush42":                     "line 3",
+		"type: S3\nconfig: {region: a, region: hush42}":                `key "region" already set`,
+		"hush42": "not a YAML mapping",
+		"type: S3\nconfig:\n  secret_key: ${hush42}":           "config.secret_key contains ${NAME}",
+		"type: FILESYSTEM\nconfig: {directory: '/x/${PLACE}'}": "config.directory contains ${NAME}",
+		"type: FILESYSTEM\nprefix: ${PLACE:-p}":                "prefix contains ${NAME}",
+	} {
+		_, err := parseConfig([]byte(text))
+		require.ErrorContains(t, err, want, text)
+		require.NotContains(t, err.Error(), secret, text)
+	}
+}
+
+func TestValidConfigs(t *testing.T) {
+	t.Setenv("SECRET", "${literal}")
+	for _, text := range []string{
+		"type: s3 # ${COMMENT}\nconfig: {secret_key: 'a${b}c', session_token: '$(SECRET)', bucket: 123}",
+		"type: S3\nconfig: {bucket_lookup_type: path, put_user_metadata: {any: thing}, sse_config: {type: SSE-S3}, trace: null}\nprefix:",
+		"type: AZURE\nconfig: {http_config: {idle_conn_timeout: 0s, tls_config: {ca_file: ''}}, pipeline_config: {try_timeout: 1m}}",
+		"type: GCS\nconfig: {bucket: b, service_account: '', use_grpc: false, grpc_conn_pool_size: 0, chunk_size_bytes: 0, max_retries: 0}",
+	} {
+		_, err := parseConfig([]byte(text))
+		require.NoError(t, err, text)
+	}
+}
+
+func TestFilesystemLocation(t *testing.T) {
+	t.Setenv("PLACE", "expanded")
+	for config, object := range map[string]string{
+		"config: {directory: %s}\nprefix: /p/": "p/x",
+		"config: {directory: '%s/$(PLACE)'}":   "expanded/x",
+		"config: {directory: %s, prefix: ''}":  "x",
+	} {
+		dir := t.TempDir()
+		b, log := openLogged(t, "type: FILESYSTEM\n"+config, dir)
+		require.NoError(t, b.Upload(t.Context(), "x", strings.NewReader("")))
+		require.FileExists(t, filepath.Join(dir, object))
+		require.Empty(t, log)
+	}
+}
