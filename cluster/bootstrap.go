@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -50,12 +51,18 @@ type bootstrapper struct {
 	freshness *flow.Freshness
 	logger    *slog.Logger
 
-	expect   int                // Config.BootstrapExpect.
-	hasPeers bool               // Whether the node is configured to look for other nodes.
-	started  time.Time          // When the node was opened.
-	meta     func() gossip.Meta // Returns this node's gossip metadata.
+	expect    int                // Config.BootstrapExpect.
+	expectSet bool               // Whether expect is not just the default.
+	hasPeers  bool               // Whether the node is configured to look for other nodes.
+	started   time.Time          // When the node was opened.
+	meta      func() gossip.Meta // Returns this node's gossip metadata.
 
-	joinErrors gossip.JoinProblems
+	joinErrors  gossip.JoinProblems
+	aloneReason atomic.Pointer[string] // Why mayBootstrapAlone last returned false, or empty.
+
+	// Only used by the goroutine of run.
+	running      time.Time // When other nodes could first reach this one.
+	aloneChecked time.Time
 
 	mu            sync.Mutex // Protects the fields below.
 	reservedBy    string
@@ -65,8 +72,9 @@ type bootstrapper struct {
 // run returns when this node belongs to a cluster or ctx is done.
 func (b *bootstrapper) run(ctx context.Context) {
 	var logged time.Time
+	b.running = time.Now()
 	for ctx.Err() == nil && !b.raft.hasState() {
-		if group := b.initialMembers(); group != nil {
+		if group := b.initialMembers(ctx); group != nil {
 			reason := ""
 			if err := b.bootstrap(ctx, group); err != nil {
 				reason = err.Error()
@@ -88,9 +96,9 @@ func (b *bootstrapper) run(ctx context.Context) {
 
 // initialMembers returns the members of the cluster that this node should bootstrap now, or nil if
 // it should keep waiting.
-func (b *bootstrapper) initialMembers() []gossip.Member {
+func (b *bootstrapper) initialMembers(ctx context.Context) []gossip.Member {
 	if b.expect == 1 {
-		if b.hasPeers {
+		if b.hasPeers && !b.mayBootstrapAlone(ctx) {
 			return nil // With a cluster of its own, the node could never join that of its peers.
 		}
 		return []gossip.Member{{ID: b.id, Meta: b.meta()}}
@@ -140,7 +148,7 @@ func (b *bootstrapper) reserveAll(ctx context.Context, r reservation) error {
 	for _, id := range r.Group {
 		_, err := wire.CallJSON[struct{}](ctx, b.network.calls, id, callReserve, r)
 		if netErr := (*net.OpError)(nil); errors.As(err, &netErr) {
-			return fmt.Errorf("node %s cannot be reached at %s; if that address is wrong, set --cluster.advertise-address on that node: %w",
+			return fmt.Errorf("node %s cannot be reached at %s; if that address is wrong, set or correct --cluster.advertise-address on that node: %w",
 				id, b.network.address(id), err)
 		}
 		if err != nil {
@@ -204,7 +212,7 @@ func (b *bootstrapper) campaignNow(ctx context.Context) {
 func (b *bootstrapper) waitingFor() string {
 	var reason string
 	if !b.raft.hasState() {
-		reason = gossip.WaitingFor(b.network.liveMembers(), b.meta())
+		reason = b.noClusterReason()
 	} else if q := b.peers.Quorum(b.raft.voters(), b.id); q.Lost() {
 		reason = q.Warning()
 	} else {

@@ -53,8 +53,11 @@ type Config struct {
 	EphemeralDir bool
 	// BootstrapExpect is the number of nodes that form a new cluster (default 1). With 1 and no
 	// peers, the node immediately forms a single-node cluster. With 1 and peers, it waits to be
-	// added to their cluster. It is ignored once the node has Raft state.
-	BootstrapExpect int
+	// added to their cluster, unless its only peer is itself. A DNS name or Siblings count as the
+	// node itself only if BootstrapExpect is 1 rather than 0. It is ignored once the node has Raft
+	// state.
+	BootstrapExpect    int
+	bootstrapExpectSet bool // Whether BootstrapExpect was not 0 before withDefaults.
 
 	// HTTPAddress and Version are published to the other nodes. A wildcard host in HTTPAddress is
 	// replaced with the advertised host.
@@ -155,6 +158,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.LogStore != raftlog.WAL && c.LogStore != raftlog.BoltDB {
 		return c, fmt.Errorf("unknown log store %q (want %s or %s)", c.LogStore, raftlog.WAL, raftlog.BoltDB)
 	}
+	c.bootstrapExpectSet = c.BootstrapExpect != 0
 	c.BootstrapExpect = cmp.Or(c.BootstrapExpect, 1)
 	c.LogSegmentBytes = cmp.Or(c.LogSegmentBytes, 64<<20)
 	c.LogWriteTimeout = cmp.Or(c.LogWriteTimeout, 5*time.Second)

@@ -88,9 +88,9 @@ func (n *Node) openLog(isNew bool) (err error) {
 // into recovery if other nodes have a copy, and otherwise returns an error that prevents the start.
 //
 // Other nodes are assumed to have a copy if the newest intact snapshot lists other voters or,
-// without a snapshot, if this node is configured with peers or has seen some. A snapshot that lists
-// only this node overrides the flags: the node would elect itself at once and lose the data
-// silently.
+// without a snapshot, if this node has seen peers or is configured to bootstrap with some. Peers
+// alone are no evidence, because they may be the node itself. A snapshot that lists only this node
+// overrides the flags: the node would elect itself at once and lose the data silently.
 func (n *Node) beginRecovery(corruption *raftlog.CorruptionError) error {
 	replicated := false
 	if c, ok := n.snapshots.Configuration(); ok {
@@ -100,7 +100,7 @@ func (n *Node) beginRecovery(corruption *raftlog.CorruptionError) error {
 		if durable.IsSystemError(err) {
 			return err
 		}
-		replicated = n.hasPeers() || len(seen) > 0
+		replicated = n.hasPeers() && n.cfg.BootstrapExpect > 1 || len(seen) > 0
 	}
 	if !replicated {
 		return fmt.Errorf("%w; no other node is known to have a copy: salvage the readable data with: deucalion recover %s;"+

@@ -28,6 +28,15 @@ func (n *Node) Ready() error {
 	return nil
 }
 
+// Recovering returns an error that wraps ErrNotReady while this node cannot vote because it has lost
+// its Raft state. It may serve requests by then, but stopping another voter could cost the quorum.
+func (n *Node) Recovering() error {
+	if reason := n.recovery.Reason(); reason != "" {
+		return fmt.Errorf("%w: this node cannot vote yet, because %s", ErrNotReady, reason)
+	}
+	return nil
+}
+
 func (n *Node) checkReady() error {
 	if removed := n.life.removed.Load(); removed != nil {
 		return removed

@@ -73,7 +73,8 @@ func WaitingFor(members []Member, own Meta) string {
 	switch {
 	case expect == 1:
 		return "waiting to be added to an existing cluster, but no peer belongs to one; " +
-			"to form a new cluster, start all of its nodes with --cluster.bootstrap-expect=NUMBER-OF-NODES"
+			"to form a new cluster of several nodes, start all of its nodes with --cluster.bootstrap-expect=NUMBER-OF-NODES; " +
+			"to run this node alone, give it no peer but itself"
 	case len(byExpect[expect]) >= expect:
 		return fmt.Sprintf("node %s is forming a cluster of %d nodes (%s)", byExpect[expect][0], expect, agree)
 	case len(byExpect) > 1:

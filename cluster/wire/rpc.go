@@ -12,12 +12,13 @@ import (
 	"maps"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
 	headerTo      = "X-Deucalion-To"      // ID of the intended recipient.
-	headerFrom    = "X-Deucalion-From"    // ID of the caller. Read by older versions.
+	headerFrom    = "X-Deucalion-From"    // ID of the caller.
 	headerCluster = "X-Deucalion-Cluster" // Caller's cluster ID, or "" if unknown.
 	headerError   = "X-Deucalion-Error"   // Name of the sentinel error in a failed response.
 
@@ -67,6 +68,8 @@ type RPC struct {
 
 	client *http.Transport
 	bulk   *http.Transport // Separate connections for Stream.
+
+	clusterCaller atomic.Pointer[string] // See ClusterCaller.
 }
 
 // NewRPC returns a RPC that is not serving yet. If a handler's error wraps one of the
@@ -149,6 +152,9 @@ func (c *RPC) serve(w http.ResponseWriter, r *http.Request) {
 	if to := r.Header.Get(headerTo); to != c.self.Node && to != anyNode {
 		err = fmt.Errorf("%w: this is %s, not %s", ErrWrongNode, c.self.Node, to)
 	}
+	if from := r.Header.Get(headerFrom); c.clusterCaller.Load() == nil && from != c.self.Node && r.Header.Get(headerCluster) != "" {
+		c.clusterCaller.Store(new(from))
+	}
 	if _, pattern := c.mux.Handler(r); err == nil && pattern == "" {
 		err = ErrNoHandler
 	}
@@ -157,6 +163,15 @@ func (c *RPC) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c.mux.ServeHTTP(w, r)
+}
+
+// ClusterCaller returns the ID of the first other node that sent a request while it belonged to a
+// cluster, or "" if none has.
+func (c *RPC) ClusterCaller() string {
+	if id := c.clusterCaller.Load(); id != nil {
+		return *id
+	}
+	return ""
 }
 
 // SameCluster returns an error if the two cluster IDs differ. An empty ID matches any cluster,
