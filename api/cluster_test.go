@@ -31,7 +31,7 @@ type node struct {
 
 // state controls the behavior of a node.
 type state struct {
-	ProposeErr, ReadIndexErr, ReadyErr, AwaitErr, DigestErr, ImportErr, MembershipErr error
+	ProposeErr, ReadIndexErr, ReadyErr, AwaitErr, DigestErr, ImportErr, MembershipErr, RecoveringErr error
 	// The index in the report that Import returns.
 	ImportIndex uint64
 	Staleness   time.Duration
@@ -75,6 +75,8 @@ func (n *node) Newest() (sure, never time.Time) {
 
 // Ready returns state.ReadyErr.
 func (n *node) Ready() error { return n.now().ReadyErr }
+
+func (n *node) Recovering() error { return n.now().RecoveringErr }
 
 // Leader returns this node, unless state.NoLeader is set.
 func (n *node) Leader() (string, bool) {

@@ -69,10 +69,21 @@ func (a *API) passesProbe(r *http.Request, err error, island bool) bool {
 	return a.isLastPod() && !errors.Is(err, cluster.ErrStopped) || pass != nil && pass(r.Context(), island)
 }
 
+// readiness also fails while the node serves requests but cannot vote yet, because a rolling restart
+// stops the next node as soon as this one is ready. Recovering is optional because Cluster is a
+// released interface.
+func readiness(c Cluster) error {
+	err := c.Ready()
+	if r, ok := c.(interface{ Recovering() error }); ok && err == nil {
+		return r.Recovering()
+	}
+	return err
+}
+
 // ready serves /-/ready. Unlike checkServing, it reflects every change in readiness, so that load
 // balancers can choose between nodes.
 func (a *API) ready(w http.ResponseWriter, r *http.Request) {
-	if err := a.cfg.Cluster.Ready(); err != nil {
+	if err := readiness(a.cfg.Cluster); err != nil {
 		text := fmt.Sprintf("%s is %v.\n", appName, err)
 		notice := a.islandNotice()
 		if notice != "" {

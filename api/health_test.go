@@ -58,6 +58,10 @@ func TestReadiness(t *testing.T) {
 	require.Equal(t, 503, i.get("/-/ready").code)
 	require.Equal(t, 200, i.get("/api/v1/query?query=1").code, "reads must continue without a leader")
 
+	i.Set(state{RecoveringErr: errors.New("cannot vote yet")})
+	require.Equal(t, 503, i.get("/-/ready").code)
+	require.Equal(t, 200, i.get("/api/v1/query?query=1").code)
+
 	i.Set(state{ReadyErr: cluster.ErrStopped})
 	require.Equal(t, "true", i.get("/-/ready").header.Get("X-Prometheus-Stopping"))
 	require.Equal(t, 503, i.get("/api/v1/query?query=1&consistency=local").code)

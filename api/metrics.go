@@ -52,7 +52,7 @@ func newMetrics(reg prometheus.Registerer, c Cluster) *metrics {
 		Name: "prometheus_ready",
 		Help: "Whether this node is ready to receive requests.",
 	}, func() float64 {
-		if c.Ready() != nil {
+		if readiness(c) != nil {
 			return 0
 		}
 		return 1

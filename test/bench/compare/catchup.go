@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -291,7 +292,7 @@ func (b *catchUpBench) measure(ctx context.Context, row catchUpResult, n *local.
 	if err := n.Start(); err != nil {
 		return row, err
 	}
-	if err := n.WaitReady(ctx); err != nil {
+	if err := waitServing(ctx, n); err != nil {
 		return row, err
 	}
 	row.ready = time.Since(start)
@@ -355,4 +356,18 @@ func (b *catchUpBench) digest(ctx context.Context) error {
 		return fmt.Errorf("%w: %s: %s", errUnequal, d.Result, strings.Join(d.Differing, ", "))
 	}
 	return nil
+}
+
+// waitServing waits until n serves queries. On a wiped node, /-/ready also waits for the fixed delay
+// before the node votes again, which would hide the duration of the catch-up.
+func waitServing(ctx context.Context, n *local.Server) error {
+	c := n.Client()
+	defer c.Close()
+	return local.Poll(ctx, func(ctx context.Context) error {
+		resp, err := c.Do(ctx, http.MethodGet, "/api/v1/query?query=1", nil, nil)
+		if err != nil {
+			return err
+		}
+		return resp.Err()
+	})
 }
