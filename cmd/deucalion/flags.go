@@ -135,7 +135,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.MinFree))
 	app.Flag("storage.max-series", "Maximum number of series that this node can hold. The lowest limit of all running nodes applies: once it is reached, jobs above their fair share lose new series, and other jobs and rules use a reserve of up to 25% above it. The memory limit (GOMEMLIMIT) also limits the series, and is the only limit with \"auto\". 0 disables both limits.").
 		Default("auto").SetValue((*maxSeries)(&o.server.Storage.MaxSeries))
-	app.Flag("objstore.config-file", "Path to a YAML file in the Thanos format that configures object storage for long-term storage of blocks. Supported types: S3, AZURE, FILESYSTEM. Must be set on all nodes.").
+	app.Flag("objstore.config-file", "Path to a YAML file in the Thanos format that configures object storage for long-term storage of blocks. Supported types: S3, GCS, AZURE, FILESYSTEM. Must be set on all nodes.").
 		PlaceHolder("<file-path>").StringVar(&o.server.LongTerm.ConfigFile)
 	app.Flag("objstore.retention", "How long to retain blocks in object storage. 0 keeps them permanently. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: blocks expire once a majority of the voters would expire them.").
 		Default("0s").SetValue((*model.Duration)(&o.server.LongTerm.Retention))
@@ -236,8 +236,11 @@ func (o *options) webHandlerFlags(app *kingpin.Application) {
 // invalid.
 func (o *options) check() error {
 	o.server.Web.API.Reads.LevelIsDefault = !o.consistencySet
-	if o.server.Cluster.Kubernetes && !o.bootstrapExpectSet {
-		o.server.Cluster.Node.BootstrapExpect = kubernetesBootstrapExpect
+	if !o.bootstrapExpectSet {
+		o.server.Cluster.Node.BootstrapExpect = 0 // Package cluster distinguishes its default from an explicit 1.
+		if o.server.Cluster.Kubernetes {
+			o.server.Cluster.Node.BootstrapExpect = kubernetesBootstrapExpect
+		}
 	}
 	if err := errors.Join(o.ignored.check(), o.checkAccess()); err != nil {
 		return err
@@ -245,7 +248,7 @@ func (o *options) check() error {
 	switch after := o.server.Cluster.IslandAfter; {
 	case after != 0 && after < island.MinAfter:
 		return fmt.Errorf("--cluster.island-after must be 0 or at least %s, to leave time for a leader election", island.MinAfter)
-	case o.server.Cluster.Node.BootstrapExpect < 1:
+	case o.bootstrapExpectSet && o.server.Cluster.Node.BootstrapExpect < 1:
 		return fmt.Errorf("--cluster.bootstrap-expect must be at least 1, got %d", o.server.Cluster.Node.BootstrapExpect)
 	case o.server.Query.MaxConcurrency < 1:
 		return fmt.Errorf("--query.max-concurrency must be at least 1, got %d", o.server.Query.MaxConcurrency)
