@@ -33,6 +33,11 @@ func runWithResponse(t *testing.T, status int, response string, args ...string) 
 	return request, b.String(), code
 }
 
+func TestPeersCommandShowsUnreachableNodeAsSuspect(t *testing.T) {
+	_, out, _ := runWithResponse(t, 200, `{"status":"success","data":{"nodes":[{"id":"n1","role":"unreachable","alive":true}]}}`, "peers")
+	require.Regexp(t, `n1 +unreachable +false +suspect `, out)
+}
+
 func TestPeersCommand(t *testing.T) {
 	const response = `{"status":"success","data":{"leader":"n1","cluster_id":"c","nodes":[
 		{"id":"n1","role":"leader","raft_address":"h1:1","http_address":"h1:3","applied_index":70,"commit_index":70,"voter":true,"alive":true},

@@ -53,10 +53,14 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 	fmt.Fprintln(t, "NODE\tROLE\tVOTER\tALIVE\tADDRESS\tHTTP\tAPPLIED\tLAG\tNOTES")
 	for _, n := range a.Nodes {
 		applied, lag := fmt.Sprint(n.AppliedIndex), fmt.Sprint(n.Lag)
+		alive := fmt.Sprint(n.Alive)
 		if n.Role == peers.RoleUnreachable {
 			applied, lag = "-", "-"
+			if n.Alive { // Gossip takes several seconds to declare a node dead.
+				alive = "suspect"
+			}
 		}
-		fmt.Fprintf(t, "%s\t%s\t%t\t%t\t%s\t%s\t%s\t%s\t%s\n", n.ID, n.Role, n.Voter, n.Alive, cmp.Or(n.Address, "-"), cmp.Or(n.HTTPAddress, "-"), applied, lag, cmp.Or(peerNotes(n), "-"))
+		fmt.Fprintf(t, "%s\t%s\t%t\t%s\t%s\t%s\t%s\t%s\t%s\n", n.ID, n.Role, n.Voter, alive, cmp.Or(n.Address, "-"), cmp.Or(n.HTTPAddress, "-"), applied, lag, cmp.Or(peerNotes(n), "-"))
 	}
 	_ = t.Flush() // A failed write to stdout cannot be reported.
 	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(a.Leader, "unknown"), cmp.Or(a.ClusterID, "unknown"))
