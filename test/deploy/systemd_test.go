@@ -48,7 +48,7 @@ func TestFlagsExist(t *testing.T) {
 	}
 	for _, file := range []string{
 		unitFile, defaultsFile, kubernetesDir + "/statefulset.yaml", kubernetesDir + "-secure/statefulset-patch.yaml",
-		"../../deploy/docker/Dockerfile", "../../deploy/compose/compose.secure.yaml", "../../docs/how-to/high-availability.md",
+		"../../deploy/docker/Dockerfile", "../../docs/how-to/high-availability.md",
 	} {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
