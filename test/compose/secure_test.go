@@ -87,6 +87,8 @@ func (c *secureCluster) start() {
 		require.NoError(c.t, n.Start())
 	}
 	for _, n := range c.Nodes {
+		// Polling with the command would start many processes, and slow the nodes down.
+		awaitStatus(c.t, c.client(n.Addr, "node/node", ""), http.MethodGet, "/-/ready", http.StatusOK)
 		c.mustRun("node/http.yml", n.Addr, "healthcheck")
 	}
 }
@@ -102,6 +104,7 @@ func (c *secureCluster) httpConfig(name string) string {
 func (c *secureCluster) run(ctx context.Context, credentials, addr string, args ...string) error {
 	args = append(args, "--url=https://"+addr, "--http.config.file="+c.httpConfig(credentials))
 	if out, err := exec.CommandContext(ctx, os.Getenv("DEUCALION_BIN"), args...).CombinedOutput(); err != nil {
+		c.t.Logf("deucalion %s failed: %s", args[0], out)
 		return fmt.Errorf("%w: %s", err, out)
 	}
 	return nil
