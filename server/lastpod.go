@@ -23,7 +23,11 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
-const lastPodInterval = time.Second
+const (
+	lastPodInterval = time.Second
+	// firstReadyInterval is short, so that a brief period of readiness is not missed.
+	firstReadyInterval = 50 * time.Millisecond
+)
 
 // watchLastPod returns the function for api.StatusOptions.LastPod, and keeps its result current
 // until shutdown. The work runs in the background, because it takes longer than a probe may. pods
@@ -44,12 +48,13 @@ func watchLastPod(env node.Env, pods *statefulset.Set, repl *node.Replication, a
 	last := pods.LastPod(ask)
 	env.Shutdown.Go(func(ctx context.Context) {
 		var limiter liblog.Limiter
-		wasReady, logged := false, ""
-		for ; ctx.Err() == nil; cluster.Sleep(ctx, lastPodInterval) {
-			// A node that has never been ready may lack data, and may be the broken result of a
-			// rolling update, which must stop there.
-			wasReady = wasReady || repl.Cluster.Ready() == nil
-			if !wasReady || repl.Island.Notice() == "" {
+		// A node that has never been ready may lack data, and may be the broken result of a rolling
+		// update, which must stop there.
+		for ctx.Err() == nil && repl.Cluster.Ready() != nil {
+			cluster.Sleep(ctx, firstReadyInterval)
+		}
+		for logged := ""; ctx.Err() == nil; cluster.Sleep(ctx, lastPodInterval) {
+			if repl.Island.Notice() == "" {
 				last.Reset()
 				gauge.Set(0)
 				logged = ""
