@@ -143,8 +143,8 @@ func (a *API) logAdminCall(r *http.Request, caller access.Caller, code int) {
 // rolesHashField is published by package server on the nodes that have a roles file.
 var rolesHashField = attribute.NewField[string]("roles_hash")
 
-// rolesWarning returns a warning if the reachable members enforce different roles, and otherwise "".
-func rolesWarning(members []peers.Status) string {
+// RolesWarning returns a warning if the reachable members enforce different roles, and otherwise "".
+func RolesWarning(members []peers.Status) string {
 	var each []string
 	distinct := map[string]bool{}
 	for _, m := range members {

@@ -85,7 +85,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	}
 
 	var warnings []string
-	for _, warning := range []string{resp.Warning(), a.islandNotice(), rolesWarning(members)} {
+	for _, warning := range []string{resp.Warning(), a.islandNotice(), RolesWarning(members)} {
 		if warning != "" {
 			warnings = append(warnings, warning)
 		}

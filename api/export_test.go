@@ -14,5 +14,3 @@ func Endpoints(cfg Config) (paths, methods []string, err error) {
 	}
 	return a.paths, methods, err
 }
-
-var RolesWarning = rolesWarning

@@ -5,6 +5,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -23,6 +24,9 @@ import (
 
 // rolesPollInterval is the time between checks of the roles file for changes.
 const rolesPollInterval = time.Second
+
+// ErrRolesFile is wrapped by the error of New if WebConfig.RolesFile cannot be loaded.
+var ErrRolesFile = errors.New("invalid roles file")
 
 var rolesHashField = attribute.NewField[string]("roles_hash")
 

@@ -85,7 +85,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	if s.roles, err = openRolesFile(cfg.Web, s.logger, cfg.Registry); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", ErrRolesFile, err)
 	}
 	registerProcessMetrics(cfg.Registry)
 	s.notifications = notifications.NewNotifications(cfg.Web.MaxNotificationSubscribers, cfg.Registry)

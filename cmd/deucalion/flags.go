@@ -46,7 +46,7 @@ type options struct {
 	logLevel string
 
 	// These record whether a flag was given on the command line.
-	configFileSet, minFreeSet, clusterListenSet, bootstrapExpectSet, consistencySet bool
+	configFileSet, minFreeSet, clusterListenSet, bootstrapExpectSet, consistencySet, rolesFileSet bool
 }
 
 // parseFlags parses and validates the server flags. After --help or --version, it returns the exit
@@ -209,7 +209,7 @@ func (o *options) webHandlerFlags(app *kingpin.Application) {
 	app.Flag("web.config.file", "[EXPERIMENTAL] Path to configuration file that can enable TLS or authentication.").
 		Default("").StringVar(&o.server.Web.ConfigFile)
 	app.Flag("web.roles.file", "Path to a YAML file that assigns the roles read, write, backup and admin to users and client certificates. Requests that it does not allow are denied. Changes are applied without a restart. Must be the same on all nodes.").
-		PlaceHolder("<file-path>").StringVar(&o.server.Web.RolesFile)
+		PlaceHolder("<file-path>").IsSetByUser(&o.rolesFileSet).StringVar(&o.server.Web.RolesFile)
 	app.Flag("web.public-health-checks", "Serve /-/healthy and /-/ready without a password, for load balancers and Kubernetes probes.").
 		Default("false").BoolVar(&o.server.Web.API.Access.PublicHealthChecks)
 	app.Flag("web.max-notifications-subscribers", "Limits the maximum number of subscribers that can concurrently receive live notifications. If the limit is reached, new subscription requests will be denied until existing connections close.").
@@ -250,6 +250,8 @@ func (o *options) check() error {
 		return fmt.Errorf("--cluster.island-after must be 0 or at least %s, to leave time for a leader election", island.MinAfter)
 	case o.bootstrapExpectSet && o.server.Cluster.Node.BootstrapExpect < 1:
 		return fmt.Errorf("--cluster.bootstrap-expect must be at least 1, got %d", o.server.Cluster.Node.BootstrapExpect)
+	case o.rolesFileSet && o.server.Web.RolesFile == "": // Usually a variable that is not set.
+		return errors.New("--web.roles.file must not be empty; to run without roles, leave the flag out")
 	case o.server.Query.MaxConcurrency < 1:
 		return fmt.Errorf("--query.max-concurrency must be at least 1, got %d", o.server.Query.MaxConcurrency)
 	case o.server.Web.MaxConnections < 1:

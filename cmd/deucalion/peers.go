@@ -75,6 +75,9 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 			fmt.Fprintf(w, "warning: %s\n", c.Warning(n.ID))
 		}
 	}
+	if detail := api.RolesWarning(a.Nodes); detail != "" {
+		fmt.Fprintf(w, "warning: %s\n", detail)
+	}
 	for _, detail := range cluster.SettingsWarnings(a.Nodes) {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}

@@ -80,6 +80,10 @@ func runServer(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	}
 	opts.ignored.warn(logger)
 	srv, err := server.New(cfg)
+	if errors.Is(err, server.ErrRolesFile) {
+		logger.Error("Error loading the roles", "err", err)
+		return exitUsage
+	}
 	if err != nil {
 		logger.Error(fmt.Sprintf("Error loading config (--config.file=%s)", cfg.File.Path), "err", err)
 		return exitUsage

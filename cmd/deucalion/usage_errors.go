@@ -31,6 +31,11 @@ func (c command) usageError(err error, args []string) error {
 		if !flagName.MatchString(m[2]) || withinPassword(m[2], args) {
 			return fmt.Errorf("unknown %s flag (%s)", m[1], notShown)
 		}
+		for _, sub := range c.subcommands {
+			if slices.Contains(args, sub.name) {
+				return fmt.Errorf("%w; the command %q must come before all flags", err, sub.name)
+			}
+		}
 		return err
 	}
 	switch {

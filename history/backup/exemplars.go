@@ -75,6 +75,10 @@ func (r *Restore) write(ctx context.Context, w *prompb.WriteRequest) error {
 		return err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusNotFound {
+		return fmt.Errorf("the samples are restored, but exemplars and metadata need the remote-write receiver; "+
+			"start the node without --no-web.enable-remote-write-receiver and restore again: %w", client.ResponseError(resp))
+	}
 	if resp.StatusCode/100 != 2 {
 		return client.ResponseError(resp)
 	}

@@ -11,6 +11,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v2"
 )
@@ -41,7 +42,7 @@ func ParsePolicy(text []byte) (*Policy, error) {
 	case errors.Is(err, io.EOF):
 		return nil, errors.New("the file is empty")
 	case err != nil:
-		return nil, err
+		return nil, errors.New(strings.ReplaceAll(err.Error(), " in type access.rolesFile", "; the keys are users, certificates, proxies and anonymous"))
 	case !errors.Is(decoder.Decode(new(any)), io.EOF):
 		return nil, errors.New("the file has more than one YAML document")
 	}

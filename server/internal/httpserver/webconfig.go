@@ -6,10 +6,13 @@ package httpserver
 import (
 	"bytes"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"sync/atomic"
 
 	"github.com/prometheus/exporter-toolkit/web"
@@ -45,9 +48,25 @@ func openWebConfig(path string) (*webConfigFile, error) {
 		_, err = f.read()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("web configuration file %s: %w", path, err)
+		return nil, fmt.Errorf("web configuration file %s: %w", path, explain(err))
 	}
 	return f, nil
+}
+
+// quotedValue matches the value that the YAML library quotes in a type error.
+var quotedValue = regexp.MustCompile("(?s) `.*?` into ")
+
+// explain removes values from an error of the file, because they may be passwords, and adds the
+// remedy for common mistakes.
+func explain(err error) error {
+	text := quotedValue.ReplaceAllString(err.Error(), " into ")
+	switch {
+	case strings.HasPrefix(text, "crypto/bcrypt"):
+		text += "; each value in basic_auth_users must be a bcrypt hash, as from: htpasswd -nBC 10 USER"
+	case strings.Contains(text, "failed to find any PEM data"):
+		text += "; check that cert_file and key_file are PEM files without a byte order mark"
+	}
+	return errors.New(text)
 }
 
 // read returns the current contents of the file. It parses them only if they have changed.
@@ -65,7 +84,7 @@ func (f *webConfigFile) read() (*webConfig, error) {
 		HTTPConfig: web.HTTPConfig{HTTP2: true},
 	}}
 	if err := yaml.UnmarshalStrict(text, &c.Config); err != nil {
-		return nil, err
+		return nil, explain(err)
 	}
 	// Only Validate knows the allowed headers. It is not run for other changes, because one
 	// malformed password hash would then lock out all users.

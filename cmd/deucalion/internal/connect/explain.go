@@ -80,6 +80,8 @@ func (s *Server) connectionRemedy(err *url.Error) string {
 		return "set tls_config.ca_file in --http.config.file to the CA that issued the server's certificate"
 	case errors.As(err, new(x509.HostnameError)):
 		return "use a name from the server's certificate in --url, or set tls_config.server_name in --http.config.file"
+	case strings.HasSuffix(err.Error(), "tls: no application protocol"): // crypto/tls exports no such error.
+		return "check that --url has the node's HTTP port, and not its cluster port"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "check that the node is running, and that --url has its HTTP port"
 	case s.responded.Load():
