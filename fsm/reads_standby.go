@@ -39,6 +39,7 @@ func (q *standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage
 		return q.Querier.Select(ctx, sorted, h, ms...)
 	}
 	tails, err := q.f.table.Load().Elections.Preview(ctx, election.Selector{
+		SentTo:   q.f.table.Load().Senders.Newest(),
 		Matchers: ms, Start: max(h.Start, q.mint), End: min(h.End, q.maxt), Range: h.Range,
 	})
 	if err != nil {

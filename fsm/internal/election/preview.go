@@ -23,6 +23,7 @@ type Selector struct {
 	Matchers   []*labels.Matcher
 	Start, End int64 // The closed range that the query reads.
 	Range      int64 // The duration of a range selector, or 0 for an instant selector.
+	SentTo     int64 // The newest timestamp that any replica has sent for any series.
 }
 
 // Tail is the continuation of a stored series.
@@ -75,7 +76,7 @@ func (t *Tracker) Preview(ctx context.Context, s Selector) ([]Tail, error) {
 	for f := range t.overdueFamilies(ctx, &s) {
 		e.released = e.released[:0]
 		now := max(s.End, f.newest())
-		f.advance(&moment{now: now, takeover: s.due(f), preview: true}, &e)
+		f.advance(&moment{now: now, takeover: s.due(f), preview: true, sentTo: s.SentTo}, &e)
 		slices.SortStableFunc(e.released, func(a, b Release) int { return labels.Compare(a.Member.Labels, b.Member.Labels) })
 		var last *Member
 		for _, r := range e.released {

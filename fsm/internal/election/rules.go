@@ -19,6 +19,7 @@ type moment struct {
 	giveUp int64
 	// preview is true if the result is only shown to a query, which cannot wait.
 	preview bool
+	sentTo  int64 // See Selector.SentTo. Only set for a preview.
 	// member has just received a sample from sender, and may now hold too many. It can be nil.
 	member *Member
 	sender pairs.Replica
@@ -228,24 +229,28 @@ func (f *family) mayFire(by pairs.Replica) bool {
 
 // isOutranked reports whether another replica has, or is expected to have, a better scrape than s.
 func (f *family) isOutranked(s scrape, at *moment) bool {
-	for i := 0; i < len(f.replicas) && s.quality < sound; i++ {
-		r, now := &f.replicas[i], at.now
-		if r.quality == sound {
-			now = f.lenientNow(at)
-		}
-		if r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
+	if s.quality == sound {
+		return false
+	}
+	sentTo := at.sentTo
+	if s.quality == doubtful { // Old results are better than those after a restart.
+		sentTo = storage.NoTime
+	}
+	now := f.deliveredTo(at, sentTo)
+	for i := range f.replicas {
+		if r := &f.replicas[i]; r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
 			return true
 		}
 	}
 	return false
 }
 
-// lenientNow returns the time against which a replica is judged dead if that removes good data from
+// deliveredTo returns the time against which a replica is judged dead if that removes good data from
 // a result. The time of a query is ahead by the lag that all replicas have in common, which must not
-// make the healthy ones look dead.
-func (f *family) lenientNow(at *moment) int64 {
+// make the healthy ones look dead. sentTo shows how large that lag can be.
+func (f *family) deliveredTo(at *moment, sentTo int64) int64 {
 	if at.preview && at.now < f.to+lookback-1 {
-		return max(f.newest(), at.now-f.patience())
+		return max(f.newest(), at.now-f.patience(), min(sentTo, at.now))
 	}
 	return at.now
 }
@@ -294,7 +299,7 @@ func (f *family) improvesOn(r *replica, s, own scrape) bool {
 // unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a
 // standby had marked all series as stale shortly before the last stored scrape.
 func (f *family) unconfirmedEnd(at *moment) scrape {
-	if f.isAlive(f.replica(f.elected), f.lenientNow(at)) {
+	if f.isAlive(f.replica(f.elected), f.deliveredTo(at, at.sentTo)) {
 		return scrape{}
 	}
 	// The markers come just before the next scrape is due, in case it arrives after all.

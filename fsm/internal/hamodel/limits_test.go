@@ -170,11 +170,11 @@ func (s *scenario) alertChanges(instance string, w span) bool {
 }
 
 // endDelay returns how much longer than usual a live query may show a series that has ended. If a
-// replica has stopped, the query waits for it once more before it trusts the markers of another.
+// replica has stopped, the lag of the healthy one delays the moment at which its markers count.
 func (s *scenario) endDelay(t int64) int64 {
 	patience := max(s.interval, s.ruleInterval)*3/2 + queueDelay
 	if s.anyFault(func(f fault) bool { return (f.stops() || f.kind == hang) && f.overlaps(span{t - 3*patience, t}) }) {
-		return patience
+		return min(patience, s.queues[s.healthyAt(t)].usualLag())
 	}
 	return 0
 }
