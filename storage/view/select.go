@@ -171,7 +171,7 @@ func (s *sourceSet) decode() bool {
 // labels returns the labels of the current series in a form that the caller may retain.
 func (s *sourceSet) labels() labels.Labels {
 	if s.keyIsScratch {
-		return s.key.Copy()
+		return s.b.Labels()
 	}
 	return s.key
 }
