@@ -35,6 +35,7 @@ type exception struct{ dir, technique string }
 var exceptions = map[exception]string{
 	{"api", initFunc}:                    "gRPC requires compressors to be registered during initialization",
 	{"cluster/raftnet", fieldAccess}:     "a workaround for hashicorp/raft that sets an exported field of a future",
+	{"history/bucket", fieldAccess}:      "reads the YAML tags of the providers' configuration types, and no values",
 	{"internal/testkit/plant", initFunc}: "validates an environment variable, and is compiled only with a build tag for tests",
 }
 

@@ -41,7 +41,7 @@ func TestCommandReference(t *testing.T) {
 			usage += help(sub[1])
 		}
 		for _, f := range flag.FindAllStringSubmatch(usage, -1) {
-			if f[1] != "url" { // described once for all commands
+			if f[1] != "url" && f[1] != "help-long" { // described once for all commands
 				assert.Contains(t, section, "`--"+f[1]+"`", "flag of %q", m[1])
 			}
 		}

@@ -66,6 +66,9 @@ func explain(err error) error {
 	case strings.Contains(text, "failed to find any PEM data"):
 		text += "; check that cert_file and key_file are PEM files without a byte order mark"
 	}
+	if text == err.Error() {
+		return err
+	}
 	return errors.New(text)
 }
 
