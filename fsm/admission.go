@@ -38,14 +38,14 @@ func horizon(maxT, cutoff int64, window time.Duration) int64 {
 //
 // effect reports whether the sample must be stored. For a new series, ref is nil and lastT is
 // storage.NoTime.
-func (f *FSM) admit(ref *storage.Ref, ls labels.Labels, lastT int64, x storage.Sample) (r Reason, effect bool, err error) {
+func (f *FSM) admit(gap *storage.Gap, ref *storage.Ref, ls labels.Labels, lastT int64, x storage.Sample) (r Reason, effect bool, err error) {
 	switch {
 	case x.T < f.minValidTime:
 		return TooOld, false, nil
 	case x.T > max(lastT, f.storedTo): // No stored sample can have this timestamp.
 		return Accepted, true, nil
 	}
-	old, found, err := f.store.Lookup(ref, ls, x.T)
+	old, found, err := f.store.LookupWith(gap, ref, ls, x.T)
 	switch {
 	case err != nil:
 		return Invalid, false, err

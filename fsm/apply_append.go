@@ -29,6 +29,7 @@ type appendOp struct {
 	pos    uint32          // Position of the next sample in the entry.
 	known  []*table.Series // Series of the samples in entry.Append.Known, by position.
 	fresh  []freshSeries
+	gap    storage.Gap // Stays valid, because storage shows no new samples before the commit.
 
 	sender      pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
 	dedup       dedupResult
@@ -239,9 +240,9 @@ func (a *appendOp) admit(u pendingSample, s *table.Series) error {
 	lastT := storage.NoTime
 	if s != nil {
 		lastT = s.LastT().Load()
-		r, effect, err = a.f.admit(s.Ref(), s.Labels, lastT, u.x)
+		r, effect, err = a.f.admit(&a.gap, s.Ref(), s.Labels, lastT, u.x)
 	} else {
-		r, effect, err = a.f.admit(nil, u.fresh.labels, lastT, u.x)
+		r, effect, err = a.f.admit(&a.gap, nil, u.fresh.labels, lastT, u.x)
 	}
 	if err != nil {
 		return err

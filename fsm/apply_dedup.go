@@ -36,13 +36,7 @@ func (f *FSM) Replicas() []pairs.ReplicaInfo {
 
 // registerSender records which HA replica sent the entry.
 func (a *appendOp) registerSender(e *entry.Append) {
-	newest := storage.NoTime
-	for _, s := range []*entry.Samples{&e.Known, &e.Fresh} {
-		for _, x := range s.All() {
-			newest = max(newest, x.T)
-		}
-	}
-	a.sender = a.f.table.Load().Senders.Observe(e.Replica, newest)
+	a.sender = a.f.table.Load().Senders.Observe(e.Replica, max(e.Known.MaxTime(), e.Fresh.MaxTime()))
 	a.forgottenTo, a.sentTo = a.f.forgottenTo(), a.f.table.Load().Senders.Newest()
 }
 
@@ -102,7 +96,7 @@ func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.R
 		a.f.metrics.replicaChanges.Inc()
 	}
 	if b := v.Bridge; b != nil && b.T >= a.f.minValidTime {
-		_, effect, err := a.f.admit(s.Ref(), s.Labels, last, b.Sample)
+		_, effect, err := a.f.admit(&a.gap, s.Ref(), s.Labels, last, b.Sample)
 		if err != nil {
 			return false, err
 		}

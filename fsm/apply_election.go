@@ -206,7 +206,7 @@ func (a *appendOp) storeNewest(id uint64, x *storage.Sample, from pairs.Replica)
 	}
 	s := p.Series(id)
 	lastT := s.LastT().Load()
-	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, *x)
+	reason, effect, err := a.f.admit(&a.gap, s.Ref(), s.Labels, lastT, *x)
 	if effect {
 		a.storeSample(s, lastT, *x, from)
 	}
@@ -221,7 +221,7 @@ func (a *appendOp) storeFirstRelease(r *election.Release) (_ Reason, stored bool
 	if r.IsStale() || t.ByLabels(m.Labels) != nil {
 		return Accepted, false, nil
 	}
-	reason, effect, err := a.f.admit(nil, m.Labels, storage.NoTime, r.Sample)
+	reason, effect, err := a.f.admit(&a.gap, nil, m.Labels, storage.NoTime, r.Sample)
 	if effect {
 		s := t.Add(m.Labels)
 		t.Attach(s, m)
@@ -246,7 +246,7 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 			return false, err
 		}
 	}
-	reason, effect, err := a.f.admit(s.Ref(), s.Labels, lastT, u.x)
+	reason, effect, err := a.f.admit(&a.gap, s.Ref(), s.Labels, lastT, u.x)
 	if verdict == election.Backfill && (effect || reason == OutOfOrder) {
 		// The series may have been taken from a standby while this queue was stuck.
 		every := m.Interval()

@@ -40,6 +40,8 @@ type Batch struct {
 	symbols []uint64         // Hashes of the strings added by Symbol.
 	fresh   map[uint64][]int // Indexes in entry.Series by label hash.
 
+	gap storage.Gap // For precheckOld. A sample that it misses is found when the entry is applied.
+
 	reservation *reservation // Room for entry.Series, or nil.
 	rejection   limitRejection
 	offender    *Offender // The offender that was last recorded, or nil.

@@ -65,7 +65,7 @@ func (b *Batch) isStored(x storage.Sample) bool {
 // precheckOld is precheck for a sample that is not newer than its series' newest sample. If the
 // lookup fails, the sample goes to the log.
 func (b *Batch) precheckOld(x storage.Sample) bool {
-	old, found, err := b.f.store.Lookup(nil, b.cur.Labels, x.T)
+	old, found, err := b.f.store.LookupWith(&b.gap, nil, b.cur.Labels, x.T)
 	switch {
 	case err != nil:
 		return false

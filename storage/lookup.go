@@ -23,25 +23,61 @@ import (
 // r is the Ref of the series and may be nil. It speeds up the lookup in the active memtable. Lookup
 // is safe for concurrent use, but r must not be modified during the call.
 func (s *storeState) Lookup(r *Ref, ls labels.Labels, t int64) (x Sample, found bool, err error) {
-	if t < s.cutoff.Load() {
+	x, _, found, err = s.lookup(r, ls, t, t)
+	return x, found, err
+}
+
+// Gap remembers a time range in which the series that was looked up last has no samples. A backlog
+// has many consecutive samples per series, and each would otherwise need a search of all tiers. The
+// zero value is empty.
+type Gap struct {
+	series    labels.Labels
+	after, to int64
+}
+
+// gapReach is how far LookupWith looks ahead, in milliseconds.
+const gapReach = 3600_000
+
+// LookupWith is like Lookup, but uses and updates g. It may miss samples that were committed after
+// the first use of g. ls must not be modified while g is in use.
+func (s *storeState) LookupWith(g *Gap, r *Ref, ls labels.Labels, t int64) (x Sample, found bool, err error) {
+	if g.after < t && t <= g.to && labels.Equal(g.series, ls) {
 		return Sample{}, false, nil
 	}
-	_, ts, readers, err := s.openTiers(t, t)
+	x, to, found, err := s.lookup(r, ls, t, max(t, t+gapReach))
+	*g = Gap{ls, t, to}
+	return x, found, err
+}
+
+// lookup is Lookup. It also returns a time in [t, maxt] such that the series has no samples after t
+// and up to that time.
+func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, emptyTo int64, found bool, err error) {
+	if t < s.cutoff.Load() {
+		return Sample{}, t, false, nil
+	}
+	_, ts, readers, err := s.openTiersIf(t, maxt, func(x tier) bool {
+		if x.mint > t { // It is not searched, so the range must end before it.
+			maxt = min(maxt, x.mint-1)
+		}
+		return x.mint <= t
+	})
 	for i := len(readers) - 1; i >= 0 && err == nil && !found; i-- { // Newest tier first.
 		if hides(ts[i].deletes, ls, t) {
+			maxt = t
 			continue
 		}
 		var known storage.SeriesRef
 		if m := ts[i].m; r != nil && m != nil && m.gen == r.gen {
 			known = storage.SeriesRef(r.ref)
 		}
-		x, found, err = readers[i].lookup(known, ls, t)
+		x, emptyTo, found, err = readers[i].lookup(known, ls, t)
+		maxt = min(maxt, emptyTo)
 	}
 	_ = closeTiers(ts, readers)
 	if err != nil {
-		return Sample{}, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkCorruption(s.reportReadError(err)))
+		return Sample{}, t, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkCorruption(s.reportReadError(err)))
 	}
-	return x, found, nil
+	return x, maxt, found, nil
 }
 
 // Around returns the timestamps of the last sample of series ls before t and of its first sample at

@@ -6,6 +6,7 @@ package storage
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -44,31 +45,35 @@ func (o tierReader) Close() error {
 	return errors.Join(o.index.Close(), o.chunks.Close(), o.tombstones.Close())
 }
 
-func (o tierReader) lookup(ref storage.SeriesRef, ls labels.Labels, t int64) (Sample, bool, error) {
-	var err error
+// lookup returns the sample of a series at t. The series has no samples after t and up to emptyTo,
+// which is t if the sample is found.
+func (o tierReader) lookup(ref storage.SeriesRef, ls labels.Labels, t int64) (x Sample, emptyTo int64, found bool, err error) {
 	if ref == 0 {
 		ref, err = o.find(ls)
 	}
 	if err != nil || ref == 0 {
-		return Sample{}, false, err
+		return Sample{}, math.MaxInt64, false, err
 	}
 	ivs, err := o.tombstones.Get(ref)
 	if err != nil || (tombstones.Interval{Mint: t, Maxt: t}).IsSubrange(ivs) {
-		return Sample{}, false, err
+		return Sample{}, t, false, err
 	}
 	var b labels.ScratchBuilder
 	var metas []chunks.Meta
 	if err := o.index.Series(ref, &b, &metas); err != nil {
-		return Sample{}, false, err
+		return Sample{}, t, false, err
 	}
+	emptyTo = math.MaxInt64
 	for _, m := range metas {
-		if m.MinTime <= t && t <= m.MaxTime {
-			if x, found, err := o.read(m, t); found || err != nil {
-				return x, found, err
+		next := m.MinTime
+		if next <= t {
+			if x, next, err = o.seek(m, t); next == t || err != nil {
+				return x, t, err == nil, err
 			}
 		}
+		emptyTo = min(emptyTo, next-1)
 	}
-	return Sample{}, false, nil
+	return Sample{}, emptyTo, false, nil
 }
 
 // find returns the ref of the series with exactly these labels, or 0 if there is none.
@@ -112,16 +117,23 @@ func (o tierReader) findInPostings(ls labels.Labels) (storage.SeriesRef, error) 
 	return 0, p.Err()
 }
 
-func (o tierReader) read(m chunks.Meta, t int64) (x Sample, found bool, err error) {
+// seek returns the first timestamp of a chunk from t on, or math.MaxInt64. If that is t, it also
+// returns the sample.
+func (o tierReader) seek(m chunks.Meta, t int64) (x Sample, next int64, err error) {
+	if m.MaxTime < t {
+		return Sample{}, math.MaxInt64, nil
+	}
 	it, err := o.iterator(m)
 	if err != nil {
-		return Sample{}, false, err
+		return Sample{}, 0, err
 	}
-	vt := it.Seek(t)
-	if vt == chunkenc.ValNone || it.AtT() != t {
-		return Sample{}, false, it.Err()
+	switch vt := it.Seek(t); {
+	case vt == chunkenc.ValNone:
+		return Sample{}, math.MaxInt64, it.Err()
+	case it.AtT() == t:
+		x = SampleAt(it, vt)
 	}
-	return SampleAt(it, vt), true, nil
+	return x, it.AtT(), nil
 }
 
 func (o tierReader) iterator(m chunks.Meta) (chunkenc.Iterator, error) {

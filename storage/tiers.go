@@ -108,13 +108,24 @@ func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
 // openTiers opens a reader for each tier that may have samples in [mint, maxt]. It also returns
 // mint clamped to the cutoff, so that the cutoff and the tiers are read atomically.
 func (s *storeState) openTiers(mint, maxt int64) (int64, []tier, []tierReader, error) {
+	return s.openTiersIf(mint, maxt, func(tier) bool { return true })
+}
+
+// openTiersIf is like openTiers, but omits the tiers for which wanted returns false.
+func (s *storeState) openTiersIf(mint, maxt int64, wanted func(tier) bool) (int64, []tier, []tierReader, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
 		return 0, nil, nil, ErrClosed
 	}
 	mint = max(mint, s.cutoff.Load())
-	ts := s.tiersLocked(mint, maxt)
+	ts := slices.DeleteFunc(s.tiersLocked(mint, maxt), func(t tier) bool {
+		if wanted(t) {
+			return false
+		}
+		t.m.release()
+		return true
+	})
 	rs := make([]tierReader, 0, len(ts))
 	for _, t := range ts {
 		r, err := t.open()

@@ -6,7 +6,9 @@ package storage
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
+	"math/rand/v2"
 	"path/filepath"
 	"testing"
 
@@ -245,4 +247,35 @@ func TestWriteEmptyBlock(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, meta.Stats.NumSamples)
 	require.NoDirExists(t, out)
+}
+
+// A remembered gap must not hide a sample, wherever it is stored.
+func TestLookupWithGap(t *testing.T) {
+	x, rnd := openManual(t), rand.New(rand.NewPCG(1, 0))
+	const step, steps = 60_000, 300
+	stored := map[string]map[int64]bool{"a": {}, "b": {}}
+	for range 150 {
+		name, at := string(rune('a'+rnd.IntN(2))), base+rnd.Int64N(steps)*step
+		switch n := rnd.IntN(30); {
+		case n < 3:
+			x.freezeFlush()
+		case n < 4:
+			x.compactAll()
+		case n < 6:
+			x.delete(name, at, at+5*step)
+			maps.DeleteFunc(stored[name], func(t int64, _ bool) bool { return at <= t && t <= at+5*step })
+		case !stored[name][at]:
+			x.add(name, at, 1)
+			stored[name][at] = true
+		}
+		var gap Gap
+		for _, name := range []string{"a", "b"} {
+			for i := range int64(steps) {
+				at := base + (i+int64(rnd.IntN(3)))*step
+				_, found, err := x.LookupWith(&gap, nil, series(name), at)
+				require.NoError(t, err)
+				require.Equal(t, stored[name][at], found, "%s at %d", name, at-base)
+			}
+		}
+	}
 }

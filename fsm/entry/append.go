@@ -128,6 +128,19 @@ func (s *Samples) All() iter.Seq2[chunks.HeadSeriesRef, storage.Sample] {
 	}
 }
 
+// MaxTime returns the newest timestamp, or storage.NoTime if there are no samples.
+func (s *Samples) MaxTime() int64 {
+	t := storage.NoTime
+	for i := range s.Floats {
+		t = max(t, s.Floats[i].T)
+	}
+	others := Samples{Histograms: s.Histograms, FloatHistograms: s.FloatHistograms}
+	for _, x := range others.All() {
+		t = max(t, x.T)
+	}
+	return t
+}
+
 // Append is a decoded append entry. It can be reused for the next entry to avoid allocations.
 type Append struct {
 	Known, Fresh Samples
