@@ -42,6 +42,10 @@ const (
 	// maxSeriesScale limits that increase, because the log has to be replayed after a crash.
 	maxSeriesScale = 8
 
+	// applyTimePerSnapshot bounds the time to replay the log after a crash. The size of the log does
+	// not, because an out-of-order sample can take ten times as long to apply as any other.
+	applyTimePerSnapshot = 15 * time.Second
+
 	// Bounds for the number of entries that Raft keeps before a snapshot.
 	minTrailingLogs = 256
 	maxTrailingLogs = 1 << 20
@@ -87,8 +91,7 @@ func (s *snapshotter) run(ctx context.Context) {
 	start := time.Now()
 	// The counters at the last snapshot. Entries that were replayed at startup count as written
 	// since.
-	var lastWritten int64
-	var lastDeletes uint64
+	var last progress
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
@@ -103,10 +106,11 @@ func (s *snapshotter) run(ctx context.Context) {
 		if applied <= index || time.Now().Before(retryAt) || s.fsm.Err() != nil || s.life.isStopped() {
 			continue
 		}
-		written, deletes := s.log.Written(), s.fsm.Erasures()
-		if !s.isDue(written-lastWritten, applied-index, deletes-lastDeletes, time.Since(lastTime), jitter) {
+		now := progress{s.log.Written(), s.fsm.Erasures(), s.fsm.ApplyTime()}
+		if !s.isDue(last, now, applied-index, time.Since(lastTime), jitter) {
 			continue
 		}
+		began := time.Now()
 		if err := s.snapshot(ctx); err != nil {
 			if ctx.Err() == nil && !errors.Is(err, errConfigPending) {
 				retryAt = time.Now().Add(snapshotRetryInterval)
@@ -114,20 +118,32 @@ func (s *snapshotter) run(ctx context.Context) {
 			}
 			continue
 		}
-		lastWritten, lastDeletes, lastTime, jitter = written, deletes, time.Now(), snapshotJitter()
+		last, lastTime, jitter = now, time.Now(), snapshotJitter()
+		// Slow snapshots must not follow each other only because entries were applied meanwhile.
+		last.applyTime += max(0, 3*time.Since(began)-applyTimePerSnapshot)
 		s.updateTrailingLogs()
 	}
 }
 
-// isDue reports whether the log bytes, entries, deletes or time since the last snapshot have
-// reached their threshold, multiplied by scale.
-func (s *snapshotter) isDue(bytes int64, entries, deletes uint64, age time.Duration, scale float64) bool {
+// progress holds the counters whose growth makes a snapshot due.
+type progress struct {
+	logBytes  int64
+	deletes   uint64
+	applyTime time.Duration
+}
+
+// isDue reports whether the progress, entries or time since the last snapshot have reached a
+// threshold, multiplied by scale.
+func (s *snapshotter) isDue(last, now progress, entries uint64, age time.Duration, scale float64) bool {
 	if s.beingFetched(s.store.NewestID()) {
 		scale, age = fetchedScale, 0
 	}
-	return float64(bytes) >= scale*float64(logBytesThreshold(s.limits.logBytes, s.fsm.SeriesCount())) ||
+	// The state of HA deduplication triples the cost of a series in a snapshot.
+	series := s.fsm.SeriesCount() + 2*s.fsm.DeduplicatedSeriesCount()
+	return float64(now.logBytes-last.logBytes) >= scale*float64(logBytesThreshold(s.limits.logBytes, series)) ||
 		float64(entries) >= scale*float64(s.limits.entries) ||
-		float64(deletes) >= scale*deletesPerSnapshot ||
+		float64(now.deletes-last.deletes) >= scale*deletesPerSnapshot ||
+		float64(now.applyTime-last.applyTime) >= scale*float64(applyTimePerSnapshot) ||
 		age >= time.Duration(scale*float64(s.limits.age))
 }
 

@@ -4,11 +4,16 @@
 package fsm
 
 import (
+	"time"
+
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // maxRequestIDs is the number of recent delete and import IDs that are kept to detect retries.
 const maxRequestIDs = 1024
+
+// ApplyTime returns the total time that Apply has taken since the FSM was opened.
+func (f *FSM) ApplyTime() time.Duration { return time.Duration(f.applyTime.Load()) }
 
 // Apply applies one log entry. It must be called from the apply goroutine, in log order.
 //
@@ -19,6 +24,7 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	if err := f.Err(); err != nil {
 		return Result{Index: index, Err: err.Error()}
 	}
+	defer func(start time.Time) { f.applyTime.Add(int64(time.Since(start))) }(time.Now())
 	k, p, err := entry.Open(b)
 	if err != nil {
 		return f.fail(index, err)

@@ -95,12 +95,15 @@ type FSM struct {
 	// erasures counts the entries that have removed samples. If it is unchanged after a proposer
 	// has waited for an index, the samples that the proposer saw earlier still exist at that index.
 	erasures atomic.Uint64
+	// applyTime is local to this node, and affects no result. See ApplyTime.
+	applyTime atomic.Int64
 
 	// Used only by the apply goroutine.
 
 	droppedSinceFreeze int64           // Series deleted or forgotten since that last froze the memtable.
 	decodeBuf          entry.Append    // Reused by Apply.
 	resolveBuf         []*table.Series // Reused by resolve.
+	positionBuf        []uint32        // Backs dedupResult.deduplicated until the next entry.
 }
 
 // Open empties <Dir>/live and returns a state machine that is restored from the snapshot directory

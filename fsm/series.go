@@ -16,6 +16,9 @@ import (
 // SeriesCount returns the number of series in the replicated series table.
 func (f *FSM) SeriesCount() int64 { return f.table.Load().N.Load() }
 
+// DeduplicatedSeriesCount returns the number of series that have HA deduplication state.
+func (f *FSM) DeduplicatedSeriesCount() int64 { return f.table.Load().Elections.Len() }
+
 // StoredLabels returns the series table's copy of ls, if the table has that series. Callers that
 // keep the labels save memory by sharing the copy.
 func (f *FSM) StoredLabels(ls labels.Labels) (labels.Labels, bool) {

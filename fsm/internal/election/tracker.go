@@ -82,6 +82,9 @@ const (
 	keyBytes    = 32
 )
 
+// Len returns the number of members. It needs no lock.
+func (t *Tracker) Len() int64 { return t.members.Load() }
+
 // IsEmpty reports whether t has no members. It needs no lock.
 func (t *Tracker) IsEmpty() bool { return t.members.Load() == 0 }
 
