@@ -51,7 +51,14 @@ func compareCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 
 // besideCommand registers the "beside" command, which runs the full benchmark suite.
 func besideCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	return comparison(app, "beside", "Compare writes, queries, memory and restart time with a stock Prometheus, and print one table.", compare.RunSuite)
+	var baseline string
+	cmd, run := comparison(app, "beside", "Compare writes, queries, memory and restart time with a stock Prometheus, and print one table.",
+		func(ctx context.Context, o compare.Options) error {
+			o.Baseline = baseline
+			return compare.RunSuite(ctx, o)
+		})
+	cmd.Flag("baseline", "Path of another deucalion binary to compare with, in place of Prometheus and VictoriaMetrics.").ExistingFileVar(&baseline)
+	return cmd, run
 }
 
 func comparison(app *kingpin.Application, name, help string, run func(context.Context, compare.Options) error) (*kingpin.CmdClause, Command) {

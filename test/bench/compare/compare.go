@@ -26,6 +26,7 @@ type Options struct {
 	Bin      string        // Path of the deucalion binary.
 	Stock    string        // Path of the prometheus binary.
 	Victoria string        // Path of the victoria-metrics binary. If empty, it is not measured.
+	Baseline string        // Path of another deucalion binary. If set, RunSuite uses it in place of Stock.
 	Dir      string        // Parent of the data directories, which are removed after each run.
 	Rounds   int           // Number of times to run each scenario.
 	Flags    []string      // Extra flags for each node.
@@ -36,6 +37,8 @@ type Options struct {
 	Profiles string
 
 	Out io.Writer // Receives progress messages and the result table.
+
+	beforeLoad func() // If set, it is called once the servers are ready.
 }
 
 // Process roles, as shown in the result table.

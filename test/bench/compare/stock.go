@@ -65,6 +65,9 @@ func measure(ctx context.Context, o Options, target *local.Server, servers map[s
 	for role, s := range servers {
 		a.PIDs[role], a.Dirs[role] = s.Process().PID(), s.Dir
 	}
+	if o.beforeLoad != nil {
+		o.beforeLoad()
+	}
 	if err := a.Start(); err != nil {
 		return nil, err
 	}

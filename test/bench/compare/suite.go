@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"os"
@@ -19,7 +20,7 @@ import (
 )
 
 // suite collects paired measurements of a baseline and of Deucalion, taken alternately. The
-// baseline is a stock Prometheus unless the name of the measurement says otherwise.
+// baseline is a stock Prometheus unless Options.Baseline or the name of the measurement says otherwise.
 type suite struct {
 	Options
 	names []string
@@ -38,8 +39,12 @@ func (b *suite) add(name string, other, ours float64) {
 // make no difference.
 func RunSuite(ctx context.Context, o Options) error {
 	b := &suite{Options: o, pairs: map[string][][2]float64{}}
+	writes := b.writes
+	if o.Baseline != "" {
+		writes = b.writesAgainstBaseline
+	}
 	for round := range o.Rounds {
-		if err := b.writes(ctx, round); err != nil {
+		if err := writes(ctx, round); err != nil {
 			return err
 		}
 		// Repeated in every round, because peak memory depends on GC timing.
@@ -72,26 +77,41 @@ func (b *suite) print() {
 // pair is a baseline server and a single Deucalion node that have the same samples.
 type pair [2]*local.Server
 
-// withPair starts a stock Prometheus and one node, writes the load to both, and calls f. The
-// servers are loaded one after the other, so that they do not compete for CPU.
+// newSingle prepares a stock Prometheus if bin is empty, and otherwise one node. The caller must call
+// the returned function to stop it.
+func (b *suite) newSingle(bin, dir string) (*local.Server, func(), error) {
+	if bin == "" {
+		stock, err := local.NewStock(local.StockOptions{
+			Bin: b.Stock, Dir: dir, Config: "global: {}\n", Flags: []string{"--web.enable-remote-write-receiver"},
+		})
+		if err != nil {
+			return nil, nil, err
+		}
+		return stock.Server, func() { stock.Close() }, nil
+	}
+	// Use the same retention as Prometheus, because it determines the maximum block size.
+	flags := append([]string{"--storage.tsdb.retention.time=10y"}, b.Flags...)
+	node, err := local.NewCluster(local.ClusterOptions{Bin: bin, Dir: dir, Nodes: 1, Flags: flags})
+	if err != nil {
+		return nil, nil, err
+	}
+	return node.Nodes[0], func() { node.Close() }, nil
+}
+
+// withPair starts the baseline and one node, writes the load to both, and calls f. The servers are
+// loaded one after the other, so that they do not compete for CPU.
 func (b *suite) withPair(ctx context.Context, load bench.Options, f func(pair) error) error {
 	dir := filepath.Join(b.Dir, "pair")
 	defer os.RemoveAll(dir)
-	stock, err := local.NewStock(local.StockOptions{
-		Bin: b.Stock, Dir: filepath.Join(dir, "stock"), Config: "global: {}\n", Flags: []string{"--web.enable-remote-write-receiver"},
-	})
-	if err != nil {
-		return err
+	var p pair
+	for i, bin := range []string{b.Baseline, b.Bin} {
+		s, stop, err := b.newSingle(bin, filepath.Join(dir, fmt.Sprint(i)))
+		if err != nil {
+			return err
+		}
+		defer stop()
+		p[i] = s
 	}
-	defer stock.Close()
-	// Use the same retention as Prometheus, because it determines the maximum block size.
-	flags := append([]string{"--storage.tsdb.retention.time=10y"}, b.Flags...)
-	node, err := local.NewCluster(local.ClusterOptions{Bin: b.Bin, Dir: filepath.Join(dir, "ours"), Nodes: 1, Flags: flags})
-	if err != nil {
-		return err
-	}
-	defer node.Close()
-	p := pair{stock.Server, node.Nodes[0]}
 	load.Start = time.Now().Add(-time.Duration(load.Rounds+1) * load.Interval)
 	for _, s := range p {
 		if _, err := startAndWait(ctx, s); err != nil {
@@ -168,8 +188,8 @@ func (b *suite) compareLatency(ctx context.Context, p pair, name, path string, q
 
 // time sends one request to each server and returns the latencies in milliseconds.
 func (p pair) time(ctx context.Context, path string, query url.Values) (took [2]float64, err error) {
-	for i, s := range p {
-		start := time.Now()
+	for _, i := range rand.Perm(len(p)) { // The second request overlaps the garbage collection of the first.
+		s, start := p[i], time.Now()
 		if err := get(ctx, "http://"+s.Addr+"/api/v1/"+path+"?"+query.Encode()); err != nil {
 			return took, fmt.Errorf("%s of %s: %w", path, s.Name, err)
 		}

@@ -96,7 +96,11 @@ func (r *run) cpu() (sum float64) {
 // blocks compares the disk usage per sample.
 func (b *suite) blocks(p pair) error {
 	var bytes [2]float64
-	for i, dir := range []string{p[0].Dir, filepath.Join(p[1].Dir, "live")} {
+	for i, s := range p {
+		dir := s.Dir
+		if i == 1 || b.Baseline != "" {
+			dir = filepath.Join(dir, "live")
+		}
 		var err error
 		if bytes[i], err = bench.BlockBytes(dir); err != nil {
 			return err
