@@ -4,6 +4,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/record"
 
@@ -40,7 +42,8 @@ func (a *appendOp) applyFloats(xs []record.RefSample) error {
 	switch {
 	case a.sender.Replica == 0:
 	case a.families:
-		usual = a.tryElectedFloat
+		a.f.positionBuf = slices.Grow(a.f.positionBuf[:0], len(xs))
+		usual, a.dedup.deduplicated = a.tryElectedFloat, a.f.positionBuf
 	default:
 		usual = a.tryReplicaFloat
 	}

@@ -51,6 +51,7 @@ type replicaBatch struct {
 	refs           []byte
 	replica        []byte // replica name of the current series
 	lastField      []byte // encoded replica label of the last series, if it had exactly one
+	lastPair       []byte // references of the replica label that selects first, or nil
 	lastStripped   int    // number of replica labels in the last series
 }
 
@@ -128,7 +129,13 @@ func (b *replicaBatch) SeriesByPrefix(raw []byte) int {
 }
 
 func (b *replicaBatch) SeriesBySymbols(packed []byte) bool {
-	b.refs = b.refs[:0]
+	if at := indexOfPair(packed, b.lastPair); at >= 0 { // As in SeriesByPrefix.
+		b.refs = append(append(b.refs[:0], packed[:at]...), packed[at+len(b.lastPair):]...)
+		b.Batch = b.first
+		return b.first.SeriesBySymbols(b.refs)
+	}
+	b.refs, b.lastPair = b.refs[:0], nil
+	var pair []byte // The replica label, if there is exactly one.
 	replica := b.replica[:0]
 	from := 0 // start of the bytes not yet copied
 	for at := 0; at < len(packed); {
@@ -138,6 +145,9 @@ func (b *replicaBatch) SeriesBySymbols(packed []byte) bool {
 			return false
 		}
 		if b.isReplicaLabel[name] {
+			if pair = nil; from == 0 {
+				pair = packed[at : at+n+m]
+			}
 			b.refs = append(b.refs, packed[from:at]...)
 			from = at + n + m
 			replica = appendReplicaValue(replica, b.symbols[value])
@@ -146,7 +156,32 @@ func (b *replicaBatch) SeriesBySymbols(packed []byte) bool {
 	}
 	b.refs, b.replica = append(b.refs, packed[from:]...), replica
 	b.selectBatch()
-	return b.Batch == b.first && b.Batch.SeriesBySymbols(b.refs)
+	if b.Batch != b.first {
+		return false
+	}
+	if len(b.labelNames) == 1 {
+		b.lastPair = pair
+	}
+	return b.Batch.SeriesBySymbols(b.refs)
+}
+
+// indexOfPair returns the offset of a pair of varints among the pairs in packed, or -1.
+func indexOfPair(packed, pair []byte) int {
+	if len(pair) == 0 {
+		return -1
+	}
+	at := bytes.Index(packed, pair)
+	if at <= 0 {
+		return at
+	}
+	continued := 0 // Bytes that do not end a varint.
+	for _, c := range packed[:at] {
+		continued += int(c >> 7)
+	}
+	if packed[at-1] >= 0x80 || (at-continued)%2 != 0 {
+		return -1
+	}
+	return at
 }
 
 // varint is binary.Uvarint with a fast path for one-byte values.

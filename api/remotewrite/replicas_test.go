@@ -116,3 +116,33 @@ func TestReplicasWithHistograms(t *testing.T) {
 	require.Equal(t, 6, strings.Count(r.dump(t), "count"))
 	require.Contains(t, r.dump(t), " -35000 ", "the standby's sample must fill the gap")
 }
+
+// Version 2.0 has a shortcut for a series with the same replica label as the previous one. It must not
+// mistake other references for that label, nor a series of another sender for one of that replica.
+func TestReplicasInBothVersions(t *testing.T) {
+	v1, v2 := haReceiver(t), haReceiver(t)
+	for round := range int64(8) {
+		var all []prompb.TimeSeries
+		symbols, req := writev2.NewSymbolTable(), &writev2.Request{}
+		for i := range 300 {
+			pairs := []string{"__name__", "x", "a", fmt.Sprint(i), "replica", "a"}
+			switch {
+			case i%7 == 3: // A value and the next name have the references of the replica label.
+				pairs = []string{"__name__", "x", "Z", "replica", "a", fmt.Sprint(i)}
+			case i%5 == 2 && round > 2:
+				pairs[5] = "b"
+			}
+			s := at(round*15_000-200_000, float64(i))
+			all = append(all, prompb.TimeSeries{Labels: pbLabels(pairs...), Samples: []prompb.Sample{s}})
+			series := writev2.TimeSeries{Samples: []writev2.Sample{{Timestamp: s.Timestamp, Value: s.Value}}}
+			for _, text := range pairs {
+				series.LabelsRefs = append(series.LabelsRefs, symbols.Symbolize(text))
+			}
+			req.Timeseries = append(req.Timeseries, series)
+		}
+		req.Symbols = symbols.Symbols()
+		require.Equal(t, 204, v1.v1(t, all...).code)
+		require.Equal(t, 204, v2.post(snappy.Encode(nil, marshal(t, req)), "Content-Type", typeV2).code)
+	}
+	require.Equal(t, v1.dump(t), v2.dump(t))
+}

@@ -99,14 +99,23 @@ func (l *Log) Skip(index uint64) {
 
 // runsOf sorts positions and combines consecutive ones into runs.
 func runsOf(positions ...[]uint32) (out []Run) {
-	all := slices.Concat(positions...)
-	slices.Sort(all)
-	for _, pos := range all {
-		if n := len(out); n > 0 && out[n-1].End == pos {
-			out[n-1].End++
+	var all []uint32
+	for _, part := range positions {
+		if len(all) == 0 { // Usually only one list has positions, in order, so nothing is copied.
+			all = part
 		} else {
-			out = append(out, Run{pos, pos + 1})
+			all = slices.Concat(all, part)
 		}
+	}
+	if !slices.IsSorted(all) {
+		all = slices.Sorted(slices.Values(all))
+	}
+	for from := 0; from < len(all); {
+		to := from + 1
+		for to < len(all) && all[to] == all[to-1]+1 {
+			to++
+		}
+		out, from = append(out, Run{all[from], all[to-1] + 1}), to
 	}
 	return out
 }

@@ -59,34 +59,39 @@ func (s *Slot) Observe(t int64, v float64, by pairs.Replica, clock, sentTo int64
 	if s == nil || s.pace == nil || value.IsStaleNaN(v) || s.rate(s.lastV, v, s.pace.aligned) != sound {
 		return Unsteady
 	}
-	p, step := *s.pace, HeldStandby // A copy, because the sample may still turn out to be irregular.
+	p, step := s.pace, HeldStandby
+	own, other := &p.standby, &p.elected
 	switch by {
 	case p.standbyID:
 		if t <= s.standbyT || s.standbyT > p.to {
 			return Unsteady
 		}
-		p.hear(&p.standby, &p.elected, t, max(clock, sentTo))
 	case p.electedID:
 		if s.hasOwn || t <= p.to || p.arrived > 0 && t != p.elected.newest || p.leavesGap(t) {
 			return Unsteady
 		}
-		p.hear(&p.elected, &p.standby, t, max(clock, sentTo))
-		step = HeldDeferred
-		if p.arrived++; p.arrived == p.size {
-			if p.leavesGap(t) { // The interval may have changed.
-				return Unsteady
-			}
-			p.to, p.arrived, step = t, 0, Completed
-		}
+		own, other, step = other, own, HeldDeferred
 	default:
 		return Unsteady
 	}
-	now, patience := p.newest(), patienceFor(int64(p.every))
-	if now >= p.to+patience+int64(p.elected.lag) || p.arrived > 0 && now >= p.standby.heard()+patience {
-		return Unsteady // One of the replicas seems to have stopped.
+	// The sample may still turn out to be irregular, and must then have no effect.
+	oldCadence, oldEvery, oldAligned := *own, p.every, p.aligned
+	if t > own.newest {
+		p.hear(own, other, t, max(clock, sentTo))
 	}
-	p.touched, p.idle = period(clock), 0
-	*s.pace = p
+	to, arrived, regular := p.to, p.arrived, true
+	if step == HeldDeferred {
+		if arrived++; arrived == p.size {
+			to, arrived, step, regular = t, 0, Completed, !p.leavesGap(t) // The interval may have changed.
+		}
+	}
+	now, patience := p.newest(), patienceFor(int64(p.every))
+	hasStopped := now >= to+patience+int64(p.elected.lag) || arrived > 0 && now >= p.standby.heard()+patience
+	if !regular || hasStopped {
+		*own, p.every, p.aligned = oldCadence, oldEvery, oldAligned
+		return Unsteady
+	}
+	p.to, p.arrived, p.touched, p.idle = to, arrived, period(clock), 0
 	if step == HeldStandby {
 		s.standbyT, s.standbyV, s.standbyFell, s.ownFirst = t, v, v < s.standbyV, s.hasOwn
 	} else {
@@ -112,11 +117,8 @@ func (p *pace) newest() int64 { return max(p.elected.newest, p.standby.newest) }
 
 func (p *pace) leavesGap(t int64) bool { return isGap(p.to, t, int64(p.every)) }
 
-// hear is family.hear for a sample from the replica r.
+// hear is family.hear for the first sample of a new scrape of the replica r.
 func (p *pace) hear(r, other *cadence, t, clock int64) {
-	if t <= r.newest {
-		return
-	}
 	distance := clamp32(t - r.newest)
 	r.advance(t, p.newest(), clock, p.every)
 	p.every = r.learnInterval(p.every, distance)
