@@ -143,9 +143,11 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 	case verdict == election.Deferred:
 		a.dedup.deferred++
 	case verdict == election.Standby, m.ID == 0, a.isReleased(m.ID, u.x.T):
-	case verdict == election.Admit && !a.meetsMarker(m, u.x):
-		return a.admit(u, a.f.table.Load().ByID(m.ID))
 	case verdict == election.Admit:
+		var marked bool
+		if marked, err = a.meetsMarker(m, u.x); err == nil && !marked {
+			return a.admit(u, a.f.table.Load().ByID(m.ID))
+		}
 	default:
 		done, err = a.storeLate(u, a.f.table.Load().ByID(m.ID), verdict)
 	}
@@ -172,9 +174,9 @@ func (a *appendOp) isReleased(id uint64, t int64) bool {
 
 // meetsMarker reports whether a stale marker is stored at the time of x. The election writes such
 // markers itself, so a conflict with one is not the fault of the sender.
-func (a *appendOp) meetsMarker(m *election.Member, x storage.Sample) bool {
+func (a *appendOp) meetsMarker(m *election.Member, x storage.Sample) (bool, error) {
 	old, found, err := a.f.store.Lookup(nil, m.Labels, x.T)
-	return err == nil && found && old.IsStale()
+	return found && old.IsStale(), err
 }
 
 // storeRelease stores a released sample, and creates its series if necessary.
@@ -293,6 +295,11 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 		return false, nil
 	}
 	for rival := range s.Member().Rivals() {
+		if ended, err := a.meetsMarker(rival, x); err != nil {
+			return false, err
+		} else if ended {
+			continue
+		}
 		if before, after, err := a.f.store.Around(rival.Labels, x.T, every/2); err != nil || before != storage.NoTime || after != math.MaxInt64 {
 			return false, err
 		}

@@ -244,6 +244,49 @@ func TestElection(t *testing.T) {
 			steady(0, 135, histogram, "low,inf,sum"),
 			map[string]string{"sum": "8 23 38 53 68 83 98 113 128 143"},
 		},
+		"a stuck queue at the start of a family": {
+			"a0:low" + steady(0, 0, "", histogram) + steady(15, 45, "low", histogram) + "a0:inf a15:inf a30:inf a45:inf",
+			map[string]string{"low": "0 8 23 38 53", "inf": "0 8 23 38 53"},
+		},
+		"each replica has a series of its own": {
+			steady(0, 30, "low,inf", "low,mid"),
+			map[string]string{"low": "0 15 30", "inf": "0 15 30"},
+		},
+		"a copy of the first scrape": {
+			"a0:total b0.2:total b15.2:total b30.2:total b45.2:total",
+			map[string]string{"total": "0 15.2 30.2 45.2"},
+		},
+		"the target fails while the elected replica restarts": {
+			steady(0, 30, "up=1", "up=1") + "a45:up=1 b53:up=0 a80:up=1 b68:up=1 b83:up=1",
+			map[string]string{"up": "0=1 15=1 30=1 45=1 53=0 68=1 80=1"},
+		},
+		"a standby that never reaches the target does not fill a short gap": {
+			steady(0, 45, "up=1", "up=0") + "a75:up=1 b68:up=0 b83:up=0",
+			map[string]string{"up": "0=1 15=1 30=1 45=1 75=1"},
+		},
+		"a lagging replica fills the gap of two that have restarted": {
+			"a0:x b4:x c8:x a15:x b19:x a30:x c23:x a90:x b79:x c38:x c53:x c68:x c83:x",
+			map[string]string{"x": "0 15 30 38 53 68 83"},
+		},
+		"the closer of two recorded values takes over": {
+			"a0:rule=100 b0:rule=60 c0:rule=100 a15:rule=100 b15:rule=60 c15:rule=100 b30:rule=60 c30:rule=99 c45:rule=99 c60:rule=99",
+			map[string]string{"rule": "0=100 15=100 30=99 45=99 60=99"},
+		},
+		"a lagging sum of counters fills a gap": {
+			"a0:rule=100 b0:rule=100 a15:rule=110 a30:rule=120 b15:rule=110 a45:rule=130 a60:rule=140 b30:rule=120 b45:rule=130" +
+				" a105:rule=170 b60:rule=140 b75:rule=150 b90:rule=160",
+			map[string]string{"rule": "0=100 15=110 30=120 45=130 60=140 75=150 90=160"},
+		},
+		"the firing state overtakes the pending one on a standby": {
+			"a0:pending=1 b0:pending=1 a15:pending=1 b15:pending=1 a30:pending=s b75:firing=1 a30:firing=1 a45:firing=1 a60:firing=1" +
+				" b30:pending=1 b45:pending=1 b60:pending=1 b75:pending=s a75:firing=1",
+			map[string]string{"pending": "0=1 15=1 30=s", "firing": "30=1 45=1 60=1 75=1"},
+		},
+		"a dip outlasts the held samples while the standby lags": {
+			"a0:rule=100 b0:rule=100 a2:rule=100 b2:rule=100 a4:rule=100 a6:rule=100 a8:rule=100 a10:rule=100 a12:rule=100 b4:rule=100" +
+				" a14:rule=3 a16:rule=100 a18:rule=100 a20:rule=100 a22:rule=100 b6:rule=100 a24:rule=100 a26:rule=100 a28:rule=100 a30:rule=100",
+			map[string]string{"rule": "0=100 2=100 4=100 6=100 8=100 10=100 12=100 14=3 16=100 18=100 20=100 22=100 24=100 26=100 28=100 30=100"},
+		},
 		"a new name for every sample": {
 			"a0:total b60:total c120:total d180:total e240:total f300:total g360:total h420:total i480:total j540:total" +
 				" -600:x -700:x -1200:x -1300:x -1800:x",

@@ -25,6 +25,8 @@ const (
 	holdDelay = 2 * 60_000
 	// forgetDelay is how long, beyond its patience, a family remembers a silent replica.
 	forgetDelay = 10 * 60_000
+	// minRestart is less than the time between the scrapes before and after a restart of a sender.
+	minRestart = 900
 	// jitter is the tolerance for the timestamps of regular scrapes.
 	jitter = 10
 )

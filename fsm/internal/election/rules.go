@@ -142,7 +142,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 		}
 		switch s := f.nextScrape(r); {
 		case !s.found || f.isOutranked(s, at):
-		case !s.complete, f.awaitsIntact(s, at):
+		case !s.complete, f.awaitsIntact(s, at), !full && f.awaitsFiller(s, at):
 			partial = better(partial, s)
 		case overdue && (full || !f.isEarly(s, at)), f.down && s.quality > lost, own.complete && f.improvesOn(r, s, own):
 			best = better(best, s)
@@ -156,8 +156,9 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 	// 3. Any scrape of a sender without a partner, because nothing could replace it.
 	case usable && alone:
 		return own, false
-	// 4. Any scrape that has waited too long.
-	case own.found && !outranked && (expired(own) || expired(partial)):
+	// 4. Any scrape that has waited too long. A doubtful one that follows no gap is hardly from a
+	// restart, and dropping it would leave a gap that the lagging standby is too late to fill.
+	case own.found && (!outranked || full && own.quality == doubtful && !f.leavesGap(own)) && (expired(own) || expired(partial)):
 		return own, true
 	case overdue && expired(partial):
 		return partial, true
@@ -185,9 +186,21 @@ func (f *family) awaitsIntact(x scrape, at *moment) bool {
 	})
 }
 
-// better returns the scrape with the higher quality, or else the intact one, or else the older one.
+// better returns the scrape with the higher quality, or else the intact one, or else the older one,
+// or else the one that continues a recorded series more closely.
 func better(a, b scrape) scrape {
-	if !a.found || b.quality > a.quality || b.quality == a.quality && (a.torn && !b.torn || a.torn == b.torn && b.t < a.t) {
+	wins := b.jump < a.jump
+	switch {
+	case !a.found:
+		wins = true
+	case b.quality != a.quality:
+		wins = b.quality > a.quality
+	case b.torn != a.torn:
+		wins = a.torn
+	case b.t != a.t:
+		wins = b.t < a.t
+	}
+	if wins {
 		return b
 	}
 	return a
@@ -208,8 +221,15 @@ func (f *family) qualityAt(r *replica, t, now int64) quality {
 	switch {
 	case r.newest >= t:
 		// A much later scrape says nothing about t, because the target may have been down meanwhile.
-		if s := f.scrapeAfter(r.id, t-1); s.t <= t+f.interval()*3/2+jitter {
+		reach := f.interval() * 3 / 2
+		if f.down && !f.hasEnded() { // The stored up is 0, so another 0 changes no result.
+			reach = f.interval()
+		}
+		switch s := f.scrapeAfter(r.id, t-1); {
+		case s.t <= t+reach+jitter:
 			return s.quality
+		case f.isAlive(r, now) && f.owesPending(r.id, t):
+			return doubtful
 		}
 	case !f.isAlive(r, now):
 	case r.quality == lost && f.mayFire(r.id):
@@ -218,6 +238,15 @@ func (f *family) qualityAt(r *replica, t, now int64) quality {
 		return r.quality
 	}
 	return lost
+}
+
+// owesPending reports whether a replica has yet to deliver the pending state of an alert at t. The
+// firing state can overtake it in another queue.
+func (f *family) owesPending(by pairs.Replica, t int64) bool {
+	return slices.ContainsFunc(f.members, func(m *Member) bool {
+		h := m.newest(by)
+		return m.kind == pendingKind && h != nil && !h.stale && h.t < t && t < h.t+f.patience()
+	})
 }
 
 // mayFire reports whether a replica has ended the pending state of an alert, and has yet to deliver
@@ -259,7 +288,15 @@ func (f *family) deliveredTo(at *moment, sentTo int64) int64 {
 // if own is too much later to contradict it.
 func (f *family) fillsGap(s, own scrape) bool {
 	return s.found && f.every > 0 && !f.hasEnded() && f.leavesGap(own) && s.t <= f.fillerLimit(own) &&
-		(s.quality >= own.quality || s.quality == lost && own.t > s.t+f.patience())
+		(s.quality >= own.quality || s.quality == lost && (own.t > s.t+f.patience() || isGap(s.t, own.t, f.interval()) && f.sawTargetFail(s.by)))
+}
+
+// sawTargetFail reports whether a replica's up has fallen to 0 since the last stored scrape.
+// That indicates an outage, unlike the zeros of a replica that never reaches the target.
+func (f *family) sawTargetFail(by pairs.Replica) bool {
+	m := f.members[0]
+	h := m.first(by, f.to)
+	return m.kind == upKind && h != nil && h.fell && h.quality == lost
 }
 
 func (f *family) fillerLimit(own scrape) int64 {
@@ -269,15 +306,15 @@ func (f *family) fillerLimit(own scrape) int64 {
 	return own.t - int64(f.every)/2
 }
 
-// awaitsFiller reports whether own leaves a gap that a standby has filled or may yet fill. The gap
-// usually means that the elected replica has restarted.
+// awaitsFiller reports whether own leaves a gap that a standby other than its sender has filled or may
+// yet fill. The gap usually means that the sender has restarted.
 func (f *family) awaitsFiller(own scrape, at *moment) bool {
 	if f.every == 0 || f.hasEnded() || !f.leavesGap(own) {
 		return false
 	}
 	for i := range f.replicas {
 		r := &f.replicas[i]
-		if r.id == f.elected {
+		if r.id == f.elected || r.id == own.by {
 			continue
 		}
 		mayDeliver := !at.preview && f.isAlive(r, at.now)
@@ -293,7 +330,7 @@ func (f *family) awaitsFiller(own scrape, at *moment) bool {
 // than the elected replica's scrape own.
 func (f *family) improvesOn(r *replica, s, own scrape) bool {
 	return own.torn && !s.torn && s.quality >= own.quality || f.fillsGap(s, own) ||
-		r.newest >= own.t && f.qualityAt(r, own.t, own.t) > own.quality
+		r.newest >= own.t && !isGap(own.t, s.t, f.interval()) && f.qualityAt(r, own.t, own.t) > own.quality
 }
 
 // unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a

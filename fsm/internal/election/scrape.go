@@ -13,6 +13,7 @@ import (
 // scrape describes the held samples that one replica has for a family at one timestamp.
 type scrape struct {
 	t        int64
+	jump     float64 // The distance of a recorded value from the stored one, or 0.
 	by       pairs.Replica
 	quality  quality
 	found    bool
@@ -23,16 +24,21 @@ type scrape struct {
 // floor returns the timestamp after which the scrapes of a replica can still be stored. It is
 // never below cut, so every call of commit makes progress, even if it skips the scrape.
 func (f *family) floor(r *replica) int64 {
-	if r.id != f.elected && r.overlaps && !f.hasEnded() {
-		// A scrape right after the stored one is a copy of it, and would distort irate. It is kept
-		// if the gap until the next one would come close to the lookback.
-		near := max(min(int64(f.every), lookback-int64(f.every))/2-1, 0)
-		if f.aligned { // Samples at irregular times are no copies, but a scrape may start a little late.
-			near = min(near, 1000)
-		}
-		return max(f.to+near, f.cut)
+	if r.id == f.elected || f.hasEnded() {
+		return max(f.to, f.cut)
 	}
-	return max(f.to, f.cut)
+	// A scrape right after the stored one is a copy of it, and would distort irate. It is kept
+	// if the gap until the next one would come close to the lookback.
+	near := max(min(int64(f.every), lookback-int64(f.every))/2-1, 0)
+	switch {
+	case f.every == 0:
+		near = minRestart
+	case !r.overlaps: // It may be a lone sender that has restarted under another name.
+		near = min(near, minRestart)
+	case f.aligned: // Samples at irregular times are no copies, but a scrape may start a little late.
+		near = min(near, 1000)
+	}
+	return max(f.to+near, f.cut)
 }
 
 func (f *family) nextScrape(r *replica) scrape { return f.scrapeAfter(r.id, f.floor(r)) }
@@ -49,12 +55,12 @@ func (f *family) scrapeAfter(by pairs.Replica, t int64) scrape {
 		switch {
 		case h == nil:
 		case !s.found || h.t < s.t:
-			s.found, s.t, s.quality = true, h.t, h.quality
+			s.found, s.t, s.quality, s.jump = true, h.t, h.quality, m.jumpTo(h.v)
 		case h.t == s.t:
 			s.quality = max(s.quality, h.quality)
 		}
 	}
-	s.complete = s.found && !f.awaits(by, s.t)
+	s.complete = s.found && !f.awaits(by, s.t) && (by != f.elected || !f.lacksNewSeries(s))
 	s.torn = s.complete && len(f.members) > 1 && f.isTorn(s)
 	return s
 }
@@ -90,6 +96,22 @@ func (f *family) awaits(by pairs.Replica, t int64) bool {
 	}
 	f.awaited = maxMembers
 	return false
+}
+
+// lacksNewSeries reports whether a live standby has begun a series before the scrape s, which lacks it.
+// The queue for that series may be stuck, and nothing else shows that while the series is not stored.
+// The standby must have all other series too, because waiting only helps if it can take over.
+func (f *family) lacksNewSeries(s scrape) bool {
+	return len(f.members) > 1 && slices.ContainsFunc(f.members, func(m *Member) bool {
+		if m.by != 0 || len(m.held) == 0 || m.first(s.by, m.lastT) != nil {
+			return false
+		}
+		return slices.ContainsFunc(f.replicas, func(r replica) bool {
+			h := m.first(r.id, m.lastT)
+			return h != nil && h.t < s.t && !m.endedBy(r.id) && f.isAlive(&r, f.newest()) &&
+				!f.isSuperseded(m, s.by, s.t) && !f.awaits(r.id, h.t)
+		})
+	})
 }
 
 // hasJustEnded reports whether the last word of a replica on m is a recent stale marker. A marker that

@@ -35,6 +35,7 @@ var regressions = map[string][]uint64{
 		157, // A recorded counter went back at a long interval.
 		182, // A stale marker yielded to a much later scrape.
 		213, // A replica was forgotten during an outage, so its late series came from a standby.
+		331, // A query showed the rules of the wrong one of two standbys.
 		437, // A late series did not complete a scrape that was a term of its own.
 		454, // A returning replica overtook the first samples of new series.
 		469, // A series in a stuck queue was no longer awaited after the lookback.
@@ -43,7 +44,12 @@ var regressions = map[string][]uint64{
 		510, // A query ended a series because both replicas lagged.
 		670, // A query showed up == 0 because the healthy replica lagged.
 		680, // A filled gap lacked the stale marker from the same entry.
+		686, // The first scrapes of two replicas were both stored, a millisecond apart.
+		697, // A restarted standby took over from one that lagged, and left a gap.
 		713, // Filling a gap without an out-of-order window tore a histogram apart.
+		810, // The end of the pending state kept the firing state from filling a gap.
+		824, // The firing state overtook the pending one, and both were stored.
+		832, // A recorded value that fell was dropped while the standby lagged.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
