@@ -48,6 +48,7 @@ func (f *farm) checkSamples(stored, arrived map[string][]sent, c *conditions, s 
 		family := familyMember.ReplaceAllString(key, "")
 		var last sent // the previous sample that is not a stale marker
 		ended := false
+		first := false // whether last begins or resumes the series
 		for _, x := range during(stored[key], s) {
 			note := func(problem string) {
 				near := span{max(last.t, x.t-10*every) - 2*every, x.t + 2*every}
@@ -68,14 +69,16 @@ func (f *farm) checkSamples(stored, arrived map[string][]sent, c *conditions, s 
 				note("the counter goes back")
 			case ended:
 			case x.v != 0 && last.v == 0 && metricOf(key) == "up": // A success may follow a failure at once.
+			case first && metricOf(key) == "ALERTS": // The other state ends there, so that sample is needed.
 			case !strings.ContainsAny(x.by, last.by) && 2*(x.t-last.t) < every*8/10 && c.onSchedule(n, x.t) && !c.undecidable(family, last.t):
 				note("duplicate sample")
 			case n != ruleGroup && x.t-last.t > maxGap(c, n, span{last.t, x.t}) && c.fills(n, arrived[key], span{last.t, x.t}):
 				note(fmt.Sprintf("gap of %d ms", x.t-last.t))
 			}
-			if ended = x.stale; !ended {
-				last = x
+			if !x.stale {
+				last, first = x, ended || last.by == ""
 			}
+			ended = x.stale
 		}
 	}
 	for key, all := range arrived {

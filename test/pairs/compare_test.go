@@ -164,7 +164,8 @@ func (j *judge) bounds(series string, a answer) (b bounds, ok bool) {
 	}
 	if back > 0 && j.farm.dead(n, input) {
 		// The offsets decide whether a range reaches across an outage, and has two samples.
-		if j.tolerance != nil {
+		// They also decide whether a pod that ends right after it has a second sample.
+		if j.tolerance != nil || j.churns {
 			return b, false
 		}
 		b.absent = true
@@ -185,6 +186,9 @@ func (j *judge) bounds(series string, a answer) (b bounds, ok bool) {
 				b.absent = true
 			}
 		}
+	}
+	if j.expr == "up" && j.failedUnopposed(n, a.t) {
+		b.low = 0
 	}
 	if j.tolerance != nil {
 		d := j.tolerance(j.delay(sources, input))

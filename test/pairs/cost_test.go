@@ -135,8 +135,6 @@ type meter struct {
 	*local.Cluster
 	senders []*load
 	empty   float64 // heap size before the first write
-	cpu     time.Duration
-	elapsed time.Duration
 }
 
 func newMeter(t *testing.T, firstRound time.Time, n int, v2 bool, shards int, replicas ...string) *meter {
@@ -155,48 +153,68 @@ func newMeter(t *testing.T, firstRound time.Time, n int, v2 bool, shards int, re
 
 // round writes one scrape of each sender, 6 seconds apart.
 func (m *meter) round(t *testing.T, at time.Time) {
-	from, began := cpuTime(t, m.Cluster), time.Now()
 	for i, l := range m.senders {
 		l.round(t, at.Add(time.Duration(i)*6*time.Second))
 	}
-	harness.Await(t, time.Minute, "all nodes to apply the round", func(ctx context.Context) error {
+}
+
+// settle waits until all nodes have applied the log.
+func (m *meter) settle(t *testing.T) {
+	harness.Await(t, time.Minute, "all nodes to apply the log", func(ctx context.Context) error {
 		for _, n := range harness.Clients(t, m.Nodes) {
-			if _, err := n.At(client.Linearizable).Query(ctx, "nothing", at.UnixMilli()); err != nil {
+			if _, err := n.At(client.Linearizable).Query(ctx, "nothing", 0); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	m.cpu, m.elapsed = m.cpu+cpuTime(t, m.Cluster)-from, m.elapsed+time.Since(began)
+}
+
+// cpuDuring returns the CPU time that each cluster uses while f runs, and how long f takes.
+func cpuDuring(t *testing.T, meters [2]*meter, f func()) (used [2]time.Duration, elapsed time.Duration) {
+	before, began := [2]time.Duration{cpuTime(t, meters[0].Cluster), cpuTime(t, meters[1].Cluster)}, time.Now()
+	f()
+	for i, m := range meters {
+		used[i] = cpuTime(t, m.Cluster) - before[i]
+	}
+	return used, time.Since(began)
 }
 
 func cost(t *testing.T, n int, v2 bool, shards int) {
-	// The warm-up establishes the elections.
-	const warmUp, rounds = 4, 24
-	base := time.Now().Add(-15 * time.Minute)
-	one, pair := newMeter(t, base, n, v2, shards, ""), newMeter(t, base, n, v2, shards, "a", "b")
+	// The warm-up establishes the elections. The rounds cover two hours, so that the cost includes the
+	// snapshots and the flush that the samples cause.
+	const warmUp, rounds = 4, 475
+	base := time.Now().Truncate(2 * time.Hour).Add(-2*time.Hour + 15*time.Second)
+	meters := [2]*meter{newMeter(t, base, n, v2, shards, ""), newMeter(t, base, n, v2, shards, "a", "b")}
 	run := func(from, to int) {
 		for i := from; i < to; i++ { // Alternate, so that both see the same machine load.
-			at := base.Add(time.Duration(i) * 15 * time.Second)
-			one.round(t, at)
-			pair.round(t, at)
+			for _, m := range meters {
+				m.round(t, base.Add(time.Duration(i)*15*time.Second))
+			}
+		}
+		for _, m := range meters {
+			m.settle(t)
 		}
 	}
 	run(0, warmUp)
-	one.cpu, one.elapsed, pair.cpu, pair.elapsed = 0, 0, 0, 0
-	before, began := cpuTime(t, one.Cluster)+cpuTime(t, pair.Cluster), time.Now()
-	run(warmUp, warmUp+rounds)
-	total, elapsed := cpuTime(t, one.Cluster)+cpuTime(t, pair.Cluster)-before, time.Since(began)
+	// The heap is measured while few samples are in memory, because they are the same for both.
 	memory := func(m *meter) float64 { return (heap(t, m.Cluster) - m.empty) / float64(n) }
-	oneBytes, pairBytes := memory(one), memory(pair)
+	oneBytes, pairBytes := memory(meters[0]), memory(meters[1])
+	idle, pause := cpuDuring(t, meters, func() { time.Sleep(10 * time.Second) })
+	used, elapsed := cpuDuring(t, meters, func() {
+		run(warmUp, warmUp+rounds)
+		for _, m := range meters {
+			_, err := m.senders[0].to.Snapshot(t.Context()) // This flushes the memtables.
+			require.NoError(t, err)
+		}
+	})
 
-	// Subtract the CPU usage of idle nodes, which dominates on a slow machine. It depends on the
-	// machine's load, so it is measured on each cluster while the other one works.
-	idle := float64(total-one.cpu-pair.cpu) / float64(2*elapsed-one.elapsed-pair.elapsed)
-	cpu := func(m *meter) float64 { return (float64(m.cpu) - idle*float64(m.elapsed)) / float64(n*rounds) }
-	t.Logf("idle nodes use %.3f CPUs; without subtracting that, the CPU ratio is %.2f", idle, float64(pair.cpu)/float64(one.cpu))
-	t.Logf("CPU time of all nodes per series and round: single sender %.0f ns, HA pair %.0f ns (%.2fx)", cpu(one), cpu(pair), cpu(pair)/cpu(one))
+	// Subtract the CPU usage of idle nodes, which would favor the pair.
+	idleCPUs := float64(idle[0]+idle[1]) / float64(2*pause)
+	cpu := func(i int) float64 { return (float64(used[i]) - idleCPUs*float64(elapsed)) / float64(n*rounds) }
+	t.Logf("idle nodes use %.3f CPUs; without subtracting that, the CPU ratio is %.2f", idleCPUs, float64(used[1])/float64(used[0]))
+	t.Logf("CPU time of all nodes per series and round: single sender %.0f ns, HA pair %.0f ns (%.2fx)", cpu(0), cpu(1), cpu(1)/cpu(0))
 	t.Logf("heap per series and node: single sender %.0f bytes, HA pair %.0f bytes (%.2fx)", oneBytes, pairBytes, pairBytes/oneBytes)
-	assert.Less(t, cpu(pair), 2*cpu(one), "CPU")
+	assert.Less(t, cpu(1), 2*cpu(0), "CPU")
 	assert.Less(t, pairBytes, 2*oneBytes, "memory")
 }

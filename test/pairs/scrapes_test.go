@@ -145,6 +145,21 @@ func (c *conditions) covered(n int, s span) bool {
 	return true
 }
 
+// failedUnopposed reports whether one replica could not reach target n at t, while the queue of the
+// other one had been stuck for so long that it counted as dead. The end of its backlog is on time,
+// but the zeros of up are stored by then.
+func (c *conditions) failedUnopposed(n int, t int64) bool {
+	for i, r := range c.replicas {
+		if slices.ContainsFunc(r[n].during(around(t, 2, 0)), func(x scrape) bool { return x.failed }) &&
+			slices.ContainsFunc(c.replicas[1-i][n].during(span{0, t}), func(x scrape) bool {
+				return x.accepted != never && x.accepted > t-every && x.accepted-x.t > timely*every
+			}) {
+			return true
+		}
+	}
+	return false
+}
+
 // deliveries returns the number of replicas that scraped target n regularly during s, and whose
 // scrapes the cluster had accepted before the time asked.
 func (c *conditions) deliveries(n int, s span, asked int64) (count int) {
