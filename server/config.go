@@ -130,4 +130,6 @@ type QueryConfig struct {
 	Engine promql.EngineOpts
 	// MaxConcurrency limits the queries that run concurrently. It must be at least 1.
 	MaxConcurrency int
+	// NoFastPaths leaves all evaluation of PromQL to Prometheus's engine.
+	NoFastPaths bool
 }

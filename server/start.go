@@ -23,7 +23,9 @@ func (s *Server) start() (err error) {
 	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
 	env.Shutdown.Defer(env.Memory.Close)
 	env.Memory.Register(env.Registerer)
-	prompatch.InstallFastRate() // This must precede the first query.
+	if !cfg.Query.NoFastPaths {
+		prompatch.InstallFastRate()
+	} // This must precede the first query.
 
 	// Local state.
 	if err := node.LockDataDir(env); err != nil {

@@ -53,7 +53,8 @@ func fastRate(fallback promql.FunctionCall, perSecond bool) promql.FunctionCall 
 		}
 		increase := counterIncrease(s.Floats)
 		rangeStart, rangeEnd := h.Ts-(window.Range+selector.Offset).Milliseconds(), h.Ts-selector.Offset.Milliseconds()
-		factor := extrapolationFactor(s.Floats, increase, rangeStart, rangeEnd)
+		first, last := s.Floats[0], s.Floats[len(s.Floats)-1]
+		factor := NewExtrapolation(first.T-rangeStart, last.T-first.T, rangeEnd-last.T, len(s.Floats)).Factor(first.F, increase)
 		if perSecond {
 			factor /= window.Range.Seconds()
 		}
@@ -77,29 +78,38 @@ func counterIncrease(points []promql.FPoint) float64 {
 	return sum
 }
 
-// extrapolationFactor returns the factor that extrapolates the increase between the first and last
-// point to the whole range.
-func extrapolationFactor(points []promql.FPoint, increase float64, rangeStart, rangeEnd int64) float64 {
-	first, last := points[0], points[len(points)-1]
-	seconds := func(ms int64) float64 { return float64(ms) / 1000 }
-	head, sampled, tail := seconds(first.T-rangeStart), seconds(last.T-first.T), seconds(rangeEnd-last.T)
-	if sampled == 0 { // A remote-read endpoint may return the same timestamp twice.
-		return 1
-	}
+// Extrapolation extends the increase of a counter from its first and last point to a whole range.
+type Extrapolation struct {
+	// The seconds to cover before the first point, between the two, and after the last one.
+	head, sampled, tail float64
+}
+
+// NewExtrapolation takes the milliseconds before the first of several points, between the first and
+// the last one, and after the last one.
+func NewExtrapolation(head, sampled, tail int64, points int) Extrapolation {
+	e := Extrapolation{float64(head) / 1000, float64(sampled) / 1000, float64(tail) / 1000}
 	// If a point is missing at either end, assume that the series starts or ends half an interval
 	// beyond its outermost point.
-	interval := sampled / float64(len(points)-1)
+	interval := e.sampled / float64(points-1)
 	threshold := interval * 1.1
-	if head >= threshold {
-		head = interval / 2
+	if e.head >= threshold {
+		e.head = interval / 2
 	}
-	if tail >= threshold {
-		tail = interval / 2
+	if e.tail >= threshold {
+		e.tail = interval / 2
 	}
-	if increase > 0 && first.F >= 0 { // Do not extrapolate a counter below zero.
-		if sinceZero := sampled * (first.F / increase); sinceZero < head {
-			head = sinceZero
+	return e
+}
+
+// Factor returns the factor for the increase, given the value of the first point.
+func (e Extrapolation) Factor(first, increase float64) float64 {
+	if e.sampled == 0 { // A remote-read endpoint may return the same timestamp twice.
+		return 1
+	}
+	if increase > 0 && first >= 0 { // Do not extrapolate a counter below zero.
+		if sinceZero := e.sampled * (first / increase); sinceZero < e.head {
+			e.head = sinceZero
 		}
 	}
-	return (sampled + head + tail) / sampled
+	return (e.sampled + e.head + e.tail) / e.sampled
 }

@@ -97,7 +97,11 @@ type iterator struct {
 	xor     *xorIterator      // Kept for reuse.
 	deleted tsdb.DeletedIterator
 	metaBuf []chunks.Meta
-	b       labels.ScratchBuilder
+	single  struct { // Backs the result of FloatBatch.
+		t [1]int64
+		v [1]float64
+	}
+	b labels.ScratchBuilder
 }
 
 // open opens the next chunk that ends at or after t, and reports whether there is one.
@@ -226,6 +230,23 @@ func (i *iterator) At() (int64, float64) {
 		return f.times[f.at], f.values[f.at]
 	}
 	return i.Iterator.At()
+}
+
+// FloatBatch returns the current sample, which must be a float, and the following ones that are
+// already decoded. It moves to the last of them. The slices are valid until the next call of any
+// method.
+func (i *iterator) FloatBatch() ([]int64, []float64) {
+	f := i.xor
+	if f == nil || i.Iterator != f {
+		i.single.t[0], i.single.v[0] = i.Iterator.At()
+		return i.single.t[:], i.single.v[:]
+	}
+	from, to := f.at, f.n
+	for f.times[to-1] > i.trim.maxt {
+		to--
+	}
+	f.at = to - 1
+	return f.times[from:to], f.values[from:to]
 }
 
 // AtT implements chunkenc.Iterator.

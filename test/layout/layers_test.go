@@ -28,7 +28,8 @@ var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
 		"internal/access internal/attribute internal/drift internal/kv internal/prompatch",
-		"internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/split internal/query/syntax",
+		"internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/stream internal/query/syntax",
+		"internal/query/split",
 		"internal/fitness internal/query/admission",
 	}},
 	{0, []string{"ui"}},

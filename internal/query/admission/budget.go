@@ -39,6 +39,8 @@ type Options struct {
 	Series func() int64
 	// Memory is the node's memory policy. Optional.
 	Memory *memory.Policy
+	// NoFastPaths leaves all evaluation of PromQL to Prometheus's engine.
+	NoFastPaths bool
 }
 
 // Budget is the memory shared by all reads. Safe for concurrent use.

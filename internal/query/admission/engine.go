@@ -36,7 +36,11 @@ func (b *Budget) NewEngine(o promql.EngineOpts, maxConcurrent int) *Engine {
 		slots <- struct{}{}
 	}
 	prompatch.InstallPointSlices()
-	return &Engine{split.New(o), b, slots, o.NoStepSubqueryIntervalFn}
+	newEngine := split.New
+	if b.opts.NoFastPaths {
+		newEngine = split.NewReference
+	}
+	return &Engine{newEngine(o), b, slots, o.NoStepSubqueryIntervalFn}
 }
 
 // NewInstantQuery implements promql.QueryEngine.
@@ -100,6 +104,7 @@ func (q *query) evaluate(ctx context.Context, r *Read) *promql.Result {
 		return p.exec(ctx, q.Query.Exec)
 	}
 	p.workers, p.canBatch = float64(rangeQuery.Workers(ctx)), rangeQuery.CanBatch()
+	p.streams = rangeQuery.Streams(ctx)
 	before := r.reservedBytes()
 	if result := p.exec(ctx, rangeQuery.Exec); !errors.Is(result.Err, errNeedsBatches) {
 		return result

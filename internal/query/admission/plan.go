@@ -39,6 +39,7 @@ type plan struct {
 	admitted          bool
 	needsOlderSamples bool // A selector needs more than the latest sample at each step.
 
+	streams           bool // See split.Query.Streams.
 	canBatch, batched bool
 	batchSteps        int64
 	workingBytes      int64 // the read's reservation without the results of batches
@@ -212,6 +213,8 @@ func (p *plan) predict() matrix {
 	result := p.eval(p.statement.Expr, p.grid)
 	if p.workers > 1 { // The results of the subranges are concatenated, and then copied once more.
 		result.peak = max(result.peak, 3*result.bytes)
+	} else if p.streams { // The result is copied once.
+		result.peak = max(result.peak, 2*result.bytes)
 	}
 	return result
 }

@@ -53,7 +53,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, h *storage.SelectHint
 		return q.series.Select(ctx, sorted, h, ms...)
 	}
 	selectCtx := ctx
-	if r.plan.latestOnly(h) {
+	if r.plan.latestOnly(h) && !r.budget.opts.NoFastPaths {
 		selectCtx = hints.WithLatestOnly(ctx)
 	}
 	set := q.series.Select(selectCtx, sorted, h, ms...)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
@@ -66,7 +67,7 @@ func (a *resultQuerier) runBatches() (all promql.Matrix, err error) {
 // runBatch evaluates one subrange. It copies the points, so that the next batch can reuse the
 // engine's slices.
 func (a *resultQuerier) runBatch(r timeRange) (promql.Matrix, error) {
-	q, err := a.query.newWorkerQuery(a.queryable(r))
+	q, err := a.query.newWorkerQuery(storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return a.querierFor(r), nil }))
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,9 @@
 // that returns the finished result (see prompatch.ReplaceExpression). A second engine computes that
 // result by evaluating the subranges in parallel, over series that are selected only once.
 //
+// Package stream evaluates those parts of the expression that it can, also if there is only one
+// subrange.
+//
 // If a subrange fails, if the subranges together exceed the sample limit, or if a warning depends
 // on the order of evaluation, the second engine evaluates the query again without splitting. So the
 // outcome is always that of the unsplit query.
@@ -19,6 +22,7 @@ package split
 
 import (
 	"context"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -38,7 +42,12 @@ type Engine struct {
 	// disabled turns splitting off. It is set if query costs are enabled, because each subrange
 	// would be charged for its own reads.
 	disabled bool
-	logged   atomic.Bool
+	// reference turns off splitting and streaming, except for ExecInBatches.
+	reference bool
+	// streams is false if a feature of the engine changes what package stream evaluates.
+	streams bool
+	logger  *slog.Logger // May be nil.
+	logged  atomic.Bool
 }
 
 // defaultMinSteps is large enough that evaluating a subrange costs more than starting it.
@@ -47,14 +56,22 @@ const defaultMinSteps = 16
 // New returns an engine with the given options. It also calls prompatch.InstallFastRate.
 func New(o promql.EngineOpts) *Engine {
 	prompatch.InstallFastRate()
-	e := &Engine{Engine: promql.NewEngine(o), maxSamples: o.MaxSamples, minSteps: defaultMinSteps, disabled: o.EnableQueryCost}
+	e := NewReference(o)
+	e.reference = false
+	e.streams = !o.EnableDelayedNameRemoval && !o.EnableTypeAndUnitLabels && !o.UseStartTimestamps
+	return e
+}
+
+// NewReference is like New, but the engine does not stream queries or split them across CPUs.
+func NewReference(o promql.EngineOpts) *Engine {
+	e := &Engine{Engine: promql.NewEngine(o), maxSamples: o.MaxSamples, minSteps: defaultMinSteps, disabled: o.EnableQueryCost, reference: true, logger: o.Logger}
 	o.Reg, o.FeatureRegistry, o.ActiveQueryTracker, o.EnablePerStepStats = nil, nil, nil, false
 	e.worker = promql.NewEngine(o)
 	return e
 }
 
-// SetQueryLogger is like promql.Engine.SetQueryLogger. Queries are not split while a logger is set,
-// because the query log reports peak samples, which splitting changes.
+// SetQueryLogger is like promql.Engine.SetQueryLogger. Queries are neither split nor streamed while
+// a logger is set, because the query log reports peak samples, which both change.
 func (e *Engine) SetQueryLogger(l promql.QueryLogger) {
 	e.logged.Store(l != nil)
 	e.Engine.SetQueryLogger(l)
@@ -73,13 +90,14 @@ func (e *Engine) NewRangeQuery(ctx context.Context, data storage.Queryable, o pr
 		return nil, err
 	}
 	q.perStep = o != nil && o.EnablePerStepStats()
+	q.streams = e.streams && (o == nil || o.UseStartTimestamps() == nil || !*o.UseStartTimestamps())
 	return q, nil
 }
 
 type noSplitKey struct{}
 
-// WithoutSplitting returns a context in which queries are not split. Use it if the caller reports
-// the query's peak samples, which splitting changes.
+// WithoutSplitting returns a context in which queries are neither split nor streamed. Use it if
+// the caller reports the query's peak samples, which both change.
 func WithoutSplitting(ctx context.Context) context.Context {
 	return context.WithValue(ctx, noSplitKey{}, true)
 }

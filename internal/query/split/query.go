@@ -5,6 +5,7 @@ package split
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/query/stream"
 )
 
 // Query is a range query that may be split.
@@ -26,6 +28,7 @@ type Query struct {
 	data           storage.Queryable
 	newWorkerQuery func(storage.Queryable) (promql.Query, error) // Creates the same query on Engine.worker.
 	perStep        bool
+	streams        bool    // Whether the options of the query allow package stream to evaluate it.
 	noSplit        bool    // Whether the query must not be split, as when its peak samples are reported.
 	batcher        Batcher // Set by ExecInBatches.
 	hasSubquery    bool    // Set by ExecInBatches.
@@ -45,8 +48,16 @@ func (q *Query) Workers(ctx context.Context) int {
 	return max(1, len(q.subranges(q.Statement().(*parser.EvalStmt))))
 }
 
+// Streams reports whether Exec may evaluate the query with package stream.
+func (q *Query) Streams(ctx context.Context) bool { return !q.mustNotSplit(ctx) && q.mayStream() }
+
+func (q *Query) mayStream() bool {
+	s := q.Statement().(*parser.EvalStmt)
+	return q.streams && s.Interval >= time.Millisecond && !s.End.Before(s.Start) && splittable(s.Expr, math.MaxInt64) && stream.MayCompile(s)
+}
+
 func (q *Query) mustNotSplit(ctx context.Context) bool {
-	return q.perStep || q.engine.disabled || q.engine.logged.Load() || ctx.Value(noSplitKey{}) != nil
+	return q.perStep || q.engine.disabled || q.engine.reference || q.engine.logged.Load() || ctx.Value(noSplitKey{}) != nil
 }
 
 // Querier implements storage.Queryable. The engine calls it just before it evaluates the query,
@@ -58,15 +69,17 @@ func (q *Query) Querier(mint, maxt int64) (storage.Querier, error) {
 	}
 	s := q.Statement().(*parser.EvalStmt)
 	ranges := q.subranges(s)
-	if len(ranges) < 2 && q.batcher == nil {
+	streams := !q.noSplit && q.mayStream()
+	if len(ranges) < 2 && q.batcher == nil && !streams {
 		return data, nil
 	}
 	selections := q.selections()
 	if len(selections) == 0 {
 		return data, nil
 	}
+	original := *s
 	return &resultQuerier{
-		Querier: data, query: q, fullRange: timeRange{s.Start, s.End}, step: s.Interval,
+		Querier: data, query: q, fullRange: timeRange{s.Start, s.End}, step: s.Interval, original: original, streams: streams,
 		replaced: prompatch.ReplaceExpression(q.Query), subranges: ranges, selections: selections,
 	}, nil
 }

@@ -6,19 +6,19 @@ package split
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/prometheus/prometheus/util/stats"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/query/stream"
 )
 
 // resultQuerier is the querier of a split query. It evaluates the subranges, and returns their
@@ -27,6 +27,8 @@ type resultQuerier struct {
 	storage.Querier // Queries the underlying data.
 	query           *Query
 	replaced        *prompatch.ReplacedExpression
+	original        parser.EvalStmt // The statement before it was replaced.
+	streams         bool
 	fullRange       timeRange
 	step            time.Duration
 	subranges       []timeRange
@@ -111,16 +113,35 @@ func (a *resultQuerier) evaluate() {
 	}
 }
 
-// runParallel evaluates the subranges, and falls back to the unsplit query where the two could
-// differ.
+// runParallel evaluates the subranges, and falls back to the engine's unsplit evaluation where the
+// two could differ.
 func (a *resultQuerier) runParallel() (promql.Matrix, error) {
-	if !a.allShared() {
+	shared := a.allShared()
+	if !shared || len(a.subranges) < 2 {
 		a.subranges = []timeRange{a.fullRange}
 	}
-	values, err := a.run(a.subranges...)
-	needsRetry := err != nil || a.samples.PeakSamples > a.query.engine.maxSamples || hasOrderDependentWarning(a.warnings)
-	if needsRetry && len(a.subranges) > 1 && a.ctx.Err() == nil {
-		return a.run(a.fullRange)
+	var plan *stream.Plan
+	if shared && a.streams {
+		selected := make([][]storage.Series, len(a.selected))
+		for i, l := range a.selected {
+			selected[i] = l.series
+		}
+		plan = stream.Compile(&a.original, selected)
+	}
+	values, err := a.run(plan, a.subranges...)
+	if errors.Is(err, stream.ErrUnsupported) {
+		plan = nil
+		values, err = a.run(nil, a.subranges...)
+	}
+	isSplit := len(a.subranges) > 1
+	failed := func() bool { return err != nil || a.samples.PeakSamples > a.query.engine.maxSamples }
+	if isSplit && !failed() && hasOrderDependentWarning(a.warnings) {
+		isSplit = false
+		values, err = a.run(plan, a.fullRange)
+	}
+	// Only the engine knows the right error, even for a query that was canceled.
+	if failed() && (plan != nil || isSplit && a.ctx.Err() == nil) {
+		return a.run(nil, a.fullRange)
 	}
 	return values, err
 }
@@ -160,47 +181,36 @@ func (a *resultQuerier) selectSeries() error {
 	return nil
 }
 
-// run evaluates the given subranges concurrently and concatenates their results.
-func (a *resultQuerier) run(ranges ...timeRange) (promql.Matrix, error) {
-	results, queries := make([]*promql.Result, len(ranges)), make([]promql.Query, len(ranges))
-	for i, c := range ranges {
-		q, err := a.query.newWorkerQuery(a.queryable(c))
-		if err != nil {
+// run evaluates the given subranges concurrently and concatenates their results. plan may be nil.
+func (a *resultQuerier) run(plan *stream.Plan, ranges ...timeRange) (promql.Matrix, error) {
+	parts := make([]*subrange, len(ranges))
+	for i, r := range ranges {
+		var err error
+		if parts[i], err = a.newSubrange(plan, r); err != nil {
 			return nil, err
 		}
-		prompatch.SetRange(q, c.start, c.end)
-		queries[i], a.queries = q, append(a.queries, q)
 	}
 	var others sync.WaitGroup
-	for i := range ranges[1:] {
-		others.Go(func() {
-			defer func() {
-				// The unsplit retry panics again, on a goroutine that recovers.
-				if cause := recover(); cause != nil {
-					results[i+1] = &promql.Result{Err: fmt.Errorf("panic: %v", cause)}
-				}
-			}()
-			results[i+1] = queries[i+1].Exec(a.ctx)
-		})
+	for _, p := range parts[1:] {
+		others.Go(func() { p.evaluate(a.ctx, a.query.engine.logger) })
 	}
-	func() {
-		defer others.Wait()
-		results[0] = queries[0].Exec(a.ctx)
-	}()
+	parts[0].evaluate(a.ctx, a.query.engine.logger)
+	others.Wait()
 	var all promql.Matrix
 	a.warnings, a.samples = nil, stats.QuerySamples{}
-	for i, r := range results {
-		a.addStats(queries[i].Stats().Samples)
-		values, err := r.Matrix()
-		if err != nil {
-			return nil, err
+	for _, p := range parts {
+		if a.addStats(&p.samples); p.err != nil {
+			return nil, p.err
 		}
-		a.warnings.Merge(r.Warnings)
-		values = slices.Clone(values)
-		for k, s := range values { // The spare capacity of a slice may belong to another series.
-			values[k].Floats, values[k].Histograms = slices.Clip(s.Floats), slices.Clip(s.Histograms)
+		a.warnings.Merge(p.warnings)
+		all = concat(all, p.values)
+	}
+	if plan != nil {
+		a.samples.TotalSeries = 0
+		for _, l := range a.selected {
+			a.warnings.Merge(l.warnings)
+			a.samples.TotalSeries += int64(len(l.series))
 		}
-		all = concat(all, values)
 	}
 	return all, nil
 }

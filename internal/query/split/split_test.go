@@ -161,7 +161,7 @@ func run(t *testing.T, e promql.QueryEngine, data storage.Queryable, text string
 	for _, s := range r.Value.(promql.Matrix) {
 		fmt.Fprintln(&b, s.Metric)
 		for _, p := range s.Floats {
-			fmt.Fprintf(&b, "%d %x\n", p.T, math.Float64bits(p.F))
+			fmt.Fprintf(&b, "%d %x\n", p.T, p.F) // Exact, except for the payload of a NaN.
 		}
 		for _, p := range s.Histograms {
 			fmt.Fprintln(&b, p.T, p.H.TestExpression(), p.H.CounterResetHint)
@@ -193,7 +193,7 @@ func TestSplitMatchesUnsplit(t *testing.T) {
 			step := time.Duration(1+r.Int64N(600_000)) * time.Millisecond
 			end := start.Add(time.Duration(r.Int64N(200)) * step)
 			unsplit := run(t, e.Engine, data, text, start, end, step, 0)
-			for _, limit := range []int{2, 5} {
+			for _, limit := range []int{1, 2, 5} {
 				requireSameOutcome(t, unsplit, run(t, e, data, text, start, end, step, limit), "%s from %s to %s, step %s, in %d subranges", text, start, end, step, limit)
 			}
 		}

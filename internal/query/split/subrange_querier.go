@@ -40,10 +40,8 @@ type subrangeQuerier struct {
 	first     bool // Whether this is the first subrange, which needs no samples skipped.
 }
 
-func (a *resultQuerier) queryable(of timeRange) storage.Queryable {
-	return storage.QueryableFunc(func(int64, int64) (storage.Querier, error) {
-		return &subrangeQuerier{storage.NoopQuerier(), a.selected, of.start.Equal(a.fullRange.start)}, nil
-	})
+func (a *resultQuerier) querierFor(r timeRange) *subrangeQuerier {
+	return &subrangeQuerier{storage.NoopQuerier(), a.selected, r.start.Equal(a.fullRange.start)}
 }
 
 // Select implements storage.Querier.
