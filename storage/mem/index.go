@@ -73,9 +73,8 @@ func (x indexReader) LabelNames(_ context.Context, ms ...*labels.Matcher) ([]str
 	return names, nil
 }
 
-// SortedPostings uses the cached ranks if the postings contain at least 1/rankedShare of all
-// series. For fewer series it sorts directly, because using the ranks takes time proportional to
-// the total number of series.
+// SortedPostings places each series at its rank if the postings contain at least 1/rankedShare of
+// all series. It sorts fewer series, because placing takes time proportional to the total number.
 const rankedShare = 32
 
 // SortedPostings implements tsdb.IndexReader. The label order of all series is cached, because
@@ -88,8 +87,7 @@ func (x indexReader) SortedPostings(p index.Postings) index.Postings {
 		refs = append(refs, p.At())
 	}
 	if !more {
-		sets := x.labelSets()
-		slices.SortFunc(refs, func(a, b storage.SeriesRef) int { return labels.Compare(sets.at(int(a-1)), sets.at(int(b-1))) })
+		x.sortFew(refs, all)
 	} else {
 		ranks := x.ranks()
 		byRank := make([]storage.SeriesRef, len(ranks))
@@ -105,6 +103,35 @@ func (x indexReader) SortedPostings(p index.Postings) index.Postings {
 		return index.ErrPostings(err)
 	}
 	return index.NewListPostings(refs)
+}
+
+// sortFew sorts refs by labels. It uses the cached ranks if they include all refs, and otherwise
+// compares labels. Updating the ranks takes time proportional to the number of all series, so it
+// waits until that number of refs has been sorted by comparing labels.
+func (t *Table) sortFew(refs []storage.SeriesRef, all int) {
+	if len(refs) < 2 {
+		return
+	}
+	var ranks []uint32
+	if o := t.order.Load(); o != nil {
+		ranks = *o
+	}
+	if int(slices.Max(refs)) > len(ranks) {
+		if t.unranked.Add(int64(len(refs))) < int64(all) {
+			sets := t.labelSets()
+			slices.SortFunc(refs, func(a, b storage.SeriesRef) int { return labels.Compare(sets.at(int(a-1)), sets.at(int(b-1))) })
+			return
+		}
+		t.unranked.Store(0)
+		ranks = t.ranks()
+	}
+	for i, r := range refs { // A ref has 32 bits, which leaves room for its rank.
+		refs[i] = storage.SeriesRef(ranks[r-1])<<32 | r
+	}
+	slices.Sort(refs)
+	for i, r := range refs {
+		refs[i] = storage.SeriesRef(uint32(r))
+	}
 }
 
 // labelSets gives access to the labels of the first n series. It needs no lock, because pages never

@@ -36,6 +36,7 @@ type Table struct {
 	postings postings
 	byLabels labelIndex
 	order    atomic.Pointer[[]uint32] // Cached result of ranks.
+	unranked atomic.Int64             // Number of series that sortFew has sorted without ranks.
 	size     indexSize
 
 	// These fields are only used by the writer.

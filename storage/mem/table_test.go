@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/stretchr/testify/require"
 )
 
@@ -268,4 +269,29 @@ func BenchmarkCommit(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/batch, "ns/sample")
+}
+
+// Few series are sorted with or without cached ranks, depending on earlier queries.
+func TestSortedPostings(t *testing.T) {
+	m, rng := New(), rand.New(rand.NewPCG(5, 6))
+	var added []labels.Labels
+	for round := range 600 {
+		for i := 0; round%100 == 0 && i < 400; i++ {
+			added = append(added, labels.FromStrings("a", fmt.Sprint(rng.Uint64())))
+			m.Append(m.Add(added[len(added)-1]), Sample{T: 1})
+		}
+		require.NoError(t, m.Commit())
+		var refs []storage.SeriesRef
+		for _, i := range rng.Perm(len(added))[:rng.IntN(len(added)/rankedShare)] {
+			refs = append(refs, storage.SeriesRef(i+1))
+		}
+		slices.Sort(refs)
+		r, err := all(m).Index()
+		require.NoError(t, err)
+		got, err := index.ExpandPostings(r.SortedPostings(index.NewListPostings(slices.Clone(refs))))
+		require.NoError(t, err)
+		slices.SortFunc(refs, func(a, b storage.SeriesRef) int { return labels.Compare(added[a-1], added[b-1]) })
+		require.Equal(t, refs, got)
+	}
+	require.NotNil(t, m.order.Load(), "the ranks were never used")
 }
