@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	jsoniter "github.com/json-iterator/go"
+	"github.com/prometheus/prometheus/promql"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -97,12 +98,17 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 // whole response. A growing buffer would use three times as much memory.
 type preallocatingCodec struct{ v1.JSONCodec }
 
+const minPreallocatedBytes = 64 << 10
+
 func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	size := admission.JSONBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
 		size = admission.JSONBytes(data.Result)
+		if m, ok := data.Result.(promql.Matrix); ok && size >= minPreallocatedBytes {
+			return encodeMatrixResponse(*resp, *data, m, size)
+		}
 	}
-	if size < 64<<10 {
+	if size < minPreallocatedBytes {
 		return c.JSONCodec.Encode(resp)
 	}
 	out := jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, nil, int(size))

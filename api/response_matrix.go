@@ -1,0 +1,113 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync"
+
+	jsoniter "github.com/json-iterator/go"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/util/jsonutil"
+	v1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+)
+
+// This file encodes the result of a range query, with the same bytes as Prometheus. Formatting the
+// numbers can take longer than the query, so it uses all CPUs and formats each timestamp only once.
+
+// minPartBytes is the size from which a part of a response is worth a goroutine.
+const minPartBytes = 256 << 10
+
+// encodeMatrixResponse encodes resp, whose data has the result m. size estimates the encoding of m.
+func encodeMatrixResponse(resp v1.Response, data v1.QueryData, m promql.Matrix, size int64) ([]byte, error) {
+	data.Result, resp.Data = promql.Matrix{}, &data
+	envelope, err := v1.JSONCodec{}.Encode(&resp)
+	if err != nil {
+		return nil, err
+	}
+	const marker = `"result":[` // No text of the user precedes it.
+	before, after, _ := bytes.Cut(envelope, []byte(marker))
+	n := min(runtime.GOMAXPROCS(0), 1+int(size/minPartBytes))
+	parts := slices.Collect(slices.Chunk(m, (len(m)+n-1)/n))
+
+	// Each part is encoded into its own region of the response, and then moved down.
+	out := make([]byte, 0, int64(len(envelope))+size)
+	out = append(append(out, before...), marker...)
+	streams, sizes, from := make([]*jsoniter.Stream, len(parts)), make([]int, len(parts)), len(out)
+	var encoders sync.WaitGroup
+	for i, part := range parts {
+		sizes[i] = int(admission.JSONBytes(part))
+		streams[i] = jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, nil, 0)
+		streams[i].SetBuffer(out[from : from : from+sizes[i]])
+		from += sizes[i]
+		encoders.Go(func() { writeSeries(streams[i], part) })
+	}
+	encoders.Wait()
+	// Escaped labels can exceed the estimate. Such a part would overwrite the next one.
+	var total int
+	overflows := false
+	for i, s := range streams {
+		total, overflows = total+len(s.Buffer()), overflows || len(s.Buffer()) > sizes[i]
+	}
+	if overflows {
+		out = append(make([]byte, 0, len(envelope)+total), out...)
+	}
+	for _, s := range streams {
+		out, err = append(out, s.Buffer()...), cmp.Or(err, s.Error)
+	}
+	return append(bytes.TrimSuffix(out, []byte(",")), after...), err
+}
+
+// stepText is the start of the encoding of a point.
+type stepText struct {
+	t    int64
+	text [23]byte
+	size uint8
+}
+
+// writeSeries writes each series, followed by a comma.
+func writeSeries(s *jsoniter.Stream, m promql.Matrix) {
+	defer func() { // The handler's recovery does not cover this goroutine.
+		if cause := recover(); cause != nil {
+			s.Error = fmt.Errorf("panic while encoding a result: %v", cause)
+		}
+	}()
+	var steps [1024]stepText // By position in the series, which is the step if it has no gaps.
+	for _, series := range m {
+		if len(series.Histograms) > 0 || len(series.Floats) == 0 {
+			s.WriteVal(series)
+			s.WriteMore()
+			continue
+		}
+		s.WriteVal(promql.Series{Metric: series.Metric})
+		b := append(s.Buffer()[:len(s.Buffer())-1], `,"values":[`...)
+		for i, p := range series.Floats {
+			if step := &steps[i%len(steps)]; step.t == p.T && step.size > 0 {
+				b = append(b, step.text[:step.size]...)
+			} else {
+				s.SetBuffer(append(b, '['))
+				jsonutil.MarshalTimestamp(p.T, s)
+				s.WriteMore()
+				step.t, step.size = p.T, uint8(copy(step.text[:], s.Buffer()[len(b):]))
+				b = s.Buffer()
+			}
+			if whole := int64(p.F); math.Abs(p.F) < 1e15 && float64(whole) == p.F && (whole != 0 || !math.Signbit(p.F)) {
+				b = append(strconv.AppendInt(append(b, '"'), whole, 10), `"],`...)
+			} else {
+				s.SetBuffer(b)
+				jsonutil.MarshalFloat(p.F, s)
+				b = append(s.Buffer(), `],`...)
+			}
+		}
+		s.SetBuffer(append(b[:len(b)-1], `]},`...))
+	}
+}
