@@ -44,6 +44,20 @@ func ReadUsage(pid int) (Usage, error) {
 	return u, nil
 }
 
+// WrittenBytes returns the bytes that a process has written to disk.
+func WrittenBytes(pid int) (int64, error) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(text)) {
+		if number, ok := strings.CutPrefix(line, "write_bytes:"); ok {
+			return strconv.ParseInt(strings.TrimSpace(number), 10, 64)
+		}
+	}
+	return 0, fmt.Errorf("/proc/%d/io: %w", pid, errProc)
+}
+
 func parseUsage(stat, status []byte) (Usage, error) {
 	// The command name in parentheses may contain any character. User and system time are the 12th
 	// and 13th fields after it.

@@ -43,6 +43,17 @@ func (w *serverFlags) prepare() (func(), error) {
 	return func() { os.RemoveAll(dir) }, nil
 }
 
+// run completes o with the flags, and calls f while the work directory exists.
+func (w *serverFlags) run(o *compare.Options, out io.Writer, f func() error) error {
+	remove, err := w.prepare()
+	if err != nil {
+		return err
+	}
+	defer remove()
+	o.Bin, o.Dir, o.Flags, o.Out = w.bin, w.dir, w.flags, out
+	return f()
+}
+
 // compareCommand registers the "compare" command, which compares three nodes with a stock
 // Prometheus.
 func compareCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
@@ -79,6 +90,36 @@ func comparison(app *kingpin.Application, name, help string, run func(context.Co
 		return run(ctx, compare.Options{
 			Bin: w.bin, Stock: *stock, Victoria: *victoria, Dir: w.dir, Rounds: *times, Flags: w.flags, Load: o, Profiles: *profiles, Out: out,
 		})
+	}
+}
+
+// scrapeCommand registers the "scrape" command, which measures the cost of scraping and rules.
+func scrapeCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("scrape", "Compare the cost of three nodes with that of one stock Prometheus, while they scrape the same targets and evaluate the same rules.")
+	var o compare.ScrapeOptions
+	cmd.Flag("targets", "Number of targets. Can be repeated to measure several sizes. 0 measures idle servers.").Default("0", "200", "1000").IntsVar(&o.Targets)
+	cmd.Flag("series", "Number of series per target.").Default("1000").IntVar(&o.Series)
+	cmd.Flag("rule-groups", "Number of groups of 7 rules.").Default("20").IntVar(&o.RuleGroups)
+	cmd.Flag("duration", "Duration of each measurement, after a warm-up.").Default("3m").DurationVar(&o.Duration)
+	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
+	w := addServerFlags(cmd)
+	return cmd, func(ctx context.Context, out io.Writer) error {
+		return w.run(&o.Options, out, func() error { return compare.Scrape(ctx, o) })
+	}
+}
+
+// dashboardsCommand registers the "dashboards" command, which measures typical range queries.
+func dashboardsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("dashboards", "Compare the latency of dashboard queries on one node, a stock Prometheus and VictoriaMetrics.")
+	var o compare.DashboardOptions
+	cmd.Flag("instances", "Number of instances, each with 100 series.").Default("100").IntVar(&o.Instances)
+	cmd.Flag("range", "Time range of the data, and of the longer queries. At least 2h.").Default("12h").DurationVar(&o.Range)
+	cmd.Flag("repeat", "Number of times to send each query.").Default("7").IntVar(&o.Rounds)
+	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
+	cmd.Flag("victoria", "Path of a victoria-metrics binary to include in the comparison.").StringVar(&o.Victoria)
+	w := addServerFlags(cmd)
+	return cmd, func(ctx context.Context, out io.Writer) error {
+		return w.run(&o.Options, out, func() error { return compare.Dashboards(ctx, o) })
 	}
 }
 

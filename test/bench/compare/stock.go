@@ -37,23 +37,31 @@ func runStock(ctx context.Context, o Options, dir string) (*run, error) {
 // runVictoria runs the load against a single-node VictoriaMetrics with default settings, as its
 // documentation recommends.
 func runVictoria(ctx context.Context, o Options, dir string) (*run, error) {
-	var ports freeport.Ports
-	defer ports.Release()
-	data := filepath.Join(dir, "victoria")
-	if err := os.MkdirAll(data, 0o755); err != nil {
-		return nil, err
-	}
-	s, err := local.NewProgram(o.Victoria, data, &ports, func(addr string) []string {
-		return []string{"-httpListenAddr=" + addr, "-storageDataPath=" + data}
-	})
+	s, stop, err := newVictoria(o.Victoria, filepath.Join(dir, "victoria"))
 	if err != nil {
 		return nil, err
 	}
-	defer s.Kill()
+	defer stop()
 	if _, err := startAndWait(ctx, s); err != nil {
 		return nil, err
 	}
 	return measure(ctx, o, s, map[string]*local.Server{victoriaReceives: s})
+}
+
+// newVictoria prepares a VictoriaMetrics. The caller must call the returned function to stop it.
+func newVictoria(bin, dir string, flags ...string) (*local.Server, func(), error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, nil, err
+	}
+	var ports freeport.Ports
+	s, err := local.NewProgram(bin, dir, &ports, func(addr string) []string {
+		return append([]string{"-httpListenAddr=" + addr, "-storageDataPath=" + dir}, flags...)
+	})
+	if err != nil {
+		ports.Release()
+		return nil, nil, err
+	}
+	return s, func() { s.Kill(); ports.Release() }, nil
 }
 
 // measure sends the load to target and measures the resource usage of servers, which are keyed by

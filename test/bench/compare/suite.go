@@ -79,10 +79,10 @@ type pair [2]*local.Server
 
 // newSingle prepares a stock Prometheus if bin is empty, and otherwise one node. The caller must call
 // the returned function to stop it.
-func (b *suite) newSingle(bin, dir string) (*local.Server, func(), error) {
+func (o *Options) newSingle(bin, dir string) (*local.Server, func(), error) {
 	if bin == "" {
 		stock, err := local.NewStock(local.StockOptions{
-			Bin: b.Stock, Dir: dir, Config: "global: {}\n", Flags: []string{"--web.enable-remote-write-receiver"},
+			Bin: o.Stock, Dir: dir, Config: "global: {}\n", Flags: []string{"--web.enable-remote-write-receiver"},
 		})
 		if err != nil {
 			return nil, nil, err
@@ -90,7 +90,7 @@ func (b *suite) newSingle(bin, dir string) (*local.Server, func(), error) {
 		return stock.Server, func() { stock.Close() }, nil
 	}
 	// Use the same retention as Prometheus, because it determines the maximum block size.
-	flags := append([]string{"--storage.tsdb.retention.time=10y"}, b.Flags...)
+	flags := append([]string{"--storage.tsdb.retention.time=10y"}, o.Flags...)
 	node, err := local.NewCluster(local.ClusterOptions{Bin: bin, Dir: dir, Nodes: 1, Flags: flags})
 	if err != nil {
 		return nil, nil, err
@@ -127,14 +127,16 @@ func (b *suite) withPair(ctx context.Context, load bench.Options, f func(pair) e
 	return f(p)
 }
 
-// waitIdle waits until both servers have finished the background work caused by the load.
+func (p pair) waitIdle(ctx context.Context) error { return waitIdle(ctx, p[:]) }
+
+// waitIdle waits until the servers have finished the background work caused by the load.
 // Compacting a week of blocks takes a few seconds.
-func (p pair) waitIdle(ctx context.Context) error {
+func waitIdle(ctx context.Context, servers []*local.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	for before := [2]time.Duration{}; ; {
+	for before := make([]time.Duration, len(servers)); ; {
 		idle := true
-		for i, s := range p {
+		for i, s := range servers {
 			u, err := bench.ReadUsage(s.PID())
 			if err != nil {
 				return err

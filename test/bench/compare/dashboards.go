@@ -1,0 +1,177 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package compare
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/deucaliondb/deucalion/test/bench"
+	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/local"
+)
+
+// DashboardOptions configures Dashboards.
+type DashboardOptions struct {
+	Options
+	Instances int // Each has 100 series.
+	Range     time.Duration
+}
+
+// dashboardInterval is the time between the samples of a series.
+const dashboardInterval = 30 * time.Second
+
+var dashboardQueries = []struct{ name, expr string }{
+	{"sum of rates", `sum by (job) (rate(http_requests_total[5m]))`},
+	{"error ratio", `sum by (path) (rate(http_requests_total{code=~"5.."}[5m])) / sum by (path) (rate(http_requests_total[5m]))`},
+	{"p99", `histogram_quantile(0.99, sum by (le, job) (rate(http_duration_seconds_bucket[5m])))`},
+	{"sum of gauges", `sum by (container) (memory_bytes)`},
+	{"top 10", `topk(10, max_over_time(memory_bytes[10m]))`},
+	{"one host", `rate(http_requests_total{instance="host-7"}[5m])`},
+	{"join", `memory_bytes / on (instance) group_left sum by (instance) (memory_bytes)`},
+}
+
+// Dashboards prints the latency of typical range queries on one node, a stock Prometheus and, if
+// configured, a VictoriaMetrics without its result cache.
+func Dashboards(ctx context.Context, o DashboardOptions) error {
+	if o.Range < 2*time.Hour || o.Instances < 1 || o.Rounds < 1 {
+		return fmt.Errorf("%w: the range must be at least 2h, and instances and repeat must be positive", bench.ErrOptions)
+	}
+	dir := filepath.Join(o.Dir, "dashboards")
+	defer os.RemoveAll(dir)
+	var servers []*local.Server
+	for i, bin := range []string{o.Bin, ""} {
+		s, stop, err := o.newSingle(bin, filepath.Join(dir, fmt.Sprint(i)))
+		if err != nil {
+			return err
+		}
+		defer stop()
+		servers = append(servers, s)
+	}
+	if o.Victoria != "" {
+		s, stop, err := newVictoria(o.Victoria, filepath.Join(dir, "victoria"), "-search.disableCache")
+		if err != nil {
+			return err
+		}
+		defer stop()
+		servers = append(servers, s)
+	}
+	end := time.Now().Truncate(time.Minute).Add(-time.Minute)
+	for _, s := range servers {
+		if _, err := startAndWait(ctx, s); err != nil {
+			return err
+		}
+		if err := writeDashboardData(ctx, s, o, end); err != nil {
+			return fmt.Errorf("write to %s: %w", s.Name, err)
+		}
+	}
+	select { // Prometheus looks for blocks to compact once a minute.
+	case <-time.After(65 * time.Second):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if err := waitIdle(ctx, servers); err != nil {
+		return err
+	}
+	return timeDashboards(ctx, o, servers, end)
+}
+
+// dashboardSeries returns the series of the instances, and by how much each grows per sample. That is
+// 0 for a gauge.
+func dashboardSeries(instances int) (all []prompb.TimeSeries, growth []int) {
+	for i := range instances {
+		add := func(by int, name string, own ...string) {
+			ls := client.Labels(append(own, "__name__", name, "instance", fmt.Sprint("host-", i), "job", fmt.Sprint("job-", i%5))...)
+			slices.SortFunc(ls, func(a, b prompb.Label) int { return strings.Compare(a.Name, b.Name) })
+			all, growth = append(all, prompb.TimeSeries{Labels: ls}), append(growth, by)
+		}
+		for path := range 4 {
+			for k, le := range strings.Fields("0.005 0.01 0.05 0.1 0.25 0.5 1 2.5 5 +Inf") {
+				add(3*(k+1)+path, "http_duration_seconds_bucket", "path", fmt.Sprint("/p", path), "le", le)
+			}
+		}
+		for k := range 40 {
+			add(k+1, "http_requests_total", "path", fmt.Sprint("/p", k/4), "code", []string{"200", "302", "404", "500"}[k%4])
+		}
+		for k := range 20 {
+			add(0, "memory_bytes", "container", fmt.Sprint("c", k))
+		}
+	}
+	return all, growth
+}
+
+func writeDashboardData(ctx context.Context, s *local.Server, o DashboardOptions, end time.Time) error {
+	const samplesPerRequest, seriesPerRequest = 20, 1000
+	c, rng := s.Client(), rand.New(rand.NewPCG(1, 0))
+	defer c.Close()
+	all, growth := dashboardSeries(o.Instances)
+	for first, n := 0, int(o.Range/dashboardInterval); first < n; first += samplesPerRequest {
+		for i := range all {
+			all[i].Samples = all[i].Samples[:0]
+			for k := first; k < min(first+samplesPerRequest, n); k++ {
+				v := growth[i]*k + k/7
+				if growth[i] == 0 {
+					v = rng.IntN(1<<12) << 12
+				}
+				at := end.Add(time.Duration(k+1-n) * dashboardInterval)
+				all[i].Samples = append(all[i].Samples, prompb.Sample{Timestamp: at.UnixMilli(), Value: float64(v)})
+			}
+		}
+		for part := range slices.Chunk(all, seriesPerRequest) {
+			if err := c.Write(ctx, part); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// timeDashboards sends each query to the servers in turn. The first server is Deucalion.
+func timeDashboards(ctx context.Context, o DashboardOptions, servers []*local.Server, end time.Time) error {
+	names := []string{"Deucalion", "Prometheus", "VictoriaMetrics"}[:len(servers)]
+	fmt.Fprintf(o.Out, "\n%-32s", fmt.Sprintf("latency (ms), median of %d", o.Rounds))
+	for _, name := range names {
+		fmt.Fprintf(o.Out, "%16s", name)
+	}
+	logSums := make([]float64, len(servers))
+	for _, span := range []time.Duration{time.Hour, o.Range - 10*time.Minute} {
+		step := max(15*time.Second, (span / 700).Truncate(dashboardInterval))
+		for _, q := range dashboardQueries {
+			params := url.Values{
+				"query": {q.expr}, "start": {fmt.Sprint(end.Add(-span).Unix())}, "end": {fmt.Sprint(end.Unix())}, "step": {fmt.Sprint(step.Seconds())},
+			}
+			took := make([][]float64, len(servers))
+			for range o.Rounds {
+				for _, i := range rand.Perm(len(servers)) {
+					s, start := servers[i], time.Now()
+					if err := get(ctx, "http://"+s.Addr+"/api/v1/query_range?"+params.Encode()); err != nil {
+						return fmt.Errorf("%s on %s: %w", q.name, names[i], err)
+					}
+					took[i] = append(took[i], time.Since(start).Seconds()*1000)
+				}
+			}
+			fmt.Fprintf(o.Out, "\n%-32s", fmt.Sprintf("%s, %.0f h", q.name, span.Hours()))
+			for i := range servers {
+				fmt.Fprintf(o.Out, "%16.1f", median(took[i]))
+				logSums[i] += math.Log(median(took[0]) / median(took[i]))
+			}
+		}
+	}
+	fmt.Fprintf(o.Out, "\n%-32s", "Deucalion to it, geometric mean")
+	for _, sum := range logSums {
+		fmt.Fprintf(o.Out, "%16.2f", math.Exp(sum/float64(2*len(dashboardQueries))))
+	}
+	fmt.Fprintln(o.Out)
+	return nil
+}

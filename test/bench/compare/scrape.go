@@ -1,0 +1,152 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/deucaliondb/deucalion/test/bench"
+	"github.com/deucaliondb/deucalion/test/local"
+)
+
+const (
+	scrapeInterval = 15 * time.Second
+	// scrapeWarmUp covers the discovery of the targets and the creation of their series.
+	scrapeWarmUp = 5 * scrapeInterval
+)
+
+var errTargetsDown = errors.New("not all targets are up, so the machine is too small for this load")
+
+// ScrapeOptions configures Scrape.
+type ScrapeOptions struct {
+	Options
+	Targets    []int // The sizes to measure. 0 means idle servers.
+	Series     int   // Per target.
+	RuleGroups int
+	Duration   time.Duration
+}
+
+// Scrape runs three nodes and a stock Prometheus at the same time, on the same targets and rules,
+// and prints their cost.
+func Scrape(ctx context.Context, o ScrapeOptions) error {
+	for _, targets := range o.Targets {
+		if err := scrapeOnce(ctx, o, targets); err != nil {
+			return fmt.Errorf("%d targets: %w", targets, err)
+		}
+	}
+	return nil
+}
+
+func scrapeOnce(ctx context.Context, o ScrapeOptions, targets int) error {
+	dir := filepath.Join(o.Dir, "scrape")
+	defer os.RemoveAll(dir)
+	farm := httptest.NewServer(targetHandler(o.Series))
+	defer farm.Close()
+	configFile, ruleFile := filepath.Join(dir, "prometheus.yml"), filepath.Join(dir, "rules.yml")
+	config := scrapeConfig(farm.Listener.Addr().String(), targets, ruleFile)
+	err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(configFile, []byte(config), 0o644), os.WriteFile(ruleFile, []byte(scrapeRules(o.RuleGroups)), 0o644))
+	if err != nil {
+		return err
+	}
+	stock, err := local.NewStock(local.StockOptions{Bin: o.Stock, Dir: filepath.Join(dir, "stock"), Config: config, Flags: []string{"--web.enable-admin-api"}})
+	if err != nil {
+		return err
+	}
+	defer stock.Close()
+	c, err := local.NewCluster(local.ClusterOptions{Bin: o.Bin, Dir: filepath.Join(dir, "ours"), Flags: append([]string{"--config.file=" + configFile}, o.Flags...)})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if _, err := startAndWait(ctx, stock.Server); err != nil {
+		return err
+	}
+	leader, err := startCluster(ctx, c)
+	if err != nil {
+		return err
+	}
+	return measureScrapes(ctx, o, targets, append([]*local.Server{stock.Server, leader}, c.Followers(leader)...))
+}
+
+// measureScrapes prints the cost of the servers, which are Prometheus, the leader and its followers.
+func measureScrapes(ctx context.Context, o ScrapeOptions, targets int, servers []*local.Server) error {
+	var at [2][]processUsage
+	for i, wait := range []time.Duration{min(scrapeWarmUp, o.Duration), o.Duration} {
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		var err error
+		if at[i], err = readUsages(servers); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(o.Out, "\n%d targets of %d series, for %s\n%-42s %10s %10s %10s %10s %12s\n",
+		targets, o.Series, o.Duration, "", "Prometheus", "leader", "follower", "follower", "3 nodes to 1")
+	row := func(name string, value func(i int) float64) {
+		fmt.Fprintf(o.Out, "%-42s %10.2f %10.2f %10.2f %10.2f %12.2f\n",
+			name, value(0), value(1), value(2), value(3), (value(1)+value(2)+value(3))/value(0))
+	}
+	row("CPU (% of a core)", func(i int) float64 { return 100 * (at[1][i].CPU - at[0][i].CPU).Seconds() / o.Duration.Seconds() })
+	row("resident memory (MiB)", func(i int) float64 { return float64(at[1][i].RSS) / (1 << 20) })
+	if targets == 0 {
+		return nil
+	}
+	row("written to disk (MiB)", func(i int) float64 { return float64(at[1][i].written-at[0][i].written) / (1 << 20) })
+	for _, s := range servers[:2] {
+		if err := checkAndFlush(ctx, s, targets); err != nil {
+			return fmt.Errorf("%s: %w", s.Name, err)
+		}
+	}
+	flushed, err := readUsages(servers)
+	if err == nil {
+		row("the same, with a flush at the end (MiB)", func(i int) float64 { return float64(flushed[i].written-at[0][i].written) / (1 << 20) })
+	}
+	return err
+}
+
+// checkAndFlush verifies that a server has done the work, and then makes it write its recent samples
+// to a block, which it does on its own only every two hours.
+func checkAndFlush(ctx context.Context, s *local.Server, targets int) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	c := s.Client()
+	defer c.Close()
+	res, err := c.Query(ctx, fmt.Sprint("count(up == 1) == ", targets), time.Now().UnixMilli())
+	if err != nil {
+		return err
+	}
+	if len(res.Series) == 0 {
+		return errTargetsDown
+	}
+	_, err = c.Snapshot(ctx)
+	return err
+}
+
+type processUsage struct {
+	bench.Usage
+	written int64
+}
+
+func readUsages(servers []*local.Server) ([]processUsage, error) {
+	all := make([]processUsage, len(servers))
+	for i, s := range servers {
+		u, err := bench.ReadUsage(s.PID())
+		if err != nil {
+			return nil, err
+		}
+		all[i].Usage = u
+		if all[i].written, err = bench.WrittenBytes(s.PID()); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
