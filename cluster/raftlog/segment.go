@@ -4,10 +4,18 @@
 package raftlog
 
 import (
+	"time"
+
 	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// The log counts as busy after busyWrites writes in a row that were at most busyGap apart.
+const (
+	busyWrites = 16
+	busyGap    = 25 * time.Millisecond
 )
 
 // zeros is the chunk that is written ahead of the end of the log.
@@ -18,6 +26,9 @@ var zeros [256 << 10]byte
 // A new segment is preallocated, but the first write to each block still updates file system
 // metadata, which the next sync must flush too. Like PostgreSQL, segmentFiles writes zeros ahead of
 // the log, so that most syncs flush only data. The zeros do not change the file's contents.
+//
+// Only a busy log gets zeros, because they double the bytes written. Linux also caches them in
+// large folios, each of which counts as written in full whenever an entry changes a part of it.
 type segmentFiles struct{ *fs.FS }
 
 func (s segmentFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
@@ -34,17 +45,25 @@ type segmentFile struct {
 	size    int64 // Preallocated size.
 	written int64 // Offset of the first byte that has never been written.
 	synced  bool  // Whether the file and its directory have had a full fsync.
+
+	lastWrite time.Time
+	streak    int // Writes since the last gap of more than busyGap.
 }
 
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	n, err := f.File.WriteAt(b, at)
+	now := time.Now()
+	if f.streak++; now.Sub(f.lastWrite) > busyGap {
+		f.streak = 0
+	}
+	f.lastWrite = now
 	end := at + int64(n)
 	if end <= f.written {
 		return n, err
 	}
 	f.written = end
 	// Skip this for large writes, which would use up the zeros at once.
-	if err == nil && end < f.size && n < len(zeros)/2 {
+	if err == nil && f.streak >= busyWrites && end < f.size && n < len(zeros)/2 {
 		var more int
 		more, err = f.File.WriteAt(zeros[:min(int64(len(zeros)), f.size-end)], end)
 		f.written += int64(more)

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
@@ -18,6 +20,10 @@ import (
 // A segment has the same contents as with raft-wal's own file system, after writes of any size,
 // repeated writes, and a write past the preallocated size.
 func TestZeroFillPreservesContents(t *testing.T) {
+	synctest.Test(t, testZeroFillPreservesContents) // Time stands still, so the log is busy.
+}
+
+func testZeroFillPreservesContents(t *testing.T) {
 	const size = 2 << 20
 	dir := t.TempDir()
 	ours, err := walFiles(nil).Create(dir, "ours", size)
@@ -25,6 +31,7 @@ func TestZeroFillPreservesContents(t *testing.T) {
 	theirs, err := fs.New().Create(dir, "theirs", size)
 	require.NoError(t, err)
 	defer theirs.Close()
+	ours.(*segmentFile).lastWrite, ours.(*segmentFile).streak = time.Now(), busyWrites
 	rng := rand.New(rand.NewPCG(1, 2))
 	for at := 0; at < size; {
 		b := bytes.Repeat([]byte{byte(1 + rng.IntN(255))}, 1+rng.IntN(1<<(10+rng.IntN(10))))
@@ -45,4 +52,25 @@ func TestZeroFillPreservesContents(t *testing.T) {
 	}
 	require.NoError(t, ours.Close())
 	require.Error(t, ours.Sync())
+}
+
+func TestZeroFillOnlyWhileBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file, err := walFiles(nil).Create(t.TempDir(), "segment", 2<<20)
+		require.NoError(t, err)
+		defer file.Close()
+		var end int64
+		zerosAfter := func(writes int, gap time.Duration) int64 {
+			for range writes {
+				time.Sleep(gap)
+				n, err := file.WriteAt([]byte("entry"), end)
+				require.NoError(t, err)
+				end += int64(n)
+			}
+			return file.(*segmentFile).written - end
+		}
+		require.Zero(t, zerosAfter(10*busyWrites, 2*busyGap))
+		require.Zero(t, zerosAfter(busyWrites/2, 0), "a short burst")
+		require.Positive(t, zerosAfter(busyWrites, busyGap))
+	})
 }
