@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -121,4 +122,9 @@ func (h *raftHandle) commitLimit() uint64 {
 		return r.CommitIndex()
 	}
 	return max(r.CommitIndex(), r.AppliedIndex()) + commitStepBatches*flow.GroupEntries
+}
+
+// mayLimitCommit reports whether commitLimit may be holding back the follower that sent r.
+func mayLimitCommit(r peers.Report, fresh bool) bool {
+	return !fresh || r.LastIndex >= r.AppliedIndex+maxQueuedBatches
 }

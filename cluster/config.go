@@ -201,8 +201,8 @@ type Hooks struct {
 	// term or the vote, with no lock held.
 	LogFiles    types.VFS
 	BeforeWrite func()
-	// CommitTimeout overrides Raft's commit timeout. The messages that it triggers are most of the
-	// work of an idle cluster.
+	// CommitTimeout overrides Raft's commit timeout. It is the delay with which followers learn
+	// that the last entry is committed.
 	CommitTimeout time.Duration
 	// Snapshot runs before each Raft snapshot. If it returns an error, the snapshot fails with that
 	// error.

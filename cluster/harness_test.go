@@ -76,7 +76,7 @@ func startNodeWith(t *sim, cfg cluster.Config, level uint32, so storage.Options,
 		ip, _, err := net.SplitHostPort(cfg.ListenAddress)
 		require.NoError(t, err)
 		cfg.Hooks.Network = t.net.Host(cfg.NodeID, ip)
-		// With the default, most of the simulation's work is empty messages.
+		// The default causes many more empty messages while a follower is behind.
 		cfg.Hooks.CommitTimeout = 100 * time.Millisecond
 		// Simulated time would not advance under load if writes took none.
 		cfg.Hooks.BeforeWrite = func() { time.Sleep(500 * time.Microsecond) }

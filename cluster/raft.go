@@ -55,7 +55,10 @@ type raftHandle struct {
 
 func newRaftHandle(id string, f *fsm.FSM) *raftHandle {
 	h := &raftHandle{id: id, fsm: f, stopped: make(chan struct{})}
-	h.shutdown = sync.OnceValue(func() raft.Future { return h.get().Shutdown() })
+	h.shutdown = sync.OnceValue(func() raft.Future {
+		defer h.transport.StopIdling()
+		return h.get().Shutdown()
+	})
 	h.markStopped = sync.OnceFunc(func() { close(h.stopped) })
 	return h
 }

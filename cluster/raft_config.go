@@ -26,8 +26,8 @@ const (
 	heartbeatTimeout = 700 * time.Millisecond
 	leaderLease      = 400 * time.Millisecond
 
-	// commitTimeout is how soon an idle follower learns that an entry is committed. It costs one
-	// empty message per interval.
+	// commitTimeout is how soon an idle follower learns that an entry is committed. Package
+	// raftnet pauses the empty messages that it triggers once the follower is up to date.
 	commitTimeout = 10 * time.Millisecond
 
 	// initialTrailingLogs applies until the mean entry size is known. See updateTrailingLogs.

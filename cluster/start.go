@@ -65,6 +65,7 @@ func (n *Node) startRaft() error {
 		Disk:        n.disk,
 		Committed:   n.raft.commitIndex,
 		CommitLimit: n.raft.commitLimit,
+		Backlogged:  func(id string) bool { return mayLimitCommit(n.peers.Get(id)) },
 		Log:         n.log.Log,
 		View:        raftnet.View{Cluster: n.identity.clusterID, Term: n.raft.term, Servers: n.raft.servers},
 		Logger:      liblog.New(n.logger, "raft-net", snapshots.ErrFetching),
@@ -75,7 +76,8 @@ func (n *Node) startRaft() error {
 	rc.CommitTimeout = n.cfg.Hooks.CommitTimeout
 	// NewRaft reads every entry that will be replayed. Their size counts toward the next snapshot.
 	n.log.CountReads(true)
-	r, err := raft.NewRaft(rc, n.machine, raftlog.WithoutPayloads(n.log.Log), n.log.Stable, n.snapshots, transport)
+	log := transport.WatchLog(raftlog.WithoutPayloads(n.log.Log))
+	r, err := raft.NewRaft(rc, n.machine, log, n.log.Stable, n.snapshots, transport)
 	n.log.CountReads(false)
 	if err != nil {
 		_ = transport.Close()

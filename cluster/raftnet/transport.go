@@ -2,8 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package raftnet implements the hashicorp/raft transport on top of package wire. It filters out
-// RPCs that would be unsafe for the local node to process, paces replication to slow followers, and
-// holds workarounds for defects in hashicorp/raft.
+// RPCs that would be unsafe for the local node to process, paces replication to slow and idle
+// followers, and holds workarounds for defects in hashicorp/raft.
 package raftnet
 
 import (
@@ -46,6 +46,7 @@ type Transport struct {
 	*raft.NetworkTransport // Provides all methods that are not overridden here.
 	filter                 *filter
 	*pacer
+	*idler
 	log raft.LogStore // See Config.Log.
 }
 
@@ -137,8 +138,12 @@ func (t Transport) AppendEntries(
 	req := *args
 	req.Addr = t.withClusterID(args.Addr)
 	err := t.NetworkTransport.AppendEntries(id, target, &req, resp)
-	if err == nil && resp.Success && len(req.Entries) > 0 {
+	switch {
+	case err != nil || !resp.Success:
+	case len(req.Entries) > 0:
 		t.afterAppend(id, &req, size)
+	default:
+		t.afterEmptyAppend(id, &req)
 	}
 	return err
 }
@@ -154,6 +159,9 @@ type Config struct {
 	Committed func() uint64 // Returns Raft's commit index.
 	// CommitLimit returns the highest commit index to pass on to Raft from the leader. Optional.
 	CommitLimit func() uint64
+	// Backlogged reports whether CommitLimit may be in effect on a follower, which then needs the
+	// commit index repeated. If it is nil, replication to idle followers never pauses.
+	Backlogged func(id string) bool
 	// Log has the payloads of the entries to send, if Raft was given raftlog.WithoutPayloads.
 	Log    raft.LogStore
 	Logger hclog.Logger
@@ -182,7 +190,7 @@ func New(c Config) Transport {
 	})}
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Disk, c.View)
 	t.filter.commitLimit, t.log = c.CommitLimit, c.Log
-	t.pacer = newPacer(c.Committed)
+	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged}
 	return t
 }
 
