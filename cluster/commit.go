@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/util/deferral"
 )
 
 // proposal is an entry that the leader has queued for Raft.
@@ -37,8 +38,12 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 	}
 	t.Hold()
 	prop := &proposal{entry: data, deadline: deadline, ticket: t}
-	urgent := entry.KindOf(data) != entry.KindAppend || hints.Urgent(ctx)
-	done := p.groups.Add(prop, len(data), urgent)
+	var done <-chan struct{}
+	if d := deferral.Of(ctx); d > 0 {
+		done = p.groups.AddDeferred(prop, len(data), d)
+	} else {
+		done = p.groups.Add(prop, len(data), entry.KindOf(data) != entry.KindAppend || hints.Urgent(ctx))
+	}
 	if plant.AckBeforeCommit {
 		return fsm.Result{Index: p.raft.get().LastIndex()}, nil
 	}

@@ -5,15 +5,20 @@ package cluster_test
 
 import (
 	"context"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 // syncs returns the number of writes to the node's log.
@@ -74,5 +79,86 @@ func TestSlowerFollowerSyncsLess(t *testing.T) {
 		require.Less(t, longest, 15*time.Millisecond)
 		near.waitCount(written)
 		far.waitCount(written)
+	})
+}
+
+// scrapeTarget commits one scrape of a target with the given number of series and an interval of
+// 15 s, and returns how long that took.
+func (n *testNode) scrapeTarget(target, series int, at int64) time.Duration {
+	b := n.fsm.NewBatch()
+	defer b.Release()
+	b.SetWriteOptions(entry.WriteOptions{Slot: entry.ScrapeSlot{Target: uint64(1 + target), By: 1, At: at, Every: 15_000}})
+	for i := range series {
+		b.Series(labels.FromStrings("__name__", "m", "target", strconv.Itoa(target), "i", strconv.Itoa(i)))
+		b.Add(storage.Sample{T: at, V: 1})
+	}
+	start := time.Now()
+	_, err := b.Commit(n.t.Context(), n)
+	assert.NoError(n.t, err)
+	return time.Since(start)
+}
+
+// The scrapes of all nodes share one sync, unless they have new series or need several entries.
+func TestScrapesShareSyncs(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		leader, _ := leaderOf(t, nodes)
+		const targets, large = 9, entry.MaxSamples + 1
+		for i := range targets {
+			require.Less(t, nodes[i%3].scrapeTarget(i, 1, 1_000_000), deferral.Max/10, "new series")
+		}
+		leader.scrapeTarget(targets, large, 1_000_000)
+		time.Sleep(5 * time.Second)
+		require.Less(t, leader.scrapeTarget(targets, large, 1_015_000), deferral.Max/10, "several entries")
+
+		before := leader.syncs()
+		var scrapes sync.WaitGroup
+		for i := range targets {
+			scrapes.Go(func() { assert.Less(t, nodes[i%3].scrapeTarget(i, 1, 1_015_000), deferral.Max+10*time.Millisecond) })
+			time.Sleep(20 * time.Millisecond)
+		}
+		scrapes.Wait()
+		require.Equal(t, 1, leader.syncs()-before)
+	})
+}
+
+// Rule evaluation starts with ConfirmLeader, and must see the scrapes that have finished by then.
+func TestConfirmLeaderCommitsDeferredScrapes(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		leader, _ := leaderOf(t, nodes)
+		for i, n := range nodes {
+			n.scrapeTarget(i, 1, 1_000_000)
+		}
+		time.Sleep(5 * time.Second)
+		var scrapes sync.WaitGroup
+		defer scrapes.Wait()
+		for i, n := range nodes {
+			scrapes.Go(func() { assert.Less(t, n.scrapeTarget(i, 1, 1_015_000), deferral.Max/10) })
+		}
+		time.Sleep(10 * time.Millisecond)
+		require.Equal(t, 3, leader.samples())
+		require.NoError(t, leader.ConfirmLeader(t.Context()))
+		require.Equal(t, 6, leader.samples())
+	})
+}
+
+// A scrape that the former leader has deferred is committed by its successor.
+func TestDeferredScrapesSurviveTransfer(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		leader, followers := leaderOf(t, nodes)
+		for i, n := range nodes {
+			n.scrapeTarget(i, 1, 1_000_000)
+		}
+		time.Sleep(5 * time.Second)
+		var scrapes sync.WaitGroup
+		for i, n := range nodes {
+			scrapes.Go(func() { n.scrapeTarget(i, 1, 1_015_000) })
+		}
+		time.Sleep(10 * time.Millisecond)
+		require.NoError(t, leader.TransferLeadership(t.Context(), followers[0].ID()))
+		scrapes.Wait()
+		require.Equal(t, 6, followers[0].samples())
 	})
 }

@@ -5,18 +5,27 @@ package cluster
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/deferral"
 )
 
-// callPropose is the RPC that forwards an entry to the leader.
-const callPropose = "propose"
+const (
+	// callPropose is the RPC that forwards an entry to the leader.
+	callPropose = "propose"
+	// callProposeDeferred is like callPropose, but the entry is preceded by the result of
+	// deferral.Of, in nanoseconds.
+	callProposeDeferred = "propose-deferred"
+	deferralBytes       = 8
+)
 
 // Propose replicates entry and returns when it is committed and applied on the leader. It can be
 // called on any node. The caller must not modify entry afterward, because Raft's caches keep it.
@@ -128,7 +137,7 @@ func (p *proposer) admit(ctx context.Context, data []byte) (*flow.Ticket, error)
 func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm.Result, err error) {
 	p.metrics.forwarding.Inc()
 	defer p.metrics.forwarding.Dec()
-	b, err := p.leader.call(ctx, leaderCtx, 0, callPropose, data)
+	b, err := p.callLeader(ctx, leaderCtx, data)
 	if err != nil {
 		return res, err
 	}
@@ -136,6 +145,26 @@ func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm
 		return res, fmt.Errorf("decode the leader's response: %w", err)
 	}
 	return res, nil
+}
+
+// callLeader sends the entry with the RPC that fits ctx, and returns the response.
+func (p *proposer) callLeader(ctx, leaderCtx context.Context, data []byte) ([]byte, error) {
+	if d := deferral.Of(ctx); d > 0 {
+		body := append(binary.BigEndian.AppendUint64(nil, uint64(d)), data...)
+		b, err := p.leader.call(ctx, leaderCtx, 0, callProposeDeferred, body)
+		if !errors.Is(err, wire.ErrNoHandler) { // Otherwise the leader runs an older release.
+			return b, err
+		}
+	}
+	return p.leader.call(ctx, leaderCtx, 0, callPropose, data)
+}
+
+// handleProposeDeferred serves callProposeDeferred.
+func (p *proposer) handleProposeDeferred(ctx context.Context, body []byte) ([]byte, error) {
+	if len(body) < deferralBytes {
+		return nil, fmt.Errorf("%w: the request has only %d bytes", ErrBadEntry, len(body))
+	}
+	return p.handlePropose(deferral.With(ctx, time.Duration(binary.BigEndian.Uint64(body))), body[deferralBytes:])
 }
 
 // handlePropose serves an entry that another node has forwarded.

@@ -44,7 +44,12 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 // that after the call began. The local state then includes every write that was acknowledged before
 // the call, because the leader applies an entry before acknowledging it. ConfirmLeader does not
 // retry and takes at most 2 s. The error wraps ErrNoLeader.
+//
+// ConfirmLeader also commits the scrapes that the leader has deferred, and waits for them within
+// that time, so that a rule evaluation sees every scrape that has reached the leader.
 func (n *Node) ConfirmLeader(ctx context.Context) error {
+	flushCtx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
 	err := n.leaderClient.checkLeader()
 	if err == nil {
 		_, err = n.readIndexer.leaderRounds.Do(ctx)
@@ -52,6 +57,7 @@ func (n *Node) ConfirmLeader(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w here: %w", ErrNoLeader, err)
 	}
+	n.proposer.groups.FlushDeferred(flushCtx)
 	return nil
 }
 

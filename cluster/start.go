@@ -150,6 +150,7 @@ func (n *Node) registerHandlers() {
 	wire.HandleJSON(calls, callReserve, n.bootstrapper.handleReserve)
 	wire.HandleJSON(calls, callRemoved, n.membership.handleRemoved)
 	calls.Handle(callPropose, MaxEntryBytes, n.proposer.handlePropose)
+	calls.Handle(callProposeDeferred, deferralBytes+MaxEntryBytes, n.proposer.handleProposeDeferred)
 	calls.Handle(callReadIndex, positionBytes, n.readIndexer.handleReadIndex)
 	calls.Handle(callTerm, 0, n.readIndexer.handleTerm)
 	wire.HandleLongPoll(calls, callAwait, func(ctx context.Context, r awaitRequest) (struct{}, error) {

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/util/deferral"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -41,6 +42,9 @@ const (
 	// maxCatchUp is how long Commit waits for this node to catch up in order to confirm its local
 	// verdicts. After that, the samples are sent to the log instead.
 	maxCatchUp = 500 * time.Millisecond
+	// deferralsPerInterval limits the deferral of a scrape to a small part of its interval, so that
+	// the next scrape starts on time.
+	deferralsPerInterval = 60
 )
 
 var (
@@ -74,7 +78,13 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if b.mayAliasSeries() {
 		e = e.Relabel(b.labelsByID())
 	}
-	if r, err := b.commitEntries(ctx, p, b.split(e), 0); err != nil || r.Taken {
+	work := b.split(e)
+	// No client waits for a scrape. However, the delays of several entries would add up, and new
+	// series hold a reservation against the series limit until they are committed.
+	if slot := e.Claim.Slot; slot.Target != 0 && len(work) == 1 && len(e.Series) == 0 {
+		ctx = deferral.With(ctx, time.Duration(slot.Every)*time.Millisecond/deferralsPerInterval)
+	}
+	if r, err := b.commitEntries(ctx, p, work, 0); err != nil || r.Taken {
 		return Outcome{Index: r.Index}, err
 	}
 	out := b.outcome(b.seriesLimitAdvice)
