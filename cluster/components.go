@@ -6,6 +6,7 @@ package cluster
 import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 )
 
@@ -116,6 +117,7 @@ func (n *Node) buildMaintenance() {
 		raft: n.raft, fsm: n.fsm, life: n.life, network: n.network, peers: n.peers, clock: n.clock,
 		disk: n.disk, recovery: n.recovery, attributes: &n.attributes, fitness: n.fitness,
 	}
+	n.peers.SetSelf(n.id, func() peers.Report { return n.status.report(peers.PollRequest{}) })
 	n.repairer = &repairer{
 		id: n.id, dir: n.cfg.Dir, raft: n.raft, fsm: n.fsm, life: n.life, status: n.status, logger: n.logger,
 	}

@@ -56,6 +56,9 @@ type Table struct {
 	clock    *Clock
 	observer attribute.Observer // May be nil.
 
+	self      string        // See SetSelf.
+	ownReport func() Report // May be nil.
+
 	mu      sync.Mutex // Protects the fields below.
 	nodes   map[string]peerState
 	changed chan struct{} // Closed and replaced to wake the callers of Changed.
@@ -70,6 +73,10 @@ func NewTable(calls *wire.RPC, clock *Clock) *Table {
 // reports. It must be called before the first poll.
 func (t *Table) SetAttributeObserver(o attribute.Observer) { t.observer = o }
 
+// SetSelf makes PollAsync get the report of the local node id from report, which costs much less than
+// an RPC. It must be called before the first poll.
+func (t *Table) SetSelf(id string, report func() Report) { t.self, t.ownReport = id, report }
+
 // PollAsync polls the given nodes in the background, skipping any whose previous poll is still in
 // flight. The polls are added to wg and stop when ctx is done.
 func (t *Table) PollAsync(ctx context.Context, wg *sync.WaitGroup, ids []string) {
@@ -77,6 +84,10 @@ func (t *Table) PollAsync(ctx context.Context, wg *sync.WaitGroup, ids []string)
 		if !t.setPolling(id, true) {
 			wg.Go(func() {
 				defer t.setPolling(id, false)
+				if id == t.self && t.ownReport != nil {
+					_, _ = t.poll(id, func() (Report, error) { return t.ownReport(), nil })
+					return
+				}
 				_, _ = t.PollOne(ctx, PollRequest{}, id)
 			})
 		}
@@ -118,8 +129,13 @@ func (t *Table) Poll(ctx context.Context, ids ...string) map[string]Report {
 func (t *Table) PollOne(ctx context.Context, q PollRequest, id string) (Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
+	return t.poll(id, func() (Report, error) { return wire.CallJSON[Report](ctx, t.calls, id, Call, q) })
+}
+
+// poll gets the report of a node from fetch and caches it.
+func (t *Table) poll(id string, fetch func() (Report, error)) (Report, error) {
 	start := time.Now()
-	r, err := wire.CallJSON[Report](ctx, t.calls, id, Call, q)
+	r, err := fetch()
 	if err == nil {
 		r.node, r.observer = id, t.observer
 		t.clock.record(id, r.Times, time.Since(start))
