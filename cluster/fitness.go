@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/fitness"
 	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // remeasureInterval is the interval between the empty entries that the leader of an idle cluster
@@ -49,7 +50,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
 	add(health.BucketAccess, m.checkBucketConfigured)
-	for ; ctx.Err() == nil; Sleep(ctx, peers.PollInterval) {
+	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(peers.PollInterval)) {
 		m.conditions.Update()
 		m.policy.Observe(m.conditions.Observations(), m.otherVoters())
 		m.backpressure.majorityBehind.Store(m.isMajorityFlushBehind())

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -66,7 +67,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 		if h.quorum.Lost || !h.clock.Ready() {
 			Sleep(ctx, fastPollInterval)
 		} else {
-			Sleep(ctx, peers.PollInterval)
+			Sleep(ctx, tick.Until(peers.PollInterval))
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 var (
@@ -117,7 +118,7 @@ func (lim *limiter) registerMetrics(reg prometheus.Registerer) {
 func (lim *limiter) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		lim.update()
-		cluster.Sleep(ctx, updateInterval)
+		cluster.Sleep(ctx, tick.Until(updateInterval))
 	}
 }
 

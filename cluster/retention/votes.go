@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -47,7 +48,7 @@ func (rc *controller) poll(ctx context.Context) (age time.Duration, v votes) {
 func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 	last := ""
 	for term.Err() == nil {
-		cluster.Sleep(term, watchInterval)
+		cluster.Sleep(term, tick.Until(watchInterval))
 		now := fmt.Sprint(f.Settings().MinVersion)
 		for _, v := range n.CachedRetentionVotes() {
 			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Bucket, v.Report.Disk)

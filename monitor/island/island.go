@@ -36,6 +36,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
@@ -164,7 +165,7 @@ func (i *Island) watch() {
 	if leftoverStore && i.opts.After > restartGracePeriod {
 		contact = contact.Add(restartGracePeriod - i.opts.After)
 	}
-	check, save := time.Tick(checkInterval), time.Tick(saveInterval)
+	check, save := tick.Next(checkInterval), time.Tick(saveInterval)
 	for {
 		select {
 		case <-i.ctx.Done():
@@ -177,6 +178,7 @@ func (i *Island) watch() {
 			}
 			i.saveRuleState()
 		case <-check:
+			check = tick.Next(checkInterval)
 			if c := i.opts.Cluster.LastLeaderContact(); c.After(contact) {
 				contact = c
 			}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // targetsAttribute is a hash of the keys of the targets that a node has discovered.
@@ -147,7 +148,7 @@ func (c *discoveryComparer) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 // run keeps the comparison up to date until ctx is done, and calls changed after each change that
 // affects the assignment.
 func (c *discoveryComparer) run(ctx context.Context, changed func()) {
-	for cluster.Sleep(ctx, compareInterval); ctx.Err() == nil; cluster.Sleep(ctx, compareInterval) {
+	for cluster.Sleep(ctx, compareInterval); ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(compareInterval)) {
 		if c.compare(ctx, time.Now()) {
 			changed()
 		}

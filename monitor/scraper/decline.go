@@ -18,6 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // stateAttribute describes the scrapes that a node cannot do. Older versions do not report it. They
@@ -85,7 +86,7 @@ func (s *Scraper) runDecliner() {
 	}
 	jobs := jobComparer{scraper: s, peers: map[string]*peerJobs{}}
 	missingPools := map[string]*missingPool{}
-	for cluster.Sleep(s.ctx, declineInterval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, declineInterval) {
+	for cluster.Sleep(s.ctx, declineInterval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, tick.Until(declineInterval)) {
 		if !s.managerBusy.TryLock() {
 			continue // The targets are about to change.
 		}

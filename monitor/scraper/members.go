@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -79,7 +80,7 @@ func (v *memberView) members(now time.Time) []cluster.Member {
 
 // run fetches the reports of stale members until ctx is done.
 func (v *memberView) run(ctx context.Context) {
-	for cluster.Sleep(ctx, memberPollInterval); ctx.Err() == nil; cluster.Sleep(ctx, memberPollInterval) {
+	for cluster.Sleep(ctx, memberPollInterval); ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(memberPollInterval)) {
 		v.refresh(ctx)
 	}
 }

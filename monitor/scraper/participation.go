@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // scrapingAttribute is reported by the nodes that participate in scraping. Only its presence
@@ -28,7 +29,6 @@ const (
 // runParticipation keeps s.participating, which peers see as scrapingAttribute, up to date until
 // Stop is called.
 func (s *Scraper) runParticipation() {
-	tick := time.Tick(participationInterval)
 	defer s.participating.Store(false)
 	var p participation
 	for {
@@ -40,7 +40,7 @@ func (s *Scraper) runParticipation() {
 		select {
 		case <-s.stopping:
 			return
-		case <-tick:
+		case <-tick.Next(participationInterval):
 		}
 	}
 }

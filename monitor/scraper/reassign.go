@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"slices"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // memberPollInterval is how often the member list is read without a notification from gossip. The
@@ -29,8 +31,7 @@ const firstDiscoveryTimeout = 10 * time.Second
 func (s *Scraper) runAssignment() {
 	c := catalog{logger: s.logger}
 	current, handingOver := &assignment{}, &handover{}
-	var pending targetSets // The discovery update that is not applied yet, or nil.
-	tick := time.Tick(memberPollInterval)
+	var pending targetSets   // The discovery update that is not applied yet, or nil.
 	var due <-chan time.Time // Fires when the next update is allowed. Nil if it is allowed now.
 	clock := newWallClock()
 	firstDiscovery := time.After(firstDiscoveryTimeout)
@@ -49,7 +50,7 @@ func (s *Scraper) runAssignment() {
 		case <-s.ctx.Done():
 			return
 		case <-changed:
-		case <-tick:
+		case <-tick.Next(memberPollInterval):
 		case <-s.wake:
 			if configs := s.pendingConfigs.Swap(nil); configs != nil {
 				c.setConfigs(*configs)
