@@ -61,6 +61,7 @@ type Budget struct {
 	abortedAtGC uint64             // GC count when abortLargest last aborted a read
 	garbage     garbage
 
+	began   chan struct{} // Wakes watch when a read begins.
 	stop    chan struct{}
 	stopped sync.WaitGroup
 }
@@ -84,7 +85,7 @@ type Read struct {
 
 // New returns a Budget and starts a goroutine that monitors the heap. The caller must call Close.
 func New(o Options) *Budget {
-	b := &Budget{opts: o, reads: map[*Read]struct{}{}, stop: make(chan struct{})}
+	b := &Budget{opts: o, reads: map[*Read]struct{}{}, began: make(chan struct{}, 1), stop: make(chan struct{})}
 	b.metrics = newMetrics(b, o.Registerer)
 	o.Memory.Track(memory.Queries, func() int64 { return b.reserved.Load() + b.wanted.Load() })
 	b.stopped.Go(b.watch)
@@ -126,6 +127,10 @@ func (b *Budget) Begin(ctx context.Context, kind, text string) (context.Context,
 	b.lastSeq++
 	r.seq = b.lastSeq
 	b.reads[r] = struct{}{}
+	select {
+	case b.began <- struct{}{}:
+	default:
+	}
 	return ctx, r
 }
 

@@ -18,16 +18,30 @@ const (
 // watch admits waiting reads when the allowance has grown, and aborts reads that cannot be
 // admitted. It runs until Close is called.
 func (b *Budget) watch() {
-	t := time.NewTicker(watchInterval)
-	defer t.Stop()
+	var due <-chan time.Time // Nil while there are no reads, so that an idle node stays asleep.
 	for {
+		began := b.began
+		if due != nil {
+			began = nil
+		}
 		select {
 		case <-b.stop:
 			return
-		case <-t.C:
-			b.check()
+		case <-began:
+			due = time.After(watchInterval)
+		case <-due:
+			if due = nil; b.hasReads() {
+				b.check()
+				due = time.After(watchInterval)
+			}
 		}
 	}
+}
+
+func (b *Budget) hasReads() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.reads) > 0
 }
 
 // check runs one iteration of watch.
