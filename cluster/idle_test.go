@@ -41,8 +41,8 @@ func (c countingConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// The leader does not repeat the commit index at the pace of the commit timeout. That delays neither
-// the next write nor the followers' knowledge of its commit.
+// The leader does not repeat the commit index at the pace of the commit timeout. That delays
+// neither the next write nor the followers' knowledge of its commit.
 func TestIdleClusterIsQuiet(t *testing.T) {
 	simulate(t, func(t *sim) {
 		const commitTimeout = 2 * time.Millisecond

@@ -42,8 +42,8 @@ const (
 	// maxSeriesScale limits that increase, because the log has to be replayed after a crash.
 	maxSeriesScale = 8
 
-	// applyTimePerSnapshot bounds the time to replay the log after a crash. The size of the log does
-	// not, because an out-of-order sample can take ten times as long to apply as any other.
+	// applyTimePerSnapshot bounds the time to replay the log after a crash. The size of the log
+	// does not, because an out-of-order sample can take ten times as long to apply as any other.
 	applyTimePerSnapshot = 15 * time.Second
 
 	// Bounds for the number of entries that Raft keeps before a snapshot.

@@ -30,8 +30,8 @@ const (
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
-// nextStreamSample returns the sample that follows x. Only the metrics "odd" and "mixed" have special
-// values and histograms, so that most queries are not left to the engine.
+// nextStreamSample returns the sample that follows x. Only the metrics "odd" and "mixed" have
+// special values and histograms, so that most queries are not left to the engine.
 func nextStreamSample(r *rand.Rand, name string, x Sample) Sample {
 	x.ST, x.H = 0, nil
 	switch n := r.IntN(100); {
@@ -113,7 +113,8 @@ func randomExpr(r *rand.Rand, depth int, ordered bool) string {
 	case n < 7 || ordered:
 		op := oneOf(r, "sum", "sum", "avg", "min", "max", "count", "group")
 		grouping := oneOf(r, "", "by (job)", "by (job, le)", "by (__name__, i)", "without (i)", "without ()")
-		// Only the order of the leaves is the same for all ranges. The sign of a zero depends on it too.
+		// Only the order of the leaves is the same for all ranges. The sign of a zero depends on it
+		// too.
 		if op == "count" || op == "group" {
 			return fmt.Sprintf("%s %s (%s)", op, grouping, randomExpr(r, depth-1, false))
 		}
@@ -158,8 +159,8 @@ func queryOutcome(t *testing.T, e promql.QueryEngine, x *tester, text string, st
 	return append(out, "end")
 }
 
-// Streamed and split queries have the results, warnings, errors and statistics of Prometheus's engine,
-// bit for bit.
+// Streamed and split queries have the results, warnings, errors and statistics of Prometheus's
+// engine, bit for bit.
 func TestStreamMatchesEngine(t *testing.T) {
 	testseed.Run(t, "DEUCALION_STREAM_SEED", func(t *testing.T, seed uint64) {
 		x, r := openManual(t), rand.New(rand.NewPCG(seed, 0))

@@ -117,8 +117,9 @@ func TestReplicasWithHistograms(t *testing.T) {
 	require.Contains(t, r.dump(t), " -35000 ", "the standby's sample must fill the gap")
 }
 
-// Version 2.0 has a shortcut for a series with the same replica label as the previous one. It must not
-// mistake other references for that label, nor a series of another sender for one of that replica.
+// Version 2.0 has a shortcut for a series with the same replica label as the previous one. It must
+// not mistake other references for that label, nor a series of another sender for one of that
+// replica.
 func TestReplicasInBothVersions(t *testing.T) {
 	v1, v2 := haReceiver(t), haReceiver(t)
 	for round := range int64(8) {

@@ -73,8 +73,8 @@ func NewTable(calls *wire.RPC, clock *Clock) *Table {
 // reports. It must be called before the first poll.
 func (t *Table) SetAttributeObserver(o attribute.Observer) { t.observer = o }
 
-// SetSelf makes PollAsync get the report of the local node id from report, which costs much less than
-// an RPC. It must be called before the first poll.
+// SetSelf makes PollAsync get the report of the local node id from report, which costs much less
+// than an RPC. It must be called before the first poll.
 func (t *Table) SetSelf(id string, report func() Report) { t.self, t.ownReport = id, report }
 
 // PollAsync polls the given nodes in the background, skipping any whose previous poll is still in

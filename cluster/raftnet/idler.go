@@ -12,9 +12,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 )
 
-// idlePause is how long replication to a follower pauses while there is nothing to send. Raft counts
-// the delayed response as contact, so a partitioned leader may keep its lease this much longer. The
-// sum of both must stay below the heartbeat timeout.
+// idlePause is how long replication to a follower pauses while there is nothing to send. Raft
+// counts the delayed response as contact, so a partitioned leader may keep its lease this much
+// longer. The sum of both must stay below the heartbeat timeout.
 const idlePause = 200 * time.Millisecond
 
 // idler pauses replication to followers that have all entries and know that they are committed.

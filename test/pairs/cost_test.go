@@ -181,8 +181,8 @@ func cpuDuring(t *testing.T, meters [2]*meter, f func()) (used [2]time.Duration,
 }
 
 func cost(t *testing.T, n int, v2 bool, shards int) {
-	// The warm-up establishes the elections. The rounds cover two hours, so that the cost includes the
-	// snapshots and the flush that the samples cause.
+	// The warm-up establishes the elections. The rounds cover two hours, so that the cost includes
+	// the snapshots and the flush that the samples cause.
 	const warmUp, rounds = 4, 475
 	base := time.Now().Truncate(2 * time.Hour).Add(-2*time.Hour + 15*time.Second)
 	meters := [2]*meter{newMeter(t, base, n, v2, shards, ""), newMeter(t, base, n, v2, shards, "a", "b")}

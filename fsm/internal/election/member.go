@@ -117,7 +117,8 @@ func (m *Member) describe(x storage.Sample, by pairs.Replica) heldSample {
 	}
 	if !h.stale {
 		h.quality = m.rate(m.lastV, h.v, m.family.aligned)
-		// A lagging replica's sum of counters is lower than the stored one only because it is older.
+		// A lagging replica's sum of counters is lower than the stored one only because it is
+		// older.
 		if m.kind == recordedKind && h.t < m.lastT && h.v >= m.lastV/2 {
 			h.quality = sound
 		}
@@ -125,7 +126,8 @@ func (m *Member) describe(x storage.Sample, by pairs.Replica) heldSample {
 	return h
 }
 
-// jumpTo returns the distance of v from the stored value if m is a recorded series, and otherwise 0.
+// jumpTo returns the distance of v from the stored value if m is a recorded series, and otherwise
+// 0.
 func (m *Member) jumpTo(v float64) float64 {
 	if m.kind != recordedKind {
 		return 0

@@ -306,8 +306,8 @@ func (f *family) fillerLimit(own scrape) int64 {
 	return own.t - int64(f.every)/2
 }
 
-// awaitsFiller reports whether own leaves a gap that a standby other than its sender has filled or may
-// yet fill. The gap usually means that the sender has restarted.
+// awaitsFiller reports whether own leaves a gap that a standby other than its sender has filled or
+// may yet fill. The gap usually means that the sender has restarted.
 func (f *family) awaitsFiller(own scrape, at *moment) bool {
 	if f.every == 0 || f.hasEnded() || !f.leavesGap(own) {
 		return false

@@ -98,9 +98,10 @@ func (f *family) awaits(by pairs.Replica, t int64) bool {
 	return false
 }
 
-// lacksNewSeries reports whether a live standby has begun a series before the scrape s, which lacks it.
-// The queue for that series may be stuck, and nothing else shows that while the series is not stored.
-// The standby must have all other series too, because waiting only helps if it can take over.
+// lacksNewSeries reports whether a live standby has begun a series before the scrape s, which lacks
+// it. The queue for that series may be stuck, and nothing else shows that while the series is not
+// stored. The standby must have all other series too, because waiting only helps if it can take
+// over.
 func (f *family) lacksNewSeries(s scrape) bool {
 	return len(f.members) > 1 && slices.ContainsFunc(f.members, func(m *Member) bool {
 		if m.by != 0 || len(m.held) == 0 || m.first(s.by, m.lastT) != nil {

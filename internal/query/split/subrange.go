@@ -20,7 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/stream"
 )
 
-// subrange is the evaluation of some steps of a query: by the engine, by package stream, or by both.
+// subrange is the evaluation of some steps of a query: by the engine, by package stream, or by
+// both.
 type subrange struct {
 	query promql.Query // Nil if run covers the entire expression.
 	run   *stream.Run  // Nil if only the engine is used.
@@ -55,7 +56,8 @@ func (a *resultQuerier) newSubrange(plan *stream.Plan, r timeRange) (*subrange, 
 	return s, nil
 }
 
-// evaluate sets the results. A panic becomes an error, so that the engine evaluates the query again.
+// evaluate sets the results. A panic becomes an error, so that the engine evaluates the query
+// again.
 func (s *subrange) evaluate(ctx context.Context, logger *slog.Logger) {
 	defer func() {
 		if cause := recover(); cause != nil {

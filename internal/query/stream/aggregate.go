@@ -34,8 +34,8 @@ func (p *Plan) compileAggregation(e *parser.AggregateExpr) *node {
 	}}
 }
 
-// maxAccumulated is the number of values, over all groups and steps, up to which the input is read in
-// its own order. That is sequential in blocks, which matters in object storage.
+// maxAccumulated is the number of values, over all groups and steps, up to which the input is read
+// in its own order. That is sequential in blocks, which matters in object storage.
 const maxAccumulated = 1 << 17
 
 // aggregation is the state of an aggregation in one run.
@@ -97,8 +97,8 @@ func (a *aggregation) hasEngineOrder() bool {
 	return slices.IsSorted(slices.DeleteFunc(a.firstWithPoints, func(i int) bool { return i == 0 }))
 }
 
-// group returns the labels of the groups in order of first appearance, the group of each series, and
-// the series of each group.
+// group returns the labels of the groups in order of first appearance, the group of each series,
+// and the series of each group.
 func group(all []labels.Labels, names []string, without bool) (groups []labels.Labels, groupOf []int, members [][]int) {
 	if names = slices.Clone(names); without {
 		names = append(names, metadataLabels...)
@@ -157,7 +157,8 @@ func (a *accumulator) add(column []float64) {
 		}
 		switch a.op {
 		case parser.SUM:
-			// Knuth's TwoSum finds the same rounding error as kahansum.Inc, without a call or a branch.
+			// Knuth's TwoSum finds the same rounding error as kahansum.Inc, without a call or a
+			// branch.
 			old := values[i]
 			sum := old + v
 			part := sum - old

@@ -115,8 +115,8 @@ func join(many, one *node, m *parser.VectorMatching, op func(a, b float64) float
 	return n
 }
 
-// match returns, for each series of many, the index of its partner or -1, and for each series of one,
-// the number of its partners. It returns nil if a match is ambiguous.
+// match returns, for each series of many, the index of its partner or -1, and for each series of
+// one, the number of its partners. It returns nil if a match is ambiguous.
 func match(many, one []labels.Labels, m *parser.VectorMatching) (partners, uses []int) {
 	names := slices.Clone(m.MatchingLabels)
 	if !m.On {
@@ -191,7 +191,8 @@ type sharedColumns struct {
 	excess  int // By how many values the kept columns were larger than their points are in the engine.
 }
 
-// maxExcess limits the memory of kept columns with long gaps, which query admission does not reserve.
+// maxExcess limits the memory of kept columns with long gaps, which query admission does not
+// reserve.
 const maxExcess = 1 << 18
 
 // get returns column i. The result is valid until the next call.

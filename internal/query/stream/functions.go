@@ -51,8 +51,8 @@ type rateMemo struct {
 func rate(w *window) float64     { return extrapolate(w, w.seconds) }
 func increase(w *window) float64 { return extrapolate(w, 1) }
 
-// extrapolate returns the increase of a counter over the window, divided by per. per must be the same
-// for all calls with w.
+// extrapolate returns the increase of a counter over the window, divided by per. per must be the
+// same for all calls with w.
 func extrapolate(w *window, per float64) float64 {
 	samples := w.to - w.from
 	if samples < 2 {
@@ -78,7 +78,8 @@ func extrapolate(w *window, per float64) float64 {
 		m.Extrapolation = prompatch.NewExtrapolation(head, sampled, w.width-head-sampled, samples)
 		m.factor = m.Factor(0, 0) / per
 	}
-	// The extrapolation covers at most 1.1 times the sampled part, so a larger counter cannot reach zero.
+	// The extrapolation covers at most 1.1 times the sampled part, so a larger counter cannot reach
+	// zero.
 	if sum > 0 && first <= 2*sum {
 		return sum * (m.Factor(first, sum) / per)
 	}

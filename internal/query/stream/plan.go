@@ -7,7 +7,8 @@
 // passes every sample through several interfaces. This package computes one column at a time: the
 // values of one output series at all steps, from samples that are decoded into flat slices. It
 // covers selectors, the range functions in functions.go, the aggregations in aggregate.go and
-// arithmetic, for floats only. The engine evaluates the rest of an expression on top of the columns.
+// arithmetic, for floats only. The engine evaluates the rest of an expression on top of the
+// columns.
 //
 // The arithmetic and its order are those of the engine, so results are bit-identical. Errors and
 // warnings about the data are left to the engine: either Compile omits the part that could cause
@@ -26,7 +27,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// ErrUnsupported means that the engine must evaluate the query, because of the samples that it reads.
+// ErrUnsupported means that the engine must evaluate the query, because of the samples that it
+// reads.
 var ErrUnsupported = errors.New("query needs the general evaluation")
 
 // node is a compiled expression. It is immutable, so that several runs can share it.
@@ -51,14 +53,14 @@ type Plan struct {
 	ordered  map[parser.Expr]bool // The aggregations whose order of series affects the result.
 }
 
-// maxNodes limits the size of an expression. Unlike in the engine, all operators hold their labels and
-// buffers at the same time, and query admission does not count them.
+// maxNodes limits the size of an expression. Unlike in the engine, all operators hold their labels
+// and buffers at the same time, and query admission does not count them.
 const maxNodes = 48
 
 // Compile returns the plan for a range query, or nil if this package can evaluate no part of it.
-// selected holds the series of each selector, in the order of parser.Inspect. It must be possible to
-// iterate them repeatedly and concurrently. The query must not use start timestamps, delayed name
-// removal, or type and unit labels.
+// selected holds the series of each selector, in the order of parser.Inspect. It must be possible
+// to iterate them repeatedly and concurrently. The query must not use start timestamps, delayed
+// name removal, or type and unit labels.
 func Compile(s *parser.EvalStmt, selected [][]storage.Series) *Plan {
 	p := &Plan{
 		step: s.Interval, lookback: s.LookbackDelta, compiled: map[parser.Expr]*node{}, ordered: map[parser.Expr]bool{},
@@ -109,8 +111,9 @@ func (v visitor) Visit(n parser.Node, path []parser.Node) (parser.Visitor, error
 	return v, v(n, path)
 }
 
-// usesOrder reports whether the order of an operand's series affects the result, given the nodes above
-// it. It decides ties in topk and the rounding of a sum. Most other nodes return a random order.
+// usesOrder reports whether the order of an operand's series affects the result, given the nodes
+// above it. It decides ties in topk and the rounding of a sum. Most other nodes return a random
+// order.
 func usesOrder(path []parser.Node) bool {
 	for _, n := range slices.Backward(path) {
 		switch n := n.(type) {

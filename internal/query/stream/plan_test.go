@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestStreamMatchesEngine in package storage compares the results. It would also pass if every query
-// were left to the engine, which this test rules out.
+// TestStreamMatchesEngine in package storage compares the results. It would also pass if every
+// query were left to the engine, which this test rules out.
 func TestWhichPartsAreCompiled(t *testing.T) {
 	const whole = "the whole expression"
 	for text, want := range map[string]string{

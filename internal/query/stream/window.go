@@ -20,8 +20,8 @@ type floatBatcher interface {
 }
 
 const (
-	// readAhead is the number of samples that are buffered beyond the current step, if the following
-	// steps need them too.
+	// readAhead is the number of samples that are buffered beyond the current step, if the
+	// following steps need them too.
 	readAhead = 256
 	// maxWindow is the number of samples in one window from which the engine takes over. Query
 	// admission reserves memory for only one window, and the engine needs no more.
@@ -49,8 +49,8 @@ type window struct {
 
 	widest     int  // The most samples in any window so far.
 	overflowed bool // A function has met values that need the engine.
-	// The steps take turns with rates, whose length is a multiple of the usual ratios between step and
-	// scrape interval.
+	// The steps take turns with rates, whose length is a multiple of the usual ratios between step
+	// and scrape interval.
 	rates [12]rateMemo
 	turn  int
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // writesAgainstBaseline is like writes, but compares two builds of Deucalion. Their clusters run at
-// the same time, because the speed of a machine varies more between two runs than the builds differ.
+// the same time, because the speed of a machine varies more between two runs than the builds
+// differ.
 func (b *suite) writesAgainstBaseline(ctx context.Context, round int) error {
 	for _, x := range []struct {
 		name     string

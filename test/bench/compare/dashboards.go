@@ -87,7 +87,8 @@ func Dashboards(ctx context.Context, o DashboardOptions) error {
 	return timeDashboards(ctx, o, servers, end)
 }
 
-// dashboardSeries returns the series of the instances, and by how much each grows per sample. That is
+// dashboardSeries returns the series of the instances, and by how much each grows per sample. That
+// is
 // 0 for a gauge.
 func dashboardSeries(instances int) (all []prompb.TimeSeries, growth []int) {
 	for i := range instances {

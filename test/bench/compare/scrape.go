@@ -75,7 +75,8 @@ func scrapeOnce(ctx context.Context, o ScrapeOptions, targets int) error {
 	return measureScrapes(ctx, o, targets, append([]*local.Server{stock.Server, leader}, c.Followers(leader)...))
 }
 
-// measureScrapes prints the cost of the servers, which are Prometheus, the leader and its followers.
+// measureScrapes prints the cost of the servers, which are Prometheus, the leader and its
+// followers.
 func measureScrapes(ctx context.Context, o ScrapeOptions, targets int, servers []*local.Server) error {
 	var at [2][]processUsage
 	for i, wait := range []time.Duration{min(scrapeWarmUp, o.Duration), o.Duration} {
@@ -113,8 +114,8 @@ func measureScrapes(ctx context.Context, o ScrapeOptions, targets int, servers [
 	return err
 }
 
-// checkAndFlush verifies that a server has done the work, and then makes it write its recent samples
-// to a block, which it does on its own only every two hours.
+// checkAndFlush verifies that a server has done the work, and then makes it write its recent
+// samples to a block, which it does on its own only every two hours.
 func checkAndFlush(ctx context.Context, s *local.Server, targets int) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()

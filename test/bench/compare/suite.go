@@ -20,7 +20,8 @@ import (
 )
 
 // suite collects paired measurements of a baseline and of Deucalion, taken alternately. The
-// baseline is a stock Prometheus unless Options.Baseline or the name of the measurement says otherwise.
+// baseline is a stock Prometheus unless Options.Baseline or the name of the measurement says
+// otherwise.
 type suite struct {
 	Options
 	names []string
@@ -77,8 +78,8 @@ func (b *suite) print() {
 // pair is a baseline server and a single Deucalion node that have the same samples.
 type pair [2]*local.Server
 
-// newSingle prepares a stock Prometheus if bin is empty, and otherwise one node. The caller must call
-// the returned function to stop it.
+// newSingle prepares a stock Prometheus if bin is empty, and otherwise one node. The caller must
+// call the returned function to stop it.
 func (o *Options) newSingle(bin, dir string) (*local.Server, func(), error) {
 	if bin == "" {
 		stock, err := local.NewStock(local.StockOptions{
