@@ -260,6 +260,10 @@ func TestElection(t *testing.T) {
 			steady(0, 30, "up=1", "up=1") + "a45:up=1 b53:up=0 a80:up=1 b68:up=1 b83:up=1",
 			map[string]string{"up": "0=1 15=1 30=1 45=1 53=0 68=1 80=1"},
 		},
+		"the target fails after the standby's copy of the last scrape": {
+			"a0:up=1 b1:up=1 a15:up=1 b16:up=1 a30:up=1 b31:up=1 b46:up=0 b61:up=0 a75:up=1",
+			map[string]string{"up": "0=1 15=1 30=1 46=0 75=1"},
+		},
 		"a standby that never reaches the target does not fill a short gap": {
 			steady(0, 45, "up=1", "up=0") + "a75:up=1 b68:up=0 b83:up=0",
 			map[string]string{"up": "0=1 15=1 30=1 45=1 75=1"},

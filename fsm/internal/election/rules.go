@@ -295,8 +295,9 @@ func (f *family) fillsGap(s, own scrape) bool {
 // That indicates an outage, unlike the zeros of a replica that never reaches the target.
 func (f *family) sawTargetFail(by pairs.Replica) bool {
 	m := f.members[0]
-	h := m.first(by, f.to)
-	return m.kind == upKind && h != nil && h.fell && h.quality == lost
+	return m.kind == upKind && slices.ContainsFunc(m.held, func(h heldSample) bool {
+		return h.by == by && h.t > f.to && h.fell && h.quality == lost
+	})
 }
 
 func (f *family) fillerLimit(own scrape) int64 {
