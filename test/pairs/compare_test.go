@@ -11,6 +11,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -187,6 +188,9 @@ func (j *judge) bounds(series string, a answer) (b bounds, ok bool) {
 			}
 		}
 	}
+	if j.rules && strings.Contains(series, `"pending"`) && j.mayBePendingAgain(series, a.t) {
+		b.present, b.low, b.high = true, 1, 1
+	}
 	if j.expr == "up" && j.failedUnopposed(n, a.t) {
 		b.low = 0
 	}
@@ -200,6 +204,15 @@ func (j *judge) bounds(series string, a answer) (b bounds, ok bool) {
 		b.low, b.high = b.low-d, b.high+d
 	}
 	return b, true
+}
+
+// mayBePendingAgain reports whether an alert stops firing around t, just after a replica has restarted.
+// The alert is pending on that replica, which may see the end of the condition an evaluation later.
+func (j *judge) mayBePendingAgain(pending string, t int64) bool {
+	firing, window := strings.Replace(pending, `"pending"`, `"firing"`, 1), j.window(t)
+	_, fired := j.reference[window.from][firing]
+	_, fires := j.reference[window.to][firing]
+	return fired && !fires && slices.ContainsFunc(slices.Concat(j.restarts[:]...), around(t, ruleRange, 0).overlaps)
 }
 
 // unconfirmed reports whether the cluster may still be waiting for a replica to confirm that a series
