@@ -117,7 +117,7 @@ test('a query can be autocompleted, executed, graphed, zoomed and explained', as
   await page.keyboard.press('End');
   await page.keyboard.press('Enter');
   const table = page.getByRole('region', { name: 'Result' });
-  await table.getByText('500').waitFor();
+  await table.getByText('500', { exact: true }).waitFor();
   assert.match(param(page, 'expr'), /^sum by \(code\) \(rate\(app_requests_total\[30s\]\)\)$/);
 
   await page.getByRole('tab', { name: 'Graph' }).click();
