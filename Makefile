@@ -186,12 +186,12 @@ format:
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 STOCK := cd test/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
 
-bench: build ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics; 40 minutes; BENCH_FLAGS adds flags to the last part
+bench: build ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics; 40 minutes; BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
-	bin/deucalion-bench scrape --stock=bin/prometheus
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
+	bin/deucalion-bench scrape --stock=bin/prometheus
 
 bench-catchup: build ## measure the catch-up of a node that missed an hour and of a wiped node, with 2 GiB each; BENCH_FLAGS adds flags
 	bin/deucalion-bench catchup $(BENCH_FLAGS)

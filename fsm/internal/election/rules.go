@@ -156,7 +156,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 	// 3. Any scrape of a sender without a partner, because nothing could replace it.
 	case usable && alone:
 		return own, false
-	// 4. Any scrape that has waited too long. A doubtful one that follows no gap is hardly from a
+	// 4. Any scrape that has waited too long. A doubtful one without a gap rarely comes from a
 	// restart, and dropping it would leave a gap that the lagging standby is too late to fill.
 	case own.found && (!outranked || full && own.quality == doubtful && !f.leavesGap(own)) && (expired(own) || expired(partial)):
 		return own, true

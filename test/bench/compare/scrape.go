@@ -140,6 +140,10 @@ type processUsage struct {
 func readUsages(servers []*local.Server) ([]processUsage, error) {
 	all := make([]processUsage, len(servers))
 	for i, s := range servers {
+		if !s.Running() { // The log is removed with the work directory.
+			log, err := os.ReadFile(s.Log)
+			return nil, errors.Join(fmt.Errorf("%s has exited; its log ends with:\n%s", s.Name, log[max(0, len(log)-4096):]), err)
+		}
 		u, err := bench.ReadUsage(s.PID())
 		if err != nil {
 			return nil, err
