@@ -122,6 +122,8 @@ func TestElection(t *testing.T) {
 	const histogram = "low,inf"
 	// Another writer advances the clock, which drives the sweeps.
 	const timePasses = " -100:x -130:x -160:x -190:x -220:x -400:x -430:x"
+	const backlog = "0 15 30 45 60 75 90 105 120 135 150 165 180 195 210 225 240 255 270"
+	const standbyBacklog = "0 15 30 38 53 68 83 98 113 128 143 158 173 188 203 218 233"
 	for name, c := range map[string]struct {
 		script string
 		want   map[string]string
@@ -141,6 +143,19 @@ func TestElection(t *testing.T) {
 		"a crash leaves no partial histogram": {
 			steady(0, 30, histogram, histogram) + "a45:low" + steady(45, 60, "", histogram),
 			map[string]string{"low": "0 15 30 38 53 68", "inf": "0 15 30 38 53 68"},
+		},
+		"queues deliver a backlog one after the other while the standby returns": {
+			steady(0, 30, histogram, histogram) + "b53:low,inf=s" + steady(45, 75, histogram, "") + "b263:low,inf" +
+				steady(90, 255, "low", "") + steady(90, 255, "inf", "") + "a270:low,inf b278:low,inf",
+			map[string]string{"low": backlog, "inf": backlog},
+		},
+		"the standby delivers a backlog while the elected replica returns": {
+			steady(0, 30, histogram, histogram) + "a240:low,inf" + steady(45, 225, "", "low") + steady(45, 225, "", "inf"),
+			map[string]string{"low": standbyBacklog, "inf": standbyBacklog},
+		},
+		"the end of the target replaces a torn scrape": {
+			"a0:low,inf b0.5:low,inf a2:low,inf b2.5:low,inf a4:low b4.5:low,inf=s b12.5:low,inf a14:low,inf b14.5:low,inf a16:low,inf",
+			map[string]string{"low": "0 2 4.5=s 12.5 14.5", "inf": "0 2 4.5=s 12.5 14.5"},
 		},
 		"an intact standby is preferred to a torn one": {
 			"a0:low,inf b8:low,inf c9:low,inf a15:low,inf b23:low,inf c24:low,inf" +

@@ -132,6 +132,11 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 	if usable && own.complete {
 		return own, false
 	}
+	if full {
+		if s := f.onlyFiller(f.replica(at.sender)); s.found {
+			return s, false
+		}
+	}
 
 	// 2. A complete scrape of a standby that has a reason to take over.
 	var best, partial scrape
@@ -169,6 +174,22 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 	return scrape{}, false
 }
 
+// onlyFiller returns the next scrape of r if those of all other replicas would leave a gap around it.
+// The queues of r then deliver a backlog, each at its own pace. The slower ones will complete the
+// scrape if it is stored now, but would tear the scrapes in the gap if another replica took over.
+func (f *family) onlyFiller(r *replica) (found scrape) {
+	s := f.nextScrape(r)
+	for i := range f.replicas {
+		if other := f.nextScrape(&f.replicas[i]); other.found && other.by != r.id {
+			if !f.fillsGap(s, other) {
+				return scrape{}
+			}
+			found = s
+		}
+	}
+	return found
+}
+
 // isEarly reports whether a standby must wait before it takes over with s, which leaves a gap. The
 // standby has just returned, and while it was away nothing showed how far the others lag.
 func (f *family) isEarly(s scrape, at *moment) bool {
@@ -182,8 +203,14 @@ func (f *family) isEarly(s scrape, at *moment) bool {
 func (f *family) awaitsIntact(x scrape, at *moment) bool {
 	return x.torn && slices.ContainsFunc(f.replicas, func(r replica) bool {
 		s := f.nextScrape(&r)
-		return r.id != x.by && !s.torn && (s.complete && s.quality >= x.quality || !s.complete && f.isAlive(&r, at.now))
+		return r.id != x.by && (s.complete && f.replacesTorn(s, x) || !s.complete && f.isAlive(&r, at.now))
 	})
+}
+
+// replacesTorn reports whether s is intact and should be stored instead of the torn scrape x. That
+// includes stale markers at about the same time, because queries would read x for the whole lookback.
+func (f *family) replacesTorn(s, x scrape) bool {
+	return x.torn && !s.torn && (s.quality >= x.quality || s.quality == lost && !isGap(x.t, s.t, f.interval()))
 }
 
 // better returns the scrape with the higher quality, or else the intact one, or else the older one,
@@ -330,7 +357,7 @@ func (f *family) awaitsFiller(own scrape, at *moment) bool {
 // improvesOn reports whether the standby r, whose next scrape is s, is known to have better data
 // than the elected replica's scrape own.
 func (f *family) improvesOn(r *replica, s, own scrape) bool {
-	return own.torn && !s.torn && s.quality >= own.quality || f.fillsGap(s, own) ||
+	return f.replacesTorn(s, own) || f.fillsGap(s, own) ||
 		r.newest >= own.t && !isGap(own.t, s.t, f.interval()) && f.qualityAt(r, own.t, own.t) > own.quality
 }
 
