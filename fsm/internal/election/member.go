@@ -171,6 +171,11 @@ func (m *Member) endedBy(by pairs.Replica) bool {
 	return h != nil && h.stale
 }
 
+// hasMarker reports whether a stale marker of a replica is held from t on.
+func (m *Member) hasMarker(by pairs.Replica, t int64) bool {
+	return slices.ContainsFunc(m.held, func(h heldSample) bool { return h.by == by && h.stale && h.t >= t })
+}
+
 // marker returns a stale marker at t on behalf of a replica. It has the type of that replica's own
 // marker, because the log returns the floats of an entry before its histograms.
 func (m *Member) marker(by pairs.Replica, t int64) heldSample {

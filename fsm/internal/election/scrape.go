@@ -109,7 +109,7 @@ func (f *family) lacksNewSeries(s scrape) bool {
 		}
 		return slices.ContainsFunc(f.replicas, func(r replica) bool {
 			h := m.first(r.id, m.lastT)
-			return h != nil && h.t < s.t && !m.endedBy(r.id) && f.isAlive(&r, f.newest()) &&
+			return h != nil && h.t < s.t && !m.hasMarker(r.id, h.t) && f.isAlive(&r, f.newest()) &&
 				!f.isSuperseded(m, s.by, s.t) && !f.awaits(r.id, h.t)
 		})
 	})
@@ -235,7 +235,8 @@ func (f *family) goesBack(s scrape) bool {
 	// Skipping must not thin a lone sender that has changed its name, or make a gauge vanish from
 	// queries. It then takes a certain counter. Any series may vanish for a tiny fall, because a
 	// false reset of a large sum is worse.
-	lone, vanishes := !f.replica(s.by).overlaps, s.t+int64(f.every) > f.to+lookback
+	lone := !slices.ContainsFunc(f.replicas, func(r replica) bool { return r.overlaps })
+	vanishes := s.t+int64(f.every) > f.to+lookback
 	return slices.ContainsFunc(f.members, func(m *Member) bool {
 		h := m.first(s.by, s.t-1)
 		if h == nil || h.t != s.t || !m.goesBack(h) {

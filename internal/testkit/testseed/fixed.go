@@ -20,36 +20,38 @@ var regressions = map[string][]uint64{
 		27, // A firing alert in a hanging shard was ended by a later pending one.
 	},
 	"TestHAQueries": {
-		1,   // Queries saw the rules of a standby with an empty disk.
-		6,   // After an outage, the late series of a histogram came from a standby.
-		9,   // A standby that had lost a target ended series that the elected replica still sent.
-		14,  // A restarted replica took over from one that lagged, and left a gap.
-		17,  // A counter went back at a takeover by a new replica.
-		24,  // A series that was late at first stayed with a standby permanently.
-		33,  // A crash lost part of a scrape, and later samples made it look complete.
-		54,  // Rules were not recognized as such if one replica lagged.
-		63,  // Queries saw part of a scrape.
-		67,  // An alert was both pending and firing after a takeover.
-		82,  // A replica that was elected again could not complete its earlier scrapes.
-		134, // A standby's first scrape after stale markers looked complete too early.
-		157, // A recorded counter went back at a long interval.
-		182, // A stale marker yielded to a much later scrape.
-		213, // A replica was forgotten during an outage, so its late series came from a standby.
-		331, // A query showed the rules of the wrong one of two standbys.
-		437, // A late series did not complete a scrape that was a term of its own.
-		454, // A returning replica overtook the first samples of new series.
-		469, // A series in a stuck queue was no longer awaited after the lookback.
-		481, // A gap was filled with the other state of an alert.
-		489, // A sample was stored at the time of a marker from the same entry.
-		510, // A query ended a series because both replicas lagged.
-		670, // A query showed up == 0 because the healthy replica lagged.
-		680, // A filled gap lacked the stale marker from the same entry.
-		686, // The first scrapes of two replicas were both stored, a millisecond apart.
-		697, // A restarted standby took over from one that lagged, and left a gap.
-		713, // Filling a gap without an out-of-order window tore a histogram apart.
-		810, // The end of the pending state kept the firing state from filling a gap.
-		824, // The firing state overtook the pending one, and both were stored.
-		832, // A recorded value that fell was dropped while the standby lagged.
+		1,    // Queries saw the rules of a standby with an empty disk.
+		6,    // After an outage, the late series of a histogram came from a standby.
+		9,    // A standby that had lost a target ended series that the elected replica still sent.
+		14,   // A restarted replica took over from one that lagged, and left a gap.
+		17,   // A counter went back at a takeover by a new replica.
+		24,   // A series that was late at first stayed with a standby permanently.
+		33,   // A crash lost part of a scrape, and later samples made it look complete.
+		54,   // Rules were not recognized as such if one replica lagged.
+		63,   // Queries saw part of a scrape.
+		67,   // An alert was both pending and firing after a takeover.
+		82,   // A replica that was elected again could not complete its earlier scrapes.
+		134,  // A standby's first scrape after stale markers looked complete too early.
+		157,  // A recorded counter went back at a long interval.
+		182,  // A stale marker yielded to a much later scrape.
+		213,  // A replica was forgotten during an outage, so its late series came from a standby.
+		331,  // A query showed the rules of the wrong one of two standbys.
+		437,  // A late series did not complete a scrape that was a term of its own.
+		454,  // A returning replica overtook the first samples of new series.
+		469,  // A series in a stuck queue was no longer awaited after the lookback.
+		481,  // A gap was filled with the other state of an alert.
+		489,  // A sample was stored at the time of a marker from the same entry.
+		510,  // A query ended a series because both replicas lagged.
+		670,  // A query showed up == 0 because the healthy replica lagged.
+		680,  // A filled gap lacked the stale marker from the same entry.
+		686,  // The first scrapes of two replicas were both stored, a millisecond apart.
+		697,  // A restarted standby took over from one that lagged, and left a gap.
+		713,  // Filling a gap without an out-of-order window tore a histogram apart.
+		810,  // The end of the pending state kept the firing state from filling a gap.
+		824,  // The firing state overtook the pending one, and both were stored.
+		832,  // A recorded value that fell was dropped while the standby lagged.
+		2023, // A recorded counter went back at a takeover by a renamed replica.
+		2096, // An alert that had ended on a standby delayed the end of a firing one.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
