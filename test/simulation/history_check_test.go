@@ -131,12 +131,17 @@ func (s *historyLoad) uploaded(p *process) (c catalog.Catalog, until int64, err 
 	if n := p.metric("deucalion_ship_pending_changes") + p.metric("deucalion_ship_missing_blocks"); n > 0 {
 		return c, 0, fmt.Errorf("%v changes are pending or blocks are missing", n)
 	}
-	own := ownBlocks(c)
-	for i := 1; i < len(own); i++ {
-		// An import beyond the upload position waits for the local samples of its time.
-		if own[i].MinTime < own[i-1].MaxTime && max(own[i].MaxTime, own[i-1].MaxTime) <= until {
-			return c, 0, fmt.Errorf("block %s has not been compacted with the previous one", own[i].ULID)
+	for own := ownBlocks(c); len(own) > 0; {
+		n, end := 1, own[0].MaxTime
+		for ; n < len(own) && own[n].MinTime < end; n++ {
+			end = max(end, own[n].MaxTime)
 		}
+		// An import beyond the upload position waits for the local samples of its time, and so do all
+		// blocks that overlap it.
+		if n > 1 && end <= until {
+			return c, 0, fmt.Errorf("%d overlapping blocks from %s to %s have not been compacted", n, formatTime(own[0].MinTime), formatTime(end))
+		}
+		own = own[n:]
 	}
 	return c, until, nil
 }

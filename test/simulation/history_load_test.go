@@ -204,7 +204,10 @@ func (s *historyLoad) importBlock() {
 	if s.rng.IntN(2) == 0 {
 		end = s.from + 1 + s.rng.Int64N(s.to-s.from)
 	}
-	begin := max(s.from, end-1-upTo(s.rng, localRetention).Milliseconds())
+	s.importRange(max(s.from, end-1-upTo(s.rng, localRetention).Milliseconds()), end)
+}
+
+func (s *historyLoad) importRange(begin, end int64) {
 	existing := s.expected(begin, end)
 	x := &change{sentAt: time.Now()}
 	var series []storage.Series

@@ -85,6 +85,10 @@ func (w *world) runHistory() {
 		if calm {
 			s.checkConverged()
 		}
+		if round == historyRounds-1 { // An import on both sides of the upload position.
+			s.importRange(s.uploadedUntil-3*time.Hour.Milliseconds(), s.to)
+			s.checkConverged()
+		}
 		s.night(rng, round == historyRounds-1)
 	}
 	// One restart each for the fence, for a block whose mark was lost, and for the grace period.
