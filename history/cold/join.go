@@ -10,24 +10,27 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
 // join returns a querier that merges two queriers. combine is called for each series that exists in
 // both.
 func join(first, second storage.Querier, combine combineFunc) storage.Querier {
-	return storage.NewMergeQuerier([]storage.Querier{tagQuerier{first, true}, tagQuerier{second, false}}, nil, combine.merge)
+	return untagQuerier{storage.NewMergeQuerier([]storage.Querier{tagQuerier{first, true}, tagQuerier{second, false}}, nil, combine.merge)}
 }
 
 type combineFunc func(first, second storage.Series) storage.Series
 
 func (f combineFunc) merge(both ...storage.Series) storage.Series {
-	switch {
-	case len(both) == 1:
+	if len(both) == 1 {
 		return both[0]
-	case both[0].(tagged).first:
-		return f(both[0], both[1])
 	}
-	return f(both[1], both[0])
+	a, b := both[0].(tagged), both[1].(tagged)
+	if b.first {
+		a, b = b, a
+	}
+	return f(a.Series, b.Series)
 }
 
 // tagged records on which side of a join a series is, because Prometheus passes them in any order.
@@ -52,7 +55,31 @@ type tagSet struct {
 
 func (s tagSet) At() storage.Series { return tagged{s.SeriesSet.At(), s.first} }
 
-// sequence concatenates two parts of a series. The later part starts at the timestamp at.
+// untagQuerier removes the tags, which would hide the methods that the query fast paths look for.
+type untagQuerier struct{ storage.Querier }
+
+func (q untagQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	return untagSet{q.Querier.Select(ctx, sorted, hints, ms...)}
+}
+
+type untagSet struct{ storage.SeriesSet }
+
+func (s untagSet) At() storage.Series {
+	series := s.SeriesSet.At()
+	if x, ok := series.(tagged); ok {
+		return x.Series
+	}
+	return series
+}
+
+// concatAt returns a function that concatenates two parts of a series. The later part starts at the
+// timestamp at.
+func concatAt(at int64) combineFunc {
+	build := func(earlier, later storage.Series) storage.Series { return sequence{earlier, later, at} }
+	return func(earlier, later storage.Series) storage.Series { return shared.Combine(earlier, later, build) }
+}
+
+// sequence is the result of concatAt.
 type sequence struct {
 	storage.Series // the earlier part
 	later          storage.Series
@@ -74,6 +101,12 @@ type sequenceIterator struct {
 	earlier, later    chunkenc.Iterator
 	at                int64
 	inLater           bool // the iterator has moved on to the later part
+	single            shared.Single
+}
+
+// FloatBatch implements shared.Batcher.
+func (i *sequenceIterator) FloatBatch(until int64) ([]int64, []float64) {
+	return i.single.Batch(i.Iterator, until)
 }
 
 func (i *sequenceIterator) Next() chunkenc.ValueType {

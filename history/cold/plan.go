@@ -92,7 +92,7 @@ func (s *Samples) execute(p queryPlan, q storage.Querier) storage.Querier {
 	switch kept := p.catalog.Kept; {
 	case len(p.blocks) == 0:
 	case p.disjoint:
-		q = join(remote(p.blocks, min(p.maxt, kept-1)), q, func(old, local storage.Series) storage.Series { return sequence{old, local, kept} })
+		q = join(remote(p.blocks, min(p.maxt, kept-1)), q, concatAt(kept))
 	default:
 		q = join(remote(p.blocks, p.maxt), q, view.Overlay)
 	}

@@ -8,11 +8,15 @@ import (
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
 // Overlay returns a series with all samples of over, plus the samples of under at timestamps where
 // over has none.
-func Overlay(over, under storage.Series) storage.Series { return overlay{over, under} }
+func Overlay(over, under storage.Series) storage.Series {
+	return shared.Combine(over, under, func(over, under storage.Series) storage.Series { return overlay{over, under} })
+}
 
 type overlay struct {
 	storage.Series
@@ -33,6 +37,7 @@ type overlayIterator struct {
 	over, under       chunkenc.Iterator
 	overT, underT     chunkenc.ValueType // Value types of their current samples.
 	started           bool
+	single            shared.Single
 }
 
 func (o *overlayIterator) Next() chunkenc.ValueType {
@@ -61,6 +66,14 @@ func (o *overlayIterator) Seek(t int64) chunkenc.ValueType {
 	}
 	o.started = true
 	return o.pick()
+}
+
+// FloatBatch implements shared.Batcher. The batch ends before the next sample of the other series.
+func (o *overlayIterator) FloatBatch(until int64) ([]int64, []float64) {
+	if o.overT != chunkenc.ValNone && o.underT != chunkenc.ValNone {
+		until = min(until, max(o.over.AtT(), o.under.AtT())-1)
+	}
+	return o.single.Batch(o.Iterator, until)
 }
 
 func (o *overlayIterator) pick() chunkenc.ValueType {

@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
 // series is a storage.Series made of non-overlapping parts in time order.
@@ -97,11 +99,8 @@ type iterator struct {
 	xor     *xorIterator      // Kept for reuse.
 	deleted tsdb.DeletedIterator
 	metaBuf []chunks.Meta
-	single  struct { // Backs the result of FloatBatch.
-		t [1]int64
-		v [1]float64
-	}
-	b labels.ScratchBuilder
+	single  shared.Single
+	b       labels.ScratchBuilder
 }
 
 // open opens the next chunk that ends at or after t, and reports whether there is one.
@@ -232,17 +231,14 @@ func (i *iterator) At() (int64, float64) {
 	return i.Iterator.At()
 }
 
-// FloatBatch returns the current sample, which must be a float, and the following ones that are
-// already decoded. It moves to the last of them. The slices are valid until the next call of any
-// method.
-func (i *iterator) FloatBatch() ([]int64, []float64) {
+// FloatBatch implements shared.Batcher.
+func (i *iterator) FloatBatch(until int64) ([]int64, []float64) {
 	f := i.xor
 	if f == nil || i.Iterator != f {
-		i.single.t[0], i.single.v[0] = i.Iterator.At()
-		return i.single.t[:], i.single.v[:]
+		return i.single.Batch(i.Iterator, until)
 	}
 	from, to := f.at, f.n
-	for f.times[to-1] > i.trim.maxt {
+	for until = min(until, i.trim.maxt); to-1 > from && f.times[to-1] > until; {
 		to--
 	}
 	f.at = to - 1

@@ -9,22 +9,16 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
-// Shared is a series that several goroutines can read concurrently. A query runs in parallel only if
-// all of its series implement it.
-type Shared interface {
-	storage.Series
-	// From returns a view of the series without the samples before t.
-	From(t int64) storage.Series
-}
-
-// allShared reports whether all selected series implement Shared. Series from other sources, such
-// as remote read, do not.
+// allShared reports whether all selected series implement shared.Series, which the fast paths need.
+// Series from other sources, such as remote read, do not.
 func (a *resultQuerier) allShared() bool {
 	for _, l := range a.selected {
 		for _, s := range l.series {
-			if _, ok := s.(Shared); !ok {
+			if _, ok := s.(shared.Series); !ok {
 				return false
 			}
 		}
@@ -67,8 +61,8 @@ func (s *listSeriesSet) Next() bool {
 
 // At implements storage.SeriesSet.
 func (s *listSeriesSet) At() storage.Series {
-	if shared, ok := s.series[s.at].(Shared); ok && !s.first {
-		return shared.From(s.from)
+	if x, ok := s.series[s.at].(shared.Series); ok && !s.first {
+		return x.From(s.from)
 	}
 	return s.series[s.at]
 }

@@ -9,15 +9,9 @@ import (
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-)
 
-// floatBatcher is an iterator that decodes several floats at a time.
-type floatBatcher interface {
-	// FloatBatch returns the current sample, which must be a float, and possibly some of the floats
-	// that follow it. It moves to the last of them. The slices are valid until the next call of any
-	// method.
-	FloatBatch() ([]int64, []float64)
-}
+	"github.com/deucaliondb/deucalion/internal/util/shared"
+)
 
 const (
 	// readAhead is the number of samples that are buffered beyond the current step, if the
@@ -43,9 +37,9 @@ type window struct {
 	// fell is the timestamp of the newest buffered sample that is below its predecessor.
 	fell int64
 
-	it      chunkenc.Iterator
-	batcher floatBatcher // The same iterator, or nil.
-	readTo  int64        // All samples up to this timestamp have been buffered or skipped.
+	it     chunkenc.Iterator
+	single shared.Single
+	readTo int64 // All samples up to this timestamp have been buffered or skipped.
 
 	widest     int  // The most samples in any window so far.
 	overflowed bool // A function has met values that need the engine.
@@ -57,7 +51,6 @@ type window struct {
 
 func (w *window) reset(s storage.Series) {
 	w.it = s.Iterator(w.it)
-	w.batcher, _ = w.it.(floatBatcher)
 	w.times, w.values, w.from, w.to = w.times[:0], w.values[:0], 0, 0
 	w.readTo, w.fell = math.MinInt64, math.MinInt64
 }
@@ -94,13 +87,8 @@ func (w *window) read(ctx context.Context, end int64) error {
 // buffer appends the iterator's current sample, and any that are decoded with it.
 func (w *window) buffer() {
 	n := len(w.times)
-	if w.batcher != nil {
-		times, values := w.batcher.FloatBatch()
-		w.times, w.values = append(w.times, times...), append(w.values, values...)
-	} else {
-		t, v := w.it.At()
-		w.times, w.values = append(w.times, t), append(w.values, v)
-	}
+	times, values := w.single.Batch(w.it, math.MaxInt64)
+	w.times, w.values = append(w.times, times...), append(w.values, values...)
 	w.readTo = w.times[len(w.times)-1]
 	if w.seesMarkers {
 		return

@@ -1,0 +1,60 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package shared defines the optional methods of series and iterators that the query fast paths use.
+// A wrapper that hides them makes queries several times slower.
+package shared
+
+import (
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+)
+
+// Series is a series that several goroutines can read concurrently, and more than once.
+type Series interface {
+	storage.Series
+	// From returns a view of the series that may omit the samples before t.
+	From(t int64) storage.Series
+}
+
+// Combine returns build(a, b). The result is a Series if both a and b are.
+func Combine(a, b storage.Series, build func(a, b storage.Series) storage.Series) storage.Series {
+	x, okA := a.(Series)
+	y, okB := b.(Series)
+	if okA && okB {
+		return &combined{build(a, b), x, y, build}
+	}
+	return build(a, b)
+}
+
+type combined struct {
+	storage.Series
+	a, b  Series
+	build func(a, b storage.Series) storage.Series
+}
+
+// From implements Series.
+func (c *combined) From(t int64) storage.Series { return c.build(c.a.From(t), c.b.From(t)) }
+
+// Batcher is an iterator that decodes several floats at a time.
+type Batcher interface {
+	// FloatBatch returns the current sample, which must be a float, and possibly some of the floats
+	// that follow it up to the timestamp until. It moves to the last of them. The slices are valid
+	// until the next call of any method.
+	FloatBatch(until int64) ([]int64, []float64)
+}
+
+// Single holds a batch of one sample. The zero value is ready for use.
+type Single struct {
+	t [1]int64
+	v [1]float64
+}
+
+// Batch is like Batcher.FloatBatch for any iterator.
+func (s *Single) Batch(it chunkenc.Iterator, until int64) ([]int64, []float64) {
+	if b, ok := it.(Batcher); ok {
+		return b.FloatBatch(until)
+	}
+	s.t[0], s.v[0] = it.At()
+	return s.t[:], s.v[:]
+}
