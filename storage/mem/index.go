@@ -102,7 +102,7 @@ func (x indexReader) SortedPostings(p index.Postings) index.Postings {
 	if err := p.Err(); err != nil {
 		return index.ErrPostings(err)
 	}
-	return index.NewListPostings(refs)
+	return &prefetchingPostings{Postings: index.NewListPostings(refs), table: x.Table, rest: refs}
 }
 
 // sortFew sorts refs by labels. It uses the cached ranks if they include all refs, and otherwise
