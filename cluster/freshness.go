@@ -7,6 +7,8 @@ import (
 	"context"
 	"math"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Timing of the read index rounds that measure staleness.
@@ -47,7 +49,7 @@ func (n *Node) trackFreshness(ctx context.Context) {
 		if err == nil {
 			n.freshness.Add(start, index)
 		}
-		wait := freshnessInterval
+		wait := tick.Until(freshnessInterval) // Nodes with the same time then share a round.
 		if err != nil {
 			wait = freshnessRetryInterval
 		}

@@ -14,13 +14,15 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
 	joinIntervalAlone = time.Second      // Join interval while no other node is known.
 	joinInterval      = 10 * time.Second // Join interval otherwise.
 	displacedTime     = 15 * time.Second
-	refreshInterval   = 200 * time.Millisecond
+	refreshInterval   = 250 * time.Millisecond
 	resolveTimeout    = 3 * time.Second
 	defaultPort       = 9190 // Used for peers without a port.
 	maxJoinPerRound   = 64   // Limits the work for a name that resolves to very many addresses.
@@ -70,7 +72,7 @@ func (g *Gossip) isDisplaced() bool {
 // refreshLoop broadcasts changes to the local metadata and persists the peers' addresses.
 func (g *Gossip) refreshLoop() {
 	var written map[string]string
-	for g.sleep(refreshInterval) {
+	for g.sleep(tick.Until(refreshInterval)) {
 		written = g.persistSeen(written)
 		g.expireMoved()
 		b := g.config.Meta().encode(memberlist.MetaMaxSize)

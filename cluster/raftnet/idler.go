@@ -14,7 +14,8 @@ import (
 
 // idlePause is how long replication to a follower pauses while there is nothing to send. Raft
 // counts the delayed response as contact, so a partitioned leader may keep its lease this much
-// longer. The sum of both must stay below the heartbeat timeout.
+// longer. The sum of both must stay below the heartbeat timeout. A leadership transfer, which has
+// the same timeout, can also wait for a whole pause.
 const idlePause = 200 * time.Millisecond
 
 // idler pauses replication to followers that have all entries and know that they are committed.
