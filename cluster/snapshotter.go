@@ -140,11 +140,16 @@ func (s *snapshotter) isDue(last, now progress, entries uint64, age time.Duratio
 	}
 	// The state of HA deduplication triples the cost of a series in a snapshot.
 	series := s.fsm.SeriesCount() + 2*s.fsm.DeduplicatedSeriesCount()
-	return float64(now.logBytes-last.logBytes) >= scale*float64(logBytesThreshold(s.limits.logBytes, series)) ||
-		float64(entries) >= scale*float64(s.limits.entries) ||
+	return s.limits.reached(last, now, entries, series, age, scale)
+}
+
+// reached is isDue for a state with the given number of series.
+func (l snapshotLimits) reached(last, now progress, entries uint64, series int64, age time.Duration, scale float64) bool {
+	return float64(now.logBytes-last.logBytes) >= scale*float64(logBytesThreshold(l.logBytes, series)) ||
+		float64(entries) >= scale*float64(l.entries) ||
 		float64(now.deletes-last.deletes) >= scale*deletesPerSnapshot ||
 		float64(now.applyTime-last.applyTime) >= scale*float64(applyTimePerSnapshot) ||
-		age >= time.Duration(scale*float64(s.limits.age))
+		age >= time.Duration(scale*float64(l.age))
 }
 
 // logBytesThreshold returns the log size that triggers a snapshot of the given number of series. It
