@@ -103,11 +103,11 @@ func randomExpr(r *rand.Rand, depth int, ordered bool) string {
 	selector := oneOf(r, "a_total", "a_total", "b_total", "b_total", "gauge", "gauge", "odd", `gauge{job="1"}`, `b_total{le="1"}`,
 		oneOf(r, "mixed", "nothing", `{__name__=~".+_total"}`))
 	offset := oneOf(r, "", "", "", " offset 7m", " offset -90s")
-	switch n := r.IntN(12); {
+	switch n := r.IntN(13); {
 	case n < 1 || depth == 0 && n < 4:
 		return selector + offset
 	case n < 3 || depth == 0:
-		f := oneOf(r, "rate", "rate", "rate", "increase", "irate", "delta", oneOf(r, "min", "max", "sum", "avg")+"_over_time",
+		f := oneOf(r, "rate", "rate", "rate", "increase", "irate", oneOf(r, "delta", "changes", "resets"), oneOf(r, "min", "max", "sum", "avg")+"_over_time",
 			oneOf(r, "min", "max", "sum", "avg", "count", "last", "present")+"_over_time")
 		return fmt.Sprintf("%s(%s[%s]%s)", f, selector, oneOf(r, "10s", "30s", "1m", "5m", "5m", "90m"), offset)
 	case n < 7 || ordered:
@@ -122,6 +122,10 @@ func randomExpr(r *rand.Rand, depth int, ordered bool) string {
 	case n < 10:
 		matching := oneOf(r, "", "", "on (job, le)", "ignoring (i)", "on (job) group_left ()", "ignoring (i, le) group_right (le)", "on () group_left ()")
 		return fmt.Sprintf("(%s) %s %s (%s)", randomExpr(r, depth-1, false), oneOf(r, "+", "-", "*", "/", "/", ">"), matching, randomExpr(r, depth-1, false))
+	case n < 11:
+		operands := []string{"(" + randomExpr(r, depth-1, false) + ")", oneOf(r, "0", "0", "1", "2.5", "500", "NaN")}
+		first := r.IntN(2)
+		return strings.Join([]string{operands[first], oneOf(r, "==", "!=", "<", "<=", ">", ">="), oneOf(r, "", "", "bool"), operands[1-first]}, " ")
 	}
 	return fmt.Sprintf(oneOf(r, "(%s) * 8", "1 - (%s)", "100 / (%s)", "-(%s)", "abs(%s)", "absent(%s)", "timestamp(%s)", "(%s) or gauge",
 		"histogram_quantile(0.9, %s)", "topk(2, %s)"), randomExpr(r, 0, true))

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// operators lists the supported binary operators.
+// operators lists the supported arithmetic operators.
 var operators = map[parser.ItemType]func(a, b float64) float64{
 	parser.ADD: func(a, b float64) float64 { return a + b },
 	parser.SUB: func(a, b float64) float64 { return a - b },
@@ -19,6 +19,9 @@ var operators = map[parser.ItemType]func(a, b float64) float64{
 }
 
 func (p *Plan) compileBinary(e *parser.BinaryExpr) *node {
+	if comparisons[e.Op] != nil {
+		return p.compileComparison(e)
+	}
 	op, m := operators[e.Op], e.VectorMatching
 	if op == nil {
 		return nil
@@ -56,6 +59,12 @@ func withNumber(input *node, number float64, op func(a, b float64) float64) *nod
 	if !distinct {
 		return nil
 	}
+	return mapPoints(input, all, number, op)
+}
+
+// mapPoints returns a node with the given labels that applies op, which may return absent, to each
+// point of input and number.
+func mapPoints(input *node, all []labels.Labels, number float64, op func(a, b float64) float64) *node {
 	return &node{all, func(r *Run) evaluator {
 		eval := input.start(r)
 		r.hold(2 * r.steps) // The engine repeats the number for each step.

@@ -28,6 +28,8 @@ var functions = map[string]function{
 	"rate":              {apply: rate, wantsCounter: true},
 	"increase":          {apply: increase, wantsCounter: true},
 	"irate":             {apply: irate},
+	"changes":           {apply: changes},
+	"resets":            {apply: resets},
 	"min_over_time":     {apply: minOverTime},
 	"max_over_time":     {apply: maxOverTime},
 	"sum_over_time":     {apply: sumOverTime},
@@ -96,6 +98,24 @@ func irate(w *window) float64 {
 		rise -= w.values[i-1]
 	}
 	return rise / (float64(w.times[i]-w.times[i-1]) / 1000)
+}
+
+func changes(w *window) (n float64) {
+	for i := w.from + 1; i < w.to; i++ {
+		if a, b := w.values[i-1], w.values[i]; a != b && (!math.IsNaN(a) || !math.IsNaN(b)) {
+			n++
+		}
+	}
+	return n
+}
+
+func resets(w *window) (n float64) {
+	for i := w.from + 1; i < w.to; i++ {
+		if w.values[i] < w.values[i-1] {
+			n++
+		}
+	}
+	return n
 }
 
 func minOverTime(w *window) float64 {

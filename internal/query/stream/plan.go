@@ -6,9 +6,9 @@
 // Prometheus's engine builds the whole result of each operator before it starts the next one, and
 // passes every sample through several interfaces. This package computes one column at a time: the
 // values of one output series at all steps, from samples that are decoded into flat slices. It
-// covers selectors, the range functions in functions.go, the aggregations in aggregate.go and
-// arithmetic, for floats only. The engine evaluates the rest of an expression on top of the
-// columns.
+// covers selectors, the range functions in functions.go, the aggregations in aggregate.go,
+// arithmetic and comparisons with a number, for floats only. The engine evaluates the rest of an
+// expression on top of the columns.
 //
 // The arithmetic and its order are those of the engine, so results are bit-identical. Errors and
 // warnings about the data are left to the engine: either Compile omits the part that could cause

@@ -20,6 +20,7 @@ func TestWhichPartsAreCompiled(t *testing.T) {
 		`a offset 1h`: whole,
 		`sum by (x) (rate(a[5m])) / on (x) group_left (y) max(b) * 100`: whole,
 		`1 - avg without (x) (irate(a[5m]))`:                            whole,
+		`count(a == 1) + sum(0 < bool changes(b[1h]))`:                  whole,
 		`histogram_quantile(0.9, sum by (le) (rate(a[5m])))`:            `histogram_quantile(0.9, )`,
 		`topk(3, max_over_time(a[5m])) > b`:                             `topk(3, ) > b`,
 		`count(a) or deriv(b[5m]) or count(c)`:                          ` or deriv(b[5m]) or `,
