@@ -214,3 +214,41 @@ func TestStreamOrderOfGroups(t *testing.T) {
 		}
 	}
 }
+
+// With churn, each subrange has other series. That must not change the order of groups either.
+func TestSplitKeepsOrderOfGroups(t *testing.T) {
+	testseed.Run(t, "DEUCALION_STREAM_SEED", func(t *testing.T, seed uint64) {
+		x, r := openManual(t), rand.New(rand.NewPCG(seed, 0))
+		a := x.Appender()
+		n := 0
+		add := func(job, group int, from, to int64) {
+			n++
+			ls := labels.FromStrings("__name__", "x_total", "a", fmt.Sprintf("%03d", n), "g", fmt.Sprint(group), "job", fmt.Sprint(job))
+			var ref Ref
+			for k := from; k <= to; k++ {
+				a.Append(&ref, ls, Sample{T: base + k*streamInterval, V: float64(k)})
+			}
+		}
+		// The first series has no rate, and only the last subrange shows which group comes first.
+		add(0, 0, 5, 5)
+		add(0, 1, 280, 300)
+		add(0, 0, 0, 50)
+		add(0, 1, 0, 50)
+		for i := range 60 {
+			from := r.Int64N(200)
+			add(1+i%12, r.IntN(3), from, from+r.Int64N(80))
+		}
+		require.NoError(t, a.Commit())
+		e := split.New(promql.EngineOpts{MaxSamples: 1e7, Timeout: time.Minute, Parser: parser.NewParser(parser.Options{})})
+		start, end := time.UnixMilli(base), time.UnixMilli(base+300*streamInterval)
+		for job := range 13 {
+			for _, input := range []string{"%s", "(%s)", "rate(%s[1m])", "changes(%s[1m])", "quantile_over_time(0.5, %s[1m])"} {
+				text := fmt.Sprintf("topk(1, (group by (g) ("+input+")))", fmt.Sprintf(`x_total{job="%d"}`, job))
+				for cpus := 2; cpus <= 4; cpus++ {
+					require.Equal(t, queryOutcome(t, e.Engine, x, text, start, end, 30*time.Second, cpus),
+						queryOutcome(t, e, x, text, start, end, 30*time.Second, cpus), "%s on %d CPUs", text, cpus)
+				}
+			}
+		}
+	})
+}

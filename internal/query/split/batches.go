@@ -35,7 +35,8 @@ func (q *Query) CanBatch() bool {
 // was canceled before the evaluation began.
 //
 // There is no fallback to the unsplit query, which would need too much memory. So the peak samples
-// can be higher than those of the unsplit query, and numbers in warnings can differ.
+// can be higher than those of the unsplit query, and numbers in warnings can differ. So can the
+// order of groups, which decides ties in topk.
 func (q *Query) ExecInBatches(ctx context.Context, b Batcher) *promql.Result {
 	q.batcher, q.hasSubquery = b, hasSubquery(q.Statement().(*parser.EvalStmt).Expr)
 	return q.Query.Exec(ctx)

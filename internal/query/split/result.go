@@ -117,9 +117,6 @@ func (a *resultQuerier) evaluate() {
 // two could differ.
 func (a *resultQuerier) runParallel() (promql.Matrix, error) {
 	shared := a.allShared()
-	if !shared || len(a.subranges) < 2 {
-		a.subranges = []timeRange{a.fullRange}
-	}
 	var plan *stream.Plan
 	if shared && a.streams {
 		selected := make([][]storage.Series, len(a.selected))
@@ -128,10 +125,16 @@ func (a *resultQuerier) runParallel() (promql.Matrix, error) {
 		}
 		plan = stream.Compile(&a.original, selected)
 	}
-	values, err := a.run(plan, a.subranges...)
+	runSplit := func() (promql.Matrix, error) {
+		if !shared || len(a.subranges) < 2 || !plan.MaySplit(a.original.Expr) {
+			a.subranges = []timeRange{a.fullRange}
+		}
+		return a.run(plan, a.subranges...)
+	}
+	values, err := runSplit()
 	if errors.Is(err, stream.ErrUnsupported) {
 		plan = nil
-		values, err = a.run(nil, a.subranges...)
+		values, err = runSplit()
 	}
 	isSplit := len(a.subranges) > 1
 	failed := func() bool { return err != nil || a.samples.PeakSamples > a.query.engine.maxSamples }
@@ -197,15 +200,19 @@ func (a *resultQuerier) run(plan *stream.Plan, ranges ...timeRange) (promql.Matr
 	parts[0].evaluate(a.ctx, a.query.engine.logger)
 	others.Wait()
 	var all promql.Matrix
+	var runs []*stream.Run
 	a.warnings, a.samples = nil, stats.QuerySamples{}
 	for _, p := range parts {
 		if a.addStats(&p.samples); p.err != nil {
 			return nil, p.err
 		}
 		a.warnings.Merge(p.warnings)
-		all = concat(all, p.values)
+		all, runs = concat(all, p.values), append(runs, p.run)
 	}
 	if plan != nil {
+		if err := stream.CheckOrder(runs); err != nil {
+			return nil, err
+		}
 		a.samples.TotalSeries = 0
 		for _, l := range a.selected {
 			a.warnings.Merge(l.warnings)

@@ -27,8 +27,11 @@ func (p *Plan) compileAggregation(e *parser.AggregateExpr) *node {
 	groups, groupOf, members := group(input.labels, e.Grouping, e.Without)
 	return &node{groups, func(r *Run) evaluator {
 		a := &aggregation{
-			run: r, op: e.Op, ordered: p.ordered[e], groupOf: groupOf, members: members,
+			run: r, op: e.Op, groupOf: groupOf, members: members,
 			input: input.start(r), scratch: r.newColumn(), firstWithPoints: make([]int, len(groups)),
+		}
+		if p.ordered[e] {
+			r.orders[e] = a.firstWithPoints
 		}
 		return a.evaluate
 	}}
@@ -42,7 +45,6 @@ const maxAccumulated = 1 << 17
 type aggregation struct {
 	run     *Run
 	op      parser.ItemType
-	ordered bool // See Plan.ordered.
 	groupOf []int
 	members [][]int
 	input   evaluator
@@ -50,7 +52,6 @@ type aggregation struct {
 
 	accumulators    []accumulator // One for each group, or one for the current group.
 	firstWithPoints []int         // For each group, 1 plus the index of that input series, or 0.
-	evaluated       int           // Number of groups.
 }
 
 func (a *aggregation) evaluate(group int, column []float64) {
@@ -74,7 +75,7 @@ func (a *aggregation) evaluate(group int, column []float64) {
 	}
 	sum.finish(column)
 	a.run.hold(countPoints(column))
-	if a.evaluated++; sum.overflowed || a.ordered && a.evaluated == len(a.members) && !a.hasEngineOrder() {
+	if sum.overflowed {
 		a.run.fail(ErrUnsupported)
 	}
 }
@@ -89,12 +90,6 @@ func (a *aggregation) add(sum *accumulator, i int) {
 	if first := &a.firstWithPoints[a.groupOf[i]]; *first == 0 && countPoints(a.scratch) > 0 {
 		*first = i + 1
 	}
-}
-
-// hasEngineOrder reports whether the groups are in the order of the engine, which does not see the
-// series without points.
-func (a *aggregation) hasEngineOrder() bool {
-	return slices.IsSorted(slices.DeleteFunc(a.firstWithPoints, func(i int) bool { return i == 0 }))
 }
 
 // group returns the labels of the groups in order of first appearance, the group of each series,

@@ -17,7 +17,6 @@ package stream
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -111,25 +110,6 @@ func (v visitor) Visit(n parser.Node, path []parser.Node) (parser.Visitor, error
 	return v, v(n, path)
 }
 
-// usesOrder reports whether the order of an operand's series affects the result, given the nodes
-// above it. It decides ties in topk and the rounding of a sum. Most other nodes return a random
-// order.
-func usesOrder(path []parser.Node) bool {
-	for _, n := range slices.Backward(path) {
-		switch n := n.(type) {
-		case *parser.AggregateExpr:
-			return n.Op != parser.COUNT && n.Op != parser.GROUP
-		case *parser.BinaryExpr:
-			return false
-		case *parser.Call:
-			if n.Func.Name != "label_replace" && n.Func.Name != "label_join" {
-				return false
-			}
-		}
-	}
-	return false
-}
-
 // MayCompile reports whether Compile can return a plan for s, which also depends on the series.
 func MayCompile(s *parser.EvalStmt) bool { return Compile(s, nil) != nil }
 
@@ -172,11 +152,12 @@ func withoutParens(e parser.Expr) parser.Expr {
 
 // compile returns the node for e, or nil if the engine must evaluate it.
 func (p *Plan) compile(e parser.Expr) *node {
+	e = withoutParens(e)
 	n, done := p.compiled[e]
 	if done {
 		return n
 	}
-	switch e := withoutParens(e).(type) {
+	switch e := e.(type) {
 	case *parser.VectorSelector:
 		n = p.compileSelector(e, p.lookback, instant)
 	case *parser.Call:

@@ -51,12 +51,15 @@ type Run struct {
 	err         error
 
 	held, maxSamples int // See PeakSamples.
+	// orders holds aggregation.firstWithPoints for the aggregations in Plan.ordered.
+	orders map[parser.Expr][]int
 }
 
 // Start returns a run for the steps from start to end. It fails with ErrUnsupported once the engine
 // might have exceeded maxSamples.
 func (p *Plan) Start(ctx context.Context, start, end time.Time, maxSamples int) *Run {
 	r := &Run{ctx: ctx, plan: p, first: start.UnixMilli(), step: p.step.Milliseconds(), maxSamples: maxSamples}
+	r.orders = map[parser.Expr][]int{}
 	r.steps = int((end.UnixMilli()-r.first)/r.step) + 1
 	return r
 }
