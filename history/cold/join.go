@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -100,7 +101,8 @@ type sequenceIterator struct {
 	chunkenc.Iterator // earlier or later
 	earlier, later    chunkenc.Iterator
 	at                int64
-	inLater           bool // the iterator has moved on to the later part
+	inLater           bool  // the iterator has moved on to the later part
+	firstLater        int64 // the timestamp at which it did so
 	single            shared.Single
 }
 
@@ -133,7 +135,25 @@ func (i *sequenceIterator) Seek(t int64) chunkenc.ValueType {
 
 func (i *sequenceIterator) switchToLater(t int64) chunkenc.ValueType {
 	i.inLater, i.Iterator = true, i.later
-	return i.later.Seek(t)
+	vt := i.later.Seek(t)
+	if vt != chunkenc.ValNone {
+		i.firstLater = i.later.AtT()
+	}
+	return vt
+}
+
+// AtHistogram implements chunkenc.Iterator.
+func (i *sequenceIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Histogram) {
+	t, h := i.Iterator.AtHistogram(h)
+	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, !i.inLater || t != i.firstLater)
+	return t, h
+}
+
+// AtFloatHistogram implements chunkenc.Iterator.
+func (i *sequenceIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
+	t, h := i.Iterator.AtFloatHistogram(h)
+	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, !i.inLater || t != i.firstLater)
+	return t, h
 }
 
 func (i *sequenceIterator) Err() error { return errors.Join(i.earlier.Err(), i.later.Err()) }

@@ -6,6 +6,7 @@ package view
 import (
 	"errors"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
@@ -37,10 +38,12 @@ type overlayIterator struct {
 	over, under       chunkenc.Iterator
 	overT, underT     chunkenc.ValueType // Value types of their current samples.
 	started           bool
+	previous          chunkenc.Iterator // The source of the previous sample, or nil if that is not known.
 	single            shared.Single
 }
 
 func (o *overlayIterator) Next() chunkenc.ValueType {
+	o.previous = o.Iterator
 	switch {
 	case !o.started:
 		o.started = true
@@ -64,8 +67,22 @@ func (o *overlayIterator) Seek(t int64) chunkenc.ValueType {
 	if !o.started || o.underT != chunkenc.ValNone {
 		o.underT = o.under.Seek(t)
 	}
-	o.started = true
+	o.started, o.previous = true, nil
 	return o.pick()
+}
+
+// AtHistogram implements chunkenc.Iterator.
+func (o *overlayIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Histogram) {
+	t, h := o.Iterator.AtHistogram(h)
+	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, o.previous == o.Iterator)
+	return t, h
+}
+
+// AtFloatHistogram implements chunkenc.Iterator.
+func (o *overlayIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
+	t, h := o.Iterator.AtFloatHistogram(h)
+	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, o.previous == o.Iterator)
+	return t, h
 }
 
 // FloatBatch implements shared.Batcher. The batch ends before the next sample of the other series.

@@ -56,7 +56,8 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 		}
 	}
 	remote.Wait()
-	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, onError: q.Note}, sets)
+	forRate := !q.Exact && h != nil && h.Range > 0 && (h.Func == "rate" || h.Func == "increase")
+	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, forRate: forRate, onError: q.Note}, sets)
 	if !exact && limit == 0 {
 		return trimmed
 	}

@@ -5,6 +5,7 @@ package view
 
 import (
 	"math"
+	"slices"
 	"sort"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -163,6 +164,9 @@ func (i *iterator) openChunk() bool {
 	}
 	if i.trim != noTrim && (iterable != nil || !chunkenc.CompatibleValues(c.Encoding(), chunkenc.EncXOR)) {
 		i.trimmed = trimIterator{Iterator: i.Iterator, set: i.trim, started: true}
+		i.trimmed.keepsHints = i.trim.forRate && iterable == nil && !slices.ContainsFunc(i.deletedIntervals, func(d tombstones.Interval) bool {
+			return m.OverlapsClosedInterval(d.Mint, d.Maxt)
+		})
 		i.Iterator = &i.trimmed
 	}
 	i.end = m.MaxTime

@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
 // trimSet trims the series of a set to the closed range [mint, maxt], and hides details that depend
@@ -21,7 +23,9 @@ type trimSet struct {
 	mint, maxt int64
 	exact      bool
 	newest     bool // Only the newest sample of each series is needed.
-	onError    func(error) error
+	// forRate is set if the samples only go into a rate, whose result does not show the hints.
+	forRate bool
+	onError func(error) error
 }
 
 // At implements storage.SeriesSet. A *series does its own trimming, because wrapping its iterator
@@ -63,6 +67,9 @@ type trimIterator struct {
 	from    int64
 	started bool
 	stale   bool // The current sample is a histogram stale marker that is returned as a float.
+	// keepsHints is set if the iterator returns all samples of one chunk for a rate. A hint that there
+	// is no reset is then true, and saves comparing the buckets again for each step.
+	keepsHints bool
 }
 
 func (t *trimIterator) Err() error { return t.set.onError(t.Iterator.Err()) }
@@ -111,9 +118,7 @@ func (t *trimIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Hi
 		h = &histogram.Histogram{}
 	}
 	ts, h := t.Iterator.AtHistogram(h)
-	if h.CounterResetHint != histogram.GaugeType {
-		h.CounterResetHint = histogram.UnknownCounterReset
-	}
+	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, t.keepsHints)
 	return ts, h.Compact(0)
 }
 
@@ -122,9 +127,7 @@ func (t *trimIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *hi
 		h = &histogram.FloatHistogram{}
 	}
 	ts, h := t.Iterator.AtFloatHistogram(h)
-	if h.CounterResetHint != histogram.GaugeType {
-		h.CounterResetHint = histogram.UnknownCounterReset
-	}
+	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, t.keepsHints)
 	return ts, h.Compact(0)
 }
 

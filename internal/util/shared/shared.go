@@ -1,11 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shared defines the optional methods of series and iterators that the query fast paths use.
-// A wrapper that hides them makes queries several times slower.
+// Package shared defines the optional methods and hints of series and iterators that the query fast
+// paths use. A wrapper that hides them makes queries several times slower.
 package shared
 
 import (
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
@@ -57,4 +58,14 @@ func (s *Single) Batch(it chunkenc.Iterator, until int64) ([]int64, []float64) {
 	}
 	s.t[0], s.v[0] = it.At()
 	return s.t[:], s.v[:]
+}
+
+// ResetHint returns the hint that an iterator may pass on. A hint describes the step from the previous
+// sample of its source, so it only holds if follows is true: the iterator has just returned that
+// sample. A reset is always left to be detected from the values.
+func ResetHint(hint histogram.CounterResetHint, follows bool) histogram.CounterResetHint {
+	if hint == histogram.GaugeType || hint == histogram.NotCounterReset && follows {
+		return hint
+	}
+	return histogram.UnknownCounterReset
 }
