@@ -50,7 +50,8 @@ func scrapeOnce(ctx context.Context, o ScrapeOptions, targets int) error {
 	farm := httptest.NewServer(targetHandler(o.Series))
 	defer farm.Close()
 	configFile, ruleFile := filepath.Join(dir, "prometheus.yml"), filepath.Join(dir, "rules.yml")
-	config := scrapeConfig(farm.Listener.Addr().String(), targets, ruleFile)
+	targetFile := filepath.Join(dir, "targets.yml")
+	config := scrapeConfig(targets, targetFile, ruleFile)
 	err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(configFile, []byte(config), 0o644), os.WriteFile(ruleFile, []byte(scrapeRules(o.RuleGroups)), 0o644))
 	if err != nil {
 		return err
@@ -70,6 +71,9 @@ func scrapeOnce(ctx context.Context, o ScrapeOptions, targets int) error {
 	}
 	leader, err := startCluster(ctx, c)
 	if err != nil {
+		return err
+	}
+	if err := rampUp(ctx, targetFile, farm.Listener.Addr().String(), targets, o.Series); err != nil {
 		return err
 	}
 	return measureScrapes(ctx, o, targets, append([]*local.Server{stock.Server, leader}, c.Followers(leader)...))

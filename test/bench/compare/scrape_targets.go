@@ -4,8 +4,12 @@
 package compare
 
 import (
+	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -36,18 +40,40 @@ func targetHandler(series int) http.Handler {
 	})
 }
 
-// scrapeConfig returns a configuration for the given number of targets at addr.
-func scrapeConfig(addr string, targets int, ruleFile string) string {
+// scrapeConfig returns a configuration for the targets in targetFile, or an empty one if there will
+// be none.
+func scrapeConfig(targets int, targetFile, ruleFile string) string {
 	if targets == 0 {
 		return "global: {}\n"
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "global: {scrape_interval: %s, evaluation_interval: %[1]s}\nrule_files: [%q]\n", scrapeInterval, ruleFile)
-	b.WriteString("scrape_configs:\n- job_name: app\n  static_configs:\n")
-	for i := range targets {
-		fmt.Fprintf(&b, "  - {targets: [%q], labels: {__metrics_path__: /t%d, instance: host-%[2]d}}\n", addr, i)
-	}
+	fmt.Fprintf(&b, "scrape_configs:\n- {job_name: app, file_sd_configs: [{files: [%q]}]}\n", targetFile)
 	return b.String()
+}
+
+// seriesPerRampStep is the number of series that are added in one scrape interval. Creating a
+// million series at once on all four servers would overload a small machine.
+const seriesPerRampStep = 100_000
+
+// rampUp adds targets at addr to targetFile, step by step. It returns when all are listed.
+func rampUp(ctx context.Context, targetFile, addr string, targets, series int) error {
+	var b bytes.Buffer
+	for i := range targets {
+		fmt.Fprintf(&b, "- {targets: [%q], labels: {__metrics_path__: /t%d, instance: host-%[2]d}}\n", addr, i)
+		if i+1 < targets && (i+1)%max(seriesPerRampStep/max(series, 1), 1) != 0 {
+			continue
+		}
+		if err := errors.Join(os.WriteFile(targetFile+".tmp", b.Bytes(), 0o644), os.Rename(targetFile+".tmp", targetFile)); err != nil {
+			return err
+		}
+		select {
+		case <-time.After(scrapeInterval):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 // scrapeRules returns groups of two recording rules and five alerts that never fire.
