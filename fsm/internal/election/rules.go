@@ -174,9 +174,10 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 	return scrape{}, false
 }
 
-// onlyFiller returns the next scrape of r if those of all other replicas would leave a gap around it.
-// The queues of r then deliver a backlog, each at its own pace. The slower ones will complete the
-// scrape if it is stored now, but would tear the scrapes in the gap if another replica took over.
+// onlyFiller returns the next scrape of r if other replicas have scrapes too, but each would skip
+// that one and leave a gap. The queues of r then deliver a backlog at different speeds. If the
+// scrape is stored now, the slower queues complete it. After a takeover, they would fill the gap
+// for their own series only.
 func (f *family) onlyFiller(r *replica) (found scrape) {
 	s := f.nextScrape(r)
 	for i := range f.replicas {
@@ -203,14 +204,15 @@ func (f *family) isEarly(s scrape, at *moment) bool {
 func (f *family) awaitsIntact(x scrape, at *moment) bool {
 	return x.torn && slices.ContainsFunc(f.replicas, func(r replica) bool {
 		s := f.nextScrape(&r)
-		return r.id != x.by && (s.complete && f.replacesTorn(s, x) || !s.complete && f.isAlive(&r, at.now))
+		return r.id != x.by && (s.complete && f.replacesTorn(s, x) && (s.quality >= x.quality || !f.isOutranked(s, at)) || !s.complete && f.isAlive(&r, at.now))
 	})
 }
 
 // replacesTorn reports whether s is intact and should be stored instead of the torn scrape x. That
-// includes stale markers at about the same time, because queries would read x for the whole lookback.
+// includes the loss of the target at about the same time, because queries would otherwise read x
+// for the whole lookback.
 func (f *family) replacesTorn(s, x scrape) bool {
-	return x.torn && !s.torn && (s.quality >= x.quality || s.quality == lost && !isGap(x.t, s.t, f.interval()))
+	return x.torn && !s.torn && (s.quality >= x.quality || s.quality == lost && !isGap(min(s.t, x.t), max(s.t, x.t), f.interval()))
 }
 
 // better returns the scrape with the higher quality, or else the intact one, or else the older one,
