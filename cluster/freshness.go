@@ -49,7 +49,7 @@ func (n *Node) trackFreshness(ctx context.Context) {
 		if err == nil {
 			n.freshness.Add(start, index)
 		}
-		wait := tick.Until(freshnessInterval) // Nodes with the same time then share a round.
+		wait := tick.Until(freshnessInterval) // Nodes with synchronized clocks share a round.
 		if err != nil {
 			wait = freshnessRetryInterval
 		}

@@ -213,6 +213,8 @@ func TestStreamOrderOfGroups(t *testing.T) {
 			require.True(t, slices.Equal(queryOutcome(t, e.Engine, x, text, start, end, step, 1), queryOutcome(t, e, x, text, start, end, step, 1)), "%s, step %s", text, step)
 		}
 	}
+	text, at := "limitk(1, max by (g) (rate(x_total[1m])) > 0)", start.Add(30*time.Second)
+	require.Equal(t, queryOutcome(t, e.Engine, x, text, at, at, time.Minute, 1), queryOutcome(t, e, x, text, at, at, time.Minute, 1), "a single step")
 }
 
 // With churn, each subrange has other series. That must not change the order of groups either.
@@ -242,7 +244,7 @@ func TestSplitKeepsOrderOfGroups(t *testing.T) {
 		e := split.New(promql.EngineOpts{MaxSamples: 1e7, Timeout: time.Minute, Parser: parser.NewParser(parser.Options{})})
 		start, end := time.UnixMilli(base), time.UnixMilli(base+300*streamInterval)
 		for job := range 13 {
-			for _, input := range []string{"%s", "(%s)", "rate(%s[1m])", "changes(%s[1m])", "quantile_over_time(0.5, %s[1m])"} {
+			for _, input := range []string{"%s", "(%s)", "rate(%s[1m])", "changes(%s[1m])", "sum by (g, job) (rate(%s[1m]))", "quantile_over_time(0.5, %s[1m])"} {
 				text := fmt.Sprintf("topk(1, (group by (g) ("+input+")))", fmt.Sprintf(`x_total{job="%d"}`, job))
 				for cpus := 2; cpus <= 4; cpus++ {
 					require.Equal(t, queryOutcome(t, e.Engine, x, text, start, end, 30*time.Second, cpus),

@@ -80,7 +80,7 @@ func concatAt(at int64) combineFunc {
 	return func(earlier, later storage.Series) storage.Series { return shared.Combine(earlier, later, build) }
 }
 
-// sequence is the result of concatAt.
+// sequence concatenates two parts of a series; see concatAt.
 type sequence struct {
 	storage.Series // the earlier part
 	later          storage.Series
@@ -102,7 +102,7 @@ type sequenceIterator struct {
 	earlier, later    chunkenc.Iterator
 	at                int64
 	inLater           bool  // the iterator has moved on to the later part
-	firstLater        int64 // the timestamp at which it did so
+	firstLater        int64 // the timestamp of the first sample from the later part
 	single            shared.Single
 }
 

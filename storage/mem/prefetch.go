@@ -33,7 +33,8 @@ func (p *prefetchingPostings) Next() bool {
 	return p.Postings.Next()
 }
 
-// prefetchForReading reads what a query needs of the series, and returns a meaningless number.
+// prefetchForReading loads the labels and open chunks of the series. The result only keeps the
+// compiler from removing the loads.
 func (t *Table) prefetchForReading(refs []storage.SeriesRef) (sum int64) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

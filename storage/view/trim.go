@@ -67,8 +67,8 @@ type trimIterator struct {
 	from    int64
 	started bool
 	stale   bool // The current sample is a histogram stale marker that is returned as a float.
-	// keepsHints is set if the iterator returns all samples of one chunk for a rate. A hint that there
-	// is no reset is then true, and saves comparing the buckets again for each step.
+	// keepsHints is set if the iterator returns all samples of one chunk for a rate. A hint that
+	// there is no reset is then true, and saves comparing the buckets again for each step.
 	keepsHints bool
 }
 

@@ -36,7 +36,7 @@ func (q *Query) CanBatch() bool {
 //
 // There is no fallback to the unsplit query, which would need too much memory. So the peak samples
 // can be higher than those of the unsplit query, and numbers in warnings can differ. So can the
-// order of groups, which decides ties in topk.
+// order of groups, which decides ties and rounding in nested aggregations.
 func (q *Query) ExecInBatches(ctx context.Context, b Batcher) *promql.Result {
 	q.batcher, q.hasSubquery = b, hasSubquery(q.Statement().(*parser.EvalStmt).Expr)
 	return q.Query.Exec(ctx)

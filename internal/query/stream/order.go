@@ -19,7 +19,12 @@ func usesOrder(path []parser.Node) bool {
 	for _, n := range slices.Backward(path) {
 		switch n := n.(type) {
 		case *parser.AggregateExpr:
-			return n.Op != parser.COUNT && n.Op != parser.GROUP
+			if n.Op != parser.COUNT && n.Op != parser.GROUP {
+				return true
+			}
+			if !hasGroups(n) { // Otherwise its groups inherit the order.
+				return false
+			}
 		case *parser.BinaryExpr:
 			return false
 		case *parser.Call:
@@ -31,12 +36,14 @@ func usesOrder(path []parser.Node) bool {
 	return false
 }
 
-// MaySplit reports whether the steps of e can be evaluated in subranges without changing an order of
-// groups that affects the result. p is the plan for e, or nil if the engine evaluates all of it.
+func hasGroups(e *parser.AggregateExpr) bool { return e.Without || len(e.Grouping) > 0 }
+
+// MaySplit reports whether the steps of e can be evaluated in subranges without changing an order
+// of groups that affects the result. p is the plan for e, or nil if the engine evaluates all of it.
 func (p *Plan) MaySplit(e parser.Expr) bool {
 	return parser.Walk(visitor(func(n parser.Node, path []parser.Node) error {
 		a, ok := n.(*parser.AggregateExpr)
-		if ok && (a.Without || len(a.Grouping) > 0) && usesOrder(path) && (p == nil || p.compiled[a] == nil) {
+		if ok && hasGroups(a) && usesOrder(path) && (p == nil || p.compiled[a] == nil) {
 			return ErrUnsupported
 		}
 		return nil

@@ -75,7 +75,8 @@ func Compile(s *parser.EvalStmt, selected [][]storage.Series) *Plan {
 				p.selected[n.PosRange], selected = selected[0], selected[1:]
 			}
 		case *parser.AggregateExpr:
-			p.ordered[n] = usesOrder(path)
+			// With a single step, all nodes of the engine keep the order.
+			p.ordered[n] = usesOrder(path) || s.End.Sub(s.Start) < s.Interval
 		}
 		if nodes++; nodes > maxNodes {
 			return ErrUnsupported

@@ -37,6 +37,16 @@ type combined struct {
 // From implements Series.
 func (c *combined) From(t int64) storage.Series { return c.build(c.a.From(t), c.b.From(t)) }
 
+// ExtraBytes returns the memory that both series report to query admission.
+func (c *combined) ExtraBytes() (n int) {
+	for _, s := range []Series{c.a, c.b} {
+		if sized, ok := s.(interface{ ExtraBytes() int }); ok {
+			n += sized.ExtraBytes()
+		}
+	}
+	return n
+}
+
 // Batcher is an iterator that decodes several floats at a time.
 type Batcher interface {
 	// FloatBatch returns the current sample, which must be a float, and possibly some of the floats
@@ -60,9 +70,9 @@ func (s *Single) Batch(it chunkenc.Iterator, until int64) ([]int64, []float64) {
 	return s.t[:], s.v[:]
 }
 
-// ResetHint returns the hint that an iterator may pass on. A hint describes the step from the previous
-// sample of its source, so it only holds if follows is true: the iterator has just returned that
-// sample. A reset is always left to be detected from the values.
+// ResetHint returns the hint that an iterator may pass on. A hint describes the step from the
+// previous sample of its source, so it only holds if follows is true: the iterator has just
+// returned that sample. A reset is always left to be detected from the values.
 func ResetHint(hint histogram.CounterResetHint, follows bool) histogram.CounterResetHint {
 	if hint == histogram.GaugeType || hint == histogram.NotCounterReset && follows {
 		return hint
