@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// decodeBatch is the number of samples decoded at a time. It is kept small because an instant query
-// needs only one sample of a chunk.
-const decodeBatch = 24
+// decodeBatch is the number of samples decoded at a time. It is half of a usual chunk, because a
+// short range needs only some of its samples.
+const decodeBatch = 60
 
 // xorIterator is a faster iterator for the format of chunkenc.XORChunk. It decodes samples in
 // batches, so that the decoder state stays in registers and Next and At are nearly free.
@@ -75,59 +75,108 @@ func (f *xorIterator) nextBatch() chunkenc.ValueType {
 	if f.read == 0 && !f.readHeader() {
 		f.err = io.EOF
 	}
-	t, step, value, in, bits, have := f.t, f.step, f.value, f.in, f.bits, f.have
 	for f.err == nil && f.n < decodeBatch && f.read < f.total {
-		bits, have, in = fill(bits, have, in)
-		if f.read > 1 { // readHeader has already read the interval of the second sample.
-			if bits>>63 == 0 {
-				bits <<= 1
-				have--
-			} else {
-				var change int64
-				change, bits, have, in = readDeltaOfDelta(bits, have, in)
-				step += change
-			}
-		}
-		t += step
-		if bits>>63 == 0 {
-			bits <<= 1
-			have--
-		} else {
-			if bits>>62 == 0b10 {
-				bits <<= 2
-				have -= 2
-			} else {
-				f.setWindow(int(bits >> 51))
-				bits <<= 13
-				have -= 13
-			}
-			size := 64 - f.leading - f.trailing
-			if size > have {
-				bits, have, in = fill(bits, have, in)
-			}
-			if size <= 56 {
-				value ^= bits >> (64 - size) << uint(f.trailing)
-				bits <<= size
-				have -= size
-			} else {
-				var x uint64
-				x, bits, have, in = readLong(size, bits, have, in)
-				value ^= x << uint(f.trailing)
-			}
-		}
-		if have < 0 {
-			f.err = io.EOF
+		if f.read > 1 && f.decodeRegular() {
 			break
 		}
-		f.times[f.n], f.values[f.n] = t, math.Float64frombits(value)
-		f.n++
-		f.read++
+		f.decodeOne()
 	}
-	f.t, f.step, f.value, f.in, f.bits, f.have = t, step, value, in, bits, have
 	if f.n == 0 {
 		return chunkenc.ValNone
 	}
 	return chunkenc.ValFloat
+}
+
+// decodeRegular continues the batch for as long as each sample fits into the bit buffer, which is
+// the usual case. It reports whether the batch is complete. Its masks only save checks of the shift
+// counts.
+func (f *xorIterator) decodeRegular() bool {
+	n, end := f.n, min(decodeBatch, f.n+f.total-f.read)
+	t, step, value, in, at, bits, have := f.t, f.step, f.value, f.in, 0, f.bits, f.have
+	size, trailing := 64-f.leading-f.trailing, f.trailing
+	for ; uint(n) < decodeBatch && n < end && at+8 <= len(in); n++ {
+		bits |= binary.BigEndian.Uint64(in[at:]) >> (have & 63)
+		at, have = at+(63-have)>>3, have|56
+		rest, used, change := bits<<1, 1, int64(0)
+		if bits>>63 != 0 {
+			if bits>>62 != 0b10 {
+				break
+			}
+			if rest, used, change = bits<<16, 16, int64(bits>>48&(1<<14-1)); change > 1<<13 {
+				change -= 1 << 14
+			}
+		}
+		if rest>>63 == 0 {
+			used++
+		} else if rest>>62 == 0b10 {
+			if used += 2 + size; used > 56 {
+				break
+			}
+			value ^= rest << 2 >> ((64 - size) & 63) << (trailing & 63)
+		} else {
+			leading, width := int(rest>>57&31), int(rest>>51&63)
+			if used += 13 + width; used > 56 || width == 0 || leading+width > 64 {
+				break
+			}
+			size, trailing = width, 64-leading-width
+			value ^= rest << 13 >> ((64 - size) & 63) << (trailing & 63)
+		}
+		bits, have, step = bits<<(used&63), have-used, step+change
+		t += step
+		f.times[n], f.values[n] = t, math.Float64frombits(value)
+	}
+	f.t, f.step, f.value, f.in, f.bits, f.have = t, step, value, in[at:], bits, have
+	f.leading, f.trailing, f.read, f.n = 64-size-trailing, trailing, f.read+n-f.n, n
+	return n == end
+}
+
+// decodeOne adds any sample other than the first to the batch, or sets f.err.
+func (f *xorIterator) decodeOne() {
+	t, step, value, in, bits, have := f.t, f.step, f.value, f.in, f.bits, f.have
+	bits, have, in = fill(bits, have, in)
+	if f.read > 1 { // readHeader has already read the interval of the second sample.
+		if bits>>63 == 0 {
+			bits <<= 1
+			have--
+		} else {
+			var change int64
+			change, bits, have, in = readDeltaOfDelta(bits, have, in)
+			step += change
+		}
+	}
+	t += step
+	if bits>>63 == 0 {
+		bits <<= 1
+		have--
+	} else {
+		if bits>>62 == 0b10 {
+			bits <<= 2
+			have -= 2
+		} else {
+			f.setWindow(int(bits >> 51))
+			bits <<= 13
+			have -= 13
+		}
+		size := 64 - f.leading - f.trailing
+		if size > have {
+			bits, have, in = fill(bits, have, in)
+		}
+		if size <= 56 {
+			value ^= bits >> (64 - size) << uint(f.trailing)
+			bits <<= size
+			have -= size
+		} else {
+			var x uint64
+			x, bits, have, in = readLong(size, bits, have, in)
+			value ^= x << uint(f.trailing)
+		}
+	}
+	f.t, f.step, f.value, f.in, f.bits, f.have = t, step, value, in, bits, have
+	if have < 0 {
+		f.err = io.EOF
+		return
+	}
+	f.put()
 }
 
 // setWindow sets the XOR window from the low 11 bits of x: 5 bits for the leading zeros and 6 for
