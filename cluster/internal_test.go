@@ -92,7 +92,7 @@ func TestSlowEntriesMakeASnapshotDue(t *testing.T) {
 	last := progress{logBytes: 1 << 30, applyTime: time.Hour}
 	due := func(applying time.Duration, scale float64) bool {
 		now := progress{logBytes: last.logBytes + 1<<20, applyTime: last.applyTime + applying}
-		return limits.reached(last, now, 500, 1_400_000, time.Minute, scale)
+		return limits.reached(last, now, 500, time.Minute, scale)
 	}
 	require.False(t, due(10*time.Second, 1))
 	require.True(t, due(20*time.Second, 1))
@@ -102,6 +102,9 @@ func TestSlowEntriesMakeASnapshotDue(t *testing.T) {
 func TestLogBytesThreshold(t *testing.T) {
 	const configured = 16 << 20
 	for series, want := range map[int64]int64{0: configured, 10_000: configured, 200_000: 200_000 * logBytesPerSeries, 10_000_000: maxSeriesScale * configured} {
-		require.Equal(t, want, logBytesThreshold(configured, series), "%d series", series)
+		require.Equal(t, want, logBytesThreshold(configured, series, 0), "%d series", series)
+		if series > 0 {
+			require.Equal(t, min(3*want, maxSeriesScale*configured), logBytesThreshold(configured, series, series), "%d series of a pair", series)
+		}
 	}
 }

@@ -40,7 +40,7 @@ const (
 	// with each one.
 	logBytesPerSeries = 160
 	// maxSeriesScale limits that increase, because the log has to be replayed after a crash.
-	maxSeriesScale = 8
+	maxSeriesScale = 16
 
 	// applyTimePerSnapshot bounds the time to replay the log after a crash. The size of the log
 	// does not, because an out-of-order sample can take ten times as long to apply as any other.
@@ -138,24 +138,26 @@ func (s *snapshotter) isDue(last, now progress, entries uint64, age time.Duratio
 	if s.beingFetched(s.store.NewestID()) {
 		scale, age = fetchedScale, 0
 	}
-	// The state of HA deduplication triples the cost of a series in a snapshot.
-	series := s.fsm.SeriesCount() + 2*s.fsm.DeduplicatedSeriesCount()
-	return s.limits.reached(last, now, entries, series, age, scale)
+	limits := s.limits
+	limits.logBytes = logBytesThreshold(limits.logBytes, s.fsm.SeriesCount(), s.fsm.DeduplicatedSeriesCount())
+	return limits.reached(last, now, entries, age, scale)
 }
 
-// reached is isDue for a state with the given number of series.
-func (l snapshotLimits) reached(last, now progress, entries uint64, series int64, age time.Duration, scale float64) bool {
-	return float64(now.logBytes-last.logBytes) >= scale*float64(logBytesThreshold(l.logBytes, series)) ||
+// reached is isDue for fixed limits.
+func (l snapshotLimits) reached(last, now progress, entries uint64, age time.Duration, scale float64) bool {
+	return float64(now.logBytes-last.logBytes) >= scale*float64(l.logBytes) ||
 		float64(entries) >= scale*float64(l.entries) ||
 		float64(now.deletes-last.deletes) >= scale*deletesPerSnapshot ||
 		float64(now.applyTime-last.applyTime) >= scale*float64(applyTimePerSnapshot) ||
 		age >= time.Duration(scale*float64(l.age))
 }
 
-// logBytesThreshold returns the log size that triggers a snapshot of the given number of series. It
-// is never below the configured size.
-func logBytesThreshold(configured, series int64) int64 {
-	return min(max(configured, series*logBytesPerSeries), maxSeriesScale*configured)
+// logBytesThreshold returns the log size that triggers a snapshot of the given number of series, of
+// which some are deduplicated. It is never below the configured size.
+func logBytesThreshold(configured, series, deduplicated int64) int64 {
+	// The state of HA deduplication triples the cost of a series in a snapshot.
+	weight := 1 + 2*min(float64(deduplicated)/float64(max(series, 1)), 1)
+	return min(int64(weight*float64(max(configured, series*logBytesPerSeries))), maxSeriesScale*configured)
 }
 
 // snapshotJitter returns a random scale for the thresholds, so that nodes which apply the same log
