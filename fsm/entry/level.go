@@ -7,7 +7,14 @@ package entry
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 11
+const Level = 12
+
+// LevelRetentionRules is the first level at which samples can expire by selector.
+const LevelRetentionRules = 12
+
+// LevelRuleGroups is the first level at which the key-value store may hold rule groups. An older
+// node would store them, but would stop evaluating them whenever it is the leader.
+const LevelRuleGroups = 12
 
 // LevelFamilies is the first level at which HA deduplication elects one replica per metric family
 // instead of per series.
