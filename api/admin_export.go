@@ -45,6 +45,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	h.Index, _ = a.cfg.FSM.Applied()
 	h.Terms = a.cfg.FSM.Terms()
 	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()
+	h.RetentionPolicy = a.cfg.FSM.RetentionPolicy()
 	var err error
 	if h.LongTerm, err = ship.Describe(a.cfg.FSM); err != nil {
 		return adminResult{}, err

@@ -101,6 +101,7 @@ type Config struct {
 	Site       SiteOptions
 	Pages      PageOptions
 	Status     StatusOptions
+	Retention  RetentionOptions
 	Reads      ReadOptions
 	RemoteRead RemoteReadLimits
 	Search     SearchOptions
@@ -127,6 +128,7 @@ type API struct {
 	startTime  time.Time
 	caughtUp   atomic.Bool    // whether the node has caught up at least once
 	exports    *promgate.Gate // limits concurrent block exports, which use disk space
+	previewing atomic.Bool    // whether a preview of a retention policy is running
 	metrics    *metrics
 	prometheus *v1.API
 	paths      []string // the patterns of all routes, which tests compare with the table of roles

@@ -115,6 +115,7 @@ type (
 		RetentionTime       time.Duration `json:"retention_time_ns"`
 		RetentionSize       int64         `json:"retention_size_bytes"`
 		RetentionPercentage float64       `json:"retention_percentage,omitzero"`
+		RetentionPolicy     string        `json:"retention_policy,omitempty"`
 		Bucket              bool          `json:"bucket"`
 		BucketRetention     time.Duration `json:"bucket_retention_ns"`
 		OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`

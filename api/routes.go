@@ -97,6 +97,7 @@ func (a *API) ownRoutes(mux router) error {
 	handle("GET", "/status/config", a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})
 	})))
+	handle("GET", "/status/retention", a.withCORSAndCompression(a.whenReady(a.retentionStatus)))
 	handle("GET", "/cluster", a.withCORSAndCompression(a.clusterStatus))
 	admin{a}.routes(handle)
 	return a.writeRoutes(handle)

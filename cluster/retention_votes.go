@@ -19,6 +19,9 @@ type Retention struct {
 	// Percentage is set if Size was computed as a share of the disk, in which case equally
 	// configured nodes may have different sizes.
 	Percentage float64
+	// Policy is the hash of the node's retention policy. It is "none" if the policy file has no
+	// rules, and "" if the node has no policy file.
+	Policy string
 }
 
 // RetentionVote is one voter's input to local retention. It is zero for an absent voter.
@@ -72,7 +75,7 @@ func retentionVotes(voters []string, reports map[string]peers.Report) []Retentio
 		if settings := attribute.Lookup(settingsAttr, reports, id); settings.State == attribute.Present {
 			v := settings.Value
 			vote.Known, vote.Bucket = true, v.Bucket
-			vote.Retention = Retention{Time: v.RetentionTime, Size: v.RetentionSize, Percentage: v.RetentionPercentage}
+			vote.Retention = Retention{Time: v.RetentionTime, Size: v.RetentionSize, Percentage: v.RetentionPercentage, Policy: v.RetentionPolicy}
 		}
 	}
 	return votes

@@ -76,7 +76,7 @@ func (s *settingsPoller) ownValues() agreement.Values {
 	}
 	if s.retention != nil {
 		r := s.retention()
-		v.RetentionTime, v.RetentionSize, v.RetentionPercentage = r.Time, r.Size, r.Percentage
+		v.RetentionTime, v.RetentionSize, v.RetentionPercentage, v.RetentionPolicy = r.Time, r.Size, r.Percentage, r.Policy
 	}
 	return v
 }
@@ -89,7 +89,7 @@ func (s *settingsPoller) cachedReports() map[string]peers.Report {
 // poll collects the votes from fresh reports of the other nodes. This node's vote comes first.
 func (s *settingsPoller) poll(fresh map[string]peers.Report) agreement.Poll {
 	voters := s.raft.voters()
-	p := agreement.Poll{Voters: len(voters)}
+	p := agreement.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash()}
 	if slices.Contains(voters, s.id) {
 		p.Values = append(p.Values, s.ownValues())
 		p.Labels = append(p.Labels, s.ownSettings().ExternalLabels)

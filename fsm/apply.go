@@ -51,6 +51,8 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 		f.applyForget(x)
 	case entry.LowerCutoff:
 		err = f.lowerCutoff(index, int64(x))
+	case entry.Expiry:
+		err = f.applyExpiry(index, x, p)
 	case entry.ClockBack:
 		err = f.applyClockBack(index, int64(x))
 	case entry.UserSnapshot:

@@ -26,8 +26,8 @@ func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
 	// Increment the counter after the delete, so that a reader who sees the new count cannot find
 	// the deleted samples.
 	defer f.erasures.Add(1)
-	x := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors}
-	if err := f.store.Delete(x.Mint, x.Maxt, x.Selectors...); err != nil {
+	x := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except}
+	if err := f.store.DeleteMatching(x); err != nil {
 		return err
 	}
 	f.dropStandbySamples(x)

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -31,9 +32,11 @@ type DigestResult struct {
 	// metadata and admission parameters.
 	StateHash string        `json:"state_hash,omitempty"`
 	Ranges    []RangeDigest `json:"ranges,omitempty"`
-	Seconds   float64       `json:"seconds"`
-	Busy      bool          `json:"busy,omitempty"` // Skipped because another digest was running.
-	Err       string        `json:"err,omitempty"`
+	// Policy is the retention policy at Index. The ranges exclude the samples below its cutoffs.
+	Policy  expiry.Policy `json:"retention_policy,omitempty"`
+	Seconds float64       `json:"seconds"`
+	Busy    bool          `json:"busy,omitempty"` // Skipped because another digest was running.
+	Err     string        `json:"err,omitempty"`
 }
 
 // RangeDigest is the digest of the samples in a time range.
@@ -111,6 +114,7 @@ func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, 
 	if err != nil {
 		return r, err
 	}
+	r.Policy = s.samples.Expiry().Policy()
 	s.state = snapshot.State{} // Free the memory before hashing the samples.
 	for _, x := range e.Ranges {
 		q, err := s.samples.ExactQuerier(x.Mint, x.Maxt)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -138,6 +139,9 @@ func (f *FSM) Restore(dir string) error {
 		if err = f.decoder.checkLevel(st.Header.Settings); err != nil {
 			f.health.stop(err)
 		}
+	}
+	if err == nil {
+		samples.Expiry, err = storedExpiry(kv.Snapshot(st.Values))
 	}
 	if err != nil {
 		if samples != nil {

@@ -90,6 +90,8 @@ type StorageConfig struct {
 	// If both are 0, samples are kept for 15 days.
 	RetentionTime time.Duration
 	RetentionSize int64
+	// RetentionPolicyFile is the path of the file with retention rules by selector, or "".
+	RetentionPolicyFile string
 	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no
 	// limit.
 	MaxSeries int64

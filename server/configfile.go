@@ -42,7 +42,8 @@ type configuration struct {
 	// those that are in effect in the cluster.
 	file     *config.Config
 	labels   labels.Labels // external labels in this node's file.
-	logLevel string        // runtime.log_level, or "" if the file does not set it.
+	policy   policyFile
+	logLevel string // runtime.log_level, or "" if the file does not set it.
 	// hash identifies the content of the file and of the files that it refers to. It should be the
 	// same on all nodes.
 	hash string
@@ -54,6 +55,7 @@ type configuration struct {
 // configLoader reads the configuration file.
 type configLoader struct {
 	file     FileConfig
+	policy   policyLoader
 	defaults prompatch.ConfigDefaults
 	features Features
 	parser   parser.Parser
@@ -97,6 +99,9 @@ func (l configLoader) load() (_ *configuration, err error) {
 	if l.features.has("st-storage") && c.file.StorageConfig.TSDBConfig.ChunkEncoding.Floats == config.FloatChunkEncodingXOR {
 		return nil, errors.New(`storage.tsdb.chunk_encoding.floats: "xor" chunks do not store start timestamps, which --enable-feature=st-storage asks for; use "xor2", or leave the setting out`)
 	}
+	if c.policy, err = l.policy.load(c.retentionTime()); err != nil {
+		return nil, err
+	}
 	warnIgnored(c.file, l.logger)
 	if c.file.Runtime.LogLevel == noLevel {
 		c.file.Runtime.LogLevel = "info" // This is Prometheus's default, and the API shows it.
@@ -111,14 +116,14 @@ func (l configLoader) load() (_ *configuration, err error) {
 	return c, err
 }
 
-// checksum returns the checksum of the configuration file and the files that it refers to, or "" if
-// they cannot be read.
+// checksum returns the checksum of the configuration file and the files that it refers to, which is
+// "" if they cannot be read, followed by that of the retention policy file.
 func (l configLoader) checksum() string {
 	s, err := config.GenerateChecksum(l.file.Path)
 	if err != nil {
 		l.logger.Error("Failed to compute the checksum of the configuration files", "err", err)
 	}
-	return s
+	return s + l.policy.checksum()
 }
 
 // hashFiles hashes the configuration file at path, the files that match patterns, and the external

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/node"
 )
 
@@ -41,6 +42,7 @@ func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
 		DigestInterval:  cfg.Cluster.DigestInterval,
 		MaxSeries:       cfg.Storage.MaxSeries,
 		HasBucket:       cfg.LongTerm.ConfigFile != "",
+		RetentionPolicy: func() expiry.Policy { return s.reloader.config().policy.policy },
 		ZeroSamples:     cfg.Features.has("created-timestamp-zero-ingestion"),
 		StartTimestamps: cfg.Features.has("st-storage"),
 		IslandAfter:     cfg.Cluster.IslandAfter,
@@ -51,10 +53,11 @@ func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
 // localSettings returns the replicated settings according to this node's flags and configuration
 // file. They take effect once a majority of the voters has the same values.
 func (s *Server) localSettings() entry.Settings {
-	settings := s.reloader.config().settings()
+	c := s.reloader.config()
+	settings := c.settings()
 	settings.ReplicaLabels = strings.Join(s.cfg.Storage.ReplicaLabels, "\n")
 	if settings.Bucket = s.cfg.LongTerm.ConfigFile != ""; settings.Bucket {
-		settings.BucketRetention = s.cfg.LongTerm.Retention
+		settings.BucketRetention = c.policy.policy.Extend(s.cfg.LongTerm.Retention)
 	}
 	return settings
 }
@@ -62,9 +65,9 @@ func (s *Server) localSettings() entry.Settings {
 // localRetention returns the retention that this node is configured with.
 func (s *Server) localRetention() cluster.Retention {
 	c := s.reloader.config()
-	limits := c.retention(s.cfg.DataDir)
+	limits := s.retentionLimits(c)
 	return cluster.Retention{
-		Time: limits.time, Size: limits.size,
+		Time: limits.time, Size: limits.size, Policy: c.policy.vote,
 		Percentage: c.file.StorageConfig.TSDBConfig.Retention.Percentage,
 	}
 }

@@ -50,14 +50,19 @@ func (c StorageConfig) retention() retentionLimits {
 // configDefaults). A percentage refers to the file system that holds dir.
 func (c *configuration) retention(dir string) retentionLimits {
 	r := c.file.StorageConfig.TSDBConfig.Retention
-	out := retentionLimits{time: time.Duration(r.Time), size: int64(r.Size)}
+	out := retentionLimits{time: c.retentionTime(), size: int64(r.Size)}
 	if r.Percentage > 0 {
 		if total := promruntime.FsSize(dir); total > 0 {
 			out.size = int64(float64(total) * r.Percentage / 100)
 		}
 	}
-	if out.time < 0 { // More than 292 years overflow. Prometheus uses 100 years in that case.
-		out.time = maxRetention
-	}
 	return out
+}
+
+func (c *configuration) retentionTime() time.Duration {
+	age := time.Duration(c.file.StorageConfig.TSDBConfig.Retention.Time)
+	if age < 0 { // More than 292 years overflow. Prometheus uses 100 years in that case.
+		return maxRetention
+	}
+	return age
 }

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/relabel"
@@ -80,7 +81,9 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Site.CORSOrigin = origin.Regexp
 
 	c.Status.BuildInfo = buildInfo()
-	c.Status.Retention = func() string { return s.reloader.config().retention(cfg.DataDir).String() }
+	c.Status.Retention = func() string { return s.retentionLimits(s.reloader.config()).String() }
+	c.Retention.Own = func() (string, time.Duration) { return s.reloader.config().policy.vote, s.defaultRetention() }
+	c.Retention.Preview = s.previewPolicy
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.Notifications = s.notifications
 	c.Status.Island = repl.Island.Notice

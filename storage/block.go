@@ -5,6 +5,7 @@ package storage
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -16,6 +17,9 @@ type block struct {
 	*blocks.Block
 	deleteState            // Guarded by storeState.mu.
 	resolveMu   sync.Mutex // Held while new tombstones are computed.
+	// purged identifies rules of the retention policy that apply to no series of the block. See
+	// Expiry.Due.
+	purged atomic.Uint64
 }
 
 // deleteState describes which samples of a block are hidden at one point in time.

@@ -25,8 +25,9 @@ func (s *Store) SetLowDisk(low bool) {
 // LowDisk returns the value last passed to SetLowDisk.
 func (s *Store) LowDisk() bool { return s.lowDisk.Load() }
 
-// CompactOne runs the next compaction that package plan selects, and reports whether there was one.
-// It does nothing while disk space is low.
+// CompactOne runs the next compaction that package plan selects or, if there is none, purges one
+// block of expired samples. It reports whether there was any work. It does nothing while disk space
+// is low.
 func (s *Store) CompactOne() (bool, error) {
 	if s.LowDisk() {
 		return false, nil
@@ -41,9 +42,10 @@ func (s *Store) CompactOne() (bool, error) {
 		now = max(now, b.MaxTime())
 	}
 	s.mu.RUnlock()
-	chosen := plan.Next(blocks, now, plan.MaxSpan(s.opts.MaxBlockSpan, now, s.cutoff.Load()))
+	cutoff := s.cutoff.Load()
+	chosen := plan.NextExpiring(blocks, now, plan.MaxSpan(s.opts.MaxBlockSpan, now, cutoff), cutoff, s.Expiry().cutoffs())
 	if len(chosen) == 0 {
-		return false, nil
+		return s.purgeOne()
 	}
 	start := time.Now()
 	if err := s.reportWriteError(s.compact(chosen)); err != nil {
@@ -54,12 +56,13 @@ func (s *Store) CompactOne() (bool, error) {
 	return true, nil
 }
 
-// compact replaces the source blocks with one block that omits their deleted samples, or with no
-// block if no samples remain. s.compactMu must be held.
+// compact replaces the source blocks with one block that omits their deleted and expired samples,
+// or with no block if no samples remain. With splitAt, it splits a single source at those
+// times. s.compactMu must be held.
 //
 // Deletes that arrive during the compaction are collected in s.compactionDeletes and applied to the
 // output block.
-func (s *Store) compact(sources []ulid.ULID) error {
+func (s *Store) compact(sources []ulid.ULID, splitAt ...int64) error {
 	s.mu.Lock()
 	var old []blockView
 	for _, b := range s.blocks {
@@ -81,10 +84,10 @@ func (s *Store) compact(sources []ulid.ULID) error {
 		defer s.mu.Unlock()
 		s.compactionDeletes = nil
 	}()
-	resets := s.resets
+	resets, expired := s.resets, s.Expiry().Deletes()
 	s.mu.Unlock()
 
-	output, err := s.writeCompacted(old)
+	output, err := s.writeCompacted(old, expired, splitAt)
 	if err != nil {
 		return s.reportCorruption(s.reportReadError(err))
 	}
@@ -93,21 +96,28 @@ func (s *Store) compact(sources []ulid.ULID) error {
 	return nil
 }
 
-// writeCompacted writes the output block of a compaction. It returns nil if no samples remain.
-func (s *Store) writeCompacted(old []blockView) (*blocks.Block, error) {
+// writeCompacted writes the output blocks of a compaction. There are none if no samples remain.
+func (s *Store) writeCompacted(old []blockView, expired []Deletion, splitAt []int64) ([]*blocks.Block, error) {
 	var from []blocks.Source
 	for _, h := range old {
-		x, err := h.source(s.ctx)
+		x, err := h.source(s.ctx, expired...)
 		if err != nil {
 			return nil, err
 		}
 		from = append(from, x)
 	}
-	return s.folder.MakeCompacted(s.ctx, from...)
+	if len(splitAt) > 0 {
+		return s.folder.MakeSplit(s.ctx, from[0], splitAt)
+	}
+	b, err := s.folder.MakeCompacted(s.ctx, from...)
+	if b == nil {
+		return nil, err
+	}
+	return []*blocks.Block{b}, nil
 }
 
-// installCompacted replaces the source blocks with the output block, which may be nil.
-func (s *Store) installCompacted(sources []blockView, output *blocks.Block, resets int) {
+// installCompacted replaces the source blocks with the output blocks.
+func (s *Store) installCompacted(sources []blockView, output []*blocks.Block, resets int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var installed []*block // Sources that are still installed.
@@ -122,12 +132,12 @@ func (s *Store) installCompacted(sources []blockView, output *blocks.Block, rese
 		}
 	}
 	var fresh []*block
-	if output != nil {
+	for _, b := range output {
 		dels := *s.compactionDeletes
 		if plant.LoseDeleteAtCompaction {
 			dels = nil
 		}
-		fresh = []*block{newBlock(output, dels)}
+		fresh = append(fresh, newBlock(b, dels))
 	}
 	if s.closed || s.resets != resets || !expired { // The store was closed or reset.
 		unpin(fresh...)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 )
 
@@ -23,20 +24,58 @@ const (
 )
 
 // Deletion deletes the samples in the closed range [Mint, Maxt] from every series that matches at
-// least one of the selectors.
+// least one of Selectors and none of Except.
 type Deletion struct {
 	Mint, Maxt int64
 	Selectors  [][]*labels.Matcher
+	Except     [][]*labels.Matcher
 }
 
 // overlaps reports whether d overlaps the closed range [mint, maxt].
 func (d Deletion) overlaps(mint, maxt int64) bool { return d.Mint <= maxt && mint <= d.Maxt }
 
-// Matches reports whether at least one selector matches the series.
+// Matches reports whether d applies to the series.
 func (d Deletion) Matches(ls labels.Labels) bool {
-	return slices.ContainsFunc(d.Selectors, func(ms []*labels.Matcher) bool {
+	matches := func(ms []*labels.Matcher) bool {
 		return !slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) })
-	})
+	}
+	return slices.ContainsFunc(d.Selectors, matches) && !slices.ContainsFunc(d.Except, matches)
+}
+
+// Postings returns the series of an index to which d applies, regardless of their time range.
+func (d Deletion) Postings(ctx context.Context, ir tsdb.IndexReader) index.Postings {
+	union := func(selectors [][]*labels.Matcher) index.Postings {
+		all := make([]index.Postings, len(selectors))
+		for i, ms := range selectors {
+			var err error
+			// Clone, because PostingsForMatchers sorts its arguments.
+			if all[i], err = tsdb.PostingsForMatchers(ctx, ir, slices.Clone(ms)...); err != nil {
+				return index.ErrPostings(err)
+			}
+		}
+		return index.Merge(ctx, all...)
+	}
+	if len(d.Except) == 0 {
+		return union(d.Selectors)
+	}
+	// Expand the exceptions first. Without would take a failed iterator for an exhausted one, and
+	// would return series that must be kept.
+	except, err := index.ExpandPostings(union(d.Except))
+	if err != nil {
+		return index.ErrPostings(err)
+	}
+	return index.Without(union(d.Selectors), index.NewListPostings(except))
+}
+
+// AnyApplies reports whether one of the deletes applies to a series of an index, regardless of its
+// time range.
+func AnyApplies(ctx context.Context, dels []Deletion, ir tsdb.IndexReader) (bool, error) {
+	for _, d := range dels {
+		if p := d.Postings(ctx, ir); p.Next() || p.Err() != nil {
+			return p.Err() == nil, p.Err()
+		}
+	}
+	return false, nil
 }
 
 // overlappingDeletes returns the deletes that overlap the closed range [mint, maxt].
@@ -75,7 +114,11 @@ func DeletedIntervals(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs 
 //
 // Must be called from the apply goroutine.
 func (s *Store) Delete(mint, maxt int64, selectors ...[]*labels.Matcher) error {
-	d := Deletion{mint, maxt, selectors}
+	return s.DeleteMatching(Deletion{Mint: mint, Maxt: maxt, Selectors: selectors})
+}
+
+// DeleteMatching is like Delete, for a deletion that may have exceptions.
+func (s *Store) DeleteMatching(d Deletion) error {
 	hit, err := s.active.affectedBy(d)
 	if err != nil {
 		return err
@@ -114,20 +157,11 @@ func (m *memtable) affectedBy(d Deletion) (bool, error) {
 		return false, err
 	}
 	defer ir.Close()
-	for _, ms := range d.Selectors {
-		// Clone, because PostingsForMatchers sorts its arguments.
-		p, err := tsdb.PostingsForMatchers(context.Background(), ir, slices.Clone(ms)...)
-		if err == nil && p.Next() {
-			return true, nil
-		}
-		if err == nil {
-			err = p.Err()
-		}
-		if err != nil {
-			return false, fmt.Errorf("select series to delete: %w", err)
-		}
+	hit, err := AnyApplies(context.Background(), []Deletion{d}, ir)
+	if err != nil {
+		return false, fmt.Errorf("select series to delete: %w", err)
 	}
-	return false, nil
+	return hit, nil
 }
 
 // deleteLocked applies d to the samples that the memtable holds now. Running queries are not
@@ -135,8 +169,8 @@ func (m *memtable) affectedBy(d Deletion) (bool, error) {
 func (m *memtable) deleteLocked(d Deletion) {
 	mint, maxt := m.Bounds()
 	if d.overlaps(mint, maxt) {
-		m.deletes = append(m.deletes, Deletion{max(d.Mint, mint), min(d.Maxt, maxt), d.Selectors})
-		m.maxDeletedTime = max(m.maxDeletedTime, min(d.Maxt, maxt))
+		d.Mint, d.Maxt = max(d.Mint, mint), min(d.Maxt, maxt)
+		m.deletes, m.maxDeletedTime = append(m.deletes, d), max(m.maxDeletedTime, d.Maxt)
 	}
 }
 

@@ -9,8 +9,10 @@
 //	blocks  immutable TSDB blocks, compacted in the background
 //
 // The package knows nothing about Raft. Its caller, package fsm, calls Append, Delete, SetCutoff,
-// Import and Snapshot in log order from a single goroutine, the apply goroutine. The caller decides
-// which samples are stored (the logical state), and this package decides how (the physical layout).
+// SetExpiry, Import and Snapshot in log order from a single goroutine, the apply goroutine. The
+// caller decides which samples are stored (the logical state), and this package decides how (the
+// physical layout).
+//
 // The layout never affects query results: two stores that received the same calls return the same
 // results, regardless of their flushes, compactions and tombstone cleanups.
 //
@@ -37,6 +39,7 @@
 //	flush.go       writes frozen memtables to blocks
 //	tombstones.go  resolves deletes, and the duplicates in imported blocks, into tombstones
 //	compact.go     compacts blocks
+//	purge.go       rewrites blocks to remove the samples that a retention policy has expired
 //	scrub.go       verifies the checksums of blocks
 //	memtable.go    indexes the new series of the active memtable
 //

@@ -72,7 +72,7 @@ func (s *storeState) existingQueriers(bs []*block) (qs []*querier, err error) {
 			qs = append(qs, q)
 			for _, b := range bs[:i] {
 				// No lock is needed, because b is not installed yet.
-				err = cmp.Or(err, q.addBlock(b.viewLocked()))
+				err = cmp.Or(err, q.addBlock(b.viewLocked(), s.Expiry()))
 			}
 		}
 		if err != nil {

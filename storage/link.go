@@ -5,8 +5,10 @@ package storage
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -34,4 +36,18 @@ func LinkBlock(ctx context.Context, src, dst string, f blocks.Files, dels []Dele
 		return blocks.Files{}, err
 	}
 	return f.Link(dir, dst, tombs)
+}
+
+// DeleteFromBlock applies dels to the tombstones file of the block in dir, which must not be open.
+func DeleteFromBlock(ctx context.Context, dir string, dels []Deletion) error {
+	tombs, err := blocks.ReadTombstones(dir)
+	if err != nil {
+		return err
+	}
+	return withBlock(dir, func(b *tsdb.Block) error {
+		if tombs, err = computeTombstones(ctx, b, deleteState{tombs: tombs, deletes: dels}, nil); err == nil {
+			_, err = tombstones.WriteFile(slog.New(slog.DiscardHandler), dir, tombs)
+		}
+		return err
+	})
 }

@@ -18,6 +18,9 @@ import (
 // Content is a set of loaded blocks and memtables, ready to be installed with Reset. The caller
 // must either pass it to Reset or Close it.
 type Content struct {
+	// Expiry is the retention policy that Reset installs with the samples. The caller sets it.
+	Expiry *Expiry
+
 	blocks []*block
 	mems   []*memtable // Oldest first. The last one becomes the active memtable.
 }

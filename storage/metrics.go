@@ -11,13 +11,13 @@ import (
 
 // metrics holds the metrics that the store updates. The others are computed at scrape time.
 type metrics struct {
-	freezes, flushes, compactions, cleanedBlocks, deletes prometheus.Counter
-	flushFailures, compactionFailures                     prometheus.Counter
-	resolveFailures, scrubFailures                        prometheus.Counter
-	flushSeconds, compactionSeconds                       prometheus.Histogram
-	stallSeconds, scrubs                                  prometheus.Counter
-	scrubSeconds, corrupt                                 prometheus.Gauge
-	compactor                                             *tsdb.CompactorMetrics
+	freezes, flushes, compactions, cleanedBlocks, purgedBlocks, deletes prometheus.Counter
+	flushFailures, compactionFailures                                   prometheus.Counter
+	resolveFailures, scrubFailures                                      prometheus.Counter
+	flushSeconds, compactionSeconds                                     prometheus.Histogram
+	stallSeconds, scrubs                                                prometheus.Counter
+	scrubSeconds, corrupt                                               prometheus.Gauge
+	compactor                                                           *tsdb.CompactorMetrics
 }
 
 // newMetrics registers the metrics of a store. The gauges read the store at scrape time, so they
@@ -89,6 +89,7 @@ func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
 		freezes:            counter("freezes_total", "Total number of memtables frozen."),
 		flushes:            counter("flushes_total", "Total number of memtables flushed to blocks."),
 		compactions:        counter("merges_total", "Total number of block compactions."),
+		purgedBlocks:       counter("purged_blocks_total", "Total number of blocks rewritten to remove samples that the retention policy has expired."),
 		cleanedBlocks:      counter("cleaned_blocks_total", "Total number of blocks rewritten by tombstone cleanup."),
 		deletes:            counter("deletes_total", "Total number of deletes applied."),
 		flushFailures:      counter("flush_failures_total", "Total number of failed memtable flushes."),

@@ -5,6 +5,7 @@ package storage
 
 import (
 	"context"
+	"errors"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -57,6 +58,19 @@ func (s *storeState) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error
 	return chunkQuerier{q}, nil
 }
 
+// VisitSources calls visit for each memtable and block that may have samples up to maxt. It also
+// passes the retention cutoff, which the sources do not apply.
+func (s *storeState) VisitSources(maxt int64, visit func(source *view.Source, cutoff int64) error) error {
+	q, err := s.querier(NoTime, maxt, false)
+	if err != nil {
+		return err
+	}
+	for i := 0; i < len(q.Sources) && err == nil; i++ {
+		err = visit(q.Sources[i], q.MinTime)
+	}
+	return errors.Join(err, q.Close())
+}
+
 // querier adds Close, which releases the tiers, to a view.Querier.
 type querier struct {
 	view.Querier
@@ -77,11 +91,11 @@ func (q chunkQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectH
 }
 
 // addBlock adds a block to q. The block does not have to be installed.
-func (q *querier) addBlock(h blockView) error {
+func (q *querier) addBlock(h blockView, e *Expiry) error {
 	if !h.b.OverlapsClosedInterval(q.MinTime, q.MaxTime) {
 		return nil
 	}
-	t := h.tier()
+	t := h.tier(e)
 	r, err := t.open()
 	if err != nil {
 		return err

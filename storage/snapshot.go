@@ -6,10 +6,8 @@ package storage
 import (
 	"context"
 	"errors"
-	"math"
 	"sync"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
@@ -27,6 +25,7 @@ type Snapshot struct {
 	mems   []frozenView // Frozen memtables that the snapshot has not flushed yet.
 	active *activeView  // Nil if the active memtable was empty or was frozen for the snapshot.
 	cutoff int64
+	expiry *Expiry
 	once   sync.Once
 }
 
@@ -48,7 +47,7 @@ type activeView struct {
 // in blocks, such as users of PersistClean and Snapshot.ExactQuerier, must call Freeze first. Must
 // be called from the apply goroutine.
 func (s *Store) Snapshot() *Snapshot {
-	p := &Snapshot{s: s.storeState, cutoff: s.cutoff.Load()}
+	p := &Snapshot{s: s.storeState, cutoff: s.cutoff.Load(), expiry: s.Expiry()}
 	if m := s.active; !m.Empty() && !m.worthFlushing() {
 		if mark := m.Mark(); mark != nil {
 			m.acquire()
@@ -71,6 +70,9 @@ func (s *Store) Snapshot() *Snapshot {
 	}
 	return p
 }
+
+// Expiry returns the retention policy at the time of the snapshot.
+func (p *Snapshot) Expiry() *Expiry { return p.expiry }
 
 // Release drops the snapshot's references. It does not remove files written by Persist.
 func (p *Snapshot) Release() {
@@ -121,11 +123,11 @@ func (p *Snapshot) Persist(ctx context.Context, dst string) ([]blocks.Files, err
 // physically removed. Use it when other programs read the directory: stock Prometheus does not know
 // the cutoff, and can panic on a series with two tombstones (see DeletedIntervals).
 func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files, error) {
-	if p.cutoff == NoTime {
-		return p.persist(ctx, dst, nil, true)
+	dels := p.expiry.Deletes()
+	if p.cutoff != NoTime {
+		dels = append(dels, Deletion{Mint: NoTime, Maxt: p.cutoff - 1, Selectors: [][]*labels.Matcher{allSeries}})
 	}
-	all := []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}
-	return p.persist(ctx, dst, []Deletion{{math.MinInt64, p.cutoff - 1, [][]*labels.Matcher{all}}}, true)
+	return p.persist(ctx, dst, dels, true)
 }
 
 // PersistCompatible is like PersistClean, but drops start timestamps and only writes chunk
@@ -176,7 +178,7 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, cle
 func (p *Snapshot) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
 	q := &querier{Querier: view.Querier{MinTime: max(mint, p.cutoff), MaxTime: maxt, Exact: true, Note: p.s.reportReadError}}
 	for _, h := range p.blocks {
-		if err := q.addBlock(h); err != nil {
+		if err := q.addBlock(h, p.expiry); err != nil {
 			return nil, errors.Join(err, q.Close())
 		}
 	}

@@ -33,6 +33,8 @@ type storeState struct {
 	gen           atomic.Uint64 // Last memtable generation or import rank that was assigned.
 	floatEncoding atomic.Uint32 // See SetFloatEncoding.
 
+	expiry atomic.Pointer[Expiry] // See Expiry. Written with mu held.
+
 	freezeRequested atomic.Bool // See RequestFreeze.
 
 	// activeTable is the table of the active memtable, for readers that must not take mu.

@@ -145,6 +145,7 @@ func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
 	}
 	clear(s.preloaded)
 	s.cutoff.Store(cutoff)
+	s.expiry.Store(c.Expiry)
 	s.drained.Broadcast()
 	s.mu.Unlock()
 	for _, m := range mems {

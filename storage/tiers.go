@@ -35,9 +35,10 @@ type tier struct {
 // until the readers of the returned blocks are open.
 func (s *storeState) tiersLocked(mint, maxt int64) []tier {
 	var ts []tier
+	e := s.Expiry()
 	for _, b := range s.blocks {
 		if b.MinTime() <= maxt && mint < b.MaxTime() {
-			ts = append(ts, b.viewLocked().tier())
+			ts = append(ts, b.viewLocked().tier(e))
 		}
 	}
 	slices.SortStableFunc(ts, func(a, b tier) int { return cmp.Compare(b.rank, a.rank) })
@@ -46,7 +47,8 @@ func (s *storeState) tiersLocked(mint, maxt int64) []tier {
 		r := m.Reader(mint, maxt)
 		if lo, hi := m.Bounds(); lo <= maxt && mint <= hi {
 			m.acquire()
-			ts = append(ts, tier{r: r, m: m, mint: lo, maxt: hi, deletes: m.deletes, hasDeletes: len(m.deletes) > 0})
+			t := tier{r: r, m: m, mint: lo, maxt: hi, deletes: m.deletes, hasDeletes: len(m.deletes) > 0}
+			ts = append(ts, t.hiding(e.Pending(lo, hi+1, 0)))
 		}
 	}
 	return ts
@@ -60,7 +62,7 @@ func (s *storeState) memtablesLocked() []*memtable {
 	return append(slices.Clip(s.frozen), s.active)
 }
 
-func (h blockView) tier() tier {
+func (h blockView) tier(e *Expiry) tier {
 	t := tier{
 		r:          blocks.Source{Block: h.b.Block, Dead: h.tombs},
 		mint:       h.b.MinTime(),
@@ -70,6 +72,14 @@ func (h blockView) tier() tier {
 	}
 	if h.dedup != nil {
 		t.rank = h.dedup.rank
+	}
+	return t.hiding(e.Pending(t.mint, h.b.dueAt(), h.b.purged.Load()))
+}
+
+// hiding returns t with additional deletes.
+func (t tier) hiding(dels []Deletion) tier {
+	if len(dels) > 0 {
+		t.deletes, t.hasDeletes = append(dels, t.deletes...), true
 	}
 	return t
 }

@@ -138,10 +138,8 @@ func computeTombstones(ctx context.Context, b *tsdb.Block, g deleteState, dup se
 	}
 	defer ir.Close()
 	for _, d := range overlappingDeletes(g.deletes, b.MinTime(), b.MaxTime()-1) {
-		for _, ms := range d.Selectors {
-			if err := d.addTombstones(ctx, more, ir, ms); err != nil {
-				return nil, fmt.Errorf("delete from block %s: %w", b.Dir(), durable.MarkCorruption(err))
-			}
+		if err := d.addTombstones(ctx, more, ir); err != nil {
+			return nil, fmt.Errorf("delete from block %s: %w", b.Dir(), durable.MarkCorruption(err))
 		}
 	}
 	if more.Total() == 0 {
@@ -150,12 +148,8 @@ func computeTombstones(ctx context.Context, b *tsdb.Block, g deleteState, dup se
 	return blocks.NewTombstones(g.tombs, more), nil
 }
 
-func (d Deletion) addTombstones(ctx context.Context, out *tombstones.MemTombstones, ir tsdb.IndexReader, ms []*labels.Matcher) error {
-	// Clone, because PostingsForMatchers sorts its arguments.
-	p, err := tsdb.PostingsForMatchers(ctx, ir, slices.Clone(ms)...)
-	if err != nil {
-		return err
-	}
+func (d Deletion) addTombstones(ctx context.Context, out *tombstones.MemTombstones, ir tsdb.IndexReader) error {
+	p := d.Postings(ctx, ir)
 	var sb labels.ScratchBuilder
 	var chks []chunks.Meta
 	for p.Next() {

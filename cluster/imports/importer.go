@@ -59,6 +59,8 @@ type Report struct {
 	// Expired is the number of samples that were left out because they are older than the
 	// retention.
 	Expired uint64 `json:"expired,omitempty"`
+	// ExpiredByPolicy is the number of the Samples that the retention policy removes.
+	ExpiredByPolicy uint64 `json:"expired_by_policy,omitempty"`
 	// Duplicates is the number of samples that were ignored because their series already had a
 	// sample at that timestamp.
 	Duplicates int64 `json:"duplicates"`

@@ -147,6 +147,9 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 		return fmt.Errorf("compare block %s with the stored samples: %w", b.ULID, err)
 	}
 	if p.Samples > 0 {
+		if err := j.reportPolicy(ctx, b.ULID, p); err != nil {
+			return fmt.Errorf("count the expired samples of block %s: %w", b.ULID, err)
+		}
 		if err := j.place(ctx, b.ULID, p); err != nil {
 			return err
 		}

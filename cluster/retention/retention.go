@@ -6,7 +6,8 @@
 //
 // The leader raises the cutoff as far as a majority of the voters agrees (votes.go), but not past
 // samples that still have to be uploaded, unless uploads have stalled for too long (stall.go,
-// force.go). It lowers the cutoff when a majority has raised its retention (lower.go).
+// force.go). It lowers the cutoff when a majority has raised its retention (lower.go). It also
+// replicates the retention policy of a majority, with a cutoff for each rule (policy.go).
 package retention
 
 import (
@@ -21,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -61,19 +63,35 @@ type controller struct {
 	logger  *slog.Logger
 	lost    prometheus.Counter
 
+	fetchPolicy policyFetcher
+
 	// Used only by the goroutine of the retention task.
 	lastEntry time.Time // When this node last proposed a cutoff.
 	stall     stallTimer
+	paused    bool // Whether the last run found no majority for the retention policy.
 }
 
 // Register registers the retention leader tasks with n, which must not have been started yet.
 // limits provides the node's vote unless cluster.Config.Retention is set. A nil needed means that
 // there is no bucket.
 func Register(n *cluster.Node, f *fsm.FSM, limits Limits, needed OldestNotUploaded, logger *slog.Logger, reg prometheus.Registerer) {
+	RegisterWithPolicy(n, f, limits, nil, needed, logger, reg)
+}
+
+// RegisterWithPolicy is like Register for a node that may have a retention policy. policy returns
+// the one whose hash is in cluster.Config.Retention, and may be nil.
+func RegisterWithPolicy(
+	n *cluster.Node, f *fsm.FSM, limits Limits, policy func() expiry.Policy, needed OldestNotUploaded,
+	logger *slog.Logger, reg prometheus.Registerer,
+) {
+	if policy == nil {
+		policy = func() expiry.Policy { return nil }
+	}
 	if needed == nil {
 		needed = func() int64 { return math.MaxInt64 }
 	}
 	rc := &controller{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, limits), lastEntry: time.Now()}
+	rc.fetchPolicy = sharePolicy(n, policy)
 	n.SetDefaultRetention(func() cluster.Retention {
 		age, size := limits()
 		return cluster.Retention{Time: age, Size: size}
@@ -98,10 +116,15 @@ func (rc *controller) beginTerm() {
 
 // updateCutoff is the retention leader task.
 func (rc *controller) updateCutoff(ctx context.Context) error {
-	if rc.fsm.MaxTime() == storage.NoTime {
-		return nil
-	}
 	age, votes := rc.poll(ctx)
+	policyErr := rc.updatePolicy(ctx, votes)
+	if rc.fsm.MaxTime() == storage.NoTime {
+		return policyErr
+	}
+	if !rc.fsm.Settings().Bucket {
+		// The votes include the nodes' own policies, but those may differ from the one in effect.
+		age = rc.fsm.RetentionPolicy().Extend(age)
+	}
 	byTime, bySize := rc.timeCutoff(age), votes.sizeCutoff()
 	// A failure to write a record must not keep the cutoff from freeing disk space.
 	sizeErr := rc.recordSizeLimit(ctx, votes)
@@ -115,7 +138,7 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 	if err == nil {
 		err = rc.lower(ctx, votes)
 	}
-	return errors.Join(err, sizeErr, rc.recordStall(ctx))
+	return errors.Join(err, policyErr, sizeErr, rc.recordStall(ctx))
 }
 
 // timeCutoff returns the cutoff for a retention time, or storage.NoTime if age is 0.

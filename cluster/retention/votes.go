@@ -51,7 +51,7 @@ func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 		cluster.Sleep(term, tick.Until(watchInterval))
 		now := fmt.Sprint(f.Settings().MinVersion)
 		for _, v := range n.CachedRetentionVotes() {
-			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Bucket, v.Report.Disk)
+			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Retention.Policy, v.Bucket, v.Report.Disk)
 		}
 		if now != last {
 			last = now

@@ -196,7 +196,7 @@ func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {
 		{"expire", "DELETED after 48 hours, because of the retention of " + plan.Retention},
 		{"delete", "DELETED after 48 hours, because of an earlier delete"},
 		{"clean up", "deleted after 48 hours, because the original writer has replaced or emptied the data"},
-		{"rewrite", "rewritten if earlier deletes match any samples"},
+		{"rewrite", "rewritten if earlier deletes or the retention policy match any samples"},
 	} {
 		if n := effects[x[0]]; n > 0 {
 			fmt.Fprintf(w, "  %s will be %s.\n", countBlocks(n), x[1])

@@ -63,6 +63,10 @@ func commands() command {
 		{"recover", "force a new single-node cluster after a permanent loss of quorum", recoverCommand, nil},
 		{"remove-peer", "remove a node", removePeerCommand, nil},
 		{"restore", "fill a new cluster from a backup or from object storage", restoreCommand, nil},
+		{"retention", "show the retention policy, or preview the effect of a policy file", nil, []command{
+			{"show", "show the retention policy that is in effect", retentionShowCommand, nil},
+			{"preview", "check a policy file, and estimate what each rule would remove", retentionPreviewCommand, nil},
+		}},
 		{"transfer-leader", "transfer leadership to another node", transferLeaderCommand, nil},
 		{"version", "show the version", versionCommand, nil},
 	}}

@@ -131,6 +131,8 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		BytesVar((*units.Base2Bytes)(&o.server.Storage.RetentionSize))
 	app.Flag("storage.scrub-interval", "Interval at which all blocks on disk are verified against their checksums. 0 verifies them only after corruption is detected. A node that finds corruption restarts and repairs itself from the other nodes.").
 		Default("1d").SetValue((*model.Duration)(&o.server.Storage.Options.ScrubInterval))
+	app.Flag("storage.retention.policy-file", "Path to a file with retention times by series selector. Series that match no rule keep the usual retention time. The file is reloaded with the configuration. Cluster-wide: a policy takes effect once a majority of the voters has it.").
+		PlaceHolder("<path>").StringVar(&o.server.Storage.RetentionPolicyFile)
 	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node reports not ready, transfers leadership and rejects samples until space is available. Below half of it, the node also stops accepting Raft log entries. The default is capped at a tenth of the file system. 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
 		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.MinFree))
 	app.Flag("storage.max-series", "Maximum number of series that this node can hold. The lowest limit of all running nodes applies: once it is reached, jobs above their fair share lose new series, and other jobs and rules use a reserve of up to 25% above it. The memory limit (GOMEMLIMIT) also limits the series, and is the only limit with \"auto\". 0 disables both limits.").

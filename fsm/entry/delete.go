@@ -20,6 +20,9 @@ type Delete struct {
 	ID         string
 	Selectors  [][]*labels.Matcher
 	Mint, Maxt int64
+	// Except excludes the series that match any of its selectors. It only occurs in the deletes that
+	// the state machine records for an Expiry, and never in the log.
+	Except [][]*labels.Matcher
 }
 
 // EncodeDelete returns the entry for d.
@@ -27,38 +30,67 @@ func EncodeDelete(d Delete) []byte {
 	b := AppendString(newEntry(KindDelete), d.ID)
 	b = binary.AppendVarint(b, d.Mint)
 	b = binary.AppendVarint(b, d.Maxt)
-	b = binary.AppendUvarint(b, uint64(len(d.Selectors)))
-	for _, ms := range d.Selectors {
-		b = binary.AppendUvarint(b, uint64(len(ms)))
-		for _, m := range ms {
-			b = append(b, byte(m.Type))
-			b = AppendString(b, m.Name)
-			b = AppendString(b, m.Value)
-		}
+	if b = appendSelectors(b, d.Selectors); len(d.Except) > 0 {
+		b = appendSelectors(b, d.Except)
 	}
 	return seal(b)
 }
 
-func decodeDelete(p []byte) (Delete, error) {
+func decodeDelete(p []byte) (out Delete, err error) {
 	d := encoding.Decbuf{B: p}
-	out := Delete{ID: ReadString(&d), Mint: d.Varint64(), Maxt: d.Varint64()}
-	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {
-		var ms []*labels.Matcher
-		for k := d.Uvarint(); k > 0 && d.Err() == nil; k-- {
-			t, name, value := labels.MatchType(d.Byte()), ReadString(&d), ReadString(&d)
-			if d.Err() != nil {
-				break
-			}
-			if t < labels.MatchEqual || t > labels.MatchNotRegexp {
-				return Delete{}, fmt.Errorf("%w: matcher type %d", ErrFormat, t)
-			}
-			m, err := labels.NewMatcher(t, name, value)
-			if err != nil {
-				return Delete{}, fmt.Errorf("%w: %w", ErrFormat, err)
-			}
-			ms = append(ms, m)
+	out = Delete{ID: ReadString(&d), Mint: d.Varint64(), Maxt: d.Varint64()}
+	if out.Selectors, err = readSelectors(&d); err == nil && d.Err() == nil && d.Len() > 0 {
+		if out.Except, err = readSelectors(&d); err == nil && len(out.Except) == 0 {
+			err = fmt.Errorf("%w: trailing bytes", ErrFormat)
 		}
-		out.Selectors = append(out.Selectors, ms)
+	}
+	if err != nil {
+		return Delete{}, err
 	}
 	return out, Done(&d)
+}
+
+func appendSelectors(b []byte, selectors [][]*labels.Matcher) []byte {
+	b = binary.AppendUvarint(b, uint64(len(selectors)))
+	for _, ms := range selectors {
+		b = appendMatchers(b, ms)
+	}
+	return b
+}
+
+func readSelectors(d *encoding.Decbuf) (selectors [][]*labels.Matcher, _ error) {
+	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {
+		ms, err := readMatchers(d)
+		if err != nil {
+			return nil, err
+		}
+		selectors = append(selectors, ms)
+	}
+	return selectors, nil
+}
+
+func appendMatchers(b []byte, ms []*labels.Matcher) []byte {
+	b = binary.AppendUvarint(b, uint64(len(ms)))
+	for _, m := range ms {
+		b = AppendString(AppendString(append(b, byte(m.Type)), m.Name), m.Value)
+	}
+	return b
+}
+
+func readMatchers(d *encoding.Decbuf) (ms []*labels.Matcher, _ error) {
+	for n := d.Uvarint(); n > 0; n-- {
+		t, name, value := labels.MatchType(d.Byte()), ReadString(d), ReadString(d)
+		if d.Err() != nil {
+			break
+		}
+		if t < labels.MatchEqual || t > labels.MatchNotRegexp {
+			return nil, fmt.Errorf("%w: matcher type %d", ErrFormat, t)
+		}
+		m, err := labels.NewMatcher(t, name, value)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrFormat, err)
+		}
+		ms = append(ms, m)
+	}
+	return ms, nil
 }

@@ -30,6 +30,7 @@ const (
 	KindLowerCutoff        Kind = 13
 	KindGuardedCutoff      Kind = 14
 	KindForget             Kind = 15
+	KindExpiry             Kind = 16
 )
 
 // kinds holds, for each known kind, its name (used as a metric label value), the level that
@@ -62,6 +63,7 @@ var kinds = [...]struct {
 		return GuardedCutoff{d.Varint64(), d.Uvarint64()}
 	})},
 	KindForget: {"forget", LevelForget, untyped(decodeForget)},
+	KindExpiry: {"expiry", LevelRetentionRules, untyped(decodeExpiry)},
 }
 
 // untyped adapts a typed decoder to the signature in kinds.

@@ -241,7 +241,7 @@ func deletesAfter(list []Delete, from uint64) ([]storage.Deletion, error) {
 			return nil, err
 		}
 		d := x.(entry.Delete)
-		out = append(out, storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors})
+		out = append(out, storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except})
 	}
 	return out, nil
 }

@@ -17,9 +17,11 @@ import (
 
 // outcome summarizes whether the cluster has all samples of the directory.
 type outcome struct {
-	failed  int  // Sources that lack samples because of an error.
-	expired int  // Sources that have samples older than the retention.
-	bucket  bool // The limiting retention is that of object storage.
+	failed  int // Sources that lack samples because of an error.
+	expired int // Sources that have samples older than the retention.
+	// byPolicy is the number of samples that the retention policy removed on arrival.
+	byPolicy uint64
+	bucket   bool // The limiting retention is that of object storage.
 }
 
 // reportFailure logs that samples of a source are not in the cluster, with the remedy.
@@ -52,6 +54,9 @@ func (mg *Migrator) reportOutcome(d Directory) {
 	}
 	var expired []string
 	oldest := int64(math.MaxInt64)
+	for _, s := range mg.state.Sources {
+		o.byPolicy += s.ExpiredByPolicy
+	}
 	for _, name := range sources(d) {
 		if s := mg.state.Sources[name]; mg.failed[name] {
 			o.failed++
@@ -85,11 +90,15 @@ func (mg *Migrator) reportOutcome(d Directory) {
 			"sources", strings.Join(expired, ", "),
 			"remedy", "raise "+flag+" on all nodes; the samples are then imported automatically")
 	}
+	if o.byPolicy > 0 {
+		mg.logger.Warn("The retention policy has removed some of the Prometheus samples; keep the old files if you need these samples",
+			"dir", mg.opts.Dir, "samples", o.byPolicy, "remedy", "change the policy, and run deucalion import on the directory")
+	}
 	if n := mg.state.deduplicated(); n > 0 {
 		mg.logger.Warn("The cluster has another HA replica's samples of the same time, so the Prometheus data only filled their gaps",
 			"dir", mg.opts.Dir, "left_out", n, "remedy", "if the servers were not replicas, run deucalion import --dedup=never on the directory")
 	}
-	if o.failed == 0 && o.expired == 0 {
+	if o.failed == 0 && o.expired == 0 && o.byPolicy == 0 {
 		mg.logger.Info("Migration from Prometheus is complete. The old files are only needed to roll back to Prometheus; delete them when you like",
 			"dir", mg.opts.Dir, "files", append([]string{"01*"}, headParts...))
 	}

@@ -126,6 +126,7 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 			"expired", report.Expired)
 	}
 	r.Deduplicated += report.Deduplicated
+	r.ExpiredByPolicy += report.ExpiredByPolicy
 	r.From = min(r.From, from)
 	return report.Samples, nil
 }
@@ -169,9 +170,9 @@ func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *re
 	defer q.Close()
 	// Read the retention after creating the querier, so that this cutoff is at least as recent as
 	// the one by which the querier hides samples.
-	retention := mg.opts.Imports.Retention()
+	retention, policy := mg.opts.Imports.Retention(), mg.opts.FSM.RetentionPolicy()
 	for _, dir := range s.dirs {
-		n, err := samplecount.Missing(ctx, dir, max(from, retention.Cutoff), to, q)
+		n, err := samplecount.Missing(ctx, dir, max(from, retention.Cutoff), to, q, policy.Cutoff)
 		if err != nil {
 			return nil, fmt.Errorf("compare the samples with the cluster: %w", err)
 		}

@@ -47,6 +47,8 @@ type record struct {
 	Verified bool `json:"verified,omitempty"`
 	// Deduplicated is the number of its samples that were left out in favor of another HA replica.
 	Deduplicated uint64 `json:"deduplicated,omitempty"`
+	// ExpiredByPolicy is the number of its samples that the retention policy removed on arrival.
+	ExpiredByPolicy uint64 `json:"expired_by_policy,omitempty"`
 }
 
 // hasGap reports whether the source has samples since horizon that have not been imported.

@@ -19,6 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 // expiryMargin excludes the samples that may expire during the comparison.
@@ -72,6 +74,10 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []blockRang
 	if err != nil {
 		return fmt.Errorf("the samples up to %s were imported, but could not be compared: %w", formatTime(end), err)
 	}
+	// All nodes hash at one log index, so they have the same cutoffs.
+	if err := hideExpired(ctx, dirs, nodes[0].Result.Policy); err != nil {
+		return fmt.Errorf("apply the retention policy of the target cluster to the source: %w", err)
+	}
 	var mismatches []error
 	for i, x := range ranges {
 		want, err := digestOf(ctx, dirs, x)
@@ -89,6 +95,16 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []blockRang
 	if len(mismatches) > 0 {
 		return fmt.Errorf("the cluster differs from the source; either it already had other samples of that time, or its retention dropped some:\n%w",
 			errors.Join(mismatches...))
+	}
+	return nil
+}
+
+// hideExpired adds tombstones to the staged blocks for the samples that have expired under p.
+func hideExpired(ctx context.Context, dirs []string, p expiry.Policy) error {
+	for i := 0; i < len(dirs) && len(p) > 0; i++ {
+		if err := storage.DeleteFromBlock(ctx, dirs[i], storage.NewExpiry(p).Deletes()); err != nil {
+			return err
+		}
 	}
 	return nil
 }

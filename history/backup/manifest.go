@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 const (
@@ -50,6 +51,8 @@ type Backup struct {
 	// LongTerm records the catalog of long-term storage. It is nil if the cluster had no bucket,
 	// and in older manifests.
 	LongTerm *client.LongTerm `json:"long_term,omitempty"`
+	// RetentionPolicy has the cutoffs at Index. The blocks have no samples below them.
+	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
 
 	name string
 }

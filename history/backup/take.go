@@ -105,7 +105,7 @@ func (t *backupRun) readPartitions(ctx context.Context, since uint64) ([]client.
 		return nil, err
 	}
 	t.backup.ClusterID, t.backup.Index, t.backup.Terms, t.backup.Labels = h.ClusterID, h.Index, h.Terms, h.Labels
-	t.backup.LongTerm = h.LongTerm
+	t.backup.LongTerm, t.backup.RetentionPolicy = h.LongTerm, h.RetentionPolicy
 	return h.Partitions, nil
 }
 
@@ -123,7 +123,8 @@ func (t *backupRun) updateKept(ctx context.Context) error {
 
 // add adds the block of one partition to the backup, unless the partition has no samples.
 func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) error {
-	if i := slices.IndexFunc(base.Blocks, func(x Block) bool { return x.MinTime == p.Start }); i >= 0 && !p.Changed {
+	unchanged := !p.Changed && t.backup.RetentionPolicy.AgreesOn(base.RetentionPolicy, p.Start, p.End)
+	if i := slices.IndexFunc(base.Blocks, func(x Block) bool { return x.MinTime == p.Start }); i >= 0 && unchanged {
 		err := t.checkBlock(ctx, base.Blocks[i])
 		if err == nil {
 			t.backup.Blocks = append(t.backup.Blocks, base.Blocks[i])

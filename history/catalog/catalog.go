@@ -20,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 // Catalog is an immutable snapshot of the catalog.
@@ -49,6 +50,8 @@ type Catalog struct {
 	// Cutoff is the retention cutoff of local storage, and First is the value that Kept would have
 	// without it. Imports may have added local samples between Cutoff and First.
 	First, Cutoff int64
+	// Expiry is the retention policy, which hides samples in all blocks.
+	Expiry *storage.Expiry
 }
 
 // Of returns the catalog in the state of f.
@@ -85,7 +88,7 @@ func (r *Reader) Get() (Catalog, error) {
 		r.values, r.decoded = values, c
 	}
 	c := r.decoded
-	c.Cutoff, c.Kept = cutoff, max(c.First, cutoff)
+	c.Cutoff, c.Kept, c.Expiry = cutoff, max(c.First, cutoff), r.fsm.Storage().Expiry()
 	return c, nil
 }
 

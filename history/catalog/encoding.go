@@ -18,6 +18,7 @@ const (
 	flagMirror = 1 << iota
 	flagMasked
 	flagNoCompact
+	flagPurged // Only set from entry.LevelRetentionRules on.
 )
 
 // Encode returns the stored form of a block list. The fields that entry.LevelOwnership introduced
@@ -38,13 +39,16 @@ func Encode(list []Block) []byte {
 		return b
 	}
 	for _, x := range list {
-		flags := bit(x.Mirror, flagMirror) | bit(x.Masked, flagMasked) | bit(x.NoCompact, flagNoCompact)
+		flags := bit(x.Mirror, flagMirror) | bit(x.Masked, flagMasked) | bit(x.NoCompact, flagNoCompact) | bit(x.Purged != 0, flagPurged)
 		b = append(b, byte(x.Owner), flags, byte(x.Health), byte(x.Proof))
 		b = binary.BigEndian.AppendUint64(b, uint64(x.Scope))
 		b = binary.AppendUvarint(binary.AppendVarint(b, x.Written), x.Checked)
 		b = entry.AppendString(binary.AppendUvarint(b, uint64(x.Inputs)), x.Replica)
 		if x.Proof == Superseded {
 			b = append(b, x.Successor[:]...)
+		}
+		if x.Purged != 0 {
+			b = binary.BigEndian.AppendUint64(b, x.Purged)
 		}
 	}
 	return b
@@ -91,6 +95,9 @@ func (b *Block) decodeOwnership(d *encoding.Decbuf) {
 	b.Written, b.Checked, b.Inputs, b.Replica = d.Varint64(), d.Uvarint64(), d.Uvarint(), entry.ReadString(d)
 	if b.Proof == Superseded {
 		b.Successor = decodeULID(d)
+	}
+	if flags&flagPurged != 0 {
+		b.Purged = d.Be64()
 	}
 }
 

@@ -82,7 +82,7 @@ func (d Deletes) CoversBlock(b Block) bool {
 			(ms[0].Value == ".+" || ms[0].Value == ".*")
 	}
 	return slices.ContainsFunc(d, func(x storage.Deletion) bool {
-		return x.Mint <= b.MinTime && b.MaxTime-1 <= x.Maxt && slices.ContainsFunc(x.Selectors, everySeries)
+		return x.Mint <= b.MinTime && b.MaxTime-1 <= x.Maxt && len(x.Except) == 0 && slices.ContainsFunc(x.Selectors, everySeries)
 	})
 }
 
@@ -121,6 +121,12 @@ func (c Catalog) Inherited(b Block) (out Deletes) {
 		}
 	}
 	return out
+}
+
+// Hiding returns everything that hides samples of a block from queries: pending and inherited
+// deletes, and the retention policy.
+func (c Catalog) Hiding(b Block) Deletes {
+	return slices.Concat(c.Pending(b), c.Inherited(b), c.Expiry.Pending(b.MinTime, b.MaxTime, b.Purged))
 }
 
 // NewestDelete returns the log index of the newest recorded delete, or 0.

@@ -7,6 +7,7 @@ package client
 
 import (
 	"archive/tar"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 // maxResponseBytes limits the size of a JSON response.
@@ -33,6 +35,11 @@ const minIndexHeader = "X-Deucalion-Min-Index"
 // PostForm posts a form and returns the "data" field of the response.
 func PostForm[T any](ctx context.Context, base *url.URL, path string, form url.Values) (*T, error) {
 	return decodeData[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, strings.NewReader(form.Encode())))
+}
+
+// Post posts a body and returns the "data" field of the response.
+func Post[T any](ctx context.Context, base *url.URL, path, contentType string, body []byte) (*T, error) {
+	return decodeData[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": contentType}, bytes.NewReader(body)))
 }
 
 // Get sends a GET request with query parameters and returns the "data" field of the response.
@@ -158,6 +165,8 @@ type History struct {
 	LongTerm *LongTerm `json:"long_term,omitempty"`
 	// ReplicaLabels are the configured labels that distinguish the servers of an HA pair.
 	ReplicaLabels []string `json:"replica_labels,omitempty"`
+	// RetentionPolicy has the cutoffs below which exports omit samples.
+	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
 }
 
 // Partition is a time range in Unix milliseconds. End is exclusive.

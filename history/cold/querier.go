@@ -99,7 +99,7 @@ func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f fu
 		if !b.Overlaps(mint, maxt) {
 			continue
 		}
-		if deletes := append(q.catalog.Pending(b), q.catalog.Inherited(b)...); !deletes.CoversBlock(b) {
+		if deletes := q.catalog.Hiding(b); !deletes.CoversBlock(b) {
 			work.Go(func() error {
 				errs[i] = q.visit(ctx, opening, b, mint, maxt, func(r *reader) error { return f(i, r, r.source(b, deletes)) })
 				return errs[i]

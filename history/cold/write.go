@@ -20,9 +20,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// Compact writes the samples of the input blocks, minus the deletes of c, as a block into a new
-// directory, which the caller removes. It reads nothing but the inputs. It returns m with the
-// statistics of the block; if there are no samples there is no block.
+// Compact writes the samples of the input blocks, minus the deletes and expired samples of c, as a
+// block into a new directory, which the caller removes. It reads nothing but the inputs. It returns
+// m with the statistics of the block; if there are no samples there is no block.
 func (s *Store) Compact(ctx context.Context, c catalog.Catalog, inputs []catalog.Block, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
 	c.InheritedMasks = nil
 	return s.write(ctx, &querier{store: s, catalog: c, blocks: inputs, mint: m.MinTime, maxt: m.MaxTime - 1, exact: true, internal: true}, m)
@@ -89,4 +89,12 @@ func (s *Store) Affected(ctx context.Context, b catalog.Block, dels catalog.Dele
 		}
 	}
 	return false, nil
+}
+
+// VisitSource calls visit with a block, without the samples that c hides. It does not call visit if
+// c hides the whole block. s may be nil, which is an error.
+func (s *Store) VisitSource(ctx context.Context, c catalog.Catalog, b catalog.Block, visit func(*view.Source) error) error {
+	q := &querier{store: s, catalog: c, blocks: []catalog.Block{b}, internal: true}
+	_, err := q.each(ctx, b.MinTime, b.MaxTime-1, false, func(_ int, _ *reader, source *view.Source) error { return visit(source) })
+	return errors.Join(err, q.Close())
 }

@@ -53,8 +53,9 @@ type AdoptPlan struct {
 // AdoptItem is a block and the effect of its adoption.
 type AdoptItem struct {
 	BlockInfo
-	// Effect is "keep", "rewrite" (recorded deletes remove samples), "delete" (they remove all
-	// samples), "expire", or "clean up" (its writer had already replaced or emptied it).
+	// Effect is "keep", "rewrite" (recorded deletes or the retention policy may remove samples),
+	// "delete" (deletes remove all samples), "expire", or "clean up" (its writer had already replaced
+	// or emptied it).
 	Effect string `json:"effect"`
 }
 
@@ -68,7 +69,7 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 		return nil, err
 	}
 	plan := &AdoptPlan{Labels: s.identity.labels.String(), Blocks: []AdoptItem{}}
-	if retention := a.opts.FSM.Settings().BucketRetention; retention > 0 {
+	if retention := bucketRetention(a.opts.FSM); retention > 0 {
 		plan.Retention = model.Duration(retention).String()
 	}
 	blocks, err := s.adoptable(r)
@@ -204,7 +205,7 @@ func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
 		return "keep"
 	case pending.CoversBlock(b):
 		return "delete"
-	case len(pending) > 0:
+	case len(pending) > 0, b.MinTime < c.Expiry.Policy().HighestCutoff():
 		return "rewrite"
 	}
 	return "keep"

@@ -52,6 +52,7 @@ func (s *shipper) lead(term context.Context) {
 		{"upload again", l.uploadDirty},
 		{"verify blocks", l.verifySuspect},
 		{"match deletes", l.matchDeletes},
+		{"match expired series", l.matchExpired},
 		{"compact", l.compact},
 		{"delete blocks", l.sweep},
 	}

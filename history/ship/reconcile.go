@@ -15,6 +15,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
@@ -48,9 +49,15 @@ type listingInputs struct {
 	replicaLabels string
 }
 
+// bucketRetention returns the age at which whole blocks expire, or 0. The votes already include the
+// nodes' own retention policies, but those may differ from the one in effect.
+func bucketRetention(f *fsm.FSM) time.Duration {
+	return f.RetentionPolicy().Extend(f.Settings().BucketRetention)
+}
+
 // expiryHorizon returns the time up to which a majority of the voters would expire blocks.
 func expiryHorizon(o Options) int64 {
-	if retention := o.FSM.Settings().BucketRetention; retention > 0 {
+	if retention := bucketRetention(o.FSM); retention > 0 {
 		return now(o.Cluster).Add(-retention).UnixMilli()
 	}
 	return math.MinInt64
@@ -60,7 +67,7 @@ func expiryHorizon(o Options) int64 {
 // affect the others.
 func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error) {
 	settings := l.opts.FSM.Settings()
-	inputs := listingInputs{l.scope, settings.BucketRetention, settings.ReplicaLabels}
+	inputs := listingInputs{l.scope, bucketRetention(l.opts.FSM), settings.ReplicaLabels}
 	if inputs != l.listing.inputs {
 		l.listing = listingState{inputs: inputs, seen: map[ulid.ULID]*observation{}, reported: map[ulid.ULID]bool{}}
 	}

@@ -11,7 +11,8 @@
 //   - upload.go uploads local samples, two hours at a time.
 //   - verify.go verifies blocks that are suspected to be corrupt.
 //   - match.go finds the blocks that have samples matching a delete.
-//   - compact.go compacts the cluster's own blocks, and rewrites blocks to apply deletes.
+//   - expire.go finds the blocks that have series which the retention policy has expired.
+//   - compact.go compacts the cluster's own blocks, and rewrites blocks to remove such samples.
 //   - dispose.go marks and deletes blocks. No other code does.
 //
 // The cluster reads every block that has its external labels, but changes only the blocks that it

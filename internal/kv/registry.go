@@ -28,6 +28,9 @@ var (
 	// ForgottenTo is the newest timestamp of any series that an entry.Forget has dropped.
 	ForgottenTo = newKey("series/forgotten", decimal)
 
+	// RetentionPolicy is the payload of the latest entry.Expiry. It is absent without a policy.
+	RetentionPolicy = newKey("retention/policy", ownerEncoded)
+
 	// HistoryChanges holds the deletes and imports that long-term storage has yet to process. The
 	// ID is the HexID of the log index, and the value is the payload of a delete entry.
 	// history/ship deletes each key after processing it.

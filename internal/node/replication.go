@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/island"
@@ -39,6 +40,8 @@ type ReplicationOptions struct {
 	// HasBucket is true if this node is configured with long-term storage. Retention then keeps
 	// samples until they have been uploaded.
 	HasBucket bool
+	// RetentionPolicy returns the policy whose hash is in Cluster.Retention. It may be nil.
+	RetentionPolicy func() expiry.Policy
 	// ZeroSamples enables the ingestion of a zero sample at the start timestamp of a series.
 	ZeroSamples bool
 	// StartTimestamps must have the value that was passed to OpenState.
@@ -94,7 +97,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		return own.Time, own.Size
 	}
 	notUploaded := func() int64 { return ship.OldestNotUploaded(f, o.HasBucket) }
-	retention.Register(c, f, limits, notUploaded, env.ComponentLogger("retention"), reg)
+	retention.RegisterWithPolicy(c, f, limits, o.RetentionPolicy, notUploaded, env.ComponentLogger("retention"), reg)
 	memoryField.Publish(c, env.Memory.Report)
 	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)
 

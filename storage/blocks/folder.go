@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -125,6 +126,27 @@ func (f *Folder) Make(ctx context.Context, m tsdb.BlockMeta, pos uint64, size in
 // MakeCompacted is like Make, but compacts existing blocks, as Compact does.
 func (f *Folder) MakeCompacted(ctx context.Context, from ...Source) (*Block, error) {
 	return f.openWritten(f.Compact(ctx, f.dir, from...))
+}
+
+// MakeSplit is like MakeCompacted, but splits one block at the given times, which must be sorted and
+// lie within the block.
+func (f *Folder) MakeSplit(ctx context.Context, from Source, at []int64) (parts []*Block, _ error) {
+	start := from.MinTime()
+	for _, end := range append(slices.Clip(at), from.MaxTime()) {
+		// The parts do not inherit the compaction sources, or Thanos would take them for duplicates.
+		size := int64(float64(from.Size()) * float64(end-start) / float64(from.MaxTime()-from.MinTime()))
+		b, err := f.Make(ctx, tsdb.BlockMeta{MinTime: start, MaxTime: end}, from.Files.Pos, size, from)
+		if err != nil {
+			for _, b := range parts {
+				b.Unpin()
+			}
+			return nil, err
+		}
+		if start = end; b != nil {
+			parts = append(parts, b)
+		}
+	}
+	return parts, nil
 }
 
 func (f *Folder) openWritten(x Files, err error) (*Block, error) {

@@ -27,13 +27,14 @@ type tier struct {
 var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
-		"internal/access internal/attribute internal/drift internal/kv internal/prompatch",
+		"internal/access internal/attribute internal/drift internal/expiry internal/kv internal/prompatch",
 		"internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/stream internal/query/syntax",
 		"internal/query/split",
 		"internal/fitness internal/query/admission",
 	}},
 	{0, []string{"ui"}},
 	{1, []string{"storage/plan storage/view", "storage/mem", "storage/blocks", "storage"}},
+	{2, []string{"internal/preview"}},
 	{2, []string{
 		"fsm/entry fsm/pairs fsm/refusals",
 		"fsm/snapshot",

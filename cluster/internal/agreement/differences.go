@@ -14,12 +14,14 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 // Settings are named after their flag or their key in the configuration file.
 const (
 	nameRetentionTime   = "storage.tsdb.retention.time"
 	nameRetentionSize   = "storage.tsdb.retention.size"
+	nameRetentionPolicy = "storage.retention.policy-file"
 	nameBucket          = "objstore.config-file"
 	nameBucketRetention = "objstore.retention"
 	nameWindow          = "storage.tsdb.out_of_order_time_window"
@@ -32,7 +34,7 @@ const (
 
 // Names lists every possible Difference.Setting.
 var Names = []string{
-	nameRetentionTime, nameRetentionSize, nameBucket, nameBucketRetention,
+	nameRetentionTime, nameRetentionSize, nameRetentionPolicy, nameBucket, nameBucketRetention,
 	nameWindow, nameExemplars, nameReplicaLabels, nameExternalLabels,
 }
 
@@ -58,6 +60,11 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 		bySize := lowestLimit(known, p.majority(), func(v Values) int64 { return v.RetentionSize })
 		compare(nameRetentionTime, formatAge(node.RetentionTime), formatAge(byTime.RetentionTime))
 		compare(nameRetentionSize, node.formatSize(), bySize.formatSize())
+	}
+	if own := expiry.Name(node.RetentionPolicy); current.MinVersion >= entry.LevelRetentionRules {
+		compare(nameRetentionPolicy, own, expiry.Name(p.RetentionPolicy))
+	} else if own != expiry.NoRules {
+		compare(nameRetentionPolicy, own, "none until all nodes are upgraded")
 	}
 	if current.MinVersion >= entry.LevelOwnership {
 		compare(nameBucket, formatSet(node.Bucket), formatSet(current.Bucket))

@@ -27,6 +27,7 @@ type Values struct {
 	RetentionTime       time.Duration `json:"retention_time_ns"`
 	RetentionSize       int64         `json:"retention_size_bytes"`
 	RetentionPercentage float64       `json:"retention_percentage,omitzero"`
+	RetentionPolicy     string        `json:"retention_policy,omitempty"`
 	Bucket              bool          `json:"bucket"`
 	BucketRetention     time.Duration `json:"bucket_retention_ns"`
 	OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
@@ -47,6 +48,8 @@ type Poll struct {
 	Labels []labels.Labels
 	// Restarting has the last values of the voters that stopped responding only recently.
 	Restarting []Values
+	// RetentionPolicy is the hash of the retention policy in effect, or "" if there is none.
+	RetentionPolicy string
 }
 
 func (p Poll) majority() int { return peers.Majority(p.Voters) }

@@ -40,10 +40,30 @@ func Count(ctx context.Context, dir string, mint, maxt int64) (Stats, error) {
 	return s, err
 }
 
+// Before returns the number of samples of the block in dir that are older than the cutoff of their
+// series.
+func Before(ctx context.Context, dir string, cutoff func(labels.Labels) int64) (n uint64, err error) {
+	err = eachSeries(ctx, dir, math.MinInt64, math.MaxInt64, func(ls labels.Labels, it chunks.Iterator) error {
+		for end := cutoff(ls); it.Next() && it.At().MinTime < end; {
+			if c := it.At(); c.MaxTime < end {
+				n += uint64(c.Chunk.NumSamples())
+				continue
+			}
+			samples := it.At().Chunk.Iterator(nil)
+			for samples.Next() != chunkenc.ValNone && samples.AtT() < end {
+				n++
+			}
+			return samples.Err()
+		}
+		return it.Err()
+	})
+	return n, err
+}
+
 // Missing returns the number of samples between mint and maxt of the block in dir for which q has
 // no sample with the same labels and timestamp. Values are not compared, because the first write
-// wins.
-func Missing(ctx context.Context, dir string, mint, maxt int64, q storage.ChunkQuerier) (missing uint64, err error) {
+// wins. Samples that are older than the cutoff of their series do not count.
+func Missing(ctx context.Context, dir string, mint, maxt int64, q storage.ChunkQuerier, cutoff func(labels.Labels) int64) (missing uint64, err error) {
 	stored := q.Select(ctx, true, nil, allSeries)
 	more := stored.Next()
 	err = eachSeries(ctx, dir, mint, maxt, func(ls labels.Labels, wanted chunks.Iterator) error {
@@ -54,8 +74,8 @@ func Missing(ctx context.Context, dir string, mint, maxt int64, q storage.ChunkQ
 		if more && labels.Equal(stored.At().Labels(), ls) {
 			have.chunks = stored.At().Iterator(nil)
 		}
-		for wanted.Next() {
-			n, err := have.missing(wanted.At())
+		for from := cutoff(ls); wanted.Next(); {
+			n, err := have.missing(wanted.At(), from)
 			if err != nil {
 				return err
 			}
@@ -84,15 +104,15 @@ func (c *cursor) seek(t int64) bool {
 	return !c.done
 }
 
-// missing returns the number of timestamps in want that the series lacks.
-func (c *cursor) missing(want chunks.Meta) (n uint64, err error) {
+// missing returns the number of timestamps in want, starting at from, that the series lacks.
+func (c *cursor) missing(want chunks.Meta, from int64) (n uint64, err error) {
 	// An imported chunk usually stays as it is, so most chunks need no decoding.
 	if c.seek(want.MinTime) && c.current.MinTime == want.MinTime && c.current.MaxTime == want.MaxTime &&
 		c.current.Chunk.NumSamples() == want.Chunk.NumSamples() {
 		return 0, nil
 	}
 	it := want.Chunk.Iterator(nil)
-	for it.Next() != chunkenc.ValNone {
+	for vt := it.Seek(from); vt != chunkenc.ValNone; vt = it.Next() {
 		if !c.seek(it.AtT()) {
 			n++
 			continue

@@ -1,0 +1,123 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+)
+
+const (
+	callPolicy        = "retention-policy"
+	policyCallTimeout = 2 * time.Second
+)
+
+// policyFetcher returns the policy with the given hash from any node that has loaded it.
+type policyFetcher func(ctx context.Context, hash string) (expiry.Policy, error)
+
+// sharePolicy serves this node's policy to the leader, whose own file may be in the minority.
+func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
+	wire.HandleJSON(n.Calls(), callPolicy, func(context.Context, struct{}) (expiry.Policy, error) { return own(), nil })
+	return func(ctx context.Context, hash string) (_ expiry.Policy, failed error) {
+		if p := own(); p.Hash() == hash {
+			return p, nil
+		}
+		for _, id := range n.Servers() {
+			if id == n.ID() {
+				continue
+			}
+			call, cancel := context.WithTimeout(ctx, policyCallTimeout)
+			p, err := wire.CallJSON[expiry.Policy](call, n.Calls(), id, callPolicy, struct{}{})
+			cancel()
+			if err == nil && p.Hash() == hash {
+				return p, nil
+			}
+			failed = errors.Join(failed, err)
+		}
+		return nil, errors.Join(fmt.Errorf("no node has returned the retention policy %s", hash), failed)
+	}
+}
+
+// policy returns the cluster.Retention.Policy of a majority of the voters, if there is one.
+func (v votes) policy() (_ string, agreed bool) {
+	for _, candidate := range v {
+		if v.majority(func(x cluster.RetentionVote) bool { return x.Known && x.Retention.Policy == candidate.Retention.Policy }) {
+			return candidate.Retention.Policy, true
+		}
+	}
+	return "", false
+}
+
+// updatePolicy replicates the retention policy of a majority, and advances its cutoffs. Without a
+// majority the policy in effect is paused: it keeps its cutoffs, and no more samples expire.
+func (rc *controller) updatePolicy(ctx context.Context, v votes) error {
+	if rc.fsm.Settings().MinVersion < entry.LevelRetentionRules {
+		return nil
+	}
+	have := rc.fsm.RetentionPolicy()
+	next, active, err := rc.agreedPolicy(ctx, v, have)
+	if paused := !active && len(have) > 0; paused != rc.paused {
+		if rc.paused = paused; paused {
+			rc.logger.Warn("The retention policy is paused because no majority of the voters has it or another policy file; "+
+				`give all nodes the same --storage.retention.policy-file, with "rules: []" to remove the policy`, "policy", have.Hash())
+		}
+	}
+	// A sample from the future, or one clock that is ahead, must not expire anything early.
+	sure, never := rc.cluster.Newest()
+	next = next.At(min(rc.fsm.MaxTime(), sure.Add(-peers.MaxAhead).UnixMilli()))
+	changed := next.Hash() != have.Hash()
+	switch {
+	case changed:
+	case isAhead(have, have.At(min(rc.fsm.MaxTime(), never.UnixMilli()))):
+		// The clocks were ahead and have been corrected. The old cutoffs could hide new samples.
+	case !active || !isAhead(next, have):
+		return err
+	}
+	if _, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeExpiry(entry.Expiry{Policy: next})); err != nil {
+		return fmt.Errorf("replicate the retention policy: %w", err)
+	}
+	if changed {
+		rc.logger.Info("A new retention policy is in effect", "policy", expiry.Name(next.Hash()), "rules", len(next),
+			"previous", expiry.Name(have.Hash()))
+	}
+	return err
+}
+
+// agreedPolicy returns the policy that should be in effect, and whether a majority supports it.
+func (rc *controller) agreedPolicy(ctx context.Context, v votes, have expiry.Policy) (_ expiry.Policy, active bool, _ error) {
+	hash, agreed := v.policy()
+	switch {
+	// A policy has a default rule if it keeps some series beyond the retention time. A forgotten
+	// flag must not drop those.
+	case !agreed, hash == "" && have.HasDefault():
+		return have, false, nil
+	case hash == "", hash == expiry.NoRules:
+		return nil, true, nil
+	case hash == have.Hash():
+		return have, true, nil
+	}
+	p, err := rc.fetchPolicy(ctx, hash)
+	if err != nil {
+		return have, false, err
+	}
+	return p, true, nil
+}
+
+// isAhead reports whether a cutoff of a is at least cutoffStep above that of the same rule in b.
+func isAhead(a, b expiry.Policy) bool {
+	for i := range a {
+		if a[i].Cutoff >= b[i].Cutoff+cutoffStep.Milliseconds() {
+			return true
+		}
+	}
+	return false
+}

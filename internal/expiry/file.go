@@ -1,0 +1,159 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package expiry
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+)
+
+const (
+	// MaxFileBytes limits the size of a policy file, including its comments.
+	MaxFileBytes = 256 << 10
+	// maxRules and maxSelectorBytes limit a policy, because the log gets a copy of it every minute
+	// and queries evaluate the selectors for each series.
+	maxRules         = 100
+	maxSelectorBytes = 64 << 10
+	// minRetention also catches "6m" written for six months.
+	minRetention = time.Hour
+)
+
+// ReadFile returns the content of a policy file, without reading more than Parse accepts.
+func ReadFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, MaxFileBytes+1))
+}
+
+// Parse parses a policy file. A wrong policy destroys data, so it rejects everything that may be a
+// mistake: an empty file, unknown or repeated keys, and rules that can never apply.
+func Parse(text []byte) (Policy, error) {
+	list, err := parseDocument(text)
+	if err != nil {
+		return nil, err
+	}
+	if len(list) > maxRules {
+		return nil, fmt.Errorf("the policy has %d rules, but the limit is %d", len(list), maxRules)
+	}
+	var p Policy
+	size := 0
+	for _, node := range list {
+		r, err := parseRule(node)
+		if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(p, func(earlier Rule) bool { return earlier.includes(r) }); i >= 0 {
+			return nil, errorAt(node, "the rule for %s never applies, because the rule in line %d matches all of its series first; "+
+				"put the more specific rule first", r.Selector(), list[i].Line)
+		}
+		if size += len(r.Selector()); size > maxSelectorBytes {
+			return nil, errorAt(node, "the selectors are longer than %d bytes in total", maxSelectorBytes)
+		}
+		p = append(p, r)
+	}
+	return p, nil
+}
+
+// parseDocument returns the elements of the list "rules".
+func parseDocument(text []byte) ([]*yaml.Node, error) {
+	const none = `write "rules: []" for a policy without rules`
+	if len(text) > MaxFileBytes {
+		return nil, fmt.Errorf("the file is larger than %d bytes", MaxFileBytes)
+	}
+	var root *yaml.Node
+	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		err := d.Decode(&document)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("%w; indent with spaces, and put selectors in single quotes", err)
+		case document.Content[0].Tag == "!!null":
+		case root != nil:
+			return nil, errorAt(&document, "the file has more than one YAML document")
+		default:
+			root = document.Content[0]
+		}
+	}
+	if root == nil {
+		return nil, errors.New("the file is empty; " + none)
+	}
+	values, err := fields(root, "rules")
+	if err != nil {
+		return nil, err
+	}
+	if values[0].Kind != yaml.SequenceNode {
+		return nil, errorAt(values[0], `"rules" must be a list whose elements start with "- match:"; `+none)
+	}
+	return values[0].Content, nil
+}
+
+// fields returns the values of a mapping that has exactly the given keys.
+func fields(node *yaml.Node, keys ...string) ([]*yaml.Node, error) {
+	expected := `"` + strings.Join(keys, `:" and "`) + `:"`
+	if node.Kind != yaml.MappingNode {
+		return nil, errorAt(node, "expected %s", expected)
+	}
+	values := make([]*yaml.Node, len(keys))
+	for pair := range slices.Chunk(node.Content, 2) {
+		key, value := pair[0], pair[1]
+		i := slices.Index(keys, key.Value)
+		switch {
+		case i < 0:
+			return nil, errorAt(key, "unknown key %q, expected %s", key.Value, expected)
+		case values[i] != nil:
+			return nil, errorAt(key, "the key %q is repeated", key.Value)
+		case value.Kind == yaml.AliasNode:
+			value = value.Alias
+		}
+		values[i] = value
+	}
+	if i := slices.Index(values, nil); i >= 0 {
+		return nil, errorAt(node, "the key %q is missing", keys[i])
+	}
+	return values, nil
+}
+
+func parseRule(node *yaml.Node) (Rule, error) {
+	r := Rule{Cutoff: NoCutoff}
+	values, err := fields(node, "match", "retention")
+	if err != nil {
+		return r, err
+	}
+	match, retention := values[0], values[1]
+	if match.Kind != yaml.ScalarNode || match.Tag == "!!null" {
+		return r, errorAt(match, `"match" must be one selector in single quotes, such as '{job="debug"}'`)
+	}
+	if r.Matchers, err = parseSelector(match.Value); err != nil {
+		return r, errorAt(match, `invalid selector %q, expected one such as '{job="debug"}': %v`, match.Value, err)
+	}
+	if r.IsDefault() {
+		return r, errorAt(match, `the selector is empty; to match all series, write '{__name__=~".+"}'`)
+	}
+	if r.Retention, err = parseRetention(retention.Value); err != nil {
+		return r, errorAt(retention, "invalid retention %q, expected a duration such as 12h, 30d or 3y, or %q", retention.Value, foreverText)
+	}
+	if r.Retention < minRetention {
+		return r, errorAt(retention, "the retention %s is below the minimum of %s; m means minutes, and %q means no limit",
+			retention.Value, FormatRetention(minRetention), foreverText)
+	}
+	return r, nil
+}
+
+func errorAt(node *yaml.Node, format string, args ...any) error {
+	return fmt.Errorf("line %d: %s", node.Line, fmt.Sprintf(format, args...))
+}

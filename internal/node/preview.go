@@ -1,0 +1,49 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/preview"
+	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/view"
+)
+
+// PreviewPolicy estimates the data that a retention policy would remove now, from this node and
+// from object storage.
+func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy) (*preview.Result, error) {
+	f := l.repl.FSM
+	p = p.At(min(f.MaxTime(), time.Now().UnixMilli()))
+	e, before := preview.New(p), p.HighestCutoff()
+	if before == expiry.NoCutoff {
+		return e.Result(), nil
+	}
+	err := f.Storage().VisitSources(before-1, func(s *view.Source, cutoff int64) error { return e.Add(ctx, s, cutoff, preview.Local) })
+	if err != nil || !f.Settings().Bucket {
+		return e.Result(), err
+	}
+	c, err := l.catalog.Get()
+	if err != nil {
+		return nil, err
+	}
+	scope := catalog.ScopeOf(l.externalLabels())
+	for _, b := range c.Blocks {
+		if b.MinTime >= before || !b.Readable() {
+			continue
+		}
+		where := preview.ReadOnly
+		if b.Writable(scope) && !b.NoCompact {
+			where = preview.Bucket
+		}
+		if err := l.repl.bucketCache.VisitSource(ctx, c, b, func(s *view.Source) error { return e.Add(ctx, s, storage.NoTime, where) }); err != nil {
+			return nil, fmt.Errorf("read block %s in object storage: %w", b.ULID, err)
+		}
+	}
+	return e.Result(), nil
+}

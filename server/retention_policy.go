@@ -1,0 +1,89 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/preview"
+)
+
+// policyFile is the content of --storage.retention.policy-file. The zero value stands for a node
+// without the flag.
+type policyFile struct {
+	// policy includes the default rule, if it needs one.
+	policy expiry.Policy
+	// vote is the node's cluster.Retention.Policy.
+	vote string
+}
+
+// policyLoader reads the retention policy file.
+type policyLoader struct {
+	path     string // "" if there is none
+	longTerm LongTermConfig
+}
+
+// load reads and validates the file. local is the node's retention time.
+func (l policyLoader) load(local time.Duration) (f policyFile, err error) {
+	if l.path == "" {
+		return f, nil
+	}
+	text, err := expiry.ReadFile(l.path)
+	if err == nil {
+		f.policy, err = expiry.Parse(text)
+	}
+	if err != nil {
+		return f, fmt.Errorf("--storage.retention.policy-file=%s: %w", l.path, err)
+	}
+	f.policy = f.policy.WithDefault(l.defaultRetention(local))
+	f.vote = cmp.Or(f.policy.Hash(), expiry.NoRules)
+	return f, nil
+}
+
+// defaultRetention returns how long the cluster keeps series without a policy, on the nodes or in
+// object storage. 0 means no limit.
+func (l policyLoader) defaultRetention(local time.Duration) time.Duration {
+	switch bucket := l.longTerm.Retention; {
+	case l.longTerm.ConfigFile == "":
+		return local
+	case local == 0 || bucket == 0:
+		return 0
+	default:
+		return max(local, bucket)
+	}
+}
+
+// checksum changes when the content of the file does.
+func (l policyLoader) checksum() string {
+	if l.path == "" {
+		return ""
+	}
+	text, err := expiry.ReadFile(l.path)
+	return fmt.Sprintf("%x %v", sha256.Sum256(text), err)
+}
+
+// retentionLimits returns the node's local retention. A rule that keeps series for longer extends
+// the retention time, unless object storage keeps them.
+func (s *Server) retentionLimits(c *configuration) retentionLimits {
+	limits := c.retention(s.cfg.DataDir)
+	if s.cfg.LongTerm.ConfigFile == "" {
+		limits.time = c.policy.policy.Extend(limits.time)
+	}
+	return limits
+}
+
+// defaultRetention returns how long this node would keep the series that match no rule.
+func (s *Server) defaultRetention() time.Duration {
+	return cmp.Or(s.reloader.loader.policy.defaultRetention(s.reloader.config().retentionTime()), expiry.Forever)
+}
+
+// previewPolicy returns the effect that the rules of a policy file would have if they took effect now.
+func (s *Server) previewPolicy(ctx context.Context, rules expiry.Policy) (*preview.Result, error) {
+	return s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention()}))
+}

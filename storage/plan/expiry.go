@@ -1,0 +1,62 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package plan
+
+import (
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+)
+
+const (
+	// ExpirySpan is the maximum time span, in milliseconds, of a block that the cutoff of a retention
+	// rule has yet to pass. A block is rewritten once per rule, when the cutoff has passed all of it,
+	// so this bounds how long expired samples take up space. It is the largest level below a day.
+	ExpirySpan = Partition * levelFactor * levelFactor
+	// cutoffSlack is how far the cutoff of the longest rule may be ahead of the cluster's cutoff.
+	cutoffSlack = Partition
+)
+
+// NextExpiring is like Next for a store with the retention cutoff global, and a retention policy
+// whose rules have the given cutoffs.
+func NextExpiring(blocks []Block, now int64, maxSpan time.Duration, global int64, cutoffs []int64) []ulid.ULID {
+	if len(cutoffs) == 0 {
+		return Next(blocks, now, maxSpan)
+	}
+	if p := Next(blocks, now, min(maxSpan, time.Duration(ExpirySpan)*time.Millisecond)); len(p) > 0 {
+		return p
+	}
+	for _, cutoff := range cutoffs {
+		if cutoff > global+cutoffSlack {
+			now = min(now, cutoff)
+			continue
+		}
+		// The cluster's cutoff drops whole blocks right after this rule, so the rule does not limit
+		// their span. Instead, a large block is split when the rule reaches it, and its parts must
+		// not be compacted again.
+		blocks = slices.DeleteFunc(slices.Clone(blocks), func(b Block) bool { return b.MinTime < cutoff+maxSpan.Milliseconds() })
+	}
+	return planLevels(blocks, now, maxSpan.Milliseconds())
+}
+
+// SplitTimes returns the times at which to split a block, so that each of the cutoffs has either
+// passed a part, or needs at most ExpirySpan to do so. It returns nil if no cutoff is in the block.
+func SplitTimes(b Block, cutoffs []int64) (times []int64) {
+	first := b.MaxTime
+	for _, cutoff := range cutoffs {
+		if cutoff > b.MinTime {
+			first = min(first, cutoff)
+		}
+	}
+	if first == b.MaxTime || b.MaxTime-b.MinTime <= ExpirySpan {
+		return nil
+	}
+	for t := Window(first, ExpirySpan) * ExpirySpan; t < b.MaxTime; t += ExpirySpan {
+		if t > b.MinTime {
+			times = append(times, t)
+		}
+	}
+	return times
+}
