@@ -305,6 +305,7 @@
                                               retention_time_ns: {type: integer, description: Local retention time. 0 means no limit.}
                                               retention_size_bytes: {type: integer, description: Local retention size. 0 means no limit.}
                                               retention_percentage: {type: number, description: Set if the retention size is configured as a share of the disk.}
+                                              retention_policy: {type: string, description: 'Hash of the retention policy file, or none if it has no rules. Absent without a file.'}
                                               bucket: {type: boolean, description: Whether object storage is configured.}
                                               bucket_retention_ns: {type: integer, description: Retention time in object storage. 0 means no limit.}
                                               out_of_order_window_ns: {type: integer, description: Out-of-order time window.}
@@ -515,6 +516,29 @@
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data.fault describes the corruption, and is absent for an intact block.'}
                 "503": {description: The block could not be read. Retry later.}
+    /status/retention:
+        get:
+            tags: [status]
+            summary: Get the retention policy in effect
+            operationId: retentionPolicy
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role read.}
+                "200": {description: 'data.policy and data.node_policy are the hashes of the policy in effect and of this node''s file, or none. data.rules lists match, retention and, once there is one, the cutoff in milliseconds. The last rule has an empty match and applies to all other series.'}
+    /admin/retention/preview:
+        post:
+            tags: [admin]
+            summary: Estimate the effect of a retention policy
+            description: Reads the indexes of the local blocks and of those in object storage. It changes nothing.
+            operationId: previewRetention
+            requestBody:
+                required: true
+                content:
+                    application/yaml: {schema: {type: string}}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: 'data.rules lists each rule with the number of series that would lose samples, and the local_bytes and bucket_bytes of those samples.'}
+                "400": {description: The policy is invalid. The error names the line and the reason.}
+                "503": {description: 'There is no quorum, or another preview is running on this node. Retry later.'}
     /admin/tsdb/import:
         post:
             tags: [admin]
@@ -529,7 +553,7 @@
                     application/x-tar: {schema: {type: string, format: binary}}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
-                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.deduplicated counts the samples that were left out in favor of another HA replica."}
+                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.expired_by_policy counts the imported samples that the retention policy removes. data.deduplicated counts the samples that were left out in favor of another HA replica."}
                 "400": {description: The archive or one of its blocks is invalid. Nothing was imported.}
                 "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
     /admin/tsdb/partitions:

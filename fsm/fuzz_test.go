@@ -156,6 +156,22 @@ func FuzzGuardedCutoff(f *testing.F) {
 	fuzzKind(f, entry.KindGuardedCutoff, entry.EncodeGuardedCutoff, func(*testing.T, entry.GuardedCutoff) {})
 }
 
+func FuzzExpiry(f *testing.F) {
+	addSeeds(f, "expiry", payloadOf)
+	f.Fuzz(func(t *testing.T, p []byte) {
+		x, err := decode[entry.Expiry](entry.KindExpiry, p)
+		if err != nil {
+			require.ErrorIs(t, err, entry.ErrFormat)
+			return
+		}
+		// Compiled regular expressions cannot be compared, so compare the encodings.
+		encoded := entry.EncodeExpiry(x)
+		again, err := decode[entry.Expiry](entry.KindExpiry, payloadOf(encoded))
+		require.NoError(t, err)
+		require.Equal(t, encoded, entry.EncodeExpiry(again))
+	})
+}
+
 func FuzzForget(f *testing.F) {
 	addSeeds(f, "forget", payloadOf)
 	fuzzKind(f, entry.KindForget, entry.EncodeForget, func(*testing.T, entry.Forget) {})

@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -221,6 +222,12 @@ func TestGoldenOtherKinds(t *testing.T) {
 	require.EqualValues(t, base, goldenKind[entry.LowerCutoff](t, "lower-cutoff", entry.KindLowerCutoff, entry.EncodeLowerCutoff(base)))
 	forget := entry.Forget{Before: base, Job: "shop", Metric: "requests_total"}
 	require.Equal(t, forget, goldenKind[entry.Forget](t, "forget", entry.KindForget, entry.EncodeForget(forget)))
+	policy, err := expiry.Parse([]byte(`rules: [{match: 'up{job!~"a|b"}', retention: 2d}, {match: slo, retention: forever}]`))
+	require.NoError(t, err)
+	policy = policy.WithDefault(time.Hour).At(base)
+	decoded := goldenKind[entry.Expiry](t, "expiry", entry.KindExpiry, entry.EncodeExpiry(entry.Expiry{Policy: policy})).Policy
+	require.Equal(t, policy.Hash(), decoded.Hash())
+	require.Equal(t, []int64{base - 48*60*minute, math.MinInt64, base - 60*minute}, []int64{decoded[0].Cutoff, decoded[1].Cutoff, decoded[2].Cutoff})
 	guarded := entry.GuardedCutoff{To: base, Seen: 300}
 	require.Equal(t, guarded, goldenKind[entry.GuardedCutoff](t, "guarded-cutoff", entry.KindGuardedCutoff,
 		entry.EncodeGuardedCutoff(guarded)))

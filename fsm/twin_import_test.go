@@ -237,6 +237,8 @@ func (m *twinModel) importSample(s int, t int64, v string) {
 		m.events["imported sample lost to another value"]++
 	case t < m.cutoff:
 		m.events["imported sample below the cutoff"]++
+	case m.hasExpired(s, t):
+		m.events["imported sample expired by a rule"]++
 	case !there:
 		if t < m.expiredTo {
 			m.events["imported below a former cutoff"]++

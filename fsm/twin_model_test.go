@@ -25,6 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/internal/families"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -42,6 +43,7 @@ type twinModel struct {
 	ids         map[int]uint64 // The proposer's view of the series IDs, which may include dropped ones.
 	maxT        int64
 	cutoff      int64
+	policy      expiry.Policy
 	expiredTo   int64  // The highest cutoff that was later lowered.
 	forgottenTo int64  // See FSM.forgottenTo.
 	lastImport  uint64 // Log index of the latest import.
@@ -238,6 +240,9 @@ func (m *twinModel) addSample(s int, x storage.Sample, owner string, by pairs.Re
 	switch old, found := m.samples[s][x.T]; {
 	case x.T < m.minValidTime():
 		return TooOld
+	case m.hasExpired(s, x.T) && (x.T <= m.storedTo || m.table[s] != nil && x.T <= m.table[s].lastT):
+		m.events["expired sample written"]++
+		return Accepted
 	case found && stripStart(old) == valueText(x):
 		if old != valueAndStartText(x) {
 			m.events["retry with another start timestamp"]++
@@ -268,6 +273,9 @@ func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replic
 	}
 	m.samples[s][x.T], m.written[[2]int64{int64(s), x.T}] = valueAndStartText(x), true
 	m.history[s][x.T] = append(m.history[s][x.T], sampleVersion{valueAndStartText(x), m.index, math.MaxInt64})
+	if m.hasExpired(s, x.T) {
+		m.remove(s, x.T)
+	}
 	if !ok || x.T > last {
 		m.lastT[s] = x.T
 	}

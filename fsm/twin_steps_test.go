@@ -45,6 +45,8 @@ func (w *twin) step() {
 		w.stepLowerCutoff()
 	case k >= 98 && w.model.settings.MinVersion >= entry.LevelForget:
 		w.stepForget()
+	case k >= 93 && k < 98:
+		w.stepExpiry()
 	case k < 28 && w.previous != nil:
 		w.stepAppend(slices.Clone(w.previous)) // A client retries its previous request.
 	default:

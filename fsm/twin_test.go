@@ -32,8 +32,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// twinLevel is the newest log format level that the model implements. The next one only changes HA
-// deduplication, which TestElectionIsDeterministic covers.
+// twinLevel is the newest log format level that the model implements. The next one changes HA
+// deduplication, which TestElectionIsDeterministic covers. Later kinds of entries have the same effect
+// at any level.
 const twinLevel = entry.LevelFamilies - 1
 
 // TestTwin is a model-based test. It applies the same random log to a simple model and to several
@@ -101,6 +102,10 @@ var rareEvents = []string{
 	"sample deduplicated",
 	"only floats of known series",
 	"cutoff lowered",
+	"sample expired by a rule",
+	"imported sample expired by a rule",
+	"expired sample written",
+	"retention rule relaxed",
 }
 
 // rarestEvents occur in only half to three quarters of the logs with 120 entries. One of them, a

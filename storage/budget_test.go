@@ -168,7 +168,7 @@ func TestLoadOversizedMemtable(t *testing.T) {
 	files, err := snapshot.Persist(t.Context(), src)
 	require.NoError(t, err)
 	require.True(t, files[0].IsMemtable())
-	files[0], err = LinkBlock(t.Context(), src, dst, files[0], []Deletion{{base, base, [][]*labels.Matcher{named("deleted")}}})
+	files[0], err = LinkBlock(t.Context(), src, dst, files[0], []Deletion{{Mint: base, Maxt: base, Selectors: [][]*labels.Matcher{named("deleted")}}})
 	require.NoError(t, err)
 
 	p := smallPolicy()

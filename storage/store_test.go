@@ -77,7 +77,7 @@ func TestDeletedSeriesIsHidden(t *testing.T) {
 
 // midCompaction returns a store with three blocks, stopped in the middle of compact: the output is
 // written but not installed. It also returns the sources and the output.
-func midCompaction(t *testing.T) (*tester, []blockView, *blocks.Block) {
+func midCompaction(t *testing.T) (*tester, []blockView, []*blocks.Block) {
 	x := openManual(t)
 	for i := range int64(3) {
 		x.fill("a", base+i*partition, 3)
@@ -92,7 +92,7 @@ func midCompaction(t *testing.T) (*tester, []blockView, *blocks.Block) {
 		old = append(old, b.viewLocked())
 	}
 	x.mu.Unlock()
-	made, err := x.writeCompacted(old)
+	made, err := x.writeCompacted(old, nil, nil)
 	require.NoError(t, err)
 	for _, h := range old {
 		h.b.Unpin()

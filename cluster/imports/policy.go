@@ -12,19 +12,22 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// reportPolicy adds a warning if the retention policy expires samples of a prepared block. They are
-// imported like all others, but queries do not return them.
-func (j *preparation) reportPolicy(ctx context.Context, name string, p storage.Prepared) error {
-	// The replicated cutoffs follow the newest sample, which this block may be the first to provide.
-	policy := j.fsm.RetentionPolicy().At(min(time.Now().UnixMilli(), max(j.fsm.MaxTime(), p.MaxTime-1)))
+// countExpiredByPolicy counts the samples of a prepared block that the retention policy expires.
+// They are imported like all others, but queries do not return them.
+func (j *preparation) countExpiredByPolicy(ctx context.Context, p storage.Prepared) error {
+	// The replicated cutoffs lag behind, especially in a new cluster.
+	policy := j.fsm.RetentionPolicy().At(time.Now().UnixMilli())
 	if policy.HighestCutoff() <= p.MinTime {
 		return nil
 	}
 	n, err := samplecount.Before(ctx, p.Dir(j.path(j.entry.ID)), policy.Cutoff)
-	if n > 0 {
-		j.report.ExpiredByPolicy += n
-		j.report.Warnings = append(j.report.Warnings, fmt.Sprintf(
-			"block %s: the retention policy removes %d of its %d samples; to keep them, change the policy and import again", name, n, p.Samples))
-	}
+	j.report.ExpiredByPolicy += n
 	return err
+}
+
+func (j *preparation) reportPolicy() {
+	if r := j.report; r.ExpiredByPolicy > 0 {
+		r.Warnings = append(r.Warnings, fmt.Sprintf(
+			"the retention policy removes %d of the %d samples; to keep them, change the policy and import again", r.ExpiredByPolicy, r.Samples))
+	}
 }

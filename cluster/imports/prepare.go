@@ -65,6 +65,7 @@ func (m *Importer) prepareBlocks(
 		return nil, nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))
 	}
 	job.reportDedup()
+	job.reportPolicy()
 	if len(x.Blocks) == 0 {
 		return r, job.installs, os.RemoveAll(m.path(x.ID))
 	}
@@ -147,7 +148,7 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 		return fmt.Errorf("compare block %s with the stored samples: %w", b.ULID, err)
 	}
 	if p.Samples > 0 {
-		if err := j.reportPolicy(ctx, b.ULID, p); err != nil {
+		if err := j.countExpiredByPolicy(ctx, p); err != nil {
 			return fmt.Errorf("count the expired samples of block %s: %w", b.ULID, err)
 		}
 		if err := j.place(ctx, b.ULID, p); err != nil {

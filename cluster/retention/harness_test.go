@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -37,13 +38,17 @@ type fakeCluster struct {
 	start    time.Time // Always midnight.
 	skew     time.Duration
 	votes    votes
+	policies map[string]expiry.Policy // The policies that the leader can fetch, by hash.
 	needed   func() int64
 	leader   *controller
 	registry *prometheus.Registry
 	lost     prometheus.Counter
 }
 
-func simulate(t *testing.T, test func(*fakeCluster)) {
+func simulate(t *testing.T, test func(*fakeCluster)) { simulateAt(t, entry.Level, test) }
+
+// simulateAt is like simulate for a cluster at the given log format level.
+func simulateAt(t *testing.T, level uint32, test func(*fakeCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, "")
 		require.NoError(t, err)
@@ -51,7 +56,9 @@ func simulate(t *testing.T, test func(*fakeCluster)) {
 		c := &fakeCluster{T: t, f: f, entries: map[entry.Kind]int{}, start: time.Now(), registry: prometheus.NewRegistry()}
 		c.lost = registerMetrics(c.registry, f, func() (time.Duration, int64) { return 0, 0 })
 		c.uploadedTo(math.MaxInt64)
-		c.setWindow(0)
+		c.policies = map[string]expiry.Policy{}
+		_, err = c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: level}))
+		require.NoError(t, err)
 		c.elect()
 		test(c)
 	})
@@ -98,7 +105,7 @@ func (c *fakeCluster) ReadIndex(context.Context) (uint64, error) { return c.inde
 // elect replaces the leader with one that knows only the replicated state.
 func (c *fakeCluster) elect() {
 	c.leader = &controller{
-		cluster: c, fsm: c.f, needed: func() int64 { return c.needed() },
+		cluster: c, fsm: c.f, needed: func() int64 { return c.needed() }, fetchPolicy: c.fetchPolicy,
 		logger: slog.New(slog.DiscardHandler), lost: c.lost, lastEntry: time.Now(),
 	}
 	c.leader.beginTerm()

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // expiryMargin excludes the samples that may expire during the comparison.
@@ -28,15 +29,15 @@ const expiryMargin = 5 * time.Minute
 
 // digestOf hashes the samples of the given block directories in a time range, in the same way as
 // the nodes do.
-func digestOf(ctx context.Context, blocks []string, x entry.TimeRange) (digest.Range, error) {
+func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Range, error) {
 	var qs []promstorage.Querier
-	for _, dir := range blocks {
+	for _, dir := range dirs {
 		b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 		if err != nil {
 			return digest.Range{}, err
 		}
 		defer b.Close() // Close waits for the querier, so it must run after q.Close.
-		q, err := tsdb.NewBlockQuerier(b, x.Mint, x.Maxt)
+		q, err := blocks.NewQuerier(b, x.Mint, x.Maxt)
 		if err != nil {
 			return digest.Range{}, err
 		}

@@ -139,7 +139,7 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 			return false, err
 		}
 		open = append(open, b)
-		q, err := tsdb.NewBlockQuerier(b, p.mint, p.maxt)
+		q, err := blocks.NewQuerier(b, p.mint, p.maxt)
 		if err != nil {
 			return false, err
 		}

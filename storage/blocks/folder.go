@@ -133,9 +133,9 @@ func (f *Folder) MakeCompacted(ctx context.Context, from ...Source) (*Block, err
 func (f *Folder) MakeSplit(ctx context.Context, from Source, at []int64) (parts []*Block, _ error) {
 	start := from.MinTime()
 	for _, end := range append(slices.Clip(at), from.MaxTime()) {
-		// The parts do not inherit the compaction sources, or Thanos would take them for duplicates.
 		size := int64(float64(from.Size()) * float64(end-start) / float64(from.MaxTime()-from.MinTime()))
-		b, err := f.Make(ctx, tsdb.BlockMeta{MinTime: start, MaxTime: end}, from.Files.Pos, size, from)
+		// The parts do not inherit the compaction sources, or Thanos would take them for duplicates.
+		b, err := f.Make(ctx, tsdb.BlockMeta{MinTime: start, MaxTime: end}, from.Files.Pos, size, within{from, start, end - 1})
 		if err != nil {
 			for _, b := range parts {
 				b.Unpin()

@@ -22,6 +22,7 @@
 //   - TestHistory simulates days with a local retention of hours and a failing object storage. It
 //     checks every query result against a model, even after all disks were rolled back by days.
 //   - TestOwnership adds other writers to the bucket, and misconfigured nodes.
+//   - TestRetentionPolicy changes the policy files of some nodes during faults and quorum losses.
 //   - The TestBucket tests are fixed scenarios for lost objects, expiry and the grace period.
 //
 // # Invariants

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/testkit/simdisk"
 )
 
@@ -39,6 +40,8 @@ type machine struct {
 	clockSkew    atomic.Int64 // clock skew, in nanoseconds
 	writeLatency atomic.Int64 // extra latency of a write to the Raft log, in nanoseconds
 	diskFull     atomic.Bool  // whether the disk is full
+
+	policy atomic.Pointer[expiry.Policy] // retention policy file; nil if the node has none
 
 	running atomic.Pointer[process] // nil while the node is down
 }

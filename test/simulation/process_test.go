@@ -35,6 +35,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
@@ -99,7 +100,7 @@ func (p *process) start(logger *slog.Logger) error {
 	env.Shutdown.DeferFunc(p.drainUsers)
 	repl, err := node.StartReplication(env, state, node.ReplicationOptions{
 		Cluster: p.clusterConfig(), DigestInterval: 5 * time.Minute, HasBucket: p.bucket != nil,
-		IslandAfter: islandAfter, IslandChanged: func(string) {},
+		IslandAfter: islandAfter, IslandChanged: func(string) {}, RetentionPolicy: p.retentionPolicy,
 	})
 	if err != nil {
 		return err
@@ -145,11 +146,11 @@ func (p *process) clusterConfig() cluster.Config {
 		Settings: func() entry.Settings {
 			s := entry.Settings{ExternalLabels: p.externalLabels()}
 			if p.bucket != nil {
-				s.Bucket, s.BucketRetention = true, p.bucketRetention
+				s.Bucket, s.BucketRetention = true, p.retentionPolicy().Extend(p.bucketRetention)
 			}
 			return s
 		},
-		Retention: func() cluster.Retention { return cluster.Retention{Time: p.retention} },
+		Retention: p.retentionVote,
 		Hooks: cluster.Hooks{
 			Network: p.host, LogFiles: m.disk, CommitTimeout: 100 * time.Millisecond,
 			BeforeWrite: func() { time.Sleep(500*time.Microsecond + time.Duration(m.writeLatency.Load())) },
@@ -161,6 +162,24 @@ func (p *process) clusterConfig() cluster.Config {
 			},
 		},
 	}
+}
+
+func (p *process) retentionPolicy() expiry.Policy {
+	if policy := p.m.policy.Load(); policy != nil {
+		return *policy
+	}
+	return nil
+}
+
+// retentionVote combines the retention time with the policy file, as package server does.
+func (p *process) retentionVote() cluster.Retention {
+	vote := cluster.Retention{Time: p.retention}
+	if policy := p.m.policy.Load(); policy != nil {
+		if vote.Policy = expiry.Name(policy.Hash()); p.bucket == nil {
+			vote.Time = policy.Extend(vote.Time)
+		}
+	}
+	return vote
 }
 
 // startMonitoring starts scraping, rules and island mode on the simulated network.

@@ -244,3 +244,10 @@ export interface Cluster {
   senders?: Sender[];
   nodes: ClusterNode[];
 }
+
+export interface RetentionStatus {
+  policy: string;
+  node_policy: string;
+  /** The last rule has an empty selector, and applies to all other series. */
+  rules: { match: string; retention: string; cutoff?: number }[];
+}

@@ -57,7 +57,7 @@ func TestMissing(t *testing.T) {
 		require.NoError(t, err)
 		q, err := tsdb.NewBlockChunkQuerier(b, math.MinInt64, math.MaxInt64)
 		require.NoError(t, err)
-		missing, err := Missing(t.Context(), dir, math.MinInt64, math.MaxInt64, q)
+		missing, err := Missing(t.Context(), dir, math.MinInt64, math.MaxInt64, q, func(labels.Labels) int64 { return math.MinInt64 })
 		require.NoError(t, err)
 		require.Equal(t, c.want, missing, name)
 		require.NoError(t, q.Close())

@@ -11,6 +11,7 @@ import { href } from '../router';
 import type { Block, Cluster, Count, TSDBStatus } from '../types';
 import { LongTermStorage } from './long-term-storage';
 import { Memory } from './memory';
+import { Retention } from './retention';
 
 export default function StoragePage() {
   const [limit, setLimit] = useState(10);
@@ -50,6 +51,7 @@ export default function StoragePage() {
           </dl>
           {cluster && <Memory nodes={cluster.nodes} />}
           {cluster && <LongTermStorage nodes={cluster.nodes} />}
+          <Retention />
           <div class="grid">
             <Top
               title="Series count by metric name"
