@@ -15,6 +15,10 @@ import (
 // low for the entry b. The error names the members that must be upgraded.
 func (n *Node) CheckFormatLevel(b []byte) error { return n.levels.check(b) }
 
+// RequireFormatLevel is like CheckFormatLevel, for a feature that needs the given level although it
+// has no entry kind of its own.
+func (n *Node) RequireFormatLevel(level uint32) error { return n.levels.require(level) }
+
 // formatLevels lets members of different versions work together, by keeping entries out of the log
 // that the oldest member cannot decode.
 //
@@ -44,8 +48,11 @@ func (l *formatLevels) common() uint32 {
 }
 
 // check implements Node.CheckFormatLevel.
-func (l *formatLevels) check(data []byte) error {
-	need, have := entry.KindOf(data).Level(), max(l.fsm.Settings().MinVersion, 1)
+func (l *formatLevels) check(data []byte) error { return l.require(entry.KindOf(data).Level()) }
+
+// require implements Node.RequireFormatLevel.
+func (l *formatLevels) require(need uint32) error {
+	have := max(l.fsm.Settings().MinVersion, 1)
 	if need <= have {
 		return nil
 	}

@@ -5,6 +5,8 @@ package fsm
 
 import (
 	"maps"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/deucaliondb/deucalion/internal/kv"
@@ -18,11 +20,45 @@ func (f *FSM) Value(key string) []byte { return f.values.Value(key) }
 // must not modify the values.
 func (f *FSM) Values(prefix string) map[string][]byte { return f.values.Values(prefix) }
 
+// Changed implements kv.Watcher.
+func (f *FSM) Changed(prefix string) <-chan struct{} { return f.values.changed(prefix) }
+
 // kvTable is this node's copy of the replicated key-value store. Package kv declares its keys. Any
 // goroutine may read it, but only the apply goroutine writes it.
 type kvTable struct {
-	mu    sync.RWMutex
-	byKey kv.Snapshot
+	mu      sync.RWMutex
+	byKey   kv.Snapshot
+	watches []kvWatch // At most one for each prefix.
+}
+
+// kvWatch holds a channel to close at the next change of a key with the prefix.
+type kvWatch struct {
+	prefix string
+	done   chan struct{}
+}
+
+func (t *kvTable) changed(prefix string) <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, w := range t.watches {
+		if w.prefix == prefix {
+			return w.done
+		}
+	}
+	w := kvWatch{prefix, make(chan struct{})}
+	t.watches = append(t.watches, w)
+	return w.done
+}
+
+// notifyLocked ends the watches that cover key.
+func (t *kvTable) notifyLocked(key string) {
+	t.watches = slices.DeleteFunc(t.watches, func(w kvWatch) bool {
+		covered := strings.HasPrefix(key, w.prefix)
+		if covered {
+			close(w.done)
+		}
+		return covered
+	})
 }
 
 // Value implements kv.Reader.
@@ -52,6 +88,7 @@ func (t *kvTable) put(changes map[string][]byte) {
 		} else {
 			t.byKey[key] = v
 		}
+		t.notifyLocked(key)
 	}
 }
 
@@ -78,4 +115,8 @@ func (t *kvTable) reset(all map[string][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.byKey = all
+	for _, w := range t.watches {
+		close(w.done)
+	}
+	t.watches = nil
 }

@@ -35,6 +35,13 @@ type Reader interface {
 	Values(prefix string) map[string][]byte
 }
 
+// Watcher signals changes of the local node's state. It is implemented by *fsm.FSM.
+type Watcher interface {
+	// Changed returns a channel that is closed when a key with the given prefix may have changed.
+	// Call it before reading the keys, so that no change is missed.
+	Changed(prefix string) <-chan struct{}
+}
+
 // Unfenced is the term of a write that is valid under any leader.
 const Unfenced uint64 = 0
 

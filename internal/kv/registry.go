@@ -70,6 +70,10 @@ var (
 	IslandRecord = newJSONKey("island/record")
 )
 
+// StoredRuleGroups holds the groups of the rules API (rulegroups.Group). The ID is the namespace, a
+// zero byte and the group's name. It is outside Rules, so that a loss of quorum cannot undo a change.
+var StoredRuleGroups = newJSONMap("stored-rules/")
+
 // Keys owned by history/catalog, and written by history/ship.
 var (
 	// HistoryBlocks lists the blocks in the bucket that are queried (catalog.Encode). While it

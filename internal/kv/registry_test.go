@@ -26,7 +26,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryState} {
 		BindJSON[map[string]int](k).Set(&c, object)
 	}
-	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations} {
+	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations, StoredRuleGroups} {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
 	LastImport.Set(&c, 300)
@@ -67,6 +67,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"series/forgotten":                []byte("1700000000000"),
 		"ship/barrier":                    nil,
 		"ship/until":                      []byte("2000"),
+		"stored-rules/id":                 asJSON,
 	}, got)
 	require.Len(t, got, len(registered), "every registered handle must be pinned here")
 	require.Equal(t, "history/", History.Prefix())

@@ -28,7 +28,7 @@ var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
 		"internal/access internal/attribute internal/drift internal/kv internal/prompatch",
-		"internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/stream internal/query/syntax",
+		"internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/stream internal/query/syntax internal/rulegroups",
 		"internal/query/split",
 		"internal/fitness internal/query/admission",
 	}},
@@ -65,6 +65,7 @@ var tiers = []tier{
 		"history/ship",
 		"history/backup",
 	}},
+	{4, []string{"internal/rulestore"}},
 	{5, []string{"api/adminpb api/federate api/internal/* api/remotewrite api/storepb", "api"}},
 	// internal/node is outside server/ because the simulation imports it.
 	{6, []string{"internal/node server/internal/*", "server"}},

@@ -1,0 +1,116 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package rulegroups defines the rule groups that the rules API stores in the replicated state:
+// their encodings, their validation and their limits.
+//
+// Package rulestore changes the stored groups, and monitor/ruler evaluates them.
+package rulegroups
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/rulefmt"
+
+	"github.com/deucaliondb/deucalion/internal/kv"
+)
+
+// Stored holds the groups in the replicated key-value store, by ID.Key.
+var Stored = kv.BindJSONMap[Group](kv.StoredRuleGroups)
+
+// ID identifies a group. The namespace takes the place of the name of a rule file.
+type ID struct {
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+}
+
+// Key returns the group's ID in Stored. Keys sort in the same order as Compare.
+func (id ID) Key() string { return id.Namespace + "\x00" + id.Name }
+
+// ParseKey is the inverse of ID.Key.
+func ParseKey(key string) ID {
+	namespace, name, _ := strings.Cut(key, "\x00")
+	return ID{namespace, name}
+}
+
+// Compare orders IDs by namespace and name.
+func (id ID) Compare(other ID) int {
+	return cmp.Or(cmp.Compare(id.Namespace, other.Namespace), cmp.Compare(id.Name, other.Name))
+}
+
+// String names the group for messages.
+func (id ID) String() string { return fmt.Sprintf("group %q in namespace %q", id.Name, id.Namespace) }
+
+// Group is a rule group. Its JSON encoding is part of the log, snapshot and backup formats.
+//
+// Unlike a group in a rule file, it has no labels of its own, because Grafana rejects a listing
+// with a field that it does not know. Parsing copies a group's labels to each of its rules, which
+// has the same effect.
+type Group struct {
+	ID
+	Interval    model.Duration  `json:"interval,omitempty"`
+	QueryOffset *model.Duration `json:"query_offset,omitempty"` // Nil selects the global default.
+	Limit       int             `json:"limit,omitempty"`
+	Rules       []Rule          `json:"rules"`
+
+	lines lines
+}
+
+// Rule is a recording or alerting rule.
+type Rule struct {
+	Record        string            `json:"record,omitempty"`
+	Alert         string            `json:"alert,omitempty"`
+	Expr          string            `json:"expr"`
+	For           model.Duration    `json:"for,omitempty"`
+	KeepFiringFor model.Duration    `json:"keep_firing_for,omitempty"`
+	Labels        map[string]string `json:"labels,omitempty"`
+	Annotations   map[string]string `json:"annotations,omitempty"`
+
+	lines lines
+}
+
+// Equal reports whether two groups have the same ID and definition.
+func (g Group) Equal(other Group) bool { return bytes.Equal(g.encode(), other.encode()) }
+
+// encode returns the stored form of g.
+func (g Group) encode() []byte {
+	b, _ := json.Marshal(g) // No field can fail to encode.
+	return b
+}
+
+// Prometheus returns the group in the form that Prometheus's rule manager loads.
+func (g Group) Prometheus() rulefmt.RuleGroup {
+	out := rulefmt.RuleGroup{Name: g.Name, Interval: g.Interval, QueryOffset: g.QueryOffset, Limit: g.Limit}
+	for _, r := range g.Rules {
+		out.Rules = append(out.Rules, r.prometheus())
+	}
+	return out
+}
+
+func (r Rule) prometheus() rulefmt.Rule {
+	return rulefmt.Rule{
+		Record: r.Record, Alert: r.Alert, Expr: r.Expr, For: r.For, KeepFiringFor: r.KeepFiringFor,
+		Labels: r.Labels, Annotations: r.Annotations,
+	}
+}
+
+// List returns the stored groups of a namespace, sorted by ID. An empty namespace selects all.
+func List(r kv.Reader, namespace string) ([]Group, error) {
+	prefix := Stored.Prefix()
+	if namespace != "" {
+		prefix += ID{Namespace: namespace}.Key()
+	}
+	groups := []Group{}
+	for _, item := range Stored.List(kv.Snapshot(r.Values(prefix))) {
+		if item.Err != nil {
+			return nil, item.Err
+		}
+		groups = append(groups, item.Value)
+	}
+	return groups, nil
+}

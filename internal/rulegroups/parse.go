@@ -1,0 +1,140 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package rulegroups
+
+import (
+	"errors"
+	"maps"
+
+	"github.com/prometheus/common/model"
+	"go.yaml.in/yaml/v3"
+)
+
+// Parse parses the YAML or JSON of a single group. The caller must validate the result.
+func Parse(namespace string, text []byte) (Group, error) {
+	root, err := parseDocument(text, MaxGroupBytes)
+	if err != nil {
+		return Group{}, err
+	}
+	if root == nil {
+		return Group{}, errors.New("expected a rule group, but there is no content")
+	}
+	return parseGroup(namespace, root)
+}
+
+// ParseFile parses a rule file of Prometheus. As in mimirtool, the file may have the additional
+// field "namespace", which replaces the given one. The caller must validate the groups.
+func ParseFile(defaultNamespace string, text []byte) (namespace string, groups []Group, err error) {
+	namespace = defaultNamespace
+	root, err := parseDocument(text, MaxTotalBytes)
+	if root == nil {
+		return namespace, nil, err
+	}
+	var nodes []yaml.Node
+	m := newMapping(root, "a rule file")
+	m.field("namespace", "a string", &namespace)
+	m.field("groups", "a list of groups", &nodes)
+	if err := m.finish(); err != nil {
+		return "", nil, err
+	}
+	seen := map[string]bool{}
+	for i := range nodes {
+		g, err := parseGroup(namespace, &nodes[i])
+		if err != nil {
+			return "", nil, err
+		}
+		if seen[g.Name] {
+			return "", nil, g.lines.errorf("name", "the file has a second group named %q", g.Name)
+		}
+		seen[g.Name], groups = true, append(groups, g)
+	}
+	return namespace, groups, nil
+}
+
+const (
+	wantDuration = "a duration such as 5m"
+	wantLabels   = "a mapping of distinct names to strings"
+)
+
+func parseGroup(namespace string, node *yaml.Node) (Group, error) {
+	var (
+		rules  []yaml.Node
+		labels map[string]string
+	)
+	m := newMapping(node, "a rule group")
+	g := Group{ID: ID{Namespace: namespace}, lines: m.lines}
+	if _, ok := m.values["groups"]; ok {
+		return Group{}, m.lines.errorf("groups", `expected a single group without "groups:"; use "deucalion rules sync" for rule files`)
+	}
+	m.field("name", "a string", &g.Name)
+	m.field("interval", wantDuration, &g.Interval)
+	m.field("query_offset", wantDuration, &g.QueryOffset)
+	m.field("limit", "an integer", &g.Limit)
+	m.field("labels", wantLabels, &labels)
+	m.field("rules", "a list of rules", &rules)
+	if err := errors.Join(rejectMimirFields(m), m.finish()); err != nil {
+		return Group{}, err
+	}
+	labelBytes := 0
+	for name, value := range labels {
+		labelBytes += len(name) + len(value) + 1
+	}
+	if labelBytes*len(rules) > MaxGroupBytes {
+		return Group{}, m.lines.errorf("labels", "with these labels on each rule, the group exceeds the limit of %d bytes", MaxGroupBytes)
+	}
+	for i := range rules {
+		r, err := parseRule(&rules[i], labels)
+		if err != nil {
+			return Group{}, err
+		}
+		g.Rules = append(g.Rules, r)
+	}
+	return g, nil
+}
+
+// rejectMimirFields fails if a group uses a feature that only Mimir has. Clients may send the zero
+// values, which select no feature.
+func rejectMimirFields(m *mapping) error {
+	var (
+		tenants, remoteWrite []yaml.Node
+		delay                model.Duration
+		align                bool
+	)
+	m.decode("source_tenants", "a list", &tenants)
+	m.decode("remote_write", "a list", &remoteWrite)
+	m.decode("evaluation_delay", wantDuration, &delay)
+	m.decode("align_evaluation_time_on_interval", "true or false", &align)
+	unsupported := func(field, remedy string) error {
+		return m.lines.errorf(field, "%s is not supported; %s", field, remedy)
+	}
+	switch {
+	case len(tenants) > 0:
+		return unsupported("source_tenants", "there are no tenants, so remove it")
+	case len(remoteWrite) > 0:
+		return unsupported("remote_write", "set it in the configuration file instead")
+	case delay != 0:
+		return unsupported("evaluation_delay", "use query_offset instead")
+	case align:
+		return unsupported("align_evaluation_time_on_interval", "remove it")
+	}
+	return nil
+}
+
+func parseRule(node *yaml.Node, groupLabels map[string]string) (Rule, error) {
+	m := newMapping(node, "a rule")
+	r := Rule{lines: m.lines}
+	m.field("record", "a string", &r.Record)
+	m.field("alert", "a string", &r.Alert)
+	m.field("expr", "a string", &r.Expr)
+	m.field("for", wantDuration, &r.For)
+	m.field("keep_firing_for", wantDuration, &r.KeepFiringFor)
+	m.field("labels", wantLabels, &r.Labels)
+	m.field("annotations", wantLabels, &r.Annotations)
+	if len(groupLabels) > 0 {
+		own := r.Labels
+		r.Labels = maps.Clone(groupLabels)
+		maps.Copy(r.Labels, own)
+	}
+	return r, m.finish()
+}
