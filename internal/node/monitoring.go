@@ -48,7 +48,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 		migration.AwaitNewest(ctx)
 	})
 	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Island.ForRules(), quarantine
-	o.Peers, o.Logger, o.Registerer = r.Cluster, env.Logger, env.Registerer
+	o.Peers, o.Watcher, o.Logger, o.Registerer = r.Cluster, r.FSM, env.Logger, env.Registerer
 	rules, err := ruler.New(o)
 	if err != nil {
 		return nil, fmt.Errorf("start rules: %w", err)

@@ -26,7 +26,7 @@ func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 		group, _ := origin["ruleGroup"].(map[string]string)
 		app := t.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(rules.GroupKey(group["file"], group["name"]))})
 		if !t.hasMajorityRules() {
-			return discardingAppender{app} // cleanUp writes the markers once the majority agrees.
+			return discardingAppender{app} // cleanUp writes the markers when it is safe.
 		}
 		return app
 	}
@@ -35,7 +35,7 @@ func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	group, state := e.state.group, t.ruler.opts.State
 	key := groupKey(group)
 	var changes kv.Changes
-	groupPositions.Set(&changes, key, position{e.slot, group.Interval()})
+	groupPositions.Set(&changes, key, position{Slot: e.slot, Interval: group.Interval(), Stored: e.state.stored.Load()})
 	for _, rule := range n.rules {
 		old, _, _ := storedAlerts.Get(state, rule.alertsID)
 		storedAlerts.Set(&changes, rule.alertsID, encodeAlerts(rule.AlertingRule, old))

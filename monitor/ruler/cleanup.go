@@ -5,6 +5,7 @@ package ruler
 
 import (
 	"context"
+	"maps"
 	"math"
 	"time"
 
@@ -36,13 +37,17 @@ func (t *term) runCleanup(ctx context.Context) {
 // As in Prometheus, the series of a removed group are marked stale after two intervals, which gives
 // a renamed group time to take them over.
 func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now time.Time) error {
-	if !t.hasMajorityRules() {
-		return nil
+	majority, positions := t.hasMajorityRules(), t.positions()
+	if !majority { // Rules that this node lacks may be in the rule files of the other nodes.
+		maps.DeleteFunc(positions, func(_ string, p position) bool { return !p.Stored })
+		if len(positions) == 0 {
+			return nil
+		}
 	}
 	groups, alerts := t.stateIDs()
 	var changes kv.Changes
 	deletedGroups := map[string]bool{}
-	for key, p := range t.positions() {
+	for key, p := range positions {
 		if groups[key] {
 			delete(removedAt, key)
 			continue
@@ -60,15 +65,23 @@ func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now 
 		deletedGroups[key] = true
 	}
 	for _, id := range storedAlerts.IDs(t.ruler.opts.State) {
-		if group, _ := splitAlertsID(id); deletedGroups[group] || groups[group] && !alerts[id] {
+		group, _ := splitAlertsID(id)
+		if deletedGroups[group] || groups[group] && !alerts[id] && (majority || positions[group].Stored) {
 			storedAlerts.Delete(&changes, id)
 		}
 	}
-	return t.put(ctx, changes)
+	if err := t.put(ctx, changes); err != nil {
+		return err
+	}
+	// A group of the same name may be created and deleted again.
+	maps.DeleteFunc(removedAt, func(key string, _ time.Time) bool { return deletedGroups[key] })
+	return nil
 }
 
 // stateIDs returns the keys of the term's groups and the alertsIDs of their rules.
 func (t *term) stateIDs() (groups, alerts map[string]bool) {
+	t.updating <- struct{}{}
+	defer func() { <-t.updating }()
 	groups, alerts = map[string]bool{}, map[string]bool{}
 	for _, g := range t.rules.RuleGroups() {
 		groups[groupKey(g)] = true

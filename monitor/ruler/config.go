@@ -58,9 +58,10 @@ func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *sl
 	return out, nil
 }
 
-// Load implements rules.GroupLoader. It returns the file's contents as of the last reload.
+// Load implements rules.GroupLoader. It returns the file's contents as of the last reload, and the
+// stored groups whose namespace has that name.
 func (t *term) Load(file string, _ bool, _ model.ValidationScheme) (*rulefmt.RuleGroups, []error) {
-	if g := t.config.Load().groups[file]; g != nil {
+	if g := t.sources.Load().groups[file]; g != nil {
 		return g, nil
 	}
 	return nil, []error{fmt.Errorf("rule file %q is not part of the configuration", file)}

@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -26,6 +27,10 @@ import (
 // groupState is the state of a rule group within a term. It survives reloads, which replace the
 // rules.Group.
 type groupState struct {
+	// stored is set for a group from the replicated state. All nodes agree on such a group, so
+	// deleting its series and alerts needs no majority for the rule files.
+	stored atomic.Bool
+
 	mu     sync.Mutex // Held during evaluation. Protects the fields below.
 	last   time.Time  // Slot of the latest evaluation, by this or an earlier leader.
 	behind bool       // Whether slots after last were missed and need to be evaluated.
@@ -45,10 +50,11 @@ type alertingRule struct {
 }
 
 // stateOf returns the state of g, creating it if necessary.
-func (t *term) stateOf(g *rules.Group) *groupState {
+func (t *term) stateOf(g *rules.Group) *groupState { return t.stateOfKey(groupKey(g)) }
+
+func (t *term) stateOfKey(key string) *groupState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	key := groupKey(g)
 	if t.groups[key] == nil {
 		t.groups[key] = &groupState{}
 	}
@@ -183,7 +189,7 @@ func committed(err error) bool {
 func (t *term) finish(ctx context.Context, g *rules.Group, slot time.Time, unknown map[string]bool) error {
 	at := timestamp.FromTime(slot.Add(-g.QueryOffset()))
 	owned := t.ruler.opts.State.Owned(ownerName(groupKey(g)), at)
-	if len(owned) > 0 && !t.hasMajorityRules() {
+	if len(owned) > 0 && !t.stateOf(g).stored.Load() && !t.hasMajorityRules() {
 		// The other series may belong to rules that only this node lacks.
 		evaluated := map[string]bool{}
 		for _, rule := range g.Rules() {

@@ -70,35 +70,14 @@ func (r *Ruler) applyToTerm(t *term, cfg *loadedConfig) error {
 	case !t.hasForeignAlerts():
 		return t.apply(cfg)
 	}
-	// followMajority applies the rules.
+	// applyDeferred applies the rules.
 	deferred := *cfg
 	deferred.ruleSet = running
 	return t.apply(&deferred)
 }
 
-// followMajority applies the rules that applyToTerm has deferred, once they no longer have to wait.
-// It returns when ctx is done, or when the term must be restarted to apply them.
-func (r *Ruler) followMajority(ctx context.Context, t *term) {
-	if r.opts.Peers == nil || t.islandMode {
-		<-ctx.Done()
-		return
-	}
-	tick := time.NewTicker(voteWait) // The voters can change, and reports can become stale.
-	defer tick.Stop()
-	for {
-		changed := r.opts.Peers.MembersChanged()
-		if restart := r.applyDeferred(t); restart {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-tick.C:
-		}
-	}
-}
-
+// applyDeferred applies the rules that applyToTerm has deferred, once they no longer have to wait.
+// It reports whether the term must be restarted to apply them.
 func (r *Ruler) applyDeferred(t *term) (restart bool) {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()

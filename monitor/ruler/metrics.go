@@ -11,11 +11,13 @@ import (
 )
 
 type rulerMetrics struct {
-	unconfirmed prometheus.Counter
-	late        prometheus.Counter
-	restored    prometheus.Counter
-	failures    prometheus.Counter
-	relayed     *prometheus.CounterVec
+	unconfirmed  prometheus.Counter
+	late         prometheus.Counter
+	restored     prometheus.Counter
+	failures     prometheus.Counter
+	stored       prometheus.Gauge
+	storedFailed prometheus.Gauge
+	relayed      *prometheus.CounterVec
 	// term collects the metrics of the current term's rule manager and notifier. Followers do not
 	// export them, because a metric such as the time of the last evaluation would look stuck.
 	term *libmetrics.Collector
@@ -45,6 +47,14 @@ func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMet
 	relayed.WithLabelValues("failure")
 	return &rulerMetrics{
 		term: term, relayed: relayed,
+		stored: f.NewGauge(prometheus.GaugeOpts{
+			Name: "deucalion_rules_stored_groups",
+			Help: "Number of rule groups that the rules API has stored in the cluster.",
+		}),
+		storedFailed: f.NewGauge(prometheus.GaugeOpts{
+			Name: "deucalion_rules_stored_groups_failed",
+			Help: "Number of stored rule groups that this node cannot load, and does not evaluate while it is the leader.",
+		}),
 		unconfirmed: counter("deucalion_rules_unconfirmed_evaluations_total",
 			"Total number of rule group evaluations that were skipped because no quorum confirmed this node's leadership."),
 		late: counter("deucalion_rules_late_evaluations_total",

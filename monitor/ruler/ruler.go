@@ -10,6 +10,8 @@
 //
 // A fault of the leader alone does not stop alerting: the leader sends alerts through other nodes
 // if it has to (relay.go), and compares its rules with theirs (majority.go).
+//
+// Groups come from the rule files and from the replicated state (stored.go).
 package ruler
 
 import (
@@ -34,6 +36,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 const (
@@ -59,6 +62,9 @@ type Options struct {
 	State      State
 	Source     storage.Queryable
 	Engine     promql.QueryEngine
+	// Watcher signals changes of the rule groups that are stored in State. Optional: without it,
+	// they take effect with the next reload or term.
+	Watcher kv.Watcher
 	// Suspects quarantines rules that may have crashed other nodes. Optional.
 	Suspects *suspects.Quarantine
 	// Parser must be the parser that Engine uses.
@@ -96,6 +102,8 @@ type Ruler struct {
 	discovery    *alertmanagerDiscovery
 	votes        ruleVotes
 	relabelVotes ruleVotes // For alert_relabel_configs.
+	stored       *storedLoader
+	watching     sync.WaitGroup // Tracks watchStored.
 
 	applyMu sync.Mutex    // Held while a configuration is applied. Protects config.
 	config  *loadedConfig // Nil before the first ApplyConfig.
@@ -116,6 +124,7 @@ func New(o Options) (*Ruler, error) {
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
 	r.metrics = newRulerMetrics(o.Registerer, func() bool { return r.current.Load() != nil })
+	r.stored = &storedLoader{state: o.State, parser: o.Parser, logger: r.logger, metrics: r.metrics}
 	var err error
 	if r.discovery, err = startAlertmanagerDiscovery(o); err != nil {
 		return nil, err
@@ -123,6 +132,7 @@ func New(o Options) (*Ruler, error) {
 	if o.Peers != nil {
 		r.joinPeers(o.Peers)
 	}
+	r.watching.Go(r.watchStored)
 	o.Cluster.WhileLeading(r.lead)
 	return r, nil
 }
@@ -157,6 +167,7 @@ func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 		close(r.configured)
 	}
 	r.config = loaded
+	r.stored.setConfig(loaded)
 	r.votes.setOwnHash(loaded.hash)
 	r.relabelVotes.setOwnHash(hashAlertRelabeling(c.AlertingConfig))
 	return nil
@@ -180,14 +191,48 @@ func (r *Ruler) lead(ctx context.Context) {
 		if r.awaitMajority(evaluating); evaluating.Err() != nil {
 			return
 		}
+		storedChanged := r.storedChanged() // Before the term reads the groups.
 		t := r.startTerm(ctx)
 		if t == nil {
 			cluster.Sleep(evaluating, startRetryDelay)
 			continue
 		}
-		r.followMajority(evaluating, t)
+		r.followChanges(evaluating, t, storedChanged)
 		r.current.Store(nil)
 		t.stop()
+	}
+}
+
+// followChanges keeps the groups of t up to date: it applies changes of the stored groups, and the
+// rule files that applyToTerm has deferred. It returns when ctx is done, or when the term must be
+// restarted.
+func (r *Ruler) followChanges(ctx context.Context, t *term, storedChanged <-chan struct{}) {
+	var recount <-chan time.Time
+	if r.opts.Peers != nil && !t.islandMode {
+		recount = time.Tick(voteWait) // The voters can change, and reports can become stale.
+	}
+	for {
+		var membersChanged <-chan struct{}
+		if recount != nil {
+			membersChanged = r.opts.Peers.MembersChanged()
+			if restart := r.applyDeferred(t); restart {
+				return
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-membersChanged:
+		case <-recount:
+		case <-storedChanged:
+			storedChanged = r.storedChanged()
+			start := time.Now()
+			if restart := r.applyStored(t); restart {
+				return
+			}
+			// An update parses all rules, so a series of changes could otherwise occupy a CPU.
+			cluster.Sleep(ctx, min(time.Since(start), maxUpdatePause))
+		}
 	}
 }
 
@@ -230,6 +275,7 @@ func (r *Ruler) Stop(ctx context.Context) {
 	defer r.termMu.Unlock()
 	r.discovery.cancel()
 	r.discovery.wg.Wait()
+	r.watching.Wait()
 }
 
 // Evaluates returns nil if this node evaluates rules and a quorum confirms its leadership after the

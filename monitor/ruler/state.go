@@ -46,6 +46,7 @@ func groupKey(g *rules.Group) string { return rules.GroupKey(g.File(), g.Name())
 type position struct {
 	Slot     time.Time     `json:"slot"` // Slot of the latest evaluation that has started.
 	Interval time.Duration `json:"interval"`
+	Stored   bool          `json:"stored,omitempty"` // See groupState.stored.
 }
 
 // alertsID returns the ID under which the alerts of a rule are stored in storedAlerts.

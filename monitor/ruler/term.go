@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,10 @@ type term struct {
 	running    sync.WaitGroup
 	catchUps   sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
 	config     atomic.Pointer[loadedConfig]
+	sources    atomic.Pointer[sources] // The groups of the latest update.
+	// updating has an element during an update. It is a channel for the same reason as
+	// termNotifier.mu: an update waits for the evaluations of the groups that it replaces.
+	updating chan struct{}
 
 	mu     sync.Mutex             // Protects groups.
 	groups map[string]*groupState // By group key.
@@ -59,7 +64,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	t := &term{
 		ruler: r, ctx: ctx, islandMode: withoutQuorum(ctx), logger: r.logger,
 		groups: map[string]*groupState{}, metrics: prometheus.NewRegistry(), began: time.Now(),
-		engine: rules.EngineQueryFunc(r.opts.Engine, r.opts.Source),
+		engine: rules.EngineQueryFunc(r.opts.Engine, r.opts.Source), updating: make(chan struct{}, 1),
 	}
 	t.config.Store(cfg)
 	var err error
@@ -68,7 +73,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	}
 	t.rules = t.newManager(cfg)
 	r.metrics.term.Add(t.metrics)
-	if err := t.start(cfg); err != nil {
+	if err := t.start(); err != nil {
 		t.stop()
 		return nil, err
 	}
@@ -100,7 +105,7 @@ func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 }
 
 // start starts the groups from where the previous leader stopped.
-func (t *term) start(cfg *loadedConfig) error {
+func (t *term) start() error {
 	var background context.Context
 	background, t.cancel = context.WithCancel(t.ctx)
 	// Also on error, because only running groups can be stopped.
@@ -108,10 +113,10 @@ func (t *term) start(cfg *loadedConfig) error {
 	// Start with an empty update. Prometheus treats the groups of the first update as after a
 	// restart: it restores their alerts from storage, which loses most of their state and records
 	// nothing for two intervals.
-	if err := t.update(nil); err != nil {
+	if err := t.updateManager(nil); err != nil {
 		return err
 	}
-	if err := t.update(cfg.files); err != nil {
+	if err := t.update(); err != nil {
 		return err
 	}
 	t.resume(t.began)
@@ -131,15 +136,38 @@ func (t *term) apply(cfg *loadedConfig) error {
 	}
 	t.catchUps.Wait() // The update copies the state of the groups, which must not be evaluating.
 	old := t.config.Swap(cfg)
-	if err := t.update(cfg.files); err != nil {
+	if err := t.update(); err != nil {
 		t.config.Store(old)
 		return errors.Join(err, t.notifier.applyConfig(old.conf))
 	}
 	return nil
 }
 
-// update makes the rule manager run the groups in files.
-func (t *term) update(files []string) error {
+// update makes the rule manager run the groups of the term's configuration and the current stored
+// groups. Groups that have not changed keep running.
+func (t *term) update() error {
+	t.updating <- struct{}{}
+	defer func() { <-t.updating }()
+	next := t.ruler.stored.load(t.config.Load())
+	for key, stored := range next.isStored {
+		t.stateOfKey(key).stored.Store(stored)
+	}
+	old := t.sources.Swap(next)
+	if err := t.updateManager(next.files()); err != nil {
+		t.sources.Store(old)
+		return err
+	}
+	// Clients can create and delete any number of groups within one term.
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.groups, func(key string, s *groupState) bool {
+		_, exists := next.isStored[key]
+		return !exists && s.stored.Load()
+	})
+	return nil
+}
+
+func (t *term) updateManager(files []string) error {
 	cfg := t.config.Load()
 	return t.rules.Update(cfg.interval, files, cfg.conf.GlobalConfig.ExternalLabels, cfg.externalURL.String(), t.evaluate)
 }

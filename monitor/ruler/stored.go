@@ -1,0 +1,211 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/rulefmt"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/rules"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
+)
+
+// This file loads the groups that the rules API has stored in the replicated state. They are the
+// same on all nodes, so they are no part of the hashes that the nodes compare.
+
+// maxUpdatePause limits the pause between two updates of the stored groups.
+const maxUpdatePause = time.Second
+
+// ValidateStored returns an error unless this node could evaluate g as a stored group.
+func (r *Ruler) ValidateStored(g rulegroups.Group) error {
+	cfg := r.stored.currentConfig()
+	if cfg == nil {
+		return errors.New("this node has not loaded its configuration yet")
+	}
+	if cfg.groups[g.Namespace] != nil {
+		return errors.New("the namespace is the path of a rule file; choose another namespace")
+	}
+	return validateStored(g, cfg.conf.GlobalConfig.MetricNameValidationScheme, r.opts.Parser)
+}
+
+func validateStored(g rulegroups.Group, scheme model.ValidationScheme, p parser.Parser) error {
+	if err := g.Validate(scheme, p); err != nil {
+		return err
+	}
+	return checkTemplateSizes(&rulefmt.RuleGroups{Groups: []rulefmt.RuleGroup{g.Prometheus()}})
+}
+
+// StoredGroups returns the stored groups that this node evaluates or fails to evaluate, sorted by
+// ID.
+func (r *Ruler) StoredGroups() []rulegroups.Status {
+	return fromCurrentTerm(r, func(t *term) []rulegroups.Status { return t.sources.Load().stored })
+}
+
+// storedChanged returns a channel that is closed at the next change of the stored groups.
+func (r *Ruler) storedChanged() <-chan struct{} {
+	if r.opts.Watcher == nil {
+		return nil
+	}
+	return r.opts.Watcher.Changed(rulegroups.Stored.Prefix())
+}
+
+// watchStored loads the stored groups after each change, until Stop. Followers do this too, so that
+// they report a group that they cannot load before they become the leader.
+func (r *Ruler) watchStored() {
+	for {
+		changed := r.storedChanged()
+		r.stored.report()
+		select {
+		case <-r.stopping.Done():
+			return
+		case <-changed:
+		}
+		cluster.Sleep(r.stopping, maxUpdatePause) // A client often changes many groups in a row.
+	}
+}
+
+// applyStored makes t evaluate the current stored groups. It reports whether the term must be
+// restarted.
+func (r *Ruler) applyStored(t *term) (restart bool) {
+	r.applyMu.Lock()
+	defer r.applyMu.Unlock()
+	t.catchUps.Wait() // The update copies the state of the groups, which must not be evaluating.
+	if err := t.update(); err != nil {
+		r.metrics.failures.Inc()
+		r.logger.Error("Cannot apply the stored rule groups, restarting rule evaluation", "err", err)
+		return true
+	}
+	return false
+}
+
+// sources holds the groups of the rule files together with the stored groups. The namespace of a
+// stored group serves as its file name, because Grafana matches the two.
+type sources struct {
+	groups   map[string]*rulefmt.RuleGroups // By file name.
+	isStored map[string]bool                // Has the key of every group in groups.
+	stored   []rulegroups.Status            // Includes the groups that could not be loaded.
+}
+
+// storedLoader decodes and validates the stored groups. Safe for concurrent use.
+type storedLoader struct {
+	state   kv.Reader
+	parser  parser.Parser
+	logger  *slog.Logger
+	metrics *rulerMetrics
+
+	mu       sync.Mutex    // Protects the fields below.
+	config   *loadedConfig // Nil before the first ApplyConfig.
+	cache    map[string]loadResult
+	reported map[rulegroups.Status]bool // The failures that have been logged.
+}
+
+// loadResult is the result of decoding a stored value and validating it under a naming scheme.
+type loadResult struct {
+	value  []byte
+	scheme model.ValidationScheme
+	group  rulefmt.RuleGroup
+	err    error
+}
+
+func (l *storedLoader) currentConfig() *loadedConfig {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.config
+}
+
+func (l *storedLoader) setConfig(cfg *loadedConfig) {
+	l.mu.Lock()
+	l.config = cfg
+	l.mu.Unlock()
+	l.report()
+}
+
+// report updates the metrics, and logs each new failure to load a group.
+func (l *storedLoader) report() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.config == nil {
+		return
+	}
+	all, failed := l.loadLocked(l.config).stored, map[rulegroups.Status]bool{}
+	for _, s := range all {
+		if s.Error == "" {
+			continue
+		}
+		if failed[s] = true; !l.reported[s] {
+			l.logger.Error("Cannot load a stored rule group; it is not evaluated while this node is the leader",
+				"namespace", s.Namespace, "group", s.Name, "err", s.Error)
+		}
+	}
+	l.reported = failed
+	l.metrics.stored.Set(float64(len(all)))
+	l.metrics.storedFailed.Set(float64(len(failed)))
+}
+
+// load returns the groups of cfg and the stored groups that can be evaluated beside them.
+func (l *storedLoader) load(cfg *loadedConfig) *sources {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.loadLocked(cfg)
+}
+
+func (l *storedLoader) loadLocked(cfg *loadedConfig) *sources {
+	out := &sources{groups: map[string]*rulefmt.RuleGroups{}, isStored: map[string]bool{}}
+	for file, content := range cfg.groups {
+		out.groups[file] = &rulefmt.RuleGroups{Groups: slices.Clip(content.Groups)}
+		for _, g := range content.Groups {
+			out.isStored[rules.GroupKey(file, g.Name)] = false
+		}
+	}
+	values, cache := kv.Snapshot(l.state.Values(rulegroups.Stored.Prefix())), map[string]loadResult{}
+	for _, storedKey := range rulegroups.Stored.IDs(values) {
+		result := l.loadGroup(values, storedKey, cfg.conf.GlobalConfig.MetricNameValidationScheme)
+		cache[storedKey] = result
+		status := rulegroups.Status{ID: rulegroups.ParseKey(storedKey)}
+		key := rules.GroupKey(status.Namespace, status.Name)
+		switch _, taken := out.isStored[key]; {
+		case result.err != nil:
+			status.Error = result.err.Error()
+		case taken: // A rule file can be added after the group, or exist on one node only.
+			status.Error = fmt.Sprintf("another group has the same file name and group name (%q); rename one of them", key)
+		default:
+			if out.groups[status.Namespace] == nil {
+				out.groups[status.Namespace] = &rulefmt.RuleGroups{}
+			}
+			file := out.groups[status.Namespace]
+			file.Groups, out.isStored[key] = append(file.Groups, result.group), true
+		}
+		out.stored = append(out.stored, status)
+	}
+	l.cache = cache
+	return out
+}
+
+func (l *storedLoader) loadGroup(values kv.Snapshot, id string, scheme model.ValidationScheme) loadResult {
+	key := rulegroups.Stored.Key(id)
+	result := loadResult{value: values.Value(key.Name()), scheme: scheme}
+	if old, ok := l.cache[id]; ok && old.scheme == scheme && bytes.Equal(old.value, result.value) {
+		return old
+	}
+	g, _, err := key.Get(values)
+	if err == nil {
+		err = validateStored(g, scheme, l.parser)
+	}
+	result.group, result.err = g.Prometheus(), err
+	return result
+}
+
+func (s *sources) files() []string { return slices.Sorted(maps.Keys(s.groups)) }
