@@ -71,7 +71,8 @@ func ruleFor(r *http.Request, prefix string) (_ access.Rule, listed bool) {
 	case !ok:
 		path = ""
 	}
-	return access.ForPath(path)
+	rule, listed := access.ForPath(path)
+	return rule.ForHTTPMethod(r.Method), listed
 }
 
 // decide returns 200 if caller may use an endpoint, and otherwise the status of the response.
@@ -125,7 +126,7 @@ func (a *API) forbid(w http.ResponseWriter, r *http.Request, err error) {
 // crashes the node.
 func (a *API) logAdminCall(r *http.Request, caller access.Caller, code int) {
 	clip := func(s string) string { return s[:min(len(s), maxLoggedText)] }
-	attrs := []any{"caller", caller.String(), "method", clip(r.Method), "path", r.URL.Path, "client", r.RemoteAddr}
+	attrs := []any{"caller", caller.String(), "method", clip(r.Method), "path", clip(r.URL.Path), "client", r.RemoteAddr}
 	if r.URL.RawQuery != "" {
 		attrs = append(attrs, "query", clip(r.URL.RawQuery))
 	}

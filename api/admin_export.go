@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -48,6 +49,11 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	var err error
 	if h.LongTerm, err = ship.Describe(a.cfg.FSM); err != nil {
 		return adminResult{}, err
+	}
+	if r.FormValue("rule_groups") == "true" {
+		if h.RuleGroups, err = rulegroups.List(a.cfg.FSM, ""); err != nil {
+			return adminResult{}, err
+		}
 	}
 	all := a.cfg.FSM.Partitions(since)
 	for _, w := range slices.Sorted(maps.Keys(all)) {

@@ -106,11 +106,12 @@ type Config struct {
 	Search     SearchOptions
 	// QueryCost enables Prometheus's experimental query cost API, with which clients can estimate
 	// the cost of a query and set their own limits.
-	QueryCost bool
-	Write     remotewrite.Options
-	Admin     AdminOptions
-	Lifecycle LifecycleOptions
-	Access    AccessOptions
+	QueryCost  bool
+	Write      remotewrite.Options
+	Admin      AdminOptions
+	RuleGroups RuleGroupOptions
+	Lifecycle  LifecycleOptions
+	Access     AccessOptions
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -160,6 +161,7 @@ func (a *API) handler() (http.Handler, error) {
 	}
 	local := route.New()
 	a.prometheus.Register(local)
+	local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
 	a.cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
 	return a.recoverPanics(a.authorize(a.withTracing(a.rejectCrossOrigin(a.parseForms(a.withGRPC(a.newGRPC(), routes)))))), nil
 }

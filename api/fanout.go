@@ -45,6 +45,7 @@ func (a fanout) peerHandler(local http.Handler) http.Handler {
 	for _, path := range ruleRoutes {
 		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(local))
 	}
+	mux.Handle("GET /api/v1/rule_sources", a.requireRuleEvaluator(local))
 	return mux
 }
 

@@ -22,10 +22,11 @@ const (
 // cannot be trusted, because curl --data-binary declares every body a form.
 func hasForm(path string) bool {
 	switch path {
-	case "/api/v1/write", "/api/v1/read", "/api/v1/otlp/v1/metrics", "/api/v1/admin/tsdb/import", "/debug/pprof/symbol":
+	case "/api/v1/write", "/api/v1/read", "/api/v1/otlp/v1/metrics", "/api/v1/admin/tsdb/import", "/debug/pprof/symbol",
+		"/api/v1/rule_groups", "/api/v1/admin/rule_groups/restore":
 		return false
 	}
-	return !strings.HasPrefix(path, gatewayPath)
+	return !strings.HasPrefix(path, gatewayPath) && !strings.HasPrefix(strings.TrimPrefix(path, mimirPrefix), rulerConfigPath)
 }
 
 // parseForms parses the parameters in the URL and the form body before any handler runs, and

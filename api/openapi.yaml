@@ -515,6 +515,140 @@
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data.fault describes the corruption, and is absent for an intact block.'}
                 "503": {description: The block could not be read. Retry later.}
+    /config/v1/rules:
+        get:
+            tags: [rules]
+            summary: List the stored rule groups
+            operationId: listStoredRuleGroups
+            servers: [{url: ../..}, {url: ../../prometheus}]
+            responses:
+                "200": {description: A mapping from each namespace to its groups., content: {application/yaml: {schema: {type: object}}}}
+                "403": {description: Roles are configured and the caller lacks the role read or rules.}
+                "501": {description: The node runs without --web.enable-rules-api.}
+                "503": {description: There is no quorum. Use consistency=local to read the state of this node.}
+    /config/v1/rules/{namespace}:
+        get:
+            tags: [rules]
+            summary: List the stored rule groups of a namespace
+            operationId: getRuleNamespace
+            servers: [{url: ../..}, {url: ../../prometheus}]
+            parameters:
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+            responses:
+                "200": {description: A mapping from the namespace to its groups., content: {application/yaml: {schema: {type: object}}}}
+                "404": {description: The namespace has no groups.}
+                "403": {description: Roles are configured and the caller lacks the role read or rules.}
+                "501": {description: The node runs without --web.enable-rules-api.}
+                "503": {description: There is no quorum. Use consistency=local to read the state of this node.}
+        post:
+            tags: [rules]
+            summary: Create or replace a rule group
+            operationId: setRuleGroup
+            servers: [{url: ../..}, {url: ../../prometheus}]
+            parameters:
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+            requestBody:
+                required: true
+                content:
+                    application/yaml: {schema: {type: object, required: [name, rules]}}
+            responses:
+                "202": {description: The group is committed.}
+                "400": {description: The group is invalid or exceeds a limit. The text names the line and the reason.}
+                "413": {description: The body exceeds 1 MiB.}
+                "403": {description: Roles are configured and the caller lacks the role rules.}
+                "501": {description: The node runs without --web.enable-rules-api.}
+                "503": {description: 'There is no quorum, or a node has yet to be upgraded. The change may or may not take effect.'}
+        delete:
+            tags: [rules]
+            summary: Delete all rule groups of a namespace
+            operationId: deleteRuleNamespace
+            servers: [{url: ../..}, {url: ../../prometheus}]
+            parameters:
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+            responses:
+                "202": {description: The deletion is committed.}
+                "404": {description: The namespace has no groups.}
+                "403": {description: Roles are configured and the caller lacks the role rules.}
+                "501": {description: The node runs without --web.enable-rules-api.}
+                "503": {description: 'There is no quorum, or a node has yet to be upgraded. The change may or may not take effect.'}
+    /config/v1/rules/{namespace}/{group}:
+        get:
+            tags: [rules]
+            summary: Get a stored rule group
+            operationId: getRuleGroup
+            servers: [{url: ../..}, {url: ../../prometheus}]
+            parameters:
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+                - {name: group, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+            responses:
+                "200": {description: The group., content: {application/yaml: {schema: {type: object}}}}
+                "404": {description: The group does not exist.}
+                "403": {description: Roles are configured and the caller lacks the role read or rules.}
+                "501": {description: The node runs without --web.enable-rules-api.}
+                "503": {description: There is no quorum. Use consistency=local to read the state of this node.}
+        delete:
+            tags: [rules]
+            summary: Delete a stored rule group
+            operationId: deleteRuleGroup
+            servers: [{url: ../..}, {url: ../../prometheus}]
+            parameters:
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+                - {name: group, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+            responses:
+                "202": {description: The deletion is committed.}
+                "404": {description: The group does not exist.}
+                "403": {description: Roles are configured and the caller lacks the role rules.}
+                "501": {description: The node runs without --web.enable-rules-api.}
+                "503": {description: 'There is no quorum, or a node has yet to be upgraded. The change may or may not take effect.'}
+    /rule_groups:
+        get:
+            tags: [rules]
+            summary: List the stored rule groups as JSON
+            operationId: listRuleGroupsJSON
+            responses:
+                "200": {description: 'data lists the groups, each with its namespace and the fields of a group in a rule file.'}
+                "403": {description: Roles are configured and the caller lacks the role read or rules.}
+                "501": {description: The node runs without --web.enable-rules-api.}
+                "503": {description: There is no quorum. Use consistency=local to read the state of this node.}
+        post:
+            tags: [rules]
+            summary: Set and delete stored rule groups atomically
+            operationId: changeRuleGroups
+            description: Used by deucalion rules sync. set lists groups in the format of the GET response, and delete lists objects with a namespace and a name.
+            requestBody:
+                required: true
+                content:
+                    application/json: {schema: {type: object, properties: {set: {type: array, items: {type: object}}, delete: {type: array, items: {type: object}}}}}
+            responses:
+                "200": {description: The change is committed.}
+                "400": {description: A group is invalid or a limit is exceeded. Nothing was changed.}
+                "413": {description: The body exceeds 20 MiB.}
+                "403": {description: Roles are configured and the caller lacks the role rules.}
+                "501": {description: The node runs without --web.enable-rules-api.}
+                "503": {description: 'There is no quorum, or a node has yet to be upgraded. The change may or may not take effect.'}
+    /rule_sources:
+        get:
+            tags: [rules]
+            summary: List the stored rule groups of the node that evaluates rules
+            operationId: ruleSources
+            responses:
+                "200": {description: 'data.stored lists the namespace and name of each stored group, and an error if the node cannot load it. All other groups in /rules come from rule files.'}
+                "403": {description: Roles are configured and the caller lacks the role read.}
+                "503": {description: No node evaluates rules.}
+    /admin/rule_groups/restore:
+        post:
+            tags: [admin]
+            summary: Add the rule groups of a backup
+            operationId: restoreRuleGroups
+            description: Used by deucalion restore. Groups that already exist are kept. It does not need --web.enable-rules-api.
+            requestBody:
+                required: true
+                content:
+                    application/json: {schema: {type: array, items: {type: object}}}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "204": {description: The missing groups are committed.}
+                "400": {description: A group is invalid or a limit is exceeded. Nothing was changed.}
     /admin/tsdb/import:
         post:
             tags: [admin]
@@ -540,6 +674,7 @@
             operationId: partitions
             parameters:
                 - {name: since, in: query, required: false, schema: {type: integer}, description: A log index. Partitions that have changed after it are marked.}
+                - {name: rule_groups, in: query, required: false, schema: {type: boolean}, description: Whether to add the stored rule groups as data.rule_groups.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role backup.}
                 "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made.'}

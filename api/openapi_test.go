@@ -18,13 +18,17 @@ import (
 func TestOpenAPI(t *testing.T) {
 	i := newInstance(t, nil)
 	var doc struct {
-		Paths map[string]map[string]any `yaml:"paths"`
+		Paths map[string]map[string]map[string]any `yaml:"paths"`
 	}
 	require.NoError(t, yaml.Unmarshal([]byte(i.get("/api/v1/openapi.yaml").text), &doc))
 	require.Contains(t, doc.Paths, "/format_query")
 	for path, methods := range doc.Paths {
-		for method := range methods {
-			code := i.do(strings.ToUpper(method), "/api/v1"+path, "").code
+		for method, operation := range methods {
+			base := "/api/v1"
+			if operation["servers"] != nil {
+				base = ""
+			}
+			code := i.do(strings.ToUpper(method), base+path, "").code
 			require.NotContains(t, []int{404, 405}, code, "%s %s", method, path)
 		}
 	}

@@ -26,6 +26,7 @@ var errorTypes = map[int]string{
 	http.StatusConflict:              "conflict",
 	http.StatusUnprocessableEntity:   "execution",
 	http.StatusInternalServerError:   "internal",
+	http.StatusNotImplemented:        "unavailable",
 	http.StatusServiceUnavailable:    "unavailable",
 	http.StatusGatewayTimeout:        "timeout",
 }

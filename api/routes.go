@@ -66,6 +66,10 @@ func (a *API) routes() (http.Handler, error) {
 			h = markSearch(h)
 		case "/openapi.yaml":
 			h = withOwnPaths(h)
+		case "/status/buildinfo":
+			if a.cfg.RuleGroups.Enable {
+				h = a.withCORSAndCompression(a.whenReady(a.buildInfoWithFeatures))
+			}
 		}
 		if slices.Contains(ruleRoutes, name) {
 			h = a.serveOrForwardRules(h)
@@ -77,7 +81,7 @@ func (a *API) routes() (http.Handler, error) {
 	v1 := a.newRouter(prefix + "/api/v1")
 	v1.mux.Handle("/", stock)
 	mux.mux.Handle(prefix+"/api/v1/", exposeHeaders(withPath(http.StripPrefix(prefix+"/api/v1", v1.mux))))
-	return handleOptions(mux.mux), a.ownRoutes(v1)
+	return handleOptions(rulerConfig{ruleGroups{a}}.wrap(mux.mux, prefix)), a.ownRoutes(v1)
 }
 
 // ownRoutes registers the /api/v1 endpoints that Prometheus lacks or that need a cluster-aware
@@ -98,6 +102,9 @@ func (a *API) ownRoutes(mux router) error {
 		respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})
 	})))
 	handle("GET", "/cluster", a.withCORSAndCompression(a.clusterStatus))
+	handle("GET", "/rule_sources", a.serveOrForwardRules(a.withCORSAndCompression(ruleGroups{a}.sources)))
+	handle("GET", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.list))
+	handle("POST", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.change))
 	admin{a}.routes(handle)
 	return a.writeRoutes(handle)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/statefulset"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/internal/rulestore"
 	"github.com/deucaliondb/deucalion/server/internal/httpserver"
 )
 
@@ -98,6 +99,8 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	if s.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
 		c.Admin.Bucket = s.longTerm.Admin
 	}
+	c.RuleGroups.Store = rulestore.New(repl.Cluster, repl.FSM, s.monitoring.ruler.ValidateStored)
+	c.RuleGroups.Evaluated = s.monitoring.ruler.StoredGroups
 	if s.roles.path != "" {
 		c.Access.Policy = s.roles.policy.Load
 	}

@@ -113,6 +113,8 @@ func (o *options) webFlags(app *kingpin.Application) {
 		Default(".*").StringVar(&o.server.Web.CORSOrigin)
 	app.Flag("web.enable-admin-api", "Enable API endpoints for admin control actions.").
 		Default("false").BoolVar(&o.server.Web.API.Admin.Enable)
+	app.Flag("web.enable-rules-api", "Enable API endpoints to list and change the rule groups that are stored in the cluster. Stored groups are evaluated even without this flag.").
+		Default("false").BoolVar(&o.server.Web.API.RuleGroups.Enable)
 	app.Flag("web.enable-remote-write-receiver", "Enable API endpoint accepting remote write requests. Unlike in Prometheus, it is enabled by default; --no-web.enable-remote-write-receiver disables it.").
 		Default("true").BoolVar(&o.remoteWriteReceiver)
 	all := remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
@@ -210,7 +212,7 @@ func (o *options) tuningFlags(app *kingpin.Application) {
 func (o *options) webHandlerFlags(app *kingpin.Application) {
 	app.Flag("web.config.file", "[EXPERIMENTAL] Path to configuration file that can enable TLS or authentication.").
 		Default("").StringVar(&o.server.Web.ConfigFile)
-	app.Flag("web.roles.file", "Path to a YAML file that assigns the roles read, write, backup and admin to users and client certificates. Requests that it does not allow are denied. Changes are applied without a restart. Must be the same on all nodes.").
+	app.Flag("web.roles.file", "Path to a YAML file that assigns the roles read, write, backup, rules and admin to users and client certificates. Requests that it does not allow are denied. Changes are applied without a restart. Must be the same on all nodes.").
 		PlaceHolder("<file-path>").IsSetByUser(&o.rolesFileSet).StringVar(&o.server.Web.RolesFile)
 	app.Flag("web.public-health-checks", "Serve /-/healthy and /-/ready without a password, for load balancers and Kubernetes probes.").
 		Default("false").BoolVar(&o.server.Web.API.Access.PublicHealthChecks)

@@ -7,6 +7,7 @@ package client
 
 import (
 	"archive/tar"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
 // maxResponseBytes limits the size of a JSON response.
@@ -33,6 +35,23 @@ const minIndexHeader = "X-Deucalion-Min-Index"
 // PostForm posts a form and returns the "data" field of the response.
 func PostForm[T any](ctx context.Context, base *url.URL, path string, form url.Values) (*T, error) {
 	return decodeData[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, strings.NewReader(form.Encode())))
+}
+
+// PostJSON posts request as JSON, and discards a successful response.
+func PostJSON(ctx context.Context, base *url.URL, path string, request any) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	resp, err := Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/json"}, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode/100 != 2 {
+		return ResponseError(resp)
+	}
+	return nil
 }
 
 // Get sends a GET request with query parameters and returns the "data" field of the response.
@@ -158,6 +177,8 @@ type History struct {
 	LongTerm *LongTerm `json:"long_term,omitempty"`
 	// ReplicaLabels are the configured labels that distinguish the servers of an HA pair.
 	ReplicaLabels []string `json:"replica_labels,omitempty"`
+	// RuleGroups are the groups of the rules API, if the request has asked for them.
+	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
 }
 
 // Partition is a time range in Unix milliseconds. End is exclusive.

@@ -25,12 +25,15 @@ const (
 	Write
 	// Backup allows the calls of "deucalion backup", none of which changes anything.
 	Backup
+	// Rules allows reading and changing the rule groups of the rules API. Rules run queries and
+	// record series, so it implies indirect access to all samples.
+	Rules
 	// Admin allows everything.
 	Admin
 )
 
 // roleNames is indexed by the bit number of the role.
-var roleNames = []string{"read", "write", "backup", "admin"}
+var roleNames = []string{"read", "write", "backup", "rules", "admin"}
 
 func parseRole(name string) (Roles, error) {
 	i := slices.Index(roleNames, name)

@@ -6,6 +6,7 @@ package access
 import (
 	"iter"
 	"maps"
+	"net/http"
 	"strings"
 )
 
@@ -17,6 +18,17 @@ type Rule struct {
 	HealthCheck bool
 	// Audit marks an endpoint whose calls are logged.
 	Audit bool
+	// Change, if not zero, replaces Roles for the HTTP methods that can change something. Such
+	// calls are logged.
+	Change Roles
+}
+
+// ForHTTPMethod returns the rule for requests with the given HTTP method.
+func (r Rule) ForHTTPMethod(method string) Rule {
+	if r.Change == 0 || method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions {
+		return r
+	}
+	return Rule{Roles: r.Change, Audit: true}
 }
 
 var (
@@ -25,13 +37,14 @@ var (
 	readOrBackup = Rule{Roles: Read | Backup}
 	write        = Rule{Roles: Write}
 	backup       = Rule{Roles: Backup, Audit: true}
+	ruleGroups   = Rule{Roles: Read | Rules, Change: Rules}
 	admin        = Rule{Roles: Admin, Audit: true}
 	// Profiles can expose the command line. They are not logged, because profilers poll them.
 	profiling = Rule{Roles: Admin}
 )
 
-// routes has the rule of every HTTP path, without the route prefix, for all HTTP methods. A *
-// stands for any text. TestEveryRouteHasARole compares the table with the routers.
+// routes has the rule of every HTTP path, without the route prefix. A * stands for any text.
+// TestEveryRouteHasARole compares the table with the routers.
 var routes = map[string]Rule{
 	"/-/healthy": health,
 	"/-/ready":   health,
@@ -78,6 +91,7 @@ var routes = map[string]Rule{
 	"/api/v1/query_range":           read,
 	"/api/v1/query_range_cost":      read,
 	"/api/v1/read":                  read,
+	"/api/v1/rule_sources":          read,
 	"/api/v1/rules":                 read,
 	"/api/v1/scrape_pools":          read,
 	"/api/v1/scrape_pools/config":   read,
@@ -100,6 +114,12 @@ var routes = map[string]Rule{
 	"/api/v1/otlp/v1/metrics": write,
 	"/api/v1/write":           write,
 
+	"/api/v1/rule_groups":           ruleGroups,
+	"/config/v1/rules":              ruleGroups,
+	"/config/v1/rules/*":            ruleGroups,
+	"/prometheus/config/v1/rules":   ruleGroups,
+	"/prometheus/config/v1/rules/*": ruleGroups,
+
 	"/api/v1/admin/tsdb/export":     backup,
 	"/api/v1/admin/tsdb/partitions": backup,
 
@@ -112,6 +132,7 @@ var routes = map[string]Rule{
 	"/api/v1/admin/cluster/quarantine/lift": admin,
 	"/api/v1/admin/cluster/remove_peer":     admin,
 	"/api/v1/admin/cluster/transfer_leader": admin,
+	"/api/v1/admin/rule_groups/restore":     admin,
 	"/api/v1/admin/tsdb/clean_tombstones":   admin,
 	"/api/v1/admin/tsdb/delete_series":      admin,
 	"/api/v1/admin/tsdb/import":             admin,
@@ -146,7 +167,8 @@ func Methods() iter.Seq[string] { return maps.Keys(methods) }
 // the path, the rule accepts only Admin.
 //
 // A path such as /user/../-/quit gets the rule of /user/*. That is safe, because the routers
-// redirect a path that is not clean instead of serving it.
+// redirect a path that is not clean instead of serving it. The rules API takes ".." for a name, and
+// never leaves its own routes.
 func ForPath(path string) (_ Rule, listed bool) {
 	if rule, ok := routes[path]; ok {
 		return rule, true

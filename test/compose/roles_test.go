@@ -27,7 +27,7 @@ import (
 )
 
 // mayCall restates the security guide, independently of the table of roles.
-func mayCall(role, path string) bool {
+func mayCall(role, method, path string) bool {
 	hasPrefix := func(prefixes ...string) bool {
 		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(path, p) })
 	}
@@ -38,6 +38,8 @@ func mayCall(role, path string) bool {
 		return role == "backup"
 	case hasPrefix("/api/v1/admin/", "/api/v2/", "/-/", "/debug/", "/prometheus.Admin/"):
 		return false
+	case hasPrefix("/config/v1/rules", "/prometheus/config/v1/rules", "/api/v1/rule_groups"):
+		return role == "rules" || role == "read" && method == http.MethodGet
 	case hasPrefix("/api/v1/write", "/api/v1/otlp/"):
 		return role == "write"
 	case hasPrefix("/api/v1/metadata", "/api/v1/query_exemplars"):
@@ -81,7 +83,7 @@ func checkRoutes(t *testing.T, cl *client.Client, role string) {
 			r, err := http.NewRequestWithContext(t.Context(), method, cl.URL+strings.Replace(route, "*", "x", 1)+"?id=unknown", nil)
 			require.NoError(t, err)
 			r.Header = cl.Header
-			if route == "/api/v1/notifications/live" && method == http.MethodGet && mayCall(role, route) {
+			if route == "/api/v1/notifications/live" && method == http.MethodGet && mayCall(role, method, route) {
 				resp, err := cl.HTTP.Do(r) // The body never ends.
 				require.NoError(t, err)
 				require.NoError(t, resp.Body.Close())
@@ -93,7 +95,7 @@ func checkRoutes(t *testing.T, cl *client.Client, role string) {
 			what := fmt.Sprintf("%s %s: status %d: %.200s", method, route, resp.Status, resp.Body)
 			forbidden := resp.Status == http.StatusForbidden && strings.Contains(string(resp.Body), `"errorType":"forbidden"`)
 			switch {
-			case mayCall(role, route):
+			case mayCall(role, method, route):
 				assert.False(t, forbidden || resp.Status == http.StatusUnauthorized, what)
 			case role == "none":
 				assert.Equal(t, http.StatusUnauthorized, resp.Status, what)
@@ -102,7 +104,7 @@ func checkRoutes(t *testing.T, cl *client.Client, role string) {
 			}
 		}
 	}
-	if mayCall(role, "/api/v1/rules") { // A follower forwards these to the other nodes.
+	if mayCall(role, http.MethodGet, "/api/v1/rules") { // A follower forwards these to the other nodes.
 		awaitStatus(t, cl, http.MethodGet, "/api/v1/rules", http.StatusOK)
 		awaitStatus(t, cl, http.MethodGet, "/api/v1/targets", http.StatusOK)
 	}
@@ -117,7 +119,7 @@ func checkMethods(t *testing.T, conn *grpc.ClientConn, header http.Header, role 
 	for method := range access.Methods() {
 		err := conn.Invoke(ctx, method, &emptypb.Empty{}, &emptypb.Empty{})
 		switch code := status.Code(err); {
-		case mayCall(role, method):
+		case mayCall(role, http.MethodPost, method):
 			assert.NotContains(t, []codes.Code{codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented}, code, "%s: %v", method, err)
 		case role == "none":
 			assert.Equal(t, codes.Unauthenticated, code, "%s: %v", method, err)

@@ -1,0 +1,163 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	v1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rulestore"
+)
+
+// maxRuleChangeBytes limits the JSON of a change. It leaves space for the largest set of groups,
+// and for deleting as many others.
+const maxRuleChangeBytes = rulegroups.MaxTotalBytes + 4<<20
+
+// RuleGroupOptions configures the rules API, which changes the rule groups in the replicated state.
+type RuleGroupOptions struct {
+	// Enable enables the rules API. Backups and restores include the groups regardless.
+	Enable bool
+	// Store changes the groups. Optional unless Enable is set.
+	Store *rulestore.Store
+	// Evaluated returns the stored groups that this node evaluates or fails to evaluate. Optional.
+	Evaluated func() []rulegroups.Status
+}
+
+// The status is not 404, which mimirtool takes for an empty list or a completed deletion.
+var errRulesAPIDisabled = apiError{
+	error: errors.New("the rules API is disabled on this node; start it with --web.enable-rules-api"),
+	code:  http.StatusNotImplemented,
+}
+
+// ruleGroups serves the stored rule groups under /api/v1. rulerConfig serves them to Mimir's
+// clients.
+type ruleGroups struct{ *API }
+
+// serveJSON returns a handler that runs call if the rules API is enabled.
+func (a ruleGroups) serveJSON(call func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
+	return a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(headerNode, a.id)
+		if !a.cfg.RuleGroups.Enable {
+			respondError(w, errRulesAPIDisabled)
+			return
+		}
+		data, err := call(w, r)
+		if err != nil {
+			respondError(w, classifyRuleError(err))
+			return
+		}
+		respond(w, data)
+	}))
+}
+
+func classifyRuleError(err error) error {
+	if errors.Is(err, rulestore.ErrInvalid) {
+		return badData(err)
+	}
+	return err
+}
+
+// awaitGroups waits until this node can serve a read of the stored groups. The read is linearizable
+// unless r names another level, because clients read a group, edit it and write it back through a
+// load balancer.
+func (a ruleGroups) awaitGroups(r *http.Request) error {
+	level, minIndex, err := a.parseConsistency(r)
+	if err != nil {
+		return badData(err)
+	}
+	if requestedLevel(r) == "" {
+		level = Linearizable
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), rulestore.Timeout)
+	defer cancel()
+	return a.awaitConsistency(ctx, level, minIndex)
+}
+
+// list returns all stored groups.
+func (a ruleGroups) list(_ http.ResponseWriter, r *http.Request) (any, error) {
+	if err := a.awaitGroups(r); err != nil {
+		return nil, err
+	}
+	return rulegroups.List(a.cfg.FSM, "")
+}
+
+// change sets and deletes any number of groups atomically.
+func (a ruleGroups) change(w http.ResponseWriter, r *http.Request) (any, error) {
+	var c rulegroups.Change
+	if err := decodeRuleChange(w, r, &c); err != nil {
+		return nil, err
+	}
+	return nil, a.cfg.RuleGroups.Store.Apply(r.Context(), c)
+}
+
+// restore adds the groups of a backup, except for those that already exist.
+func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) (adminResult, error) {
+	var groups []rulegroups.Group
+	if err := decodeRuleChange(w, r, &groups); err != nil {
+		return adminResult{}, err
+	}
+	if a.cfg.RuleGroups.Store == nil {
+		return adminResult{}, errRulesAPIDisabled
+	}
+	return adminResult{}, classifyRuleError(a.cfg.RuleGroups.Store.Add(r.Context(), groups))
+}
+
+func decodeRuleChange(w http.ResponseWriter, r *http.Request, to any) error {
+	body, err := readRuleBody(w, r, maxRuleChangeBytes)
+	if err != nil {
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	if err := d.Decode(to); err != nil {
+		return badData(fmt.Errorf("invalid JSON: %w", err))
+	}
+	if d.More() {
+		return badData(errors.New("invalid JSON: the body has more than one value"))
+	}
+	return nil
+}
+
+// readRuleBody reads a request body of at most limit bytes.
+func readRuleBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	tooLarge := apiError{error: fmt.Errorf("the request exceeds the limit of %d bytes", limit), code: http.StatusRequestEntityTooLarge}
+	if r.ContentLength > limit {
+		return nil, tooLarge
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
+	switch {
+	case err == nil:
+		return body, nil
+	case bodyErrorCode(err) == tooLarge.code:
+		return nil, tooLarge
+	}
+	return nil, badData(fmt.Errorf("read the request: %w", err))
+}
+
+// sources lists the stored groups of the node that evaluates rules. All other groups in
+// /api/v1/rules come from rule files.
+func (a ruleGroups) sources(w http.ResponseWriter, _ *http.Request) {
+	stored := []rulegroups.Status{}
+	if list := a.cfg.RuleGroups.Evaluated; list != nil {
+		stored = append(stored, list()...)
+	}
+	respond(w, map[string]any{"stored": stored})
+}
+
+// buildInfoWithFeatures serves /api/v1/status/buildinfo while the rules API is enabled. Grafana
+// offers its rule editor only if it finds this feature, whose value must be a string.
+func (a *API) buildInfoWithFeatures(w http.ResponseWriter, _ *http.Request) {
+	respond(w, struct {
+		*v1.PrometheusVersion
+		Features map[string]string `json:"features"`
+	}{a.cfg.Status.BuildInfo, map[string]string{"ruler_config_api": "true"}})
+}

@@ -1,0 +1,189 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rulestore"
+)
+
+const (
+	rulerConfigPath = "/config/v1/rules"
+	// mimirPrefix precedes rulerConfigPath in the requests of mimirtool.
+	mimirPrefix = "/prometheus"
+	// Grafana rejects a response whose content type does not contain "yaml".
+	yamlContentType = "application/yaml"
+)
+
+// Grafana searches a 404 response for these texts. Without them, it concludes that the server has
+// no rules API.
+var (
+	errNoRuleGroup  = apiError{error: errors.New("group does not exist"), code: http.StatusNotFound}
+	errNoRuleGroups = apiError{error: errors.New("no rule groups found"), code: http.StatusNotFound}
+)
+
+// rulerConfig serves the stored rule groups with the ruler configuration API of Grafana Mimir.
+// There are no tenants, so it ignores the header X-Scope-OrgID.
+type rulerConfig struct{ ruleGroups }
+
+// wrap returns a handler that serves the API, and passes all other requests to next.
+//
+// The routes are not in an http.ServeMux, which redirects to the cleaned path: a request to delete
+// the group "." would become a request to delete its namespace.
+func (a rulerConfig) wrap(next http.Handler, prefix string) http.Handler {
+	for _, path := range []string{rulerConfigPath, mimirPrefix + rulerConfigPath} {
+		base, other := prefix+path, next
+		a.paths = append(a.paths, base, base+"/")
+		serve := a.metrics.instrument(path, a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, r *http.Request) {
+			names, _ := segmentsAfter(r.URL, base)
+			if err := a.serve(w, r, names); err != nil {
+				respondPlainError(w, classifyRuleError(err))
+			}
+		})))
+		next = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if _, ok := segmentsAfter(r.URL, base); ok {
+				serve(w, r)
+			} else {
+				other.ServeHTTP(w, r)
+			}
+		})
+	}
+	return next
+}
+
+// segmentsAfter returns the decoded segments of u's path that follow base, and whether the path
+// starts with base. An escaped slash is part of its segment.
+func segmentsAfter(u *url.URL, base string) ([]string, bool) {
+	if !strings.HasPrefix(u.Path, base) {
+		return nil, false
+	}
+	// EscapedPath alone would turn %2F into a separator if the client has left a letter unescaped.
+	segments := strings.Split(cmp.Or(u.RawPath, u.EscapedPath()), "/")
+	for i, s := range segments {
+		segments[i], _ = url.PathUnescape(s) // net/http has rejected invalid escapes.
+	}
+	want := strings.Split(base, "/")
+	if len(segments) < len(want) || !slices.Equal(segments[:len(want)], want) {
+		return nil, false
+	}
+	return segments[len(want):], true
+}
+
+// serve serves a request whose path ends with names: nothing, a namespace, or also a group.
+func (a rulerConfig) serve(w http.ResponseWriter, r *http.Request, names []string) error {
+	w.Header().Set(headerNode, a.id)
+	if !a.cfg.RuleGroups.Enable {
+		return errRulesAPIDisabled
+	}
+	// A trailing slash may be an empty name, which must not widen a deletion to the namespace.
+	if n := len(names); n > 0 && names[n-1] == "" && r.Method != http.MethodDelete {
+		names = names[:n-1]
+	}
+	if len(names) > 2 || slices.Contains(names, "") {
+		return badData(errors.New("the path must end with /{namespace} or /{namespace}/{group}; escape a slash in a name as %2F"))
+	}
+	allowed := [][]string{{"GET", "HEAD"}, {"GET", "HEAD", "POST", "DELETE"}, {"GET", "HEAD", "DELETE"}}[len(names)]
+	if !slices.Contains(allowed, r.Method) {
+		w.Header().Set("Allow", strings.Join(allowed, ", "))
+		return apiError{code: http.StatusMethodNotAllowed, error: fmt.Errorf(
+			"method not allowed; to set a group, POST it to %s/{namespace}, with a slash in the namespace escaped as %%2F", rulerConfigPath)}
+	}
+	names = append(names, "", "")
+	id := rulegroups.ID{Namespace: names[0], Name: names[1]}
+	switch r.Method {
+	case http.MethodPost:
+		return a.set(w, r, id.Namespace)
+	case http.MethodDelete:
+		return a.delete(w, r, id)
+	}
+	if err := a.awaitGroups(r); err != nil {
+		return err
+	}
+	if id.Name != "" {
+		return a.getGroup(w, id)
+	}
+	return a.listGroups(w, id.Namespace)
+}
+
+func (a rulerConfig) listGroups(w http.ResponseWriter, namespace string) error {
+	groups, err := rulegroups.List(a.cfg.FSM, namespace)
+	if err != nil {
+		return err
+	}
+	if namespace != "" && len(groups) == 0 {
+		return errNoRuleGroups
+	}
+	w.Header().Set("Content-Type", yamlContentType)
+	_ = rulegroups.WriteYAML(w, groups) // This fails only if the client has disconnected.
+	return nil
+}
+
+func (a rulerConfig) getGroup(w http.ResponseWriter, id rulegroups.ID) error {
+	g, found, err := rulegroups.Stored.Get(a.cfg.FSM, id.Key())
+	if err != nil {
+		return err
+	}
+	if !found {
+		return errNoRuleGroup
+	}
+	w.Header().Set("Content-Type", yamlContentType)
+	_, _ = w.Write(g.YAML()) // This fails only if the client has disconnected.
+	return nil
+}
+
+// set ignores the content type, because neither Grafana nor mimirtool sends one.
+func (a rulerConfig) set(w http.ResponseWriter, r *http.Request, namespace string) error {
+	body, err := readRuleBody(w, r, rulegroups.MaxGroupBytes)
+	if err != nil {
+		return err
+	}
+	g, err := rulegroups.Parse(namespace, body)
+	if err != nil {
+		return fmt.Errorf("%w: %w", rulestore.ErrInvalid, err)
+	}
+	if err := a.cfg.RuleGroups.Store.Apply(r.Context(), rulegroups.Change{Set: []rulegroups.Group{g}}); err != nil {
+		return err
+	}
+	respondAccepted(w)
+	return nil
+}
+
+func (a rulerConfig) delete(w http.ResponseWriter, r *http.Request, id rulegroups.ID) error {
+	switch err := a.cfg.RuleGroups.Store.Delete(r.Context(), id); {
+	case errors.Is(err, rulestore.ErrNotFound) && id.Name == "":
+		return errNoRuleGroups
+	case errors.Is(err, rulestore.ErrNotFound):
+		return errNoRuleGroup
+	case err != nil:
+		return err
+	}
+	respondAccepted(w)
+	return nil
+}
+
+// respondAccepted acknowledges a committed change. Grafana requires a JSON object in the body.
+func respondAccepted(w http.ResponseWriter) {
+	writeJSON(w, http.StatusAccepted, envelope{Status: "success"})
+}
+
+// respondPlainError is like respondError, but sends plain text, which the clients show as it is.
+func respondPlainError(w http.ResponseWriter, err error) {
+	f := toAPIError(err)
+	if f.retryAfter != "" {
+		w.Header().Set("Retry-After", f.retryAfter)
+	}
+	// http.Error would drop the Content-Encoding of a compressed response.
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(f.code)
+	fmt.Fprintln(w, err)
+}
