@@ -58,7 +58,11 @@ func backupCommand(stdout, stderr io.Writer) job {
 }
 
 func backupSize(b *backup.Backup) string {
-	return fmt.Sprintf("%d blocks, %s", len(b.Blocks), formatBytes(b.Bytes()))
+	size := fmt.Sprintf("%d blocks, %s", len(b.Blocks), formatBytes(b.Bytes()))
+	if n := len(b.RuleGroups); n > 0 {
+		size += fmt.Sprintf(", %d rule groups", n)
+	}
+	return size
 }
 
 // clusterSelectorFlags adds the flags that select one of several clusters in a backup location.

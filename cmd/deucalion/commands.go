@@ -63,6 +63,11 @@ func commands() command {
 		{"recover", "force a new single-node cluster after a permanent loss of quorum", recoverCommand, nil},
 		{"remove-peer", "remove a node", removePeerCommand, nil},
 		{"restore", "fill a new cluster from a backup or from object storage", restoreCommand, nil},
+		{"rules", "list the stored rule groups, or sync them with a directory of rule files", nil, []command{
+			{"list", "list the stored rule groups", rulesListCommand, nil},
+			{"diff", "show how the stored rule groups differ from a directory", rulesDiffCommand, nil},
+			{"sync", "make the stored rule groups equal to a directory", rulesSyncCommand, nil},
+		}},
 		{"transfer-leader", "transfer leadership to another node", transferLeaderCommand, nil},
 		{"version", "show the version", versionCommand, nil},
 	}}

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
 // The types in this file are the output of --output=json, which docs/reference/commands.md
@@ -126,6 +127,25 @@ func quarantinesJSON(list *api.QuarantineList) []quarantineJSON {
 	rows := []quarantineJSON{}
 	for _, w := range list.Work {
 		rows = append(rows, quarantineJSON{w.ID, string(w.Kind), w.Name, orEmpty(w.Nodes), orEmpty(w.OnlyOn), formatTime(w.Until.UnixMilli())})
+	}
+	return rows
+}
+
+type ruleGroupJSON struct {
+	Namespace string  `json:"namespace"`
+	Name      string  `json:"name"`
+	Interval  *string `json:"interval"`
+	Rules     int     `json:"rules"`
+}
+
+func ruleGroupsJSON(groups []rulegroups.Group) []ruleGroupJSON {
+	rows := []ruleGroupJSON{}
+	for _, g := range groups {
+		row := ruleGroupJSON{Namespace: g.Namespace, Name: g.Name, Rules: len(g.Rules)}
+		if g.Interval != 0 {
+			row.Interval = new(g.Interval.String())
+		}
+		rows = append(rows, row)
 	}
 	return rows
 }

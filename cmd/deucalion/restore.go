@@ -19,10 +19,16 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion restore", "Fill a new cluster from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to the same bucket. "+
 		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
 	r := &backup.Restore{Logger: commandLogger(stderr), Progress: progress(stderr, "restored")}
-	r.Planned = func(p backup.Plan) { printRestorePlan(stdout, p) }
+	r.Planned = func(p backup.Plan) {
+		printRestorePlan(stdout, p)
+		if p.Backup != nil && len(p.Backup.RuleGroups) > 0 && !r.SkipRuleGroups {
+			fmt.Fprintf(stdout, "restoring stored rule groups: %d; the target cluster will evaluate them and send their alerts\n", len(p.Backup.RuleGroups))
+		}
+	}
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	app.Flag("backup", "Name of the backup. Default: the newest backup of the source cluster.").StringVar(&r.Name)
 	until := app.Flag("until", "Skip samples after this time (RFC 3339).").String()
+	app.Flag("skip-rule-groups", "Do not restore the rule groups of the rules API.").BoolVar(&r.SkipRuleGroups)
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)

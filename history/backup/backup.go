@@ -5,7 +5,7 @@
 //
 // Several clusters may share a repository. All its objects are below backup/:
 //
-//	<name>.json     the manifest of a backup: its cluster, blocks, exemplars and metadata
+//	<name>.json     the manifest of a backup: its cluster, blocks, exemplars, metadata and rules
 //	<ULID>/...      a two-hour block, in the layout of package bucket
 //	<name>.running  the blocks that a running backup uses (lease.go)
 //	<name>.pruning  present while blocks are being removed (lease.go)

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
 const (
@@ -50,6 +51,8 @@ type Backup struct {
 	// LongTerm records the catalog of long-term storage. It is nil if the cluster had no bucket,
 	// and in older manifests.
 	LongTerm *client.LongTerm `json:"long_term,omitempty"`
+	// RuleGroups are the groups of the rules API. Older releases ignore them.
+	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
 
 	name string
 }

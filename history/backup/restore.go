@@ -44,6 +44,8 @@ type Restore struct {
 	ClusterID string
 	// Until excludes later samples, unless it is zero.
 	Until time.Time
+	// SkipRuleGroups leaves out the groups of the rules API.
+	SkipRuleGroups bool
 	// TempDir is where blocks are staged. If it is empty, the system's default is used.
 	TempDir string
 	// Planned, if set, is called before anything is imported.
@@ -109,7 +111,7 @@ func (r *restorer) run(ctx context.Context) error {
 		parts = parts[n:]
 	}
 	if r.plan.Backup != nil {
-		err = r.writeExemplarsAndMetadata(ctx, r.plan.Backup)
+		err = errors.Join(r.writeExemplarsAndMetadata(ctx, r.plan.Backup), r.restoreRuleGroups(ctx, r.plan.Backup))
 	}
 	if len(r.skipped) > 0 {
 		err = errors.Join(err, fmt.Errorf("%d blocks could not be read, and all others were imported; "+

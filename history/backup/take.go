@@ -98,14 +98,16 @@ func (t *backupRun) canBuildOn(base *Backup) bool {
 }
 
 // readPartitions returns the cluster's partitions, flagging those that changed after the log index
-// since. It also records the cluster's identity and log position in the backup.
+// since. It also records the cluster's identity, log position and rule groups in the backup.
 func (t *backupRun) readPartitions(ctx context.Context, since uint64) ([]client.Partition, error) {
-	h, err := client.Get[client.History](ctx, t.node, partitionsPath, url.Values{"since": {strconv.FormatUint(since, 10)}})
+	h, err := client.Get[client.History](ctx, t.node, partitionsPath, url.Values{
+		"since": {strconv.FormatUint(since, 10)}, "rule_groups": {"true"},
+	})
 	if err != nil {
 		return nil, err
 	}
 	t.backup.ClusterID, t.backup.Index, t.backup.Terms, t.backup.Labels = h.ClusterID, h.Index, h.Terms, h.Labels
-	t.backup.LongTerm = h.LongTerm
+	t.backup.LongTerm, t.backup.RuleGroups = h.LongTerm, h.RuleGroups
 	return h.Partitions, nil
 }
 

@@ -1,0 +1,96 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruledir_test
+
+import (
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
+)
+
+const valid = "groups:\n- name: größe\n  rules:\n  - record: a\n    expr: |\n      sum(\n        up)\n"
+
+// directory creates the given files. A content that starts with "->" makes a symbolic link.
+func directory(t *testing.T, files map[string]string) string {
+	dir := t.TempDir()
+	for name, content := range files {
+		path := filepath.Join(dir, name)
+		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
+		if target, ok := strings.CutPrefix(content, "->"); ok {
+			require.NoError(t, os.Symlink(target, path))
+		} else {
+			require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
+		}
+	}
+	return dir
+}
+
+func utf16Text(order binary.AppendByteOrder, s string) string {
+	var b []byte
+	for _, unit := range utf16.Encode([]rune("\ufeff" + s)) {
+		b = order.AppendUint16(b, unit)
+	}
+	return string(b)
+}
+
+func TestRead(t *testing.T) {
+	crlf := strings.ReplaceAll(valid, "\n", "\r\n")
+	for name, c := range map[string]struct {
+		files      map[string]string
+		namespaces []string
+	}{
+		"names": {map[string]string{
+			"a.rules.yml": valid, "b.YAML": "---\n" + valid + "---\n", "c.rules": "namespace: other\n" + valid, "team/a.yml": valid,
+			"none.yml": "groups: [{name: empty, rules: []}]", "comment.yml": "# later\n", ".git/x.yml": "?", ".#a.yml": "->gone", "README.md": "?",
+		}, []string{"a.rules", "b", "other", "team/a"}},
+		"encodings": {map[string]string{
+			"be.yml": utf16Text(binary.BigEndian, valid), "bom.yml": "\ufeff" + crlf, "le.yml": utf16Text(binary.LittleEndian, crlf),
+		}, []string{"be", "bom", "le"}},
+		// The kubelet has switched ..data, but has not yet updated the links beside it.
+		"ConfigMap": {map[string]string{
+			"..1/old.yml": valid, "..2/a.yml": valid, "..2/new.yml": valid, "..data": "->..2", "a.yml": "->..data/a.yml", "old.yml": "->..data/old.yml",
+		}, []string{"a", "new"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, err := ruledir.Read(directory(t, c.files))
+			require.NoError(t, err)
+			require.Len(t, got.Groups, len(c.namespaces))
+			for i, g := range got.Groups {
+				want := rulegroups.Group{
+					ID:    rulegroups.ID{Namespace: c.namespaces[i], Name: "größe"},
+					Rules: []rulegroups.Rule{{Record: "a", Expr: "sum(\n  up)\n"}},
+				}
+				require.True(t, want.Equal(g), "%s: %s", g.ID, g.YAML())
+			}
+		})
+	}
+}
+
+func TestReadFails(t *testing.T) {
+	for want, files := range map[string]map[string]string{
+		`b.yml: group "größe": line 5: rule 1`: {"a.yml": valid, "b.yml": strings.Replace(valid, "up)", "up", 1)},
+		`both have the namespace "a"`:          {"a.yml": valid, "a.yaml": valid},
+		`both have the namespace "b"`:          {"a.yml": "namespace: b\n" + valid, "b.yml": valid},
+		"line 8: the file has a second group":  {"a.yml": valid + strings.TrimPrefix(valid, "groups:\n")},
+		"only one YAML document":               {"a.yml": valid + "---\n" + valid},
+		`unknown field "scrape_configs"`:       {"prometheus.yml": "scrape_configs: []"},
+		"a.yml: the file is empty":             {"a.yml": ""},
+		"a.yml: no such file":                  {"a.yml": "->gone"},
+		"forms a loop":                         {"team/up": "->.."},
+		"UTF-8":                                {"a.yml": strings.Replace(valid, "öß", "\xf6\xdf", 1)},
+	} {
+		_, err := ruledir.Read(directory(t, files))
+		require.ErrorContains(t, err, want)
+	}
+	_, err := ruledir.Read(filepath.Join(t.TempDir(), "typo"))
+	require.ErrorIs(t, err, os.ErrNotExist)
+}
