@@ -120,6 +120,7 @@ export class Cluster {
         `--web.listen-address=127.0.0.1:${port}`,
         `--web.external-url=http://127.0.0.1:${web[0]}${prefix}`,
         '--web.enable-admin-api',
+        '--web.enable-rules-api',
         `--cluster.listen-address=127.0.0.1:${ports[3 + i]}`,
         '--cluster.bootstrap-expect=3',
         ...peers.map((p) => `--cluster.peer=127.0.0.1:${p}`),

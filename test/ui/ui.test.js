@@ -239,6 +239,19 @@ test('the target, service discovery, rule and metric pages show details', async 
   await page.context().close();
 });
 
+test('the rule page shows the source of each group', async () => {
+  const namespace = `${follower.url}/config/v1/rules/team%2Fdb`;
+  const stored = await fetch(namespace, { method: 'POST', body: 'name: stored\nrules: [{record: stored:one, expr: vector(1)}]' });
+  assert.equal(stored.status, 202);
+  await until('the group is loaded', async () => (await (await fetch(`${follower.url}/api/v1/rules`)).text()).includes('stored:one'));
+  const page = await open('rules');
+  await page.locator('.rules header', { hasText: 'team/db' }).getByText('API namespace').waitFor();
+  await page.locator('.rules header', { hasText: 'rules.yml' }).first().getByText('rule file').waitFor();
+  await accessible(page, 'rule sources');
+  assert.equal((await fetch(namespace, { method: 'DELETE' })).status, 202);
+  await page.context().close();
+});
+
 test('the TSDB status page shows the memory of each consumer on every node', async () => {
   const page = await open('tsdb-status');
   const cells = page.getByRole('region', { name: 'Memory' }).locator('tr', { hasText: 'Series' }).locator('td');

@@ -244,3 +244,10 @@ export interface Cluster {
   senders?: Sender[];
   nodes: ClusterNode[];
 }
+
+/** A group of the rules API, as listed by /api/v1/rule_sources. */
+export interface StoredGroup {
+  namespace: string;
+  name: string;
+  error?: string; // Why the leader does not evaluate the group.
+}

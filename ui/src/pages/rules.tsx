@@ -4,15 +4,20 @@
 import { useMemo } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, SegmentedControl, Empty, IncrementalList, labelText, matcher, Search, RequestStatus, Time, useSearch } from '../components';
+import { Badge, SegmentedControl, Empty, IncrementalList, labelText, matcher, Notice, Search, RequestStatus, Time, useSearch } from '../components';
 import { setQuery, useRoute } from '../router';
-import type { Rule, RuleGroup } from '../types';
+import type { Rule, RuleGroup, StoredGroup } from '../types';
 import { RuleBody, tones } from './alerts';
 
 type Filter = 'all' | 'err' | 'alerting' | 'recording';
 
+const groupKey = (file: string, name: string) => JSON.stringify([file, name]);
+
 export default function RulesPage() {
   const response = useData<{ groups: RuleGroup[] }>('/rules', {}, 15_000);
+  const sources = useData<{ stored: StoredGroup[] }>('/rule_sources', {}, 15_000).data;
+  const loaded = useMemo(() => new Set(sources?.stored.filter((g) => !g.error).map((g) => groupKey(g.namespace, g.name))), [sources]);
+  const failed = sources?.stored.filter((g) => g.error) ?? [];
   const search = useSearch();
   const show = (useRoute().query.get('show') ?? 'all') as Filter;
   const all = response.data?.groups;
@@ -43,21 +48,31 @@ export default function RulesPage() {
         <Search hint="Filter by name, expression or label" />
       </div>
       <RequestStatus of={response} subject="rules" />
-      {all && !all.length && <Empty title="No rules found">Add rule files to rule_files in the configuration.</Empty>}
+      <IncrementalList items={failed} step={15}>
+        {(g) => (
+          <Notice key={groupKey(g.namespace, g.name)} tone="bad" title={`Stored group "${g.name}" in namespace "${g.namespace}" is not evaluated`}>
+            {g.error}
+          </Notice>
+        )}
+      </IncrementalList>
+      {all && !all.length && <Empty title="No rules found">Add rule files to rule_files in the configuration, or store groups with the rules API.</Empty>}
       {rules.length > 0 && !groups.length && <Empty title="No matching rules" />}
       <IncrementalList items={groups} step={15}>
-        {(g) => <Group key={`${g.file} ${g.name}`} group={g} />}
+        {(g) => <Group key={groupKey(g.file, g.name)} group={g} stored={sources && loaded.has(groupKey(g.file, g.name))} />}
       </IncrementalList>
     </>
   );
 }
 
-function Group({ group: g }: { group: RuleGroup }) {
+/** stored is undefined while the group's source is unknown. */
+function Group({ group: g, stored }: { group: RuleGroup; stored?: boolean }) {
   const overrun = g.evaluationTime > g.interval;
   return (
     <section class="card rules">
       <header>
         <h2>{g.name}</h2>
+        {stored === true && <Badge title="Stored in the cluster by the rules API, in this namespace">API namespace</Badge>}
+        {stored === false && <Badge title="Loaded from this file on the leader">rule file</Badge>}
         <span class="dim file">{g.file}</span>
         <span class="dim end">
           every {f.duration(g.interval * 1000)} · last run <Time at={g.lastEvaluation} ago /> ago · took{' '}
