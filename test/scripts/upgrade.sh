@@ -3,7 +3,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # upgrade.sh REF: builds the binary of an earlier commit and upgrades clusters from it to this tree:
-# node by node under load, with HA pairs as senders, and with long-term storage.
+# node by node under load, with HA pairs as senders, with long-term storage, and with rule changes.
 set -euo pipefail
 
 ref=$1
@@ -20,7 +20,8 @@ test/scripts/checkout.sh "$ref" "$dir/src"
 go -C "$dir/src" build -buildvcs=false -trimpath -tags remove_all_sd -o "$DEUCALION_PREVIOUS_BIN" ./cmd/deucalion
 
 tests='TestRollingUpgrade|TestUpgrade|TestUpgradeWithHistograms|TestHistoryOfEarlierVersion|TestMigrationOfEarlierVersion'
-go test -tags remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($tests)\$" ./test/compose ./test/pairs ./test/history | tee "$dir/out"
+tests+='|TestRulesAPIInRollingUpgrade'
+go test -tags remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($tests)\$" ./test/compose ./test/pairs ./test/history ./test/upgrade | tee "$dir/out"
 for name in ${tests//|/ }; do
   if ! grep -q -- "^--- PASS: $name " "$dir/out"; then
     echo "$name was skipped or no longer exists" >&2

@@ -18,6 +18,8 @@
 //   - TestOutages repeatedly loses quorum for minutes. Set DEUCALION_SIMULATION_OUTAGES=yes to
 //     reproduce one of its runs.
 //   - TestGrayFailures half breaks one node at a time; see below.
+//   - TestStoredRules changes the groups of the rules API during the faults of TestLives and
+//     TestOutages.
 //   - TestDisksGoBack rolls disks back to earlier states.
 //   - TestHistory simulates days with a local retention of hours and a failing object storage. It
 //     checks every query result against a model, even after all disks were rolled back by days.

@@ -72,6 +72,7 @@ type process struct {
 	imports  *imports.Importer
 	suspects *suspects.Quarantine
 	longTerm *node.LongTerm
+	rules    *ruler.Ruler
 	shutdown node.Shutdown
 	registry *prometheus.Registry
 	fatal    atomic.Pointer[error]
@@ -187,6 +188,7 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 	if err != nil {
 		return err
 	}
+	p.rules = rules
 	repl.EnableIsland(env)
 	p.configUsers = append(p.configUsers, scrapes.ApplyConfig, func(c *config.Config) error {
 		return rules.ApplyConfig(c, &url.URL{Scheme: "http", Host: "deucalion"})

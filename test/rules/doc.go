@@ -1,0 +1,7 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package rules tests the rules API and its commands on real processes.
+//
+// TestMimirtool runs only if the environment variable MIMIRTOOL holds the path of that program.
+package rules
