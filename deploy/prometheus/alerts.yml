@@ -154,6 +154,15 @@ groups:
       summary: 'Node {{ $labels.instance }} could not restore the rule state of the previous leader.'
       description: 'Pending alerts start over, and firing alerts may resolve and fire again. The log of the node lists the affected rules and the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionruletakeoverfailing
+  - alert: DeucalionStoredRulesFailing
+    expr: deucalion_rules_stored_groups_failed > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot load {{ $value }} stored rule groups.'
+      description: 'These groups of the rules API are not evaluated while this node is the leader. The log of the node names them and the reason.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstoredrulesfailing
   # Only the leader exports the notification counters, so sum over the nodes to keep the alert
   # pending across a failover. The hold is longer than the range, so one dropped batch does not fire.
   - alert: DeucalionNotificationsFailing

@@ -76,6 +76,23 @@ tests:
   - {eval_time: 25m, alertname: DeucalionStateHealed}
   - {eval_time: 25m, alertname: DeucalionDigestMismatch}
 
+- name: one node cannot load a stored rule group
+  interval: 1m
+  input_series:
+  - series: deucalion_rules_stored_groups_failed{job="d",instance="a"}
+    values: 0 2x10
+  - series: deucalion_rules_stored_groups_failed{job="d",instance="b"}
+    values: 0x11
+  alert_rule_test:
+  - {eval_time: 4m, alertname: DeucalionStoredRulesFailing}
+  - eval_time: 7m
+    alertname: DeucalionStoredRulesFailing
+    exp_alerts:
+    - exp_labels: {job: d, instance: a, severity: warning}
+      exp_annotations:
+        summary: 'Node a cannot load 2 stored rule groups.'
+        description: 'These groups of the rules API are not evaluated while this node is the leader. The log of the node names them and the reason.'
+        runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstoredrulesfailing
 - name: one of three nodes crashes
   interval: 30s
   input_series:
