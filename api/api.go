@@ -122,15 +122,16 @@ type Config struct {
 
 // API holds the state shared by all handlers. Safe for concurrent use.
 type API struct {
-	cfg        Config
-	id         string // ID of this node
-	logger     *slog.Logger
-	startTime  time.Time
-	caughtUp   atomic.Bool    // whether the node has caught up at least once
-	exports    *promgate.Gate // limits concurrent block exports, which use disk space
-	metrics    *metrics
-	prometheus *v1.API
-	paths      []string // the patterns of all routes, which tests compare with the table of roles
+	cfg         Config
+	id          string // ID of this node
+	logger      *slog.Logger
+	startTime   time.Time
+	caughtUp    atomic.Bool    // whether the node has caught up at least once
+	exports     *promgate.Gate // limits concurrent block exports, which use disk space
+	ruleParsers *promgate.Gate // limits concurrent parsing of rule groups, which uses memory
+	metrics     *metrics
+	prometheus  *v1.API
+	paths       []string // the patterns of all routes, which tests compare with the table of roles
 }
 
 // New returns the handler for all HTTP requests, including gRPC calls over HTTP/2. It registers
@@ -140,12 +141,13 @@ func New(cfg Config) (http.Handler, error) { return newAPI(cfg).handler() }
 
 func newAPI(cfg Config) *API {
 	a := &API{
-		cfg:       cfg,
-		id:        cfg.Cluster.ID(),
-		logger:    cfg.Logger,
-		startTime: time.Now().UTC(),
-		exports:   promgate.New(maxConcurrentExports),
-		metrics:   newMetrics(cfg.Registerer, cfg.Cluster),
+		cfg:         cfg,
+		id:          cfg.Cluster.ID(),
+		logger:      cfg.Logger,
+		startTime:   time.Now().UTC(),
+		exports:     promgate.New(maxConcurrentExports),
+		ruleParsers: promgate.New(maxRuleParsers),
+		metrics:     newMetrics(cfg.Registerer, cfg.Cluster),
 	}
 	a.registerFeatures()
 	a.prometheus = a.newPrometheusAPI()

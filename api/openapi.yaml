@@ -644,7 +644,7 @@
             requestBody:
                 required: true
                 content:
-                    application/json: {schema: {type: array, items: {type: object}}}
+                    application/json: {schema: {type: object, properties: {set: {type: array, items: {type: object}}}}}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "204": {description: The missing groups are committed.}

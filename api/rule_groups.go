@@ -6,7 +6,6 @@ package api
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +20,9 @@ import (
 // maxRuleChangeBytes limits the JSON of a change. It leaves space for the largest set of groups,
 // and for deleting as many others.
 const maxRuleChangeBytes = rulegroups.MaxTotalBytes + 4<<20
+
+// maxRuleParsers limits the requests whose rule groups are parsed at once.
+const maxRuleParsers = 4
 
 // RuleGroupOptions configures the rules API, which changes the rule groups in the replicated state.
 type RuleGroupOptions struct {
@@ -92,8 +94,8 @@ func (a ruleGroups) list(_ http.ResponseWriter, r *http.Request) (any, error) {
 
 // change sets and deletes any number of groups atomically.
 func (a ruleGroups) change(w http.ResponseWriter, r *http.Request) (any, error) {
-	var c rulegroups.Change
-	if err := decodeRuleChange(w, r, &c); err != nil {
+	c, err := a.decodeChange(w, r)
+	if err != nil {
 		return nil, err
 	}
 	return nil, a.cfg.RuleGroups.Store.Apply(r.Context(), c)
@@ -101,28 +103,41 @@ func (a ruleGroups) change(w http.ResponseWriter, r *http.Request) (any, error) 
 
 // restore adds the groups of a backup, except for those that already exist.
 func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) (adminResult, error) {
-	var groups []rulegroups.Group
-	if err := decodeRuleChange(w, r, &groups); err != nil {
+	c, err := a.decodeChange(w, r)
+	if err != nil {
 		return adminResult{}, err
+	}
+	if len(c.Delete) > 0 {
+		return adminResult{}, badData(errors.New("a restore cannot delete rule groups"))
 	}
 	if a.cfg.RuleGroups.Store == nil {
 		return adminResult{}, errRulesAPIDisabled
 	}
-	return adminResult{}, classifyRuleError(a.cfg.RuleGroups.Store.Add(r.Context(), groups))
+	return adminResult{}, classifyRuleError(a.cfg.RuleGroups.Store.Add(r.Context(), c.Set))
 }
 
-func decodeRuleChange(w http.ResponseWriter, r *http.Request, to any) error {
+// decodeChange reads and decodes a change. It takes its turn first, because the body can be large.
+func (a ruleGroups) decodeChange(w http.ResponseWriter, r *http.Request) (c rulegroups.Change, _ error) {
+	if err := a.awaitParser(r.Context()); err != nil {
+		return c, err
+	}
+	defer a.ruleParsers.Done()
 	body, err := readRuleBody(w, r, maxRuleChangeBytes)
 	if err != nil {
-		return err
+		return c, err
 	}
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	if err := d.Decode(to); err != nil {
-		return badData(fmt.Errorf("invalid JSON: %w", err))
+	if c, err = rulegroups.DecodeChange(bytes.NewReader(body)); err != nil {
+		return c, badData(fmt.Errorf("invalid change of rule groups: %w", err))
 	}
-	if d.More() {
-		return badData(errors.New("invalid JSON: the body has more than one value"))
+	return c, nil
+}
+
+// awaitParser waits for a place in ruleParsers. Unless it fails, the caller must release it.
+func (a ruleGroups) awaitParser(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, rulestore.Timeout)
+	defer cancel()
+	if err := a.ruleParsers.Start(ctx); err != nil {
+		return fmt.Errorf("too many rule groups are being received by this node: %w", err)
 	}
 	return nil
 }

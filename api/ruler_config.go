@@ -5,6 +5,7 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -146,15 +147,26 @@ func (a rulerConfig) set(w http.ResponseWriter, r *http.Request, namespace strin
 	if err != nil {
 		return err
 	}
-	g, err := rulegroups.Parse(namespace, body)
+	g, err := a.parse(r.Context(), namespace, body)
 	if err != nil {
-		return fmt.Errorf("%w: %w", rulestore.ErrInvalid, err)
+		return err
 	}
 	if err := a.cfg.RuleGroups.Store.Apply(r.Context(), rulegroups.Change{Set: []rulegroups.Group{g}}); err != nil {
 		return err
 	}
 	respondAccepted(w)
 	return nil
+}
+
+func (a rulerConfig) parse(ctx context.Context, namespace string, body []byte) (g rulegroups.Group, err error) {
+	if err := a.awaitParser(ctx); err != nil {
+		return g, err
+	}
+	defer a.ruleParsers.Done()
+	if g, err = rulegroups.Parse(namespace, body); err != nil {
+		return g, fmt.Errorf("%w: %w", rulestore.ErrInvalid, err)
+	}
+	return g, nil
 }
 
 func (a rulerConfig) delete(w http.ResponseWriter, r *http.Request, id rulegroups.ID) error {

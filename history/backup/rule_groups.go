@@ -19,7 +19,7 @@ func (r *Restore) restoreRuleGroups(ctx context.Context, b *Backup) error {
 	if len(b.RuleGroups) == 0 || r.SkipRuleGroups {
 		return nil
 	}
-	if err := client.PostJSON(ctx, r.To, "api/v1/admin/rule_groups/restore", b.RuleGroups); err != nil {
+	if err := client.PostJSON(ctx, r.To, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: b.RuleGroups}); err != nil {
 		return fmt.Errorf("restore rule groups (they need a release with the rules API and the feature flags of the old cluster; "+
 			"--skip-rule-groups leaves them out): %w", err)
 	}

@@ -119,6 +119,26 @@ func TestYAMLRoundTrip(t *testing.T) {
 	}
 }
 
+func TestDecodeChange(t *testing.T) {
+	const g = `{"namespace":"a","name":"g","rules":[{"record":"r","expr":"up"}]}`
+	c, err := rulegroups.DecodeChange(strings.NewReader(`{"set":[` + g + `],"delete":[{"namespace":"b","name":"h"}]}`))
+	require.NoError(t, err)
+	require.Equal(t, "up", c.Set[0].Rules[0].Expr)
+	require.Equal(t, []rulegroups.ID{{Namespace: "b", Name: "h"}}, c.Delete)
+	for want, text := range map[string]string{
+		`unknown field "sett"`:           `{"sett":[]}`,
+		`unknown field "source_tenants"`: `{"set":[{"source_tenants":["a"]}]}`,
+		"must be arrays":                 `{"set":` + g + `}`,
+		"after the JSON value":           `{}{}`,
+		"has no expr":                    `{"set":[{"rules":[{}]}]}`,
+		"more than 5000 groups":          `{"set":[` + strings.Repeat(g+",", 5000) + g + `]}`,
+		"the limit is 1048576":           `{"set":[{"rules":[` + strings.Repeat("{},", 1<<19) + `{}]}]}`,
+	} {
+		_, err := rulegroups.DecodeChange(strings.NewReader(text))
+		require.ErrorContains(t, err, want)
+	}
+}
+
 func TestLimitsOfAllGroups(t *testing.T) {
 	groups := func(namespace string, n, bytes int) (out []rulegroups.Group) {
 		rules := []rulegroups.Rule{{Record: "a", Expr: strings.Repeat("x", bytes)}}

@@ -101,9 +101,6 @@ func (s *Store) commit(ctx context.Context, groups []rulegroups.Group, plan func
 	default:
 		return errBusy
 	}
-	if len(groups) > rulegroups.MaxGroups {
-		return fmt.Errorf("%w: the request has %d groups, and the limit is %d", ErrInvalid, len(groups), rulegroups.MaxGroups)
-	}
 	for _, g := range groups {
 		if err := s.validate(g); err != nil {
 			return fmt.Errorf("%w %.100q in namespace %.100q: %w", ErrInvalid, g.Name, g.Namespace, err)

@@ -36,7 +36,8 @@ func TestGroupSurvivesNodeLoss(t *testing.T) {
 
 	// Grafana finds the state of a stored group by its file and name.
 	var evaluated struct{ Groups []struct{ File, Name string } }
-	require.NoError(t, harness.Clients(t, []*local.Server{follower})[0].Data(t.Context(), "/api/v1/rules", nil, &evaluated))
+	cl := harness.Clients(t, []*local.Server{follower})[0]
+	harness.Await(t, deadline, "the rules", func(ctx context.Context) error { return cl.Data(ctx, "/api/v1/rules", nil, &evaluated) })
 	require.Equal(t, []struct{ File, Name string }{{namespace, name}}, evaluated.Groups)
 
 	// The leader goes first, so that there is at least one failover.
