@@ -75,6 +75,7 @@ func TestEveryCommandUsesHTTPConfig(t *testing.T) {
 	required := map[string]string{
 		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block,
 		"remove-peer": "--id=n1", "quarantine lift": "--all", "bucket forget": "--block=x",
+		"rules diff": t.TempDir(), "rules sync": t.TempDir(),
 	}
 	tested := 0
 	eachCommand(commands(), nil, func(path []string, c command) {

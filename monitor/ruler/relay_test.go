@@ -72,6 +72,11 @@ func relabeled(names ...string) (out []string) {
 	return out
 }
 
+// emptyState is a State without stored groups.
+type emptyState struct{ State }
+
+func (emptyState) Values(string) map[string][]byte { return nil }
+
 // startRelay starts a node for each configuration. ctx is the context of the leader's term.
 func startRelay(ctx context.Context, t *testing.T, configs ...string) *relayHarness {
 	h := &relayHarness{
@@ -84,7 +89,7 @@ func startRelay(ctx context.Context, t *testing.T, configs ...string) *relayHarn
 		require.NoError(t, err)
 		r, err := New(Options{
 			Cluster: p, Peers: p, Transport: fakeAlertmanagers{h, p.id}, QueueCapacity: 100, MaxBatchSize: 1,
-			SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
+			State: emptyState{}, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { r.Stop(context.Background()) })
