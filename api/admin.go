@@ -53,7 +53,7 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT", "/admin/tsdb/import", a.serve(a.importBlocks))
 	handle("GET", "/admin/tsdb/partitions", a.serve(a.partitions))
 	handle("GET", "/admin/tsdb/export", a.guard(a.export))
-	handle("POST PUT", "/admin/rule_groups/restore", a.serve(ruleGroups{a.API}.restore))
+	handle("POST PUT", "/admin/rule_groups/restore", a.serve(ruleGroups(a).restore))
 	handle("GET", "/admin/bucket/blocks", a.serve(a.withBucket(a.bucketBlocks)))
 	handle("POST PUT", "/admin/bucket/adopt", a.serve(a.withBucket(a.bucketAdopt)))
 	handle("POST PUT", "/admin/bucket/forget", a.serve(a.withBucket(a.bucketForget)))
