@@ -71,7 +71,7 @@ var (
 )
 
 // StoredRuleGroups holds the groups of the rules API (rulegroups.Group). The ID is the namespace, a
-// zero byte and the group's name. It is outside Rules, so that a loss of quorum cannot undo a change.
+// zero byte and the group's name. It is outside Rules, so that an island cannot undo a change.
 var StoredRuleGroups = newJSONMap("stored-rules/")
 
 // Keys owned by history/catalog, and written by history/ship.
