@@ -107,11 +107,12 @@ type Config struct {
 	Search     SearchOptions
 	// QueryCost enables Prometheus's experimental query cost API, with which clients can estimate
 	// the cost of a query and set their own limits.
-	QueryCost bool
-	Write     remotewrite.Options
-	Admin     AdminOptions
-	Lifecycle LifecycleOptions
-	Access    AccessOptions
+	QueryCost  bool
+	Write      remotewrite.Options
+	Admin      AdminOptions
+	RuleGroups RuleGroupOptions
+	Lifecycle  LifecycleOptions
+	Access     AccessOptions
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -122,16 +123,17 @@ type Config struct {
 
 // API holds the state shared by all handlers. Safe for concurrent use.
 type API struct {
-	cfg        Config
-	id         string // ID of this node
-	logger     *slog.Logger
-	startTime  time.Time
-	caughtUp   atomic.Bool    // whether the node has caught up at least once
-	exports    *promgate.Gate // limits concurrent block exports, which use disk space
-	previewing atomic.Bool    // whether a preview of a retention policy is running
-	metrics    *metrics
-	prometheus *v1.API
-	paths      []string // the patterns of all routes, which tests compare with the table of roles
+	cfg         Config
+	id          string // ID of this node
+	logger      *slog.Logger
+	startTime   time.Time
+	caughtUp    atomic.Bool    // whether the node has caught up at least once
+	exports     *promgate.Gate // limits concurrent block exports, which use disk space
+	ruleParsers *promgate.Gate // limits concurrent parsing of rule groups, which uses memory
+	previewing  atomic.Bool    // whether a preview of a retention policy is running
+	metrics     *metrics
+	prometheus  *v1.API
+	paths       []string // the patterns of all routes, which tests compare with the table of roles
 }
 
 // New returns the handler for all HTTP requests, including gRPC calls over HTTP/2. It registers
@@ -141,12 +143,13 @@ func New(cfg Config) (http.Handler, error) { return newAPI(cfg).handler() }
 
 func newAPI(cfg Config) *API {
 	a := &API{
-		cfg:       cfg,
-		id:        cfg.Cluster.ID(),
-		logger:    cfg.Logger,
-		startTime: time.Now().UTC(),
-		exports:   promgate.New(maxConcurrentExports),
-		metrics:   newMetrics(cfg.Registerer, cfg.Cluster),
+		cfg:         cfg,
+		id:          cfg.Cluster.ID(),
+		logger:      cfg.Logger,
+		startTime:   time.Now().UTC(),
+		exports:     promgate.New(maxConcurrentExports),
+		ruleParsers: promgate.New(maxRuleParsers),
+		metrics:     newMetrics(cfg.Registerer, cfg.Cluster),
 	}
 	a.registerFeatures()
 	a.prometheus = a.newPrometheusAPI()
@@ -162,6 +165,7 @@ func (a *API) handler() (http.Handler, error) {
 	}
 	local := route.New()
 	a.prometheus.Register(local)
+	local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
 	a.cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
 	return a.recoverPanics(a.authorize(a.withTracing(a.rejectCrossOrigin(a.parseForms(a.withGRPC(a.newGRPC(), routes)))))), nil
 }

@@ -67,6 +67,11 @@ func commands() command {
 			{"show", "show the retention policy that is in effect", retentionShowCommand, nil},
 			{"preview", "check a policy file, and estimate what each rule would remove", retentionPreviewCommand, nil},
 		}},
+		{"rules", "list the stored rule groups, or sync them with a directory of rule files", nil, []command{
+			{"list", "list the stored rule groups", rulesListCommand, nil},
+			{"diff", "show how the stored rule groups differ from a directory", rulesDiffCommand, nil},
+			{"sync", "make the stored rule groups equal to a directory", rulesSyncCommand, nil},
+		}},
 		{"transfer-leader", "transfer leadership to another node", transferLeaderCommand, nil},
 		{"version", "show the version", versionCommand, nil},
 	}}

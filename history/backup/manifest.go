@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
 const (
@@ -53,6 +54,8 @@ type Backup struct {
 	LongTerm *client.LongTerm `json:"long_term,omitempty"`
 	// RetentionPolicy has the cutoffs at Index. The blocks have no samples below them.
 	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
+	// RuleGroups are the groups of the rules API. Older releases ignore them.
+	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
 
 	name string
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
 // maxResponseBytes limits the size of a JSON response.
@@ -40,6 +41,23 @@ func PostForm[T any](ctx context.Context, base *url.URL, path string, form url.V
 // Post posts a body and returns the "data" field of the response.
 func Post[T any](ctx context.Context, base *url.URL, path, contentType string, body []byte) (*T, error) {
 	return decodeData[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": contentType}, bytes.NewReader(body)))
+}
+
+// PostJSON posts request as JSON, and discards a successful response.
+func PostJSON(ctx context.Context, base *url.URL, path string, request any) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	resp, err := Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/json"}, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode/100 != 2 {
+		return ResponseError(resp)
+	}
+	return nil
 }
 
 // Get sends a GET request with query parameters and returns the "data" field of the response.
@@ -167,6 +185,8 @@ type History struct {
 	ReplicaLabels []string `json:"replica_labels,omitempty"`
 	// RetentionPolicy has the cutoffs below which exports omit samples.
 	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
+	// RuleGroups are the groups of the rules API, if the request has asked for them.
+	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
 }
 
 // Partition is a time range in Unix milliseconds. End is exclusive.

@@ -251,3 +251,10 @@ export interface RetentionStatus {
   /** The last rule has an empty selector, and applies to all other series. */
   rules: { match: string; retention: string; cutoff?: number }[];
 }
+
+/** A group of the rules API, as listed by /api/v1/rule_sources. */
+export interface StoredGroup {
+  namespace: string;
+  name: string;
+  error?: string; // Why the leader does not evaluate the group.
+}
