@@ -115,7 +115,7 @@ func TestRetentionPolicyInRollingUpgrade(t *testing.T) {
 	for i, n := range c.Nodes {
 		if i == 2 && !harness.HasFlag(t, previous, "--storage.retention.policy-file") {
 			// Only an upgraded leader could propose the policy.
-			runCommand(t, "transfer-leader", "--url=http://"+c.Nodes[0].Addr, c.Nodes[0].Name)
+			runCommand(t, "transfer-leader", "--url=http://"+c.Nodes[0].Addr, "--id="+c.Nodes[0].Name)
 			harness.Await(t, deadline, "the warning", func(context.Context) error {
 				if !strings.Contains(runCommand(t, "peers", "--url=http://"+c.Nodes[0].Addr), "none until all nodes are upgraded") {
 					return errNotYet
