@@ -13,6 +13,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
+// policyCleanupPrefix starts the ID of a tombstone cleanup that a change of the policy has caused.
+const policyCleanupPrefix = "retention-policy-"
+
 // RetentionPolicy returns the retention policy that is in effect, with its cutoffs.
 func (f *FSM) RetentionPolicy() expiry.Policy { return f.store.Expiry().Policy() }
 
@@ -35,7 +38,7 @@ func (f *FSM) applyExpiry(index uint64, x entry.Expiry, payload []byte) error {
 	f.values.apply(changes)
 	f.store.SetExpiry(storage.NewExpiry(x.Policy))
 	if relaxed { // No rule will free the space of the deleted samples any more.
-		f.applyCleanup(fmt.Sprint("retention-policy-", index))
+		f.applyCleanup(fmt.Sprint(policyCleanupPrefix, index))
 	}
 	return nil
 }

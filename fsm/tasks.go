@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -90,7 +91,11 @@ func (t *taskRunner) pendingCleanups() []string {
 }
 
 func (t *taskRunner) startCleanup(id string) {
-	t.start(id, true, func(ctx context.Context) error { return t.store.Clean(ctx) })
+	clean := t.store.Clean
+	if strings.HasPrefix(id, policyCleanupPrefix) {
+		clean = t.store.CleanWithSpace
+	}
+	t.start(id, true, clean)
 }
 
 // WaitTask waits until this node has finished a tombstone cleanup or user snapshot, and returns the

@@ -41,22 +41,13 @@ func (l policyLoader) load(local time.Duration) (f policyFile, err error) {
 	if err != nil {
 		return f, fmt.Errorf("--storage.retention.policy-file=%s: %w", l.path, err)
 	}
-	f.policy = f.policy.WithDefault(l.defaultRetention(local))
+	if l.longTerm.ConfigFile == "" {
+		f.policy = f.policy.WithDefault(local)
+	} else {
+		f.policy = f.policy.WithBucketDefault(local, l.longTerm.Retention)
+	}
 	f.vote = cmp.Or(f.policy.Hash(), expiry.NoRules)
 	return f, nil
-}
-
-// defaultRetention returns how long the cluster keeps series without a policy, on the nodes or in
-// object storage. 0 means no limit.
-func (l policyLoader) defaultRetention(local time.Duration) time.Duration {
-	switch bucket := l.longTerm.Retention; {
-	case l.longTerm.ConfigFile == "":
-		return local
-	case local == 0 || bucket == 0:
-		return 0
-	default:
-		return max(local, bucket)
-	}
 }
 
 // checksum changes when the content of the file does.
@@ -78,12 +69,17 @@ func (s *Server) retentionLimits(c *configuration) retentionLimits {
 	return limits
 }
 
-// defaultRetention returns how long this node would keep the series that match no rule.
+// defaultRetention returns how long this node would keep the series that match no rule, on the nodes
+// or in object storage.
 func (s *Server) defaultRetention() time.Duration {
-	return cmp.Or(s.reloader.loader.policy.defaultRetention(s.reloader.config().retentionTime()), expiry.Forever)
+	local := cmp.Or(s.reloader.config().retentionTime(), expiry.Forever)
+	if s.cfg.LongTerm.ConfigFile == "" {
+		return local
+	}
+	return max(local, cmp.Or(s.cfg.LongTerm.Retention, expiry.Forever))
 }
 
 // previewPolicy returns the effect that the rules of a policy file would have if they took effect now.
 func (s *Server) previewPolicy(ctx context.Context, rules expiry.Policy) (*preview.Result, error) {
-	return s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention()}))
+	return s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention()}), rules.Extend(s.cfg.LongTerm.Retention))
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 )
@@ -19,16 +20,39 @@ import (
 // Clean does not wait for deletes that arrive after it starts. If the store is Reset during the
 // call, Clean starts over on the new content. It may be called at any time from any goroutine
 // except the apply goroutine.
-func (s *Store) Clean(ctx context.Context) error {
+func (s *Store) Clean(ctx context.Context) error { return s.clean(ctx, func() bool { return false }) }
+
+// lowDiskPoll is how often a paused cleanup checks for disk space.
+const lowDiskPoll = 10 * time.Second
+
+var errPaused = errors.New("the cleanup is paused")
+
+// CleanWithSpace is like Clean, but pauses while disk space is low, as compactions do. It is meant
+// for cleanups that no operator has asked for.
+func (s *Store) CleanWithSpace(ctx context.Context) error {
+	for {
+		if err := s.clean(ctx, s.LowDisk); !errors.Is(err, errPaused) {
+			return err
+		}
+		select {
+		case <-time.After(lowDiskPoll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// clean implements Clean. It returns errPaused if paused returns true before a rewrite.
+func (s *Store) clean(ctx context.Context, paused func() bool) error {
 	for {
 		before := s.resetCount()
-		if err := s.cleanOnce(ctx); err != nil || s.resetCount() == before {
+		if err := s.cleanOnce(ctx, paused); err != nil || s.resetCount() == before {
 			return err
 		}
 	}
 }
 
-func (s *Store) cleanOnce(ctx context.Context) error {
+func (s *Store) cleanOnce(ctx context.Context, paused func() bool) error {
 	if err := s.awaitDeletesFlushed(ctx); err != nil {
 		return err
 	}
@@ -41,6 +65,9 @@ func (s *Store) cleanOnce(ctx context.Context) error {
 	for _, id := range dirty {
 		if err := errors.Join(ctx.Err(), s.ctx.Err()); err != nil {
 			return err
+		}
+		if paused() {
+			return errPaused
 		}
 		if err := s.reportWriteError(s.compact([]ulid.ULID{id})); err != nil {
 			return err

@@ -42,8 +42,12 @@ func (m *Importer) Retention() Retention {
 			continue
 		}
 		t := int64(math.MinInt64)
-		if v.Retention.Time > 0 {
-			t = time.Now().Add(-v.Retention.Time).UnixMilli()
+		age := v.Retention.Time
+		if !m.fsm.Settings().Bucket {
+			age = m.fsm.RetentionPolicy().Extend(age)
+		}
+		if age > 0 {
+			t = time.Now().Add(-age).UnixMilli()
 		}
 		byAge, sizes = append(byAge, t), append(sizes, cmp.Or(v.Retention.Size, math.MaxInt64))
 	}

@@ -96,8 +96,8 @@ func (rc *controller) updatePolicy(ctx context.Context, v votes) error {
 func (rc *controller) agreedPolicy(ctx context.Context, v votes, have expiry.Policy) (_ expiry.Policy, active bool, _ error) {
 	hash, agreed := v.policy()
 	switch {
-	// A policy has a default rule if it keeps some series beyond the retention time. A forgotten
-	// flag must not drop those.
+	// A policy has a default rule if it extends the retention time of the nodes or of the bucket. A
+	// forgotten flag must not drop the series that it keeps.
 	case !agreed, hash == "" && have.HasDefault():
 		return have, false, nil
 	case hash == "", hash == expiry.NoRules:

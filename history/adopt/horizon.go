@@ -37,7 +37,7 @@ func (mg *Migrator) horizon() int64 {
 
 // bucketHorizon returns the time before which object storage keeps no samples.
 func (mg *Migrator) bucketHorizon() int64 {
-	if age := mg.opts.FSM.Settings().BucketRetention; age > 0 {
+	if age := mg.opts.FSM.RetentionPolicy().Extend(mg.opts.FSM.Settings().BucketRetention); age > 0 {
 		return time.Now().Add(-age).UnixMilli()
 	}
 	return math.MinInt64

@@ -39,12 +39,12 @@ type Block struct {
 	Written int64
 	// Checked is a log index up to which no delete matches any sample of the block.
 	Checked uint64
-	// Masked reports that a delete after Checked, or a rule of the retention policy that has passed
-	// the block, matches samples of the block.
+	// Masked reports that a delete after Checked matches samples of the block.
 	Masked bool
-	// Purged is the stamp of the retention rules that are known to match no series of the block (see
-	// storage.Expiry.Due), or 0.
-	Purged uint64
+	// RuleStamp identifies the retention rules for which the block was last examined (see
+	// storage.Expiry.Due), or is 0. RuleMatch reports that one of them applies to a series.
+	RuleStamp uint64
+	RuleMatch bool
 	// NoCompact reports that the block has Thanos's no-compact mark.
 	NoCompact bool
 	Health    Health

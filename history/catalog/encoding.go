@@ -18,7 +18,8 @@ const (
 	flagMirror = 1 << iota
 	flagMasked
 	flagNoCompact
-	flagPurged // Only set from entry.LevelRetentionRules on.
+	flagRuleStamp // This and the next flag are only set from entry.LevelRetentionRules on.
+	flagRuleMatch
 )
 
 // Encode returns the stored form of a block list. The fields that entry.LevelOwnership introduced
@@ -39,7 +40,8 @@ func Encode(list []Block) []byte {
 		return b
 	}
 	for _, x := range list {
-		flags := bit(x.Mirror, flagMirror) | bit(x.Masked, flagMasked) | bit(x.NoCompact, flagNoCompact) | bit(x.Purged != 0, flagPurged)
+		flags := bit(x.Mirror, flagMirror) | bit(x.Masked, flagMasked) | bit(x.NoCompact, flagNoCompact) |
+			bit(x.RuleStamp != 0, flagRuleStamp) | bit(x.RuleMatch, flagRuleMatch)
 		b = append(b, byte(x.Owner), flags, byte(x.Health), byte(x.Proof))
 		b = binary.BigEndian.AppendUint64(b, uint64(x.Scope))
 		b = binary.AppendUvarint(binary.AppendVarint(b, x.Written), x.Checked)
@@ -47,8 +49,8 @@ func Encode(list []Block) []byte {
 		if x.Proof == Superseded {
 			b = append(b, x.Successor[:]...)
 		}
-		if x.Purged != 0 {
-			b = binary.BigEndian.AppendUint64(b, x.Purged)
+		if x.RuleStamp != 0 {
+			b = binary.BigEndian.AppendUint64(b, x.RuleStamp)
 		}
 	}
 	return b
@@ -96,8 +98,8 @@ func (b *Block) decodeOwnership(d *encoding.Decbuf) {
 	if b.Proof == Superseded {
 		b.Successor = decodeULID(d)
 	}
-	if flags&flagPurged != 0 {
-		b.Purged = d.Be64()
+	if flags&flagRuleStamp != 0 {
+		b.RuleStamp, b.RuleMatch = d.Be64(), flags&flagRuleMatch != 0
 	}
 }
 

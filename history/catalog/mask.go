@@ -126,7 +126,21 @@ func (c Catalog) Inherited(b Block) (out Deletes) {
 // Hiding returns everything that hides samples of a block from queries: pending and inherited
 // deletes, and the retention policy.
 func (c Catalog) Hiding(b Block) Deletes {
-	return slices.Concat(c.Pending(b), c.Inherited(b), c.Expiry.Pending(b.MinTime, b.MaxTime, b.Purged))
+	purged := b.RuleStamp
+	if b.RuleMatch {
+		purged = 0
+	}
+	return slices.Concat(c.Pending(b), c.Inherited(b), c.Expiry.Pending(b.MinTime, b.MaxTime, purged))
+}
+
+// NeedsRewrite reports whether a block is known to have deleted samples, or series that a retention
+// rule has expired for its whole time range.
+func (c Catalog) NeedsRewrite(b Block) bool {
+	if !b.RuleMatch {
+		return b.Masked
+	}
+	_, stamp := c.Expiry.Due(b.MaxTime)
+	return b.Masked || stamp == b.RuleStamp
 }
 
 // NewestDelete returns the log index of the newest recorded delete, or 0.

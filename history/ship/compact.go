@@ -80,7 +80,7 @@ func compactions(c catalog.Catalog, scope catalog.Scope, until int64) (out []spa
 		case !rewritable(b, scope):
 		case b.Owner == catalog.Own:
 			own = append(own, b)
-		case b.Masked:
+		case c.NeedsRewrite(b):
 			out = append(out, span{b.MinTime, b.MaxTime, []catalog.Block{b}})
 		}
 	}
@@ -92,7 +92,7 @@ func compactions(c catalog.Catalog, scope catalog.Scope, until int64) (out []spa
 		if c.Dirty.Overlaps(catalog.Range{From: x.from, To: x.to}) || mixed && x.to > until {
 			continue
 		}
-		if len(x.blocks) > 1 || first.Masked || first.Health == catalog.NoMeta {
+		if len(x.blocks) > 1 || c.NeedsRewrite(first) || first.Health == catalog.NoMeta {
 			out = append(out, x)
 		}
 	}
@@ -112,6 +112,7 @@ func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, er
 		err := l.update(term, func(e *edit) error { e.replace(wiped, nil); return nil })
 		return err == nil, err
 	}
+	c.Expiry = l.removable(c)
 	all := compactions(c, l.scope, UploadPosition(l.opts.FSM))
 	slices.SortStableFunc(all, func(a, b span) int { return l.compareLastFailure(a.blocks[0].ULID, b.blocks[0].ULID) })
 	for _, x := range all {
@@ -149,6 +150,7 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 	if err != nil {
 		return err
 	}
+	c.Expiry = l.removable(c)
 	dir, m, err := l.opts.Samples.Store.Compact(term, c, x.blocks, tsdb.BlockMeta{MinTime: x.from, MaxTime: x.to})
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	if err != nil {

@@ -140,11 +140,11 @@ func (s *survey) listedState(b catalog.Block) string {
 		return b.Health.String()
 	case o.meta == nil:
 		return catalog.NoMeta.String()
-	case b.Masked && !b.Writable(s.identity.scope):
+	case (b.Masked || b.RuleMatch) && !b.Writable(s.identity.scope):
 		return "ok, deletes await adoption"
 	case o.noCompact:
 		return "ok, no-compact mark"
-	case b.Masked:
+	case b.Masked, b.RuleMatch:
 		return "ok, deletes pending"
 	}
 	return "ok"

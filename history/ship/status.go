@@ -128,7 +128,7 @@ func unhealthyBlocks(c catalog.Catalog) []catalog.Block {
 // awaitingAdoption counts the read-only blocks that a delete or the retention would change.
 func awaitingAdoption(c catalog.Catalog, scope catalog.Scope) (n int) {
 	for _, b := range slices.Concat(c.Blocks, c.Retired) {
-		if readOnly(b, scope) && (b.Masked || b.Proof != 0) {
+		if readOnly(b, scope) && (b.Masked || b.RuleMatch || b.Proof != 0) {
 			n++
 		}
 	}

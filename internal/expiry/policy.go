@@ -136,6 +136,16 @@ func (p Policy) WithDefault(limit time.Duration) Policy {
 	return append(slices.Clip(p), Rule{Retention: limit, Cutoff: NoCutoff})
 }
 
+// WithBucketDefault is like WithDefault for a cluster with a bucket, whose retention is the one that
+// rules extend. A rule applies to the nodes too, so the default rule keeps series for the longer of
+// the two retention times.
+func (p Policy) WithBucketDefault(local, bucket time.Duration) Policy {
+	if p = p.WithDefault(bucket); p.HasDefault() {
+		p[len(p)-1].Retention = max(bucket, cmp.Or(local, Forever))
+	}
+	return p
+}
+
 // HasDefault reports whether WithDefault has added a rule to p.
 func (p Policy) HasDefault() bool { return len(p) > 0 && p[len(p)-1].IsDefault() }
 

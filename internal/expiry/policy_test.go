@@ -25,6 +25,9 @@ func TestDefaultRule(t *testing.T) {
 		require.Equal(t, limit, p.Extend(limit))
 		require.False(t, p.WithDefault(limit).HasDefault(), "the retention time expires the other series")
 	}
+	require.Equal(t, 100*day, p.WithBucketDefault(100*day, 30*day)[2].Retention)
+	require.Equal(t, Forever, p.WithBucketDefault(0, 30*day)[2].Retention, "only a size limit applies to the nodes")
+	require.False(t, p.WithBucketDefault(15*day, 0).HasDefault())
 	forever := mustParse(t, "rules: [{match: up, retention: forever}]")
 	require.Zero(t, forever.Extend(day))
 	require.True(t, forever.WithDefault(day).HasDefault())

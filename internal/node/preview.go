@@ -16,15 +16,12 @@ import (
 )
 
 // PreviewPolicy estimates the data that a retention policy would remove now, from this node and
-// from object storage.
-func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy) (*preview.Result, error) {
+// from object storage. bucketRetention is the age at which whole blocks would expire there, or 0.
+func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRetention time.Duration) (*preview.Result, error) {
 	f := l.repl.FSM
 	p = p.At(min(f.MaxTime(), time.Now().UnixMilli()))
 	e, before := preview.New(p), p.HighestCutoff()
-	if before == expiry.NoCutoff {
-		return e.Result(), nil
-	}
-	err := f.Storage().VisitSources(before-1, func(s *view.Source, cutoff int64) error { return e.Add(ctx, s, cutoff, preview.Local) })
+	err := f.Storage().VisitSources(before, func(s *view.Source, cutoff int64) error { return e.Add(ctx, s, cutoff, preview.Local) })
 	if err != nil || !f.Settings().Bucket {
 		return e.Result(), err
 	}
@@ -34,14 +31,21 @@ func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy) (*preview
 	}
 	scope := catalog.ScopeOf(l.externalLabels())
 	for _, b := range c.Blocks {
-		if b.MinTime >= before || !b.Readable() {
+		whole := bucketRetention > 0 && b.MaxTime <= time.Now().Add(-bucketRetention).UnixMilli()
+		if b.MinTime >= before && !whole || !b.Readable() {
 			continue
 		}
 		where := preview.ReadOnly
 		if b.Writable(scope) && !b.NoCompact {
 			where = preview.Bucket
 		}
-		if err := l.repl.bucketCache.VisitSource(ctx, c, b, func(s *view.Source) error { return e.Add(ctx, s, storage.NoTime, where) }); err != nil {
+		err := l.repl.bucketCache.VisitSource(ctx, c, b, func(s *view.Source) error {
+			if whole {
+				return e.AddWhole(ctx, s, where)
+			}
+			return e.Add(ctx, s, storage.NoTime, where)
+		})
+		if err != nil {
 			return nil, fmt.Errorf("read block %s in object storage: %w", b.ULID, err)
 		}
 	}

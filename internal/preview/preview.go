@@ -53,14 +53,13 @@ const (
 // Estimator adds up the effect of a policy on blocks and memtables.
 type Estimator struct {
 	policy  expiry.Policy
-	expiry  *storage.Expiry
 	effects []Effect
 	series  []distinct
 }
 
 // New returns an Estimator for a policy with its cutoffs.
 func New(p expiry.Policy) *Estimator {
-	return &Estimator{policy: p, expiry: storage.NewExpiry(p), effects: make([]Effect, len(p)), series: make([]distinct, len(p))}
+	return &Estimator{policy: p, effects: make([]Effect, len(p)), series: make([]distinct, len(p))}
 }
 
 // Result returns the totals.
@@ -73,8 +72,21 @@ func (e *Estimator) Result() *Result {
 
 // Add counts the samples of a source from mint on that the policy would remove.
 func (e *Estimator) Add(ctx context.Context, s *view.Source, mint int64, where Location) error {
+	return e.add(ctx, e.policy, s, mint, where)
+}
+
+// AddWhole counts all samples of a block that would expire as a whole, each under its rule.
+func (e *Estimator) AddWhole(ctx context.Context, s *view.Source, where Location) error {
+	passed := slices.Clone(e.policy)
+	for i := range passed {
+		passed[i].Cutoff = s.MaxTime + 1
+	}
+	return e.add(ctx, passed, s, storage.NoTime, where)
+}
+
+func (e *Estimator) add(ctx context.Context, policy expiry.Policy, s *view.Source, mint int64, where Location) error {
 	var matching []index.Postings
-	for _, d := range e.expiry.Pending(max(s.MinTime, mint), s.MaxTime+1, 0) {
+	for _, d := range storage.NewExpiry(policy).Pending(max(s.MinTime, mint), s.MaxTime+1, 0) {
 		matching = append(matching, d.Postings(ctx, s.Index))
 	}
 	if len(matching) == 0 {
@@ -92,8 +104,8 @@ func (e *Estimator) Add(ctx context.Context, s *view.Source, mint int64, where L
 			return err
 		}
 		ls := b.Labels()
-		rule := e.policy.Find(ls)
-		bytes, found, err := sizer.expired(ctx, p.At(), ls, metas, mint, e.policy[rule].Cutoff)
+		rule := policy.Find(ls)
+		bytes, found, err := sizer.expired(ctx, p.At(), ls, metas, mint, policy[rule].Cutoff)
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/timestamp"
 	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -45,6 +46,12 @@ func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now 
 		}
 	}
 	groups, alerts := t.stateIDs()
+	// A stored group that this node cannot load is not removed, and the next leader needs its state.
+	for _, s := range t.sources.Load().stored {
+		if key := rules.GroupKey(s.Namespace, s.Name); s.Error != "" && !groups[key] {
+			delete(positions, key)
+		}
+	}
 	var changes kv.Changes
 	deletedGroups := map[string]bool{}
 	for key, p := range positions {

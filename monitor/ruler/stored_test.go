@@ -76,6 +76,25 @@ func TestStoredGroupThatCannotBeLoaded(t *testing.T) {
 	require.ErrorContains(t, s.ruler.ValidateStored(rulegroups.Group{ID: rulegroups.ID{Namespace: s.file}}), "path of a rule file")
 }
 
+func TestLeaderKeepsTheStateOfAGroupThatItCannotLoad(t *testing.T) {
+	s := newFailoverHarness(t, fileRule)
+	const pending = "{alert: Kept, expr: vector(1), for: 10h}"
+	s.store("ns", "shared", pending)
+	s.evaluate("shared", 0)
+	want, now := describe(s.alerts()), s.slot("shared", 0)
+
+	s.store("ns", "shared", pending+", {record: a, expr: 'limitk(1, up)'}")
+	s.failOver()
+	removedAt := map[string]time.Time{}
+	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now))
+	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now.Add(3*time.Hour)))
+
+	s.store("ns", "shared", pending)
+	s.failOver()
+	s.evaluate("shared", 1)
+	require.Equal(t, want, describe(s.alerts()))
+}
+
 // The nodes agree on stored groups even if they disagree on the rule files.
 func TestStoredGroupIsCleanedUpWithoutMajorityRules(t *testing.T) {
 	s := newFailoverHarness(t, fileRule)

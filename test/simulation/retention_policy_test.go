@@ -268,7 +268,7 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		const policy = "rules: [{match: orders, retention: 3d}, {match: refunds, retention: 30d}]"
 		w.must(func(ctx context.Context, p *process) error {
 			rules, _ := expiry.Parse([]byte(policy))
-			got, err := p.longTerm.PreviewPolicy(ctx, rules)
+			got, err := p.longTerm.PreviewPolicy(ctx, rules, 0)
 			require.NoError(w, err)
 			require.EqualValues(w, 1, got.Rules[0].Series)
 			require.InEpsilon(w, 3*len(old)*2, got.Rules[0].BucketBytes, 0.5, "three days of about two bytes per sample")
@@ -286,10 +286,12 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		require.Equal(w, old, w.storedInBucket(refunds), "the rule is longer than the bucket's retention")
 		require.True(w, maps.EqualFunc(objects, w.bucket.objectsOf(sidecar), slices.Equal), "a foreign block was changed")
 
+		require.EqualValues(w, 1, w.gauge("deucalion_ship_blocks_awaiting_adoption"))
+
 		// No block is rewritten twice, and a new leader need not examine the blocks again.
 		before := w.catalog().Blocks
-		require.True(w, slices.ContainsFunc(before, func(b catalog.Block) bool { return b.Purged != 0 }))
-		w.restart(pastGracePeriod)
+		require.True(w, slices.ContainsFunc(before, func(b catalog.Block) bool { return b.RuleStamp != 0 }))
+		w.restart(day)
 		require.Equal(w, before, w.catalog().Blocks)
 
 		// Nodes that have lost the flag do not expire the blocks that the long rule keeps.
@@ -307,5 +309,37 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		w.restart(0)
 		require.Equal(w, "rewrite", w.adopt(ship.AdoptRequest{}).Blocks[0].Effect)
 		require.True(w, w.isMarked(sidecar), "the adopted block has only expired samples")
+	})
+}
+
+// A long rule turns the bucket's retention into a default rule. A mistake in that flag must still be
+// revocable for the grace period, although such a rule causes rewrites.
+func TestBucketDefaultRuleHasAGracePeriod(t *testing.T) {
+	scenario(t, func(w *world, written []sample) {
+		w.dropLocal()
+		setRetention := func(d, pause time.Duration) {
+			w.bucketRetention = d
+			w.machines[0].loadPolicy("rules: [{match: refunds, retention: 3y}]", d)
+			w.restart(pause)
+		}
+		setRetention(365*day, 0)
+		w.restart(pastGracePeriod)
+		setRetention(day, 0)
+		lastDay := since(written, written[len(written)-1].t-day.Milliseconds())
+		w.requireSamples(orders, lastDay)
+		w.restart(47 * time.Hour)
+		setRetention(365*day, 0)
+		w.requireSamples(orders, written)
+
+		w.must(func(ctx context.Context, p *process) error {
+			got, err := p.longTerm.PreviewPolicy(ctx, expiry.Policy{{Retention: expiry.Forever}}, 6*day)
+			require.NoError(w, err)
+			require.Positive(w, got.Rules[0].BucketBytes, "the preview counts blocks that expire as a whole")
+			return nil
+		})
+		setRetention(day, 0)
+		w.restart(pastGracePeriod)
+		w.requireSamples(orders, lastDay)
+		require.GreaterOrEqual(w, w.storedInBucket(orders)[0].t, ago(3*day), "the older block is gone")
 	})
 }
