@@ -32,10 +32,17 @@ func (a *API) checkServing() error {
 	case err == nil, errors.Is(err, cluster.ErrDiskFull), errors.Is(err, cluster.ErrClockOff):
 		a.caughtUp.Store(true)
 		return nil
-	case errors.Is(err, cluster.ErrStopped) || !a.caughtUp.Load() && !a.isLastPod():
+	case errors.Is(err, cluster.ErrStopped) || !a.hasCaughtUp() && !a.isLastPod():
 		return err
 	}
 	return nil
+}
+
+// hasCaughtUp also asks the cluster, because a node may lose its quorum before its first request.
+// HasCaughtUp is optional because Cluster is a released interface.
+func (a *API) hasCaughtUp() bool {
+	c, ok := a.cfg.Cluster.(interface{ HasCaughtUp() bool })
+	return a.caughtUp.Load() || ok && c.HasCaughtUp()
 }
 
 // whenReady responds with 503, as Prometheus does, if checkServing fails. A read that explicitly

@@ -146,7 +146,7 @@
                                               type: object
                                               required: [reason, detail, since]
                                               properties:
-                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
+                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
                                                 detail: {type: string, description: Description of the condition for operators.}
                                                 since: {type: string, format: date-time, description: Start time in RFC 3339 format.}
                                           digest:
@@ -523,7 +523,7 @@
             operationId: retentionPolicy
             responses:
                 "403": {description: Roles are configured and the caller lacks the role read.}
-                "200": {description: 'data.policy and data.node_policy are the hashes of the policy in effect and of this node''s file, or none. data.rules lists match, retention and, once there is one, the cutoff in milliseconds. The last rule has an empty match and applies to all other series.'}
+                "200": {description: 'data.policy and data.node_policy are the hashes of the policy in effect and of this node''s file, or none. data.paused is true while no majority has the policy in effect, and data.warnings describes such problems. data.rules lists match, retention and, once there is one, the cutoff in milliseconds. The last rule has an empty match and applies to all other series.'}
     /admin/retention/preview:
         post:
             tags: [admin]

@@ -16,11 +16,13 @@ import (
 )
 
 // RetentionOptions provides the parts of the retention policy that depend on this node's
-// configuration. Both functions are optional.
+// configuration. All functions are optional.
 type RetentionOptions struct {
 	// Own returns the cluster.Retention.Policy of this node, and how long it would keep the series
 	// that match no rule.
 	Own func() (policy string, otherSeries time.Duration)
+	// Paused reports whether the policy in effect lacks a majority.
+	Paused func() bool
 	// Preview estimates the effect of the rules of a policy file.
 	Preview func(context.Context, expiry.Policy) (*preview.Result, error)
 }
@@ -29,10 +31,13 @@ type RetentionOptions struct {
 type RetentionStatus struct {
 	// Policy is the hash of the policy in effect, or "none".
 	Policy string `json:"policy"`
+	// Paused reports that no majority has that policy any more, so that its cutoffs do not advance.
+	Paused bool `json:"paused"`
 	// Rules ends with the default rule, whose selector is empty.
 	Rules expiry.Policy `json:"rules"`
 	// NodePolicy is the hash of the policy that this node has loaded, or "none".
-	NodePolicy string `json:"node_policy"`
+	NodePolicy string   `json:"node_policy"`
+	Warnings   []string `json:"warnings,omitempty"`
 }
 
 // retentionStatus serves the retention policy that is in effect.
@@ -46,12 +51,20 @@ func (a *API) retentionStatus(w http.ResponseWriter, _ *http.Request) {
 	if !p.HasDefault() {
 		s.Rules = append(p[:len(p):len(p)], expiry.Rule{Retention: otherSeries, Cutoff: expiry.NoCutoff})
 	}
-	var warnings []string
-	if s.NodePolicy != s.Policy {
-		warnings = append(warnings, fmt.Sprintf("the retention policy of node %s (%s) is not in effect; "+
+	s.Paused = a.cfg.Retention.Paused != nil && a.cfg.Retention.Paused()
+	if s.Paused {
+		s.Warnings = append(s.Warnings, "the policy is paused because no majority of the nodes has it, so old samples may fill the disks; "+
+			`give all nodes the same --storage.retention.policy-file, with "rules: []" to remove the policy`)
+	}
+	switch {
+	case s.NodePolicy == s.Policy:
+	case own == "":
+		s.Warnings = append(s.Warnings, fmt.Sprintf("node %s runs without --storage.retention.policy-file", a.id))
+	default:
+		s.Warnings = append(s.Warnings, fmt.Sprintf("node %s has another policy (%s), which is not in effect; "+
 			"a policy takes effect once all nodes support it and a majority has loaded it", a.id, s.NodePolicy))
 	}
-	respond(w, s, warnings...)
+	respond(w, s)
 }
 
 // previewRetention estimates the effect of the policy file in the request body. It changes nothing.
@@ -78,5 +91,17 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 	}
 	defer a.previewing.Store(false)
 	result, err := a.cfg.Retention.Preview(r.Context(), rules)
-	return adminResult{data: result}, err
+	if err != nil {
+		return adminResult{}, err
+	}
+	external := a.externalLabels()
+	for _, rule := range rules {
+		for _, m := range rule.Matchers {
+			if external.Has(m.Name) {
+				result.Warnings = append(result.Warnings, fmt.Sprintf(
+					"%s uses the external label %q, which is not added to the stored series", rule.Selector(), m.Name))
+			}
+		}
+	}
+	return adminResult{data: result}, nil
 }

@@ -28,6 +28,13 @@ func (n *Node) Ready() error {
 	return nil
 }
 
+// HasCaughtUp reports whether this node has completed its startup: it has caught up with a leader at
+// least once, and has compared its clock with those of the other nodes.
+func (n *Node) HasCaughtUp() bool {
+	_, caughtUp := n.freshness.Age()
+	return caughtUp && n.clock.Ready()
+}
+
 // Recovering returns an error that wraps ErrNotReady while this node cannot vote because it has lost
 // its Raft state. It may serve requests by then, but stopping another voter could cost the quorum.
 func (n *Node) Recovering() error {

@@ -26,8 +26,11 @@ func SettingsWarnings(members []peers.Status) (warnings []string) {
 	for _, m := range members {
 		// A member that is unreachable or whose field is undecodable causes no warning.
 		for _, d := range differencesField.Get(m).Or(nil) {
-			warnings = append(warnings, fmt.Sprintf("%s is %s on node %s, but the cluster-wide value is %s; configure all nodes alike",
-				d.Setting, d.Value, m.ID, d.InEffect))
+			text := fmt.Sprintf("%s is %s on node %s, but the cluster-wide value is %s", d.Setting, d.Value, m.ID, d.InEffect)
+			if d.InEffect != agreement.UntilUpgraded {
+				text += "; configure all nodes alike"
+			}
+			warnings = append(warnings, text)
 		}
 	}
 	return warnings

@@ -57,6 +57,13 @@ func (v votes) policy() (_ string, agreed bool) {
 	return "", false
 }
 
+// IsPaused reports whether the policy in effect lacks a majority among the votes, so that no more
+// samples expire under it.
+func IsPaused(inEffect expiry.Policy, all []cluster.RetentionVote) bool {
+	hash, agreed := votes(all).policy()
+	return len(inEffect) > 0 && (!agreed || hash != inEffect.Hash())
+}
+
 // updatePolicy replicates the retention policy of a majority, and advances its cutoffs. Without a
 // majority the policy in effect is paused: it keeps its cutoffs, and no more samples expire.
 func (rc *controller) updatePolicy(ctx context.Context, v votes) error {
@@ -86,8 +93,7 @@ func (rc *controller) updatePolicy(ctx context.Context, v votes) error {
 		return fmt.Errorf("replicate the retention policy: %w", err)
 	}
 	if changed {
-		rc.logger.Info("A new retention policy is in effect", "policy", expiry.Name(next.Hash()), "rules", len(next),
-			"previous", expiry.Name(have.Hash()))
+		rc.logger.Info("A new retention policy is in effect", "policy", expiry.Name(next.Hash()), "previous", expiry.Name(have.Hash()))
 	}
 	return err
 }

@@ -44,12 +44,15 @@ func (rc *controller) poll(ctx context.Context) (age time.Duration, v votes) {
 }
 
 // watchVotes runs the retention task as soon as the votes change, so that the cutoff does not wait
-// for the next interval after startup, a restart with different flags, or an upgrade.
+// for the next interval after startup, a restart with different flags, an upgrade or an import.
 func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 	last := ""
 	for term.Err() == nil {
 		cluster.Sleep(term, tick.Until(watchInterval))
 		now := fmt.Sprint(f.Settings().MinVersion)
+		if len(f.RetentionPolicy()) > 0 { // The cutoffs follow the newest sample, which an import can move.
+			now += fmt.Sprint(" ", f.MaxTime()/time.Hour.Milliseconds())
+		}
 		for _, v := range n.CachedRetentionVotes() {
 			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Retention.Policy, v.Bucket, v.Report.Disk)
 		}

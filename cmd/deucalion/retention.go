@@ -36,10 +36,7 @@ func retentionShowCommand(stdout, _ io.Writer) job {
 			fmt.Fprintf(t, "%s\t%s\t%s\n", expiry.FormatRetention(r.Retention), formatCutoff(r), describeSelector(r))
 		}
 		fmt.Fprintf(t, "\nPolicy in effect: %s\n", s.Policy)
-		if s.NodePolicy != s.Policy {
-			fmt.Fprintf(t, "warning: this node has loaded the policy %s, which is not in effect; "+
-				"a policy takes effect once all nodes support it and a majority has loaded it\n", s.NodePolicy)
-		}
+		printWarnings(t, s.Warnings)
 		return t.Flush()
 	}}
 }
@@ -72,6 +69,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) job {
 				e.Series, formatBytes(e.LocalBytes), formatBytes(e.BucketBytes), describeSelector(e.Rule))
 		}
 		fmt.Fprintln(t, "\nSERIES counts the series that would lose samples. Nothing was changed.")
+		printWarnings(t, result.Warnings)
 		return t.Flush()
 	}}
 }

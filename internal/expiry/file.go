@@ -145,7 +145,7 @@ func parseRule(node *yaml.Node) (Rule, error) {
 		return r, errorAt(match, `the selector is empty; to match all series, write '{__name__=~".+"}'`)
 	}
 	if r.Retention, err = parseRetention(retention.Value); err != nil {
-		return r, errorAt(retention, "invalid retention %q, expected a duration such as 12h, 30d or 3y, or %q", retention.Value, foreverText)
+		return r, errorAt(retention, "invalid retention %q, expected a duration such as 12h, 30d or 3y (at most 292y), or %q", retention.Value, foreverText)
 	}
 	if r.Retention < minRetention {
 		return r, errorAt(retention, "the retention %s is below the minimum of %s; m means minutes, and %q means no limit",

@@ -29,6 +29,7 @@ const (
 	FileDescriptors    Reason = "file_descriptors"
 	SlowFsync          Reason = "slow_fsync"
 	RulesDiffer        Reason = "rules_differ"
+	StoredRules        Reason = "stored_rules"
 	BucketAccess       Reason = "bucket_access"
 	RemoteWriteDiffers Reason = "remote_write_differs"
 )
@@ -44,7 +45,7 @@ const (
 
 var (
 	// Ranked lists the reasons that make a node unfit to lead, most severe first.
-	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, BucketAccess, RemoteWriteDiffers}
+	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, StoredRules, BucketAccess, RemoteWriteDiffers}
 	// Reasons lists all reasons.
 	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify, CannotRemoteWrite})
 )

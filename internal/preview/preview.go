@@ -26,6 +26,8 @@ import (
 type Result struct {
 	// Rules ends with the default rule, which stands for the cluster's retention time.
 	Rules []Effect `json:"rules"`
+	// Warnings describe rules that are probably mistakes.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Effect is the data that one rule would remove.

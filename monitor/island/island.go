@@ -261,7 +261,9 @@ func (i *Island) leave() {
 	}
 	e.cancel()
 	e.running.Wait()
-	i.logger.Info("Quorum restored, leaving island mode", "since", e.since.UTC())
+	if i.ctx.Err() == nil { // Otherwise the node is shutting down.
+		i.logger.Info("Quorum restored, leaving island mode", "since", e.since.UTC())
+	}
 	i.opts.Changed("")
 }
 

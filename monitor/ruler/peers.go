@@ -42,6 +42,7 @@ func (r *Ruler) joinPeers(p Peers) {
 	r.relabelVotes.publish(p, alertRelabelingAttr)
 	alertmanagersAttr.Publish(p, r.discovery.relayURLs)
 	p.AddHealthCheck(health.RulesDiffer, r.checkRules)
+	p.AddHealthCheck(health.StoredRules, r.stored.check)
 	p.AddHealthCheck(health.CannotNotify, func() health.Result {
 		if t := r.current.Load(); t != nil && t.notifier.relay != nil {
 			return t.notifier.relay.health()

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -19,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
@@ -105,6 +107,7 @@ type storedLoader struct {
 	parser  parser.Parser
 	logger  *slog.Logger
 	metrics *rulerMetrics
+	failed  atomic.Int64 // The number of groups that cannot be loaded.
 
 	mu       sync.Mutex    // Protects the fields below.
 	config   *loadedConfig // Nil before the first ApplyConfig.
@@ -151,8 +154,17 @@ func (l *storedLoader) report() {
 		}
 	}
 	l.reported = failed
+	l.failed.Store(int64(len(failed)))
 	l.metrics.stored.Set(float64(len(all)))
 	l.metrics.storedFailed.Set(float64(len(failed)))
+}
+
+// check is the health check that lets a node that can load all stored groups take over as the leader.
+func (l *storedLoader) check() health.Result {
+	if n := l.failed.Load(); n > 0 {
+		return health.Degradedf("it cannot load %d of the stored rule groups; see its log, and compare its --enable-feature flags with the other nodes", n)
+	}
+	return health.OK()
 }
 
 // load returns the groups of cfg and the stored groups that can be evaluated beside them.

@@ -5,6 +5,7 @@ package admin_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"testing"
@@ -100,4 +101,26 @@ func requireUnready(t *testing.T, n *local.Server) {
 		}
 		return nil
 	})
+}
+
+// A standby node behind a load balancer may get its first request only after the others have failed.
+func TestFirstRequestAfterQuorumLoss(t *testing.T) {
+	c := harness.New(t)
+	idle := c.Nodes[0]
+	require.NoError(t, idle.Kill())
+	harness.Start(t, c)
+	for _, n := range c.Nodes[1:] {
+		require.NoError(t, n.Kill())
+	}
+	cl := harness.Clients(t, c.Nodes)[0]
+	harness.Await(t, time.Minute, "the node to notice", func(ctx context.Context) error {
+		resp, err := cl.Do(ctx, http.MethodGet, "/-/ready", nil, nil)
+		if err == nil && resp.Status == http.StatusOK {
+			err = errors.New("it is still ready")
+		}
+		return err
+	})
+	var config struct{ YAML string }
+	require.NoError(t, cl.Data(t.Context(), "/api/v1/status/config", nil, &config))
+	require.NotEmpty(t, config.YAML)
 }

@@ -125,9 +125,17 @@ func TestRetentionPolicy(t *testing.T) {
 	require.ErrorContains(t, c.load(a, strings.Replace(policy, "2d", "2m", 1)), "line 3: the retention 2m is below the minimum")
 	requireData(t, c.Cluster, client.Linearizable, want, "the leader alone has a new policy, and another file is invalid")
 	require.Contains(t, c.run(leader, "retention", "show"), "which is not in effect")
-	require.Contains(t, c.run(a, "peers"), "storage.retention.policy-file is ")
+	warnings := c.run(a, "peers")
+	require.Contains(t, warnings, "storage.retention.policy-file is ")
+	require.NotContains(t, warnings, "storage.tsdb.retention.time", "that flag is the same on all nodes")
 
 	require.NoError(t, c.load(a, policy))
+	harness.Await(t, time.Minute, "three different policies to pause the one in effect", func(context.Context) error {
+		if out := c.run(a, "retention", "show"); !strings.Contains(out, "the policy is paused") {
+			return errors.New(out)
+		}
+		return nil
+	})
 	require.NoError(t, c.load(b, policy))
 	fill.Erase(want, "debug", 0, newest-2*day-1)
 	requireData(t, c.Cluster, client.Linearizable, want, "both followers have the policy")

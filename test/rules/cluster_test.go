@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -145,4 +146,25 @@ func TestMisconfiguredNode(t *testing.T) {
 	log, err := os.ReadFile(n.Log)
 	require.NoError(t, err)
 	require.Regexp(t, `Cannot load a stored rule group.*namespace=ns group=experimental`, string(log))
+}
+
+// The other server of a Prometheus HA pair would evaluate a rule that one server cannot load.
+func TestLeaderThatCannotLoadAGroupHandsOver(t *testing.T) {
+	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{enableAPI}})
+	odd, others := c.Nodes[0], c.Nodes[1:]
+	for _, n := range others {
+		n.AddFlags("--enable-feature=promql-experimental-functions")
+	}
+	harness.Start(t, c)
+	cl := harness.Clients(t, others)[0]
+	harness.Await(t, deadline, "the odd node to lead", func(ctx context.Context) error {
+		if harness.Leader(t, c) == odd {
+			return nil
+		}
+		_, err := cl.Post(ctx, "/api/v1/admin/cluster/transfer_leader", url.Values{"id": {odd.Name}})
+		return errors.Join(err, errors.New("another node leads"))
+	})
+	mustCall(t, 202, others[0], "POST", group("experimental", "experimental", "limitk(1, vector(1))"), "ns")
+	awaitResult(t, odd, "experimental")
+	require.NotEqual(t, odd, harness.Leader(t, c))
 }

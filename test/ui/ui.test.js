@@ -263,6 +263,22 @@ test('the TSDB status page shows the memory of each consumer on every node', asy
   await page.context().close();
 });
 
+test('the TSDB status page shows the retention policy as text', async () => {
+  const page = await open('tsdb-status');
+  const rows = page.getByRole('region', { name: 'Retention rules' }).locator('tbody tr');
+  await rows.filter({ hasText: 'All series' }).waitFor();
+  const rules = [{ match: '{job="<b>debug</b>"}', retention: '2d', cutoff: Date.now() }, { match: '', retention: '30d' }];
+  await page.route('**/api/v1/status/retention*', (route) =>
+    route.fulfill({ json: { status: 'success', data: { policy: 'abc', paused: true, rules, warnings: ['no majority'] } } }),
+  );
+  await page.reload();
+  await page.getByText('Policy abc is paused').waitFor();
+  await page.getByText('no majority').waitFor();
+  assert.match(await rows.first().innerText(), /^\{job="<b>debug<\/b>"\}\s+2d/);
+  assert.match(await rows.last().innerText(), /^All other series\s+30d/);
+  await page.context().close();
+});
+
 test('the TSDB status page works before the first sample', async () => {
   const page = await open('tsdb-status');
   await page.route('**/api/v1/status/tsdb?*', async (route) => {

@@ -247,7 +247,8 @@ export interface Cluster {
 
 export interface RetentionStatus {
   policy: string;
-  node_policy: string;
+  paused: boolean;
+  warnings?: string[];
   /** The last rule has an empty selector, and applies to all other series. */
   rules: { match: string; retention: string; cutoff?: number }[];
 }

@@ -32,6 +32,9 @@ const (
 	unlimited = "unlimited"
 )
 
+// UntilUpgraded is the Difference.InEffect of a setting that needs a higher log format level.
+const UntilUpgraded = "none until all nodes are upgraded"
+
 // Names lists every possible Difference.Setting.
 var Names = []string{
 	nameRetentionTime, nameRetentionSize, nameRetentionPolicy, nameBucket, nameBucketRetention,
@@ -54,21 +57,26 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 			out = append(out, Difference{setting, value, inEffect})
 		}
 	}
+	// A policy can extend the retention times, so they say nothing about the flags of a node that has
+	// another policy.
+	samePolicy := expiry.Name(node.RetentionPolicy) == expiry.Name(p.RetentionPolicy)
 	// Restarting voters count, so that a restart does not make another node look misconfigured.
 	if known := slices.Concat(p.Values, p.Restarting); len(known) >= p.majority() {
 		byTime := lowestLimit(known, p.majority(), Values.retentionTime)
 		bySize := lowestLimit(known, p.majority(), func(v Values) int64 { return v.RetentionSize })
-		compare(nameRetentionTime, formatAge(node.RetentionTime), formatAge(byTime.RetentionTime))
+		if samePolicy {
+			compare(nameRetentionTime, formatAge(node.RetentionTime), formatAge(byTime.RetentionTime))
+		}
 		compare(nameRetentionSize, node.formatSize(), bySize.formatSize())
 	}
 	if own := expiry.Name(node.RetentionPolicy); current.MinVersion >= entry.LevelRetentionRules {
 		compare(nameRetentionPolicy, own, expiry.Name(p.RetentionPolicy))
 	} else if own != expiry.NoRules {
-		compare(nameRetentionPolicy, own, "none until all nodes are upgraded")
+		compare(nameRetentionPolicy, own, UntilUpgraded)
 	}
 	if current.MinVersion >= entry.LevelOwnership {
 		compare(nameBucket, formatSet(node.Bucket), formatSet(current.Bucket))
-		if node.Bucket && current.Bucket {
+		if node.Bucket && current.Bucket && samePolicy {
 			compare(nameBucketRetention, formatAge(node.BucketRetention), formatAge(current.BucketRetention))
 		}
 	}

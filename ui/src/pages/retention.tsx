@@ -12,16 +12,16 @@ export function Retention() {
   return (
     <>
       <RequestStatus of={status} subject="the retention policy" />
-      {s && s.node_policy !== s.policy && (
-        <Notice tone="warn" title="The retention policy of this node is not in effect">
-          This node has the policy {s.node_policy}, and the cluster uses {s.policy}. A policy takes effect once all nodes support it and a majority has loaded it.
+      {s?.warnings?.map((text) => (
+        <Notice key={text} tone="warn" title="Retention policy">
+          {text}
         </Notice>
-      )}
+      ))}
       {s && (
         <section class="card">
           <header>
             <h2>Retention policy</h2>
-            <span class="dim">{s.policy === 'none' ? 'No rules are in effect.' : `Policy ${s.policy} is in effect. The first matching rule applies.`}</span>
+            <span class="dim">{s.policy === 'none' ? 'No rules are in effect.' : `Policy ${s.policy} is ${s.paused ? 'paused' : 'in effect'}. The first matching rule applies.`}</span>
           </header>
           <Table
             label="Retention rules"
