@@ -33,8 +33,8 @@ import (
 )
 
 // twinLevel is the newest log format level that the model implements. The next one changes HA
-// deduplication, which TestElectionIsDeterministic covers. Later kinds of entries have the same effect
-// at any level.
+// deduplication, which TestElectionIsDeterministic covers. Later kinds of entries have the same
+// effect at any level.
 const twinLevel = entry.LevelFamilies - 1
 
 // TestTwin is a model-based test. It applies the same random log to a simple model and to several

@@ -79,7 +79,7 @@ func (s *Server) defaultRetention() time.Duration {
 	return max(local, cmp.Or(s.cfg.LongTerm.Retention, expiry.Forever))
 }
 
-// previewPolicy returns the effect that the rules of a policy file would have if they took effect now.
+// previewPolicy returns the effect that the rules of a policy file would have now.
 func (s *Server) previewPolicy(ctx context.Context, rules expiry.Policy) (*preview.Result, error) {
 	return s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention()}), rules.Extend(s.cfg.LongTerm.Retention))
 }

@@ -65,8 +65,8 @@ func TestMakePolicy(t *testing.T) {
 	s.save(policyRelease)
 }
 
-// TestPolicy starts this version on a retention policy and a rule group that were stored at log format
-// level 12.
+// TestPolicy starts this version on a retention policy and a rule group that were stored at log
+// format level 12.
 func TestPolicy(t *testing.T) {
 	s := openSite(t, policyRelease)
 	s.restart("", s.bucketFlag(), policyFlag(t, recordedPolicy), "--web.enable-rules-api")
