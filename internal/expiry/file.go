@@ -40,6 +40,14 @@ func ReadFile(path string) ([]byte, error) {
 // Parse parses a policy file. A wrong policy destroys data, so it rejects everything that may be a
 // mistake: an empty file, unknown or repeated keys, and rules that can never apply.
 func Parse(text []byte) (Policy, error) {
+	p, err := parse(text)
+	if err != nil && bytes.ContainsRune(text, '\u00a0') {
+		err = fmt.Errorf("%w; the file contains non-breaking spaces, which YAML does not treat as spaces", err)
+	}
+	return p, err
+}
+
+func parse(text []byte) (Policy, error) {
 	list, err := parseDocument(text)
 	if err != nil {
 		return nil, err

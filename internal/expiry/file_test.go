@@ -78,6 +78,7 @@ func TestParseRejectsMistakes(t *testing.T) {
 		"# rules:\n":                         "the file is empty",
 		"rules:\n":                           `line 1: "rules" must be a list`,
 		"rule: []":                           `line 1: unknown key "rule"`,
+		"rules:\u00a0[]":                     "non-breaking spaces",
 		"groups: []":                         `unknown key "groups"`,
 		rule("up", "1d"):                     `line 1: expected "rules:"`,
 		"rules: []\nrules: []":               `line 2: the key "rules" is repeated`,
