@@ -72,10 +72,12 @@ func TestEveryCommandUsesHTTPConfig(t *testing.T) {
 		http.Error(w, `{"status":"error","error":"the role admin is required"}`, http.StatusForbidden)
 	})
 	config := httpConfigFlag(t, dir, clientTLS+"basic_auth: {username: me, password: hunter2}")
+	policy := filepath.Join(dir, "retention.yml")
+	require.NoError(t, os.WriteFile(policy, []byte("rules: []"), 0o666))
 	required := map[string]string{
 		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block,
 		"remove-peer": "--id=n1", "quarantine lift": "--all", "bucket forget": "--block=x",
-		"rules diff": t.TempDir(), "rules sync": t.TempDir(),
+		"rules diff": t.TempDir(), "rules sync": t.TempDir(), "retention preview": policy,
 	}
 	tested := 0
 	eachCommand(commands(), nil, func(path []string, c command) {

@@ -17,7 +17,7 @@ import (
 func TestRegistryIsPinned(t *testing.T) {
 	var c Changes
 	raw, object := []byte("raw"), map[string]int{"a": 1}
-	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired} {
+	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired, RetentionPolicy} {
 		k.Set(&c, raw)
 	}
 	for _, m := range []Map[[]byte]{ScrapeSlots, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded} {
@@ -59,6 +59,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"history/uploading/id":            []byte("-7"),
 		"import/last":                     {0xac, 0x02},
 		"island/record":                   asJSON,
+		"retention/policy":                raw,
 		"retention/size-limit":            asJSON,
 		"retention/stall":                 asJSON,
 		"rules/alerts/00000000000000ff":   raw,
