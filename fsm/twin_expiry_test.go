@@ -74,6 +74,12 @@ func (m *twinModel) setPolicy(p expiry.Policy, payload []byte) {
 
 func (m *twinModel) hasExpired(s int, t int64) bool { return t < m.policyCutoff(s, m.policy) }
 
+// discards reports whether a sample is accepted without effect: it has expired, and its series may
+// already have had a sample at that time.
+func (m *twinModel) discards(s int, t int64) bool {
+	return m.hasExpired(s, t) && (t <= m.storedTo || m.table[s] != nil && t <= m.table[s].lastT)
+}
+
 // policyCutoff returns the cutoff of the first rule that matches a series.
 func (*twinModel) policyCutoff(s int, p expiry.Policy) int64 {
 	for _, r := range p {

@@ -213,7 +213,7 @@ func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by pairs.
 	v := row.pair.Next(x, false, by, row.lastT)
 	m.senders.MoveSeries(before, row.pair.Holder)
 	if b := v.Bridge; b != nil && b.T >= m.minValidTime() {
-		if _, there := m.samples[s][b.T]; !there {
+		if _, there := m.samples[s][b.T]; !there && !m.discards(s, b.T) {
 			m.store(s, b.Sample, owner, b.By)
 			m.events["gap filled by a standby sample"]++
 		}
@@ -240,7 +240,7 @@ func (m *twinModel) addSample(s int, x storage.Sample, owner string, by pairs.Re
 	switch old, found := m.samples[s][x.T]; {
 	case x.T < m.minValidTime():
 		return TooOld
-	case m.hasExpired(s, x.T) && (x.T <= m.storedTo || m.table[s] != nil && x.T <= m.table[s].lastT):
+	case m.discards(s, x.T):
 		m.events["expired sample written"]++
 		return Accepted
 	case found && stripStart(old) == valueText(x):

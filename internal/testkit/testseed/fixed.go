@@ -55,12 +55,13 @@ var regressions = map[string][]uint64{
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
+		1373247320, // The model filled a gap with an expired standby sample.
 	},
 }
 
 // firstSeeds holds the first of the consecutive seeds that fill a run after its regressions.
 // Tests that are not listed start at 1.
 var firstSeeds = map[string]uint64{
-	// The five logs up to 1373247305 contain all the rare events that the test requires.
+	// The regressions and the logs up to 1373247304 contain all the rare events that the test requires.
 	"TestTwin": 1373247302,
 }
