@@ -403,6 +403,7 @@ func (w *twin) installSnapshot(r *replica) {
 			s.dir = w.assemble(r, s)
 		}
 		require.NoError(w, r.f.Restore(s.dir))
+		w.checkInstalled(r, s)
 		to := len(w.log)
 		if i+1 < len(chain) {
 			to = between(w, s.index, chain[i+1].index)
@@ -413,6 +414,15 @@ func (w *twin) installSnapshot(r *replica) {
 	}
 	r.restored()
 	w.events["snapshot installed"]++
+}
+
+// checkInstalled compares r with the model right after r has installed s. Later entries may delete
+// or expire the samples that the installation lost.
+func (w *twin) checkInstalled(r *replica, s snap) {
+	const mint, maxt = -1 << 50, 1 << 50
+	got, err := querySamples(w.Context(), r.f, mint, maxt, false)
+	require.NoError(w, err)
+	require.NoError(w, w.model.check(got, mint, maxt, int64(s.index), int64(s.index)))
 }
 
 // assemble rebuilds the snapshot s from its blocks and those of r's newest snapshot that is not

@@ -89,6 +89,7 @@ const heldChunks = 64
 
 // source returns the view.Source that reads the tier through r, for a query of [mint, maxt].
 func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
+	_, isBlock := t.r.(blocks.Source)
 	s := &view.Source{
 		Index:   r.index,
 		Chunks:  r.chunks,
@@ -96,7 +97,7 @@ func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
 		MaxTime: t.maxt,
 		Rank:    t.rank,
 		Held:    heldChunks,
-		Mapped:  t.m == nil,
+		Mapped:  isBlock,
 	}
 	if !t.hasDeletes {
 		return s

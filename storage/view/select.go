@@ -46,7 +46,8 @@ type Source struct {
 	// Ahead, if set, wraps postings to prefetch the index entry of each series shortly before it is
 	// read, and also its chunks if withChunks is true.
 	Ahead func(p index.Postings, withChunks bool) index.Postings
-	// Mapped is true if the strings returned by Index become invalid when it is closed.
+	// Mapped is true if the strings returned by Index become invalid when it is closed. It must be
+	// false for a memtable, whose reader assigns labels in a form that Overwrite does not see.
 	Mapped bool
 }
 
