@@ -27,6 +27,8 @@ type Env struct {
 	Registerer prometheus.Registerer
 	// Memory is the node's memory policy. It may be nil.
 	Memory *memory.Policy
+	// FormatLevel is fsm.Options.Level. Only upgrade tests set it.
+	FormatLevel uint32
 	// Shutdown collects the steps that stop the components.
 	Shutdown *Shutdown
 }

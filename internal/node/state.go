@@ -31,7 +31,7 @@ func OpenState(env Env, opts storage.Options, startTimestamps bool) (*State, err
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	f, err := fsm.Open(fsm.Options{
-		Dir: env.Dir, Storage: opts, StartTimestamps: startTimestamps, Memory: env.Memory,
+		Dir: env.Dir, Storage: opts, StartTimestamps: startTimestamps, Memory: env.Memory, Level: env.FormatLevel,
 		Logger: env.ComponentLogger("fsm"), Registerer: env.Registerer,
 	}, "")
 	if err != nil {

@@ -25,6 +25,8 @@
 //     checks every query result against a model, even after all disks were rolled back by days.
 //   - TestOwnership adds other writers to the bucket, and misconfigured nodes.
 //   - TestRetentionPolicy changes the policy files of some nodes during faults and quorum losses.
+//   - TestRollingUpgrade raises the log format level of one node at a time, while the upgraded ones
+//     already have a retention policy and get changes of rule groups.
 //   - The TestBucket tests are fixed scenarios for lost objects, expiry and the grace period.
 //
 // # Invariants

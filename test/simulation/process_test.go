@@ -89,7 +89,7 @@ type process struct {
 // start builds the node with the constructors that package server uses, in the same order. The
 // package comment lists the components that are left out.
 func (p *process) start(logger *slog.Logger) error {
-	env := node.Env{Dir: p.dir, Logger: logger, Registerer: p.registry, Shutdown: &p.shutdown}
+	env := node.Env{Dir: p.dir, Logger: logger, Registerer: p.registry, FormatLevel: p.m.formatLevel, Shutdown: &p.shutdown}
 	if err := node.LockDataDir(env); err != nil {
 		return err
 	}

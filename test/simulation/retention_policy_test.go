@@ -71,29 +71,38 @@ type policyRun struct {
 	gone map[string]int64
 }
 
-func (w *world) runPolicies() {
+// startPolicyRun starts a cluster without policy files, and clients that check all the time that no
+// sample is lost. stop stops both.
+func (w *world) startPolicyRun() (r *policyRun, stop func()) {
 	w.retention, w.config = usualRetention, "global: {external_labels: {cluster: sim}}"
 	w.startCluster()
-	defer w.stopAll()
-	w.awaitHealthy()
 	start := time.Now().Add(-9 * time.Hour).UnixMilli()
-	r := &policyRun{
+	r = &policyRun{
 		historyLoad: &historyLoad{w: w, model: model{series: map[string]*seriesModel{}}, rng: w.rng(6, 0), from: start, to: start},
 		possible:    []expiry.Policy{nil}, gone: map[string]int64{},
 	}
-	for _, m := range w.machines {
-		m.loadPolicy(policyFiles[0], usualRetention)
-	}
 	ctx, cancel := context.WithCancel(w.Context())
 	var readers sync.WaitGroup
-	defer readers.Wait()
-	defer cancel()
 	for _, m := range w.machines {
 		readers.Go(func() {
 			for ; ctx.Err() == nil; pause(ctx, 5*time.Second) {
 				_ = m.use(r.checkNothingLost)
 			}
 		})
+	}
+	return r, func() {
+		cancel()
+		readers.Wait()
+		w.stopAll()
+	}
+}
+
+func (w *world) runPolicies() {
+	r, stop := w.startPolicyRun()
+	defer stop()
+	w.awaitHealthy()
+	for _, m := range w.machines {
+		m.loadPolicy(policyFiles[0], usualRetention)
 	}
 	for round := 0; round < policyRounds && !w.Failed(); round++ {
 		rng := w.rng(8, round)

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 	"github.com/deucaliondb/deucalion/internal/rulestore"
 )
@@ -153,7 +154,7 @@ func (e *ruleEditor) write(m *machine, version int) error {
 		e.acknowledged = version
 		e.writes++
 		return nil
-	case !errors.Is(err, errDown):
+	case !errors.Is(err, errDown) && !errors.Is(err, cluster.ErrLevel):
 		e.unknown[version] = true
 	}
 	return err

@@ -62,6 +62,7 @@ type world struct {
 	allDisksFull []time.Time
 	quorumLosses []time.Time // start and end times of quorum losses
 	rollbacks    bool        // whether disks are rolled back to earlier states
+	firstLevel   uint32      // machine.formatLevel of new machines
 	storageFlags
 }
 
@@ -187,7 +188,7 @@ func (w *world) startNodes(nodes int) {
 		w.writeConfig()
 	}
 	for i := range nodes {
-		w.machines = append(w.machines, &machine{w: w, ip: fmt.Sprintf("10.0.0.%d", i+1), bootstrapExpect: nodes})
+		w.machines = append(w.machines, &machine{w: w, ip: fmt.Sprintf("10.0.0.%d", i+1), bootstrapExpect: nodes, formatLevel: w.firstLevel})
 	}
 	for _, m := range w.machines {
 		w.nodeCount++
