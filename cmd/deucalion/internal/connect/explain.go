@@ -54,7 +54,8 @@ func (s *Server) statusRemedy(e *client.StatusError) string {
 	case e.Code == http.StatusBadRequest && strings.Contains(e.Message, "HTTP request") && strings.Contains(e.Message, "HTTPS"):
 		return "the server uses TLS: start --url with https://"
 	case e.Code == http.StatusNotFound && strings.Contains(e.Message, "page not found"):
-		return "check that --url is the address of a Deucalion node, including its --web.route-prefix"
+		return "check that --url is the address of a Deucalion node, including its --web.route-prefix, " +
+			"and that the node is not older than this command"
 	case strings.Contains(e.Message, "admin APIs disabled"):
 		// The response is that of Prometheus, which does not name the flag.
 		return "start the server with --web.enable-admin-api"
