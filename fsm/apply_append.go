@@ -108,6 +108,7 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 	if electing {
 		elections.Lock()
 		defer elections.Unlock()
+		elections.SetStrict(a.hasStrictElections())
 	}
 	if plain {
 		err = a.applyFloats(e.Known.Floats)

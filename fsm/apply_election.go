@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/record"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/fsm/table"
@@ -17,6 +18,10 @@ import (
 
 // This file carries out the decisions of package election, from entry.LevelFamilies on. Its
 // functions run with the lock of the tracker held.
+
+func (a *appendOp) hasStrictElections() bool {
+	return a.f.settings.Load().MinVersion >= entry.LevelStrictElections
+}
 
 // elect deduplicates a valid sample from an HA replica. s is nil for a new series.
 func (a *appendOp) elect(u pendingSample, s *table.Series) error {
@@ -304,7 +309,7 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 			return false, err
 		}
 	}
-	if !s.Member().MayBeCounter() || x.H != nil || x.FH != nil {
+	if !s.Member().MayBeCounter(x) || (x.H != nil || x.FH != nil) && !a.hasStrictElections() {
 		return true, nil
 	}
 	// A counter must not go back because the replicas read it at different times. A fall to less
@@ -314,7 +319,7 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 			continue
 		}
 		neighbor, _, err := a.f.store.Lookup(s.Ref(), s.Labels, t)
-		earlier, later := neighbor.V, x.V
+		earlier, later := election.Magnitude(neighbor), election.Magnitude(x)
 		if t == after {
 			earlier, later = later, earlier
 		}

@@ -243,6 +243,10 @@ func TestElection(t *testing.T) {
 			"a0:rule=100 b0:rule=100 a60:rule=100 b60:rule=100 a120:rule=3 b120:rule=100 a180:rule=6 b180:rule=100",
 			map[string]string{"rule": "0=100 60=100 120=100 180=100"},
 		},
+		"a restarted replica is ahead of one whose lag nothing has shown": {
+			"a0:rule=100 b0:rule=100 b20:rule=100 b40:rule=100 a60:rule=3 a80:rule=6 b60:rule=100 a100:rule=9 b80:rule=100",
+			map[string]string{"rule": "0=100 20=100 40=100 60=100 80=100"},
+		},
 		"a recorded value that falls on both": {
 			"a0:rule=100 b0:rule=100 a60:rule=3 b60:rule=4 a120:rule=3",
 			map[string]string{"rule": "0=100 60=3 120=3"},
@@ -470,4 +474,44 @@ func drawReplicaSamples(rnd *rand.Rand, b *Batch, now int64) {
 		b.Series(scriptSeries[name])
 		b.Add(x)
 	}
+}
+
+// A slow scrape reads its value later than its timestamp says, so a standby's earlier sample can be
+// higher than the first stored one.
+func TestFillingAGapDoesNotResetANativeHistogram(t *testing.T) {
+	for name, c := range map[string]struct {
+		count  uint64
+		hint   histogram.CounterResetHint
+		stored bool
+	}{
+		"lower":        {990, histogram.UnknownCounterReset, true},
+		"higher":       {1010, histogram.UnknownCounterReset, false},
+		"higher gauge": {1010, histogram.GaugeType, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, l := newDedupFSM(t, time.Hour)
+			send := func(replica string, second int64, count uint64) {
+				commit(t, f, l, func(b *Batch) {
+					b.SetReplica(replica)
+					b.Series(scriptSeries["x"])
+					b.Add(storage.Sample{T: base + second*1000, H: &histogram.Histogram{CounterResetHint: c.hint, Count: count, ZeroCount: count}})
+				})
+			}
+			for i := range uint64(3) {
+				send("a", 30+15*int64(i), 1000+100*i)
+			}
+			send("b", 20, c.count)
+			_, found, err := f.store.Lookup(nil, scriptSeries["x"], base+20_000)
+			require.NoError(t, err)
+			require.Equal(t, c.stored, found)
+		})
+	}
+}
+
+// Nodes that support only entry.LevelFamilies apply the same log, so it must keep its meaning.
+func TestElectionBelowStrictLevel(t *testing.T) {
+	f, l := newSingleNode(t)
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelStrictElections - 1, ReplicaLabels: "replica"}))
+	play(t, f, l, "a0:rule=100 b0:rule=100 b20:rule=100 b40:rule=100 a60:rule=3 a80:rule=6 b60:rule=100")
+	require.Equal(t, "0=100 20=100 40=100 60=3 80=6", seen(t, f, "rule", 0))
 }

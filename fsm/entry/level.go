@@ -16,6 +16,11 @@ const LevelRetentionRules = 12
 // node would store them, but would stop evaluating them whenever it is the leader.
 const LevelRuleGroups = 12
 
+// LevelStrictElections is the first level at which HA deduplication waits longer before it stores
+// the rule results of a restarted replica, and at which filling a gap cannot reset a native
+// histogram.
+const LevelStrictElections = 12
+
 // LevelFamilies is the first level at which HA deduplication elects one replica per metric family
 // instead of per series.
 const LevelFamilies = 11

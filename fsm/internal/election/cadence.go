@@ -55,7 +55,10 @@ func (c *cadence) isAligned(other *cadence, every uint32, before bool) (aligned,
 
 // patienceFor returns how long a replica may be silent before it is considered dead. At very short
 // intervals, that must be decided before the other replica's held samples overflow.
-func patienceFor(every int64) int64 { return min(every*3/2+queueDelay, max(every, 1000)*(maxHeld-1)) }
+func patienceFor(every int64) int64 { return min(every*3/2+queueDelay, longestHold(every)) }
+
+// longestHold returns for how long the samples of a replica can be held.
+func longestHold(every int64) int64 { return max(every, 1000) * (maxHeld - 1) }
 
 // isGap reports whether at least one scrape is missing between two timestamps.
 func isGap(from, to, every int64) bool { return to > from+every*3/2+jitter }

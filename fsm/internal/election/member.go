@@ -8,7 +8,6 @@ import (
 	"slices"
 	"unsafe"
 
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
@@ -81,12 +80,6 @@ func (h *heldSample) sample() storage.Sample {
 	return storage.Sample{T: h.t, V: h.v}
 }
 
-func (h *heldSample) isCounterHistogram() bool {
-	x := h.full
-	return x != nil && (x.H != nil && x.H.CounterResetHint != histogram.GaugeType ||
-		x.FH != nil && x.FH.CounterResetHint != histogram.GaugeType)
-}
-
 // extraBytes returns the heap memory behind h.full.
 func (h *heldSample) extraBytes() int64 {
 	if h.full == nil {
@@ -105,15 +98,9 @@ func (h *heldSample) extraBytes() int64 {
 
 // describe converts a sample of the series and rates it.
 func (m *Member) describe(x storage.Sample, by pairs.Replica) heldSample {
-	h := heldSample{t: x.T, v: x.V, by: by, quality: lost, stale: x.IsStale()}
+	h := heldSample{t: x.T, v: Magnitude(x), by: by, quality: lost, stale: x.IsStale()}
 	if x.H != nil || x.FH != nil || x.ST != 0 {
 		h.full = new(x)
-	}
-	switch {
-	case x.H != nil:
-		h.v = float64(x.H.Count)
-	case x.FH != nil:
-		h.v = x.FH.Count
 	}
 	if !h.stale {
 		h.quality = m.rate(m.lastV, h.v, m.family.aligned)
@@ -259,16 +246,19 @@ func (m *Member) store(h heldSample, e *effects) {
 	e.released = append(e.released, r)
 }
 
-// MayBeCounter is like isMonotone, but also trusts a young series of a histogram or summary that
-// has not fallen yet.
-func (m *Member) MayBeCounter() bool {
+// MayBeCounter reports whether x, a sample of the series, should not go back. Unlike isMonotone, it
+// also trusts a young series of a histogram or summary that has not fallen yet.
+func (m *Member) MayBeCounter(x storage.Sample) bool {
+	if x.H != nil || x.FH != nil {
+		return isCounterHistogram(&x)
+	}
 	return m.isMonotone() || m.steady == steadySamples && len(m.family.members) > 1
 }
 
 // goesBack reports whether storing h would look like a counter reset that its replica has not seen.
 // A fall to less than half is a true reset, which the offset between two replicas cannot explain.
 func (m *Member) goesBack(h *heldSample) bool {
-	if h.stale || !(h.v < m.lastV) || h.v <= m.lastV/2 || !m.isMonotone() && !h.isCounterHistogram() {
+	if h.stale || !(h.v < m.lastV) || h.v <= m.lastV/2 || !m.isMonotone() && !isCounterHistogram(h.full) {
 		return false
 	}
 	return !slices.ContainsFunc(m.held, func(x heldSample) bool { return x.by == h.by && x.t <= h.t && x.fell })

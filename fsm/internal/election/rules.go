@@ -17,6 +17,7 @@ type moment struct {
 	takeover int64
 	// giveUp is the age at which a scrape is stored although it is incomplete or leaves a gap.
 	giveUp int64
+	strict bool // See Tracker.SetStrict.
 	// preview is true if the result is only shown to a query, which cannot wait.
 	preview bool
 	sentTo  int64 // See Selector.SentTo. Only set for a preview.
@@ -25,8 +26,8 @@ type moment struct {
 	sender pairs.Replica
 }
 
-func (f *family) momentAt(now int64) moment {
-	return moment{now: now, takeover: f.takeoverAge(), giveUp: f.interval() + holdDelay}
+func (f *family) momentAt(now int64, e *effects) moment {
+	return moment{now: now, takeover: f.takeoverAge(), giveUp: f.interval() + holdDelay, strict: e.strict}
 }
 
 // takeoverAge returns the age of the stored scrapes at which the elected replica has stopped. A
@@ -61,7 +62,7 @@ func (f *family) observeHeard(m *Member, h heldSample, e *effects) Verdict {
 	default:
 		m.hold(h, e)
 	}
-	at := f.momentAt(f.newest())
+	at := f.momentAt(f.newest(), e)
 	at.member, at.sender = m, h.by
 	f.advance(&at, e)
 	if len(m.held) > maxHeld && m.count(h.by, storage.NoTime) > maxHeld {
@@ -290,11 +291,14 @@ func (f *family) isOutranked(s scrape, at *moment) bool {
 	if s.quality == sound {
 		return false
 	}
-	sentTo := at.sentTo
-	if s.quality == doubtful { // Old results are better than those after a restart.
-		sentTo = storage.NoTime
+	now := f.deliveredTo(at)
+	switch { // Old results are better than those after a restart.
+	case s.quality != doubtful:
+	case at.preview && at.now < f.to+lookback-1:
+		now = max(f.newest()-f.unseenLag(), at.now-f.patience())
+	case at.strict:
+		now -= f.unseenLag()
 	}
-	now := f.deliveredTo(at, sentTo)
 	for i := range f.replicas {
 		if r := &f.replicas[i]; r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
 			return true
@@ -303,12 +307,17 @@ func (f *family) isOutranked(s scrape, at *moment) bool {
 	return false
 }
 
+// unseenLag is how much more a replica may lag than the family has observed. A lag shows only
+// against newer samples, which a restarted replica did not send while it was away. The result
+// leaves room to hold that replica's samples meanwhile.
+func (f *family) unseenLag() int64 { return min(f.patience(), longestHold(f.interval())-f.patience()) }
+
 // deliveredTo returns the time against which a replica is judged dead if that removes good data from
 // a result. The time of a query is ahead by the lag that all replicas have in common, which must not
-// make the healthy ones look dead. sentTo shows how large that lag can be.
-func (f *family) deliveredTo(at *moment, sentTo int64) int64 {
+// make the healthy ones look dead. at.sentTo shows how large that lag can be.
+func (f *family) deliveredTo(at *moment) int64 {
 	if at.preview && at.now < f.to+lookback-1 {
-		return max(f.newest(), at.now-f.patience(), min(sentTo, at.now))
+		return max(f.newest(), at.now-f.patience(), min(at.sentTo, at.now))
 	}
 	return at.now
 }
@@ -366,7 +375,7 @@ func (f *family) improvesOn(r *replica, s, own scrape) bool {
 // unconfirmedEnd returns an empty scrape that ends the family, if the elected replica is dead and a
 // standby had marked all series as stale shortly before the last stored scrape.
 func (f *family) unconfirmedEnd(at *moment) scrape {
-	if f.isAlive(f.replica(f.elected), f.deliveredTo(at, at.sentTo)) {
+	if f.isAlive(f.replica(f.elected), f.deliveredTo(at)) {
 		return scrape{}
 	}
 	// The markers come just before the next scrape is due, in case it arrives after all.

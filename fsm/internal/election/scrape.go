@@ -242,7 +242,7 @@ func (f *family) goesBack(s scrape) bool {
 		if h == nil || h.t != s.t || !m.goesBack(h) {
 			return false
 		}
-		certain := m.kind == counterKind || h.isCounterHistogram()
+		certain := m.kind == counterKind || isCounterHistogram(h.full)
 		return certain || !lone && (!vanishes || h.v > m.lastV*0.999)
 	})
 }

@@ -83,7 +83,7 @@ func (f *family) sweep(now uint32, e *effects) {
 	// therefore idle only from the second sweep on.
 	f.idle = min(f.idle+1, 2)
 	if silence := silenceSince(f.touched, now); f.idle == 2 && silence >= f.patience() {
-		at := f.momentAt(f.newest() + silence)
+		at := f.momentAt(f.newest()+silence, e)
 		at.giveUp += f.interval() // Prometheus delays the stale markers of a removed target.
 		f.advance(&at, e)
 		if silence >= at.giveUp+f.patience() {

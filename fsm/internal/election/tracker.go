@@ -43,11 +43,16 @@ type listed struct {
 	pace *pace
 }
 
-// effects collects the results of the decisions of a family.
+// effects collects the results of the decisions of a family, and says which rules apply to them.
 type effects struct {
 	released []Release
 	bytes    int64 // Change in heap memory.
+	strict   bool  // See Tracker.SetStrict.
 }
+
+// SetStrict enables the rules of entry.LevelStrictElections for the following calls. Snapshots do
+// not contain the setting.
+func (t *Tracker) SetStrict(strict bool) { t.effects.strict = strict }
 
 // Release is a sample that the caller must store as the newest one of its series.
 type Release struct {

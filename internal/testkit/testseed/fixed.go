@@ -52,6 +52,8 @@ var regressions = map[string][]uint64{
 		832,  // A recorded value that fell was dropped while the standby lagged.
 		2023, // A recorded counter went back at a takeover by a renamed replica.
 		2096, // An alert that had ended on a standby delayed the end of a firing one.
+		3108, // The pending alert of a restarted replica replaced the firing one of a lagging one.
+		3214, // The same with a recorded series.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
