@@ -170,14 +170,16 @@ func (m *meter) settle(t *testing.T) {
 	})
 }
 
-// cpuDuring returns the CPU time that each cluster uses while f runs, and how long f takes.
-func cpuDuring(t *testing.T, meters [2]*meter, f func()) (used [2]time.Duration, elapsed time.Duration) {
-	before, began := [2]time.Duration{cpuTime(t, meters[0].Cluster), cpuTime(t, meters[1].Cluster)}, time.Now()
-	f()
-	for i, m := range meters {
-		used[i] = cpuTime(t, m.Cluster) - before[i]
+// cpuDuring returns the CPU time that each cluster uses while f runs.
+func cpuDuring(t *testing.T, f func(), clusters ...*local.Cluster) (used []time.Duration) {
+	for _, c := range clusters {
+		used = append(used, -cpuTime(t, c))
 	}
-	return used, time.Since(began)
+	f()
+	for i, c := range clusters {
+		used[i] += cpuTime(t, c)
+	}
+	return used
 }
 
 func cost(t *testing.T, n int, v2 bool, shards int) {
@@ -186,6 +188,9 @@ func cost(t *testing.T, n int, v2 bool, shards int) {
 	const warmUp, rounds = 4, 475
 	base := time.Now().Truncate(2 * time.Hour).Add(-2*time.Hour + 15*time.Second)
 	meters := [2]*meter{newMeter(t, base, n, v2, shards, ""), newMeter(t, base, n, v2, shards, "a", "b")}
+	// The CPU time of an idle cluster is subtracted, because it would favor the pair. It must be
+	// measured at the same time: the same wakeups take about 30 % more on an otherwise idle machine.
+	idle := start(t, "")
 	run := func(from, to int) {
 		for i := from; i < to; i++ { // Alternate, so that both see the same machine load.
 			for _, m := range meters {
@@ -200,19 +205,16 @@ func cost(t *testing.T, n int, v2 bool, shards int) {
 	// The heap is measured while few samples are in memory, because they are the same for both.
 	memory := func(m *meter) float64 { return (heap(t, m.Cluster) - m.empty) / float64(n) }
 	oneBytes, pairBytes := memory(meters[0]), memory(meters[1])
-	idle, pause := cpuDuring(t, meters, func() { time.Sleep(10 * time.Second) })
-	used, elapsed := cpuDuring(t, meters, func() {
+	used := cpuDuring(t, func() {
 		run(warmUp, warmUp+rounds)
 		for _, m := range meters {
 			_, err := m.senders[0].to.Snapshot(t.Context()) // This flushes the memtables.
 			require.NoError(t, err)
 		}
-	})
+	}, meters[0].Cluster, meters[1].Cluster, idle)
 
-	// Subtract the CPU usage of idle nodes, which would favor the pair.
-	idleCPUs := float64(idle[0]+idle[1]) / float64(2*pause)
-	cpu := func(i int) float64 { return (float64(used[i]) - idleCPUs*float64(elapsed)) / float64(n*rounds) }
-	t.Logf("idle nodes use %.3f CPUs; without subtracting that, the CPU ratio is %.2f", idleCPUs, float64(used[1])/float64(used[0]))
+	cpu := func(i int) float64 { return float64(used[i]-used[2]) / float64(n*rounds) }
+	t.Logf("total CPU time: single sender %s, HA pair %s (%.2fx), idle cluster %s", used[0], used[1], float64(used[1])/float64(used[0]), used[2])
 	t.Logf("CPU time of all nodes per series and round: single sender %.0f ns, HA pair %.0f ns (%.2fx)", cpu(0), cpu(1), cpu(1)/cpu(0))
 	t.Logf("heap per series and node: single sender %.0f bytes, HA pair %.0f bytes (%.2fx)", oneBytes, pairBytes, pairBytes/oneBytes)
 	assert.Less(t, cpu(1), 2*cpu(0), "CPU")
