@@ -343,6 +343,13 @@ func TestQueriesSeeHeldSamples(t *testing.T) {
 	require.Equal(t, chunkenc.ValFloat, set.At().Iterator(nil).Next())
 }
 
+func TestQueriesSeeUpOfStandbyAtLongInterval(t *testing.T) {
+	f, l := newDedupFSM(t, 0)
+	play(t, f, l, "a0:up=1 b20:up=1 a240:up=1 b260:up=1 a480:up=1 b500:up=1 b740:up=0")
+	require.Equal(t, "0=1 240=1 480=1", seen(t, f, "up", 770))
+	require.Equal(t, "0=1 240=1 480=1 740=0", seen(t, f, "up", 790))
+}
+
 func TestQueriesSeeNoHeldSamplesOfRestartedReplica(t *testing.T) {
 	f, l := newDedupFSM(t, 0)
 	play(t, f, l, "a0:rule=100 b0:rule=100 a15:rule=100 b15:rule=100 b30:rule=3")

@@ -288,7 +288,7 @@ func (f *family) mayFire(by pairs.Replica) bool {
 
 // isOutranked reports whether another replica has, or is expected to have, a better scrape than s.
 func (f *family) isOutranked(s scrape, at *moment) bool {
-	if s.quality == sound {
+	if s.quality == sound || f.isLastResort(s, at) {
 		return false
 	}
 	now := f.deliveredTo(at)
@@ -305,6 +305,13 @@ func (f *family) isOutranked(s scrape, at *moment) bool {
 		}
 	}
 	return false
+}
+
+// isLastResort reports whether a query would find no up at all without s. At long intervals, the
+// stored samples leave the lookback before their replica counts as dead.
+func (f *family) isLastResort(s scrape, at *moment) bool {
+	return at.preview && f.members[0].kind == upKind && at.now >= f.to+lookback-1 &&
+		!slices.ContainsFunc(f.replicas, func(r replica) bool { return r.newest > f.to && r.quality > s.quality })
 }
 
 // unseenLag is how much more a replica may lag than the family has observed. A lag shows only

@@ -54,6 +54,7 @@ var regressions = map[string][]uint64{
 		2096, // An alert that had ended on a standby delayed the end of a firing one.
 		3108, // The pending alert of a restarted replica replaced the firing one of a lagging one.
 		3214, // The same with a recorded series.
+		4061, // A query found no up at a long interval, because the standby's 0 was still held.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
