@@ -487,16 +487,19 @@ func drawReplicaSamples(rnd *rand.Rand, b *Batch, now int64) {
 // higher than the first stored one.
 func TestFillingAGapDoesNotResetANativeHistogram(t *testing.T) {
 	for name, c := range map[string]struct {
+		level  uint32
 		count  uint64
 		hint   histogram.CounterResetHint
 		stored bool
 	}{
-		"lower":        {990, histogram.UnknownCounterReset, true},
-		"higher":       {1010, histogram.UnknownCounterReset, false},
-		"higher gauge": {1010, histogram.GaugeType, true},
+		"lower":                    {entry.Level, 990, histogram.UnknownCounterReset, true},
+		"higher":                   {entry.Level, 1010, histogram.UnknownCounterReset, false},
+		"higher gauge":             {entry.Level, 1010, histogram.GaugeType, true},
+		"higher at an older level": {entry.LevelStrictElections - 1, 1010, histogram.UnknownCounterReset, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, l := newDedupFSM(t, time.Hour)
+			f, l := newSingleNode(t)
+			l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: c.level, OutOfOrderWindow: time.Hour, ReplicaLabels: "replica"}))
 			send := func(replica string, second int64, count uint64) {
 				commit(t, f, l, func(b *Batch) {
 					b.SetReplica(replica)

@@ -21,7 +21,7 @@ import (
 )
 
 // BenchmarkQueryUnderPolicy reads from a block of 50,000 series in the worst case for a retention
-// policy: the cutoffs of all rules lie within the block, so it cannot be rewritten yet.
+// policy: the cutoffs of all rules but the first lie within the block, which is not rewritten yet.
 func BenchmarkQueryUnderPolicy(b *testing.B) {
 	const targets, perTarget, scrapes, interval = 500, 100, 120, 60_000
 	f, l := newSingleNode(b)

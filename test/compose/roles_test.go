@@ -54,20 +54,15 @@ func TestRoleMatrix(t *testing.T) {
 	// /-/quit stays disabled. Its handler says so, which shows that a call was authorized.
 	c := startSecureCluster(t, "--web.enable-otlp-receiver", "--enable-feature=search-api,query-cost",
 		"--web.user-assets="+t.TempDir(), "--web.console.templates="+t.TempDir())
-	// The example has no client that edits rules, so the certificate of the operator stands in.
-	c.write(c.roles, strings.Replace(c.read(c.roles), "operator: [admin]", "operator: [rules]", 1))
 	leader := c.leader()
 	for _, n := range []*local.Server{leader, c.Followers(leader)[0]} {
-		operator := c.client(n.Addr, "clients/operator", "")
-		awaitStatus(t, operator, http.MethodGet, "/api/v1/labels", http.StatusForbidden)
 		for _, caller := range []struct{ role, certificate, user string }{
-			// The user counts, although the certificate has another role.
+			// The user counts, although the certificate has the role admin.
 			{"read", "clients/operator", "grafana"},
 			{"write", "clients/operator", "sender"},
 			{"backup", "clients/operator", "backup"},
 			{"admin", "haproxy/haproxy", "admin"},
 			{"read", "node/node", ""},
-			{"rules", "clients/operator", ""},
 			{"none", "haproxy/haproxy", ""},
 		} {
 			t.Run(fmt.Sprintf("leader=%t/%s/user=%s", n == leader, caller.role, caller.user), func(t *testing.T) {
@@ -78,6 +73,20 @@ func TestRoleMatrix(t *testing.T) {
 				checkMethods(t, conn, c.header(caller.user), caller.role)
 			})
 		}
+	}
+
+	// The example has no client that edits rules, so the certificate of the operator stands in.
+	c.write(c.roles, strings.Replace(c.read(c.roles), "operator: [admin]", "operator: [rules]", 1))
+	for _, n := range []*local.Server{leader, c.Followers(leader)[0]} {
+		t.Run(fmt.Sprintf("leader=%t/rules", n == leader), func(t *testing.T) {
+			operator := c.client(n.Addr, "clients/operator", "")
+			awaitStatus(t, operator, http.MethodGet, "/api/v1/labels", http.StatusForbidden)
+			checkRoutes(t, operator, "rules")
+			conn, err := grpc.NewClient(n.Addr, grpc.WithTransportCredentials(credentials.NewTLS(c.tlsConfig("clients/operator"))))
+			require.NoError(t, err)
+			defer conn.Close()
+			checkMethods(t, conn, c.header(""), "rules")
+		})
 	}
 }
 
