@@ -136,6 +136,10 @@ func TestElection(t *testing.T) {
 			"a0:x b0:x a15:x b15:x a30:x b30.002:x b45:x b60:x b75:x",
 			map[string]string{"x": "0 15 30 45 60 75"},
 		},
+		"a quick restart of the elected replica is not thinned": {
+			"a0:x b1:x a2:x b3:x a4:x a4.3:x b5:x a6.3:x b7:x",
+			map[string]string{"x": "0 2 4 4.3 6.3"},
+		},
 		"a missed scrape is filled": {
 			steady(0, 30, "x", "x") + "b53:x a60:x b68:x",
 			map[string]string{"x": "0 15 30 38 53 68"},

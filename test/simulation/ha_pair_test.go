@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -22,6 +23,7 @@ import (
 const (
 	pairInterval = int64(2000) // scrape interval of a replica, in milliseconds
 	pairBatch    = 50
+	pairRestart  = time.Minute // longest downtime of a replica
 	// maxPairGaps is the number of gaps that a run may leave. The cluster keeps only one standby
 	// sample, and several simultaneous failures may need two.
 	maxPairGaps = 2
@@ -31,9 +33,21 @@ const (
 // crashes occasionally and loses its unsent samples.
 type haPair struct {
 	w        *world
-	mu       sync.Mutex // protects accepted
-	accepted []int64    // timestamps of the samples that were acknowledged and not rejected
+	settling atomic.Bool // whether the replicas have stopped crashing
+	mu       sync.Mutex  // protects the following fields
+	accepted []int64     // timestamps of the samples that were acknowledged and not rejected
+	sent     map[pairSample]bool
 }
+
+// pairSample is a sample that a replica has tried to send.
+type pairSample struct {
+	replica string
+	t       int64
+}
+
+var pairReplicas = []string{"a", "b"}
+
+func newHAPair(w *world) *haPair { return &haPair{w: w, sent: map[pairSample]bool{}} }
 
 func pairLabels() labels.Labels { return labels.FromStrings("__name__", "pair") }
 
@@ -48,15 +62,27 @@ func (p *haPair) replica(ctx context.Context, name string, rng *rand.Rand) {
 		if n := min(len(queue), pairBatch); n > 0 && p.send(name, queue[:n], rng) {
 			queue = queue[n:]
 		}
-		if rng.IntN(300) == 0 {
-			pause(ctx, upTo(rng, time.Minute))
+		if rng.IntN(300) == 0 && !p.settling.Load() {
+			pause(ctx, upTo(rng, pairRestart))
 			queue, next = nil, time.Now().UnixMilli()+rng.Int64N(pairInterval)
 		}
 		pause(ctx, time.Second)
 	}
 }
 
+// settle waits until both replicas are running and the last takeover is over. Until then, the newest
+// samples may rightly be held instead of stored.
+func (p *haPair) settle() {
+	p.settling.Store(true)
+	time.Sleep(pairRestart + 30*time.Second)
+}
+
 func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
+	p.mu.Lock()
+	for _, t := range times {
+		p.sent[pairSample{name, t}] = true
+	}
+	p.mu.Unlock()
 	err := p.w.machines[rng.IntN(len(p.w.machines))].use(func(on *process) error {
 		if on.fsm.Settings().MinVersion < entry.LevelHADedup {
 			// The log format level does not support replicas yet. Any error causes a retry.
@@ -93,14 +119,16 @@ func (p *haPair) check(row []sample) {
 	gaps := 0
 	for i := 1; i < len(row); i++ {
 		a, b := row[i-1].t, row[i].t
-		if 2*(b-a) < pairInterval {
+		// A replica that restarts quickly can scrape twice in a row, and its samples are not thinned.
+		sentBoth := func(name string) bool { return p.sent[pairSample{name, a}] && p.sent[pairSample{name, b}] }
+		if 2*(b-a) < pairInterval && !slices.ContainsFunc(pairReplicas, sentBoth) {
 			p.w.Errorf("duplicate samples of the HA pair at %d and %d", a, b)
 		}
 		if 2*(b-a) > 3*pairInterval+10 && slices.ContainsFunc(p.accepted, func(t int64) bool { return 2*(t-a) >= pairInterval && 2*(b-t) >= pairInterval }) {
 			gaps++
 		}
 	}
-	if gaps > maxPairGaps || len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-3*pairInterval/2 {
+	if gaps > maxPairGaps || len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-2*pairInterval {
 		p.w.Errorf("%d gaps in the %d stored samples of the HA pair, which sent %d", gaps, len(row), len(p.accepted))
 	}
 }

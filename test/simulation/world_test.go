@@ -153,8 +153,8 @@ func (w *world) runFaults(faults []int) {
 	defer cancel()
 	wait.Go(func() { w.watchLeaders(ctx) })
 	wait.Go(func() { x.run(ctx, w.rng(3, 0)) })
-	replicas := &haPair{w: w}
-	for i, name := range []string{"a", "b"} {
+	replicas := newHAPair(w)
+	for i, name := range pairReplicas {
 		wait.Go(func() { replicas.replica(ctx, name, w.rng(9, i)) })
 	}
 	l := startLoad(w, 6, 3)
@@ -167,6 +167,7 @@ func (w *world) runFaults(faults []int) {
 	}
 	w.awaitHealthy()
 	l.finish()
+	replicas.settle()
 	cancel()
 	wait.Wait()
 	x.finish()

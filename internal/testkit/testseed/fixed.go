@@ -10,7 +10,9 @@ package testseed
 // It stays even if the bug was in the test.
 var regressions = map[string][]uint64{
 	"TestLives": {
-		1, // A node made up for a scrape of its own that it had not applied yet.
+		// A node made up for a scrape of its own that it had not applied yet. The seed also restarts
+		// an HA replica within 100 ms, which the test took for a duplicate.
+		1,
 	},
 	"TestOutages": {
 		4, // A restarted node with an empty state committed a scrape without its slot.
