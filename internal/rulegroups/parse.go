@@ -25,11 +25,17 @@ func Parse(namespace string, text []byte) (Group, error) {
 
 // ParseFile parses a rule file of Prometheus. As in mimirtool, the file may have the additional
 // field "namespace", which replaces the given one. The caller must validate the groups.
+//
+// Unlike Prometheus, ParseFile rejects a missing or null list of groups or rules. A half-written
+// file looks like that, and a sync would delete the stored groups. An empty list must be explicit.
 func ParseFile(defaultNamespace string, text []byte) (namespace string, groups []Group, err error) {
 	namespace = defaultNamespace
 	root, err := parseDocument(text, MaxTotalBytes)
+	if err != nil {
+		return "", nil, err
+	}
 	if root == nil {
-		return namespace, nil, err
+		return "", nil, errors.New("the file is empty or has only comments; " + noGroupsRemedy)
 	}
 	var nodes []yaml.Node
 	m := newMapping(root, "a rule file")
@@ -38,11 +44,17 @@ func ParseFile(defaultNamespace string, text []byte) (namespace string, groups [
 	if err := m.finish(); err != nil {
 		return "", nil, err
 	}
+	if nodes == nil {
+		return "", nil, m.lines.errorf("groups", "the file has no list of groups; %s", noGroupsRemedy)
+	}
 	seen := map[string]bool{}
 	for i := range nodes {
 		g, err := parseGroup(namespace, &nodes[i])
 		if err != nil {
 			return "", nil, err
+		}
+		if g.Rules == nil {
+			return "", nil, g.lines.errorf("rules", "group %.100q has no list of rules; %s", g.Name, noRulesRemedy)
 		}
 		if seen[g.Name] {
 			return "", nil, g.lines.errorf("name", "the file has a second group named %q", g.Name)
@@ -53,10 +65,16 @@ func ParseFile(defaultNamespace string, text []byte) (namespace string, groups [
 }
 
 const (
+	noGroupsRemedy = `complete the file, or write "groups: []" to delete its stored groups`
+	noRulesRemedy  = `complete the file, or write "rules: []" to delete the stored group`
+)
+
+const (
 	wantDuration = "a duration such as 5m"
 	wantLabels   = "a mapping of distinct names to strings"
 )
 
+// parseGroup parses a group. Its Rules are nil if the list is missing or null, but not if it is [].
 func parseGroup(namespace string, node *yaml.Node) (Group, error) {
 	var (
 		rules  []yaml.Node
@@ -82,6 +100,9 @@ func parseGroup(namespace string, node *yaml.Node) (Group, error) {
 	}
 	if labelBytes*len(rules) > MaxGroupBytes {
 		return Group{}, m.lines.errorf("labels", "with these labels on each rule, the group exceeds the limit of %d bytes", MaxGroupBytes)
+	}
+	if rules != nil {
+		g.Rules = make([]Rule, 0, len(rules))
 	}
 	for i := range rules {
 		r, err := parseRule(&rules[i], labels)

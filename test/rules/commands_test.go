@@ -39,12 +39,21 @@ func TestSync(t *testing.T) {
 	require.Contains(t, rules(1, "sync", dir), `z.yml: group "z": line 2:`)
 	writeFile(t, dir, "z.yml", "groups: ["+group("z", "z", "limitk(1, up)")+"]") // Only the server rejects this.
 	require.Contains(t, rules(1, "sync", dir), "experimental")
+	for _, halfWritten := range []string{"# generated\n", "---\n", "groups:\n", "groups:\n- name: h\n", "groups:\n- name: h\n  rules:\n"} {
+		writeFile(t, dir, "z.yml", halfWritten)
+		require.Regexp(t, `z\.yml: .*complete the file`, rules(1, "diff", dir))
+		require.Regexp(t, `z\.yml: .*complete the file`, rules(1, "sync", "--force", dir))
+	}
 	require.Equal(t, before, mustCall(t, 200, n, "GET", ""))
 	require.NoError(t, os.Remove(invalid))
 
 	require.Contains(t, rules(0, "sync", "--namespace=z", other), "1 new, 0 changed, 0 deleted")
 	require.Contains(t, rules(0, "sync", dir), "0 new, 1 changed, 2 deleted, 1 unchanged")
 	awaitResult(t, n, "a == 2")
+	for _, explicit := range []string{"groups: []", "groups: [{name: g, rules: []}]"} {
+		writeFile(t, dir, "a.yml", explicit)
+		require.Contains(t, rules(0, "diff", dir), "0 new, 0 changed, 1 deleted")
+	}
 	require.Contains(t, rules(0, "sync", "--force", empty), "2 deleted")
 	require.Equal(t, "{}\n", mustCall(t, 200, n, "GET", ""))
 }

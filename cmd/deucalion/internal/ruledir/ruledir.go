@@ -8,7 +8,6 @@
 package ruledir
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -102,10 +101,6 @@ func (r *reader) readFile(file, namespace string) error {
 	if err != nil {
 		return err
 	}
-	// A failed "generate > file" leaves such a file.
-	if len(bytes.TrimSpace(text)) == 0 {
-		return fmt.Errorf(`%s: the file is empty; delete it, or write "groups: []"`, file)
-	}
 	namespace, groups, err := rulegroups.ParseFile(namespace, text)
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
@@ -116,7 +111,7 @@ func (r *reader) readFile(file, namespace string) error {
 	r.Files[namespace] = file
 	var errs []error
 	for _, g := range groups {
-		if len(g.Rules) == 0 { // Valid in a rule file, but not stored.
+		if len(g.Rules) == 0 { // An explicit "rules: []" is valid, but is not stored.
 			continue
 		}
 		if err := g.Validate(model.UTF8Validation, r.parser); err != nil {

@@ -50,7 +50,7 @@ func TestRead(t *testing.T) {
 	}{
 		"names": {map[string]string{
 			"a.rules.yml": valid, "b.YAML": "---\n" + valid + "---\n", "c.rules": "namespace: other\n" + valid, "team/a.yml": valid,
-			"none.yml": "groups: [{name: empty, rules: []}]", "comment.yml": "# later\n", ".git/x.yml": "?", ".#a.yml": "->gone", "README.md": "?",
+			"none.yml": "groups: [{name: empty, rules: []}]", "later.yml": "# later\ngroups: []\n", ".git/x.yml": "?", ".#a.yml": "->gone", "README.md": "?",
 		}, []string{"a.rules", "b", "other", "team/a"}},
 		"encodings": {map[string]string{
 			"be.yml": utf16Text(binary.BigEndian, valid), "bom.yml": "\ufeff" + crlf, "le.yml": utf16Text(binary.LittleEndian, crlf),
@@ -72,6 +72,33 @@ func TestRead(t *testing.T) {
 				require.True(t, want.Equal(g), "%s: %s", g.ID, g.YAML())
 			}
 		})
+	}
+}
+
+// A sync would delete the stored groups that a half-written file lacks.
+func TestReadRejectsHalfWrittenFiles(t *testing.T) {
+	const (
+		empty    = `the file is empty or has only comments; complete the file, or write "groups: []"`
+		noGroups = `line 1: the file has no list of groups; complete the file, or write "groups: []"`
+		noRules  = `group "h" has no list of rules; complete the file, or write "rules: []"`
+	)
+	for text, want := range map[string]string{
+		" \n":                           empty,
+		"\ufeff":                        empty,
+		"# generated\n":                 empty,
+		"---\n":                         empty,
+		"null":                          empty,
+		"{}":                            noGroups,
+		"namespace: a\n":                noGroups,
+		"groups:\n":                     noGroups,
+		`{"groups": null}`:              noGroups,
+		"groups:\n-":                    "line 2: expected a rule group",
+		valid + "- name: h\n":           "line 8: " + noRules,
+		valid + "- name: h\n  rules:\n": "line 9: " + noRules,
+		`{"groups": [{"name": "h"}]}`:   "line 1: " + noRules,
+	} {
+		_, err := ruledir.Read(directory(t, map[string]string{"a.yml": text, "b.yml": valid}))
+		require.ErrorContains(t, err, "a.yml: "+want, "%q", text)
 	}
 }
 
