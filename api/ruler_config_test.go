@@ -87,6 +87,13 @@ func TestRulerConfig(t *testing.T) {
 	require.YAMLEq(t, ab, i.get(rulesPath).text)
 }
 
+func TestRulerConfigAcceptsJSONEscapes(t *testing.T) {
+	i := newInstance(t, withRulesAPI)
+	const body = `{"name": "g", "rules": [{"alert": "A", "expr": "up \/ 2", "annotations": {"summary": "\ud83d\udd25"}}]}`
+	requireResponse(t, i.do("POST", rulesPath+"/a", body), 202, "json", "success")
+	require.YAMLEq(t, "{name: g, rules: [{alert: A, expr: up / 2, annotations: {summary: 🔥}}]}", i.get(rulesPath+"/a/g").text)
+}
+
 func TestRulerConfigIsOffByDefault(t *testing.T) {
 	i := newInstance(t, nil)
 	require.NotContains(t, i.get("/api/v1/status/buildinfo").text, "features")

@@ -25,30 +25,42 @@ const (
 	maxDepth = 100
 )
 
-// parseDocument returns the root of the only document in text, or nil if there is none. It fails if
-// the document exceeds maxBytes once its aliases are expanded.
+// parseDocument returns the root of the only YAML or JSON document in text, or nil if there is
+// none. It fails if the document exceeds maxBytes once its aliases are expanded.
 func parseDocument(text []byte, maxBytes int) (root *yaml.Node, _ error) {
+	unmarked := bytes.TrimPrefix(text, []byte(byteOrderMark))
+	if isJSON(unmarked) {
+		return parseJSON(unmarked, maxBytes)
+	}
 	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var document yaml.Node
 		switch err := d.Decode(&document); {
 		case errors.Is(err, io.EOF):
 			return root, nil
 		case err != nil:
-			return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+			return nil, explainSyntaxError(unmarked, errors.New(strings.TrimPrefix(err.Error(), "yaml: ")))
 		case len(document.Content) == 0 || document.Content[0].Tag == "!!null":
 			continue
 		case root != nil:
 			return nil, fmt.Errorf(`line %d: only one YAML document is allowed; remove the "---"`, document.Line)
 		}
 		root = document.Content[0]
-		left := maxBytes
-		if err := checkExpansion(root, 0, &left); err != nil {
+		if err := checkLimits(root, maxBytes); err != nil {
 			return nil, err
 		}
-		if left < 0 {
-			return nil, fmt.Errorf("the rules exceed the limit of %d bytes; split them", maxBytes)
-		}
 	}
+}
+
+// checkLimits fails if a document is too large or too complex to decode.
+func checkLimits(root *yaml.Node, maxBytes int) error {
+	left := maxBytes
+	if err := checkExpansion(root, 0, &left); err != nil {
+		return err
+	}
+	if left < 0 {
+		return fmt.Errorf("the rules exceed the limit of %d bytes; split them", maxBytes)
+	}
+	return nil
 }
 
 // checkExpansion subtracts the expanded size of n from left, and stops once that is negative.
