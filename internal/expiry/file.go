@@ -10,9 +10,11 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -38,7 +40,7 @@ func ReadFile(path string) ([]byte, error) {
 }
 
 // Parse parses a policy file. A wrong policy destroys data, so it rejects everything that may be a
-// mistake: an empty file, unknown or repeated keys, and rules that can never apply.
+// mistake: an empty file, unknown or repeated keys, and rules that provably never apply.
 func Parse(text []byte) (Policy, error) {
 	p, err := parse(text)
 	if err != nil && bytes.ContainsRune(text, '\u00a0') {
@@ -62,16 +64,39 @@ func parse(text []byte) (Policy, error) {
 		if err != nil {
 			return nil, err
 		}
-		if i := slices.IndexFunc(p, func(earlier Rule) bool { return earlier.includes(r) }); i >= 0 {
-			return nil, errorAt(node, "the rule for %s never applies, because the rule in line %d matches all of its series first; "+
-				"put the more specific rule first", r.Selector(), list[i].Line)
-		}
 		if size += len(r.Selector()); size > maxSelectorBytes {
 			return nil, errorAt(node, "the selectors are longer than %d bytes in total", maxSelectorBytes)
+		}
+		if reason := whyUnreachable(r, p, list); reason != "" {
+			return nil, errorAt(node, "the rule for %s never applies, because %s", r.Selector(), reason)
 		}
 		p = append(p, r)
 	}
 	return p, nil
+}
+
+// whyUnreachable returns why r can never apply after the earlier rules, with a remedy, or "" if it
+// may apply. nodes are the sources of the earlier rules.
+func whyUnreachable(r Rule, earlier Policy, nodes []*yaml.Node) string {
+	if name, found := newSelection(r.Matchers).contradiction(); found {
+		reason := fmt.Sprintf(`no value of the label %q satisfies all of its matchers; to match one of several values, write =~"a|b"`, name)
+		if name == model.MetricNameLabel {
+			reason += ", and note that every series has a name"
+		}
+		return reason
+	}
+	var lines []string
+	for _, i := range earlier.shadowing(r) {
+		lines = append(lines, strconv.Itoa(nodes[i].Line))
+	}
+	const remedy = " all of its series first; put the more specific rule first"
+	switch len(lines) {
+	case 0:
+		return ""
+	case 1:
+		return "the rule in line " + lines[0] + " matches" + remedy
+	}
+	return "the rules in lines " + strings.Join(lines, ", ") + " match" + remedy
 }
 
 // parseDocument returns the elements of the list "rules".
@@ -150,7 +175,7 @@ func parseRule(node *yaml.Node) (Rule, error) {
 		return r, errorAt(match, `invalid selector %q, expected one such as '{job="debug"}': %v`, match.Value, err)
 	}
 	if r.IsDefault() {
-		return r, errorAt(match, `the selector is empty; to match all series, write '{__name__=~".+"}'`)
+		return r, errorAt(match, `the selector is empty; to match all series, write '{__name__=~".+"}' in the last rule`)
 	}
 	if r.Retention, err = parseRetention(retention.Value); err != nil {
 		return r, errorAt(retention, "invalid retention %q, expected a duration such as 12h, 30d or 3y (at most 292y), or %q", retention.Value, foreverText)

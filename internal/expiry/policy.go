@@ -71,7 +71,8 @@ func (r Rule) Matches(ls labels.Labels) bool {
 }
 
 // includes reports whether r is known to match every series that other matches, because other has
-// all of its matchers.
+// all of its matchers. The state machine depends on the result through Covers, so it must not
+// change.
 func (r Rule) includes(other Rule) bool {
 	return !slices.ContainsFunc(r.Matchers, func(m *labels.Matcher) bool {
 		_, found := slices.BinarySearchFunc(other.Matchers, m, compareMatchers)
