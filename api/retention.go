@@ -9,7 +9,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/preview"
@@ -23,6 +26,8 @@ type RetentionOptions struct {
 	Own func() (policy string, otherSeries time.Duration)
 	// Paused reports whether the policy in effect lacks a majority.
 	Paused func() bool
+	// NoQuorum reports whether too few voters respond for any policy to have a majority.
+	NoQuorum func() bool
 	// Preview estimates the effect of the rules of a policy file.
 	Preview func(context.Context, expiry.Policy) (*preview.Result, error)
 }
@@ -52,7 +57,12 @@ func (a *API) retentionStatus(w http.ResponseWriter, _ *http.Request) {
 		s.Rules = append(p[:len(p):len(p)], expiry.Rule{Retention: otherSeries, Cutoff: expiry.NoCutoff})
 	}
 	s.Paused = a.cfg.Retention.Paused != nil && a.cfg.Retention.Paused()
-	if s.Paused {
+	switch {
+	case !s.Paused:
+	case a.cfg.Retention.NoQuorum != nil && a.cfg.Retention.NoQuorum():
+		s.Warnings = append(s.Warnings, fmt.Sprintf("the policy is paused because there is no quorum: node %s cannot reach a majority of the voters; "+
+			"it resumes once the quorum is restored, and `deucalion peers` shows which nodes are unreachable", a.id))
+	default:
 		s.Warnings = append(s.Warnings, "the policy is paused because no majority of the nodes has it, so old samples may fill the disks; "+
 			`give all nodes the same --storage.retention.policy-file, with "rules: []" to remove the policy`)
 	}
@@ -94,14 +104,27 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 	if err != nil {
 		return adminResult{}, err
 	}
-	external := a.externalLabels()
+	result.Warnings = append(result.Warnings, unstoredLabelWarnings(rules, a.externalLabels(), a.cfg.FSM.Settings().ReplicaLabelNames())...)
+	return adminResult{data: result}, nil
+}
+
+// unstoredLabelWarnings returns a warning for each external or replica label in a selector. The
+// stored series lack these labels, so a negative matcher on one of them selects every series.
+func unstoredLabelWarnings(rules expiry.Policy, external labels.Labels, replicaLabels []string) (warnings []string) {
 	for _, rule := range rules {
 		for _, m := range rule.Matchers {
-			if external.Has(m.Name) {
-				result.Warnings = append(result.Warnings, fmt.Sprintf(
-					"%s uses the external label %q, which is not added to the stored series", rule.Selector(), m.Name))
+			switch {
+			case slices.Contains(replicaLabels, m.Name):
+				effect := "no"
+				if m.Matches("") {
+					effect = "every"
+				}
+				warnings = append(warnings, fmt.Sprintf("%s uses the HA replica label %q, which is removed before series are stored "+
+					"(--web.remote-write-receiver.replica-label), so %s matches %s series without that label", rule.Selector(), m.Name, m, effect))
+			case external.Has(m.Name):
+				warnings = append(warnings, fmt.Sprintf("%s uses the external label %q, which is not added to the stored series", rule.Selector(), m.Name))
 			}
 		}
 	}
-	return adminResult{data: result}, nil
+	return warnings
 }

@@ -88,6 +88,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Retention.Paused = func() bool {
 		return retention.IsPaused(repl.FSM.RetentionPolicy(), repl.Cluster.CachedRetentionVotes())
 	}
+	c.Retention.NoQuorum = func() bool { return !retention.HasQuorum(repl.Cluster.CachedRetentionVotes()) }
 	c.Retention.Preview = s.previewPolicy
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.Notifications = s.notifications

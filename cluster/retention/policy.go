@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -64,6 +65,12 @@ func IsPaused(inEffect expiry.Policy, all []cluster.RetentionVote) bool {
 	return len(inEffect) > 0 && (!agreed || hash != inEffect.Hash())
 }
 
+// HasQuorum reports whether a majority of the voters has responded. Otherwise the policy is paused
+// even if all nodes have the same file.
+func HasQuorum(all []cluster.RetentionVote) bool {
+	return votes(all).majority(func(vote cluster.RetentionVote) bool { return vote.Responded })
+}
+
 // updatePolicy replicates the retention policy of a majority, and advances its cutoffs. Without a
 // majority the policy in effect is paused: it keeps its cutoffs, and no more samples expire.
 func (rc *controller) updatePolicy(ctx context.Context, v votes) error {
@@ -73,7 +80,12 @@ func (rc *controller) updatePolicy(ctx context.Context, v votes) error {
 	have := rc.fsm.RetentionPolicy()
 	next, active, err := rc.agreedPolicy(ctx, v, have)
 	if paused := !active && len(have) > 0; paused != rc.paused {
-		if rc.paused = paused; paused {
+		switch rc.paused = paused; {
+		case !paused:
+		case !HasQuorum(v):
+			rc.logger.Warn("The retention policy is paused because no quorum of the voters responds; it resumes once the quorum is restored",
+				"policy", have.Hash())
+		default:
 			rc.logger.Warn("The retention policy is paused because no majority of the voters has it or another policy file; "+
 				`give all nodes the same --storage.retention.policy-file, with "rules: []" to remove the policy`, "policy", have.Hash())
 		}
@@ -94,6 +106,11 @@ func (rc *controller) updatePolicy(ctx context.Context, v votes) error {
 	}
 	if changed {
 		rc.logger.Info("A new retention policy is in effect", "policy", expiry.Name(next.Hash()), "previous", expiry.Name(have.Hash()))
+		if changes := next.Reductions(have); len(changes) > 0 {
+			rc.logger.Warn("The new retention policy removes rules or can shorten retention, and expired samples cannot be recovered; "+
+				"if this is not intended, check --storage.retention.policy-file on all nodes",
+				"changes", strings.Join(changes, "; "), "policy", expiry.Name(next.Hash()), "previous", expiry.Name(have.Hash()))
+		}
 	}
 	return err
 }

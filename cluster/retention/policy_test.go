@@ -7,6 +7,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -97,6 +99,38 @@ func TestPolicyPausesWithoutAMajority(t *testing.T) {
 		c.run(time.Hour)
 		require.Empty(t, c.f.RetentionPolicy(), "removing the flag removes a policy that only shortens")
 		c.requireOldest(2*day-time.Hour, "expired samples do not come back")
+	})
+}
+
+// warningsOf returns the warnings that the leader logs when it sees the votes.
+func (c *fakeCluster) warningsOf(v votes) string {
+	var log strings.Builder
+	c.leader.logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	c.votes = v
+	c.run(time.Minute)
+	return log.String()
+}
+
+func TestTruncatedPolicyFileIsLogged(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		c.write(9*day, 0)
+		const head, tail = "rules:\n- {match: a, retention: 20d}\n", "- {match: m, retention: 3y}\n"
+		require.Empty(t, c.warningsOf(three(c.withPolicy(head+tail))), "the rules only extend retention")
+		log := c.warningsOf(three(c.withPolicy(head)))
+		require.Equal(t, 1, strings.Count(log, `changes="removed {__name__=\"m\"} (3y)"`), log)
+	})
+}
+
+func TestPauseIsLoggedWithItsCause(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		c.write(9*day, 0)
+		short := c.withPolicy(shortRule)
+		c.warningsOf(three(short))
+		log := c.warningsOf(votes{short, absent, absent})
+		require.Contains(t, log, "no quorum")
+		require.NotContains(t, log, "policy-file")
+		c.warningsOf(three(short))
+		require.Contains(t, c.warningsOf(votes{short, absent, c.withPolicy(longRule)}), "the same --storage.retention.policy-file")
 	})
 }
 

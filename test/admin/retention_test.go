@@ -167,3 +167,23 @@ func TestRetentionPolicy(t *testing.T) {
 	fill.Erase(want, "recorded", 0, newest-5*day-1)
 	c.awaitData(want, "the retention time to apply again")
 }
+
+func TestRetentionShowWithoutQuorum(t *testing.T) {
+	c := newPolicyCluster(t, 3, debugFor2d)
+	awaitShow := func(what string, ok func(out string) bool) {
+		harness.Await(t, time.Minute, what, func(context.Context) error {
+			if out := c.run(c.Nodes[0], "retention", "show"); !ok(out) {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+	awaitShow("the policy", func(out string) bool {
+		return strings.Contains(out, `{job="debug"}`) && !strings.Contains(out, "paused")
+	})
+	require.NoError(t, c.Nodes[1].Kill())
+	require.NoError(t, c.Nodes[2].Kill())
+	awaitShow("the cause of the pause", func(out string) bool {
+		return strings.Contains(out, "there is no quorum") && !strings.Contains(out, "policy-file")
+	})
+}
