@@ -67,6 +67,7 @@ func printRestorePlan(w io.Writer, p backup.Plan) {
 	}
 	if p.Expired > 0 {
 		fmt.Fprintf(w, "warning: skipping %d blocks that are older than the retention of the target cluster (%s); "+
-			"to get them, raise --storage.tsdb.retention.time and restore again\n", p.Expired, model.Duration(p.Retention))
+			"to get them, raise --storage.tsdb.retention.time or, if the source cluster had a retention policy, "+
+			"set the same --storage.retention.policy-file, and restore again\n", p.Expired, model.Duration(p.Retention))
 	}
 }

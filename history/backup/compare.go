@@ -68,7 +68,8 @@ func (r *restorer) compare(ctx context.Context, dirs []string, parts []blockRang
 		ranges = append(ranges, entry.TimeRange{Mint: start, Maxt: end})
 	}
 	if len(ranges) == 0 {
-		return fmt.Errorf("the samples up to %s are about to expire and could not be compared; raise --storage.tsdb.retention.time and restore again",
+		return fmt.Errorf("the samples up to %s are about to expire and could not be compared; raise --storage.tsdb.retention.time or, "+
+			"if the source cluster had a retention policy, set the same --storage.retention.policy-file, and restore again",
 			formatTime(end))
 	}
 	nodes, err := r.nodeDigests(ctx, ranges)

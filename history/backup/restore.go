@@ -149,7 +149,8 @@ func (r *restorer) prepare(ctx context.Context) ([]blockRange, error) {
 		return true
 	})
 	if r.plan.Expired > 0 && len(parts) == 0 {
-		return nil, fmt.Errorf("all samples are older than the retention of the target cluster (%s); raise --storage.tsdb.retention.time first",
+		return nil, fmt.Errorf("all samples are older than the retention of the target cluster (%s); "+
+			"first raise --storage.tsdb.retention.time or, if the source cluster had a retention policy, set the same --storage.retention.policy-file",
 			model.Duration(r.plan.Retention))
 	}
 	for _, p := range parts {

@@ -168,6 +168,7 @@ func TestRestoreCompares(t *testing.T) {
 		require.ErrorContains(t, target.restore(b, Restore{Until: time.UnixMilli(-1)}), "later than --until")
 		target.retention = "15d or 1GiB"
 		require.ErrorContains(t, target.restore(b, Restore{}), "older than the retention")
+		require.ErrorContains(t, target.restore(b, Restore{}), "--storage.retention.policy-file")
 	})
 
 	t.Run("one node has a wrong retention", func(t *testing.T) {
