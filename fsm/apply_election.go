@@ -314,6 +314,13 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 	}
 	// A counter must not go back because the replicas read it at different times. A fall to less
 	// than half is a reset.
+	if a.hasStrictElections() && (!hasBefore || !hasAfter) { // The gap is longer than one sample.
+		farBefore, farAfter, err := a.f.store.Around(s.Labels, x.T, election.CounterHorizon(every))
+		if err != nil {
+			return false, err
+		}
+		before, after = max(before, farBefore), min(after, farAfter)
+	}
 	for _, t := range []int64{before, after} {
 		if t == storage.NoTime || t == math.MaxInt64 {
 			continue

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -309,11 +310,6 @@ func TestElection(t *testing.T) {
 				" b30:pending=1 b45:pending=1 b60:pending=1 b75:pending=s a75:firing=1",
 			map[string]string{"pending": "0=1 15=1 30=s", "firing": "30=1 45=1 60=1 75=1"},
 		},
-		"a dip outlasts the held samples while the standby lags": {
-			"a0:rule=100 b0:rule=100 a2:rule=100 b2:rule=100 a4:rule=100 a6:rule=100 a8:rule=100 a10:rule=100 a12:rule=100 b4:rule=100" +
-				" a14:rule=3 a16:rule=100 a18:rule=100 a20:rule=100 a22:rule=100 b6:rule=100 a24:rule=100 a26:rule=100 a28:rule=100 a30:rule=100",
-			map[string]string{"rule": "0=100 2=100 4=100 6=100 8=100 10=100 12=100 14=3 16=100 18=100 20=100 22=100 24=100 26=100 28=100 30=100"},
-		},
 		"a new name for every sample": {
 			"a0:total b60:total c120:total d180:total e240:total f300:total g360:total h420:total i480:total j540:total" +
 				" -600:x -700:x -1200:x -1300:x -1800:x",
@@ -523,9 +519,48 @@ func TestFillingAGapDoesNotResetANativeHistogram(t *testing.T) {
 }
 
 // Nodes that support only entry.LevelFamilies apply the same log, so it must keep its meaning.
-func TestElectionBelowStrictLevel(t *testing.T) {
-	f, l := newSingleNode(t)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelStrictElections - 1, ReplicaLabels: "replica"}))
-	play(t, f, l, "a0:rule=100 b0:rule=100 b20:rule=100 b40:rule=100 a60:rule=3 a80:rule=6 b60:rule=100")
-	require.Equal(t, "0=100 20=100 40=100 60=3 80=6", seen(t, f, "rule", 0))
+func TestStrictElectionsNeedTheirLevel(t *testing.T) {
+	for name, c := range map[string]struct{ script, series, below, strict string }{
+		"a restarted replica is ahead": {
+			"a0:rule=100 b0:rule=100 b20:rule=100 b40:rule=100 a60:rule=3 a80:rule=6 b60:rule=100",
+			"rule", "0=100 20=100 40=100 60=3 80=6", "0=100 20=100 40=100 60=100",
+		},
+		"a crash loses the end of the pending state": {
+			"a0:pending=1 b0:pending=1 a60:pending=1 b60:pending=1 a120:firing=1 b120:pending=1 a180:pending=1 b180:pending=s b180:firing=1",
+			"pending", "0=1 60=1", "0=1 60=1 120=s",
+		},
+		"a replica with an empty disk delivers its backlog first": {
+			"b0:rule=100 a0:rule=100 b15:rule=100 b30:rule=100 a30:rule=3 a45:rule=6 a60:rule=9 a75:rule=12 a90:rule=15 a105:rule=18" +
+				" b45:rule=100 b60:rule=100 b75:rule=100 b90:rule=100 b105:rule=100 a120:rule=21 b120:rule=100 a135:rule=24 b135:rule=100",
+			"rule", "0=100 15=100 30=100 45=6 60=9 75=12 90=15 105=18 120=21 135=24",
+			"0=100 15=100 30=100 45=6 60=9 75=12 90=15 105=18 120=100 135=100",
+		},
+		"a dip outlasts 8 scrapes while the standby lags": {
+			"a0:rule=100 b0:rule=100 a2:rule=100 b2:rule=100 a4:rule=100 a6:rule=100 a8:rule=100 a10:rule=100 a12:rule=100 b4:rule=100" +
+				" a14:rule=3 a16:rule=100 a18:rule=100 a20:rule=100 a22:rule=100 b6:rule=100 a24:rule=100 a26:rule=100 a28:rule=100 a30:rule=100" +
+				" b8:rule=100 b10:rule=100 b12:rule=100 b14:rule=100 b16:rule=100",
+			"rule", "0=100 2=100 4=100 6=100 8=100 10=100 12=100 14=3 16=100 18=100 20=100 22=100 24=100 26=100 28=100 30=100",
+			"0=100 2=100 4=100 6=100 8=100 10=100 12=100 14=100 16=100 18=100 20=100 22=100 24=100 26=100 28=100 30=100",
+		},
+		"a counter is lower than the start of a long gap": {
+			"a0:total=100 a15:total=110 a30:total=150 a120:total=200 b65:total=140 b80:total=160",
+			"total", "0=100 15=110 30=150 65=140 80=160 120=200", "0=100 15=110 30=150 80=160 120=200",
+		},
+		"a copy arrives before the interval is known": {
+			"b20:low,inf a10:low b30:low,inf a10:inf", "inf", "10 20 30", "20 30",
+		},
+		"the elected replica lags by more than 8 scrapes": {
+			"a0:x b0:x=0 a1:x b1:x=0 b2:x=0 b3:x=0 b4:x=0 b5:x=0 b6:x=0 a2:x b7:x=0 b8:x=0 b9:x=0 b10:x=0 b11:x=0 a3:x",
+			"x", "0 1 2 3=0 4=0 5=0 6=0 7=0 8=0 9=0 10=0 11=0", "0 1 2 3",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for level, want := range map[uint32]string{entry.LevelStrictElections - 1: c.below, entry.LevelStrictElections: c.strict} {
+				f, l := newSingleNode(t)
+				l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level, OutOfOrderWindow: time.Hour, ReplicaLabels: "replica"}))
+				play(t, f, l, c.script)
+				assert.Equal(t, want, seen(t, f, c.series, 0), "level %d", level)
+			}
+		})
+	}
 }

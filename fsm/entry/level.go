@@ -16,9 +16,10 @@ const LevelRetentionRules = 12
 // node would store them, but would stop evaluating them whenever it is the leader.
 const LevelRuleGroups = 12
 
-// LevelStrictElections is the first level at which HA deduplication waits longer before it stores
-// the rule results of a restarted replica, and at which filling a gap cannot reset a native
-// histogram.
+// LevelStrictElections is the first level at which HA deduplication holds a minute of samples at
+// short intervals, distrusts the rule results of a restarted replica for longer, ends an alert
+// state whose stale marker was lost, and leaves a gap if filling it would tear a histogram apart or
+// reset a counter.
 const LevelStrictElections = 12
 
 // LevelFamilies is the first level at which HA deduplication elects one replica per metric family

@@ -55,10 +55,14 @@ func (c *cadence) isAligned(other *cadence, every uint32, before bool) (aligned,
 
 // patienceFor returns how long a replica may be silent before it is considered dead. At very short
 // intervals, that must be decided before the other replica's held samples overflow.
-func patienceFor(every int64) int64 { return min(every*3/2+queueDelay, longestHold(every)) }
+func patienceFor(every int64) int64 { return min(every*3/2+queueDelay, longestHold(every, minHeld)) }
 
 // longestHold returns for how long the samples of a replica can be held.
-func longestHold(every int64) int64 { return max(every, 1000) * (maxHeld - 1) }
+func longestHold(every int64, capacity int) int64 { return max(every, 1000) * int64(capacity-1) }
+
+// CounterHorizon returns how far apart the samples of two replicas can be and still be compared to
+// keep a counter from going back.
+func CounterHorizon(every int64) int64 { return max(4*every, 60_000) + jitter }
 
 // isGap reports whether at least one scrape is missing between two timestamps.
 func isGap(from, to, every int64) bool { return to > from+every*3/2+jitter }

@@ -78,7 +78,7 @@ func (e *encoder) putFamily(f *family) {
 	e.PutVarint64(f.to)
 	e.PutVarint64(f.cut - f.to)
 	e.PutVarint64(f.since - f.to)
-	e.putAll(uint32(f.elected), f.every, f.touched, uint32(f.idle), bits(f.down, f.aligned, f.guarded, f.keyed))
+	e.putAll(uint32(f.elected), f.every, f.touched, uint32(f.idle), bits(f.down, f.aligned, f.guarded, f.keyed, f.suspect))
 	e.PutUvarint(len(f.replicas))
 	for _, r := range f.replicas {
 		e.PutVarint64(r.newest - f.to)
@@ -171,7 +171,7 @@ func (d *decoder) family() {
 	f.cut, f.since = f.to+d.Varint64(), f.to+d.Varint64()
 	f.elected, f.every, f.touched, f.idle = d.replicaID(), d.Uvarint32(), d.Uvarint32(), uint8(d.Uvarint32())
 	b := d.Uvarint32()
-	f.flags = flags{down: b&1 != 0, aligned: b&2 != 0, guarded: b&4 != 0, keyed: b&8 != 0}
+	f.flags = flags{down: b&1 != 0, aligned: b&2 != 0, guarded: b&4 != 0, keyed: b&8 != 0, suspect: b&16 != 0}
 	f.replicas = make([]replica, d.length())
 	for i := range f.replicas {
 		r := &f.replicas[i]

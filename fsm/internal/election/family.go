@@ -23,6 +23,9 @@ const (
 	queueDelay = 10_000
 	// holdDelay is how long, beyond one interval, a sample waits for the rest of its family.
 	holdDelay = 2 * 60_000
+	// shortestHold is how long the samples of a replica can be held at short intervals. The queues
+	// of a sender lag by a time, and not by a number of scrapes.
+	shortestHold = 60_000
 	// forgetDelay is how long, beyond its patience, a family remembers a silent replica.
 	forgetDelay = 10 * 60_000
 	// minRestart is less than the time between the scrapes before and after a restart of a sender.
@@ -33,7 +36,8 @@ const (
 
 // These limits bound the memory and the work per sample.
 const (
-	maxHeld     = 8    // Held samples per series and replica.
+	minHeld     = 8    // Held samples per series and replica.
+	maxHeld     = 64   // The same at short intervals; see capacity.
 	maxReplicas = 8    // Replicas per family.
 	maxTerms    = 8    // Past terms per family.
 	maxMembers  = 1024 // Series per family. Further ones are families of their own.
@@ -61,6 +65,7 @@ type flags struct {
 	aligned bool // The replicas use the same timestamps, as they do for rules.
 	guarded bool // No scrape has been stored since the election changed.
 	keyed   bool // Further series may join the family.
+	suspect bool // A recorded value has collapsed, and no other replica has been heard since.
 	// The order and the flags of the replicas while the family is steady.
 	standbyFirst, electedOverlaps bool
 }
@@ -87,6 +92,14 @@ func newFamily() *family {
 func (f *family) interval() int64 { return cmp.Or(int64(f.every), lookback) }
 
 func (f *family) patience() int64 { return patienceFor(f.interval()) }
+
+// capacity returns how many samples are held per series and replica.
+func (f *family) capacity(e *effects) int {
+	if !e.strict {
+		return minHeld
+	}
+	return int(min(max(shortestHold/f.interval(), minHeld), maxHeld))
+}
 
 // newest returns the newest timestamp that any replica has sent.
 func (f *family) newest() int64 {
@@ -214,6 +227,7 @@ func (f *family) evictOldest(e *effects) {
 func (f *family) removeReplica(id pairs.Replica, e *effects) {
 	f.replicas = slices.DeleteFunc(f.replicas, func(r replica) bool { return r.id == id })
 	e.bytes -= replicaBytes
+	f.suspect = f.suspect && len(f.replicas) > 1
 	for _, m := range f.members {
 		m.discard(id, math.MaxInt64, e)
 	}
@@ -230,7 +244,7 @@ func (f *family) elect(id pairs.Replica, cut int64, e *effects) {
 			m.hold(heldSample{t: m.lastT, v: m.lastV, by: m.by, quality: sound}, e)
 		}
 	}
-	f.elected, f.cut, f.guarded = id, cut, true
+	f.elected, f.cut, f.guarded, f.suspect = id, cut, true, false
 }
 
 func (f *family) pastTerms() []term {

@@ -72,11 +72,11 @@ func (s *Selector) mayMatchName(base string) bool {
 // lock.
 func (t *Tracker) Preview(ctx context.Context, s Selector) ([]Tail, error) {
 	var out []Tail
-	var e effects
+	e := effects{strict: true}
 	for f := range t.overdueFamilies(ctx, &s) {
 		e.released = e.released[:0]
 		now := max(s.End, f.newest())
-		f.advance(&moment{now: now, takeover: s.due(f), preview: true, sentTo: s.SentTo}, &e)
+		f.advance(&moment{now: now, takeover: s.due(f), capacity: f.capacity(&e), preview: true, sentTo: s.SentTo}, &e)
 		slices.SortStableFunc(e.released, func(a, b Release) int { return labels.Compare(a.Member.Labels, b.Member.Labels) })
 		var last *Member
 		for _, r := range e.released {

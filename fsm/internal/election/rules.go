@@ -16,8 +16,9 @@ type moment struct {
 	// takeover is the age of the stored scrapes at which a standby takes over.
 	takeover int64
 	// giveUp is the age at which a scrape is stored although it is incomplete or leaves a gap.
-	giveUp int64
-	strict bool // See Tracker.SetStrict.
+	giveUp   int64
+	strict   bool // See Tracker.SetStrict.
+	capacity int  // See family.capacity.
 	// preview is true if the result is only shown to a query, which cannot wait.
 	preview bool
 	sentTo  int64 // See Selector.SentTo. Only set for a preview.
@@ -27,7 +28,7 @@ type moment struct {
 }
 
 func (f *family) momentAt(now int64, e *effects) moment {
-	return moment{now: now, takeover: f.takeoverAge(), giveUp: f.interval() + holdDelay, strict: e.strict}
+	return moment{now: now, takeover: f.takeoverAge(), giveUp: f.interval() + holdDelay, strict: e.strict, capacity: f.capacity(e)}
 }
 
 // takeoverAge returns the age of the stored scrapes at which the elected replica has stopped. A
@@ -50,6 +51,9 @@ func (f *family) observeHeard(m *Member, h heldSample, e *effects) Verdict {
 	if m.lastT < f.to {
 		f.storeOwed(m, h.t, e)
 	}
+	if f.suspect && h.by != f.elected && !h.stale && h.t+f.patience() > f.to {
+		f.review(m, &h, e)
+	}
 	if h.by == f.elected && !h.stale {
 		m.guest = 0 // The series was only late, and must come from the same replica as the others.
 	}
@@ -65,8 +69,8 @@ func (f *family) observeHeard(m *Member, h heldSample, e *effects) Verdict {
 	at := f.momentAt(f.newest(), e)
 	at.member, at.sender = m, h.by
 	f.advance(&at, e)
-	if len(m.held) > maxHeld && m.count(h.by, storage.NoTime) > maxHeld {
-		if f.adopt(m, f.to, e); m.count(h.by, storage.NoTime) > maxHeld {
+	if len(m.held) > at.capacity && m.count(h.by, storage.NoTime) > at.capacity {
+		if f.adopt(m, f.to, e); m.count(h.by, storage.NoTime) > at.capacity {
 			m.discard(h.by, m.first(h.by, storage.NoTime).t, e)
 		}
 	}
@@ -74,6 +78,20 @@ func (f *family) observeHeard(m *Member, h heldSample, e *effects) Verdict {
 		return Deferred
 	}
 	return verdict
+}
+
+// review compares a collapsed recorded value with the first recent sample of another replica. After
+// an outage of the cluster, a healthy replica looks dead until it delivers its backlog. One with an
+// empty disk that took over meanwhile must not stay elected.
+func (f *family) review(m *Member, h *heldSample, e *effects) {
+	switch {
+	case isGap(f.to, h.t, f.interval()): // The replica was away, and not just late.
+		f.suspect = false
+	case h.v > m.lastV:
+		f.elect(h.by, max(f.to, f.cut), e)
+	case h.v != m.lastV || len(f.members) == 1: // An empty bucket says nothing about the others.
+		f.suspect = false
+	}
 }
 
 // observeLate processes a sample for a time that the family has already decided.
@@ -98,6 +116,11 @@ func (f *family) observeLate(m *Member, h heldSample, e *effects) Verdict {
 		return Standby
 	}
 	m.hold(h, e)
+	// Until the interval is known, a sample near the stored ones is taken for a copy. The rest of its
+	// scrape must then not fill a gap either.
+	if e.strict && f.every == 0 && len(f.members) > 1 && h.t > f.since-lookback/2 {
+		f.since = min(f.since, h.t)
+	}
 	if h.t >= f.since {
 		return Standby
 	}
@@ -118,7 +141,7 @@ func (f *family) advance(at *moment, e *effects) {
 // choose returns the scrape to store next, if any, and whether waiting for the rest of it has
 // failed. The first rule that matches applies.
 func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
-	full := at.member != nil && len(at.member.held) > maxHeld && at.member.count(at.sender, f.floor(f.replica(at.sender))) > maxHeld
+	full := at.member != nil && len(at.member.held) > at.capacity && at.member.count(at.sender, f.floor(f.replica(at.sender))) > at.capacity
 	overdue := full || at.now >= f.to+at.takeover
 	// Silence of all replicas does not show that the partner is dead.
 	alone := !f.hasPartner(f.newest()) || !at.preview && !f.hasPartner(at.now)
@@ -134,7 +157,7 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 		return own, false
 	}
 	if full {
-		if s := f.onlyFiller(f.replica(at.sender)); s.found {
+		if s := f.onlyFiller(f.replica(at.sender), at); s.found {
 			return s, false
 		}
 	}
@@ -178,12 +201,13 @@ func (f *family) choose(at *moment) (_ scrape, giveUp bool) {
 // onlyFiller returns the next scrape of r if other replicas have scrapes too, but each would skip
 // that one and leave a gap. The queues of r then deliver a backlog at different speeds. If the
 // scrape is stored now, the slower queues complete it. After a takeover, they would fill the gap
-// for their own series only.
-func (f *family) onlyFiller(r *replica) (found scrape) {
+// for their own series only. A short gap is not filled at all, and so is not worth the risk that a
+// queue has hung and never delivers its part.
+func (f *family) onlyFiller(r *replica, at *moment) (found scrape) {
 	s := f.nextScrape(r)
 	for i := range f.replicas {
 		if other := f.nextScrape(&f.replicas[i]); other.found && other.by != r.id {
-			if !f.fillsGap(s, other) {
+			if !f.fillsGap(s, other) || at.strict && !s.complete && other.complete && other.t <= f.to+f.patience() {
 				return scrape{}
 			}
 			found = s
@@ -295,9 +319,9 @@ func (f *family) isOutranked(s scrape, at *moment) bool {
 	switch { // Old results are better than those after a restart.
 	case s.quality != doubtful:
 	case at.preview && at.now < f.to+lookback-1:
-		now = max(f.newest()-f.unseenLag(), at.now-f.patience())
+		now = max(f.newest()-f.unseenLag(at), at.now-f.patience())
 	case at.strict:
-		now -= f.unseenLag()
+		now -= f.unseenLag(at)
 	}
 	for i := range f.replicas {
 		if r := &f.replicas[i]; r.id != s.by && f.qualityAt(r, s.t, now) > s.quality {
@@ -317,7 +341,9 @@ func (f *family) isLastResort(s scrape, at *moment) bool {
 // unseenLag is how much more a replica may lag than the family has observed. A lag shows only
 // against newer samples, which a restarted replica did not send while it was away. The result
 // leaves room to hold that replica's samples meanwhile.
-func (f *family) unseenLag() int64 { return min(f.patience(), longestHold(f.interval())-f.patience()) }
+func (f *family) unseenLag(at *moment) int64 {
+	return min(f.patience(), longestHold(f.interval(), at.capacity)-f.patience())
+}
 
 // deliveredTo returns the time against which a replica is judged dead if that removes good data from
 // a result. The time of a query is ahead by the lag that all replicas have in common, which must not

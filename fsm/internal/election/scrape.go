@@ -164,6 +164,9 @@ func (f *family) commit(s scrape, giveUp bool, e *effects) {
 		f.cut = s.t
 		return
 	}
+	if e.strict && (giveUp || s.torn) {
+		f.endReplaced(s, e)
+	}
 	for _, m := range f.members {
 		f.commitMember(m, s, giveUp, e)
 	}
@@ -176,6 +179,9 @@ func (f *family) commit(s scrape, giveUp bool, e *effects) {
 		}
 	}
 	f.to, f.down, f.guarded = s.t, s.quality == lost, false
+	if e.strict && s.quality == doubtful && f.members[0].kind == recordedKind && len(f.replicas) > 1 {
+		f.suspect = !slices.ContainsFunc(f.replicas, func(r replica) bool { return r.id != s.by && r.newest >= s.t })
+	}
 	for _, m := range f.members {
 		// The newest sample of a series that the scrape lacks shows that the replica sends it, so
 		// that it is not adopted from a standby while its queue catches up.
@@ -193,6 +199,25 @@ func (f *family) commit(s scrape, giveUp bool, e *effects) {
 	for i := range f.replicas {
 		if r := &f.replicas[i]; !r.overlaps && len(f.replicas) > 1 {
 			r.overlaps = r.newest <= s.t || r.id != s.by && f.scrapeAfter(r.id, storage.NoTime).t <= s.t
+		}
+	}
+}
+
+// endReplaced ends the series whose rivals begin with s, which lacks them. A crash has lost the stale
+// marker, and an alert would otherwise be both pending and firing.
+func (f *family) endReplaced(s scrape, e *effects) {
+	isIn := func(m *Member) bool {
+		h := m.first(s.by, s.t-1)
+		return h != nil && h.t == s.t
+	}
+	for _, m := range f.members {
+		if m.by != 0 || !isIn(m) || m.first(s.by, s.t-1).stale {
+			continue
+		}
+		for rival := range m.Rivals() {
+			if rival.by != 0 && rival.lastT < s.t && !isIn(rival) {
+				rival.store(rival.marker(s.by, s.t), e)
+			}
 		}
 	}
 }
@@ -229,7 +254,7 @@ func (f *family) leavesGap(s scrape) bool { return isGap(f.to, s.t, f.interval()
 // read it later than its timestamp says. Values are never adjusted, so the scrape is skipped. Two
 // replicas can also disagree permanently, so skipping ends after a few intervals.
 func (f *family) goesBack(s scrape) bool {
-	if s.t > f.to+max(4*int64(f.every), 60_000)+jitter {
+	if s.t > f.to+CounterHorizon(int64(f.every)) {
 		return false
 	}
 	// Skipping must not thin a lone sender that has changed its name, or make a gauge vanish from

@@ -22,7 +22,7 @@ func (f *family) isSteady() bool { return f.pace.size > 0 }
 func (f *family) qualifies() bool {
 	paired := len(f.replicas) == 2
 	// Without a partner nothing is held, so the scrapes of a larger family are stored in parts.
-	if f.down || f.guarded || f.cut > f.to || f.every == 0 || !paired && (len(f.replicas) > 1 || len(f.members) > 1) {
+	if f.down || f.guarded || f.suspect || f.cut > f.to || f.every == 0 || !paired && (len(f.replicas) > 1 || len(f.members) > 1) {
 		return false
 	}
 	for _, r := range f.replicas {

@@ -17,7 +17,7 @@ import (
 func (s *oracle) excluded(c check, instance string, window span, t int64, live bool) bool {
 	inputs := span{window.from - c.width, window.to}
 	switch {
-	case s.faultDuringOutage(inputs), s.lagExceedsHold(s.intervalOf(c), inputs):
+	case s.faultDuringOutage(inputs):
 		return true
 	case c.metrics == "session_info" && s.lostWhileNew(inputs):
 		return true
@@ -54,17 +54,6 @@ func (s *scenario) faultDuringOutage(w span) bool {
 	return s.anyFault(func(o fault) bool {
 		return o.kind == outage && s.backlog(o).overlaps(w) &&
 			s.anyFault(func(f fault) bool { return f.kind != outage && f.overlaps(s.backlog(o)) })
-	})
-}
-
-// lagExceedsHold reports whether a replica fails in w while the healthy one lags by more scrapes than
-// the cluster can hold. The samples of the failing replica must then be stored before the healthy
-// one can contradict them.
-func (s *scenario) lagExceedsHold(interval int64, w span) bool {
-	const maxHeld = 8
-	return s.anyFault(func(f fault) bool {
-		return f.kind != outage && f.overlaps(span{w.from - s.alertFor(), w.to + 40*second}) &&
-			s.queues[s.healthyAt(f.from)].usualLag() > maxHeld*interval
 	})
 }
 
@@ -244,5 +233,5 @@ func (s *scenario) precedesStart(t int64, stored []storage.Sample) bool {
 func (s *scenario) mayBeRejected(instance string, t int64, stored []storage.Sample) bool {
 	i, _ := find(stored, storage.Sample{T: t})
 	return s.faultDuringOutage(span{t, t}) || s.window == 0 && (i == 0 || stored[i-1].IsStale() || s.catchingUp(span{t, t}) ||
-		s.lagExceedsHold(min(s.interval, s.ruleInterval), span{t, t}) || s.bornIncomplete(instance, span{t, t}))
+		s.bornIncomplete(instance, span{t, t}))
 }

@@ -57,6 +57,12 @@ var regressions = map[string][]uint64{
 		3108, // The pending alert of a restarted replica replaced the firing one of a lagging one.
 		3214, // The same with a recorded series.
 		4061, // A query found no up at a long interval, because the standby's 0 was still held.
+		5150, // Filling a long gap made a recorded counter go back.
+		5160, // At a 1 s interval, an ordinary lag exceeded the held samples.
+		5169, // A replica that had just returned was taken for one that had delivered a backlog.
+		5204, // A crash lost the end of the pending state, so an alert had both states.
+		5278, // Only the part of a scrape that arrived once the interval was known filled a gap.
+		5857, // Part of a scrape from a replica with a hung queue filled a short gap.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
