@@ -558,8 +558,14 @@ func TestStrictElectionsNeedTheirLevel(t *testing.T) {
 			for level, want := range map[uint32]string{entry.LevelStrictElections - 1: c.below, entry.LevelStrictElections: c.strict} {
 				f, l := newSingleNode(t)
 				l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level, OutOfOrderWindow: time.Hour, ReplicaLabels: "replica"}))
-				play(t, f, l, c.script)
+				restored := newFSM(t, "")
+				for word := range strings.FieldsSeq(c.script) {
+					play(t, f, l, word)
+					l.catchUp(restored)
+					require.NoError(t, restored.Restore(persist(t, restored)))
+				}
 				assert.Equal(t, want, seen(t, f, c.series, 0), "level %d", level)
+				assert.Equal(t, want, seen(t, restored, c.series, 0), "level %d, from snapshots", level)
 			}
 		})
 	}

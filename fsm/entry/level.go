@@ -18,8 +18,8 @@ const LevelRuleGroups = 12
 
 // LevelStrictElections is the first level at which HA deduplication holds a minute of samples at
 // short intervals, distrusts the rule results of a restarted replica for longer, ends an alert
-// state whose stale marker was lost, and leaves a gap if filling it would tear a histogram apart or
-// reset a counter.
+// state whose stale marker was lost, does not thin a lone sender that changes its name after it had
+// a partner, and leaves a gap if filling it would tear a histogram apart or reset a counter.
 const LevelStrictElections = 12
 
 // LevelFamilies is the first level at which HA deduplication elects one replica per metric family

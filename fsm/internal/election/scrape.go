@@ -160,7 +160,7 @@ func (f *family) commit(s scrape, giveUp bool, e *effects) {
 		}
 		f.elect(s.by, cut, e)
 	}
-	if f.guarded && f.goesBack(s) {
+	if f.guarded && f.goesBack(s, e) {
 		f.cut = s.t
 		return
 	}
@@ -253,14 +253,14 @@ func (f *family) leavesGap(s scrape) bool { return isGap(f.to, s.t, f.interval()
 // goesBack reports whether a counter in s is below its stored value, because the previous replica
 // read it later than its timestamp says. Values are never adjusted, so the scrape is skipped. Two
 // replicas can also disagree permanently, so skipping ends after a few intervals.
-func (f *family) goesBack(s scrape) bool {
+func (f *family) goesBack(s scrape, e *effects) bool {
 	if s.t > f.to+CounterHorizon(int64(f.every)) {
 		return false
 	}
 	// Skipping must not thin a lone sender that has changed its name, or make a gauge vanish from
 	// queries. It then takes a certain counter. Any series may vanish for a tiny fall, because a
 	// false reset of a large sum is worse.
-	lone := !slices.ContainsFunc(f.replicas, func(r replica) bool { return r.overlaps })
+	lone := !slices.ContainsFunc(f.replicas, func(r replica) bool { return r.overlaps }) || e.strict && f.succeedsLoneSender(s.by)
 	vanishes := s.t+int64(f.every) > f.to+lookback
 	return slices.ContainsFunc(f.members, func(m *Member) bool {
 		h := m.first(s.by, s.t-1)
@@ -270,6 +270,18 @@ func (f *family) goesBack(s scrape) bool {
 		certain := m.kind == counterKind || isCounterHistogram(h.full)
 		return certain || !lone && (!vanishes || h.v > m.lastV*0.999)
 	})
+}
+
+// succeedsLoneSender reports whether a replica has appeared only after the last stored scrape, whose
+// sender had no live partner.
+func (f *family) succeedsLoneSender(by pairs.Replica) bool {
+	alive := 0
+	for i := range f.replicas {
+		if r := &f.replicas[i]; r.id != by && f.isAlive(r, f.to) {
+			alive++
+		}
+	}
+	return alive <= 1 && !f.replica(by).overlaps
 }
 
 // adopt stores a series that only a standby sends, if it has a held sample up to the given time.

@@ -19,7 +19,9 @@ var regressions = map[string][]uint64{
 		1, // A backfill added a scrape to a slot that a make-up scrape had filled.
 	},
 	"TestHALoneSender": {
-		27, // A firing alert in a hanging shard was ended by a later pending one.
+		27,  // A firing alert in a hanging shard was ended by a later pending one.
+		164, // A gauge was taken for a counter when a sender that once had a partner changed its name.
+		175, // The same after a second change of name.
 	},
 	"TestHAQueries": {
 		1,    // Queries saw the rules of a standby with an empty disk.
