@@ -546,6 +546,10 @@ func TestStrictElectionsNeedTheirLevel(t *testing.T) {
 			"a0:total=100 a15:total=110 a30:total=150 a120:total=200 b65:total=140 b80:total=160",
 			"total", "0=100 15=110 30=150 65=140 80=160 120=200", "0=100 15=110 30=150 80=160 120=200",
 		},
+		"a sender that once had a partner changes its name": {
+			"a0:x b8:x a15:x a30:x a45:x a60:x c75:x=50 c90:x=49 c105:x=48 c120:x=47 c135:x=46",
+			"x", "0 15 30 45 60 90=49 105=48 120=47 135=46", "0 15 30 45 60 75=50 90=49 105=48 120=47 135=46",
+		},
 		"a copy arrives before the interval is known": {
 			"b20:low,inf a10:low b30:low,inf a10:inf", "inf", "10 20 30", "20 30",
 		},

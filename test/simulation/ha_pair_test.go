@@ -24,8 +24,8 @@ const (
 	pairInterval = int64(2000) // scrape interval of a replica, in milliseconds
 	pairBatch    = 50
 	pairRestart  = time.Minute // longest downtime of a replica
-	// maxPairGaps is the number of gaps that a run may leave. The cluster keeps only one standby
-	// sample, and several simultaneous failures may need two.
+	// maxPairGaps is the number of gaps that a run may leave. Without an out-of-order window, a
+	// replica that lags during the other one's restart can deliver too late to fill one.
 	maxPairGaps = 2
 )
 
@@ -128,7 +128,7 @@ func (p *haPair) check(row []sample) {
 			gaps++
 		}
 	}
-	if gaps > maxPairGaps || len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-2*pairInterval {
+	if gaps > maxPairGaps || len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-3*pairInterval/2 {
 		p.w.Errorf("%d gaps in the %d stored samples of the HA pair, which sent %d", gaps, len(row), len(p.accepted))
 	}
 }

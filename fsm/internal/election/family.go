@@ -23,8 +23,8 @@ const (
 	queueDelay = 10_000
 	// holdDelay is how long, beyond one interval, a sample waits for the rest of its family.
 	holdDelay = 2 * 60_000
-	// shortestHold is how long the samples of a replica can be held at short intervals. The queues
-	// of a sender lag by a time, and not by a number of scrapes.
+	// shortestHold is how long the samples of a replica can be held at short intervals, where
+	// minHeld samples would not cover the ordinary lag of a queue.
 	shortestHold = 60_000
 	// forgetDelay is how long, beyond its patience, a family remembers a silent replica.
 	forgetDelay = 10 * 60_000
@@ -36,8 +36,8 @@ const (
 
 // These limits bound the memory and the work per sample.
 const (
-	minHeld     = 8    // Held samples per series and replica.
-	maxHeld     = 64   // The same at short intervals; see capacity.
+	minHeld     = 8    // Limit on the held samples per series and replica; see capacity.
+	maxHeld     = 64   // The most that this limit grows to at short intervals.
 	maxReplicas = 8    // Replicas per family.
 	maxTerms    = 8    // Past terms per family.
 	maxMembers  = 1024 // Series per family. Further ones are families of their own.

@@ -72,7 +72,7 @@ func (s *Selector) mayMatchName(base string) bool {
 // lock.
 func (t *Tracker) Preview(ctx context.Context, s Selector) ([]Tail, error) {
 	var out []Tail
-	e := effects{strict: true}
+	e := effects{strict: true} // A preview stores nothing, so it does not depend on the format level.
 	for f := range t.overdueFamilies(ctx, &s) {
 		e.released = e.released[:0]
 		now := max(s.End, f.newest())

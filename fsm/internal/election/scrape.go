@@ -203,8 +203,8 @@ func (f *family) commit(s scrape, giveUp bool, e *effects) {
 	}
 }
 
-// endReplaced ends the series whose rivals begin with s, which lacks them. A crash has lost the stale
-// marker, and an alert would otherwise be both pending and firing.
+// endReplaced stores a stale marker for each series that s lacks, if s begins a rival of it. The
+// sender has lost its own marker, and an alert would otherwise be both pending and firing.
 func (f *family) endReplaced(s scrape, e *effects) {
 	isIn := func(m *Member) bool {
 		h := m.first(s.by, s.t-1)
