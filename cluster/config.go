@@ -25,6 +25,15 @@ import (
 // leaves ample space for framing.
 const MaxEntryBytes = 32 << 20
 
+// DefaultElectionTimeout is the default of Config.ElectionTimeout.
+const DefaultElectionTimeout = 3 * time.Second
+
+// The range of Config.ElectionTimeout.
+const (
+	minElectionTimeout = time.Second
+	maxElectionTimeout = time.Minute
+)
+
 // Config configures a Node. A zero value selects the default that the field's comment gives.
 type Config struct {
 	// Dir is the data directory. This package owns <Dir>/raft and <Dir>/snapshots-raft.
@@ -69,6 +78,11 @@ type Config struct {
 	// LogSegmentBytes is the segment size of the WAL (default 64 MiB). Disk space is freed in whole
 	// segments.
 	LogSegmentBytes int
+	// ElectionTimeout is how long the leader may be silent before it is replaced (default
+	// DefaultElectionTimeout). The other timeouts between nodes are proportional to it. A leader
+	// whose process has exited is replaced at once, whatever the value.
+	ElectionTimeout time.Duration
+
 	// LogWriteTimeout limits one write to the log or the stable store (default 5 s). If a write
 	// takes longer, the node calls OnFatal. A low value stops healthy nodes that have a busy disk.
 	// A high value lets a leader with a hung disk block all writes for that long, because it keeps
@@ -161,6 +175,10 @@ func (c Config) withDefaults() (Config, error) {
 	c.bootstrapExpectSet = c.BootstrapExpect != 0
 	c.BootstrapExpect = cmp.Or(c.BootstrapExpect, 1)
 	c.LogSegmentBytes = cmp.Or(c.LogSegmentBytes, 64<<20)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
+	if c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout {
+		return c, fmt.Errorf("--cluster.election-timeout must be between %s and %s, got %s", minElectionTimeout, maxElectionTimeout, c.ElectionTimeout)
+	}
 	c.LogWriteTimeout = cmp.Or(c.LogWriteTimeout, 5*time.Second)
 	c.RecoveryWait = cmp.Or(c.RecoveryWait, 10*time.Second)
 	c.SnapshotLogBytes = cmp.Or(c.SnapshotLogBytes, 16<<20)

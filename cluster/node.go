@@ -91,6 +91,9 @@ type Node struct {
 // ID returns the ID of this node.
 func (n *Node) ID() string { return n.id }
 
+// ElectionTimeout returns Config.ElectionTimeout, from which other timeouts between nodes derive.
+func (n *Node) ElectionTimeout() time.Duration { return n.cfg.ElectionTimeout }
+
 // AddHealthCheck registers a check for a degraded condition of this node. See package health.
 func (n *Node) AddHealthCheck(reason health.Reason, check health.Check) {
 	n.conditions.AddHealthCheck(reason, check)
