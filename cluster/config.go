@@ -25,8 +25,10 @@ import (
 // leaves ample space for framing.
 const MaxEntryBytes = 32 << 20
 
-// DefaultElectionTimeout is the default of Config.ElectionTimeout.
-const DefaultElectionTimeout = 3 * time.Second
+// DefaultElectionTimeout is the default of Config.ElectionTimeout. A silent leader is replaced after
+// this time, and one that cannot commit after 1.5 times as long. Both must fit into the default
+// staleness limit of 10 s.
+const DefaultElectionTimeout = 5 * time.Second
 
 // The range of Config.ElectionTimeout.
 const (
