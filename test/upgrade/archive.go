@@ -38,8 +38,8 @@ type Results struct {
 	Held bool `json:"held,omitempty"`
 }
 
-// Releases returns the paths of the archives in the testdata directory without their suffix, oldest
-// first. Archives are named so that lexical order is version order.
+// Releases returns the paths of the archives in the testdata directory without their suffix, in
+// lexical order.
 func Releases(testdata string) ([]string, error) {
 	out, err := filepath.Glob(filepath.Join(testdata, "*.tar.gz"))
 	for i := range out {

@@ -10,6 +10,9 @@
 // query results from before the kill. test/scripts/fixture.sh creates these fixtures, and they must
 // never be regenerated.
 //
+// testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the
+// rules of log format level 12.
+//
 // testdata/4d36677/marks and testdata/v0.1-level9/catalog each hold a data directory together with
 // its bucket. TestMakeMarks and TestMakeCatalog recorded them, with DEUCALION_FIXTURE set.
 //
