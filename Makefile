@@ -58,10 +58,12 @@ DEUCALION_PAIRS_TIME     ?= 5m
 DEUCALION_PAIRS_INTERVAL ?= 2s
 FUZZTIME                 ?= 10s
 BENCH_FLAGS              ?=
-# The released commits, oldest first. "make compatibility" compares this tree with each of them, and
-# "make upgrade" with the latest.
-RELEASES                 := febe96c 4d36677
+# The released commits, oldest first. "make compatibility" compares this tree with each of them.
+RELEASES                 := febe96c 4d36677 f953d4e4
+# "make upgrade" starts from PREVIOUS. It tests the change of the log format level from OLDER_FORMAT,
+# the latest release with a lower level.
 PREVIOUS                 ?= $(lastword $(RELEASES))
+OLDER_FORMAT             ?= 4d36677
 
 # The web UI needs Node.js 20.19 or newer. Without it, the binary serves a placeholder page.
 PAGE := ui/embedded/dist/index.html
@@ -235,7 +237,7 @@ simulation: ## simulate a cluster for LIVES (4) runs of one hour with 250 faults
 upgrade: ## do a rolling upgrade under load from the commit PREVIOUS (the latest release) to this tree
 	test/scripts/debian-haproxy.sh
 	test/scripts/debian-prometheus.sh
-	test/scripts/upgrade.sh $(PREVIOUS)
+	test/scripts/upgrade.sh $(PREVIOUS) $(OLDER_FORMAT)
 
 chart: ## check the Helm chart against deploy/kubernetes, and the Compose file
 	cd test/manifests && $(GO) vet ./... && $(GO) test -vet=off -timeout 0 -count 1 ./...

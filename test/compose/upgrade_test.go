@@ -26,7 +26,8 @@ import (
 const previousEnv = "DEUCALION_PREVIOUS_BIN"
 
 // TestRollingUpgrade upgrades one node at a time under load, and then enables a feature in a second
-// rolling restart. Clients of the load balancer must see no errors.
+// rolling restart. Clients of the load balancer must see no errors, and the only elections are
+// those in which a leader hands over before it stops.
 //
 // If no earlier binary is available, the test starts from a data directory written by an earlier
 // release.
@@ -41,10 +42,8 @@ func TestRollingUpgrade(t *testing.T) {
 	require.NoError(t, os.Symlink(previous, link))
 	c := harness.Prepare(t, local.ClusterOptions{Bin: link, Flags: []string{"--storage.tsdb.retention.time=10y"}})
 	if !real {
-		all, err := upgrade.Releases("../upgrade/testdata")
-		require.NoError(t, err)
 		// This release has the lowest log format level, which the cluster must raise.
-		require.NoError(t, upgrade.Unpack(all[0], c.Nodes[0].Dir))
+		require.NoError(t, upgrade.Unpack("../upgrade/testdata/v0.1", c.Nodes[0].Dir))
 	}
 	harness.Start(t, c)
 	awaitMembers(t, c)
@@ -56,16 +55,18 @@ func TestRollingUpgrade(t *testing.T) {
 	var written atomic.Int64
 	w := startWorkload(t, b.Server, &written)
 	w.await(t, 100)
+	terms := countTerms(t, c)
 	restart := func(i int) {
 		t.Helper()
 		n, begin := c.Nodes[i], time.Now()
-		require.NoError(t, n.Stop())
+		terms.stop(n)
 		w.await(t, 20)
 		require.NoError(t, n.Start())
 		harness.WaitReady(t, n)
 		b.await(t, i, "UP")
 		t.Logf("%s restarted in %s", n.Name, time.Since(begin).Round(time.Millisecond))
 		w.await(t, 50)
+		terms.check("after the restart of " + n.Name)
 	}
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, os.Symlink(os.Getenv("DEUCALION_BIN"), link))
@@ -91,6 +92,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	w.await(t, 50)
 	w.stop(t)
+	terms.check("at the end")
 	t.Logf("%d writes, slowest client request: %s", written.Load(), time.Duration(w.slowest.Load()).Round(time.Millisecond))
 	s.finish(t, c)
 	requireWritten(t, c, written.Load())

@@ -21,10 +21,10 @@ import (
 
 const replicaLabelFlag = "--web.remote-write-receiver.replica-label"
 
-// TestUpgrade replaces the nodes of the binary DEUCALION_PREVIOUS_BIN one by one while an HA pair
-// writes. If that version deduplicates, deduplication never pauses. If it does not, the replica
-// label is stored until its last node is gone, regardless of the flags of the upgraded nodes.
-func TestUpgrade(t *testing.T) {
+// TestUpgradeWithHAPair replaces the nodes of the binary DEUCALION_PREVIOUS_BIN one by one while an
+// HA pair writes. If that version deduplicates, deduplication never pauses. If it does not, the
+// replica label is stored until its last node is gone, regardless of the flags of the upgraded nodes.
+func TestUpgradeWithHAPair(t *testing.T) {
 	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
 	if previous == "" {
 		t.Skip("DEUCALION_PREVIOUS_BIN is not set")

@@ -2,30 +2,40 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# upgrade.sh REF: builds the binary of an earlier commit and upgrades clusters from it to this tree:
-# node by node under load, with HA pairs as senders, with long-term storage, with rule changes and
-# with a retention policy.
+# upgrade.sh PREVIOUS OLDER_FORMAT: builds the binaries of two earlier commits, and upgrades clusters
+# from them to this tree. OLDER_FORMAT is commit 4d36677 or another one with a lower log format level.
 set -euo pipefail
 
-ref=$1
 cd "$(dirname "$0")/../.."
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-export DEUCALION_PREVIOUS_BIN=$dir/previous
 # The test packages share one build of this tree.
 export DEUCALION_BUILD_DIR=${DEUCALION_BUILD_DIR:-$dir/bin}
 unset DEUCALION_BIN
 
-test/scripts/checkout.sh "$ref" "$dir/src"
-# With -trimpath the build cache ignores the directory, so only changed packages are compiled.
-go -C "$dir/src" build -buildvcs=false -trimpath -tags remove_all_sd -o "$DEUCALION_PREVIOUS_BIN" ./cmd/deucalion
-
-tests='TestRollingUpgrade|TestUpgrade|TestUpgradeWithHistograms|TestHistoryOfEarlierVersion|TestMigrationOfEarlierVersion'
-tests+='|TestRulesAPIInRollingUpgrade|TestRetentionPolicyInRollingUpgrade'
-go test -tags remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($tests)\$" ./test/compose ./test/pairs ./test/history ./test/upgrade | tee "$dir/out"
-for name in ${tests//|/ }; do
-  if ! grep -q -- "^--- PASS: $name " "$dir/out"; then
-    echo "$name was skipped or no longer exists" >&2
-    exit 1
+# upgrade_from REF TEST...: runs tests with the binary of a commit. A skipped test is a failure.
+upgrade_from() {
+  local bin=$dir/deucalion-${1//\//-} name
+  echo "Upgrading from $1"
+  if [ ! -e "$bin" ]; then
+    test/scripts/checkout.sh "$1" "$dir/src"
+    # With -trimpath the build cache ignores the directory, so only changed packages are compiled.
+    go -C "$dir/src" build -buildvcs=false -trimpath -tags remove_all_sd -o "$bin" ./cmd/deucalion
+    rm -r "$dir/src"
   fi
-done
+  DEUCALION_PREVIOUS_BIN=$bin go test -tags remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($(IFS='|' && echo "${*:2}"))\$" \
+    ./test/compose ./test/pairs ./test/history ./test/upgrade | tee "$dir/out"
+  for name in "${@:2}"; do
+    if ! grep -q -- "^--- PASS: $name " "$dir/out"; then
+      echo "$name was skipped or no longer exists" >&2
+      exit 1
+    fi
+  done
+}
+
+# Node by node: under load, while idle, and with HA pairs as senders.
+upgrade_from "$1" TestRollingUpgrade TestIdleRollingUpgrade TestUpgradeWithHAPair
+# The level rises under load and in the middle of HA elections, features wait for the last node, and
+# long-term storage and a migration are taken over.
+upgrade_from "$2" TestRollingUpgrade TestUpgradeWithHistograms TestRulesAPIInRollingUpgrade \
+  TestRetentionPolicyInRollingUpgrade TestHistoryOfEarlierVersion TestMigrationOfEarlierVersion
