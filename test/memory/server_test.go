@@ -21,6 +21,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/harness"
+	"github.com/deucaliondb/deucalion/test/internal/cgroup"
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
@@ -29,6 +30,15 @@ const baseConfig = "storage: {tsdb: {out_of_order_time_window: 1d}}\n"
 
 // Scraping starts only after the first discovery interval, which defaults to 5 s.
 const fastDiscovery = "--scrape.discovery-reload-interval=200ms"
+
+// hasCgroups reports whether servers run in cgroups.
+var hasCgroups = sync.OnceValue(func() bool {
+	if os.Getenv("DEUCALION_MEMORY_NO_CGROUP") == "1" {
+		return false
+	}
+	g, err := cgroup.WithMemory(100)
+	return err == nil && g.Remove() == nil
+})
 
 // server is stock Prometheus or a Deucalion node under a memory cap.
 type server struct {
@@ -66,10 +76,10 @@ func startCapped(t *testing.T, process *local.Server, bin, configFile string, ca
 	s.api.HTTP.Timeout += patience // The server's own query timeout, which gives a reason, comes first.
 	require.NoError(t, os.WriteFile(configFile, []byte(baseConfig), 0o644))
 	if hasCgroups() {
-		g, err := newCgroup(capMiB)
+		g, err := cgroup.WithMemory(capMiB)
 		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, g.remove()) })
-		s.Wrap(g.command()...)
+		t.Cleanup(func() { require.NoError(t, g.Remove()) })
+		s.Wrap(g.Command()...)
 		preload(t, bin)
 	} else {
 		// 90% is the default of --auto-gomemlimit.ratio.
