@@ -141,13 +141,16 @@ func (w *world) blockOf(ls labels.Labels, row []sample) string {
 	return dir
 }
 
-// sidecarUpload uploads a block as the Thanos sidecar of a Prometheus replica would.
+// sidecarUpload uploads a block as the Thanos sidecar of a Prometheus replica would. If replica is
+// empty, the block has exactly the external labels of the cluster.
 func (w *world) sidecarUpload(replica string, ls labels.Labels, row []sample) ulid.ULID {
 	dir := w.blockOf(ls, row)
 	m, err := blocks.ReadMeta(dir)
 	require.NoError(w, err)
 	external := w.externalLabels().Map()
-	external["replica"] = replica
+	if replica != "" {
+		external["replica"] = replica
+	}
 	put, err := bucket.Upload(w.Context(), bucketClient{w.bucket, new(atomic.Bool)}, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: external}}, m.MaxTime)
 	require.NoError(w, err)
 	return put.ULID

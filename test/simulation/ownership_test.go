@@ -27,7 +27,7 @@ const ownershipRounds = 4
 
 // TestOwnership checks one invariant: a sample that was ever acknowledged or present in the bucket
 // stays queryable unless a delete covers it. Besides the faults of TestHistory, the cluster shares
-// its bucket with a sidecar, a trial cluster and clones of itself, and one node is misconfigured in
+// its bucket with sidecars, a trial cluster and clones of itself, and one node is misconfigured in
 // each round. In the end a new cluster replaces it and restores old data.
 func TestOwnership(t *testing.T) {
 	for seed := range seedsForLongRuns(t, longRunCost) {
@@ -40,6 +40,7 @@ type sharedBucketRun struct {
 	*historyLoad
 	neighbors []*world
 	foreign   map[ulid.ULID]map[string][]byte // the objects of the blocks that must not change
+	ofReplica []ulid.ULID                     // the blocks of the HA replica, which the cluster adopts
 }
 
 func (w *world) runSharedBucket() {
@@ -114,7 +115,7 @@ func (s *sharedBucketRun) day(rng *rand.Rand, round, mistake int) {
 	s.checkConverged()
 }
 
-// sharedNight stops the cluster, lets a sidecar upload, and has one kind of neighbor use the
+// sharedNight stops the cluster, lets the sidecars upload, and has one kind of neighbor use the
 // bucket.
 func (s *sharedBucketRun) sharedNight(rng *rand.Rand, kind int) {
 	w := s.w
@@ -122,7 +123,9 @@ func (s *sharedBucketRun) sharedNight(rng *rand.Rand, kind int) {
 		m.kill(false)
 	}
 	time.Sleep(2*time.Hour + upTo(rng, 8*time.Hour))
-	ids, uploaded := s.sidecar(rng)
+	byReplica, uploaded := s.sidecars(rng)
+	ids := slices.Concat(byReplica["a"], byReplica[""])
+	s.ofReplica = append(s.ofReplica, byReplica["a"]...)
 	var other *world
 	misuse := func() { other.wipe(queryMatchers[rng.IntN(3)]) }
 	switch kind {
@@ -149,7 +152,7 @@ func (s *sharedBucketRun) sharedNight(rng *rand.Rand, kind int) {
 		s.neighbors = append(s.neighbors, other)
 	}
 	w.restartAfter(0) // A new leader lists the bucket at once.
-	w.awaitCatalog("the sidecar's blocks", func(c catalog.Catalog) bool {
+	w.awaitCatalog("the sidecars' blocks", func(c catalog.Catalog) bool {
 		return !slices.ContainsFunc(ids, func(id ulid.ULID) bool { _, listed := c.Find(id); return !listed })
 	})
 	s.commit(uploaded, func(ctx context.Context, p *process) (uint64, error) { return p.cluster.ReadIndex(ctx) })
@@ -159,23 +162,30 @@ func (s *sharedBucketRun) sharedNight(rng *rand.Rand, kind int) {
 			_, err := p.longTerm.Admin.Adopt(ctx, ship.AdoptRequest{Match: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "replica", "a")}})
 			return err
 		})
-		clear(s.foreign)
+		for _, id := range s.ofReplica {
+			delete(s.foreign, id)
+		}
 	}
 	s.checkConverged()
 }
 
-// sidecar uploads one block for a time that the nodes still keep, and one for any time.
-func (s *sharedBucketRun) sidecar(rng *rand.Rand) (ids []ulid.ULID, x *change) {
-	x = &change{sentAt: time.Now()}
+// sidecars uploads the blocks of an HA replica and of a single Prometheus. Both are needed because
+// queries select the blocks of replicas on a path of their own, which deduplicates them. Each writer
+// has one block for a time that the nodes still keep, and one for any time. The result has the
+// blocks by replica name.
+func (s *sharedBucketRun) sidecars(rng *rand.Rand) (ids map[string][]ulid.ULID, x *change) {
+	ids, x = map[string][]ulid.ULID{}, &change{sentAt: time.Now()}
 	const length = int64(2 * time.Hour / time.Millisecond)
-	for i, begin := range []int64{s.to - length, s.from + rng.Int64N(s.to-length-s.from)} {
-		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(1+rng.IntN(4)), "pod", fmt.Sprint(sidecarPod, x.sentAt.Unix(), i))
-		// An earlier delete also hides the samples of a block that arrives later.
-		row := slices.DeleteFunc(scraped(begin, begin+length), func(x sample) bool { return len(own.DeletedIntervals(s.deletes, ls, x.t, x.t)) > 0 })
-		if len(row) > 0 {
-			s.model.write(x, ls, row)
-			id := s.w.sidecarUpload("a", ls, row)
-			ids, s.foreign[id] = append(ids, id), s.w.bucket.objectsOf(id)
+	for _, replica := range []string{"a", ""} {
+		for i, begin := range []int64{s.to - length, s.from + rng.Int64N(s.to-length-s.from)} {
+			ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(1+rng.IntN(4)), "pod", fmt.Sprint(sidecarPod, replica, x.sentAt.Unix(), i))
+			// An earlier delete also hides the samples of a block that arrives later.
+			row := slices.DeleteFunc(scraped(begin, begin+length), func(x sample) bool { return len(own.DeletedIntervals(s.deletes, ls, x.t, x.t)) > 0 })
+			if len(row) > 0 {
+				s.model.write(x, ls, row)
+				id := s.w.sidecarUpload(replica, ls, row)
+				ids[replica], s.foreign[id] = append(ids[replica], id), s.w.bucket.objectsOf(id)
+			}
 		}
 	}
 	return ids, x
