@@ -108,6 +108,17 @@ func scrapeCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	}
 }
 
+// failoverCommand registers the "failover" command, which measures the loss of the leader.
+func failoverCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("failover", "Kill and pause the leader of three nodes, and report the time to the next write, lost scrapes and failed reads.")
+	var o compare.Options
+	cmd.Flag("repeat", "Number of failovers of each kind. Each takes about half a minute.").Default("5").IntVar(&o.Rounds)
+	w := addServerFlags(cmd)
+	return cmd, func(ctx context.Context, out io.Writer) error {
+		return w.run(&o, out, func() error { return compare.Failover(ctx, o) })
+	}
+}
+
 // dashboardsCommand registers the "dashboards" command, which measures typical range queries.
 func dashboardsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd := app.Command("dashboards", "Compare the latency of dashboard queries on one node, a stock Prometheus and VictoriaMetrics.")

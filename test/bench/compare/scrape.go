@@ -73,7 +73,7 @@ func scrapeOnce(ctx context.Context, o ScrapeOptions, targets int) error {
 	if err != nil {
 		return err
 	}
-	if err := rampUp(ctx, targetFile, farm.Listener.Addr().String(), targets, o.Series); err != nil {
+	if err := addTargets(targetFile, farm.Listener.Addr().String(), targets); err != nil {
 		return err
 	}
 	return measureScrapes(ctx, o, targets, append([]*local.Server{stock.Server, leader}, c.Followers(leader)...))
@@ -84,12 +84,10 @@ func scrapeOnce(ctx context.Context, o ScrapeOptions, targets int) error {
 func measureScrapes(ctx context.Context, o ScrapeOptions, targets int, servers []*local.Server) error {
 	var at [2][]processUsage
 	for i, wait := range []time.Duration{min(scrapeWarmUp, o.Duration), o.Duration} {
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return ctx.Err()
+		err := sleep(ctx, wait)
+		if err != nil {
+			return err
 		}
-		var err error
 		if at[i], err = readUsages(servers); err != nil {
 			return err
 		}
@@ -100,7 +98,9 @@ func measureScrapes(ctx context.Context, o ScrapeOptions, targets int, servers [
 		fmt.Fprintf(o.Out, "%-42s %10.2f %10.2f %10.2f %10.2f %12.2f\n",
 			name, value(0), value(1), value(2), value(3), (value(1)+value(2)+value(3))/value(0))
 	}
-	row("CPU (% of a core)", func(i int) float64 { return 100 * (at[1][i].CPU - at[0][i].CPU).Seconds() / o.Duration.Seconds() })
+	cpu := func(i int) float64 { return 100 * (at[1][i].CPU - at[0][i].CPU).Seconds() / o.Duration.Seconds() }
+	row("CPU (% of a core)", cpu)
+	row("CPU, relative to Prometheus", func(i int) float64 { return cpu(i) / cpu(0) })
 	row("resident memory (MiB)", func(i int) float64 { return float64(at[1][i].RSS) / (1 << 20) })
 	if targets == 0 {
 		return nil

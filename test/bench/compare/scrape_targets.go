@@ -5,7 +5,6 @@ package compare
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -52,28 +51,13 @@ func scrapeConfig(targets int, targetFile, ruleFile string) string {
 	return b.String()
 }
 
-// seriesPerRampStep is the number of series that are added in one scrape interval. Creating a
-// million series at once on all four servers would overload a small machine.
-const seriesPerRampStep = 100_000
-
-// rampUp adds targets at addr to targetFile, step by step. It returns when all are listed.
-func rampUp(ctx context.Context, targetFile, addr string, targets, series int) error {
+// addTargets writes all targets to targetFile at once. They are paths of the server at addr.
+func addTargets(targetFile, addr string, targets int) error {
 	var b bytes.Buffer
 	for i := range targets {
 		fmt.Fprintf(&b, "- {targets: [%q], labels: {__metrics_path__: /t%d, instance: host-%[2]d}}\n", addr, i)
-		if i+1 < targets && (i+1)%max(seriesPerRampStep/max(series, 1), 1) != 0 {
-			continue
-		}
-		if err := errors.Join(os.WriteFile(targetFile+".tmp", b.Bytes(), 0o644), os.Rename(targetFile+".tmp", targetFile)); err != nil {
-			return err
-		}
-		select {
-		case <-time.After(scrapeInterval):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
 	}
-	return nil
+	return errors.Join(os.WriteFile(targetFile+".tmp", b.Bytes(), 0o644), os.Rename(targetFile+".tmp", targetFile))
 }
 
 // scrapeRules returns groups of two recording rules and five alerts that never fire.
