@@ -17,9 +17,13 @@ import (
 // window limits the bytes in flight in one direction, like TCP's buffers.
 const window = 4 << 20
 
+// overdueAfter is how long Linux takes on a LAN to retransmit a packet twice.
+const overdueAfter = 800 * time.Millisecond
+
 // packet is the data of one Write call.
 type packet struct {
 	data []byte
+	size int // of the whole write, which data is the unread rest of
 	due  time.Time
 }
 
@@ -37,6 +41,12 @@ type endpoint struct {
 	peerClosed bool // The peer has closed its side.
 	closed     bool // This side is closed.
 	broken     bool
+	forgotten  bool // See Net.Forget.
+	abort      bool // Close resets the connection.
+
+	sent, acked uint64    // bytes written, and those among them that the peer's host has acknowledged
+	stalled     time.Time // since when acked cannot advance, or zero
+	jam         int       // size of the write that exceeded the flow's packet limit, or 0
 
 	readDeadline, writeDeadline time.Time
 }
@@ -46,6 +56,44 @@ func newEndpoint(h *Host, local, remote netip.AddrPort) *endpoint {
 }
 
 func (e *endpoint) flow() Flow { return Flow{e.host.name, e.peer.host.name} }
+
+// severedLocked reports whether the network drops the packets of e or their acknowledgments.
+func (e *endpoint) severedLocked() bool {
+	n := e.host.net
+	return e.forgotten || n.cuts[e.flow()] || n.cuts[e.peer.flow()] || slices.Contains(n.firewall, e.opened)
+}
+
+// updateDeliveryLocked acknowledges all data unless the network drops it. unacked tells whether
+// some data is still on its way.
+func (e *endpoint) updateDeliveryLocked(unacked bool) {
+	switch {
+	case !e.severedLocked() && !e.host.net.tooLargeLocked(e.flow(), e.jam):
+		e.acked, e.stalled, e.jam = e.sent, time.Time{}, 0
+	case unacked && e.stalled.IsZero():
+		e.stalled = time.Now()
+	}
+}
+
+// Delivery reports what TCP_INFO does on Linux: the bytes that the peer's host has acknowledged, and
+// whether further data has been retransmitted repeatedly. A peer that does not read causes no
+// retransmissions.
+func (e *endpoint) Delivery() (acked uint64, overdue bool, err error) {
+	e.host.net.mu.Lock()
+	defer e.host.net.mu.Unlock()
+	if e.closed {
+		return 0, false, e.fail("getsockopt", net.ErrClosed)
+	}
+	return e.acked, !e.broken && !e.stalled.IsZero() && time.Since(e.stalled) >= overdueAfter, nil
+}
+
+// SetLinger is like that of net.TCPConn: after 0, Close discards the data in flight and sends a
+// reset.
+func (e *endpoint) SetLinger(seconds int) error {
+	e.host.net.mu.Lock()
+	defer e.host.net.mu.Unlock()
+	e.abort = seconds == 0
+	return nil
+}
 
 // wakeAfter wakes blocked calls after d.
 func (e *endpoint) wakeAfter(d time.Duration) {
@@ -85,7 +133,8 @@ func (e *endpoint) Read(p []byte) (int, error) {
 		case len(p) == 0:
 			return 0, nil
 		case n.cuts[e.peer.flow()]: // Wait until Cut restores the flow.
-		case slices.Contains(n.firewall, e.opened):
+		case e.forgotten, slices.Contains(n.firewall, e.opened):
+		case len(e.inbox) > 0 && e.peer.jam > 0 && n.tooLargeLocked(e.peer.flow(), e.inbox[0].size):
 		case len(e.inbox) > 0 && !now.Before(e.inbox[0].due):
 			return e.takeLocked(p), nil
 		case len(e.inbox) == 0 && e.peerClosed && !now.Before(e.lastDue):
@@ -118,6 +167,10 @@ func (e *endpoint) Write(p []byte) (int, error) {
 			return 0, e.fail("write", syscall.ECONNRESET)
 		case !e.writeDeadline.IsZero() && !time.Now().Before(e.writeDeadline):
 			return 0, e.fail("write", os.ErrDeadlineExceeded)
+		case e.peer.closed && e.severedLocked():
+			e.sent += uint64(len(p))
+			e.updateDeliveryLocked(true)
+			return len(p), nil
 		case e.peer.closed: // The peer's host responds with a reset, which arrives after a round trip.
 			time.AfterFunc(n.latencyLocked(e.flow())+n.latencyLocked(e.peer.flow()), func() {
 				n.mu.Lock()
@@ -127,6 +180,11 @@ func (e *endpoint) Write(p []byte) (int, error) {
 			return len(p), nil
 		case e.peer.size < window:
 			e.peer.sendLocked(append([]byte(nil), p...))
+			e.sent += uint64(len(p))
+			if n.tooLargeLocked(e.flow(), len(p)) {
+				e.jam = len(p)
+			}
+			e.updateDeliveryLocked(true)
 			return len(p), nil
 		}
 		e.cond.Wait()
@@ -139,8 +197,11 @@ func (e *endpoint) sendLocked(data []byte) {
 	if at := time.Now().Add(latency); at.After(e.lastDue) {
 		e.lastDue = at
 	}
+	if rate := e.host.net.rates[e.peer.flow()]; rate > 0 {
+		e.lastDue = e.lastDue.Add(time.Duration(len(data)) * time.Second / time.Duration(rate))
+	}
 	if len(data) > 0 {
-		e.inbox, e.size = append(e.inbox, packet{data, e.lastDue}), e.size+len(data)
+		e.inbox, e.size = append(e.inbox, packet{data, len(data), e.lastDue}), e.size+len(data)
 	}
 	e.wakeAfter(time.Until(e.lastDue))
 }
@@ -154,8 +215,16 @@ func (e *endpoint) Close() error {
 	}
 	e.closed = true
 	delete(n.endpoints, e)
-	e.peer.peerClosed = true
-	e.peer.sendLocked(nil)
+	switch {
+	case !e.abort:
+		e.peer.peerClosed = true
+		e.peer.sendLocked(nil)
+	case e.severedLocked(): // The reset is lost, so the peer finds out only by writing.
+		e.peer.inbox, e.peer.size = nil, 0
+		e.peer.cond.Broadcast()
+	default:
+		e.resetLocked()
+	}
 	e.cond.Broadcast()
 	return nil
 }

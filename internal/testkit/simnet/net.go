@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package simnet is an in-memory network for tests. It simulates TCP connections between hosts,
-// with latency, partitions, firewalls and killed processes.
+// with latency, partitions, firewalls, lost large packets and killed processes.
 //
 // It is designed for testing/synctest, where an hour of a cluster's simulated time takes seconds.
 // Simulated time does not advance while a goroutine waits for a mutex, so all long waits use
@@ -33,7 +33,10 @@ type Net struct {
 	reset     bool   // Partitioned connections are reset instead of hanging.
 	firewall  []Flow // Connections that are opened in these directions hang.
 	slow      map[Flow]time.Duration
+	rates     map[Flow]int // See SetBandwidth.
+	limits    map[Flow]int // See SetPacketLimit.
 	listeners map[netip.AddrPort]*listener
+	owners    map[netip.AddrPort]string // The host that listened on each address last.
 	endpoints map[*endpoint]struct{}
 	port      uint16
 }
@@ -44,6 +47,7 @@ func New(seed uint64, delay, jitter time.Duration) *Net {
 	return &Net{
 		delay: delay, jitter: jitter, rng: rand.New(rand.NewPCG(seed, 0)), cuts: make(map[Flow]bool),
 		listeners: make(map[netip.AddrPort]*listener), endpoints: make(map[*endpoint]struct{}), port: 10_000,
+		owners: make(map[netip.AddrPort]string),
 	}
 }
 
@@ -75,8 +79,47 @@ func (n *Net) Cut(reset bool, flows ...Flow) {
 		if reset && (n.cuts[e.flow()] || n.cuts[e.peer.flow()]) {
 			e.resetLocked()
 		}
+	}
+	n.changedLocked()
+}
+
+// changedLocked applies a change of the network to all connections.
+func (n *Net) changedLocked() {
+	now := time.Now()
+	for e := range n.endpoints {
+		e.updateDeliveryLocked(e.peer.lastDue.After(now))
 		e.cond.Broadcast()
 	}
+}
+
+// Forget permanently drops all packets of the open connections that carry one of the flows, like a
+// stateful firewall that has lost its table. New connections work.
+func (n *Net) Forget(flows ...Flow) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for e := range n.endpoints {
+		if slices.Contains(flows, e.flow()) {
+			e.forgotten, e.peer.forgotten = true, true
+		}
+	}
+	n.changedLocked()
+}
+
+// SetPacketLimit drops large packets in the given flows, like a path with a wrong MTU, replacing any
+// earlier setting. A write of more than limit bytes blocks its connection until the limit is lifted.
+func (n *Net) SetPacketLimit(limit int, flows ...Flow) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.limits = make(map[Flow]int)
+	for _, f := range flows {
+		n.limits[f] = limit
+	}
+	n.changedLocked()
+}
+
+func (n *Net) tooLargeLocked(f Flow, size int) bool {
+	limit, ok := n.limits[f]
+	return ok && size > limit
 }
 
 // SetFirewall drops all packets of the connections that From opens or has opened to To, replacing
@@ -85,9 +128,7 @@ func (n *Net) SetFirewall(blocked ...Flow) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.firewall = blocked
-	for e := range n.endpoints {
-		e.cond.Broadcast()
-	}
+	n.changedLocked()
 }
 
 // SetLatency sets the additional latency of the given flows, replacing any earlier setting.
@@ -97,8 +138,17 @@ func (n *Net) SetLatency(delays map[Flow]time.Duration) {
 	n.slow = delays
 }
 
+// SetBandwidth limits each connection in the given flows to a number of bytes per second, replacing
+// any earlier setting.
+func (n *Net) SetBandwidth(rates map[Flow]int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.rates = rates
+}
+
 // Kill permanently closes all connections and listeners of h, as if its process had been killed. A
-// restarted process needs a new Host.
+// restarted process needs a new Host. Until then, its machine refuses connections, as far as it can
+// be reached.
 func (h *Host) Kill() {
 	n := h.net
 	n.mu.Lock()
@@ -146,7 +196,7 @@ func (h *Host) Listen(address string) (net.Listener, error) {
 	}
 	l := &listener{host: h, addr: a}
 	l.cond = sync.NewCond(&n.mu)
-	n.listeners[a] = l
+	n.listeners[a], n.owners[a] = l, h.name
 	return l, nil
 }
 
@@ -160,11 +210,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	fail := func(err error) (net.Conn, error) { return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err} }
 	for backoff := time.Second; ; backoff *= 2 {
 		n.mu.Lock()
-		l := n.listeners[a]
-		to := ""
-		if l != nil {
-			to = l.host.name
-		}
+		l, to := n.listeners[a], n.owners[a]
 		there, back := Flow{h.name, to}, Flow{to, h.name}
 		latency := n.latencyLocked(there) + n.latencyLocked(back)
 		cut, reset, dead := n.cuts[there] || n.cuts[back], n.reset, h.dead
