@@ -126,7 +126,7 @@ func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) err
 		r.Group = append(r.Group, m.ID)
 		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Address)})
 	}
-	ctx, cancel := context.WithTimeout(ctx, wire.DialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, min(b.network.listener.MaxDialTime(), reservationTTL))
 	defer cancel()
 	if err := b.reserveAll(ctx, r); err != nil {
 		return err

@@ -44,6 +44,7 @@ type metrics struct {
 	repairs            *prometheus.CounterVec
 	decodeFailures     *prometheus.CounterVec
 	rejectedConns      prometheus.Counter
+	deadConns          prometheus.Counter
 	invalidCredentials prometheus.Gauge
 	settingDiffers     *prometheus.GaugeVec
 }
@@ -110,6 +111,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		decodeFailures: counterVec("deucalion_cluster_attribute_decode_failures_total",
 			"Reads of a node attribute or status field that failed because the value could not be decoded.", "attribute"),
 		rejectedConns: counter("deucalion_cluster_connections_refused_total", "Connections to the cluster port that were rejected."),
+		deadConns: counter("deucalion_cluster_connections_timed_out_total",
+			"Connections between nodes that were closed because the peer's host did not acknowledge their packets."),
 		invalidCredentials: gauge("deucalion_cluster_credentials_invalid",
 			"1 while the cluster key file or certificate files are invalid. The last valid credentials stay in use."),
 		settingDiffers: settingDiffers,

@@ -153,6 +153,14 @@ func (n *Node) listen() error {
 				n.logger.Warn("Rejected a connection to the cluster port", "from", from, "err", err)
 			}
 		},
+		Dead: func(peer net.Addr) {
+			n.metrics.deadConns.Inc()
+			if limiter.Allow("dead " + gossip.Host(peer.String())) {
+				n.logger.Warn("Closed a connection because the peer's host does not acknowledge its packets; "+
+					"if the host is up and this repeats, check firewalls and the MTU", "peer", peer)
+			}
+		},
+		ElectionTimeout: n.cfg.ElectionTimeout,
 	})
 	if err != nil {
 		return fmt.Errorf("--cluster.listen-address: %w", err)

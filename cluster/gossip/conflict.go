@@ -90,7 +90,7 @@ func (g *Gossip) identify(address string) IdentityResponse {
 	if address == "" {
 		return IdentityResponse{}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), wire.DialTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), g.config.Door.MaxDialTime())
 	defer cancel()
 	w, err := wire.CallJSONAt[IdentityResponse](ctx, g.config.Calls, "", address, CallIdentity, nil)
 	if err != nil {

@@ -32,7 +32,7 @@ func (s *streamLayer) Dial(target raft.ServerAddress, timeout time.Duration) (ne
 	if id == "" {
 		return nil, errors.New("dial target has no node ID")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, wire.DialTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return s.transport.Dial(ctx, wire.Raft, id, addr)
 }

@@ -14,7 +14,7 @@ import (
 // serverHandshake upgrades c to TLS, checks that the dialer wants this node, and returns the
 // listener of the negotiated protocol.
 func (tr *Transport) serverHandshake(c *conn) (*protocolListener, error) {
-	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(tr.timeouts.handshake)); err != nil {
 		return nil, err
 	}
 	configs := tr.config.Credentials.current()

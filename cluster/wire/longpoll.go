@@ -35,7 +35,7 @@ type Pending[A any] struct {
 func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id, name string, request any) (result A, err error) {
 	var unreachableSince time.Time // When the node became unreachable.
 	for ctx.Err() == nil {
-		pctx, cancel := context.WithTimeout(ctx, LongPollTimeout+DialTimeout)
+		pctx, cancel := context.WithTimeout(ctx, LongPollTimeout+c.transport.MaxDialTime())
 		pending, err := CallJSON[Pending[A]](pctx, c, id, name, request)
 		cancel()
 		switch {

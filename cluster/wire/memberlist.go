@@ -19,8 +19,6 @@ import (
 const (
 	// maxQueued limits the packets queued for one peer. As with UDP, excess packets are dropped.
 	maxQueued = 64
-	// packetTimeout is the time limit for sending a packet. A late packet carries stale state.
-	packetTimeout = time.Second
 	// linkIdleTimeout is how long an idle connection stays open.
 	linkIdleTimeout = time.Minute
 )
@@ -108,11 +106,12 @@ func (m *MemberlistTransport) send(a memberlist.Address, link chan []byte) {
 		defer m.mu.Unlock()
 		delete(m.links, a.Addr)
 	}()
-	c, err := m.dial(Packets, a, packetTimeout)
+	c, err := m.dial(Packets, a, m.transport.MaxDialTime())
 	if err != nil {
 		return
 	}
 	defer c.Close()
+	defer context.AfterFunc(m.ctx, func() { _ = c.Close() })()
 	for {
 		select {
 		case <-m.ctx.Done():
@@ -120,7 +119,7 @@ func (m *MemberlistTransport) send(a memberlist.Address, link chan []byte) {
 		case <-time.After(linkIdleTimeout):
 			return
 		case b := <-link:
-			_ = c.SetWriteDeadline(time.Now().Add(packetTimeout))
+			_ = c.SetWriteDeadline(time.Now().Add(StallTimeout))
 			if _, err := c.Write(b); err != nil {
 				return
 			}

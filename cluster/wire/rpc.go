@@ -31,6 +31,9 @@ const (
 	bodyTimeout = 30 * time.Second
 	// closeGrace is how long Close waits for in-flight requests.
 	closeGrace = 250 * time.Millisecond
+	// maxStreams limits the concurrent requests of one peer. Each forwarded proposal is a request,
+	// and a follower may have 16,384 of them in flight.
+	maxStreams = 20_000
 )
 
 var (
@@ -86,11 +89,11 @@ func NewRPC(d *Transport, self Identity, sentinels map[string]error) *RPC {
 		IdleTimeout:       5 * time.Minute,
 		MaxHeaderBytes:    16 << 10,
 		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams:          1024,
+			MaxConcurrentStreams:          maxStreams,
 			MaxReceiveBufferPerStream:     1 << 20,
-			MaxReceiveBufferPerConnection: 4 << 20, // Limits unread data per connection.
-			SendPingTimeout:               5 * time.Second,
-			PingTimeout:                   5 * time.Second,
+			MaxReceiveBufferPerConnection: 4 << 20,                  // Limits unread data per connection.
+			SendPingTimeout:               2 * d.timeouts.pingAfter, // The client's pings suffice while it is there.
+			PingTimeout:                   d.timeouts.pingTimeout,
 		},
 	}
 	return c

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// DialTimeout is the time limit for establishing a connection. Contexts limit everything else.
+	// DialTimeout is the time limit for a TCP handshake at the default election timeout. See
+	// Transport.MaxDialTime for the limit of a whole dial.
 	DialTimeout = 2 * time.Second
 	// StallTimeout is how long a stream may make no progress before it fails.
 	StallTimeout = 30 * time.Second
@@ -40,18 +41,16 @@ var errStalled = errors.New("no data received for " + StallTimeout.String())
 
 func newClient(d *Transport, buffer int) *http.Transport {
 	return &http.Transport{
-		Protocols:              h2c(),
-		IdleConnTimeout:        time.Minute,
+		Protocols: h2c(),
+		// Requests share one dial. Otherwise every request that arrives while there is no connection
+		// starts a TLS handshake of its own. The server closes idle connections.
+		MaxConnsPerHost:        1,
 		MaxResponseHeaderBytes: maxReplyHeader,
 		HTTP2: &http.HTTP2Config{
-			SendPingTimeout: 5 * time.Second, // Detects a peer that died silently.
-			PingTimeout:     5 * time.Second,
-
+			SendPingTimeout: d.timeouts.pingAfter, PingTimeout: d.timeouts.pingTimeout,
 			MaxReceiveBufferPerStream: buffer, MaxReceiveBufferPerConnection: buffer,
 		},
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, DialTimeout)
-			defer cancel()
 			return d.Dial(ctx, HTTP, "", addr)
 		},
 	}

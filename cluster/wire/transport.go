@@ -19,6 +19,11 @@
 //
 // Credentials are reloaded for every connection, so they can be rotated without a restart.
 //
+// # Dead connections
+//
+// A connection on which TCP cannot deliver data is closed after about half an election timeout,
+// whatever its protocol. See watchdog.
+//
 // # Testing
 //
 // All I/O goes through the Network interface. With an in-memory Network, a whole cluster can run in
@@ -26,6 +31,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -51,13 +57,8 @@ const (
 
 var protocols = []Protocol{Raft, HTTP, Gossip, Packets}
 
-const (
-	// handshakeTimeout is the time limit for the handshake of an incoming connection. It allows for
-	// busy CPUs on both sides.
-	handshakeTimeout = 5 * time.Second
-	// maxHandshakes limits the number of incoming connections that are still in the handshake.
-	maxHandshakes = 128
-)
+// maxHandshakes limits the number of incoming connections that are still in the handshake.
+const maxHandshakes = 128
 
 // ErrRefused is returned by Dial when the peer rejects the connection during the handshake.
 var ErrRefused = errors.New("connection refused")
@@ -79,7 +80,7 @@ func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// Config configures a Transport. All fields are required.
+// Config configures a Transport. All fields up to Refused are required.
 type Config struct {
 	Address     string // Listen address as host:port. Port 0 picks a free port.
 	ID          string // ID of the local node.
@@ -87,6 +88,12 @@ type Config struct {
 	Credentials *Credentials
 	// Refused is called for every incoming connection that is rejected. It must not block.
 	Refused func(from net.Addr, err error)
+
+	// Dead is called for every connection that is closed because its data is not acknowledged. It
+	// must not block.
+	Dead func(peer net.Addr)
+	// ElectionTimeout scales all time limits (default 3 s).
+	ElectionTimeout time.Duration
 }
 
 // Transport accepts authenticated connections from peers and dials peers. It must be closed with
@@ -95,6 +102,9 @@ type Transport struct {
 	config    Config
 	ln        net.Listener
 	listeners map[Protocol]*protocolListener
+	timeouts  timeouts
+	watchdog  *watchdog
+	stop      context.CancelFunc // Stops the watchdog.
 	wg        sync.WaitGroup
 
 	mu          sync.Mutex // Protects the fields below.
@@ -109,11 +119,21 @@ func Open(c Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Transport{config: c, ln: ln, listeners: make(map[Protocol]*protocolListener), conns: make(map[*conn]struct{})}
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, defaultElectionTimeout)
+	if c.Dead == nil {
+		c.Dead = func(net.Addr) {}
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	d := &Transport{
+		config: c, ln: ln, listeners: make(map[Protocol]*protocolListener), conns: make(map[*conn]struct{}),
+		timeouts: newTimeouts(c.ElectionTimeout), stop: stop,
+		watchdog: &watchdog{onDead: c.Dead, conns: make(map[*watchedConn]struct{})},
+	}
 	for _, p := range protocols {
-		d.listeners[p] = &protocolListener{addr: ln.Addr(), conns: make(chan net.Conn), done: make(chan struct{})}
+		d.listeners[p] = &protocolListener{protocol: p, addr: ln.Addr(), conns: make(chan net.Conn), done: make(chan struct{})}
 	}
 	d.wg.Go(d.accept)
+	d.wg.Go(func() { d.watchdog.run(d.timeouts.check, ctx.Done()) })
 	return d, nil
 }
 
@@ -159,6 +179,7 @@ func (tr *Transport) dispatch(c *conn) {
 		_ = c.Close()
 		return
 	}
+	tr.watchdog.watch(c.raw, listener.protocol)
 	select {
 	case listener.conns <- c:
 	case <-listener.done:
@@ -166,17 +187,21 @@ func (tr *Transport) dispatch(c *conn) {
 	}
 }
 
-// Dial connects to node id at address. An empty id matches any node. The only time limit is that of
-// ctx.
+// Dial connects to node id at address. An empty id matches any node. It gives up after MaxDialTime,
+// or when ctx is done. If no process listens at address, the error wraps syscall.ECONNREFUSED.
 func (tr *Transport) Dial(ctx context.Context, p Protocol, id, address string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
-	raw, err := tr.config.Network.Dial(ctx, address)
+	connecting, cancel := context.WithTimeout(ctx, tr.timeouts.connect)
+	defer cancel()
+	raw, err := tr.config.Network.Dial(connecting, address)
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel = context.WithTimeout(ctx, tr.timeouts.handshake)
+	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
 	configs := tr.config.Credentials.current()
 	config := withTLSDefaults(configs.client(host))
@@ -195,12 +220,14 @@ func (tr *Transport) Dial(ctx context.Context, p Protocol, id, address string) (
 		_ = raw.Close()
 		return nil, ctx.Err()
 	}
+	tr.watchdog.watch(raw, p)
 	return session, nil
 }
 
 // Close closes the port and all incoming connections, and waits for background goroutines.
 func (tr *Transport) Close() error {
 	err := tr.ln.Close()
+	tr.stop()
 	for _, r := range tr.listeners {
 		_ = r.Close()
 	}
@@ -270,10 +297,11 @@ func (c *conn) Close() error {
 
 // protocolListener is a net.Listener for the connections of one protocol.
 type protocolListener struct {
-	addr  net.Addr
-	conns chan net.Conn
-	done  chan struct{}
-	once  sync.Once
+	protocol Protocol
+	addr     net.Addr
+	conns    chan net.Conn
+	done     chan struct{}
+	once     sync.Once
 }
 
 func (r *protocolListener) Accept() (net.Conn, error) {

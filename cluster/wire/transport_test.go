@@ -282,7 +282,7 @@ func TestIdleConnections(t *testing.T) {
 	member, _ := open(t, "n2", withKeys(t, keys, "n2"), TCP{})
 	_, err := roundTrip(t, member, HTTP, "n1", d.Addr().String(), "hello")
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return rejected.count() == maxHandshakes+50 }, handshakeTimeout+10*time.Second,
+	require.Eventually(t, func() bool { return rejected.count() == maxHandshakes+50 }, d.timeouts.handshake+10*time.Second,
 		10*time.Millisecond)
 }
 

@@ -1,0 +1,120 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import (
+	"net"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+const (
+	// deadChecks is the number of consecutive checks in which the same data must be overdue. Counting
+	// checks instead of time keeps a process that was paused from blaming its peers.
+	deadChecks = 3
+	// quietChecks is the number of checks without an acknowledgment after which a connection is
+	// closed together with a dead one.
+	quietChecks = 4
+)
+
+// socket is a connection that can tell whether the peer's kernel acknowledges its data. The
+// connections of a Network are watched if they implement it, or if they use TCP on Linux.
+type socket interface {
+	net.Conn
+	SetLinger(seconds int) error
+	// Delivery returns the number of bytes that the peer has acknowledged, and whether further data
+	// is overdue because TCP has retransmitted it repeatedly. It fails if the connection is closed.
+	Delivery() (acked uint64, overdue bool, err error)
+}
+
+// watchdog closes connections that have died silently, for example because a firewall has
+// forgotten them or drops large packets. Their users then get an error and redial.
+//
+// It judges only by TCP's acknowledgments, which the peer's kernel sends even if the process is
+// busy or paused, so it sends nothing and spares slow peers. TCP_USER_TIMEOUT is not used because it
+// also closes the connection to a paused peer whose receive buffer is full, and an idle connection
+// that loses one keepalive probe.
+type watchdog struct {
+	onDead func(peer net.Addr) // See Config.Dead.
+
+	mu    sync.Mutex // Protects conns.
+	conns map[*watchedConn]struct{}
+}
+
+// route identifies the connections that take the same path and serve the same purpose.
+type route struct {
+	protocol Protocol
+	remote   string
+}
+
+type watchedConn struct {
+	socket
+	route route
+
+	acked   uint64
+	quiet   int // Checks since acked last changed.
+	overdue int // Consecutive checks among them that found data overdue.
+}
+
+// watch adds a connection of protocol p. The first check after its closing removes it again.
+func (w *watchdog) watch(raw net.Conn, p Protocol) {
+	s, ok := asSocket(raw)
+	if !ok {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.conns[&watchedConn{socket: s, route: route{p, raw.RemoteAddr().String()}}] = struct{}{}
+}
+
+// run checks the connections until stop is closed.
+func (w *watchdog) run(interval time.Duration, stop <-chan struct{}) {
+	for {
+		select {
+		case <-stop:
+			return
+		case <-tick.Next(interval):
+			w.check()
+		}
+	}
+}
+
+// check closes the dead connections. It also closes the quiet connections on their routes, because
+// a pool would hand those out next, and each would take as long again to be found dead.
+func (w *watchdog) check() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	dead := map[route]bool{}
+	for c := range w.conns {
+		if err := c.update(); err != nil {
+			delete(w.conns, c)
+		} else if c.isDead() {
+			dead[c.route] = true
+			w.onDead(c.RemoteAddr())
+		}
+	}
+	for c := range w.conns {
+		if c.isDead() || dead[c.route] && c.quiet >= quietChecks {
+			_ = c.SetLinger(0) // Send a reset, because a FIN would queue behind the undelivered data.
+			_ = c.Close()
+		}
+	}
+}
+
+func (c *watchedConn) update() error {
+	acked, overdue, err := c.Delivery()
+	c.quiet++
+	if acked != c.acked {
+		c.acked, c.quiet, c.overdue = acked, 0, 0
+	}
+	c.overdue++
+	if !overdue {
+		c.overdue = 0
+	}
+	return err
+}
+
+func (c *watchedConn) isDead() bool { return c.overdue >= deadChecks }
