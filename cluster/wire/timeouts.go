@@ -6,7 +6,7 @@ package wire
 import "time"
 
 // defaultElectionTimeout applies if Config.ElectionTimeout is 0.
-const defaultElectionTimeout = 3 * time.Second
+const defaultElectionTimeout = 5 * time.Second
 
 // timeouts are the time limits of a Transport. All scale with the election timeout.
 type timeouts struct {
@@ -26,7 +26,7 @@ type timeouts struct {
 
 func newTimeouts(election time.Duration) timeouts {
 	return timeouts{
-		connect: election * 2 / 3, handshake: 2 * election, check: election / 12,
+		connect: max(election*2/5, time.Second), handshake: 2 * election, check: max(election/20, 250*time.Millisecond),
 		pingAfter: election, pingTimeout: 3 * election,
 	}
 }

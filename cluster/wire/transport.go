@@ -21,8 +21,8 @@
 //
 // # Dead connections
 //
-// A connection on which TCP cannot deliver data is closed after about half an election timeout,
-// whatever its protocol. See watchdog.
+// A connection on which TCP cannot deliver data is closed within 2 s at the default election
+// timeout, whatever its protocol. See watchdog.
 //
 // # Testing
 //
@@ -92,7 +92,7 @@ type Config struct {
 	// Dead is called for every connection that is closed because its data is not acknowledged. It
 	// must not block.
 	Dead func(peer net.Addr)
-	// ElectionTimeout scales all time limits (default 3 s).
+	// ElectionTimeout scales all time limits (default 5 s).
 	ElectionTimeout time.Duration
 }
 

@@ -271,6 +271,7 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 
 // Idle connections time out and do not lock out real peers.
 func TestIdleConnections(t *testing.T) {
+	t.Parallel()
 	keys := keyFile(t, NewKey())
 	d, rejected := open(t, "n1", withKeys(t, keys, "n1"), TCP{})
 	echo(t, d, HTTP)
