@@ -13,8 +13,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -30,8 +30,6 @@ const (
 	// slots are really full, Raft's main loop blocks and stops answering heartbeats, so a stalled FSM
 	// would cause elections. The rest is for the entries that are already on their way.
 	maxQueuedBatches = 64
-	// commitStepBatches limits the batches that one message from the leader adds to that queue.
-	commitStepBatches = 16
 )
 
 // Values of the label "reason" of metrics.throttled.
@@ -115,13 +113,14 @@ func (h *raftHandle) applyQueueFull() bool {
 
 // commitLimit returns the highest commit index that this follower should learn of now. A follower
 // whose FSM is behind thus keeps storing entries and answering heartbeats, and applies the entries
-// later. It is always safe to know less about the commit index.
+// later. One message adds at most one batch to the FSM's queue. It is always safe to know less about
+// the commit index.
 func (h *raftHandle) commitLimit() uint64 {
 	r := h.get()
 	if h.applyQueueFull() {
 		return r.CommitIndex()
 	}
-	return max(r.CommitIndex(), r.AppliedIndex()) + commitStepBatches*flow.GroupEntries
+	return max(r.CommitIndex(), r.AppliedIndex()) + raftnet.BatchEntries
 }
 
 // mayLimitCommit reports whether commitLimit may be holding back the follower that sent r.

@@ -133,10 +133,11 @@ func (m *membership) awaitChange(ctx context.Context, f raft.Future) error {
 // readyToPromote runs one promotion check on a non-voter and reports whether it has now passed
 // enough checks in a row.
 func (m *membership) readyToPromote(ctx context.Context, id string) bool {
+	committed := m.raft.commitIndex() // Read first, so that the poll's round trip is not taken for lag.
 	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, id)
 	// A node whose disk space is critical accepts no entries.
 	unhealthy := err != nil || !r.CanVote() || r.Disk == diskspace.Critical.String()
-	if unhealthy || r.AppliedIndex == 0 || r.AppliedIndex+maxVoterLag < m.raft.commitIndex() {
+	if unhealthy || r.AppliedIndex == 0 || r.AppliedIndex+maxVoterLag < committed {
 		delete(m.passedChecks, id)
 		return false
 	}

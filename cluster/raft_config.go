@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -42,8 +42,8 @@ func raftConfig(id string, logger *slog.Logger) *raft.Config {
 	c.HeartbeatTimeout = heartbeatTimeout
 	c.ElectionTimeout = heartbeatTimeout
 	c.LeaderLeaseTimeout = leaderLease
-	c.MaxAppendEntries = flow.GroupEntries // Raft queues up to 128 times this many entries for the FSM.
-	c.BatchApplyCh = true                  // Lets a whole group of proposals fit into Raft's queue.
+	c.MaxAppendEntries = raftnet.BatchEntries
+	c.BatchApplyCh = true // Lets a whole group of proposals fit into Raft's queue.
 	c.ShutdownOnRemove = false
 	c.TrailingLogs = initialTrailingLogs
 	c.SnapshotInterval = 1000 * time.Hour

@@ -18,10 +18,10 @@ import (
 // the next one.
 const (
 	finalSnapshotTimeout = 30 * time.Second
-	// raftShutdownTimeout exceeds the transport's timeout, because Raft cannot stop while an RPC to
+	// raftShutdownGrace is added to the transport's timeout, because Raft cannot stop while an RPC to
 	// an unresponsive peer is in flight.
-	raftShutdownTimeout = raftnet.Timeout + 5*time.Second
-	gossipLeaveTimeout  = 2 * time.Second
+	raftShutdownGrace  = 5 * time.Second
+	gossipLeaveTimeout = 2 * time.Second
 )
 
 // StopServing makes Ready return an error, so that load balancers drain this node. Everything else
@@ -83,7 +83,7 @@ func (n *Node) takeFinalSnapshot(ctx context.Context) {
 // alive.
 func (n *Node) stopRaft(ctx context.Context) error {
 	n.cancelPersist()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftShutdownTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftnet.RPCTimeout(n.cfg.ElectionTimeout)+raftShutdownGrace)
 	defer cancel()
 	defer n.raft.markStopped()
 	if err := n.raft.await(ctx, n.raft.shutdown()); err != nil {

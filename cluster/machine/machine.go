@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,10 @@ const (
 	replayBatch      = 64
 	replayBatchBytes = 1 << 20
 )
+
+// publishEvery is the number of entries after which the applied index advances within a batch. A
+// whole batch of large entries can take seconds, and the node would look stalled meanwhile.
+const publishEvery = 32
 
 // Machine adapts an fsm.FSM for Raft. It implements raft.BatchingFSM because only that interface
 // receives configuration entries. Without them, the applied index would stay behind the commit
@@ -111,7 +116,7 @@ func (m *Machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0
 
 // ApplyBatch implements raft.BatchingFSM. Each response is an fsm.Result or an error. Once the FSM
 // has failed, no further entry is applied and the applied index is not advanced, even for the
-// successful part of the batch. The proposers then retry on another node.
+// successful entries since it last was. Their proposers then retry on another node.
 func (m *Machine) ApplyBatch(ls []*raft.Log) []any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -121,8 +126,8 @@ func (m *Machine) ApplyBatch(ls []*raft.Log) []any {
 		known++
 	}
 	out := make([]any, known, len(ls)) // No proposer waits for replayed entries.
-	if known < len(ls) {
-		out = append(out, m.apply(ls[known:])...)
+	for part := range slices.Chunk(ls[known:], publishEvery) {
+		out = append(out, m.apply(part)...)
 	}
 	return out
 }

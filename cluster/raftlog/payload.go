@@ -13,7 +13,7 @@ import (
 // at that data. Its transport and its FSM, which do, must call LoadPayload.
 //
 // This is a workaround for hashicorp/raft limiting its queues by count and not by size. It reads up
-// to 4096 committed entries ahead of the FSM, which is hundreds of megabytes during a replay or
+// to 128 batches of committed entries ahead of the FSM, which would be gigabytes during a replay or
 // while the FSM waits for a flush.
 //
 // Cost: an entry that is no longer cached is read from disk twice. Test:

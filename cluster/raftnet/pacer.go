@@ -51,7 +51,7 @@ func (p *pacer) afterAppend(id raft.ServerID, m *raft.AppendEntriesRequest, byte
 	switch {
 	// A write or a read is waiting for this follower.
 	case last > p.committed(), min(last, m.LeaderCommitIndex) < awaited:
-	// The batch was full, so the follower may be catching up.
+	// The batch was large, so the follower may be catching up.
 	case len(m.Entries) >= flow.GroupEntries, bytes >= flow.GroupBytes:
 	case now.Sub(before) < busyInterval:
 		select {

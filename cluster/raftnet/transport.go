@@ -15,19 +15,16 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
-	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
-const (
-	// Timeout is the I/O deadline of a Raft RPC. Raft scales it up for large snapshots.
-	Timeout = 10 * time.Second
-	// maxBatchBytes limits the total size of the entries in one AppendEntries request. A single
-	// larger entry is sent on its own.
-	maxBatchBytes = 8 << 20
-)
+// Timeout is the shortest I/O deadline of a Raft RPC. See RPCTimeout.
+const Timeout = 10 * time.Second
+
+// RPCTimeout returns the I/O deadline of a Raft RPC. Raft scales it up for large snapshots.
+func RPCTimeout(electionTimeout time.Duration) time.Duration { return max(Timeout, 2*electionTimeout) }
 
 // Transport is a raft.NetworkTransport with the heartbeat fast path disabled.
 //
@@ -47,7 +44,8 @@ type Transport struct {
 	filter                 *filter
 	*pacer
 	*idler
-	log raft.LogStore // See Config.Log.
+	limits *batchLimits
+	log    raft.LogStore // See Config.Log.
 }
 
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
@@ -116,28 +114,21 @@ func (t Transport) withClusterID(peer []byte) []byte {
 // AppendEntries implements raft.Transport. It refreshes the cluster ID in the header, because Raft
 // builds the heartbeat header once per term and the first term starts before the cluster has an ID.
 //
-// It also truncates args.Entries to maxBatchBytes, because Raft limits only the number of entries.
-// Raft resumes after the last entry that remains in args.
+// It also limits the bytes in args.Entries, because Raft limits only their number.
 func (t Transport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	size := 0
-	for i, e := range args.Entries {
-		if t.log != nil {
-			data, err := raftlog.LoadPayload(t.log, e)
-			if err != nil {
-				return err
-			}
-			e.Data = data
-		}
-		if size += len(e.Data); i > 0 && size > maxBatchBytes {
-			args.Entries = args.Entries[:i]
-			break
-		}
+	size, full, err := t.loadBatch(args, t.limits.get(id))
+	if err != nil {
+		return err
 	}
 	req := *args
 	req.Addr = t.withClusterID(args.Addr)
-	err := t.NetworkTransport.AppendEntries(id, target, &req, resp)
+	start := time.Now()
+	err = t.NetworkTransport.AppendEntries(id, target, &req, resp)
+	if len(req.Entries) > 0 {
+		t.limits.observe(id, size, full, time.Since(start), err)
+	}
 	switch {
 	case err != nil || !resp.Success:
 	case len(req.Entries) > 0:
@@ -170,6 +161,7 @@ type Config struct {
 // New returns a Transport that delivers no RPCs until Start is called. Raft closes the Transport
 // when it shuts down.
 func New(c Config) Transport {
+	timeout := RPCTimeout(c.Door.ElectionTimeout())
 	t := Transport{NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: addressProvider(c.Address),
 		Logger:                c.Logger,
@@ -186,11 +178,12 @@ func New(c Config) Transport {
 		// throughput at 1 ms. The workaround can be removed when the issue is fixed, but a pipeline
 		// must then load the payloads as AppendEntries does.
 		MaxRPCsInFlight: 1,
-		Timeout:         Timeout,
+		Timeout:         timeout,
 	})}
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Disk, c.View)
 	t.filter.commitLimit, t.log = c.CommitLimit, c.Log
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged}
+	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
 	return t
 }
 
