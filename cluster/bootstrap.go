@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 )
@@ -51,11 +52,12 @@ type bootstrapper struct {
 	freshness *flow.Freshness
 	logger    *slog.Logger
 
-	expect    int                // Config.BootstrapExpect.
-	expectSet bool               // Whether expect is not just the default.
-	hasPeers  bool               // Whether the node is configured to look for other nodes.
-	started   time.Time          // When the node was opened.
-	meta      func() gossip.Meta // Returns this node's gossip metadata.
+	expect    int                        // Config.BootstrapExpect.
+	expectSet bool                       // Whether expect is not just the default.
+	hasPeers  bool                       // Whether the node is configured to look for other nodes.
+	started   time.Time                  // When the node was opened.
+	meta      func() gossip.Meta         // Returns this node's gossip metadata.
+	catchUp   func() *snapshots.Progress // See snapshots.Fetcher.Progress.
 
 	joinErrors  gossip.JoinProblems
 	aloneReason atomic.Pointer[string] // Why mayBootstrapAlone last returned false, or empty.
@@ -198,7 +200,7 @@ func (b *bootstrapper) campaignNow(ctx context.Context) {
 	if ctx.Err() != nil || b.raft.get().State() != raft.Follower || !bootstrapped && !slices.Equal(voters, []string{b.id}) {
 		return
 	}
-	address := b.network.advertised.Address
+	address := b.network.advertised.Current()
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(b.id), Addr: []byte(address),
 	}}
@@ -210,18 +212,42 @@ func (b *bootstrapper) campaignNow(ctx context.Context) {
 
 // waitingFor explains why the node has not yet caught up with a leader since it started.
 func (b *bootstrapper) waitingFor() string {
-	var reason string
-	if !b.raft.hasState() {
-		reason = b.noClusterReason()
-	} else if q := b.peers.Quorum(b.raft.voters(), b.id); q.Lost() {
-		reason = q.Warning()
-	} else {
-		applied, _ := b.fsm.Applied()
-		reason = fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, b.raft.commitIndex())
-	}
 	// Join errors come first, because a wrong key or a foreign cluster is the cause of the missing
 	// quorum, and the general advice for a lost quorum would then be misleading.
-	return strings.Join(append(b.joinErrors.List(), reason), "; ")
+	return b.network.explain(strings.Join(append(b.joinErrors.List(), b.nextStep()), "; "))
+}
+
+// nextStep describes what has to happen next for the node to catch up. It is never empty.
+func (b *bootstrapper) nextStep() string {
+	if p := b.catchUp(); p != nil {
+		return describeCatchUp(p)
+	}
+	if !b.raft.hasState() {
+		return b.noClusterReason()
+	}
+	voters := b.raft.voters()
+	if len(voters) == 0 { // A leader has made contact, but has sent no configuration yet.
+		return "waiting for the leader to send its log or a snapshot"
+	}
+	if q := b.peers.Quorum(voters, b.id); q.Lost() {
+		return q.Warning()
+	}
+	if _, ok := b.raft.leader(); !ok {
+		return "not caught up with the leader yet, because no leader is known"
+	}
+	applied, _ := b.fsm.Applied()
+	return fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, b.raft.commitIndex())
+}
+
+func describeCatchUp(p *snapshots.Progress) string {
+	text := fmt.Sprintf("fetching a snapshot from node %s", p.Source)
+	if p.FetchBytes > 0 {
+		text += fmt.Sprintf(", %.1f of %.1f MiB done", float64(p.FetchedBytes)/(1<<20), float64(p.FetchBytes)/(1<<20))
+	}
+	if p.Err != "" {
+		text += "; the last attempt failed: " + p.Err
+	}
+	return text
 }
 
 // handleForeignNode is called when gossip meets a node of another cluster. It returns advice for

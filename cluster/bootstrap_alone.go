@@ -33,7 +33,7 @@ func (b *bootstrapper) mayBootstrapAlone(ctx context.Context) bool {
 	b.aloneChecked = time.Now()
 	self, byLookup := b.network.gossip.Load().OnlyPeerIsSelf(ctx)
 	wait := aloneWait
-	if gossip.Host(b.network.advertised.Address) == "localhost" {
+	if gossip.Host(b.network.advertised.Current()) == "localhost" {
 		wait = aloneWaitLoopback
 	}
 	reason, may := "", false

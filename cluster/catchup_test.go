@@ -105,7 +105,8 @@ func TestCatchUpResumesAfterACrash(t *testing.T) {
 		for _, s := range l.other.Nodes(t.Context()) {
 			require.Equal(t, s.ID == n.ID(), attribute.NewField[snapshots.Progress]("catch_up").Get(s).State == attribute.Present, "only the lagging node may report a catch-up: %+v", s)
 		}
-		require.Error(t, n.Ready())
+		require.ErrorContains(t, n.Ready(), "fetching a snapshot from node "+l.leader.ID())
+		require.ErrorContains(t, n.Ready(), "MiB done")
 		n.crash()
 		first := n.fetched()
 		n.start()

@@ -17,7 +17,7 @@ import (
 
 // Address returns the advertised address of this node. Other nodes dial it and may list it as a
 // peer.
-func (n *Node) Address() string { return n.network.advertised.Address }
+func (n *Node) Address() string { return n.network.advertised.Current() }
 
 // Calls returns the client and server for RPCs between nodes. Handlers must be added before Start.
 func (n *Node) Calls() *wire.RPC { return n.network.calls }
@@ -69,7 +69,8 @@ type network struct {
 // liveMembers returns the nodes that gossip considers alive, including this one, sorted by ID.
 func (nw *network) liveMembers() []gossip.Member { return nw.gossip.Load().Members() }
 
-// member returns the gossip metadata of node id and whether the node is alive.
+// member returns the last known gossip metadata of node id, and whether gossip considers the node
+// alive.
 func (nw *network) member(id string) (m gossip.Member, alive bool) {
 	return nw.gossip.Load().Member(id)
 }
@@ -100,6 +101,15 @@ func (nw *network) address(id string) string {
 	return ""
 }
 
+// explain puts the problem with this node's own address, if there is one, before the reason why
+// the node is not ready.
+func (nw *network) explain(reason string) string {
+	if err := nw.advertised.Err(); err != nil {
+		return err.Error() + "; " + reason
+	}
+	return reason
+}
+
 // machines is like Node.Machines, but many only describes the current configuration.
 func (nw *network) machines() (machines map[string]string, many bool) {
 	machines = map[string]string{}
@@ -107,7 +117,7 @@ func (nw *network) machines() (machines map[string]string, many bool) {
 	for _, id := range nw.raft.memberIDs() {
 		address := nw.address(id)
 		if id == nw.id {
-			address = nw.advertised.Address
+			address = nw.advertised.Current()
 		}
 		host := gossip.Host(address)
 		many = many || previous != "" && previous != host

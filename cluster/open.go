@@ -169,7 +169,6 @@ func (n *Node) listen() error {
 	if err != nil {
 		return err
 	}
-	n.cfg.HTTPAddress = nw.advertised.Reachable(n.cfg.HTTPAddress)
 	self := wire.Identity{Node: n.id, Cluster: n.identity.clusterID, Address: nw.address}
 	nw.calls = wire.NewRPC(nw.listener, self, wireErrors())
 	n.peers = peers.NewTable(nw.calls, n.clock)

@@ -69,7 +69,7 @@ func (n *Node) checkReady() error {
 		return errors.New("the clock has not been compared with the clocks of the other nodes yet")
 	}
 	if q := n.quorum(); q.Lost() {
-		return errors.New(q.Warning())
+		return errors.New(n.network.explain(q.Warning()))
 	}
 	if staleness > n.cfg.MaxStaleness {
 		return fmt.Errorf("no confirmation from a leader for %s", staleness.Round(time.Millisecond))

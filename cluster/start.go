@@ -113,7 +113,7 @@ func (n *Node) startGossip() error {
 func (n *Node) gossipMeta() gossip.Meta {
 	return gossip.Meta{
 		Address:     n.Address(),
-		HTTPAddress: n.cfg.HTTPAddress,
+		HTTPAddress: n.network.advertised.Reachable(n.cfg.HTTPAddress),
 		Version:     n.cfg.Version,
 		ClusterID:   n.identity.clusterID(),
 		Expect:      n.cfg.BootstrapExpect,

@@ -53,7 +53,7 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 	applied, _ := s.fsm.Applied()
 	term, isLeader := s.raft.leadingTerm()
 	r := peers.Report{
-		HTTPAddress:  s.httpAddress,
+		HTTPAddress:  s.network.advertised.Reachable(s.httpAddress),
 		Version:      s.version,
 		Level:        s.fsm.Level(),
 		Leader:       isLeader,
@@ -87,7 +87,7 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 func (s *statusReporter) pollMembers(ctx context.Context) []peers.Status {
 	servers := s.raft.servers()
 	if len(servers) == 0 {
-		address := raft.ServerAddress(s.network.advertised.Address)
+		address := raft.ServerAddress(s.network.advertised.Current())
 		servers = []raft.Server{{ID: raft.ServerID(s.id), Address: address, Suffrage: raft.Nonvoter}}
 	}
 	members := make([]peers.Status, len(servers))
@@ -118,7 +118,7 @@ func (s *statusReporter) pollMember(ctx context.Context, server raft.Server) pee
 	}
 	st.Report, st.Alive, st.Address = r, alive, s.network.address(st.ID)
 	if st.ID == s.id {
-		st.Address = s.network.advertised.Address
+		st.Address = s.network.advertised.Current()
 	}
 	switch {
 	case err != nil:

@@ -31,56 +31,80 @@ func splitAddress(addr string, def int) (string, int, error) {
 	return host, cmp.Or(int(port), def), nil
 }
 
-// Advertised is the address that this node advertises to its peers.
+// Advertised is the address that this node advertises to its peers. Unless it is configured as an IP
+// address, it follows the machine's network while gossip runs. Safe for concurrent use.
 type Advertised struct {
-	Address string // The cluster port as host:port. The host may be a DNS name.
+	// Address is the result of Current at startup.
+	Address string
+
+	machine machine
 	peers   []string
+	port    int
+	name    string // The configured host, if it is a DNS name.
+	fixed   bool   // Whether ip is configured.
+
+	mu       sync.Mutex // Protects the fields below.
+	ip       net.IP     // Nil until name is first looked up.
+	local    bool       // Whether ip was chosen among the machine's addresses.
+	evidence evidence   // For ip, if it is local.
+	err      error
 }
 
 // Advertise determines the address to advertise. It uses given if that is set, with the listen port
 // as the default port. Otherwise it uses the listen address, replacing a wildcard with a local IP
-// address that the peers can reach.
+// address that the peers can reach. It is no error if there is none yet; see Err.
 func Advertise(given string, listen *net.TCPAddr, peers []string) (*Advertised, error) {
-	a := &Advertised{peers: peers}
-	ip, port := listen.IP, listen.Port
+	return advertise(localMachine(), given, listen, peers)
+}
+
+func advertise(m machine, given string, listen *net.TCPAddr, peers []string) (*Advertised, error) {
+	a := &Advertised{machine: m, peers: peers, port: listen.Port}
+	if !listen.IP.IsUnspecified() {
+		a.ip = listen.IP
+	}
 	if given != "" {
-		host, p, err := splitAddress(given, port)
+		host, port, err := splitAddress(given, listen.Port)
 		if err != nil {
 			return nil, fmt.Errorf("--cluster.advertise-address: %w", err)
 		}
-		if ip = net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+		if a.ip, a.port = net.ParseIP(host), port; host == "" || a.ip.IsUnspecified() {
 			return nil, fmt.Errorf("--cluster.advertise-address=%s: the other nodes cannot dial a wildcard", given)
 		}
-		if ip == nil {
-			a.Address = net.JoinHostPort(host, strconv.Itoa(p))
-			return a, nil
+		if a.ip == nil {
+			a.name = host
 		}
-		port = p
 	}
-	if ip.IsUnspecified() {
-		ip = localIP(a.peerIPs())
+	a.fixed = a.ip != nil
+	if a.name == "" && (!a.fixed || a.ip.IsLoopback()) {
+		a.update(a.resolvePeers())
 	}
-	a.Address = net.JoinHostPort(ip.String(), strconv.Itoa(port))
-	return a, a.checkLoopback(ip, port)
+	a.Address = a.Current()
+	if a.fixed {
+		return a, a.Err() // Waiting would not help.
+	}
+	return a, nil
 }
 
-// resolveIP returns the advertised address with the host resolved to an IP address, because
-// memberlist does not accept names.
-func (a *Advertised) resolveIP() (string, int, error) {
-	host, port, err := splitAddress(a.Address, defaultPort)
-	if err != nil {
-		return "", 0, err
+// Current returns the address of the cluster port as host:port. The host may be a DNS name.
+func (a *Advertised) Current() string {
+	if a.name != "" {
+		return net.JoinHostPort(a.name, strconv.Itoa(a.port))
 	}
-	ips, err := net.LookupIP(host)
-	if err != nil {
-		return "", 0, fmt.Errorf("--cluster.advertise-address=%s: %w", a.Address, err)
-	}
-	ip := byFamily(ips)[0]
-	if ip.IsLoopback() && net.ParseIP(host) == nil {
-		// This is the machine's own name, which /etc/hosts may map to 127.0.1.1.
-		ip = localIP(a.peerIPs())
-	}
-	return ip.String(), port, a.checkLoopback(ip, port)
+	return a.ipPort().String()
+}
+
+// ipPort is like Current with the host resolved, because memberlist does not accept names.
+func (a *Advertised) ipPort() *net.TCPAddr {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return &net.TCPAddr{IP: a.ip, Port: a.port}
+}
+
+// Err returns why the other nodes cannot be expected to reach the current address, or nil.
+func (a *Advertised) Err() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.err
 }
 
 // Reachable returns address, which is another listen address of this node, with a wildcard host
@@ -90,33 +114,92 @@ func (a *Advertised) Reachable(address string) string {
 	if ip := net.ParseIP(host); err != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
 		return address
 	}
-	own, _, err := net.SplitHostPort(a.Address)
-	if err != nil {
-		return address
-	}
-	return net.JoinHostPort(own, port)
+	return net.JoinHostPort(cmp.Or(a.name, a.ipPort().IP.String()), port)
 }
 
-// checkLoopback rejects a loopback address if any peer is on another machine, because the cluster
-// would never form or would run without this node.
-func (a *Advertised) checkLoopback(ip net.IP, port int) error {
-	if !ip.IsLoopback() {
-		return nil
+// needsUpdate reports whether the address is unusable or has been removed from the machine.
+func (a *Advertised) needsUpdate() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.err != nil || a.local && !a.machine.hasIP(a.ip)
+}
+
+// update chooses the address again.
+func (a *Advertised) update(o others) {
+	var named []net.IP
+	var lookupErr error
+	if a.name != "" {
+		ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
+		defer cancel()
+		named, lookupErr = a.machine.lookupIP(ctx, "ip", a.name)
+		// /etc/hosts may map the machine's own name to 127.0.1.1.
+		named = slices.DeleteFunc(byFamily(named), net.IP.IsLoopback)
 	}
-	own := interfaceIPs()
-	for _, p := range a.peerIPs() {
-		if p.IsLoopback() || containsIP(own, p) {
-			continue
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case a.fixed:
+		a.err = a.checkLoopbackLocked(o)
+	case lookupErr != nil:
+		if a.ip == nil {
+			_ = a.chooseLocalLocked(o) // memberlist needs some address to start.
 		}
-		return fmt.Errorf("the other nodes cannot reach this one: it would advertise the loopback address %s, but peer %s is on another machine; "+
-			"set a reachable address with --cluster.advertise-address=ADDRESS:%d", ip, p, port)
+		a.err = fmt.Errorf("waiting for --cluster.advertise-address=%s to resolve: %w", a.Current(), lookupErr)
+	case len(named) > 0:
+		if !containsIP(named, a.ip) {
+			a.ip = named[0]
+		}
+		a.local, a.err = false, nil
+	default:
+		a.err = a.chooseLocalLocked(o)
+	}
+}
+
+// chooseLocalLocked chooses among the machine's addresses. It leaves an address that is still
+// assigned only for one with at least the same evidence, so a DNS outage changes nothing. It does
+// not leave any address for one that leads to no other node.
+func (a *Advertised) chooseLocalLocked(o others) (err error) {
+	own := a.machine.interfaceIPs()
+	ips, why := a.machine.candidates(own, o)
+	elsewhere := remote(slices.Concat(o.peers, o.members), own)
+	switch {
+	case len(elsewhere) > 0 && why < routeToMember:
+		err = fmt.Errorf("waiting for a network address, because there is no route to node address %s", elsewhere[0])
+	case o.unresolved && why == guessed:
+		err = errors.New("waiting for a network address, because there is no default route and --cluster.peer does not resolve")
+	}
+	assigned := a.local && containsIP(own, a.ip)
+	// Nodes that share one machine reach each other at any of its addresses.
+	oneMachine := len(o.peers) > 0 && len(elsewhere) == 0 && !o.unresolved && why < routeToMember
+	switch {
+	case a.ip != nil && err != nil:
+	case assigned && (why < a.evidence || oneMachine):
+	case assigned && containsIP(ips, a.ip):
+		a.evidence = why
+	default:
+		a.ip, a.local, a.evidence = ips[0], true, why
+	}
+	if err != nil {
+		return fmt.Errorf("%w; check the network, or set --cluster.advertise-address=ADDRESS:%d", err, a.port)
 	}
 	return nil
 }
 
-// peerIPs resolves the peers and returns their addresses, IPv4 first. It skips names that do not
-// resolve.
-func (a *Advertised) peerIPs() []net.IP {
+// checkLoopbackLocked rejects a loopback address if any peer is on another machine, because the
+// cluster would never form or would run without this node.
+func (a *Advertised) checkLoopbackLocked(o others) error {
+	if !a.ip.IsLoopback() || len(remote(o.peers, nil)) == 0 {
+		return nil
+	}
+	if elsewhere := remote(o.peers, a.machine.interfaceIPs()); len(elsewhere) > 0 {
+		return fmt.Errorf("the other nodes cannot reach this one: it would advertise the loopback address %s, but peer %s is on another machine; "+
+			"set a reachable address with --cluster.advertise-address=ADDRESS:%d", a.ip, elsewhere[0], a.port)
+	}
+	return nil
+}
+
+// resolvePeers resolves the configured peers, IPv4 first. The join loop reports lookup failures.
+func (a *Advertised) resolvePeers() others {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
 	found := make([][]net.IP, len(a.peers))
@@ -124,77 +207,15 @@ func (a *Advertised) peerIPs() []net.IP {
 	for i, p := range a.peers {
 		wg.Go(func() {
 			if host, _, err := splitAddress(p, defaultPort); err == nil {
-				// The join loop reports lookup failures.
-				found[i], _ = net.DefaultResolver.LookupIP(ctx, "ip", host)
+				found[i], _ = a.machine.lookupIP(ctx, "ip", host)
 			}
 		})
 	}
 	wg.Wait()
-	return byFamily(slices.Concat(found...))
-}
-
-// byFamily sorts ips in place with IPv4 addresses first.
-func byFamily(ips []net.IP) []net.IP {
-	slices.SortStableFunc(ips, func(a, b net.IP) int { return len(b.To4()) - len(a.To4()) })
-	return ips
-}
-
-// localIP returns the local address that peers are most likely to reach. In order of preference:
-//
-//   - an address in the peer list, which often includes this node;
-//   - the source address of the route to a peer, which picks the right network on a multihomed
-//     host;
-//   - the source address of the default route, which avoids container bridges;
-//   - a private IPv4 address, then any IPv4 address, then any IPv6 address;
-//   - 127.0.0.1, which is enough for a single-node cluster.
-func localIP(peers []net.IP) net.IP {
-	own := slices.DeleteFunc(interfaceIPs(), func(ip net.IP) bool { return !usable(ip) })
-	if i := slices.IndexFunc(peers, func(p net.IP) bool { return containsIP(own, p) }); i >= 0 {
-		return peers[i]
+	return others{
+		peers:      byFamily(slices.Concat(found...)),
+		unresolved: slices.ContainsFunc(found, func(ips []net.IP) bool { return len(ips) == 0 }),
 	}
-	// The last two are documentation addresses (RFC 5737, RFC 3849), so they match only the default
-	// route.
-	for _, to := range append(slices.Clone(peers), net.IPv4(192, 0, 2, 1), net.ParseIP("2001:db8::1")) {
-		if src := sourceIP(to); usable(src) {
-			return src
-		}
-	}
-	if i := slices.IndexFunc(own, func(ip net.IP) bool { return ip.To4() != nil && ip.IsPrivate() }); i >= 0 {
-		return own[i]
-	}
-	return append(byFamily(own), net.IPv4(127, 0, 0, 1))[0]
-}
-
-func usable(ip net.IP) bool { return ip.IsGlobalUnicast() } // Also false for nil.
-
-func containsIP(ips []net.IP, ip net.IP) bool { return slices.ContainsFunc(ips, ip.Equal) }
-
-// sourceIP returns the source address of the route to ip, or nil if there is no route. It sends no
-// packets.
-func sourceIP(ip net.IP) net.IP {
-	c, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: ip, Port: defaultPort})
-	if err != nil {
-		return nil
-	}
-	defer c.Close()
-	return c.LocalAddr().(*net.UDPAddr).IP
-}
-
-// interfaceIPs returns the addresses of all interfaces that are up.
-func interfaceIPs() (ips []net.IP) {
-	interfaces, _ := net.Interfaces() // On error, the caller falls back to loopback.
-	for _, i := range interfaces {
-		if i.Flags&net.FlagUp == 0 {
-			continue
-		}
-		addrs, _ := i.Addrs()
-		for _, a := range addrs {
-			if n, ok := a.(*net.IPNet); ok {
-				ips = append(ips, n.IP)
-			}
-		}
-	}
-	return ips
 }
 
 // CheckPeers validates the syntax of the peer addresses.

@@ -68,16 +68,12 @@ func TestChooseAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var a *Advertised
-			var resolved string
 			require.NoError(t, inNetns(t, tc.network, func() (err error) {
-				if a, err = Advertise("", &net.TCPAddr{IP: net.IPv6unspecified, Port: 9190}, peersOf(tc.peers)); err != nil {
-					return err
-				}
-				resolved, _, err = a.resolveIP()
+				a, err = Advertise("", &net.TCPAddr{IP: net.IPv6unspecified, Port: 9190}, peersOf(tc.peers))
 				return err
 			}))
 			require.Equal(t, net.JoinHostPort(tc.want, "9190"), a.Address)
-			require.Equal(t, tc.want, resolved)
+			require.Equal(t, tc.want, a.ipPort().IP.String())
 		})
 	}
 }
@@ -96,7 +92,6 @@ func TestLoopbackIsNoAddressForOtherMachines(t *testing.T) {
 		given   string
 		listen  string
 	}{
-		"no network":                       {"link set d0 down", "", "0.0.0.0"},
 		"listens on loopback":              {"addr add 203.0.113.5/24 dev d0", "", "127.0.0.1"},
 		"configured to advertise loopback": {"addr add 203.0.113.5/24 dev d0", "127.0.0.1", "0.0.0.0"},
 	} {
@@ -107,6 +102,33 @@ func TestLoopbackIsNoAddressForOtherMachines(t *testing.T) {
 			})
 			require.ErrorContains(t, err, "--cluster.advertise-address=ADDRESS:9190")
 			require.ErrorContains(t, err, "203.0.113.6")
+		})
+	}
+}
+
+// A node that starts before its network says what it waits for, and then takes the right address.
+func TestWaitForAddress(t *testing.T) {
+	for name, network := range map[string]string{
+		"no network":       "link set d0 up",
+		"container bridge": "addr add 172.17.0.1/16 dev docker0",
+		"IPv6 comes first": "-6 addr add 2001:db8:1::5/64 dev d0 nodad; -6 route add default via 2001:db8:1::1",
+	} {
+		t.Run(name, func(t *testing.T) {
+			var a *Advertised
+			var waiting error
+			require.NoError(t, inNetns(t, network, func() (err error) {
+				if a, err = Advertise("", &net.TCPAddr{IP: net.IPv6unspecified, Port: 9190}, peersOf("127.0.1.1 203.0.113.6")); err != nil {
+					return err
+				}
+				waiting = a.Err()
+				err = exec.Command("ip", "addr", "add", "203.0.113.5/24", "dev", "d0").Run()
+				a.update(a.resolvePeers())
+				return err
+			}))
+			require.ErrorContains(t, waiting, "no route to node address 203.0.113.6")
+			require.ErrorContains(t, waiting, "--cluster.advertise-address=ADDRESS:9190")
+			require.NoError(t, a.Err())
+			require.Equal(t, "203.0.113.5:9190", a.Current())
 		})
 	}
 }

@@ -38,17 +38,17 @@ func TestInvalidPeer(t *testing.T) {
 }
 
 func TestAdvertiseAddress(t *testing.T) {
-	wildcard := &net.TCPAddr{IP: net.IPv6unspecified, Port: 7}
+	listen := &net.TCPAddr{IP: net.IPv6unspecified, Port: 7}
 	for given, want := range map[string]string{
 		"node1": "node1:7", "node1:9": "node1:9", "node1:0": "node1:7", "10.0.0.1:9": "10.0.0.1:9", "[10.0.0.1]:9": "10.0.0.1:9",
 		"[fd00::1]": "[fd00::1]:7", "[fd00::1]:9": "[fd00::1]:9", "[fd00::1]:0": "[fd00::1]:7",
 	} {
-		got, err := Advertise(given, wildcard, nil)
+		got, err := Advertise(given, listen, nil)
 		require.NoError(t, err, given)
 		require.Equal(t, want, got.Address)
 	}
 	for given, want := range map[string]string{"fd00::1:9": "in brackets", "0.0.0.0:9": "wildcard", "[::]": "wildcard", ":9": "wildcard"} {
-		_, err := Advertise(given, wildcard, nil)
+		_, err := Advertise(given, listen, nil)
 		require.ErrorContains(t, err, want, given)
 		require.ErrorContains(t, err, "--cluster.advertise-address")
 	}
@@ -60,15 +60,13 @@ func TestAddressInBrackets(t *testing.T) {
 	for given, want := range map[string]string{"[10.0.0.1]:9190": "10.0.0.1", "[fd00::1]:9190": "fd00::1", "10.0.0.1:9190": "10.0.0.1"} {
 		a, err := Advertise(given, &net.TCPAddr{IP: net.IPv6unspecified, Port: 1}, nil)
 		require.NoError(t, err, given)
-		host, port, err := a.resolveIP()
-		require.NoError(t, err, given)
-		require.Equal(t, want, host)
-		require.Equal(t, 9190, port)
+		require.Equal(t, net.JoinHostPort(want, "9190"), a.ipPort().String())
 	}
 }
 
 func TestReachableHTTPAddress(t *testing.T) {
-	a := &Advertised{Address: "10.0.0.1:2"}
+	a, err := Advertise("10.0.0.1:2", &net.TCPAddr{}, nil)
+	require.NoError(t, err)
 	for given, want := range map[string]string{
 		"127.0.0.1:1": "127.0.0.1:1", "node1:1": "node1:1", "0.0.0.0:1": "10.0.0.1:1", "[::]:1": "10.0.0.1:1", ":1": "10.0.0.1:1", "": "",
 	} {

@@ -46,7 +46,7 @@ func (d *delegate) NotifyConflict(_, other *memberlist.Node) {
 	case <-d.stop:
 	default:
 		d.checking[m.ID] = true
-		before := d.seen[m.ID]
+		before := d.known[m.ID].Address
 		d.wg.Go(func() { (*Gossip)(d).resolveConflict(m, before) })
 	}
 }
@@ -69,7 +69,7 @@ func (g *Gossip) resolveConflict(m Member, before string) {
 	switch {
 	case now.ID != m.ID:
 	case old.ID != m.ID:
-		if g.seen[m.ID] != m.Address {
+		if g.known[m.ID].Address != m.Address {
 			g.config.Logger.Info("Node rejoined with a new address", "id", m.ID, "old", before, "new", m.Address)
 		}
 		g.moved[m.ID] = time.Now()

@@ -15,13 +15,7 @@ import (
 // must not block or call back into memberlist.
 type delegate Gossip
 
-func (d *delegate) NodeMeta(limit int) []byte {
-	b := d.config.Meta().encode(limit)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.sent = string(b)
-	return b
-}
+func (d *delegate) NodeMeta(limit int) []byte { return d.config.Meta().encode(limit) }
 
 // NotifyMsg implements memberlist.Delegate. User messages are not used.
 func (*delegate) NotifyMsg([]byte) {}
@@ -51,34 +45,41 @@ func (d *delegate) NotifyAlive(node *memberlist.Node) error {
 	return fmt.Errorf("member of cluster %s", m.ClusterID)
 }
 
-func (d *delegate) NotifyJoin(node *memberlist.Node) { d.put(node) }
-
-func (d *delegate) NotifyUpdate(node *memberlist.Node) { d.put(node) }
-
-// NotifyLeave implements memberlist.EventDelegate. It is called when a node fails or leaves.
-func (d *delegate) NotifyLeave(node *memberlist.Node) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	// Otherwise the node has moved; see resolveConflict.
-	if d.alive[node.Name].ipPort == node.Address() {
-		delete(d.alive, node.Name)
-		d.config.Changed()
-	}
+// events implements memberlist.EventDelegate for one instance. It ignores the events of a replaced
+// instance, whose timers keep running.
+type events struct {
+	*delegate
+	from *list
 }
 
-func (d *delegate) put(node *memberlist.Node) {
+func (e events) NotifyJoin(node *memberlist.Node) { e.NotifyUpdate(node) }
+
+func (e events) NotifyUpdate(node *memberlist.Node) {
 	m, err := decode(node)
 	if err != nil {
 		return // NotifyAlive has already rejected the node.
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	delete(d.moved, m.ID)
-	d.setLocked(m)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.reporting == e.from {
+		delete(e.moved, m.ID)
+		e.setLocked(m)
+	}
+}
+
+// NotifyLeave is called when a node fails or leaves.
+func (e events) NotifyLeave(node *memberlist.Node) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	moved := e.known[node.Name].ipPort != node.Address() // See resolveConflict.
+	if e.reporting == e.from && !moved && node.Name != e.config.ID {
+		delete(e.alive, node.Name)
+		e.config.Changed()
+	}
 }
 
 func (d *delegate) setLocked(m Member) {
-	d.alive[m.ID], d.seen[m.ID] = m, m.Address
+	d.known[m.ID], d.alive[m.ID] = m, true
 	d.config.Changed()
 }
 

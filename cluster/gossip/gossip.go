@@ -12,16 +12,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
-	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
@@ -29,10 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
-// pushPullTimeout is the time limit for memberlist's push/pull state sync.
-const pushPullTimeout = 3 * time.Second
-
-// Member is a live node.
+// Member is a node that gossip knows.
 type Member struct {
 	ID     string
 	ipPort string // IP address and port known to memberlist.
@@ -95,11 +89,14 @@ type Config struct {
 // Gossip is the local member of the gossip cluster. It is created by Start and must be closed with
 // Close. Safe for concurrent use.
 type Gossip struct {
-	config  Config
-	metrics *metrics
-	limit   liblog.Limiter
-	list    *memberlist.Memberlist
-	ipPort  string // The local node's IP address and port.
+	config    Config
+	metrics   *metrics
+	limit     liblog.Limiter
+	transport *wire.MemberlistTransport
+	list      atomic.Pointer[list]
+	// replacing is a semaphore. It is taken while list is replaced, and permanently by Close.
+	replacing     chan struct{}
+	addressChosen time.Time // Only used by joinLoop.
 
 	stop    chan struct{}
 	wg      sync.WaitGroup
@@ -107,46 +104,36 @@ type Gossip struct {
 	stopErr error
 
 	// Protects the fields below. memberlist's callbacks take it while holding memberlist's lock.
-	mu    sync.Mutex
-	alive map[string]Member // Live members by ID.
-	seen  map[string]string // Last known address by ID, including dead members.
+	mu        sync.Mutex
+	reporting *list             // The instance whose events count.
+	known     map[string]Member // The last known state by ID, including dead members.
+	alive     map[string]bool   // The IDs of the live members.
 	// When a member moved to an address that memberlist has not confirmed.
 	moved     map[string]time.Time
 	checking  map[string]bool // IDs for which resolveConflict is running.
 	displaced time.Time       // When this node's ID was last seen at a different address.
-	sent      string          // Encoded metadata last given to memberlist.
 }
 
 // Start starts gossiping and joining peers in the background.
 func Start(c Config) (*Gossip, error) {
 	g := &Gossip{
-		config: c, stop: make(chan struct{}), alive: make(map[string]Member), moved: make(map[string]time.Time),
-		checking: make(map[string]bool),
+		config: c, replacing: make(chan struct{}, 1), stop: make(chan struct{}),
+		known: make(map[string]Member), moved: make(map[string]time.Time), checking: make(map[string]bool),
 	}
 	g.metrics = newMetrics(c.Registerer, g)
-	var err error
-	if g.seen, err = ReadSeen(c.SeenFile); err != nil {
+	seen, err := ReadSeen(c.SeenFile)
+	if err != nil {
 		c.Logger.Warn("Failed to read the last known peer addresses", "file", c.SeenFile, "err", err)
 	}
-	host, port, err := c.Advertise.resolveIP()
-	if err != nil {
-		return nil, err
+	for id, address := range seen {
+		g.known[id] = Member{ID: id, Meta: Meta{Address: address}}
 	}
-	g.ipPort = net.JoinHostPort(host, strconv.Itoa(port))
-	conf := memberlist.DefaultLANConfig()
-	conf.Name, conf.AdvertiseAddr, conf.AdvertisePort = c.ID, host, port
-	conf.TCPTimeout = pushPullTimeout
-	conf.PushPullInterval = 10 * time.Second
-	// Let a dead node reclaim its name at a new address as soon as its failure is detected. The
-	// default, never, would lock out a rescheduled container.
-	conf.DeadNodeReclaimTime = time.Second
-	d := (*delegate)(g)
-	conf.Delegate, conf.Events, conf.Alive, conf.Conflict = d, d, d, d
-	conf.Logger = liblog.Memberlist(c.Logger)
-	transport := wire.NewMemberlistTransport(c.Door)
-	conf.Transport = transport
-	if g.list, err = memberlist.Create(conf); err != nil {
-		return nil, errors.Join(fmt.Errorf("gossip: %w", err), transport.Shutdown())
+	if c.Advertise.ipPort().IP == nil {
+		c.Advertise.update(c.Advertise.resolvePeers())
+	}
+	g.transport = wire.NewMemberlistTransport(c.Door)
+	if err := g.startList(); err != nil {
+		return nil, errors.Join(err, g.transport.Shutdown())
 	}
 	g.wg.Go(g.joinLoop)
 	g.wg.Go(g.refreshLoop)
@@ -159,17 +146,17 @@ func (g *Gossip) Members() []Member {
 	defer g.mu.Unlock()
 	out := make([]Member, 0, len(g.alive))
 	for _, id := range slices.Sorted(maps.Keys(g.alive)) {
-		out = append(out, g.alive[id])
+		out = append(out, g.known[id])
 	}
 	return out
 }
 
-// Member returns the live member with the given ID.
-func (g *Gossip) Member(id string) (Member, bool) {
+// Member returns the last known state of the member with the given ID, even if it is not alive. If
+// it has not been alive since this node started, at most its ID and address are known.
+func (g *Gossip) Member(id string) (m Member, alive bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	m, ok := g.alive[id]
-	return m, ok
+	return g.known[id], g.alive[id]
 }
 
 // Address returns a node's last known address, which may be from before a restart, or "" if the
@@ -177,7 +164,7 @@ func (g *Gossip) Member(id string) (Member, bool) {
 func (g *Gossip) Address(id string) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.seen[id]
+	return g.known[id].Address
 }
 
 // Close announces that this node is leaving, waiting at most leave for the broadcast. It then stops
@@ -187,13 +174,15 @@ func (g *Gossip) Close(leave time.Duration) error {
 		g.mu.Lock() // NotifyConflict starts goroutines while holding mu.
 		close(g.stop)
 		g.mu.Unlock()
+		g.replacing <- struct{}{}
+		l := g.list.Load()
 		if leave > 0 {
 			// Leave fails if all nodes stop at once, which is not an error of this node.
-			if err := g.list.Leave(leave); err != nil {
+			if err := l.Leave(leave); err != nil {
 				g.config.Logger.Info("Gossip leave was not acknowledged; peers will detect the shutdown on their own", "err", err)
 			}
 		}
-		g.stopErr = g.list.Shutdown()
+		g.stopErr = errors.Join(l.Shutdown(), g.transport.Shutdown())
 		g.wg.Wait()
 	})
 	return g.stopErr

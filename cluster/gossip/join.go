@@ -4,13 +4,16 @@
 package gossip
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -32,16 +35,44 @@ const (
 // memberlist forgets a failed member after 30 seconds and never contacts it again
 // (hashicorp/memberlist#222), so the two sides of a healed partition would otherwise stay apart.
 func (g *Gossip) joinLoop() {
-	for wait := time.Duration(0); g.sleep(wait); {
-		for _, addr := range g.joinTargets() {
-			_, err := g.list.Join([]string{addr})
-			g.recordJoin(addr, err)
-		}
-		wait = joinInterval
-		if len(g.Members()) < 2 || g.isDisplaced() {
-			wait = joinIntervalAlone
+	for wait, joined := time.Duration(0), (time.Time{}); g.sleep(wait); wait = tick.Until(joinIntervalAlone) {
+		urgent := len(g.Members()) < 2 || g.isDisplaced() || g.config.Advertise.needsUpdate()
+		if urgent || time.Since(joined) >= joinInterval {
+			g.joinRound()
+			joined = time.Now()
 		}
 	}
+}
+
+// joinRound checks this node's address, so that it spreads no outdated one, and then joins.
+func (g *Gossip) joinRound() {
+	peers, unresolved := g.resolveAll(slices.Concat(g.config.Peers, g.discover()))
+	missing, _ := g.resolveAll(g.missingMembers())
+	var live []string
+	for _, m := range g.Members() {
+		if m.ID != g.config.ID {
+			live = append(live, m.ipPort)
+		}
+	}
+	g.followAddress(others{peers: ipsOf(peers), members: ipsOf(slices.Concat(live, missing)), unresolved: unresolved})
+	var joins sync.WaitGroup // Concurrent, so that a slow peer does not hold up the others.
+	for _, addr := range g.joinTargets(slices.Concat(peers, missing, live)) {
+		joins.Go(func() {
+			_, err := g.list.Load().Join([]string{addr})
+			g.recordJoin(addr, err)
+		})
+	}
+	joins.Wait()
+}
+
+// ipsOf returns the hosts of resolved addresses, IPv4 first.
+func ipsOf(addresses []string) (ips []net.IP) {
+	for _, a := range addresses {
+		if host, _, err := net.SplitHostPort(a); err == nil && net.ParseIP(host) != nil {
+			ips = append(ips, net.ParseIP(host))
+		}
+	}
+	return byFamily(ips)
 }
 
 // recordJoin records the outcome of an attempt to reach a peer.
@@ -75,36 +106,33 @@ func (g *Gossip) refreshLoop() {
 	for g.sleep(tick.Until(refreshInterval)) {
 		written = g.persistSeen(written)
 		g.expireMoved()
-		b := g.config.Meta().encode(memberlist.MetaMaxSize)
-		g.mu.Lock()
-		same := g.sent == string(b)
-		g.mu.Unlock()
-		if same {
+		sent, _ := g.Member(g.config.ID)
+		if bytes.Equal(sent.encode(memberlist.MetaMaxSize), g.config.Meta().encode(memberlist.MetaMaxSize)) {
 			continue
 		}
-		if err := g.list.UpdateNode(joinIntervalAlone); err != nil {
+		if err := g.list.Load().UpdateNode(joinIntervalAlone); err != nil {
 			g.config.Logger.Debug("Gossip metadata update was not acknowledged", "err", err)
 		}
 	}
 }
 
-// joinTargets returns the addresses to join: the current addresses of all peers, and the last known
-// addresses of the members of the Raft configuration. Live members are excluded, unless this node
-// has moved.
-func (g *Gossip) joinTargets() []string {
-	names, displaced := slices.Concat(g.config.Peers, g.discover()), g.isDisplaced()
+// missingMembers returns the last known addresses of the members of the Raft configuration that are
+// not alive.
+func (g *Gossip) missingMembers() (addresses []string) {
 	for _, id := range g.config.Members() {
-		if _, alive := g.Member(id); !alive {
-			if a := g.Address(id); a != "" {
-				names = append(names, a)
-			}
+		if m, alive := g.Member(id); !alive && m.Address != "" {
+			addresses = append(addresses, m.Address)
 		}
 	}
-	want := make(map[string]bool)
-	for _, name := range names {
-		for _, a := range g.resolve(name) {
-			want[a] = true
-		}
+	return addresses
+}
+
+// joinTargets returns the addresses to join among the given ones. Live members are excluded, unless
+// this node has moved.
+func (g *Gossip) joinTargets(addresses []string) []string {
+	want, displaced := make(map[string]bool), g.isDisplaced()
+	for _, a := range addresses {
+		want[a] = true
 	}
 	for _, m := range g.Members() {
 		if displaced {
@@ -113,7 +141,7 @@ func (g *Gossip) joinTargets() []string {
 			delete(want, m.ipPort)
 		}
 	}
-	delete(want, g.ipPort)
+	delete(want, g.list.Load().addr.String())
 	return slices.Sorted(maps.Keys(want))[:min(len(want), maxJoinPerRound)]
 }
 
@@ -131,21 +159,30 @@ func (g *Gossip) discover() []string {
 	return found
 }
 
+// resolveAll returns the addresses of the peers, and whether some peer has none.
+func (g *Gossip) resolveAll(peers []string) (addresses []string, unresolved bool) {
+	for _, peer := range peers {
+		found := g.resolve(peer)
+		addresses, unresolved = append(addresses, found...), unresolved || len(found) == 0
+	}
+	return addresses, unresolved
+}
+
 // resolve returns all addresses of a peer, such as all pods behind a headless service.
-func (g *Gossip) resolve(peer string) []string {
+func (g *Gossip) resolve(peer string) (addresses []string) {
 	host, port, err := splitAddress(peer, defaultPort)
-	if err == nil && net.ParseIP(host) != nil {
+	if _, notIP := netip.ParseAddr(host); err == nil && notIP == nil {
 		return []string{net.JoinHostPort(host, strconv.Itoa(port))}
 	}
-	var ips []string
+	var ips []net.IP
 	if err == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 		defer cancel()
-		ips, err = net.DefaultResolver.LookupHost(ctx, host)
+		ips, err = g.config.Advertise.machine.lookupIP(ctx, "ip", host)
 	}
 	g.recordJoin(peer, err)
-	for i := range ips {
-		ips[i] = net.JoinHostPort(ips[i], strconv.Itoa(port))
+	for _, ip := range ips {
+		addresses = append(addresses, net.JoinHostPort(ip.String(), strconv.Itoa(port)))
 	}
-	return ips
+	return addresses
 }

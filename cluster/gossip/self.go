@@ -6,7 +6,6 @@ package gossip
 import (
 	"context"
 	"net"
-	"net/netip"
 	"slices"
 )
 
@@ -44,7 +43,7 @@ func (g *Gossip) OnlyPeerIsSelf(ctx context.Context) (self, byLookup bool) {
 
 // isSelf reports whether this node advertises or listens on the given address.
 func (g *Gossip) isSelf(ip net.IP, port int) bool {
-	if own, err := netip.ParseAddrPort(g.ipPort); err == nil && int(own.Port()) == port && ip.Equal(own.Addr().AsSlice()) {
+	if own := g.config.Advertise.ipPort(); own.Port == port && own.IP.Equal(ip) {
 		return true
 	}
 	listen := g.config.Door.Addr().(*net.TCPAddr)

@@ -11,6 +11,7 @@ package simnet
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -22,6 +23,9 @@ import (
 
 // Flow is the traffic in one direction between two hosts.
 type Flow struct{ From, To string }
+
+// nobody owns an address that a host has moved away from.
+const nobody = "(nobody)"
 
 // Net is a simulated network. Safe for concurrent use.
 type Net struct {
@@ -166,6 +170,29 @@ func (h *Host) Kill() {
 	}
 }
 
+// Move gives h another IP address. Its listeners move along, as if they were bound to a wildcard.
+// Its connections die silently, and so do later attempts to connect to the old address.
+func (h *Host) Move(ip string) {
+	n := h.net
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	h.ip = netip.MustParseAddr(ip)
+	for _, l := range slices.Collect(maps.Values(n.listeners)) {
+		if l.host == h {
+			delete(n.listeners, l.addr)
+			n.owners[l.addr] = nobody
+			l.addr = netip.AddrPortFrom(h.ip, l.addr.Port())
+			n.listeners[l.addr], n.owners[l.addr] = l, h.name
+		}
+	}
+	for e := range n.endpoints {
+		if e.host == h {
+			e.forgotten, e.peer.forgotten = true, true
+		}
+	}
+	n.changedLocked()
+}
+
 // latencyLocked returns the latency of the next packet in f.
 func (n *Net) latencyLocked(f Flow) time.Duration {
 	latency := n.delay + n.slow[f]
@@ -214,7 +241,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		there, back := Flow{h.name, to}, Flow{to, h.name}
 		latency := n.latencyLocked(there) + n.latencyLocked(back)
 		cut, reset, dead := n.cuts[there] || n.cuts[back], n.reset, h.dead
-		dropped := cut && !reset || slices.Contains(n.firewall, there)
+		dropped := cut && !reset || slices.Contains(n.firewall, there) || to == nobody
 		n.mu.Unlock()
 		select { // The handshake takes a round trip.
 		case <-ctx.Done():
@@ -300,4 +327,8 @@ func (l *listener) closeLocked() {
 	l.cond.Broadcast()
 }
 
-func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.addr) }
+func (l *listener) Addr() net.Addr {
+	l.host.net.mu.Lock()
+	defer l.host.net.mu.Unlock()
+	return net.TCPAddrFromAddrPort(l.addr)
+}
