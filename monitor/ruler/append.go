@@ -5,6 +5,7 @@ package ruler
 
 import (
 	"context"
+	"time"
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
@@ -74,5 +75,7 @@ func (a ruleAppender) Commit() error {
 	if a.send != nil {
 		defer a.send()
 	}
+	state := a.evaluation.state
+	defer state.recordWait(state.group, time.Now())
 	return a.AppenderV2.Commit()
 }

@@ -31,12 +31,17 @@ type groupState struct {
 	// deleting its series and alerts needs no majority for the rule files.
 	stored atomic.Bool
 
-	mu     sync.Mutex // Held during evaluation. Protects the fields below.
-	last   time.Time  // Slot of the latest evaluation, by this or an earlier leader.
-	behind bool       // Whether slots after last were missed and need to be evaluated.
+	// evaluating has an element during an evaluation, and protects the fields below. It is a channel
+	// for the same reason as termNotifier.mu.
+	evaluating chan struct{}
+	last       time.Time // Slot of the latest evaluation, by this or an earlier leader.
+	behind     bool      // Whether slots after last were missed and need to be evaluated.
 	// migrated is set until the group's alerts have been restored from the data of a migrated
 	// Prometheus server. See hasMigratedAlerts.
 	migrated bool
+	// stalled is set if the running evaluation has waited so long for the cluster that Prometheus may
+	// skip a slot. Rules may set it concurrently.
+	stalled atomic.Bool
 
 	group  *rules.Group // The group from which alerts was built.
 	alerts map[string][]alertingRule
@@ -56,7 +61,7 @@ func (t *term) stateOfKey(key string) *groupState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.groups[key] == nil {
-		t.groups[key] = &groupState{}
+		t.groups[key] = &groupState{evaluating: make(chan struct{}, 1)}
 	}
 	return t.groups[key]
 }
@@ -78,11 +83,12 @@ func (s *groupState) indexAlertingRules(g *rules.Group) {
 
 // evaluate implements rules.GroupEvalIterationFunc. Before the slot ts, it evaluates any slots that
 // were missed, for example while there was no leader. Queries run at the time of their slot, so the
-// results are the same as if they had run on schedule.
+// results are the same as if they had run on schedule. They cannot run after ts, because their
+// samples would be out of order, so the rest of them is skipped if they delay ts by half an interval.
 func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	s := t.stateOf(g)
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.evaluating <- struct{}{}
+	defer func() { <-s.evaluating }()
 	if ahead := s.last.Sub(ts); ahead > g.Interval()+clockSkew {
 		t.rewind(g, s, ahead+g.Interval())
 	}
@@ -93,9 +99,12 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 		return
 	}
 	// A partitioned leader believes for a short time that it is still the leader, so ask a quorum.
-	bounded, cancel := context.WithTimeout(ctx, g.Interval())
-	err := t.ruler.confirmLeader(bounded)
+	s.stalled.Store(false)
+	start := time.Now()
+	bounded, cancel := context.WithTimeout(ctx, max(g.Interval(), confirmTimeout))
+	err := t.ruler.confirmLeaderRetrying(bounded, g.Interval())
 	cancel()
+	s.recordWait(g, start)
 	if err != nil {
 		s.behind = !s.last.IsZero()
 		t.ruler.metrics.unconfirmed.Inc()
@@ -112,7 +121,14 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 		}
 		slot = g.EvalTimestamp(since.UnixNano()).Add(g.Interval())
 	}
-	for ; !slot.After(ts); slot = slot.Add(g.Interval()) {
+	for confirmed := time.Now(); !slot.After(ts); slot = slot.Add(g.Interval()) {
+		if slot.Before(ts) && time.Since(confirmed) > g.Interval()/2 {
+			skipped := int(ts.Sub(slot) / g.Interval())
+			t.ruler.metrics.abandoned.Add(float64(skipped))
+			t.logger.Warn("Skipped missed rule group evaluations, because they would delay the current one",
+				"group", g.Name(), "file", g.File(), "skipped", skipped)
+			slot = ts
+		}
 		if !t.evaluateSlot(ctx, g, s, slot) {
 			s.behind = !s.last.IsZero()
 			return
@@ -126,11 +142,19 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 			t.ruler.metrics.late.Inc()
 		}
 	}
-	s.behind = false
+	// A group that is merely too slow for its interval skips slots, as in Prometheus.
+	s.behind = s.stalled.Load()
+}
+
+// recordWait records a wait for the cluster that began at start, during an evaluation of g.
+func (s *groupState) recordWait(g *rules.Group, start time.Time) {
+	if time.Since(start) >= g.Interval() {
+		s.stalled.Store(true)
+	}
 }
 
 // rewind moves a group's state back in time after a clock that was ahead has been corrected, so
-// that evaluation continues. s.mu must be held.
+// that evaluation continues. It must be called during an evaluation.
 func (t *term) rewind(g *rules.Group, s *groupState, ahead time.Duration) {
 	t.logger.Warn("Clock moved backwards, continuing rule evaluation at the new time",
 		"group", g.Name(), "file", g.File(), "by", ahead)

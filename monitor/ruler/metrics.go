@@ -13,6 +13,7 @@ import (
 type rulerMetrics struct {
 	unconfirmed  prometheus.Counter
 	late         prometheus.Counter
+	abandoned    prometheus.Counter
 	restored     prometheus.Counter
 	failures     prometheus.Counter
 	stored       prometheus.Gauge
@@ -59,6 +60,8 @@ func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMet
 			"Total number of rule group evaluations that were skipped because no quorum confirmed this node's leadership."),
 		late: counter("deucalion_rules_late_evaluations_total",
 			"Total number of rule group evaluations that were missed during a leader change and run late by this node."),
+		abandoned: counter("deucalion_rules_abandoned_evaluations_total",
+			"Total number of missed rule group evaluations that were not run late, because they would have delayed the current one."),
 		restored: counter("deucalion_rules_restored_alerts_total",
 			"Total number of alerts that this node restored from the previous leader."),
 		failures: counter("deucalion_rules_takeover_failures_total",

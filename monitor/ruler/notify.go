@@ -25,7 +25,8 @@ import (
 // drainTimeout limits the time spent sending queued alerts during shutdown.
 const drainTimeout = 10 * time.Second
 
-// confirmTimeout limits the wait for a quorum before a request to an Alertmanager.
+// confirmTimeout limits the wait for a quorum before a request to an Alertmanager, and before the
+// evaluation of a group with a shorter interval.
 const confirmTimeout = 10 * time.Second
 
 // maxNotifyResponseBytes limits how much of an Alertmanager's response is read. Only the status

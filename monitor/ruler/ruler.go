@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"net/url"
 	"sync"
@@ -253,10 +254,16 @@ func (r *Ruler) startTerm(ctx context.Context) *term {
 // confirmLeader returns nil once a quorum has confirmed that this node is the leader. It retries
 // until ctx is done.
 func (r *Ruler) confirmLeader(ctx context.Context) error {
-	for {
+	return r.confirmLeaderRetrying(ctx, math.MaxInt64)
+}
+
+// confirmLeaderRetrying is like confirmLeader, but retries only for the given time. An attempt that
+// is merely slow may take longer.
+func (r *Ruler) confirmLeaderRetrying(ctx context.Context, retryFor time.Duration) error {
+	for start := time.Now(); ; {
 		err := r.opts.Cluster.ConfirmLeader(ctx)
-		if err == nil {
-			return nil
+		if err == nil || time.Since(start) >= retryFor {
+			return err
 		}
 		if cluster.Sleep(ctx, confirmRetryDelay); ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
