@@ -17,13 +17,14 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
-// scrapeAppendable tags each scrape with its scrape slot, and lets Stop abort pending commits. The
-// context of a scrape pool cannot do that, because it is canceled only after all appends have
-// finished.
+// scrapeAppendable tags each scrape with its scrape slot, commits it through the queue, and lets
+// Stop abort pending commits. The context of a scrape pool cannot do that, because it is canceled
+// only after all appends have finished.
 type scrapeAppendable struct {
 	storage.AppendableV2
 	observe func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
 	first   *firstScrapes
+	queue   *commitQueue
 	ctx     context.Context
 	runID   uint64 // A random ID that differs between nodes and between restarts.
 }
@@ -50,9 +51,8 @@ func (a scrapeAppendable) forTarget(t *scrape.Target) storage.AppenderV2 {
 	if err != nil { // Prometheus does not scrape such a target anyway.
 		return a.AppendableV2.AppenderV2(a.ctx)
 	}
-	return a.AppendableV2.AppenderV2(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: entry.ScrapeSlot{
-		Target: slotTargetID(t), By: a.runID, Every: time.Duration(every).Milliseconds(),
-	}}))
+	slot := entry.ScrapeSlot{Target: slotTargetID(t), By: a.runID, Every: time.Duration(every).Milliseconds()}
+	return a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every))
 }
 
 // slotTargetID returns the nonzero ID of a target in scrape slots. Targets that are scraped

@@ -82,6 +82,16 @@ type reservation struct {
 	err    error              // Set if the scrape has been aborted.
 }
 
+// takeOver returns a reservation for memory that a finishing scrape is about to release. It does not
+// wait, because the memory is already in use.
+func (b *scrapeBudget) takeOver(size int64) *reservation {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r := &reservation{budget: b}
+	b.resize(r, size)
+	return r
+}
+
 func (r *reservation) size() int64 { return max(r.held, r.wanted) }
 
 // growTo ensures that the reservation holds at least size bytes.

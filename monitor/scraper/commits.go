@@ -4,11 +4,8 @@
 package scraper
 
 import (
-	"context"
 	"sync"
 	"time"
-
-	"github.com/prometheus/prometheus/storage"
 )
 
 const (
@@ -22,6 +19,9 @@ const (
 	// sharedStallSkew is how far apart the nodes may report the start or the end of a stall that
 	// affects them all.
 	sharedStallSkew = 2 * time.Second
+	// maxProgressAge is the age of the cluster's progress signal from which a node assumes that
+	// nothing commits. It is less than commitStallDelay, so that peers notice a shared stall first.
+	maxProgressAge = 3 * time.Second
 	// commitFailureExpiry clears the condition on a node that no longer has any targets.
 	commitFailureExpiry = 10 * time.Minute
 )
@@ -34,6 +34,7 @@ type commitTracker struct {
 	firstFailure time.Time  // The first failure since the last success, or zero.
 	lastFailure  time.Time
 	tripped      bool
+	unready      bool      // Whether the node is not ready.
 	pending      int       // The number of commits in flight.
 	lastProgress time.Time // When a commit last succeeded, or the first pending one started.
 }
@@ -62,11 +63,14 @@ func (c *commitTracker) record(err error, now time.Time) {
 	c.lastFailure, c.tripped = now, c.tripped || now.Sub(c.firstFailure) >= commitFailureDelay
 }
 
-// reset forgets all failures. Those of a node that is not ready say nothing about the node.
-func (c *commitTracker) reset() {
+// setReady records whether the node is ready. If not, it forgets all failures, because they say
+// nothing about the node.
+func (c *commitTracker) setReady(ready bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.firstFailure, c.tripped = time.Time{}, false
+	if c.unready = !ready; c.unready {
+		c.firstFailure, c.tripped = time.Time{}, false
+	}
 }
 
 // failing reports whether this node cannot commit its scrapes.
@@ -76,9 +80,12 @@ func (c *commitTracker) failing(now time.Time) bool {
 	return c.tripped && now.Sub(c.lastFailure) < commitFailureExpiry
 }
 
-// unreliable reports whether this node's commits are failing or stalled.
+// unreliable reports whether this node is not ready, or its commits are failing or stalled.
 func (c *commitTracker) unreliable(now time.Time) bool {
-	return c.failing(now) || c.stalled(now, commitStallDelay)
+	c.mu.Lock()
+	unready := c.unready
+	c.mu.Unlock()
+	return unready || c.failing(now) || c.stalled(now, commitStallDelay)
 }
 
 // stalled reports whether commits have waited for d without any success.
@@ -86,25 +93,4 @@ func (c *commitTracker) stalled(now time.Time, d time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.pending > 0 && now.Sub(c.lastProgress) >= d
-}
-
-// trackedAppendable reports the result of every commit to a commitTracker.
-type trackedAppendable struct {
-	storage.AppendableV2
-	tracker *commitTracker
-}
-
-func (a trackedAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	return trackedAppender{a.AppendableV2.AppenderV2(ctx), a.tracker}
-}
-
-type trackedAppender struct {
-	storage.AppenderV2
-	tracker *commitTracker
-}
-
-func (a trackedAppender) Commit() (err error) {
-	a.tracker.begin(time.Now())
-	defer func() { a.tracker.record(err, time.Now()) }()
-	return a.AppenderV2.Commit()
 }

@@ -29,7 +29,8 @@ var stateAttribute = attribute.NewKey[scrapeState]("scrape_state")
 type scrapeState struct {
 	// DeclinedHash is the hash of the list at declinedPath. It is empty if the list is.
 	DeclinedHash string `json:"declined_hash,omitempty"`
-	// CannotCommit is true while the node's commits fail or stall. See commitTracker.
+	// CannotCommit is true while the node is not ready, or its commits fail or stall. See
+	// commitTracker.
 	CannotCommit bool `json:"cannot_commit,omitempty"`
 	// JobsHash is the hash of the list at jobsPath. It is empty before the first configuration.
 	JobsHash string `json:"jobs_hash,omitempty"`

@@ -41,10 +41,11 @@ type failoverCluster struct {
 	backfillPending atomic.Bool
 
 	*testnode.Solo
-	t        *testing.T
-	nodes    []*failoverNode
-	latency  atomic.Int64 // How long a target takes to respond, in nanoseconds.
-	requests atomic.Int64
+	t            *testing.T
+	nodes        []*failoverNode
+	latency      atomic.Int64 // How long a target takes to respond, in nanoseconds.
+	requests     atomic.Int64
+	stalledUntil atomic.Int64 // When commits resume, in Unix nanoseconds.
 }
 
 type failoverNode struct {
@@ -71,6 +72,9 @@ func (n *failoverNode) Members() (members []cluster.Member) {
 func (n *failoverNode) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	if n.crashed.Load() {
 		return fsm.Result{}, cluster.ErrStopped
+	}
+	if cluster.Sleep(ctx, time.Until(time.Unix(0, n.cluster.stalledUntil.Load()))); ctx.Err() != nil {
+		return fsm.Result{}, ctx.Err()
 	}
 	return n.Solo.Propose(ctx, entry)
 }
@@ -108,9 +112,9 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 		require.NoError(t, err)
 		n.Scraper, err = scraper.New(scraper.Options{
 			Cluster: n, Source: c.FSM, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
-			BackfillPending: c.backfillPending.Load,
-			Appendable:      appender.New(appender.Options{FSM: c.FSM, Proposer: n, Registerer: n.registry}),
-			Scrape:          scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
+			BackfillPending: c.backfillPending.Load, StoredLabels: c.FSM.StoredLabels,
+			Appendable: appender.New(appender.Options{FSM: c.FSM, Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
+			Scrape:     scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
 		})
 		require.NoError(t, err)
 		n.Guard()
@@ -154,6 +158,9 @@ func (c *failoverCluster) crash(node int, detection time.Duration) {
 	time.Sleep(detection)
 	c.nodes[node].removed.Store(true)
 }
+
+// stall makes all commits wait for d, as if there were no leader.
+func (c *failoverCluster) stall(d time.Duration) { c.stalledUntil.Store(time.Now().Add(d).UnixNano()) }
 
 // metric returns the sum of a metric over the nodes that have not crashed.
 func (c *failoverCluster) metric(name string) (sum float64) {

@@ -136,16 +136,7 @@ func (a meteredAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 	if m == nil || !m.parsing {
 		return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
 	}
-	m.parseBytes += sampleBytes + int64(len(o.Exemplars))*exemplarBytes
-	if ref == 0 {
-		m.parseBytes += newSeriesBytes + int64(ls.ByteSize())
-	}
-	// A histogram is in memory twice: decoded, and in the log entry, where it is smaller.
-	if fh != nil {
-		m.parseBytes += int64(fh.Size()) * 2
-	} else if h != nil {
-		m.parseBytes += histogramBytes(h)
-	}
+	m.parseBytes += appendBytes(ref, ls, h, fh, o)
 	if m.parseBytes > m.nextCheck {
 		err = m.reserve()
 	}
@@ -157,6 +148,21 @@ func (a meteredAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 		m.recordFailure(err)
 	}
 	return ref, err
+}
+
+// appendBytes returns the memory that a call of Append holds until the commit.
+func appendBytes(ref storage.SeriesRef, ls labels.Labels, h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options) int64 {
+	bytes := sampleBytes + int64(len(o.Exemplars))*exemplarBytes
+	if ref == 0 {
+		bytes += newSeriesBytes + int64(ls.ByteSize())
+	}
+	// A histogram is in memory twice: decoded, and in the log entry, where it is smaller.
+	if fh != nil {
+		bytes += int64(fh.Size()) * 2
+	} else if h != nil {
+		bytes += histogramBytes(h)
+	}
+	return bytes
 }
 
 func histogramBytes(h *histogram.Histogram) int64 {

@@ -17,25 +17,17 @@ import (
 // matters. See memberView for how long a stale report counts.
 var scrapingAttribute = attribute.NewKey[bool]("scrape")
 
-const (
-	// participationInterval is how often a node decides whether it participates in scraping.
-	participationInterval = 250 * time.Millisecond
-	// participationGrace is how long a node keeps scraping while it is not ready for a transient
-	// reason, such as an election. This is in addition to the time that a node without a leader
-	// takes to become unready.
-	participationGrace = 5 * time.Second
-)
+// participationInterval is how often a node decides whether it participates in scraping.
+const participationInterval = 250 * time.Millisecond
 
 // runParticipation keeps s.participating, which peers see as scrapingAttribute, up to date until
 // Stop is called.
 func (s *Scraper) runParticipation() {
 	defer s.participating.Store(false)
-	var p participation
+	p := participation{grace: s.maxStall}
 	for {
 		err := s.cluster.Ready()
-		if err != nil {
-			s.commits.reset()
-		}
+		s.commits.setReady(err == nil)
 		s.participating.Store(p.update(err, time.Now()))
 		select {
 		case <-s.stopping:
@@ -47,6 +39,9 @@ func (s *Scraper) runParticipation() {
 
 // participation tracks whether a node participates in scraping.
 type participation struct {
+	// grace is how long a node keeps scraping while it is not ready for a transient reason, such as an
+	// election. Peers that can commit take over without waiting for that; see commitTracker.
+	grace     time.Duration
 	active    bool
 	lastReady time.Time // When the node was last ready.
 }
@@ -59,7 +54,7 @@ func (p *participation) update(err error, now time.Time) bool {
 	case MustStopScraping(err):
 		p.active = false
 	default:
-		p.active = p.active && now.Sub(p.lastReady) < participationGrace
+		p.active = p.active && now.Sub(p.lastReady) < p.grace
 	}
 	return p.active
 }

@@ -131,7 +131,10 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 // canCommit reports whether this node is fit to take over from peers that cannot commit. It turns
 // false earlier and true later than the node's own report, so that a shared stall moves no targets.
 func (s *Scraper) canCommit(now time.Time) bool {
-	if s.cluster.Ready() != nil || s.commits.failing(now) || s.commits.stalled(now, commitStallDelay-sharedStallSkew) {
+	// A node that has no commit in flight learns of a stall only from the cluster.
+	c, ok := s.cluster.(interface{ LastLeaderContact() time.Time })
+	noProgress := ok && now.Sub(c.LastLeaderContact()) >= maxProgressAge
+	if noProgress || s.cluster.Ready() != nil || s.commits.failing(now) || s.commits.stalled(now, commitStallDelay-sharedStallSkew) {
 		s.lastCommitFault = now
 	}
 	return now.Sub(s.lastCommitFault) >= sharedStallSkew

@@ -16,6 +16,7 @@
 package scraper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,6 +74,9 @@ type Options struct {
 	// StoredLabels returns the storage's copy of a label set, if it has the series. The scrape caches
 	// then share that copy. Optional.
 	StoredLabels func(labels.Labels) (labels.Labels, bool)
+	// MaxStall is the longest time without commits that the scraper bridges, such as a failover. A
+	// scrape waits that long to be committed. The default is 15 seconds.
+	MaxStall time.Duration
 	// Memory limits the memory of scrapes and scrape caches once Guard has been called. Optional.
 	Memory *memory.Policy
 	// BackfillPending reports whether some scrapes may be stored outside of Source for now, so that
@@ -125,6 +129,7 @@ type Scraper struct {
 	prober    *prober
 	clients   probeClients
 	commits   commitTracker
+	maxStall  time.Duration
 
 	// Only used by the goroutine of runAssignment.
 	lost            lostTargets
@@ -160,7 +165,7 @@ func New(o Options) (*Scraper, error) {
 	s := &Scraper{
 		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
-		source:            o.Source, memory: newScrapeMemory(o),
+		source:            o.Source, memory: newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
 		updates: make(chan map[string][]*targetgroup.Group, 1),
 		wake:    make(chan struct{}, 1), stopping: make(chan struct{}),
 	}
@@ -187,7 +192,7 @@ func New(o Options) (*Scraper, error) {
 	s.options = options
 	var err error
 	s.appendable.observe, s.appendable.first = s.observe, &firstScrapes{}
-	s.appendable.AppendableV2 = trackedAppendable{o.Appendable, &s.commits}
+	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),

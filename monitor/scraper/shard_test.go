@@ -144,7 +144,8 @@ func TestMoves(t *testing.T) {
 }
 
 func TestParticipation(t *testing.T) {
-	var p participation
+	const participationGrace = defaultMaxStall
+	p := participation{grace: participationGrace}
 	now := time.Now()
 	update := func(err error, after time.Duration) bool {
 		now = now.Add(after)

@@ -48,6 +48,7 @@ func (s *Scraper) stop(ctx context.Context) error {
 		s.manager.Stop()
 		s.managerBusy.Unlock()
 		s.running.Wait()
+		s.appendable.queue.drain()
 	}()
 	select {
 	case <-stopped:

@@ -1,0 +1,243 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+)
+
+const (
+	// defaultMaxStall is the default of Options.MaxStall. The state machine remembers scrape slots
+	// for as long, so a late scrape cannot duplicate one by another node.
+	defaultMaxStall = 15 * time.Second
+	// maxCommitWait is how long a scrape loop waits for a commit before it leaves it to the queue. A
+	// loop with a short interval waits for a fifth of that interval.
+	maxCommitWait = time.Second
+	// maxQueueBytes limits the queue on a node with plenty of memory.
+	maxQueueBytes = 512 << 20
+	// queuedScrapeBytes is the memory of a queued scrape without samples, mostly a goroutine stack.
+	queuedScrapeBytes = 16 << 10
+)
+
+// commitQueue lets scrape loops continue while their commits wait, as during an election. It
+// commits the scrapes of each target in order. Safe for concurrent use.
+//
+// A queued scrape is dropped after maxStall. The queue holds at most half of the memory for scrapes.
+// If it is full, loops wait for their commits, and so skip scrapes.
+type commitQueue struct {
+	maxStall time.Duration
+	memory   *scrapeMemory
+	tracker  *commitTracker
+
+	logger        *slog.Logger
+	logLimiter    liblog.Limiter
+	dropped, full prometheus.Counter
+
+	mu    sync.Mutex               // Protects the fields below.
+	bytes int64                    // The memory of the scrapes that no loop waits for.
+	last  map[uint64]chan struct{} // By target: closed when its latest commit has finished.
+}
+
+func newCommitQueue(o Options, maxStall time.Duration, m *scrapeMemory, tracker *commitTracker) *commitQueue {
+	metrics := promauto.With(o.Registerer)
+	q := &commitQueue{
+		maxStall: maxStall, memory: m, tracker: tracker, logger: o.Logger, last: map[uint64]chan struct{}{},
+		dropped: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_scrape_queue_dropped_total",
+			Help: "Total number of scrapes that waited in the commit queue and could not be committed.",
+		}),
+		full: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_scrape_queue_full_total",
+			Help: "Total number of scrapes that delayed the next scrape of their target because the commit queue was full.",
+		}),
+	}
+	metrics.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_scrape_queue_bytes",
+		Help: "Memory of the scrapes that wait in the commit queue, for example during an election.",
+	}, func() float64 {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return float64(q.bytes)
+	})
+	return q
+}
+
+// appender returns the appender for one scrape of a target, which is scraped at the given interval.
+func (q *commitQueue) appender(ctx context.Context, to storage.AppendableV2, target uint64, interval time.Duration) storage.AppenderV2 {
+	ctx, cancel := context.WithCancelCause(ctx)
+	app := to.AppenderV2(ctx)
+	if _, local := app.(interface{ CommitsLocally() }); local {
+		cancel(nil)
+		return app // In island mode, a scrape must not wait behind those for the Raft log.
+	}
+	return &queuedAppender{
+		AppenderV2: app, queue: q, ctx: ctx, cancel: cancel, target: target,
+		wait: min(interval/5, maxCommitWait), bytes: queuedScrapeBytes,
+	}
+}
+
+// commit commits a after the earlier scrapes of its target.
+func (q *commitQueue) commit(a *queuedAppender) <-chan error {
+	result, done := make(chan error, 1), make(chan struct{})
+	q.mu.Lock()
+	previous := q.last[a.target]
+	q.last[a.target] = done
+	q.mu.Unlock()
+	go func() {
+		if previous != nil {
+			<-previous // The timeout of the appendable limits this wait.
+		}
+		err := context.Cause(a.ctx)
+		if err != nil {
+			_ = a.AppenderV2.Rollback()
+		} else {
+			a.started.Store(true)
+			q.tracker.begin(time.Now())
+			err = a.AppenderV2.Commit()
+			q.tracker.record(err, time.Now())
+		}
+		a.cancel(nil)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.last[a.target] == done {
+			delete(q.last, a.target)
+		}
+		a.finished = true
+		if a.release != nil {
+			a.release(err)
+		}
+		result <- err
+		close(done)
+	}()
+	return result
+}
+
+// detach takes over a scrape from its loop, and reports whether it did.
+func (q *commitQueue) detach(a *queuedAppender) bool {
+	budget := q.memory.budget
+	limit := min(budget.policy.Allowance(memory.Scrapes)/2, maxQueueBytes)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if a.finished {
+		return false
+	}
+	if q.bytes+a.bytes > limit {
+		q.full.Inc()
+		if q.logLimiter.Allow("full") {
+			q.logger.Warn("Scrape commit queue is full; targets are not scraped until their commits finish", "limit", formatBytes(limit))
+		}
+		return false
+	}
+	q.bytes += a.bytes
+	reserved := budget.takeOver(a.bytes)
+	deadline := time.AfterFunc(q.maxStall-a.wait, func() { q.expire(a) })
+	a.release = func(err error) {
+		deadline.Stop()
+		reserved.shrinkTo(0)
+		q.bytes -= a.bytes
+		if err == nil {
+			return
+		}
+		q.dropped.Inc()
+		if q.logLimiter.Allow("dropped") {
+			q.logger.Warn("Dropped a scrape that could not be committed; check that the cluster has a leader", "err", err)
+		}
+	}
+	return true
+}
+
+// expire drops a scrape that has waited for maxStall. A running commit continues as long as others
+// succeed. Otherwise a slow cluster would start every commit of a target too late to finish it.
+func (q *commitQueue) expire(a *queuedAppender) {
+	if !a.started.Load() || q.tracker.stalled(time.Now(), commitStallDelay) {
+		a.cancel(fmt.Errorf("not committed within %s", q.maxStall))
+	}
+}
+
+// drain waits for all commits. The scrape loops must have stopped.
+func (q *commitQueue) drain() {
+	q.mu.Lock()
+	pending := slices.Collect(maps.Values(q.last))
+	q.mu.Unlock()
+	for _, done := range pending {
+		<-done
+	}
+}
+
+// queuedAppender is the appender of one scrape. It commits through a commitQueue.
+type queuedAppender struct {
+	storage.AppenderV2
+	queue  *commitQueue
+	ctx    context.Context // The context of the embedded appender.
+	cancel context.CancelCauseFunc
+	target uint64
+	wait   time.Duration // See maxCommitWait.
+
+	bytes              int64
+	samples, newSeries int
+	started            atomic.Bool // Whether the commit has started.
+
+	// Protected by queue.mu.
+	finished bool
+	release  func(error) // Set by detach. Takes the result of the commit.
+}
+
+// Append implements storage.AppenderV2.
+func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	a.samples++
+	a.bytes += appendBytes(ref, ls, h, fh, o)
+	if ref == 0 {
+		if _, stored := a.queue.memory.caches.stored(ls); !stored {
+			a.newSeries++
+		}
+	}
+	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
+}
+
+// Commit returns the result of the commit, or nil if the scrape has been queued.
+func (a *queuedAppender) Commit() error {
+	if appender.Panicking() {
+		return a.Rollback()
+	}
+	result := a.queue.commit(a)
+	// The loop of a new target waits. Its next scrape would send the same labels again, and they would
+	// count twice toward the series limit.
+	if a.newSeries > a.samples/2 {
+		return <-result
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(a.wait):
+	}
+	if a.queue.detach(a) {
+		return nil
+	}
+	return <-result
+}
+
+// Rollback implements storage.AppenderV2.
+func (a *queuedAppender) Rollback() error {
+	defer a.cancel(nil)
+	return a.AppenderV2.Rollback()
+}

@@ -1,0 +1,124 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+)
+
+// slowLog is an appendable whose commits take a fixed time.
+type slowLog struct {
+	latency   time.Duration
+	committed atomic.Int64
+}
+
+type slowAppender struct {
+	storage.AppenderV2
+	log *slowLog
+	ctx context.Context
+}
+
+func (l *slowLog) AppenderV2(ctx context.Context) storage.AppenderV2 {
+	return slowAppender{testnode.DiscardingAppendable{}, l, ctx}
+}
+
+func (a slowAppender) Commit() error {
+	select {
+	case <-time.After(a.log.latency):
+		a.log.committed.Add(1)
+		return nil
+	case <-a.ctx.Done():
+		return a.ctx.Err()
+	}
+}
+
+func newTestQueue(usable int64) *commitQueue {
+	o := Options{Memory: testnode.MemoryPolicy(usable), Logger: slog.New(slog.DiscardHandler)}
+	return newCommitQueue(o, defaultMaxStall, newScrapeMemory(o), &commitTracker{})
+}
+
+// scrapeInto commits a scrape of 5,000 samples with the reference ref, and returns how long that
+// blocked the loop.
+func scrapeInto(t *testing.T, q *commitQueue, log *slowLog, target uint64, ref storage.SeriesRef) time.Duration {
+	start, app := time.Now(), q.appender(t.Context(), log, target, 5*time.Second)
+	ls := labels.FromStrings("__name__", "x")
+	for range 5000 {
+		_, err := app.Append(ref, ls, 0, 0, 0, nil, nil, storage.AOptions{})
+		require.NoError(t, err)
+	}
+	require.NoError(t, app.Commit())
+	return time.Since(start)
+}
+
+// A full queue blocks the loop instead of exceeding its share of the memory for scrapes.
+func TestQueueIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, log := newTestQueue(512<<10), &slowLog{latency: 12 * time.Second}
+		policy, queued := q.memory.budget.policy, int64(0)
+		for ; scrapeInto(t, q, log, uint64(queued), 1) == maxCommitWait; queued++ {
+			require.Less(t, queued, int64(10), "allowance: %d", policy.Allowance(memory.Scrapes))
+			require.Positive(t, policy.Used(memory.Scrapes))
+			require.LessOrEqual(t, policy.Used(memory.Scrapes), policy.Allowance(memory.Scrapes)/2)
+		}
+		require.Positive(t, queued)
+		require.EqualValues(t, 1, testutil.ToFloat64(q.full))
+		require.Equal(t, queued+1, log.committed.Load())
+		require.Zero(t, policy.Used(memory.Scrapes))
+	})
+}
+
+// A new target is not scraped again before its series exist.
+func TestNewTargetWaitsForItsCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := &slowLog{latency: 8 * time.Second}
+		require.Equal(t, log.latency, scrapeInto(t, newTestQueue(1<<30), log, 1, 0))
+	})
+}
+
+// If every commit takes longer than the interval, the commits still run at their full rate.
+func TestQueueUnderSustainedLatency(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, log := newTestQueue(1<<30), &slowLog{latency: 8 * time.Second}
+		const targets, intervals = 5, 40
+		for i := range uint64(targets * intervals) {
+			require.Equal(t, time.Second, scrapeInto(t, q, log, i%targets, 1))
+		}
+		q.drain()
+		require.GreaterOrEqual(t, log.committed.Load(), int64(targets*intervals*5/8))
+		require.EqualValues(t, targets*intervals-log.committed.Load(), testutil.ToFloat64(q.dropped))
+	})
+}
+
+// stalledCluster is a fakeCluster with a progress signal.
+type stalledCluster struct {
+	fakeCluster
+	contact time.Time
+}
+
+func (c *stalledCluster) LastLeaderContact() time.Time { return c.contact }
+
+// A node without a commit in flight does not take over from peers that wait for the same election.
+func TestIdleNodeNoticesSharedStall(t *testing.T) {
+	start := time.Now()
+	c := &stalledCluster{contact: start}
+	s := &Scraper{cluster: c}
+	require.True(t, s.canCommit(start.Add(time.Second)))
+	require.False(t, s.canCommit(start.Add(commitStallDelay)))
+	c.contact = start.Add(commitStallDelay)
+	require.False(t, s.canCommit(c.contact.Add(time.Second)), "the peers may not have reported their recovery yet")
+	require.True(t, s.canCommit(c.contact.Add(sharedStallSkew)))
+}
