@@ -101,6 +101,7 @@ type (
 		Since  time.Time `json:"since,omitzero"`
 		Store  bool      `json:"store,omitempty"`
 		Newest time.Time `json:"newest,omitzero"`
+		Covers bool      `json:"covers,omitempty"`
 	}
 
 	// scrapeState describes the scrapes that a node leaves to other nodes.

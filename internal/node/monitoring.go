@@ -27,7 +27,7 @@ func StartScraper(env Env, r *Replication, quarantine *suspects.Quarantine, o sc
 	}
 	o.Cluster, o.Source, o.Suspects = r.Island.ScraperView(), r.Island.Source(), quarantine
 	o.Memory, o.StoredLabels = env.Memory, r.FSM.StoredLabels
-	o.BackfillPending = r.Island.BackfillPending
+	o.BackfillPending, o.MaxStall = r.Island.BackfillPending, maxStall(r.Cluster)
 	o.Logger, o.Registerer = env.Logger, env.Registerer
 	s, err := scraper.New(o)
 	if err != nil {
@@ -48,6 +48,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 		migration.AwaitNewest(ctx)
 	})
 	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Island.ForRules(), quarantine
+	o.Source = r.Island.RuleSource(o.Source)
 	o.Peers, o.Watcher, o.Logger, o.Registerer = r.Cluster, r.FSM, env.Logger, env.Registerer
 	rules, err := ruler.New(o)
 	if err != nil {

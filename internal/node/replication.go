@@ -106,7 +106,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	}
 	startCapacity()
 	r.Appender = appender.New(appender.Options{
-		FSM: f, Proposer: c, Clock: c, ZeroSamples: o.ZeroSamples,
+		FSM: f, Proposer: c, Clock: c, ZeroSamples: o.ZeroSamples, Timeout: maxStall(c),
 		Logger: env.ComponentLogger("appender"), Registerer: reg,
 	})
 	r.Island = island.New(island.Options{
@@ -116,6 +116,10 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	})
 	return r, nil
 }
+
+// maxStall returns how long scrapes and rules wait for a commit. It leaves time to replace a
+// leader that cannot commit, and for one failed election.
+func maxStall(c *cluster.Node) time.Duration { return max(10*time.Second, 3*c.ElectionTimeout()) }
 
 // EnableIsland lets the node enter island mode when it loses quorum. It must be called after
 // StartRuler.

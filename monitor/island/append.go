@@ -5,6 +5,7 @@ package island
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -106,9 +107,30 @@ func (i *Island) countRejected() {
 	}
 }
 
-// scrapeAppender writes a scrape to the local store. It returns the same series references as
-// appender.Appendable instead of those of the tsdb.DB. The scrape loop caches references beyond the
-// end of island mode, and in the next local store they would identify other series.
+// refSpace marks the series references of one local store. The scrape loop caches references beyond
+// the end of island mode, and in the next local store they would identify other series.
+type refSpace storage.SeriesRef
+
+// headRefBits is the number of bits that a reference keeps for the tsdb.DB. The highest bit is set
+// only in the references of appender.RefOf.
+const headRefBits = 40
+
+var openedStores atomic.Uint64
+
+func newRefSpace() refSpace { return refSpace(openedStores.Add(1) << headRefBits) }
+
+// wrap returns the reference to hand out for a reference of the tsdb.DB.
+func (s refSpace) wrap(head storage.SeriesRef) storage.SeriesRef { return storage.SeriesRef(s) | head }
+
+// unwrap is the inverse of wrap. It returns 0 for any other reference.
+func (s refSpace) unwrap(ref storage.SeriesRef) storage.SeriesRef {
+	if head := ref ^ storage.SeriesRef(s); head < 1<<headRefBits {
+		return head
+	}
+	return 0
+}
+
+// scrapeAppender writes a scrape to the local store.
 type scrapeAppender struct {
 	storage.AppenderV2
 	island  *Island
@@ -133,11 +155,16 @@ func (a *scrapeAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 		return 0, err
 	}
 	a.samples++
-	if local := headRef(a.AppenderV2, ls); local != 0 {
-		if _, err := a.AppenderV2.Append(local, ls, st, t, v, h, fh, o); err != nil {
+	local := a.store.refs.unwrap(ref)
+	if local == 0 {
+		local = headRef(a.AppenderV2, ls)
+	}
+	if local != 0 {
+		local, err := a.AppenderV2.Append(local, ls, st, t, v, h, fh, o)
+		if err != nil {
 			return 0, err
 		}
-		return appender.RefOf(ref, ls), nil
+		return a.store.refs.wrap(local), nil
 	}
 	class := largeTargetSeries
 	if appender.IsReportMetric(o.MetricFamilyName) {
@@ -157,6 +184,9 @@ func (a *scrapeAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 	a.island.pendingBytes.Add(seriesBytes(ls))
 	return appender.RefOf(ref, ls), nil
 }
+
+// CommitsLocally tells the scraper that Commit does not wait for the Raft log.
+func (*scrapeAppender) CommitsLocally() {}
 
 func (a *scrapeAppender) Commit() error {
 	if appender.Panicking() {

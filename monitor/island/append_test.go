@@ -5,8 +5,11 @@ package island
 
 import (
 	"context"
+	"errors"
 	"testing"
 
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/kv"
@@ -27,4 +30,30 @@ func TestRulePutFollowsIslandMode(t *testing.T) {
 	put(context.WithValue(t.Context(), storeKey{}, local), "local")
 	require.Equal(t, []string{"replicated"}, kv.RuleAlerts.IDs(log.FSM))
 	require.Equal(t, []string{"local"}, kv.RuleAlerts.IDs(kv.Snapshot(local.values)))
+}
+
+// A cached reference finds its series without a lookup by labels, but only in the store that issued
+// it.
+func TestScrapeReferences(t *testing.T) {
+	scrape := func(i *Island, ref storage.SeriesRef, name string, at int64) storage.SeriesRef {
+		app := i.AppenderV2(t.Context())
+		ref, err := app.Append(ref, labels.FromStrings("__name__", name), 0, at, 1, nil, nil, storage.AOptions{})
+		require.NoError(t, errors.Join(err, app.Commit()))
+		return ref
+	}
+	stored := func(i *Island) map[string][]int64 {
+		q, err := i.store.Load().db.Querier(0, 10)
+		require.NoError(t, err)
+		got, err := selectAll(t, q, 0)
+		require.NoError(t, err)
+		return got
+	}
+	first, second := activeIsland(t, 1<<30), activeIsland(t, 1<<30)
+	ref := scrape(first, scrape(first, 0, "a", 1), "a", 2)
+	require.Equal(t, ref, scrape(first, ref, "labels_are_not_read", 3))
+	require.Equal(t, map[string][]int64{"a": {1, 2, 3}}, stored(first))
+
+	scrape(second, 0, "b", 1)
+	scrape(second, ref, "a", 4)
+	require.Equal(t, map[string][]int64{"a": {4}, "b": {1}}, stored(second))
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"time"
+
+	"github.com/deucaliondb/deucalion/fsm/digest"
 )
 
 const (
@@ -22,9 +24,13 @@ const (
 
 // backfill imports the samples that this node collected during outages and that the cluster lacks,
 // and then deletes the local store. It is idempotent, because it skips existing samples.
-func (i *Island) backfill(ctx context.Context) error {
-	i.backfillMu.Lock()
-	defer i.backfillMu.Unlock()
+func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer) error {
+	select {
+	case i.backfilling <- struct{}{}:
+		defer func() { <-i.backfilling }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(i.ctx, cancel)()
@@ -60,7 +66,7 @@ func (i *Island) backfill(ctx context.Context) error {
 		for from, end := o.From.Add(-outageMargin), o.To.Add(outageMargin); from.Before(end); from = from.Add(backfillBlockDuration) {
 			to := min(from.Add(backfillBlockDuration).UnixMilli(), end.UnixMilli()) - 1
 			block := filepath.Join(dir, strconv.FormatInt(from.UnixMilli(), 10))
-			wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from.UnixMilli(), to)
+			wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from.UnixMilli(), to, pacer)
 			if err != nil {
 				return err
 			}

@@ -7,22 +7,24 @@
 // Without a quorum, nothing can be written to the replicated state. A node in island mode (an
 // "island") scrapes all targets, evaluates all rules and notifies Alertmanagers on its own, like
 // one replica of a Prometheus HA pair. It writes to a local store, and its queries merge that store
-// with the replicated state. Every island does all of the work, because any of them may be the last
-// node left.
+// with the replicated state. Rules need the samples of all targets, so islands cannot share the
+// work. Instead, only one of the nodes that hear each other becomes an island. The others stay idle,
+// so that they can form a quorum even if the island is overloaded (trigger.go).
 //
 // Once there is a leader again, the nodes leave island mode, and the cluster's data has a gap. The
-// leader has each former island backfill the samples that are still missing (recovery.go,
-// backfill.go). If the rest of the cluster kept its quorum while the node was cut off, there is no
+// leader takes over the rule state and resumes the rules, which read the gap from the former island
+// (recovery.go, gap.go). It then has each former island backfill the samples that are still missing
+// (backfill.go). If the rest of the cluster kept its quorum while the node was cut off, there is no
 // gap and the local store is simply deleted. A heartbeat in the replicated state distinguishes the
 // two cases (outages.go).
 package island
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"log/slog"
-	"os"
+	"net/http"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -36,7 +38,6 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
@@ -45,11 +46,7 @@ import (
 const MinAfter = 5 * time.Second
 
 const (
-	checkInterval = 250 * time.Millisecond
-	saveInterval  = time.Second
-	// restartGracePeriod is how long a node that restarts with a local store waits for a quorum
-	// before it returns to island mode.
-	restartGracePeriod = 3 * time.Second
+	saveInterval = time.Second
 	// openRetryDelay is the delay after a failure to open the local store. Opening can be slow, and
 	// the disk may be full.
 	openRetryDelay = 10 * time.Second
@@ -82,15 +79,20 @@ type Island struct {
 	ctx        context.Context // Canceled by Stop.
 	stop       context.CancelFunc
 	tasks      []func(context.Context) // Run during island mode. Constant after Start.
+	// Run while this node leads a cluster that commits. Constant after Start.
+	leaderTasks []func(context.Context)
+	askPeer     func(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 
-	active atomic.Pointer[episode] // Nil unless the node is in island mode.
+	active   atomic.Pointer[episode]  // Nil unless the node is in island mode.
+	progress atomic.Pointer[progress] // Never nil.
+	gap      atomic.Pointer[gap]      // Nil unless this node is the leader and a backfill is pending.
 
 	// The new series of the scrapes in progress.
 	pendingSeries, pendingBytes atomic.Int64
 
 	settled      atomic.Uint64         // The latest term in which recovery was complete.
-	recordMu     sync.Mutex            // Serializes updates of the outage record.
-	backfillMu   sync.Mutex            // Held during a backfill. Acquired before mu.
+	updating     chan struct{}         // Has an element during an update of the outage record.
+	backfilling  chan struct{}         // Has an element during a backfill. Acquired before mu.
 	mu           sync.Mutex            // Serializes changes to active and store.
 	store        atomic.Pointer[store] // Nil if there is no local store.
 	openFailedAt time.Time             // When opening the store last failed. Protected by mu.
@@ -108,14 +110,15 @@ type episode struct {
 func New(o Options) *Island {
 	metrics := promauto.With(o.Registerer)
 	i := &Island{
-		opts: o, logger: o.Logger,
+		opts: o, logger: o.Logger, askPeer: o.Cluster.AskPeer,
+		updating: make(chan struct{}, 1), backfilling: make(chan struct{}, 1),
 		backfilled: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
 			Help: "Total number of samples that this node collected in island mode (without a quorum) and backfilled afterwards.",
 		}),
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_failures_total",
-			Help: "Total number of failures to enter island mode, to persist its state, or to backfill samples afterwards.",
+			Help: "Total number of failures to enter island mode, to persist its state, or to read or backfill its samples afterwards.",
 		}),
 	}
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
@@ -129,7 +132,9 @@ func New(o Options) *Island {
 	})
 	o.FSM.Memory().Track(memory.Series, i.memoryBytes)
 	i.ctx, i.stop = context.WithCancel(context.Background())
+	i.progress.Store(newProgress())
 	o.Cluster.HandlePeers(peerPath, i)
+	o.Cluster.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
 	statusAttribute.Publish(o.Cluster, i.status)
 	return i
 }
@@ -147,56 +152,12 @@ func (i *Island) Start() {
 func (i *Island) Stop() error {
 	i.stop()
 	i.running.Wait()
-	i.backfillMu.Lock()
-	defer i.backfillMu.Unlock()
+	i.backfilling <- struct{}{}
+	defer func() { <-i.backfilling }()
 	if s := i.store.Swap(nil); s != nil {
 		return s.close()
 	}
 	return nil
-}
-
-// watch enters and leaves island mode as the node loses and regains contact with a quorum. It also
-// saves the local rule state periodically.
-func (i *Island) watch() {
-	defer i.leave()
-	contact := time.Now()
-	_, err := os.Stat(i.dir())
-	leftoverStore := err == nil // The node was stopped before it could backfill.
-	if leftoverStore && i.opts.After > restartGracePeriod {
-		contact = contact.Add(restartGracePeriod - i.opts.After)
-	}
-	check, save := tick.Next(checkInterval), time.Tick(saveInterval)
-	for {
-		select {
-		case <-i.ctx.Done():
-			return
-		case <-save:
-			if leftoverStore {
-				i.mu.Lock()
-				leftoverStore = i.ensureStore() != nil
-				i.mu.Unlock()
-			}
-			i.saveRuleState()
-		case <-check:
-			check = tick.Next(checkInterval)
-			if c := i.opts.Cluster.LastLeaderContact(); c.After(contact) {
-				contact = c
-			}
-			noQuorum := i.opts.After > 0 && time.Since(contact) >= i.opts.After && i.isMember()
-			switch wasActive := i.active.Load() != nil; {
-			case noQuorum && !wasActive:
-				i.enter(contact)
-			case !noQuorum && wasActive:
-				i.leave()
-			}
-		}
-	}
-}
-
-// isMember reports whether this node is a working member of a cluster that has been formed.
-func (i *Island) isMember() bool {
-	err := i.opts.Cluster.Ready()
-	return len(i.opts.Cluster.Voters()) > 0 && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed)
 }
 
 // ensureStore opens or creates the local store, unless it is already open. i.mu must be held.
@@ -245,6 +206,7 @@ func (i *Island) enter(since time.Time) {
 	for _, task := range i.tasks {
 		e.running.Go(func() { task(ctx) })
 	}
+	e.running.Go(func() { i.saveRuleState(ctx, e.store) })
 	i.logger.Warn("Quorum lost, entering island mode: this node scrapes, evaluates rules and serves queries on its own",
 		"since", since.UTC())
 	i.opts.Changed(e.notice())
@@ -262,21 +224,24 @@ func (i *Island) leave() {
 	e.cancel()
 	e.running.Wait()
 	if i.ctx.Err() == nil { // Otherwise the node is shutting down.
-		i.logger.Info("Quorum restored, leaving island mode", "since", e.since.UTC())
+		msg := "Quorum restored, leaving island mode"
+		if i.progress.Load().ctx.Err() != nil {
+			msg = "Another node scrapes and alerts, leaving island mode"
+		}
+		i.logger.Info(msg, "since", e.since.UTC())
 	}
 	i.opts.Changed("")
 }
 
-// saveRuleState persists the rule state in the local store.
-func (i *Island) saveRuleState() {
-	s := i.store.Load()
-	if s == nil {
-		return
-	}
-	if err := s.save(); err != nil {
-		i.failures.Inc()
-		if i.logLimiter.Allow("save") {
-			i.logger.Warn("Cannot persist the rule state in island mode, will retry", "err", err)
+// saveRuleState persists the rule state in s periodically, and once more when ctx is done.
+func (i *Island) saveRuleState(ctx context.Context, s *store) {
+	for ctx.Err() == nil {
+		cluster.Sleep(ctx, saveInterval)
+		if err := s.save(); err != nil {
+			i.failures.Inc()
+			if i.logLimiter.Allow("save") {
+				i.logger.Warn("Cannot persist the rule state in island mode, will retry", "err", err)
+			}
 		}
 	}
 }

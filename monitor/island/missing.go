@@ -8,6 +8,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/common/model"
@@ -16,59 +17,94 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
+
+// neighborRange is how far around an outage the replicated samples are read. They show the interval
+// of a series that has few samples in the local store.
+const neighborRange = 15 * time.Minute
 
 // writeMissing writes a block to dir with the samples between mint and maxt that are in the local
 // store but not in state, and reports whether there are any. A sample counts as present if state
 // has a sample of the same series within half a scrape interval, because several islands scrape a
 // target at slightly different times.
-func (s *store) writeMissing(ctx context.Context, state storage.Queryable, dir string, mint, maxt int64) (wrote bool, err error) {
+func (s *store) writeMissing(
+	ctx context.Context, state storage.Queryable, dir string, mint, maxt int64, pacer *digest.Pacer,
+) (wrote bool, err error) {
 	local, err := s.db.Querier(mint, maxt)
 	if err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, local.Close()) }()
-	replicated, err := state.Querier(mint-backfillBlockDuration.Milliseconds(), maxt+backfillBlockDuration.Milliseconds())
+	replicated, err := state.Querier(mint-neighborRange.Milliseconds(), maxt+neighborRange.Milliseconds())
 	if err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, replicated.Close()) }()
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	m, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: ulid.Make(), MinTime: mint, MaxTime: maxt + 1}, func() storage.SeriesSet {
-		existing := replicated.Select(ctx, true, nil, all)
-		return &missingSeriesSet{SeriesSet: local.Select(ctx, true, nil, all), replicated: existing, more: existing.Next()}
+		return &missingSeriesSet{
+			SeriesSet:      local.Select(ctx, true, nil, all),
+			openReplicated: func() storage.SeriesSet { return replicated.Select(ctx, true, nil, all) },
+			step:           func() { _ = pacer.Step(ctx) }, // Write checks ctx itself.
+		}
 	})
 	return m.Stats.NumSamples > 0, err
 }
 
 // missingSeriesSet iterates over the local series and omits the samples that are already
-// replicated. Both sets must be sorted.
+// replicated. Both sets must be sorted. It reads the replicated set only as far as samples are
+// requested, so a pass over the labels costs nothing there.
 type missingSeriesSet struct {
 	storage.SeriesSet
-	replicated storage.SeriesSet
-	more       bool // Whether replicated has a current series.
+	openReplicated func() storage.SeriesSet
+	step           func() // Called for each series of either set.
+
+	replicated storage.SeriesSet // Nil until it is needed.
+	more       bool              // Whether replicated has a current series.
 }
 
 func (s *missingSeriesSet) Next() bool {
-	if !s.SeriesSet.Next() {
-		return false
-	}
-	for s.more && labels.Compare(s.replicated.At().Labels(), s.SeriesSet.At().Labels()) < 0 {
-		s.more = s.replicated.Next()
-	}
-	return true
+	s.step()
+	return s.SeriesSet.Next()
 }
 
+// At returns a series whose samples must be read before those of later series.
 func (s *missingSeriesSet) At() storage.Series {
 	local := s.SeriesSet.At()
-	if s.more && labels.Equal(s.replicated.At().Labels(), local.Labels()) {
-		return missingSeries{local, s.replicated.At()}
-	}
-	return local
+	return &storage.SeriesEntry{Lset: local.Labels(), SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
+		if replicated := s.find(local.Labels()); replicated != nil {
+			return missingSeries{local, replicated}.Iterator(nil)
+		}
+		return local.Iterator(nil)
+	}}
 }
 
-func (s *missingSeriesSet) Err() error { return errors.Join(s.SeriesSet.Err(), s.replicated.Err()) }
+// find advances the replicated set to the series ls. It returns nil if there is none.
+func (s *missingSeriesSet) find(ls labels.Labels) storage.Series {
+	if s.replicated == nil {
+		s.replicated = s.openReplicated()
+		s.more = s.replicated.Next()
+	}
+	for ; s.more; s.more = s.replicated.Next() {
+		series := s.replicated.At()
+		if order := labels.Compare(series.Labels(), ls); order == 0 {
+			return series
+		} else if order > 0 {
+			break
+		}
+		s.step()
+	}
+	return nil
+}
+
+func (s *missingSeriesSet) Err() error {
+	if s.replicated == nil {
+		return s.SeriesSet.Err()
+	}
+	return errors.Join(s.SeriesSet.Err(), s.replicated.Err())
+}
 
 // missingSeries is a local series without the samples that are close to a replicated sample.
 type missingSeries struct {
@@ -79,7 +115,7 @@ type missingSeries struct {
 func (l missingSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
 	return &missingIterator{
 		Iterator: l.Series.Iterator(nil), replicated: l.replicated.Iterator(nil), tolerance: l.interval() / 2,
-		before: math.MinInt64 / 2, after: math.MinInt64 / 2,
+		neighbor: math.MinInt64,
 	}
 }
 
@@ -116,27 +152,29 @@ type missingIterator struct {
 	chunkenc.Iterator
 	replicated chunkenc.Iterator
 	tolerance  int64
-	// Replicated timestamps around the current sample. after is MaxInt64 if none follows.
-	before, after int64
+	// The first replicated timestamp that is at most tolerance before the current sample, or MaxInt64.
+	neighbor int64
 }
 
-func (l *missingIterator) Next() chunkenc.ValueType {
-	for {
-		v := l.Iterator.Next()
-		if v == chunkenc.ValNone {
-			return v
-		}
+func (l *missingIterator) Next() chunkenc.ValueType { return l.skipPresent(l.Iterator.Next()) }
+
+func (l *missingIterator) Seek(t int64) chunkenc.ValueType { return l.skipPresent(l.Iterator.Seek(t)) }
+
+// skipPresent advances from the current sample, which has type v, to the first missing one.
+func (l *missingIterator) skipPresent(v chunkenc.ValueType) chunkenc.ValueType {
+	for ; v != chunkenc.ValNone; v = l.Iterator.Next() {
 		t := l.AtT()
-		for l.after < t {
-			l.before, l.after = l.after, math.MaxInt64
-			if l.replicated.Next() != chunkenc.ValNone {
-				l.after = l.replicated.AtT()
+		if from := t - l.tolerance; l.neighbor < from {
+			l.neighbor = math.MaxInt64
+			if l.replicated.Seek(from) != chunkenc.ValNone {
+				l.neighbor = l.replicated.AtT()
 			}
 		}
-		if t-l.before > l.tolerance && l.after-t > l.tolerance {
-			return v
+		if l.neighbor > t+l.tolerance {
+			break
 		}
 	}
+	return v
 }
 
 func (l *missingIterator) Err() error { return errors.Join(l.Iterator.Err(), l.replicated.Err()) }

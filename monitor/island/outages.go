@@ -4,23 +4,32 @@
 package island
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-// maxOutages is the number of outages that the record keeps.
-const maxOutages = 100
+const (
+	// maxOutages is the number of outages that the record keeps.
+	maxOutages = 100
+	// recoveryTimeout is how long after an outage the leader waits for a former island that does not
+	// respond.
+	recoveryTimeout = 20 * time.Second
+)
 
 // recordKey holds the outage record in the replicated key-value store.
 var recordKey = kv.BindJSON[outageRecord](kv.IslandRecord)
 
 // heartbeatTiming returns the interval between the leader's heartbeats, and the shortest gap
 // between heartbeats that counts as an outage. That gap must not exceed Options.After, or samples
-// collected in island mode would be discarded. It must be longer than a leader failover.
+// collected in island mode would be discarded. A slow failover may count as an outage, which is
+// harmless.
 func (o *Options) heartbeatTiming() (every, outage time.Duration) {
 	every, outage = 5*time.Second, 10*time.Second
 	if o.After > 0 {
@@ -36,6 +45,8 @@ type outageRecord struct {
 	Outages []outage  `json:"outages,omitempty"` // Oldest first.
 	// RulesDue is set until the rule state has been restored from the islands of the latest outage.
 	RulesDue bool `json:"rules_due,omitempty"`
+	// FirstDue is the outage that set RulesDue. Older versions do not record it.
+	FirstDue outage `json:"first_due,omitzero"`
 }
 
 // outage is a period without a quorum, accurate to one heartbeat interval.
@@ -44,20 +55,57 @@ type outage struct {
 	To   time.Time `json:"to"`
 }
 
+// recent reports whether the outage ended less than recoveryTimeout ago.
+func (o outage) recent() bool {
+	return time.Since(o.To).Abs() < recoveryTimeout // The end is in the future if the clock was ahead.
+}
+
+// latest returns the latest outage, or the zero value if there is none.
+func (r outageRecord) latest() outage {
+	if len(r.Outages) == 0 {
+		return outage{}
+	}
+	return r.Outages[len(r.Outages)-1]
+}
+
+// latestOutages returns the latest outage, extended by those that preceded it so closely that their
+// backfill may not have completed.
+func (r outageRecord) latestOutages() outage {
+	all := r.latest()
+	for _, o := range slices.Backward(r.Outages) {
+		if all.From.Sub(o.To) < maxStateAge {
+			all.From = o.From
+		}
+	}
+	return all
+}
+
+// due returns the first outage after which the rule state has not been restored. RulesDue must be
+// set.
+func (r outageRecord) due() outage { return cmp.Or(r.FirstDue, r.latest()) }
+
 // olderThan reports whether the replicated rule state is older than that of an island whose newest
 // sample has the given time.
 func (r outageRecord) olderThan(newest time.Time) bool {
 	if r.RulesDue {
-		return newest.After(r.Outages[len(r.Outages)-1].From)
+		return newest.After(r.due().From)
 	}
 	return newest.After(r.Alive)
 }
 
-// recentOutage reports whether the latest outage ended so recently that rule evaluation is still
-// waiting for the recovery.
-func (r outageRecord) recentOutage() bool {
-	// The end is in the future if the clock was ahead.
-	return len(r.Outages) > 0 && time.Since(r.Outages[len(r.Outages)-1].To).Abs() < recoveryTimeout
+// beat updates Alive, and adds an outage if the previous heartbeat is at least minOutage old.
+func (r *outageRecord) beat(now time.Time, minOutage time.Duration) {
+	if !r.Alive.IsZero() && now.Sub(r.Alive) >= minOutage {
+		o := outage{r.Alive, now}
+		if r.RulesDue {
+			r.FirstDue = r.due()
+		} else {
+			r.RulesDue, r.FirstDue = true, o
+		}
+		r.Outages = append(r.Outages, o)
+		r.Outages = r.Outages[max(0, len(r.Outages)-maxOutages):]
+	}
+	r.Alive = now
 }
 
 // readRecord returns the outage record, which is empty before the first heartbeat.
@@ -66,26 +114,30 @@ func (i *Island) readRecord() (outageRecord, error) {
 	return r, err
 }
 
-// heartbeat updates the time in the record, and adds an outage if the previous heartbeat is too
-// old.
+// heartbeat records that the cluster commits.
 func (i *Island) heartbeat(term context.Context) (outageRecord, error) {
 	_, minOutage := i.opts.heartbeatTiming()
-	return i.updateRecord(term, kv.Changes{}, func(r *outageRecord) {
-		now := time.Now()
-		if !r.Alive.IsZero() && now.Sub(r.Alive) >= minOutage {
-			r.Outages = append(r.Outages, outage{r.Alive, now})
-			r.Outages = r.Outages[max(0, len(r.Outages)-maxOutages):]
-			r.RulesDue = true
-		}
-		r.Alive = now
-	})
+	return i.updateRecord(term, kv.Changes{}, func(r *outageRecord) { r.beat(time.Now(), minOutage) })
+}
+
+// runHeartbeats writes heartbeats until the term is over.
+func (i *Island) runHeartbeats(term context.Context) {
+	every, _ := i.opts.heartbeatTiming()
+	for cluster.Sleep(term, tick.Until(every)); term.Err() == nil; cluster.Sleep(term, tick.Until(every)) {
+		_, err := i.heartbeat(term)
+		i.reportFailure(term, "Cannot commit a heartbeat to the outage record, will retry", err)
+	}
 }
 
 // updateRecord applies update to the record, and commits the result together with changes. It fails
 // if the term is over.
 func (i *Island) updateRecord(term context.Context, changes kv.Changes, update func(*outageRecord)) (outageRecord, error) {
-	i.recordMu.Lock()
-	defer i.recordMu.Unlock()
+	select {
+	case i.updating <- struct{}{}:
+		defer func() { <-i.updating }()
+	case <-term.Done():
+		return outageRecord{}, term.Err()
+	}
 	r, err := i.readRecord()
 	if err != nil {
 		return r, fmt.Errorf("read outage record: %w", err)

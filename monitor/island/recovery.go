@@ -10,51 +10,92 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
 	// peerPath is the peer endpoint from which the leader fetches a node's rule state (GET) and at
 	// which it starts the node's backfill (POST).
 	peerPath = "/island"
-	// maxResponseBytes limits the size of the rule state that the leader reads from a node.
+	// maxResponseBytes limits the size of the rule state and of the samples that the leader reads
+	// from a node.
 	maxResponseBytes = 64 << 20
-	// ruleStateTimeout is how long a new leader waits for nodes that may have newer rule state.
-	ruleStateTimeout = 20 * time.Second
+	// maxStateAge is how old the rule state may be at the end of an outage, for the leader to use it
+	// without waiting for unreachable nodes. The ruler treats such a pause as a failover.
+	maxStateAge = time.Minute
 )
 
 // errNotYet means that an operation should be retried, because a node is still in island mode, a
 // node has not reported yet, or a retry delay has not passed.
 var errNotYet = errors.New("not yet")
 
-// lead runs while this node is the leader. It writes heartbeats to the outage record. After an
-// outage, it restores the rule state from the islands and has them backfill their samples.
+// lead runs while this node is the leader. A leader may stay in office although nothing commits. It
+// then leaves the rules to an island, and recovers afterwards like a new leader.
 func (i *Island) lead(term context.Context) {
-	for start := time.Now(); term.Err() == nil; {
-		r, err := i.heartbeat(term)
-		if err == nil && r.RulesDue { // The latest rule state is in a node's local store.
-			err = i.restoreRuleState(term, r, start)
+	var heartbeats sync.WaitGroup
+	defer heartbeats.Wait()
+	heartbeats.Go(func() { i.runHeartbeats(term) })
+	for ; term.Err() == nil; cluster.Sleep(term, checkInterval) {
+		if p := i.progress.Load(); p.ctx.Err() == nil {
+			ctx, cancel := context.WithCancel(term)
+			stop := context.AfterFunc(p.ctx, cancel)
+			i.leadCommitting(ctx)
+			stop()
+			cancel()
 		}
-		if err == nil {
-			if err = i.requestBackfills(term, r); err == nil || !r.recentOutage() {
-				i.settled.Store(cluster.TermOf(term))
+	}
+}
+
+// leadCommitting restores the rule state, and then runs the leader's tasks and the backfills until
+// ctx is done.
+func (i *Island) leadCommitting(ctx context.Context) {
+	var tasks sync.WaitGroup
+	defer i.settled.Store(0)
+	defer i.gap.Store(nil)
+	defer tasks.Wait()
+	i.awaitRuleState(ctx)
+	every, _ := i.opts.heartbeatTiming()
+	for started := false; ctx.Err() == nil; started = true {
+		r, err := i.readRecord()
+		i.gap.Store(i.findGap(r))
+		if !started {
+			for _, task := range i.leaderTasks {
+				tasks.Go(func() { task(ctx) })
 			}
 		}
-		wait, _ := i.opts.heartbeatTiming()
-		switch {
-		case err == nil:
-		case errors.Is(err, errNotYet):
-			wait = checkInterval
-		case term.Err() == nil:
-			i.failures.Inc()
-			i.logger.Warn("Recovery from quorum loss is incomplete: cannot restore rule state or backfill samples, will retry",
-				"err", err)
+		if err == nil && r.RulesDue { // The rules are running, so their state is the latest.
+			err = i.replaceRuleState(ctx, kv.Changes{})
 		}
-		cluster.Sleep(term, wait)
+		if err == nil {
+			if err = i.requestBackfills(ctx, r); err == nil || !r.latest().recent() {
+				i.settled.Store(cluster.TermOf(ctx))
+			}
+		}
+		i.reportFailure(ctx, "Recovery from quorum loss is incomplete: cannot backfill samples, will retry", err)
+		if errors.Is(err, errNotYet) {
+			cluster.Sleep(ctx, checkInterval)
+		} else {
+			cluster.Sleep(ctx, tick.Until(every))
+		}
+	}
+}
+
+// reportFailure counts and logs an error of the leader's work, unless it is expected.
+func (i *Island) reportFailure(ctx context.Context, msg string, err error) {
+	if err == nil || errors.Is(err, errNotYet) || ctx.Err() != nil {
+		return
+	}
+	i.failures.Inc()
+	if i.logLimiter.Allow(msg) {
+		i.logger.Warn(msg, "err", err)
 	}
 }
 
@@ -64,35 +105,58 @@ func (i *Island) Recovered(term context.Context) bool {
 	return i.settled.Load() == cluster.TermOf(term)
 }
 
-// lastIsland returns the node that stayed in island mode the longest during the latest outage, or
-// "" if there is none. sure reports whether no other node can have newer state, either because this
-// one was an island until the end of the outage or because all nodes have reported.
-func (i *Island) lastIsland(r outageRecord) (id string, sure bool) {
-	newest, reported := time.Time{}, 0
-	for _, m := range i.opts.Cluster.Members() {
-		status, ok := statusAttribute.Get(m).LastKnown() // A stale report counts too.
-		if !ok || !status.Since.IsZero() {
-			continue
-		}
-		reported++
-		if status.Store && r.olderThan(status.Newest) && status.Newest.After(newest) {
-			id, newest = m.ID, status.Newest
+// awaitRuleState returns when the replicated rule state is the latest one, or when it is no longer
+// worth waiting for. The wait counts from the end of the outage, so an election does not restart it.
+func (i *Island) awaitRuleState(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout+readTimeout) // In case nothing commits.
+	defer cancel()
+	r, err := i.heartbeat(ctx)
+	for ; err != nil && ctx.Err() == nil; r, err = i.heartbeat(ctx) {
+		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
+		cluster.Sleep(ctx, checkInterval)
+	}
+	for ; r.RulesDue && ctx.Err() == nil; cluster.Sleep(ctx, checkInterval) {
+		err := i.restoreRuleState(ctx, r)
+		i.reportFailure(ctx, "Cannot restore the rule state from island mode; pending alerts may start over", err)
+		if err == nil || !errors.Is(err, errNotYet) && !r.due().recent() {
+			return
 		}
 	}
-	return id, reported == len(i.opts.Cluster.Servers()) || newest.After(r.Outages[len(r.Outages)-1].To.Add(-time.Minute))
 }
 
-// restoreRuleState replaces the replicated rule state with that of the last island. It waits for
-// nodes that have not reported until ruleStateTimeout after start, the beginning of the term.
-func (i *Island) restoreRuleState(term context.Context, r outageRecord, start time.Time) error {
-	from, sure := i.lastIsland(r)
-	if !sure && time.Since(start) < ruleStateTimeout {
+// lastIsland returns the node that stayed in island mode the longest during the latest outage, or
+// "" if there is none. sure reports whether no other node can have much newer state: no member is
+// still an island, and either the state is recent or all of the given number of nodes have reported.
+func lastIsland(r outageRecord, members []cluster.Member, nodes int) (id string, sure bool) {
+	newest, reported, leaving := r.due().From, 0, false
+	for _, m := range members {
+		switch status, ok := statusAttribute.Get(m).LastKnown(); { // A stale report counts too.
+		case !ok:
+		case status.isIsland():
+			leaving = leaving || !m.Stale
+		default:
+			reported++
+			if status.Store && status.Newest.After(newest) {
+				id, newest = m.ID, status.Newest
+			}
+		}
+	}
+	return id, !leaving && (reported == nodes || r.latest().To.Sub(newest) < maxStateAge)
+}
+
+// restoreRuleState replaces the replicated rule state with that of the last island. Shortly after
+// the outage, it returns errNotYet if a node that may have newer state has not reported.
+func (i *Island) restoreRuleState(term context.Context, r outageRecord) error {
+	from, sure := lastIsland(r, i.opts.Cluster.Members(), len(i.opts.Cluster.Servers()))
+	if !sure && r.due().recent() {
 		return errNotYet
 	}
 	var changes kv.Changes
 	if from != "" {
+		ctx, cancel := context.WithTimeout(term, readTimeout)
+		defer cancel()
 		var values map[string][]byte
-		b, err := i.request(term, from, http.MethodGet)
+		b, err := i.request(ctx, from, http.MethodGet)
 		if err == nil {
 			err = json.Unmarshal(b, &values)
 		}
@@ -106,7 +170,12 @@ func (i *Island) restoreRuleState(term context.Context, r outageRecord, start ti
 		}
 		kv.Rules.SetEncoded(&changes, values)
 	}
-	_, err := i.updateRecord(term, changes, func(r *outageRecord) { r.RulesDue = false })
+	return i.replaceRuleState(term, changes)
+}
+
+// replaceRuleState commits changes to the rule state, and records that it is the latest one.
+func (i *Island) replaceRuleState(term context.Context, changes kv.Changes) error {
+	_, err := i.updateRecord(term, changes, func(r *outageRecord) { r.RulesDue, r.FirstDue = false, outage{} })
 	return err
 }
 
@@ -114,14 +183,19 @@ func (i *Island) restoreRuleState(term context.Context, r outageRecord, start ti
 // can skip the samples that the previous ones imported. Shortly after an outage, it returns
 // errNotYet if a node is still in island mode.
 func (i *Island) requestBackfills(term context.Context, r outageRecord) error {
+	members, g := i.opts.Cluster.Members(), i.gap.Load()
+	// The node that the rules read from goes first, so that they stop depending on it.
+	if at := slices.IndexFunc(members, func(m cluster.Member) bool { return g != nil && m.ID == g.node }); at > 0 {
+		members = slices.Concat(members[at:], members[:at])
+	}
 	var errs []error
-	for _, m := range i.opts.Cluster.Members() {
+	for _, m := range members {
 		status, ok := statusAttribute.Get(m).LastKnown() // A stale report counts too.
 		if !ok || !status.Store {
 			continue
 		}
-		if !status.Since.IsZero() {
-			if r.recentOutage() {
+		if status.isIsland() {
+			if r.latest().recent() {
 				errs = append(errs, errNotYet)
 			}
 			continue
@@ -135,7 +209,7 @@ func (i *Island) requestBackfills(term context.Context, r outageRecord) error {
 
 // request sends a request to the Island of node id and returns the response body.
 func (i *Island) request(term context.Context, id, method string) ([]byte, error) {
-	resp, err := i.opts.Cluster.AskPeer(term, id, method, peerPath+"?term="+strconv.FormatUint(cluster.TermOf(term), 10), nil, nil)
+	resp, err := i.askPeer(term, id, method, peerPath+"?paced=1&term="+strconv.FormatUint(cluster.TermOf(term), 10), nil, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +234,9 @@ func (i *Island) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	term, err := strconv.ParseUint(r.FormValue("term"), 10, 64)
 	if err == nil {
-		err = i.backfill(cluster.WithTerm(r.Context(), term))
+		// A leader of an older version delays its rules and its heartbeats until the backfill is done.
+		hurry := r.FormValue("paced") == ""
+		err = i.backfill(cluster.WithTerm(r.Context(), term), digest.NewPacer(hurry))
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)

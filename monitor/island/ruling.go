@@ -5,15 +5,9 @@ package island
 
 import (
 	"context"
-	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-
-	"github.com/deucaliondb/deucalion/cluster"
 )
-
-// recoveryTimeout limits how long a new leader delays rule evaluation to wait for the recovery.
-const recoveryTimeout = 30 * time.Second
 
 // RulerView is the ruler's view of the cluster and of the replicated state. In island mode, the
 // node appears to be the leader, and its changes to the state stay local.
@@ -26,21 +20,16 @@ type RulerView struct {
 // evaluate rules until await has returned.
 func (i *Island) RulerView(await func(term context.Context)) RulerView { return RulerView{i, await} }
 
-// WhileLeading runs fn while this node is the leader or in island mode. After an outage, the leader
-// first waits for the recovery. Otherwise the islands' alerts would start over, and rules would see
-// a gap in the data.
+// WhileLeading runs fn while this node is in island mode, or leads a cluster that commits. After an
+// outage, the leader first restores the rule state. Otherwise the island's alerts would start over.
 func (r RulerView) WhileLeading(fn func(context.Context)) {
 	i := r.island
-	i.opts.Cluster.WhileLeading(func(term context.Context) {
-		for start := time.Now(); !i.Recovered(term) && time.Since(start) < recoveryTimeout && term.Err() == nil; {
-			cluster.Sleep(term, 20*time.Millisecond)
-		}
-		r.await(term)
-		if term.Err() == nil {
+	i.leaderTasks = append(i.leaderTasks, func(term context.Context) {
+		if r.await(term); term.Err() == nil {
 			fn(term)
 		}
 	})
-	r.island.tasks = append(r.island.tasks, fn)
+	i.tasks = append(i.tasks, fn)
 }
 
 // ConfirmLeader returns nil if this node is in island mode, or if a quorum confirms after the start

@@ -32,6 +32,7 @@ type store struct {
 	dir   string
 	db    *tsdb.DB
 	meter headMeter
+	refs  refSpace
 	users sync.WaitGroup // Tracks open appenders and queriers.
 
 	mu         sync.Mutex // Protects the fields below.
@@ -42,7 +43,7 @@ type store struct {
 }
 
 func openStore(dir string, startTimestamps bool, logger *slog.Logger) (*store, error) {
-	s := &store{dir: dir, values: map[string][]byte{}, seenOwners: map[string]bool{}}
+	s := &store{dir: dir, refs: newRefSpace(), values: map[string][]byte{}, seenOwners: map[string]bool{}}
 	b, err := os.ReadFile(s.valuesFile())
 	if err == nil {
 		err = json.Unmarshal(b, &s.values)
@@ -136,18 +137,25 @@ func (s *store) overlay(replicated map[string][]byte, prefix string) {
 }
 
 // save writes the values to disk if they have changed. A crash loses up to saveInterval of changes,
-// which only causes rules to be evaluated again for the same timestamps.
+// which only causes rules to be evaluated again for the same timestamps. It does not hold s.mu while
+// it writes, because a hung disk must not block scrapes and rules. Calls must not overlap.
 func (s *store) save() error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.dirty {
+	dirty, values := s.dirty, maps.Clone(s.values)
+	s.dirty = false
+	s.mu.Unlock()
+	if !dirty {
 		return nil
 	}
-	b, err := json.Marshal(s.values)
+	b, err := json.Marshal(values)
 	if err == nil {
 		err = durable.ReplaceFile(s.valuesFile(), b)
 	}
-	s.dirty = err != nil
+	if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.dirty = true
+	}
 	return err
 }
 

@@ -1,0 +1,150 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/annotations"
+)
+
+// gap is an outage whose samples are still in the local store of a former island. Rules resume
+// before the backfill, so they read the samples from there. Otherwise alerts would fire or resolve
+// for lack of data.
+type gap struct {
+	outage
+	node string
+}
+
+// findGap returns the gap of the latest outage, or nil if no reachable node has its samples.
+func (i *Island) findGap(r outageRecord) *gap {
+	if len(r.Outages) == 0 {
+		return nil
+	}
+	g := &gap{outage: r.latestOutages()}
+	newest := g.From
+	for _, m := range i.opts.Cluster.Members() {
+		if status, _ := statusAttribute.Get(m).LastKnown(); status.Store && status.Newest.After(newest) {
+			g.node, newest = m.ID, status.Newest
+		}
+	}
+	if g.node == "" {
+		return nil
+	}
+	return g
+}
+
+// RuleSource returns the storage for the ruler. It adds to source the samples of the latest outage
+// that have not been backfilled yet.
+func (i *Island) RuleSource(source storage.Queryable) storage.Queryable {
+	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
+		g := i.gap.Load() // First, because the gap is cleared only after its samples have been imported.
+		q, err := source.Querier(mint, maxt)
+		if err != nil || g == nil {
+			return q, err
+		}
+		return &gapQuerier{Querier: q, source: source, island: i, gap: g, mint: mint, maxt: maxt}, nil
+	})
+}
+
+// gapQuerier fills a gap in the results of Select. Not safe for concurrent use.
+type gapQuerier struct {
+	storage.Querier
+	source     storage.Queryable
+	island     *Island
+	gap        *gap // Nil once the querier has stopped reading from the gap's node.
+	mint, maxt int64
+	replaced   storage.Querier // The first value of Querier, if that has been reopened.
+}
+
+func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
+	series, err := q.readGap(ctx, hints, matchers)
+	if err != nil {
+		return storage.ErrSeriesSet(err)
+	}
+	if len(series) == 0 {
+		return q.Querier.Select(ctx, sorted, hints, matchers...)
+	}
+	sets := []storage.SeriesSet{q.Querier.Select(ctx, true, hints, matchers...), &seriesList{rest: series}}
+	return storage.NewMergeSeriesSet(sets, 0, fillGap)
+}
+
+// readGap returns the matching series of the former island. Shortly after the outage, a failure
+// fails the rule, which leaves its alerts as they are. Later the rules continue with the gap,
+// because alerting must not depend on one node.
+func (q *gapQuerier) readGap(ctx context.Context, hints *storage.SelectHints, matchers []*labels.Matcher) ([]islandSeries, error) {
+	i, g := q.island, q.gap
+	if g == nil {
+		return nil, nil
+	}
+	mint, maxt := q.mint, q.maxt
+	if hints != nil {
+		mint, maxt = hints.Start, hints.End
+	}
+	mint, maxt = max(mint, g.From.Add(-outageMargin).UnixMilli()), min(maxt, g.To.Add(outageMargin).UnixMilli())
+	if mint > maxt {
+		return nil, nil
+	}
+	series, err := i.read(ctx, g.node, mint, maxt, matchers)
+	if err == nil || ctx.Err() != nil {
+		return series, err
+	}
+	if !errors.Is(err, errNoStore) {
+		i.failures.Inc()
+		if i.logLimiter.Allow("read") {
+			i.logger.Warn("Cannot read the samples of the quorum loss from a former island; rules may lack them until the backfill",
+				"node", g.node, "err", err)
+		}
+		if g.recent() {
+			return nil, fmt.Errorf("read the samples of the quorum loss from node %s: %w", g.node, err)
+		}
+	}
+	i.gap.CompareAndSwap(g, nil)
+	// The samples may have been imported since the querier was opened.
+	reopened, err := q.source.Querier(q.mint, q.maxt)
+	if err == nil {
+		q.gap, q.replaced, q.Querier = nil, q.Querier, reopened
+	}
+	return nil, err
+}
+
+func (q *gapQuerier) Close() error {
+	err := q.Querier.Close()
+	if q.replaced != nil {
+		err = errors.Join(err, q.replaced.Close())
+	}
+	return err
+}
+
+// fillGap merges a replicated series with an islandSeries. Like the backfill, it takes only the
+// samples that the replicated series lacks.
+func fillGap(both ...storage.Series) storage.Series {
+	replicated, local := both[0], both[1]
+	if _, swapped := replicated.(islandSeries); swapped {
+		replicated, local = local, replicated
+	}
+	return storage.ChainedSeriesMerge(replicated, missingSeries{local, replicated})
+}
+
+// seriesList implements storage.SeriesSet.
+type seriesList struct {
+	at   storage.Series
+	rest []islandSeries
+}
+
+func (l *seriesList) Next() bool {
+	if len(l.rest) == 0 {
+		return false
+	}
+	l.at, l.rest = l.rest[0], l.rest[1:]
+	return true
+}
+
+func (l *seriesList) At() storage.Series              { return l.at }
+func (*seriesList) Err() error                        { return nil }
+func (*seriesList) Warnings() annotations.Annotations { return nil }

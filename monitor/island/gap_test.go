@@ -1,0 +1,106 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/stretchr/testify/require"
+)
+
+// leaderWithGap returns a leader whose rules read an outage from former.
+func leaderWithGap(former *Island, o outage) *Island {
+	i := &Island{logger: slog.New(slog.DiscardHandler), failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "failures"})}
+	i.askPeer = func(ctx context.Context, _, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
+		if former == nil {
+			return nil, context.DeadlineExceeded
+		}
+		w := httptest.NewRecorder()
+		former.serveRead(w, httptest.NewRequestWithContext(ctx, method, uri, body))
+		return w.Result(), nil
+	}
+	i.gap.Store(&gap{o, "former"})
+	return i
+}
+
+// selectAll returns the timestamps from the given time on, by metric.
+func selectAll(t *testing.T, q storage.Querier, from int64) (map[string][]int64, error) {
+	defer func() { require.NoError(t, q.Close()) }()
+	out := map[string][]int64{}
+	set := q.Select(t.Context(), false, nil, labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+"))
+	for set.Next() {
+		name, it := set.At().Labels().Get("__name__"), set.At().Iterator(nil)
+		for v := it.Seek(from); v != chunkenc.ValNone; v = it.Next() {
+			out[name] = append(out[name], it.AtT())
+		}
+	}
+	return out, set.Err()
+}
+
+func ruleQuerier(t *testing.T, i *Island, source storage.Queryable) storage.Querier {
+	q, err := i.RuleSource(source).Querier(0, 1<<50)
+	require.NoError(t, err)
+	return q
+}
+
+// Before the backfill, rules see each scrape of the outage once, and no other samples of the island.
+func TestRulesSeeTheOutage(t *testing.T) {
+	const begin = int64(1_700_000_000_000)
+	former, local, state := &Island{}, openTestStore(t), openTestStore(t)
+	former.store.Store(local)
+	write(t, local, "isolated", begin-60_000)
+	write(t, local, "both", begin+3, begin+15_000, begin+30_000, begin+45_004)
+	write(t, state, "both", begin, begin+45_000, begin+60_000)
+	write(t, local, "new", begin+30_000)
+	write(t, state, "old", begin)
+	leader := leaderWithGap(former, outage{time.UnixMilli(begin), time.UnixMilli(begin + 45_000)})
+	got, err := selectAll(t, ruleQuerier(t, leader, state.db), begin-60_000)
+	require.NoError(t, err)
+	both := []int64{begin, begin + 15_000, begin + 30_000, begin + 45_000, begin + 60_000}
+	require.Equal(t, map[string][]int64{"both": both, "new": {begin + 30_000}, "old": {begin}}, got)
+	got, err = selectAll(t, ruleQuerier(t, leader, state.db), begin+1)
+	require.NoError(t, err)
+	require.Equal(t, both[1:], got["both"], "Seek must skip a duplicate too")
+}
+
+// The backfill completes between the opening of a querier and its Select.
+func TestRulesSeeTheBackfill(t *testing.T) {
+	now := time.Now()
+	current, backfilled := openTestStore(t), openTestStore(t)
+	write(t, backfilled, "x", now.UnixMilli())
+	leader := leaderWithGap(&Island{}, outage{now, now})
+	q := ruleQuerier(t, leader, storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return current.db.Querier(mint, maxt) }))
+	current = backfilled
+	got, err := selectAll(t, q, 0)
+	require.NoError(t, err)
+	require.Equal(t, map[string][]int64{"x": {now.UnixMilli()}}, got)
+	require.Zero(t, testutil.ToFloat64(leader.failures))
+}
+
+// A former island that does not respond fails rules only shortly after the outage.
+func TestUnreadableGap(t *testing.T) {
+	now, state := time.Now(), openTestStore(t)
+	write(t, state, "x", now.UnixMilli())
+	_, err := selectAll(t, ruleQuerier(t, leaderWithGap(nil, outage{now, now}), state.db), 0)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+
+	leader := leaderWithGap(nil, outage{now.Add(-time.Hour), now.Add(-recoveryTimeout)})
+	for range 2 {
+		got, err := selectAll(t, ruleQuerier(t, leader, state.db), 0)
+		require.NoError(t, err)
+		require.Len(t, got, 1)
+	}
+	require.EqualValues(t, 1, testutil.ToFloat64(leader.failures), "later rules must not wait for the node again")
+}

@@ -1,0 +1,106 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/storage/remote"
+)
+
+const (
+	// readPath is the peer endpoint that serves a prompb.Query from the local store, as a streamed
+	// remote read response.
+	readPath = "/island/read"
+	// readTimeout limits one request to readPath.
+	readTimeout = 10 * time.Second
+)
+
+// errNoStore means that a node has completed its backfill and deleted its local store.
+var errNoStore = errors.New("the node has no local store")
+
+// serveRead serves readPath.
+func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
+	var query prompb.Query
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxResponseBytes))
+	err = errors.Join(err, query.Unmarshal(body))
+	matchers, matcherErr := remote.FromLabelMatchers(query.Matchers)
+	if err = errors.Join(err, matcherErr); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	s := i.store.Load()
+	if s == nil || !s.acquire() {
+		w.WriteHeader(http.StatusGone)
+		return
+	}
+	defer s.release()
+	q, err := s.db.ChunkQuerier(query.StartTimestampMs, query.EndTimestampMs)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	defer q.Close()
+	series := q.Select(r.Context(), true, nil, matchers...)
+	frames := remote.NewChunkedWriter(w, noFlush{})
+	if _, err := remote.StreamChunkedReadResponses(frames, 0, series, nil, maxResponseBytes, &sync.Pool{}); err != nil {
+		panic(http.ErrAbortHandler) // A response that just ended would look complete.
+	}
+}
+
+// noFlush keeps a remote.ChunkedWriter from sending each series in a packet of its own.
+type noFlush struct{}
+
+func (noFlush) Flush() {}
+
+// read returns the matching series in the local store of a node, sorted by labels.
+func (i *Island) read(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) ([]islandSeries, error) {
+	query, err := remote.ToQuery(mint, maxt, matchers, nil)
+	if err != nil {
+		return nil, err
+	}
+	body, err := query.Marshal()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	resp, err := i.askPeer(ctx, node, http.MethodPost, readPath, nil, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	switch resp.StatusCode {
+	case http.StatusOK:
+	case http.StatusGone:
+		return nil, errNoStore
+	default:
+		return nil, fmt.Errorf("status %s", resp.Status)
+	}
+	limited := http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
+	set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(limited, maxResponseBytes, nil), limited, mint, maxt, func(error) {})
+	var series []islandSeries
+	for set.Next() {
+		series = append(series, islandSeries{set.At(), set.At().Labels()})
+	}
+	return series, set.Err()
+}
+
+// islandSeries is a series from the local store of a former island.
+type islandSeries struct {
+	storage.Series
+	labels labels.Labels // The embedded series would decode them on every call.
+}
+
+func (s islandSeries) Labels() labels.Labels { return s.labels }

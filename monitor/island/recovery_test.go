@@ -1,0 +1,53 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+func TestLastIsland(t *testing.T) {
+	end := time.Unix(1e9, 0)
+	idle, former := member("n1", nodeStatus{}), member("n2", nodeStatus{Store: true, Newest: end})
+	early := member("n3", nodeStatus{Store: true, Newest: end.Add(-5 * time.Minute)})
+	active := member("n3", nodeStatus{Store: true, Newest: end, Since: end.Add(-time.Hour)})
+	for name, tc := range map[string]struct {
+		outage  time.Duration
+		members []cluster.Member
+		id      string
+		sure    bool
+	}{
+		"a slow failover does not wait for the dead leader": {12 * time.Second, []cluster.Member{idle}, "", true},
+		"a missing node may have been an island":            {time.Hour, []cluster.Member{idle, early}, "n3", false},
+		"an island until the end is good enough":            {time.Hour, []cluster.Member{idle, former}, "n2", true},
+		"the latest island wins":                            {time.Hour, []cluster.Member{idle, former, early}, "n2", true},
+		"an island is about to leave":                       {30 * time.Second, []cluster.Member{idle, active}, "", false},
+		"a store from before the outage":                    {time.Minute, []cluster.Member{idle, idle, early}, "", true},
+	} {
+		r := outageRecord{Alive: end.Add(-tc.outage)}
+		r.beat(end, 10*time.Second)
+		id, sure := lastIsland(r, tc.members, 3)
+		require.Equal(t, []any{tc.id, tc.sure}, []any{id, sure}, name)
+	}
+}
+
+// A slow election during the recovery neither restarts the wait for the rule state, nor hides the
+// state and the samples of the island.
+func TestSecondOutageDuringRecovery(t *testing.T) {
+	now := time.Now()
+	start, end := now.Add(-time.Hour), now.Add(-recoveryTimeout)
+	r := outageRecord{Alive: start}
+	r.beat(end, 10*time.Second)
+	r.beat(now, 10*time.Second)
+	require.Len(t, r.Outages, 2)
+	require.False(t, r.due().recent())
+	id, _ := lastIsland(r, []cluster.Member{member("n2", nodeStatus{Store: true, Newest: end.Add(-time.Second)})}, 3)
+	require.Equal(t, "n2", id)
+	require.Equal(t, outage{start, now}, r.latestOutages())
+}

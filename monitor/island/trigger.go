@@ -1,0 +1,155 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+const (
+	checkInterval = 250 * time.Millisecond
+	// restartGracePeriod replaces Options.After on a node that restarts with a local store.
+	restartGracePeriod = 3 * time.Second
+	// electionTimeouts is the shortest wait while a majority responds, in election timeouts. It
+	// leaves time to replace a leader that cannot commit, and for one failed election.
+	electionTimeouts = 3
+)
+
+// view is the state of the cluster that decides whether a node is in island mode.
+type view interface {
+	ID() string
+	Leader() (id string, ok bool)
+	LastLeaderContact() time.Time
+	HasQuorum() bool
+	ElectionTimeout() time.Duration
+	Members() []cluster.Member
+}
+
+// trigger decides when a node enters and leaves island mode. It counts checks instead of reading a
+// clock, so that the time for which the node was paused does not count as a wait for the others.
+type trigger struct {
+	cluster view
+	after   time.Duration // Options.After.
+	wait    time.Duration // The wait without a majority. Less than after until the first contact.
+
+	contact   time.Time     // The last progress of the cluster, or the start of this node.
+	waited    time.Duration // Time without progress.
+	stalled   bool          // Whether the wait has expired since the last progress.
+	uncovered time.Duration // Time for which no peer has covered for this stalled node.
+}
+
+// check must be called once per checkInterval. It reports whether the node, whose status is self,
+// should be in island mode.
+func (t *trigger) check(self func() nodeStatus) bool {
+	t.waited += checkInterval
+	if c := t.cluster.LastLeaderContact(); c.After(t.contact) {
+		t.contact, t.wait, t.waited, t.stalled, t.uncovered = c, t.after, 0, false, 0
+	}
+	if t.stalled = t.stalled || t.expired(); !t.stalled {
+		return false
+	}
+	status := self()
+	covered, turn := t.survey(status)
+	if covered {
+		t.uncovered = 0
+		return false
+	}
+	t.uncovered += checkInterval
+	// Nodes take turns, so that each hears of an earlier one before it starts the same work.
+	return status.isIsland() || t.uncovered > time.Duration(turn)*t.cluster.ElectionTimeout()/2
+}
+
+func (t *trigger) expired() bool {
+	if t.after == 0 || t.waited < t.wait {
+		return false
+	}
+	mayBeElecting := t.waited < max(t.after, electionTimeouts*t.cluster.ElectionTimeout())
+	return !mayBeElecting || !t.cluster.HasQuorum()
+}
+
+// survey reports whether a peer covers for this node, and returns the number of peers whose turn to
+// enter island mode is earlier. The leader goes last, because it needs its CPU to restore progress.
+func (t *trigger) survey(self nodeStatus) (covered bool, turn int) {
+	id := t.cluster.ID()
+	leader, _ := t.cluster.Leader()
+	for _, m := range t.cluster.Members() {
+		if m.ID == id || m.Stale {
+			continue
+		}
+		if id == leader || m.ID != leader && m.ID < id {
+			turn++
+		}
+		peer := statusAttribute.Get(m).Value
+		// Of two islands, the older one continues, because it has more data.
+		rivals := peer.isIsland() && self.isIsland() && self.Covers
+		older := cmp.Or(peer.Since.Compare(self.Since), cmp.Compare(m.ID, id)) < 0
+		covered = covered || peer.Covers && (!rivals || older)
+	}
+	return covered, turn
+}
+
+// watch enters and leaves island mode, and keeps i.progress up to date.
+func (i *Island) watch() {
+	defer i.leave()
+	t := trigger{cluster: i.opts.Cluster, after: i.opts.After, wait: i.opts.After, contact: time.Now()}
+	_, err := os.Stat(i.dir())
+	leftoverStore := err == nil // The node was stopped before it could backfill.
+	if leftoverStore {
+		t.wait = min(t.wait, restartGracePeriod)
+	}
+	for {
+		select {
+		case <-i.ctx.Done():
+			return
+		case <-tick.Next(checkInterval):
+		}
+		if leftoverStore {
+			i.mu.Lock()
+			leftoverStore = i.ensureStore() != nil
+			i.mu.Unlock()
+		}
+		wanted := t.check(i.status) && i.isMember()
+		i.setStalled(t.stalled) // Before enter, because the ruler runs one term at a time.
+		switch active := i.active.Load() != nil; {
+		case wanted && !active:
+			i.enter(t.contact)
+		case !wanted && active:
+			i.leave()
+		}
+	}
+}
+
+// isMember reports whether this node is a working member of a cluster that has been formed.
+func (i *Island) isMember() bool {
+	err := i.opts.Cluster.Ready()
+	return len(i.opts.Cluster.Voters()) > 0 && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed)
+}
+
+// progress is a period in which the cluster commits. Its context is canceled when the wait for
+// island mode expires.
+type progress struct {
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+func newProgress() *progress {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &progress{ctx, cancel}
+}
+
+// setStalled ends the current period of progress, or starts the next one.
+func (i *Island) setStalled(stalled bool) {
+	if p := i.progress.Load(); stalled {
+		p.cancel()
+	} else if p.ctx.Err() != nil {
+		i.progress.Store(newProgress())
+	}
+}

@@ -1,0 +1,136 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+const testAfter = 15 * time.Second
+
+// fakeCluster runs the triggers of three nodes. Nothing commits unless a test says so.
+type fakeCluster struct {
+	nodes   []*fakeNode
+	leader  string
+	timeout time.Duration
+	now     time.Time
+}
+
+type fakeNode struct {
+	*fakeCluster
+	id       string
+	trigger  trigger
+	status   nodeStatus
+	contact  time.Time
+	commits  bool // Whether the node sees progress.
+	isolated bool
+	barred   bool // Whether the node must not scrape.
+}
+
+func newFakeCluster(after time.Duration) *fakeCluster {
+	c := &fakeCluster{timeout: cluster.DefaultElectionTimeout, now: time.Unix(1e9, 0)}
+	for _, id := range []string{"n1", "n2", "n3"} {
+		n := &fakeNode{fakeCluster: c, id: id}
+		n.trigger = trigger{cluster: n, after: after, wait: after, contact: c.now}
+		c.nodes = append(c.nodes, n)
+	}
+	return c
+}
+
+func (n *fakeNode) ID() string                     { return n.id }
+func (n *fakeNode) Leader() (string, bool)         { return n.leader, n.leader != "" }
+func (n *fakeNode) LastLeaderContact() time.Time   { return n.contact }
+func (n *fakeNode) HasQuorum() bool                { return len(n.Members()) >= 2 }
+func (n *fakeNode) ElectionTimeout() time.Duration { return n.timeout }
+
+func (n *fakeNode) Members() (members []cluster.Member) {
+	for _, other := range n.nodes {
+		if other == n || !n.isolated && !other.isolated {
+			members = append(members, member(other.id, other.status))
+		}
+	}
+	return members
+}
+
+func member(id string, status nodeStatus) cluster.Member {
+	b, _ := json.Marshal(status)
+	return cluster.Member{ID: id, Told: map[string]json.RawMessage{statusAttribute.Name(): b}}
+}
+
+// run lets d pass, and returns the islands. A status reaches the peers with the next check.
+func (c *fakeCluster) run(d time.Duration) (islands []string) {
+	for range d / checkInterval {
+		c.now, islands = c.now.Add(checkInterval), nil
+		next := make([]nodeStatus, len(c.nodes))
+		for i, n := range c.nodes {
+			if next[i].Covers = n.commits; n.commits {
+				n.contact = c.now
+			}
+			if n.trigger.check(func() nodeStatus { return n.status }) {
+				next[i], islands = nodeStatus{Since: n.trigger.contact, Covers: !n.barred}, append(islands, n.id)
+			}
+		}
+		for i, n := range c.nodes {
+			n.status = next[i]
+		}
+	}
+	return islands
+}
+
+// Of the nodes that hear each other, one does the work, and the others stay free to form a quorum.
+func TestOneIslandAmongNodesThatHearEachOther(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	c.leader = "n1"
+	require.Empty(t, c.run(testAfter-checkInterval))
+	for range 200 {
+		require.Equal(t, []string{"n2"}, c.run(checkInterval))
+	}
+	c.nodes[1].isolated = true
+	require.Equal(t, []string{"n2", "n3"}, c.run(checkInterval), "a peer must replace an island that it no longer hears")
+	c.nodes[0].isolated = true
+	require.Equal(t, []string{"n1", "n2", "n3"}, c.run(checkInterval))
+	c.nodes[0].isolated, c.nodes[1].isolated = false, false
+	require.Equal(t, []string{"n1"}, c.run(checkInterval))
+}
+
+// An overloaded island stops without having to catch up first, and a node that cannot follow a
+// working cluster does not start.
+func TestNoIslandBesideWorkingPeers(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	require.Equal(t, []string{"n1"}, c.run(time.Minute))
+	c.nodes[1].commits, c.nodes[2].commits = true, true
+	require.Empty(t, c.run(2*checkInterval))
+	require.Empty(t, c.run(time.Minute))
+}
+
+func TestIslandThatCannotScrapeIsReplaced(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	c.nodes[0].barred = true
+	require.Equal(t, []string{"n2"}, c.run(testAfter+c.timeout))
+}
+
+func TestElectionDoesNotStartIslandMode(t *testing.T) {
+	c := newFakeCluster(MinAfter)
+	c.timeout, c.nodes[2].isolated = 20*time.Second, true
+	require.Equal(t, []string{"n3"}, c.run(MinAfter), "a node without a majority has no election to wait for")
+	require.Equal(t, []string{"n3"}, c.run(2*c.timeout))
+	require.Equal(t, []string{"n1", "n3"}, c.run(c.timeout))
+}
+
+func TestPauseDoesNotStartIslandMode(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	c.now = c.now.Add(time.Hour)
+	require.Empty(t, c.run(testAfter-checkInterval))
+	require.NotEmpty(t, c.run(checkInterval))
+}
+
+func TestIslandModeCanBeDisabled(t *testing.T) {
+	require.Empty(t, newFakeCluster(0).run(time.Minute))
+}
