@@ -1,0 +1,158 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build simulation
+
+package simulation_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+)
+
+const (
+	// stallInterval is the scrape and evaluation interval of the tests in this file.
+	stallInterval = 5 * time.Second
+	// stallRules record whether the rules see all targets, and all of their recent scrapes. The alert
+	// resolves if they do not.
+	stallRules = `
+groups:
+- name: stall
+  interval: 1s
+  rules:
+  - {record: seen, expr: 'sum(count_over_time(up[30s])) or vector(0)'}
+  - {alert: Storm, expr: 'sum(storm) == 6', for: 30s}
+`
+)
+
+// runStall starts a cluster with a firing alert, and calls fault. It returns the stored data and the
+// time of the call, once the cluster has recovered. The alert must not have been interrupted.
+func runStall(t *testing.T, fault func(*injection)) (final map[string][]sample, begin time.Time) {
+	inWorld(t, 1, 1, func(w *world) {
+		x := &weather{w: w}
+		defer x.serve()()
+		rules := filepath.Join(w.dir, "rules.yml")
+		require.NoError(w, os.WriteFile(rules, []byte(stallRules), 0o644))
+		w.config = strings.ReplaceAll(configuration(rules), "15s", stallInterval.String())
+		w.startCluster()
+		defer w.stopAll()
+		w.awaitHealthy()
+		x.toggle()
+		time.Sleep(time.Minute)
+		s := &injection{w: w, rng: w.rng(0, 0)}
+		s.findLeader()
+		begin = time.Now()
+		fault(s)
+		w.repair()
+		w.awaitHealthy()
+		time.Sleep(time.Minute)
+		require.Zero(w, w.sum("deucalion_island"))
+		x.toggle()
+		time.Sleep(20 * time.Second)
+		final = w.compareNodes()
+		x.checkAlerts()
+	})
+	return final, begin
+}
+
+// sum returns the sum of a metric over the running nodes.
+func (w *world) sum(metric string) (sum float64) {
+	for _, m := range w.machines {
+		if p := m.running.Load(); p != nil {
+			sum += p.metric(metric)
+		}
+	}
+	return sum
+}
+
+// longestGaps returns the longest time between two samples after from, for each series of a metric.
+func longestGaps(final map[string][]sample, metric string, from time.Time) (gaps []time.Duration) {
+	for key, row := range final {
+		if !strings.HasPrefix(key, `{__name__="`+metric+`"`) {
+			continue
+		}
+		var longest int64
+		for i := 1; i < len(row); i++ {
+			if row[i].t > from.UnixMilli() {
+				longest = max(longest, row[i].t-row[i-1].t)
+			}
+		}
+		gaps = append(gaps, time.Duration(longest)*time.Millisecond)
+	}
+	return gaps
+}
+
+// One node works through a loss of quorum. When the quorum returns, the rules miss no evaluation and
+// see the samples of the island, although a slow network delays the backfill.
+func TestStallWithIsland(t *testing.T) {
+	for name, fault := range map[string]func(*injection){
+		"two nodes down": func(s *injection) {
+			s.leader.kill(false)
+			s.followers[0].kill(false)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			final, begin := runStall(t, func(s *injection) {
+				fault(s)
+				time.Sleep(2*time.Minute - time.Second)
+				require.EqualValues(s.w, 1, s.w.sum("deucalion_island"))
+				require.EqualValues(s.w, targets, s.w.sum("deucalion_scrape_targets"))
+				s.w.repair()
+				delays := map[simnet.Flow]time.Duration{}
+				for _, a := range s.w.machines {
+					for _, b := range s.w.machines {
+						delays[flow(a, b)] = 50 * time.Millisecond
+					}
+				}
+				s.w.net.SetLatency(delays)
+				time.Sleep(30 * time.Second)
+			})
+			settled := begin.Add(time.Minute)
+			require.Equal(t, []time.Duration{time.Second}, longestGaps(final, "seen", settled))
+			for _, s := range final[`{__name__="seen"}`] {
+				if s.t > settled.UnixMilli() { // A target may miss a scrape while it moves.
+					require.GreaterOrEqual(t, s.v, float64(4*targets), time.UnixMilli(s.t).Sub(begin))
+					require.LessOrEqual(t, s.v, float64(7*targets), time.UnixMilli(s.t).Sub(begin))
+				}
+			}
+		})
+	}
+}
+
+// In a failover, the other nodes lose no scrape, no evaluation is lost, and rules do not wait for
+// the old leader.
+func TestStallInFailover(t *testing.T) {
+	for name, fault := range map[string]func(*injection){
+		"killed": func(s *injection) { s.leader.kill(false) },
+		"silent": func(s *injection) {
+			s.w.net.Cut(false, append(both(s.leader, s.followers[0]), both(s.leader, s.followers[1])...)...)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			unaffected := 0
+			final, begin := runStall(t, func(s *injection) {
+				unaffected = targets - int(s.leader.running.Load().metric("deucalion_scrape_targets"))
+				fault(s)
+				time.Sleep(10 * time.Second)
+				require.EqualValues(s.w, 1, s.followers[0].running.Load().metric("deucalion_rules_evaluating")+
+					s.followers[1].running.Load().metric("deucalion_rules_evaluating"))
+			})
+			require.Equal(t, []time.Duration{time.Second}, longestGaps(final, "seen", begin))
+			complete := 0
+			for _, gap := range longestGaps(final, "up", begin) {
+				if gap <= stallInterval+maxScrapeDelay {
+					complete++
+				}
+			}
+			require.Positive(t, unaffected)
+			require.GreaterOrEqual(t, complete, unaffected)
+		})
+	}
+}
