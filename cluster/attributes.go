@@ -14,8 +14,8 @@ import (
 )
 
 // PublishAttribute publishes the JSON encoding of value's result as a node attribute, which other
-// nodes see within a second through Members and Reports. A nil result is not reported. Every member
-// polls the attribute four times a second, so value must be cheap and safe for concurrent use. A
+// nodes see within a second through Members and Reports. A nil result is not reported. The attribute
+// is checked for changes four times a second, so value must be cheap and safe for concurrent use. A
 // change of the result wakes all callers that wait on MembersChanged.
 //
 // Code in this module publishes through a typed attribute.Key instead of calling this method.

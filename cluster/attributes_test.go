@@ -70,11 +70,12 @@ func TestAttributeStates(t *testing.T) {
 		require.Equal(t, 3.0, reader.metric(failures))
 		require.Equal(t, 1, strings.Count(log.String(), "peer=n2 attribute=count"))
 
-		// Gossip takes longer to declare the node dead than its report takes to become stale.
-		nodes[1].crash()
-		time.Sleep(peers.StaleAfter + peers.PollInterval)
+		// The report of a node that is only reachable through a third one is stale.
+		t.net.Cut(false, flowsBetween(reader, nodes[1:2])...)
+		time.Sleep(cluster.DefaultElectionTimeout + peers.PollInterval)
 		members = reader.Members()
 		require.Len(t, members, 3)
+		require.Equal(t, "n2", members[1].Relay)
 		stale := count.Get(members[1])
 		require.Equal(t, attribute.Stale, stale.State)
 		last, ok := stale.LastKnown()

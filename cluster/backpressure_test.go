@@ -4,6 +4,7 @@
 package cluster_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -36,11 +37,15 @@ func (n *testNode) breakFlushes() (repair func()) {
 
 // scrape commits one sample as a scrape of target i does.
 func (n *testNode) scrape(i int) error {
+	_, err := n.Propose(n.t.Context(), scrapeEntry(i))
+	return err
+}
+
+func scrapeEntry(i int) []byte {
 	e := entry.Append{Claim: entry.WriteOptions{Owner: "scraper"}}
 	e.Series = append(e.Series, record.RefSeries{Labels: labels.FromStrings("__name__", "m", "i", fmt.Sprint(i))})
 	e.Fresh.Add(0, storage.Sample{T: 1_000_000, V: 1})
-	_, err := n.Propose(n.t.Context(), e.Encode())
-	return err
+	return e.Encode()
 }
 
 // startSmallCluster starts a cluster whose nodes freeze their memtable after every 20 samples.
@@ -125,7 +130,9 @@ func TestTimeoutOnStalledLeader(t *testing.T) {
 		var err error
 		for i := 0; err == nil; i++ {
 			require.Less(t, i, 1000)
-			err = leader.scrape(i)
+			ctx, cancel := context.WithTimeout(t.Context(), cluster.DefaultElectionTimeout) // Before it is replaced.
+			_, err = leader.Propose(ctx, scrapeEntry(i))
+			cancel()
 		}
 		require.ErrorIs(t, err, cluster.ErrNoLeader)
 		require.ErrorContains(t, err, "timed out waiting for the leader")

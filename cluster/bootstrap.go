@@ -93,7 +93,7 @@ func (b *bootstrapper) run(ctx context.Context) {
 		}
 		Sleep(ctx, bootstrapInterval)
 	}
-	b.campaignNow(ctx)
+	b.peers.NotifyChanged() // The first election need not wait for the next periodic check.
 }
 
 // initialMembers returns the members of the cluster that this node should bootstrap now, or nil if
@@ -188,26 +188,6 @@ func (b *bootstrapper) handleReserve(_ context.Context, r reservation) (none str
 		return none, b.recovery.AgreeToBootstrap(r.Group) // This must be durable before the response is sent.
 	}
 	return none, nil
-}
-
-// campaignNow starts an election without waiting for the heartbeat timeout if no other node could
-// be the leader: this node is the only voter, or it has just bootstrapped the cluster. The node
-// sends itself TimeoutNow, the RPC that completes a leadership transfer. Shorter timeouts would
-// have the same effect, but Raft cannot lengthen the leader lease again when members are added.
-func (b *bootstrapper) campaignNow(ctx context.Context) {
-	voters := b.raft.voters()
-	bootstrapped := b.raft.term() <= 1 && len(voters) > 0 && slices.Min(voters) == b.id
-	if ctx.Err() != nil || b.raft.get().State() != raft.Follower || !bootstrapped && !slices.Equal(voters, []string{b.id}) {
-		return
-	}
-	address := b.network.advertised.Current()
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(b.id), Addr: []byte(address),
-	}}
-	err := b.raft.transport.TimeoutNow(raft.ServerID(b.id), raft.ServerAddress(address), req, &raft.TimeoutNowResponse{})
-	if err != nil {
-		b.logger.Debug("Cannot start an election immediately, waiting for the heartbeat timeout", "err", err)
-	}
 }
 
 // waitingFor explains why the node has not yet caught up with a leader since it started.

@@ -68,6 +68,8 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 // commitGroup submits all proposals before it waits for any of them, so that Raft writes them as
 // one batch. It returns at the latest when Raft stops.
 func (p *proposer) commitGroup(group []*proposal) {
+	p.progress.commits.begin()
+	defer p.progress.commits.end(false) // Only the applied index counts as progress.
 	for _, prop := range group {
 		if left := time.Until(prop.deadline); left > 0 { // Raft treats a timeout of 0 as no timeout.
 			prop.future = p.raft.get().Apply(prop.entry, left)

@@ -6,6 +6,7 @@ package cluster
 import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 )
@@ -21,15 +22,19 @@ func (n *Node) buildComponents() {
 
 // buildRequestPath creates the components that serve writes and linearizable reads.
 func (n *Node) buildRequestPath() {
-	n.leaderWatch = &leaderWatch{raft: n.raft, life: n.life, changes: n.metrics.leaderChanges}
+	n.progress = &progressMonitor{
+		id: n.id, timeouts: n.timeouts(), raft: n.raft, fsm: n.fsm, log: n.log, life: n.life, peers: n.peers,
+		freshness: n.freshness, logger: n.logger,
+	}
+	n.leaderWatch = &leaderWatch{raft: n.raft, life: n.life, peers: n.peers, changes: n.metrics.leaderChanges}
 	n.leaderWatch.renewContext()
 	n.leaderClient = &leaderClient{
-		id: n.id, raft: n.raft, fsm: n.fsm, life: n.life, watch: n.leaderWatch, calls: n.network.calls,
+		id: n.id, timeouts: n.timeouts(), raft: n.raft, fsm: n.fsm, life: n.life, watch: n.leaderWatch, calls: n.network.calls,
 	}
-	n.levels = &formatLevels{raft: n.raft, network: n.network, fsm: n.fsm}
+	n.levels = &formatLevels{raft: n.raft, peers: n.peers, fsm: n.fsm}
 
 	n.proposer = &proposer{
-		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, disk: n.disk, metrics: n.metrics,
+		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, disk: n.disk, progress: n.progress, metrics: n.metrics,
 		inflight: flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
 		backpressure: &backpressure{
 			raft: n.raft, logger: n.logger, throttled: n.metrics.throttled, flushBehind: n.fsm.Storage().FlushBehind,
@@ -57,9 +62,13 @@ func (n *Node) buildLeaderRoles() {
 		poller: n.settingsPoller, levels: n.levels, proposer: n.proposer, logger: n.logger,
 	}
 	n.leadership = &leadership{
-		raft: n.raft, life: n.life, initCluster: n.settings.initCluster,
+		timeouts: n.timeouts(), raft: n.raft, life: n.life, commits: &n.progress.commits, initCluster: n.settings.initCluster,
 		logger: n.logger, taskFailures: n.metrics.leaderTaskFailures,
 		termChanged: make(chan struct{}),
+	}
+	n.elector = &elector{
+		id: n.id, timeouts: n.timeouts(), raft: n.raft, peers: n.peers, progress: n.progress, recovery: n.recovery,
+		logger: n.logger, campaigns: n.metrics.campaigns,
 	}
 	n.transferrer = &transferrer{
 		id: n.id, raft: n.raft, leader: n.leaderClient, fsm: n.fsm, life: n.life, peers: n.peers,
@@ -77,7 +86,6 @@ func (n *Node) buildFitness() {
 	n.fitness = &fitnessMonitor{
 		id: n.id, raft: n.raft, fsm: n.fsm, log: n.log, peers: n.peers, clock: n.clock, disk: n.disk,
 		settings: n.settingsPoller, conditions: n.conditions, backpressure: n.proposer.backpressure,
-		reachability: &reachability{raft: n.raft, network: n.network, peers: n.peers},
 	}
 	n.stepDown = &stepDown{
 		id: n.id, raft: n.raft, peers: n.peers, policy: &n.fitness.policy, transferrer: n.transferrer,
@@ -107,7 +115,7 @@ func (n *Node) buildMaintenance() {
 	n.fetcher = snapshots.NewFetcher(n.snapshots, target, n.network.calls, n.cfg.Registerer)
 	n.health = &healthMonitor{
 		id: n.id, raft: n.raft, peers: n.peers, clock: n.clock, disk: n.disk, transferrer: n.transferrer,
-		logger: n.logger,
+		progress: n.progress, elector: n.elector, logger: n.logger,
 		onDiskLevel: func(l diskspace.Level) {
 			n.fsm.Storage().SetLowDisk(l != diskspace.OK)
 			n.fetcher.DiskChanged()
@@ -116,9 +124,12 @@ func (n *Node) buildMaintenance() {
 	n.status = &statusReporter{
 		id: n.id, httpAddress: n.cfg.HTTPAddress, version: n.cfg.Version,
 		raft: n.raft, fsm: n.fsm, life: n.life, network: n.network, peers: n.peers, clock: n.clock,
-		disk: n.disk, recovery: n.recovery, attributes: &n.attributes, fitness: n.fitness,
+		disk: n.disk, recovery: n.recovery, attributes: &n.attributes, fitness: n.fitness, elector: n.elector,
+		process: peers.Process{Run: identity.Random(8), ElectionTimeout: n.cfg.ElectionTimeout}, stopping: &n.draining,
 	}
-	n.peers.SetSelf(n.id, func() peers.Report { return n.status.report(peers.PollRequest{}) })
+	n.peers.Configure(peers.Options{
+		ID: n.id, Run: n.status.process.Run, Timeout: n.cfg.ElectionTimeout, Report: n.status.report, Dial: n.network.testDial,
+	})
 	n.repairer = &repairer{
 		id: n.id, dir: n.cfg.Dir, raft: n.raft, fsm: n.fsm, life: n.life, status: n.status, logger: n.logger,
 	}

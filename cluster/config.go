@@ -85,10 +85,9 @@ type Config struct {
 	// whose process has exited is replaced at once, whatever the value.
 	ElectionTimeout time.Duration
 
-	// LogWriteTimeout limits one write to the log or the stable store (default 5 s). If a write
-	// takes longer, the node calls OnFatal. A low value stops healthy nodes that have a busy disk.
-	// A high value lets a leader with a hung disk block all writes for that long, because it keeps
-	// sending heartbeats (raft#503).
+	// LogWriteTimeout makes the node call OnFatal if one write to the log or the stable store takes
+	// longer. The default is no limit, because a leader with a hung disk is replaced, and a restart
+	// does not repair a disk.
 	LogWriteTimeout time.Duration
 
 	// MinFree is the disk space in bytes that this node keeps free. 0 disables the check. Below
@@ -181,7 +180,6 @@ func (c Config) withDefaults() (Config, error) {
 	if c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout {
 		return c, fmt.Errorf("--cluster.election-timeout must be between %s and %s, got %s", minElectionTimeout, maxElectionTimeout, c.ElectionTimeout)
 	}
-	c.LogWriteTimeout = cmp.Or(c.LogWriteTimeout, 5*time.Second)
 	c.RecoveryWait = cmp.Or(c.RecoveryWait, 10*time.Second)
 	c.SnapshotLogBytes = cmp.Or(c.SnapshotLogBytes, 16<<20)
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 200_000)

@@ -85,3 +85,6 @@ func (n *Node) CaughtUp(ctx context.Context, id string) bool {
 func (n *Node) ConfiguredAddress(id string) string {
 	return (&network{id: "nobody", raft: n.raft}).address(id)
 }
+
+// Campaign makes the node start an election now.
+func (n *Node) Campaign() bool { return n.raft.transport.Campaign(n.life.ctx) }

@@ -25,16 +25,15 @@ const remeasureInterval = time.Second
 // fitnessMonitor runs this node's health checks and reports how fit the node is to lead. See
 // package fitness.
 type fitnessMonitor struct {
-	id           string // The ID of this node.
-	raft         *raftHandle
-	fsm          *fsm.FSM
-	log          *raftlog.Stores
-	peers        *peers.Table
-	clock        *peers.Clock
-	disk         *diskspace.Disk
-	settings     *settingsPoller
-	reachability *reachability
-	conditions   *health.Tracker
+	id         string // The ID of this node.
+	raft       *raftHandle
+	fsm        *fsm.FSM
+	log        *raftlog.Stores
+	peers      *peers.Table
+	clock      *peers.Clock
+	disk       *diskspace.Disk
+	settings   *settingsPoller
+	conditions *health.Tracker
 
 	backpressure *backpressure
 	policy       fitness.Policy
@@ -78,12 +77,12 @@ func resultOf(err error) health.Result {
 // report returns the fitness of this node for its response to a poll.
 func (m *fitnessMonitor) report() fitness.Report {
 	r := m.policy.Report()
-	r.CannotReach, r.Fsync, r.WantsWrite = m.reachability.unreachable(), m.latency(), m.wantsWrite.Load()
+	r.CannotReach, r.Fsync, r.WantsWrite = m.peers.CannotReach(m.raft.otherVoters()), m.latency(), m.wantsWrite.Load()
 	r.FlushBehind = m.fsm.Storage().FlushBehind()
 	return r
 }
 
-// otherVoters returns the fitness of the other voters that have responded within the last second.
+// otherVoters returns the fitness of the other voters that have a fresh report.
 func (m *fitnessMonitor) otherVoters() map[string]fitness.Report {
 	return fitnessOf(m.peers.Fresh(m.raft.otherVoters()))
 }

@@ -108,8 +108,12 @@ func TestLeaderThatAcceptsNoNewConnectionsStepsDown(t *testing.T) {
 	simulate(t, func(t *sim) {
 		faults, leader, rest := startGrayCluster(t)
 		faults.blocked.Store(leader.Address(), true)
+		// The fault does no harm until a node needs a new connection. The other follower then tests it.
+		rest[0].stop()
+		rest[0].start()
 		leader.requireStepsDown(30*time.Second, health.Unreachable)
 		for i, n := range rest {
+			n.waitReady()
 			n.mustWrite(i)
 			require.Empty(t, n.degraded())
 		}

@@ -15,12 +15,13 @@ import (
 // leaderClient sends requests to the current leader. On the receiving side, it checks that this
 // node may serve such a request.
 type leaderClient struct {
-	id    string // The ID of this node.
-	raft  *raftHandle
-	fsm   *fsm.FSM
-	life  *lifecycle
-	watch *leaderWatch
-	calls *wire.RPC
+	id       string // The ID of this node.
+	timeouts timeouts
+	raft     *raftHandle
+	fsm      *fsm.FSM
+	life     *lifecycle
+	watch    *leaderWatch
+	calls    *wire.RPC
 }
 
 // call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for

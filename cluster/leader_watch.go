@@ -19,6 +19,7 @@ import (
 type leaderWatch struct {
 	raft      *raftHandle
 	life      *lifecycle
+	peers     *peers.Table
 	changes   prometheus.Counter
 	elections peers.Elections
 
@@ -33,8 +34,11 @@ func (w *leaderWatch) run(ctx context.Context) {
 	// enough, because an observation only triggers a check of the current state.
 	observations := make(chan raft.Observation, 1)
 	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
-		_, ok := o.Data.(raft.LeaderObservation)
-		return ok
+		_, newLeader := o.Data.(raft.LeaderObservation)
+		if _, newState := o.Data.(raft.RaftState); newLeader || newState {
+			w.peers.NotifyChanged() // Publishes the change without waiting for the next periodic check.
+		}
+		return newLeader
 	})
 	w.raft.get().RegisterObserver(observer)
 	defer w.raft.get().DeregisterObserver(observer)

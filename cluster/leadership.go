@@ -41,8 +41,10 @@ func (n *Node) WhileLeading(fn func(ctx context.Context)) {
 // leadership starts the leader's work when this node is elected and cancels it when the node steps
 // down.
 type leadership struct {
+	timeouts     timeouts
 	raft         *raftHandle
 	life         *lifecycle
+	commits      *stallTimer                    // See progressMonitor.commits.
 	initCluster  func(ctx context.Context) bool // See settingsReplicator.initCluster.
 	logger       *slog.Logger
 	taskFailures *prometheus.CounterVec
@@ -101,7 +103,9 @@ func (l *leadership) leadTerm(ctx context.Context) (reelected bool) {
 // after the FSM has applied an entry of the current term, and Raft passes neither its own no-op nor
 // barriers to the FSM. It returns the term of the entry, or false if the leadership was lost.
 func (l *leadership) commitTermEntry(ctx context.Context) (uint64, bool) {
-	watchdog := transferWatchdog{fatal: l.life.fatal}
+	l.commits.begin()
+	defer l.commits.end(false)
+	watchdog := transferWatchdog{timeouts: l.timeouts, fatal: l.life.fatal}
 	for ctx.Err() == nil && l.raft.isLeader() {
 		term := l.raft.term()
 		err := l.raft.await(ctx, l.raft.get().Apply(entry.EncodeTerm(rand.Uint64()), time.Second))

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -22,22 +23,22 @@ func (n *Node) RequireFormatLevel(level uint32) error { return n.levels.require(
 // formatLevels lets members of different versions work together, by keeping entries out of the log
 // that the oldest member cannot decode.
 //
-// Each node gossips the highest log format level that it supports (entry.Level). The leader raises
+// Each node reports the highest log format level that it supports (entry.Level). The leader raises
 // Settings.MinVersion to the lowest of those, and no node proposes an entry of a higher level.
 // MinVersion is never lowered, because the log may already hold entries of that level.
 type formatLevels struct {
-	raft    *raftHandle
-	network *network
-	fsm     *fsm.FSM
+	raft  *raftHandle
+	peers *peers.Table
+	fsm   *fsm.FSM
 }
 
 // common returns the highest level that all members of the Raft configuration support, or 0 if
-// gossip does not list one of them as alive.
+// one of them is down.
 func (l *formatLevels) common() uint32 {
 	lowest := uint32(0)
 	for _, id := range l.raft.memberIDs() {
-		m, alive := l.network.member(id)
-		if !alive {
+		m, _, alive := l.peers.Live(id)
+		if !alive || m.Level == 0 {
 			return 0
 		}
 		if lowest == 0 || m.Level < lowest {
@@ -58,9 +59,9 @@ func (l *formatLevels) require(need uint32) error {
 	}
 	var reasons []string
 	for _, id := range l.raft.memberIDs() {
-		m, alive := l.network.member(id)
+		m, _, alive := l.peers.Live(id)
 		switch {
-		case !alive:
+		case !alive || m.Level == 0:
 			reasons = append(reasons, fmt.Sprintf("node %s is unreachable", id))
 		case m.Level < need:
 			reasons = append(reasons, fmt.Sprintf("node %s (version %s) supports level %d and must be upgraded", id, m.Version, m.Level))

@@ -6,6 +6,7 @@ package cluster
 import (
 	"encoding/json"
 	"slices"
+	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/attribute"
@@ -17,8 +18,13 @@ type Member struct {
 	// Told holds the encoded node attributes from the member's latest report, however old. It must
 	// not be modified. Read it through Attributes.
 	Told map[string]json.RawMessage
-	// Stale is true if the member has sent no report within the last second.
+	// Stale is true if this node has no fresh report from the member itself.
 	Stale bool
+	// Relay is the node through which the report came, or "" if the member responds to this node.
+	Relay string
+	// Unreachable is only set for this node, if no member that it hears from can connect to it. Those
+	// members then do not list it, so it must not count on a share of any work.
+	Unreachable bool
 
 	observer attribute.Observer
 }
@@ -28,24 +34,45 @@ func (m Member) Attributes() attribute.Set {
 	return attribute.Set{Node: m.ID, Values: m.Told, Stale: m.Stale, Observer: m.observer}
 }
 
-// Members returns the members of the Raft configuration that gossip considers alive, sorted by ID
-// and including this node. A node polls its own attributes like those of any other member, so that
-// it acts on a change at about the same time as its peers.
+// Members returns the live members of the Raft configuration, sorted by ID and including this node.
+// A member whose process has exited disappears at once, and a silent one after the election timeout.
+// That needs neither a leader nor a quorum. A node sees its own attributes like those of any other
+// member, so that it acts on a change at about the same time as its peers.
 func (n *Node) Members() []Member {
-	ids := n.raft.memberIDs()
 	var members []Member
-	for _, m := range n.network.liveMembers() {
-		if slices.Contains(ids, m.ID) {
-			r, fresh := n.peers.Get(m.ID)
-			members = append(members, Member{ID: m.ID, Told: r.Told, Stale: !fresh, observer: r.Attributes().Observer})
+	for _, id := range slices.Sorted(slices.Values(n.raft.memberIDs())) {
+		if r, relay, live := n.peers.Live(id); live || id == n.id {
+			a := r.Attributes()
+			members = append(members, Member{
+				ID: id, Told: r.Told, Stale: a.Stale, Relay: relay, Unreachable: id == n.id && n.isUnreachable(), observer: a.Observer,
+			})
 		}
 	}
 	return members
 }
 
+// isUnreachable reports whether this node hears from other members, and none of them can reach it.
+func (n *Node) isUnreachable() bool {
+	reports := n.Reports()
+	for _, r := range reports {
+		if !slices.Contains(r.Fitness.CannotReach, n.id) {
+			return false
+		}
+	}
+	return len(reports) > 0
+}
+
+// Alive reports whether member id is running, as far as this node knows.
+func (n *Node) Alive(id string) bool { return id == n.id || n.peers.Liveness(id).Alive() }
+
+// CrashedAt returns when this node last saw the process of member id exit without a graceful
+// shutdown, or the zero time. Silence and broken connections do not count. MembersChanged signals a
+// new result.
+func (n *Node) CrashedAt(id string) time.Time { return n.peers.CrashedAt(id) }
+
 // MembersChanged returns a channel that is closed the next time that a member joins, leaves or
 // changes one of its attributes.
 func (n *Node) MembersChanged() <-chan struct{} { return n.peers.Changed() }
 
-// Reports returns the reports that the other members have sent within the last second, by node ID.
+// Reports returns the fresh reports of the other members, by node ID. See peers.Table.Get.
 func (n *Node) Reports() map[string]peers.Report { return n.peers.Fresh(n.raft.otherMembers()) }

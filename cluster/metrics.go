@@ -37,6 +37,7 @@ type metrics struct {
 	snapshotInstalls  prometheus.Counter
 
 	leaderChanges      prometheus.Counter
+	campaigns          *prometheus.CounterVec
 	transfers          *prometheus.CounterVec
 	leaderTaskFailures *prometheus.CounterVec
 
@@ -100,6 +101,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		snapshotInstalls: counter("deucalion_raft_snapshot_installs_total",
 			"Snapshots from other nodes that this node has installed. A steady rate indicates a snapshot install loop (hashicorp/raft#697): wipe the node and let it rejoin."),
 		leaderChanges: counter("deucalion_cluster_leader_changes_total", "Leader changes seen by this node."),
+		campaigns: counterVec("deucalion_cluster_elections_started_total",
+			"Elections that this node started because a majority had lost the leader, by the state of that leader.",
+			"reason", leaderExited, leaderResigned, leaderSilent, leaderStalled),
 		transfers: counterVec("deucalion_cluster_leadership_transfers_total",
 			"Leadership transfers started on this node, by result.", "result", "ok", "error"),
 		leaderTaskFailures: counterVec("deucalion_cluster_duty_failures_total", "Failed runs of periodic leader tasks.", "duty"),
@@ -156,11 +160,14 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 	gauge("deucalion_cluster_proposal_inflight_limit_bytes", "Limit for deucalion_cluster_proposal_inflight_bytes. Writes beyond it are rejected with 503.",
 		func() float64 { return float64(n.cfg.MaxInFlightBytes) })
 	gauge("deucalion_raft_voters", "Number of voters in the Raft configuration.", func() float64 { return float64(len(n.Voters())) })
-	gauge("deucalion_raft_voters_heard", "Voters that responded within the last second, including this node. Without a quorum, the node is not ready.",
+	gauge("deucalion_raft_voters_heard", "Voters that responded within the election timeout, including this node. Without a quorum, the node is not ready.",
 		func() float64 { return float64(n.quorum().Reachable) })
 	gauge("deucalion_raft_failure_tolerance", "Number of reachable voters that can fail before the cluster loses its quorum.",
 		func() float64 { return float64(n.quorum().FailureTolerance) })
 	gauge("deucalion_cluster_staleness_seconds", "Upper bound on how far this node is behind the leader, or +Inf if unknown.", n.freshness.Seconds)
+	gauge("deucalion_cluster_progress_age_seconds",
+		"Time since this node last knew of a leader that had a quorum and committed its entries, or since the node started.",
+		func() float64 { return min(time.Since(n.progress.lastSeen()), time.Since(n.started)).Seconds() })
 	boolGauge("deucalion_cluster_fsm_failed", "1 if the state machine has stopped after an error. The same as deucalion_fsm_failed.",
 		func() bool { return n.fsm.Err() != nil })
 	boolGauge("deucalion_cluster_recovering", "1 while this node does not vote because it lost its Raft log or its recorded vote.", n.recovery.Active)

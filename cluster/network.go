@@ -41,9 +41,6 @@ func (n *Node) ServeFiles(name string, k files.Kind) { n.fileKinds[name] = k }
 // recently.
 func (n *Node) RecentlyFetched(kind, id string) bool { return n.fileServer.InUse(kind, id) }
 
-// Alive reports whether gossip considers node id alive.
-func (n *Node) Alive(id string) bool { return n.network.isAlive(id) }
-
 // Machines maps the ID of each member, including unreachable ones, to the host that it runs on.
 // Nodes that advertise the same host share a machine, as do all nodes that advertise a loopback
 // address. many reports whether the cluster spans more than one machine or ever did.
@@ -75,9 +72,13 @@ func (nw *network) member(id string) (m gossip.Member, alive bool) {
 	return nw.gossip.Load().Member(id)
 }
 
-func (nw *network) isAlive(id string) bool {
-	_, alive := nw.member(id)
-	return alive
+// testDial opens and closes a new connection to node id.
+func (nw *network) testDial(ctx context.Context, id string) error {
+	conn, err := nw.listener.Dial(ctx, wire.HTTP, id, nw.address(id))
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err
 }
 
 // address returns the current address of node id, or "" if it is unknown. Gossip takes precedence

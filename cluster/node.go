@@ -65,6 +65,8 @@ type Node struct {
 	fetcher    *snapshots.Fetcher
 
 	// Components.
+	progress       *progressMonitor
+	elector        *elector
 	leaderWatch    *leaderWatch
 	leaderClient   *leaderClient
 	levels         *formatLevels
@@ -110,6 +112,8 @@ func (n *Node) OwnTimes() (oldest, newest time.Time) { return n.clock.OwnTimes()
 // Fits returns an error that wraps ErrDiskFull if the disk that holds dir does not have enough free
 // space for the given number of additional bytes.
 func (n *Node) Fits(dir string, bytes int64) error { return n.disk.Fits(dir, bytes) }
+
+func (n *Node) timeouts() timeouts { return timeouts(n.cfg.ElectionTimeout) }
 
 func (n *Node) raftDir() string { return filepath.Join(n.cfg.Dir, "raft") }
 

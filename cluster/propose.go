@@ -57,12 +57,13 @@ func (n *Node) CheckEntries(check func(ctx context.Context, entry []byte) error)
 
 // proposer admits entries, forwards them to the leader and, on the leader, hands them to Raft.
 type proposer struct {
-	raft    *raftHandle
-	leader  *leaderClient
-	fsm     *fsm.FSM
-	levels  *formatLevels
-	disk    *diskspace.Disk
-	metrics *metrics
+	raft     *raftHandle
+	leader   *leaderClient
+	fsm      *fsm.FSM
+	levels   *formatLevels
+	disk     *diskspace.Disk
+	progress *progressMonitor
+	metrics  *metrics
 
 	backpressure *backpressure
 	inflight     *flow.Inflight
@@ -115,7 +116,7 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 		return fsm.Result{}, err
 	}
 	defer ticket.Release()
-	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.leader.timeouts.request())
 	defer cancel()
 	res, err := p.checkAndCommit(ctx, data, ticket)
 	if err == nil && res.Err != "" {
@@ -137,7 +138,9 @@ func (p *proposer) admit(ctx context.Context, data []byte) (*flow.Ticket, error)
 func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm.Result, err error) {
 	p.metrics.forwarding.Inc()
 	defer p.metrics.forwarding.Dec()
+	p.progress.forwards.begin()
 	b, err := p.callLeader(ctx, leaderCtx, data)
+	p.progress.forwards.end(err == nil || isPermanent(err)) // A rejection shows that the leader works.
 	if err != nil {
 		return res, err
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
@@ -44,7 +45,9 @@ type raftHandle struct {
 	instance  atomic.Pointer[raft.Raft]
 	transport raftnet.Transport // Set by Node.Start before any component runs.
 
-	transferring atomic.Bool // True while this node is transferring its leadership.
+	transferring atomic.Bool   // True while this node is transferring its leadership.
+	transferTerm atomic.Uint64 // The latest term whose leadership this node tried to transfer.
+	reloadMu     sync.Mutex    // Serializes reload.
 
 	// shutdown starts to shut Raft down. All calls return the same future, because a second call of
 	// Raft's own Shutdown would complete before the first.
@@ -96,6 +99,37 @@ func (h *raftHandle) leadingTerm() (term uint64, isLeader bool) {
 			return term, isLeader
 		}
 	}
+}
+
+// termAndLeader returns the current term and its leader, or "" if none is known.
+func (h *raftHandle) termAndLeader() (term uint64, leader string) {
+	for {
+		term = h.term()
+		// Raft forgets the leader before it changes the term.
+		if leader, _ = h.leader(); h.term() == term {
+			return term, leader
+		}
+	}
+}
+
+// lastTerm returns the term of the last entry in the log or the newest snapshot. It is slow.
+func (h *raftHandle) lastTerm() uint64 {
+	stats := h.get().Stats()
+	inLog, _ := strconv.ParseUint(stats["last_log_term"], 10, 64)
+	inSnapshot, _ := strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
+	return max(inLog, inSnapshot)
+}
+
+// reload changes the configuration of the running Raft.
+func (h *raftHandle) reload(change func(*raft.ReloadableConfig)) error {
+	h.reloadMu.Lock()
+	defer h.reloadMu.Unlock()
+	old := h.get().ReloadableConfig()
+	c := old
+	if change(&c); c == old {
+		return nil
+	}
+	return h.get().ReloadConfig(c)
 }
 
 // hasState reports whether this node has ever been part of a cluster. Such a node never bootstraps

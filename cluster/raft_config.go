@@ -16,16 +16,6 @@ import (
 )
 
 const (
-	// A leader that cannot reach a quorum steps down after leaderLease, and no other node is
-	// elected before heartbeatTimeout, so the lease must stay well below the timeout. Shorter
-	// values fail over sooner, but a busy machine then loses the leadership repeatedly.
-	//
-	// After a kill -9 of the leader, the next write takes longer than heartbeatTimeout: a follower
-	// that still trusts the dead leader rejects the first candidate's pre-vote, and a second
-	// timeout has to pass.
-	heartbeatTimeout = 700 * time.Millisecond
-	leaderLease      = 400 * time.Millisecond
-
 	// commitTimeout is how soon an idle follower learns that an entry is committed. Package
 	// raftnet pauses the empty messages that it triggers once the follower is up to date.
 	commitTimeout = 10 * time.Millisecond
@@ -36,12 +26,13 @@ const (
 
 // raftConfig returns the configuration for hashicorp/raft. Raft's own snapshot trigger is disabled
 // because it only counts entries; the snapshotter replaces it.
-func raftConfig(id string, logger *slog.Logger) *raft.Config {
+func raftConfig(id string, electionTimeout time.Duration, logger *slog.Logger) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(id)
-	c.HeartbeatTimeout = heartbeatTimeout
-	c.ElectionTimeout = heartbeatTimeout
-	c.LeaderLeaseTimeout = leaderLease
+	c.HeartbeatTimeout = electionTimeout
+	c.ElectionTimeout = electionTimeout // The elector raises it while there is no leader.
+	// The lease only makes a leader without a quorum step down. No read or write relies on it.
+	c.LeaderLeaseTimeout = electionTimeout
 	c.MaxAppendEntries = raftnet.BatchEntries
 	c.BatchApplyCh = true // Lets a whole group of proposals fit into Raft's queue.
 	c.ShutdownOnRemove = false

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// roundTimeout limits one read index round. No step of a round waits for a disk.
-	roundTimeout = 2 * time.Second
+	// deferredWait limits how long ConfirmLeader waits for deferred scrapes.
+	deferredWait = 2 * time.Second
 
 	callReadIndex = "read-index"
 	callTerm      = "term"
@@ -43,12 +43,12 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 // ConfirmLeader returns nil if this node is the leader and a quorum of the voters has confirmed
 // that after the call began. The local state then includes every write that was acknowledged before
 // the call, because the leader applies an entry before acknowledging it. ConfirmLeader does not
-// retry and takes at most 2 s. The error wraps ErrNoLeader.
+// retry, and fails as soon as this node loses the leadership. The error wraps ErrNoLeader.
 //
-// ConfirmLeader also commits the scrapes that the leader has deferred, and waits for them within
-// that time, so that a rule evaluation sees every scrape that has reached the leader.
+// ConfirmLeader also commits the scrapes that the leader has deferred, and waits up to 2 s for
+// them, so that a rule evaluation sees every scrape that has reached the leader.
 func (n *Node) ConfirmLeader(ctx context.Context) error {
-	flushCtx, cancel := context.WithTimeout(ctx, roundTimeout)
+	flushCtx, cancel := context.WithTimeout(ctx, deferredWait)
 	defer cancel()
 	err := n.leaderClient.checkLeader()
 	if err == nil {
@@ -90,7 +90,7 @@ func (r *readIndexer) readIndexOnce(ctx context.Context) (uint64, error) {
 
 // followerRound requests a read index from the leader.
 func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.leader.timeouts.request())
 	defer cancel()
 	b, err := r.leader.call(ctx, r.leader.watch.leaderContext(), 0, callReadIndex, r.divergence.position())
 	if errors.Is(err, ErrTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms {
@@ -144,8 +144,10 @@ func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]b
 // suspended VM) with such a response in its socket buffer serves a stale read. And it waits for
 // Raft's main loop, and thus for the disk.
 func (r *readIndexer) leaderRound(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.leader.timeouts.request())
 	defer cancel()
+	// A round of an earlier term must not delay the first round of the next one.
+	defer context.AfterFunc(r.leader.watch.leaderContext(), cancel)()
 	index, err := r.confirmedIndex(ctx)
 	result := "ok"
 	if err != nil {

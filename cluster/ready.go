@@ -15,7 +15,7 @@ import (
 //
 //   - It has caught up at least once with a commit index that the leader had after this node
 //     started.
-//   - It is in contact with a leader and with a quorum of the voters.
+//   - A quorum of the voters responds, and its Staleness is at most Config.MaxStaleness.
 //   - Its FSM is running, it has enough free disk space, and its clock is correct.
 //   - It is not shutting down and has not been removed from the cluster.
 //
@@ -58,6 +58,10 @@ func (n *Node) checkReady() error {
 	if !caughtUp {
 		return errors.New(n.bootstrapper.waitingFor())
 	}
+	// Until then, a change of the membership would make this node look like a wiped voter.
+	if m := n.recovery.Get(); m != nil && m.Forming != nil {
+		return errors.New("the cluster is still being formed")
+	}
 	// Check the disk before the staleness, because a full disk also makes the node fall behind.
 	if err := n.disk.Err(); err != nil {
 		return err
@@ -72,9 +76,9 @@ func (n *Node) checkReady() error {
 		return errors.New(n.network.explain(q.Warning()))
 	}
 	if staleness > n.cfg.MaxStaleness {
-		return fmt.Errorf("no confirmation from a leader for %s", staleness.Round(time.Millisecond))
+		return fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.explain(n.progress.cause()))
 	}
-	return n.health.partitionErr()
+	return nil
 }
 
 // HasQuorum reports whether this node belongs to a cluster and a quorum of its voters responds.

@@ -74,7 +74,8 @@ func (m *membership) remove(ctx context.Context, id string) (*Removal, error) {
 
 // removeAsLeader is the leader's part of RemovePeer.
 func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Removal, error) {
-	if m.raft.transferring.Load() {
+	// A leader without a quorum is about to step down.
+	if m.raft.transferring.Load() || m.peers.Quorum(m.raft.voters(), m.id).Lost() {
 		return nil, errNotLeader
 	}
 	if !m.changeMu.TryLock() {
@@ -145,7 +146,7 @@ func (m *membership) checkRemoval(ctx context.Context, id string) error {
 // again. It reports whether the node responded. One that did not is treated as down, and is added
 // again when it comes back.
 func (m *membership) notifyRemoved(ctx context.Context, id string, r Removal) bool {
-	if !m.network.isAlive(id) {
+	if !m.peers.Liveness(id).Alive() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, wire.DialTimeout)

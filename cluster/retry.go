@@ -22,15 +22,15 @@ const (
 )
 
 // retry runs an operation that needs a leader. It retries after elections, lost connections and
-// other transient errors until ctx is done, or for defaultTimeout if ctx has no deadline. The error
-// then wraps ErrNoLeader.
+// other transient errors until ctx is done, or for timeouts.request if ctx has no deadline. The
+// error then wraps ErrNoLeader.
 //
 // Each attempt gets a leaderCtx that is canceled when the leader changes. If attempts is greater
 // than one, an earlier attempt may have taken effect.
 func retry[T any](
 	ctx context.Context, c *leaderClient, attempt func(ctx, leaderCtx context.Context) (T, error),
 ) (result T, attempts int, err error) {
-	ctx, cancel := WithTimeout(ctx, defaultTimeout)
+	ctx, cancel := WithTimeout(ctx, c.timeouts.request())
 	defer cancel()
 	for attempts = 1; ; attempts++ {
 		leaderCtx := c.watch.leaderContext()

@@ -50,7 +50,6 @@ type scaleDown struct {
 	id         string // The ID of this node.
 	siblings   Siblings
 	raft       *raftHandle
-	network    *network
 	membership *membership
 	logger     *slog.Logger
 
@@ -64,7 +63,7 @@ type droppedPeriod struct{ first, latest time.Time }
 func (s *scaleDown) removeDropped(ctx context.Context) error {
 	var down []string
 	for _, id := range s.raft.otherMembers() {
-		if !s.network.isAlive(id) {
+		if !s.membership.peers.Liveness(id).Alive() {
 			down = append(down, id)
 		}
 	}

@@ -213,9 +213,8 @@ func (s *snapshotter) updateTrailingLogs() {
 	if !ok {
 		return
 	}
-	c := s.raft.get().ReloadableConfig()
-	c.TrailingLogs = uint64(min(max(s.limits.trailingBytes/meanBytes, minTrailingLogs), maxTrailingLogs))
-	if err := s.raft.get().ReloadConfig(c); err != nil {
+	entries := uint64(min(max(s.limits.trailingBytes/meanBytes, minTrailingLogs), maxTrailingLogs))
+	if err := s.raft.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = entries }); err != nil {
 		s.logger.Warn("Cannot update the number of trailing log entries", "err", err)
 	}
 }

@@ -4,10 +4,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/prometheus/model/labels"
@@ -15,7 +17,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -66,13 +67,14 @@ func (n *Node) startRaft() error {
 		Committed:   n.raft.commitIndex,
 		CommitLimit: n.raft.commitLimit,
 		Backlogged:  func(id string) bool { return mayLimitCommit(n.peers.Get(id)) },
+		IdlePause:   n.idlePause,
 		Log:         n.log.Log,
 		View:        raftnet.View{Cluster: n.identity.clusterID, Term: n.raft.term, Servers: n.raft.servers},
 		Logger:      liblog.New(n.logger, "raft-net", snapshots.ErrFetching),
 	})
 	n.raft.transport = transport
 	n.machine.Log = n.log.Log
-	rc := raftConfig(n.id, n.logger)
+	rc := raftConfig(n.id, n.cfg.ElectionTimeout, n.logger)
 	rc.CommitTimeout = n.cfg.Hooks.CommitTimeout
 	// NewRaft reads every entry that will be replayed. Their size counts toward the next snapshot.
 	n.log.CountReads(true)
@@ -86,6 +88,15 @@ func (n *Node) startRaft() error {
 	n.raft.instance.Store(r)
 	transport.Start()
 	return nil
+}
+
+// idlePause returns how long the leader may send no log messages to the idle follower id. These
+// messages keep a follower with a shorter election timeout than the leader's from timing out, as the
+// heartbeats are too rare for it.
+func (n *Node) idlePause(id string) time.Duration {
+	const olderReleases = 700 * time.Millisecond // Their election timeout, which they do not report.
+	r, _ := n.peers.Get(id)
+	return min(n.cfg.ElectionTimeout, cmp.Or(r.Process.ElectionTimeout, olderReleases)) / 4
 }
 
 func (n *Node) startGossip() error {
@@ -144,9 +155,7 @@ func (n *Node) registerHandlers() {
 	wire.HandleJSON(calls, gossip.CallIdentity, func(context.Context, struct{}) (gossip.IdentityResponse, error) {
 		return gossip.IdentityResponse{ID: n.id, Instance: instance}, nil
 	})
-	wire.HandleJSON(calls, peers.Call, func(_ context.Context, q peers.PollRequest) (peers.Report, error) {
-		return n.status.report(q), nil
-	})
+	n.peers.Serve(n.life.ctx)
 	wire.HandleJSON(calls, callReserve, n.bootstrapper.handleReserve)
 	wire.HandleJSON(calls, callRemoved, n.membership.handleRemoved)
 	calls.Handle(callPropose, MaxEntryBytes, n.proposer.handlePropose)
@@ -169,7 +178,7 @@ func (n *Node) startGoroutines() {
 	n.AddLeaderTask(LeaderTask{Name: "membership", Every: membershipInterval, Do: n.membership.reconcile})
 	if n.cfg.Siblings != nil {
 		s := &scaleDown{
-			id: n.id, siblings: n.cfg.Siblings, raft: n.raft, network: n.network, membership: n.membership, logger: n.logger,
+			id: n.id, siblings: n.cfg.Siblings, raft: n.raft, membership: n.membership, logger: n.logger,
 		}
 		n.AddLeaderTask(LeaderTask{Name: "dismissal", Every: scaleDownInterval, Do: s.removeDropped})
 	}
@@ -179,10 +188,9 @@ func (n *Node) startGoroutines() {
 	n.Go(n.rejoin)
 	n.Go(n.health.run)
 	n.Go(n.fitness.run)
-	n.Go(n.fitness.reachability.run)
 	n.WhileLeading(n.fitness.remeasureWhileLeading)
 	n.Go(n.stepDown.run)
-	n.Go(n.trackFreshness)
+	n.Go(func(ctx context.Context) { n.progress.run(ctx, n.readIndexer) })
 	n.Go(n.snapshotter.run)
 	n.Go(n.fileServer.Expire)
 	n.Go(n.fetcher.Run)

@@ -6,6 +6,7 @@ package cluster
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,6 +46,9 @@ type statusReporter struct {
 	recovery   *recovery.State
 	attributes *attributeRegistry
 	fitness    *fitnessMonitor
+	elector    *elector
+	process    peers.Process
+	stopping   *atomic.Bool
 }
 
 // report returns this node's response to a poll.
@@ -62,7 +66,7 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 		CommitIndex:  s.raft.commitIndex(),
 		LastIndex:    s.raft.get().LastIndex(),
 		Voters:       s.raft.voters(),
-		Hears:        s.raft.leaderInContact(),
+		Process:      s.process,
 		Recovering:   s.recovery.Reason(),
 		Disk:         s.disk.Level().String(),
 		ClockOffset:  wall.Sub(trusted).Seconds(),
@@ -71,6 +75,8 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 		Fitness:      s.fitness.report(),
 		Told:         s.attributes.encode(req.All),
 	}
+	r.Process.Stopping = s.stopping.Load()
+	r.Hears, r.Candidacy = s.elector.report(term)
 	if err := s.fsm.Corruption(); err != nil {
 		r.Damaged = err.Error()
 	}
@@ -111,12 +117,12 @@ func (s *statusReporter) pollMembers(ctx context.Context) []peers.Status {
 // pollMember returns the status of one member. If it is unreachable, the status comes from gossip.
 func (s *statusReporter) pollMember(ctx context.Context, server raft.Server) peers.Status {
 	st := peers.Status{ID: string(server.ID), Voter: server.Suffrage == raft.Voter}
-	m, alive := s.network.member(st.ID)
+	m, _ := s.network.member(st.ID)
 	r, err := s.peers.PollOne(ctx, peers.PollRequest{All: true}, st.ID)
 	if err != nil {
 		r = peers.Report{HTTPAddress: m.HTTPAddress, Version: m.Version, Level: m.Level, Err: err.Error()}
 	}
-	st.Report, st.Alive, st.Address = r, alive, s.network.address(st.ID)
+	st.Report, st.Alive, st.Address = r, err == nil || s.peers.Liveness(st.ID).Alive(), s.network.address(st.ID)
 	if st.ID == s.id {
 		st.Address = s.network.advertised.Current()
 	}

@@ -26,7 +26,11 @@ const (
 
 // StopServing makes Ready return an error, so that load balancers drain this node. Everything else
 // keeps running.
-func (n *Node) StopServing() { n.draining.Store(true) }
+func (n *Node) StopServing() {
+	if !n.draining.Swap(true) && n.network.gossip.Load() != nil {
+		n.peers.Publish() // Otherwise the peers could take the exit for a crash.
+	}
+}
 
 // Shutdown stops the node gracefully and waits for all its goroutines. It marks the node as not
 // ready, transfers the leadership, rejects new proposals and takes a Raft snapshot, so that the

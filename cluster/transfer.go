@@ -22,8 +22,6 @@ import (
 )
 
 const (
-	// transferTimeout limits a leadership transfer. Raft itself allows one election timeout.
-	transferTimeout = 5 * time.Second
 	// handOverTimeout limits the transfer in HandOver.
 	handOverTimeout = 3 * time.Second
 
@@ -74,7 +72,7 @@ func (t *transferrer) transfer(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, t.leader.timeouts.election())
 	defer cancel()
 	for {
 		leader, ok := t.raft.leader()
@@ -121,8 +119,8 @@ func (t *transferrer) transferToBest(ctx context.Context) error {
 }
 
 // transferTo transfers the leadership to the given voter, or to one that Raft chooses if to has no
-// ID. It returns when this node is no longer the leader, or fails after transferTimeout. Reads and
-// writes that arrive during the transfer are retried on the next leader.
+// ID. It returns when this node is no longer the leader, or fails after the election timeout. Reads
+// and writes that arrive during the transfer are retried on the next leader.
 func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 	if !t.raft.isLeader() {
 		return errNotLeader
@@ -130,7 +128,8 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 	if !t.raft.transferring.CompareAndSwap(false, true) {
 		return fmt.Errorf("%w: a leadership transfer is in progress", ErrRejected)
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	t.raft.transferTerm.Store(t.raft.term())
+	ctx, cancel := context.WithTimeout(ctx, t.leader.timeouts.election())
 	defer cancel()
 	var f raft.Future
 	if to.ID == "" {

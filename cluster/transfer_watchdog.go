@@ -15,7 +15,7 @@ import (
 )
 
 // stuckTransferTimeout is how long Raft may return "leadership transfer in progress" before the
-// process must be restarted.
+// process must be restarted, in addition to the four election timeouts that a transfer can take.
 const stuckTransferTimeout = 10 * time.Second
 
 // transferWatchdog works around hashicorp/raft#696. After an interrupted leadership transfer, a
@@ -25,8 +25,9 @@ const stuckTransferTimeout = 10 * time.Second
 // It costs one empty command after each election and each failed transfer. TestTransferWatchdog
 // covers it. It can be removed when the upstream issue is fixed.
 type transferWatchdog struct {
-	fatal func(error)
-	since time.Time // When Raft began to report a transfer in progress, or zero.
+	timeouts timeouts
+	fatal    func(error)
+	since    time.Time // When Raft began to report a transfer in progress, or zero.
 }
 
 // observe takes the result of an attempt to apply an entry. It calls fatal if Raft has reported a
@@ -37,7 +38,7 @@ func (w *transferWatchdog) observe(err error) {
 		w.since = time.Time{}
 	case w.since.IsZero():
 		w.since = time.Now()
-	case time.Since(w.since) > stuckTransferTimeout:
+	case time.Since(w.since) > stuckTransferTimeout+4*w.timeouts.election():
 		w.fatal(fmt.Errorf("leadership transfer is stuck (raft#696): %w", err))
 	}
 }
@@ -45,7 +46,7 @@ func (w *transferWatchdog) observe(err error) {
 // watchFailedTransfer probes Raft with empty commands until a failed transfer has ended. If the
 // node steps down and is elected again, leadership.commitTermEntry runs the watchdog instead.
 func (t *transferrer) watchFailedTransfer(ctx context.Context) {
-	watchdog := transferWatchdog{fatal: t.life.fatal}
+	watchdog := transferWatchdog{timeouts: t.leader.timeouts, fatal: t.life.fatal}
 	for ctx.Err() == nil && t.raft.isLeader() {
 		err := t.raft.await(ctx, t.raft.get().Apply(entry.EncodeNoop(), time.Second))
 		watchdog.observe(err)

@@ -69,6 +69,14 @@ func (f *Freshness) Age() (age time.Duration, known bool) {
 	return time.Since(f.last), true
 }
 
+// Behind reports whether the index of some round has not been applied yet.
+func (f *Freshness) Behind() bool {
+	applied, _ := f.fsm.Applied()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.pending) > 0 && f.pending[len(f.pending)-1].index > applied
+}
+
 // Seconds returns Age in seconds for use in a gauge, or +Inf if the age is unknown.
 func (f *Freshness) Seconds() float64 {
 	age, known := f.Age()

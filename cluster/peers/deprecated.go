@@ -66,9 +66,30 @@ const Lost = StaleAfter
 // Deprecated: Use PollRequest.
 type Question = PollRequest
 
+// SetSelf makes PollAsync get the report of the local node id from report.
+//
+// Deprecated: Use Configure.
+func (t *Table) SetSelf(id string, report func() Report) {
+	t.opts.ID, t.opts.Report = id, func(PollRequest) Report { return report() }
+}
+
+// PollAsync polls the given nodes in the background. The polls are added to wg and stop when ctx is
+// done.
+//
+// Deprecated: Use Watch and Publish.
+func (t *Table) PollAsync(ctx context.Context, wg *sync.WaitGroup, ids []string) {
+	for _, id := range ids {
+		if id == t.opts.ID && t.opts.Report != nil {
+			wg.Go(t.Publish)
+		} else {
+			wg.Go(func() { _, _ = t.PollOne(ctx, PollRequest{}, id) })
+		}
+	}
+}
+
 // Round is the former name of [Table.PollAsync].
 //
-// Deprecated: Use PollAsync.
+// Deprecated: Use Watch and Publish.
 func (t *Table) Round(ctx context.Context, wg *sync.WaitGroup, ids []string) {
 	t.PollAsync(ctx, wg, ids)
 }

@@ -6,6 +6,10 @@ package peers
 import (
 	"encoding/json"
 	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
 
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/fitness"
@@ -31,7 +35,8 @@ type Report struct {
 	CommitIndex  uint64   `json:"commit_index"`
 	LastIndex    uint64   `json:"last_index"` // The last index in the node's log.
 	Voters       []string `json:"voters,omitempty"`
-	// Hears is the ID of the leader that the node has recently been in contact with, if any.
+	// Hears is the ID of the leader that the node follows. It is empty if the node knows no leader,
+	// or has given up on it.
 	Hears string `json:"hears,omitempty"`
 
 	Recovering string `json:"recovering,omitempty"` // Why the node does not vote.
@@ -45,9 +50,11 @@ type Report struct {
 	ClockOff    bool    `json:"clock_off,omitempty"`
 
 	Times
-	// Fitness is not a node attribute, because it changes with every poll and would wake the callers
-	// of Table.Changed. It is only for use within this module.
-	Fitness fitness.Report `json:"fitness,omitzero"`
+	// Fitness, Process and Candidacy are only for use within this module. They are zero in the
+	// reports of releases that lack them.
+	Fitness   fitness.Report `json:"fitness,omitzero"`
+	Process   Process        `json:"process,omitzero"`
+	Candidacy Candidacy      `json:"candidacy,omitzero"`
 	// Told holds the encoded node attributes and, if they were requested, the status fields. Read
 	// it through Attributes.
 	Told map[string]json.RawMessage `json:"told,omitempty"`
@@ -56,6 +63,44 @@ type Report struct {
 	node     string
 	stale    bool
 	observer attribute.Observer
+}
+
+// Process describes one run of a node.
+type Process struct {
+	Run             string        `json:"run"` // See Options.Run.
+	ElectionTimeout time.Duration `json:"election_timeout"`
+	Stopping        bool          `json:"stopping,omitempty"` // A graceful shutdown has begun.
+}
+
+// Candidacy holds the facts from which the followers decide whether to replace the leader, and with
+// which node.
+type Candidacy struct {
+	// Stalled is how long a leader has had pending entries without applying any. It is 0 for a short
+	// wait.
+	Stalled time.Duration `json:"stalled,omitempty"`
+	// Resigned means that the node will not lead in its current term, and has named no successor.
+	Resigned bool `json:"resigned,omitempty"`
+	// Campaigning means that the node is in Raft's candidate state.
+	Campaigning bool `json:"campaigning,omitempty"`
+	// Deposed means that the node has recently lost the leadership without transferring it.
+	Deposed bool `json:"deposed,omitempty"`
+	// Abstains means that the node will not stand for election.
+	Abstains bool `json:"abstains,omitempty"`
+	// LastTerm is the term of the entry at Report.LastIndex. It is only set if Report.Hears is empty.
+	LastTerm uint64 `json:"last_term,omitempty"`
+}
+
+// sameState reports whether two reports differ at most in values that change all the time.
+func sameState(a, b Report) bool {
+	state := func(r Report) Report {
+		if r.Hears != "" { // Otherwise the length of the log decides who stands for election.
+			r.LastIndex = 0
+		}
+		r.AppliedIndex, r.CommitIndex, r.ClockOffset, r.Times, r.Fitness.Fsync = 0, 0, 0, Times{}, fitness.Latency{}
+		r.Told, r.node, r.stale, r.observer = nil, "", false, nil
+		return r
+	}
+	return maps.EqualFunc(a.Told, b.Told, slices.Equal[json.RawMessage]) && reflect.DeepEqual(state(a), state(b))
 }
 
 // Times holds a node's wall clock time and trusted time in Unix milliseconds. See Clock.Times.
@@ -96,7 +141,7 @@ type Status struct {
 	Address string `json:"raft_address"`
 	Lag     uint64 `json:"lag"` // Entries behind the highest commit index of any member.
 	Voter   bool   `json:"voter"`
-	Alive   bool   `json:"alive"` // Whether gossip considers the member alive.
+	Alive   bool   `json:"alive"` // See Liveness.Alive.
 	Report
 }
 
@@ -116,11 +161,11 @@ func (s *Status) UnmarshalJSON(b []byte) error {
 }
 
 // MarshalJSON encodes the attributes and status fields at the same level as the fixed fields, and
-// omits Times and Fitness.
+// omits the fields that are only for other nodes.
 func (s Status) MarshalJSON() ([]byte, error) {
 	type plain Status
 	attributes := s.Told
-	s.Told, s.Times, s.Fitness = nil, Times{}, fitness.Report{}
+	s.Told, s.Times, s.Fitness, s.Process, s.Candidacy = nil, Times{}, fitness.Report{}, Process{}, Candidacy{}
 	b, err := json.Marshal(plain(s))
 	if err != nil || len(attributes) == 0 {
 		return b, err

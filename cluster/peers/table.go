@@ -1,35 +1,33 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package peers tracks the state of the other nodes in the cluster.
+// Package peers holds the member table, the only source of knowledge about whether the other nodes
+// are alive and what state they are in.
 //
-// Each node polls every member for a Report four times a second. A Table caches the latest reports,
-// and other components read them from there: whether a quorum is reachable (Quorum), whose clock is
-// wrong (Clock), which nodes have free disk space, and which could become the leader. A caller that
-// needs current information polls again with Table.Poll.
+// Each node keeps one request for a Report open to every other member. The member responds as soon
+// as its report changes, and otherwise after a fifth of the election timeout (watch.go). The request
+// also breaks as soon as the member's process exits. From these exchanges, a Table derives the
+// liveness of each member (liveness.go), whether a quorum is reachable (Quorum), and whose clock is
+// wrong (Clock). A caller that needs current indexes polls again with Table.Poll.
 package peers
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
-	// PollInterval is the interval between two polls of a node.
+	// PollInterval is how often a node checks whether its own report has changed. It is also the
+	// interval between the polls of a node that cannot hold a request open.
 	PollInterval = 250 * time.Millisecond
-	// StaleAfter is the age at which a node's latest report becomes stale. With a load balancer
-	// that probes readiness four times a second, a partitioned node is taken out of rotation within
-	// 2 s.
+	// StaleAfter is the age at which a report becomes stale in a Table without Options.Timeout.
 	StaleAfter = time.Second
-	// pollTimeout limits one poll.
+	// pollTimeout is the least time that a poll is given.
 	pollTimeout = time.Second
 )
 
@@ -42,70 +40,63 @@ type PollRequest struct {
 // Call is the name of the RPC that takes a PollRequest and returns a Report.
 const Call = "report"
 
-// peerState is the result of the polls of one node. The times are those at which a poll started.
-type peerState struct {
-	respondedAt time.Time // The latest poll that got a response, even an error.
-	reportedAt  time.Time // The latest poll that returned a report, or zero.
-	report      Report
-	polling     bool // Whether a poll started by PollAsync is in flight.
+// Options describes the local node to a Table.
+type Options struct {
+	ID string
+	// Run is a random ID that differs between the runs of a node.
+	Run string
+	// Timeout is how long a member may be silent before it no longer counts as alive.
+	Timeout time.Duration
+	// Report builds the local node's current report.
+	Report func(PollRequest) Report
+	// Dial opens and closes a new connection to a member.
+	Dial func(ctx context.Context, id string) error
 }
 
-// Table holds the latest report of each node. Safe for concurrent use.
+// Table holds the latest report and the liveness of each node. Safe for concurrent use.
 type Table struct {
 	calls    *wire.RPC
 	clock    *Clock
 	observer attribute.Observer // May be nil.
+	opts     Options
+	awake    tick.AwakeClock
 
-	self      string        // See SetSelf.
-	ownReport func() Report // May be nil.
+	publishMu sync.Mutex // Keeps an older report of the local node from replacing a newer one.
 
-	mu      sync.Mutex // Protects the fields below.
-	nodes   map[string]peerState
+	mu      sync.Mutex // Protects the fields below, and those of each member.
+	members map[string]*member
 	changed chan struct{} // Closed and replaced to wake the callers of Changed.
+	// version counts the changes of the local node's report, and published is closed by the next one.
+	version   uint64
+	published chan struct{}
 }
 
 // NewTable returns an empty Table. It passes the times in the reports that it receives to clock.
 func NewTable(calls *wire.RPC, clock *Clock) *Table {
-	return &Table{calls: calls, clock: clock, nodes: make(map[string]peerState), changed: make(chan struct{})}
+	return &Table{
+		calls: calls, clock: clock, opts: Options{Timeout: StaleAfter},
+		members: make(map[string]*member), changed: make(chan struct{}), version: 1, published: make(chan struct{}),
+	}
 }
 
 // SetAttributeObserver makes o receive the errors from decoding the attributes in this table's
 // reports. It must be called before the first poll.
 func (t *Table) SetAttributeObserver(o attribute.Observer) { t.observer = o }
 
-// SetSelf makes PollAsync get the report of the local node id from report, which costs much less
-// than an RPC. It must be called before the first poll.
-func (t *Table) SetSelf(id string, report func() Report) { t.self, t.ownReport = id, report }
+// Configure sets the options. It must be called before any other method that takes a node ID.
+func (t *Table) Configure(o Options) { t.opts = o }
 
-// PollAsync polls the given nodes in the background, skipping any whose previous poll is still in
-// flight. The polls are added to wg and stop when ctx is done.
-func (t *Table) PollAsync(ctx context.Context, wg *sync.WaitGroup, ids []string) {
-	for _, id := range ids {
-		if !t.setPolling(id, true) {
-			wg.Go(func() {
-				defer t.setPolling(id, false)
-				if id == t.self && t.ownReport != nil {
-					_, _ = t.poll(id, func() (Report, error) { return t.ownReport(), nil })
-					return
-				}
-				_, _ = t.PollOne(ctx, PollRequest{}, id)
-			})
-		}
+// memberLocked returns the entry of node id, and creates it if necessary.
+func (t *Table) memberLocked(id string) *member {
+	m := t.members[id]
+	if m == nil {
+		m = &member{retry: make(chan struct{}, 1)}
+		t.members[id] = m
 	}
+	return m
 }
 
-// setPolling records whether a poll by PollAsync is in flight and returns the previous value.
-func (t *Table) setPolling(id string, polling bool) (was bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	e := t.nodes[id]
-	was, e.polling = e.polling, polling
-	t.nodes[id] = e
-	return was
-}
-
-// Poll polls the given nodes concurrently for at most a second. The result omits nodes that do not
-// respond.
+// Poll polls the given nodes concurrently. The result omits nodes that do not respond in time.
 func (t *Table) Poll(ctx context.Context, ids ...string) map[string]Report {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -125,62 +116,39 @@ func (t *Table) Poll(ctx context.Context, ids ...string) map[string]Report {
 	return out
 }
 
-// PollOne polls one node for at most a second and caches its report.
+// PollOne polls one node and caches its report. It waits for a fifth of Options.Timeout, but at
+// least for a second.
 func (t *Table) PollOne(ctx context.Context, q PollRequest, id string) (Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(pollTimeout, t.holdTime()))
 	defer cancel()
-	return t.poll(id, func() (Report, error) { return wire.CallJSON[Report](ctx, t.calls, id, Call, q) })
+	resp, err := t.exchange(ctx, id, watchRequest{PollRequest: q})
+	return resp.Report, err
 }
 
-// poll gets the report of a node from fetch and caches it.
-func (t *Table) poll(id string, fetch func() (Report, error)) (Report, error) {
-	start := time.Now()
-	r, err := fetch()
-	if err == nil {
-		r.node, r.observer = id, t.observer
-		t.clock.record(id, r.Times, time.Since(start))
-	}
+// Get returns the latest report of a node and reports whether it is fresh: it is at most
+// Options.Timeout old, and the node has refused no connection since. The caller must not modify the
+// report.
+func (t *Table) Get(id string) (r Report, fresh bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e := t.nodes[id]
-	alive := err == nil || errors.Is(err, wire.ErrRemote) && !errors.Is(err, wire.ErrWrongNode)
-	if alive && start.After(e.respondedAt) {
-		e.respondedAt = start
-	}
-	if err == nil && start.After(e.reportedAt) {
-		changed := !maps.EqualFunc(e.report.Told, r.Told, slices.Equal[json.RawMessage]) || e.reportedAt.IsZero()
-		e.reportedAt, e.report = start, r
-		if changed {
-			t.changeLocked()
-		}
-	}
-	t.nodes[id] = e
-	return r, err
+	m := t.memberLocked(id)
+	r = m.report
+	r.stale = time.Since(m.reportedAt) > t.opts.Timeout || !m.refusedAt.IsZero()
+	return r, !r.stale
 }
-
-// Responsive reports whether a node has responded within StaleAfter, even if with an error.
-func (t *Table) Responsive(id string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return time.Since(t.nodes[id].respondedAt) <= StaleAfter
-}
-
-// Get returns the latest report of a node and reports whether it is at most StaleAfter old. The
-// caller must not modify the report.
-func (t *Table) Get(id string) (r Report, fresh bool) { return t.Within(id, StaleAfter) }
 
 // Within returns the newest report of a node and reports whether it is at most maxAge old. The
 // caller must not modify the report.
 func (t *Table) Within(id string, maxAge time.Duration) (r Report, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e := t.nodes[id]
-	r = e.report
-	r.stale = time.Since(e.reportedAt) > maxAge
+	m := t.memberLocked(id)
+	r = m.report
+	r.stale = time.Since(m.reportedAt) > maxAge
 	return r, !r.stale
 }
 
-// Fresh returns the reports of the given nodes that are at most StaleAfter old.
+// Fresh returns the fresh reports of the given nodes. See Get.
 func (t *Table) Fresh(ids []string) map[string]Report {
 	out := make(map[string]Report)
 	for _, id := range ids {
@@ -191,7 +159,7 @@ func (t *Table) Fresh(ids []string) map[string]Report {
 	return out
 }
 
-// NotifyChanged wakes the callers of Changed. It is called when a node joins or leaves.
+// NotifyChanged wakes the callers of Changed.
 func (t *Table) NotifyChanged() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -203,8 +171,8 @@ func (t *Table) changeLocked() {
 	t.changed = make(chan struct{})
 }
 
-// Changed returns a channel that is closed the next time that a node joins, leaves or changes one
-// of its attributes.
+// Changed returns a channel that is closed the next time that the liveness of a node changes, or
+// anything in its report besides indexes and measurements.
 func (t *Table) Changed() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()

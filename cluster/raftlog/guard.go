@@ -5,6 +5,7 @@ package raftlog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,19 +20,19 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
+// exitWait is how long a failed read blocks Raft so that the process can exit cleanly.
+const exitWait = 5 * time.Second
+
 // guard wraps a LogStore and enforces these rules:
 //
 //   - Every write is timed and its bytes are counted.
 //   - A failed write is fatal and is never retried. After a failed fsync the state on disk is
 //     unknown, and Raft would step down and be re-elected in a loop (hashicorp/raft#614).
-//   - A write that exceeds WriteTimeout is fatal. A leader with a hung disk keeps sending
-//     heartbeats, so it is never replaced and blocks all writes in the cluster
-//     (hashicorp/raft#503).
+//   - A write that exceeds WriteTimeout, if there is one, is fatal.
 //   - Entries after the older retained snapshot are kept regardless of Raft's TrailingLogs, so that
 //     corruption of the newest snapshot only costs a longer replay.
 //
-// Once Raft has its own write deadline, only the first and last rules are needed. Tests:
-// TestGuard*.
+// Tests: TestGuard*.
 type guard struct {
 	LogStore
 	options Options
@@ -54,6 +55,7 @@ type guard struct {
 // time, so that a suspended process or a migrated VM is not mistaken for a hung disk.
 type inflightWrite struct {
 	op    string
+	start time.Time
 	ticks int
 }
 
@@ -67,6 +69,9 @@ func newGuard(log LogStore, o Options) *guard {
 // watchdog fails the guard when a write exceeds WriteTimeout.
 func (g *guard) watchdog() {
 	defer close(g.done)
+	if g.options.WriteTimeout == 0 {
+		return
+	}
 	interval := max(g.options.WriteTimeout/10, time.Millisecond)
 	for tick := time.Tick(interval); ; {
 		select {
@@ -103,7 +108,7 @@ func (g *guard) do(op string, write func() error) error {
 		defer g.mu.Unlock()
 		return g.failed
 	}
-	w := &inflightWrite{op: op}
+	w := &inflightWrite{op: op, start: time.Now()}
 	g.writes[w] = struct{}{}
 	g.mu.Unlock()
 
@@ -165,7 +170,7 @@ func (g *guard) GetLog(i uint64, l *raft.Log) error {
 		g.mu.Unlock()
 		select {
 		case <-g.ctx.Done():
-		case <-time.After(g.options.WriteTimeout):
+		case <-time.After(cmp.Or(g.options.WriteTimeout, exitWait)):
 		}
 		return err
 	}

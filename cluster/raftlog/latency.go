@@ -19,6 +19,16 @@ const latencyWindow = 8
 // repeated stalls do.
 func (s *Stores) WriteLatency() (typical, last, age time.Duration) { return s.guard.latency.get() }
 
+// PendingWrite returns the age of the oldest write in flight, or 0 if there is none.
+func (s *Stores) PendingWrite() (age time.Duration) {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	for w := range s.guard.writes {
+		age = max(age, time.Since(w.start))
+	}
+	return age
+}
+
 // recentWrites holds the durations of the latest log writes. Safe for concurrent use.
 type recentWrites struct {
 	mu        sync.Mutex

@@ -8,7 +8,7 @@
 // the term and vote by raft-boltdb. These layers wrap them, in order from Raft to the disk:
 //
 //   - logCache keeps the newest entries in memory for replication.
-//   - guard times each write and stops the process if one fails or hangs.
+//   - guard times each write and stops the process if one fails.
 //   - checksumLog and checksumStable checksum every value and record where the log ends.
 //   - repairingLog works around a defect in raft-wal.
 //
@@ -83,12 +83,12 @@ type Stores struct {
 	closers []io.Closer      // Closed in reverse order.
 }
 
-// Options configures Open. All fields except Files and BeforeWrite are required.
+// Options configures Open. All fields except WriteTimeout, Files and BeforeWrite are required.
 type Options struct {
 	Dir          string // Directory for all files.
 	Kind         string // WAL or BoltDB. Cannot change for an existing directory.
 	SegmentBytes int    // WAL segment size. Disk space is freed in whole segments.
-	// WriteTimeout is the time limit for one write. Exceeding it is fatal.
+	// WriteTimeout is the time limit for one write. Exceeding it is fatal. 0 means no limit.
 	WriteTimeout time.Duration
 	// KeepFrom returns the highest index that log compaction may delete, regardless of the range
 	// that Raft requests.

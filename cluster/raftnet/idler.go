@@ -12,11 +12,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 )
 
-// idlePause is how long replication to a follower pauses while there is nothing to send. Raft
-// counts the delayed response as contact, so a partitioned leader may keep its lease this much
-// longer. The sum of both must stay below the heartbeat timeout. A leadership transfer, which has
-// the same timeout, can also wait for a whole pause.
-const idlePause = 200 * time.Millisecond
+// defaultIdlePause applies without Config.IdlePause.
+const defaultIdlePause = 200 * time.Millisecond
 
 // idler pauses replication to followers that have all entries and know that they are committed.
 //
@@ -26,10 +23,12 @@ const idlePause = 200 * time.Millisecond
 // the request that has brought a follower up to date until the log grows. To Raft this looks like a
 // slow network. Heartbeats have their own goroutine and are not affected.
 //
-// Cost: see idlePause. Test: TestIdleClusterIsQuiet. The workaround can be removed when Raft
-// notifies followers of a new commit index.
+// Cost: Raft counts the delayed response as contact, so a partitioned leader may keep its lease one
+// pause longer. Test: TestIdleClusterIsQuiet. The workaround can be removed when Raft notifies
+// followers of a new commit index.
 type idler struct {
-	backlogged func(id string) bool // See Config.Backlogged. May be nil.
+	backlogged func(id string) bool          // See Config.Backlogged. May be nil.
+	pause      func(id string) time.Duration // See Config.IdlePause. May be nil.
 
 	mu      sync.Mutex    // Protects the fields below.
 	last    uint64        // Index of the entry that was stored last.
@@ -51,8 +50,12 @@ func (i *idler) afterEmptyAppend(id raft.ServerID, m *raft.AppendEntriesRequest)
 	idle, wake := !i.stopped && i.last == m.PrevLogEntry, i.wake
 	i.mu.Unlock()
 	if idle {
+		pause := defaultIdlePause
+		if i.pause != nil {
+			pause = i.pause(string(id))
+		}
 		select {
-		case <-time.After(idlePause):
+		case <-time.After(pause):
 		case <-wake:
 		}
 	}

@@ -51,29 +51,6 @@ type Transport struct {
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
 func (t Transport) Consumer() <-chan raft.RPC { return t.filter.out }
 
-// RequestVote implements raft.Transport. A recovering node does not request votes, because it would
-// count its own vote and could become the leader of a two-node cluster.
-func (t Transport) RequestVote(
-	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
-) error {
-	if !t.filter.recovery.MayCampaign() {
-		*resp = raft.RequestVoteResponse{Term: args.Term}
-		return nil
-	}
-	return t.NetworkTransport.RequestVote(id, target, args, resp)
-}
-
-// RequestPreVote implements raft.WithPreVote, with the same restriction as RequestVote.
-func (t Transport) RequestPreVote(
-	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
-) error {
-	if !t.filter.recovery.MayCampaign() {
-		*resp = raft.RequestPreVoteResponse{Term: args.Term}
-		return nil
-	}
-	return t.NetworkTransport.RequestPreVote(id, target, args, resp)
-}
-
 // Close closes the underlying transport and stops the filter.
 func (t Transport) Close() error {
 	err := t.NetworkTransport.Close()
@@ -153,6 +130,9 @@ type Config struct {
 	// Backlogged reports whether CommitLimit may be in effect on a follower, which then needs the
 	// commit index repeated. If it is nil, replication to idle followers never pauses.
 	Backlogged func(id string) bool
+	// IdlePause returns how long replication to a follower pauses while there is nothing to send. It
+	// must be well below the follower's heartbeat timeout. Optional.
+	IdlePause func(id string) time.Duration
 	// Log has the payloads of the entries to send, if Raft was given raftlog.WithoutPayloads.
 	Log    raft.LogStore
 	Logger hclog.Logger
@@ -169,7 +149,7 @@ func New(c Config) Transport {
 			Listener: c.Door.Listener(wire.Raft), advertise: stringAddr(c.Advertise),
 			transport: c.Door,
 		},
-		MaxPool: 4,
+		MaxPool: maxPool,
 		// Workaround for hashicorp/raft#612 (liveness): with pipelining, one failed StoreLogs on a
 		// follower permanently stops replication to it while heartbeats continue, and the leader's
 		// Shutdown hangs. A value of 1 disables pipelining.
@@ -182,7 +162,7 @@ func New(c Config) Transport {
 	})}
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Disk, c.View)
 	t.filter.commitLimit, t.log = c.CommitLimit, c.Log
-	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged}
+	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
 	return t
 }

@@ -71,15 +71,11 @@ func (q *Quarantine) addLocked(e Crash) {
 	if e.Run == "" || e.Run == q.opts.File.Run() {
 		return
 	}
-	for _, p := range q.peers {
-		// The node is alive, and only unreachable from the reporting node.
-		if p.alive && p.run == e.Run {
-			return
-		}
-	}
 	now := time.Now()
 	// Use monotonic time, so that a clock change cannot extend the quarantine.
 	e.when = now.Add(-max(0, now.Round(0).Sub(e.At)))
+	// A machine that dies silently leaves no proof, but this node has run since before the crash.
+	e.Witnessed = e.Witnessed || e.when.Sub(q.started) > powerCutWindow
 	if have {
 		// The inferred time is accurate, whereas the report has a resolution of one second.
 		e.when = old.when
@@ -107,9 +103,24 @@ func (q *Quarantine) addLocked(e Crash) {
 	}
 	q.epoch++ // Work that has been safe so far may now be the cause.
 	if !have {
-		q.opts.Logger.Warn("A node has crashed", "node", e.Node, "at", e.At, "in_flight", workNames(e.Doing))
+		q.unlogged[e.Run] = now
 	}
 	q.changedLocked()
+}
+
+// logCrashes logs the crashes that have not been withdrawn within survivalTime.
+func (q *Quarantine) logCrashes() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for run, since := range q.unlogged {
+		e, known := q.crashes[run]
+		if known && e.Guessed && time.Since(since) < survivalTime {
+			continue
+		}
+		if delete(q.unlogged, run); known {
+			q.opts.Logger.Warn("A node has crashed", "node", e.Node, "at", e.At, "in_flight", workNames(e.Doing))
+		}
+	}
 }
 
 // recordSuccess records that work has finished without crashing this node, which clears it of all

@@ -7,7 +7,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -16,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -25,17 +28,13 @@ const (
 	// announceTimeout is how long new work waits for a peer to acknowledge its announcement. A
 	// slower peer still gets announcements, but is not waited for until it responds in time again.
 	announceTimeout = 250 * time.Millisecond
-	// quickAttemptTimeout is the time limit for the first two attempts to reach a peer. A
-	// connection from before a network outage hangs for seconds, whereas a retry uses another
-	// connection.
-	quickAttemptTimeout = 70 * time.Millisecond
-	// lastAttemptTimeout is the time limit for the final attempt, which work does not wait for.
-	lastAttemptTimeout = 5 * time.Second
+	// exchangeTimeout limits one exchange, which continues after work has stopped waiting for it.
+	exchangeTimeout = 5 * time.Second
 	// firstContactTimeout is how long the first work after startup waits for the initial exchange
 	// with the peers.
 	firstContactTimeout = time.Second
-	// reconnectInterval is the delay before retrying an unresponsive peer.
-	reconnectInterval = 250 * time.Millisecond
+	// retryInterval is the interval between the exchanges with a peer that is slow or down.
+	retryInterval = time.Second
 	// updateDelay is how long peers may keep believing that finished work is still running.
 	updateDelay = 100 * time.Millisecond
 	// heartbeatInterval is the precision with which the next run can tell when this one crashed.
@@ -47,17 +46,22 @@ const (
 	noMarks = 1
 )
 
+var errPeerStopping = errors.New("the peer is shutting down")
+
 // peer is the known state of another node.
 type peer struct {
-	contacted chan struct{} // Closed after the first attempt to contact the peer.
-	exchanges *flow.Batcher // Batches the exchanges with the peer.
-	run       string        // ID of the peer's current run, or "" until it has responded.
-	alive     bool
-	slow      bool // The peer missed announceTimeout and is not waited for.
-	doing     []active.Work
-	seq       uint64 // Sequence number of the message that reported doing.
-	digest    uint64 // Hash of the crashes that the peer knows of.
-	marks     uint64 // The peer's last message.Marks.
+	contacted     chan struct{} // Closed after the first attempt to contact the peer.
+	markContacted func()
+	exchanges     *flow.Batcher // Batches the exchanges with the peer.
+	run           string        // ID of the peer's current run, or "" until it has responded.
+	runSince      time.Time     // When the first message of that run arrived.
+	synced        bool          // The latest exchange succeeded.
+	slow          bool          // The peer missed announceTimeout and is not waited for.
+	crashedAt     time.Time     // The latest result of Options.CrashedAt.
+	doing         []active.Work
+	seq           uint64 // Sequence number of the message that reported doing.
+	digest        uint64 // Hash of the crashes that the peer knows of.
+	marks         uint64 // The peer's last message.Marks.
 }
 
 // message announces the new work that a node is running. Requests and responses have the same form.
@@ -81,20 +85,7 @@ type message struct {
 func (q *Quarantine) Start() {
 	q.running.Go(q.heartbeatLoop)
 	q.running.Go(q.saveLoop)
-	q.running.Go(func() {
-		for tick := time.Tick(time.Second); ; {
-			changed := q.opts.Cluster.MembersChanged()
-			for _, id := range q.opts.Cluster.Servers() {
-				q.peer(id)
-			}
-			select {
-			case <-q.ctx.Done():
-				return
-			case <-changed:
-			case <-tick: // Changes to the Raft configuration are not signaled.
-			}
-		}
-	})
+	q.running.Go(q.followMembers)
 	q.running.Go(func() {
 		for {
 			select {
@@ -111,15 +102,19 @@ func (q *Quarantine) Start() {
 // Stop notifies the peers that this node is shutting down cleanly, and stops monitoring them.
 func (q *Quarantine) Stop() error {
 	q.mu.Lock()
-	q.cancel() // Under mu, so that peerLocked starts no more goroutines.
+	q.cancel() // Under mu, so that peerLocked adds no more peers.
+	peers := slices.Collect(maps.Values(q.peers))
 	q.mu.Unlock()
 	q.announcer.Wait()
 	q.running.Wait()
+	for _, p := range peers {
+		p.exchanges.Wait()
+	}
 	return nil
 }
 
 func (q *Quarantine) heartbeatLoop() {
-	for ; q.ctx.Err() == nil; cluster.Sleep(q.ctx, heartbeatInterval) {
+	for ; q.ctx.Err() == nil; cluster.Sleep(q.ctx, tick.Until(heartbeatInterval)) {
 		q.opts.File.Beat(memoryUsage(q.opts.Memory))
 	}
 }
@@ -130,15 +125,16 @@ func (q *Quarantine) peer(id string) *peer {
 	return q.peerLocked(id)
 }
 
-// peerLocked returns the state of a peer and starts watching it if necessary. It returns nil for
+// peerLocked returns the state of a peer and creates it if necessary. It returns nil for
 // the local node, and for a new peer after Stop.
 func (q *Quarantine) peerLocked(id string) *peer {
 	p := q.peers[id]
 	if p == nil && id != q.id && q.ctx.Err() == nil {
 		p = &peer{contacted: make(chan struct{})}
+		p.markContacted = sync.OnceFunc(func() { close(p.contacted) })
 		p.exchanges = flow.NewBatcher(q.ctx, func(ctx context.Context) (uint64, error) { q.exchange(ctx, id, p); return 0, nil })
 		q.peers[id] = p
-		q.running.Go(func() { q.watch(id, p) })
+		p.exchanges.Begin()
 	}
 	return p
 }
@@ -158,34 +154,46 @@ func (q *Quarantine) awaitFirstContact(ctx context.Context) {
 	}
 }
 
-// watch holds a request to a peer open to detect its exit immediately. It returns when the peer is
-// no longer a member.
-func (q *Quarantine) watch(id string, p *peer) {
-	markContacted := sync.OnceFunc(func() { close(p.contacted) })
-	defer markContacted()
-	defer func() {
+// followMembers keeps q.peers equal to the members, records their crashes, and retries the peers that
+// are slow or down, until Stop is called.
+func (q *Quarantine) followMembers() {
+	for retry := tick.Next(retryInterval); ; {
+		changed, members := q.opts.Cluster.MembersChanged(), q.opts.Cluster.Servers()
 		q.mu.Lock()
-		delete(q.peers, id)
-		q.mu.Unlock()
-		p.exchanges.Wait()
-	}()
-	for q.ctx.Err() == nil && slices.Contains(q.opts.Cluster.Servers(), id) {
-		resp, err := q.opts.Cluster.AskPeer(q.ctx, id, http.MethodGet, alivePath, nil, nil)
-		if err == nil && resp.StatusCode == http.StatusOK {
-			_, _ = p.exchanges.Do(q.ctx) // Fails only when stopping.
-			markContacted()
-			notice, err := io.ReadAll(io.LimitReader(resp.Body, int64(len(shutdownNotice))))
-			resp.Body.Close()
-			if q.ctx.Err() == nil {
-				q.markDown(id, p, err == nil && string(notice) == shutdownNotice)
+		for _, id := range members {
+			q.peerLocked(id)
+		}
+		for id, p := range q.peers {
+			if q.checkCrashLocked(id, p); !slices.Contains(members, id) {
+				delete(q.peers, id)
+				q.running.Go(p.exchanges.Wait)
 			}
 		}
-		markContacted()
-		cluster.Sleep(q.ctx, reconnectInterval)
+		q.mu.Unlock()
+		select {
+		case <-q.ctx.Done():
+			return
+		case <-changed:
+		case <-retry:
+			retry = tick.Next(retryInterval)
+			q.retryPeers()
+			q.logCrashes()
+		}
+	}
+}
+
+func (q *Quarantine) retryPeers() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, p := range q.peers {
+		if p.slow || !p.synced {
+			p.exchanges.Begin()
+		}
 	}
 }
 
 // serveAlive holds the response open, and writes shutdownNotice when this node shuts down cleanly.
+// Only older releases request it.
 func (q *Quarantine) serveAlive(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Time{})
@@ -225,49 +233,54 @@ func (q *Quarantine) announce(ctx context.Context) {
 
 // exchange sends this node's announcement to one peer and processes the response.
 func (q *Quarantine) exchange(ctx context.Context, id string, p *peer) {
+	defer p.markContacted()
 	start := time.Now()
-	request, _ := json.Marshal(q.message(nil)) // Never fails.
-	var response message
-	var stopping, late bool
-	var err error
-	for _, timeout := range []time.Duration{quickAttemptTimeout, quickAttemptTimeout, lastAttemptTimeout} {
-		if response, stopping, late, err = q.exchangeOnce(ctx, id, request, timeout); !late {
-			break
-		}
-	}
-	switch {
-	case stopping:
-		q.markDown(id, p, true)
-		return
-	case err == nil:
+	response, err := q.send(ctx, id)
+	if err == nil {
 		q.handleMessage(&response)
-	// The connection broke. Record the crash now, because a load balancer may fail over just as
-	// quickly.
-	case !late:
-		q.markDown(id, p, false)
-		return
+	} else if !errors.Is(err, errPeerStopping) {
+		q.awaitCrash(ctx, id, p, start.Add(announceTimeout))
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if p.slow = time.Since(start) > announceTimeout; p.slow {
-		q.scheduleAnnounce() // Retry until the peer responds in time.
-	}
+	p.synced, p.slow = err == nil, time.Since(start) > announceTimeout
 }
 
-// exchangeOnce sends one request to a peer. stopping is true if the peer is shutting down, and late
-// is true if err is a timeout.
-func (q *Quarantine) exchangeOnce(
-	ctx context.Context, id string, request []byte, timeout time.Duration,
-) (response message, stopping, late bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// send sends this node's announcement to one peer and returns the response.
+func (q *Quarantine) send(ctx context.Context, id string) (response message, err error) {
+	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
+	request, _ := json.Marshal(q.message(nil)) // Never fails.
 	resp, err := q.opts.Cluster.AskPeer(ctx, id, http.MethodPost, workPath, nil, bytes.NewReader(request))
-	if err == nil {
-		stopping = resp.StatusCode != http.StatusOK
-		err = json.NewDecoder(io.LimitReader(resp.Body, maxMessage)).Decode(&response)
-		resp.Body.Close()
+	if err != nil {
+		return response, err
 	}
-	return response, stopping, err != nil && ctx.Err() != nil, err
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return response, errPeerStopping
+	}
+	return response, json.NewDecoder(io.LimitReader(resp.Body, maxMessage)).Decode(&response)
+}
+
+// awaitCrash waits until the deadline for proof that a peer whose connection has just broken has
+// crashed. A load balancer may send this node the same work before that proof arrives.
+func (q *Quarantine) awaitCrash(ctx context.Context, id string, p *peer, deadline time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for q.opts.CrashedAt != nil && ctx.Err() == nil {
+		changed := q.opts.Cluster.MembersChanged()
+		q.mu.Lock()
+		q.checkCrashLocked(id, p)
+		pending := p.synced && p.crashedAt.Before(p.runSince)
+		q.mu.Unlock()
+		if !pending {
+			return
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
+	}
 }
 
 // serveWork handles a peer's announcement and responds with this node's own.
@@ -333,40 +346,57 @@ func (q *Quarantine) handleMessage(m *message) {
 		if (m.Sum != p.digest || m.Marks != p.marks) && q.differsLocked(m) {
 			q.scheduleAnnounce() // The responses will include the missing crashes.
 		}
+		if m.Run != p.run {
+			q.checkCrashLocked(m.Node, p)
+			p.runSince = time.Now()
+			q.withdrawLocked(m.Run) // A third node may have inferred a crash.
+		}
 		if m.Run != p.run || m.Turn > p.seq {
 			p.run, p.seq, p.doing, p.digest, p.marks = m.Run, m.Turn, m.Doing, m.Sum, m.Marks
 		}
-		p.alive = true
 	}
 	for _, id := range m.Busy {
 		if t := q.trials[id]; t != nil {
 			t.busy = true
 		}
 	}
-	if e, ok := q.crashes[m.Run]; ok && e.Guessed { // The node is alive and was only partitioned.
-		delete(q.crashes, m.Run)
-		q.changedLocked()
-	}
 	for _, e := range m.Ends {
+		// The member table of this node decides about the peers that it has met. Older releases take
+		// any broken connection for a crash.
+		if p := q.peers[e.Node]; e.Guessed && p != nil && p.run == e.Run && p.crashedAt.Before(p.runSince) {
+			continue
+		}
 		e.Witnessed = e.Witnessed || e.Guessed && m.Marks == 0 // Older versions do not set it.
 		q.addLocked(e)
 	}
 }
 
-// markDown records that a peer has stopped responding, and infers a crash unless it shut down
-// cleanly.
-func (q *Quarantine) markDown(id string, p *peer, orderly bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if !p.alive {
+// checkCrashLocked records the crash of a peer if the member table has proof of one, and withdraws it
+// if the table has since heard of the same run. A firewall can refuse connections, too.
+func (q *Quarantine) checkCrashLocked(id string, p *peer) {
+	if q.opts.CrashedAt == nil {
 		return
 	}
-	p.alive = false
-	if !orderly {
+	at := q.opts.CrashedAt(id)
+	if at.Equal(p.crashedAt) {
+		return
+	}
+	p.crashedAt = at
+	if at.IsZero() {
+		q.withdrawLocked(p.run)
+	} else if !at.Before(p.runSince) {
 		q.addLocked(Crash{
-			Node: id, End: active.Crash{Run: p.run, At: time.Now().UTC(), Doing: p.doing},
+			Node: id, End: active.Crash{Run: p.run, At: at.UTC(), Doing: p.doing},
 			Guessed: true, Witnessed: true, exact: true,
 		})
+		p.doing = nil
 	}
-	p.doing = nil
+}
+
+// withdrawLocked forgets the inferred crash of a run that has turned out to be alive.
+func (q *Quarantine) withdrawLocked(run string) {
+	if e, ok := q.crashes[run]; ok && e.Guessed {
+		delete(q.crashes, run)
+		q.changedLocked()
+	}
 }

@@ -76,8 +76,7 @@ var (
 // Cluster is the part of *cluster.Node that this package uses.
 type Cluster interface {
 	ID() string
-	// Servers returns the IDs of all members. Gossip is not used, because it can take 10 seconds to
-	// rediscover live nodes after a network outage.
+	// Servers returns the IDs of all members, including those that appear to be down.
 	Servers() []string
 	MembersChanged() <-chan struct{}
 	HandlePeers(pattern string, h http.Handler)
@@ -89,6 +88,9 @@ type Cluster interface {
 // Options configures Quarantine.
 type Options struct {
 	Cluster Cluster
+	// CrashedAt is cluster.Node.CrashedAt. Without it, a crash only becomes known when the node has
+	// restarted.
+	CrashedAt func(id string) time.Time
 	// Dir is the directory for this node's crash history.
 	Dir string
 	// File records this node's running work and may be nil. Last is the content that the previous
@@ -123,8 +125,9 @@ type Quarantine struct {
 	marks     uint64             // See message.Marks.
 	trials    map[uint64]*trial  // New work in progress on this node.
 	peers     map[string]*peer
-	seq       uint64           // Sequence number of the last message.
-	crashes   map[string]Crash // Known crashes by run ID.
+	seq       uint64               // Sequence number of the last message.
+	crashes   map[string]Crash     // Known crashes by run ID.
+	unlogged  map[string]time.Time // When each crash that is not logged yet became known, by run ID.
 	// lastCrash is the time of the most recent known crash.
 	lastCrash time.Time
 }
@@ -150,7 +153,7 @@ func New(o Options) *Quarantine {
 	s := &Quarantine{
 		opts: o, id: o.Cluster.ID(), rejected: newMetric(o.Registerer), announceNeeded: make(chan struct{}, 1),
 		successes: map[uint64]success{}, trials: map[uint64]*trial{}, peers: map[string]*peer{}, crashes: map[string]Crash{},
-		started: time.Now(), saveNeeded: make(chan struct{}, 1), marks: noMarks,
+		started: time.Now(), saveNeeded: make(chan struct{}, 1), marks: noMarks, unlogged: map[string]time.Time{},
 	}
 	s.saveFailures = promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_crash_history_write_failures_total",
@@ -177,6 +180,9 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 	}
 	id := active.ID(string(kind), name)
 	q.mu.Lock()
+	for peerID, p := range q.peers { // A client may retry here sooner than followMembers wakes up.
+		q.checkCrashLocked(peerID, p)
+	}
 	last, ok := q.successes[id]
 	known, epoch := ok && last.epoch == q.epoch, q.epoch
 	// All writes are new work, so they are announced only after a recent crash.

@@ -31,6 +31,29 @@ type testCluster struct {
 	up map[string]*testNode
 	// delay is the latency of a request.
 	delay time.Duration
+	// crashed and changed stand for the member table.
+	crashed map[string]time.Time
+	changed chan struct{}
+}
+
+func (w *testCluster) crashedAt(id string) time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.crashed[id]
+}
+
+func (w *testCluster) setCrashedAt(id string, at time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.crashed[id] = at
+	close(w.changed)
+	w.changed = make(chan struct{})
+}
+
+func (n *testNode) MembersChanged() <-chan struct{} {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	return n.cluster.changed
 }
 
 // testNode is one run of a node.
@@ -46,7 +69,6 @@ type testNode struct {
 }
 
 func (n *testNode) ID() string                           { return n.id }
-func (n *testNode) MembersChanged() <-chan struct{}      { return nil }
 func (n *testNode) Show(string, func() any)              {}
 func (n *testNode) HandlePeers(p string, h http.Handler) { n.mux.Handle(p, h) }
 func (n *testNode) Servers() (out []string) {
@@ -112,6 +134,9 @@ func (w *testCluster) start(id string) *testNode {
 	n.exited, exit = context.WithCancel(w.t.Context())
 	n.crash = func() {
 		exit()
+		if n.ctx.Err() == nil { // The proof arrives a little later than the broken connection.
+			time.AfterFunc(100*time.Microsecond, func() { w.setCrashedAt(id, time.Now()) })
+		}
 		// Stop writing files, but only once the shutdown notice can no longer be delivered.
 		time.AfterFunc(time.Millisecond, n.cancel)
 	}
@@ -119,7 +144,7 @@ func (w *testCluster) start(id string) *testNode {
 	require.NoError(w.t, err)
 	n.file = file
 	n.Quarantine = New(Options{
-		Cluster: n, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),
+		Cluster: n, CrashedAt: w.crashedAt, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),
 		Registerer: prometheus.NewRegistry(),
 	})
 	w.mu.Lock()
@@ -145,7 +170,9 @@ func (n *testNode) try(name string, deadly bool) error {
 }
 
 func withCluster(t *testing.T, f func(t *testing.T, w *testCluster)) {
-	synctest.Test(t, func(t *testing.T) { f(t, &testCluster{t: t, up: map[string]*testNode{}}) })
+	synctest.Test(t, func(t *testing.T) {
+		f(t, &testCluster{t: t, up: map[string]*testNode{}, crashed: map[string]time.Time{}, changed: make(chan struct{})})
+	})
 }
 
 func startThree(w *testCluster) (a, b, c *testNode) {

@@ -181,6 +181,8 @@ func (o *options) clusterFlags(app *kingpin.Application) {
 		BoolVar(&o.server.Cluster.Kubernetes)
 	app.Flag("cluster.bootstrap-expect", "Number of nodes required to bootstrap a new cluster. Ignored by a node that already belongs to a cluster.").
 		Default("1").IsSetByUser(&o.bootstrapExpectSet).IntVar(&o.server.Cluster.Node.BootstrapExpect)
+	app.Flag("cluster.election-timeout", "How long the leader may be silent before it is replaced. The other timeouts between nodes scale with it. Raise it for distant zones or slow disks, and raise --query.max-staleness to twice its value. A leader whose process has exited is replaced at once.").
+		Default("5s").SetValue((*model.Duration)(&o.server.Cluster.Node.ElectionTimeout))
 	app.Flag("cluster.island-after", "How long a node without quorum waits before it enters island mode, in which it scrapes and alerts on its own. 0 disables island mode.").
 		Default("15s").SetValue((*model.Duration)(&o.server.Cluster.IslandAfter))
 	app.Flag("cluster.digest-interval", "Interval of the consistency check, in which all nodes compare hashes of their data. 0 disables the check.").
@@ -270,6 +272,8 @@ func (o *options) check() error {
 		return fmt.Errorf("--storage.min-free must not be negative, got %s", units.Base2Bytes(o.server.Cluster.Node.MinFree))
 	case o.server.Web.API.Reads.MaxStaleness <= 0:
 		return fmt.Errorf("--query.max-staleness must be positive, got %s", model.Duration(o.server.Web.API.Reads.MaxStaleness))
+	case o.server.Cluster.Node.ElectionTimeout <= 0:
+		return fmt.Errorf("--cluster.election-timeout must be positive, got %s", model.Duration(o.server.Cluster.Node.ElectionTimeout))
 	case o.server.Cluster.Node.UnshippedLogBytes <= 0:
 		return fmt.Errorf("--raft.unshipped-log-size must be positive, got %s", units.Base2Bytes(o.server.Cluster.Node.UnshippedLogBytes))
 	case o.server.Cluster.Node.SnapshotMaxRate < 0:

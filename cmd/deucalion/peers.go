@@ -56,7 +56,7 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 		alive := fmt.Sprint(n.Alive)
 		if n.Role == peers.RoleUnreachable {
 			applied, lag = "-", "-"
-			if n.Alive { // Gossip takes several seconds to declare a node dead.
+			if n.Alive { // It has not been silent for long, or only some nodes can reach it.
 				alive = "suspect"
 			}
 		}

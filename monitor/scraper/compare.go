@@ -164,7 +164,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		return false
 	}
 	next, differ := &comparison{missing: keySets{}, declined: keySets{}}, false
-	for _, m := range c.view.members(now) {
+	for _, m := range c.view.members() {
 		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.view.cluster.ID() || hash == "" {
 			continue
 		}

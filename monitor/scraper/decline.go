@@ -98,7 +98,7 @@ func (s *Scraper) runDecliner() {
 		d.opinions.advance(d.failedScrapes(inv, active), peers, time.Now())
 		d.askPeers(s.ctx, peers)
 		d.followPeers(time.Now())
-		next, members := &declinedTargets{failedPools: failedPools}, s.view.members(time.Now())
+		next, members := &declinedTargets{failedPools: failedPools}, s.view.members()
 		next.outvotedJobs = jobs.outvotedJobs(s.ctx, members)
 		next.superseded = jobs.superseded(s.ctx, members, inv, next.outvotedJobs)
 		if len(failedPools) > 0 {

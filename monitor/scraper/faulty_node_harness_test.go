@@ -251,18 +251,23 @@ func (n *fakeNode) WhileLeading(fn func(context.Context)) {
 	}
 }
 
-// Members reports a node behind a cut link as scraping all of its targets, whatever it does now.
+// Members reports a node behind a cut link through a third node, and omits it if there is none.
 func (n *fakeNode) Members() (members []cluster.Member) {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	for _, other := range n.c.nodes {
-		m := scraping(other.id)[0]
-		if m.Stale = n.c.cut[[2]string{n.id, other.id}]; !m.Stale {
-			clear(m.Told)
-			for name, get := range other.attributes {
-				if b, _ := json.Marshal(get()); string(b) != "null" && (!other.oldVersion || name != stateAttribute.Name()) {
-					m.Told[name] = b
-				}
+		m := cluster.Member{ID: other.id, Told: map[string]json.RawMessage{}, Stale: n.c.cut[[2]string{n.id, other.id}]}
+		for _, relay := range n.c.nodes {
+			if m.Stale && !n.c.cut[[2]string{n.id, relay.id}] && !n.c.cut[[2]string{relay.id, other.id}] {
+				m.Relay = relay.id
+			}
+		}
+		if m.Stale && m.Relay == "" {
+			continue
+		}
+		for name, get := range other.attributes {
+			if b, _ := json.Marshal(get()); string(b) != "null" && (!other.oldVersion || name != stateAttribute.Name()) {
+				m.Told[name] = b
 			}
 		}
 		members = append(members, m)

@@ -99,7 +99,7 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 	leader, known := s.cluster.Leader()
 	canCommit := s.canCommit(time.Now())
 	seesLeader := false
-	for _, m := range s.view.members(time.Now()) {
+	for _, m := range s.view.members() {
 		seesLeader = seesLeader || known && m.ID == leader
 		state, reportsState := stateAttribute.Get(m).LastKnown()
 		// If this node cannot commit either, taking over would only add load.

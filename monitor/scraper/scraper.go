@@ -6,7 +6,7 @@
 //
 // Every node runs service discovery for all targets, and scrapes only those that it owns. Targets
 // are assigned to the live nodes by rendezvous hashing of their URLs. Each node computes the
-// assignment on its own from the gossiped member list, without consensus. Two nodes may therefore
+// assignment on its own from the list of live members, without consensus. Two nodes may therefore
 // scrape a target for a short time. The state machine then keeps only the first scrape in each
 // scrape slot, which is one interval of one target.
 //
@@ -283,7 +283,6 @@ func (s *Scraper) Start() {
 	s.running.Go(s.runAssignment)
 	s.running.Go(s.runParticipation)
 	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
-	s.running.Go(func() { s.view.run(s.ctx) })
 	s.running.Go(func() { s.prober.run(s.ctx) })
 	s.running.Go(s.runDecliner)
 	if s.source != nil {

@@ -1,0 +1,235 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/succession"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+// The reasons for which a follower gives up on the leader, as values of the label "reason" of
+// metrics.campaigns.
+const (
+	leaderExited   = "exited"   // Its port refuses connections.
+	leaderResigned = "resigned" // It reports that it no longer leads, as after a restart.
+	leaderSilent   = "silent"   // No contact for the election timeout.
+	leaderStalled  = "stalled"  // It sends heartbeats, but does not commit or does not respond.
+)
+
+// elector replaces a leader at once if there is proof that it is gone, and patiently otherwise.
+//
+// Each follower judges the leader by itself, and publishes the result as Report.Hears. When a
+// majority has given up on the leader, the best of them campaigns (package succession). Raft's own
+// timers, which expire after one to three election timeouts, remain as a fallback.
+//
+// A leader that cannot commit abdicates by reporting that it is stalled. It needs neither its disk
+// nor a working path for large packets for that, and it stays if no majority can replace it.
+type elector struct {
+	id        string // The ID of this node.
+	timeouts  timeouts
+	raft      *raftHandle
+	peers     *peers.Table
+	progress  *progressMonitor
+	recovery  *recovery.State
+	logger    *slog.Logger
+	campaigns *prometheus.CounterVec
+	awake     tick.AwakeClock
+
+	// Only used by judge and act. The times are on awake.
+	leader       string // The latest leader, which may be this node.
+	leaderTerm   uint64 // Its term, or the term in which this node started.
+	leading      bool
+	leaderSince  time.Time
+	contact      time.Time // The latest result of Raft.LastContact, on the real clock.
+	contactSeen  time.Time
+	contactWith  string    // The leader that made the contact, or "" if it was a candidate.
+	proof        string    // Why that leader is certainly gone.
+	chosenSince  time.Time // Since when this node has been the best successor, on the real clock.
+	campaigning  bool
+	campaignTerm uint64 // The term before the campaign.
+
+	mu        sync.Mutex // Protects the fields below.
+	lost      string     // Why this node has given up on the leader, or "".
+	lostTerm  uint64
+	deposedAt time.Time
+}
+
+// judge updates this node's opinion of the leader.
+func (e *elector) judge() {
+	now, contact := e.awake.Now(), e.raft.get().LastContact()
+	term, leader := e.raft.termAndLeader()
+	deposed := e.leading && leader != e.id && e.raft.transferTerm.Load() != e.leaderTerm
+	e.leading = leader == e.id
+	if leader != "" && (leader != e.leader || term != e.leaderTerm) {
+		e.leader, e.leaderTerm, e.leaderSince = leader, term, now
+	}
+	e.leaderTerm = cmp.Or(e.leaderTerm, term)
+	// Raft also counts a granted vote as contact, which gives the candidate time to win.
+	if !contact.Equal(e.contact) {
+		e.contact, e.contactSeen = contact, now.Add(-min(time.Since(contact), peers.PollInterval))
+		e.contactWith, e.proof = leader, ""
+	}
+
+	lost := ""
+	if leader != e.id {
+		e.contactWith = cmp.Or(leader, e.contactWith)
+		// Once Raft has forgotten the leader, a restart of that node no longer refutes the proof.
+		if proof := e.proofAgainst(e.contactWith, term); proof != "" || leader != "" {
+			e.proof = proof
+		}
+		lost = e.reasonToGiveUp(leader, now)
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.lost, e.lostTerm = lost, term
+	if deposed {
+		e.deposedAt = time.Now()
+	}
+}
+
+// proofAgainst returns why the node that this one follows is certainly not the leader, or "".
+func (e *elector) proofAgainst(leader string, term uint64) string {
+	if leader == "" || leader == e.id {
+		return ""
+	}
+	if e.peers.Liveness(leader) == peers.Exited {
+		return leaderExited
+	}
+	// A node that has lost its Raft state does not know the term that it used to lead.
+	if r, fresh := e.peers.Get(leader); fresh && (r.Term == term && r.Candidacy.Resigned || r.Recovering != "") {
+		return leaderResigned
+	}
+	return ""
+}
+
+func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
+	switch {
+	case e.proof != "":
+		return e.proof
+	case now.Sub(e.contactSeen) >= e.timeouts.election():
+		return leaderSilent
+	// A node that is stuck itself cannot tell whose fault a stall is, and would not do better.
+	case leader == "" || e.progress.stuck():
+		return ""
+	}
+	stall := max(e.progress.leaderStall(), e.progress.forwards.stall(), e.peers.Unresponsive(leader))
+	if min(stall, now.Sub(e.leaderSince)) >= e.timeouts.stall() {
+		return leaderStalled
+	}
+	return ""
+}
+
+// report returns the values of Report.Hears and Report.Candidacy for a report with the given term.
+func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
+	hears, _ = e.raft.leader()
+	state := e.raft.get().State()
+	e.mu.Lock()
+	lost := e.lost
+	if e.lostTerm != term {
+		lost = ""
+	}
+	c.Deposed = time.Since(e.deposedAt) < e.timeouts.deposed()
+	e.mu.Unlock()
+
+	c.Campaigning = state == raft.Candidate
+	c.Resigned = (state == raft.Follower || state == raft.Shutdown) && e.raft.transferTerm.Load() != term
+	// If every node has failed as the leader, the last one stays. Otherwise a cluster that is merely
+	// slow would hold one election after the other.
+	c.Abstains = !e.recovery.MayCampaign() || c.Deposed && lost == leaderStalled || !slices.Contains(e.raft.voters(), e.id)
+	if state == raft.Leader {
+		c.Stalled = e.progress.leaderStall()
+	} else if lost != "" || hears == "" {
+		hears, c.LastTerm = "", e.raft.lastTerm()
+	}
+	return hears, c
+}
+
+// act campaigns if a majority has given up on the leader and this node is the best successor. The
+// node's report must have been published since the last call of judge.
+func (e *elector) act(ctx context.Context) {
+	term, leader := e.raft.termAndLeader()
+	e.mu.Lock()
+	reason, judged := e.lost, e.lostTerm == term
+	e.mu.Unlock()
+	if !judged {
+		return
+	}
+	if leader != "" && reason == "" {
+		e.campaigning, e.chosenSince = false, time.Time{}
+		e.setElectionTimeout(0)
+		return
+	}
+
+	voters := e.raft.voters()
+	reports := e.peers.Fresh(voters)
+	successor, unanimous := succession.Choose(len(voters), reports)
+	isCandidate := e.raft.get().State() == raft.Candidate
+	if successor == "" || term > e.campaignTerm && !isCandidate {
+		e.campaigning = false
+	}
+	if successor != e.id {
+		e.chosenSince = time.Time{}
+		return
+	}
+	e.chosenSince = cmp.Or(e.chosenSince, time.Now())
+	switch {
+	case reason == "" || !e.mayCampaign(reason, term, voters, reports):
+	// A voter that has not given up yet is probably about to, and may be the better successor.
+	case !unanimous && time.Since(e.chosenSince) < e.timeouts.settle():
+	// Do not interrupt an election that is only slow. Raft repeats it after the backoff.
+	case e.campaigning && (term == e.campaignTerm || !succession.SplitVote(e.id, term, reports)):
+	case isCandidate:
+		e.raft.transport.AbandonCampaign(ctx, term)
+	default:
+		e.campaign(ctx, reason, term)
+	}
+}
+
+// mayCampaign reports whether the reports rule out a working leader that this node has not heard of
+// yet, and a newer election.
+func (e *elector) mayCampaign(reason string, term uint64, voters []string, reports map[string]peers.Report) bool {
+	for _, id := range voters {
+		r := reports[id]
+		leads := r.Leader && (r.Term > term || r.Term == term && reason != leaderStalled && r.Candidacy.Stalled == 0)
+		if leads || r.Term > term && r.Candidacy.Campaigning || e.peers.Liveness(id) == peers.Unknown {
+			return false
+		}
+	}
+	return true
+}
+
+func (e *elector) campaign(ctx context.Context, reason string, term uint64) {
+	e.setElectionTimeout(1 + term - min(e.leaderTerm, term))
+	if !e.raft.transport.Campaign(ctx) {
+		return
+	}
+	e.campaigning, e.campaignTerm = true, term
+	if e.leader == "" {
+		return // The first election after a start replaces no leader.
+	}
+	e.campaigns.WithLabelValues(reason).Inc()
+	e.logger.Warn("Starting an election because a majority has lost the leader", "leader", e.leader, "reason", reason, "term", term+1)
+}
+
+// setElectionTimeout sets how long Raft waits for the outcome of an election, given the number of
+// elections since the last leader.
+func (e *elector) setElectionTimeout(elections uint64) {
+	timeout := e.timeouts.campaign(elections)
+	if err := e.raft.reload(func(c *raft.ReloadableConfig) { c.ElectionTimeout = timeout }); err != nil {
+		e.logger.Warn("Cannot change the election timeout", "timeout", timeout, "err", err)
+	}
+}

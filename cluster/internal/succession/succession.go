@@ -1,0 +1,82 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package succession decides which voter stands for election after the leader is lost. All voters
+// run the same decision on the same reports, so usually only one of them campaigns. Raft's safety
+// does not depend on that. The package does no I/O; package cluster feeds it.
+package succession
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/fitness"
+)
+
+// Choose returns the voter that should campaign, given the number of voters and the fresh reports of
+// those that respond. It returns "" unless a majority has given up on the leader. That takes the
+// place of Raft's pre-vote: a node that alone cannot reach the leader must not depose it.
+//
+// unanimous is false if a voter besides the leader still follows it.
+func Choose(voters int, reports map[string]peers.Report) (successor string, unanimous bool) {
+	unanimous = true
+	var electorate []peers.Report
+	var candidates []string
+	for id, r := range reports {
+		unanimous = unanimous && (r.Hears == "" || r.Leader)
+		if r.Hears != "" || !r.CanVote() {
+			continue
+		}
+		electorate = append(electorate, r)
+		// An older release only campaigns when Raft's own timeout expires.
+		if r.Process.Run != "" && !r.Candidacy.Abstains && r.Fitness.ReachesQuorum(voters) {
+			candidates = append(candidates, id)
+		}
+	}
+	candidates = slices.DeleteFunc(candidates, func(id string) bool {
+		return votesFor(reports[id], electorate) < peers.Majority(voters)
+	})
+	if len(candidates) == 0 {
+		return "", unanimous
+	}
+	return slices.MinFunc(candidates, func(x, y string) int {
+		a, b := reports[x], reports[y]
+		return cmp.Or(
+			fitness.FalseFirst(a.Process.Stopping, b.Process.Stopping),
+			fitness.FalseFirst(a.CannotLeadReason() != "", b.CannotLeadReason() != ""),
+			fitness.FalseFirst(a.Candidacy.Deposed, b.Candidacy.Deposed),
+			fitness.Compare(a.Fitness, b.Fitness),
+			compareLogs(b, a),
+			cmp.Compare(x, y),
+		)
+	}), unanimous
+}
+
+// votesFor returns the number of voters whose log allows them to vote for the candidate. An older
+// release does not report its last term, and so always counts. If its log is in fact longer, the
+// failed campaign makes the other nodes forget the leader, and they then grant its pre-vote.
+func votesFor(candidate peers.Report, electorate []peers.Report) (votes int) {
+	for _, voter := range electorate {
+		if compareLogs(candidate, voter) >= 0 {
+			votes++
+		}
+	}
+	return votes
+}
+
+// compareLogs returns a positive number if the log of a is more up to date than that of b.
+func compareLogs(a, b peers.Report) int {
+	return cmp.Or(cmp.Compare(a.Candidacy.LastTerm, b.Candidacy.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
+}
+
+// SplitVote reports whether node self and another voter both campaign in the given term.
+func SplitVote(self string, term uint64, reports map[string]peers.Report) bool {
+	campaigns := func(r peers.Report) bool { return r.Term == term && r.Candidacy.Campaigning }
+	for id, r := range reports {
+		if id != self && campaigns(r) {
+			return campaigns(reports[self])
+		}
+	}
+	return false
+}

@@ -1,0 +1,194 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/wire"
+)
+
+// minRetryDelay is the delay after the first failed exchange. It is short because the next attempt
+// shows whether the process has exited.
+const minRetryDelay = 2 * time.Millisecond
+
+// watchRequest extends a poll. Older releases ignore the additional fields and respond at once.
+type watchRequest struct {
+	PollRequest
+	From string `json:"from,omitempty"`
+	Run  string `json:"run,omitempty"`
+	// The response waits for up to Hold while the version of the report is Version.
+	Version uint64        `json:"report_version,omitempty"`
+	Hold    time.Duration `json:"hold,omitempty"`
+	// Relay lists the nodes whose reports the sender cannot get itself.
+	Relay []string `json:"relay,omitempty"`
+}
+
+type watchResponse struct {
+	Report
+	Version uint64                   `json:"report_version,omitempty"` // 0 if the node holds no requests.
+	Held    time.Duration            `json:"held,omitempty"`
+	Relayed map[string]relayedReport `json:"relayed,omitempty"`
+}
+
+type relayedReport struct {
+	Report Report        `json:"report"`
+	Age    time.Duration `json:"age"`
+}
+
+// holdTime returns the longest time between two reports of a healthy node.
+func (t *Table) holdTime() time.Duration { return t.opts.Timeout / 5 }
+
+// Watch makes ids the nodes that the Table watches, and notices those that have fallen silent. It
+// must be called at least once per second. The watches are added to wg and stop when ctx is done.
+func (t *Table) Watch(ctx context.Context, wg *sync.WaitGroup, ids []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, id := range ids {
+		if m := t.memberLocked(id); m.stopWatch == nil {
+			watchCtx, cancel := context.WithCancel(ctx)
+			m.stopWatch, m.watchedAt = cancel, t.awake.Now()
+			wg.Go(func() { t.watch(watchCtx, id, m) })
+			t.changeLocked()
+		}
+	}
+	for id, m := range t.members {
+		if m.stopWatch != nil && !slices.Contains(ids, id) {
+			m.stopWatch()
+			m.stopWatch = nil
+			t.changeLocked()
+		}
+		t.updateLocked(m)
+	}
+}
+
+// watch keeps a request to node id open until ctx is done.
+func (t *Table) watch(ctx context.Context, id string, m *member) {
+	var version uint64
+	for retryDelay := minRetryDelay; ctx.Err() == nil; {
+		resp, err := t.watchOnce(ctx, id, m, version)
+		version = resp.Version
+		delay, retry := PollInterval, (<-chan struct{})(nil)
+		if err != nil {
+			delay, retry = retryDelay, m.retry
+			retryDelay = min(2*retryDelay, t.holdTime())
+		} else {
+			retryDelay = minRetryDelay
+			if t.checkDial(ctx, id, m); version != 0 {
+				continue
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-retry:
+		case <-time.After(delay):
+		}
+	}
+}
+
+func (t *Table) watchOnce(ctx context.Context, id string, m *member, version uint64) (watchResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.holdTime()+t.opts.Timeout)
+	defer cancel()
+	req := watchRequest{From: t.opts.ID, Run: t.opts.Run, Version: version, Hold: t.holdTime()}
+	t.mu.Lock()
+	m.abandon = cancel
+	for otherID, other := range t.members {
+		overdue := !other.refusedAt.IsZero() || time.Since(other.reportedAt) > 2*t.holdTime()
+		if other != m && other.stopWatch != nil && overdue {
+			req.Relay = append(req.Relay, otherID)
+		}
+	}
+	t.mu.Unlock()
+	return t.exchange(ctx, id, req)
+}
+
+// checkDial tests whether a node that responds also accepts new connections, if a third node cannot
+// reach it. An existing connection survives a new firewall rule or a full accept queue.
+func (t *Table) checkDial(ctx context.Context, id string, m *member) {
+	t.mu.Lock()
+	suspected := m.rejectsDials
+	for _, other := range t.members {
+		fresh := other.stopWatch != nil && time.Since(other.reportedAt) <= t.opts.Timeout
+		suspected = suspected || fresh && slices.Contains(other.report.Fitness.CannotReach, id)
+	}
+	t.mu.Unlock()
+	if !suspected || t.opts.Dial == nil {
+		return
+	}
+	// The node must not count as silent because of this wait.
+	ctx, cancel := context.WithTimeout(ctx, 2*t.holdTime())
+	defer cancel()
+	err := t.opts.Dial(ctx, id)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m.rejectsDials = err != nil
+}
+
+// exchange sends one request to node id and records the outcome.
+func (t *Table) exchange(ctx context.Context, id string, req watchRequest) (watchResponse, error) {
+	start, awakeStart := time.Now(), t.awake.Now()
+	resp, err := wire.CallJSON[watchResponse](ctx, t.calls, id, Call, req)
+	if err == nil {
+		resp.node, resp.observer = id, t.observer
+		t.clock.record(id, resp.Times, time.Since(start)-resp.Held)
+	}
+	if id == t.opts.ID { // Only Publish may store the local report, because it counts the changes.
+		return resp, err
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m := t.memberLocked(id)
+	switch {
+	case err == nil:
+		t.respondedLocked(m)
+		t.storeLocked(m, resp.Report, start.Add(resp.Held))
+		t.storeRelayedLocked(id, resp.Relayed)
+	case errors.Is(err, wire.ErrRemote) && !errors.Is(err, wire.ErrWrongNode):
+		t.respondedLocked(m)
+	case errors.Is(err, syscall.ECONNREFUSED) && m.refusedAt.IsZero() && !m.respondedAt.After(awakeStart):
+		m.refusedAt = t.awake.Now()
+	}
+	t.updateLocked(m)
+	return resp, err
+}
+
+func (t *Table) respondedLocked(m *member) { m.respondedAt, m.refusedAt = t.awake.Now(), time.Time{} }
+
+// storeLocked caches a report that was built no earlier than builtAt, unless there is a newer one.
+// It reports whether the node's state has changed.
+func (t *Table) storeLocked(m *member, r Report, builtAt time.Time) (changed bool) {
+	if builtAt.Before(m.reportedAt) {
+		return false
+	}
+	changed = m.reportedAt.IsZero() || !sameState(m.report, r)
+	m.report, m.reportedAt = r, builtAt
+	if r.Process.Run == m.crashedRun {
+		m.crashedAt, m.crashedRun = time.Time{}, ""
+	}
+	if changed {
+		t.changeLocked()
+	}
+	return changed
+}
+
+func (t *Table) storeRelayedLocked(relay string, reports map[string]relayedReport) {
+	for id, r := range reports {
+		m, at := t.memberLocked(id), t.awake.Now().Add(-r.Age)
+		if at.Before(m.relayedAt) {
+			continue
+		}
+		r.Report.node, r.Report.observer = id, t.observer
+		if !sameState(m.relayed, r.Report) {
+			t.changeLocked()
+		}
+		m.relay, m.relayed, m.relayedAt = relay, r.Report, at
+		t.heardLocked(m, r.Report.Process.Run, at)
+	}
+}

@@ -1,0 +1,185 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+// Timing of the read index rounds that measure progress.
+const (
+	roundInterval        = time.Second
+	roundStartupInterval = 50 * time.Millisecond  // Until the node has caught up for the first time.
+	roundRetryInterval   = 250 * time.Millisecond // After a failed round.
+)
+
+// minStall is the shortest wait that counts as a stall.
+const minStall = time.Second
+
+// Staleness returns an upper bound on how far this node's state is behind the writes that the
+// cluster has been given, or math.MaxInt64 if it is unknown. It grows while the node has no contact
+// with a leader, while it lags, and while the leader does not commit. It does not block.
+func (n *Node) Staleness() time.Duration {
+	age, known := n.freshness.Age()
+	if !known {
+		return math.MaxInt64
+	}
+	return age
+}
+
+// LastLeaderContact returns the last time at which this node knew of a leader that had a quorum and
+// committed its entries, or the zero time if it has not since it started. It does not block.
+func (n *Node) LastLeaderContact() time.Time { return n.progress.lastSeen() }
+
+// progressMonitor holds the signal behind readiness, staleness, island mode and the replacement of a
+// stalled leader. The cluster has made progress up to a time if a quorum then confirmed the leader (a
+// read index round), and the leader was applying the entries that it had been given. Heartbeats alone
+// prove nothing, because they are small and touch no disk.
+type progressMonitor struct {
+	id        string // The ID of this node.
+	timeouts  timeouts
+	raft      *raftHandle
+	fsm       *fsm.FSM
+	log       *raftlog.Stores
+	life      *lifecycle
+	peers     *peers.Table
+	freshness *flow.Freshness
+	logger    *slog.Logger
+
+	// commits holds the entries that this node has given to Raft as the leader. forwards holds those
+	// that it has sent to the leader.
+	commits, forwards stallTimer
+	// backlog is pending while this node has committed entries to apply.
+	backlog stallTimer
+
+	// Only used by observe.
+	applied    uint64
+	hasBacklog bool
+	warned     bool
+
+	mu   sync.Mutex // Protects seen.
+	seen time.Time
+}
+
+// run runs a read index round every second and right after a leader change, until ctx is done.
+func (p *progressMonitor) run(ctx context.Context, r *readIndexer) {
+	for ctx.Err() == nil {
+		leaderCtx, start := r.leader.watch.leaderContext(), time.Now()
+		index, err := uint64(0), ErrStopped
+		if !p.life.isStopped() && p.fsm.Err() == nil {
+			index, err = r.readIndexOnce(ctx)
+		}
+		wait := roundRetryInterval
+		if err == nil {
+			p.record(start, index)
+			wait = tick.Until(roundInterval) // Nodes with synchronized clocks share a round.
+		}
+		if _, caughtUp := p.freshness.Age(); !caughtUp {
+			wait = roundStartupInterval
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(wait):
+		case <-leaderCtx.Done():
+			// Avoid a busy loop: once the node rejects requests, every leaderCtx is already
+			// canceled.
+			Sleep(ctx, minBackoff)
+		}
+	}
+}
+
+// record takes the result of a round that began at start.
+func (p *progressMonitor) record(start time.Time, index uint64) {
+	seen := time.Now().Add(-p.leaderStall())
+	if seen.Before(start) {
+		start = seen
+	}
+	p.freshness.Add(start, index)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.seen = seen
+}
+
+func (p *progressMonitor) lastSeen() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.seen
+}
+
+// observe checks whether the FSM has advanced. It must be called several times per second.
+func (p *progressMonitor) observe() {
+	applied, _ := p.fsm.Applied()
+	if applied != p.applied {
+		p.applied = applied
+		p.commits.advance()
+		p.backlog.advance()
+	}
+	if hasBacklog := p.freshness.Behind(); hasBacklog != p.hasBacklog {
+		if p.hasBacklog = hasBacklog; hasBacklog {
+			p.backlog.begin()
+		} else {
+			p.backlog.end(true)
+		}
+	}
+	stall := max(p.leaderStall(), p.log.PendingWrite())
+	switch {
+	case stall >= p.timeouts.election() && !p.warned:
+		p.warned = true
+		p.logger.Warn("Log entries are not being committed", "cause", p.cause())
+	case stall < minStall && p.warned:
+		p.warned = false
+		p.logger.Info("Log entries are no longer stalled")
+	}
+}
+
+// leaderStall returns how long the leader has had pending entries without applying any. The result
+// is rounded down, so that a busy leader's report does not change all the time.
+func (p *progressMonitor) leaderStall() time.Duration {
+	term, leader := p.raft.termAndLeader()
+	if leader == p.id {
+		if stall := p.commits.stall(); stall >= minStall {
+			return stall.Truncate(minStall / 2)
+		}
+	} else if leader != "" {
+		if r, fresh := p.peers.Get(leader); fresh && r.Term == term {
+			return r.Candidacy.Stalled
+		}
+	}
+	return 0
+}
+
+// stuck reports whether this node's own disk or FSM is not making progress.
+func (p *progressMonitor) stuck() bool {
+	return p.backlog.stall() >= p.timeouts.election() || p.log.PendingWrite() >= p.timeouts.election()
+}
+
+// cause explains why this node sees no progress.
+func (p *progressMonitor) cause() string {
+	leader, known := p.raft.leader()
+	stall, write := p.leaderStall(), p.log.PendingWrite()
+	switch {
+	case write >= minStall:
+		return fmt.Sprintf("a write to the Raft log has been hanging for %s; check the disk", write.Round(time.Second))
+	case !known:
+		return "there is no leader"
+	case stall > 0:
+		return fmt.Sprintf("the leader %s has committed none of its pending entries for %s; "+
+			"check the disks of the nodes, and the MTU of the network between them", leader, stall)
+	case p.freshness.Behind():
+		applied, _ := p.fsm.Applied()
+		return fmt.Sprintf("this node is behind the leader %s, at applied index %d and log index %d", leader, applied, p.raft.get().LastIndex())
+	}
+	return fmt.Sprintf("the leader %s does not respond, or has no quorum", leader)
+}
