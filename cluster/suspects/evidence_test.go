@@ -139,3 +139,28 @@ func TestLift(t *testing.T) {
 		require.ErrorIs(t, w.up["c"].try("one", true), ErrQuarantined, "new crashes must count")
 	})
 }
+
+// Slow peers and broken connections are no crashes, and a refuted crash is withdrawn.
+func TestCrashNeedsProof(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *testCluster) {
+		a, b, _ := startThree(w)
+		crashes := func() int {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			return len(a.crashes)
+		}
+		w.mu.Lock()
+		w.up["b"] = nil // Its connections fail.
+		w.mu.Unlock()
+		require.NoError(t, a.try("new", false))
+		time.Sleep(time.Minute)
+		require.Zero(t, crashes())
+
+		w.setCrashedAt(b.id, time.Now())
+		time.Sleep(time.Second)
+		require.Equal(t, 1, crashes())
+		w.setCrashedAt(b.id, time.Time{})
+		time.Sleep(time.Second)
+		require.Zero(t, crashes())
+	})
+}

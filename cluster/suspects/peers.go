@@ -64,6 +64,9 @@ type peer struct {
 	marks         uint64 // The peer's last message.Marks.
 }
 
+// hasCrashed reports whether there is proof that the run p.run has crashed.
+func (p *peer) hasCrashed() bool { return p.crashedAt.After(p.runSince) }
+
 // message announces the new work that a node is running. Requests and responses have the same form.
 type message struct {
 	Node string `json:"node"`
@@ -271,7 +274,7 @@ func (q *Quarantine) awaitCrash(ctx context.Context, id string, p *peer, deadlin
 		changed := q.opts.Cluster.MembersChanged()
 		q.mu.Lock()
 		q.checkCrashLocked(id, p)
-		pending := p.synced && p.crashedAt.Before(p.runSince)
+		pending := p.synced && !p.hasCrashed()
 		q.mu.Unlock()
 		if !pending {
 			return
@@ -363,7 +366,7 @@ func (q *Quarantine) handleMessage(m *message) {
 	for _, e := range m.Ends {
 		// The member table of this node decides about the peers that it has met. Older releases take
 		// any broken connection for a crash.
-		if p := q.peers[e.Node]; e.Guessed && p != nil && p.run == e.Run && p.crashedAt.Before(p.runSince) {
+		if p := q.peers[e.Node]; e.Guessed && p != nil && p.run == e.Run && !p.hasCrashed() {
 			continue
 		}
 		e.Witnessed = e.Witnessed || e.Guessed && m.Marks == 0 // Older versions do not set it.
@@ -384,7 +387,7 @@ func (q *Quarantine) checkCrashLocked(id string, p *peer) {
 	p.crashedAt = at
 	if at.IsZero() {
 		q.withdrawLocked(p.run)
-	} else if !at.Before(p.runSince) {
+	} else if p.hasCrashed() {
 		q.addLocked(Crash{
 			Node: id, End: active.Crash{Run: p.run, At: at.UTC(), Doing: p.doing},
 			Guessed: true, Witnessed: true, exact: true,
