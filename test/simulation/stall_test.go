@@ -97,6 +97,9 @@ func TestStallWithIsland(t *testing.T) {
 			s.leader.kill(false)
 			s.followers[0].kill(false)
 		},
+		"all disks hang": func(s *injection) {
+			s.all(func(m *machine) { m.writeLatency.Store(int64(2 * time.Minute)) })
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			final, begin := runStall(t, func(s *injection) {
