@@ -29,7 +29,7 @@ SHORTENED := awk 'FNR == 1 {all = 0} /^.*go:build !remove_all_sd/ {all = 1} /^fu
 PARALLEL := -parallel 8
 # The process-level tests that are part of "make test", and those that have their own target.
 ESSENTIAL := ./test/kill ./test/admin
-APART     := ./test/crash ./test/memory
+APART     := ./test/crash ./test/memory ./test/overload ./test/race
 # These count scrapes at intervals of a few seconds or less, so they must not run beside a suite that
 # compiles or generates load. They need little CPU time themselves.
 SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs ./test/starts
@@ -71,7 +71,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes precompile race race-core fuzz lint bench bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs dedup-model memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
+.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs dedup-model memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -124,7 +124,7 @@ check: format ## check formatting and run the unit tests; 3 minutes on two cores
 test: check ## run "check" and the essential process-level tests; under 10 minutes on two cores
 	$(GO) test -short -timeout 10m -p 1 -count 1 $(ESSENTIAL) # The test cache cannot see changes to the binary.
 
-test-all: ## install dependencies and run the checks for every change; about 35 minutes on two cores; FULL=1 adds the nightly checks
+test-all: ## install dependencies and run the checks for every change; about 40 minutes on two cores; FULL=1 adds the nightly checks
 	test/scripts/test-all.sh
 
 # Each suite runs in its own make process, so that the others still run after one has failed.
@@ -171,6 +171,9 @@ race: ## run the short unit tests with the race detector; RUN selects tests, PAC
 race-core: ## run "race" on a selection of concurrent packages
 	$(MAKE) --no-print-directory race PACKAGES='$(RACE_CORE)'
 
+race-nodes: ## run real nodes with the race detector while they scrape, alert, send, upload and deduplicate
+	DEUCALION_RACE=1 $(GO) test -timeout 20m -count 1 -v ./test/race
+
 fuzz: ## run every fuzz test for FUZZTIME (10s); "make check" only runs their corpus
 	TMPDIR=$(UNITTMP) test/scripts/fuzz.sh $(FUZZTIME)
 
@@ -188,12 +191,18 @@ format:
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 STOCK := cd test/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
 
-bench: build ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics; 40 minutes; BENCH_FLAGS adds flags to "beside"
+bench: build ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics, and measure failovers; 45 minutes; BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus
+	bin/deucalion-bench failover
+
+bench-failover: build ## only the failovers and the idle CPU usage of "bench"; 7 minutes; BENCH_FLAGS adds flags to "failover"
+	$(STOCK)
+	bin/deucalion-bench scrape --stock=bin/prometheus --targets=0 --duration=1m
+	bin/deucalion-bench failover $(BENCH_FLAGS)
 
 bench-catchup: build ## measure the catch-up of a node that missed an hour and of a wiped node, with 2 GiB each; BENCH_FLAGS adds flags
 	bin/deucalion-bench catchup $(BENCH_FLAGS)
@@ -226,6 +235,9 @@ pairs: ## test HA deduplication with two Prometheus servers under faults for DEU
 memory: ## compare one node with stock Prometheus under memory caps of DEUCALION_MEMORY_CAPS (200,600,2048) MiB; SHORT=-short shortens it; see test/memory for options
 	$(GO) test $(SHORT) -timeout 0 -count 1 -v ./test/memory
 
+overload: ## disturb a cluster and stock Prometheus under CPU quotas; needs root for cgroups
+	$(GO) test -timeout 20m -count 1 -v ./test/overload
+
 alerts: ## kill the leader every 20 s and count notifications in a real Alertmanager, for DEUCALION_ALERTS_SECONDS (300)
 	test/scripts/debian-prometheus.sh
 	DEUCALION_ALERTS_SECONDS=$(DEUCALION_ALERTS_SECONDS) $(GO) test -timeout 60m -count 1 -v ./test/alerts
@@ -245,8 +257,8 @@ chart: ## check the Helm chart against deploy/kubernetes, and the Compose file
 operator: ## check the Prometheus Operator guide against the Operator's own code
 	cd test/operator && $(GO) vet ./... && $(GO) test -vet=off -timeout 0 -count 1 ./...
 
-plants: ## enable each injected bug and check that a test detects it
-	test/scripts/plants.sh
+plants: ## enable each injected bug and check that a test detects it; CLOCK=real or CLOCK=simulated selects tests
+	CLOCK=$(CLOCK) test/scripts/plants.sh
 
 recovery: ## kill nodes at random moments while they bootstrap a cluster
 	TMPDIR=$(UNITTMP) $(GO) test -tags remove_all_sd -timeout 25m -count 1 -v -run '^TestRecoveryFormingUnderKills$$' ./cluster

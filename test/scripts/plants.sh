@@ -8,6 +8,9 @@
 #
 # The fault suite needs root and the tools from debian-netns.sh and debian-haproxy.sh. Without them
 # it is skipped with a message.
+#
+# CLOCK=simulated selects the tests that run in simulated time, and lifts their time limit, so that
+# they can run at a low priority. CLOCK=real selects the others.
 set -uo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -56,7 +59,9 @@ suite() {
   local env=("DEUCALION_PLANT=$1")
   [ "$4" = - ] || IFS=, read -ra env <<<"$4,DEUCALION_PLANT=$1"
   [ "$2" != test/fault ] || limit=600 # A run takes a minute and has its own timeouts.
-  (cd "$2" && env "${env[@]}" DEUCALION_BIN="$work/deucalion" timeout --kill-after=5 $((limit + 30)) \
+  [ "$2" != test/simulation ] || limit=300
+  [ "${CLOCK:-}" != simulated ] || limit=0
+  (cd "$2" && env "${env[@]}" DEUCALION_BIN="$work/deucalion" timeout --foreground --kill-after=5 $((limit ? limit + 30 : 0)) \
     "$bin" -test.run "^$3\$" -test.timeout "${limit}s" -test.v) >"$work/out" 2>&1
 }
 
@@ -78,6 +83,16 @@ if [ -z "$chosen" ]; then
   echo "unknown injected bug: $*" >&2
   exit 2
 fi
+
+case ${CLOCK:-} in
+  '') ;;
+  simulated) chosen=$(grep ' test/simulation ' <<<"$chosen") || exit 0 ;;
+  real) chosen=$(grep -v ' test/simulation ' <<<"$chosen") || exit 0 ;;
+  *)
+    echo "CLOCK must be real or simulated" >&2
+    exit 2
+    ;;
+esac
 
 if ! can_fault && grep -q ' test/fault ' <<<"$chosen"; then
   echo "skipping the fault suite: it needs root, haproxy, iproute2 and iptables"

@@ -111,6 +111,7 @@ suite "build" build
 # The tests in these jobs must have no deadlines in real time.
 start "precompile, lint, chart" precompile lint chart operator
 start "simulation" simulation LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
+start "injected bugs, simulated time" plants CLOCK=simulated
 
 suite "compatibility" compatibility
 suite "upgrade" upgrade
@@ -121,19 +122,21 @@ suite "web UI" page-test
 suite "processes" processes SHORT=-short ALSO="./test/memory ./test/e2e"
 suite "long tests" long
 suite "twin" twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120
-# Network namespaces and mounts need root. For any other user, the suites above skipped those tests.
+# Network namespaces, mounts and cgroups need root. For any other user, the suites above skipped
+# those tests.
 root=()
 if [ "$(id -u)" -ne 0 ]; then
   root=(sudo -E env --unset=DEUCALION_BUILD_DIR "PATH=$PATH")
   step "root-only tests" "${root[@]}" "${make[@]}" root-test
 fi
 step "faults" "${root[@]}" "${make[@]}" faults DEUCALION_FAULT_SECONDS=120
+step "overload" "${root[@]}" "${make[@]}" overload
+step "injected bugs, real time" "${root[@]}" "${make[@]}" plants CLOCK=real
+suite "all features with race detector" race-nodes
 DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS="$failovers"
 DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
 suite "unit tests with race detector" "$race"
 collect "precompile, lint, chart"
 collect "simulation"
-if [ "${FULL:-}" = 1 ]; then
-  suite "injected bugs" plants
-fi
+collect "injected bugs, simulated time"
 [ "$failures" -eq 0 ]
