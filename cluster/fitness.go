@@ -142,7 +142,7 @@ func (m *fitnessMonitor) remeasure(ctx context.Context) {
 
 // remeasureWhileLeading calls remeasure periodically until the term is over.
 func (m *fitnessMonitor) remeasureWhileLeading(term context.Context) {
-	for ; term.Err() == nil; Sleep(term, remeasureInterval) {
+	for ; term.Err() == nil; Sleep(term, tick.Until(remeasureInterval)) {
 		m.remeasure(term)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // LeaderTask is a periodic task that runs only on the leader.
@@ -57,7 +59,13 @@ func (l *leadership) addTask(spec LeaderTask) {
 
 // runTask runs the task immediately, at every interval and when it is triggered, until ctx is done.
 func (l *leadership) runTask(ctx context.Context, task *leaderTask) {
-	for tick := time.Tick(task.spec.Every); ; {
+	var ticks <-chan time.Time
+	for {
+		if task.spec.Every <= time.Second { // Frequent tasks share one wakeup.
+			ticks = tick.Next(task.spec.Every)
+		} else if ticks == nil {
+			ticks = time.Tick(task.spec.Every)
+		}
 		err := task.spec.Do(ctx)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errNotLeader) {
 			l.taskFailures.WithLabelValues(task.spec.Name).Inc()
@@ -66,7 +74,7 @@ func (l *leadership) runTask(ctx context.Context, task *leaderTask) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick:
+		case <-ticks:
 		case done := <-task.trigger:
 			done <- task.spec.Do(ctx)
 		}

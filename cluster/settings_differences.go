@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // differencesField lists the settings in which a node's configuration differs from the cluster's.
@@ -63,11 +63,11 @@ func (s *settingsPoller) currentDifferences() ([]agreement.Difference, bool) {
 // leader also logs those of the other members.
 func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
 	log := agreement.NewLog(logger)
-	for tick := time.Tick(settingsInterval); ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick:
+		case <-tick.Next(settingsInterval):
 		}
 		p, ok := s.currentPoll()
 		if !ok {

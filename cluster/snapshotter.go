@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -95,7 +96,7 @@ func (s *snapshotter) run(ctx context.Context) {
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
-	for Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; Sleep(ctx, snapshotCheckInterval) {
+	for Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; Sleep(ctx, tick.Until(snapshotCheckInterval)) {
 		// A snapshot during the replay would delay readiness, and would not shorten the log until
 		// the replay is over.
 		if _, caughtUp := s.freshness.Age(); !caughtUp && time.Since(start) < maxReplayWait {

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // reloader holds the current configuration, and applies each new one to the components that have
@@ -203,7 +204,7 @@ func (r *reloader) wait(ctx context.Context) error {
 // watch reloads the configuration on each request and, if enabled, when a file has changed. It also
 // follows changes of the cluster's external labels. It returns when ctx is canceled.
 func (r *reloader) watch(ctx context.Context, requests <-chan struct{}) {
-	labels, files := time.Tick(labelSyncInterval), (<-chan time.Time)(nil)
+	var files <-chan time.Time
 	if r.loader.file.AutoReload {
 		interval := max(r.loader.file.AutoReloadInterval, time.Second)
 		r.logger.Info("Automatic configuration file reloading enabled", "interval", interval)
@@ -217,7 +218,7 @@ func (r *reloader) watch(ctx context.Context, requests <-chan struct{}) {
 			_ = r.reload() // reload logs the error.
 		case <-files:
 			r.reloadIfChanged()
-		case <-labels:
+		case <-tick.Next(labelSyncInterval):
 			r.syncExternalLabels()
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
@@ -64,13 +65,11 @@ func (s *storeState) newMemtable() *memtable {
 // prepareLoop periodically adds new series to the postings of the active memtable. After a start or
 // a snapshot all series are new, and the first query would otherwise have to index them.
 func (s *Store) prepareLoop() {
-	t := time.NewTicker(prepareInterval)
-	defer t.Stop()
 	for {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-t.C:
+		case <-tick.Next(prepareInterval):
 		}
 		s.mu.Lock()
 		m := s.active

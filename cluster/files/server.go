@@ -27,6 +27,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -154,13 +155,11 @@ func (s *Server) release(l *lease, sent int64) {
 
 // Expire releases sets whose lease has expired, until ctx is done.
 func (s *Server) Expire(ctx context.Context) {
-	t := time.NewTicker(time.Second)
-	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-tick.Next(time.Second):
 			s.releaseIdle(false)
 		}
 	}

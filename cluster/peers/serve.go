@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Serve registers the handler for the requests of other nodes. Once running is done, it no longer
@@ -18,7 +19,7 @@ func (t *Table) Serve(running context.Context) {
 		if published := t.receive(req); published != nil {
 			select {
 			case <-published:
-			case <-time.After(req.Hold):
+			case <-tick.Next(max(req.Hold, PollInterval/2)): // Aligned, so that all responses share one wakeup.
 			case <-running.Done():
 			case <-ctx.Done():
 				return watchResponse{}, ctx.Err()

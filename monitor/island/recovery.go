@@ -43,7 +43,7 @@ func (i *Island) lead(term context.Context) {
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	heartbeats.Go(func() { i.runHeartbeats(term) })
-	for ; term.Err() == nil; cluster.Sleep(term, checkInterval) {
+	for ; term.Err() == nil; cluster.Sleep(term, tick.Until(checkInterval)) {
 		if p := i.progress.Load(); p.ctx.Err() == nil {
 			ctx, cancel := context.WithCancel(term)
 			stop := context.AfterFunc(p.ctx, cancel)
