@@ -6,8 +6,8 @@
 // entry point is Node.
 //
 // docs/background/architecture.md describes writes, reads and membership changes. The rules for
-// each are documented with the code that enforces them: Node.Propose, Node.ReadIndex, bootstrapper
-// and membership.
+// each are documented with the code that enforces them: Node.Propose, Node.ReadIndex, elector,
+// progressMonitor, bootstrapper and membership.
 //
 // # Files on disk
 //
@@ -24,7 +24,7 @@
 //	wire       RPCs over the cluster port, authenticated with mutual TLS
 //	gossip     discovery of nodes and their addresses
 //	identity   node IDs and cluster IDs
-//	peers      polled reports of all members, quorum tracking and clock checks
+//	peers      the member table: liveness and reports of all members, quorum and clock checks
 //	raftlog    the log and the stable store on disk
 //	raftnet    the Raft transport
 //	machine    the adapter between Raft and the FSM
@@ -51,6 +51,6 @@
 //
 // Each workaround is documented with the code that it protects and names the upstream issue. See
 // transferWatchdog (raft#696), readIndexer.leaderRound (VerifyLeader), and the packages raftnet
-// (raft#695, raft#612, futures that never complete), raftlog (raft#503, raft#614, raft-wal's sealed
-// tail) and gossip (memberlist#222).
+// (raft#695, raft#612, futures that never complete), raftlog (raft#614, raft-wal's sealed tail) and
+// gossip (memberlist#222). The elector replaces a leader with a hung disk (raft#503).
 package cluster

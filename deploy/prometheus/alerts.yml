@@ -27,8 +27,19 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has no leader.'
-      description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
+      description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
+  # DeucalionNoLeader covers a cluster without a leader.
+  - alert: DeucalionNotCommitting
+    expr: min by (job) (deucalion_cluster_progress_age_seconds) > 20 and sum by (job) (deucalion_raft_is_leader) > 0
+    for: 30s
+    keep_firing_for: 2m # each new leader commits a few entries before it stalls too
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has a leader, but commits nothing.'
+      description: 'No sample is stored, and writes and default reads fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotcommitting
   - alert: DeucalionNoQuorum
     expr: sum by (job) (prometheus_ready and on (job, instance) deucalion_raft_voters) < floor(max by (job) (deucalion_raft_voters) / 2) + 1
     for: 1m
@@ -100,7 +111,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} changed its leader {{ $value | humanize }} times in 15 minutes.'
-      description: 'Each election pauses writes for about a second. Common causes are a leader that is starved of CPU or disk I/O (check the log write latency), packet loss between the nodes, and a node in a crash loop.'
+      description: 'Each election pauses writes, and deucalion_cluster_elections_started_total shows its reason. Common causes are a leader that is starved of CPU or disk I/O (check the log write latency), packet loss between the nodes, and a node in a crash loop.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionleaderflapping
   - alert: DeucalionClockOff
     expr: abs(deucalion_cluster_clock_offset_seconds) > 10

@@ -171,7 +171,7 @@ tests:
     - exp_labels: {job: d, severity: critical}
       exp_annotations:
         summary: Cluster d has no leader.
-        description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_gossip_members, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
+        description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
         runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
   promql_expr_test:
   - expr: ALERTS{alertname=~"DeucalionNodeNotReady|DeucalionNodeStale",alertstate="firing"}
@@ -181,6 +181,31 @@ tests:
       value: 1
     - labels: ALERTS{alertname="DeucalionNodeStale",alertstate="firing",instance="a",job="d",severity="warning"}
       value: 1
+
+- name: a leader that commits nothing pages, but not one stale node or a failover
+  interval: 15s
+  input_series:
+  - series: deucalion_raft_is_leader{job="stalled",instance="a"}
+    values: 1x20
+  - series: deucalion_cluster_progress_age_seconds{job="stalled",instance="a"}
+    values: 0+15x20
+  - series: deucalion_cluster_progress_age_seconds{job="stalled",instance="b"}
+    values: 0+15x20
+  - series: deucalion_raft_is_leader{job="cut",instance="a"}
+    values: 1x20
+  - series: deucalion_cluster_progress_age_seconds{job="cut",instance="a"}
+    values: 1 1 9 1 1x16
+  - series: deucalion_cluster_progress_age_seconds{job="cut",instance="b"}
+    values: 0+15x20
+  alert_rule_test:
+  - eval_time: 3m
+    alertname: DeucalionNotCommitting
+    exp_alerts:
+    - exp_labels: {job: stalled, severity: critical}
+      exp_annotations:
+        summary: Cluster stalled has a leader, but commits nothing.
+        description: 'No sample is stored, and writes and default reads fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
+        runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotcommitting
 
 - name: two of three nodes crash, and then the third
   interval: 30s

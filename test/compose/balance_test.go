@@ -122,6 +122,8 @@ type fault struct {
 	name         string
 	leader       bool // Whether the fault hits the leader rather than a follower.
 	inject, undo func(*local.Server) error
+	// notice is how long the node takes to find out that it is not ready, if it keeps responding.
+	notice time.Duration
 }
 
 // ejectLimit is how long the load balancer may take to mark a failed node as down. An overloaded
@@ -135,11 +137,11 @@ const (
 // load balancer must mark the node as down in time, and as up once it is ready again.
 func (b *balancer) testFault(t *testing.T, c *local.Cluster, f fault, written *atomic.Int64) {
 	t.Helper()
-	out := b.injectOnce(t, c, f, written)
-	for try := 1; out > ejectLimit && try < ejectTries; try++ {
+	out, limit := b.injectOnce(t, c, f, written), f.notice+ejectLimit
+	for try := 1; out > limit && try < ejectTries; try++ {
 		out = min(out, b.injectOnce(t, c, f, written))
 	}
-	require.LessOrEqual(t, out, ejectLimit)
+	require.LessOrEqual(t, out, limit)
 }
 
 // injectOnce runs one attempt of testFault, and returns how long the load balancer took to mark the

@@ -85,13 +85,14 @@ func TestBalancerCut(t *testing.T) {
 	for i := range h.cluster.Nodes {
 		b.await(t, i, "UP")
 	}
+	const electionTimeout, maxStaleness = 5 * time.Second, 10 * time.Second // The defaults of the flags.
 	var written atomic.Int64
 	for _, f := range []fault{
 		{name: "follower unplugged", inject: h.unplug, undo: h.plug},
 		{name: "leader unplugged", leader: true, inject: h.unplug, undo: h.plug},
-		{name: "follower cut off from the nodes", inject: h.isolate, undo: h.heal},
-		{name: "follower cut off from the leader", inject: h.isolateFromLeader, undo: h.heal},
-		{name: "leader cut off from the nodes", leader: true, inject: h.isolate, undo: h.heal},
+		{name: "follower cut off from the nodes", inject: h.isolate, undo: h.heal, notice: electionTimeout},
+		{name: "follower cut off from the leader", inject: h.isolateFromLeader, undo: h.heal, notice: maxStaleness},
+		{name: "leader cut off from the nodes", leader: true, inject: h.isolate, undo: h.heal, notice: electionTimeout},
 	} {
 		t.Run(f.name, func(t *testing.T) { b.testFault(t, h.cluster, f, &written) })
 	}

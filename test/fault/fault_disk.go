@@ -82,16 +82,23 @@ func slowSync(ctx context.Context, n *Nemesis, node *Node) error {
 }
 
 const (
-	// exitTimeout is how long a node with a broken disk may keep running. It covers the write
-	// deadline of 5 s and the shutdown on an overloaded machine.
+	// exitTimeout is how long a node with a broken disk may keep running. It covers the shutdown
+	// on an overloaded machine.
 	exitTimeout = 20 * time.Second
 	// exitGrace is how long the process may take to disappear after strace has detached.
 	exitGrace = 15 * time.Second
 )
 
-// hangSync blocks every fsync of a node for longer than its write deadline. The node must exit.
-func hangSync(ctx context.Context, _ *Nemesis, node *Node) error {
-	return node.injectUntilExit(ctx, fmt.Sprintf("delay_enter=%d", (2*exitTimeout).Microseconds()))
+// hangSync blocks every fsync of a node for long enough that a leader is replaced. The node must not
+// exit.
+func hangSync(ctx context.Context, n *Nemesis, node *Node) error {
+	const hang = 10 * time.Second
+	pid := node.PID()
+	err := node.inject(ctx, fmt.Sprintf("delay_enter=%d", hang.Microseconds()), func() { n.hold(ctx, hang, hang+time.Second) })
+	if err == nil && ctx.Err() == nil && node.PID() != pid {
+		err = errors.New("the node exited because its disk hung")
+	}
+	return err
 }
 
 // failSync makes every fsync of a node fail. Data written since the last successful fsync may be

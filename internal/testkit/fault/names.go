@@ -21,7 +21,7 @@ type Name string
 const (
 	// LogBeforeWrite: log entry received, not yet written.
 	LogBeforeWrite Name = "log-before-write"
-	// LogHang: like LogBeforeWrite, but covered by the log watchdog.
+	// LogHang: like LogBeforeWrite, but the write already counts as pending.
 	LogHang Name = "log-hang"
 	// LogAfterSync: log entry synced, Raft not yet notified.
 	LogAfterSync Name = "log-after-sync"

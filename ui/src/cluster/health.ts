@@ -63,7 +63,7 @@ export function checkHealth(c: Cluster): Finding[] {
       'bad',
       'No leader: writes and rule evaluation are paused.',
       c.voters
-        ? 'An election takes about 2 seconds. If this persists, check the network between the nodes.'
+        ? 'An election takes a few seconds at most. If this persists, check the network between the nodes.'
         : 'The cluster has not bootstrapped yet. Check that all initial nodes are running and list each other in --cluster.peer.',
     );
   } else if (down.length) {
