@@ -90,7 +90,7 @@ func TestForcedRecovery(t *testing.T) {
 			_, a := others[0].Leader()
 			_, b := others[1].Leader()
 			return a || b
-		}, 5*time.Second, 20*time.Millisecond)
+		}, 3*electionTimeout, 20*time.Millisecond)
 		left.writeMany(50, 60)
 
 		for _, n := range others {

@@ -244,7 +244,7 @@ func testRemoveAndRejoin(t *sim, wiped bool) {
 	}
 	require.Eventually(t, func() bool {
 		term := other.metric("deucalion_raft_term")
-		time.Sleep(3 * time.Second) // Several election timeouts.
+		time.Sleep(3 * electionTimeout)
 		return other.metric("deucalion_raft_term") == term
 	}, 60*time.Second, time.Millisecond)
 	_, member := other.voting(gone.ID())

@@ -93,7 +93,7 @@ func TestRecoveryWipedVoterDoesNotElect(t *testing.T) {
 		require.Never(t, func() bool {
 			_, ok := c.Leader()
 			return ok || b.Ready() == nil
-		}, 5*time.Second, 20*time.Millisecond, "a leader was elected that lacks acknowledged writes")
+		}, 6*electionTimeout, 20*time.Millisecond, "a leader was elected that lacks acknowledged writes")
 		require.NotEmpty(t, b.recovering())
 		require.Equal(t, 1.0, b.metric("deucalion_cluster_recovering"))
 
@@ -154,7 +154,7 @@ func TestRecoveryOfAMajority(t *testing.T) {
 		for i := range nodes {
 			nodes[2-i].restart(nodes)
 		}
-		require.Never(t, func() bool { _, ok := nodes[2].Leader(); return ok }, 4*time.Second, 20*time.Millisecond)
+		require.Never(t, func() bool { _, ok := nodes[2].Leader(); return ok }, 3*electionTimeout, 20*time.Millisecond)
 		nodes[0].crash()
 		require.NoError(t, os.Remove(filepath.Join(nodes[0].cfg.Dir, "raft", "recovering")))
 		nodes[0].restart(nodes)
