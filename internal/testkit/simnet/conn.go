@@ -132,6 +132,7 @@ func (e *endpoint) Read(p []byte) (int, error) {
 			return 0, e.fail("read", os.ErrDeadlineExceeded)
 		case len(p) == 0:
 			return 0, nil
+		case now.Before(e.host.resumes):
 		case n.cuts[e.peer.flow()]: // Wait until Cut restores the flow.
 		case e.forgotten, slices.Contains(n.firewall, e.opened):
 		case len(e.inbox) > 0 && e.peer.jam > 0 && n.tooLargeLocked(e.peer.flow(), e.inbox[0].size):
@@ -193,7 +194,7 @@ func (e *endpoint) Write(p []byte) (int, error) {
 
 // sendLocked schedules data for delivery to e, after all data already in flight.
 func (e *endpoint) sendLocked(data []byte) {
-	latency := e.host.net.latencyLocked(e.peer.flow())
+	latency := e.host.net.latencyLocked(e.peer.flow()) + max(0, time.Until(e.peer.host.resumes))
 	if at := time.Now().Add(latency); at.After(e.lastDue) {
 		e.lastDue = at
 	}

@@ -2,7 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package simnet is an in-memory network for tests. It simulates TCP connections between hosts,
-// with latency, partitions, firewalls, lost large packets and killed processes.
+// with latency, partitions, firewalls, lost large packets and
+// paused or killed processes.
 //
 // It is designed for testing/synctest, where an hour of a cluster's simulated time takes seconds.
 // Simulated time does not advance while a goroutine waits for a mutex, so all long waits use
@@ -60,7 +61,10 @@ type Host struct {
 	net  *Net
 	name string
 	ip   netip.Addr
-	dead bool // protected by Net.mu
+
+	// Net.mu protects these fields and ip.
+	dead    bool
+	resumes time.Time // See Pause.
 }
 
 // Host returns a new host with the given name and IP address. Hosts may share an address if they
@@ -168,6 +172,25 @@ func (h *Host) Kill() {
 			e.resetLocked()
 		}
 	}
+}
+
+// Pause makes h look like a process that gets no CPU time for d: it reads nothing, and its writes
+// leave only afterwards. Its machine still accepts connections and acknowledges data. A later call
+// replaces d for all but the writes that have already been made.
+func (h *Host) Pause(d time.Duration) {
+	n := h.net
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	h.resumes = time.Now().Add(d)
+	time.AfterFunc(d, func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		for e := range n.endpoints {
+			if e.host == h {
+				e.cond.Broadcast()
+			}
+		}
+	})
 }
 
 // Move gives h another IP address. Its listeners move along, as if they were bound to a wildcard.
