@@ -14,7 +14,12 @@
 //
 // # Tests
 //
-//   - TestLives injects partitions, crashes, power loss, and disk and clock faults.
+//   - TestLives injects partitions, crashes, power loss, and disk and clock faults. In between come
+//     slow faults: slow or paused disks and starved CPUs on one node or all, large packets that
+//     vanish while heartbeats pass, and connections that a firewall has forgotten.
+//   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower
+//     that accepts no connections. They bound the elections, and require that a cluster which cannot
+//     commit replaces its leader or is not ready.
 //   - TestOutages repeatedly loses quorum for minutes. Set DEUCALION_SIMULATION_OUTAGES=yes to
 //     reproduce one of its runs.
 //   - TestGrayFailures half breaks one node at a time; see below.
@@ -35,6 +40,8 @@
 //   - Reads are linearizable, each term has at most one leader, and all nodes have the same data.
 //   - Each alert is delivered once.
 //   - No rule evaluation is missed and targets are scraped, except briefly after a quorum loss.
+//   - Within 20 seconds of the last fault, the cluster has a leader, no node is in island mode, and
+//     every node commits. TestLives and TestOutages also check that between faults.
 //   - The cluster is healthy a few minutes after the last fault.
 //
 // # Gray failures
@@ -64,7 +71,8 @@
 // long-term storage, scraping, rules and remote write.
 //
 // The network, the files of the Raft log, the free disk space, the wall clock, service discovery
-// and the object storage are replaced, so that faults can be injected into them.
+// and the object storage are replaced, so that faults can be injected into them. A node without
+// CPU time is simulated by pausing its network I/O; computing takes no simulated time.
 //
 // These parts of the server are left out:
 //

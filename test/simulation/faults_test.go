@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
@@ -96,14 +97,23 @@ type injection struct {
 	quorumLost bool          // whether some nodes have no quorum
 }
 
-// injectFault injects fault number i of the run, repairs it, and then pauses. The pause is usually,
-// but not always, long enough for the cluster to recover.
+// injectFault injects fault number i of the run. A slow fault may follow, which has its own random
+// source so that it does not change the other faults of a seed.
 func (w *world) injectFault(i int) {
-	s := &injection{w: w, rng: w.rng(0, i)}
-	faults := faults
 	if os.Getenv(envOutages) != "" {
-		faults = outages
+		w.injectOneOf(outages, w.rng(0, i), i)
+		return
 	}
+	w.injectOneOf(faults, w.rng(0, i), i)
+	if rng := w.rng(11, i); w.slowFaults && rng.IntN(slowFaultOdds) == 0 {
+		w.injectOneOf(slowFaults, rng, i)
+	}
+}
+
+// injectOneOf injects one of the faults, repairs it, and then pauses. The pause is usually, but not
+// always, long enough for the cluster to recover.
+func (w *world) injectOneOf(faults []fault, rng *rand.Rand, i int) {
+	s := &injection{w: w, rng: rng}
 	sum := 0
 	for _, f := range faults {
 		sum += f.weight
@@ -129,12 +139,17 @@ func (w *world) injectFault(i int) {
 	w.repair()
 	time.Sleep(rest)
 	w.restartStopped()
+	if rest >= progressTimeout && w.slowFaults {
+		w.awaitProgress()
+	}
 }
 
 // repair removes all network, disk and clock faults, and restarts stopped nodes.
 func (w *world) repair() {
 	w.net.Cut(false)
 	w.net.SetLatency(nil)
+	w.net.SetPacketLimit(0)
+	w.repairedAt = time.Now()
 	for _, m := range w.machines {
 		m.writeLatency.Store(0)
 		m.diskFull.Store(false)
@@ -155,6 +170,7 @@ func (w *world) restartStopped() {
 		}
 		if m.running.Load() == nil {
 			m.start()
+			w.repairedAt = time.Now()
 		}
 	}
 }
@@ -281,6 +297,8 @@ func (s *injection) replace() {
 func (s *injection) queryOfDeath() {
 	s.w.repair()
 	s.w.awaitHealthy()
+	// Nodes stay ready through a short partition, but need working connections to announce the query.
+	time.Sleep(cluster.DefaultElectionTimeout)
 	query, dead := fmt.Sprintf("deadly %s", time.Now()), 0
 	for _, m := range s.w.machines {
 		err := m.use(func(p *process) error {

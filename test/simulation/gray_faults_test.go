@@ -96,9 +96,7 @@ var grayFaults = []grayFault{
 		inject: func(p *phase, m *machine) {
 			latency := time.Second
 			if p.scope == onAll {
-				// Followers answer heartbeats only between writes. If a majority needs more than about
-				// 250 ms for a write, the leader loses its lease, so the quorum is not healthy.
-				latency = 200 * time.Millisecond
+				latency = slowestFsync
 			}
 			m.writeLatency.Store(int64(latency))
 		},

@@ -105,6 +105,16 @@ type election struct {
 }
 
 func (w *world) runGray(plan []plannedPhase) {
+	w.withGrayCluster(func(g *grayRun) {
+		time.Sleep(2 * time.Minute) // Wait until the alerts fire.
+		for _, planned := range plan {
+			g.runPhase(planned)
+		}
+	})
+}
+
+// withGrayCluster calls play with a healthy cluster and its services, and then compares the nodes.
+func (w *world) withGrayCluster(play func(*grayRun)) {
 	g := &grayRun{world: w, rules: grayRules, setups: map[*machine]*nodeSetup{}}
 	var stopServices func()
 	g.services, stopServices = startServices(w)
@@ -119,10 +129,7 @@ func (w *world) runGray(plan []plannedPhase) {
 	defer wait.Wait()
 	defer cancel()
 	wait.Go(func() { g.recordElections(ctx) })
-	time.Sleep(2 * time.Minute) // Wait until the alerts fire.
-	for _, planned := range plan {
-		g.runPhase(planned)
-	}
+	play(g)
 	w.compareNodes()
 }
 
@@ -208,6 +215,7 @@ func (g *grayRun) runPhase(planned plannedPhase) {
 	p.checkDegraded()
 	p.repaired = time.Now()
 	p.repair()
+	p.awaitProgress()
 	p.awaitNotDegraded()
 	time.Sleep(grayCalmTime)
 	p.end = time.Now()

@@ -40,6 +40,7 @@ type machine struct {
 
 	clockSkew    atomic.Int64 // clock skew, in nanoseconds
 	writeLatency atomic.Int64 // extra latency of a write to the Raft log, in nanoseconds
+	diskResumes  atomic.Int64 // until when writes to the Raft log hang, in Unix nanoseconds
 	diskFull     atomic.Bool  // whether the disk is full
 
 	policy atomic.Pointer[expiry.Policy] // retention policy file; nil if the node has none

@@ -154,7 +154,7 @@ func (p *process) clusterConfig() cluster.Config {
 		Retention: p.retentionVote,
 		Hooks: cluster.Hooks{
 			Network: p.host, LogFiles: m.disk, CommitTimeout: 100 * time.Millisecond,
-			BeforeWrite: func() { time.Sleep(500*time.Microsecond + time.Duration(m.writeLatency.Load())) },
+			BeforeWrite: m.awaitDisk,
 			Room: func(string) (free, total int64, err error) {
 				if m.diskFull.Load() {
 					return 1000, 1 << 30, nil

@@ -34,7 +34,7 @@ const (
 	envRuns    = "DEUCALION_SIMULATION_LIVES"   // the number of runs
 	envTimeout = "DEUCALION_SIMULATION_TIMEOUT" // the limit on the real time of a run; 0 disables it
 
-	faultsPerRun = 250 // about an hour of simulated time
+	faultsPerRun = 215 // with the slow faults in between, 250 in about an hour of simulated time
 	outageFaults = 10  // about half an hour of simulated time
 	// faultMark is part of the line that a run logs before each fault.
 	faultMark = " fault: "

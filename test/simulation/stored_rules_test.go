@@ -70,6 +70,7 @@ func (w *world) runRuleChanges(faults int) {
 	for i := 0; i < faults && !w.Failed(); i++ {
 		w.injectFault(i)
 	}
+	w.awaitProgress()
 	w.awaitHealthy()
 	cancel()
 	wait.Wait()

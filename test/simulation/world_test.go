@@ -55,12 +55,15 @@ type world struct {
 	logger     *slog.Logger
 	machines   []*machine
 	killed     sync.WaitGroup    // killed processes that are still shutting down
+	background sync.WaitGroup    // writes that a fault has started
+	repairedAt time.Time         // when the last fault ended
 	nodeCount  int               // number of node IDs assigned so far
 	leaders    map[uint64]string // leader of each term; owned by watchLeaders
 	// allDisksFull holds the times at which all disks were full. Rule results are lost then, as
 	// they are on a single Prometheus server.
 	allDisksFull []time.Time
 	quorumLosses []time.Time // start and end times of quorum losses
+	slowFaults   bool        // whether injectFault adds slow faults, and checks for progress after long pauses
 	rollbacks    bool        // whether disks are rolled back to earlier states
 	firstLevel   uint32      // machine.formatLevel of new machines
 	storageFlags
@@ -142,6 +145,7 @@ func (w *world) peers() []string {
 }
 
 func (w *world) runFaults(faults []int) {
+	w.slowFaults = true
 	x := &weather{w: w}
 	defer x.serve()()
 	w.startCluster()
@@ -165,6 +169,7 @@ func (w *world) runFaults(faults []int) {
 			return
 		}
 	}
+	w.awaitProgress()
 	w.awaitHealthy()
 	l.finish()
 	replicas.settle()
@@ -215,6 +220,8 @@ func (w *world) stopAll() {
 	w.net.Cut(false)
 	w.net.SetFirewall()
 	w.net.SetLatency(nil)
+	w.net.SetPacketLimit(0)
+	w.background.Wait()
 	for _, m := range w.machines {
 		if m.running.Load() != nil {
 			m.stop()
