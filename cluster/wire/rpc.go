@@ -92,8 +92,6 @@ func NewRPC(d *Transport, self Identity, sentinels map[string]error) *RPC {
 			MaxConcurrentStreams:          maxStreams,
 			MaxReceiveBufferPerStream:     1 << 20,
 			MaxReceiveBufferPerConnection: 4 << 20,                  // Limits unread data per connection.
-			SendPingTimeout:               2 * d.timeouts.pingAfter, // The client's pings suffice while it is there.
-			PingTimeout:                   d.timeouts.pingTimeout,
 		},
 	}
 	return c
