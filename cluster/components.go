@@ -67,7 +67,7 @@ func (n *Node) buildLeaderRoles() {
 		termChanged: make(chan struct{}),
 	}
 	n.elector = &elector{
-		id: n.id, timeouts: n.timeouts(), raft: n.raft, peers: n.peers, progress: n.progress, recovery: n.recovery,
+		id: n.id, timeouts: n.timeouts(), raft: n.raft, peers: n.peers, progress: n.progress, paths: n.paths, recovery: n.recovery,
 		logger: n.logger, campaigns: n.metrics.campaigns,
 	}
 	n.transferrer = &transferrer{

@@ -43,6 +43,7 @@ type elector struct {
 	raft      *raftHandle
 	peers     *peers.Table
 	progress  *progressMonitor
+	paths     *pathMonitor
 	recovery  *recovery.State
 	logger    *slog.Logger
 	campaigns *prometheus.CounterVec
@@ -125,6 +126,8 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 	// A node that is stuck itself cannot tell whose fault a stall is, and would not do better.
 	case leader == "" || e.progress.stuck():
 		return ""
+	case e.paths.isBroken(leader):
+		return leaderStalled
 	}
 	stall := max(e.progress.leaderStall(), e.progress.forwards.stall(), e.peers.Unresponsive(leader))
 	if min(stall, now.Sub(e.leaderSince)) >= e.timeouts.stall() {

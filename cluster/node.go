@@ -57,6 +57,7 @@ type Node struct {
 	// Communication with other nodes.
 	raft       *raftHandle
 	network    *network
+	paths      *pathMonitor
 	peers      *peers.Table
 	clock      *peers.Clock
 	attributes attributeRegistry

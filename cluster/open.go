@@ -100,6 +100,7 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 	n.identity = &clusterIdentity{fsm: f, persisted: identity.Cluster(n.raftDir())}
 	n.life = newLifecycle(cfg.OnFatal, n.metrics.fatal, n.logger)
 	n.network = &network{id: id, raft: n.raft}
+	n.paths = &pathMonitor{network: n.network, interval: cfg.ElectionTimeout, suspect: make(chan struct{}, 1), broken: map[string]bool{}}
 
 	s.Attach(id, f.StopOnWriteError)
 	persisting, cancel := context.WithCancel(context.Background())
@@ -155,6 +156,7 @@ func (n *Node) listen() error {
 		},
 		Dead: func(peer net.Addr) {
 			n.metrics.deadConns.Inc()
+			n.paths.connectionDied()
 			if limiter.Allow("dead " + gossip.Host(peer.String())) {
 				n.logger.Warn("Closed a connection because the peer's host does not acknowledge its packets; "+
 					"if the host is up and this repeats, check firewalls and the MTU", "peer", peer)

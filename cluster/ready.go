@@ -78,7 +78,7 @@ func (n *Node) checkReady() error {
 	if staleness > n.cfg.MaxStaleness {
 		return fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.explain(n.progress.cause()))
 	}
-	return nil
+	return n.paths.leaderErr()
 }
 
 // HasQuorum reports whether this node belongs to a cluster and a quorum of its voters responds.

@@ -188,6 +188,7 @@ func (n *Node) startGoroutines() {
 	n.Go(n.rejoin)
 	n.Go(n.health.run)
 	n.Go(n.fitness.run)
+	n.Go(n.paths.run)
 	n.WhileLeading(n.fitness.remeasureWhileLeading)
 	n.Go(n.stepDown.run)
 	n.Go(func(ctx context.Context) { n.progress.run(ctx, n.readIndexer) })

@@ -91,7 +91,7 @@ func NewRPC(d *Transport, self Identity, sentinels map[string]error) *RPC {
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams:          maxStreams,
 			MaxReceiveBufferPerStream:     1 << 20,
-			MaxReceiveBufferPerConnection: 4 << 20,                  // Limits unread data per connection.
+			MaxReceiveBufferPerConnection: 4 << 20, // Limits unread data per connection.
 		},
 	}
 	return c

@@ -188,3 +188,22 @@ func TestRequestsShareConnection(t *testing.T) {
 		}
 	})
 }
+
+// Only a path that drops large packets fails the probe, not a slow or an absent peer.
+func TestDropsLargePackets(t *testing.T) {
+	simulatePair(t, func(t *testing.T, n *simnet.Net, p *pair) {
+		packets := NewMemberlistTransport(p.b)
+		defer packets.Shutdown()
+		drops := func() bool { return p.a.DropsLargePackets(t.Context(), "b", p.b.Addr().String()) }
+		require.False(t, drops(), "the peer does not read")
+		<-packets.PacketCh()
+		go func() { <-packets.PacketCh() }()
+		start := time.Now()
+		require.False(t, drops())
+		require.Less(t, time.Since(start), time.Second)
+		n.SetPacketLimit(8900, aToB)
+		require.True(t, drops())
+		n.Cut(false, aToB)
+		require.False(t, drops())
+	})
+}

@@ -1,0 +1,72 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// pathMonitor finds the voters to which this node's large packets vanish, as they do on a path with a
+// wrong MTU. Heartbeats, reports and small writes still pass, and the leader keeps committing, so no
+// other signal shows that this node cannot forward its large writes and scrapes. A follower with
+// such a path to the leader is not ready and gives up on the leader, which a majority then replaces.
+//
+// It probes only after a connection has died, and until the probes pass.
+type pathMonitor struct {
+	network  *network
+	interval time.Duration // The least time between two probes of a node.
+	suspect  chan struct{} // Has a capacity of 1.
+
+	mu     sync.Mutex      // Protects broken.
+	broken map[string]bool // The result of the latest probe, by node ID.
+}
+
+// connectionDied requests probes. It does not block.
+func (p *pathMonitor) connectionDied() {
+	select {
+	case p.suspect <- struct{}{}:
+	default:
+	}
+}
+
+// run probes until ctx is done. A probe that fails is a dead connection, and so requests the next.
+func (p *pathMonitor) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.suspect:
+		}
+		var probes sync.WaitGroup
+		for _, id := range p.network.raft.otherVoters() {
+			probes.Go(func() { p.probe(ctx, id) })
+		}
+		Sleep(ctx, p.interval)
+		probes.Wait()
+	}
+}
+
+func (p *pathMonitor) probe(ctx context.Context, id string) {
+	drops := p.network.listener.DropsLargePackets(ctx, id, p.network.address(id))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.broken[id] = drops
+}
+
+func (p *pathMonitor) isBroken(id string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.broken[id]
+}
+
+// leaderErr returns an error if large packets to the leader vanish.
+func (p *pathMonitor) leaderErr() error {
+	if leader, _ := p.network.raft.leader(); p.isBroken(leader) {
+		return fmt.Errorf("large packets to the leader %s are lost; check the MTU of the network between the nodes", leader)
+	}
+	return nil
+}
