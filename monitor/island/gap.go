@@ -7,10 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/util/annotations"
 )
 
 // gap is an outage whose samples are still in the local store of a former island. Rules resume
@@ -18,7 +18,8 @@ import (
 // for lack of data.
 type gap struct {
 	outage
-	node string
+	node   string
+	newest time.Time // The time of the newest sample on node.
 }
 
 // findGap returns the gap of the latest outage, or nil if no reachable node has its samples.
@@ -27,10 +28,10 @@ func (i *Island) findGap(r outageRecord) *gap {
 		return nil
 	}
 	g := &gap{outage: r.latestOutages()}
-	newest := g.From
+	g.newest = g.From
 	for _, m := range i.opts.Cluster.Members() {
-		if status, _ := statusAttribute.Get(m).LastKnown(); status.Store && status.Newest.After(newest) {
-			g.node, newest = m.ID, status.Newest
+		if status, _ := statusAttribute.Get(m).LastKnown(); status.Store && status.Newest.After(g.newest) {
+			g.node, g.newest = m.ID, status.Newest
 		}
 	}
 	if g.node == "" {
@@ -67,17 +68,17 @@ func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.Sel
 	if err != nil {
 		return storage.ErrSeriesSet(err)
 	}
+	replicated := q.Querier.Select(ctx, sorted, hints, matchers...)
 	if len(series) == 0 {
-		return q.Querier.Select(ctx, sorted, hints, matchers...)
+		return replicated
 	}
-	sets := []storage.SeriesSet{q.Querier.Select(ctx, true, hints, matchers...), &seriesList{rest: series}}
-	return storage.NewMergeSeriesSet(sets, 0, fillGap)
+	return fillGap(replicated, series, sorted)
 }
 
 // readGap returns the matching series of the former island. Shortly after the outage, a failure
 // fails the rule, which leaves its alerts as they are. Later the rules continue with the gap,
 // because alerting must not depend on one node.
-func (q *gapQuerier) readGap(ctx context.Context, hints *storage.SelectHints, matchers []*labels.Matcher) ([]islandSeries, error) {
+func (q *gapQuerier) readGap(ctx context.Context, hints *storage.SelectHints, matchers []*labels.Matcher) ([]storage.Series, error) {
 	i, g := q.island, q.gap
 	if g == nil {
 		return nil, nil
@@ -86,7 +87,8 @@ func (q *gapQuerier) readGap(ctx context.Context, hints *storage.SelectHints, ma
 	if hints != nil {
 		mint, maxt = hints.Start, hints.End
 	}
-	mint, maxt = max(mint, g.From.Add(-outageMargin).UnixMilli()), min(maxt, g.To.Add(outageMargin).UnixMilli())
+	mint = max(mint, g.From.Add(-outageMargin).UnixMilli())
+	maxt = min(maxt, g.To.Add(outageMargin).UnixMilli(), g.newest.Add(time.Second).UnixMilli()) // The report may lag.
 	if mint > maxt {
 		return nil, nil
 	}
@@ -120,31 +122,3 @@ func (q *gapQuerier) Close() error {
 	}
 	return err
 }
-
-// fillGap merges a replicated series with an islandSeries. Like the backfill, it takes only the
-// samples that the replicated series lacks.
-func fillGap(both ...storage.Series) storage.Series {
-	replicated, local := both[0], both[1]
-	if _, swapped := replicated.(islandSeries); swapped {
-		replicated, local = local, replicated
-	}
-	return storage.ChainedSeriesMerge(replicated, missingSeries{local, replicated})
-}
-
-// seriesList implements storage.SeriesSet.
-type seriesList struct {
-	at   storage.Series
-	rest []islandSeries
-}
-
-func (l *seriesList) Next() bool {
-	if len(l.rest) == 0 {
-		return false
-	}
-	l.at, l.rest = l.rest[0], l.rest[1:]
-	return true
-}
-
-func (l *seriesList) At() storage.Series              { return l.at }
-func (*seriesList) Err() error                        { return nil }
-func (*seriesList) Warnings() annotations.Annotations { return nil }

@@ -5,6 +5,7 @@ package island
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -14,7 +15,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
@@ -31,7 +35,7 @@ func leaderWithGap(former *Island, o outage) *Island {
 		former.serveRead(w, httptest.NewRequestWithContext(ctx, method, uri, body))
 		return w.Result(), nil
 	}
-	i.gap.Store(&gap{o, "former"})
+	i.gap.Store(&gap{o, "former", o.To})
 	return i
 }
 
@@ -103,4 +107,26 @@ func TestUnreadableGap(t *testing.T) {
 		require.Len(t, got, 1)
 	}
 	require.EqualValues(t, 1, testutil.ToFloat64(leader.failures), "later rules must not wait for the node again")
+}
+
+// A counter is reset during the outage. The replicated samples around it look like one increase.
+func TestHistogramResetInGap(t *testing.T) {
+	const begin = int64(1_700_000_000_000)
+	former, local, state := &Island{}, openTestStore(t), openTestStore(t)
+	former.store.Store(local)
+	for n, x := range []struct {
+		to    *store
+		count uint64
+	}{{state, 1}, {local, 9}, {state, 2}} {
+		app := x.to.db.Appender(t.Context())
+		h := &histogram.Histogram{Count: x.count, ZeroCount: x.count}
+		_, err := app.AppendHistogram(0, labels.FromStrings("__name__", "h"), begin+int64(n)*15_000, h, nil)
+		require.NoError(t, errors.Join(err, app.Commit()))
+	}
+	leader := leaderWithGap(former, outage{time.UnixMilli(begin), time.UnixMilli(begin + 30_000)})
+	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 100, Timeout: time.Minute})
+	resets, err := rules.EngineQueryFunc(engine, leader.RuleSource(state.db))(t.Context(), "resets(h[1m])", time.UnixMilli(begin+30_000))
+	require.NoError(t, err)
+	require.Len(t, resets, 1)
+	require.EqualValues(t, 1, resets[0].F)
 }

@@ -156,12 +156,8 @@ type missingIterator struct {
 	neighbor int64
 }
 
-func (l *missingIterator) Next() chunkenc.ValueType { return l.skipPresent(l.Iterator.Next()) }
-
-func (l *missingIterator) Seek(t int64) chunkenc.ValueType { return l.skipPresent(l.Iterator.Seek(t)) }
-
-// skipPresent advances from the current sample, which has type v, to the first missing one.
-func (l *missingIterator) skipPresent(v chunkenc.ValueType) chunkenc.ValueType {
+func (l *missingIterator) Next() chunkenc.ValueType {
+	v := l.Iterator.Next()
 	for ; v != chunkenc.ValNone; v = l.Iterator.Next() {
 		t := l.AtT()
 		if from := t - l.tolerance; l.neighbor < from {

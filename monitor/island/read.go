@@ -52,7 +52,9 @@ func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer q.Close()
-	series := q.Select(r.Context(), true, nil, matchers...)
+	// The client trims the chunks, which saves encoding them again.
+	hints := &storage.SelectHints{Start: query.StartTimestampMs, End: query.EndTimestampMs, DisableTrimming: true}
+	series := q.Select(r.Context(), false, hints, matchers...)
 	frames := remote.NewChunkedWriter(w, noFlush{})
 	if _, err := remote.StreamChunkedReadResponses(frames, 0, series, nil, maxResponseBytes, &sync.Pool{}); err != nil {
 		panic(http.ErrAbortHandler) // A response that just ended would look complete.
@@ -64,8 +66,8 @@ type noFlush struct{}
 
 func (noFlush) Flush() {}
 
-// read returns the matching series in the local store of a node, sorted by labels.
-func (i *Island) read(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) ([]islandSeries, error) {
+// read returns the matching series in the local store of a node.
+func (i *Island) read(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) ([]storage.Series, error) {
 	query, err := remote.ToQuery(mint, maxt, matchers, nil)
 	if err != nil {
 		return nil, err
@@ -90,17 +92,9 @@ func (i *Island) read(ctx context.Context, node string, mint, maxt int64, matche
 	}
 	limited := http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
 	set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(limited, maxResponseBytes, nil), limited, mint, maxt, func(error) {})
-	var series []islandSeries
+	var series []storage.Series
 	for set.Next() {
-		series = append(series, islandSeries{set.At(), set.At().Labels()})
+		series = append(series, &storage.SeriesEntry{Lset: set.At().Labels(), SampleIteratorFn: set.At().Iterator})
 	}
 	return series, set.Err()
 }
-
-// islandSeries is a series from the local store of a former island.
-type islandSeries struct {
-	storage.Series
-	labels labels.Labels // The embedded series would decode them on every call.
-}
-
-func (s islandSeries) Labels() labels.Labels { return s.labels }
