@@ -6,6 +6,7 @@ package island
 import (
 	"context"
 	"encoding/json"
+	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
@@ -39,6 +40,14 @@ func (s *ScraperView) Leader() (string, bool) {
 		return s.ID(), true
 	}
 	return s.Node.Leader()
+}
+
+// LastLeaderContact returns when the cluster last made progress, which is now in island mode.
+func (s *ScraperView) LastLeaderContact() time.Time {
+	if s.island.active.Load() != nil {
+		return time.Now()
+	}
+	return s.Node.LastLeaderContact()
 }
 
 // Members returns the members of the cluster, or only this node in island mode.

@@ -11,11 +11,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -121,4 +123,31 @@ func TestIdleNodeNoticesSharedStall(t *testing.T) {
 	c.contact = start.Add(commitStallDelay)
 	require.False(t, s.canCommit(c.contact.Add(time.Second)), "the peers may not have reported their recovery yet")
 	require.True(t, s.canCommit(c.contact.Add(sharedStallSkew)))
+}
+
+// A node that sees its peers drop out during a stall, or recovers before them, does not add their
+// targets to its load.
+func TestStallKeepsMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &stalledCluster{fakeCluster: fakeCluster{leader: "n1"}}
+		s, mine := &Scraper{cluster: c}, &assignment{}
+		s.connectPeers(promauto.With(nil))
+		see := func(d time.Duration, commits bool, members []cluster.Member) []string {
+			for c.members = members; d > 0; d -= time.Second {
+				if time.Sleep(time.Second); commits {
+					c.contact = time.Now()
+				}
+				mine = s.currentAssignment(mine)
+			}
+			return mine.members
+		}
+		all := []string{"n1", "n2", "n3"}
+		require.Equal(t, all, see(time.Second, true, scraping(all...)))
+		require.Equal(t, all, see(maxProgressAge, false, scraping(all...)))
+		require.Equal(t, all, see(20*time.Second, false, scraping("n1")))
+		slow := append(scraping("n1"), cluster.Member{ID: "n2"})
+		require.Equal(t, all[:2], see(time.Second, true, slow), "n3 is gone")
+		require.Equal(t, all[:2], see(15*time.Second, true, slow))
+		require.Equal(t, all[:1], see(5*time.Second, true, slow), "n2 has had its time")
+	})
 }

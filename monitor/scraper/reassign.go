@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -112,6 +113,11 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 			now.successors = append(now.successors, m.ID)
 		}
 	}
+	if canCommit {
+		s.settled = now
+	} else {
+		s.keepSettledMembers(now)
+	}
 	if seesLeader || !slices.Contains(now.members, now.self) {
 		s.leaderlessSince = time.Time{}
 	} else if s.leaderlessSince = cmp.Or(s.leaderlessSince, time.Now()); time.Since(s.leaderlessSince) < maxLeaderless {
@@ -128,16 +134,49 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 	return now
 }
 
+// keepSettledMembers adds the peers of s.settled to a. During a stall of the cluster and shortly
+// after it, a peer that seems to have dropped out is probably just slow, and scraping its targets
+// would prolong the stall. Only a peer that is gone from a cluster that commits is left out.
+func (s *Scraper) keepSettledMembers(a *assignment) {
+	if s.settled == nil {
+		return
+	}
+	stalled, heard := s.clusterStalled(time.Now()), s.cluster.Members()
+	for _, id := range s.settled.members {
+		isHeard := slices.ContainsFunc(heard, func(m cluster.Member) bool { return m.ID == id })
+		if id == a.self || slices.Contains(a.members, id) || !isHeard && !stalled {
+			continue
+		}
+		a.members = append(a.members, id)
+		if slices.Contains(s.settled.successors, id) {
+			a.successors = append(a.successors, id)
+		}
+	}
+	slices.Sort(a.members)
+	slices.Sort(a.successors)
+}
+
+// clusterStalled reports whether the cluster's progress signal stands still.
+func (s *Scraper) clusterStalled(now time.Time) bool {
+	c, ok := s.cluster.(interface{ LastLeaderContact() time.Time })
+	return ok && now.Sub(c.LastLeaderContact()) >= maxProgressAge
+}
+
 // canCommit reports whether this node is fit to take over from peers that cannot commit. It turns
 // false earlier and true later than the node's own report, so that a shared stall moves no targets.
+// The longer the stall, the more time the peers get to catch up.
 func (s *Scraper) canCommit(now time.Time) bool {
+	patience := min(max(s.lastCommitFault.Sub(s.firstCommitFault), sharedStallSkew), commitRecoveryDelay)
+	recovered := now.Sub(s.lastCommitFault) >= patience
 	// A node that has no commit in flight learns of a stall only from the cluster.
-	c, ok := s.cluster.(interface{ LastLeaderContact() time.Time })
-	noProgress := ok && now.Sub(c.LastLeaderContact()) >= maxProgressAge
-	if noProgress || s.cluster.Ready() != nil || s.commits.failing(now) || s.commits.stalled(now, commitStallDelay-sharedStallSkew) {
-		s.lastCommitFault = now
+	if !s.clusterStalled(now) && s.cluster.Ready() == nil && !s.commits.failing(now) &&
+		!s.commits.stalled(now, commitStallDelay-sharedStallSkew) {
+		return recovered
 	}
-	return now.Sub(s.lastCommitFault) >= sharedStallSkew
+	if s.lastCommitFault = now; recovered {
+		s.firstCommitFault = now
+	}
+	return false
 }
 
 // reassign switches from one assignment to another.

@@ -132,9 +132,10 @@ type Scraper struct {
 	maxStall  time.Duration
 
 	// Only used by the goroutine of runAssignment.
-	lost            lostTargets
-	leaderlessSince time.Time // See currentAssignment.
-	lastCommitFault time.Time // See canCommit.
+	lost                              lostTargets
+	leaderlessSince                   time.Time   // See currentAssignment.
+	settled                           *assignment // The latest assignment for which canCommit was true, or nil.
+	firstCommitFault, lastCommitFault time.Time   // See canCommit.
 
 	makeUps     *makeUpScraper
 	targetLimit *targetLimiter
