@@ -110,6 +110,7 @@ func (n *Node) startGossip() error {
 		SeenFile:   filepath.Join(n.raftDir(), gossip.SeenFile),
 		Meta:       n.gossipMeta,
 		Members:    n.raft.otherMembers,
+		Run:        func(id string) string { r, _, _ := n.peers.Live(id); return r.Process.Run },
 		Foreign:    n.bootstrapper.handleForeignNode,
 		Changed:    n.peers.NotifyChanged,
 		Obstacle:   n.bootstrapper.joinErrors.Record,

@@ -1,9 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package gossip provides peer discovery and failure detection, using hashicorp/memberlist over
-// package wire. It reports which nodes are alive and at which addresses. It does not determine
-// cluster membership, which is defined by the Raft configuration.
+// Package gossip provides peer discovery, using hashicorp/memberlist over package wire. It reports
+// which nodes exist and at which addresses. Membership is defined by the Raft configuration, and
+// package peers decides which members are up: gossip takes about half a minute to drop a dead node.
 //
 // Nodes that have no cluster yet use the metadata that they gossip (see Meta) to bootstrap one.
 package gossip
@@ -60,7 +60,7 @@ func (m Meta) encode(limit int) []byte {
 	return nil
 }
 
-// Config configures a Gossip. All fields are required. No callback except Find may block.
+// Config configures a Gossip. All fields but Run are required. No callback except Find may block.
 type Config struct {
 	ID        string
 	Door      *wire.Transport
@@ -73,6 +73,8 @@ type Config struct {
 
 	Meta    func() Meta     // Returns the local node's current metadata.
 	Members func() []string // Returns the IDs in the Raft configuration.
+	// Run returns the ID of the current process of a member, or "" if it is unknown.
+	Run func(id string) string
 	// Foreign is called when a member of another cluster is rejected. It returns advice for the
 	// operator.
 	Foreign func(m Member) (advice string)
@@ -95,8 +97,11 @@ type Gossip struct {
 	transport *wire.MemberlistTransport
 	list      atomic.Pointer[list]
 	// replacing is a semaphore. It is taken while list is replaced, and permanently by Close.
-	replacing     chan struct{}
-	addressChosen time.Time // Only used by joinLoop.
+	replacing chan struct{}
+
+	// Only used by joinLoop.
+	addressChosen time.Time
+	runs          map[string]string // The latest result of Config.Run, by member ID.
 
 	stop    chan struct{}
 	wg      sync.WaitGroup

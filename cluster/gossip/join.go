@@ -5,6 +5,7 @@ package gossip
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -36,16 +37,34 @@ const (
 // (hashicorp/memberlist#222), so the two sides of a healed partition would otherwise stay apart.
 func (g *Gossip) joinLoop() {
 	for wait, joined := time.Duration(0), (time.Time{}); g.sleep(wait); wait = tick.Until(joinIntervalAlone) {
-		urgent := len(g.Members()) < 2 || g.isDisplaced() || g.config.Advertise.needsUpdate()
+		resync := g.memberRestarted() || g.isDisplaced()
+		urgent := resync || len(g.Members()) < 2 || g.config.Advertise.needsUpdate()
 		if urgent || time.Since(joined) >= joinInterval {
-			g.joinRound()
+			g.joinRound(resync)
 			joined = time.Now()
 		}
 	}
 }
 
-// joinRound checks this node's address, so that it spreads no outdated one, and then joins.
-func (g *Gossip) joinRound() {
+// memberRestarted reports whether a member has a new process since the last call. memberlist does not
+// notice a quick restart, after which the member may have lost its peers' addresses or changed its own.
+func (g *Gossip) memberRestarted() (restarted bool) {
+	if g.config.Run == nil {
+		return false
+	}
+	runs := make(map[string]string)
+	for _, id := range g.config.Members() {
+		before := g.runs[id]
+		runs[id] = cmp.Or(g.config.Run(id), before)
+		restarted = restarted || runs[id] != before
+	}
+	g.runs = runs
+	return restarted
+}
+
+// joinRound checks this node's address, so that it spreads no outdated one, and then joins. With
+// resync, it also exchanges state with the live members.
+func (g *Gossip) joinRound(resync bool) {
 	peers, unresolved := g.resolveAll(slices.Concat(g.config.Peers, g.discover()))
 	missing, _ := g.resolveAll(g.missingMembers())
 	var live []string
@@ -56,7 +75,7 @@ func (g *Gossip) joinRound() {
 	}
 	g.followAddress(others{peers: ipsOf(peers), members: ipsOf(slices.Concat(live, missing)), unresolved: unresolved})
 	var joins sync.WaitGroup // Concurrent, so that a slow peer does not hold up the others.
-	for _, addr := range g.joinTargets(slices.Concat(peers, missing, live)) {
+	for _, addr := range g.joinTargets(slices.Concat(peers, missing, live), resync) {
 		joins.Go(func() {
 			_, err := g.list.Load().Join([]string{addr})
 			g.recordJoin(addr, err)
@@ -128,14 +147,14 @@ func (g *Gossip) missingMembers() (addresses []string) {
 }
 
 // joinTargets returns the addresses to join among the given ones. Live members are excluded, unless
-// this node has moved.
-func (g *Gossip) joinTargets(addresses []string) []string {
-	want, displaced := make(map[string]bool), g.isDisplaced()
+// resync is set.
+func (g *Gossip) joinTargets(addresses []string, resync bool) []string {
+	want := make(map[string]bool)
 	for _, a := range addresses {
 		want[a] = true
 	}
 	for _, m := range g.Members() {
-		if displaced {
+		if resync {
 			want[m.ipPort] = true
 		} else {
 			delete(want, m.ipPort)

@@ -35,7 +35,12 @@ func (g *Gossip) startList() error {
 	conf := memberlist.DefaultLANConfig()
 	conf.Name, conf.AdvertiseAddr, conf.AdvertisePort = g.config.ID, l.addr.IP.String(), l.addr.Port
 	conf.TCPTimeout = g.config.Door.MaxDialTime()
-	conf.PushPullInterval = 10 * time.Second
+	// Probes only have to drop dead nodes eventually. The address of a node that starts or moves does
+	// not wait for these intervals, because the join loop synchronizes at once.
+	conf.ProbeInterval = g.config.Door.ElectionTimeout()
+	conf.ProbeTimeout = conf.ProbeInterval / 2
+	conf.GossipInterval = 500 * time.Millisecond
+	conf.PushPullInterval = 30 * time.Second
 	// Packets already travel over TCP, so the fallback would only add a TLS handshake for a peer that
 	// may be busy, and a warning about UDP.
 	conf.DisableTcpPings = true
