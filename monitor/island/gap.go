@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -20,6 +21,7 @@ type gap struct {
 	outage
 	node   string
 	newest time.Time // The time of the newest sample on node.
+	local  bool      // Whether node is this node.
 }
 
 // findGap returns the gap of the latest outage, or nil if no reachable node has its samples.
@@ -37,6 +39,7 @@ func (i *Island) findGap(r outageRecord) *gap {
 	if g.node == "" {
 		return nil
 	}
+	g.local = g.node == i.opts.Cluster.ID()
 	return g
 }
 
@@ -60,7 +63,7 @@ type gapQuerier struct {
 	island     *Island
 	gap        *gap // Nil once the querier has stopped reading from the gap's node.
 	mint, maxt int64
-	replaced   storage.Querier // The first value of Querier, if that has been reopened.
+	opened     []io.Closer // The other queriers on which the results depend.
 }
 
 func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
@@ -92,7 +95,7 @@ func (q *gapQuerier) readGap(ctx context.Context, hints *storage.SelectHints, ma
 	if mint > maxt {
 		return nil, nil
 	}
-	series, err := i.read(ctx, g.node, mint, maxt, matchers)
+	series, err := q.read(ctx, mint, maxt, matchers)
 	if err == nil || ctx.Err() != nil {
 		return series, err
 	}
@@ -110,15 +113,37 @@ func (q *gapQuerier) readGap(ctx context.Context, hints *storage.SelectHints, ma
 	// The samples may have been imported since the querier was opened.
 	reopened, err := q.source.Querier(q.mint, q.maxt)
 	if err == nil {
-		q.gap, q.replaced, q.Querier = nil, q.Querier, reopened
+		q.gap, q.opened, q.Querier = nil, append(q.opened, q.Querier), reopened
 	}
 	return nil, err
 }
 
+// read returns the matching series in the local store of the gap's node.
+func (q *gapQuerier) read(ctx context.Context, mint, maxt int64, matchers []*labels.Matcher) (series []storage.Series, _ error) {
+	if !q.gap.local {
+		return q.island.readPeer(ctx, q.gap.node, mint, maxt, matchers)
+	}
+	s := q.island.store.Load()
+	if s == nil || !s.acquire() {
+		return nil, errNoStore
+	}
+	local, err := s.db.Querier(mint, maxt)
+	if err != nil {
+		s.release()
+		return nil, err
+	}
+	q.opened = append(q.opened, &querier{Querier: local, store: s})
+	set := local.Select(ctx, false, nil, matchers...)
+	for set.Next() {
+		series = append(series, set.At())
+	}
+	return series, set.Err()
+}
+
 func (q *gapQuerier) Close() error {
 	err := q.Querier.Close()
-	if q.replaced != nil {
-		err = errors.Join(err, q.replaced.Close())
+	for _, c := range q.opened {
+		err = errors.Join(err, c.Close())
 	}
 	return err
 }

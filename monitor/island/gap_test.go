@@ -35,7 +35,7 @@ func leaderWithGap(former *Island, o outage) *Island {
 		former.serveRead(w, httptest.NewRequestWithContext(ctx, method, uri, body))
 		return w.Result(), nil
 	}
-	i.gap.Store(&gap{o, "former", o.To})
+	i.gap.Store(&gap{outage: o, node: "former", newest: o.To})
 	return i
 }
 
@@ -73,10 +73,17 @@ func TestRulesSeeTheOutage(t *testing.T) {
 	got, err := selectAll(t, ruleQuerier(t, leader, state.db), begin-60_000)
 	require.NoError(t, err)
 	both := []int64{begin, begin + 15_000, begin + 30_000, begin + 45_000, begin + 60_000}
-	require.Equal(t, map[string][]int64{"both": both, "new": {begin + 30_000}, "old": {begin}}, got)
+	want := map[string][]int64{"both": both, "new": {begin + 30_000}, "old": {begin}}
+	require.Equal(t, want, got)
 	got, err = selectAll(t, ruleQuerier(t, leader, state.db), begin+1)
 	require.NoError(t, err)
 	require.Equal(t, both[1:], got["both"], "Seek must skip a duplicate too")
+
+	former.gap.Store(leader.gap.Load())
+	former.gap.Load().local = true
+	got, err = selectAll(t, ruleQuerier(t, former, state.db), begin-60_000)
+	require.NoError(t, err)
+	require.Equal(t, want, got, "the former island is the leader")
 }
 
 // The backfill completes between the opening of a querier and its Select.

@@ -66,8 +66,8 @@ type noFlush struct{}
 
 func (noFlush) Flush() {}
 
-// read returns the matching series in the local store of a node.
-func (i *Island) read(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) ([]storage.Series, error) {
+// readPeer returns the matching series in the local store of a node.
+func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) ([]storage.Series, error) {
 	query, err := remote.ToQuery(mint, maxt, matchers, nil)
 	if err != nil {
 		return nil, err
