@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/harness"
@@ -22,7 +23,7 @@ import (
 const replicaCount = 2
 
 // startLoad runs the HA replicas and a reader for each node until the test ends. They ignore errors,
-// because the test stops nodes. checkWork shows whether they succeed in between.
+// because the test stops nodes. checkWork and requireReadsServed show that they also succeed.
 func (w *world) startLoad(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
@@ -50,7 +51,9 @@ func (w *world) startLoad(t *testing.T) {
 	for _, c := range w.clients {
 		repeat(150*time.Millisecond, func(ctx context.Context, i int) {
 			reads := readRequests()
-			_, _ = c.Get(ctx, reads[i%len(reads)], nil)
+			if resp, err := c.Get(ctx, reads[i%len(reads)], nil); err == nil && resp.Err() == nil {
+				w.servedReads.Store(i%len(reads), true)
+			}
 		})
 	}
 }
@@ -87,6 +90,14 @@ func readRequests() []string {
 		"/api/v1/rules", "/api/v1/alerts", "/api/v1/alertmanagers", "/api/v1/cluster",
 		"/api/v1/status/config", "/api/v1/status/runtimeinfo", "/api/v1/status/tsdb",
 		"/federate?match[]=up", "/metrics", "/-/ready",
+	}
+}
+
+func (w *world) requireReadsServed(t *testing.T) {
+	t.Helper()
+	for i, path := range readRequests() {
+		_, served := w.servedReads.Load(i)
+		require.True(t, served, "%s has never succeeded", path)
 	}
 }
 

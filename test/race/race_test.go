@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -53,6 +54,7 @@ type world struct {
 	generation    string
 	targetCount   int
 	silentReplica atomic.Int64 // The HA replica that sends nothing, or 0.
+	servedReads   sync.Map     // Has the index of each of the readRequests that has succeeded.
 }
 
 func TestAllFeatures(t *testing.T) {
@@ -89,6 +91,7 @@ func TestAllFeatures(t *testing.T) {
 			return c.Expect(ctx, `sum(count_over_time({__name__=~"old_.*"}[1d]))`, float64(history))
 		})
 	}
+	w.requireReadsServed(t)
 	for _, n := range w.Nodes {
 		require.NoError(t, n.Stop())
 	}
