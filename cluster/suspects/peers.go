@@ -57,7 +57,7 @@ type peer struct {
 	runSince      time.Time     // When the first message of that run arrived.
 	synced        bool          // The latest exchange succeeded.
 	slow          bool          // The peer missed announceTimeout and is not waited for.
-	crashedAt     time.Time     // The latest result of Options.CrashedAt.
+	crashedAt     time.Time     // The latest result of Liveness.CrashedAt.
 	doing         []active.Work
 	seq           uint64 // Sequence number of the message that reported doing.
 	digest        uint64 // Hash of the crashes that the peer knows of.
@@ -270,7 +270,7 @@ func (q *Quarantine) send(ctx context.Context, id string) (response message, err
 func (q *Quarantine) awaitCrash(ctx context.Context, id string, p *peer, deadline time.Time) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	for q.opts.CrashedAt != nil && ctx.Err() == nil {
+	for q.opts.Liveness != nil && ctx.Err() == nil {
 		changed := q.opts.Cluster.MembersChanged()
 		q.mu.Lock()
 		q.checkCrashLocked(id, p)
@@ -377,10 +377,10 @@ func (q *Quarantine) handleMessage(m *message) {
 // checkCrashLocked records the crash of a peer if the member table has proof of one, and withdraws it
 // if the table has since heard of the same run. A firewall can refuse connections, too.
 func (q *Quarantine) checkCrashLocked(id string, p *peer) {
-	if q.opts.CrashedAt == nil {
+	if q.opts.Liveness == nil {
 		return
 	}
-	at := q.opts.CrashedAt(id)
+	at := q.opts.Liveness.CrashedAt(id)
 	if at.Equal(p.crashedAt) {
 		return
 	}

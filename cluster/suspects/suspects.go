@@ -85,12 +85,16 @@ type Cluster interface {
 	Show(name string, value func() any)
 }
 
+// Liveness is the part of *cluster.Node that has proof of crashes.
+type Liveness interface {
+	CrashedAt(id string) time.Time
+}
+
 // Options configures Quarantine.
 type Options struct {
 	Cluster Cluster
-	// CrashedAt is cluster.Node.CrashedAt. Without it, a crash only becomes known when the node has
-	// restarted.
-	CrashedAt func(id string) time.Time
+	// Liveness is optional. Without it, a crash only becomes known when the node has restarted.
+	Liveness Liveness
 	// Dir is the directory for this node's crash history.
 	Dir string
 	// File records this node's running work and may be nil. Last is the content that the previous

@@ -36,7 +36,7 @@ type testCluster struct {
 	changed chan struct{}
 }
 
-func (w *testCluster) crashedAt(id string) time.Time {
+func (w *testCluster) CrashedAt(id string) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.crashed[id]
@@ -144,7 +144,7 @@ func (w *testCluster) start(id string) *testNode {
 	require.NoError(w.t, err)
 	n.file = file
 	n.Quarantine = New(Options{
-		Cluster: n, CrashedAt: w.crashedAt, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),
+		Cluster: n, Liveness: w, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),
 		Registerer: prometheus.NewRegistry(),
 	})
 	w.mu.Lock()

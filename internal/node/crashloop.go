@@ -63,7 +63,7 @@ func (a *Activity) Close() error { return a.file.Close() }
 // from crashing every node in turn.
 func StartQuarantine(env Env, c *cluster.Node, a *Activity) *suspects.Quarantine {
 	q := suspects.New(suspects.Options{
-		Cluster: c, CrashedAt: c.CrashedAt, Dir: env.Dir, File: a.file, Last: a.lastCrash,
+		Cluster: c, Liveness: c, Dir: env.Dir, File: a.file, Last: a.lastCrash,
 		Logger: env.ComponentLogger("suspects"), Registerer: env.Registerer, Memory: env.Memory,
 	})
 	q.Start()

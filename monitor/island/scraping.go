@@ -43,7 +43,7 @@ func (s *ScraperView) Leader() (string, bool) {
 }
 
 // LastLeaderContact returns when the cluster last made progress, which is now in island mode.
-func (s *ScraperView) LastLeaderContact() time.Time {
+func (s ScraperView) LastLeaderContact() time.Time {
 	if s.island.active.Load() != nil {
 		return time.Now()
 	}
