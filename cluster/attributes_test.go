@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
@@ -72,7 +71,7 @@ func TestAttributeStates(t *testing.T) {
 
 		// The report of a node that is only reachable through a third one is stale.
 		t.net.Cut(false, flowsBetween(reader, nodes[1:2])...)
-		time.Sleep(cluster.DefaultElectionTimeout + peers.PollInterval)
+		time.Sleep(cluster.DefaultElectionTimeout + time.Second)
 		members = reader.Members()
 		require.Len(t, members, 3)
 		require.Equal(t, "n2", members[1].Relay)

@@ -49,7 +49,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
 	add(health.BucketAccess, m.checkBucketConfigured)
-	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(peers.PollInterval)) {
+	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(checkInterval)) {
 		m.conditions.Update()
 		m.policy.Observe(m.conditions.Observations(), m.otherVoters())
 		m.backpressure.majorityBehind.Store(m.isMajorityFlushBehind())

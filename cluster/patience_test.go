@@ -17,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 	"github.com/deucaliondb/deucalion/storage"
@@ -247,7 +246,7 @@ func TestSplitVoteIsRepeatedAtOnce(t *testing.T) {
 		c := startSlowCluster(t, 3)
 		// As before any real campaign, the followers have noticed the leader's last heartbeat.
 		t.net.Cut(false, flowsBetween(c.leader, c.rest)...)
-		time.Sleep(2 * peers.PollInterval)
+		time.Sleep(time.Second)
 		c.kill(c.leader)
 		t.net.Cut(false)
 		for _, n := range c.rest {

@@ -118,7 +118,7 @@ func (p *progressMonitor) lastSeen() time.Time {
 	return p.seen
 }
 
-// observe checks whether the FSM has advanced. It must be called several times per second.
+// observe checks whether the FSM has advanced. It must be called every checkInterval.
 func (p *progressMonitor) observe() {
 	applied, _ := p.fsm.Applied()
 	if applied != p.applied {

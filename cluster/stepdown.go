@@ -41,7 +41,7 @@ type stepDown struct {
 // run checks this node's fitness whenever it is the leader, until ctx is done. It does not use
 // WhileLeading, because an unfit leader may take long to start its term.
 func (s *stepDown) run(ctx context.Context) {
-	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(peers.PollInterval)) {
+	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(checkInterval)) {
 		if term, ok := s.raft.leadingTerm(); ok {
 			s.watchTerm(ctx, term)
 		}
@@ -53,7 +53,7 @@ func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
 	failures := make(map[string]int) // By successor.
 	elected := time.Now()
 	retry, notBefore := minStepDownRetry, elected.Add(minTenure)
-	for ; ctx.Err() == nil && s.raft.isLeader() && s.raft.term() == term; Sleep(ctx, tick.Until(peers.PollInterval)) {
+	for ; ctx.Err() == nil && s.raft.isLeader() && s.raft.term() == term; Sleep(ctx, tick.Until(checkInterval)) {
 		if time.Now().Before(notBefore) {
 			continue
 		}

@@ -32,7 +32,7 @@ var (
 )
 
 const (
-	updateInterval  = 250 * time.Millisecond
+	updateInterval  = 500 * time.Millisecond
 	cleanupInterval = 5 * time.Second
 	// downGrace is how long a member that is down still limits the cluster. It covers a restart.
 	downGrace = 30 * time.Second

@@ -26,7 +26,7 @@ const (
 	joinIntervalAlone = time.Second      // Join interval while no other node is known.
 	joinInterval      = 10 * time.Second // Join interval otherwise.
 	displacedTime     = 15 * time.Second
-	refreshInterval   = 250 * time.Millisecond
+	refreshInterval   = 500 * time.Millisecond
 	resolveTimeout    = 3 * time.Second
 	defaultPort       = 9190 // Used for peers without a port.
 	maxJoinPerRound   = 64   // Limits the work for a name that resolves to very many addresses.

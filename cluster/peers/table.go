@@ -22,8 +22,7 @@ import (
 )
 
 const (
-	// PollInterval is how often a node checks whether its own report has changed. It is also the
-	// interval between the polls of a node that cannot hold a request open.
+	// PollInterval is the interval between the polls of a node that cannot hold a request open.
 	PollInterval = 250 * time.Millisecond
 	// StaleAfter is the age at which a report becomes stale in a Table without Options.Timeout.
 	StaleAfter = time.Second

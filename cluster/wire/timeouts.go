@@ -26,7 +26,7 @@ type timeouts struct {
 
 func newTimeouts(election time.Duration) timeouts {
 	return timeouts{
-		connect: max(election*2/5, time.Second), handshake: 2 * election, check: max(election/20, 250*time.Millisecond),
+		connect: max(election*2/5, time.Second), handshake: 2 * election, check: max(election/10, 500*time.Millisecond),
 		pingAfter: election, pingTimeout: 3 * election,
 	}
 }

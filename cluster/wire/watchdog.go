@@ -14,10 +14,10 @@ import (
 const (
 	// deadChecks is the number of consecutive checks in which the same data must be overdue. Counting
 	// checks instead of time keeps a process that was paused from blaming its peers.
-	deadChecks = 3
+	deadChecks = 2
 	// quietChecks is the number of checks without an acknowledgment after which a connection is
 	// closed together with a dead one.
-	quietChecks = 4
+	quietChecks = 2
 )
 
 // socket is a connection that can tell whether the peer's kernel acknowledges its data. The

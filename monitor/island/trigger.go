@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	checkInterval = 250 * time.Millisecond
+	checkInterval = 500 * time.Millisecond
 	// restartGracePeriod replaces Options.After on a node that restarts with a local store.
 	restartGracePeriod = 3 * time.Second
 	// electionTimeouts is the shortest wait while a majority responds, in election timeouts. It

@@ -18,7 +18,7 @@ import (
 var scrapingAttribute = attribute.NewKey[bool]("scrape")
 
 // participationInterval is how often a node decides whether it participates in scraping.
-const participationInterval = 250 * time.Millisecond
+const participationInterval = 500 * time.Millisecond
 
 // runParticipation keeps s.participating, which peers see as scrapingAttribute, up to date until
 // Stop is called.

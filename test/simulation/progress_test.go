@@ -14,8 +14,10 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// progressTimeout is the time within which the cluster must work again after the last fault.
-const progressTimeout = 20 * time.Second
+// progressTimeout is the time within which the cluster must work again after the last fault. Raft
+// retries a follower that was unreachable every 10 s, and a catch-up from a snapshot takes two
+// attempts: one starts the download, and the next installs it.
+const progressTimeout = 30 * time.Second
 
 // awaitProgress checks that a disturbance ends with its cause: within progressTimeout of the last
 // repair, the cluster has a leader, no node is in island mode, and every node commits.
