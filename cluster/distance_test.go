@@ -74,7 +74,7 @@ func TestReplicationKeepsUpWithSlowDisks(t *testing.T) {
 	simulate(t, func(t *sim) {
 		t.hooks = func(_ string, h *cluster.Hooks) { h.BeforeWrite = func() { time.Sleep(100 * time.Millisecond) } }
 		nodes := startCluster(t, nil)
-		scrapeFor(t, nodes, 3*time.Second, time.Second)
+		scrapeFor(t, nodes, 6*time.Second, 2*time.Second) // Smaller batches would fall behind by more.
 	})
 }
 

@@ -257,7 +257,11 @@ func (n *testNode) dump(ms ...*labels.Matcher) (map[string][]sample, error) {
 
 func (n *testNode) waitReady() {
 	n.t.Helper()
-	require.Eventually(n.t, func() bool { return n.Ready() == nil }, 60*time.Second, 5*time.Millisecond, "node %s", n.ID())
+	for deadline := time.Now().Add(time.Minute); n.Ready() != nil; time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			require.NoError(n.t, n.Ready(), "node %s", n.ID())
+		}
+	}
 }
 
 func (n *testNode) waitCount(want int) {

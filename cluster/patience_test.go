@@ -235,7 +235,8 @@ func TestElectionOnSlowDisks(t *testing.T) {
 				c.timeWrite(c.rest[0], 1)
 				require.Equal(t, c.term, c.rest[0].CurrentTerm())
 				c.kill(c.leader)
-				require.Less(t, c.timeWrite(c.rest[0], 2), 14*delay)
+				// One election and the first entries of its term take up to 14 writes in a row.
+				require.Less(t, c.timeWrite(c.rest[0], 2), 15*delay)
 			})
 		})
 	}
@@ -296,6 +297,27 @@ func TestLeaderThatCannotCommitIsReplaced(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The commit index travels with the next entries, so the followers of a busy leader never learn it.
+func TestLeaderThatStallsAheadOfItsFollowersIsReplaced(t *testing.T) {
+	simulate(t, func(t *sim) {
+		c := startSlowCluster(t, 3)
+		c.smallOnly.Store(c.leader.ID(), true)
+		// The large entry is appended while the followers still write the small one.
+		c.slowDisks(func() time.Duration { return 100 * time.Millisecond }, c.rest...)
+		var writers sync.WaitGroup
+		defer writers.Wait()
+		writers.Go(func() { _, _ = c.leader.write(t.Context(), 1) })
+		time.Sleep(50 * time.Millisecond)
+		writers.Go(func() { _ = c.leader.writeLarge(t.Context()) })
+		time.Sleep(2 * time.Second)
+		for _, n := range c.rest {
+			require.Zero(t, n.count(), "node %s is not behind, so the test proves nothing", n.ID())
+		}
+		require.Equal(t, 1, c.leader.count())
+		require.Less(t, c.timeWrite(c.rest[0], 2), 2*electionTimeout)
+	})
 }
 
 // If no node can commit, each says so, and the elections stop once each has failed.

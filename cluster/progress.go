@@ -126,7 +126,9 @@ func (p *progressMonitor) observe() {
 		p.commits.advance()
 		p.backlog.advance()
 	}
-	if hasBacklog := p.freshness.Behind(); hasBacklog != p.hasBacklog {
+	// A follower is also behind if the entries or the commit index do not reach it. That is not its
+	// own fault, and must not keep it from giving up on the leader.
+	if hasBacklog := p.freshness.Behind() && p.raft.commitIndex() > applied; hasBacklog != p.hasBacklog {
 		if p.hasBacklog = hasBacklog; hasBacklog {
 			p.backlog.begin()
 		} else {

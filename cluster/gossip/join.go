@@ -122,6 +122,7 @@ func (g *Gossip) isDisplaced() bool {
 // refreshLoop broadcasts changes to the local metadata and persists the peers' addresses.
 func (g *Gossip) refreshLoop() {
 	var written map[string]string
+	defer func() { g.persistSeen(written) }() // The node may stop right after it has met its peers.
 	for g.sleep(tick.Until(refreshInterval)) {
 		written = g.persistSeen(written)
 		g.expireMoved()
