@@ -68,8 +68,9 @@ type elector struct {
 	deposedAt time.Time
 }
 
-// judge updates this node's opinion of the leader.
-func (e *elector) judge() {
+// judge updates this node's opinion of the leader. If it has postponed giving up on the leader, it
+// returns when it should be called again, and otherwise 0.
+func (e *elector) judge() (retry time.Duration) {
 	now, contact := e.awake.Now(), e.raft.get().LastContact()
 	term, leader := e.raft.termAndLeader()
 	deposed := e.leading && leader != e.id && e.raft.transferTerm.Load() != e.leaderTerm
@@ -96,10 +97,16 @@ func (e *elector) judge() {
 
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	// The last entries from the leader may still make this node the only one that can win, and it
+	// cannot vote before they are written.
+	if write := e.progress.log.PendingWrite(); write > 0 && lost != "" && e.lost == "" {
+		lost, retry = "", min(max(write/4, minBackoff), checkInterval)
+	}
 	e.lost, e.lostTerm = lost, term
 	if deposed {
 		e.deposedAt = time.Now()
 	}
+	return retry
 }
 
 // proofAgainst returns why the node that this one follows is certainly not the leader, or "".

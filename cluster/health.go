@@ -4,6 +4,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -51,7 +52,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 		changed, others := h.peers.Changed(), h.raft.otherMembers()
 		h.peers.Watch(ctx, &wg, others)
 		h.progress.observe()
-		h.elector.judge()
+		retry := h.elector.judge()
 		h.peers.Publish()
 		h.elector.act(ctx)
 		h.logLiveness(others)
@@ -61,7 +62,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 		h.stepDownIfUnhealthy(ctx, &wg)
 		select {
 		case <-ctx.Done():
-		case <-tick.Next(checkInterval):
+		case <-tick.Next(cmp.Or(retry, checkInterval)):
 		case <-changed:
 			// Publishing is a change itself, so an attribute that differs each time would spin.
 			Sleep(ctx, minBackoff)

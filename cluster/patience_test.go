@@ -119,7 +119,7 @@ func (c *slowCluster) slowDisks(delay func() time.Duration, nodes ...*testNode) 
 // timeWrite returns how long a write through n takes.
 func (c *slowCluster) timeWrite(n *testNode, i int) time.Duration {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(c.t.Context(), 3*time.Minute)
 	defer cancel()
 	start := time.Now()
 	_, err := n.write(ctx, i)
@@ -235,8 +235,13 @@ func TestElectionOnSlowDisks(t *testing.T) {
 				c.timeWrite(c.rest[0], 1)
 				require.Equal(t, c.term, c.rest[0].CurrentTerm())
 				c.kill(c.leader)
-				// One election and the first entries of its term take up to 14 writes in a row.
-				require.Less(t, c.timeWrite(c.rest[0], 2), 15*delay)
+				// One election and the first entries of its term take up to 14 writes in a row. If the
+				// candidate's three writes outlast the timeout, Raft's timer may split the vote once.
+				limit := 15 * delay
+				if 3*delay > timeout {
+					limit *= 2
+				}
+				require.Less(t, c.timeWrite(c.rest[0], 2), limit)
 			})
 		})
 	}

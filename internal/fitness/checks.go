@@ -63,8 +63,11 @@ func Reachability(self string, voters map[string]Report) health.Result {
 func Fsync(own Latency, voters map[string]Report) (_ health.Result, wantsWrite bool) {
 	var fastest time.Duration
 	for _, r := range voters {
-		if l := r.Fsync; l.Typical > 0 && l.Age <= own.Age+maxFsyncSkew && (fastest == 0 || l.Typical < fastest) {
-			fastest = l.Typical
+		// The latest write counts too, because all disks may have just become slow, and the other voter
+		// may be one write behind.
+		l := r.Fsync
+		if d := max(l.Typical, l.Last); d > 0 && l.Age <= own.Age+maxFsyncSkew && (fastest == 0 || d < fastest) {
+			fastest = d
 		}
 	}
 	limit := max(slowFsyncFloor, slowFsyncRatio*fastest)

@@ -49,6 +49,7 @@ func TestFsync(t *testing.T) {
 		"no writes yet":     {other: fitness.Latency{Typical: ms}},
 		"below the floor":   {fitness.Latency{Typical: 90 * ms}, fitness.Latency{Typical: ms}, health.Healthy, false},
 		"all are slow":      {fitness.Latency{Typical: 900 * ms}, fitness.Latency{Typical: 400 * ms}, health.Healthy, false},
+		"all became slow":   {fitness.Latency{Typical: 900 * ms}, fitness.Latency{Typical: ms, Last: 900 * ms}, health.Healthy, false},
 		"one slow write":    {fitness.Latency{Typical: ms, Last: 900 * ms}, fitness.Latency{Typical: ms}, health.Healthy, true},
 		"slow":              {fitness.Latency{Typical: 200 * ms}, fitness.Latency{Typical: ms}, health.Degraded, true},
 		"other is outdated": {fitness.Latency{Typical: 200 * ms}, fitness.Latency{Typical: ms, Age: time.Minute}, health.Unknown, false},
