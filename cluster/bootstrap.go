@@ -216,7 +216,8 @@ func (b *bootstrapper) nextStep() string {
 		return "not caught up with the leader yet, because no leader is known"
 	}
 	applied, _ := b.fsm.Applied()
-	return fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, b.raft.commitIndex())
+	// Raft's commit index is 0 after a restart, until the leader sends it.
+	return fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, max(applied, b.raft.commitIndex()))
 }
 
 func describeCatchUp(p *snapshots.Progress) string {

@@ -38,16 +38,24 @@ type healthMonitor struct {
 	onDiskLevel func(diskspace.Level) // Called when the level changes.
 
 	// Only used by the goroutine of run.
-	liveness     map[string]peers.Liveness
+	logged       map[string]loggedMember
 	quorum       peers.QuorumWatch
 	lastStepDown time.Time
+}
+
+// loggedMember is what the log says about another member.
+type loggedMember struct {
+	liveness        peers.Liveness
+	electionTimeout time.Duration
+	// unreachableSince is when the member was first seen in its current state peers.Unreachable.
+	unreachableSince time.Time
 }
 
 // run checks periodically and whenever the member table changes, until ctx is done.
 func (h *healthMonitor) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	h.quorum.Lost, h.liveness = true, map[string]peers.Liveness{}
+	h.quorum.Lost, h.logged = true, map[string]loggedMember{}
 	for ctx.Err() == nil {
 		changed, others := h.peers.Changed(), h.raft.otherMembers()
 		h.peers.Watch(ctx, &wg, others)
@@ -55,7 +63,12 @@ func (h *healthMonitor) run(ctx context.Context) {
 		retry := h.elector.judge()
 		h.peers.Publish()
 		h.elector.act(ctx)
-		h.logLiveness(others)
+		for _, id := range others {
+			m := h.logged[id]
+			h.logLiveness(id, &m)
+			h.logElectionTimeout(id, &m)
+			h.logged[id] = m
+		}
 		h.quorum.Observe(h.peers.Quorum(h.raft.voters(), h.id), h.raft.isLeader(), h.logger)
 		h.checkClock()
 		h.disk.Watch(h.id, h.raft.voters(), h.peers, h.onDiskLevel)
@@ -70,20 +83,34 @@ func (h *healthMonitor) run(ctx context.Context) {
 	}
 }
 
-// logLiveness logs the changes in the liveness of the other members.
-func (h *healthMonitor) logLiveness(ids []string) {
-	for _, id := range ids {
-		was, now := h.liveness[id], h.peers.Liveness(id)
-		if now == was || now == peers.Unknown {
-			continue
-		}
-		h.liveness[id] = now
-		level := slog.LevelWarn
-		if r, _ := h.peers.Get(id); now == peers.Reachable || r.Process.Stopping {
-			level = slog.LevelInfo
-		}
-		h.logger.Log(context.Background(), level, "The state of a member has changed", "peer", id, "state", now)
+// logLiveness logs a change in the liveness of another member.
+func (h *healthMonitor) logLiveness(id string, m *loggedMember) {
+	now := h.peers.Liveness(id)
+	if now != peers.Unreachable {
+		m.unreachableSince = time.Time{}
+	} else if m.unreachableSince = cmp.Or(m.unreachableSince, time.Now()); time.Since(m.unreachableSince) < h.elector.timeouts.election()/2 {
+		return // Every node passes through this state when it starts, pauses or resumes.
 	}
+	if now == m.liveness || now == peers.Unknown {
+		return
+	}
+	m.liveness = now
+	level := slog.LevelWarn
+	if r, _ := h.peers.Get(id); now == peers.Reachable || r.Process.Stopping {
+		level = slog.LevelInfo
+	}
+	h.logger.Log(context.Background(), level, "The state of a member has changed", "peer", id, "state", now)
+}
+
+// logElectionTimeout warns once about each different election timeout of another member.
+func (h *healthMonitor) logElectionTimeout(id string, m *loggedMember) {
+	r, _ := h.peers.Get(id)
+	own, other := h.elector.timeouts.election(), r.Process.ElectionTimeout
+	if other != 0 && other != own && other != m.electionTimeout {
+		h.logger.Warn("A member has a different --cluster.election-timeout, and the longer one can delay a failover; configure all nodes alike",
+			"peer", id, "peer_timeout", other, "timeout", own)
+	}
+	m.electionTimeout = other
 }
 
 // checkClock compares the clocks and logs when this node's clock becomes wrong or correct again.

@@ -6,6 +6,7 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"sync"
@@ -375,7 +376,9 @@ func TestHalfReachableFollowerIsNoMember(t *testing.T) {
 // The leader's heartbeats are too rare for a follower with a much shorter election timeout.
 func TestDifferentElectionTimeouts(t *testing.T) {
 	simulate(t, func(t *sim) {
+		log := &logBuffer{}
 		nodes := startCluster(t, func(c *cluster.Config) {
+			c.Logger = slog.New(slog.NewTextHandler(log, nil))
 			if c.ElectionTimeout = time.Second; c.NodeID == "n0" {
 				c.ElectionTimeout = time.Minute
 			}
@@ -387,5 +390,6 @@ func TestDifferentElectionTimeouts(t *testing.T) {
 			require.NoError(t, n.Ready())
 			require.Equal(t, term, n.CurrentTerm())
 		}
+		require.Equal(t, 2, strings.Count(log.String(), "peer=n0 peer_timeout=1m0s timeout=1s"))
 	})
 }

@@ -178,7 +178,7 @@ func (p *progressMonitor) cause() string {
 		return "there is no leader"
 	case stall > 0:
 		return fmt.Sprintf("the leader %s has committed none of its pending entries for %s; "+
-			"check the disks of the nodes, and the MTU of the network between them", leader, stall)
+			"check the disks and CPU limits of the nodes, and the MTU of the network between them", leader, stall)
 	case p.freshness.Behind():
 		applied, _ := p.fsm.Applied()
 		return fmt.Sprintf("this node is behind the leader %s, at applied index %d and log index %d", leader, applied, p.raft.get().LastIndex())

@@ -4,6 +4,7 @@
 package server
 
 import (
+	"cmp"
 	"net"
 	"strings"
 
@@ -28,6 +29,10 @@ func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
 	c.HTTPAddress = httpAddr.String()
 	c.Version = version.Version
 	c.MaxStaleness = cfg.Web.API.Reads.MaxStaleness
+	if timeout := cmp.Or(c.ElectionTimeout, cluster.DefaultElectionTimeout); c.MaxStaleness > 0 && c.MaxStaleness < 2*timeout {
+		s.logger.Warn("--query.max-staleness is less than twice --cluster.election-timeout, so bounded reads can fail while a silent leader is replaced",
+			"max_staleness", c.MaxStaleness, "election_timeout", timeout)
+	}
 	c.Settings, c.Retention = s.localSettings, s.localRetention
 	c.OnFatal = s.reportFatal
 	if cfg.Cluster.ScaleMinFree {

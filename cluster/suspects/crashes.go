@@ -117,7 +117,13 @@ func (q *Quarantine) logCrashes() {
 		if known && e.Guessed && time.Since(since) < survivalTime {
 			continue
 		}
-		if delete(q.unlogged, run); known {
+		delete(q.unlogged, run)
+		isOwnLast := q.opts.Last != nil && q.opts.Last.Run == run
+		switch {
+		case !known:
+		case e.when.Before(q.started) && !isOwnLast: // Some node has logged it back then.
+			q.opts.Logger.Info("Remembering an earlier crash", "node", e.Node, "at", e.At, "in_flight", workNames(e.Doing))
+		default:
 			q.opts.Logger.Warn("A node has crashed", "node", e.Node, "at", e.At, "in_flight", workNames(e.Doing))
 		}
 	}

@@ -181,7 +181,7 @@ func (o *options) clusterFlags(app *kingpin.Application) {
 		BoolVar(&o.server.Cluster.Kubernetes)
 	app.Flag("cluster.bootstrap-expect", "Number of nodes required to bootstrap a new cluster. Ignored by a node that already belongs to a cluster.").
 		Default("1").IsSetByUser(&o.bootstrapExpectSet).IntVar(&o.server.Cluster.Node.BootstrapExpect)
-	app.Flag("cluster.election-timeout", "How long the leader may be silent before it is replaced. The other timeouts between nodes scale with it. Raise it for distant zones or slow disks, and raise --query.max-staleness to twice its value. A leader whose process has exited is replaced at once.").
+	app.Flag("cluster.election-timeout", "How long the leader may be silent before it is replaced, from 1s to 1m. Use the same value on all nodes. The other timeouts between nodes scale with it. Raise it for distant zones or slow disks, and raise --query.max-staleness to twice its value. A leader whose process has exited is replaced at once.").
 		Default("5s").SetValue((*model.Duration)(&o.server.Cluster.Node.ElectionTimeout))
 	app.Flag("cluster.island-after", "How long a node without quorum waits before it enters island mode, in which it scrapes and alerts on its own. 0 disables island mode.").
 		Default("15s").SetValue((*model.Duration)(&o.server.Cluster.IslandAfter))

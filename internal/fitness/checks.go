@@ -75,7 +75,7 @@ func Fsync(own Latency, voters map[string]Report) (_ health.Result, wantsWrite b
 	case own.Typical == 0, fastest == 0 && own.Typical >= limit:
 		return health.Result{}, false
 	case own.Typical >= limit:
-		return health.Degradedf("a write to the Raft log takes %s, but %s on the fastest other voter; check the disk",
+		return health.Degradedf("a write to the Raft log takes %s, but %s on the fastest other voter; check the disk and the CPU limit",
 			own.Typical.Round(time.Millisecond), fastest.Round(10*time.Microsecond)), true
 	}
 	return health.OK(), fastest > 0 && own.Last >= limit

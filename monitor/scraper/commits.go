@@ -36,6 +36,7 @@ type commitTracker struct {
 	tripped      bool
 	unready      bool      // Whether the node is not ready.
 	pending      int       // The number of commits in flight.
+	excused      int       // How many of them were in flight while the node was not ready.
 	lastProgress time.Time // When a commit last succeeded, or the first pending one started.
 }
 
@@ -52,9 +53,14 @@ func (c *commitTracker) begin(now time.Time) {
 func (c *commitTracker) record(err error, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	excused := c.excused > 0
+	c.excused = max(c.excused-1, 0)
 	if c.pending--; err == nil {
 		c.lastProgress = now
 		c.firstFailure, c.tripped = time.Time{}, c.tripped && now.Sub(c.lastFailure) < commitRecoveryDelay
+		return
+	}
+	if excused {
 		return
 	}
 	if c.firstFailure.IsZero() {
@@ -63,13 +69,13 @@ func (c *commitTracker) record(err error, now time.Time) {
 	c.lastFailure, c.tripped = now, c.tripped || now.Sub(c.firstFailure) >= commitFailureDelay
 }
 
-// setReady records whether the node is ready. If not, it forgets all failures, because they say
-// nothing about the node.
+// setReady records whether the node is ready. If not, it forgets all failures and excuses the
+// commits in flight, because they say nothing about the node.
 func (c *commitTracker) setReady(ready bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.unready = !ready; c.unready {
-		c.firstFailure, c.tripped = time.Time{}, false
+		c.firstFailure, c.tripped, c.excused = time.Time{}, false, c.pending
 	}
 }
 

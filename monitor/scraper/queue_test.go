@@ -151,3 +151,25 @@ func TestStallKeepsMembers(t *testing.T) {
 		require.Equal(t, all[:1], see(5*time.Second, true, slow), "n2 has had its time")
 	})
 }
+
+// Scrapes that were queued during a quorum loss expire after it, which is not the node's fault.
+func TestFailuresOfQueuedScrapesAreExcused(t *testing.T) {
+	var c commitTracker
+	now := time.Now()
+	failTwice := func() {
+		c.record(context.DeadlineExceeded, now)
+		now = now.Add(commitFailureDelay)
+		c.record(context.DeadlineExceeded, now)
+	}
+	c.begin(now)
+	c.begin(now)
+	c.setReady(false)
+	c.setReady(true)
+	failTwice()
+	require.False(t, c.failing(now))
+
+	c.begin(now)
+	c.begin(now)
+	failTwice()
+	require.True(t, c.failing(now))
+}
