@@ -19,10 +19,13 @@ import (
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
+// removal records when the cleanup first noticed that a group is gone, and the group's last slot.
+type removal struct{ noticed, slot time.Time }
+
 // runCleanup periodically deletes the replicated state of rules that are no longer configured. The
 // reload that removed them may have happened under another leader.
 func (t *term) runCleanup(ctx context.Context) {
-	removedAt := map[string]time.Time{}
+	removedAt := map[string]removal{}
 	for {
 		cluster.Sleep(ctx, t.config.Load().interval)
 		if ctx.Err() != nil {
@@ -37,7 +40,7 @@ func (t *term) runCleanup(ctx context.Context) {
 // cleanUp runs one round of cleanup. removedAt records when each removed group was first noticed.
 // As in Prometheus, the series of a removed group are marked stale after two intervals, which gives
 // a renamed group time to take them over.
-func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now time.Time) error {
+func (t *term) cleanUp(ctx context.Context, removedAt map[string]removal, now time.Time) error {
 	majority, positions := t.hasMajorityRules(), t.positions()
 	if !majority { // Rules that this node lacks may be in the rule files of the other nodes.
 		maps.DeleteFunc(positions, func(_ string, p position) bool { return !p.Stored })
@@ -59,13 +62,16 @@ func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now 
 			delete(removedAt, key)
 			continue
 		}
-		if _, seen := removedAt[key]; !seen {
-			removedAt[key] = now
+		// A group can come back and go again between two rounds. Markers with the time of its first
+		// removal would be rejected as out of order.
+		if r, seen := removedAt[key]; !seen || !r.slot.Equal(p.Slot) {
+			removedAt[key] = removal{noticed: now, slot: p.Slot}
 		}
-		if now.Sub(removedAt[key]) < 2*p.Interval {
+		noticed := removedAt[key].noticed
+		if now.Sub(noticed) < 2*p.Interval {
 			continue
 		}
-		if err := t.markGroupStale(ctx, ownerName(key), removedAt[key]); err != nil {
+		if err := t.markGroupStale(ctx, ownerName(key), noticed); err != nil {
 			return err
 		}
 		groupPositions.Delete(&changes, key)
@@ -81,7 +87,7 @@ func (t *term) cleanUp(ctx context.Context, removedAt map[string]time.Time, now 
 		return err
 	}
 	// A group of the same name may be created and deleted again.
-	maps.DeleteFunc(removedAt, func(key string, _ time.Time) bool { return deletedGroups[key] })
+	maps.DeleteFunc(removedAt, func(key string, _ removal) bool { return deletedGroups[key] })
 	return nil
 }
 

@@ -177,7 +177,7 @@ func TestFailoverWithChangedRules(t *testing.T) {
 			require.False(t, s.isStale("whole", 1))
 			require.Equal(t, []string{`{__name__="ALERTS", alertname="Held", alertstate="firing"}`}, s.live("ALERTS", 1))
 			require.Equal(t, s.slot("g", 0), s.alerts()[0].ActiveAt)
-			require.NoError(t, s.leader.cleanUp(t.Context(), map[string]time.Time{}, time.Now()))
+			require.NoError(t, s.leader.cleanUp(t.Context(), map[string]removal{}, time.Now()))
 			require.Len(t, storedAlerts.IDs(s.fsm), 1, "only the alerts of Held should remain")
 		})
 	}
@@ -191,7 +191,7 @@ func TestCleanupWithPlainAppendable(t *testing.T) {
 	require.Len(t, storedAlerts.IDs(s.fsm), 1)
 	s.configure("  - {record: other, expr: vector(1)}\n")
 	s.failOver()
-	require.NoError(t, s.leader.cleanUp(t.Context(), map[string]time.Time{}, time.Now()))
+	require.NoError(t, s.leader.cleanUp(t.Context(), map[string]removal{}, time.Now()))
 	require.Empty(t, storedAlerts.IDs(s.fsm))
 }
 
@@ -212,7 +212,7 @@ func TestFailoverWithRenamedGroup(t *testing.T) {
 	// By then, gate has no samples anymore.
 	first := h.EvalTimestamp(slot.UnixNano()).Add(2 * time.Hour)
 	s.leader.evaluate(t.Context(), h, first)
-	removedAt := map[string]time.Time{}
+	removedAt := map[string]removal{}
 	for _, hours := range []time.Duration{0, 1} {
 		require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, first.Add(hours*time.Hour)))
 		require.Equal(t, 1, owned(former), "the series half must be kept for two intervals, in case the group was only renamed")

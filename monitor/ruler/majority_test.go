@@ -182,7 +182,7 @@ func TestMinorityLeaderErasesNothing(t *testing.T) {
 				}
 			}
 			cleanUp := func() {
-				removedAt := map[string]time.Time{}
+				removedAt := map[string]removal{}
 				require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now.Add(time.Minute)))
 				require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now.Add(3*time.Hour)))
 			}

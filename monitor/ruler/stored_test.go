@@ -85,7 +85,7 @@ func TestLeaderKeepsTheStateOfAGroupThatItCannotLoad(t *testing.T) {
 
 	s.store("ns", "shared", pending+", {record: a, expr: 'limitk(1, up)'}")
 	s.failOver()
-	removedAt := map[string]time.Time{}
+	removedAt := map[string]removal{}
 	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now))
 	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now.Add(3*time.Hour)))
 
@@ -108,11 +108,28 @@ func TestStoredGroupIsCleanedUpWithoutMajorityRules(t *testing.T) {
 	s.ruler.opts.Peers = struct{ Peers }{} // No voter has reported a hash.
 	require.False(t, s.leader.hasMajorityRules())
 
-	removedAt, now := map[string]time.Time{}, slot.Add(time.Second)
+	removedAt, now := map[string]removal{}, slot.Add(time.Second)
 	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now))
 	require.Len(t, s.query(`{__name__=~"stored|ALERTS"}`, now), 2)
 	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now.Add(2*time.Hour)))
 	require.Empty(t, s.query(`{__name__=~"stored|ALERTS"}`, now))
 	require.Empty(t, storedAlerts.IDs(s.fsm))
 	require.Equal(t, []string{s.file + ";g"}, groupPositions.IDs(s.fsm))
+}
+
+func TestGroupThatIsDeletedTwiceBetweenCleanupsBecomesStale(t *testing.T) {
+	s := newFailoverHarness(t, fileRule)
+	evaluateAndDelete := func(i int) time.Time {
+		s.store("ns", "brief", "{record: stored, expr: vector(1)}")
+		s.evaluate("brief", i)
+		slot := s.slot("brief", i)
+		s.store("ns", "brief", "")
+		return slot.Add(time.Second)
+	}
+	removedAt := map[string]removal{}
+	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, evaluateAndDelete(0)))
+	now := evaluateAndDelete(2)
+	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now))
+	require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, now.Add(2*time.Hour)))
+	require.Empty(t, s.query("stored", now))
 }

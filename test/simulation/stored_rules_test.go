@@ -202,7 +202,7 @@ func (e *ruleEditor) checkEvaluated(series map[string][]sample, version int) {
 		e.w.Fatalf("%s has only %d samples", e.id(), len(row))
 	}
 	if last := row[len(row)-1].v; version == 0 && !value.IsStaleNaN(last) || version != 0 && last != float64(version) {
-		e.w.Errorf("the last sample of %s is %v, want version %d", e.id(), last, version)
+		e.w.Errorf("%s: the last samples of %s are %v, want version %d", time.Now().UTC(), e.id(), row[len(row)-3:], version)
 	}
 	e.w.Logf("%s: %d changes acknowledged, %d failed, %d samples", e.id(), e.writes, len(e.unknown), len(row))
 }
