@@ -7,7 +7,11 @@ package entry
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 12
+const Level = 13
+
+// LevelAgreedConfig is the first level at which the key-value store holds the agreed configuration.
+// An older leader would not update it.
+const LevelAgreedConfig = 13
 
 // LevelRetentionRules is the first level at which samples can expire by selector.
 const LevelRetentionRules = 12
