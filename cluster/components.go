@@ -9,6 +9,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 )
 
 // buildComponents creates the components in dependency order. The log and the listener must be
@@ -60,6 +61,11 @@ func (n *Node) buildLeaderRoles() {
 	n.settings = &settingsReplicator{
 		identity: n.identity, raft: n.raft, fsm: n.fsm, network: n.network, peers: n.peers,
 		poller: n.settingsPoller, levels: n.levels, proposer: n.proposer, logger: n.logger,
+	}
+	n.config = &configAgreement{
+		id: n.id, registry: agreed.NewRegistry(n.id), raft: n.raft, fsm: n.fsm, peers: n.peers, calls: n.network.calls,
+		timeout: n.cfg.ElectionTimeout, put: n.PutAsLeader, logger: n.logger, failures: n.metrics.configFetchFailures,
+		fetched: map[string]fetchedReport{},
 	}
 	n.leadership = &leadership{
 		timeouts: n.timeouts(), raft: n.raft, life: n.life, commits: &n.progress.commits, initCluster: n.settings.initCluster,

@@ -41,13 +41,14 @@ type metrics struct {
 	transfers          *prometheus.CounterVec
 	leaderTaskFailures *prometheus.CounterVec
 
-	fatal              prometheus.Counter
-	repairs            *prometheus.CounterVec
-	decodeFailures     *prometheus.CounterVec
-	rejectedConns      prometheus.Counter
-	deadConns          prometheus.Counter
-	invalidCredentials prometheus.Gauge
-	settingDiffers     *prometheus.GaugeVec
+	fatal               prometheus.Counter
+	repairs             *prometheus.CounterVec
+	decodeFailures      *prometheus.CounterVec
+	configFetchFailures prometheus.Counter
+	rejectedConns       prometheus.Counter
+	deadConns           prometheus.Counter
+	invalidCredentials  prometheus.Gauge
+	settingDiffers      *prometheus.GaugeVec
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -108,6 +109,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"Leadership transfers started on this node, by result.", "result", "ok", "error"),
 		leaderTaskFailures: counterVec("deucalion_cluster_duty_failures_total", "Failed runs of periodic leader tasks.", "duty"),
 		fatal:              counter("deucalion_cluster_fatal_errors_total", "Errors after which the process must exit."),
+		configFetchFailures: counter("deucalion_cluster_configuration_fetch_failures_total",
+			"Failed requests to other nodes for the hashes of their configuration."),
 		repairs: counterVec("deucalion_cluster_heals_total",
 			"Corrupt parts of the Raft state that were moved aside at startup, to be restored from other nodes: "+
 				"log, stable (term and vote) or snapshot (which may also be restored from an older snapshot and the log).",

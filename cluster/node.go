@@ -74,6 +74,7 @@ type Node struct {
 	proposer       *proposer
 	readIndexer    *readIndexer
 	settingsPoller *settingsPoller
+	config         *configAgreement
 	settings       *settingsReplicator
 	leadership     *leadership
 	transferrer    *transferrer

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
@@ -138,6 +139,10 @@ func (n *Node) gossipMeta() gossip.Meta {
 func (n *Node) publishAttributes() {
 	settingsAttr.Publish(n, n.settingsPoller.ownValues)
 	labelsAttr.Publish(n, func() labels.Labels { return n.settingsPoller.ownSettings().ExternalLabels })
+	configAttr.PublishOptional(n, func() (agreed.Summary, bool) {
+		_, summary := n.Agreement().Own()
+		return summary, summary.Loaded != ""
+	})
 	repairAttr.PublishOptional(n, func() (bool, bool) { return true, n.repairer.announced.Load() })
 
 	health.DegradedField.Publish(n, n.conditions.Conditions)
@@ -157,6 +162,10 @@ func (n *Node) registerHandlers() {
 		return gossip.IdentityResponse{ID: n.id, Instance: instance}, nil
 	})
 	n.peers.Serve(n.life.ctx)
+	wire.HandleJSON(calls, callConfig, func(context.Context, struct{}) (agreed.Report, error) {
+		report, _ := n.Agreement().Own()
+		return report, nil
+	})
 	wire.HandleJSON(calls, callReserve, n.bootstrapper.handleReserve)
 	wire.HandleJSON(calls, callRemoved, n.membership.handleRemoved)
 	calls.Handle(callPropose, MaxEntryBytes, n.proposer.handlePropose)
@@ -176,6 +185,7 @@ func (n *Node) registerHandlers() {
 // Shutdown.
 func (n *Node) startGoroutines() {
 	n.AddLeaderTask(LeaderTask{Name: "settings", Every: settingsInterval, Do: n.settings.reconcile, OnReload: true})
+	n.AddLeaderTask(LeaderTask{Name: "configuration", Every: settingsInterval, Do: n.config.commit, OnReload: true})
 	n.AddLeaderTask(LeaderTask{Name: "membership", Every: membershipInterval, Do: n.membership.reconcile})
 	if n.cfg.Siblings != nil {
 		s := &scaleDown{
@@ -184,6 +194,8 @@ func (n *Node) startGoroutines() {
 		n.AddLeaderTask(LeaderTask{Name: "dismissal", Every: scaleDownInterval, Do: s.removeDropped})
 	}
 	n.Go(n.leaderWatch.run)
+	n.Go(n.config.followState)
+	n.Go(n.config.followPeers)
 	n.Go(n.leadership.run)
 	n.Go(n.bootstrapper.run)
 	n.Go(n.rejoin)

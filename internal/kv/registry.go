@@ -77,6 +77,10 @@ var (
 // zero byte and the group's name. It is outside Rules, so that an island cannot undo a change.
 var StoredRuleGroups = newJSONMap("stored-rules/")
 
+// AgreedConfig holds the hashes of the agreed configuration, from entry.LevelAgreedConfig on. The ID
+// is an agreed.Section, a slash and the item's ID.
+var AgreedConfig = newMap("agreed/", ownerEncoded)
+
 // Keys owned by history/catalog, and written by history/ship.
 var (
 	// HistoryBlocks lists the blocks in the bucket that are queried (catalog.Encode). While it

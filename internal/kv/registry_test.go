@@ -20,7 +20,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired, RetentionPolicy} {
 		k.Set(&c, raw)
 	}
-	for _, m := range []Map[[]byte]{ScrapeSlots, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded} {
+	for _, m := range []Map[[]byte]{ScrapeSlots, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded, AgreedConfig} {
 		m.Set(&c, HexID(255), raw)
 	}
 	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryState} {
@@ -68,6 +68,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"series/forgotten":                []byte("1700000000000"),
 		"ship/barrier":                    nil,
 		"ship/until":                      []byte("2000"),
+		"agreed/00000000000000ff":         raw,
 		"stored-rules/id":                 asJSON,
 	}, got)
 	require.Len(t, got, len(registered), "every registered handle must be pinned here")

@@ -1,0 +1,197 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+// callConfig returns a node's agreed.Report.
+const callConfig = "configuration"
+
+// configAttr identifies the report that callConfig returns.
+var configAttr = attribute.NewKey[agreed.Summary]("configuration")
+
+// Agreement returns the registry through which the features of this node agree on their
+// configuration with the other nodes.
+func (n *Node) Agreement() *agreed.Registry { return n.config.registry }
+
+// configAgreement connects an agreed.Registry to the other nodes and to the key-value store.
+type configAgreement struct {
+	id       string
+	registry *agreed.Registry
+	raft     *raftHandle
+	fsm      *fsm.FSM
+	peers    *peers.Table
+	calls    *wire.RPC
+	timeout  time.Duration
+	put      func(context.Context, kv.Changes) error
+	logger   *slog.Logger
+	limiter  liblog.Limiter
+	failures prometheus.Counter
+
+	mu               sync.Mutex // Protects the fields below.
+	fetched          map[string]fetchedReport
+	committed        agreed.Config
+	committedChanged <-chan struct{} // Closed when committed is outdated. Nil before the first read.
+
+	settled *agreed.View // The last view that needed no commit. Only used by commit.
+}
+
+type fetchedReport struct {
+	report  agreed.Report
+	summary agreed.Summary
+}
+
+// followState applies commits to the view until ctx is done. It is separate from followPeers, so
+// that a slow peer does not delay them.
+func (a *configAgreement) followState(ctx context.Context) {
+	for {
+		_, changed := a.update()
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// followPeers applies the members' reports to the view until ctx is done.
+func (a *configAgreement) followPeers(ctx context.Context) {
+	for {
+		changed := a.peers.Changed()
+		a.update()
+		if a.fetch(ctx) {
+			a.update()
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-tick.Next(settingsInterval): // A change of the Raft configuration is not signaled.
+		}
+	}
+}
+
+// fetch gets the reports whose summaries have changed, and reports whether there were any.
+func (a *configAgreement) fetch(ctx context.Context) (changed bool) {
+	var wg sync.WaitGroup
+	for id, r := range a.peers.Fresh(a.raft.otherMembers()) {
+		summary := configAttr.Get(r)
+		a.mu.Lock()
+		_, known := a.reportLocked(id, summary.Value)
+		a.mu.Unlock()
+		if known || summary.State != attribute.Present {
+			continue
+		}
+		changed = true
+		wg.Go(func() {
+			callCtx, cancel := context.WithTimeout(ctx, a.timeout)
+			defer cancel()
+			report, err := wire.CallJSON[agreed.Report](callCtx, a.calls, id, callConfig, struct{}{})
+			if err == nil {
+				a.mu.Lock()
+				defer a.mu.Unlock()
+				a.fetched[id] = fetchedReport{report, report.Summary()}
+			} else if ctx.Err() == nil {
+				a.failures.Inc()
+				if a.limiter.Allow(id) {
+					a.logger.Warn("Cannot fetch the configuration hashes of another node, will retry", "peer", id, "err", err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return changed
+}
+
+// reportLocked returns the last known report of node id, and whether it has the given summary.
+// Usually this node has the same one, which saves a request.
+func (a *configAgreement) reportLocked(id string, summary agreed.Summary) (_ agreed.Report, matches bool) {
+	if own, ownSummary := a.registry.Own(); summary == ownSummary {
+		a.fetched[id] = fetchedReport{own, summary}
+	}
+	return a.fetched[id].report, a.fetched[id].summary == summary
+}
+
+// update rebuilds the view. It returns the committed configuration, and a channel that is closed when
+// that changes.
+func (a *configAgreement) update() (agreed.Config, <-chan struct{}) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.committedChanged == nil || isClosed(a.committedChanged) {
+		a.committedChanged = a.fsm.Changed(kv.AgreedConfig.Prefix())
+		a.committed = agreed.Read(a.fsm)
+	}
+	v := agreed.View{Self: a.id, Voters: a.raft.voters(), Members: map[string]agreed.Member{}}
+	if len(v.Voters) > 1 {
+		v.Agreed = a.committed
+	}
+	for _, id := range a.raft.otherMembers() {
+		r, _, live := a.peers.Live(id)
+		if !live {
+			continue
+		}
+		var m agreed.Member
+		if summary, ok := configAttr.Get(r).LastKnown(); ok {
+			_, fresh := a.peers.Get(id)
+			m.Report, m.Current = a.reportLocked(id, summary)
+			m.Current = m.Current && fresh
+		}
+		v.Members[id] = m
+	}
+	maps.DeleteFunc(a.fetched, func(id string, _ fetchedReport) bool { _, live := v.Members[id]; return !live })
+	a.registry.Update(v)
+	return a.committed, a.committedChanged
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// commit is the leader task that commits what a majority of the voters has.
+func (a *configAgreement) commit(ctx context.Context) error {
+	if a.fsm.Settings().MinVersion < entry.LevelAgreedConfig {
+		return nil
+	}
+	a.fetch(ctx)
+	committed, _ := a.update()
+	view := a.registry.View()
+	if view == a.settled {
+		return nil
+	}
+	changes := view.Decide(committed)
+	if changes.Empty() {
+		a.settled = view
+		return nil
+	}
+	if err := a.put(ctx, changes); err != nil {
+		return fmt.Errorf("commit the agreed configuration: %w", err)
+	}
+	committed, _ = a.update()
+	a.logger.Info("A majority of the voters has changed the configuration", "configuration", committed.Digest())
+	return nil
+}

@@ -1,0 +1,160 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package agreed
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
+)
+
+// View is one node's immutable view of the cluster's configuration.
+type View struct {
+	Self   string
+	Voters []string
+	// Agreed is the committed configuration. It is empty in a single-node cluster and below
+	// entry.LevelAgreedConfig, where each node uses its own files.
+	Agreed Config
+	// Members holds the live members, including this node.
+	Members map[string]Member
+}
+
+// Member is the configuration of a live member.
+type Member struct {
+	// Report is empty if the member has loaded nothing yet, or runs an older release.
+	Report
+	// Current is false if the report may be outdated. Such a member does not vote.
+	Current bool
+}
+
+// Own returns what this node's files say.
+func (v *View) Own() Config { return v.Members[v.Self].Loaded }
+
+// Allows reports whether settings with the given hash may be used for an item: they are the agreed
+// ones, or none are agreed.
+func (v *View) Allows(section Section, id, hash string) bool {
+	want, ok := v.Agreed[section][id]
+	return !ok || hash == want || hash == Abstain
+}
+
+// Outvoted reports whether this node's files have an item with other settings than the agreed ones,
+// or an item that the majority has removed.
+func (v *View) Outvoted(section Section, id string) bool {
+	return !v.Allows(section, id, v.Own()[section][id])
+}
+
+// Holders returns the sorted IDs of the live members that have the agreed settings of an item, in
+// their files or kept from before a reload.
+func (v *View) Holders(section Section, id string) (nodes []string) {
+	want, ok := v.Agreed[section][id]
+	for node, m := range v.Members {
+		if ok && (m.Loaded[section][id] == want || m.Kept[section][id] == want) {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
+// Confirms reports whether the files of a majority of the voters have the given hash right now.
+// Removed stands for lacking the item. Destroying data requires this, because the committed hash
+// may be about to change.
+func (v *View) Confirms(section Section, id, hash string) bool {
+	return v.votes(section, id).Holds(func(vote string) bool { return vote == hash })
+}
+
+// Differences returns the sorted IDs of the items in which a member's files differ from the agreed
+// configuration, by section. That includes agreed items that the member lacks, but not items for
+// which nothing is agreed.
+func (v *View) Differences(node string) map[Section][]string {
+	out := map[Section][]string{}
+	for section, own := range v.Members[node].Loaded {
+		for _, id := range slices.Sorted(maps.Keys(v.Agreed[section])) {
+			if !v.Allows(section, id, own.vote(id)) {
+				out[section] = append(out[section], id)
+			}
+		}
+	}
+	return out
+}
+
+func (h Hashes) vote(id string) string {
+	if hash, ok := h[id]; ok {
+		return hash
+	}
+	return Removed
+}
+
+func (v *View) votes(section Section, id string) tally.Tally[string] {
+	t := tally.Tally[string]{Voters: len(v.Voters)}
+	for _, node := range v.Voters {
+		m := v.Members[node]
+		if hashes, loaded := m.Loaded[section]; loaded && m.Current {
+			t.Votes = append(t.Votes, hashes.vote(id))
+		}
+	}
+	return t
+}
+
+// Decide returns the changes that the leader should commit, as one log entry:
+//
+//   - An item gets the hash that a majority has.
+//   - An agreed item that a majority lacks becomes Removed.
+//   - An item is forgotten when all voters have voted, and either none has it, or there is no
+//     majority and none has the agreed settings. Each node then uses its own.
+//
+// Without a majority, an item keeps its hash.
+func (v *View) Decide(committed Config) (changes kv.Changes) {
+	items := map[Section]map[string]bool{}
+	configs := []Config{committed}
+	for _, m := range v.Members {
+		configs = append(configs, m.Loaded)
+	}
+	for _, c := range configs {
+		for section, hashes := range c {
+			if items[section] == nil {
+				items[section] = map[string]bool{}
+			}
+			for id := range hashes {
+				items[section][id] = true
+			}
+		}
+	}
+	for section, ids := range items {
+		for id := range ids {
+			key, have := string(section)+"/"+id, committed[section][id]
+			switch want := decide(v.votes(section, id), have); want {
+			case have:
+			case "":
+				kv.AgreedConfig.Delete(&changes, key)
+			default:
+				kv.AgreedConfig.Set(&changes, key, []byte(want))
+			}
+		}
+	}
+	return changes
+}
+
+// decide returns the hash that should replace have. Both are "" if nothing is agreed.
+func decide(t tally.Tally[string], have string) string {
+	if t.Voters == 1 {
+		return ""
+	}
+	winner, ok := tally.Majority(t)
+	complete := len(t.Votes) == t.Voters
+	switch {
+	case ok && winner == Removed:
+		if have == "" || complete && t.Count(func(vote string) bool { return vote != Removed }) == 0 {
+			return ""
+		}
+		return Removed
+	case ok && winner != Abstain:
+		return winner
+	case complete && !slices.Contains(t.Votes, have):
+		return ""
+	}
+	return have
+}
