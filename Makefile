@@ -41,7 +41,7 @@ RACE_CORE := ./api/remotewrite ./api/federate ./monitor/island ./history/cold ./
              $(addprefix ./cluster/,gossip machine raftlog wire)
 # Simulated time accesses a variable of the Go runtime; see test/simulation/clock_test.go.
 SIMULATION := simulation,remove_all_sd -ldflags=-checklinkname=0
-SIMULATION_TESTS := ^(TestLives|TestOutages|TestStall.*|TestGrayFailures|TestStoredRules|TestDisksGoBack|TestHistory|TestOwnership|TestRetentionPolicy|TestRollingUpgrade|TestBucket.*|TestPatience.*)$$
+SIMULATION_TESTS := ^(TestLives|TestOutages|TestStall.*|TestGrayFailures|TestStoredRules|TestDisksGoBack|TestHistory|TestOwnership|TestRetentionPolicy|TestRollingUpgrade|TestRollout|TestBucket.*|TestPatience.*)$$
 # The property tests create thousands of small files that need no durability, so use tmpfs.
 UNITTMP := $(shell [ -w /dev/shm ] && echo /dev/shm || echo /tmp)
 
@@ -242,9 +242,9 @@ alerts: ## kill the leader every 20 s and count notifications in a real Alertman
 	test/scripts/debian-prometheus.sh
 	DEUCALION_ALERTS_SECONDS=$(DEUCALION_ALERTS_SECONDS) $(GO) test -timeout 60m -count 1 -v ./test/alerts
 
-simulation: ## simulate a cluster for LIVES (4) runs of one hour with 250 faults each; DEUCALION_SIMULATION_SEED repeats a run
+simulation: ## simulate a cluster for LIVES (4) runs of one hour with 250 faults each; DEUCALION_SIMULATION_SEED repeats a run, SIMULATION_TEST selects a test
 	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./test/simulation \
-	  -run '$(if $(DEUCALION_SIMULATION_GRAY),^TestGrayFailures$$,$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,$(SIMULATION_TESTS)))'
+	  -run '$(if $(SIMULATION_TEST),^$(SIMULATION_TEST)$$,$(if $(DEUCALION_SIMULATION_GRAY),^TestGrayFailures$$,$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,$(SIMULATION_TESTS))))'
 
 upgrade: ## do a rolling upgrade under load from the commit PREVIOUS (the latest release) to this tree
 	test/scripts/debian-haproxy.sh

@@ -32,6 +32,9 @@
 //   - TestRetentionPolicy changes the policy files of some nodes during faults and quorum losses.
 //   - TestRollingUpgrade raises the log format level of one node at a time, while the upgraded ones
 //     already have a retention policy and get changes of rule groups.
+//   - TestRollout changes the configuration node by node, with reloads, restarts, crashes and a
+//     straggler. It compares the series, stale markers and notifications with a model of one
+//     Prometheus that is reloaded once. "make simulation SIMULATION_TEST=TestRollout" runs it alone.
 //   - The TestBucket tests are fixed scenarios for lost objects, expiry and the grace period.
 //
 // # Invariants

@@ -1,0 +1,285 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build simulation
+
+package simulation_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/stretchr/testify/require"
+)
+
+const (
+	rolloutsPerRun = 8
+	// straggleTime is how long the last node keeps its old files. It exceeds the "for" of all alerts.
+	straggleTime = 80 * time.Second
+	// settleTime is the pause after a rollout, in which all its markers and notifications are due.
+	settleTime = 70 * time.Second
+)
+
+// TestRollout changes the configuration of one node after another. Whatever the order and pace, and
+// whichever nodes restart, the stored series, stale markers and notifications must be those of one
+// Prometheus that was reloaded once. Each run contains every kind of edit and every kind of rollout.
+func TestRollout(t *testing.T) {
+	for seed := range seeds(t) {
+		t.Logf("to repeat: make simulation %s=%d SIMULATION_TEST=TestRollout", envSeed, seed)
+		inWorld(t, seed, rolloutsPerRun, (*world).runRollouts)
+	}
+}
+
+// rolloutRun is the state of one run of TestRollout.
+type rolloutRun struct {
+	*world
+	files    map[*machine]*revision // the files on each machine; nil stands for firstRevision
+	rollouts []*rollout
+
+	mu   sync.Mutex // protects sent
+	sent []sentAlert
+}
+
+// sentAlert is one alert in a request to the Alertmanager.
+type sentAlert struct {
+	Labels           struct{ Alertname, Instance, Route string }
+	StartsAt, EndsAt time.Time
+	received         time.Time
+}
+
+// rollout is one change of the configuration, until the cluster has settled.
+type rollout struct {
+	*rolloutRun
+	rng      *rand.Rand
+	from, to *revision
+	nodes    []*machine // in the order in which they get the new files
+	history  []string   // the change and the steps, for failure messages
+
+	start, end time.Time
+	majority   time.Time // when the second node had loaded the new files; zero if it never did
+
+	lastOld, firstNew evidence
+	failed            map[string]bool // the invariants whose violation has been reported
+}
+
+// rolloutKind is one way in which a rollout proceeds.
+type rolloutKind struct {
+	name string
+	play func(r *rollout)
+}
+
+var rolloutKinds = []rolloutKind{
+	{"reloads", func(r *rollout) { r.update(r.reload, r.nodes...) }},
+	{"reloads and restarts", func(r *rollout) { r.update(r.reloadOrRestart, r.nodes...) }},
+	{"a straggler", func(r *rollout) {
+		r.update(r.reloadOrRestart, r.nodes[:2]...)
+		r.straggle()
+	}},
+	{"a canary and a straggler, with further restarts", func(r *rollout) {
+		r.update(r.reloadOrRestart, r.nodes[0])
+		r.restart(r.nodes[r.rng.IntN(3)])
+		time.Sleep(straggleTime)
+		r.update(r.reloadOrRestart, r.nodes[1])
+		r.restart(r.nodes[r.rng.IntN(3)])
+		r.straggle()
+	}},
+	{"a straggler that is down", func(r *rollout) {
+		r.halt(r.nodes[2])
+		r.update(r.reload, r.nodes[:2]...)
+		r.resume(r.nodes[2])
+		r.straggle()
+	}},
+	{"a straggler that returns while another voter is down", func(r *rollout) {
+		r.halt(r.nodes[2])
+		r.update(r.reload, r.nodes[:2]...)
+		time.Sleep(longInterval) // Without a quorum, the cluster could not agree on the change.
+		other := r.nodes[r.rng.IntN(2)]
+		r.halt(other)
+		r.step("start", r.nodes[2])
+		r.nodes[2].start()
+		time.Sleep(straggleTime)
+		r.resume(other)
+		r.update(r.reloadOrRestart, r.nodes[2])
+	}},
+}
+
+// revertedCanary is a rollout that must have no effect.
+var revertedCanary = rolloutKind{"a canary that is reverted", func(r *rollout) {
+	r.update(r.reloadOrRestart, r.nodes[0])
+	time.Sleep(straggleTime)
+	r.files[r.nodes[0]] = r.from
+	r.reloadOrRestart(r.nodes[0])
+}}
+
+func (w *world) runRollouts() {
+	run := &rolloutRun{world: w, files: map[*machine]*revision{}}
+	defer run.serve()()
+	w.config, w.editConfig = "{}", run.readFiles
+	w.startCluster()
+	defer w.stopAll()
+	w.awaitHealthy()
+	time.Sleep(settleTime)
+
+	rng := w.rng(15, 0)
+	deck, kinds := shuffled(rng, edits), shuffled(rng, rolloutKinds)
+	current := firstRevision()
+	for i := range rolloutsPerRun - 1 {
+		// The deck is dealt evenly, and the last rollouts repeat the first kinds.
+		hand := deck[i*len(deck)/(rolloutsPerRun-1) : (i+1)*len(deck)/(rolloutsPerRun-1)]
+		current = run.rollOut(current, hand, kinds[i%len(kinds)])
+	}
+	run.rollOut(current, shuffled(rng, edits)[:4], revertedCanary)
+	run.check(w.compareNodes())
+}
+
+func shuffled[T any](rng *rand.Rand, list []T) []T {
+	list = slices.Clone(list)
+	rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	return list
+}
+
+// rollOut applies edits to the revision from, rolls the result out, and returns it.
+func (run *rolloutRun) rollOut(from *revision, edits []edit, kind rolloutKind) *revision {
+	number := len(run.rollouts) + 1
+	r := &rollout{rolloutRun: run, rng: run.world.rng(16, number), from: from, start: time.Now(), failed: map[string]bool{}}
+	run.rollouts = append(run.rollouts, r)
+	var change string
+	r.to, change = from.edited(edits, 10*number, r.rng)
+	r.nodes = shuffled(r.rng, run.machines)
+	r.history = []string{fmt.Sprintf("rollout %d at %s with %s changes %s", number, r.start.Format(time.TimeOnly), kind.name, change)}
+	kind.play(r)
+	time.Sleep(settleTime)
+	r.end = time.Now()
+	return r.to
+}
+
+// update gives the new files to each of the machines, and has load apply them. The pauses are
+// either as short as those of a parallel push, or longer than a scrape interval.
+func (r *rollout) update(load func(*machine), machines ...*machine) {
+	for _, m := range machines {
+		r.files[m] = r.to
+		load(m)
+		if m == r.nodes[1] {
+			r.majority = time.Now()
+		}
+		sleepUpTo(r.rng, []time.Duration{time.Second, 40 * time.Second}[r.rng.IntN(2)])
+	}
+}
+
+// straggle updates the last node after a long delay.
+func (r *rollout) straggle() {
+	time.Sleep(straggleTime)
+	r.update(r.reloadOrRestart, r.nodes[2])
+}
+
+func (r *rollout) reloadOrRestart(m *machine) {
+	if r.rng.IntN(2) == 0 {
+		r.reload(m)
+	} else {
+		r.restart(m)
+	}
+}
+
+func (r *rollout) reload(m *machine) {
+	r.step("reload", m)
+	require.NoError(r, m.use((*process).loadConfig), "reload on %s", m.id)
+}
+
+func (r *rollout) restart(m *machine) {
+	r.halt(m)
+	sleepUpTo(r.rng, 20*time.Second)
+	r.resume(m)
+}
+
+// halt stops or kills the node of m.
+func (r *rollout) halt(m *machine) {
+	if r.rng.IntN(3) == 0 {
+		r.step("kill", m)
+		m.kill(false)
+	} else {
+		r.step("stop", m)
+		m.stop()
+	}
+}
+
+func (r *rollout) resume(m *machine) {
+	r.step("start", m)
+	m.start()
+	r.awaitHealthy()
+}
+
+// step records an action for failure messages.
+func (r *rollout) step(action string, m *machine) {
+	files, role := "old", ""
+	if r.files[m] == r.to {
+		files = "new"
+	}
+	if p := m.running.Load(); p != nil && p.cluster.IsLeader() {
+		role = ", leader"
+	}
+	r.history = append(r.history, fmt.Sprintf("%s %s %s (%s files%s)", r.offset(time.Now()), action, m.id, files, role))
+}
+
+func (r *rollout) offset(t time.Time) string { return fmt.Sprintf("%+.3fs", t.Sub(r.start).Seconds()) }
+
+// readFiles replaces c by the configuration on m. All nodes use the same path for their rules,
+// which works because they read the file only while they apply a configuration.
+func (run *rolloutRun) readFiles(m *machine, c *config.Config) {
+	files, path := run.files[m], filepath.Join(run.dir, "rules.yml")
+	if files == nil {
+		files = firstRevision()
+	}
+	require.NoError(run, os.WriteFile(path, []byte(files.ruleFile()), 0o644))
+	loaded, err := config.Load(files.config(path), slog.New(slog.DiscardHandler))
+	require.NoError(run, err)
+	*c = *loaded
+}
+
+// serve starts the exporters and the Alertmanager.
+func (run *rolloutRun) serve() (stop func()) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{path}/metrics", func(w http.ResponseWriter, req *http.Request) {
+		fmt.Fprint(w, exposition(req.PathValue("path")))
+	})
+	mux.HandleFunc("POST /api/v2/alerts", run.receiveAlerts)
+	addresses := []string{alertmanagerIP + ":9093"}
+	for i := range rolloutTargets {
+		addresses = append(addresses, exporterAddress(i))
+	}
+	server := &http.Server{Handler: mux}
+	var wait sync.WaitGroup
+	for _, address := range addresses {
+		ip, _, _ := net.SplitHostPort(address)
+		l, err := run.net.Host("outside", ip).Listen(address)
+		require.NoError(run, err)
+		wait.Go(func() { _ = server.Serve(l) }) // Serve returns ErrServerClosed.
+	}
+	return func() {
+		_ = server.Close()
+		wait.Wait()
+	}
+}
+
+func (run *rolloutRun) receiveAlerts(_ http.ResponseWriter, req *http.Request) {
+	var alerts []sentAlert
+	if err := json.NewDecoder(req.Body).Decode(&alerts); err != nil {
+		return // The sender has disconnected.
+	}
+	run.mu.Lock()
+	defer run.mu.Unlock()
+	for _, a := range alerts {
+		a.received = time.Now()
+		run.sent = append(run.sent, a)
+	}
+}
