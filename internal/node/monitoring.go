@@ -27,7 +27,7 @@ func StartScraper(env Env, r *Replication, quarantine *suspects.Quarantine, o sc
 	}
 	o.Cluster, o.Source, o.Suspects = r.Island.ScraperView(), r.Island.Source(), quarantine
 	o.Memory, o.StoredLabels = env.Memory, r.FSM.StoredLabels
-	o.BackfillPending, o.MaxStall = r.Island.BackfillPending, maxStall(r.Cluster)
+	o.MaxStall = maxStall(r.Cluster)
 	o.Logger, o.Registerer = env.Logger, env.Registerer
 	s, err := scraper.New(o)
 	if err != nil {

@@ -34,8 +34,7 @@ type ScrapeInterceptor interface {
 }
 
 // Intercept installs i in the loop, which keeps it reachable. It returns the loop's scrape cache and
-// body_size_limit. Call it once, and either from the appendable's AppenderV2 method at the start of
-// a scrape or under the conditions that Scrape names.
+// body_size_limit. Call it once, from the appendable's AppenderV2 method at the start of a scrape.
 //
 // Why: the loop decompresses a response into a buffer that it doubles as needed and then keeps in a
 // pool, and it caches every series that relabeling drops. No option observes or bounds either, so a

@@ -44,6 +44,8 @@ func (i *Island) status() nodeStatus {
 
 // BackfillPending reports whether this node or a reachable peer has scraped in island mode and has
 // not yet backfilled those samples.
+//
+// Deprecated: It served make-up scrapes, which no longer exist.
 func (i *Island) BackfillPending() bool {
 	return i.store.Load() != nil || slices.ContainsFunc(i.opts.Cluster.Members(), func(m cluster.Member) bool {
 		return statusAttribute.Get(m).Value.Store

@@ -23,7 +23,6 @@ import (
 type scrapeAppendable struct {
 	storage.AppendableV2
 	observe func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
-	first   *firstScrapes
 	queue   *commitQueue
 	ctx     context.Context
 	runID   uint64 // A random ID that differs between nodes and between restarts.
@@ -31,12 +30,6 @@ type scrapeAppendable struct {
 
 func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if t, ok := scrape.TargetFromContext(ctx); ok {
-		a.first.await(ctx, t)
-		if ctx.Value(makeUpKey{}) != nil {
-			// Slots only separate different scrapers. A node that regains a target may make up for a
-			// scrape of its own that it has not applied yet, so each make-up counts as another scraper.
-			a.runID ^= uint64(time.Now().UnixNano())
-		}
 		if loop := a.observe(ctx, t); loop != nil {
 			return meteredAppender{a.forTarget(t), loop}
 		}

@@ -6,6 +6,8 @@ package scraper
 import (
 	"log/slog"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 )
@@ -26,3 +28,10 @@ func FitLabels(found map[string][]*targetgroup.Group, logger *slog.Logger) map[s
 //
 // Deprecated: Use MustStopScraping.
 func Barred(err error) bool { return MustStopScraping(err) }
+
+// registerDeprecatedMetrics registers the metrics of removed mechanisms.
+func registerDeprecatedMetrics(metrics promauto.Factory) {
+	for _, name := range []string{"deucalion_scrape_make_ups_total", "deucalion_scrape_make_up_failures_total"} {
+		metrics.NewCounter(prometheus.CounterOpts{Name: name, Help: "Deprecated: always 0, because missed scrapes are not made up."})
+	}
+}

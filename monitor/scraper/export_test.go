@@ -5,38 +5,20 @@ package scraper
 
 import (
 	"context"
-	"fmt"
-	"runtime"
-	"time"
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/prometheus/prometheus/scrape"
 )
 
 // MayDependOnNode exports mayDependOnNode.
 var MayDependOnNode = mayDependOnNode
 
-// ScrapeNow scrapes the only target of a job, which must have no scheduled scrapes, and returns the
-// target's error.
-func (s *Scraper) ScrapeNow(ctx context.Context, job string) error {
-	loops, err := prompatch.ScrapeLoops(s.manager)
-	if err != nil {
-		return err
+// BeforeScrape makes each scrape loop call fn before it does anything else for a scrape. It must be
+// called before any target is configured.
+func (s *Scraper) BeforeScrape(fn func(job string)) {
+	s.appendable.observe = func(ctx context.Context, t *scrape.Target) *meteredLoop {
+		if l := s.memory.latestLoop(t); l == nil || l.running == nil { // A failed scrape gets a second appender.
+			fn(t.GetValue("job"))
+		}
+		return s.observe(ctx, t)
 	}
-	for _, l := range loops {
-		if l.Target.GetValue("job") != job {
-			continue
-		}
-		for time.Since(l.Target.LastScrape()) < time.Millisecond { // Timestamps must differ.
-			runtime.Gosched()
-		}
-		loop := s.memory.latestLoop(l.Target)
-		if loop == nil {
-			loop = s.memory.meter(l)
-		}
-		if err := l.Scrape(context.WithValue(ctx, makeUpKey{}, loop)); err != nil {
-			return err
-		}
-		return l.Target.LastError()
-	}
-	return fmt.Errorf("job %s has no target", job)
 }

@@ -38,8 +38,6 @@ import (
 // failoverCluster runs three scrapers in a synctest bubble. They share one state machine, and reach
 // their targets without a network. The leader is n1.
 type failoverCluster struct {
-	backfillPending atomic.Bool
-
 	*testnode.Solo
 	t            *testing.T
 	nodes        []*failoverNode
@@ -112,9 +110,9 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 		require.NoError(t, err)
 		n.Scraper, err = scraper.New(scraper.Options{
 			Cluster: n, Source: c.FSM, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
-			BackfillPending: c.backfillPending.Load, StoredLabels: c.FSM.StoredLabels,
-			Appendable: appender.New(appender.Options{FSM: c.FSM, Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
-			Scrape:     scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
+			StoredLabels: c.FSM.StoredLabels,
+			Appendable:   appender.New(appender.Options{FSM: c.FSM, Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
+			Scrape:       scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
 		})
 		require.NoError(t, err)
 		n.Guard()

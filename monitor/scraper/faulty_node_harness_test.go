@@ -326,7 +326,7 @@ func (a *upAppender) Commit() (err error) {
 	return err
 }
 
-// Querier serves the latest up samples. Without scrape durations, there are no make-up scrapes.
+// Querier serves the latest up samples.
 func (n *fakeNode) Querier(_, _ int64) (storage.Querier, error) {
 	return &storage.MockQuerier{SelectMockFunction: func(_ bool, _ *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
 		set := &listSet{}

@@ -31,7 +31,7 @@ func (s *Scraper) observe(ctx context.Context, t *scrape.Target) *meteredLoop {
 		return nil
 	}
 	loop := s.memory.loopOf(ctx, t)
-	if loop != nil && loop.scrapeLoop.Finished() && ctx.Value(makeUpKey{}) == nil {
+	if loop != nil && loop.scrapeLoop.Finished() {
 		return nil // The appender is for the final stale markers.
 	}
 	prompatch.ObserveScrape(t, &attempt{

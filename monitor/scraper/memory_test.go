@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -16,58 +17,116 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
+	common "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
-// meteredNode scrapes only on request. Each job has one target, whose response the test sets.
+// meteredNode scrapes only on request. Each job has one target, whose response the test sets. It must
+// run in a synctest bubble.
 type meteredNode struct {
 	*singleNode
 	t        *testing.T
 	policy   *memory.Policy
 	handlers sync.Map // From job to http.HandlerFunc.
+	gates    map[string]gate
 }
+
+// gate stops a scrape loop before each scrape.
+type gate struct{ reached, open chan struct{} }
 
 // startMeteredNode starts a node whose consumers may use the given bytes. jobs maps the name of each
 // job to additional settings.
 func startMeteredNode(t *testing.T, usable int64, jobs map[string]string, modify ...func(*scraper.Options)) *meteredNode {
-	n := &meteredNode{t: t, policy: testnode.MemoryPolicy(usable)}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", text)
-		h, _ := n.handlers.Load(r.URL.Path[1:])
-		h.(http.HandlerFunc)(w, r)
-	}))
-	t.Cleanup(s.Close)
+	n := &meteredNode{t: t, policy: testnode.MemoryPolicy(usable), gates: map[string]gate{}}
+	n.singleNode = startSingleNode(t, "", append(modify, func(o *scraper.Options) {
+		o.Memory, o.Scrape.EnableZstdScrape = n.policy, true
+		o.Scrape.HTTPClientOptions = []common.HTTPClientOption{common.WithDialContextFunc(n.serve())}
+	})...)
+	n.BeforeScrape(func(job string) {
+		select {
+		case n.gates[job].reached <- struct{}{}:
+		case <-t.Context().Done():
+		}
+		select {
+		case <-n.gates[job].open:
+		case <-t.Context().Done():
+		}
+	})
 	yaml := "global: {scrape_interval: 1m, scrape_timeout: 1m}\nscrape_configs:\n"
 	for job, settings := range jobs {
-		yaml += fmt.Sprintf("- {job_name: %s, metrics_path: /%[1]s, static_configs: [{targets: ['%s']}], %s}\n", job, s.Listener.Addr(), settings)
+		n.gates[job] = gate{make(chan struct{}), make(chan struct{})}
+		yaml += fmt.Sprintf("- {job_name: %s, metrics_path: /%[1]s, static_configs: [{targets: ['app.test:80']}], %s}\n", job, settings)
 	}
-	n.singleNode = startSingleNode(t, yaml, append(modify, func(o *scraper.Options) {
-		o.Memory, o.Scrape.InitialScrapeOffset, o.Scrape.EnableZstdScrape = n.policy, time.Hour, true
-	})...)
-	require.Eventually(t, func() bool {
-		loops, err := prompatch.ScrapeLoops(n.Manager())
-		return err == nil && len(loops) == len(jobs)
-	}, testnode.Timeout, 10*time.Millisecond)
+	n.configure(t, yaml)
+	for _, g := range n.gates {
+		<-g.reached
+	}
 	return n
 }
+
+// serve starts the targets' server, and returns the function that connects to it.
+func (n *meteredNode) serve() common.DialContextFunc {
+	l := pipeListener{make(chan net.Conn), n.t.Context()}
+	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", text)
+		if h, ok := n.handlers.Load(r.URL.Path[1:]); ok {
+			h.(http.HandlerFunc)(w, r)
+		}
+	})}
+	go func() { _ = s.Serve(l) }()
+	n.t.Cleanup(func() {
+		_ = s.Close()
+		time.Sleep(time.Minute) // Let the connections close.
+	})
+	return l.dial
+}
+
+// pipeListener accepts connections that have no buffers, which would distort the size of the heap.
+type pipeListener struct {
+	conns chan net.Conn
+	ctx   context.Context
+}
+
+func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
+	client, server := net.Pipe()
+	select {
+	case l.conns <- server:
+		return client, nil
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (pipeListener) Close() error   { return nil }
+func (pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 func (n *meteredNode) scrapeWith(job string, h http.HandlerFunc) error {
 	n.handlers.Store(job, h)
 	defer n.handlers.Delete(job)
-	err := n.ScrapeNow(n.t.Context(), job)
+	n.gates[job].open <- struct{}{}
+	<-n.gates[job].reached
 	require.Zero(n.t, n.policy.Used(memory.Scrapes), "a finished scrape holds no memory")
-	return err
+	return n.Manager().TargetsActive()[job][0].LastError()
 }
 
 func (n *meteredNode) scrape(job string, body []byte) error {
@@ -93,101 +152,109 @@ const (
 // A target that exceeds the series limit is down, with the reason, until it is fixed. It leaves
 // neither series nor cache entries behind, and does not affect other jobs.
 func TestScrapeAtSeriesLimit(t *testing.T) {
-	n := startMeteredNode(t, 64<<20, map[string]string{"noisy": "", "quiet": ""})
-	n.FSM.LimitSeries(fsm.SeriesLimit{Series: 1000, Node: "n1"})
-	good := []byte("early 1\nlate 1\n")
-	require.NoError(t, n.scrape("noisy", good))
-	series := n.FSM.SeriesCount()
+	synctest.Test(t, func(t *testing.T) {
+		n := startMeteredNode(t, 64<<20, map[string]string{"noisy": "", "quiet": ""})
+		n.FSM.LimitSeries(fsm.SeriesLimit{Series: 1000, Node: "n1"})
+		good := []byte("early 1\nlate 1\n")
+		require.NoError(t, n.scrape("noisy", good))
+		series := n.FSM.SeriesCount()
 
-	for range 2 {
-		err := n.scrape("noisy", fmt.Appendf(nil, "early 1\n%slate 1\n", exposition(requestSeries, 5000)))
-		require.ErrorIs(t, err, fsm.ErrTooManySeries)
-		require.ErrorContains(t, err, `job "noisy"`)
-		require.False(t, scraper.MayDependOnNode(err))
-		require.Equal(t, series, n.FSM.SeriesCount())
-		require.Zero(t, n.policy.Used(memory.ScrapeCache))
-	}
-	require.NoError(t, n.scrape("quiet", good))
-	require.NoError(t, n.scrape("noisy", good))
-	require.Equal(t, "1 0 0 1 ", n.values(t, "up", "noisy"))
-	require.Equal(t, "1 stale 1 ", n.values(t, "early", "noisy"))
-	require.Equal(t, "1 stale 1 ", n.values(t, "late", "noisy"))
-	require.Empty(t, n.values(t, "requests_total", "noisy"))
+		for range 2 {
+			err := n.scrape("noisy", fmt.Appendf(nil, "early 1\n%slate 1\n", exposition(requestSeries, 5000)))
+			require.ErrorIs(t, err, fsm.ErrTooManySeries)
+			require.ErrorContains(t, err, `job "noisy"`)
+			require.False(t, scraper.MayDependOnNode(err))
+			require.Equal(t, series, n.FSM.SeriesCount())
+			require.Zero(t, n.policy.Used(memory.ScrapeCache))
+		}
+		require.NoError(t, n.scrape("quiet", good))
+		require.NoError(t, n.scrape("noisy", good))
+		require.Equal(t, "1 0 0 1 ", n.values(t, "up", "noisy"))
+		require.Equal(t, "1 stale 1 ", n.values(t, "early", "noisy"))
+		require.Equal(t, "1 stale 1 ", n.values(t, "late", "noisy"))
+		require.Empty(t, n.values(t, "requests_total", "noisy"))
+	})
 }
 
 // Dropped series and their metadata are cached only while memory is plentiful. Stale markers do not
 // depend on that.
 func TestDroppedSeriesYieldMemory(t *testing.T) {
-	n := startMeteredNode(t, 16<<20, map[string]string{"a": dropRequests})
-	dropped := exposition("# HELP requests_%[1]d Requests.\nrequests_%[1]d 1", 4000)
-	require.NoError(t, n.scrape("a", append(dropped, "kept 1\ngone 1\n"...)))
-	require.Greater(t, n.policy.Used(memory.ScrapeCache), int64(len(dropped)))
+	synctest.Test(t, func(t *testing.T) {
+		n := startMeteredNode(t, 16<<20, map[string]string{"a": dropRequests})
+		dropped := exposition("# HELP requests_%[1]d Requests.\nrequests_%[1]d 1", 4000)
+		require.NoError(t, n.scrape("a", append(dropped, "kept 1\ngone 1\n"...)))
+		require.Greater(t, n.policy.Used(memory.ScrapeCache), int64(len(dropped)))
 
-	n.policy.Track(memory.Series, func() int64 { return 10 << 20 })
-	for range 2 {
-		require.NoError(t, n.scrape("a", append(dropped, "kept 1\n"...)))
-		require.Less(t, n.policy.Used(memory.ScrapeCache), int64(10_000))
-	}
-	require.Equal(t, "1 1 1 ", n.values(t, "kept", "a"))
-	require.Equal(t, "1 stale ", n.values(t, "gone", "a"))
+		n.policy.Track(memory.Series, func() int64 { return 10 << 20 })
+		for range 2 {
+			require.NoError(t, n.scrape("a", append(dropped, "kept 1\n"...)))
+			require.Less(t, n.policy.Used(memory.ScrapeCache), int64(10_000))
+		}
+		require.Equal(t, "1 1 1 ", n.values(t, "kept", "a"))
+		require.Equal(t, "1 stale ", n.values(t, "gone", "a"))
+	})
 }
 
 // Relabeling can map any number of cache entries to one series, so the series limit does not bound
 // the cache.
 func TestScrapeCacheIsBounded(t *testing.T) {
-	n := startMeteredNode(t, 64<<20, map[string]string{"large": "metric_relabel_configs: [{regex: handler, action: labeldrop}]", "small": ""})
-	n.policy.Track(memory.Series, n.policy.Limit)
-	require.NoError(t, n.scrape("small", exposition(requestSeries, 50)))
-	require.ErrorContains(t, n.scrape("large", exposition(requestSeries, 5000)), "scrape caches of this node are full")
-	require.NoError(t, n.scrape("small", exposition(requestSeries, 60)))
+	synctest.Test(t, func(t *testing.T) {
+		n := startMeteredNode(t, 64<<20, map[string]string{"large": "metric_relabel_configs: [{regex: handler, action: labeldrop}]", "small": ""})
+		n.policy.Track(memory.Series, n.policy.Limit)
+		require.NoError(t, n.scrape("small", exposition(requestSeries, 50)))
+		require.ErrorContains(t, n.scrape("large", exposition(requestSeries, 5000)), "scrape caches of this node are full")
+		require.NoError(t, n.scrape("small", exposition(requestSeries, 60)))
+	})
 }
 
 // A response is scraped if it fits into memory and body_size_limit, however it is encoded.
 func TestLargeResponses(t *testing.T) {
-	encoders := map[string]func(io.Writer) io.WriteCloser{
-		"identity": func(w io.Writer) io.WriteCloser { return nopCloser{w} },
-		"gzip": func(w io.Writer) io.WriteCloser {
-			z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed)
-			return z
-		},
-		"zstd": func(w io.Writer) io.WriteCloser {
-			z, _ := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<16))
-			return z
-		},
-	}
-	jobs := map[string]string{"limited": "body_size_limit: 1MB"}
-	for encoding := range encoders {
-		jobs[encoding] = "body_size_limit: 50MB, " + dropRequests
-	}
-	n := startMeteredNode(t, 8<<20, jobs)
-	line := `requests{text="` + strings.Repeat("x", 1000) + "\"} 1\n"
-	fits, tooLarge := []byte(strings.Repeat(line, 2000)+"kept 1\n"), bytes.Repeat([]byte(line), 8000)
-	for encoding, encoder := range encoders {
-		scrape := func(body []byte) error {
-			return n.scrapeWith(encoding, func(w http.ResponseWriter, _ *http.Request) {
-				w.Header().Set("Content-Encoding", encoding)
-				z := encoder(w)
-				_, _ = z.Write(body)
-				_ = z.Close()
-			})
+	synctest.Test(t, func(t *testing.T) {
+		encoders := map[string]func(io.Writer) io.WriteCloser{
+			"identity": func(w io.Writer) io.WriteCloser { return nopCloser{w} },
+			"gzip": func(w io.Writer) io.WriteCloser {
+				z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed)
+				return z
+			},
+			"zstd": func(w io.Writer) io.WriteCloser {
+				z, _ := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<16))
+				return z
+			},
 		}
-		require.NoError(t, scrape(fits), encoding)
-		err := scrape(tooLarge)
-		require.ErrorContains(t, err, "not enough memory for this scrape", encoding)
-		require.False(t, scraper.MayDependOnNode(err))
-		require.NoError(t, scrape([]byte("kept 1\n")), encoding)
-		require.Equal(t, "1 stale 1 ", n.values(t, "kept", encoding))
+		jobs := map[string]string{"limited": "body_size_limit: 1MB"}
+		for encoding := range encoders {
+			jobs[encoding] = "body_size_limit: 50MB, " + dropRequests
+		}
+		n := startMeteredNode(t, 8<<20, jobs)
+		line := `requests{text="` + strings.Repeat("x", 1000) + "\"} 1\n"
+		fits, tooLarge := []byte(strings.Repeat(line, 2000)+"kept 1\n"), bytes.Repeat([]byte(line), 8000)
+		for encoding, encoder := range encoders {
+			scrape := func(body []byte) error {
+				return n.scrapeWith(encoding, func(w http.ResponseWriter, _ *http.Request) {
+					w.Header().Set("Content-Encoding", encoding)
+					z := encoder(w)
+					_, _ = z.Write(body)
+					_ = z.Close()
+				})
+			}
+			require.NoError(t, scrape(fits), encoding)
+			err := scrape(tooLarge)
+			require.ErrorContains(t, err, "not enough memory for this scrape", encoding)
+			require.False(t, scraper.MayDependOnNode(err))
+			require.NoError(t, scrape([]byte("kept 1\n")), encoding)
+			require.Equal(t, "1 stale 1 ", n.values(t, "kept", encoding))
 
-		require.Error(t, scrape(tooLarge[:4000*len(line)]), encoding)
-		require.NoError(t, scrape(tooLarge[:4000*len(line)]), "%s: it fits once its size is known", encoding)
-	}
-	require.EqualValues(t, 2*len(encoders), n.metric(t, "deucalion_scrape_given_up_total"))
-	require.ErrorContains(t, n.scrape("identity", tooLarge), "not enough memory for this scrape")
-	require.EqualError(t, n.scrape("limited", fits), "body size limit exceeded")
-	require.ErrorIs(t, n.scrapeWith("identity", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Length", "100")
-		_, _ = io.WriteString(w, "kept 1\n")
-	}), io.ErrUnexpectedEOF)
+			require.Error(t, scrape(tooLarge[:4000*len(line)]), encoding)
+			require.NoError(t, scrape(tooLarge[:4000*len(line)]), "%s: it fits once its size is known", encoding)
+		}
+		require.EqualValues(t, 2*len(encoders), n.metric(t, "deucalion_scrape_given_up_total"))
+		require.ErrorContains(t, n.scrape("identity", tooLarge), "not enough memory for this scrape")
+		require.EqualError(t, n.scrape("limited", fits), "body size limit exceeded")
+		require.ErrorIs(t, n.scrapeWith("identity", func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", "100")
+			_, _ = io.WriteString(w, "kept 1\n")
+		}), io.ErrUnexpectedEOF)
+	})
 }
 
 type nopCloser struct{ io.Writer }
@@ -203,46 +270,50 @@ func TestScrapeCacheSize(t *testing.T) {
 		"metadata": "# HELP requests_%[1]d The number of requests that were served.\n# TYPE requests_%[1]d counter",
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := startMeteredNode(t, 1<<30, map[string]string{"a": dropRequests}, func(o *scraper.Options) {
-				o.Appendable = testnode.DiscardingAppendable{}
-				o.StoredLabels = func(ls labels.Labels) (labels.Labels, bool) { return ls, false }
-			})
-			small := []byte("a 1\n")
-			require.NoError(t, n.scrape("a", small))
-			body := exposition(format, 20_000)
-			before := testnode.LiveHeap()
-			for range 2 {
-				require.NoError(t, n.scrape("a", body))
-			}
-			grown := testnode.LiveHeap() - before
-			require.InEpsilon(t, grown, n.policy.Used(memory.ScrapeCache), 0.2)
-
-			for range 12 { // Prometheus keeps metadata for ten scrapes.
+			synctest.Test(t, func(t *testing.T) {
+				n := startMeteredNode(t, 1<<30, map[string]string{"a": dropRequests}, func(o *scraper.Options) {
+					o.Appendable = testnode.DiscardingAppendable{}
+					o.StoredLabels = func(ls labels.Labels) (labels.Labels, bool) { return ls, false }
+				})
+				small := []byte("a 1\n")
 				require.NoError(t, n.scrape("a", small))
-			}
-			require.Less(t, n.policy.Used(memory.ScrapeCache), grown/100)
-			require.Less(t, testnode.LiveHeap()-before, grown/5)
-			runtime.KeepAlive(body)
+				body := exposition(format, 20_000)
+				before := testnode.LiveHeap()
+				for range 2 {
+					require.NoError(t, n.scrape("a", body))
+				}
+				grown := testnode.LiveHeap() - before
+				require.InEpsilon(t, grown, n.policy.Used(memory.ScrapeCache), 0.2)
+
+				for range 12 { // Prometheus keeps metadata for ten scrapes.
+					require.NoError(t, n.scrape("a", small))
+				}
+				require.Less(t, n.policy.Used(memory.ScrapeCache), grown/100)
+				require.Less(t, testnode.LiveHeap()-before, grown/5)
+				runtime.KeepAlive(body)
+			})
 		})
 	}
 }
 
 // The memory that a scrape reserves matches the heap that it holds when it commits.
 func TestScrapeSize(t *testing.T) {
-	var atCommit func()
-	n := startMeteredNode(t, 1<<30, map[string]string{"a": ""}, func(o *scraper.Options) {
-		o.Appendable = commitObserver{o.Appendable, func() { atCommit() }}
-	})
-	body := exposition(requestSeries, 20_000)
-	atCommit = func() {}
-	for range 2 {
+	synctest.Test(t, func(t *testing.T) {
+		var atCommit func()
+		n := startMeteredNode(t, 1<<30, map[string]string{"a": ""}, func(o *scraper.Options) {
+			o.Appendable = commitObserver{o.Appendable, func() { atCommit() }}
+		})
+		body := exposition(requestSeries, 20_000)
+		atCommit = func() {}
+		for range 2 {
+			require.NoError(t, n.scrape("a", body))
+		}
+		var grown, reserved int64
+		before := testnode.LiveHeap()
+		atCommit = func() { grown, reserved = testnode.LiveHeap()-before, n.policy.Used(memory.Scrapes) }
 		require.NoError(t, n.scrape("a", body))
-	}
-	var grown, reserved int64
-	before := testnode.LiveHeap()
-	atCommit = func() { grown, reserved = testnode.LiveHeap()-before, n.policy.Used(memory.Scrapes) }
-	require.NoError(t, n.scrape("a", body))
-	require.InEpsilon(t, grown, reserved, 0.25)
+		require.InEpsilon(t, grown, reserved, 0.25)
+	})
 }
 
 // commitObserver calls a function before each commit.
@@ -298,8 +369,10 @@ func TestScrapeCacheFollowsTarget(t *testing.T) {
 
 // As in Prometheus, a body without a gzip header is an error, even if it is empty.
 func TestEmptyGzipResponse(t *testing.T) {
-	n := startMeteredNode(t, 8<<20, map[string]string{"a": ""})
-	require.EqualError(t, n.scrapeWith("a", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Encoding", "gzip")
-	}), "EOF")
+	synctest.Test(t, func(t *testing.T) {
+		n := startMeteredNode(t, 8<<20, map[string]string{"a": ""})
+		require.EqualError(t, n.scrapeWith("a", func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Encoding", "gzip")
+		}), "EOF")
+	})
 }

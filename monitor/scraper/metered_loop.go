@@ -74,9 +74,6 @@ func (m *scrapeMemory) reportFailure(t *scrape.Target, err error) {
 // loopOf returns the loop that has requested an appender for t with ctx. It returns nil if the loop
 // has been replaced or removed before its first scrape, or cannot be metered.
 func (m *scrapeMemory) loopOf(ctx context.Context, t *scrape.Target) *meteredLoop {
-	if loop, isMakeUp := ctx.Value(makeUpKey{}).(*meteredLoop); isMakeUp {
-		return loop
-	}
 	if loop := m.latestLoop(t); loop != nil && loop.scrapeLoop.Owns(ctx) {
 		return loop
 	}

@@ -206,7 +206,6 @@ func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *ha
 	s.targets.Set(float64(targets.count()))
 	s.active.Store(&activeJobs{c.configs, targets})
 	s.targetLimit.update(c, targets)
-	s.makeUpForMoves(current, targets)
 	select {
 	case <-s.updates:
 	default:

@@ -79,8 +79,9 @@ type Options struct {
 	MaxStall time.Duration
 	// Memory limits the memory of scrapes and scrape caches once Guard has been called. Optional.
 	Memory *memory.Policy
-	// BackfillPending reports whether some scrapes may be stored outside of Source for now, so that
-	// they only seem to have been missed. Optional.
+	// BackfillPending is ignored.
+	//
+	// Deprecated: It served make-up scrapes, which no longer exist.
 	BackfillPending func() bool
 	// Suspects quarantines targets that may have crashed other nodes. Optional.
 	Suspects *suspects.Quarantine
@@ -137,7 +138,6 @@ type Scraper struct {
 	settled                           *assignment // The latest assignment for which canCommit was true, or nil.
 	firstCommitFault, lastCommitFault time.Time   // See canCommit.
 
-	makeUps     *makeUpScraper
 	targetLimit *targetLimiter
 
 	targets prometheus.Gauge
@@ -192,17 +192,16 @@ func New(o Options) (*Scraper, error) {
 	}
 	s.options = options
 	var err error
-	s.appendable.observe, s.appendable.first = s.observe, &firstScrapes{}
+	s.appendable.observe = s.observe
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
-		logging.NewJSONFileLogger, nil, s.appendable, o.Registerer)
+		logging.NewJSONFileLogger, nil, &s.appendable, o.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("scrape manager: %w", err)
 	}
 	s.memory.finder.Manager = s.manager
-	s.makeUps = newMakeUpScraper(o, s.manager, s.appendable.first, s.memory)
 	if s.targetLimit, err = newTargetLimiter(o.Registerer); err != nil {
 		return nil, err
 	}
@@ -219,6 +218,7 @@ func New(o Options) (*Scraper, error) {
 		Name: "deucalion_scrape_panics_total",
 		Help: "Total number of scrapes that failed with a panic, for example because a label was larger than 16 MiB.",
 	})
+	registerDeprecatedMetrics(metrics)
 	s.moves.WithLabelValues("in")
 	s.moves.WithLabelValues("out")
 	return s, nil

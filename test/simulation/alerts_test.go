@@ -171,8 +171,8 @@ func (x *weather) checkAlerts() {
 	}
 }
 
-// inSlot reports whether the scrape row[i] is the only sample of its slot, and is either on schedule
-// or a make-up scrape, which is less than half an interval late.
+// inSlot reports whether the scrape row[i] is the only sample of its slot, and is less than half an
+// interval late.
 func inSlot(row []sample, i int) bool {
 	between := func(a, b sample) time.Duration { return time.Duration(b.t-a.t) * time.Millisecond }
 	scheduled := row[0]
