@@ -41,7 +41,8 @@ type configuration struct {
 	// file is the parsed file. Once the configuration has been applied, its external labels are
 	// those that are in effect in the cluster.
 	file     *config.Config
-	labels   labels.Labels // external labels in this node's file.
+	jobs     []*config.ScrapeConfig // includes those in scrape_config_files.
+	labels   labels.Labels          // external labels in this node's file.
 	policy   policyFile
 	logLevel string // runtime.log_level, or "" if the file does not set it.
 	// hash identifies the content of the file and of the files that it refers to. It should be the
@@ -90,7 +91,7 @@ func (l configLoader) load() (_ *configuration, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.file.GetScrapeConfigs(); err != nil {
+	if c.jobs, err = c.file.GetScrapeConfigs(); err != nil {
 		return nil, fmt.Errorf("scrape config files: %w", err)
 	}
 	if err := rules.ParseFiles(c.file.RuleFiles, c.file.GlobalConfig.MetricNameValidationScheme, l.parser, l.logger); err != nil {
@@ -166,6 +167,13 @@ func (c *configuration) settings() entry.Settings {
 		s.MaxExemplars = max(exemplars.MaxExemplars, 0)
 	}
 	return s
+}
+
+// runtime returns the runtime section. Its LogLevel is empty if the file does not set one.
+func (c *configuration) runtime() config.RuntimeConfig {
+	section := c.file.Runtime
+	section.LogLevel = config.LogLevel(c.logLevel)
+	return section
 }
 
 // warnIgnored logs a warning for each setting in c that has no effect in Deucalion.

@@ -20,24 +20,22 @@ const (
 )
 
 // withClusterLabels returns a copy of c with the external labels that are in effect in the cluster,
-// because Alertmanagers and remote-write endpoints must see the cluster as a single server. It
-// warns if the labels in the file differ.
+// because Alertmanagers and remote-write endpoints must see the cluster as a single server.
 func (r *reloader) withClusterLabels(c *configuration) *configuration {
-	ls := r.clusterLabels(c.labels)
-	if labels.Equal(ls, c.labels) {
-		r.notifications.DeleteNotification(labelsDifferNotification)
-	} else {
-		r.notifications.AddNotification(labelsDifferNotification)
-		r.warnLabelsDiffer(c.labels, ls)
-	}
 	file := *c.file
-	file.GlobalConfig.ExternalLabels = ls
+	file.GlobalConfig.ExternalLabels = r.clusterLabels(c.labels)
 	out := *c
 	out.file = &file
 	return &out
 }
 
-func (r *reloader) warnLabelsDiffer(own, effective labels.Labels) {
+// reportLabels warns if the external labels in this node's file are not those in effect.
+func (r *reloader) reportLabels(own, effective labels.Labels) {
+	if labels.Equal(own, effective) {
+		r.notifications.DeleteNotification(labelsDifferNotification)
+		return
+	}
+	r.notifications.AddNotification(labelsDifferNotification)
 	all := labels.NewBuilder(own)
 	effective.Range(func(l labels.Label) { all.Set(l.Name, l.Value) })
 	all.Labels().Range(func(l labels.Label) {
@@ -55,13 +53,16 @@ func (r *reloader) syncExternalLabels() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := r.current.Load()
-	if !r.started || labels.Equal(r.clusterLabels(c.labels), c.file.GlobalConfig.ExternalLabels) {
+	if r.steps == nil || labels.Equal(r.clusterLabels(c.labels), c.file.GlobalConfig.ExternalLabels) {
 		return
 	}
 	r.logger.Info("The external labels of the cluster have changed; applying the configuration again")
-	if err := r.applyLocked(c); err != nil {
-		r.logger.Error("Error applying the external labels of the cluster", "err", err)
+	// A failure is not undone, because the previous labels are no longer the cluster's.
+	c = r.withClusterLabels(c)
+	if err := r.reapplyLocked(c, len(r.steps)); err != nil {
+		_ = r.failLocked(fmt.Errorf("apply the external labels of the cluster: %w", err))
 	}
+	r.publish(c)
 }
 
 // publishSettings waits until the leader has counted this node's new values for the cluster-wide

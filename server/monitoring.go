@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/url"
 
-	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	// Registers all service discovery mechanisms of Prometheus. Its build tags select a subset, for
 	// example remove_all_sd together with enable_kubernetes_sd.
@@ -58,7 +57,7 @@ func (m *monitoring) startScraper(o scraper.Options) (err error) {
 	if m.scraper, err = node.StartScraper(m.env, m.repl, m.quarantine, o); err != nil {
 		return err
 	}
-	m.reloader.subscribe("scrape", m.scraper.ApplyConfig)
+	m.reloader.add(scrapeSubscriber(m.scraper.ApplyConfig, o.Scrape.HTTPClientOptions))
 	return nil
 }
 
@@ -70,7 +69,9 @@ func (m *monitoring) startRuler(o ruler.Options, q *queryPath, migration *adopt.
 		return err
 	}
 	m.repl.Cluster.WhileLeading(m.warnLocalAddresses)
-	m.reloader.subscribe("rules", func(c *config.Config) error { return m.ruler.ApplyConfig(c, externalURL) })
+	m.reloader.add(subscriber{name: "rules", prepare: func(c, _ *configuration) (applyFunc, error) {
+		return m.ruler.PrepareConfig(c.file, externalURL)
+	}})
 	return nil
 }
 
@@ -94,6 +95,6 @@ func (m *monitoring) startRemoteWrite(o remotestore.ShipperOptions) error {
 	if err != nil {
 		return err
 	}
-	m.reloader.subscribe("remote_storage", sender.ApplyConfig)
+	m.reloader.add(subscriber{name: "remote_storage", prepare: checked(remotestore.CheckWriteConfig, sender.ApplyConfig)})
 	return nil
 }

@@ -44,7 +44,7 @@ func newReadBudget(env node.Env, cfg QueryConfig, f *fsm.FSM, quarantine *suspec
 // PromQL engine with the same settings as Prometheus.
 func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Budget, f *fsm.FSM, stored promstorage.SampleAndChunkQueryable) (*queryPath, error) {
 	reader := remotestore.NewReader(f, stored, env.ComponentLogger("remote"))
-	sh.reloader.subscribe("remote_read", reader.ApplyConfig)
+	sh.reloader.add(subscriber{name: "remote_read", prepare: checked(remotestore.CheckReadConfig, reader.ApplyConfig)})
 	q := &queryPath{budget: budget, source: budget.Charge(reader, admission.SeriesAPIFootprint)}
 
 	o := cfg.Engine
@@ -70,12 +70,17 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Bu
 	o.Parser = sh.parser
 	q.engine = budget.NewEngine(o, cfg.MaxConcurrency)
 	env.Shutdown.Defer(q.engine.Close) // This also closes the tracker.
-	sh.reloader.subscribe("query_engine", func(c *config.Config) error {
-		if g := c.GlobalConfig; o.EnableQueryCost {
+	check := func(c *config.Config) error { return checkLogFile(c.GlobalConfig.QueryLogFile) }
+	sh.reloader.add(subscriber{name: "query_engine", prepare: checked(check, func(c *config.Config) error {
+		g := c.GlobalConfig
+		if err := setQueryLog(q.engine, g.QueryLogFile); err != nil {
+			return err
+		}
+		if o.EnableQueryCost {
 			q.engine.SetQueryLimits(g.QueryMaxSeries, g.QueryMaxSamplesRead, time.Duration(g.QueryMaxDuration))
 		}
-		return setQueryLog(q.engine, c.GlobalConfig.QueryLogFile)
-	})
+		return nil
+	})})
 	return q, nil
 }
 

@@ -46,9 +46,9 @@ type reloader struct {
 	watching sync.WaitGroup // tracks the goroutine of startWatching
 
 	mu          sync.Mutex // protects the fields below, and is held for the duration of a reload.
-	started     bool       // whether applyInitial has been called
 	subscribers []subscriber
-	sum         string // checksum of the last configuration that was applied without an error
+	steps       []applyFunc // apply the current configuration, one per subscriber; nil before applyInitial
+	sum         string      // checksum of the last configuration that was applied without an error
 }
 
 // reloadStatus is the outcome of the most recent reload.
@@ -57,12 +57,19 @@ type reloadStatus struct {
 	at time.Time // time of the last successful reload
 }
 
-// subscriber is a component that depends on the configuration. If apply returns an error, the
-// component keeps its previous configuration.
+// subscriber is a component that depends on the configuration.
 type subscriber struct {
-	name  string
-	apply func(*config.Config) error
+	name string
+	// prepare validates c without changing the component. previous is nil at startup.
+	prepare func(c, previous *configuration) (applyFunc, error)
+	// partial is set if a failed applyFunc can leave part of the configuration in effect.
+	partial bool
 }
+
+// applyFunc puts a prepared configuration into effect. file is that configuration with the
+// cluster's external labels. The function is called again if those change, and to undo a later
+// reload, so it must not read rule files or scrape configuration files, which may have been edited.
+type applyFunc func(file *config.Config) error
 
 func newReloader(loader configLoader, initial *configuration, n *notifications.Notifications, logger *slog.Logger, reg prometheus.Registerer) *reloader {
 	f := promauto.With(reg)
@@ -99,29 +106,43 @@ func (r *reloader) lastReload() (ok bool, at time.Time) {
 // config returns the current configuration.
 func (r *reloader) config() *configuration { return r.current.Load() }
 
-// subscribe registers apply to be called with the initial configuration and on every reload.
-// Subscribers are called in the order of their registration.
-func (r *reloader) subscribe(name string, apply func(*config.Config) error) {
+// add registers s for the initial configuration and every reload. Subscribers are called in the
+// order of their registration.
+func (r *reloader) add(s subscriber) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.subscribers = append(r.subscribers, subscriber{name, apply})
+	r.subscribers = append(r.subscribers, s)
+}
+
+// subscribe adds a subscriber that needs no validation.
+func (r *reloader) subscribe(name string, apply applyFunc) {
+	r.add(subscriber{name: name, prepare: func(_, _ *configuration) (applyFunc, error) { return apply, nil }})
+}
+
+// checked returns a subscriber's prepare function that only runs check.
+func checked(check func(*config.Config) error, apply applyFunc) func(_, _ *configuration) (applyFunc, error) {
+	return func(c, _ *configuration) (applyFunc, error) { return apply, check(c.file) }
 }
 
 // applyInitial applies the configuration that was loaded at startup.
 func (r *reloader) applyInitial() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.started = true
-	return r.applyLocked(r.current.Load())
+	return r.applyLocked(r.current.Load(), nil)
 }
 
-// reload loads and applies the configuration file. If loading fails, the old configuration stays in
-// effect. If a subscriber rejects the new configuration, only that subscriber keeps the old one, as
-// in Prometheus. If reload returns nil, the new configuration is fully in effect.
+// reload loads and applies the roles file and the configuration file. Either the whole
+// configuration takes effect, or none of it.
 //
-// The roles file is reloaded independently, so that an error in one file does not block the other.
+// A valid roles file takes effect regardless, as it does without a reload, because an error in the
+// configuration must not delay the revocation of a role.
 func (r *reloader) reload() error {
-	return errors.Join(r.reloadRoles(), r.reloadConfig())
+	if err := r.reloadRoles(); err != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.failLocked(fmt.Errorf("the configuration was not reloaded: %w", err))
+	}
+	return r.reloadConfig()
 }
 
 func (r *reloader) reloadConfig() error {
@@ -134,48 +155,107 @@ func (r *reloader) reloadConfig() error {
 	return r.publishSettings()
 }
 
-func (r *reloader) reloadLocked() (err error) {
+func (r *reloader) reloadLocked() error {
 	r.logger.Info("Loading configuration file", "filename", r.loader.file.Path)
-	defer func() {
-		if err == nil {
-			r.notifications.DeleteNotification(notifications.ConfigurationUnsuccessful)
-			return
-		}
-		r.lastSuccessful.Set(0)
-		r.status.Store(&reloadStatus{at: r.status.Load().at})
-		r.notifications.AddNotification(notifications.ConfigurationUnsuccessful)
-		r.logger.Error("Error reloading config", "err", err)
-	}()
 	c, err := r.loader.load()
 	if err != nil {
-		return fmt.Errorf("couldn't load configuration (--config.file=%q): %w", r.loader.file.Path, err)
+		return r.failLocked(fmt.Errorf("couldn't load configuration (--config.file=%q): %w", r.loader.file.Path, err))
 	}
-	return r.applyLocked(c)
+	if err := r.applyLocked(c, r.current.Load()); err != nil {
+		return r.failLocked(err)
+	}
+	r.notifications.DeleteNotification(notifications.ConfigurationUnsuccessful)
+	return nil
 }
 
-func (r *reloader) applyLocked(c *configuration) error {
+// failLocked records and logs that a reload has failed, and returns err.
+func (r *reloader) failLocked(err error) error {
+	r.lastSuccessful.Set(0)
+	r.status.Store(&reloadStatus{at: r.status.Load().at})
+	r.notifications.AddNotification(notifications.ConfigurationUnsuccessful)
+	r.logger.Error("Error reloading config", "err", err)
+	return err
+}
+
+// applyLocked replaces previous, which is nil at startup, with c. It validates c for all
+// subscribers, applies it to them, and only then publishes it, because the cluster acts on a
+// published retention at once and expired samples cannot be brought back.
+func (r *reloader) applyLocked(c, previous *configuration) error {
 	start := time.Now()
 	c = r.withClusterLabels(c)
-	r.current.Store(c) // Subscribers that call config must see the new configuration.
-	r.hashInfo.Reset()
-	// The hash changes even if a subscriber fails, because the others use the new configuration.
-	r.hashInfo.WithLabelValues(c.hash).Set(1)
-	var errs []error
-	for _, p := range r.subscribers {
-		if err := redact.Error(p.apply(c.file)); err != nil {
-			r.logger.Error("Failed to apply configuration", "part", p.name, "err", err)
-			errs = append(errs, fmt.Errorf("%s: %w", p.name, err))
-		}
+	steps, err := r.prepareLocked(c, previous)
+	if err == nil {
+		err = r.switchLocked(steps, c, previous)
 	}
-	if err := errors.Join(errs...); err != nil {
+	if err != nil {
 		return fmt.Errorf("one or more errors occurred while applying the new configuration (--config.file=%q): %w", r.loader.file.Path, err)
 	}
+	r.steps, r.sum = steps, c.sum
+	r.publish(c)
 	r.lastSuccessful.Set(1)
 	r.status.Store(&reloadStatus{ok: true, at: time.Now().UTC()})
 	r.lastSuccessTime.SetToCurrentTime()
-	r.sum = c.sum
 	r.logger.Info("Completed loading of configuration file", "filename", r.loader.file.Path, "hash", c.hash, "duration", time.Since(start))
 	return nil
+}
+
+// prepareLocked returns an applyFunc for each subscriber, or the errors of all that reject c.
+func (r *reloader) prepareLocked(c, previous *configuration) ([]applyFunc, error) {
+	var steps []applyFunc
+	var errs []error
+	for _, s := range r.subscribers {
+		apply, err := s.prepare(c, previous)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", s.name, redact.Error(err)))
+		}
+		steps = append(steps, apply)
+	}
+	return steps, errors.Join(errs...)
+}
+
+// switchLocked runs steps. A step can fail despite the validation, for example because a file has
+// been removed in between. The subscribers then return to the previous configuration.
+func (r *reloader) switchLocked(steps []applyFunc, c, previous *configuration) error {
+	for i, apply := range steps {
+		err := redact.Error(apply(c.file))
+		if err == nil {
+			continue
+		}
+		err = fmt.Errorf("%s: %w", r.subscribers[i].name, err)
+		if previous == nil {
+			return err // The process exits.
+		}
+		changed := i
+		if r.subscribers[i].partial {
+			changed++
+		}
+		if failed := r.reapplyLocked(previous, changed); failed != nil {
+			return fmt.Errorf("%w; restoring the previous configuration also failed, so reload again: %w", err, failed)
+		}
+		return err
+	}
+	return nil
+}
+
+// reapplyLocked applies the current configuration c again to the first n subscribers, and continues
+// after an error.
+func (r *reloader) reapplyLocked(c *configuration, n int) error {
+	var errs []error
+	for i, apply := range r.steps[:n] {
+		if err := apply(c.file); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", r.subscribers[i].name, redact.Error(err)))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// publish makes c the configuration that the API shows, and from which this node's retention policy
+// and its votes on the cluster-wide settings are taken.
+func (r *reloader) publish(c *configuration) {
+	r.current.Store(c)
+	r.hashInfo.Reset()
+	r.hashInfo.WithLabelValues(c.hash).Set(1)
+	r.reportLabels(c.labels, c.file.GlobalConfig.ExternalLabels)
 }
 
 // startWatching runs watch in the background until the returned function is called. That function

@@ -98,10 +98,7 @@ func New(cfg Config) (*Server, error) {
 // RuntimeConfig returns the runtime section of the current configuration file. Its LogLevel is
 // empty if the file does not set one. Safe for concurrent use.
 func (s *Server) RuntimeConfig() config.RuntimeConfig {
-	c := s.reloader.config()
-	section := c.file.Runtime
-	section.LogLevel = config.LogLevel(c.logLevel)
-	return section
+	return s.reloader.config().runtime()
 }
 
 // Start starts all components and returns once HTTP is being served. The node may still be catching

@@ -6,7 +6,6 @@ package server
 import (
 	"fmt"
 
-	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/features"
 
@@ -102,7 +101,7 @@ func (s *Server) start() (err error) {
 
 	// All components exist now, so apply the configuration file and start serving.
 	if cfg.ApplyRuntime != nil {
-		s.reloader.subscribe("runtime", func(*config.Config) error { return cfg.ApplyRuntime(s.RuntimeConfig()) })
+		s.reloader.add(runtimeSubscriber(cfg.ApplyRuntime))
 	}
 	if err := s.reloader.applyInitial(); err != nil {
 		return err

@@ -4,21 +4,41 @@
 package server
 
 import (
+	"errors"
+
+	common "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/tracing"
 
 	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // startTracing runs Prometheus's tracing manager, which follows the tracing section of the
 // configuration file. It calls applied after each configuration, which may have replaced the global
 // tracer provider.
 func startTracing(env node.Env, r *reloader, applied func()) {
-	m := tracing.NewManager(env.ComponentLogger("tracing"))
-	r.subscribe("tracing", func(c *config.Config) error {
+	logger := env.ComponentLogger("tracing")
+	m := tracing.NewManager(logger)
+	r.add(subscriber{name: "tracing", partial: true, prepare: checked(checkTracing, func(c *config.Config) error {
 		defer applied()
-		return m.ApplyConfig(c)
-	})
+		err := m.ApplyConfig(c)
+		if err == nil {
+			return nil
+		}
+		// The manager fails if it cannot flush its spans, for example to a collector that is down.
+		// It has then stopped the old provider but still considers it installed, so uninstall it.
+		logger.Warn("Failed to replace the tracer provider, retrying", "err", redact.Error(err))
+		return errors.Join(m.ApplyConfig(&config.Config{}), m.ApplyConfig(c))
+	})})
 	go m.Run()                     // Run returns after Stop.
 	env.Shutdown.DeferFunc(m.Stop) // Stop has its own timeout of 5 seconds.
+}
+
+// checkTracing returns an error if the files in the tracing section cannot be loaded.
+func checkTracing(c *config.Config) (err error) {
+	if t := c.TracingConfig; t.Endpoint != "" && !t.Insecure {
+		_, err = common.NewTLSConfig(&t.TLSConfig)
+	}
+	return err
 }

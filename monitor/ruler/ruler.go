@@ -144,13 +144,15 @@ func New(o Options) (*Ruler, error) {
 //
 // The leader keeps evaluating its previous rules until a majority of the voters has the new ones.
 func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
-	loaded, err := loadConfig(c, externalURL, r.opts.Parser, r.logger)
+	loaded, err := r.readConfig(c, externalURL)
 	if err != nil {
 		return err
 	}
-	if err := checkNotifier(c); err != nil {
-		return fmt.Errorf("notifier: %w", err)
-	}
+	return r.applyLoaded(loaded)
+}
+
+func (r *Ruler) applyLoaded(loaded *loadedConfig) error {
+	c := loaded.conf
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
 	if t := r.current.Load(); t != nil {

@@ -167,6 +167,28 @@ func (l *storedLoader) check() health.Result {
 	return health.OK()
 }
 
+// checkReload returns an error for each stored group that can be loaded now, but not with cfg. A
+// group that fails already blocks neither a reload nor a start, because it can only be corrected
+// through a running node.
+func (l *storedLoader) checkReload(cfg *loadedConfig) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.config == nil {
+		return nil
+	}
+	failing := map[rulegroups.ID]bool{}
+	for _, s := range l.loadLocked(l.config).stored {
+		failing[s.ID] = s.Error != ""
+	}
+	var errs []error
+	for _, s := range l.loadLocked(cfg).stored {
+		if s.Error != "" && !failing[s.ID] {
+			errs = append(errs, fmt.Errorf("stored rule group %q in namespace %q would stop; change or delete it first: %s", s.Name, s.Namespace, s.Error))
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // load returns the groups of cfg and the stored groups that can be evaluated beside them.
 func (l *storedLoader) load(cfg *loadedConfig) *sources {
 	l.mu.Lock()

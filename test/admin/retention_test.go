@@ -34,7 +34,8 @@ const (
 // policyCluster is a cluster in which each node has its own retention policy file.
 type policyCluster struct {
 	*local.Cluster
-	t *testing.T
+	t      *testing.T
+	config string // The path of the configuration file.
 }
 
 func newPolicyCluster(t *testing.T, nodes int, policy string) policyCluster {
@@ -42,8 +43,8 @@ func newPolicyCluster(t *testing.T, nodes int, policy string) policyCluster {
 	config := filepath.Join(dir, "prometheus.yml")
 	require.NoError(t, os.WriteFile(config, []byte("storage: {tsdb: {out_of_order_time_window: 10d}}\n"), 0o644))
 	c := policyCluster{harness.Prepare(t, local.ClusterOptions{
-		Dir: dir, Nodes: nodes, Flags: []string{"--config.file=" + config, "--web.enable-lifecycle", "--storage.tsdb.retention.time=5d"},
-	}), t}
+		Dir: dir, Nodes: nodes, Flags: []string{"--config.file=" + config, "--web.enable-lifecycle", "--web.enable-rules-api", "--storage.tsdb.retention.time=5d"},
+	}), t, config}
 	for _, n := range c.Nodes {
 		require.NoError(t, os.WriteFile(n.Dir+".yml", []byte(policy), 0o644))
 		n.AddFlags(policyFlag + n.Dir + ".yml")

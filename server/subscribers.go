@@ -1,0 +1,69 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+
+	common "github.com/prometheus/common/config"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/util/logging"
+)
+
+// scrapeSubscriber returns the subscriber that passes the scrape jobs to apply.
+func scrapeSubscriber(apply applyFunc, options []common.HTTPClientOption) subscriber {
+	return subscriber{name: "scrape", partial: true, prepare: func(c, previous *configuration) (applyFunc, error) {
+		return func(file *config.Config) error {
+			loaded := *file
+			loaded.ScrapeConfigs, loaded.ScrapeConfigFiles = c.jobs, nil
+			return apply(&loaded)
+		}, checkJobs(c, previous, options)
+	}}
+}
+
+// checkJobs returns an error for each job of c that cannot be applied.
+//
+// Only the HTTP clients of the jobs that a reload adds or changes are checked. A node that lacks a
+// job's CA file leaves the targets to other nodes, so the file must block neither a start nor
+// changes of other jobs.
+func checkJobs(c, previous *configuration, options []common.HTTPClientOption) error {
+	before := map[string]*config.ScrapeConfig{}
+	if previous != nil {
+		for _, job := range previous.jobs {
+			before[job.JobName] = job
+		}
+	}
+	var errs []error
+	for _, job := range c.jobs {
+		err := checkLogFile(job.ScrapeFailureLogFile)
+		if err == nil && previous != nil && !reflect.DeepEqual(before[job.JobName], job) {
+			_, err = common.NewClientFromConfig(job.HTTPClientConfig, job.JobName, options...)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("job %q: %w", job.JobName, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// checkLogFile returns an error if a query log or a scrape failure log cannot be opened.
+func checkLogFile(path string) error {
+	if path == "" {
+		return nil
+	}
+	l, err := logging.NewJSONFileLogger(path)
+	if err != nil {
+		return err
+	}
+	return l.Close()
+}
+
+// runtimeSubscriber returns the subscriber that passes the runtime section to apply.
+func runtimeSubscriber(apply func(config.RuntimeConfig) error) subscriber {
+	return subscriber{name: "runtime", partial: true, prepare: func(c, _ *configuration) (applyFunc, error) {
+		return func(*config.Config) error { return apply(c.runtime()) }, nil
+	}}
+}
