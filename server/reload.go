@@ -40,6 +40,8 @@ type reloader struct {
 	clusterLabels func(own labels.Labels) labels.Labels
 	// applySettings submits this node's values for the cluster-wide settings to the leader.
 	applySettings func(context.Context) error
+	// holdHashes keeps the hashes that subscribers register from being published until release.
+	holdHashes func() (release func())
 	// reloadRoles reloads the roles file.
 	reloadRoles func() error
 
@@ -78,6 +80,7 @@ func newReloader(loader configLoader, initial *configuration, n *notifications.N
 	}
 	r := &reloader{
 		loader: loader, notifications: n, logger: logger,
+		holdHashes:      func() func() { return func() {} },
 		reloadRoles:     func() error { return nil },
 		lastSuccessful:  gauge("prometheus_config_last_reload_successful", "Whether the last configuration reload attempt was successful."),
 		lastSuccessTime: gauge("prometheus_config_last_reload_success_timestamp_seconds", "Timestamp of the last successful configuration reload."),
@@ -94,6 +97,7 @@ func newReloader(loader configLoader, initial *configuration, n *notifications.N
 // setCluster connects the reloader to the cluster. It must be called before applyInitial.
 func (r *reloader) setCluster(c *cluster.Node) {
 	r.clusterLabels, r.applySettings = c.ExternalLabels, c.ApplySettings
+	r.holdHashes = c.Agreement().Hold
 }
 
 // lastReload reports whether the most recent reload succeeded, and returns the time of the last
@@ -185,6 +189,8 @@ func (r *reloader) applyLocked(c, previous *configuration) error {
 	c = r.withClusterLabels(c)
 	steps, err := r.prepareLocked(c, previous)
 	if err == nil {
+		release := r.holdHashes()
+		defer release()
 		err = r.switchLocked(steps, c, previous)
 	}
 	if err != nil {

@@ -49,6 +49,10 @@ func TestReloadThatFailsLateIsUndone(t *testing.T) {
 		"c.yml": "scrape_config_files: [jobs.yml]", "jobs.yml": "scrape_configs: [{job_name: old}]",
 	})
 	var lateErr error
+	var published []string
+	h.holdHashes = func() func() {
+		return func() { published = append(published, h.jobs[len(h.jobs)-1]) }
+	}
 	h.subscribe("late", func(*config.Config) error {
 		require.Equal(t, "old", h.config().jobs[0].JobName, "published before it is in effect")
 		return lateErr
@@ -65,6 +69,7 @@ func TestReloadThatFailsLateIsUndone(t *testing.T) {
 	require.ErrorContains(t, h.reload(), "scrape: failed halfway")
 	require.Equal(t, []string{"new", "old"}, h.jobs)
 	require.Same(t, before, h.config())
+	require.Equal(t, []string{"old", "old", "old"}, published)
 
 	// New external labels neither bring in the rejected files nor hide the failure.
 	h.jobs = nil
