@@ -131,6 +131,8 @@ type (
 		Position   string        `json:"position"`
 		Timeout    time.Duration `json:"timeout_ns"`
 		Relabeling string        `json:"relabeling,omitempty"`
+		InDoubt    bool          `json:"in_doubt,omitempty"`
+		Probe      string        `json:"probe,omitempty"`
 	}
 
 	// settingDifference is a setting whose value on a node is not the one in effect.

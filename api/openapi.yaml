@@ -278,7 +278,7 @@
                                                     allowance_bytes: {type: integer, description: 'Memory that the consumer may currently hold. Allowances overlap. Absent if unlimited, and for "other".'}
                                           remote_write:
                                             type: array
-                                            description: The remote_write endpoints to which the node can send, also on behalf of the leader.
+                                            description: The remote_write endpoints in the node's configuration file.
                                             items:
                                               type: object
                                               required: [id, position, timeout_ns]
@@ -287,6 +287,8 @@
                                                 position: {type: string, description: Hash of the key under which the node records the position of the endpoint.}
                                                 timeout_ns: {type: integer, description: The remote_timeout of the endpoint.}
                                                 relabeling: {type: string, description: Hash of the write_relabel_configs of the endpoint.}
+                                                in_doubt: {type: boolean, description: Set while the node asks all nodes to probe their endpoints.}
+                                                probe: {type: string, description: "Outcome of the node's latest empty request: passed, rejected or failed. Absent unless an endpoint is in doubt."}
                                           repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
                                           roles_hash: {type: string, description: Hash of the roles that the node enforces. Absent without --web.roles.file. It should be the same on all nodes.}
                                           rules_hash: {type: string, description: Hash of the rules that the node has loaded. It should be the same on all nodes.}

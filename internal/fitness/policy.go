@@ -37,6 +37,9 @@ const (
 	// maxReload is how long a rolling reload may take. After that, a leader that still lacks the
 	// majority's configuration is assumed to have been left out.
 	maxReload = time.Hour
+	// maxRemoteWriteReload replaces maxReload for RemoteWriteDiffers. It is shorter because the Raft
+	// log must hold the samples for an endpoint that the leader lacks.
+	maxRemoteWriteReload = 90 * time.Second
 )
 
 // configReasons are the reasons that compare a node's configuration with the majority's. One
@@ -157,8 +160,10 @@ func (p *Policy) Fitter(l Leader, candidate string) (_ health.Reason, ok bool) {
 func (p *Policy) callsForTransfer(l Leader, reason health.Reason) bool {
 	own := p.current[reason]
 	switch {
-	case own.State != health.Degraded, slices.Contains(configReasons, reason) && l.inheritedReload(p.config()):
+	case own.State != health.Degraded:
 		return false
+	case slices.Contains(configReasons, reason) && l.inheritedReload(p.config()):
+		return reason == health.RemoteWriteDiffers && time.Since(own.Since) >= maxRemoteWriteReload
 	case reason == health.RulesDiffer && own.Since.Sub(l.Elected) < electedWithin:
 		return time.Since(own.Since) >= minRulesPersistence
 	}

@@ -220,6 +220,20 @@ func TestRollingReloadOfRulesAndEndpoints(t *testing.T) {
 	})
 }
 
+func TestSuccessorThatIsLeftWithoutEndpointTransfers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(3)
+		config := m.compareRules()
+		m.fail(health.RemoteWriteDiffers, func(id string) bool { return config[id] == "old" && config["n2"] == "new" })
+		config["n0"] = "new"
+		m.run(time.Minute)
+		require.Equal(t, "n1", m.leader)
+		config["n2"] = "new"
+		m.run(2 * time.Minute)
+		require.NotEqual(t, "n1", m.leader)
+	})
+}
+
 func TestNodeElectedWithWrongRulesTransfersAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(3)

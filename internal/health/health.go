@@ -32,6 +32,7 @@ const (
 	StoredRules        Reason = "stored_rules"
 	BucketAccess       Reason = "bucket_access"
 	RemoteWriteDiffers Reason = "remote_write_differs"
+	CannotRemoteWrite  Reason = "cannot_remote_write"
 )
 
 // Reasons that are only reported, because the affected work moves to other nodes by itself.
@@ -40,14 +41,13 @@ const (
 	ScrapeConfigDiffers Reason = "scrape_config_differs"
 	DiscoveryDiffers    Reason = "discovery_differs"
 	CannotNotify        Reason = "cannot_notify"
-	CannotRemoteWrite   Reason = "cannot_remote_write"
 )
 
 var (
 	// Ranked lists the reasons that make a node unfit to lead, most severe first.
-	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, StoredRules, BucketAccess, RemoteWriteDiffers}
+	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, StoredRules, BucketAccess, RemoteWriteDiffers, CannotRemoteWrite}
 	// Reasons lists all reasons.
-	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify, CannotRemoteWrite})
+	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify})
 )
 
 // State is the outcome of a Check.

@@ -29,10 +29,6 @@ type endpoint struct {
 	config     *config.RemoteWriteConfig
 	external   labels.Labels
 	client     atomic.Pointer[remote.Client] // A reload may replace it to change secrets.
-	// bareClient has no credentials and no custom headers. It builds the requests for relays.
-	bareClient *remote.Client
-	// failing is whether requests failed when this node last sent any. It outlasts the leadership.
-	failing atomic.Bool
 }
 
 // newEndpoints validates the remote_write sections and creates a client for each.
@@ -40,7 +36,7 @@ func newEndpoints(c *config.Config) ([]*endpoint, error) {
 	if n := len(c.RemoteWriteConfigs); n > entry.MaxRemotes {
 		return nil, fmt.Errorf("too many remote_write sections: %d, the limit is %d", n, entry.MaxRemotes)
 	}
-	var out []*endpoint
+	out := []*endpoint{}
 	hashes, sameURL := map[string]bool{}, map[string]int{}
 	ids := endpointIDs(c.RemoteWriteConfigs)
 	for i, rw := range c.RemoteWriteConfigs {
@@ -67,12 +63,6 @@ func newEndpoints(c *config.Config) ([]*endpoint, error) {
 			SigV4Config: section.SigV4Config, AzureADConfig: section.AzureADConfig, GoogleIAMConfig: section.GoogleIAMConfig,
 			RetryOnRateLimit: section.QueueConfig.RetryOnRateLimit, RoundRobinDNS: section.RoundRobinDNS,
 		})
-		if err == nil {
-			r.bareClient, err = newWriteClient(r.name, &remote.ClientConfig{
-				URL: section.URL, WriteProtoMsg: section.ProtobufMessage, Timeout: section.RemoteTimeout,
-				RetryOnRateLimit: section.QueueConfig.RetryOnRateLimit,
-			})
-		}
 		if err != nil {
 			return nil, fmt.Errorf("remote_write %s: %w", rw.URL.Redacted(), err)
 		}

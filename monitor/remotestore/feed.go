@@ -36,13 +36,14 @@ const (
 type feed struct {
 	shipper  *Shipper
 	endpoint *endpoint
-	router   *router
+	sender   *sender
 
 	cancel context.CancelFunc // Makes run return.
 	flush  context.Context    // Limits the queue's final flush. Set before cancel is called.
 	done   chan struct{}      // Closed when the feed has stopped.
 
 	delivered atomic.Pointer[logPosition] // All entries up to this position have been delivered.
+	end       atomic.Pointer[feedEnd]     // Nil until the endpoint is removed.
 
 	// The fields below belong to the feed's goroutine.
 	queue    *queue
@@ -55,6 +56,12 @@ type logPosition struct {
 	lastAppend uint64 // Index of the latest append entry seen at or before index, or 0.
 }
 
+// feedEnd tells the feed of a removed endpoint what it still has to send.
+type feedEnd struct {
+	index    uint64 // The last entry that was applied before the removal.
+	deadline time.Time
+}
+
 // start starts the feed after index. If prev is not nil, the feed instead waits for prev to stop
 // and continues from its position.
 func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
@@ -62,12 +69,9 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 	f.done = make(chan struct{})
 	f.delivered.Store(&logPosition{index: index})
 	f.shipper.metrics.initEndpoint(f.endpoint.name)
-	f.router = newRouter(endpointRoutes{f.endpoint, f.shipper.opts.Cluster},
-		f.shipper.opts.Logger.With("remote_name", f.endpoint.name), f.shipper.metrics.relayed.WithLabelValues(f.endpoint.name))
-	f.shipper.routers.Store(f.endpoint.key, f.router)
+	f.sender = &sender{shipper: f.shipper, endpoint: f.endpoint}
 	go func() {
 		defer close(f.done)
-		defer f.router.close()
 		if prev != nil {
 			<-prev.done
 			f.delivered.Store(prev.delivered.Load())
@@ -81,7 +85,6 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 // stop stops the feed without waiting. The queue keeps sending its contents until flush is done.
 // f.done is closed once the feed has stopped.
 func (f *feed) stop(flush context.Context) {
-	f.shipper.routers.CompareAndDelete(f.endpoint.key, f.router)
 	f.flush = flush
 	f.cancel()
 }
@@ -89,7 +92,7 @@ func (f *feed) stop(flush context.Context) {
 // run opens a queue and feeds it until ctx is done or the queue has dropped data. The next queue
 // starts from the last delivered position.
 func (f *feed) run(ctx context.Context) {
-	q, err := f.shipper.openQueue(f.endpoint, f.router)
+	q, err := f.shipper.openQueue(f.endpoint, f.sender)
 	if err != nil {
 		f.retryLater(ctx, "queue", err)
 		return
@@ -149,11 +152,17 @@ func (f *feed) fillQueue(ctx context.Context) {
 	drainInterval := drainRatio * f.endpoint.batchDeadline()
 	for ctx.Err() == nil {
 		applied, _ := f.shipper.opts.FSM.Applied()
+		end := f.end.Load()
+		if end != nil {
+			applied = end.index
+		}
 		idle := f.enqueued.index >= applied
 		switch {
 		case idle && f.enqueued.lastAppend == f.delivered.Load().lastAppend:
 			f.markDelivered() // None of the entries since the last delivery had samples.
-			if f.shipper.opts.FSM.Wait(ctx, f.enqueued.index+1) != nil {
+			if end != nil {
+				<-ctx.Done()
+			} else if f.shipper.opts.FSM.Wait(ctx, f.enqueued.index+1) != nil {
 				cluster.Sleep(ctx, feedRetryDelay)
 			}
 		case idle || time.Since(lastDrain) >= drainInterval:

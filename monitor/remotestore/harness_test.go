@@ -212,17 +212,10 @@ type solo struct {
 
 func newSolo(t *testing.T, c *config.Config) *solo {
 	t.Helper()
-	return newSoloIn(t, nil, c)
-}
-
-// newSoloIn is like newSolo, with peers that can relay.
-func newSoloIn(t *testing.T, peers Cluster, c *config.Config) *solo {
-	t.Helper()
 	s := &solo{t: t, log: testnode.NewSolo(t), registry: prometheus.NewRegistry(), resign: func() {}}
 	var err error
 	s.Shipper, err = NewShipper(ShipperOptions{
-		Cluster: peers,
-		Log:     s.log, FSM: s.log.FSM, Dir: t.TempDir(), FlushDeadline: 6 * time.Second, Logger: testnode.Logger(t), Registerer: s.registry,
+		Log: s.log, FSM: s.log.FSM, Dir: t.TempDir(), FlushDeadline: 6 * time.Second, Logger: testnode.Logger(t), Registerer: s.registry,
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() {

@@ -18,6 +18,7 @@ import (
 type shipMetrics struct {
 	position *prometheus.GaugeVec
 	behind   *prometheus.GaugeVec
+	failing  *prometheus.GaugeVec
 	skipped  *prometheus.CounterVec
 	lost     *prometheus.CounterVec
 	rewinds  *prometheus.CounterVec
@@ -45,6 +46,8 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			"Raft log index up to which all samples have been delivered to the remote-write endpoint. Exported by the leader only."),
 		behind: gauge("deucalion_remote_storage_behind_entries",
 			"Number of applied Raft log entries not yet known to be delivered to the remote-write endpoint. Exported by the leader only."),
+		failing: gauge("deucalion_remote_storage_failing",
+			"1 if the latest request to the remote-write endpoint failed or is hanging, for a reason other than its samples. Exported by the leader only."),
 		skipped: counter("deucalion_remote_storage_skipped_entries_total",
 			"Total number of Raft log entries that were never sent to the remote-write endpoint because the log had been compacted.", "remote_name"),
 		lost: counter("deucalion_remote_storage_lost_samples_total",
@@ -54,9 +57,9 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 		rejected: counter("deucalion_remote_storage_repeats_refused_total",
 			"Total number of samples that the remote-write endpoint rejected and that an earlier leader may have delivered already.", "remote_name"),
 		dropped: counter("deucalion_remote_storage_dropped_samples_total",
-			"Total number of samples that were dropped because the remote-write endpoint rejected them and no other node could deliver them.", "remote_name"),
+			"Total number of samples that were dropped because the remote-write endpoint rejected them and would have rejected them from any node.", "remote_name"),
 		relayed: counter("deucalion_remote_storage_relayed_requests_total",
-			"Total number of remote-write requests that another node delivered for this node, because they failed here.", "remote_name"),
+			"Deprecated: always 0, because a leader that cannot send hands over instead of relaying requests.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
 			"Total number of remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
 		queues: &libmetrics.Collector{Filter: func(name string) bool {

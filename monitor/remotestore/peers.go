@@ -10,23 +10,34 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Cluster is the part of *cluster.Node through which a Shipper works with those of the other nodes.
 // The methods are documented there.
 type Cluster interface {
 	ID() string
+	// Deprecated: A Shipper no longer calls Servers.
 	Servers() []string
 	Voters() []string
 	Reports() map[string]peers.Report
 	PublishAttribute(name string, value func() any)
 	AddHealthCheck(health.Reason, health.Check)
+	// Deprecated: A Shipper no longer calls HandlePeers.
 	HandlePeers(pattern string, h http.Handler)
+	// Deprecated: A Shipper no longer calls AskPeer.
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
+
+// pollInterval is how often every node looks at the endpoints of the other voters.
+const pollInterval = time.Second
+
+func sleepUntilPoll(ctx context.Context) { cluster.Sleep(ctx, tick.Until(pollInterval)) }
 
 // endpointInfo describes one of a node's endpoints to its peers. It holds hashes, because URLs may
 // contain secrets.
@@ -35,163 +46,98 @@ type endpointInfo struct {
 	Position   string        `json:"position"` // Hash of endpoint.key.
 	Timeout    time.Duration `json:"timeout_ns"`
 	Relabeling string        `json:"relabeling,omitempty"` // See endpoint.relabeling.
+
+	InDoubt bool        `json:"in_doubt,omitempty"` // Asks all nodes to probe. See access.go.
+	Probe   probeResult `json:"probe,omitempty"`
 }
 
-// endpointsAttribute lists the endpoints of a node. It is not reported until the node has loaded
-// its configuration, nor by versions that cannot relay.
+// endpointsAttribute lists the endpoints in a node's configuration file. It is not reported until
+// the node has loaded that file.
 var endpointsAttribute = attribute.NewKey[[]endpointInfo]("remote_write")
 
-// joinCluster connects s to the other nodes.
-func (s *Shipper) joinCluster(c Cluster) {
-	endpointsAttribute.Publish(c, s.ownEndpoints)
-	c.HandlePeers(relayPath, http.HandlerFunc(s.serveRelay))
-	c.AddHealthCheck(health.CannotRemoteWrite, s.checkRoutes)
+// joinCluster connects s to the other nodes until ctx is done.
+func (s *Shipper) joinCluster(ctx context.Context, c Cluster) {
+	endpointsAttribute.Publish(c, s.report)
+	c.AddHealthCheck(health.CannotRemoteWrite, s.checkAccess)
 	c.AddHealthCheck(health.RemoteWriteDiffers, func() health.Result {
-		result := s.checkEndpoints()
-		for _, e := range s.ownEndpoints() {
-			result.Version += e.ID + e.Relabeling
+		result := s.checkAgreement()
+		for _, e := range s.currentEndpoints() {
+			result.Version += e.id + e.relabeling
 		}
 		return result
 	})
+	s.background.Go(func() { s.probeWhileInDoubt(ctx) })
+	s.background.Go(func() { s.followAgreement(ctx) })
 }
 
-// ownEndpoints returns the value of endpointsAttribute.
-func (s *Shipper) ownEndpoints() []endpointInfo {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.published
-}
-
-func describe(endpoints []*endpoint) []endpointInfo {
+// report returns the value of endpointsAttribute.
+func (s *Shipper) report() []endpointInfo {
+	endpoints := s.currentEndpoints()
+	if endpoints == nil {
+		return nil
+	}
 	infos := []endpointInfo{} // Not nil, so that having no endpoints is reported too.
 	for _, e := range endpoints {
+		probe, failed := s.access.get(e.id)
 		infos = append(infos, endpointInfo{
 			ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout), Relabeling: e.relabeling,
+			// A degraded node needs further probes to notice its recovery.
+			InDoubt: failed || probe.result.bad() && s.otherVoters().passed(e.id), Probe: probe.result,
 		})
 	}
 	return infos
 }
 
-func findEndpoint(infos []endpointInfo, id string) (_ endpointInfo, ok bool) {
-	if i := slices.IndexFunc(infos, func(e endpointInfo) bool { return e.ID == id }); i >= 0 {
-		return infos[i], true
-	}
-	return endpointInfo{}, false
-}
+// voterEndpoints holds the endpoints of some voters. An element is nil if the voter has no fresh
+// report, or has not loaded its configuration.
+type voterEndpoints [][]endpointInfo
 
-// census holds the endpoints of the voters whose configuration is known.
-type census struct {
-	known    [][]endpointInfo
-	majority int
-}
-
-func (s *Shipper) takeCensus() census {
-	own, cl := s.ownEndpoints(), s.opts.Cluster
-	if cl == nil {
-		return census{known: [][]endpointInfo{own}, majority: 1}
+func (s *Shipper) otherVoters() (out voterEndpoints) {
+	c := s.opts.Cluster
+	if c == nil {
+		return nil
 	}
-	voters, reports := cl.Voters(), cl.Reports()
-	c := census{majority: peers.Majority(len(voters))}
-	for _, id := range voters {
-		infos := own
-		if id != cl.ID() {
-			infos = attribute.Lookup(endpointsAttribute, reports, id).Value
-		}
-		if infos != nil {
-			c.known = append(c.known, infos)
+	reports := c.Reports()
+	for _, id := range c.Voters() {
+		if id != c.ID() {
+			out = append(out, attribute.Lookup(endpointsAttribute, reports, id).Value)
 		}
 	}
-	return c
+	return out
 }
 
-// count returns the number of voters that are known to have a matching endpoint.
-func (c census) count(match func(endpointInfo) bool) (n int) {
-	for _, infos := range c.known {
-		if slices.ContainsFunc(infos, match) {
-			n++
-		}
+func (v voterEndpoints) any(match func(endpointInfo) bool) bool {
+	return slices.ContainsFunc(v, func(infos []endpointInfo) bool { return slices.ContainsFunc(infos, match) })
+}
+
+func (v voterEndpoints) anyUnknown() bool {
+	return slices.ContainsFunc(v, func(infos []endpointInfo) bool { return infos == nil })
+}
+
+// passed reports whether any of the voters can use the endpoint with the given ID.
+func (v voterEndpoints) passed(id string) bool {
+	return v.any(func(e endpointInfo) bool { return e.ID == id && e.Probe == probePassed })
+}
+
+// freshVotes returns the endpoints that the voters have right now, including those of this node.
+func (s *Shipper) freshVotes() tally.Tally[[]endpointInfo] {
+	all := s.otherVoters()
+	if c := s.opts.Cluster; c == nil || slices.Contains(c.Voters(), c.ID()) {
+		all = append(all, s.report())
 	}
-	return n
-}
-
-// majorityHas reports whether a majority of the voters has the endpoint with the given ID.
-func (c census) majorityHas(id string) bool {
-	return c.count(func(e endpointInfo) bool { return e.ID == id }) >= c.majority
-}
-
-// unused reports whether a majority of the voters is known not to use a position.
-func (c census) unused(key string) bool {
-	hash := shortHash(key)
-	return len(c.known)-c.count(func(e endpointInfo) bool { return e.Position == hash }) >= c.majority
+	voters := len(all)
+	return tally.Tally[[]endpointInfo]{Voters: voters, Votes: slices.DeleteFunc(all, func(v []endpointInfo) bool { return v == nil })}
 }
 
 // resumeIndex returns the recorded position of e. If the URLs of the nodes differ in a secret, each
 // node records it under its own key, and the highest one counts.
-func (c census) resumeIndex(e *endpoint, positions map[string]uint64) (index uint64, known bool) {
-	for key, at := range positions {
+func (s *Shipper) resumeIndex(e *endpoint) (index uint64, known bool) {
+	others := s.otherVoters()
+	for key, at := range s.opts.FSM.SendPositions() {
 		hash := shortHash(key)
-		if key == e.key || c.count(func(o endpointInfo) bool { return o.ID == e.id && o.Position == hash }) > 0 {
+		if key == e.key || others.any(func(o endpointInfo) bool { return o.ID == e.id && o.Position == hash }) {
 			index, known = max(index, at), true
 		}
 	}
 	return index, known
-}
-
-// checkRoutes is the health check for endpoints that only other nodes can send to. Only the leader
-// sends, so the result is unknown on other nodes.
-func (s *Shipper) checkRoutes() (result health.Result) {
-	for _, e := range s.currentEndpoints() {
-		switch st, sending := s.routerStatus(e.key); {
-		case !sending:
-		case st.relay == "":
-			result = health.OK()
-		case st.status == 0:
-			return health.Degradedf("requests of this node to the remote-write endpoint %s get no response, so node %s relays them; "+
-				"check this node's network and credential files", e.name, st.relay)
-		default:
-			return health.Degradedf("requests of this node to the remote-write endpoint %s get HTTP status %d, so node %s relays them; "+
-				"check this node's credentials", e.name, st.status, st.relay)
-		}
-	}
-	return result
-}
-
-// checkEndpoints is the health check for endpoints that a majority has and this node lacks or
-// relabels differently. They receive nothing, or the wrong series, while this node is the leader.
-func (s *Shipper) checkEndpoints() health.Result {
-	for _, e := range s.currentEndpoints() {
-		if s.relabelingOutvoted(e) {
-			return health.Degradedf("its write_relabel_configs for the remote-write endpoint %s differ from those of the majority; "+
-				"check this node's configuration file and reload it", e.name)
-		}
-	}
-	c, own := s.takeCensus(), s.ownEndpoints()
-	if own == nil || len(c.known) < c.majority {
-		return health.Result{}
-	}
-	for _, e := range s.currentEndpoints() {
-		if st, sending := s.routerStatus(e.key); sending {
-			e.failing.Store(st.failing)
-		}
-		// A working endpoint that the majority lacks is taken for the replacement of the missing
-		// one. Otherwise a rolling change of a URL would move the leadership at every step.
-		if !c.majorityHas(e.id) && !e.failing.Load() {
-			return health.OK()
-		}
-	}
-	for _, theirs := range slices.Concat(c.known...) {
-		if _, ok := findEndpoint(own, theirs.ID); !ok && c.majorityHas(theirs.ID) {
-			return health.Degradedf("a majority of the voters has a remote_write endpoint that this node lacks; " +
-				"check this node's configuration file and whether its last reload failed")
-		}
-	}
-	return health.OK()
-}
-
-// routerStatus returns the status of an endpoint's router, and whether the endpoint has one.
-func (s *Shipper) routerStatus(key string) (_ routerStatus, sending bool) {
-	if r, ok := s.routers.Load(key); ok {
-		return r.(*router).status(), true
-	}
-	return routerStatus{}, false
 }

@@ -49,9 +49,9 @@ func makeEmptyWAL(dir string) error {
 	return os.WriteFile(wlog.SegmentName(wal, 0), nil, 0o666)
 }
 
-// openQueue creates and starts a queue for r that sends through router.
-func (s *Shipper) openQueue(r *endpoint, router *router) (*queue, error) {
-	q := &queue{client: newQueueClient(routedClient{r.bareClient, router}, s.metrics.rejected.WithLabelValues(r.name)), registry: prometheus.NewRegistry()}
+// openQueue creates and starts a queue for r that sends through client.
+func (s *Shipper) openQueue(r *endpoint, client remote.WriteClient) (*queue, error) {
+	q := &queue{client: newQueueClient(client, s.metrics.rejected.WithLabelValues(r.name)), registry: prometheus.NewRegistry()}
 	logger := slog.New(mutingHandler{s.opts.Logger.Handler(), q.client.abandoned})
 	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, s.opts.FlushDeadline, nil, s.opts.TypeAndUnitLabels)
 	conf := *r.config

@@ -6,8 +6,8 @@
 //
 // A Shipper on the leader reads committed samples from the Raft log and sends them to the
 // remote-write endpoints. The position of each endpoint is replicated, so that a new leader can
-// continue from there. A request that fails on the leader is relayed through another node, which
-// uses its own configuration of the endpoint (router.go, relay.go).
+// continue from there. A leader that cannot use an endpoint, or that lacks the agreed settings,
+// hands over, and the log holds the backlog (access.go, sender.go, agreement.go).
 //
 // A Reader on every node merges remote-read results into queries.
 package remotestore
@@ -19,6 +19,7 @@ import (
 	"log/slog"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,6 +28,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
@@ -42,7 +44,7 @@ type ShipLog interface {
 type ShipperOptions struct {
 	Log ShipLog
 	FSM *fsm.FSM
-	// Cluster enables relaying through the other nodes. Optional.
+	// Cluster enables the agreement with the other nodes, and handovers. Optional.
 	Cluster Cluster
 	// Dir is the data directory. The Shipper owns its subdirectory remote-write.
 	Dir string
@@ -65,18 +67,19 @@ type Shipper struct {
 	metrics *shipMetrics
 	dir     string // Parent directory of the empty WAL.
 
-	relayBudget  relayBudget
-	relabelVotes relabelVotes
-	routers      sync.Map // The *router of each running feed, by endpoint key.
+	agreement *agreed.Registry
+	access    accessState
+	leave     context.CancelFunc // Ends the goroutines of joinCluster.
 
-	mu        sync.Mutex // Protects the fields below.
-	endpoints []*endpoint
-	published []endpointInfo  // Describes endpoints. Nil before the first ApplyConfig.
+	mu        sync.Mutex      // Protects the fields below.
+	endpoints []*endpoint     // Those of the configuration file. Nil before the first ApplyConfig.
+	previous  []*endpoint     // Those of earlier files that may still be agreed. See activeEndpoints.
 	changed   chan struct{}   // Closed and replaced when endpoints changes.
 	stopped   context.Context // The context passed to Stop. Nil before that.
 	term      *shipTerm       // The latest term, or nil.
 
 	stoppingFeeds sync.WaitGroup // Tracks feeds that are stopping.
+	background    sync.WaitGroup // Tracks the goroutines of joinCluster.
 }
 
 // NewShipper returns a Shipper that sends whenever this node is the leader, and registers its
@@ -95,9 +98,13 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 	if err = errors.Join(err, probe.Close()); err != nil {
 		return nil, err
 	}
-	s := &Shipper{opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir, changed: make(chan struct{})}
+	ctx, leave := context.WithCancel(context.Background())
+	s := &Shipper{
+		opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir,
+		agreement: agreed.Of(o.Cluster), leave: leave, changed: make(chan struct{}),
+	}
 	if o.Cluster != nil {
-		s.joinCluster(o.Cluster)
+		s.joinCluster(ctx, o.Cluster)
 	}
 	o.Log.WhileLeading(s.lead)
 	return s, nil
@@ -115,12 +122,23 @@ func (s *Shipper) ApplyConfig(c *config.Config) error {
 			e.client.Load().Client = &http.Client{Transport: s.opts.Transport}
 		}
 	}
+	s.replaceEndpoints(endpoints)
+	return nil
+}
+
+func (s *Shipper) replaceEndpoints(endpoints []*endpoint) {
+	defer s.agreement.Hold()()
+	want, own := s.agreedHashes(s.agreement.View().Agreed), hashesOf(endpoints)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.endpoints, s.published = endpoints, describe(endpoints)
+	s.previous = slices.DeleteFunc(slices.Concat(s.previous, s.endpoints), func(e *endpoint) bool {
+		return want[e.id] != e.relabeling || own[e.id] == e.relabeling
+	})
+	s.endpoints = endpoints
+	s.agreement.Set(agreed.WriteRelabeling, own)
+	s.agreement.Keep(agreed.WriteRelabeling, hashesOf(s.previous))
 	close(s.changed)
 	s.changed = make(chan struct{})
-	return nil
 }
 
 func (s *Shipper) currentEndpoints() []*endpoint {
@@ -140,6 +158,7 @@ func (s *Shipper) Stop(ctx context.Context) error {
 	s.stopped = ctx
 	t := s.term
 	s.mu.Unlock()
+	s.leave()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -148,6 +167,7 @@ func (s *Shipper) Stop(ctx context.Context) error {
 			<-t.done
 		}
 		s.stoppingFeeds.Wait()
+		s.background.Wait()
 	}()
 	select {
 	case <-done:

@@ -29,7 +29,7 @@ import (
 // This fails if a new version of Prometheus breaks prompatch.QueueManager.
 func TestQueueManagerIsReachable(t *testing.T) {
 	s := newSolo(t, newSink(t).conf(t))
-	q, err := s.openQueue(s.endpoints[0], nil)
+	q, err := s.openQueue(s.endpoints[0], s.endpoints[0].client.Load())
 	require.NoError(t, err)
 	require.NotNil(t, q.manager)
 	require.True(t, q.close(t.Context()))
@@ -206,6 +206,35 @@ func TestRemoteWriteReload(t *testing.T) {
 	a.await(t, s.add("m", 3000, 3), s.add("n", 3000, 4))
 	require.NotContains(t, b.seen(), `{__name__="m", cluster="x"} 3000 3`)
 	require.Zero(t, a.duplicates())
+}
+
+// A removed endpoint still receives its backlog.
+func TestRemovedEndpointIsDrained(t *testing.T) {
+	to := newSink(t)
+	to.setStatus(http.StatusServiceUnavailable)
+	s := newSolo(t, to.conf(t))
+	s.awaitPositions(1)
+	s.resign()
+	s.opts.FlushDeadline = testnode.Timeout
+	s.lead()
+	want := []string{s.add("m", 1000, 1)}
+	require.Eventually(t, func() bool { return to.attempts() > 0 }, testnode.Timeout, 5*time.Millisecond)
+	want = append(want, s.add("m", 2000, 2)) // Stays in the log, because the feed waits for its queue.
+	require.NoError(t, s.ApplyConfig(loadConfig(t, "remote_write: [{url: '"+newSink(t).URL+"'}]")))
+	s.awaitPositions(2)
+	to.setStatus(0)
+	to.await(t, want...)
+}
+
+// A single node drops rejected samples, as Prometheus does.
+func TestRejectedSamplesAreDropped(t *testing.T) {
+	to := newSink(t)
+	to.setStatus(http.StatusUnauthorized)
+	s := newSolo(t, to.conf(t))
+	s.awaitPositions(1)
+	s.add("m", 1000, 1)
+	require.Eventually(t, func() bool { return s.metric("deucalion_remote_storage_dropped_samples_total") == 1 }, testnode.Timeout, 5*time.Millisecond)
+	require.Equal(t, 1, to.attempts())
 }
 
 // Stop records the final position, so that nothing is sent again after a restart.

@@ -7,6 +7,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -34,8 +36,8 @@ type shipTerm struct {
 	*Shipper
 	cancel  context.CancelFunc
 	done    chan struct{}
-	began   time.Time
 	feeds   map[string]*feed     // By endpoint key.
+	waiting map[string]time.Time // Since when each endpoint has waited for a successor, by key.
 	orphans map[string]time.Time // When each position without an endpoint was first noticed.
 }
 
@@ -48,8 +50,8 @@ func (s *Shipper) startTerm(ctx context.Context) (*shipTerm, context.Context) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	s.term = &shipTerm{
-		Shipper: s, cancel: cancel, done: make(chan struct{}), began: time.Now(),
-		feeds: map[string]*feed{}, orphans: map[string]time.Time{},
+		Shipper: s, cancel: cancel, done: make(chan struct{}),
+		feeds: map[string]*feed{}, waiting: map[string]time.Time{}, orphans: map[string]time.Time{},
 	}
 	return s.term, ctx
 }
@@ -65,14 +67,16 @@ func (s *Shipper) lead(ctx context.Context) {
 	tick := time.Tick(recordInterval)
 	for {
 		s.mu.Lock()
-		endpoints, changed := s.endpoints, s.changed
+		changed := s.changed
 		s.mu.Unlock()
-		t.reconcile(ctx, endpoints)
+		agreementChanged := s.agreement.Changed()
+		t.reconcile(ctx, s.activeEndpoints())
 		t.recordPositions(ctx)
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-agreementChanged:
 		case <-tick:
 		}
 	}
@@ -84,15 +88,17 @@ func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 	for _, r := range endpoints {
 		keys[r.key] = true
 		old := t.feeds[r.key]
-		if old != nil && old.endpoint.sameQueue(r) {
+		if old != nil && old.end.Load() == nil && old.endpoint.sameQueue(r) {
 			old.endpoint.client.Store(r.client.Load())
 			continue
 		}
-		if t.awaitsMajority(r, old) {
+		// A running feed continues until the handover, even if its settings have been outvoted.
+		sameSettings := old != nil && old.endpoint.id == r.id && old.endpoint.relabeling == r.relabeling
+		if !sameSettings && t.awaitsSuccessor(r) {
 			continue
 		}
 		f := &feed{shipper: t.Shipper, endpoint: r}
-		index, known := t.takeCensus().resumeIndex(r, t.opts.FSM.SendPositions())
+		index, known := t.resumeIndex(r)
 		if !known { // A new endpoint receives only the samples written from now on.
 			index, _ = t.opts.FSM.Applied()
 		}
@@ -104,11 +110,28 @@ func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 		t.feeds[r.key] = f
 	}
 	for key, f := range t.feeds {
-		if !keys[key] {
+		if !keys[key] && t.drained(f) {
 			t.retire(f)
 			delete(t.feeds, key)
 		}
 	}
+	maps.DeleteFunc(t.waiting, func(key string, _ time.Time) bool { return !keys[key] })
+}
+
+// drained reports whether the feed of a removed endpoint has sent the entries from before the
+// removal, or has tried to for the flush deadline. The first call marks the removal.
+func (t *shipTerm) drained(f *feed) bool {
+	if f.end.Load() == nil {
+		applied, _ := t.opts.FSM.Applied()
+		f.end.Store(&feedEnd{applied, time.Now().Add(t.opts.FlushDeadline)})
+	}
+	end, delivered := f.end.Load(), f.delivered.Load().index
+	if delivered < end.index && time.Now().After(end.deadline) {
+		t.opts.Logger.Warn("Stopping remote write to a removed endpoint that has not received all samples",
+			"remote_name", f.endpoint.name, "from", delivered+1, "to", end.index)
+		return true
+	}
+	return delivered >= end.index
 }
 
 // retire stops a feed and lets it flush in the background.
@@ -117,6 +140,7 @@ func (t *shipTerm) retire(f *feed) {
 	f.stop(flush)
 	t.metrics.position.DeleteLabelValues(f.endpoint.name)
 	t.metrics.behind.DeleteLabelValues(f.endpoint.name)
+	t.metrics.failing.DeleteLabelValues(f.endpoint.name)
 	t.stoppingFeeds.Go(func() {
 		<-f.done
 		cancel()
@@ -154,14 +178,20 @@ func (t *shipTerm) stop() {
 	}
 	t.metrics.position.Reset()
 	t.metrics.behind.Reset()
+	t.metrics.failing.Reset()
 }
 
 // expiredPositions returns the keys of the positions that have been unused for orphanRetention.
-// The leader's configuration alone proves nothing, because it may be the one that is wrong.
+// That takes fresh reports of a majority, because the leader's configuration may be the one that is
+// wrong, and the agreed one may be about to change.
 func (t *shipTerm) expiredPositions(known map[string]uint64) (keys []string) {
-	census := t.takeCensus()
+	votes := t.freshVotes()
 	for key := range known {
-		if t.feeds[key] != nil || !census.unused(key) {
+		hash := shortHash(key)
+		unused := votes.Holds(func(infos []endpointInfo) bool {
+			return !slices.ContainsFunc(infos, func(e endpointInfo) bool { return e.Position == hash })
+		})
+		if t.feeds[key] != nil || !unused {
 			delete(t.orphans, key)
 		} else if since, ok := t.orphans[key]; !ok {
 			t.orphans[key] = time.Now()
@@ -187,18 +217,28 @@ func (t *shipTerm) recordPositions(ctx context.Context) {
 		}
 		t.metrics.position.WithLabelValues(f.endpoint.name).Set(float64(at.index))
 		t.metrics.behind.WithLabelValues(f.endpoint.name).Set(float64(applied - min(applied, at.index)))
+		failing := 0.0
+		if f.sender.isFailing() {
+			failing = 1
+		}
+		t.metrics.failing.WithLabelValues(f.endpoint.name).Set(failing)
 	}
 	out.Forget = t.expiredPositions(known)
+	t.proposePositions(ctx, out)
+}
+
+// proposePositions commits out unless it is empty. The caller retries after a failure.
+func (s *Shipper) proposePositions(ctx context.Context, out entry.Shipped) {
 	if len(out.Positions)+len(out.Forget) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	_, err := t.opts.Log.Propose(ctx, entry.EncodeShipped(out))
+	_, err := s.opts.Log.Propose(ctx, entry.EncodeShipped(out))
 	switch {
 	case err == nil, errors.Is(err, cluster.ErrLevel), errors.Is(err, cluster.ErrStopped), errors.Is(err, context.Canceled):
 	default:
-		t.metrics.failures.WithLabelValues("position").Inc()
-		t.opts.Logger.Warn("Cannot record remote-write positions in the Raft log, will retry", "err", err)
+		s.metrics.failures.WithLabelValues("position").Inc()
+		s.opts.Logger.Warn("Cannot record remote-write positions in the Raft log, will retry", "err", err)
 	}
 }

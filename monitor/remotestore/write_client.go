@@ -138,7 +138,7 @@ func (c *queueClient) sendHalves(ctx context.Context, series []prompb.TimeSeries
 }
 
 func isPermanentRejection(err error) bool {
-	return err != nil && !errors.As(err, &remote.RecoverableError{}) && strings.HasPrefix(err.Error(), badRequest)
+	return err != nil && !isRecoverable(err) && strings.HasPrefix(err.Error(), badRequest)
 }
 
 // mutingHandler is a log handler that discards all records once its queue has been abandoned,

@@ -121,14 +121,14 @@ var grayFaults = []grayFault{
 
 func wrongCredentials(s service, reason health.Reason) grayFault {
 	return grayFault{
-		name: "wrong credentials for the " + string(s), scopes: oneOrAll, blocks: s, reason: reason,
+		name: "wrong credentials for the " + string(s), scopes: oneOrAll, blocks: s, reason: reason, unfit: s == remoteStore,
 		inject: func(p *phase, m *machine) { p.services.revokeCredentials(s, m) },
 	}
 }
 
 func firewall(s service, reason health.Reason) grayFault {
 	return grayFault{
-		name: "firewall towards the " + string(s), scopes: oneOrAll, blocks: s, reason: reason,
+		name: "firewall towards the " + string(s), scopes: oneOrAll, blocks: s, reason: reason, unfit: s == remoteStore,
 		inject: func(p *phase, m *machine) { p.block(simnet.Flow{From: m.id, To: string(s)}) },
 	}
 }

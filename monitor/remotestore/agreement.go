@@ -1,0 +1,176 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package remotestore
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/health"
+)
+
+// The nodes agree on which endpoints exist, and on the write_relabel_configs of each. All other
+// settings are the leader's own, because they may hold credentials and never drop a sample.
+
+const (
+	// A leader with outvoted settings for an endpoint leaves the samples to its successor. It waits
+	// for transferWait if another voter has the agreed settings, and for reportWait if a voter that
+	// does not respond may have them. After that it sends with its own settings.
+	transferWait = 2 * time.Minute
+	reportWait   = 15 * time.Second
+)
+
+func hashesOf(endpoints []*endpoint) agreed.Hashes {
+	hashes := agreed.Hashes{}
+	for _, e := range endpoints {
+		hashes[e.id] = e.relabeling
+	}
+	return hashes
+}
+
+// agreedHashes returns the agreed hash of each endpoint, given the committed configuration.
+func (s *Shipper) agreedHashes(committed agreed.Config) agreed.Hashes {
+	if hashes := committed[agreed.WriteRelabeling]; len(hashes) > 0 || s.opts.FSM.Settings().MinVersion >= entry.LevelAgreedConfig {
+		return hashes
+	}
+	// Nothing is committed during an upgrade, but a leader that lacks an endpoint must still hand over.
+	votes, hashes := s.freshVotes(), agreed.Hashes{}
+	for _, e := range slices.Concat(votes.Votes...) {
+		same := func(o endpointInfo) bool { return o.ID == e.ID && o.Relabeling == e.Relabeling }
+		if e.Relabeling != "" && votes.Holds(func(infos []endpointInfo) bool { return slices.ContainsFunc(infos, same) }) {
+			hashes[e.ID] = e.Relabeling
+		}
+	}
+	return hashes
+}
+
+// activeEndpoints returns the endpoints to which this node sends if it leads: those of its file,
+// and those from before a reload that the majority has not followed yet. The latter take precedence.
+func (s *Shipper) activeEndpoints() []*endpoint {
+	view := s.agreement.View()
+	want := s.agreedHashes(view.Agreed)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	own := hashesOf(s.endpoints)
+	before := len(s.previous)
+	s.previous = slices.DeleteFunc(s.previous, func(e *endpoint) bool {
+		vote, ok := own[e.id]
+		if !ok {
+			vote = agreed.Removed
+		}
+		// The reload that completes a majority takes effect without waiting for the commit.
+		return want[e.id] != e.relabeling || vote == e.relabeling || view.Confirms(agreed.WriteRelabeling, e.id, vote)
+	})
+	if len(s.previous) != before {
+		s.agreement.Keep(agreed.WriteRelabeling, hashesOf(s.previous))
+	}
+	active := slices.Clone(s.previous)
+	for _, e := range s.endpoints {
+		if !slices.ContainsFunc(s.previous, func(p *endpoint) bool { return p.id == e.id || p.key == e.key }) {
+			active = append(active, e)
+		}
+	}
+	return active
+}
+
+// awaitsSuccessor reports whether the feed of e must not start yet, because the samples that
+// outvoted write_relabel_configs drop would never be sent.
+func (t *shipTerm) awaitsSuccessor(e *endpoint) bool {
+	// The registry's view may lag behind the log when a restarted node is elected.
+	want, others := t.agreedHashes(agreed.Read(t.opts.FSM)), t.otherVoters()
+	hash, isAgreed := want[e.id]
+	// Unnamed sections that share a URL change their ID with their relabeling, but not their key.
+	hasAgreed := func(o endpointInfo) bool {
+		return want[o.ID] == o.Relabeling && (o.ID == e.id || o.Position == shortHash(e.key))
+	}
+	var wait time.Duration
+	switch {
+	case hash == e.relabeling, t.agreement.View().Confirms(agreed.WriteRelabeling, e.id, e.relabeling):
+	case hash == agreed.Removed, others.any(hasAgreed):
+		wait = transferWait
+	case isAgreed && others.anyUnknown():
+		wait = reportWait
+	}
+	since, waiting := t.waiting[e.key]
+	if !waiting {
+		since = time.Now()
+	}
+	if time.Since(since) >= wait {
+		delete(t.waiting, e.key)
+		return false
+	}
+	if t.waiting[e.key] = since; !waiting {
+		t.opts.Logger.Warn("Not starting a remote-write queue with settings that differ from the agreed ones; another node will send the samples",
+			"remote_name", e.name)
+	}
+	return true
+}
+
+// checkAgreement is the health check for health.RemoteWriteDiffers.
+func (s *Shipper) checkAgreement() health.Result {
+	endpoints := s.currentEndpoints()
+	if endpoints == nil {
+		return health.Result{}
+	}
+	view := s.agreement.View()
+	want := s.agreedHashes(view.Agreed)
+	// A change that only waits for its commit is no fault, and would make the node unfit for a while.
+	confirmed := func(id, vote string) bool { return view.Confirms(agreed.WriteRelabeling, id, vote) }
+	const advice = "; check this node's configuration file and whether its last reload failed"
+	for _, e := range endpoints {
+		switch hash, ok := want[e.id]; {
+		case !ok, hash == e.relabeling, confirmed(e.id, e.relabeling):
+		case hash == agreed.Removed:
+			return health.Degradedf("a majority of the voters has removed the remote-write endpoint %s"+advice, e.name)
+		default:
+			return health.Degradedf("its write_relabel_configs for the remote-write endpoint %s differ from the agreed ones"+advice, e.name)
+		}
+	}
+	own := hashesOf(endpoints)
+	for id, hash := range want {
+		if _, ok := own[id]; !ok && hash != agreed.Removed && !confirmed(id, agreed.Removed) {
+			return health.Degradedf("it lacks a remote_write endpoint on which a majority of the voters has agreed" + advice)
+		}
+	}
+	return health.OK()
+}
+
+// followAgreement does the work that followers have in a rollout, until ctx is done.
+func (s *Shipper) followAgreement(ctx context.Context) {
+	for ; ctx.Err() == nil; sleepUntilPoll(ctx) {
+		if active := s.activeEndpoints(); len(active) > 0 { // Also releases the outdated endpoints.
+			s.startPositions(ctx, active)
+		}
+	}
+}
+
+// startPositions records a first position for the agreed endpoints that the leader lacks, so that
+// the log keeps their samples for the next leader.
+func (s *Shipper) startPositions(ctx context.Context, endpoints []*endpoint) {
+	var leaders voterEndpoints
+	for _, r := range s.opts.Cluster.Reports() {
+		if r.Leader {
+			leaders = append(leaders, endpointsAttribute.Get(r).Value)
+		}
+	}
+	if len(leaders) == 0 {
+		return
+	}
+	want := s.agreedHashes(s.agreement.View().Agreed)
+	// Read the index first. A position that is recorded later then cannot be far behind it.
+	applied, _ := s.opts.FSM.Applied()
+	out := entry.Shipped{Positions: map[string]uint64{}}
+	for _, e := range endpoints {
+		if want[e.id] != e.relabeling || leaders.any(func(o endpointInfo) bool { return o.ID == e.id && o.Relabeling == e.relabeling }) {
+			continue
+		}
+		if _, known := s.resumeIndex(e); !known {
+			out.Positions[e.key] = applied
+		}
+	}
+	s.proposePositions(ctx, out)
+}
