@@ -25,8 +25,10 @@ import (
 
 const (
 	probeInterval = 5 * time.Second
-	// slowRequest is the timeout of a probe. A real request that takes longer starts the probes.
-	slowRequest = 5 * time.Second
+	probeTimeout  = 5 * time.Second
+	// A real request that takes longer than slowRequest starts the probes, because remote_timeout
+	// may be much longer.
+	slowRequest = 3 * time.Second
 	// doubtPeriod is how long the probes continue after a failed request.
 	doubtPeriod = 30 * time.Second
 )
@@ -52,7 +54,7 @@ func (r probeResult) bad() bool { return r == probeRejected || r == probeFailed 
 
 // probe sends a request without samples.
 func (r *endpoint) probe(ctx context.Context) probeOutcome {
-	ctx, cancel := context.WithTimeout(ctx, slowRequest)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var empty []byte
 	if r.config.ProtobufMessage == remoteapi.WriteV2MessageType {
@@ -83,7 +85,7 @@ func senderAccepted(err error) bool {
 // zero value is ready to use. Safe for concurrent use.
 type accessState struct {
 	mu       sync.Mutex
-	failedAt map[string]time.Time // When a real request last failed.
+	failedAt map[string]time.Time // When a real request last failed or was slow.
 	probes   map[string]probeOutcome
 }
 

@@ -47,7 +47,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 		behind: gauge("deucalion_remote_storage_behind_entries",
 			"Number of applied Raft log entries not yet known to be delivered to the remote-write endpoint. Exported by the leader only."),
 		failing: gauge("deucalion_remote_storage_failing",
-			"1 if the latest request to the remote-write endpoint failed or is hanging, for a reason other than its samples. Exported by the leader only."),
+			"1 if the latest request to the remote-write endpoint failed for a reason other than its samples. Exported by the leader only."),
 		skipped: counter("deucalion_remote_storage_skipped_entries_total",
 			"Total number of Raft log entries that were never sent to the remote-write endpoint because the log had been compacted.", "remote_name"),
 		lost: counter("deucalion_remote_storage_lost_samples_total",

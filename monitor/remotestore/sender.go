@@ -36,7 +36,7 @@ type sender struct {
 	limiter  liblog.Limiter
 
 	mu        sync.Mutex // Protects the fields below.
-	failing   bool       // Whether the latest request has failed, or is slow.
+	failing   bool       // Whether the latest request has failed.
 	waitUntil time.Time  // The end of dropGrace, or zero if it has not begun.
 }
 
@@ -76,7 +76,7 @@ func (c *sender) Store(ctx context.Context, req []byte, attempt int) (remote.Wri
 
 // send tries a request once, and records the outcome.
 func (c *sender) send(ctx context.Context, req []byte, attempt int) (remote.WriteResponseStats, error) {
-	slow := time.AfterFunc(slowRequest, c.failed)
+	slow := time.AfterFunc(slowRequest, func() { c.shipper.access.requestFailed(c.endpoint.id) })
 	stats, err := c.endpoint.client.Load().Store(ctx, req, attempt)
 	slow.Stop()
 	if senderAccepted(err) {
