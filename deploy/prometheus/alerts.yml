@@ -608,6 +608,15 @@ groups:
 
 - name: deucalion-remote-write
   rules:
+  - alert: DeucalionRemoteWriteFailing
+    expr: max by (job, remote_name) (deucalion_remote_storage_failing) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} cannot send to the remote-write endpoint {{ $labels.remote_name }}.'
+      description: 'The requests of the leader fail, and no other node can take over. The Raft log keeps the backlog up to --raft.unshipped-log-size. The log of the leader has the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritefailing
   - alert: DeucalionRemoteWriteLosing
     expr: increase(deucalion_remote_storage_skipped_entries_total[15m]) > 0 or increase(deucalion_remote_storage_lost_samples_total[15m]) > 0
     labels:
@@ -624,5 +633,5 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has dropped samples for the remote-write endpoint {{ $labels.remote_name }}.'
-      description: 'The endpoint rejected the samples, and no other node could deliver them. They are not sent again. The log of the leader has the response. Check the credentials, the URL and the limits of the endpoint.'
+      description: 'The endpoint rejected the samples, and would have rejected them from any node. They are not sent again. The log of the leader has the response. Check the credentials, the URL and the limits of the endpoint.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritedropping

@@ -766,6 +766,19 @@ tests:
     eval_time: 20m
     exp_samples: []
 
+- name: only a lasting remote-write failure fires
+  interval: 1m
+  input_series:
+  - series: deucalion_remote_storage_failing{job="d",instance="a",remote_name="down"}
+    values: 1x20
+  - series: deucalion_remote_storage_failing{job="d",instance="a",remote_name="recovers"}
+    values: 1x10 0x10
+  promql_expr_test:
+  - expr: group by (job, remote_name) (last_over_time(ALERTS{alertstate="firing",alertname="DeucalionRemoteWriteFailing"}[20m]))
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{job="d",remote_name="down"}', value: 1}
+
 - name: gray failure alerts fire
   interval: 1m
   input_series:
