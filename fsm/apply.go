@@ -78,7 +78,7 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	for i, x := range r.Refused {
 		positions[i] = x.Pos
 	}
-	f.refusals.Add(index, r.Unknown || r.Late || r.Taken, nil, positions, r.dedup.deduplicated)
+	f.refusals.Add(index, r.Unknown || r.Late || r.Taken, nil, positions, r.dedup.deduplicated, r.skipped)
 	f.releases.add(index, &r.dedup)
 	return r
 }

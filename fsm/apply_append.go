@@ -31,6 +31,11 @@ type appendOp struct {
 	fresh  []freshSeries
 	gap    storage.Gap // Stays valid, because storage shows no new samples before the commit.
 
+	scrape        *scrapeOp // Nil unless the entry is a scrape whose series are recorded.
+	createsSeries bool      // Whether a stale marker creates its series.
+	loneMarkers   []byte    // The series that stale markers have created. See kv.LoneMarkers.
+	backfilled    []uint64  // The series that have received an out-of-order sample.
+
 	sender      pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
 	dedup       dedupResult
 	families    bool        // Whether HA deduplication elects per family. See entry.LevelFamilies.
@@ -75,10 +80,18 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		f.metrics.unknownIDs.Inc()
 		return nil
 	}
+	a.scrape = f.beginScrape(e.Claim.Slot)
+	a.createsSeries = a.scrape != nil || f.storesLoneMarkers(e) || f.Settings().MinVersion < entry.LevelEndedSeries
 	if err := a.storeSamples(e, plain); err != nil {
 		return err
 	}
 	a.applyExemplars(e)
+	if a.scrape != nil {
+		a.recordScrape(e)
+	}
+	if f.Settings().MinVersion >= entry.LevelLoneMarkers {
+		a.recordLoneMarkers()
+	}
 	f.metadata.merge(e.Metadata)
 	f.values.put(e.Claim.Values)
 	takeSlot(&f.values, e.Claim.Slot)
@@ -91,7 +104,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	for _, x := range r.Refused {
 		f.metrics.rejected.WithLabelValues(x.Reason.String()).Inc()
 	}
-	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(a.dedup.deduplicated) + a.dedup.released))
+	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(r.skipped) - len(a.dedup.deduplicated) + a.dedup.released))
 	f.store.SetLiveSeries(f.SeriesCount())
 	return f.store.MaybeFreeze()
 }
@@ -235,6 +248,12 @@ func (a *appendOp) applySample(u pendingSample) error {
 
 // admit stores or rejects a valid sample that was not deduplicated. s is nil for a new series.
 func (a *appendOp) admit(u pendingSample, s *table.Series) error {
+	if a.scrape != nil && u.x.IsStale() {
+		if due, err := a.isMarkerDue(u, s); !due || err != nil {
+			a.result.skipped = append(a.result.skipped, u.pos)
+			return err
+		}
+	}
 	var r Reason
 	var effect bool
 	var err error
@@ -252,8 +271,8 @@ func (a *appendOp) admit(u pendingSample, s *table.Series) error {
 	if effect && a.owner != nil && u.x.IsStale() && (s == nil || s.Owner() != a.owner) {
 		r, effect = NotOwner, false
 	}
-	if s == nil && u.x.IsStale() && a.f.Settings().MinVersion >= entry.LevelEndedSeries {
-		effect = false // A stale marker must not create a series.
+	if s == nil && u.x.IsStale() && !a.createsSeries {
+		effect = false
 	}
 	if r != Accepted {
 		a.reject(u, r)
@@ -263,7 +282,9 @@ func (a *appendOp) admit(u pendingSample, s *table.Series) error {
 	}
 	if s == nil {
 		s = a.f.table.Load().Add(u.fresh.labels)
-		u.fresh.s = s
+		if u.fresh.s = s; u.x.IsStale() {
+			a.addLoneMarker(s, u.x.T)
+		}
 	}
 	a.storeSample(s, lastT, u.x, a.sender.Replica)
 	return nil
@@ -280,6 +301,9 @@ func (a *appendOp) storeSample(s *table.Series, lastT int64, x storage.Sample, b
 	x = typedStaleMarker(x, kind)
 	a.app.Append(s.Ref(), s.Labels, x)
 	if x.T <= lastT {
+		if n := len(a.backfilled); n == 0 || a.backfilled[n-1] != s.ID {
+			a.backfilled = append(a.backfilled, s.ID)
+		}
 		return
 	}
 	a.updatePair(s, lastT, x, by)

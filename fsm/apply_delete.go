@@ -69,5 +69,6 @@ func (f *FSM) afterSeriesDropped(dropped int) {
 	f.storedTo = max(f.storedTo, f.minValidTime-1)
 	f.store.ForgetRefs()
 	f.recountExemplarLabels()
+	f.pruneScrapedTargets()
 	f.metrics.seriesDropped.Add(float64(dropped))
 }

@@ -55,6 +55,7 @@ type Batch struct {
 
 	localVerdicts   []localVerdict
 	keepStarts      bool   // Start timestamps are stored.
+	markMissing     bool   // See MarkMissingSeries.
 	erasuresAtStart uint64 // Value of FSM.erasures when the batch was created.
 	behind          bool   // New series were dropped that the cluster may already have.
 	verdict         Reason // Result of the last Add or Reject.

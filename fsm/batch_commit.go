@@ -62,8 +62,11 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if err := b.checkLevelKnown(ctx, p); err != nil {
 		return Outcome{}, err
 	}
-	if b.f.Settings().MinVersion < entry.LevelSlots {
-		b.entry.Claim.Slot = entry.ScrapeSlot{}
+	switch level, slot := b.f.Settings().MinVersion, &b.entry.Claim.Slot; {
+	case level < entry.LevelSlots:
+		*slot = entry.ScrapeSlot{}
+	case level < entry.LevelScrapedSeries:
+		slot.Job, slot.TrackTimestamps = "", false
 	}
 	if err := b.confirmVerdicts(ctx, p); err != nil {
 		return Outcome{}, err
@@ -74,6 +77,7 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	proposed := b.limitMetadata()
 	defer proposed()
 	b.addStartSamples()
+	b.addMissingMarkers()
 	e := &b.entry
 	if b.mayAliasSeries() {
 		e = e.Relabel(b.labelsByID())

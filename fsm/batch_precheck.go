@@ -45,7 +45,7 @@ func (b *Batch) precheck(x storage.Sample) bool {
 		if !b.overLimit() {
 			return false
 		}
-		if !x.IsStale() { // A stale marker would not have created the series anyway.
+		if b.createsSeries(x) {
 			b.recordRejection()
 		}
 		b.decideLocally(x, TooManySeries)
@@ -54,6 +54,12 @@ func (b *Batch) precheck(x storage.Sample) bool {
 		return false
 	}
 	return b.precheckOld(x)
+}
+
+// createsSeries reports whether x would create its series. If not, the series limit does not reject
+// it.
+func (b *Batch) createsSeries(x storage.Sample) bool {
+	return !x.IsStale() || b.f.storesLoneMarkers(&b.entry)
 }
 
 // isStored reports whether this node already stores exactly this sample.
@@ -150,7 +156,7 @@ func (b *Batch) confirmOverLimit(d localVerdict, behind bool) {
 		b.deferToLog(d)
 	case behind:
 		b.behind = true
-	case d.x.IsStale(): // A stale marker would not have created the series anyway.
+	case !b.createsSeries(d.x):
 		b.count(d.x, 1)
 	default:
 		b.f.metrics.predecided.WithLabelValues(d.r.String()).Inc()

@@ -39,6 +39,7 @@ func (f *FSM) applyClockBack(index uint64, t int64) error {
 	f.storedTo = max(f.storedTo, f.maxT.Load())
 	f.maxT.Store(min(f.maxT.Load(), t))
 	f.table.Load().LowerTimes(t)
+	f.lowerScrapeTimes(t)
 	if f.forgottenTo() > t {
 		f.setForgottenTo(t)
 	}

@@ -19,7 +19,10 @@ func (f *FSM) applyCutoff(t int64) {
 	f.minValidTime = f.lowestValidTime()
 	f.metadata.expire(f.maxT.Load())
 	expireSlots(&f.values, f.minValidTime)
-	f.afterSeriesDropped(f.table.Load().Drop(func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }))
+	dropped := f.table.Load().Drop(func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime })
+	if f.afterSeriesDropped(dropped); dropped == 0 {
+		f.pruneScrapedTargets() // Other targets may be writing all series of an idle one.
+	}
 	f.table.Load().Senders.Forget(f.minValidTime)
 }
 

@@ -25,7 +25,9 @@ type Result struct {
 
 	Exemplars uint32 // Number of exemplars of an append that were not stored.
 
-	dedup dedupResult // Local to this node; not marshaled.
+	// These fields are local to this node, and are not marshaled.
+	dedup   dedupResult
+	skipped []uint32 // Positions of a scrape's stale markers that were not due.
 }
 
 // Rejection identifies a rejected sample by its position among all samples of an append entry, in

@@ -13,6 +13,14 @@ const Level = 13
 // An older leader would not update it.
 const LevelAgreedConfig = 13
 
+// LevelScrapedSeries is the first level at which a ScrapeSlot may name its job, and the state records
+// the series of each target.
+const LevelScrapedSeries = 13
+
+// LevelLoneMarkers is the first level at which a stale marker is stored even if its series is not in
+// the series table.
+const LevelLoneMarkers = 13
+
 // LevelRetentionRules is the first level at which samples can expire by selector.
 const LevelRetentionRules = 12
 
@@ -45,7 +53,7 @@ const LevelLoneExemplars = 5
 
 // LevelEndedSeries is the first level at which a delete drops the series that it leaves without
 // recent samples, and at which a stale marker does not create a series. Such series would use up
-// capacity that others need.
+// capacity that others need. See also LevelLoneMarkers.
 const LevelEndedSeries = 6
 
 // LevelSlots is the first level at which an append may carry a scrape ScrapeSlot.

@@ -22,6 +22,14 @@ var (
 	// target's hash, and the value is a list of fixed-size little-endian records.
 	ScrapeSlots = newMap("scrape/", ownerEncoded)
 
+	// ScrapedTargets records the latest scrape and the series of each target. The ID is the HexID of
+	// a hash of the target and its job. The leader's scraper deletes the keys of removed jobs.
+	ScrapedTargets = newMap("scraped/", ownerEncoded)
+
+	// LoneMarkers lists the series that a stale marker has created and that await being forgotten.
+	// Each has its ID and the marker's time, as little-endian 64-bit integers.
+	LoneMarkers = newKey("series/lone-markers", ownerEncoded)
+
 	// LastImport is the log index of the most recent import.
 	LastImport = newKey("import/last", uvarint)
 

@@ -17,10 +17,10 @@ import (
 func TestRegistryIsPinned(t *testing.T) {
 	var c Changes
 	raw, object := []byte("raw"), map[string]int{"a": 1}
-	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired, RetentionPolicy} {
+	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired, RetentionPolicy, LoneMarkers} {
 		k.Set(&c, raw)
 	}
-	for _, m := range []Map[[]byte]{ScrapeSlots, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded, AgreedConfig} {
+	for _, m := range []Map[[]byte]{ScrapeSlots, ScrapedTargets, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded, AgreedConfig} {
 		m.Set(&c, HexID(255), raw)
 	}
 	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryState} {
@@ -65,6 +65,8 @@ func TestRegistryIsPinned(t *testing.T) {
 		"rules/alerts/00000000000000ff":   raw,
 		"rules/group/id":                  asJSON,
 		"scrape/00000000000000ff":         raw,
+		"scraped/00000000000000ff":        raw,
+		"series/lone-markers":             raw,
 		"series/forgotten":                []byte("1700000000000"),
 		"ship/barrier":                    nil,
 		"ship/until":                      []byte("2000"),
