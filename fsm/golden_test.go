@@ -179,12 +179,14 @@ func goldenSettings() entry.Settings {
 
 func TestGoldenAppend(t *testing.T) {
 	scrape := &entry.Append{Claim: entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 1 << 63, By: 2, At: base, Every: 15_000}}}
+	job := &entry.Append{Claim: scrape.Claim}
+	job.Claim.Slot.Job, job.Claim.Slot.TrackTimestamps = "node-ä", true
 	replica := goldenAppend()
 	replica.Replica = "prometheus-ä"
 	for name, want := range map[string]*entry.Append{
 		"append-starts": goldenStarts(), "append-replica": replica,
 		"append": goldenAppend(), "append-fresh": goldenFresh(), "append-empty": {}, "append-claim": goldenWriteOptions(),
-		"append-scrape": scrape,
+		"append-scrape": scrape, "append-scrape-job": job,
 	} {
 		k, p, err := entry.Open(golden(t, name, want.Encode()))
 		require.NoError(t, err)

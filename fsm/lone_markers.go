@@ -43,7 +43,7 @@ func (a *appendOp) addLoneMarker(s *table.Series, t int64) {
 // recordLoneMarkers adds the entry's lone markers to the list, and forgets their series if the list
 // is full.
 func (a *appendOp) recordLoneMarkers() {
-	if len(a.loneMarkers)+len(a.backfilled) == 0 {
+	if len(a.loneMarkers) == 0 && (len(a.backfilled) == 0 || !kv.LoneMarkers.Exists(a.f)) {
 		return
 	}
 	before, _, _ := kv.LoneMarkers.Get(a.f)

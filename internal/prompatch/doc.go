@@ -13,6 +13,7 @@
 //	point_slices.go     InstallPointSlices  less memory for sparse series   TestGrowPointSlices
 //	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
 //	rate.go             InstallFastRate    faster rate() and increase()     TestFastRateMatchesEngine
+//	scrape_config.go    ScrapeConfigOf     the job of a scraped target      TestScrapeConfigOf
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
 //	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize
 //	scrape_loop.go      ScrapeLoops        scrape ahead of schedule         TestScrapeLoops

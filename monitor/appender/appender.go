@@ -96,6 +96,10 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 	b.batch.Series(ls)
 	if IsReportMetric(o.MetricFamilyName) {
 		b.batch.UseSeriesReserve()
+		// The report ends a scrape, and its timestamp has just been found valid for the markers.
+		if b.fromScrape && !isPartialScrape(b.ctx) {
+			b.batch.MarkMissingSeries()
+		}
 	}
 	// At an equal timestamp, the outcome depends on the value.
 	if o.RejectOutOfOrder && x.T < b.batch.NewestTime() {

@@ -17,6 +17,19 @@ func WithClaim(ctx context.Context, c entry.WriteOptions) context.Context {
 	return context.WithValue(ctx, claimKey{}, c)
 }
 
+type partialKey struct{}
+
+// WithPartialScrape returns a context for a scrape that may omit series which its target still has.
+// If partial returns true at the end of the scrape, missing series are not marked as stale.
+func WithPartialScrape(ctx context.Context, partial func() bool) context.Context {
+	return context.WithValue(ctx, partialKey{}, partial)
+}
+
+func isPartialScrape(ctx context.Context) bool {
+	partial, ok := ctx.Value(partialKey{}).(func() bool)
+	return ok && partial()
+}
+
 // ClaimOf returns the claim that WithClaim attached to ctx, or the zero value if there is none.
 func ClaimOf(ctx context.Context) entry.WriteOptions {
 	c, _ := ctx.Value(claimKey{}).(entry.WriteOptions)

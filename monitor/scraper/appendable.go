@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
@@ -26,10 +27,17 @@ type scrapeAppendable struct {
 	queue   *commitQueue
 	ctx     context.Context
 	runID   uint64 // A random ID that differs between nodes and between restarts.
+	// synthesizesST is whether scrape loops synthesize start timestamps.
+	synthesizesST bool
 }
 
 func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if t, ok := scrape.TargetFromContext(ctx); ok {
+		// To synthesize start timestamps, a loop withholds the first sample of each counter. Its cache
+		// has no metadata before that scrape, and without metadata it recognizes no counters.
+		if cache, ok := scrape.MetricMetadataStoreFromContext(ctx); ok && a.synthesizesST && cache.LengthMetadata() == 0 {
+			a.ctx = appender.WithPartialScrape(a.ctx, func() bool { return cache.LengthMetadata() > 0 })
+		}
 		if loop := a.observe(ctx, t); loop != nil {
 			return meteredAppender{a.forTarget(t), loop}
 		}
@@ -45,6 +53,9 @@ func (a scrapeAppendable) forTarget(t *scrape.Target) storage.AppenderV2 {
 		return a.AppendableV2.AppenderV2(a.ctx)
 	}
 	slot := entry.ScrapeSlot{Target: slotTargetID(t), By: a.runID, Every: time.Duration(every).Milliseconds()}
+	if job, err := prompatch.ScrapeConfigOf(t); err == nil {
+		slot.Job, slot.TrackTimestamps = job.JobName, job.TrackTimestampsStaleness
+	}
 	return a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every))
 }
 

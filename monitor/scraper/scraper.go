@@ -192,7 +192,7 @@ func New(o Options) (*Scraper, error) {
 	}
 	s.options = options
 	var err error
-	s.appendable.observe = s.observe
+	s.appendable.observe, s.appendable.synthesizesST = s.observe, options.SynthesizeST
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
