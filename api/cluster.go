@@ -12,7 +12,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/rollout"
 )
 
 // clusterStatusTimeout limits how long /api/v1/cluster waits for unresponsive members.
@@ -30,6 +32,8 @@ type ClusterStatus struct {
 	Series  SeriesUse      `json:"series"`
 	Senders []Sender       `json:"senders"`
 	Nodes   []peers.Status `json:"nodes"`
+	// Configuration is nil if the responding node runs an older release.
+	Configuration *rollout.Status `json:"configuration,omitempty"`
 }
 
 // clusterResponse is the data that /api/v1/cluster serves. Its Nodes field overrides that of
@@ -80,6 +84,8 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			Quorum:    peers.QuorumOf(members),
 			Series:    seriesUse(a.cfg.FSM),
 			Senders:   senders(a.cfg.FSM),
+
+			Configuration: new(rollout.Of(agreed.Of(a.cfg.Cluster).View(), members)),
 		},
 		Nodes: make([]nodeStatus, 0, len(members)),
 	}

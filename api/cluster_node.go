@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/util/active"
@@ -60,6 +61,8 @@ type nodeStatus struct {
 	Capacity            *reported[capacity.NodeCapacity]      `json:"capacity,omitempty"`
 	CatchUp             *reported[snapshots.Progress]         `json:"catch_up,omitempty"`
 	ConfigHash          *reported[string]                     `json:"config_hash,omitempty"`
+	Configuration       *reported[agreed.Summary]             `json:"configuration,omitempty"`
+	ConfigInEffect      *reported[string]                     `json:"configuration_in_effect,omitempty"`
 	Degraded            *reported[[]health.Condition]         `json:"degraded,omitempty"`
 	Digest              *reported[digest.Status]              `json:"digest,omitempty"`
 	Elections           *reported[[]peers.Election]           `json:"elections,omitempty"`
@@ -69,6 +72,7 @@ type nodeStatus struct {
 	Island              *reported[islandState]                `json:"island,omitempty"`
 	LastCrash           *reported[active.Crash]               `json:"last_end,omitempty"`
 	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
+	ReloadFailed        *reported[bool]                       `json:"reload_failed,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
 	RolesHash           *reported[string]                     `json:"roles_hash,omitempty"`
@@ -163,6 +167,8 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "capacity", &node.Capacity)
 	decodeAttribute(d, "catch_up", &node.CatchUp)
 	decodeAttribute(d, "config_hash", &node.ConfigHash)
+	decodeAttribute(d, "configuration", &node.Configuration)
+	decodeAttribute(d, "configuration_in_effect", &node.ConfigInEffect)
 	decodeAttribute(d, "degraded", &node.Degraded)
 	decodeAttribute(d, "digest", &node.Digest)
 	decodeAttribute(d, "elections", &node.Elections)
@@ -172,6 +178,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "island", &node.Island)
 	decodeAttribute(d, "last_end", &node.LastCrash)
 	decodeAttribute(d, "memory", &node.Memory)
+	decodeAttribute(d, "reload_failed", &node.ReloadFailed)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)
 	decodeAttribute(d, "roles_hash", &node.RolesHash)

@@ -55,6 +55,43 @@
                                           name: {type: string, description: Replica name.}
                                           newest: {type: integer, description: 'Timestamp of its newest sample in Unix milliseconds, even if it was deduplicated.'}
                                           series: {type: integer, description: Number of series for which it is the elected replica.}
+                                    configuration:
+                                      type: object
+                                      description: Progress of a configuration rollout. It reflects every reload that returned before the request.
+                                      required: [in_effect, agreed, nodes]
+                                      properties:
+                                        in_effect: {type: string, description: Hash of the agreed configuration. Empty while none is agreed.}
+                                        agreed: {type: boolean, description: Whether the state of every member is agrees.}
+                                        nodes:
+                                          type: array
+                                          description: State of each member.
+                                          items:
+                                            type: object
+                                            required: [id, state]
+                                            properties:
+                                              id: {type: string, description: Node ID.}
+                                              state: {type: string, enum: [agrees, differs, reload_failed, pending, unreachable], description: How the node's files relate to the configuration in effect.}
+                                              detail: {type: string, description: Explanation of any state but agrees.}
+                                              differences:
+                                                type: array
+                                                description: Sections and cluster-wide settings that differ from those in effect.
+                                                items:
+                                                  type: object
+                                                  required: [section]
+                                                  properties:
+                                                    section: {type: string, description: 'Name of the section or setting. It is config_hash while the cluster has nodes of an older release, which compare whole files.'}
+                                                    items: {type: array, items: {type: string}, description: 'Up to ten jobs, static targets (as job and address) or remote_write endpoints.'}
+                                                    omitted: {type: integer, description: Number of further items.}
+                                              own:
+                                                type: array
+                                                description: Items that only a minority has. They do not count as differences.
+                                                items:
+                                                  type: object
+                                                  required: [section]
+                                                  properties:
+                                                    section: {type: string, description: 'Name of the section or setting. It is config_hash while the cluster has nodes of an older release, which compare whole files.'}
+                                                    items: {type: array, items: {type: string}, description: 'Up to ten jobs, static targets (as job and address) or remote_write endpoints.'}
+                                                    omitted: {type: integer, description: Number of further items.}
                                     nodes:
                                       type: array
                                       description: 'Members of the Raft configuration. An unreachable member has no attributes, and its indexes are 0.'
@@ -139,6 +176,15 @@
                                               started: {type: string, description: Start time in RFC 3339 format.}
                                               err: {type: string, description: Error of the last attempt.}
                                           config_hash: {type: string, description: Hash of the configuration file and the files that it includes. It should be the same on all nodes.}
+                                          configuration:
+                                            type: object
+                                            description: Hashes of the parts of the node's configuration that the cluster agrees on.
+                                            required: [loaded]
+                                            properties:
+                                              loaded: {type: string, description: Hash of what the node's files say.}
+                                              kept: {type: string, description: Hash of the earlier settings that the node uses until a majority has followed its reload.}
+                                          configuration_in_effect: {type: string, description: Hash of the agreed configuration that the node has applied. Absent while it has no quorum or has not caught up.}
+                                          reload_failed: {type: boolean, description: Set if the node's most recent reload failed.}
                                           degraded:
                                             type: array
                                             description: Conditions that keep the node from doing part of its work. Absent if there are none.

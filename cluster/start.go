@@ -145,6 +145,7 @@ func (n *Node) publishAttributes() {
 	})
 	repairAttr.PublishOptional(n, func() (bool, bool) { return true, n.repairer.announced.Load() })
 
+	inEffectField.PublishOptional(n, n.configurationInEffect)
 	health.DegradedField.Publish(n, n.conditions.Conditions)
 	catchUpField.Publish(n, n.fetcher.Progress)
 	electionsField.Publish(n, n.leaderWatch.elections.List)

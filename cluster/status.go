@@ -27,6 +27,17 @@ var (
 	blocksBytesField  = attribute.NewField[int64]("blocks_bytes")
 )
 
+// inEffectField identifies the agreed configuration that the node has applied.
+var inEffectField = attribute.NewField[string]("configuration_in_effect")
+
+// configurationInEffect returns the value of inEffectField. It returns false whenever
+// differencesField cannot be known, which tells readers that a missing differencesField is no proof
+// of agreement.
+func (n *Node) configurationInEffect() (string, bool) {
+	_, known := n.settingsPoller.currentPoll()
+	return n.Agreement().View().Agreed.Effective().Digest(), known
+}
+
 // Nodes returns the status of every member of the Raft configuration, in the order of the
 // configuration. Before there is a configuration, it returns only this node. It polls the members
 // concurrently for at most a second, and the results include their status fields.

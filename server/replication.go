@@ -21,6 +21,9 @@ import (
 // configHashField shows the hash of each node's configuration in /api/v1/cluster.
 var configHashField = attribute.NewField[string]("config_hash")
 
+// reloadFailedField keeps a rollout from looking complete when every node has rejected the new files.
+var reloadFailedField = attribute.NewField[bool]("reload_failed")
+
 // replicationOptions returns the options for joining the cluster. httpAddr is advertised to the
 // other nodes.
 func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
@@ -43,6 +46,10 @@ func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
 		BeforeStart: func(n *cluster.Node) {
 			n.BeforeTerm(s.reloader.syncExternalLabels)
 			configHashField.Publish(n, func() string { return s.reloader.config().hash })
+			reloadFailedField.PublishOptional(n, func() (bool, bool) {
+				ok, _ := s.reloader.lastReload()
+				return true, !ok
+			})
 		},
 		DigestInterval:  cfg.Cluster.DigestInterval,
 		MaxSeries:       cfg.Storage.MaxSeries,

@@ -30,7 +30,7 @@ type command struct {
 type job struct {
 	app    *kingpin.Application
 	node   *nodeFlags // nil if the command calls no server
-	action string     // completes the error message, as in "Error listing the nodes"
+	action string     // completes the error message, as in "Error checking the nodes"
 	work   func(context.Context) error
 	// exitCode replaces the usual exit code, if it is not nil.
 	exitCode func(usual int) int

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/rollout"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
@@ -31,6 +32,32 @@ type peerJSON struct {
 	AppliedIndex *uint64 `json:"applied_index"`
 	Lag          *uint64 `json:"lag"`
 	Notes        string  `json:"notes"`
+
+	Configuration peerConfigurationJSON `json:"configuration"`
+}
+
+type peerConfigurationJSON struct {
+	State       string   `json:"state"`
+	InEffect    string   `json:"in_effect"`
+	Differences []string `json:"differences"`
+}
+
+func newPeerConfigurationJSON(status *rollout.Status, id string) peerConfigurationJSON {
+	out := peerConfigurationJSON{State: "unknown", Differences: []string{}}
+	if status == nil {
+		return out
+	}
+	out.InEffect = status.InEffect
+	for _, n := range status.Nodes {
+		if n.ID != id {
+			continue
+		}
+		out.State = string(n.State)
+		for _, section := range n.Differences {
+			out.Differences = append(out.Differences, section.Name)
+		}
+	}
+	return out
 }
 
 func peersJSON(status *api.ClusterStatus) []peerJSON {
@@ -39,6 +66,7 @@ func peersJSON(status *api.ClusterStatus) []peerJSON {
 		row := peerJSON{
 			ID: n.ID, ClusterID: status.ClusterID, Role: n.Role, Voter: n.Voter, Alive: n.Alive,
 			RaftAddress: n.Address, HTTPAddress: n.HTTPAddress, Notes: peerNotes(n),
+			Configuration: newPeerConfigurationJSON(status.Configuration, n.ID),
 		}
 		if n.Role != peers.RoleUnreachable {
 			row.AppliedIndex, row.Lag = &n.AppliedIndex, &n.Lag

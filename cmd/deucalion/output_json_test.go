@@ -28,9 +28,12 @@ func TestJSONOutput(t *testing.T) {
 		{
 			"peers",
 			`{"cluster_id":"c","nodes":[{"id":"n1","role":"leader","raft_address":"h:1","http_address":"h:2","applied_index":7,"voter":true,"alive":true},
-			{"id":"n2","role":"unreachable","voter":true,"err":"down"}]}`,
-			`[{"id":"n1","cluster_id":"c","role":"leader","voter":true,"alive":true,"raft_address":"h:1","http_address":"h:2","applied_index":7,"lag":0,"notes":""},
-			{"id":"n2","cluster_id":"c","role":"unreachable","voter":true,"alive":false,"raft_address":"","http_address":"","applied_index":null,"lag":null,"notes":"down"}]`,
+			{"id":"n2","role":"unreachable","voter":true,"err":"down"}],
+			"configuration":{"in_effect":"ab","nodes":[{"id":"n1","state":"differs","differences":[{"section":"rule_files"}]},{"id":"n2","state":"unreachable"}]}}`,
+			`[{"id":"n1","cluster_id":"c","role":"leader","voter":true,"alive":true,"raft_address":"h:1","http_address":"h:2","applied_index":7,"lag":0,"notes":"",
+			"configuration":{"state":"differs","in_effect":"ab","differences":["rule_files"]}},
+			{"id":"n2","cluster_id":"c","role":"unreachable","voter":true,"alive":false,"raft_address":"","http_address":"","applied_index":null,"lag":null,"notes":"down",
+			"configuration":{"state":"unreachable","in_effect":"ab","differences":[]}}]`,
 			exitOK,
 		},
 		{

@@ -6,6 +6,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -30,21 +31,33 @@ var (
 )
 
 func peersCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion peers", "List the nodes of a cluster as seen by one of them. This also works without a leader.")
+	app := kingpin.New("deucalion peers", "List the nodes of a cluster as seen by one of them, and show which configuration is in effect. This also works without a leader.")
 	node := addNodeFlags(app)
 	asJSON := outputFlag(app)
-	return job{app: app, node: node, action: "listing the nodes", work: func(ctx context.Context) error {
-		result, err := client.Get[api.ClusterStatus](ctx, node.URL, "api/v1/cluster", nil)
-		if err != nil {
-			return err
+	wait := app.Flag("wait-for-agreement", "Wait until all nodes are reachable and have the configuration that is in effect. Exits with 1 if they do not within --timeout.").Bool()
+	timeout := app.Flag("timeout", "How long --wait-for-agreement waits. 0 checks once.").Default("1m").Duration()
+	return job{app: app, node: node, action: "checking the nodes", work: func(ctx context.Context) error {
+		get := func(ctx context.Context) (*api.ClusterStatus, error) {
+			return client.Get[api.ClusterStatus](ctx, node.URL, "api/v1/cluster", nil)
 		}
-		if asJSON() {
+		var result *api.ClusterStatus
+		var err error
+		if *wait {
+			result, err = awaitAgreement(ctx, *timeout, get)
+		} else {
+			result, err = get(ctx)
+		}
+		switch {
+		case result == nil:
+		case asJSON():
 			printClusterWarnings(stderr, result)
-			return printJSON(stdout, peersJSON(result))
+			err = errors.Join(err, printJSON(stdout, peersJSON(result)))
+		default:
+			printPeers(stdout, result)
+			printConfiguration(stdout, result.Configuration)
+			printClusterWarnings(stdout, result)
 		}
-		printPeers(stdout, result)
-		printClusterWarnings(stdout, result)
-		return nil
+		return err
 	}}
 }
 

@@ -67,6 +67,18 @@ func (c Config) Digest() string {
 	return fmt.Sprintf("%x", h.Sum(nil)[:8])
 }
 
+// Effective returns c without the removed items, which are forgotten once all voters lack them.
+func (c Config) Effective() Config {
+	out := Config{}
+	for section, hashes := range c {
+		hashes = maps.Clone(hashes)
+		if maps.DeleteFunc(hashes, func(_, hash string) bool { return hash == Removed }); len(hashes) > 0 {
+			out[section] = hashes
+		}
+	}
+	return out
+}
+
 // with returns a copy of c in which a section is replaced.
 func (c Config) with(section Section, hashes Hashes) Config {
 	out := Config{}

@@ -66,7 +66,7 @@ var tiers = []tier{
 		"history/ship",
 		"history/backup",
 	}},
-	{4, []string{"internal/rulestore"}},
+	{4, []string{"internal/rollout internal/rulestore"}},
 	{5, []string{"api/adminpb api/federate api/internal/* api/remotewrite api/storepb", "api"}},
 	// internal/node is outside server/ because the simulation imports it.
 	{6, []string{"internal/node server/internal/*", "server"}},

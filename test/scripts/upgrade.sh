@@ -33,8 +33,8 @@ upgrade_from() {
   done
 }
 
-# Node by node: under load, while idle, and with HA pairs as senders.
-upgrade_from "$1" TestRollingUpgrade TestIdleRollingUpgrade TestUpgradeWithHAPair
+# Node by node: under load, while idle, with HA pairs as senders, and while scraping.
+upgrade_from "$1" TestRollingUpgrade TestIdleRollingUpgrade TestUpgradeWithHAPair TestScrapesInRollingUpgrade
 # The level rises under load and in the middle of HA elections, features wait for the last node, and
 # long-term storage and a migration are taken over.
 upgrade_from "$2" TestRollingUpgrade TestUpgradeWithHistograms TestRulesAPIInRollingUpgrade \

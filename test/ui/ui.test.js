@@ -381,6 +381,30 @@ test('a settings mismatch is reported for the affected node', async () => {
   await page.context().close();
 });
 
+test('a rollout shows the configuration in effect and the sections that differ', async () => {
+  const page = await open('cluster', { viewport: { width: 390, height: 800 } });
+  await page.getByText(/Configuration in effect: [0-9a-f]{16}\. All nodes agree\./).waitFor();
+  await page.route('**/api/v1/cluster', async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    json.data.configuration.agreed = false;
+    json.data.configuration.nodes = [
+      { id: 'n1', state: 'agrees', own: [{ section: 'scrape_configs', items: ['ipmi'] }] },
+      { id: 'n2', state: 'differs', differences: [{ section: 'rule_files' }, { section: 'scrape_configs', items: ['api', 'web'], omitted: 3 }] },
+      { id: 'n3', state: 'reload_failed' },
+    ];
+    await route.fulfill({ response, json });
+  });
+  await page.getByText('n2 differs from the configuration in effect in rule_files and scrape_configs.').waitFor();
+  await page.getByText('The last reload failed on n3').waitFor();
+  await page.getByText('1 of 3 nodes agree.').waitFor();
+  await page.getByRole('article', { name: 'Node n2' }).getByText('api, web and 3 more').waitFor();
+  await page.getByRole('article', { name: 'Node n1' }).getByText('ipmi').waitFor();
+  assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
+  await accessible(page, 'rollout');
+  await page.context().close();
+});
+
 test('a degraded node is shown with the reason, detail and duration', async () => {
   const page = await open('cluster', { viewport: { width: 390, height: 800 } });
   await page.getByText(/All 3 nodes are healthy/).waitFor();

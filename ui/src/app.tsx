@@ -128,7 +128,7 @@ function ClusterIndicator() {
     <a class={`cluster-indicator ${worst.tone}`} href={href('cluster')} title={worst.text}>
       <span class="sr">Cluster: </span>
       <span class="dots">
-        {data?.nodes.map((n) => <i key={n.id} class={`dot ${error ? 'dim' : nodeTone(n)}`} />)}
+        {data?.nodes.map((n) => <i key={n.id} class={`dot ${error ? 'dim' : nodeTone(data, n)}`} />)}
       </span>
       {text}
     </a>

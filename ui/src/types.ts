@@ -228,7 +228,21 @@ export interface Sender {
   /** The number of series for which it is the elected replica. */
   series: number;
 }
+/** A section of the configuration or a cluster-wide setting. omitted counts further items. */
+export interface ConfigSection {
+  section: string;
+  items?: string[];
+  omitted?: number;
+}
+export type RolloutState = 'agrees' | 'differs' | 'reload_failed' | 'pending' | 'unreachable';
+export interface Rollout {
+  /** The hash of the agreed configuration. Empty while none is agreed. */
+  in_effect: string;
+  agreed: boolean;
+  nodes: { id: string; state: RolloutState; detail?: string; differences?: ConfigSection[]; own?: ConfigSection[] }[];
+}
 export interface Cluster {
+  configuration?: Rollout;
   leader: string;
   cluster_id: string;
   level: number;

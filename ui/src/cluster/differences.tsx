@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import type { ClusterNode } from '../types';
+import type { Cluster, ClusterNode, ConfigSection } from '../types';
 
 /** Lists the cluster-wide settings whose value on this node differs from the value in effect. */
 export function SettingsDifferences({ node }: { node: ClusterNode }) {
@@ -15,6 +15,43 @@ export function SettingsDifferences({ node }: { node: ClusterNode }) {
             <dt class="mono dim">{d.setting}</dt>
             <dd>
               <strong class="warn-text">{d.value}</strong> on this node, <strong>{d.in_effect}</strong> in effect
+            </dd>
+          </div>
+        ))}
+      </dl>
+    </div>
+  );
+}
+
+/** Returns the node's part of the rollout status. Older releases report none. */
+export const rolloutOf = (cluster: Cluster, node: ClusterNode) => cluster.configuration?.nodes.find((n) => n.id === node.id);
+
+/** Returns the differing sections of a node, without the settings that SettingsDifferences shows. */
+export const differingSections = (cluster: Cluster, node: ClusterNode) =>
+  rolloutOf(cluster, node)?.differences?.filter((d) => !node.settings_differences?.some((s) => s.setting === d.section)) ?? [];
+
+/** Lists the sections in which the node's files differ from the configuration in effect. */
+export function ConfigurationDifferences({ cluster, node }: { cluster: Cluster; node: ClusterNode }) {
+  return (
+    <>
+      <Sections title="Differs from the configuration in effect" sections={differingSections(cluster, node)} warn />
+      <Sections title="Not on a majority of the nodes" sections={rolloutOf(cluster, node)?.own ?? []} />
+    </>
+  );
+}
+
+function Sections({ title, sections, warn }: { title: string; sections: ConfigSection[]; warn?: boolean }) {
+  if (!sections.length) return null;
+  return (
+    <div class="differences body">
+      <h3 class={warn ? 'warn-text' : undefined}>{title}</h3>
+      <dl>
+        {sections.map((s) => (
+          <div key={s.section}>
+            <dt class="mono dim">{s.section}</dt>
+            <dd>
+              {s.items?.join(', ') ?? 'compared as a whole'}
+              {s.omitted ? ` and ${s.omitted} more` : ''}
             </dd>
           </div>
         ))}

@@ -4,6 +4,7 @@
 import { bytes, count, plural } from '../format';
 import type { Tone } from '../components';
 import type { Cluster, ClusterNode } from '../types';
+import { differingSections, rolloutOf } from './differences';
 
 /** One result of the health check. */
 export interface Finding {
@@ -32,10 +33,11 @@ const rejoin = "Back up the node's data directory, empty it, and restart the nod
 export const hasQuorum = (c: Cluster) => c.reachable_voters > c.voters / 2;
 
 /** Returns the health of one node, which sets the color of its status dot. */
-export function nodeTone(n: ClusterNode): Tone {
+export function nodeTone(c: Cluster, n: ClusterNode): Tone {
   if (n.role === 'unreachable' || n.err || n.damaged || n.disk === 'critical' || n.island?.since) return 'bad';
   if (n.catch_up || n.recovering || n.disk || !n.voter || n.settings_differences?.length) return 'warn';
   if (Math.abs(n.clock_offset_seconds) > 10 || n.lag > maxLag || n.degraded?.length) return 'warn';
+  if (differingSections(c, n).length || rolloutOf(c, n)?.state === 'reload_failed') return 'warn';
   return 'ok';
 }
 
@@ -188,8 +190,17 @@ export function checkHealth(c: Cluster): Finding[] {
     );
   }
   const alive = c.nodes.filter((n) => n.role !== 'unreachable');
-  if (new Set(alive.map((n) => n.config_hash).filter(Boolean)).size > 1) {
-    add('warn', 'The configuration differs between nodes.', 'Deploy the same configuration files to all nodes and reload them.');
+  for (const n of alive) {
+    const sections = differingSections(c, n).map((d) => ({ id: d.section }));
+    if (rolloutOf(c, n)?.state === 'reload_failed') {
+      add('warn', `The last reload failed on ${n.id}, which keeps its previous configuration.`, 'Its log names the error.');
+    } else if (sections.length) {
+      add(
+        'warn',
+        `${n.id} differs from the configuration in effect in ${names(sections)}.`,
+        'The cluster follows a majority of the voters. Deploy the same files to all nodes and reload them.',
+      );
+    }
   }
   if (new Set(alive.map((n) => n.roles_hash)).size > 1) {
     const open = alive.filter((n) => !n.roles_hash);

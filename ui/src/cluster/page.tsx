@@ -5,10 +5,10 @@ import { useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, Time, Loading, type Tone } from '../components';
-import type { Cluster, ClusterNode, Role } from '../types';
+import type { Cluster, ClusterNode, Role, RolloutState } from '../types';
 import { ConfirmDialog, consistencyCheck, remove, snapshot, transfer, type Action } from './actions';
 import { DegradedConditions } from './degraded';
-import { SettingsDifferences } from './differences';
+import { ConfigurationDifferences, rolloutOf, SettingsDifferences } from './differences';
 import { checkHealth, hasQuorum, nodeTone, type Finding } from './health';
 import { clusterStatus } from './status';
 import { Replicas } from './replicas';
@@ -19,6 +19,14 @@ const roles: Record<Role, { text: string; tone: Tone }> = {
   follower: { text: 'follower', tone: 'dim' },
   nonvoter: { text: 'non-voter', tone: 'warn' },
   unreachable: { text: 'unreachable', tone: 'bad' },
+};
+
+const rolloutStates: Record<RolloutState, { text: string; tone?: Tone }> = {
+  agrees: { text: 'in effect' },
+  differs: { text: 'differs', tone: 'warn' },
+  reload_failed: { text: 'reload failed', tone: 'warn' },
+  pending: { text: 'pending' },
+  unreachable: { text: '–' },
 };
 
 export default function ClusterPage() {
@@ -42,6 +50,7 @@ export default function ClusterPage() {
           </button>
         </div>
       </div>
+      <RolloutSummary cluster={data} />
       <div class="nodes">
         {data.nodes.map((n) => (
           <NodeCard
@@ -84,6 +93,18 @@ function HealthSummary({ findings }: { findings: Finding[] }) {
   );
 }
 
+/** Shows which configuration is in effect, and how many nodes have it. */
+function RolloutSummary({ cluster: { configuration: c } }: { cluster: Cluster }) {
+  if (!c) return null;
+  const agreeing = c.nodes.filter((n) => n.state === 'agrees').length;
+  return (
+    <p class="dim">
+      Configuration in effect: {c.in_effect ? <span class="mono">{c.in_effect}</span> : "each node's own"}.{' '}
+      {c.agreed ? 'All nodes agree.' : `${agreeing} of ${f.plural(c.nodes.length, 'node')} agree.`}
+    </p>
+  );
+}
+
 interface CardProps {
   node: ClusterNode;
   commitIndex: number; // Highest commit index of any node.
@@ -97,13 +118,14 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
   const down = n.role === 'unreachable';
   const progress = n.catch_up?.fetch_bytes ? n.catch_up.fetched_bytes / n.catch_up.fetch_bytes : undefined;
   const level = down ? 0 : (progress ?? n.applied_index / commitIndex);
+  const rollout = rolloutStates[rolloutOf(cluster, n)?.state ?? 'unreachable'];
   // Reports whether any reachable node has a different value than this node.
   const differs = (pick: (n: ClusterNode) => unknown) =>
     !down && all.some((m) => m.role !== 'unreachable' && pick(m) !== pick(n));
   return (
     <article class={`card node ${down ? 'down' : ''} ${n.role}`} aria-label={`Node ${n.id}`}>
       <header>
-        <i class={`dot ${nodeTone(n)}`} />
+        <i class={`dot ${nodeTone(cluster, n)}`} />
         <h2>{n.id}</h2>
         <Badge tone={roles[n.role].tone}>{roles[n.role].text}</Badge>
         {isLocal && <span class="dim end">this node</span>}
@@ -158,11 +180,8 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
         )}
         {!down && n.last_end && <Field name="Last crash" value={<LastCrash of={n.last_end} />} tone="warn" />}
         <Field name="Version" value={n.version || '–'} tone={differs((m) => m.version) ? 'warn' : undefined} />
-        <Field
-          name="Config hash"
-          value={<span class="mono">{n.config_hash?.slice(0, 10) ?? '–'}</span>}
-          tone={differs((m) => m.config_hash) ? 'warn' : undefined}
-        />
+        <Field name="Configuration" value={rollout.text} tone={rollout.tone} />
+        <Field name="Config hash" value={<span class="mono">{n.config_hash?.slice(0, 10) ?? '–'}</span>} />
         <Field
           name="Consistency check"
           value={n.digest ? <LastCheck node={n} /> : down ? '–' : 'not run yet'}
@@ -171,6 +190,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
         <Field name={n.http_address ? 'Address' : 'Raft address'} value={<span class="mono">{n.http_address || n.raft_address}</span>} />
       </dl>
       <DegradedConditions node={n} />
+      <ConfigurationDifferences cluster={cluster} node={n} />
       <SettingsDifferences node={n} />
       <footer class="row">
         {!isLocal && !down && n.http_address && (

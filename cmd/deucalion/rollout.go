@@ -1,0 +1,97 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/rollout"
+)
+
+const (
+	agreementPollInterval = 250 * time.Millisecond
+	// statusTimeout limits one request. It exceeds the time that a node waits for its peers, so that
+	// the last response can name a peer that hangs.
+	statusTimeout = 10 * time.Second
+)
+
+// awaitAgreement calls get until all nodes agree on their configuration, or until the timeout has
+// passed. It also returns the last status along with an error, unless the last request failed.
+// Requests are retried because the node may be restarting as part of the rollout.
+func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context.Context) (*api.ClusterStatus, error)) (*api.ClusterStatus, error) {
+	for deadline := time.Now().Add(timeout); ; {
+		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
+		status, err := get(requestCtx)
+		cancel()
+		var response *client.StatusError
+		if errors.As(err, &response) && response.Code < http.StatusInternalServerError {
+			return nil, err // Credentials or the URL are wrong.
+		}
+		if err == nil {
+			if err = disagreement(status.Configuration); err == nil {
+				return status, nil
+			}
+		}
+		if !time.Now().Before(deadline) {
+			return status, fmt.Errorf("no agreement after %s: %w", timeout, err)
+		}
+		select {
+		case <-ctx.Done():
+			return status, fmt.Errorf("interrupted: %w", err)
+		case <-time.After(min(agreementPollInterval, time.Until(deadline))):
+		}
+	}
+}
+
+// disagreement returns an error that names every node that does not agree, or nil.
+func disagreement(status *rollout.Status) error {
+	if status == nil {
+		return errors.New("the node runs a release that does not report the agreement; set --url to an upgraded node")
+	}
+	if status.Agreed {
+		return nil
+	}
+	var problems []string
+	for _, n := range status.Nodes {
+		if n.State != rollout.Agrees {
+			problems = append(problems, fmt.Sprintf("node %s %s", n.ID, n.Detail))
+		}
+	}
+	return errors.New(strings.Join(problems, "; "))
+}
+
+// printConfiguration prints which configuration is in effect, and how each node deviates from it.
+func printConfiguration(w io.Writer, status *rollout.Status) {
+	if status == nil {
+		return
+	}
+	var agreeing, details []string
+	for _, n := range status.Nodes {
+		if n.State == rollout.Agrees {
+			agreeing = append(agreeing, n.ID)
+		} else {
+			details = append(details, fmt.Sprintf("  node %s %s\n", n.ID, n.Detail))
+		}
+		if len(n.Own) > 0 {
+			details = append(details, fmt.Sprintf("  node %s has its own %s\n", n.ID, rollout.Format(n.Own)))
+		}
+	}
+	summary := "all nodes agree"
+	if !status.Agreed {
+		summary = fmt.Sprintf("%d of %d nodes agree", len(agreeing), len(status.Nodes))
+		if len(agreeing) > 0 {
+			summary += " (" + strings.Join(agreeing, ", ") + ")"
+		}
+	}
+	fmt.Fprintf(w, "configuration in effect: %s, %s\n%s", cmp.Or(status.InEffect, "each node's own"), summary, strings.Join(details, ""))
+}

@@ -1,0 +1,223 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package rollout tells operators how far a rollout of configuration files has come: which
+// configuration is in effect, and which sections differ on which node.
+package rollout
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
+)
+
+// maxItems limits the items that are listed for a section, because a job can have thousands of
+// static targets.
+const maxItems = 10
+
+var (
+	summaryAttr       = attribute.NewKey[agreed.Summary]("configuration")
+	inEffectField     = attribute.NewField[string]("configuration_in_effect")
+	reloadFailedField = attribute.NewField[bool]("reload_failed")
+	fileHashField     = attribute.NewField[string]("config_hash")
+)
+
+// State says how a node's files relate to the configuration in effect.
+type State string
+
+// The states of a node.
+const (
+	Agrees       State = "agrees"
+	Differs      State = "differs"
+	ReloadFailed State = "reload_failed"
+	Pending      State = "pending" // The outcome will be known without an operator's help.
+	Unreachable  State = "unreachable"
+)
+
+// Status is the field "configuration" of /api/v1/cluster.
+type Status struct {
+	// InEffect identifies the agreed configuration. It is "" while none is agreed.
+	InEffect string `json:"in_effect"`
+	// Agreed is true if every member agrees.
+	Agreed bool   `json:"agreed"`
+	Nodes  []Node `json:"nodes"`
+}
+
+// Node is the part of a Status that concerns one member.
+type Node struct {
+	ID    string `json:"id"`
+	State State  `json:"state"`
+	// Detail explains any state but Agrees. It continues a sentence that starts with the node's ID.
+	Detail string `json:"detail,omitempty"`
+	// Differences lists the sections and cluster-wide settings that differ from those in effect.
+	Differences []Section `json:"differences,omitempty"`
+	// Own lists the items that only a minority has. They do not count as differences, because a node
+	// may have a job or a target of its own on purpose.
+	Own []Section `json:"own,omitempty"`
+}
+
+// Section names a section of the configuration or a cluster-wide setting, and some of its items.
+type Section struct {
+	Name    string   `json:"section"`
+	Items   []string `json:"items,omitempty"`
+	Omitted int      `json:"omitted,omitempty"` // The number of further items.
+}
+
+// Format returns a list of sections as text, such as "rule_files, scrape_configs (api, web)".
+func Format(sections []Section) string {
+	var parts []string
+	for _, s := range sections {
+		switch items := strings.Join(s.Items, ", "); {
+		case s.Omitted > 0:
+			parts = append(parts, fmt.Sprintf("%s (%s and %d more)", s.Name, items, s.Omitted))
+		case items != "":
+			parts = append(parts, fmt.Sprintf("%s (%s)", s.Name, items))
+		default:
+			parts = append(parts, s.Name)
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// Of returns the status of a cluster. members must have been polled for this call, as by
+// cluster.Node.Nodes. The view may be older: a member agrees only if the view has the very report
+// that the member has just announced, so a reload that returned before the poll is never missed.
+func Of(view *agreed.View, members []peers.Status) Status {
+	c := comparison{view: view, members: members, inEffect: view.Agreed.Effective().Digest()}
+	s := Status{InEffect: c.inEffect, Agreed: len(members) > 0, Nodes: []Node{}}
+	if len(view.Voters) == 1 && len(members) == 1 {
+		s.InEffect = view.Own().Effective().Digest()
+	}
+	for _, m := range members {
+		n := c.node(m)
+		s.Nodes, s.Agreed = append(s.Nodes, n), s.Agreed && n.State == Agrees
+	}
+	return s
+}
+
+// comparison holds the inputs of a Status.
+type comparison struct {
+	view     *agreed.View
+	members  []peers.Status
+	inEffect string
+}
+
+func (c comparison) node(m peers.Status) Node {
+	n := Node{ID: m.ID, State: Agrees}
+	if m.Role == peers.RoleUnreachable {
+		n.State, n.Detail = Unreachable, "is unreachable"
+		return n
+	}
+	var pending string
+	if slices.ContainsFunc(c.members, isOlderRelease) {
+		n.Differences = c.compareFiles(m)
+	} else {
+		n.Differences, n.Own, pending = c.compareItems(m)
+	}
+	n.Differences = append(n.Differences, c.differingSettings(m)...)
+	switch {
+	case reloadFailedField.Get(m).Or(false):
+		n.State, n.Detail = ReloadFailed, "failed its last reload and keeps its previous configuration"
+	case len(n.Differences) > 0:
+		n.State, n.Detail = Differs, "differs in "+Format(n.Differences)
+	case pending != "":
+		n.State, n.Detail = Pending, pending
+	case c.retentionUnsettled(m):
+		n.State, n.Detail = Pending, "has other retention limits than another node"
+	}
+	return n
+}
+
+func isOlderRelease(m peers.Status) bool {
+	return m.Role != peers.RoleUnreachable && m.Level < entry.LevelAgreedConfig
+}
+
+// compareFiles compares the hashes of whole files, which is all that older releases report.
+func (c comparison) compareFiles(m peers.Status) []Section {
+	hashes := tally.Tally[string]{Voters: len(c.members)}
+	for _, other := range c.members {
+		if hash, ok := fileHashField.Get(other).LastKnown(); ok {
+			hashes.Votes = append(hashes.Votes, hash)
+		}
+	}
+	own := fileHashField.Get(m).Or("")
+	isOwn := func(hash string) bool { return hash == own }
+	if hashes.Holds(isOwn) || hashes.Count(isOwn) == len(hashes.Votes) {
+		return nil
+	}
+	return []Section{{Name: fileHashField.Name()}}
+}
+
+// isCurrent reports whether the view has the report that m announced when it was polled.
+func (c comparison) isCurrent(m peers.Status) bool {
+	summary, ok := summaryAttr.Get(m).LastKnown()
+	return ok && summary.Loaded == c.view.Members[m.ID].Loaded.Digest()
+}
+
+// compareItems compares the items of m with the agreed ones. pending is not empty if the result is
+// not final.
+func (c comparison) compareItems(m peers.Status) (differences, own []Section, pending string) {
+	if !c.isCurrent(m) {
+		return nil, nil, "is loading its configuration"
+	}
+	differing, minority := c.view.Differences(m.ID), map[agreed.Section][]string{}
+	for section, hashes := range c.view.Members[m.ID].Loaded {
+		for id, hash := range hashes {
+			if _, isAgreed := c.view.Agreed[section][id]; isAgreed || hash == agreed.Abstain || len(c.view.Voters) == 1 {
+				continue
+			}
+			votes := c.votes(section, id)
+			if _, decided := tally.Majority(votes); decided {
+				pending = "has a configuration that the leader has not committed yet"
+			} else if len(votes.Votes) >= peers.Majority(votes.Voters) {
+				differing[section] = append(differing[section], id)
+			} else {
+				minority[section] = append(minority[section], id)
+			}
+		}
+	}
+	if applied, ok := inEffectField.Get(m).LastKnown(); !ok {
+		pending = "has no quorum or has not caught up with the leader"
+	} else if applied != c.inEffect {
+		pending = "is switching to another configuration"
+	}
+	return sections(differing), sections(minority), pending
+}
+
+// votes returns the hashes of the voters that have an item.
+func (c comparison) votes(section agreed.Section, id string) tally.Tally[string] {
+	t := tally.Tally[string]{Voters: len(c.view.Voters)}
+	for _, voter := range c.view.Voters {
+		if hash := c.view.Members[voter].Loaded[section][id]; hash != agreed.Abstain {
+			t.Votes = append(t.Votes, hash)
+		}
+	}
+	return t
+}
+
+// sections sorts and shortens lists of item IDs. It omits the static targets of the listed jobs.
+func sections(ids map[agreed.Section][]string) (out []Section) {
+	for _, name := range slices.Sorted(maps.Keys(ids)) {
+		items := slices.Sorted(slices.Values(ids[name]))
+		if name == agreed.StaticTargets {
+			items = slices.DeleteFunc(items, func(id string) bool {
+				return slices.Contains(ids[agreed.Jobs], id[:max(0, strings.LastIndex(id, " "))])
+			})
+		}
+		switch {
+		case len(items) == 0:
+		case items[0] == agreed.Whole:
+			out = append(out, Section{Name: string(name)})
+		default:
+			out = append(out, Section{string(name), items[:min(len(items), maxItems)], max(0, len(items)-maxItems)})
+		}
+	}
+	return out
+}
