@@ -47,11 +47,12 @@ func (v *View) Outvoted(section Section, id string) bool {
 }
 
 // Holders returns the sorted IDs of the live members that have the agreed settings of an item, in
-// their files or kept from before a reload.
+// their files or kept from before a reload. It includes members that have not reported the section
+// yet, so that a node that starts first does not take itself for the last resort.
 func (v *View) Holders(section Section, id string) (nodes []string) {
 	want, ok := v.Agreed[section][id]
 	for node, m := range v.Members {
-		if ok && (m.Loaded[section][id] == want || m.Kept[section][id] == want) {
+		if hashes, loaded := m.Loaded[section]; ok && (!loaded || hashes[id] == want || m.Kept[section][id] == want) {
 			nodes = append(nodes, node)
 		}
 	}

@@ -20,14 +20,15 @@ import (
 // loadedConfig is a configuration together with the contents of its rule files at the time it was
 // loaded. A node that becomes the leader later must not pick up edits that were never reloaded.
 type loadedConfig struct {
-	conf        *config.Config
-	externalURL *url.URL
+	conf           *config.Config
+	externalURL    *url.URL
+	relabelingHash string // See hashAlertRelabeling.
 	ruleSet
 }
 
 // loadConfig reads and validates the rule files of c.
 func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *slog.Logger) (*loadedConfig, error) {
-	out := &loadedConfig{conf: c, externalURL: external, ruleSet: ruleSet{
+	out := &loadedConfig{conf: c, externalURL: external, relabelingHash: hashAlertRelabeling(c.AlertingConfig), ruleSet: ruleSet{
 		groups:   map[string]*rulefmt.RuleGroups{},
 		interval: time.Duration(c.GlobalConfig.EvaluationInterval), queryOffset: time.Duration(c.GlobalConfig.RuleQueryOffset),
 	}}

@@ -5,104 +5,190 @@ package ruler
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/health"
 )
 
-// This file keeps a leader with the wrong rule files from stopping or resolving alerts:
+// This file makes the rules and the alert relabeling follow the agreed configuration:
 //
-//   - A new leader that is outvoted evaluates nothing while it waits for a leadership transfer.
-//   - A leader that is reloaded keeps its previous rules until the majority has the new ones.
+//   - A node that is reloaded before the majority keeps the agreed settings.
+//   - A leader that lacks them evaluates nothing while it waits for a leadership transfer.
 //   - A leader deletes the state of rules that it lacks only if the majority has the same rules.
 
-const (
-	// voteWait is how long a new leader waits for a majority on any rules. It may have started so
-	// recently that it has not polled its peers yet.
-	voteWait = time.Second
-	// transferWait is how long an outvoted leader waits for a leadership transfer. After that, there
-	// is probably no fitter voter, and its own rules are better than none.
-	transferWait = 20 * time.Second
-	// recountInterval is the interval at which a waiting leader counts the votes.
-	recountInterval = 50 * time.Millisecond
-)
+// transferWait is how long a leader without the agreed settings waits for a leadership transfer.
+// After that, there is probably no fitter voter, and its own rules are better than none.
+const transferWait = 20 * time.Second
 
-// awaitMajority delays the start of a term until this node's rules are the majority's, up to a
-// limit. The slots that are missed meanwhile are evaluated late, by this leader or the next.
-func (r *Ruler) awaitMajority(ctx context.Context) {
-	if withoutQuorum(ctx) {
-		return
+var agreedSections = []agreed.Section{agreed.Rules, agreed.AlertRelabeling}
+
+func (c *loadedConfig) hashOf(section agreed.Section) string {
+	if section == agreed.Rules {
+		return c.hash
 	}
-	logged := false
-	for start := time.Now(); ctx.Err() == nil; cluster.Sleep(ctx, recountInterval) {
-		votes, section := r.votes.count(), "rule_files"
-		if relabeling := r.relabelVotes.count(); relabeling.outvoted() {
-			votes, section = relabeling, "alert_relabel_configs"
-		}
-		switch waited := time.Since(start); {
-		case !votes.outvoted():
-			if votes.majority() != "" || waited >= voteWait {
-				return
-			}
-		case waited >= transferWait:
-			r.logger.Warn("Evaluating rules that differ from the majority's because no other node has taken over",
-				"section", section, "hash", votes.own, "majority", votes.majority())
-			return
-		case !logged:
-			logged = true
-			r.logger.Warn("Delaying rule evaluation for a leadership transfer because this node's rules differ from the majority's",
-				"section", section, "hash", votes.own, "majority", votes.majority())
-		}
-	}
+	return c.relabelingHash
 }
 
-// applyToTerm applies cfg to the running term, except for rules that have to wait for the majority.
-// r.applyMu must be held.
+// effectiveConfig returns loaded, except for the parts in which it differs from the agreed
+// configuration and running does not. running may be nil.
+func effectiveConfig(v *agreed.View, loaded, running *loadedConfig) *loadedConfig {
+	keeps := func(s agreed.Section) bool {
+		return running != nil && !v.Allows(s, agreed.Whole, loaded.hashOf(s)) && running.hashOf(s) == v.Agreed[s][agreed.Whole]
+	}
+	out := *loaded
+	if keeps(agreed.Rules) {
+		out.ruleSet = running.ruleSet
+	}
+	if keeps(agreed.AlertRelabeling) {
+		conf := *loaded.conf
+		conf.AlertingConfig = running.conf.AlertingConfig
+		out.conf, out.relabelingHash = &conf, running.relabelingHash
+	}
+	return &out
+}
+
+// activate puts the effective configuration for loaded into effect. r.applyMu must be held.
+func (r *Ruler) activate(loaded *loadedConfig) error {
+	cfg := effectiveConfig(r.agreement.View(), loaded, r.config)
+	if t := r.current.Load(); t != nil {
+		if err := r.applyToTerm(t, cfg); err != nil {
+			// Make discovery resend the Alertmanagers to the notifier.
+			return errors.Join(err, r.discovery.applyConfig(r.config.conf))
+		}
+	}
+	// Reload discovery after the notifier. Otherwise the old configuration of the notifier could
+	// consume the update, and static Alertmanagers are not discovered a second time.
+	if err := r.discovery.applyConfig(cfg.conf); err != nil {
+		return fmt.Errorf("alertmanager discovery: %w", err)
+	}
+	r.loaded, r.config = loaded, cfg
+	r.stored.setConfig(cfg)
+	defer r.agreement.Hold()()
+	for _, section := range agreedSections {
+		var kept agreed.Hashes
+		if hash := cfg.hashOf(section); hash != loaded.hashOf(section) {
+			kept = agreed.Hashes{agreed.Whole: hash}
+			r.logger.Info("Keeping the previous settings until a majority of the voters has loaded the new ones",
+				"section", section, "previous", hash, "new", loaded.hashOf(section))
+		}
+		r.agreement.Keep(section, kept)
+		r.agreement.Set(section, agreed.Hashes{agreed.Whole: loaded.hashOf(section)})
+	}
+	return nil
+}
+
+// applyToTerm applies cfg to the running term, or asks for a new term. r.applyMu must be held.
 func (r *Ruler) applyToTerm(t *term, cfg *loadedConfig) error {
 	running := t.config.Load().ruleSet
-	votes := r.votes.countWith(cfg.hash)
-	switch {
-	case running.hash == cfg.hash, r.opts.Peers == nil, t.islandMode:
-		return t.apply(cfg)
-	case votes.prefers(running.hash):
-		r.logger.Info("Keeping the previous rules until a majority of the voters has loaded the new ones",
-			"previous", running.hash, "new", cfg.hash)
-	case !t.hasForeignAlerts():
+	if running.hash == cfg.hash || r.opts.Peers == nil || t.islandMode || !t.hasForeignAlerts() {
 		return t.apply(cfg)
 	}
-	// applyDeferred applies the rules.
+	// The new rules may include rules that another leader has evaluated. Only the start of a term
+	// restores their alerts.
 	deferred := *cfg
 	deferred.ruleSet = running
+	defer t.requestRestart()
 	return t.apply(&deferred)
 }
 
-// applyDeferred applies the rules that applyToTerm has deferred, once they no longer have to wait.
-// It reports whether the term must be restarted to apply them.
-func (r *Ruler) applyDeferred(t *term) (restart bool) {
+// followAgreement applies the node's own settings in place of kept ones once the cluster has moved
+// on, until the ruler stops.
+func (r *Ruler) followAgreement() {
+	for {
+		changed, retry := r.agreement.Changed(), (<-chan time.Time)(nil)
+		if err := r.releaseKept(); err != nil {
+			r.metrics.failures.Inc()
+			r.logger.Error("Cannot apply the agreed rules, will retry", "err", err)
+			retry = time.After(startRetryDelay)
+		}
+		select {
+		case <-r.stopping.Done():
+			return
+		case <-changed:
+		case <-retry:
+		}
+	}
+}
+
+func (r *Ruler) releaseKept() error {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	running := t.config.Load().hash
-	if running == r.config.hash || r.votes.count().prefers(running) {
-		return false
+	if r.config == nil {
+		return nil
 	}
-	r.logger.Info("Applying the new rules", "previous", running, "new", r.config.hash)
-	// The new rules may include rules that another leader has evaluated. Only the start of a term
-	// restores their alerts.
-	if t.hasForeignAlerts() {
-		return true
+	next := effectiveConfig(r.agreement.View(), r.loaded, r.config)
+	if next.hash == r.config.hash && next.relabelingHash == r.config.relabelingHash {
+		return nil
 	}
-	if err := t.apply(r.config); err != nil {
-		r.metrics.failures.Inc()
-		r.logger.Error("Cannot apply the new rules, restarting rule evaluation", "err", err)
-		return true
+	r.logger.Info("Applying the reloaded rules and alert relabeling", "previous", r.config.hash, "new", next.hash)
+	return r.activate(r.loaded)
+}
+
+// lackedSection returns a section whose agreed settings this node lacks and another live node may
+// have, or "" if there is none.
+func (r *Ruler) lackedSection() agreed.Section {
+	r.applyMu.Lock()
+	defer r.applyMu.Unlock()
+	v := r.agreement.View()
+	cfg := effectiveConfig(v, r.loaded, r.config)
+	for _, section := range agreedSections {
+		if !v.Allows(section, agreed.Whole, cfg.hashOf(section)) && len(v.Holders(section, agreed.Whole)) > 0 {
+			return section
+		}
 	}
-	return false
+	return ""
+}
+
+// awaitAgreed delays the start of a term while another node is better suited, up to transferWait. It
+// reports whether that limit was reached. The slots that are missed meanwhile are evaluated late, by
+// this leader or the next.
+func (r *Ruler) awaitAgreed(ctx context.Context) (timedOut bool) {
+	timeout := time.After(transferWait)
+	for logged := false; ; logged = true {
+		changed, section := r.agreement.Changed(), r.lackedSection()
+		if section == "" || withoutQuorum(ctx) {
+			return false
+		}
+		if !logged {
+			r.logger.Warn("Delaying rule evaluation for a leadership transfer because this node's rules differ from the majority's",
+				"section", section)
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-changed:
+		case <-timeout:
+			r.logger.Warn("Evaluating rules that differ from the majority's because no other node has taken over", "section", section)
+			return true
+		}
+	}
+}
+
+// checkRules is the health check that compares the rules and the alert relabeling with the agreed
+// ones.
+func (r *Ruler) checkRules() (result health.Result) {
+	v := r.agreement.View()
+	rules, want := v.Own()[agreed.Rules][agreed.Whole], v.Agreed[agreed.Rules][agreed.Whole]
+	switch {
+	case v.Outvoted(agreed.Rules, agreed.Whole):
+		result = health.Degradedf("its rules (hash %s) differ from those of the majority (hash %s); check its rule files and reload it", rules, want)
+	case v.Outvoted(agreed.AlertRelabeling, agreed.Whole):
+		result = health.Degradedf("its alert_relabel_configs differ from those of the majority; " +
+			"check the alerting section of its configuration file and reload it")
+	case rules != "" && (rules == want || v.Confirms(agreed.Rules, agreed.Whole, rules)):
+		result = health.OK()
+	}
+	result.Version = rules + v.Own()[agreed.AlertRelabeling][agreed.Whole]
+	return result
 }
 
 // hasMajorityRules reports whether a majority of the voters has the rules that this term evaluates.
 // Otherwise, a rule that the term lacks may still exist on the other nodes.
 func (t *term) hasMajorityRules() bool {
-	return t.ruler.opts.Peers == nil || t.ruler.votes.count().confirms(t.config.Load().hash)
+	return t.ruler.opts.Peers == nil || t.ruler.agreement.View().Confirms(agreed.Rules, agreed.Whole, t.config.Load().hash)
 }
 
 // hasForeignAlerts reports whether alerts are stored for a rule that this term does not evaluate.

@@ -9,12 +9,14 @@ import (
 	"net/http"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
 )
 
 var (
-	// rulesAttr is the hash of the rules that a node has loaded. See ruleSet.
+	// rulesAttr is the hash of the rules that a node has loaded. See ruleSet. Only older releases read
+	// it and alertRelabelingAttr.
 	rulesAttr = attribute.NewKey[string]("rules_hash")
 	// alertRelabelingAttr is the result of hashAlertRelabeling.
 	alertRelabelingAttr = attribute.NewKey[string]("alert_relabeling_hash")
@@ -38,8 +40,12 @@ type Peers interface {
 
 // joinPeers publishes this node's rules, Alertmanagers and health, and serves relay requests.
 func (r *Ruler) joinPeers(p Peers) {
-	r.votes.publish(p, rulesAttr)
-	r.relabelVotes.publish(p, alertRelabelingAttr)
+	for attr, section := range map[attribute.Key[string]]agreed.Section{rulesAttr: agreed.Rules, alertRelabelingAttr: agreed.AlertRelabeling} {
+		attr.PublishOptional(p, func() (string, bool) {
+			hash := r.agreement.View().Own()[section][agreed.Whole]
+			return hash, hash != ""
+		})
+	}
 	alertmanagersAttr.Publish(p, r.discovery.relayURLs)
 	p.AddHealthCheck(health.RulesDiffer, r.checkRules)
 	p.AddHealthCheck(health.StoredRules, r.stored.check)

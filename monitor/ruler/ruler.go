@@ -37,6 +37,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
@@ -97,17 +98,17 @@ type Options struct {
 // Ruler evaluates rules and sends alerts while this node is the leader. It creates a new rule
 // manager and notifier for each term. Safe for concurrent use.
 type Ruler struct {
-	opts         Options
-	logger       *slog.Logger
-	metrics      *rulerMetrics
-	discovery    *alertmanagerDiscovery
-	votes        ruleVotes
-	relabelVotes ruleVotes // For alert_relabel_configs.
-	stored       *storedLoader
-	watching     sync.WaitGroup // Tracks watchStored.
+	opts      Options
+	logger    *slog.Logger
+	metrics   *rulerMetrics
+	discovery *alertmanagerDiscovery
+	agreement *agreed.Registry
+	stored    *storedLoader
+	watching  sync.WaitGroup // Tracks watchStored and followAgreement.
 
-	applyMu sync.Mutex    // Held while a configuration is applied. Protects config.
-	config  *loadedConfig // Nil before the first ApplyConfig.
+	applyMu sync.Mutex    // Held while a configuration is applied. Protects the two below.
+	loaded  *loadedConfig // The files. Nil before the first ApplyConfig.
+	config  *loadedConfig // The settings in effect. See effectiveConfig.
 
 	configured chan struct{}   // Closed by the first ApplyConfig.
 	stopping   context.Context // Canceled by Stop.
@@ -121,7 +122,7 @@ type Ruler struct {
 // New returns a Ruler, registers its metrics and starts Alertmanager discovery. No rules are
 // evaluated before the first ApplyConfig. The caller must call Stop.
 func New(o Options) (*Ruler, error) {
-	r := &Ruler{opts: o, logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
+	r := &Ruler{opts: o, agreement: agreed.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
 	r.metrics = newRulerMetrics(o.Registerer, func() bool { return r.current.Load() != nil })
@@ -134,6 +135,7 @@ func New(o Options) (*Ruler, error) {
 		r.joinPeers(o.Peers)
 	}
 	r.watching.Go(r.watchStored)
+	r.watching.Go(r.followAgreement)
 	o.Cluster.WhileLeading(r.lead)
 	return r, nil
 }
@@ -142,7 +144,7 @@ func New(o Options) (*Ruler, error) {
 // and validate the files, and keep their contents in case they become the leader. On error, the
 // previous configuration stays in effect. ApplyConfig blocks while a term is starting.
 //
-// The leader keeps evaluating its previous rules until a majority of the voters has the new ones.
+// The previous rules and alert relabeling stay in effect until a majority of the voters has the new ones.
 func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 	loaded, err := r.readConfig(c, externalURL)
 	if err != nil {
@@ -155,24 +157,13 @@ func (r *Ruler) applyLoaded(loaded *loadedConfig) error {
 	c := loaded.conf
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	if t := r.current.Load(); t != nil {
-		if err := r.applyToTerm(t, loaded); err != nil {
-			// Make discovery resend the Alertmanagers to the notifier.
-			return errors.Join(err, r.discovery.applyConfig(r.config.conf))
-		}
+	first := r.config == nil
+	if err := r.activate(loaded); err != nil {
+		return err
 	}
-	// Reload discovery after the notifier. Otherwise the old configuration of the notifier could
-	// consume the update, and static Alertmanagers are not discovered a second time.
-	if err := r.discovery.applyConfig(c); err != nil {
-		return fmt.Errorf("alertmanager discovery: %w", err)
-	}
-	if r.config == nil {
+	if first {
 		close(r.configured)
 	}
-	r.config = loaded
-	r.stored.setConfig(loaded)
-	r.votes.setOwnHash(loaded.hash)
-	r.relabelVotes.setOwnHash(hashAlertRelabeling(c.AlertingConfig))
 	return nil
 }
 
@@ -191,7 +182,8 @@ func (r *Ruler) lead(ctx context.Context) {
 	case <-evaluating.Done():
 	}
 	for evaluating.Err() == nil {
-		if r.awaitMajority(evaluating); evaluating.Err() != nil {
+		timedOut := r.awaitAgreed(evaluating)
+		if evaluating.Err() != nil {
 			return
 		}
 		storedChanged := r.storedChanged() // Before the term reads the groups.
@@ -200,33 +192,29 @@ func (r *Ruler) lead(ctx context.Context) {
 			cluster.Sleep(evaluating, startRetryDelay)
 			continue
 		}
-		r.followChanges(evaluating, t, storedChanged)
+		r.followChanges(evaluating, t, storedChanged, timedOut)
 		r.current.Store(nil)
 		t.stop()
 	}
 }
 
-// followChanges keeps the groups of t up to date: it applies changes of the stored groups, and the
-// rule files that applyToTerm has deferred. It returns when ctx is done, or when the term must be
-// restarted.
-func (r *Ruler) followChanges(ctx context.Context, t *term, storedChanged <-chan struct{}) {
-	var recount <-chan time.Time
-	if r.opts.Peers != nil && !t.islandMode {
-		recount = time.Tick(voteWait) // The voters can change, and reports can become stale.
-	}
+// followChanges applies changes of the stored groups to t. It returns when ctx is done, or when the
+// term must be restarted. That includes losing the agreed settings, unless outvoted says that the term
+// has started without them.
+func (r *Ruler) followChanges(ctx context.Context, t *term, storedChanged <-chan struct{}, outvoted bool) {
 	for {
-		var membersChanged <-chan struct{}
-		if recount != nil {
-			membersChanged = r.opts.Peers.MembersChanged()
-			if restart := r.applyDeferred(t); restart {
-				return
-			}
+		agreementChanged := r.agreement.Changed()
+		if r.lackedSection() == "" {
+			outvoted = false
+		} else if !outvoted && !t.islandMode {
+			return
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-membersChanged:
-		case <-recount:
+		case <-t.restart:
+			return
+		case <-agreementChanged:
 		case <-storedChanged:
 			storedChanged = r.storedChanged()
 			start := time.Now()

@@ -37,6 +37,7 @@ type term struct {
 	// updating has an element during an update. It is a channel for the same reason as
 	// termNotifier.mu: an update waits for the evaluations of the groups that it replaces.
 	updating chan struct{}
+	restart  chan struct{} // See requestRestart.
 
 	mu     sync.Mutex             // Protects groups.
 	groups map[string]*groupState // By group key.
@@ -65,6 +66,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 		ruler: r, ctx: ctx, islandMode: withoutQuorum(ctx), logger: r.logger,
 		groups: map[string]*groupState{}, metrics: prometheus.NewRegistry(), began: time.Now(),
 		engine: rules.EngineQueryFunc(r.opts.Engine, r.opts.Source), updating: make(chan struct{}, 1),
+		restart: make(chan struct{}, 1),
 	}
 	t.config.Store(cfg)
 	var err error
@@ -170,6 +172,14 @@ func (t *term) update() error {
 func (t *term) updateManager(files []string) error {
 	cfg := t.config.Load()
 	return t.rules.Update(cfg.interval, files, cfg.conf.GlobalConfig.ExternalLabels, cfg.externalURL.String(), t.evaluate)
+}
+
+// requestRestart makes the ruler replace t with a new term.
+func (t *term) requestRestart() {
+	select {
+	case t.restart <- struct{}{}:
+	default:
+	}
 }
 
 // stop stops all work of the term and waits for it to finish.
