@@ -4,6 +4,7 @@
 package ruler
 
 import (
+	"context"
 	"log/slog"
 	"math"
 	"net/url"
@@ -18,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/health"
 )
 
@@ -46,97 +48,99 @@ func TestRulesHashCoversOnlyContent(t *testing.T) {
 	require.NotEqual(t, want, hash("evaluation_interval: 5s", g, h))
 }
 
-// votesOf returns the votes as the first voter sees them. Each character of hashes is the hash of
-// one voter, or "-" for a voter that reports none.
-func votesOf(hashes string) (*ruleVotes, *fakeCluster) {
-	c := newFakeCluster(strings.Split("12345"[:len(hashes)], "")...)
-	for i, hash := range hashes {
-		if hash != '-' {
-			c.nodes[i].setRulesHash(string(hash))
+// rulersOf returns a ruler for each configuration, and lets them agree. The rulers run nothing.
+func rulersOf(configs ...*loadedConfig) (rulers []*Ruler, c *fakeCluster) {
+	c = newFakeCluster(strings.Split("12345"[:len(configs)], "")...)
+	for i, cfg := range configs {
+		r := &Ruler{logger: slog.New(slog.DiscardHandler), agreement: c.nodes[i].Agreement(), loaded: cfg, config: cfg}
+		for _, section := range agreedSections {
+			r.agreement.Set(section, agreed.Hashes{agreed.Whole: cfg.hashOf(section)})
 		}
+		rulers = append(rulers, r)
 	}
-	return &ruleVotes{peers: c.nodes[0], attr: rulesAttr, own: hashes[:1]}, c
+	c.agreement.Sync(nil)
+	return rulers, c
+}
+
+// withRules returns one configuration for each character of hashes.
+func withRules(hashes string) (configs []*loadedConfig) {
+	for _, hash := range hashes {
+		configs = append(configs, &loadedConfig{ruleSet: ruleSet{hash: string(hash)}})
+	}
+	return configs
+}
+
+// waitOf returns how long r delays a term.
+func waitOf(ctx context.Context, r *Ruler) time.Duration {
+	start := time.Now()
+	r.awaitAgreed(ctx)
+	return time.Since(start)
 }
 
 func TestRulesDifferOnlyFromAMajority(t *testing.T) {
 	for hashes, want := range map[string]health.State{
-		"a": health.Healthy, "aab": health.Healthy, "aa-": health.Healthy, "abb": health.Degraded, "aabbb": health.Degraded,
-		"ab": health.Unknown, "abc": health.Unknown, "ab-": health.Unknown, "a--": health.Unknown, "abbc-": health.Unknown,
+		"a": health.Healthy, "aab": health.Healthy, "abb": health.Degraded, "aabbb": health.Degraded,
+		"ab": health.Unknown, "abc": health.Unknown, "abbcd": health.Unknown,
 	} {
-		votes, _ := votesOf(hashes)
-		require.Equal(t, want, votes.count().health().State, hashes)
+		synctest.Test(t, func(t *testing.T) {
+			rulers, _ := rulersOf(withRules(hashes)...)
+			require.Equal(t, want, rulers[0].checkRules().State, hashes)
+			require.Zero(t, waitOf(WithoutQuorum(t.Context()), rulers[0]), "island mode")
+			require.Equal(t, map[health.State]time.Duration{health.Degraded: transferWait}[want], waitOf(t.Context(), rulers[0]), hashes)
+		})
 	}
+}
+
+const (
+	plainAlerting   = "alertmanagers: [{static_configs: [{targets: [a]}]}]"
+	droppedAlerting = "alert_relabel_configs: [{action: drop}], " + plainAlerting
+)
+
+func withAlerting(t *testing.T, section string) *loadedConfig {
+	conf, err := config.Load("alerting: {"+section+"}", slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	cfg, err := loadConfig(conf, &url.URL{}, parser.NewParser(parser.Options{}), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	return cfg
 }
 
 func TestAlertRelabelingDiffers(t *testing.T) {
 	const (
-		plain  = "alertmanagers: [{static_configs: [{targets: [a]}]}]"
-		other  = "alertmanagers: [{static_configs: [{targets: [b]}], authorization: {credentials: b}}]"
-		global = "alert_relabel_configs: [{action: drop}], " + plain
-		entry  = "alertmanagers: [{alert_relabel_configs: [{action: drop, regex: '(.*)'}]}]"
-		third  = "alert_relabel_configs: [{action: keep}], " + plain
+		plain, global = plainAlerting, droppedAlerting
+		other         = "alertmanagers: [{static_configs: [{targets: [b]}], authorization: {credentials: b}}]"
+		entry         = "alertmanagers: [{alert_relabel_configs: [{action: drop, regex: '(.*)'}]}]"
+		third         = "alert_relabel_configs: [{action: keep}], " + plain
 	)
 	for sections, differs := range map[[3]string]bool{
 		{global, plain, other}: true, {entry, plain, plain}: true, {plain, global, entry}: true,
 		{other, plain, plain}: false, {global, plain, third}: false, {global, plain, ""}: false, {"", global, global}: false,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newFakeCluster("1", "2", "3")
-			var rulers []*Ruler
-			for i, section := range sections {
-				conf, err := config.Load("alerting: {"+section+"}", slog.New(slog.DiscardHandler))
-				require.NoError(t, err)
-				r := &Ruler{logger: slog.New(slog.DiscardHandler)}
-				r.votes.publish(c.nodes[i], rulesAttr)
-				r.votes.setOwnHash("a")
-				r.relabelVotes.publish(c.nodes[i], alertRelabelingAttr)
-				r.relabelVotes.setOwnHash(hashAlertRelabeling(conf.AlertingConfig))
-				rulers = append(rulers, r)
-			}
+			rulers, _ := rulersOf(withAlerting(t, sections[0]), withAlerting(t, sections[1]), withAlerting(t, sections[2]))
 			require.Equal(t, differs, strings.Contains(rulers[0].checkRules().Detail, "alert_relabel_configs"), sections)
 			require.Equal(t, health.Healthy, rulers[1].checkRules().State, sections)
-			start := time.Now()
-			rulers[0].awaitMajority(t.Context())
-			require.Equal(t, differs, time.Since(start) == transferWait, sections)
+			require.Equal(t, differs, waitOf(t.Context(), rulers[0]) == transferWait, sections)
 		})
 	}
 }
 
-// The last hash of a voter that has failed still outvotes a leader, but does not let one delete state.
+func TestEarlyReloadKeepsAlertRelabeling(t *testing.T) {
+	old, next := withAlerting(t, plainAlerting), withAlerting(t, droppedAlerting)
+	rulers, _ := rulersOf(next, old, old)
+	require.Empty(t, effectiveConfig(rulers[0].agreement.View(), next, old).conf.AlertingConfig.AlertRelabelConfigs)
+	rulers, _ = rulersOf(next, next, old)
+	require.Len(t, effectiveConfig(rulers[0].agreement.View(), next, old).conf.AlertingConfig.AlertRelabelConfigs, 1)
+}
+
+// A leader with other rules waits for as long as one live node has the agreed ones.
 func TestVoteOfAFailedNode(t *testing.T) {
-	votes, c := votesOf("abb")
-	votes.count()
-	c.update(func() { c.nodes[1].down = true })
-	require.True(t, votes.count().outvoted())
-
-	votes, c = votesOf("aab")
-	require.True(t, votes.count().confirms("a"))
-	c.update(func() { c.nodes[1].stale = true })
-	require.False(t, votes.count().confirms("a"))
-}
-
-func TestReloadedLeaderKeepsPreviousRules(t *testing.T) {
-	// The leader has loaded the rules n and evaluates the rules o.
-	for hashes, want := range map[string]bool{
-		"n": false, "no": true, "nn": false, "noo": true, "nno": false, "nxo": true, "nxy": false, "n--": false, "nnooo": true,
-	} {
-		votes, _ := votesOf(hashes)
-		require.Equal(t, want, votes.count().prefers("o"), hashes)
-	}
-}
-
-func TestNewLeaderWaitsIfOutvoted(t *testing.T) {
-	for hashes, want := range map[string]time.Duration{"a": 0, "aab": 0, "abc": voteWait, "abb": transferWait} {
-		synctest.Test(t, func(t *testing.T) {
-			votes, _ := votesOf(hashes)
-			r := &Ruler{logger: slog.New(slog.DiscardHandler), votes: ruleVotes{peers: votes.peers, attr: rulesAttr, own: votes.own}}
-			start := time.Now()
-			r.awaitMajority(WithoutQuorum(t.Context()))
-			require.Zero(t, time.Since(start), "island mode")
-			r.awaitMajority(t.Context())
-			require.Equal(t, want, time.Since(start), hashes)
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		rulers, c := rulersOf(withRules("abb")...)
+		c.agreement.Sync(map[string]bool{"2": true})
+		require.Equal(t, transferWait, waitOf(t.Context(), rulers[0]))
+		c.agreement.Sync(map[string]bool{"2": true, "3": true})
+		require.Zero(t, waitOf(t.Context(), rulers[0]))
+	})
 }
 
 const (
@@ -150,8 +154,10 @@ func newMajorityHarness(t *testing.T) (*failoverHarness, *fakeCluster) {
 	s, c := newFailoverHarness(t, pendingRule+otherRule), newFakeCluster("n1", "n2", "n3")
 	s.leader.stop()
 	s.ruler.opts.Peers = c.nodes[0]
-	s.ruler.votes.publish(c.nodes[0], rulesAttr)
-	s.ruler.votes.setOwnHash(s.config.hash)
+	s.ruler.stop() // The tests call releaseKept themselves.
+	s.ruler.watching.Wait()
+	s.ruler.agreement = c.nodes[0].Agreement()
+	require.NoError(t, s.ruler.ApplyConfig(s.config.conf, &url.URL{}))
 	for _, n := range c.nodes[1:] {
 		n.setRulesHash(s.config.hash)
 	}
@@ -193,7 +199,7 @@ func TestMinorityLeaderErasesNothing(t *testing.T) {
 			require.Len(t, owned, 3, "a series has been marked stale")
 
 			s.reload(pendingRule + otherRule)
-			require.True(t, s.ruler.applyDeferred(s.leader), "the term must restart to restore the alert")
+			require.Len(t, s.leader.restart, 1, "the term must restart to restore the alert")
 			s.failOver()
 			require.Equal(t, pending, describe(s.alerts()))
 
@@ -208,10 +214,10 @@ func TestMinorityLeaderErasesNothing(t *testing.T) {
 func TestReloadOfTheLeaderWaitsForTheMajority(t *testing.T) {
 	s, c := newMajorityHarness(t)
 	s.reload(otherRule)
-	require.False(t, s.ruler.applyDeferred(s.leader))
+	require.NoError(t, s.ruler.releaseKept())
 	require.Len(t, s.alerts(), 1)
 
 	c.nodes[2].setRulesHash(s.config.hash)
-	require.False(t, s.ruler.applyDeferred(s.leader))
+	require.NoError(t, s.ruler.releaseKept())
 	require.Empty(t, s.leader.rules.AlertingRules())
 }

@@ -13,15 +13,18 @@ import (
 	"sync"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
 // fakeCluster connects rulers in memory. All nodes are voters.
 type fakeCluster struct {
-	mu      sync.Mutex // Protects the fields below and those of the nodes.
-	nodes   []*fakePeer
-	term    uint64
-	changed chan struct{}
+	mu        sync.Mutex // Protects the fields below and those of the nodes.
+	nodes     []*fakePeer
+	term      uint64
+	agreement *testnode.Agreement
+	changed   chan struct{}
 }
 
 // fakePeer implements Peers and Cluster for one node. It never starts a term by itself.
@@ -35,7 +38,7 @@ type fakePeer struct {
 }
 
 func newFakeCluster(ids ...string) *fakeCluster {
-	c := &fakeCluster{term: 1, changed: make(chan struct{})}
+	c := &fakeCluster{term: 1, agreement: testnode.NewAgreement(ids...), changed: make(chan struct{})}
 	for _, id := range ids {
 		c.nodes = append(c.nodes, &fakePeer{
 			cluster: c, id: id, attributes: map[string]func() any{}, checks: map[health.Reason]health.Check{},
@@ -64,7 +67,12 @@ func (p *fakePeer) PublishAttribute(name string, value func() any) {
 	p.cluster.update(func() { p.attributes[name] = value })
 }
 
-func (p *fakePeer) setRulesHash(hash string) { rulesAttr.Publish(p, func() string { return hash }) }
+func (p *fakePeer) Agreement() *agreed.Registry { return p.cluster.agreement.Registry(p.id) }
+
+func (p *fakePeer) setRulesHash(hash string) {
+	p.Agreement().Set(agreed.Rules, agreed.Hashes{agreed.Whole: hash})
+	p.cluster.agreement.Sync(nil)
+}
 
 func (p *fakePeer) CurrentTerm() uint64 {
 	p.cluster.mu.Lock()

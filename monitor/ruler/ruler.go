@@ -154,7 +154,6 @@ func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 }
 
 func (r *Ruler) applyLoaded(loaded *loadedConfig) error {
-	c := loaded.conf
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
 	first := r.config == nil

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
@@ -105,7 +106,8 @@ func TestStoredGroupIsCleanedUpWithoutMajorityRules(t *testing.T) {
 	s.store("ns", "deleted", "")
 	s.configure("groups: []")
 	s.failOver()
-	s.ruler.opts.Peers = struct{ Peers }{} // No voter has reported a hash.
+	s.ruler.opts.Peers = struct{ Peers }{}
+	s.ruler.agreement.Set(agreed.Rules, nil) // No voter has reported a hash.
 	require.False(t, s.leader.hasMajorityRules())
 
 	removedAt, now := map[string]removal{}, slot.Add(time.Second)

@@ -31,6 +31,8 @@ type identity struct {
 	socket     bool          // Whether the target is scraped through a Unix socket.
 	series     uint64        // The hash of the labels that the target's series get.
 	interval   time.Duration // The scrape interval.
+	url        uint64        // The hash of the URL.
+	endpoint   uint64        // The hash of the URL without its scheme and path.
 }
 
 type jobGroup struct {
@@ -42,7 +44,8 @@ type jobGroup struct {
 // it caches the identities of each group. That is valid because discovery replaces a group instead
 // of modifying it. Not safe for concurrent use.
 type catalog struct {
-	configs    map[string]*config.ScrapeConfig
+	jobs       *jobConfigs
+	configs    map[string]*config.ScrapeConfig // Of jobs.
 	sets       targetSets
 	identities map[jobGroup][]identity
 	logger     *slog.Logger
@@ -107,8 +110,9 @@ func identifyOne(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 	}
 	t := scrape.NewTarget(ls, cfg, own, group)
 	interval, _ := model.ParseDuration(ls.Get(model.ScrapeIntervalLabel)) // PopulateLabels has validated it.
+	u := t.URL()
 	return identity{
-		key:   targetKey(cfg.JobName, t.URL().String()),
+		key:   targetKey(cfg.JobName, u.String()),
 		hash:  targetHash(b, t),
 		local: localTarget(cfg, t.DiscoveredLabels(b), ls),
 
@@ -116,6 +120,8 @@ func identifyOne(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 		socket:     ls.Get(scrape.UnixSocketLabel) != "",
 		series:     t.Labels(b).Hash(),
 		interval:   time.Duration(interval),
+		url:        xxhash.Sum64String(u.String()),
+		endpoint:   xxhash.Sum64String(u.Host + "?" + u.RawQuery),
 	}, nil
 }
 
@@ -124,12 +130,12 @@ func targetHash(b *labels.Builder, t *scrape.Target) uint64 {
 	return t.Labels(b).Hash() ^ xxhash.Sum64String(t.URL().String()) | 1
 }
 
-// keys returns the sorted keys of all targets that are not dropped.
-func (c *catalog) keys() []uint64 {
+// keys returns the sorted keys of all targets that are neither dropped nor withheld.
+func (c *catalog) keys(withheld map[uint64]bool) []uint64 {
 	var out []uint64
 	for _, ids := range c.identities {
 		for _, id := range ids {
-			if id.hash != 0 {
+			if id.hash != 0 && !withheld[id.key] {
 				out = append(out, id.key)
 			}
 		}
@@ -157,7 +163,7 @@ func (c *catalog) assign(s *assignment, at jobGroup, yield func(assignedTarget))
 			continue
 		}
 		if !id.local || len(s.machines) == 0 {
-			yield(assignedTarget{own, id.hash, s.self != "" && !s.superseded[id.key] && s.owner(id.key) == s.self, true})
+			yield(assignedTarget{own, id.hash, s.self != "" && !s.superseded[id.key] && s.owner(id.key) == s.self, !s.superseded[id.key]})
 			continue
 		}
 		for _, m := range s.machines {

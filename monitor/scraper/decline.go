@@ -49,13 +49,12 @@ const (
 // declinedTargets is the immutable set of targets that this node leaves to other nodes.
 type declinedTargets struct {
 	targetList
-	set         map[uint64]bool // Also holds the jobKey of each outvoted job.
+	set         map[uint64]bool // Also holds the jobKey of each of withheld.jobs.
 	disputed    int             // The number of targets that were declined after second opinions.
 	failedPools []string        // The jobs whose scrape pools failed to start, sorted.
 	cause       string          // The job and the error of one failed pool, or else of one disputed target.
 
-	outvotedJobs []string        // See jobComparer.outvotedJobs.
-	superseded   map[uint64]bool // See jobComparer.superseded.
+	unable int // The number of targets in set that this node fails to scrape.
 }
 
 // state returns the value of stateAttribute.
@@ -77,6 +76,8 @@ type decliner struct {
 	keys         map[*scrape.Target]uint64 // Caches the keys of the failing targets.
 	peerDeclined keySets                   // The targets that each peer declined at the last update.
 	failingPeers map[string]bool           // The peers whose last request failed.
+
+	endpointsFailing bool // Whether the last call of updatePeerEndpoints failed.
 }
 
 // runDecliner keeps s.declined up to date until s.ctx is done.
@@ -85,7 +86,6 @@ func (s *Scraper) runDecliner() {
 		scraper: s, failingPeers: map[string]bool{},
 		opinions: secondOpinions{probe: s.prober.check, disputes: map[uint64]*dispute{}},
 	}
-	jobs := jobComparer{scraper: s, peers: map[string]*peerJobs{}}
 	missingPools := map[string]*missingPool{}
 	for cluster.Sleep(s.ctx, declineInterval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, tick.Until(declineInterval)) {
 		if !s.managerBusy.TryLock() {
@@ -98,16 +98,25 @@ func (s *Scraper) runDecliner() {
 		d.opinions.advance(d.failedScrapes(inv, active), peers, time.Now())
 		d.askPeers(s.ctx, peers)
 		d.followPeers(time.Now())
-		next, members := &declinedTargets{failedPools: failedPools}, s.view.members()
-		next.outvotedJobs = jobs.outvotedJobs(s.ctx, members)
-		next.superseded = jobs.superseded(s.ctx, members, inv, next.outvotedJobs)
+		next := &declinedTargets{failedPools: failedPools}
 		if len(failedPools) > 0 {
 			next.cause = describeFailure(failedPools[0], missingPools[failedPools[0]].err)
 		} else {
 			next.cause = d.disputeCause(inv)
 		}
 		d.publish(inv, next)
+		d.fetchEndpoints(s.ctx)
 	}
+}
+
+func (d *decliner) fetchEndpoints(ctx context.Context) {
+	err := d.scraper.updatePeerEndpoints(ctx)
+	if err != nil && ctx.Err() == nil {
+		if d.scraper.comparer.failures.Inc(); !d.endpointsFailing {
+			d.scraper.logger.Warn("Cannot fetch the targets of the jobs that this node lacks, will retry", "err", err)
+		}
+	}
+	d.endpointsFailing = err != nil
 }
 
 // peers returns the nodes that can give a second opinion and could take over a target.
@@ -222,9 +231,6 @@ func (d *decliner) disputeCause(inv *inventory) (cause string) {
 func (d *decliner) publish(inv *inventory, next *declinedTargets) {
 	next.set = d.opinions.declined()
 	next.disputed = len(next.set)
-	for _, job := range next.outvotedJobs {
-		next.set[jobKey(job)] = true
-	}
 	if len(next.failedPools) > 0 {
 		for t := range inv.all {
 			if slices.Contains(next.failedPools, t.job.JobName) {
@@ -232,9 +238,15 @@ func (d *decliner) publish(inv *inventory, next *declinedTargets) {
 			}
 		}
 	}
+	next.unable = len(next.set)
+	withheld := d.scraper.withheld.Load()
+	for _, job := range withheld.jobs {
+		next.set[jobKey(job)] = true
+	}
+	maps.Copy(next.set, withheld.targets)
 	before := d.scraper.declined.Load()
 	if maps.Equal(next.set, before.set) && next.disputed == before.disputed && slices.Equal(next.failedPools, before.failedPools) &&
-		next.cause == before.cause && maps.Equal(next.superseded, before.superseded) {
+		next.cause == before.cause && next.unable == before.unable {
 		return
 	}
 	if len(next.set) > 0 {

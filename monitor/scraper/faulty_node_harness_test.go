@@ -37,6 +37,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
 // fakeInterval is the scrape interval in a fakeNodes.
@@ -56,9 +58,10 @@ const (
 
 // fakeNodes runs three Scrapers in simulated time, with fakes for Raft, storage and the targets.
 type fakeNodes struct {
-	t       *testing.T
-	targets int
-	nodes   []*fakeNode
+	t         *testing.T
+	targets   int
+	nodes     []*fakeNode
+	agreement *testnode.Agreement // Nothing is agreed unless a test calls agree.
 
 	mu       sync.Mutex // Protects the fields below, and the faults of the nodes.
 	cut      map[[2]string]bool
@@ -93,6 +96,7 @@ type fakeNode struct {
 func runFakeNodes(t *testing.T, mode ShardMode, targets int, test func(*fakeNodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &fakeNodes{t: t, targets: targets, cut: map[[2]string]bool{}, up: map[string][]upSample{}}
+		c.agreement = testnode.NewAgreement("n1", "n2", "n3")
 		for _, id := range []string{"n1", "n2", "n3"} {
 			n := &fakeNode{c: c, id: id, attributes: map[string]func() any{}}
 			registry := prometheus.NewRegistry()
@@ -238,7 +242,7 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 
 func (n *fakeNode) ID() string                                 { return n.id }
 func (n *fakeNode) Leader() (string, bool)                     { return "n1", true }
-func (n *fakeNode) Voters() []string                           { return []string{"n1", "n2", "n3"} }
+func (n *fakeNode) Agreement() *agreed.Registry                { return n.c.agreement.Registry(n.id) }
 func (n *fakeNode) Ready() error                               { return nil }
 func (n *fakeNode) MembersChanged() <-chan struct{}            { return nil }
 func (n *fakeNode) Machines() (map[string]string, bool)        { return nil, false }

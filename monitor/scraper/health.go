@@ -7,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/health"
 )
 
@@ -35,9 +37,10 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_declined_targets",
 		Help: "Number of targets that this node leaves to other nodes because it cannot scrape them.",
-	}, func() float64 {
-		declined := s.declined.Load()
-		return float64(len(declined.set) - len(declined.outvotedJobs))
+	}, func() float64 { return float64(s.declined.Load().unable) })
+	s.applyFailures = metrics.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_scrape_config_apply_failures_total",
+		Help: "Total number of times that a reloaded scrape configuration failed to apply when a majority of the voters had loaded it.",
 	})
 	s.comparer.failures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_peer_request_failures_total",
@@ -79,9 +82,28 @@ func describeFailure(job string, err error) string {
 }
 
 func (s *Scraper) configHealth() health.Result {
-	if jobs := s.declined.Load().outvotedJobs; len(jobs) > 0 {
-		return health.Degradedf("the URL, interval, relabeling or limits of its scrape jobs (%.200s) differ from those of the majority, "+
-			"so it leaves their targets to other nodes; check its configuration file and reload it", strings.Join(jobs, ", "))
+	const advice = "; check its configuration file and reload it"
+	var kept, outvoted []string
+	v := s.agreement.View()
+	for name, job := range *s.effective.Load() {
+		switch {
+		case job.kept:
+			kept = append(kept, name)
+		case !v.Allows(agreed.Jobs, name, job.hash):
+			outvoted = append(outvoted, name)
+		}
+	}
+	list := func(names []string) string { return strings.Join(slices.Sorted(slices.Values(names)), ", ") }
+	switch withheld := s.withheld.Load(); {
+	case len(outvoted) > 0:
+		return health.Degradedf("the majority has changed or removed its scrape jobs (%.200s), so it leaves their targets to other nodes"+advice, list(outvoted))
+	case len(kept) > 0:
+		return health.Degradedf("its file changes or removes scrape jobs (%.200s), which keep their previous settings until a majority has the change", list(kept))
+	case len(withheld.duplicates) > 0:
+		return health.Degradedf("its scrape jobs (%.200s) are not the majority's and would duplicate targets of other jobs, so it skips those"+advice,
+			list(withheld.duplicates))
+	case len(withheld.statics) > 0:
+		return health.Degradedf("the majority has relabeled or removed its static targets (%.200s), so it skips those"+advice, list(withheld.statics))
 	}
 	return health.OK()
 }

@@ -60,6 +60,19 @@ func (inv *inventory) all(yield func(discoveredTarget) bool) {
 // pinned reports whether t is a different target on each machine of the cluster.
 func (inv *inventory) pinned(t discoveredTarget) bool { return t.local && inv.machine != "" }
 
+// onlyPinned reports whether a job has targets, and all of them are pinned.
+func (inv *inventory) onlyPinned(job string) (pinned bool) {
+	for t := range inv.all {
+		if t.job.JobName != job {
+			continue
+		}
+		if pinned = inv.pinned(t); !pinned {
+			break
+		}
+	}
+	return pinned
+}
+
 // relabel returns t as the scrape manager would create it.
 func (t discoveredTarget) relabel() (*scrape.Target, error) {
 	ls, err := scrape.PopulateLabels(labels.NewBuilder(labels.EmptyLabels()), t.job, t.own, t.group)

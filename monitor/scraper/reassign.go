@@ -30,22 +30,33 @@ const firstDiscoveryTimeout = 10 * time.Second
 // the assignment change, until s.ctx is done. A new assignment takes effect immediately. Discovery
 // updates take effect at most once per s.discoveryInterval.
 func (s *Scraper) runAssignment() {
-	c := catalog{logger: s.logger}
-	current, handingOver := &assignment{}, &handover{}
+	c := catalog{logger: s.logger, jobs: &jobConfigs{}}
+	current, handingOver, withholding := &assignment{}, &handover{}, &withholder{}
 	var pending targetSets   // The discovery update that is not applied yet, or nil.
 	var due <-chan time.Time // Fires when the next update is allowed. Nil if it is allowed now.
 	clock := newWallClock()
 	firstDiscovery := time.After(firstDiscoveryTimeout)
 	for {
+		outdated := s.retryPools.Swap(false) || s.lost.due(s.comparer.latest(), time.Now())
 		if by := clock.jump(); by != 0 && c.sets != nil {
 			s.logger.Info("System clock jumped, restarting scrapes", "by", by)
 			s.stopAllScrapes(&c)
-			s.updateTargets(&c, current, handingOver)
+			outdated = true
 		}
-		changed := s.cluster.MembersChanged()
-		if now := s.currentAssignment(current); !reflect.DeepEqual(now, current) {
+		if jobs := s.effective.Load(); jobs != c.jobs {
+			pending, outdated = s.switchJobs(&c, jobs, pending), true
+		}
+		if due == nil && pending != nil {
+			c.update(pending)
+			pending, due, outdated = nil, time.After(s.discoveryInterval), true
+		}
+		changed, now := s.cluster.MembersChanged(), s.currentAssignment(current)
+		now.superseded = s.setWithheld(withholding.update(s.agreement.View(), &c, outdated, now, s.peerEndpoints.Load()))
+		if !reflect.DeepEqual(now, current) {
 			s.reassign(&c, current, now, handingOver)
 			current = now
+		} else if outdated && c.sets != nil {
+			s.updateTargets(&c, current, handingOver)
 		}
 		select {
 		case <-s.ctx.Done():
@@ -53,32 +64,46 @@ func (s *Scraper) runAssignment() {
 		case <-changed:
 		case <-tick.Next(memberPollInterval):
 		case <-s.wake:
-			if configs := s.pendingConfigs.Swap(nil); configs != nil {
-				c.setConfigs(*configs)
-				if c.sets != nil {
-					s.updateTargets(&c, current, handingOver)
-				}
-			}
 		case discovered := <-s.discovery.SyncCh():
 			if discovered != nil { // Nil means that the channel was closed.
 				pending = DropOversizedLabels(discovered, s.logger)
 			}
 		case <-firstDiscovery:
-			s.comparer.setOwn(c.keys())
+			s.comparer.setOwn(c.keys(current.superseded))
 		case <-due:
 			due = nil
 		case <-handingOver.expired:
 			s.finishHandover(handingOver, &c, current)
 		}
-		if due == nil && pending != nil {
-			c.update(pending)
-			s.updateTargets(&c, current, handingOver)
-			pending, due = nil, time.After(s.discoveryInterval)
-		}
-		if s.retryPools.Swap(false) || s.lost.due(s.comparer.latest(), time.Now()) {
-			s.updateTargets(&c, current, handingOver)
+	}
+}
+
+// switchJobs applies new jobs to c. It returns the pending discovery update, adapted to them.
+func (s *Scraper) switchJobs(c *catalog, jobs *jobConfigs, pending targetSets) targetSets {
+	for name, job := range *c.jobs {
+		if (*jobs)[name].hash != job.hash {
+			s.lost.forget(name) // Its targets change because of the settings, not because of discovery.
 		}
 	}
+	configs := jobs.scrapeConfigs()
+	adapt := func(sets targetSets) targetSets {
+		if sets == nil {
+			return nil
+		}
+		return DropOversizedLabels(withStaticTargets(sets, c.configs, configs), s.logger)
+	}
+	c.jobs, c.sets, pending = jobs, adapt(c.sets), adapt(pending)
+	c.setConfigs(configs)
+	return pending
+}
+
+// setWithheld publishes w and returns its targets. They stop without stale markers, because another
+// node continues them or the leader ends them.
+func (s *Scraper) setWithheld(w *withheld) map[uint64]bool {
+	if before := s.withheld.Swap(w); before != w && len(w.targets) > 0 && !maps.Equal(before.targets, w.targets) {
+		s.disableStaleMarkers(func(job string, hash uint64) bool { return w.hashes[job][hash] })
+	}
+	return w.targets
 }
 
 // currentAssignment computes the assignment, given the previous one.
@@ -92,8 +117,7 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 	peers := s.comparer.latest()
 	now := &assignment{self: s.cluster.ID(), missing: peers.missing, declined: keySets{}}
 	maps.Copy(now.declined, peers.declined)
-	own := s.declined.Load()
-	now.declined[now.self], now.superseded = own.set, own.superseded
+	now.declined[now.self] = s.declined.Load().set
 	if machines, many := s.cluster.Machines(); many {
 		now.machines = machinesOf(machines)
 	}
@@ -199,7 +223,7 @@ func (s *Scraper) reassign(c *catalog, from, to *assignment, handingOver *handov
 // still handing over. It does not block: it replaces an update that the manager has not received
 // yet.
 func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *handover) {
-	s.comparer.setOwn(c.keys())
+	s.comparer.setOwn(c.keys(current.superseded))
 	sets, targets := c.ownTargets(current, handingOver.targets)
 	s.retainLostTargets(c, sets, targets)
 	s.inventory.Store(newInventory(c, current))

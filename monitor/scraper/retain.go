@@ -41,6 +41,12 @@ func (l *lostTargets) due(peers *comparison, now time.Time) bool {
 	})
 }
 
+// forget stops tracking the current targets of a job.
+func (l *lostTargets) forget(job string) {
+	delete(l.scraped, job)
+	l.targets = slices.DeleteFunc(l.targets, func(t lostTarget) bool { return t.job == job })
+}
+
 // update takes the catalog, its sorted keys, and those of its targets that this node scrapes. It
 // returns the targets that have passed to another node, and so must not be marked stale.
 func (l *lostTargets) update(c *catalog, keys []uint64, scraped keySets, peers *comparison, now time.Time) (passed keySets) {

@@ -11,8 +11,8 @@
 // scrape slot, which is one interval of one target.
 //
 // A node does not own the targets that it has not discovered (compare.go) or that it declines
-// because only other nodes can scrape them (decline.go) or because its configuration of their job
-// differs from the majority's (compare_jobs.go).
+// because only other nodes can scrape them (decline.go) or because its settings for them are not
+// the agreed ones (withhold.go).
 package scraper
 
 import (
@@ -42,6 +42,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
@@ -122,6 +123,14 @@ type Scraper struct {
 	memory     *scrapeMemory
 	active     atomic.Pointer[activeJobs] // Set before the first scrape.
 
+	agreement     *agreed.Registry
+	configMu      sync.Mutex // Held while jobs are applied. Protects file and loaded.
+	file          *config.Config
+	loaded        jobConfigs                 // The jobs of file.
+	effective     atomic.Pointer[jobConfigs] // The jobs that run. Never nil.
+	withheld      atomic.Pointer[withheld]   // Never nil.
+	peerEndpoints atomic.Pointer[peerEndpoints]
+
 	view      memberView
 	comparer  *discoveryComparer
 	inventory atomic.Pointer[inventory]       // Never nil.
@@ -146,6 +155,7 @@ type Scraper struct {
 
 	unscraped        prometheus.Gauge
 	coverageFailures prometheus.Counter
+	applyFailures    prometheus.Counter
 
 	ctx           context.Context
 	cancel        context.CancelFunc
@@ -157,8 +167,6 @@ type Scraper struct {
 	stopping      chan struct{} // Closed by Stop.
 	stopOnce      sync.Once
 	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
-	// Set by ApplyConfig, taken by runAssignment.
-	pendingConfigs atomic.Pointer[map[string]*config.ScrapeConfig]
 }
 
 // New returns a Scraper. It scrapes nothing until Start and ApplyConfig have been called.
@@ -232,12 +240,16 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.inventory.Store(newInventory(&catalog{}, &assignment{}))
 	s.declined.Store(&declinedTargets{})
 	s.jobs.Store(&jobList{})
+	s.agreement = agreed.Of(s.cluster)
+	s.effective.Store(&jobConfigs{})
+	s.withheld.Store(&withheld{})
 	s.prober = newProber(s.inventory.Load, s.clients.request)
 	s.registerHealth(metrics)
 	s.cluster.HandlePeers(targetsPath, s.comparer)
 	s.cluster.HandlePeers(declinedPath, http.HandlerFunc(s.serveDeclined))
 	s.cluster.HandlePeers(jobsPath, http.HandlerFunc(s.serveJobs))
 	s.cluster.HandlePeers(seriesPath, http.HandlerFunc(s.serveSeries))
+	s.cluster.HandlePeers(endpointsPath, http.HandlerFunc(s.serveEndpoints))
 	s.cluster.HandlePeers(probePath, s.prober)
 	s.cluster.HandlePeers(relayPath, &s.view)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
@@ -249,39 +261,12 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 // Manager returns Prometheus's scrape manager, which lists the targets of this node.
 func (s *Scraper) Manager() *scrape.Manager { return s.manager }
 
-// ApplyConfig applies a new configuration. It waits for the scrapes that it stops, each of which
-// may take up to its scrape timeout.
-func (s *Scraper) ApplyConfig(cfg *config.Config) error {
-	cfg, err := withBodySizeLimits(cfg)
-	if err != nil {
-		return err
-	}
-	sdConfigs := make(map[string]discovery.Configs, len(cfg.ScrapeConfigs))
-	configs := make(map[string]*config.ScrapeConfig, len(cfg.ScrapeConfigs))
-	for _, job := range cfg.ScrapeConfigs {
-		sdConfigs[job.JobName] = job.ServiceDiscoveryConfigs
-		configs[job.JobName] = job
-	}
-	cfg, limited := withoutTargetLimits(cfg)
-	if limited {
-		s.Guard() // The scrape hook enforces the limits.
-	}
-	// Update the scrape manager first, because it must know a job before it receives its targets.
-	s.managerBusy.Lock()
-	err = errors.Join(s.memory.finder.Refresh(), s.manager.ApplyConfig(cfg))
-	s.managerBusy.Unlock()
-	s.pendingConfigs.Store(&configs)
-	s.jobs.Store(newJobList(configs))
-	s.clients.reset()
-	s.wakeUp()
-	return errors.Join(err, s.discovery.ApplyConfig(sdConfigs))
-}
-
 // Start starts service discovery and scraping.
 func (s *Scraper) Start() {
 	s.running.Go(func() { _ = s.discovery.Run() }) // Run only returns the context's error.
 	s.running.Go(func() { _ = s.manager.Run(s.updates) })
 	s.running.Go(s.runAssignment)
+	s.running.Go(s.followAgreement)
 	s.running.Go(s.runParticipation)
 	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
 	s.running.Go(func() { s.prober.run(s.ctx) })

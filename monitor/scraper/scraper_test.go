@@ -163,7 +163,9 @@ func TestDiscoveryIsFollowed(t *testing.T) {
 	awaitOwners(t, f, 25, ownedBy("n1", "n2", "n3"))
 	for _, n := range nodes {
 		n.configure("global: {}")
-		require.Empty(t, n.scraper.Manager().ScrapePools())
+	}
+	for _, n := range nodes { // The first node keeps the job until the second has removed it.
+		require.Eventually(t, func() bool { return len(n.scraper.Manager().ScrapePools()) == 0 }, testnode.Timeout, 10*time.Millisecond)
 	}
 }
 

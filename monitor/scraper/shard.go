@@ -33,7 +33,7 @@ type assignment struct {
 	missing    keySets   // By node, the targets that it has not discovered.
 	declined   keySets   // By node, the targets that it cannot scrape.
 	successors []string  // The members that take over the targets that other nodes decline.
-	// superseded holds the targets that this node never owns. See jobComparer.superseded.
+	// superseded holds the targets that this node never owns. See withheld.
 	superseded map[uint64]bool
 	job        uint64 // The jobKey of the targets that are being assigned. See forJob.
 }

@@ -1,0 +1,154 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/discovery"
+
+	"github.com/deucaliondb/deucalion/internal/agreed"
+)
+
+// This file decides which settings each job runs with. A node that is reloaded before the majority
+// keeps the agreed settings of a job, so that a rollout moves few targets. A node that lacks them
+// leaves the job to other nodes; see withhold.go.
+
+// jobConfig is an immutable scrape configuration together with its hashes.
+type jobConfig struct {
+	*config.ScrapeConfig
+	hash    string        // The job's item in agreed.Jobs.
+	statics agreed.Hashes // The job's items in agreed.StaticTargets.
+	kept    bool          // Whether it is from before the last reload.
+	loaded  bool          // Whether the files have a job of this name.
+}
+
+// jobConfigs holds jobs by name. It is immutable.
+type jobConfigs map[string]jobConfig
+
+func (jobs jobConfigs) scrapeConfigs() map[string]*config.ScrapeConfig {
+	out := make(map[string]*config.ScrapeConfig, len(jobs))
+	for name, job := range jobs {
+		out[name] = job.ScrapeConfig
+	}
+	return out
+}
+
+// register passes the hashes of the jobs that match to set, which is a method of agreed.Registry.
+func (jobs jobConfigs) register(set func(agreed.Section, agreed.Hashes), match func(jobConfig) bool) {
+	hashes, statics := agreed.Hashes{}, agreed.Hashes{}
+	for name, job := range jobs {
+		if match(job) {
+			hashes[name] = job.hash
+			maps.Copy(statics, job.statics)
+		}
+	}
+	set(agreed.Jobs, hashes)
+	set(agreed.StaticTargets, statics)
+}
+
+// ApplyConfig applies a new configuration. It waits for the scrapes that it stops, each of which
+// may take up to its scrape timeout. In a cluster, a changed or removed job keeps its settings until a
+// majority of the voters has the change.
+func (s *Scraper) ApplyConfig(cfg *config.Config) error {
+	cfg, err := withBodySizeLimits(cfg)
+	if err != nil {
+		return err
+	}
+	loaded := jobConfigs{}
+	for _, job := range cfg.ScrapeConfigs {
+		loaded[job.JobName] = jobConfig{ScrapeConfig: job, hash: agreedHash(job), statics: hashStaticTargets(job), loaded: true}
+	}
+	s.configMu.Lock()
+	defer s.configMu.Unlock()
+	defer s.agreement.Hold()()
+	s.file, s.loaded = cfg, loaded
+	s.jobs.Store(newJobList(loaded.scrapeConfigs()))
+	loaded.register(s.agreement.Set, func(jobConfig) bool { return true })
+	return s.activate(s.effectiveJobs())
+}
+
+// effectiveJobs returns the loaded jobs, except that a running job stays if it has the agreed settings
+// and the loaded one would give them up. s.configMu must be held.
+func (s *Scraper) effectiveJobs() jobConfigs {
+	v, jobs, running := s.agreement.View(), maps.Clone(s.loaded), s.effective.Load()
+	for name, job := range *running {
+		next, loaded := s.loaded[name]
+		if v.Agreed[agreed.Jobs][name] == job.hash && dropsAgreed(v, job, next) && !s.inventory.Load().onlyPinned(name) {
+			job.kept, job.loaded = true, loaded
+			jobs[name] = job
+		}
+	}
+	return jobs
+}
+
+// dropsAgreed reports whether next changes or lacks the agreed settings or an agreed static target of
+// job.
+func dropsAgreed(v *agreed.View, job, next jobConfig) bool {
+	for id, hash := range job.statics {
+		if next.statics[id] != hash && v.Agreed[agreed.StaticTargets][id] == hash {
+			return true
+		}
+	}
+	return next.hash != job.hash
+}
+
+// activate passes jobs to the scrape manager, to discovery and to runAssignment. s.configMu must be
+// held.
+func (s *Scraper) activate(jobs jobConfigs) error {
+	cfg, sdConfigs := *s.file, make(map[string]discovery.Configs, len(jobs))
+	cfg.ScrapeConfigs = nil
+	for _, name := range slices.Sorted(maps.Keys(jobs)) {
+		cfg.ScrapeConfigs = append(cfg.ScrapeConfigs, jobs[name].ScrapeConfig)
+		sdConfigs[name] = jobs[name].ServiceDiscoveryConfigs
+	}
+	unlimited, limited := withoutTargetLimits(&cfg)
+	if limited {
+		s.Guard() // The scrape hook enforces the limits.
+	}
+	// Update the scrape manager first, because it must know a job before it receives its targets.
+	s.managerBusy.Lock()
+	err := s.ctx.Err() // A stopped manager must not be configured.
+	if err == nil {
+		err = errors.Join(s.memory.finder.Refresh(), s.manager.ApplyConfig(unlimited))
+	}
+	s.managerBusy.Unlock()
+	s.effective.Store(&jobs)
+	jobs.register(s.agreement.Keep, func(job jobConfig) bool { return job.kept })
+	s.clients.reset()
+	s.wakeUp()
+	return errors.Join(err, s.discovery.ApplyConfig(sdConfigs))
+}
+
+// followAgreement replaces kept jobs with the loaded ones when the cluster has moved on, until s.ctx
+// is done.
+func (s *Scraper) followAgreement() {
+	for {
+		changed := s.agreement.Changed()
+		if err := s.releaseKept(); err != nil && s.ctx.Err() == nil {
+			s.applyFailures.Inc()
+			s.logger.Error("Cannot apply the agreed scrape configuration; check the files that it refers to, and reload", "err", err)
+		}
+		s.wakeUp() // The withheld targets depend on the view too.
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+func (s *Scraper) releaseKept() error {
+	s.configMu.Lock()
+	defer s.configMu.Unlock()
+	jobs := s.effectiveJobs()
+	if maps.EqualFunc(jobs, *s.effective.Load(), func(a, b jobConfig) bool { return a.ScrapeConfig == b.ScrapeConfig }) {
+		return nil
+	}
+	s.logger.Info("Applying the reloaded scrape configuration, because the previous one is no longer the agreed one")
+	return s.activate(jobs)
+}

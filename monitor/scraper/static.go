@@ -1,0 +1,73 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/discovery"
+	"github.com/prometheus/prometheus/discovery/targetgroup"
+
+	"github.com/deucaliondb/deucalion/internal/agreed"
+)
+
+// Static targets are written in the configuration file, so they change with a rollout like the other
+// settings of their job. Other discovery results stay local.
+
+// staticGroups returns the groups of the static_configs of job, which may be nil.
+func staticGroups(job *config.ScrapeConfig) (groups []*targetgroup.Group) {
+	if job == nil {
+		return nil
+	}
+	for _, c := range job.ServiceDiscoveryConfigs {
+		if static, ok := c.(discovery.StaticConfig); ok {
+			groups = append(groups, static...)
+		}
+	}
+	return groups
+}
+
+// staticID returns the ID of a static target in agreed.StaticTargets.
+func staticID(job string, own, group model.LabelSet) string { return job + " " + addressOf(own, group) }
+
+// hashStaticTargets returns a hash of the labels of each static target, by staticID. The encoding must
+// not change.
+func hashStaticTargets(job *config.ScrapeConfig) agreed.Hashes {
+	sums := map[string]model.Fingerprint{}
+	for _, g := range staticGroups(job) {
+		for _, own := range g.Targets {
+			sums[staticID(job.JobName, own, g.Labels)] += g.Labels.Merge(own).Fingerprint() // An address may be listed twice.
+		}
+	}
+	hashes := make(agreed.Hashes, len(sums))
+	for id, sum := range sums {
+		hashes[id] = fmt.Sprint(sum)
+	}
+	return hashes
+}
+
+// withStaticTargets returns a copy of sets in which the static targets of the jobs from are replaced
+// with those of the jobs to. Discovery delivers them only seconds later, and until then the new
+// settings would apply to the old targets.
+func withStaticTargets(sets targetSets, from, to map[string]*config.ScrapeConfig) targetSets {
+	out := maps.Clone(sets)
+	for name, job := range to {
+		before, after := staticGroups(from[name]), staticGroups(job)
+		if reflect.DeepEqual(before, after) {
+			continue
+		}
+		sources := map[string]bool{}
+		for _, g := range slices.Concat(before, after) {
+			sources[g.Source] = true
+		}
+		others := slices.DeleteFunc(slices.Clone(sets[name]), func(g *targetgroup.Group) bool { return sources[g.Source] })
+		out[name] = append(others, after...)
+	}
+	return out
+}

@@ -1,0 +1,255 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"encoding/binary"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/agreed"
+)
+
+// This file finds the targets that this node must not scrape, because that would store other series
+// than the agreed configuration does:
+//
+//   - those of a job, or a static target, with other settings than the agreed ones;
+//   - those of a job, or a static target, that the majority has removed;
+//   - those of a minority's job that duplicate a target of an agreed job, as after a rename.
+//
+// Machine-local targets are exempt, because no other node can scrape them. Each node decides only
+// for itself, and its peers take over when it declines.
+
+// endpointsPath is the peer endpoint that serves pairs of jobKey and identity.endpoint for the targets
+// that a node offers to scrape.
+const endpointsPath = "/scrape/endpoints"
+
+// withheld is an immutable result of withholder.update.
+type withheld struct {
+	targets map[uint64]bool // The keys of the targets that this node must not scrape.
+	hashes  keySets         // The same targets by job, as results of targetHash.
+	// jobs holds the agreed jobs that this node does not run with the agreed settings. It declines them,
+	// so that its peers need not wait until they notice that it lacks their targets.
+	jobs       []string
+	duplicates []string // The minority's jobs that have targets in targets.
+	statics    []string // The staticID of each static target in targets.
+	// needsEndpoints is whether the result depends on Scraper.peerEndpoints.
+	needsEndpoints bool
+}
+
+// disagreement lists how the jobs of this node differ from the agreed configuration.
+type disagreement struct {
+	outvoted map[string]bool // Jobs with other settings, or removed ones.
+	statics  map[string]bool // The same for static targets, by staticID.
+	minority map[string]bool // Jobs for which nothing is agreed.
+	lacking  map[string]bool // Agreed jobs that this node does not have.
+}
+
+func findDisagreement(v *agreed.View, jobs jobConfigs) disagreement {
+	d := disagreement{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
+	for name, hash := range v.Agreed[agreed.Jobs] {
+		if _, ok := jobs[name]; !ok && hash != agreed.Removed {
+			d.lacking[name] = true
+		}
+	}
+	for name, job := range jobs {
+		switch want, ok := v.Agreed[agreed.Jobs][name]; {
+		case !ok && len(v.Agreed[agreed.Jobs]) > 0:
+			d.minority[name] = true
+		case ok && want != job.hash:
+			d.outvoted[name] = true
+		case ok:
+			for id, hash := range job.statics {
+				if !v.Allows(agreed.StaticTargets, id, hash) {
+					d.statics[id] = true
+				}
+			}
+		}
+	}
+	return d
+}
+
+// item identifies an item of the agreed configuration.
+type item struct {
+	section agreed.Section
+	id      string
+}
+
+// withholder computes the withheld targets. Not safe for concurrent use.
+type withholder struct {
+	view         *agreed.View
+	jobs         *jobConfigs
+	disagreement disagreement // Between view and jobs.
+
+	// unserved holds since when no participating node has the agreed settings of an item.
+	unserved map[item]time.Time
+	// askedAt is since when this node waits for the endpoints of its peers, or zero.
+	askedAt time.Time
+
+	inputs withholdInputs
+	result *withheld
+}
+
+// withholdInputs is everything that the withheld targets depend on, apart from the catalog.
+type withholdInputs struct {
+	disagreement
+	manyMachines bool
+	endpoints    *peerEndpoints
+	waiting      bool // Whether the endpoints are needed but not known yet.
+}
+
+// update returns the withheld targets. catalogChanged says whether c has changed since the last call.
+func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *assignment, endpoints *peerEndpoints) *withheld {
+	if v != w.view || c.jobs != w.jobs {
+		w.view, w.jobs, w.disagreement = v, c.jobs, findDisagreement(v, *c.jobs)
+	}
+	in := withholdInputs{disagreement: w.disagreement, manyMachines: len(a.machines) > 0, endpoints: endpoints}
+	before, now := w.unserved, time.Now()
+	w.unserved = map[item]time.Time{}
+	in.outvoted = w.served(agreed.Jobs, in.outvoted, a, before, now)
+	in.statics = w.served(agreed.StaticTargets, in.statics, a, before, now)
+	in.waiting = endpoints == nil && len(in.minority) > 0 && len(in.lacking) > 0
+	if !in.waiting || w.askedAt.IsZero() || !slices.Contains(a.members, a.self) {
+		w.askedAt = now
+	}
+	in.waiting = in.waiting && now.Sub(w.askedAt) < discoveryGrace
+	if w.result == nil || catalogChanged || !reflect.DeepEqual(in, w.inputs) {
+		w.inputs, w.result = in, in.withhold(c)
+	}
+	return w.result
+}
+
+// served returns ids without the items whose agreed settings no participating node has had for
+// discoveryGrace. This node's own settings are then better than no scrapes. The delay lets the other
+// nodes start or restart.
+func (w *withholder) served(section agreed.Section, ids map[string]bool, a *assignment, before map[item]time.Time, now time.Time) map[string]bool {
+	participates := func(node string) bool { return slices.Contains(a.members, node) }
+	out := maps.Clone(ids)
+	for id := range ids {
+		if !participates(a.self) || w.view.Agreed[section][id] == agreed.Removed || slices.ContainsFunc(w.view.Holders(section, id), participates) {
+			continue
+		}
+		since, known := before[item{section, id}]
+		if !known {
+			since = now
+		}
+		if w.unserved[item{section, id}] = since; now.Sub(since) >= discoveryGrace {
+			delete(out, id)
+		}
+	}
+	return out
+}
+
+func (in withholdInputs) withhold(c *catalog) *withheld {
+	out := &withheld{
+		jobs:           slices.Concat(slices.Sorted(maps.Keys(in.outvoted)), slices.Sorted(maps.Keys(in.lacking))),
+		statics:        slices.Collect(maps.Keys(in.statics)),
+		needsEndpoints: len(in.minority) > 0 && len(in.lacking) > 0,
+	}
+	if len(in.outvoted)+len(in.statics)+len(in.minority) == 0 {
+		return out
+	}
+	taken, duplicates := in.agreedTargets(c), map[string]bool{}
+	out.targets, out.hashes = map[uint64]bool{}, keySets{}
+	for at, ids := range c.identities {
+		for i, id := range ids {
+			if id.hash == 0 || id.local && in.manyMachines {
+				continue
+			}
+			duplicate := in.minority[at.job] && (taken[id.url] || taken[id.endpoint])
+			if duplicate {
+				duplicates[at.job] = true
+			}
+			if duplicate || in.minority[at.job] && in.waiting || in.outvoted[at.job] ||
+				len(in.statics) > 0 && in.statics[staticID(at.job, at.group.Targets[i], at.group.Labels)] {
+				out.targets[id.key] = true
+				out.hashes.add(at.job, id.hash)
+			}
+		}
+	}
+	out.duplicates = slices.Sorted(maps.Keys(duplicates))
+	return out
+}
+
+// agreedTargets returns the identity.url or the identity.endpoint of the agreed jobs' targets. A job
+// that this node's files lack has probably been renamed, perhaps with another path, so the endpoint
+// counts. Otherwise, another path is another target.
+func (in withholdInputs) agreedTargets(c *catalog) map[uint64]bool {
+	taken := map[uint64]bool{}
+	if len(in.minority) == 0 {
+		return taken
+	}
+	for at, ids := range c.identities {
+		if in.minority[at.job] {
+			continue
+		}
+		loaded := (*c.jobs)[at.job].loaded
+		for _, id := range ids {
+			if taken[id.url] = true; !loaded {
+				taken[id.endpoint] = true
+			}
+		}
+	}
+	if in.endpoints != nil {
+		for job := range in.lacking {
+			for _, endpoint := range in.endpoints.byJob[jobKey(job)] {
+				taken[endpoint] = true
+			}
+		}
+	}
+	return taken
+}
+
+// peerEndpoints holds the endpoints of the participating peers' targets. It is immutable.
+type peerEndpoints struct {
+	version string              // The hashes of the peers' targets.
+	byJob   map[uint64][]uint64 // By jobKey.
+}
+
+// serveEndpoints serves endpointsPath.
+func (s *Scraper) serveEndpoints(w http.ResponseWriter, _ *http.Request) {
+	var pairs []uint64
+	for t := range s.inventory.Load().all {
+		pairs = append(pairs, jobKey(t.job.JobName), t.endpoint)
+	}
+	_ = binary.Write(w, binary.LittleEndian, pairs) // The peer retries on failure.
+}
+
+// updatePeerEndpoints keeps s.peerEndpoints up to date while they are needed, and nil otherwise.
+func (s *Scraper) updatePeerEndpoints(ctx context.Context) error {
+	if !s.withheld.Load().needsEndpoints {
+		s.peerEndpoints.Store(nil)
+		return nil
+	}
+	var peers []string
+	next := &peerEndpoints{byJob: map[uint64][]uint64{}}
+	for _, m := range s.view.members() {
+		if hash, ok := targetsAttribute.Get(m).LastKnown(); ok && m.ID != s.cluster.ID() {
+			peers, next.version = append(peers, m.ID), next.version+"/"+hash
+		}
+	}
+	if len(peers) == 0 {
+		s.peerEndpoints.Store(nil)
+		return nil
+	}
+	if known := s.peerEndpoints.Load(); known != nil && known.version == next.version {
+		return nil
+	}
+	for _, id := range peers {
+		pairs, err := s.comparer.fetch(ctx, id, endpointsPath)
+		if err != nil {
+			return err
+		}
+		for i := 0; i+1 < len(pairs); i += 2 {
+			next.byJob[pairs[i]] = append(next.byJob[pairs[i]], pairs[i+1])
+		}
+	}
+	s.peerEndpoints.Store(next)
+	s.wakeUp()
+	return nil
+}
