@@ -51,7 +51,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.BucketAccess, m.checkBucketConfigured)
 	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(checkInterval)) {
 		m.conditions.Update()
-		m.policy.Observe(m.conditions.Observations(), m.otherVoters())
+		m.policy.Observe(m.conditions.Observations())
 		m.backpressure.majorityBehind.Store(m.isMajorityFlushBehind())
 	}
 }

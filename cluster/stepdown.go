@@ -51,13 +51,12 @@ func (s *stepDown) run(ctx context.Context) {
 // watchTerm returns when this node no longer leads the term.
 func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
 	failures := make(map[string]int) // By successor.
-	elected := time.Now()
-	retry, notBefore := minStepDownRetry, elected.Add(minTenure)
+	retry, notBefore := minStepDownRetry, time.Now().Add(minTenure)
 	for ; ctx.Err() == nil && s.raft.isLeader() && s.raft.term() == term; Sleep(ctx, tick.Until(checkInterval)) {
 		if time.Now().Before(notBefore) {
 			continue
 		}
-		to, reason := s.choose(elected, failures)
+		to, reason := s.choose(failures)
 		if to == "" {
 			continue
 		}
@@ -71,17 +70,16 @@ func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
 
 // choose returns a voter that is strictly fitter than this node, or "" if there is none. It takes
 // the best of those to which the fewest transfers have failed.
-func (s *stepDown) choose(elected time.Time, failures map[string]int) (to string, reason health.Reason) {
+func (s *stepDown) choose(failures map[string]int) (to string, reason health.Reason) {
 	if len(s.policy.Report().Unfit) == 0 {
 		return "", ""
 	}
 	voters := s.raft.voters()
 	reports := s.peers.Fresh(s.raft.otherVoters())
-	self := fitness.Leader{ID: s.id, Elected: elected, Voters: fitnessOf(reports)}
 	candidates := rankSuccessors(voters, reports)
 	slices.SortStableFunc(candidates, func(a, b string) int { return failures[a] - failures[b] })
 	for _, id := range candidates {
-		if reason, ok := s.policy.Fitter(self, id); ok && self.Voters[id].ReachesQuorum(len(voters)) {
+		if reason, ok := s.policy.Fitter(reports[id].Fitness); ok && reports[id].Fitness.ReachesQuorum(len(voters)) {
 			return id, reason
 		}
 	}
@@ -95,6 +93,6 @@ func (s *stepDown) transfer(ctx context.Context, id string, reason health.Reason
 		return err
 	}
 	s.logger.Warn("Transferring leadership because this node is degraded", "to", id, "reason", reason)
-	s.policy.Transferring(reason, id, reports[id].Fitness)
+	s.policy.Transferring(reason)
 	return s.transferrer.transferTo(ctx, to)
 }

@@ -28,22 +28,13 @@ const (
 	maxHold          = 4 * time.Hour
 	forgetAfter      = time.Hour
 
-	// A node that is elected with the wrong rules evaluates none, so it cannot wait for
-	// Persistence. That applies to a difference that shows within electedWithin of the election and
-	// has lasted for minRulesPersistence.
-	electedWithin       = 3 * time.Second
-	minRulesPersistence = time.Second
-
-	// maxReload is how long a rolling reload may take. After that, a leader that still lacks the
-	// majority's configuration is assumed to have been left out.
-	maxReload = time.Hour
-	// maxRemoteWriteReload replaces maxReload for RemoteWriteDiffers. It is shorter because the Raft
-	// log must hold the samples for an endpoint that the leader lacks.
-	maxRemoteWriteReload = 90 * time.Second
+	// rulesPersistence replaces Persistence for health.RulesDiffer, because a leader without the agreed
+	// rules evaluates none.
+	rulesPersistence = time.Second
 )
 
-// configReasons are the reasons that compare a node's configuration with the majority's. One
-// rolling reload can raise several of them.
+// configReasons are the reasons that compare a node's configuration with the agreed one. They are no
+// shared faults, and leading does not cause them, so a node is fit as soon as they end.
 var configReasons = []health.Reason{health.RulesDiffer, health.RemoteWriteDiffers}
 
 // Policy holds a node's conditions and the history of its transfers. The zero value is ready to
@@ -52,10 +43,6 @@ type Policy struct {
 	mu      sync.Mutex // Protects the fields below.
 	current map[health.Reason]health.Observation
 	history map[health.Reason]history
-
-	reload       Reload
-	reloadConfig string // The configuration of this node when reload was set.
-	reloadReason health.Reason
 }
 
 // history is the past of one reason.
@@ -66,37 +53,30 @@ type history struct {
 	holdEnd     time.Time
 }
 
-// Observe takes the latest results of the node's health checks, and the recent reports of the other
-// voters.
-func (p *Policy) Observe(latest map[health.Reason]health.Observation, voters map[string]Report) {
+// Observe takes the latest results of the node's health checks.
+func (p *Policy) Observe(observations map[health.Reason]health.Observation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	latest := make(map[health.Reason]health.Observation, len(health.Ranked))
 	for _, reason := range health.Ranked {
-		if p.current[reason].State == health.Degraded && latest[reason].State != health.Degraded {
-			p.setHistory(reason, p.history[reason].afterRecovery(reason, p.current[reason].Since))
+		o := observations[reason]
+		if o.CanLead {
+			o.State = health.Healthy
 		}
+		if p.current[reason].State == health.Degraded && o.State != health.Degraded && !slices.Contains(configReasons, reason) {
+			p.setHistory(reason, p.history[reason].afterRecovery(p.current[reason].Since))
+		}
+		latest[reason] = o
 	}
 	p.current = latest
-	finished := latest[p.reloadReason].State == health.Healthy && voters[p.reload.Successor].Config == p.reloadConfig
-	if finished || p.config() != p.reloadConfig || time.Since(p.history[p.reloadReason].transferred) > maxReload {
-		p.reload = Reload{}
-	}
-}
-
-// config returns the value of Report.Config.
-func (p *Policy) config() (versions string) {
-	for _, reason := range configReasons {
-		versions += p.current[reason].Version + "/"
-	}
-	return versions
 }
 
 // afterRecovery returns h updated for a condition that began at onset and has just ended.
-func (h history) afterRecovery(reason health.Reason, onset time.Time) history {
+func (h history) afterRecovery(onset time.Time) history {
 	now := time.Now()
 	h.unfitUntil = now.Add(recoveryTime)
 	causedTransfer := h.transferred.After(onset) && now.Sub(h.transferred) <= leaderOnlyWithin
-	if !causedTransfer || slices.Contains(configReasons, reason) { // Leading changes no configuration.
+	if !causedTransfer {
 		return h
 	}
 	if onset.Sub(h.holdEnd) > forgetAfter {
@@ -118,7 +98,7 @@ func (p *Policy) setHistory(reason health.Reason, h history) {
 func (p *Policy) Report() Report {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r := Report{Config: p.config(), Reload: p.reload}
+	var r Report
 	now := time.Now()
 	for _, reason := range health.Ranked {
 		switch state, h := p.current[reason].State, p.history[reason]; {
@@ -131,21 +111,13 @@ func (p *Policy) Report() Report {
 	return r
 }
 
-// Leader describes the view of the node that leads.
-type Leader struct {
-	ID      string
-	Elected time.Time
-	Voters  map[string]Report // The recent reports of the other voters.
-}
-
 // Fitter returns the reason for which this node, the leader, should transfer its leadership to the
-// candidate. ok is false unless the candidate is strictly fitter.
-func (p *Policy) Fitter(l Leader, candidate string) (_ health.Reason, ok bool) {
+// voter with the given report. ok is false unless that voter is strictly fitter.
+func (p *Policy) Fitter(theirs Report) (_ health.Reason, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	theirs := l.Voters[candidate]
 	for _, reason := range health.Ranked {
-		lasting := p.callsForTransfer(l, reason)
+		lasting := p.callsForTransfer(reason)
 		switch {
 		case lasting && slices.Contains(theirs.Healthy, reason):
 			return reason, true
@@ -157,42 +129,20 @@ func (p *Policy) Fitter(l Leader, candidate string) (_ health.Reason, ok bool) {
 }
 
 // callsForTransfer reports whether the leader has a condition for the reason that it should act on.
-func (p *Policy) callsForTransfer(l Leader, reason health.Reason) bool {
-	own := p.current[reason]
-	switch {
-	case own.State != health.Degraded:
-		return false
-	case slices.Contains(configReasons, reason) && l.inheritedReload(p.config()):
-		return reason == health.RemoteWriteDiffers && time.Since(own.Since) >= maxRemoteWriteReload
-	case reason == health.RulesDiffer && own.Since.Sub(l.Elected) < electedWithin:
-		return time.Since(own.Since) >= minRulesPersistence
+func (p *Policy) callsForTransfer(reason health.Reason) bool {
+	own, persistence := p.current[reason], Persistence
+	if reason == health.RulesDiffer {
+		persistence = rulesPersistence
 	}
-	return time.Since(own.Since) >= Persistence
+	return own.State == health.Degraded && time.Since(own.Since) >= persistence
 }
 
-// inheritedReload reports whether the leader, which has the given configuration, differs from the
-// majority because of the rolling reload that made it the leader. The first leader to be reloaded
-// is in the minority and transfers. Its successor then either gets the same configuration while
-// that is still in the minority, or is left with the old one when the majority changes.
-func (l Leader) inheritedReload(config string) bool {
-	for _, r := range l.Voters {
-		if r.Reload.Successor == l.ID && (config == r.Config || config == r.Reload.SuccessorConfig) {
-			return true
-		}
-	}
-	return false
-}
-
-// Transferring records that this node is about to transfer its leadership for the given reason to
-// the voter id with the given report. It is called in advance because a transfer that times out may
-// still succeed.
-func (p *Policy) Transferring(reason health.Reason, id string, r Report) {
+// Transferring records that this node is about to transfer its leadership for the given reason. It is
+// called in advance because a transfer that times out may still succeed.
+func (p *Policy) Transferring(reason health.Reason) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := p.history[reason]
 	h.transferred = time.Now()
 	p.setHistory(reason, h)
-	if slices.Contains(configReasons, reason) {
-		p.reload, p.reloadConfig, p.reloadReason = Reload{Successor: id, SuccessorConfig: r.Config}, p.config(), reason
-	}
 }

@@ -21,7 +21,6 @@ import (
 // model is a cluster without Raft, in which every transfer succeeds at once. n0 leads at first.
 type model struct {
 	leader    string
-	elected   time.Time
 	transfers int
 	trackers  map[string]*health.Tracker
 	policies  map[string]*fitness.Policy
@@ -51,25 +50,19 @@ func (m *model) fail(reason health.Reason, fails func(id string) bool) {
 	})
 }
 
-// compareRules gives every node the rules "old", and returns the rules by node.
+// compareRules gives every node the rules "old", and returns the rules by node. A node with the rules
+// "new" has kept the old ones.
 func (m *model) compareRules() map[string]string {
 	rules := map[string]string{}
 	for id := range m.trackers {
 		rules[id] = "old"
 	}
 	m.check(health.RulesDiffer, func(id string) health.Result {
-		counts := map[string]int{}
-		for _, version := range rules {
-			counts[version]++
+		same := slices.DeleteFunc(slices.Collect(maps.Values(rules)), func(version string) bool { return version != rules[id] })
+		if len(same) > len(rules)/2 {
+			return health.OK()
 		}
-		result := health.Result{Version: rules[id]}
-		switch {
-		case counts[rules[id]] > len(rules)/2:
-			result.State = health.Healthy
-		case slices.Max(slices.Collect(maps.Values(counts))) > len(rules)/2:
-			result.State = health.Degraded
-		}
-		return result
+		return health.Result{State: health.Degraded, CanLead: rules[id] == "new"}
 	})
 	return rules
 }
@@ -77,19 +70,16 @@ func (m *model) compareRules() map[string]string {
 func (m *model) run(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(2 * time.Second) {
 		others := map[string]fitness.Report{}
-		for id, policy := range m.policies {
-			others[id] = policy.Report()
-		}
 		for id, tracker := range m.trackers {
 			tracker.Update()
-			m.policies[id].Observe(tracker.Observations(), others)
+			m.policies[id].Observe(tracker.Observations())
 			others[id] = m.policies[id].Report()
 		}
 		delete(others, m.leader)
 		for _, id := range slices.Sorted(maps.Keys(others)) {
-			if reason, ok := m.policies[m.leader].Fitter(fitness.Leader{ID: m.leader, Elected: m.elected, Voters: others}, id); ok {
-				m.policies[m.leader].Transferring(reason, id, others[id])
-				m.leader, m.elected = id, time.Now()
+			if reason, ok := m.policies[m.leader].Fitter(others[id]); ok {
+				m.policies[m.leader].Transferring(reason)
+				m.leader = id
 				m.transfers++
 				break
 			}
@@ -201,71 +191,25 @@ func TestRollingReloadCausesAtMostOneTransfer(t *testing.T) {
 	orders(nil, []string{"n0", "n1", "n2", "n3", "n4"})
 }
 
-func TestRollingReloadOfRulesAndEndpoints(t *testing.T) {
+func TestLeaderThatKeepsTheAgreedRulesStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(3)
-		config := m.compareRules()
-		// The new configuration also adds a remote_write endpoint.
-		m.fail(health.RemoteWriteDiffers, func(id string) bool { return config[id] == "old" && config["n2"] == "new" })
-		for _, id := range []string{"n0", "n2", "n1"} {
-			config[id] = "new"
-			m.run(time.Minute)
-		}
-		require.Equal(t, 1, m.transfers)
-
-		// Once the reload is complete, a return to the old configuration is a fault of its own.
-		config[m.leader] = "old"
-		m.run(20 * time.Second)
-		require.Equal(t, 2, m.transfers)
+		m.compareRules()["n0"] = "new"
+		m.run(time.Hour)
+		require.Zero(t, m.transfers)
 	})
 }
 
-func TestSuccessorThatIsLeftWithoutEndpointTransfers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel(3)
-		config := m.compareRules()
-		m.fail(health.RemoteWriteDiffers, func(id string) bool { return config[id] == "old" && config["n2"] == "new" })
-		config["n0"] = "new"
-		m.run(time.Minute)
-		require.Equal(t, "n1", m.leader)
-		config["n2"] = "new"
-		m.run(2 * time.Minute)
-		require.NotEqual(t, "n1", m.leader)
-	})
-}
-
-func TestNodeElectedWithWrongRulesTransfersAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel(3)
-		m.compareRules()["n0"], m.elected = "none", time.Now()
-		m.run(3 * time.Second)
-		require.Equal(t, "n1", m.leader)
-	})
-}
-
-func TestRulesFaultsAreNotMistakenForReload(t *testing.T) {
+func TestLeaderWithoutTheAgreedRulesTransfersAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(3)
 		rules := m.compareRules()
 		for range 4 {
 			broken := m.leader
 			rules[broken] = "none"
-			m.run(20 * time.Second)
+			m.run(3 * time.Second)
 			require.NotEqual(t, broken, m.leader)
 			rules[broken] = "old"
 		}
-
-		// A reload that never reaches the successor.
-		rules[m.leader] = "new"
-		m.run(time.Minute)
-		left := m.leader
-		for id := range rules {
-			rules[id] = "new"
-		}
-		rules[left] = "old"
-		m.run(55 * time.Minute)
-		require.Equal(t, left, m.leader)
-		m.run(5 * time.Minute)
-		require.NotEqual(t, left, m.leader)
 	})
 }

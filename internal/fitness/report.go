@@ -32,17 +32,6 @@ type Report struct {
 	WantsWrite bool `json:"wants_write,omitempty"`
 	// FlushBehind is set while the node receives samples faster than it can flush them.
 	FlushBehind bool `json:"flush_behind,omitempty"`
-
-	// Config identifies the parts of the node's configuration that are compared with the majority's.
-	Config string `json:"config,omitempty"`
-	// Reload is set while a rolling reload that made this node transfer may still be in progress.
-	Reload Reload `json:"reload,omitzero"`
-}
-
-// Reload describes a transfer that a difference in configuration has caused.
-type Reload struct {
-	Successor       string `json:"successor"`
-	SuccessorConfig string `json:"successor_config"` // Its Report.Config at that time.
 }
 
 // Latency summarizes the durations of a node's latest log writes. It is zero before the first one.

@@ -69,10 +69,9 @@ type Result struct {
 	// Detail describes a degraded state to operators. It is sent to other nodes, so it must not
 	// contain secrets.
 	Detail string
-	// Version is only used with RulesDiffer and RemoteWriteDiffers, in every State. It identifies
-	// the configuration that this node has loaded, so that the steps of one rolling reload can be
-	// told apart from separate faults.
-	Version string
+	// CanLead says that a degraded node is as fit to lead as a healthy one, such as one that was reloaded
+	// before the majority and still uses the agreed configuration.
+	CanLead bool
 }
 
 // OK returns a healthy Result.

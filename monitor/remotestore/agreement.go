@@ -116,6 +116,12 @@ func (s *Shipper) checkAgreement() health.Result {
 	if endpoints == nil {
 		return health.Result{}
 	}
+	result := s.compareWithAgreed(endpoints)
+	result.CanLead = result.State == health.Degraded && s.compareWithAgreed(s.activeEndpoints()).State == health.Healthy
+	return result
+}
+
+func (s *Shipper) compareWithAgreed(endpoints []*endpoint) health.Result {
 	view := s.agreement.View()
 	want := s.agreedHashes(view.Agreed)
 	// A change that only waits for its commit is no fault, and would make the node unfit for a while.

@@ -59,13 +59,7 @@ var endpointsAttribute = attribute.NewKey[[]endpointInfo]("remote_write")
 func (s *Shipper) joinCluster(ctx context.Context, c Cluster) {
 	endpointsAttribute.Publish(c, s.report)
 	c.AddHealthCheck(health.CannotRemoteWrite, s.checkAccess)
-	c.AddHealthCheck(health.RemoteWriteDiffers, func() health.Result {
-		result := s.checkAgreement()
-		for _, e := range s.currentEndpoints() {
-			result.Version += e.id + e.relabeling
-		}
-		return result
-	})
+	c.AddHealthCheck(health.RemoteWriteDiffers, s.checkAgreement)
 	s.background.Go(func() { s.probeWhileInDoubt(ctx) })
 	s.background.Go(func() { s.followAgreement(ctx) })
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
@@ -181,7 +182,9 @@ func (r *Ruler) checkRules() (result health.Result) {
 	case rules != "" && (rules == want || v.Confirms(agreed.Rules, agreed.Whole, rules)):
 		result = health.OK()
 	}
-	result.Version = rules + v.Own()[agreed.AlertRelabeling][agreed.Whole]
+	result.CanLead = result.State == health.Degraded && !slices.ContainsFunc(agreedSections, func(s agreed.Section) bool {
+		return v.Outvoted(s, agreed.Whole) && v.Members[v.Self].Kept[s][agreed.Whole] != v.Agreed[s][agreed.Whole]
+	})
 	return result
 }
 
