@@ -233,6 +233,7 @@ func (p *process) loadConfig() error {
 	if edit := p.m.w.editConfig; edit != nil {
 		edit(p.m, conf)
 	}
+	defer p.cluster.Agreement().Hold()()
 	for _, apply := range p.configUsers {
 		err = errors.Join(err, apply(conf))
 	}

@@ -117,6 +117,7 @@ func (run *rolloutRun) check(data map[string][]sample) {
 
 // failf reports the first violation of each invariant in a rollout.
 func (r *rollout) failf(invariant, format string, args ...any) {
+	r.Helper()
 	if !r.failed[invariant] {
 		r.failed[invariant] = true
 		r.Errorf("%s: %s", invariant, fmt.Sprintf(format, args...))
@@ -145,7 +146,7 @@ func (r *rollout) startsEarly(target string, at time.Time) bool {
 func (r *rollout) observe(at time.Time, isOld, isNew bool, what string) {
 	switch {
 	case !isOld && !isNew:
-		r.failf("neither configuration", "%s at %s", what, r.offset(at))
+		r.failf("neither configuration", "at %s: %s", r.offset(at), what)
 	case !isNew && at.After(r.lastOld.at):
 		r.lastOld = evidence{at, what}
 	case !isOld && (r.firstNew.at.IsZero() || at.Before(r.firstNew.at)):
@@ -158,15 +159,15 @@ func (r *rollout) checkSwitch() {
 	old, next := r.lastOld, r.firstNew
 	if r.majority.IsZero() {
 		if !next.at.IsZero() {
-			r.failf("one node changed the configuration", "%s at %s", next.what, r.offset(next.at))
+			r.failf("one node changed the configuration", "at %s: %s", r.offset(next.at), next.what)
 		}
 		return
 	}
 	if !next.at.IsZero() && old.at.Sub(next.at) > switchTime {
-		r.failf("no single switch", "new: %s at %s, but old: %s at %s", next.what, r.offset(next.at), old.what, r.offset(old.at))
+		r.failf("no single switch", "new at %s, but old at %s:\n%s\n%s", r.offset(next.at), r.offset(old.at), next.what, old.what)
 	}
 	if old.at.Sub(r.majority) > agreementTime {
-		r.failf("late switch", "%s at %s", old.what, r.offset(old.at))
+		r.failf("late switch", "at %s: %s", r.offset(old.at), old.what)
 	}
 }
 
@@ -202,7 +203,7 @@ func (r *rollout) checkSettings(target string, scrapes []storedScrape) {
 		if got != before {
 			switched = s.at
 		} else if got != after && !switched.IsZero() {
-			r.failf("return to old settings", "%s at %s, after a new scrape at %s", what, r.offset(s.at), r.offset(switched))
+			r.failf("return to old settings", "new at %s, but old at %s: %s", r.offset(switched), r.offset(s.at), what)
 		}
 	}
 }
