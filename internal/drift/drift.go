@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package drift helps a node to detect that its configuration differs from the majority's.
+// Package drift hashes the settings that nodes compare.
 package drift
 
 import (
@@ -28,16 +28,4 @@ func sourceLabels(r *relabel.Config) (out []string) {
 		out = append(out, string(name))
 	}
 	return out
-}
-
-// Outvoted reports whether a majority of the voters agrees on a value other than own. votes has no
-// element for a voter that abstains.
-func Outvoted[T comparable](own T, votes []T, voters int) bool {
-	counts := map[T]int{}
-	for _, vote := range votes {
-		if counts[vote]++; vote != own && counts[vote] > voters/2 {
-			return true
-		}
-	}
-	return false
 }
