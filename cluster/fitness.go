@@ -112,14 +112,7 @@ func (m *fitnessMonitor) checkBucketConfigured() health.Result {
 	if !m.fsm.Settings().Bucket || m.settings.ownSettings().Bucket {
 		return health.Result{}
 	}
-	poll := m.settings.poll(m.settings.cachedReports())
-	withBucket := 0
-	for _, vote := range append(poll.Values, poll.Restarting...) {
-		if vote.Bucket {
-			withBucket++
-		}
-	}
-	if withBucket < peers.Majority(poll.Voters) {
+	if !m.settings.poll(m.settings.cachedReports()).MajorityHasBucket() {
 		return health.Result{}
 	}
 	return health.Degradedf("a majority of the voters uses object storage, but this node has none; set --objstore.config-file")

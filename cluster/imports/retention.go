@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
 // Retention describes how far back the nodes keep imported samples. The replicated cutoff alone
@@ -56,8 +56,9 @@ func (m *Importer) Retention() Retention {
 	}
 	slices.Sort(byAge)
 	slices.Sort(sizes)
-	if majority := peers.Majority(len(votes)); len(byAge) >= majority {
-		r.Known, r.Agreed = true, max(cutoff, byAge[len(byAge)-majority])
+	newestFirst := func(a, b int64) int { return cmp.Compare(b, a) }
+	if agreed, ok := (tally.Tally[int64]{Voters: len(votes), Votes: byAge}).Quantile(newestFirst); ok {
+		r.Known, r.Agreed = true, max(cutoff, agreed)
 	}
 	r.Expected = max(cutoff, byAge[len(byAge)/2])
 	if bySize, exceeded := m.fsm.Storage().CutoffForSize(sizes[(len(sizes)-1)/2]); exceeded {

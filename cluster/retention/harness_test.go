@@ -18,7 +18,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -62,16 +61,6 @@ func simulateAt(t *testing.T, level uint32, test func(*fakeCluster)) {
 		c.elect()
 		test(c)
 	})
-}
-
-func (c *fakeCluster) AgreedRetention(context.Context) time.Duration {
-	p := agreement.Poll{Voters: len(c.votes)}
-	for _, v := range c.votes {
-		if v.Known {
-			p.Values = append(p.Values, agreement.Values{RetentionTime: v.Retention.Time})
-		}
-	}
-	return p.Retention()
 }
 
 func (c *fakeCluster) RetentionVotes(context.Context) []cluster.RetentionVote { return c.votes }

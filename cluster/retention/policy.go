@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
 const (
@@ -50,12 +51,13 @@ func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
 
 // policy returns the cluster.Retention.Policy of a majority of the voters, if there is one.
 func (v votes) policy() (_ string, agreed bool) {
-	for _, candidate := range v {
-		if v.majority(func(x cluster.RetentionVote) bool { return x.Known && x.Retention.Policy == candidate.Retention.Policy }) {
-			return candidate.Retention.Policy, true
+	hashes := tally.Tally[string]{Voters: len(v)}
+	for _, vote := range v {
+		if vote.Known {
+			hashes.Votes = append(hashes.Votes, vote.Retention.Policy)
 		}
 	}
-	return "", false
+	return tally.Majority(hashes)
 }
 
 // IsPaused reports whether the policy in effect lacks a majority among the votes, so that no more
@@ -68,7 +70,7 @@ func IsPaused(inEffect expiry.Policy, all []cluster.RetentionVote) bool {
 // HasQuorum reports whether a majority of the voters has responded. Otherwise the policy is paused
 // even if all nodes have the same file.
 func HasQuorum(all []cluster.RetentionVote) bool {
-	return votes(all).majority(func(vote cluster.RetentionVote) bool { return vote.Responded })
+	return votes(all).tally().Holds(func(vote cluster.RetentionVote) bool { return vote.Responded })
 }
 
 // updatePolicy replicates the retention policy of a majority, and advances its cutoffs. Without a

@@ -48,7 +48,6 @@ type OldestNotUploaded func() int64
 
 // node is the part of *cluster.Node that the leader tasks use.
 type node interface {
-	AgreedRetention(ctx context.Context) time.Duration
 	RetentionVotes(ctx context.Context) []cluster.RetentionVote
 	Newest() (sure, never time.Time)
 	ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
@@ -116,7 +115,9 @@ func (rc *controller) beginTerm() {
 
 // updateCutoff is the retention leader task.
 func (rc *controller) updateCutoff(ctx context.Context) error {
-	age, votes := rc.poll(ctx)
+	// Dropping samples needs a fresh majority, so the voters are polled and no cached vote counts.
+	votes := votes(rc.cluster.RetentionVotes(ctx))
+	age := votes.age()
 	policyErr := rc.updatePolicy(ctx, votes)
 	if rc.fsm.MaxTime() == storage.NoTime {
 		return policyErr

@@ -8,14 +8,13 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -33,14 +32,19 @@ const (
 // votes has one element per voter. An absent voter supports no change in either direction.
 type votes []cluster.RetentionVote
 
-// poll returns the agreed retention time and the votes. The two polls run concurrently, because
-// each waits a second for an unresponsive voter.
-func (rc *controller) poll(ctx context.Context) (age time.Duration, v votes) {
-	var wg sync.WaitGroup
-	wg.Go(func() { age = rc.cluster.AgreedRetention(ctx) })
-	v = rc.cluster.RetentionVotes(ctx)
-	wg.Wait()
-	return age, v
+// age returns the shortest age at which a majority would drop local samples, or 0 if there is none.
+func (v votes) age() time.Duration {
+	p := agreement.Poll{Voters: len(v)}
+	for _, vote := range v {
+		if vote.Known {
+			p.Values = append(p.Values, agreement.Values{RetentionTime: vote.Retention.Time})
+		}
+	}
+	return p.Retention()
+}
+
+func (v votes) tally() tally.Tally[cluster.RetentionVote] {
+	return tally.Tally[cluster.RetentionVote]{Voters: len(v), Votes: v}
 }
 
 // watchVotes runs the retention task as soon as the votes change, so that the cutoff does not wait
@@ -65,26 +69,11 @@ func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 
 // atLeast returns the highest value that a majority of the voters reaches or exceeds.
 func (v votes) atLeast(value func(cluster.RetentionVote) int64) int64 {
-	if len(v) == 0 {
+	vote, ok := v.tally().Quantile(func(a, b cluster.RetentionVote) int { return cmp.Compare(value(b), value(a)) })
+	if !ok {
 		return math.MinInt64
 	}
-	values := make([]int64, len(v))
-	for i, vote := range v {
-		values[i] = value(vote)
-	}
-	slices.Sort(values)
-	return values[len(v)-peers.Majority(len(v))]
-}
-
-// majority reports whether a majority of the voters satisfies the condition.
-func (v votes) majority(condition func(cluster.RetentionVote) bool) bool {
-	count := 0
-	for _, vote := range v {
-		if condition(vote) {
-			count++
-		}
-	}
-	return count >= peers.Majority(len(v))
+	return value(vote)
 }
 
 // sizeCutoff returns the highest cutoff that a majority needs to get within its size limit, or
@@ -114,13 +103,13 @@ func retentionSize(r cluster.Retention) int64 { return r.Size }
 // disksLow reports whether a majority has less free space than --storage.min-free. The cluster
 // then rejects writes.
 func (v votes) disksLow() bool {
-	return v.majority(func(vote cluster.RetentionVote) bool { return vote.Report.Disk != "" })
+	return v.tally().Holds(func(vote cluster.RetentionVote) bool { return vote.Report.Disk != "" })
 }
 
 // noBucket reports whether a majority confirms that it has no bucket. Older releases do not report
 // that, but their leader creates the bucket catalog as soon as it has one.
 func (v votes) noBucket(hasCatalog bool) bool {
-	return v.majority(func(vote cluster.RetentionVote) bool {
+	return v.tally().Holds(func(vote cluster.RetentionVote) bool {
 		if vote.Known {
 			return !vote.Bucket
 		}

@@ -131,13 +131,7 @@ func (s *shipper) checkAccess() health.Result {
 // presence of the owner record.
 func (s *shipper) usesOtherBucket() bool {
 	own := s.lastRecordCheck()
-	all, missing := s.voterRecordChecks()
-	for _, x := range all {
-		if x.Token == own.Token && x.Found != own.Found {
-			missing--
-		}
-	}
-	return missing <= 0
+	return s.voterRecordChecks().Holds(func(x voterCheck) bool { return x.contradicts(own) })
 }
 
 // leaderLacksAccess reports whether another node leads and cannot use the bucket.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
 // A leader with the wrong bucket, such as an unmounted directory, would upload blocks where no
@@ -32,6 +32,9 @@ type recordCheck struct {
 	Token string `json:"token"` // The token of the record that the node looked for.
 	Found bool   `json:"found"`
 }
+
+// contradicts reports whether two searches for the same record had different results.
+func (a recordCheck) contradicts(b recordCheck) bool { return a.Token == b.Token && a.Found != b.Found }
 
 func (s *shipper) lastRecordCheck() recordCheck {
 	s.mu.Lock()
@@ -102,30 +105,35 @@ func (s *shipper) lookForRecord(ctx context.Context, c catalog.Catalog) (found b
 	return found, err
 }
 
-// voterRecordChecks returns the latest record check of each reachable voter that has a bucket, and
-// the size of a quorum.
-func (s *shipper) voterRecordChecks() (byNode map[string]recordCheck, majority int) {
+// voterCheck is a voter's latest recordCheck.
+type voterCheck struct {
+	id string
+	recordCheck
+}
+
+// voterRecordChecks returns the latest record check of each reachable voter that has a bucket.
+func (s *shipper) voterRecordChecks() tally.Tally[voterCheck] {
 	voters, reports := s.opts.Cluster.Voters(), s.opts.Cluster.Reports()
-	byNode = map[string]recordCheck{}
+	checks := tally.Tally[voterCheck]{Voters: len(voters)}
 	for _, id := range voters {
 		if id == s.opts.Cluster.ID() {
-			byNode[id] = s.lastRecordCheck()
+			checks.Votes = append(checks.Votes, voterCheck{id, s.lastRecordCheck()})
 			continue
 		}
 		switch r := attribute.Lookup(recordCheckAttr, reports, id); r.State {
 		case attribute.Present:
-			byNode[id] = r.Value
+			checks.Votes = append(checks.Votes, voterCheck{id, r.Value})
 		case attribute.NotReported, attribute.Stale, attribute.Undecodable:
 			// The voter has no bucket or its result is unknown, so it does not count toward a
 			// quorum.
 		}
 	}
-	return byNode, peers.Majority(len(voters))
+	return checks
 }
 
 func (s *shipper) majorityHasBucket() bool {
-	all, majority := s.voterRecordChecks()
-	return len(all) >= majority
+	checks := s.voterRecordChecks()
+	return len(checks.Votes) >= checks.Quorum()
 }
 
 // sameBucket reports whether a majority of the voters got the same result as this node when they
@@ -133,21 +141,19 @@ func (s *shipper) majorityHasBucket() bool {
 // enough time to look.
 func (l *leader) sameBucket(c catalog.Catalog) (bool, error) {
 	own := l.lastRecordCheck()
-	all, missing := l.voterRecordChecks()
-	dissenter := ""
-	for id, x := range all {
-		if x.Token == c.RecordToken && x == own {
-			missing--
-		} else if x.Token == c.RecordToken && own.Token == c.RecordToken {
-			dissenter = max(dissenter, id)
-		}
-	}
-	if missing <= 0 {
+	checks, ownIsCurrent := l.voterRecordChecks(), own.Token == c.RecordToken
+	if ownIsCurrent && checks.Holds(func(x voterCheck) bool { return x.recordCheck == own }) {
 		l.record.unconfirmed = time.Time{}
 		return true, nil
 	}
 	if l.record.unconfirmed.IsZero() {
 		l.record.unconfirmed = time.Now()
+	}
+	dissenter := ""
+	for _, x := range checks.Votes {
+		if ownIsCurrent && x.contradicts(own) {
+			dissenter = max(dissenter, x.id)
+		}
 	}
 	switch waited := time.Since(l.record.unconfirmed); {
 	case dissenter != "" && waited > retryInterval:

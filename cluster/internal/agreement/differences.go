@@ -5,7 +5,6 @@ package agreement
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 	"time"
 
@@ -61,9 +60,9 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 	// another policy.
 	samePolicy := expiry.Name(node.RetentionPolicy) == expiry.Name(p.RetentionPolicy)
 	// Restarting voters count, so that a restart does not make another node look misconfigured.
-	if known := slices.Concat(p.Values, p.Restarting); len(known) >= p.majority() {
-		byTime := lowestLimit(known, p.majority(), Values.retentionTime)
-		bySize := lowestLimit(known, p.majority(), func(v Values) int64 { return v.RetentionSize })
+	if known := p.tally(p.Values, p.Restarting); len(known.Votes) >= known.Quorum() {
+		byTime := lowestLimit(known, Values.retentionTime)
+		bySize := lowestLimit(known, func(v Values) int64 { return v.RetentionSize })
 		if samePolicy {
 			compare(nameRetentionTime, formatAge(node.RetentionTime), formatAge(byTime.RetentionTime))
 		}

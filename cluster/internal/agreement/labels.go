@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
 // externalLabels decides each label separately. External labels identify the cluster to
@@ -20,17 +22,17 @@ import (
 func (p Poll) externalLabels(current labels.Labels, isNew bool) labels.Labels {
 	next := labels.NewBuilder(current)
 	for _, name := range labelNames(append([]labels.Labels{current}, p.Labels...)...) {
-		votes := p.labelValues(name)
-		winner, agreed := majorityValue(votes, p.majority())
+		t := p.labelValues(name)
+		winner, agreed := tally.Majority(t)
 		switch {
 		case current.Has(name):
-			if agreed && !slices.Contains(votes, current.Get(name)) {
+			if agreed && !slices.Contains(t.Votes, current.Get(name)) {
 				next.Set(name, winner)
 			}
 		case agreed:
 			next.Set(name, winner)
-		case !slices.Contains(votes, "") && (isNew || len(votes) == p.Voters):
-			next.Set(name, votes[0])
+		case !slices.Contains(t.Votes, "") && (isNew || len(t.Votes) == p.Voters):
+			next.Set(name, t.Votes[0])
 		}
 	}
 	return next.Labels()
@@ -40,8 +42,8 @@ func (p Poll) externalLabels(current labels.Labels, isNew bool) labels.Labels {
 func (p Poll) sharedLabels(ls labels.Labels) labels.Labels {
 	shared := labels.NewBuilder(ls)
 	ls.Range(func(l labels.Label) {
-		votes := p.labelValues(l.Name)
-		if _, agreed := majorityValue(votes, p.majority()); !agreed && !slices.Contains(votes, "") {
+		t := p.labelValues(l.Name)
+		if _, agreed := tally.Majority(t); !agreed && !slices.Contains(t.Votes, "") {
 			shared.Del(l.Name)
 		}
 	})
@@ -49,12 +51,12 @@ func (p Poll) sharedLabels(ls labels.Labels) labels.Labels {
 }
 
 // labelValues returns each responding voter's value of a label, "" for a voter that lacks it.
-func (p Poll) labelValues(name string) []string {
+func (p Poll) labelValues(name string) tally.Tally[string] {
 	values := make([]string, len(p.Labels))
 	for i, ls := range p.Labels {
 		values[i] = ls.Get(name)
 	}
-	return values
+	return tally.Tally[string]{Voters: p.Voters, Votes: values}
 }
 
 // labelNames returns the sorted union of the names.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
 // Values holds the cluster-wide settings as configured by one node's flags and configuration file.
@@ -52,15 +52,18 @@ type Poll struct {
 	RetentionPolicy string
 }
 
-func (p Poll) majority() int { return peers.Majority(p.Voters) }
+// tally returns the given values as the votes of the poll's voters.
+func (p Poll) tally(values ...[]Values) tally.Tally[Values] {
+	return tally.Tally[Values]{Voters: p.Voters, Votes: slices.Concat(values...)}
+}
 
 // HasQuorum reports whether a majority has responded.
-func (p Poll) HasQuorum() bool { return len(p.Labels) >= p.majority() }
+func (p Poll) HasQuorum() bool { return len(p.Labels) >= p.tally().Quorum() }
 
 // Retention returns the shortest age at which a majority would drop local samples, or 0 if there
 // is no such age.
 func (p Poll) Retention() time.Duration {
-	return lowestLimit(p.Values, p.majority(), Values.retentionTime).RetentionTime
+	return lowestLimit(p.tally(p.Values), Values.retentionTime).RetentionTime
 }
 
 func (v Values) retentionTime() time.Duration { return v.RetentionTime }
@@ -143,17 +146,22 @@ func (p Poll) bucket(current entry.Settings) bool {
 	return elect(p, fallback, false, has)
 }
 
+// MajorityHasBucket reports whether a majority has a bucket. Restarting voters count.
+func (p Poll) MajorityHasBucket() bool {
+	return p.tally(p.Values, p.Restarting).Holds(func(v Values) bool { return v.Bucket })
+}
+
 // bucketRetention shortens the retention on fresh reports only. A restarting voter still supports
 // the current value, so that a restart does not revoke and repeat deletion marks.
 func (p Poll) bucketRetention(current time.Duration) time.Duration {
-	age := func(values []Values) time.Duration {
-		return lowestLimit(values, p.majority(), Values.bucketRetention).bucketRetention()
+	age := func(values ...[]Values) time.Duration {
+		return lowestLimit(p.tally(values...), Values.bucketRetention).bucketRetention()
 	}
 	fresh := age(p.Values)
 	if compareLimits(fresh, current) <= 0 {
 		return fresh
 	}
-	if recent := age(slices.Concat(p.Values, p.Restarting)); compareLimits(recent, current) > 0 {
+	if recent := age(p.Values, p.Restarting); compareLimits(recent, current) > 0 {
 		return recent
 	}
 	return current
@@ -174,7 +182,7 @@ func elect[T comparable](p Poll, current T, isNew bool, field func(Values) T) T 
 	for i, v := range p.Values {
 		votes[i] = field(v)
 	}
-	if winner, ok := majorityValue(votes, p.majority()); ok {
+	if winner, ok := tally.Majority(tally.Tally[T]{Voters: p.Voters, Votes: votes}); ok {
 		return winner
 	}
 	if isNew && len(votes) > 0 {
@@ -183,24 +191,11 @@ func elect[T comparable](p Poll, current T, isNew bool, field func(Values) T) T 
 	return current
 }
 
-func majorityValue[T comparable](votes []T, majority int) (winner T, ok bool) {
-	counts := make(map[T]int)
-	for _, v := range votes {
-		if counts[v]++; counts[v] >= majority {
-			return v, true
-		}
-	}
-	return winner, false
-}
-
 // lowestLimit returns the values of the voter whose limit is the lowest one that a majority of the
 // voters does not exceed. It returns zero Values if too few voters have reported.
-func lowestLimit[T ~int64](values []Values, majority int, limit func(Values) T) Values {
-	if len(values) < majority {
-		return Values{}
-	}
-	byLimit := func(a, b Values) int { return compareLimits(limit(a), limit(b)) }
-	return slices.SortedStableFunc(slices.Values(values), byLimit)[majority-1]
+func lowestLimit[T ~int64](votes tally.Tally[Values], limit func(Values) T) Values {
+	v, _ := votes.Quantile(func(a, b Values) int { return compareLimits(limit(a), limit(b)) })
+	return v
 }
 
 // compareLimits orders 0, which means no limit, after all other limits.
