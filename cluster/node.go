@@ -111,6 +111,13 @@ func (n *Node) Newest() (sure, never time.Time) { return n.clock.Newest() }
 // itself. See peers.Clock.OwnTimes.
 func (n *Node) OwnTimes() (oldest, newest time.Time) { return n.clock.OwnTimes() }
 
+// TrustedTime returns the time that the nodes agree on, and reports whether this node's wall clock
+// is too far from it.
+func (n *Node) TrustedTime() (now time.Time, clockOff bool) {
+	_, now, clockOff = n.clock.Now()
+	return now, clockOff
+}
+
 // Fits returns an error that wraps ErrDiskFull if the disk that holds dir does not have enough free
 // space for the given number of additional bytes.
 func (n *Node) Fits(dir string, bytes int64) error { return n.disk.Fits(dir, bytes) }

@@ -4,7 +4,13 @@
 package scraper
 
 import (
+	"context"
 	"time"
+
+	"github.com/prometheus/prometheus/model/exemplar"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster"
 )
@@ -40,4 +46,68 @@ func (s *Scraper) stopAllScrapes(c *catalog) {
 	s.lost = lostTargets{}
 	s.updateTargets(c, &assignment{}, &handover{})
 	cluster.Sleep(s.ctx, 3*time.Duration(managerReloadInterval)) // Let the manager apply the empty update.
+}
+
+// maxStampAge is how far a timestamp may be from the start of its scrape to count as a reading of
+// this machine's clock. It is less than the offset of any clock that is considered wrong.
+const maxStampAge = 4 * time.Second
+
+// trustedClock is the optional part of Cluster that knows the correct time.
+type trustedClock interface {
+	TrustedTime() (now time.Time, clockOff bool)
+}
+
+// withTrustedTime returns an appendable that corrects the timestamps of scrapes while this node's
+// clock is wrong.
+func withTrustedTime(to storage.AppendableV2, c Cluster) storage.AppendableV2 {
+	if clock, ok := c.(trustedClock); ok {
+		return trustedTimeAppendable{to, clock}
+	}
+	return to
+}
+
+type trustedTimeAppendable struct {
+	storage.AppendableV2
+	clock trustedClock
+}
+
+// AppenderV2 is called at the start of a scrape, right after Prometheus has chosen its timestamp.
+func (a trustedTimeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
+	trusted, off := a.clock.TrustedTime()
+	wall := time.Now().UnixMilli()
+	app := a.AppendableV2.AppenderV2(ctx)
+	if !off {
+		return app
+	}
+	return shiftingAppender{app, wall, trusted.UnixMilli() - wall}
+}
+
+// shiftingAppender moves the samples of one scrape from a wrong clock to the trusted time. Other
+// times that the target exposes are dropped, because it is unknown which clock they come from.
+type shiftingAppender struct {
+	storage.AppenderV2
+	start int64 // The start of the scrape by the wrong clock, in milliseconds.
+	by    int64
+}
+
+func (a shiftingAppender) isCurrent(t int64) bool {
+	return t >= a.start-maxStampAge.Milliseconds() && t <= a.start+maxStampAge.Milliseconds()
+}
+
+// Append implements storage.AppenderV2.
+func (a shiftingAppender) Append(ref storage.SeriesRef, ls labels.Labels, _, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	if !a.isCurrent(t) {
+		return 0, storage.ErrOutOfBounds
+	}
+	var exemplars []exemplar.Exemplar
+	for _, e := range o.Exemplars {
+		if a.isCurrent(e.Ts) {
+			e.Ts += a.by
+			exemplars = append(exemplars, e)
+		}
+	}
+	o.Exemplars = exemplars
+	return a.AppenderV2.Append(ref, ls, 0, t+a.by, v, h, fh, o)
 }

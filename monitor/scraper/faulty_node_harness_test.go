@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,6 +84,9 @@ type fakeNode struct {
 	id         string
 	mux        http.ServeMux
 	attributes map[string]func() any
+
+	clockAhead atomic.Int64 // How far the clock is ahead of the trusted time, in nanoseconds.
+	ownMachine atomic.Bool  // Whether the node sees each node on its own machine.
 
 	response    response
 	commitErr   error
@@ -243,9 +247,7 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 func (n *fakeNode) ID() string                                 { return n.id }
 func (n *fakeNode) Leader() (string, bool)                     { return "n1", true }
 func (n *fakeNode) Agreement() *agreed.Registry                { return n.c.agreement.Registry(n.id) }
-func (n *fakeNode) Ready() error                               { return nil }
 func (n *fakeNode) MembersChanged() <-chan struct{}            { return nil }
-func (n *fakeNode) Machines() (map[string]string, bool)        { return nil, false }
 func (n *fakeNode) HandlePeers(pattern string, h http.Handler) { n.mux.Handle(pattern, h) }
 func (n *fakeNode) Tell(name string, value func() any)         { n.attributes[name] = value }
 

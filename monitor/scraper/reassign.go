@@ -126,6 +126,9 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 	seesLeader := false
 	for _, m := range s.view.members() {
 		seesLeader = seesLeader || known && m.ID == leader
+		if localScrapingAttribute.Get(m).Reported() {
+			now.localOnly = append(now.localOnly, m.ID)
+		}
 		state, reportsState := stateAttribute.Get(m).LastKnown()
 		// If this node cannot commit either, taking over would only add load.
 		unreliable := m.ID != now.self && (state.CannotCommit && canCommit || slices.Contains(peers.unknown, m.ID))

@@ -163,6 +163,7 @@ type Scraper struct {
 	running       sync.WaitGroup
 	leading       atomic.Bool
 	participating atomic.Bool   // Whether this node offers to scrape.
+	scrapingLocal atomic.Bool   // See localScrapingAttribute.
 	wake          chan struct{} // Signals a change of leadership, configuration or peers' targets.
 	stopping      chan struct{} // Closed by Stop.
 	stopOnce      sync.Once
@@ -205,7 +206,7 @@ func New(o Options) (*Scraper, error) {
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
-		logging.NewJSONFileLogger, nil, &s.appendable, o.Registerer)
+		logging.NewJSONFileLogger, nil, withTrustedTime(&s.appendable, o.Cluster), o.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("scrape manager: %w", err)
 	}
@@ -254,6 +255,7 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.cluster.HandlePeers(relayPath, &s.view)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
 	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participating.Load() })
+	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.scrapingLocal.Load() })
 	targetsAttribute.PublishOptional(publisher, s.comparer.ownHash)
 	stateAttribute.Publish(publisher, s.state)
 }

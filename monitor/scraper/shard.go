@@ -29,6 +29,7 @@ type assignment struct {
 	self       string
 	members    []string  // The participating nodes, sorted.
 	candidates []string  // The members that may own non-local targets.
+	localOnly  []string  // The nodes that report localScrapingAttribute.
 	machines   []machine // Sorted by name. Empty if the cluster has only ever had one machine.
 	missing    keySets   // By node, the targets that it has not discovered.
 	declined   keySets   // By node, the targets that it cannot scrape.
@@ -118,12 +119,16 @@ func (s *assignment) ownMachine() string {
 }
 
 // localOwner returns the node that scrapes a local target, given the nodes on its machine. If none
-// of them participates, it returns a node on another machine and down is true. That node can only
-// report the target as down.
+// of them scrapes, it returns a node on another machine and down is true. That node can only report
+// the target as down.
 func (s *assignment) localOwner(nodes []string, key uint64) (node string, down bool) {
 	participating := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(s.members, node) })
 	if len(participating) > 0 {
 		return s.ableOwner(rendezvousOwner(participating, key), participating, key), false
+	}
+	localOnly := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(s.localOnly, node) })
+	if len(localOnly) > 0 {
+		return rendezvousOwner(localOnly, key), false
 	}
 	return s.owner(key), true
 }
