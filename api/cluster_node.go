@@ -71,6 +71,7 @@ type nodeStatus struct {
 	LongTermStorage     *reported[ship.Status]                `json:"history,omitempty"`
 	Island              *reported[islandState]                `json:"island,omitempty"`
 	LastCrash           *reported[active.Crash]               `json:"last_end,omitempty"`
+	Loopback            *reported[string]                     `json:"loopback,omitempty"`
 	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
 	ReloadFailed        *reported[bool]                       `json:"reload_failed,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
@@ -78,6 +79,7 @@ type nodeStatus struct {
 	RolesHash           *reported[string]                     `json:"roles_hash,omitempty"`
 	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
 	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
+	ScrapingLocal       *reported[bool]                       `json:"scrape_local,omitempty"`
 	ScrapeState         *reported[scrapeState]                `json:"scrape_state,omitempty"`
 	SeriesOffenders     *reported[[]fsm.Offender]             `json:"series_offenders,omitempty"`
 	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
@@ -177,6 +179,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "history", &node.LongTermStorage)
 	decodeAttribute(d, "island", &node.Island)
 	decodeAttribute(d, "last_end", &node.LastCrash)
+	decodeAttribute(d, "loopback", &node.Loopback)
 	decodeAttribute(d, "memory", &node.Memory)
 	decodeAttribute(d, "reload_failed", &node.ReloadFailed)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
@@ -184,6 +187,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "roles_hash", &node.RolesHash)
 	decodeAttribute(d, "rules_hash", &node.RulesHash)
 	decodeAttribute(d, "scrape", &node.Scraping)
+	decodeAttribute(d, "scrape_local", &node.ScrapingLocal)
 	decodeAttribute(d, "scrape_state", &node.ScrapeState)
 	decodeAttribute(d, "series_offenders", &node.SeriesOffenders)
 	decodeAttribute(d, "settings", &node.Settings)

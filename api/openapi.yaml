@@ -306,6 +306,7 @@
                                                     name: {type: string, description: Query text or target URL. May be truncated.}
                                                     since: {type: string, format: date-time, description: Start time.}
                                                     first: {type: boolean, description: Whether the same operation had never completed before.}
+                                          loopback: {type: string, description: Hash that is equal on nodes that have the same localhost. It changes with a reboot.}
                                           memory:
                                             type: object
                                             description: How the node uses its memory.
@@ -339,6 +340,7 @@
                                           roles_hash: {type: string, description: Hash of the roles that the node enforces. Absent without --web.roles.file. It should be the same on all nodes.}
                                           rules_hash: {type: string, description: Hash of the rules that the node has loaded. It should be the same on all nodes.}
                                           scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
+                                          scrape_local: {type: boolean, description: Set while the node scrapes the localhost targets of its machine despite a wrong clock.}
                                           scrape_state:
                                             type: object
                                             description: The scrape jobs of the node, and the scrapes that it leaves to other nodes.

@@ -143,6 +143,8 @@ type Config struct {
 	Retention func() Retention
 	// Now returns the wall clock time (default time.Now).
 	Now func() time.Time
+	// loopback is the result of loopbackID, unless a test sets it.
+	loopback string
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -156,6 +158,7 @@ type Config struct {
 
 // withDefaults validates c and returns a copy with the defaults filled in.
 func (c Config) withDefaults() (Config, error) {
+	c.loopback = cmp.Or(c.loopback, loopbackID())
 	if c.Dir == "" {
 		return c, errors.New("no data directory")
 	}

@@ -88,3 +88,6 @@ func (n *Node) ConfiguredAddress(id string) string {
 
 // Campaign makes the node start an election now.
 func (n *Node) Campaign() bool { return n.raft.transport.Campaign(n.life.ctx) }
+
+// SetLoopback makes the node appear to have the loopback interface with the given ID.
+func (c *Config) SetLoopback(id string) { c.loopback = id }

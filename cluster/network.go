@@ -4,6 +4,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 // Address returns the advertised address of this node. Other nodes dial it and may list it as a
@@ -41,9 +43,10 @@ func (n *Node) ServeFiles(name string, k files.Kind) { n.fileKinds[name] = k }
 // recently.
 func (n *Node) RecentlyFetched(kind, id string) bool { return n.fileServer.InUse(kind, id) }
 
-// Machines maps the ID of each member, including unreachable ones, to the host that it runs on.
-// Nodes that advertise the same host share a machine, as do all nodes that advertise a loopback
-// address. many reports whether the cluster spans more than one machine or ever did.
+// Machines maps the ID of each member, including unreachable ones, to the machine that it runs on.
+// Nodes that advertise the same host or a loopback address share a machine, unless they are known to
+// have different loopback interfaces, as behind NAT. many reports whether the cluster spans more
+// than one machine or ever did.
 func (n *Node) Machines() (machines map[string]string, many bool) {
 	machines, many = n.network.machines()
 	return machines, many || n.fsm.Settings().ManyMachines
@@ -51,8 +54,9 @@ func (n *Node) Machines() (machines map[string]string, many bool) {
 
 // network holds this node's connections to other nodes and resolves node IDs to addresses.
 type network struct {
-	id   string // The ID of this node.
-	raft *raftHandle
+	id    string // The ID of this node.
+	raft  *raftHandle
+	state kv.Reader
 
 	// Set by Node.listen.
 	listener   *wire.Transport
@@ -113,16 +117,28 @@ func (nw *network) explain(reason string) string {
 
 // machines is like Node.Machines, but many only describes the current configuration.
 func (nw *network) machines() (machines map[string]string, many bool) {
-	machines = map[string]string{}
+	machines = nw.hosts()
+	tags, _, _ := machineTags.Get(nw.state) // Without tags, the hosts decide.
 	previous := ""
+	for id, machine := range machines {
+		if tags[id] != "" {
+			machine += "/" + tags[id]
+		}
+		many = many || previous != "" && machine != "" && previous != machine
+		machines[id], previous = machine, cmp.Or(machine, previous)
+	}
+	return machines, many
+}
+
+// hosts maps the ID of each member to the host that it advertises.
+func (nw *network) hosts() map[string]string {
+	hosts := map[string]string{}
 	for _, id := range nw.raft.memberIDs() {
 		address := nw.address(id)
 		if id == nw.id {
 			address = nw.advertised.Current()
 		}
-		host := gossip.Host(address)
-		many = many || previous != "" && previous != host
-		machines[id], previous = host, host
+		hosts[id] = gossip.Host(address)
 	}
-	return machines, many
+	return hosts
 }

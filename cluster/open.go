@@ -99,7 +99,7 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 	}
 	n.identity = &clusterIdentity{fsm: f, persisted: identity.Cluster(n.raftDir())}
 	n.life = newLifecycle(cfg.OnFatal, n.metrics.fatal, n.logger)
-	n.network = &network{id: id, raft: n.raft}
+	n.network = &network{id: id, raft: n.raft, state: f}
 	n.paths = &pathMonitor{network: n.network, interval: cfg.ElectionTimeout, suspect: make(chan struct{}, 1), broken: map[string]bool{}}
 
 	s.Attach(id, f.StopOnWriteError)

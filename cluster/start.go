@@ -143,6 +143,7 @@ func (n *Node) publishAttributes() {
 		_, summary := n.Agreement().Own()
 		return summary, summary.Loaded != ""
 	})
+	loopbackAttr.PublishOptional(n, func() (string, bool) { return n.cfg.loopback, n.cfg.loopback != "" })
 	repairAttr.PublishOptional(n, func() (bool, bool) { return true, n.repairer.announced.Load() })
 
 	inEffectField.PublishOptional(n, n.configurationInEffect)
@@ -187,6 +188,7 @@ func (n *Node) registerHandlers() {
 func (n *Node) startGoroutines() {
 	n.AddLeaderTask(LeaderTask{Name: "settings", Every: settingsInterval, Do: n.settings.reconcile, OnReload: true})
 	n.AddLeaderTask(LeaderTask{Name: "configuration", Every: settingsInterval, Do: n.config.commit, OnReload: true})
+	n.AddLeaderTask(LeaderTask{Name: "machines", Every: settingsInterval, Do: n.tagMachines})
 	n.AddLeaderTask(LeaderTask{Name: "membership", Every: membershipInterval, Do: n.membership.reconcile})
 	if n.cfg.Siblings != nil {
 		s := &scaleDown{

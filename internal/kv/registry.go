@@ -81,6 +81,9 @@ var (
 	IslandRecord = newJSONKey("island/record")
 )
 
+// MachineTags distinguishes the machines that share an advertised host. It is owned by cluster.
+var MachineTags = newJSONKey("machines/tags")
+
 // StoredRuleGroups holds the groups of the rules API (rulegroups.Group). The ID is the namespace, a
 // zero byte and the group's name. It is outside Rules, so that an island cannot undo a change.
 var StoredRuleGroups = newJSONMap("stored-rules/")

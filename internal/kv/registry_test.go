@@ -29,6 +29,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations, StoredRuleGroups} {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
+	BindJSON[map[string]int](MachineTags).Set(&c, object)
 	LastImport.Set(&c, 300)
 	ForgottenTo.Set(&c, 1_700_000_000_000)
 	HistoryPastComplete.Set(&c, Marker{})
@@ -59,6 +60,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"history/uploading/id":            []byte("-7"),
 		"import/last":                     {0xac, 0x02},
 		"island/record":                   asJSON,
+		"machines/tags":                   asJSON,
 		"retention/policy":                raw,
 		"retention/size-limit":            asJSON,
 		"retention/stall":                 asJSON,
