@@ -25,6 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/internal/util/shared"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -121,7 +122,7 @@ func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) 
 // any samples.
 func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt int64) (found bool, err error) {
 	mint := parts[0].mint
-	var qs rankedQuerier
+	var qs []storage.Querier // By rank.
 	var open []io.Closer
 	defer func() {
 		for _, c := range slices.Backward(open) {
@@ -143,56 +144,24 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 		if err != nil {
 			return false, err
 		}
-		qs.parts, open = append(qs.parts, q), append(open, q)
+		qs, open = append(qs, q), append(open, q)
 	}
 	if m.store != nil {
-		stored := rankedQuerier{storage.NoopQuerier(), slices.Clone(qs.parts)}
+		stored := borrowedQuerier{shared.MergeRanked(view.Overlay, qs...)}
 		q := m.store.ReplicaQuerier(m.pairs, storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return stored, nil }), mint, maxt)
-		qs.parts, open = append(qs.parts, q), append(open, q)
+		qs, open = append(qs, q), append(open, q)
 	}
 	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: parts[0].block.ULID, MinTime: mint, MaxTime: maxt + 1},
 		func() storage.SeriesSet {
-			return view.NonEmpty(view.WithoutStartTimestamps(qs.Select(ctx, true, nil, everySeries)), 0)
+			return view.NonEmpty(view.WithoutStartTimestamps(shared.MergeRanked(view.Overlay, qs...).Select(ctx, true, nil, everySeries)), 0)
 		})
 	return meta.Stats.NumSamples > 0, err
 }
 
-// rankedQuerier merges the series of queriers. At equal timestamps, the earlier querier wins.
-type rankedQuerier struct {
-	storage.Querier // Handles all calls except Select.
-	parts           []storage.Querier
-}
+// borrowedQuerier is a querier that only its owner closes.
+type borrowedQuerier struct{ storage.Querier }
 
-func (q rankedQuerier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	var sets []storage.SeriesSet
-	for i, part := range q.parts {
-		sets = append(sets, rankedSet{part.Select(ctx, true, h, ms...), i})
-	}
-	return storage.NewMergeSeriesSet(sets, 0, overlayByRank)
-}
-
-// rankedSet tags its series with a rank, because Prometheus passes them to the merge function in
-// any order.
-type rankedSet struct {
-	storage.SeriesSet
-	rank int
-}
-
-type rankedSeries struct {
-	storage.Series
-	rank int
-}
-
-func (s rankedSet) At() storage.Series { return rankedSeries{s.SeriesSet.At(), s.rank} }
-
-func overlayByRank(all ...storage.Series) storage.Series {
-	slices.SortFunc(all, func(a, b storage.Series) int { return cmp.Compare(a.(rankedSeries).rank, b.(rankedSeries).rank) })
-	merged := all[0]
-	for _, s := range all[1:] {
-		merged = view.Overlay(merged, s)
-	}
-	return merged
-}
+func (borrowedQuerier) Close() error { return nil }
 
 // stagedBucket presents a directory of downloaded blocks to package cold.
 type stagedBucket string

@@ -4,78 +4,18 @@
 package cold
 
 import (
-	"context"
 	"errors"
 
 	"github.com/prometheus/prometheus/model/histogram"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
-// join returns a querier that merges two queriers. combine is called for each series that exists in
-// both.
-func join(first, second storage.Querier, combine combineFunc) storage.Querier {
-	return untagQuerier{storage.NewMergeQuerier([]storage.Querier{tagQuerier{first, true}, tagQuerier{second, false}}, nil, combine.merge)}
-}
-
-type combineFunc func(first, second storage.Series) storage.Series
-
-func (f combineFunc) merge(both ...storage.Series) storage.Series {
-	if len(both) == 1 {
-		return both[0]
-	}
-	a, b := both[0].(tagged), both[1].(tagged)
-	if b.first {
-		a, b = b, a
-	}
-	return f(a.Series, b.Series)
-}
-
-// tagged records on which side of a join a series is, because Prometheus passes them in any order.
-type tagged struct {
-	storage.Series
-	first bool
-}
-
-type tagQuerier struct {
-	storage.Querier
-	first bool
-}
-
-func (q tagQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	return tagSet{q.Querier.Select(ctx, sorted, hints, ms...), q.first}
-}
-
-type tagSet struct {
-	storage.SeriesSet
-	first bool
-}
-
-func (s tagSet) At() storage.Series { return tagged{s.SeriesSet.At(), s.first} }
-
-// untagQuerier removes the tags, which would hide the methods that the query fast paths look for.
-type untagQuerier struct{ storage.Querier }
-
-func (q untagQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	return untagSet{q.Querier.Select(ctx, sorted, hints, ms...)}
-}
-
-type untagSet struct{ storage.SeriesSet }
-
-func (s untagSet) At() storage.Series {
-	series := s.SeriesSet.At()
-	if x, ok := series.(tagged); ok {
-		return x.Series
-	}
-	return series
-}
-
 // concatAt returns a function that concatenates two parts of a series. The later part starts at the
 // timestamp at.
-func concatAt(at int64) combineFunc {
+func concatAt(at int64) func(earlier, later storage.Series) storage.Series {
 	build := func(earlier, later storage.Series) storage.Series { return sequence{earlier, later, at} }
 	return func(earlier, later storage.Series) storage.Series { return shared.Combine(earlier, later, build) }
 }
