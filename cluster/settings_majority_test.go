@@ -7,9 +7,11 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -132,5 +134,34 @@ func TestAbsentVoterKeepsData(t *testing.T) {
 		nodes[1].start()
 		nodes[1].waitReady()
 		check(2*time.Second, time.Hour, time.Hour)
+	})
+}
+
+// The restarted node has never seen the vote of the voter that is down.
+func TestWrongSettingsAfterRestartWithVoterDown(t *testing.T) {
+	simulate(t, func(t *sim) {
+		var wrong atomic.Bool
+		t.retention = func(node string) (time.Duration, int64) {
+			if node == "n0" && wrong.Load() {
+				return time.Minute, 0
+			}
+			return time.Hour, 0
+		}
+		good := entry.Settings{
+			OutOfOrderWindow: time.Hour, MaxExemplars: 5, ReplicaLabels: "replica", Bucket: true, BucketRetention: time.Hour,
+			ExternalLabels: labels.FromStrings("zone", "eu"),
+		}
+		nodes, configs := startConfigured(t, good, good, good)
+		time.Sleep(time.Second)
+		nodes[2].stop()
+		nodes[0].stop()
+		wrong.Store(true)
+		configs[0].set(entry.Settings{Bucket: true, BucketRetention: time.Minute, ExternalLabels: labels.FromStrings("zone", "us", "new", "a")})
+		nodes[0].start()
+		nodes[0].waitReady()
+		nodes[0].becomeLeader()
+		time.Sleep(5 * time.Minute)
+		require.Equal(t, good, nodes[0].voted())
+		require.Equal(t, time.Hour, nodes[0].AgreedRetention(t.Context()))
 	})
 }
