@@ -84,8 +84,9 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	}
 	work := b.split(e)
 	// No client waits for a scrape. However, the delays of several entries would add up, and new
-	// series hold a reservation against the series limit until they are committed.
-	if slot := e.Claim.Slot; slot.Target != 0 && len(work) == 1 && len(e.Series) == 0 {
+	// series hold a reservation against the series limit until they are committed. The leader waits
+	// for its fenced writes.
+	if slot := e.Claim.Slot; slot.Target != 0 && e.Claim.Term == 0 && len(work) == 1 && len(e.Series) == 0 {
 		ctx = deferral.With(ctx, time.Duration(slot.Every)*time.Millisecond/deferralsPerInterval)
 	}
 	if r, err := b.commitEntries(ctx, p, work, 0); err != nil || r.Taken {

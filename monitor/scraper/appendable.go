@@ -52,16 +52,16 @@ func (a scrapeAppendable) forTarget(t *scrape.Target) storage.AppenderV2 {
 	if err != nil { // Prometheus does not scrape such a target anyway.
 		return a.AppendableV2.AppenderV2(a.ctx)
 	}
-	slot := entry.ScrapeSlot{Target: slotTargetID(t), By: a.runID, Every: time.Duration(every).Milliseconds()}
+	slot := entry.ScrapeSlot{Target: targetHash(t), By: a.runID, Every: time.Duration(every).Milliseconds()}
 	if job, err := prompatch.ScrapeConfigOf(t); err == nil {
 		slot.Job, slot.TrackTimestamps = job.JobName, job.TrackTimestampsStaleness
 	}
 	return a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every))
 }
 
-// slotTargetID returns the nonzero ID of a target in scrape slots. Targets that are scraped
+// targetHash returns the nonzero ID of a target in scrape slots. Targets that are scraped
 // separately have different IDs. The ID must be the same on nodes of all versions.
-func slotTargetID(t *scrape.Target) uint64 {
+func targetHash(t *scrape.Target) uint64 {
 	h := xxhash.New()
 	write := func(s string) { _, _ = h.WriteString(s + "\xff") } // Cannot fail.
 	write(t.URL().String())

@@ -113,7 +113,7 @@ func identifyOne(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 	u := t.URL()
 	return identity{
 		key:   targetKey(cfg.JobName, u.String()),
-		hash:  targetHash(b, t),
+		hash:  targetHash(t),
 		local: localTarget(cfg, t.DiscoveredLabels(b), ls),
 
 		labelsHash: ls.Hash(),
@@ -123,11 +123,6 @@ func identifyOne(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 		url:        xxhash.Sum64String(u.String()),
 		endpoint:   xxhash.Sum64String(u.Host + "?" + u.RawQuery),
 	}, nil
-}
-
-// targetHash returns a nonzero hash that distinguishes the separately scraped targets of a job.
-func targetHash(b *labels.Builder, t *scrape.Target) uint64 {
-	return t.Labels(b).Hash() ^ xxhash.Sum64String(t.URL().String()) | 1
 }
 
 // keys returns the sorted keys of all targets that are neither dropped nor withheld.
@@ -180,7 +175,7 @@ func (c *catalog) assign(s *assignment, at jobGroup, yield func(assignedTarget))
 				w.labels = markUnreachable(w.labels, m.name)
 			}
 			if ls, err := scrape.PopulateLabels(b, c.configs[at.job], w.labels, at.group.Labels); err == nil {
-				w.hash = targetHash(b, scrape.NewTarget(ls, c.configs[at.job], w.labels, at.group.Labels))
+				w.hash = targetHash(scrape.NewTarget(ls, c.configs[at.job], w.labels, at.group.Labels))
 			}
 			yield(w)
 		}

@@ -33,7 +33,7 @@ type activeJobs struct {
 // if this node no longer scrapes the target.
 func (s *Scraper) jobOf(t *scrape.Target) *config.ScrapeConfig {
 	now := s.active.Load()
-	unique := targetHash(labels.NewBuilder(labels.EmptyLabels()), t)
+	unique := targetHash(t)
 	for job, targets := range now.targets {
 		if targets[unique] {
 			return now.configs[job]

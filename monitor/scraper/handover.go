@@ -6,7 +6,6 @@ package scraper
 import (
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
@@ -51,8 +50,7 @@ func (s *Scraper) finishHandover(h *handover, c *catalog, current *assignment) {
 
 // disableStaleMarkers suppresses the end-of-run stale markers of the targets that match.
 func (s *Scraper) disableStaleMarkers(match func(job string, hash uint64) bool) {
-	b := labels.NewBuilder(labels.EmptyLabels())
-	err := prompatch.SkipStaleMarkers(s.manager, func(job string, t *scrape.Target) bool { return match(job, targetHash(b, t)) })
+	err := prompatch.SkipStaleMarkers(s.manager, func(job string, t *scrape.Target) bool { return match(job, targetHash(t)) })
 	if err != nil {
 		s.logger.Error("Cannot suppress the stale markers of targets that have moved", "err", err)
 	}

@@ -138,6 +138,7 @@ type Scraper struct {
 	jobs      atomic.Pointer[jobList]         // Never nil.
 	prober    *prober
 	clients   probeClients
+	presence  presence
 	commits   commitTracker
 	maxStall  time.Duration
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
 )
 
@@ -96,7 +95,7 @@ func (l *targetLimiter) check(t *scrape.Target) error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return errs[targetHash(labels.NewBuilder(labels.EmptyLabels()), t)]
+	return errs[targetHash(t)]
 }
 
 // countTargets returns the number of targets that one Prometheus would scrape for a job, after

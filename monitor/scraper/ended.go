@@ -1,0 +1,227 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+// When a target is removed, its scrape loop writes the stale markers. There is no such loop if the
+// target's owner has restarted, crashed or handed it over. The leader therefore looks for targets
+// without a recent scrape, asks the nodes about them, and ends those that no longer exist. A target
+// that exists must keep its series even if nobody scrapes it, as in a Prometheus that is down.
+
+const (
+	// The leader looks for idle targets when the next one may be due, but within these limits.
+	minEndInterval, maxEndInterval = time.Second, 5 * time.Second
+	// endTimeout limits the commit of one target's stale markers.
+	endTimeout = 30 * time.Second
+	// maxParallelEnds is the number of targets whose stale markers are committed at once.
+	maxParallelEnds = 16
+)
+
+// targetEnder is the leader's task that ends removed targets.
+type targetEnder struct {
+	scraper *Scraper
+	node    *cluster.Node
+	state   *fsm.FSM
+
+	logLimiter      liblog.Limiter
+	ended, failures prometheus.Counter
+}
+
+// EndRemovedTargets makes this node, whenever it is the leader, write the stale markers of targets
+// that were removed while no node was scraping them. All nodes of a cluster must call it.
+func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r prometheus.Registerer) {
+	e := &targetEnder{
+		scraper: s, node: node, state: state,
+		ended: promauto.With(r).NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_scrape_ended_targets_total",
+			Help: "Total number of removed targets whose stale markers the leader wrote because no scrape loop did.",
+		}),
+		failures: promauto.With(r).NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_scrape_end_failures_total",
+			Help: "Total number of the leader's checks for removed targets in which a request to a node or a commit failed.",
+		}),
+	}
+	node.HandlePeers(presencePath, &s.presence)
+	node.WhileLeading(e.run)
+}
+
+func (e *targetEnder) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		idle, wait := idleTargets(e.state.ScrapedTargets(), time.Now())
+		if err := e.resolve(ctx, idle); err != nil && ctx.Err() == nil {
+			e.failures.Inc()
+			if e.logLimiter.Allow("failure") {
+				e.scraper.logger.Warn("Cannot write the stale markers of removed targets, will retry", "err", err)
+			}
+		}
+		cluster.Sleep(ctx, wait.Truncate(minEndInterval)-minEndInterval+tick.Until(minEndInterval))
+	}
+}
+
+// idleTargets returns the targets that have missed two scrapes, and the time until the next check.
+func idleTargets(all []entry.ScrapeSlot, now time.Time) (idle []entry.ScrapeSlot, wait time.Duration) {
+	wait = maxEndInterval
+	for _, t := range all {
+		// A scrape loop waits as long before it ends its target.
+		left := time.UnixMilli(t.At + 2*t.Every + t.Every/10).Sub(now)
+		if left <= 0 {
+			idle, left = append(idle, t), -left/10 // Back off while a target stays idle.
+		}
+		wait = min(wait, left)
+	}
+	return idle, max(wait, minEndInterval)
+}
+
+// resolve ends or forgets those of the idle targets that no longer exist.
+func (e *targetEnder) resolve(ctx context.Context, idle []entry.ScrapeSlot) error {
+	if len(idle) == 0 {
+		return nil
+	}
+	poll, askErr := e.ask(ctx, idle)
+	jobs := e.node.Agreement().View().Agreed[agreed.Jobs]
+	var forget kv.Changes
+	var commits errgroup.Group
+	commits.SetLimit(maxParallelEnds)
+	for _, t := range idle {
+		// Prometheus writes no stale markers when a whole job is removed or renamed.
+		if jobs[t.Job] == agreed.Removed || poll.allLack(t.Job) {
+			fsm.ForgetTarget(&forget, t)
+		} else if at, gone := poll.endOf(t, e.scraper.maxStall); gone {
+			commits.Go(func() error { return e.end(ctx, t, at) })
+		}
+	}
+	err := errors.Join(askErr, commits.Wait())
+	if !forget.Empty() {
+		err = errors.Join(err, e.node.Put(ctx, cluster.TermOf(ctx), forget))
+	}
+	return err
+}
+
+// end commits a scrape of t without any series, so that all series of t get a stale marker.
+func (e *targetEnder) end(ctx context.Context, t entry.ScrapeSlot, at int64) error {
+	ctx, cancel := context.WithTimeout(ctx, endTimeout)
+	defer cancel()
+	b := e.state.NewBatch()
+	defer b.Release()
+	t.At = at
+	b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(ctx), Slot: t})
+	b.MarkMissingSeries()
+	out, err := b.Commit(ctx, e.node)
+	if err != nil {
+		return fmt.Errorf("end a target of job %q: %w", t.Job, err)
+	}
+	if out.Floats > 0 {
+		e.ended.Inc()
+	}
+	return nil
+}
+
+// ask returns what the live nodes know of the targets, even if some of them fail to respond.
+func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (presencePoll, error) {
+	q := presenceQuery{}
+	for _, t := range targets {
+		q[t.Job] = append(q[t.Job], t.Target)
+	}
+	body, _ := json.Marshal(q) // Cannot fail.
+	members := e.node.Members()
+	reports, errs := make([]presenceReport, len(members)), make([]error, len(members))
+	var requests sync.WaitGroup
+	for i, m := range members {
+		if m.ID == e.node.ID() {
+			reports[i] = e.scraper.presence.report(q)
+			continue
+		}
+		requests.Go(func() {
+			b, err := askPeer(ctx, e.node, m.ID, presencePath, body)
+			if err == nil {
+				err = json.Unmarshal(b, &reports[i])
+			}
+			if err != nil {
+				reports[i], errs[i] = nil, fmt.Errorf("ask node %s for its targets: %w", m.ID, err)
+			}
+		})
+	}
+	requests.Wait()
+	voters := e.node.Voters()
+	poll := presencePoll{at: time.Now(), voters: tally.Tally[presenceReport]{Voters: len(voters)}}
+	for i, r := range reports {
+		if r == nil {
+			continue
+		}
+		if poll.all = append(poll.all, r); slices.Contains(voters, members[i].ID) {
+			poll.voters.Votes = append(poll.voters.Votes, r)
+		}
+	}
+	return poll, errors.Join(errs...)
+}
+
+// presencePoll holds the reports of the nodes that have responded and know their targets.
+type presencePoll struct {
+	at     time.Time
+	all    []presenceReport
+	voters tally.Tally[presenceReport]
+}
+
+// allLack reports whether all voters have responded, and no node has the job.
+func (p presencePoll) allLack(job string) bool {
+	return len(p.voters.Votes) == p.voters.Voters && !slices.ContainsFunc(p.all, func(r presenceReport) bool {
+		_, has := r[job]
+		return has
+	})
+}
+
+// endOf reports whether the target whose last scrape is t no longer exists, and returns the time of
+// its stale markers.
+func (p presencePoll) endOf(t entry.ScrapeSlot, maxStall time.Duration) (at int64, gone bool) {
+	var lostAt int64 // The latest time at which a node has lost the target, or 0.
+	lostUnderAgreed, discovered := false, false
+	for _, r := range p.all {
+		job := r[t.Job]
+		if job.Has[t.Target] {
+			return 0, false
+		}
+		discovered = discovered || job.Discovered && !job.Outvoted
+		// If the scrapes continued long after the loss, the target belongs to another node alone.
+		if ago, lost := job.Lost[t.Target]; lost && p.at.Add(removalGrace-ago).UnixMilli() >= t.At {
+			lostAt, lostUnderAgreed = max(lostAt, p.at.Add(-ago).UnixMilli()), lostUnderAgreed || !job.Outvoted
+		}
+	}
+	// An outvoted node also loses the targets that the agreed settings keep, so a node that has those
+	// settings must confirm the loss.
+	removed := lostUnderAgreed || lostAt != 0 && discovered
+	majorityResponded := p.voters.Holds(func(presenceReport) bool { return true })
+	nobodyHas := discovered && p.voters.Voters == p.voters.Count(func(r presenceReport) bool {
+		job, has := r[t.Job]
+		return !has || job.Outvoted || job.Discovered
+	})
+	at = t.At + t.Every
+	// The target has outlived its last stored scrape, as during a loss of quorum, and island mode may
+	// yet supply the samples in between.
+	if lostAt > at+t.Every+maxStall.Milliseconds() {
+		at += (lostAt - t.At) / t.Every * t.Every
+	}
+	return at, (removed && majorityResponded || nobodyHas) && at <= p.at.UnixMilli()
+}
