@@ -134,12 +134,10 @@ func (r *rollout) outcome() *revision {
 	return r.to
 }
 
-// startsEarly reports whether target belongs to a new job with targets of its own before the
-// majority has that job. Only one node scrapes such a target, so there may be gaps.
+// startsEarly reports whether target is new, and the majority does not have it yet. Only one node
+// scrapes such a target, so there may be gaps.
 func (r *rollout) startsEarly(target string, at time.Time) bool {
-	j := r.to.jobOf(target)
-	return j != nil && (r.majority.IsZero() || at.Before(r.majority)) &&
-		!slices.ContainsFunc(j.targets, func(t string) bool { return r.from.jobOf(t) != nil })
+	return r.from.jobOf(target) == nil && r.to.jobOf(target) != nil && (r.majority.IsZero() || at.Before(r.majority))
 }
 
 // observe records whether the old and the new revision explain an observation.
@@ -220,7 +218,7 @@ func (r *rollout) intervals(target string) (before, after time.Duration) {
 
 // spansSwitch reports whether the switch may have happened between a and b.
 func (r *rollout) spansSwitch(a, b time.Time) bool {
-	return !r.majority.IsZero() && a.Before(r.majority.Add(agreementTime)) && b.After(r.majority.Add(-agreementTime))
+	return !r.majority.IsZero() && a.Before(r.majority.Add(agreementTime)) && b.After(r.firstMajority.Add(-agreementTime))
 }
 
 // maxGap returns the longest time for which a target may have no sample after a scrape at t. A

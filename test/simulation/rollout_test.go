@@ -27,6 +27,8 @@ const (
 	rolloutsPerRun = 8
 	// straggleTime is how long the last node keeps its old files. It exceeds the "for" of all alerts.
 	straggleTime = 80 * time.Second
+	// commitTime is how long the leader may take to notice and commit a new majority.
+	commitTime = 2 * time.Second
 	// settleTime is the pause after a rollout, in which all its markers and notifications are due.
 	settleTime = 70 * time.Second
 )
@@ -67,7 +69,9 @@ type rollout struct {
 	history  []string   // the change and the steps, for failure messages
 
 	start, end time.Time
-	majority   time.Time // when the second node had loaded the new files; zero if it never did
+	// firstMajority is when the second node had loaded the new files, or zero if it never did.
+	// majority is the same, unless one of the two halted so soon that the leader may have missed it.
+	firstMajority, majority time.Time
 
 	lastOld, firstNew evidence
 	failed            map[string]bool // the invariants whose violation has been reported
@@ -103,7 +107,8 @@ var rolloutKinds = []rolloutKind{
 	{"a straggler that returns while another voter is down", func(r *rollout) {
 		r.halt(r.nodes[2])
 		r.update(r.reload, r.nodes[:2]...)
-		time.Sleep(longInterval) // Without a quorum, the cluster could not agree on the change.
+		sleepUpTo(r.rng, longInterval)
+		time.Sleep(commitTime) // Without a quorum, the cluster could not agree on the change.
 		other := r.nodes[r.rng.IntN(2)]
 		r.halt(other)
 		r.step("start", r.nodes[2])
@@ -171,7 +176,7 @@ func (r *rollout) update(load func(*machine), machines ...*machine) {
 		r.files[m] = r.to
 		load(m)
 		if m == r.nodes[1] {
-			r.majority = time.Now()
+			r.firstMajority, r.majority = time.Now(), time.Now()
 		}
 		sleepUpTo(r.rng, []time.Duration{time.Second, 40 * time.Second}[r.rng.IntN(2)])
 	}
@@ -197,9 +202,12 @@ func (r *rollout) reload(m *machine) {
 }
 
 func (r *rollout) restart(m *machine) {
+	interrupts := r.files[m] == r.to && r.files[r.nodes[2]] != r.to && time.Since(r.majority) < commitTime
 	r.halt(m)
 	sleepUpTo(r.rng, 20*time.Second)
-	r.resume(m)
+	if r.resume(m); interrupts {
+		r.majority = time.Now()
+	}
 }
 
 // halt stops or kills the node of m.
