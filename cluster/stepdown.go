@@ -79,7 +79,8 @@ func (s *stepDown) choose(failures map[string]int) (to string, reason health.Rea
 	candidates := rankSuccessors(voters, reports)
 	slices.SortStableFunc(candidates, func(a, b string) int { return failures[a] - failures[b] })
 	for _, id := range candidates {
-		if reason, ok := s.policy.Fitter(reports[id].Fitness); ok && reports[id].Fitness.ReachesQuorum(len(voters)) {
+		r := reports[id]
+		if reason, ok := s.policy.Fitter(r.Fitness); ok && !r.Process.Stopping && r.Fitness.ReachesQuorum(len(voters)) {
 			return id, reason
 		}
 	}

@@ -179,7 +179,7 @@ func rankSuccessors(voters []string, reports map[string]peers.Report) []string {
 		}
 	}
 	mayFail := func(r peers.Report) bool {
-		return r.AppliedIndex+maxVoterLag < newest || !r.Fitness.ReachesQuorum(len(voters))
+		return r.Process.Stopping || r.AppliedIndex+maxVoterLag < newest || !r.Fitness.ReachesQuorum(len(voters))
 	}
 	slices.SortStableFunc(ranked, func(x, y string) int {
 		a, b := reports[x], reports[y]
