@@ -82,6 +82,15 @@ func TestScrapeMarksMissingSeries(t *testing.T) {
 	require.EqualValues(t, 4, s.f.SeriesCount())
 }
 
+// Snapshots hold the records, and nodes of different versions compare their digests.
+func TestGoldenMarkerState(t *testing.T) {
+	s := newScrapeTest(t)
+	s.scrape(slotAt(1, 0), numbered(0, 200)...)
+	s.scrape(slotAt(1, 10), numbered(5, 150)...)
+	put(t, s.f, s.l, name("lone"), base, staleNaN)
+	golden(t, "values-markers", entry.EncodeValues(s.f.Values(""), nil))
+}
+
 func TestScrapeLeavesSeriesOfOtherTargets(t *testing.T) {
 	s := newScrapeTest(t)
 	s.scrape(slotAt(1, 0), "moved", "moved2")

@@ -128,7 +128,7 @@ func (w *twin) drawWriteOptions() entry.WriteOptions {
 		c.Values[fmt.Sprint("key-", between(w, 0, 4))] = v
 	}
 	if w.chance(50) {
-		c.Slot = entry.ScrapeSlot{Target: between(w, uint64(1), 3), By: between(w, uint64(1), 3), At: w.now, Every: 4 * minute}
+		c.Slot = entry.ScrapeSlot{Target: between(w, uint64(1), 3), By: between(w, uint64(1), 3), At: w.now, Every: twinInterval}
 	}
 	return c
 }

@@ -30,8 +30,9 @@ import (
 )
 
 const (
-	minute    = int64(60_000)
-	numSeries = 24
+	minute       = int64(60_000)
+	numSeries    = 24
+	twinInterval = 4 * minute
 )
 
 // twinModel is a simple, map-based reference implementation of the state machine.
@@ -58,6 +59,13 @@ type twinModel struct {
 	imported   map[[2]int64]bool // Series and timestamps of imported samples.
 	senders    pairs.Senders
 	written    map[[2]int64]bool // Series and timestamps stored by the current entry.
+	targets    map[uint64]*modelTarget
+
+	// These fields describe the current entry. See beginAppend.
+	slot       entry.ScrapeSlot
+	scrape     *modelTarget
+	storesLone bool
+	lone       map[int]int64 // The times of the stale markers that have created their series.
 
 	// mu protects the fields below, which watchers read.
 	mu      sync.RWMutex
@@ -93,7 +101,7 @@ func newModel() *twinModel {
 		young: map[string][]metadata.Metadata{}, old: map[string][]metadata.Metadata{}, youngSince: storage.NoTime,
 		shipped: map[string]uint64{}, values: map[string][]byte{}, imported: map[[2]int64]bool{},
 	}
-	m.forgottenTo = storage.NoTime
+	m.forgottenTo, m.targets = storage.NoTime, map[uint64]*modelTarget{}
 	m.senders.Reset(nil, 0)
 	return m
 }
@@ -143,6 +151,8 @@ func (m *twinModel) append(e *entry.Append) (out []Rejection) {
 		slices.SortStableFunc(all, func(a, b pending) int { return int(a.x.T - b.x.T) })
 	}
 	m.written = map[[2]int64]bool{}
+	m.beginAppend(e)
+	var samples []genSample
 	by := pairs.Sender{}
 	if newest := storage.NoTime; e.Replica != "" {
 		for _, p := range all {
@@ -151,6 +161,11 @@ func (m *twinModel) append(e *entry.Append) (out []Rejection) {
 		by = m.senders.Observe(e.Replica, newest)
 	}
 	for _, p := range all {
+		samples = append(samples, genSample{series: p.series, sample: p.x})
+		if m.scrape != nil && p.x.IsStale() && !m.isMarkerDue(p.series, p.x.T) {
+			m.events["stale marker of a scrape skipped"]++
+			continue
+		}
 		if by.Replica != 0 && m.deduplicate(p.series, p.x, e.Claim.Owner, by) {
 			m.events["sample deduplicated"]++
 			continue
@@ -166,6 +181,7 @@ func (m *twinModel) append(e *entry.Append) (out []Rejection) {
 	for _, x := range e.Fresh.Exemplars {
 		m.addExemplar(m.seriesOf(e, false, x.Ref), x)
 	}
+	m.finishAppend(samples)
 	for _, x := range e.Metadata {
 		m.addMetadata(x)
 	}
@@ -258,6 +274,8 @@ func (m *twinModel) addSample(s int, x storage.Sample, owner string, by pairs.Re
 	case owner != "" && valueText(x) == "stale" && (m.table[s] == nil || m.table[s].owner != owner):
 		m.events["stale marker of another owner rejected"]++
 		return NotOwner
+	case valueText(x) == "stale" && m.table[s] == nil && m.storesLone:
+		m.lone[s] = x.T
 	case valueText(x) == "stale" && m.table[s] == nil && m.settings.MinVersion >= entry.LevelEndedSeries:
 		m.events["stale marker for an unknown series"]++
 		return Accepted
@@ -290,6 +308,7 @@ func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replic
 		m.nextID++
 	}
 	if x.T <= row.lastT {
+		delete(m.lone, s)
 		return
 	}
 	before := row.pair.Holder
@@ -307,6 +326,7 @@ func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replic
 // drop removes a series from the table.
 func (m *twinModel) drop(s int) {
 	m.senders.MoveSeries(m.table[s].pair.Holder, 0)
+	m.pruneTargets(m.table[s].id)
 	delete(m.table, s)
 }
 
@@ -379,6 +399,7 @@ func (m *twinModel) retain(cutoff int64) {
 		}
 	}
 	m.senders.Forget(floor)
+	m.pruneTargets(0)
 }
 
 // lowerCutoff changes no sample, because retain has removed the expired ones.
@@ -399,6 +420,9 @@ func (m *twinModel) clockBack(t int64) {
 		m.events["clocks set back"]++
 	}
 	m.maxT = min(m.maxT, t)
+	for _, x := range m.targets {
+		x.at, x.newest, x.previous = min(x.at, t), min(x.newest, t), min(x.previous, t)
+	}
 	if m.forgottenTo > t {
 		m.setForgottenTo(t)
 	}

@@ -52,6 +52,9 @@ func (w *twin) step() {
 	default:
 		w.now += between(w, 0, 10*minute)
 		w.previous = w.drawSamples()
+		if w.level > twinLevel {
+			w.previous = w.drawMarkers(w.previous)
+		}
 		w.stepAppend(slices.Clone(w.previous))
 	}
 }
@@ -119,7 +122,7 @@ func (w *twin) stepLowerCutoff() {
 func (w *twin) stepSettings() {
 	level := w.model.settings.MinVersion
 	if w.chance(20) {
-		level = twinLevel // As if the last node had been upgraded.
+		level = w.level // As if the last node had been upgraded.
 	}
 	w.settings(entry.Settings{
 		MinVersion:       level,
@@ -162,11 +165,17 @@ func (w *twin) stepAppend(gs []genSample) {
 		w.events["nonexistent ID used"]++
 	}
 	w.addExtras(e)
-	if w.model.settings.MinVersion >= entry.LevelHADedup && w.chance(60) {
+	if level := w.model.settings.MinVersion; level >= entry.LevelHADedup && level <= twinLevel && w.chance(60) {
 		e.Replica = oneOf(w, []string{"a", "a", "b", "b", "c"})
 	}
 	if w.chance(40) {
 		e.Claim = w.drawWriteOptions()
+	}
+	if w.model.settings.MinVersion >= entry.LevelScrapedSeries && w.chance(60) {
+		e.Claim = entry.WriteOptions{Slot: entry.ScrapeSlot{
+			Target: between(w, uint64(1), 3), By: 1, At: w.now - oneOf(w, []int64{0, 0, 0, 20 * minute}), Every: twinInterval,
+			Job: "job", TrackTimestamps: w.chance(50),
+		}}
 	}
 	if e.OnlyKnownFloats() && e.Len() > 0 && e.Replica == "" {
 		w.events["only floats of known series"]++

@@ -192,7 +192,8 @@ type twin struct {
 	replicas []*replica
 	log      [][]byte
 	now      int64
-	n        int // Counter for unique names.
+	n        int    // Counter for unique names.
+	level    uint32 // The log format level to which the cluster is upgraded.
 	previous []genSample
 	begun    atomic.Int64 // Index of the last entry that a replica may have started to apply.
 	events   map[string]int
@@ -204,7 +205,7 @@ func newTwin(t *testing.T, seed uint64) *twin {
 	dir := t.TempDir()
 	w := &twin{
 		T: t, rng: rand.New(rand.NewPCG(seed, 0)), dir: dir, model: newModel(), now: 10_000 * minute,
-		events: map[string]int{}, imports: importFiles(filepath.Join(dir, "imports")),
+		level: twinLevel, events: map[string]int{}, imports: importFiles(filepath.Join(dir, "imports")),
 	}
 	require.NoError(t, os.Mkdir(string(w.imports), 0o777))
 	w.model.events = w.events
@@ -252,7 +253,7 @@ func between[N int | int64 | uint64](w *twin, from, to N) N {
 func oneOf[V any](w *twin, all []V) V { return all[w.rng.IntN(len(all))] }
 
 func (w *twin) run(entries int) {
-	w.settings(entry.Settings{MaxExemplars: 50, ClusterID: "twin", MinVersion: oneOf(w, []uint32{0, twinLevel})})
+	w.settings(entry.Settings{MaxExemplars: 50, ClusterID: "twin", MinVersion: oneOf(w, []uint32{0, w.level})})
 	for i := range entries {
 		w.step()
 		for _, r := range w.replicas {
@@ -505,7 +506,10 @@ func (w *twin) compare() {
 		r.counted.Count(r.f.table.Load())
 		require.Equal(w, recounted.Rank("g", 10), r.counted.Rank("g", 10), "%s: incrementally updated cardinality", r.name)
 		values := r.f.Values("")
-		maps.DeleteFunc(values, func(key string, _ []byte) bool { return strings.HasPrefix(key, kv.ScrapeSlots.Prefix()) })
+		maps.DeleteFunc(values, func(key string, _ []byte) bool {
+			return strings.HasPrefix(key, kv.ScrapeSlots.Prefix()) || strings.HasPrefix(key, kv.ScrapedTargets.Prefix())
+		})
+		w.compareTargets(r)
 		require.Equal(w, w.model.values, values, "%s: values", r.name)
 		require.Equal(w, w.model.shipped, r.f.SendPositions(), "%s: positions of remote-write endpoints", r.name)
 		require.Equal(w, w.model.settings, r.f.Settings(), "%s: settings", r.name)

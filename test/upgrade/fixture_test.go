@@ -8,10 +8,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
@@ -55,6 +57,7 @@ func TestMakeFixture(t *testing.T) {
 	awaitForgotten(t, s)
 	awaitPositionsPersisted(t, s, most, early)
 	heldInSnapshot.write(t, s)
+	writeOvertakingMarker(t, s, "overtaken_in_snapshot")
 	require.NoError(t, s.Stop()) // A clean shutdown takes a snapshot.
 	early.startRejecting()
 	start(t, s)
@@ -62,6 +65,7 @@ func TestMakeFixture(t *testing.T) {
 	writeHAPair(t, s, 180, 240)
 	deleteSamples(t, s, "gone", 0, 240)
 	writeOutOfOrder(t, s)
+	writeOvertakingMarker(t, s, "overtaken_in_log")
 	importBlock(t, s, "older", -60*60)
 	most.await(t, "counter", 48+4)
 	awaitPositionsPersisted(t, s, most)
@@ -81,6 +85,7 @@ func TestMakeFixture(t *testing.T) {
 	require.Zero(t, most.samples(unsentMetric)+early.samples(unsentMetric))
 	require.NotContains(t, a.Data, `{__name__="gone"}`)
 	require.Greater(t, a.Data.Len(), 250)
+	require.Len(t, a.Data[`{__name__="overtaken_in_log"}`], 2)
 	require.Len(t, a.Starts, 4)
 	// Replica b takes over at the restart, and its held sample is stored too.
 	require.Len(t, a.Data[`{__name__="paired"}`], 25)
@@ -98,6 +103,16 @@ func writeOne(t *testing.T, s *local.Server, metric string, at int64) {
 	send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
 		{Labels: client.Labels("__name__", metric), Samples: []prompb.Sample{{Timestamp: at, Value: 1}}},
 	}})
+}
+
+// writeOvertakingMarker writes a stale marker, and then the sample before it.
+func writeOvertakingMarker(t *testing.T, s *local.Server, metric string) {
+	t.Helper()
+	const at = base + 2*hour + 3*hour/4
+	send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+		Labels: client.Labels("__name__", metric), Samples: []prompb.Sample{{Timestamp: at, Value: math.Float64frombits(value.StaleNaN)}},
+	}}})
+	writeOne(t, s, metric, at-60_000)
 }
 
 // awaitForgotten waits until s has forgotten an idle series. It keeps writing, because the
