@@ -72,6 +72,7 @@ type nodeStatus struct {
 	Island              *reported[islandState]                `json:"island,omitempty"`
 	LastCrash           *reported[active.Crash]               `json:"last_end,omitempty"`
 	Loopback            *reported[string]                     `json:"loopback,omitempty"`
+	MachineLocal        *reported[map[string][]string]        `json:"machine_local,omitempty"`
 	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
 	ReloadFailed        *reported[bool]                       `json:"reload_failed,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
@@ -180,6 +181,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "island", &node.Island)
 	decodeAttribute(d, "last_end", &node.LastCrash)
 	decodeAttribute(d, "loopback", &node.Loopback)
+	decodeAttribute(d, "machine_local", &node.MachineLocal)
 	decodeAttribute(d, "memory", &node.Memory)
 	decodeAttribute(d, "reload_failed", &node.ReloadFailed)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)

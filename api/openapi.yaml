@@ -84,7 +84,7 @@
                                                     omitted: {type: integer, description: Number of further items.}
                                               own:
                                                 type: array
-                                                description: Items that only a minority has. They do not count as differences.
+                                                description: Items that only a minority has, and machine-local ones with other settings. They do not count as differences.
                                                 items:
                                                   type: object
                                                   required: [section]
@@ -184,6 +184,10 @@
                                               loaded: {type: string, description: Hash of what the node's files say.}
                                               kept: {type: string, description: Hash of the earlier settings that the node uses until a majority has followed its reload.}
                                           configuration_in_effect: {type: string, description: Hash of the agreed configuration that the node has applied. Absent while it has no quorum or has not caught up.}
+                                          machine_local:
+                                            type: object
+                                            description: The jobs (scrape_configs) and static targets (static_configs) that concern only the node's machine. The nodes need not agree on them.
+                                            additionalProperties: {type: array, items: {type: string}}
                                           reload_failed: {type: boolean, description: Set if the node's most recent reload failed.}
                                           degraded:
                                             type: array

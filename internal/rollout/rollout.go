@@ -26,6 +26,7 @@ var (
 	summaryAttr       = attribute.NewKey[agreed.Summary]("configuration")
 	inEffectField     = attribute.NewField[string]("configuration_in_effect")
 	reloadFailedField = attribute.NewField[bool]("reload_failed")
+	machineLocalField = attribute.NewField[map[agreed.Section][]string]("machine_local")
 	fileHashField     = attribute.NewField[string]("config_hash")
 )
 
@@ -58,8 +59,8 @@ type Node struct {
 	Detail string `json:"detail,omitempty"`
 	// Differences lists the sections and cluster-wide settings that differ from those in effect.
 	Differences []Section `json:"differences,omitempty"`
-	// Own lists the items that only a minority has. They do not count as differences, because a node
-	// may have a job or a target of its own on purpose.
+	// Own lists the items that only a minority has, and the machine-local ones with other settings.
+	// They do not count as differences, because a node may have them on purpose.
 	Own []Section `json:"own,omitempty"`
 }
 
@@ -91,6 +92,10 @@ func Format(sections []Section) string {
 // that the member has just announced, so a reload that returned before the poll is never missed.
 func Of(view *agreed.View, members []peers.Status) Status {
 	c := comparison{view: view, members: members, inEffect: view.Agreed.Effective().Digest()}
+	c.machineLocal = map[string]map[agreed.Section][]string{}
+	for _, m := range members {
+		c.machineLocal[m.ID] = machineLocalField.Get(m).Or(nil)
+	}
 	s := Status{InEffect: c.inEffect, Agreed: len(members) > 0, Nodes: []Node{}}
 	if len(view.Voters) == 1 && len(members) == 1 {
 		s.InEffect = view.Own().Effective().Digest()
@@ -104,9 +109,10 @@ func Of(view *agreed.View, members []peers.Status) Status {
 
 // comparison holds the inputs of a Status.
 type comparison struct {
-	view     *agreed.View
-	members  []peers.Status
-	inEffect string
+	view         *agreed.View
+	members      []peers.Status
+	inEffect     string
+	machineLocal map[string]map[agreed.Section][]string // By member.
 }
 
 func (c comparison) node(m peers.Status) Node {
@@ -183,12 +189,34 @@ func (c comparison) compareItems(m peers.Status) (differences, own []Section, pe
 			}
 		}
 	}
+	for section, ids := range differing {
+		differing[section] = slices.DeleteFunc(ids, func(id string) bool {
+			local := c.isMachineLocal(section, id)
+			if _, has := c.view.Members[m.ID].Loaded[section][id]; has && local {
+				minority[section] = append(minority[section], id)
+			}
+			return local
+		})
+	}
 	if applied, ok := inEffectField.Get(m).LastKnown(); !ok {
 		pending = "has no quorum or has not caught up with the leader"
 	} else if applied != c.inEffect {
 		pending = "is switching to another configuration"
 	}
 	return sections(differing), sections(minority), pending
+}
+
+// isMachineLocal reports whether an item has only machine-local targets on some member, and other
+// targets on none. A node that lacks the item cannot tell.
+func (c comparison) isMachineLocal(section agreed.Section, id string) (local bool) {
+	for _, m := range c.members {
+		if _, has := c.view.Members[m.ID].Loaded[section][id]; has {
+			if local = slices.Contains(c.machineLocal[m.ID][section], id); !local {
+				break
+			}
+		}
+	}
+	return local
 }
 
 // votes returns the hashes of the voters that have an item.

@@ -65,6 +65,7 @@ func (c *cluster) commit(config agreed.Config) {
 
 func TestStatus(t *testing.T) {
 	exemplars := []map[string]string{{"setting": "max_exemplars", "value": "9"}}
+	apiIsLocal := map[agreed.Section][]string{agreed.Jobs: {"api"}, agreed.StaticTargets: {"api host:80"}}
 	const uncommitted = "pending: has a configuration that the leader has not committed yet"
 	for name, tc := range map[string]struct {
 		change func(c *cluster)
@@ -98,6 +99,15 @@ func TestStatus(t *testing.T) {
 		}, [3]string{"differs: differs in scrape_configs (web)", "differs: differs in scrape_configs (web)"}},
 		"job of one node": {func(c *cluster) { c.load(files("r", "api", "a", "local", "l"), 0) }, [3]string{}},
 		"abstention":      {func(c *cluster) { c.load(files("r", "api", agreed.Abstain), 0) }, [3]string{}},
+		"machine-local job": {func(c *cluster) {
+			c.load(files("r", "api", "other"), 1)
+			c.load(files("r"), 2)
+			c.set("machine_local", apiIsLocal, 0, 1)
+		}, [3]string{}},
+		"job that is machine-local only on the straggler": {func(c *cluster) {
+			c.load(files("r", "api", "other"), 1)
+			c.set("machine_local", apiIsLocal, 1)
+		}, [3]string{1: "differs: differs in scrape_configs (api)"}},
 		"commit not applied": {
 			func(c *cluster) { c.set("configuration_in_effect", "earlier", 2) },
 			[3]string{2: "pending: is switching to another configuration"},

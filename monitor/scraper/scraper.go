@@ -259,6 +259,9 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.scrapingLocal.Load() })
 	targetsAttribute.PublishOptional(publisher, s.comparer.ownHash)
 	stateAttribute.Publish(publisher, s.state)
+	if fields, ok := s.cluster.(attribute.FieldPublisher); ok {
+		machineLocalField.Publish(fields, s.machineLocalItems)
+	}
 }
 
 // Manager returns Prometheus's scrape manager, which lists the targets of this node.

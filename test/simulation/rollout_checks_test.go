@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/value"
+
+	progress "github.com/deucaliondb/deucalion/internal/rollout"
 )
 
 // This file compares the outcome of each rollout with that of a single reload.
@@ -166,6 +168,23 @@ func (r *rollout) checkSwitch() {
 	}
 	if old.at.Sub(r.majority) > agreementTime {
 		r.failf("late switch", "at %s: %s", r.offset(old.at), old.what)
+	}
+}
+
+// checkStatus checks that every node reports all nodes as agreeing, except the straggler, if any.
+func (r *rollout) checkStatus(straggler *machine) {
+	for _, m := range r.machines {
+		p := m.running.Load()
+		members := p.cluster.Nodes(r.Context())
+		for _, n := range progress.Of(p.cluster.Agreement().View(), members).Nodes {
+			want := progress.Agrees
+			if straggler != nil && n.ID == straggler.id {
+				want = progress.Differs
+			}
+			if n.State != want {
+				r.failf("wrong status", "at %s, %s reports %+v, want %s", r.offset(time.Now()), m.id, n, want)
+			}
+		}
 	}
 }
 

@@ -166,6 +166,7 @@ func (run *rolloutRun) rollOut(from *revision, edits []edit, kind rolloutKind) *
 	kind.play(r)
 	time.Sleep(settleTime)
 	r.end = time.Now()
+	r.checkStatus(nil)
 	return r.to
 }
 
@@ -185,6 +186,7 @@ func (r *rollout) update(load func(*machine), machines ...*machine) {
 // straggle updates the last node after a long delay.
 func (r *rollout) straggle() {
 	time.Sleep(straggleTime)
+	r.checkStatus(r.nodes[2])
 	r.update(r.reloadOrRestart, r.nodes[2])
 }
 
@@ -249,7 +251,11 @@ func (run *rolloutRun) readFiles(m *machine, c *config.Config) {
 		files = firstRevision()
 	}
 	require.NoError(run, os.WriteFile(path, []byte(files.ruleFile()), 0o644))
-	loaded, err := config.Load(files.config(path), slog.New(slog.DiscardHandler))
+	text := files.config(path)
+	if m != run.machines[2] { // The nodes never agree on this job, which must not matter.
+		text += fmt.Sprintf("\n- {job_name: machine, static_configs: [{targets: ['localhost:9100'], labels: {rack: %s}}]}", m.id)
+	}
+	loaded, err := config.Load(text, slog.New(slog.DiscardHandler))
 	require.NoError(run, err)
 	*c = *loaded
 }

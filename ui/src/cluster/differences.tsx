@@ -35,7 +35,7 @@ export function ConfigurationDifferences({ cluster, node }: { cluster: Cluster; 
   return (
     <>
       <Sections title="Differs from the configuration in effect" sections={differingSections(cluster, node)} warn />
-      <Sections title="Not on a majority of the nodes" sections={rolloutOf(cluster, node)?.own ?? []} />
+      <Sections title="Specific to this node" sections={rolloutOf(cluster, node)?.own ?? []} />
     </>
   );
 }
