@@ -173,6 +173,9 @@ func (r *rollout) checkSwitch() {
 
 // checkStatus checks that every node reports all nodes as agreeing, except the straggler, if any.
 func (r *rollout) checkStatus(straggler *machine) {
+	if r.from.config("") == r.to.config("") && r.from.rules == r.to.rules {
+		straggler = nil // One edit has undone another.
+	}
 	for _, m := range r.machines {
 		p := m.running.Load()
 		members := p.cluster.Nodes(r.Context())
