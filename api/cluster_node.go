@@ -138,6 +138,7 @@ type (
 		Position   string        `json:"position"`
 		Timeout    time.Duration `json:"timeout_ns"`
 		Relabeling string        `json:"relabeling,omitempty"`
+		Kept       bool          `json:"kept,omitempty"`
 		InDoubt    bool          `json:"in_doubt,omitempty"`
 		Probe      string        `json:"probe,omitempty"`
 	}

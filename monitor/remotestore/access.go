@@ -144,7 +144,7 @@ func (s *Shipper) probeWhileInDoubt(ctx context.Context) {
 }
 
 func (s *Shipper) probeAll(ctx context.Context) {
-	endpoints := s.currentEndpoints()
+	endpoints := s.activeEndpoints()
 	outcomes := make([]probeOutcome, len(endpoints))
 	var wg sync.WaitGroup
 	for i, e := range endpoints {
@@ -162,7 +162,7 @@ func (s *Shipper) probeAll(ctx context.Context) {
 // can use, so that an outage of one endpoint does not prevent a handover for the sake of another.
 // A healthy node can use all the other endpoints, so it has no reason to hand over again.
 func (s *Shipper) checkAccess() health.Result {
-	own, others := s.currentEndpoints(), s.otherVoters()
+	own, others := s.activeEndpoints(), s.otherVoters()
 	result, probed := health.OK(), false
 	for _, e := range own {
 		probe, _ := s.access.get(e.id)

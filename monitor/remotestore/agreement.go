@@ -87,10 +87,11 @@ func (t *shipTerm) awaitsSuccessor(e *endpoint) bool {
 	hasAgreed := func(o endpointInfo) bool {
 		return want[o.ID] == o.Relabeling && (o.ID == e.id || o.Position == shortHash(e.key))
 	}
+	view := t.agreement.View()
 	var wait time.Duration
 	switch {
-	case hash == e.relabeling, t.agreement.View().Confirms(agreed.WriteRelabeling, e.id, e.relabeling):
-	case hash == agreed.Removed, others.any(hasAgreed):
+	case hash == e.relabeling, view.Confirms(agreed.WriteRelabeling, e.id, e.relabeling):
+	case hash == agreed.Removed, others.any(hasAgreed), len(view.Holders(agreed.WriteRelabeling, e.id)) > 0:
 		wait = transferWait
 	case isAgreed && others.anyUnknown():
 		wait = reportWait

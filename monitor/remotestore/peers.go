@@ -47,6 +47,9 @@ type endpointInfo struct {
 	Timeout    time.Duration `json:"timeout_ns"`
 	Relabeling string        `json:"relabeling,omitempty"` // See endpoint.relabeling.
 
+	// Kept marks an endpoint that is no longer in the node's file. It is no vote, and is listed only
+	// for the sake of the two fields below.
+	Kept    bool        `json:"kept,omitempty"`
 	InDoubt bool        `json:"in_doubt,omitempty"` // Asks all nodes to probe. See access.go.
 	Probe   probeResult `json:"probe,omitempty"`
 }
@@ -66,20 +69,33 @@ func (s *Shipper) joinCluster(ctx context.Context, c Cluster) {
 
 // report returns the value of endpointsAttribute.
 func (s *Shipper) report() []endpointInfo {
-	endpoints := s.currentEndpoints()
+	s.mu.Lock()
+	endpoints, kept := s.endpoints, slices.Clone(s.previous)
+	s.mu.Unlock()
 	if endpoints == nil {
 		return nil
 	}
 	infos := []endpointInfo{} // Not nil, so that having no endpoints is reported too.
 	for _, e := range endpoints {
-		probe, failed := s.access.get(e.id)
-		infos = append(infos, endpointInfo{
-			ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout), Relabeling: e.relabeling,
-			// A degraded node needs further probes to notice its recovery.
-			InDoubt: failed || probe.result.bad() && s.otherVoters().passed(e.id), Probe: probe.result,
-		})
+		infos = append(infos, s.describe(e))
+	}
+	own := hashesOf(endpoints)
+	for _, e := range kept {
+		if info := s.describe(e); own[e.id] == "" && (info.InDoubt || info.Probe != "") {
+			info.Kept = true
+			infos = append(infos, info)
+		}
 	}
 	return infos
+}
+
+func (s *Shipper) describe(e *endpoint) endpointInfo {
+	probe, failed := s.access.get(e.id)
+	return endpointInfo{
+		ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout), Relabeling: e.relabeling,
+		// A degraded node needs further probes to notice its recovery.
+		InDoubt: failed || probe.result.bad() && s.otherVoters().passed(e.id), Probe: probe.result,
+	}
 }
 
 // voterEndpoints holds the endpoints of some voters. An element is nil if the voter has no fresh
@@ -113,14 +129,19 @@ func (v voterEndpoints) passed(id string) bool {
 	return v.any(func(e endpointInfo) bool { return e.ID == id && e.Probe == probePassed })
 }
 
-// freshVotes returns the endpoints that the voters have right now, including those of this node.
+// freshVotes returns the endpoints in the voters' files right now, including those of this node.
 func (s *Shipper) freshVotes() tally.Tally[[]endpointInfo] {
 	all := s.otherVoters()
 	if c := s.opts.Cluster; c == nil || slices.Contains(c.Voters(), c.ID()) {
 		all = append(all, s.report())
 	}
-	voters := len(all)
-	return tally.Tally[[]endpointInfo]{Voters: voters, Votes: slices.DeleteFunc(all, func(v []endpointInfo) bool { return v == nil })}
+	votes := tally.Tally[[]endpointInfo]{Voters: len(all)}
+	for _, infos := range all {
+		if infos != nil {
+			votes.Votes = append(votes.Votes, slices.DeleteFunc(slices.Clone(infos), func(e endpointInfo) bool { return e.Kept }))
+		}
+	}
+	return votes
 }
 
 // resumeIndex returns the recorded position of e. If the URLs of the nodes differ in a secret, each

@@ -84,7 +84,7 @@ var grayFaults = []grayFault{
 		},
 	},
 	{
-		name: "missing remote_write section", scopes: oneNode, reason: health.RemoteWriteDiffers, unfit: true,
+		name: "missing remote_write section", scopes: oneNode, reason: health.RemoteWriteDiffers,
 		inject: func(p *phase, m *machine) {
 			p.setups[m].noRemoteWrite = true
 			p.reload(m)

@@ -162,6 +162,15 @@ func (r *sendRun) requireDelivered(from int, stores ...string) {
 	require.Empty(r, r.missing(from, to, stores...), "samples that %v did not receive", stores)
 }
 
+func (r *sendRun) elect(m *machine) {
+	for _, other := range r.machines {
+		if p := other.running.Load(); p != nil && other != m && p.cluster.IsLeader() {
+			require.NoError(r, p.cluster.TransferLeadership(r.Context(), m.id))
+			return
+		}
+	}
+}
+
 func (r *sendRun) leaderChanges() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -247,19 +256,41 @@ func TestRemoteWriteRollout(t *testing.T) {
 	}
 }
 
+func TestRemoteWriteWithLeaderThatLacksEndpoint(t *testing.T) {
+	runSending(t, storeA, func(r *sendRun) {
+		// The leader keeps the agreed endpoint after a reload, and hands over only when it is rejected.
+		r.load(r.leader, "")
+		time.Sleep(5 * time.Second)
+		r.requireDelivered(0, "a")
+		require.Zero(r, r.leaderChanges())
+		r.respond(func(_ string, from *machine, _ bool) int { return statusIf(from == r.leader, http.StatusUnauthorized) })
+		time.Sleep(5 * time.Second)
+		r.requireDelivered(0, "a")
+		require.Equal(r, 1, r.leaderChanges())
+
+		// After a restart it has nothing to keep.
+		r.leader.stop()
+		r.leader.start()
+		time.Sleep(30 * time.Second)
+		r.elect(r.leader)
+		time.Sleep(5 * time.Second)
+		r.requireDelivered(0, "a")
+	})
+}
+
 func TestRemoteWriteKeepsTheAgreedRelabeling(t *testing.T) {
 	runSending(t, storeA, func(r *sendRun) {
 		r.load(r.leader, storeADrops)
 		time.Sleep(5 * time.Second)
 		r.requireDelivered(0, "a")
-		require.Equal(r, 1, r.leaderChanges())
+		require.Zero(r, r.leaderChanges())
 
 		// After a restart with a voter down, only the committed hash shows which of two files is right.
 		r.third.stop()
 		r.leader.stop()
 		r.leader.start()
 		time.Sleep(30 * time.Second)
-		require.NoError(r, r.second.use(func(p *process) error { return p.cluster.TransferLeadership(r.Context(), r.leader.id) }))
+		r.elect(r.leader)
 		time.Sleep(10 * time.Second)
 		r.requireDelivered(0, "a")
 		require.True(r, r.second.running.Load().cluster.IsLeader())
@@ -269,9 +300,7 @@ func TestRemoteWriteKeepsTheAgreedRelabeling(t *testing.T) {
 		r.second.stop()
 		r.second.start()
 		time.Sleep(30 * time.Second)
-		if !r.second.running.Load().cluster.IsLeader() {
-			require.NoError(r, r.leader.use(func(p *process) error { return p.cluster.TransferLeadership(r.Context(), r.second.id) }))
-		}
+		r.elect(r.second)
 		time.Sleep(5 * time.Second)
 		from := r.written()
 		time.Sleep(5 * time.Second)
