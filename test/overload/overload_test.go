@@ -153,14 +153,14 @@ func (w *world) queryBurst(t *testing.T) {
 	defer cancel()
 	var all sync.WaitGroup
 	all.Go(func() {
-		served, failed := w.stock.runPanels(ctx, panels)
-		t.Logf("Prometheus has served %d panels, and failed %d", served, failed)
+		served, failed, first := w.stock.runPanels(ctx, panels)
+		t.Logf("Prometheus has served %d panels, and failed %d (first error: %v)", served, failed, first)
 	})
-	served, failed := w.cluster.runPanels(ctx, panels)
+	served, failed, first := w.cluster.runPanels(ctx, panels)
 	all.Wait()
 	t.Logf("the cluster has served %d panels, and failed %d", served, failed)
 	assert.Positive(t, served, "panels that the cluster has served")
-	assert.Zero(t, failed, "panels that the cluster has failed")
+	assert.Zero(t, failed, "panels that the cluster has failed, the first with: %v", first)
 	w.awaitRecovery(t)
 	assert.Equal(t, term, harness.Term(t, w.nodes), "the queries have caused an election")
 	gap, stockGap := w.cluster.alerts.LongestGap(watchdog, begin, time.Now()), w.stock.alerts.LongestGap(watchdog, begin, time.Now())

@@ -164,8 +164,8 @@ func (s *side) awaitHealthy(ctx context.Context, deadline time.Time) (time.Time,
 }
 
 // runPanels sends the range queries of dashboard panels in a loop until ctx is done. It returns the
-// numbers of responses and of failures.
-func (s *side) runPanels(ctx context.Context, panels int) (served, failed int64) {
+// numbers of responses and of failures, and the first error.
+func (s *side) runPanels(ctx context.Context, panels int) (served, failed int64, first error) {
 	const query = `topk(5, sum by (instance, code) (rate(http_requests_total{path="/p0"}[1m])))`
 	var (
 		all      sync.WaitGroup
@@ -179,12 +179,14 @@ func (s *side) runPanels(ctx context.Context, panels int) (served, failed int64)
 				if err == nil {
 					ok.Add(1)
 				} else if ctx.Err() == nil {
-					errs.Add(1)
+					if errs.Add(1) == 1 {
+						first = err
+					}
 					time.Sleep(time.Second)
 				}
 			}
 		})
 	}
 	all.Wait()
-	return ok.Load(), errs.Load()
+	return ok.Load(), errs.Load(), first
 }
