@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -96,6 +97,7 @@ func (a *prefetchingPostings) Next() bool {
 	if a.at++; a.at < a.until {
 		return true
 	}
+	defer scheduler.Block(a.r.ctx)()
 	select {
 	case a.until = <-a.next:
 	case <-a.r.ctx.Done():

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/shared"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -86,6 +87,7 @@ func (q *querier) fail(ctx context.Context, err error) error {
 // each opens the blocks of the closed range concurrently and calls f for each. With partial, a
 // block that fails is left out and reported in a warning.
 func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f func(i int, r *reader, s *view.Source) error) (warnings annotations.Annotations, err error) {
+	defer scheduler.Block(ctx)()
 	opening := ctx
 	if partial && q.store != nil && q.store.pages.Unavailable() {
 		// Requests outlive this deadline, so the first one that succeeds ends the outage.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -47,6 +48,7 @@ func (b *block) read(ctx, opening context.Context, mint, maxt int64) (*reader, e
 }
 
 func (r *reader) close() {
+	defer scheduler.Block(r.ctx)()
 	r.cancel()
 	r.prefetches.Wait()
 	r.release()
@@ -70,7 +72,8 @@ func (r *reader) source(of catalog.Block, dels catalog.Deletes) *view.Source {
 }
 
 // indexReader converts panics of the index reader into errors, and fails once the query is
-// canceled.
+// canceled. The index is shared and read without a context, so the methods that read postings tell
+// the scheduler that they may wait. Series need not, because its entries are prefetched.
 type indexReader struct {
 	*index.Reader
 	r *reader
@@ -93,16 +96,19 @@ func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, me
 // Postings implements tsdb.IndexReader.
 func (x *indexReader) Postings(ctx context.Context, name string, values ...string) (p index.Postings, err error) {
 	defer catch(&err)
+	defer scheduler.Block(ctx)()
 	return x.Reader.Postings(ctx, name, values...)
 }
 
 // PostingsForLabelMatching implements tsdb.IndexReader.
 func (x *indexReader) PostingsForLabelMatching(ctx context.Context, name string, match func(string) bool) index.Postings {
+	defer scheduler.Block(ctx)()
 	return caught(func() index.Postings { return x.Reader.PostingsForLabelMatching(ctx, name, match) })
 }
 
 // PostingsForAllLabelValues implements tsdb.IndexReader.
 func (x *indexReader) PostingsForAllLabelValues(ctx context.Context, name string) index.Postings {
+	defer scheduler.Block(ctx)()
 	return caught(func() index.Postings { return x.Reader.PostingsForAllLabelValues(ctx, name) })
 }
 

@@ -31,6 +31,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -48,6 +49,11 @@ const (
 	// requestTimeout limits one request. Requests do not use the deadline of the query that started
 	// them, because other queries may be waiting for the same pages.
 	requestTimeout = 30 * time.Second
+	// outageWait is the time that a request gets to show that an outage is over.
+	outageWait = time.Second
+	// outageExpiry is how long a failure counts as proof of an outage. While the bucket hangs, the
+	// next request times out sooner.
+	outageExpiry = 2 * requestTimeout
 )
 
 var (
@@ -108,13 +114,19 @@ type Cache struct {
 	requests     sync.WaitGroup
 	ctx          context.Context // parent of all requests; canceled by Close
 	cancel       context.CancelFunc
-	unavailable  atomic.Bool
+	outage       atomic.Pointer[failure] // nil unless the most recent request failed with ErrUnavailable
 
 	mu        sync.Mutex // guards the fields below; not held while reading or fetching pages
 	slots     []slot
 	slotByKey map[key]int
 	pending   map[key]*pendingPage
 	hand      int // the CLOCK hand: the next slot to consider for eviction
+}
+
+// failure is the error of a request, and its time.
+type failure struct {
+	err error
+	at  time.Time
 }
 
 // slot describes one page-sized region of the pages file.
@@ -135,8 +147,18 @@ type pendingPage struct {
 // fetchResult is the outcome of one request. It is separate from pendingPage so that a caller that
 // waits for many pages does not keep their data in memory.
 type fetchResult struct {
-	done chan struct{} // closed after err is set
-	err  error
+	began time.Time
+	done  chan struct{} // closed after err is set
+	err   error
+}
+
+func (r *fetchResult) finished() bool {
+	select {
+	case <-r.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // Open opens the cache in o.Dir, and reuses the pages that an earlier process cached there.
@@ -175,12 +197,10 @@ func (c *Cache) Read(ctx context.Context, o *Object, n int) ([]byte, error) {
 			return data, nil
 		}
 		for _, a := range c.startFetch(o, []int{n}) { // empty if the page was cached in the meantime
-			select {
-			case <-a.done:
-				return bytes.Clone(a.data), a.err // copy, so as not to retain the whole response
-			case <-ctx.Done():
-				return nil, context.Cause(ctx)
+			if err := c.await(ctx, a.fetchResult); err != nil {
+				return nil, err
 			}
+			return bytes.Clone(a.data), nil // copy, so as not to retain the whole response
 		}
 	}
 }
@@ -195,16 +215,35 @@ func (c *Cache) Fetch(ctx context.Context, o *Object, pages []int) error {
 		}
 	}
 	for _, a := range results {
-		select {
-		case <-a.done:
-			if a.err != nil {
-				return a.err
-			}
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := c.await(ctx, a); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// await waits for a request and returns its error. In an outage, it does not wait for a request that
+// is older than outageWait. The request continues, so the first one that succeeds ends the outage.
+func (c *Cache) await(ctx context.Context, r *fetchResult) error {
+	if r.finished() {
+		return r.err
+	}
+	defer scheduler.Block(ctx)()
+	check := time.NewTimer(outageWait - time.Since(r.began))
+	defer check.Stop()
+	for {
+		select {
+		case <-r.done:
+			return r.err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-check.C:
+			if o := c.outage.Load(); o != nil && time.Since(o.at) < outageExpiry && !r.finished() {
+				return o.err
+			}
+			check.Reset(outageWait)
+		}
+	}
 }
 
 // readCached returns a page from disk, or nil if it is not cached or fails verification.
@@ -251,7 +290,7 @@ func (c *Cache) startFetch(o *Object, pages []int) (wait []*pendingPage) {
 			a.fetchResult = runs[last][0].fetchResult
 			runs[last] = append(runs[last], a)
 		} else {
-			a.fetchResult = &fetchResult{done: make(chan struct{})}
+			a.fetchResult = &fetchResult{began: time.Now(), done: make(chan struct{})}
 			runs, firsts = append(runs, []*pendingPage{a}), append(firsts, n)
 		}
 		next = n + 1
@@ -322,18 +361,19 @@ func (c *Cache) request(o *Object, off int64, buf []byte) error {
 	}
 	c.metrics.duration.Observe(time.Since(start).Seconds())
 	if err == nil {
-		c.unavailable.Store(false)
+		c.outage.Store(nil)
 		c.metrics.fetched.Add(float64(len(buf)))
 		return nil
 	}
 	c.metrics.failures.Inc()
-	kind := ErrUnavailable
 	if a, e := c.Bucket.Attributes(ctx, o.Name); e == nil && a.Size != o.Size || e != nil && c.Bucket.IsObjNotFoundErr(e) {
-		kind = ErrCorrupt
+		c.outage.Store(nil)
+		return fmt.Errorf("%w: %s: %w", ErrCorrupt, o.Name, err)
 	}
-	c.unavailable.Store(kind == ErrUnavailable)
-	return fmt.Errorf("%w: %s: %w", kind, o.Name, err)
+	cause := fmt.Errorf("%w: %s: %w", ErrUnavailable, o.Name, err)
+	c.outage.Store(&failure{cause, time.Now()})
+	return cause
 }
 
 // Unavailable reports whether the most recent request failed with ErrUnavailable.
-func (c *Cache) Unavailable() bool { return c.unavailable.Load() }
+func (c *Cache) Unavailable() bool { return c.outage.Load() != nil }

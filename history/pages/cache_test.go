@@ -15,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
@@ -26,10 +28,16 @@ type flakyBucket struct {
 	objstore.Bucket
 	requests atomic.Int64
 	fail     atomic.Bool
+	latency  atomic.Int64
 }
 
 func (f *flakyBucket) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
 	f.requests.Add(1)
+	select {
+	case <-time.After(time.Duration(f.latency.Load())):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 	if f.fail.Load() {
 		return nil, errors.New("connection refused")
 	}
@@ -122,6 +130,35 @@ func TestLowDiskSpace(t *testing.T) {
 	requirePage(t, c, objects[0], texts[0], 3)
 	f.fail.Store(true)
 	requirePage(t, c, objects[0], texts[0], 3)
+}
+
+func TestReadsFailFastInKnownOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, objects, texts := newFlakyBucket(t, 9*Size)
+		o, text, c := objects[0], texts[0], open(t, f, t.TempDir(), 100)
+		defer c.Close()
+		timeToFail := func(page int) time.Duration {
+			began := time.Now()
+			_, err := c.Read(t.Context(), o, page)
+			require.ErrorIs(t, err, ErrUnavailable)
+			return time.Since(began)
+		}
+		requirePage(t, c, o, text, 0)
+		f.latency.Store(int64(time.Hour))
+		require.Equal(t, requestTimeout, timeToFail(1))
+		require.Equal(t, outageWait, timeToFail(2))
+		require.Zero(t, timeToFail(2), "the request has had its time")
+		requirePage(t, c, o, text, 0)
+
+		f.latency.Store(int64(5 * outageWait))
+		require.Equal(t, outageWait, timeToFail(3))
+		time.Sleep(5 * outageWait)
+		requirePage(t, c, o, text, 4) // The abandoned request has ended the outage.
+
+		time.Sleep(requestTimeout + outageExpiry) // The request for page 2 times out.
+		require.True(t, c.Unavailable())
+		requirePage(t, c, o, text, 5) // An old failure is no proof of an outage.
+	})
 }
 
 func TestMissingObjects(t *testing.T) {

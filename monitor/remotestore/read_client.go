@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -24,11 +25,12 @@ type recoveringClient struct{ remote.ReadClient }
 
 func (c recoveringClient) Read(ctx context.Context, query *prompb.Query, sorted bool) (set storage.SeriesSet, err error) {
 	defer recoverAsError(&err)
+	defer scheduler.Block(ctx)()
 	set, err = c.ReadClient.Read(ctx, query, sorted)
 	if err != nil {
 		return nil, err
 	}
-	return &recoveringSeriesSet{SeriesSet: set}, nil
+	return &recoveringSeriesSet{SeriesSet: set, ctx: ctx}, nil
 }
 
 func recoverAsError(err *error) {
@@ -41,6 +43,7 @@ func recoverAsError(err *error) {
 // with a warning.
 type recoveringSeriesSet struct {
 	storage.SeriesSet
+	ctx     context.Context
 	dropped annotations.Annotations
 	err     error
 }
@@ -50,6 +53,7 @@ func (s *recoveringSeriesSet) Next() (more bool) {
 		return false
 	}
 	defer recoverAsError(&s.err)
+	defer scheduler.Block(s.ctx)() // A streamed response is still arriving.
 	for s.SeriesSet.Next() {
 		ls := s.At().Labels()
 		if ls.ByteSize() <= own.MaxLabelBytes {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -47,6 +48,8 @@ type Options struct {
 type Budget struct {
 	opts    Options
 	metrics *budgetMetrics
+	// scheduler shares the CPUs among the PromQL queries.
+	scheduler *scheduler.Scheduler
 
 	// The atomics are written with mu held, and read by the memory policy.
 	reserved atomic.Int64 // bytes reserved by all reads
@@ -86,6 +89,7 @@ type Read struct {
 // New returns a Budget and starts a goroutine that monitors the heap. The caller must call Close.
 func New(o Options) *Budget {
 	b := &Budget{opts: o, reads: map[*Read]struct{}{}, began: make(chan struct{}, 1), stop: make(chan struct{})}
+	b.scheduler = scheduler.New(scheduler.CPUs)
 	b.metrics = newMetrics(b, o.Registerer)
 	o.Memory.Track(memory.Queries, func() int64 { return b.reserved.Load() + b.wanted.Load() })
 	b.stopped.Go(b.watch)

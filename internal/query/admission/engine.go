@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/split"
 )
 
@@ -34,6 +35,9 @@ func (b *Budget) NewEngine(o promql.EngineOpts, maxConcurrent int) *Engine {
 	slots := make(chan struct{}, max(1, maxConcurrent-maxConcurrent/4))
 	for range cap(slots) {
 		slots <- struct{}{}
+	}
+	if o.ActiveQueryTracker != nil {
+		o.ActiveQueryTracker = &tracker{QueryTracker: o.ActiveQueryTracker, releases: map[int]func(){}}
 	}
 	prompatch.InstallPointSlices()
 	newEngine := split.New
@@ -74,17 +78,18 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 	if r == nil {
 		ctx, r = q.engine.budget.Begin(ctx, KindRule, q.String())
 		defer r.End()
-		return q.evaluate(ctx, r)
+		return q.schedule(ctx, r, &permits{})
 	}
 	if err := r.wait(ctx, q.engine.slots, time.Now()); err != nil {
 		return &promql.Result{Err: err}
 	}
-	defer func() { q.engine.slots <- struct{}{} }()
+	held := &permits{}
+	defer held.add(func() { q.engine.slots <- struct{}{} })()
 	if p, ok := q.Query.(*split.Query); ok { // Share the CPUs among the running queries.
 		p.Most = runtime.GOMAXPROCS(0) / (cap(q.engine.slots) - len(q.engine.slots))
 	}
 	before := r.reservedBytes()
-	result := q.evaluate(ctx, r)
+	result := q.schedule(ctx, r, held)
 	resultBytes := before
 	if result.Err == nil {
 		resultBytes += valueBytes(result.Value) + JSONBytes(result.Value)
@@ -93,6 +98,24 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 		return &promql.Result{Err: err, Warnings: result.Warnings}
 	}
 	return result
+}
+
+// schedule evaluates the query as a task of the scheduler. If the query stalls, it gives up
+// everything that queries of local samples may need, except for its memory.
+func (q *query) schedule(ctx context.Context, r *Read, held *permits) *promql.Result {
+	o := scheduler.Options{Rule: r.rule, Stalled: func() {
+		held.release()
+		r.releaseTurn()
+	}}
+	if !r.rule {
+		o.StallTime = stallTime
+	}
+	if p, ok := q.Query.(*split.Query); ok {
+		o.Width = p.Workers(ctx)
+	}
+	ctx, task := q.engine.budget.scheduler.Begin(context.WithValue(ctx, permitsKey{}, held), o)
+	defer task.End()
+	return q.evaluate(ctx, r)
 }
 
 // evaluate runs the query and charges it to r.

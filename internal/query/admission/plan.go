@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 // plan reserves the memory for one evaluation of a PromQL query. The engine calls Select for all
@@ -119,7 +120,7 @@ func (p *plan) add(ctx context.Context, h *storage.SelectHints, set storage.Seri
 		return &meteredSet[storage.Series]{SeriesSet: set, meter: meter{Footprint: Footprint{Series: perSeries, Label: 2}, ctx: ctx, read: p.read}}
 	}
 	s := p.ordered[p.selected]
-	s.SeriesSet, s.hints = set, *h
+	s.SeriesSet, s.hints, s.yielder = set, *h, yielder{ctx, scheduler.FromContext(ctx)}
 	s.admit = func() { p.admit(ctx) }
 	if p.selected++; p.selected == len(p.ordered) {
 		p.admit(ctx)

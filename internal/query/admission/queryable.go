@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 // Charge wraps q so that each selected series is charged to the Read in the context before the
@@ -52,6 +53,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, h *storage.SelectHint
 	if r == nil {
 		return q.series.Select(ctx, sorted, h, ms...)
 	}
+	scheduler.FromContext(ctx).Yield(ctx)
 	selectCtx := ctx
 	if r.plan.latestOnly(h) && !r.budget.opts.NoFastPaths {
 		selectCtx = hints.WithLatestOnly(ctx)

@@ -8,6 +8,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 // waiter is a read that is queued for memory or for the turn (see acquireTurn).
@@ -82,6 +84,7 @@ func (r *Read) abortIfTooLarge(bytes int64) bool {
 // wait blocks until it can receive from done. It returns an error if ctx is done first, or once
 // Options.MaxWait has elapsed, counted from since.
 func (r *Read) wait(ctx context.Context, done <-chan struct{}, since time.Time) error {
+	scheduler.FromContext(ctx).Release()
 	timeout := time.NewTimer(r.budget.opts.MaxWait - time.Since(since))
 	defer timeout.Stop()
 	select {

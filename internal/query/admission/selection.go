@@ -26,7 +26,8 @@ type selection struct {
 	unused bool
 	// admit loads the series of all selectors, unless that has happened. It has not if a querier
 	// between the engine and the budget has answered some selector by itself.
-	admit func()
+	admit   func()
+	yielder yielder
 
 	series     []storage.Series
 	labelBytes int64 // total of all series
@@ -42,12 +43,12 @@ type selection struct {
 
 // selectedSeriesBytes is the memory of a selected series without its labels, unless the series
 // reports more through the sized interface.
-const selectedSeriesBytes = 176
+const selectedSeriesBytes = 200
 
 // sized is a series that knows the bytes that it holds in addition to selectedSeriesBytes.
 type sized interface{ ExtraBytes() int }
 
-// seriesPerCheck is how many series load reads before it checks for cancellation again.
+// seriesPerCheck is how many series load reads before it yields and checks for cancellation again.
 const seriesPerCheck = 64
 
 // load reads the series and charges them to m. A storage error is left for the engine to find.
@@ -57,7 +58,7 @@ func (s *selection) load(m *meter) error {
 		if n := len(s.series); n == cap(s.series) {
 			s.series = slices.Grow(s.series, n) // Doubling leaves far less garbage than append does.
 		}
-		s.series = append(s.series, series)
+		s.series = append(s.series, s.yielder.wrap(series))
 		bytes := series.Labels().ByteSize()
 		s.labelBytes += int64(bytes)
 		if x, ok := series.(sized); ok {
@@ -66,8 +67,10 @@ func (s *selection) load(m *meter) error {
 		if err := m.charge(selectedSeriesBytes + int64(bytes)); err != nil {
 			return err
 		}
-		if len(s.series)%seriesPerCheck == 0 && m.ctx.Err() != nil {
-			return m.ctx.Err()
+		if len(s.series)%seriesPerCheck == 0 {
+			if s.yielder.yield(); m.ctx.Err() != nil {
+				return m.ctx.Err()
+			}
 		}
 	}
 	s.points = math.Inf(1)

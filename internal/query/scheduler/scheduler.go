@@ -1,0 +1,230 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package scheduler shares the CPUs among queries.
+//
+// The Go runtime gives all runnable goroutines an equal share of the CPU time, and runs a goroutine
+// that has just woken up only after those before it have used their time. So a dozen queries delay
+// every step of Raft and of a rule group, and leave them too little time to keep up.
+//
+// A Scheduler lets only as many tasks compute at once as there are CPUs; the others sleep. A task
+// calls Yield between small units of work, and Block before it waits for another system.
+//
+// A slot is a lease. A task that does not call Yield in time continues without its slot, and queues
+// again at its next call. So code that cannot yield, or that blocks without saying so, delays other
+// tasks only briefly, and the scheduler can never be part of a deadlock.
+package scheduler
+
+import (
+	"cmp"
+	"context"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// timeSlice is how long a task computes before it lets others run.
+	timeSlice = 2 * time.Millisecond
+	// lease is how long a task that does not yield keeps its slots.
+	lease = 50 * time.Millisecond
+)
+
+// A task that joins the queue may be overtaken during this number of time slices. Priorities are
+// not strict, because a slow rule would then stop all queries.
+const (
+	ruleDelay       = 0
+	shortQueryDelay = 4 // The query has not used up a time slice yet.
+	longQueryDelay  = 32
+)
+
+// Scheduler assigns slots to tasks. Safe for concurrent use.
+type Scheduler struct {
+	countSlots func() int
+	epoch      time.Time
+
+	mu          sync.Mutex // protects the fields below and the mutable fields of each Task
+	slots, used int
+	counted     time.Time // when slots was set
+	grants      uint64    // number of time slices so far, which is the clock of the queue
+	queue       []*Task   // sorted by due
+}
+
+// New returns a scheduler with as many slots as the function returns, which must be at least 1.
+func New(countSlots func() int) *Scheduler {
+	return &Scheduler{countSlots: countSlots, epoch: time.Now()}
+}
+
+// Options describe a task.
+type Options struct {
+	// Rule gives the task priority.
+	Rule bool
+	// Width is the number of goroutines that compute in parallel. 0 means 1. The task starts as soon
+	// as one slot is free, so that narrow tasks cannot starve it.
+	Width int
+	// Stalled is called whenever a wait that was announced with Block has lasted for StallTime.
+	// Optional.
+	Stalled   func()
+	StallTime time.Duration
+}
+
+// Task is the CPU-bound work of one query. All its goroutines run and sleep together. Yield and
+// Release do nothing for a nil Task.
+type Task struct {
+	scheduler *Scheduler
+	opts      Options
+	// sliceEnd is the end of the time slice, counted from the epoch. It is 0 if the task has no slot.
+	sliceEnd atomic.Int64
+
+	granted chan struct{} // closed when the task leaves the queue; nil if it is not queued
+	due     uint64
+	ran     time.Duration
+	expiry  *time.Timer
+	ended   bool
+}
+
+type contextKey struct{}
+
+// Begin returns a task, and a context that carries it. The task takes no slot before its first call
+// of Yield. The caller must call End.
+func (s *Scheduler) Begin(ctx context.Context, o Options) (context.Context, *Task) {
+	o.Width = max(o.Width, 1)
+	t := &Task{scheduler: s, opts: o}
+	return context.WithValue(ctx, contextKey{}, t), t
+}
+
+// FromContext returns the task in ctx, or nil.
+func FromContext(ctx context.Context) *Task {
+	t, _ := ctx.Value(contextKey{}).(*Task)
+	return t
+}
+
+// Yield blocks until the task may compute, or until ctx is done. It is cheap enough to be called
+// for each series. The caller must not hold a lock.
+func (t *Task) Yield(ctx context.Context) {
+	if t == nil || t.scheduler.now() < t.sliceEnd.Load() || ctx.Err() != nil {
+		return
+	}
+	// The goroutines that are not tasks run first. The task keeps its slot meanwhile, because
+	// another task would take the CPU from them.
+	runtime.Gosched()
+	if granted := t.enqueue(); granted != nil {
+		select {
+		case <-granted:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// enqueue ends the time slice and asks for the next one. It returns a channel that is closed when
+// the task may continue, or nil if it may do so at once.
+func (t *Task) enqueue() <-chan struct{} {
+	s := t.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Another goroutine of the task may have come first.
+	if t.ended || t.granted != nil || s.now() < t.sliceEnd.Load() {
+		return t.granted
+	}
+	t.vacate()
+	t.due, t.granted = s.grants+t.delay(), make(chan struct{})
+	i, _ := slices.BinarySearchFunc(s.queue, t.due+1, func(x *Task, due uint64) int { return cmp.Compare(x.due, due) })
+	s.queue = slices.Insert(s.queue, i, t)
+	s.dispatch()
+	return t.granted
+}
+
+func (t *Task) delay() uint64 {
+	switch {
+	case t.opts.Rule:
+		return ruleDelay
+	case t.ran < timeSlice:
+		return shortQueryDelay
+	}
+	return longQueryDelay
+}
+
+// Release gives up the task's slots until its next call of Yield.
+func (t *Task) Release() {
+	if t == nil {
+		return
+	}
+	t.scheduler.mu.Lock()
+	defer t.scheduler.mu.Unlock()
+	t.vacate()
+	t.scheduler.dispatch()
+}
+
+// Block announces that the task in ctx, if any, waits for another system, such as object storage.
+// It releases the task's slots. The caller must call done after the wait. Neither function blocks.
+func Block(ctx context.Context) (done func()) {
+	t := FromContext(ctx)
+	t.Release()
+	if t == nil || t.opts.Stalled == nil {
+		return func() {}
+	}
+	stall := time.AfterFunc(t.opts.StallTime, t.opts.Stalled)
+	return func() { stall.Stop() }
+}
+
+// End finishes the task. Yield no longer blocks afterwards.
+func (t *Task) End() {
+	s := t.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t.ended = true
+	if t.granted != nil {
+		s.queue = slices.DeleteFunc(s.queue, func(x *Task) bool { return x == t })
+		t.wake()
+	}
+	t.vacate()
+	s.dispatch()
+}
+
+// Waiting returns the number of tasks that wait for a slot.
+func (s *Scheduler) Waiting() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.queue)
+}
+
+func (s *Scheduler) now() int64 { return int64(time.Since(s.epoch)) }
+
+// dispatch assigns the free slots. s.mu must be held.
+func (s *Scheduler) dispatch() {
+	if time.Since(s.counted) >= recountInterval {
+		s.slots, s.counted = s.countSlots(), time.Now()
+	}
+	for len(s.queue) > 0 && s.used < s.slots {
+		t := s.queue[0]
+		s.queue = slices.Delete(s.queue, 0, 1)
+		s.used += t.opts.Width
+		s.grants++
+		t.sliceEnd.Store(s.now() + int64(timeSlice))
+		if t.expiry == nil {
+			t.expiry = time.AfterFunc(lease, t.Release)
+		} else {
+			t.expiry.Reset(lease)
+		}
+		t.wake()
+	}
+}
+
+// wake resumes the goroutines of a task that has left the queue. The scheduler's mutex must be held.
+func (t *Task) wake() {
+	close(t.granted)
+	t.granted = nil
+}
+
+// vacate frees the task's slots, if it has any. The scheduler's mutex must be held.
+func (t *Task) vacate() {
+	end := t.sliceEnd.Swap(0)
+	if end == 0 {
+		return
+	}
+	t.expiry.Stop()
+	t.ran += time.Duration(t.scheduler.now()-end) + timeSlice
+	t.scheduler.used -= t.opts.Width
+}
