@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 	"github.com/deucaliondb/deucalion/storage"
@@ -154,4 +156,28 @@ func marshalRead(t *testing.T, text string) []byte {
 	b, err := (&prompb.ReadResponse{Results: []*prompb.QueryResult{{Timeseries: []*prompb.TimeSeries{series}}}}).Marshal()
 	require.NoError(t, err)
 	return snappy.Encode(nil, b)
+}
+
+// The endpoint responds only after the query has told the scheduler that it waits.
+func TestSlowEndpointStallsQuery(t *testing.T) {
+	local, response, stalled := readerFSM(t, 10, 14), marshalRead(t, "x"), make(chan struct{})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		select {
+		case <-stalled:
+		case <-t.Context().Done():
+		}
+		w.Header().Set("Content-Type", "application/x-protobuf")
+		_, _ = w.Write(response)
+	}))
+	t.Cleanup(server.Close)
+	r := NewReader(local, local, testnode.Logger(t))
+	require.NoError(t, r.ApplyConfig(loadConfig(t, fmt.Sprintf("remote_read: [{url: '%s'}]\n", server.URL))))
+	ctx, task := scheduler.New(scheduler.CPUs).Begin(t.Context(), scheduler.Options{Stalled: sync.OnceFunc(func() { close(stalled) })})
+	defer task.End()
+	q, err := r.Querier(0, 100)
+	require.NoError(t, err)
+	defer q.Close()
+	set := q.Select(ctx, true, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m"))
+	require.True(t, set.Next())
+	require.Empty(t, set.Warnings())
 }

@@ -58,7 +58,7 @@ func (s *selection) load(m *meter) error {
 		if n := len(s.series); n == cap(s.series) {
 			s.series = slices.Grow(s.series, n) // Doubling leaves far less garbage than append does.
 		}
-		s.series = append(s.series, s.yielder.wrap(series))
+		s.series = append(s.series, series)
 		bytes := series.Labels().ByteSize()
 		s.labelBytes += int64(bytes)
 		if x, ok := series.(sized); ok {
@@ -73,6 +73,7 @@ func (s *selection) load(m *meter) error {
 			}
 		}
 	}
+	s.yielder.wrapAll(s.series)
 	s.points = math.Inf(1)
 	s.maxWindow = float64(s.hints.Range / time.Second.Milliseconds()) // One sample per second.
 	s.meanWindow = s.maxWindow

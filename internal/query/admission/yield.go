@@ -22,12 +22,17 @@ type yielder struct {
 
 func (y *yielder) yield() { y.task.Yield(y.ctx) }
 
-// wrap returns a series that yields. It is a shared.Series if s is one.
-func (y *yielder) wrap(s storage.Series) storage.Series {
-	if _, ok := s.(shared.Series); ok {
-		return &yieldingSharedSeries{yieldingSeries{s, y}}
+// wrapAll replaces each series with one that yields. It is a shared.Series if the original is one.
+func (y *yielder) wrapAll(series []storage.Series) {
+	wrappers := make([]yieldingSharedSeries, len(series))
+	for i, s := range series {
+		wrappers[i].yieldingSeries = yieldingSeries{s, y}
+		if _, ok := s.(shared.Series); ok {
+			series[i] = &wrappers[i]
+		} else {
+			series[i] = &wrappers[i].yieldingSeries
+		}
 	}
-	return &yieldingSeries{s, y}
 }
 
 type yieldingSeries struct {
@@ -45,5 +50,5 @@ type yieldingSharedSeries struct{ yieldingSeries }
 
 // From implements shared.Series.
 func (s *yieldingSharedSeries) From(t int64) storage.Series {
-	return s.yielder.wrap(s.Series.(shared.Series).From(t))
+	return &yieldingSeries{s.Series.(shared.Series).From(t), s.yielder}
 }

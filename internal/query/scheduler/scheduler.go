@@ -44,6 +44,7 @@ const (
 type Scheduler struct {
 	countSlots func() int
 	epoch      time.Time
+	waiting    atomic.Int64 // length of queue; written with mu held
 
 	mu          sync.Mutex // protects the fields below and the mutable fields of each Task
 	slots, used int
@@ -104,7 +105,7 @@ func FromContext(ctx context.Context) *Task {
 // Yield blocks until the task may compute, or until ctx is done. It is cheap enough to be called
 // for each series. The caller must not hold a lock.
 func (t *Task) Yield(ctx context.Context) {
-	if t == nil || t.scheduler.now() < t.sliceEnd.Load() || ctx.Err() != nil {
+	if t == nil || t.mayContinue() || ctx.Err() != nil {
 		return
 	}
 	// The goroutines that are not tasks run first. The task keeps its slot meanwhile, because
@@ -116,6 +117,12 @@ func (t *Task) Yield(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// mayContinue reports whether the task has a slot that it need not hand over yet.
+func (t *Task) mayContinue() bool {
+	end := t.sliceEnd.Load()
+	return end != 0 && (t.scheduler.Waiting() == 0 || t.scheduler.now() < end)
 }
 
 // enqueue ends the time slice and asks for the next one. It returns a channel that is closed when
@@ -184,11 +191,7 @@ func (t *Task) End() {
 }
 
 // Waiting returns the number of tasks that wait for a slot.
-func (s *Scheduler) Waiting() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.queue)
-}
+func (s *Scheduler) Waiting() int { return int(s.waiting.Load()) }
 
 func (s *Scheduler) now() int64 { return int64(time.Since(s.epoch)) }
 
@@ -210,6 +213,7 @@ func (s *Scheduler) dispatch() {
 		}
 		t.wake()
 	}
+	s.waiting.Store(int64(len(s.queue)))
 }
 
 // wake resumes the goroutines of a task that has left the queue. The scheduler's mutex must be held.
