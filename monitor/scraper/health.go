@@ -82,7 +82,7 @@ func describeFailure(job string, err error) string {
 }
 
 func (s *Scraper) configHealth() health.Result {
-	const advice = "; check its configuration file and reload it"
+	const advice = "; finish the rollout, or correct its configuration file and reload it"
 	var kept, outvoted []string
 	v := s.agreement.View()
 	for name, job := range *s.effective.Load() {
@@ -96,14 +96,14 @@ func (s *Scraper) configHealth() health.Result {
 	list := func(names []string) string { return strings.Join(slices.Sorted(slices.Values(names)), ", ") }
 	switch withheld := s.withheld.Load(); {
 	case len(outvoted) > 0:
-		return health.Degradedf("the majority has changed or removed its scrape jobs (%.200s), so it leaves their targets to other nodes"+advice, list(outvoted))
+		return health.Degradedf("a majority of the voters lacks its scrape jobs (%.200s) or has other settings for them, so it leaves their targets to other nodes"+advice, list(outvoted))
 	case len(kept) > 0:
 		return health.Degradedf("its file changes or removes scrape jobs (%.200s), which keep their previous settings until a majority has the change", list(kept))
 	case len(withheld.duplicates) > 0:
 		return health.Degradedf("its scrape jobs (%.200s) are not the majority's and would duplicate targets of other jobs, so it skips those"+advice,
 			list(withheld.duplicates))
 	case len(withheld.statics) > 0:
-		return health.Degradedf("the majority has relabeled or removed its static targets (%.200s), so it skips those"+advice, list(withheld.statics))
+		return health.Degradedf("a majority of the voters lacks its static targets (%.200s) or has other labels for them, so it skips those"+advice, list(withheld.statics))
 	}
 	return health.OK()
 }

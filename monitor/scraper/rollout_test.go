@@ -88,6 +88,17 @@ func TestNodeThatStartsWithAnotherFile(t *testing.T) {
 	}
 }
 
+func TestNodeThatStartsWithFewerTargetsLeavesNoGap(t *testing.T) {
+	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
+		c.nodes[1].load(usualJob)
+		c.nodes[2].load(usualJob)
+		c.nodes[0].configure(1, "")
+		c.agree()
+		time.Sleep(discoveryGrace - 500*time.Millisecond)
+		require.EqualValues(c.t, 9, testutil.ToFloat64(c.nodes[1].targets)+testutil.ToFloat64(c.nodes[2].targets))
+	})
+}
+
 func TestRemovedJobIsNotRevived(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 9, func(c *fakeNodes) {
 		c.agree()

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
@@ -35,6 +36,9 @@ func staticGroups(job *config.ScrapeConfig) (groups []*targetgroup.Group) {
 
 // staticID returns the ID of a static target in agreed.StaticTargets.
 func staticID(job string, own, group model.LabelSet) string { return job + " " + addressOf(own, group) }
+
+// jobOfStatic returns the job in a staticID. A job's name may contain spaces, but an address does not.
+func jobOfStatic(id string) string { return id[:max(0, strings.LastIndexByte(id, ' '))] }
 
 // hashStaticTargets returns a hash of the labels of each static target, by staticID. The encoding must
 // not change.

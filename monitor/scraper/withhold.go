@@ -33,8 +33,8 @@ const endpointsPath = "/scrape/endpoints"
 type withheld struct {
 	targets map[uint64]bool // The keys of the targets that this node must not scrape.
 	hashes  keySets         // The same targets by job, as results of targetHash.
-	// jobs holds the agreed jobs that this node does not run with the agreed settings. It declines them,
-	// so that its peers need not wait until they notice that it lacks their targets.
+	// jobs holds the agreed jobs that this node does not run with the agreed settings and static targets.
+	// It declines them, so that its peers need not wait until they notice that it lacks their targets.
 	jobs       []string
 	duplicates []string // The minority's jobs that have targets in targets.
 	statics    []string // The staticID of each static target in targets.
@@ -48,13 +48,19 @@ type disagreement struct {
 	statics  map[string]bool // The same for static targets, by staticID.
 	minority map[string]bool // Jobs for which nothing is agreed.
 	lacking  map[string]bool // Agreed jobs that this node does not have.
+	partial  map[string]bool // Agreed jobs of which it lacks an agreed static target.
 }
 
 func findDisagreement(v *agreed.View, jobs jobConfigs) disagreement {
-	d := disagreement{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
+	d := disagreement{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	for name, hash := range v.Agreed[agreed.Jobs] {
 		if _, ok := jobs[name]; !ok && hash != agreed.Removed {
 			d.lacking[name] = true
+		}
+	}
+	for id, hash := range v.Agreed[agreed.StaticTargets] {
+		if name := jobOfStatic(id); hash != agreed.Removed && jobs[name].statics[id] == "" && jobs[name].hash == v.Agreed[agreed.Jobs][name] {
+			d.partial[name] = true
 		}
 	}
 	for name, job := range jobs {
@@ -147,7 +153,7 @@ func (w *withholder) served(section agreed.Section, ids map[string]bool, a *assi
 
 func (in withholdInputs) withhold(c *catalog) *withheld {
 	out := &withheld{
-		jobs:           slices.Concat(slices.Sorted(maps.Keys(in.outvoted)), slices.Sorted(maps.Keys(in.lacking))),
+		jobs:           slices.Concat(slices.Sorted(maps.Keys(in.outvoted)), slices.Sorted(maps.Keys(in.lacking)), slices.Sorted(maps.Keys(in.partial))),
 		statics:        slices.Collect(maps.Keys(in.statics)),
 		needsEndpoints: len(in.minority) > 0 && len(in.lacking) > 0,
 	}

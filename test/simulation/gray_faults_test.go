@@ -74,11 +74,11 @@ var grayFaults = []grayFault{
 		inject: func(p *phase, m *machine) { p.setups[m].noAlertmanagers.Store(true) },
 	},
 	{
-		name: "missing rules", scopes: oneNode, reason: health.RulesDiffer, unfit: true,
+		name: "missing rules", scopes: oneNode, reason: health.RulesDiffer,
 		inject: func(p *phase, m *machine) { p.reloadRules(m, "groups: []") },
 	},
 	{
-		name: "different rules", scopes: oneNode, reason: health.RulesDiffer, unfit: true,
+		name: "different rules", scopes: oneNode, reason: health.RulesDiffer,
 		inject: func(p *phase, m *machine) {
 			p.reloadRules(m, "groups: [{name: gray, rules: [{record: tick, expr: time()}]}]")
 		},

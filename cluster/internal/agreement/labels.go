@@ -13,25 +13,17 @@ import (
 
 // externalLabels decides each label separately. External labels identify the cluster to
 // Alertmanagers, remote storage and the bucket, and some differ per node by design (the Prometheus
-// Operator's replica label), so the rules are stricter than for other settings:
-//
-//   - A label is added with the value of a majority. If every voter has it but no value has a
-//     majority, it is a per-node label and gets the first voter's value.
-//   - A label is changed or removed when a majority agrees and no responding voter still has the
-//     current value.
+// Operator's replica label). A label is added, changed or removed when a majority agrees. If every voter
+// has a new label but no value has a majority, it is a per-node label and gets the first voter's value.
 func (p Poll) externalLabels(current labels.Labels, isNew bool) labels.Labels {
 	next := labels.NewBuilder(current)
 	for _, name := range labelNames(append([]labels.Labels{current}, p.Labels...)...) {
 		t := p.labelValues(name)
 		winner, agreed := tally.Majority(t)
 		switch {
-		case current.Has(name):
-			if agreed && !slices.Contains(t.Votes, current.Get(name)) {
-				next.Set(name, winner)
-			}
 		case agreed:
 			next.Set(name, winner)
-		case !slices.Contains(t.Votes, "") && (isNew || len(t.Votes) == p.Voters):
+		case !current.Has(name) && !slices.Contains(t.Votes, "") && (isNew || len(t.Votes) == p.Voters):
 			next.Set(name, t.Votes[0])
 		}
 	}

@@ -149,9 +149,9 @@ func TestExternalLabels(t *testing.T) {
 		"changed":                        {"a", []string{"b", "b", "b"}, "b"},
 		"changed despite a typo":         {"a", []string{"c", "b", "b"}, "b"},
 		"changed while a voter is down":  {"a", []string{"b", "b"}, "b"},
-		"changed, not on all":            {"a", []string{"b", "b", "a"}, "a"},
+		"changed, not on all":            {"a", []string{"b", "b", "a"}, "b"},
 		"removed":                        {"a", []string{"", "", ""}, ""},
-		"removed, not on all":            {"a", []string{"", "", "a"}, "a"},
+		"removed, not on all":            {"a", []string{"", "", "a"}, ""},
 	} {
 		p := Poll{Voters: 3}
 		for _, value := range test.reported {
