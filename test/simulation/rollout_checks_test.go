@@ -34,6 +34,7 @@ const (
 
 var (
 	instanceLabel = regexp.MustCompile(`instance="([^"]+)"`)
+	jobLabel      = regexp.MustCompile(`job="([^"]+)"`)
 	revisionLabel = regexp.MustCompile(`revision="([^"]+)"`)
 	podLabel      = regexp.MustCompile(`, name="[^"]+"`)
 	scrapedMetric = regexp.MustCompile(`^{__name__="(up|queue|extra|pod)"`)
@@ -292,7 +293,7 @@ func (r *rollout) checkSpacing(target string, scrapes []storedScrape) {
 }
 
 // checkMarkers checks that a series gets a stale marker if and only if the next scrape lacks it.
-// Unlike in Prometheus, that includes the series of a job that was removed or renamed.
+// Prometheus writes none for the last scrape of a job that was removed or renamed.
 func (r *rollout) checkMarkers(source string, scrapes []storedScrape, data map[string][]sample) {
 	before, after := r.intervals(source)
 	for i, s := range scrapes {
@@ -309,6 +310,10 @@ func (r *rollout) checkMarkers(source string, scrapes []storedScrape, data map[s
 				_, continues = scrapes[i+1].samples[series]
 			}
 			switch {
+			case source != "" && r.endsJob(series, scrapes[i+1:]):
+				if marked && !r.startsEarly(source, s.at) {
+					r.failf("stale marker for a removed job", "%s at %s", series, r.offset(time.UnixMilli(row[next].t)))
+				}
 			case r.startsEarly(source, s.at) && continues:
 			case continues && marked && after > before && r.spansSwitch(s.at, scrapes[i+1].at):
 				// Prometheus does that too if the first scrape at a longer interval is late.
@@ -321,6 +326,13 @@ func (r *rollout) checkMarkers(source string, scrapes []storedScrape, data map[s
 			}
 		}
 	}
+}
+
+// endsJob reports whether the job of a series is gone after the rollout, and does not appear in the
+// next of the later scrapes of its target.
+func (r *rollout) endsJob(series string, later []storedScrape) bool {
+	job := jobLabel.FindStringSubmatch(series)
+	return !r.outcome().hasJob(job[1]) && (len(later) == 0 || !strings.Contains(formatScrape(later[0].samples), job[0]))
 }
 
 // checkRules checks the results of the recording rule. A reload may skip one evaluation.
@@ -374,13 +386,18 @@ func (r *rollout) checkNotifications() {
 // checkPresentAlert checks that the alert of a target fires without interruption while the target
 // is configured, and is resolved soon after its last scrape.
 func (r *rollout) checkPresentAlert(target string, scrapes []storedScrape) {
-	stays := r.outcome().jobOf(target) != nil
+	before, after := r.from.jobOf(target), r.outcome().jobOf(target)
+	job := cmp.Or(after, before)
+	if job == nil || !r.outcome().hasJob(job.name) {
+		return // The series of a removed job stay for the lookback delta.
+	}
+	stays := after != nil
 	var last sentAlert
 	for _, a := range r.sent {
-		if a.Labels.Alertname != "Present" || a.Labels.Instance != target || !a.received.Before(r.end) {
+		if a.Labels.Alertname != "Present" || a.Labels.Instance != target || a.Labels.Job != job.name || !a.received.Before(r.end) {
 			continue
 		}
-		if r.contains(a.received) && stays && r.from.jobOf(target) != nil {
+		if r.contains(a.received) && stays && before != nil && before.name == job.name {
 			if !a.EndsAt.After(a.received) {
 				r.failf("false resolution", "%s at %s", target, r.offset(a.received))
 			} else if !a.StartsAt.Equal(last.StartsAt) {

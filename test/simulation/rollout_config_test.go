@@ -128,6 +128,10 @@ func (r *revision) jobOf(target string) *jobSpec {
 	return nil
 }
 
+func (r *revision) hasJob(name string) bool {
+	return slices.ContainsFunc(r.jobs, func(j jobSpec) bool { return j.name == name })
+}
+
 // config returns the text of prometheus.yml.
 func (r *revision) config(ruleFile string) string {
 	text := fmt.Sprintf(`
@@ -166,8 +170,8 @@ groups:
 - name: rollout
   rules:
   - {record: tick, expr: time(), labels: {revision: '%d'}}
-  - {alert: Doubled, expr: 'count by (instance) (queue) > 1', for: 40s}
-  - {alert: Present, expr: 'group by (instance) (queue)', for: 10s, keep_firing_for: %s}
+  - {alert: Doubled, expr: 'count by (job, instance) (queue) > 1', for: 40s}
+  - {alert: Present, expr: 'group by (job, instance) (queue)', for: 10s, keep_firing_for: %s}
   - {alert: Clock, expr: 'count_values("time", vector(time()))'}
 `, r.rules, keepFiring)
 }

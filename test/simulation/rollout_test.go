@@ -55,7 +55,7 @@ type rolloutRun struct {
 
 // sentAlert is one alert in a request to the Alertmanager.
 type sentAlert struct {
-	Labels           struct{ Alertname, Instance, Route string }
+	Labels           struct{ Alertname, Job, Instance, Route string }
 	StartsAt, EndsAt time.Time
 	received         time.Time
 }
