@@ -6,13 +6,10 @@ package sidebyside_test
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,6 +69,7 @@ func TestRollout(t *testing.T) {
 	push(stock.Server)
 	r.await("the new series", r.all(`count(http_requests_total{team="a"} or http_requests_total{tier="b"}) == 12 and count(http_requests_total) == 15`))
 	r.compare(0)
+	switched := time.Now()
 
 	require.NoError(t, straggler.Stop())
 	harness.Start(t, c)
@@ -82,8 +80,12 @@ func TestRollout(t *testing.T) {
 	push(straggler)
 	r.requireAgreement(leader)
 	r.compare(2)
+	finished := time.Now()
 	r.await("the same series to end", func(ctx context.Context) error { return r.same(ctx, endedSeries) })
-	requireOneSwitch(t, harness.ReadAll(t, leader))
+	r.await("the straggler to have stored no old series", func(ctx context.Context) error {
+		return r.same(ctx, seriesOf(fmt.Sprintf(`present_over_time(http_requests_total[%dms] @ %s)`,
+			finished.Sub(switched).Milliseconds(), client.Seconds(finished.UnixMilli()))))
+	})
 }
 
 // rollout holds the services and clients of TestRollout.
@@ -159,22 +161,6 @@ func endedSeries(ctx context.Context, c *client.Client) (map[string]bool, error)
 		}
 	}
 	return out, err
-}
-
-// requireOneSwitch checks that no target was stored with the old settings after the new ones.
-func requireOneSwitch(t *testing.T, data client.Data) {
-	newLabel := regexp.MustCompile(`,(team|tier)="."`)
-	switched := 0
-	for _, key := range slices.Sorted(maps.Keys(data)) {
-		if !newLabel.MatchString(key) {
-			continue
-		}
-		switched++
-		for _, s := range data[newLabel.ReplaceAllString(key, "")] {
-			require.True(t, s.T <= data[key][0].T || s.Bits == value.StaleNaN, "%s starts at %d, but the old series has %s", key, data[key][0].T, s)
-		}
-	}
-	require.GreaterOrEqual(t, switched, 12)
 }
 
 func (r *rollout) requireAgreement(n *local.Server) {

@@ -5,10 +5,12 @@ package upgrade_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -54,11 +56,11 @@ func TestScrapesInRollingUpgrade(t *testing.T) {
 	}
 
 	upgradeNode(0)
-	harness.TransferLeader(t, c, c.Nodes[0])
+	makeLeader(t, c, c.Nodes[0])
 	m.awaitScrapedOnce("with one upgraded node, which leads")
 
 	upgradeNode(1)
-	harness.TransferLeader(t, c, c.Nodes[2])
+	makeLeader(t, c, c.Nodes[2])
 	m.awaitScrapedOnce("with one old node, which leads")
 
 	m.configure("b")
@@ -79,6 +81,23 @@ func TestScrapesInRollingUpgrade(t *testing.T) {
 			require.LessOrEqual(t, int64(len(samples)), slots+2, "%s was stored twice: %v", key, samples)
 		}
 	}
+}
+
+// makeLeader transfers leadership to n, which may already lead or may still be catching up.
+func makeLeader(t *testing.T, c *local.Cluster, n *local.Server) {
+	t.Helper()
+	cl := n.Client()
+	defer cl.Close()
+	harness.Await(t, deadline, n.Name+" to lead", func(ctx context.Context) error {
+		if leader, err := c.Leader(ctx); err != nil || leader == n {
+			return err
+		}
+		resp, err := cl.Post(ctx, "/api/v1/admin/cluster/transfer_leader", url.Values{"id": {n.Name}})
+		if err != nil {
+			return err
+		}
+		return errors.Join(errNotYet, resp.Err())
+	})
 }
 
 // mixedCluster holds the targets and the configuration of TestScrapesInRollingUpgrade.
