@@ -106,10 +106,13 @@ func (b *Batch) addMissingMarkers() {
 
 // scrapeOp holds the state of applying one entry of a scrape.
 type scrapeOp struct {
-	slot   entry.ScrapeSlot
-	key    kv.Key[scrapedTarget]
-	target scrapedTarget
-	late   bool // A later scrape of the target is already stored.
+	slot     entry.ScrapeSlot
+	key      kv.Key[scrapedTarget]
+	target   scrapedTarget
+	late     bool // A later scrape of the target is already stored.
+	repeated bool // An entry with the same time is already stored.
+	// unended holds the series whose marker has the time of the target's own last sample.
+	unended idset.Builder
 }
 
 // beginScrape returns nil if the entry is not a scrape whose series are recorded.
@@ -125,7 +128,7 @@ func (f *FSM) beginScrape(s entry.ScrapeSlot) *scrapeOp {
 	case s.At > old.slot.At:
 		op.target = scrapedTarget{slot: s, newest: max(old.newest, s.At), previous: old.newest, series: old.series}
 	default:
-		op.target, op.late = old, s.At < old.slot.At
+		op.target, op.late, op.repeated = old, s.At < old.slot.At, s.At == old.slot.At
 	}
 	return op
 }
@@ -144,6 +147,11 @@ func (a *appendOp) isMarkerDue(u pendingSample, s *table.Series) (bool, error) {
 	}
 	lastT := s.LastT().Load()
 	switch {
+	case lastT == u.x.T && a.scrape.repeated && a.scrape.target.series.Has(s.ID):
+		// After a reload, the old loop can end the target in the millisecond in which the new loop
+		// scrapes it. The series then still needs a marker.
+		a.scrape.unended.Add(s.ID)
+		return false, nil
 	case lastT >= u.x.T, lastT > a.scrape.target.previous && !a.scrape.late:
 		return false, nil // Another target has written the series since.
 	case a.scrape.target.series.Has(s.ID):
@@ -189,6 +197,9 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 		}
 	}
 	op.target.series = op.target.series.Without(untracked.Set()).With(tracked.Set())
+	if op.repeated {
+		op.target.series = op.target.series.With(op.unended.Set())
+	}
 	var changes kv.Changes
 	op.target.save(&changes)
 	a.f.values.apply(changes)

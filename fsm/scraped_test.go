@@ -82,6 +82,20 @@ func TestScrapeMarksMissingSeries(t *testing.T) {
 	require.EqualValues(t, 4, s.f.SeriesCount())
 }
 
+// A reload replaces a loop. On a slow node, the old loop's markers can have the time of the new loop's
+// scrape.
+func TestMarkerAtTheTimeOfAScrapeKeepsTheRecord(t *testing.T) {
+	s := newScrapeTest(t)
+	s.scrape(slotAt(1, 0), "a")
+	commit(t, s.f, s.l, func(b *Batch) {
+		b.SetWriteOptions(entry.WriteOptions{Slot: slotAt(1, 0)})
+		b.Series(name("a"))
+		b.Add(storage.Sample{T: base, V: staleNaN})
+	})
+	s.scrape(slotAt(1, 10))
+	s.expect("a", "0=1 10=NaN")
+}
+
 // Snapshots hold the records, and nodes of different versions compare their digests.
 func TestGoldenMarkerState(t *testing.T) {
 	s := newScrapeTest(t)
