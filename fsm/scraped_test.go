@@ -88,12 +88,13 @@ func TestMarkerAtTheTimeOfAScrapeKeepsTheRecord(t *testing.T) {
 	s := newScrapeTest(t)
 	s.scrape(slotAt(1, 0), "a")
 	commit(t, s.f, s.l, func(b *Batch) {
-		b.SetWriteOptions(entry.WriteOptions{Slot: slotAt(1, 0)})
+		b.SetWriteOptions(entry.WriteOptions{Slot: slotAt(1, 10)})
 		b.Series(name("a"))
-		b.Add(storage.Sample{T: base, V: staleNaN})
+		b.Add(storage.Sample{T: base + 10, V: staleNaN})
+		s.scrape(slotAt(1, 10), "a") // Applied only after the marker has passed the local checks.
 	})
-	s.scrape(slotAt(1, 10))
-	s.expect("a", "0=1 10=NaN")
+	s.scrape(slotAt(1, 20))
+	s.expect("a", "0=1 10=1 20=NaN")
 }
 
 // Snapshots hold the records, and nodes of different versions compare their digests.

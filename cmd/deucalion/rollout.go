@@ -29,6 +29,9 @@ const (
 // passed. It also returns the last status along with an error, unless the last request failed.
 // Requests are retried because the node may be restarting as part of the rollout.
 func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context.Context) (*api.ClusterStatus, error)) (*api.ClusterStatus, error) {
+	if timeout < 0 {
+		return nil, fmt.Errorf("--timeout must not be negative, got %s", timeout)
+	}
 	for deadline := time.Now().Add(timeout); ; {
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 		status, err := get(requestCtx)
