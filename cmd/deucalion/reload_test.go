@@ -100,7 +100,7 @@ func TestReloadAppliesSettingsSynchronously(t *testing.T) {
 var hashMetric = regexp.MustCompile(`deucalion_config_hash_info\{hash="(\w+)"\} 1`)
 
 // Each node reports the hash of its own configuration, both in its metric and in /api/v1/cluster on
-// every node. That also holds if one component has rejected the configuration.
+// every node. A reload that one component rejects leaves the hash unchanged.
 func TestNodesWithDifferentConfigurations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two processes")
@@ -170,6 +170,14 @@ func TestNodesWithDifferentConfigurations(t *testing.T) {
 
 	write(0, fmt.Sprintf("global: {scrape_interval: 13s, query_log_file: %q}", filepath.Join(dir, "no", "such", "directory")))
 	require.NoError(t, nodes[0].cmd.Process.Signal(syscall.SIGHUP))
+	require.Eventually(t, func() bool {
+		_, text, err := get(bases[0] + "/metrics")
+		return err == nil && strings.Contains(text, "prometheus_config_last_reload_successful 0")
+	}, 60*time.Second, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(nodes[0].log.String(), "query_engine") }, 60*time.Second, 50*time.Millisecond)
+	require.Equal(t, first, ownHash(0, ""))
+
+	write(0, "global: {scrape_interval: 13s}")
+	require.NoError(t, nodes[0].cmd.Process.Signal(syscall.SIGHUP))
 	require.Eventually(t, allReport(map[string]string{"n0": ownHash(0, first), "n1": second}), 60*time.Second, 50*time.Millisecond)
-	require.Eventually(t, func() bool { return strings.Contains(nodes[0].log.String(), "part=query_engine") }, 60*time.Second, 50*time.Millisecond)
 }
