@@ -103,7 +103,7 @@ func TestGoldenMarkerState(t *testing.T) {
 	s.scrape(slotAt(1, 0), numbered(0, 200)...)
 	s.scrape(slotAt(1, 10), numbered(5, 150)...)
 	put(t, s.f, s.l, name("lone"), base, staleNaN)
-	golden(t, "values-markers", entry.EncodeValues(s.f.Values(""), nil))
+	golden(t, "state-markers", entry.EncodeValues(s.f.Values(""), nil))
 }
 
 func TestScrapeLeavesSeriesOfOtherTargets(t *testing.T) {
