@@ -189,6 +189,9 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 			unknown[rule.Name()] = true
 		}
 	}
+	if len(unknown) > 0 && t.ctx.Err() != nil {
+		return false // The end of the term has canceled rules, so the position must not advance.
+	}
 	if done < len(g.Rules()) {
 		return done > 0
 	}
